@@ -13,12 +13,14 @@ import (
 	"carillon/serve/keys"
 )
 
-// access decides who may do what.
+// access decides which requests are admitted.
 type access struct {
-	keys           keys.File
-	loopback       bool
-	origins, hosts []string
-	// crossOrigin refuses a request that could change something, if a page of another origin has made a browser send it.
+	keys     keys.File
+	loopback bool // whether the server listens only on a loopback address
+	origins  []string
+	hosts    []string
+
+	// crossOrigin protects against cross-site request forgery.
 	crossOrigin *http.CrossOriginProtection
 }
 
@@ -33,39 +35,51 @@ func newAccess(c Config) (*access, error) {
 	return a, nil
 }
 
-// admit returns a request's key, and an error unless that has the needed role. A server on loopback admits all, as long as it
-// never had a key.
+// admit returns a request's key, and an error if the key lacks the needed role. A server on loopback needs no key,
+// as long as none was ever created.
 func (a *access) admit(r *http.Request, needed keys.Role) (keys.Key, error) {
 	if needed == keys.Anyone {
 		return keys.Key{}, nil
 	}
+
 	all, err := a.keys.List()
 	key := keys.Of(all, secretOf(r))
-	isOpen := a.loopback && len(all) == 0
-	switch {
-	case err != nil:
-	case a.crossOrigin.Check(r) != nil:
-		err = httperr.New(http.StatusForbidden, "cross_origin",
-			"a page of another origin cannot use this server, unless the operator allows it")
-	case isOpen && !a.knowsHost(r.Host): // a page whose own name now leads here: DNS rebinding
-		err = httperr.New(http.StatusForbidden, "unknown_host",
-			"Host is %.100q: without keys this server answers only as localhost, and as the hosts that the operator allows", r.Host)
-	case isOpen:
-	case key.Role == "":
-		err = httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
-	case !key.Role.Allows(needed):
-		err = httperr.New(http.StatusForbidden, "insufficient_permissions", "this key has role %s; expected role %s", key.Role, needed)
+	if err != nil {
+		return key, err
 	}
-	return key, err
+
+	if a.crossOrigin.Check(r) != nil {
+		return key, httperr.New(http.StatusForbidden, "cross_origin",
+			"a page of another origin cannot use this server, unless the operator allows it")
+	}
+
+	if a.loopback && len(all) == 0 {
+		// Checking the host prevents DNS rebinding, in which a foreign page makes its own name resolve to this server.
+		if !a.knowsHost(r.Host) {
+			return key, httperr.New(http.StatusForbidden, "unknown_host",
+				"Host is %.100q: without keys this server answers only as localhost, and as the hosts that the operator allows", r.Host)
+		}
+		return key, nil
+	}
+
+	if key.Role == "" {
+		return key, httperr.New(http.StatusUnauthorized, "invalid_api_key", "the API key is missing, unknown or revoked")
+	}
+	if !key.Role.Allows(needed) {
+		return key, httperr.New(http.StatusForbidden, "insufficient_permissions",
+			"this key has role %s; expected role %s", key.Role, needed)
+	}
+	return key, nil
 }
 
-// allowOrigin lets a page of an allowed origin read the API's response (https://fetch.spec.whatwg.org/#http-cors-protocol). It
-// reports whether the request only asks for that permission.
+// allowOrigin sets the CORS headers for an API request from an allowed origin, and reports whether it is a preflight
+// request (https://fetch.spec.whatwg.org/#http-cors-protocol).
 func (a *access) allowOrigin(h http.Header, r *http.Request) (isPreflight bool) {
 	origin := r.Header.Get("Origin")
 	if !slices.Contains(a.origins, origin) || !strings.HasPrefix(r.URL.Path, "/v1/") {
 		return false
 	}
+
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Methods", "GET, POST, DELETE")
 	h.Set("Access-Control-Allow-Headers", r.Header.Get("Access-Control-Request-Headers"))
@@ -86,7 +100,7 @@ func (a *access) knowsHost(hostAndPort string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback() || slices.Contains(a.hosts, host)
 }
 
-// setSafeHeaders keeps pages from loading anything from elsewhere, and from being shown inside others.
+// setSafeHeaders keeps pages from loading resources from other origins, and from being embedded in other pages.
 func setSafeHeaders(h http.Header) {
 	h.Set("Content-Security-Policy",
 		"default-src 'self'; style-src 'unsafe-inline'; img-src data:; form-action 'self'; frame-ancestors 'none'; base-uri 'none'")

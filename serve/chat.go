@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -16,7 +15,7 @@ import (
 	"carillon/serve/internal/httperr"
 )
 
-// chatRequest is https://platform.openai.com/docs/api-reference/chat/create.
+// chatRequest asks for a chat completion (https://platform.openai.com/docs/api-reference/chat/create).
 type chatRequest struct {
 	sampling
 	Messages    []message         `json:"messages"`
@@ -59,6 +58,7 @@ func (m *message) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal(text, &with); err != nil {
 		return err
 	}
+
 	switch {
 	case with.Audio != nil || with.FunctionCall != nil:
 		return httperr.Unsupported("messages", "this server supports neither audio nor function_call: use text, and tool_calls")
@@ -72,27 +72,32 @@ func (m *message) UnmarshalJSON(text []byte) error {
 
 var roles = []string{"system", "developer", "user", "assistant", "tool"}
 
-// content is a text. A client may send a list of parts, which become its lines, as in vLLM.
+// content is the text of a message. A client may send a list of parts, which are joined by newlines, as in vLLM.
 type content string
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *content) UnmarshalJSON(text []byte) error {
 	var parts oneOrMany[json.RawMessage]
-	_ = json.Unmarshal(text, &parts) // it is valid
+	_ = json.Unmarshal(text, &parts) // Any valid JSON fits this type.
+
 	lines := make([]string, len(parts))
 	for i, part := range parts {
 		var typed struct{ Type, Text string }
 		if json.Unmarshal(part, &typed) == nil && slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type) {
 			lines[i] = typed.Text
-		} else if json.Unmarshal(part, &lines[i]) != nil {
+			continue
+		}
+
+		if json.Unmarshal(part, &lines[i]) != nil {
 			return httperr.Unsupported("messages", "a content is %.60s; expected a string, or parts of type text", part)
 		}
 	}
+
 	*c = content(strings.Join(lines, "\n"))
 	return nil
 }
 
-// conversationOf reads messages and tools as those of a training example are read.
+// conversationOf parses messages and tools in the same way as those of a training example.
 func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Conversation, err error) {
 	if len(messages) == 0 {
 		return c, httperr.Invalid("messages", "missing; expected at least one")
@@ -103,6 +108,7 @@ func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Con
 			return c, httperr.Invalid("tools", "%.60s; expected a function with a name", text)
 		}
 	}
+
 	text, err := json.Marshal(object{"messages": messages, "tools": tools})
 	if err != nil {
 		return c, err
@@ -113,7 +119,7 @@ func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Con
 	return c, nil
 }
 
-// offeredTools returns the tools that the model may call. It cannot be forced to call one, or only one.
+// offeredTools returns the tools that the model may call. The server can neither force a call nor limit their number.
 func (r chatRequest) offeredTools() ([]json.RawMessage, error) {
 	switch {
 	case r.ToolChoice == "none":
@@ -131,35 +137,46 @@ func (s *Server) chat(out *stream, r *http.Request) error {
 	if err := decode(r, &request); err != nil {
 		return err
 	}
-	tools, err1 := request.offeredTools()
-	conversation, err2 := conversationOf(request.Messages, tools)
-	config, err3 := request.config(s.config.MaxNewTokens)
-	if err := cmp.Or(err1, err2, err3); err != nil {
+
+	tools, err := request.offeredTools()
+	if err != nil {
+		return err
+	}
+	conversation, err := conversationOf(request.Messages, tools)
+	if err != nil {
+		return err
+	}
+
+	config, err := request.config(s.config.MaxNewTokens)
+	if err != nil {
 		return err
 	}
 	config.Logprobs = request.Logprobs
 	config.TopLogprobs = request.TopLogprobs
 	config.ChatTemplateKwargs = request.Kwargs
+
 	g := generation{model: request.Model, config: config, choices: request.N, answer: replyTo(conversation)}
-	form := chatForm{stream: request.Stream}
-	to := completion{
+	formatter := chatFormatter{stream: request.Stream}
+	format := completionFormat{
 		sampling:  request.sampling,
 		n:         request.N,
 		idPrefix:  "chatcmpl-",
 		kind:      "chat.completion",
 		chunkKind: "chat.completion.chunk",
-		choice:    form.choice,
+		choice:    formatter.choice,
 	}
-	return s.writeCompletion(out, r, to, g)
+	return s.writeCompletion(out, r, format, g)
 }
 
-// replyTo returns a generation's answer for a conversation. With tools it is streamed in one piece, when its calls are known.
+// replyTo returns a function that replies to a conversation. If the conversation has tools, the reply is streamed in
+// one piece, after its tool calls have been parsed.
 func replyTo(conversation carillon.Conversation) answerFunc {
 	return func(ctx context.Context, m *predict.Model, _ int, c carillon.GenerationConfig) (predict.Reply, error) {
 		onText := c.OnText
 		if len(conversation.Tools) == 0 || onText == nil {
 			return m.Generator().Reply(ctx, conversation, c)
 		}
+
 		c.OnText = nil
 		reply, err := m.Generator().Reply(ctx, conversation, c)
 		if reply.Text != "" {
@@ -169,20 +186,21 @@ func replyTo(conversation carillon.Conversation) answerFunc {
 	}
 }
 
-// chatForm writes the choices of a chat, one after the other.
-type chatForm struct {
+// chatFormatter formats the choices of a chat completion, one after the other.
+type chatFormatter struct {
 	stream bool
-	begun  bool // a piece of the current choice was sent, with its role
+	begun  bool // whether the first chunk of the current choice, which has the role, was sent
 }
 
-// choice implements completion.choice.
-func (f *chatForm) choice(text string, r *predict.Reply) object {
+// choice implements completionFormat.choice.
+func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 	m := object{"content": text}
 	choice := object{"delta": m}
 	if !f.stream {
 		choice = object{"message": m}
 		m["refusal"] = nil
 	}
+
 	if !f.begun {
 		m["role"] = "assistant"
 	}
@@ -190,18 +208,22 @@ func (f *chatForm) choice(text string, r *predict.Reply) object {
 	if r == nil {
 		return choice
 	}
-	var calls, logprobs []object
+
+	var calls []object
 	for i, c := range r.Calls {
-		id := rand.Text()[:9] // Mistral's template takes no other length
+		id := rand.Text()[:9] // Mistral's chat template requires exactly this length.
 		calls = append(calls, object{"id": id, "type": "function", "function": object{"name": c.Name, "arguments": c.Arguments}})
 		if f.stream {
 			calls[i]["index"] = i
 		}
 	}
 	if calls != nil {
-		m["tool_calls"], m["content"] = calls, orNull(text)
+		m["tool_calls"] = calls
+		m["content"] = orNull(text)
 	}
+
 	if r.Logprobs != nil {
+		var logprobs []object
 		for _, l := range r.Logprobs[:r.Tokens] {
 			logprobs = append(logprobs, chatLogprob(l, true))
 		}

@@ -16,7 +16,7 @@ import (
 
 const question = `"messages": [{"role": "user", "content": "q"}]`
 
-// newChatModel is newBase with a chat template that writes each tool call in a form.
+// newChatModel returns a base model with a chat template. call is the part of the template that writes a tool call c.
 func newChatModel(t *testing.T, name, call string) carillon.NamedModel {
 	base := newBase(t)
 	template := `{% for t in tools or [] %}{{ t.function.name }}{% endfor %}{% for m in messages %}{{ m.name }}{{ m.content }}` +
@@ -34,8 +34,9 @@ func TestAChatRunsUntilALimit(t *testing.T) {
 				t.Errorf("%s, want %v tokens", r.text, want)
 			}
 		}
-		if r := s.do("POST /v1/completions", `{"model": "tiny", "prompt": "`+strings.Repeat("a", 256)+`"}`); r.at("error.code") !=
-			"context_length_exceeded" {
+
+		r := s.do("POST /v1/completions", `{"model": "tiny", "prompt": "`+strings.Repeat("a", 256)+`"}`)
+		if r.at("error.code") != "context_length_exceeded" {
 			t.Error(r.text)
 		}
 	}
@@ -47,10 +48,16 @@ func TestHarmlessFieldsChangeNothing(t *testing.T) {
 	ask := func(params string) string {
 		return s.ok("POST /v1/chat/completions", `{"model": "chat", "max_tokens": 5.0, %s}`, params).string("choices.0.message.content")
 	}
+
 	want := ask(`"messages": [{"role": "user", "content": "annq\nr"}]`)
 	got := ask(`"messages": [{"role": "user", "name": "ann", "content": [{"type": "text", "text": "q"}, "r"]},
 		{"role": "assistant", "content": null, "parsed": null, "refusal": null, "annotations": []}],
-		"tool_choice": "auto", "parallel_tool_calls": false, "metadata": {"a": "b"}, "store": true, "top_p": 0.9, "min_p": 0.0,
+		"tool_choice": "auto",
+ "parallel_tool_calls": false,
+ "metadata": {"a": "b"},
+ "store": true,
+ "top_p": 0.9,
+ "min_p": 0.0,
 		"stream_options": {"include_obfuscation": false, "new": null}, "keep_alive": "5m", "unknown": null`)
 	if got != want {
 		t.Errorf("%q, want %q", got, want)
@@ -61,6 +68,7 @@ func TestToolsNeedATemplateWithJSONCalls(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t), newChatModel(t, "json", "<c>{{ c.function | tojson }}</c>"),
 		newChatModel(t, "xml", "<{{ c.function.name }}>"))
+
 	const body = `{"model": %q, "max_tokens": 1, "tools": [{"type": "function", "function": {"name": "ring"}}], "messages": [
 		{"role": "assistant", "tool_calls": [{"id": "1", "type": "function", "function": {"name": "ring", "arguments": "{\"n\":1}"}}]},
 		{"role": "tool", "tool_call_id": "1", "content": "ok"}]}`
@@ -69,12 +77,14 @@ func TestToolsNeedATemplateWithJSONCalls(t *testing.T) {
 	if r := s.ok("POST /v1/chat/completions", body, "json"); r.at("usage.prompt_tokens") != want {
 		t.Errorf("%s, want the tokens of %s", r.text, prompt)
 	}
+
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "xml")), 400, "does not write tool calls as JSON")
 	s.refuses(s.do("POST /v1/chat/completions", fmt.Sprintf(body, "tiny")), 400, "cannot call tools")
-	form := chatForm{}
+
+	form := chatFormatter{}
 	reply := &predict.Reply{}
 	reply.Calls = append(reply.Calls, struct{ Name, Arguments string }{"ring", "{}"})
-	choice := fmt.Sprint(completion{choice: form.choice}.choiceAt(0, "", reply))
+	choice := fmt.Sprint(completionFormat{choice: form.choice}.choiceAt(0, "", reply))
 	if !strings.Contains(choice, "finish_reason:tool_calls") ||
 		!strings.Contains(choice, "function:map[arguments:{} name:ring]") {
 		t.Error(choice)
@@ -85,11 +95,13 @@ func TestToolsNeedATemplateWithJSONCalls(t *testing.T) {
 func TestAnEchoHasTheLogprobsOfAnAnswer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
+
 	r := s.ok("POST /v1/completions", `{"model": "tiny", "prompt": ["ab", "xy"], "n": 2, "max_tokens": 1, "logprobs": 20, "echo": true}`)
 	if len(r.at("choices").([]any)) != 4 || r.at("usage.prompt_tokens") != 4.0 || r.at("choices.2.logprobs.tokens.1") != "y" ||
 		r.at("choices.0.logprobs.token_logprobs.0") != nil {
 		t.Fatal(r.text)
 	}
+
 	compared := 0
 	for token, want := range r.at("choices.0.logprobs.top_logprobs.2").(object) {
 		if len(token) == 1 && token > " " && token < "~" {
@@ -110,10 +122,12 @@ func TestAResponseIsThatOfAChat(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
 	want := s.answer("tiny")
+
 	const body = `{"model": "tiny", "max_output_tokens": 5, "stream": %v, "input": %s}`
 	if r := s.ok("POST /v1/responses", body, false, `"q 1"`); r.at("output.0.content.0.text") != want || r.at("status") != "incomplete" {
 		t.Errorf("%s, want %q", r.text, want)
 	}
+
 	events := s.ok("POST /v1/responses", body, true, `[{"role": "user", "content": [{"type": "input_text", "text": "q 1"}]}]`).text
 	_, last, _ := strings.Cut(events, "event: response.incomplete\ndata: ")
 	if (response{text: last}).at("response.output.0.content.0.text") != want {
@@ -124,10 +138,12 @@ func TestAResponseIsThatOfAChat(t *testing.T) {
 func TestEchoCountsCharactersAndMayFillTheContext(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
+
 	const request = `{"model": "tiny", "prompt": %q, "echo": true, "logprobs": 0, "max_tokens": 0}`
 	if got := s.ok("POST /v1/completions", request, "é😀 x").string("choices.0.logprobs.text_offset"); got != "[0 0 1 1 1 1 2 3]" {
 		t.Errorf("the offsets are %s", got)
 	}
+
 	s.ok("POST /v1/completions", request, strings.Repeat("z", 256))
 	s.refuses(s.do("POST /v1/completions", fmt.Sprintf(request, strings.Repeat("z", 257))), 400, "context length of 256")
 }
@@ -138,14 +154,17 @@ func TestARequestOverridesTheTrainedKwargs(t *testing.T) {
 	run := trainRun(t, base, chats, "max_steps=1", "chat_template_kwargs={a: x, b: y}",
 		"chat_template={{ a }}{{ b }}{% for m in messages %}{{ m.content }}{{ eos_token }}{% endfor %}")
 	s := start(t, base, carillon.NamedModel{Name: "chat", Path: run.Dir})
+
 	ask := func(model, kwargs string) response {
 		return s.do("POST /v1/chat/completions",
 			fmt.Sprintf(`{"model": %q, "max_tokens": 1, "chat_template_kwargs": %s, %s}`, model, kwargs, question))
 	}
+
 	usual, _ := ask("chat", `{}`).at("usage.prompt_tokens").(float64)
 	if r := ask("chat", `{"a": ""}`); r.at("usage.prompt_tokens") != usual-1 {
 		t.Errorf("%s, want %v tokens", r.text, usual-1)
 	}
+
 	s.refuses(ask("chat", `{"c": 1}`), 400, "never reads it")
 	s.refuses(ask("chat", `{"messages": []}`), 400, "comes from the conversation")
 	s.refuses(ask("tiny", `{"a": 1}`), 400, "has no chat template")

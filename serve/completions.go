@@ -14,16 +14,16 @@ import (
 	"carillon/serve/internal/httperr"
 )
 
-// completionRequest is https://platform.openai.com/docs/api-reference/completions/create.
+// completionRequest asks for a text completion (https://platform.openai.com/docs/api-reference/completions/create).
 type completionRequest struct {
 	sampling
 	Prompt   prompts `json:"prompt"`
 	N        int     `json:"n"`
 	Echo     bool    `json:"echo"`
-	Logprobs *int    `json:"logprobs"` // the number of alternatives
+	Logprobs *int    `json:"logprobs"` // the number of most likely tokens to list at each position
 }
 
-// prompts is a text or token ids, or a list of one of these.
+// prompts is decoded from a text, a list of texts, a list of token ids, or a list of such lists.
 type prompts []predict.Prompt
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -31,6 +31,7 @@ func (p *prompts) UnmarshalJSON(text []byte) error {
 	var texts oneOrMany[string]
 	var ids []int32
 	var lists [][]int32
+
 	switch {
 	case json.Unmarshal(text, &texts) == nil:
 		for _, text := range texts {
@@ -56,23 +57,30 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 	if len(request.Prompt) == 0 {
 		return httperr.Invalid("prompt", "missing; expected at least one")
 	}
+
 	onlyEcho := request.Echo && request.MaxTokens != nil && *request.MaxTokens == 0
 	if onlyEcho {
 		request.MaxTokens = nil
 	}
+
 	config, err := request.config(s.config.MaxNewTokens)
 	if err != nil {
 		return err
 	}
 	if request.Logprobs != nil {
-		config.Logprobs, config.TopLogprobs = true, *request.Logprobs
+		config.Logprobs = true
+		config.TopLogprobs = *request.Logprobs
 	}
-	g := generation{model: request.Model, config: config, choices: len(request.Prompt) * min(max(0, request.N), maxChoices+1)}
+
+	// N is clamped so that the product cannot overflow. generation.check rejects a number that is out of range.
+	choices := len(request.Prompt) * min(max(0, request.N), maxChoices+1)
+	g := generation{model: request.Model, config: config, choices: choices}
 	g.answer = func(ctx context.Context, m *predict.Model, i int, c carillon.GenerationConfig) (predict.Reply, error) {
 		a, err := completeOne(ctx, m, request.Prompt[i/request.N], c, request.Echo, onlyEcho)
 		return predict.Reply{Answer: a}, err
 	}
-	to := completion{
+
+	format := completionFormat{
 		sampling:  request.sampling,
 		n:         request.N,
 		idPrefix:  "cmpl-",
@@ -80,16 +88,17 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 		chunkKind: "text_completion",
 		choice:    textChoice,
 	}
-	return s.writeCompletion(out, r, to, g)
+	return s.writeCompletion(out, r, format, g)
 }
 
-// completeOne continues a prompt. A text gets the template of the training, unless it is to be echoed.
+// completeOne continues a prompt. A text is put into the template that the model was trained with, unless it is echoed.
 func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
 	a carillon.Answer, err error,
 ) {
 	if !echo && p.IDs == nil {
 		return m.Generator().Complete(ctx, p.Text, c)
 	}
+
 	var prompt carillon.Answer
 	if echo {
 		if prompt, err = m.Generator().Echo(ctx, p, c); err != nil {
@@ -102,49 +111,61 @@ func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c cari
 	if onlyEcho {
 		return prompt, nil
 	}
+
 	a, err = m.Generator().Continue(ctx, p, c)
-	a.Text, a.Logprobs = prompt.Text+a.Text, slices.Concat(prompt.Logprobs, a.Logprobs)
+	a.Text = prompt.Text + a.Text
+	a.Logprobs = slices.Concat(prompt.Logprobs, a.Logprobs)
 	return a, err
 }
 
-// textChoice implements completion.choice.
+// textChoice implements completionFormat.choice.
 func textChoice(text string, r *predict.Reply) object {
 	if r == nil || r.Logprobs == nil {
 		return object{"text": text}
 	}
+
 	var tokens, logprobs, tops []any
 	for _, l := range r.Logprobs {
 		var top object
 		if finite(l.Logprob) != nil {
 			top = object{l.Token: finite(l.Logprob)}
-			for _, other := range slices.Backward(l.Top) { // of tokens with the same text, the best stays
+
+			// The most likely token is written last, so that it wins among tokens with the same text.
+			for _, other := range slices.Backward(l.Top) {
 				top[other.Token] = finite(other.Logprob)
 			}
 		}
-		tokens, logprobs = append(tokens, l.Token), append(logprobs, finite(l.Logprob))
+
+		tokens = append(tokens, l.Token)
+		logprobs = append(logprobs, finite(l.Logprob))
 		tops = append(tops, top)
 	}
+
 	all := object{"tokens": tokens, "token_logprobs": logprobs, "top_logprobs": tops, "text_offset": r.TextOffsets()}
 	return object{"text": text, "logprobs": all}
 }
 
-// completion is the form of a response with choices: that of a text, or of a chat.
-type completion struct {
+// completionFormat describes the response to a text completion or a chat completion.
+type completionFormat struct {
 	sampling
-	n                         int // choices for each prompt
-	idPrefix, kind, chunkKind string
-	// choice returns the fields of a choice with a text. In a stream that is a piece, and r is nil until the last one.
+	n         int // choices for each prompt
+	idPrefix  string
+	kind      string // the field "object" of a whole response
+	chunkKind string // the field "object" of a streamed chunk
+
+	// choice returns the fields of a choice. In a stream, text is one chunk, and r is nil until the last chunk.
 	choice func(text string, r *predict.Reply) object
 }
 
 // writeCompletion answers with one object, or with a stream of them.
-func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g generation) error {
+func (s *Server) writeCompletion(out *stream, r *http.Request, c completionFormat, g generation) error {
 	head := object{"id": c.idPrefix + rand.Text(), "object": c.kind, "created": time.Now().Unix(), "model": c.Model}
 	withHead := func(choices ...object) object {
 		o := maps.Clone(head)
 		o["choices"] = append([]object{}, choices...)
 		return o
 	}
+
 	if c.Stream {
 		head["object"] = c.chunkKind
 		g.onText = func(i int, text string) []object { return []object{withHead(c.choiceAt(i, text, nil))} }
@@ -158,11 +179,13 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 			return []object{withHead(c.choiceAt(i, "", &reply))}
 		}
 	}
+
 	replies, err := s.generate(r, out, g)
 	if err != nil {
 		return err
 	}
 	head["usage"] = c.usage(replies)
+
 	if c.Stream {
 		if c.StreamOptions.IncludeUsage {
 			out.send(r.Context(), withHead())
@@ -170,21 +193,25 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completion, g g
 		out.sendText(r.Context(), []byte("data: [DONE]\n\n"))
 		return nil
 	}
+
 	var choices []object
 	for i, reply := range replies {
 		choices = append(choices, withReasoning(c.choiceAt(i, reply.Text, &reply), reply.Reasoning))
 		if reply.PromptCut {
-			head["text_cut"] = true // as in /v1/predict
+			head["text_cut"] = true // /v1/predict has the same field.
 		}
 	}
 	return writeJSON(out.w, http.StatusOK, withHead(choices...))
 }
 
-func (c completion) choiceAt(index int, text string, r *predict.Reply) object {
+func (c completionFormat) choiceAt(index int, text string, r *predict.Reply) object {
 	choice := object{"index": index, "finish_reason": nil, "logprobs": nil}
 	maps.Copy(choice, c.choice(text, r))
+	if r == nil {
+		return choice
+	}
+
 	switch {
-	case r == nil:
 	case r.Cut:
 		choice["finish_reason"] = "length"
 	case r.Calls != nil:
@@ -212,8 +239,8 @@ func withReasoning(choice object, reasoning string) object {
 	return choice
 }
 
-// usage counts each prompt once.
-func (c completion) usage(replies []predict.Reply) object {
+// usage returns the token counts of a response. A prompt counts once, however many choices it has.
+func (c completionFormat) usage(replies []predict.Reply) object {
 	prompt := 0
 	generated := 0
 	for i, r := range replies {

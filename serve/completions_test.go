@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -31,10 +30,12 @@ const short = "max_steps=3"
 func predicted(t *testing.T, path string, tokens int, texts ...string) (rows []response) {
 	m := must(predict.Open(t.Context(), env, path))
 	defer m.Close()
+
 	var out bytes.Buffer
 	inputs := schema.Texts(texts...)
 	o := carillon.PredictOptions{GenerationConfig: carillon.GenerationConfig{MaxNewTokens: tokens}}
 	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, o))).WriteJSON(&out))
+
 	for line := range strings.Lines(out.String()) {
 		rows = append(rows, response{text: strings.TrimSpace(line)})
 	}
@@ -47,6 +48,7 @@ func joined(t *testing.T, stream response, path string) (text string, last respo
 	if !ok {
 		t.Errorf("the stream does not end with [DONE]: %s", stream.text)
 	}
+
 	for event := range strings.SplitSeq(events, "\n\n") {
 		last.text = strings.TrimPrefix(event, "data: ")
 		piece, _ := last.at(path).(string)
@@ -64,6 +66,7 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 		if method != "lora" && method != "prefix" && !testtool.WithLongTests() {
 			continue
 		}
+
 		set := []string{short, "learning_rate=0.05", "method=" + method}
 		if data == chats {
 			set = append(set, "chat_template=chatml")
@@ -72,11 +75,13 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 		models = append(models, carillon.NamedModel{Name: method, Path: r.Path("")})
 	}
 	s := start(t, models...)
+
 	var all sync.WaitGroup
 	wanted := map[string]string{}
 	for _, m := range models {
 		wanted[m.Name] = predicted(t, m.Path, 6, "q 7")[0].string("answer")
 	}
+
 	for name, want := range wanted {
 		for _, ask := range []struct{ route, params, path string }{
 			{"completions", `"prompt": "q 7"`, "choices.0.text"},
@@ -103,6 +108,7 @@ func TestAnswersAreThoseOfPredict(t *testing.T) {
 		}
 	}
 	all.Wait()
+
 	if n := len(s.ok("GET /v1/models", "").at("data").([]any)); n != len(models)+1 {
 		t.Errorf("%d models, want the runs and their base", n)
 	}
@@ -115,20 +121,24 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 		run := trainRun(t, base, classes, short, "method="+method).Path("")
 		s := start(t, carillon.NamedModel{Path: run})
 		want := predicted(t, run, 0, "it goes up", "down")
+
 		for _, input := range []string{`["it goes up", "down"]`, `[{"text": "it goes up"}, {"text": "down"}]`} {
-			if got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input); !strings.Contains(got.text,
-				strings.Join(strings.Fields(want[1].text), "")) {
+			got := s.ok("POST /v1/predict", `{"model": "run", "input": %s}`, input)
+			if !strings.Contains(got.text, strings.Join(strings.Fields(want[1].text), "")) {
 				t.Errorf("%s: %s, want %s", method, got.text, want[1].text)
 			}
 		}
+
 		reply := s.ok("POST /v1/chat/completions", `{"model": "run", "messages": [{"role": "user", "content": "down"}]}`)
 		if reply.at("choices.0.message.content") != want[1].at("prediction") || reply.at("choices.0.probabilities.up") == nil {
 			t.Errorf("%s: %s, want %s", method, reply.text, want[1].text)
 		}
+
 		low := s.ok("POST /v1/predict", `{"model": "run", "input": ["it goes up", "down"], "threshold": 1e-30}`)
 		if !strings.Contains(low.text, `"prediction":"up"`) || strings.Contains(low.text, `"prediction":"down"`) {
 			t.Errorf("%s: %s, want only the second class", method, low.text)
 		}
+
 		s.refuses(s.do("POST /v1/predict", `{"model": "run", "input": "a", "threshold": 2}`), 400, "threshold: 2")
 		s.refuses(s.do("POST /v1/completions", `{"model": "run", "prompt": "a"}`), 400, "does not generate text")
 		s.refuses(s.do("POST /v1/embeddings", `{"model": "run", "input": "a"}`), 400, "use a full model")
@@ -140,9 +150,11 @@ func TestClassesAreThoseOfPredict(t *testing.T) {
 func TestAnEmbeddingDoesNotDependOnItsFormat(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
-	plain := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": ["one text", "another, which is longer"]}`).at(
-		"data.0.embedding").([]any)
+
+	r := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": ["one text", "another, which is longer"]}`)
+	plain := r.at("data.0.embedding").([]any)
 	coded := s.ok("POST /v1/embeddings", `{"model": "tiny", "input": "one text", "encoding_format": "base64"}`).string("data.0.embedding")
+
 	product := 0.0
 	for i, x := range floatbytes.Numbers[float32](must(base64.StdEncoding.DecodeString(coded))) {
 		product += float64(x) * plain[i].(float64)
@@ -155,12 +167,13 @@ func TestAnEmbeddingDoesNotDependOnItsFormat(t *testing.T) {
 func TestASeedRepeatsAnAnswer(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
+
 	var texts []string
 	for _, seed := range []string{"1", "1", "2", "null", "null"} {
-		texts = append(texts,
-			s.ok("POST /v1/completions", `{"model": "tiny", "prompt": "a", "max_tokens": 20, "temperature": 2, "seed": %s}`, seed).string(
-				"choices.0.text"))
+		r := s.ok("POST /v1/completions", `{"model": "tiny", "prompt": "a", "max_tokens": 20, "temperature": 2, "seed": %s}`, seed)
+		texts = append(texts, r.string("choices.0.text"))
 	}
+
 	if len(slices.Compact(slices.Clone(texts))) != 4 || texts[0] != texts[1] {
 		t.Errorf("%q, want only the first two equal", texts)
 	}
@@ -209,7 +222,7 @@ func TestBadRequestsAreExplained(t *testing.T) {
 	}
 }
 
-// No body is the server's fault.
+// No request body may cause a server error, and every refusal has a message.
 func FuzzRequests(f *testing.F) {
 	routes := []string{"completions", "chat/completions", "responses", "embeddings", "rerank", "predict", "fine_tuning/jobs", "files"}
 	for _, tt := range badRequests {
@@ -217,46 +230,64 @@ func FuzzRequests(f *testing.F) {
 			f.Add(uint8(slices.Index(routes, tt.route)), `{"model": "tiny", `+tt.params+`}`)
 		}
 	}
+
 	s := start(f, newBase(f))
 	handler := s.handler()
 	f.Fuzz(func(t *testing.T, route uint8, body string) {
 		own := *s
 		own.t = t
+
 		// A valid request may take longer than the 10 s after which the fuzzer reports a hang, so the client disconnects.
 		ctx, disconnect := context.WithTimeout(t.Context(), 3*time.Second)
 		defer disconnect()
+
 		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, own.request("POST /v1/"+routes[int(route)%len(routes)], body).WithContext(ctx))
+
 		r := response{w.Code, w.Body.String()}
-		if ctx.Err() == nil && (r.status >= 500 || r.status != 200 && r.at("error.message") == nil) {
+		isUnexplained := r.status != 200 && r.at("error.message") == nil
+		if ctx.Err() == nil && (r.status >= 500 || isUnexplained) {
 			t.Errorf("%d %s", r.status, r.text)
 		}
 	})
 }
 
-// hangingUp is a client that disconnects after the first event.
+// hangingUp is a client that disconnects when it gets the first event. It records all that the server still writes.
 type hangingUp struct {
-	http.ResponseWriter
+	*httptest.ResponseRecorder
 	disconnect func()
-	events     *int
 }
 
 func (h hangingUp) Write(b []byte) (int, error) {
-	*h.events++
 	h.disconnect()
-	return len(b), nil
+	return h.ResponseRecorder.Write(b)
 }
 
 func TestADisconnectStopsTheComputation(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
+
+	// This bound holds under any scheduling. Until the first event is written, the model can only fill the stream's
+	// buffer, and block on one more event. It sees the disconnect before its next token, so only the text that it
+	// has held back and the error follow.
+	const maxEvents = 1 + streamBuffer + 1 + 2
+
 	const body = `{"model": "tiny", "prompt": "a", "max_tokens": 200, "stream": true}`
-	whole := strings.Count(s.ok("POST /v1/completions", body).text, "data: ")
+	if n := strings.Count(s.ok("POST /v1/completions", body).text, "data: "); n < 50 {
+		t.Fatalf("the whole answer has %d events, too few to tell it from one that was stopped", n)
+	}
+
 	ctx, disconnect := context.WithCancel(t.Context())
-	events := 0
-	s.handler().ServeHTTP(hangingUp{httptest.NewRecorder(), disconnect, &events}, s.request("POST /v1/completions", body).WithContext(ctx))
-	if whole < 50 || events > 20 {
-		t.Errorf("%d events after a disconnect, and %d without", events, whole)
+	defer disconnect()
+	client := hangingUp{ResponseRecorder: httptest.NewRecorder(), disconnect: disconnect}
+	s.handler().ServeHTTP(client, s.request("POST /v1/completions", body).WithContext(ctx))
+
+	events := strings.Split(strings.TrimSpace(client.Body.String()), "\n\n")
+	if len(events) > maxEvents {
+		t.Errorf("%d events despite a disconnect, want at most %d", len(events), maxEvents)
+	}
+	if last := events[len(events)-1]; !strings.Contains(last, "was cancelled") {
+		t.Errorf("the last event is %s, want the error of a cancelled request", last)
 	}
 }
 
@@ -265,12 +296,15 @@ func TestAnEncoderWithoutAHeadGivesOnlyEmbeddings(t *testing.T) {
 	t.Parallel()
 	s := start(t, carillon.NamedModel{Name: "bare", Path: headless(t)})
 	s.ok("POST /v1/embeddings", `{"model": "bare", "input": "a"}`)
+
 	for route, params := range map[string]string{
-		"predict": `"input": [{"text": "a"}]`, "completions": `"prompt": "a"`,
+		"predict":          `"input": [{"text": "a"}]`,
+		"completions":      `"prompt": "a"`,
 		"chat/completions": `"messages": [{"role": "user", "content": "a"}]`,
 	} {
 		s.refuses(s.do("POST /v1/"+route, `{"model": "bare", `+params+`}`), 400, "is an encoder, and gives only embeddings")
 	}
+
 	if page := s.ok("POST /try", "model=bare&text=a"); !strings.Contains(page.text, "gives only embeddings") {
 		t.Error(page.text)
 	}
@@ -281,10 +315,12 @@ func headless(t *testing.T) string {
 		`16, "num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 64}`
 	dir := t.TempDir()
 	must(0, infertest.Make(backendtest.Go(t), dir, config, 260, 1))
+
 	path := filepath.Join(dir, "model.safetensors")
 	tensors := slices.DeleteFunc(must(safetensors.Decode(must(os.ReadFile(path)))), func(x safetensors.Tensor) bool {
 		return strings.HasPrefix(x.Name, "cls.")
 	})
+
 	var file bytes.Buffer
 	must(0, safetensors.Write(&file, safetensors.F32, tensors))
 	must(0, os.WriteFile(path, file.Bytes(), 0o644))

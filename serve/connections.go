@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -13,8 +12,8 @@ import (
 // maxConnections bounds the memory and the descriptors of clients that are silent or idle.
 const maxConnections = 512
 
-// connections makes room for each new connection. It closes one that has no admitted request: the oldest of the address with
-// the most. There always is one, because maxRequests is smaller than maxConnections.
+// connections limits the number of open connections. At the limit, it closes a connection without an admitted request
+// for each new one. There always is such a connection, because maxRequests is smaller than maxConnections.
 type connections struct {
 	mu       sync.Mutex // guards the fields below, and those of each connection
 	open     map[net.Conn]*connection
@@ -23,8 +22,8 @@ type connections struct {
 
 type connection struct {
 	address string
-	number  uint64
-	busy    bool
+	number  uint64 // the position in the order of acceptance
+	busy    bool   // whether the connection has an admitted request
 }
 
 type connectionKey struct{}
@@ -33,28 +32,43 @@ type connectionKey struct{}
 func (cs *connections) add(ctx context.Context, conn net.Conn) context.Context {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	if len(cs.open) >= maxConnections {
 		cs.closeOne()
 	}
+
 	cs.accepted++
 	cs.open[conn] = &connection{address: addressOf(conn.RemoteAddr().String()), number: cs.accepted}
 	return context.WithValue(ctx, connectionKey{}, cs.open[conn])
 }
 
+// closeOne closes a connection that is not busy: the oldest from the address with the most connections. The caller
+// holds cs.mu.
 func (cs *connections) closeOne() {
 	count := map[string]int{}
 	for _, c := range cs.open {
 		count[c.address]++
 	}
+	closesBefore := func(a, b *connection) bool {
+		if count[a.address] != count[b.address] {
+			return count[a.address] > count[b.address]
+		}
+		return a.number < b.number
+	}
+
 	var victim net.Conn
 	for conn, c := range cs.open {
-		v := cs.open[victim]
-		if !c.busy && (v == nil || cmp.Or(count[c.address]-count[v.address], cmp.Compare(v.number, c.number)) > 0) {
+		if c.busy {
+			continue
+		}
+		if victim == nil || closesBefore(c, cs.open[victim]) {
 			victim = conn
 		}
 	}
 	delete(cs.open, victim)
-	if secure, ok := victim.(*tls.Conn); ok { // its own Close writes, and may wait
+
+	// Closing a TLS connection writes an alert, which may block, so close the underlying connection.
+	if secure, ok := victim.(*tls.Conn); ok {
 		victim = secure.NetConn()
 	}
 	_ = victim.Close()
@@ -64,23 +78,25 @@ func (cs *connections) closeOne() {
 func (cs *connections) onState(conn net.Conn, state http.ConnState) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	if state == http.StateClosed {
 		delete(cs.open, conn)
 	}
 }
 
-// setBusy says whether the connection of a request must stay open.
+// setBusy sets whether the connection of a request must stay open.
 func (cs *connections) setBusy(r *http.Request, busy bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	if c, ok := r.Context().Value(connectionKey{}).(*connection); ok {
 		c.busy = busy
 	}
 }
 
-// addressOf returns the IP address in host:port. For IPv6 that is its /64, which one machine can have to itself.
+// addressOf returns the IP address in host:port. For IPv6 it returns the /64 prefix, because one machine can own all of it.
 func addressOf(remote string) string {
-	withPort, _ := netip.ParseAddrPort(remote) // a TCP connection has one
+	withPort, _ := netip.ParseAddrPort(remote) // The address of a TCP connection always parses.
 	ip := withPort.Addr().Unmap()
 	if ip.Is6() {
 		return netip.PrefixFrom(ip, 64).Masked().String()

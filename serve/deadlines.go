@@ -12,10 +12,16 @@ import (
 
 // The limits of a request.
 const (
-	maxBody, bodyTime       = 1 << 20, time.Minute
-	maxUpload, transferTime = jobs.MaxFileSize + maxBody, time.Hour // the time also holds for every response
-	stallTime               = 20 * time.Second                      // for the next byte of a body, or writeSize bytes of a response
-	writeSize               = 64 << 10
+	maxBody   = 1 << 20                    // bytes in an ordinary body
+	maxUpload = jobs.MaxFileSize + maxBody // bytes in the body of an upload
+
+	bodyTime     = time.Minute // the time to receive an ordinary body
+	transferTime = time.Hour   // the time to receive an upload, or to send a response
+
+	// A connection has stalled if it takes longer than stallTime to deliver the next byte of a body, or to accept
+	// writeSize bytes of a response.
+	stallTime = 20 * time.Second
+	writeSize = 64 << 10
 )
 
 // limitBody limits the size of a request's body, and the time in which it must come.
@@ -26,6 +32,7 @@ func limitBody(w http.ResponseWriter, r *http.Request) {
 		size = maxUpload
 		timeout = transferTime
 	}
+
 	if r.ContentLength != 0 {
 		body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), end: time.Now().Add(timeout)}
 		body.extend()
@@ -34,8 +41,11 @@ func limitBody(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, size)
 }
 
-// nextDeadline returns when a connection has stalled, but at the latest end. Setting it fails only if the connection has ended.
-func nextDeadline(end time.Time) time.Time { return time.Now().Add(min(stallTime, time.Until(end))) }
+// nextDeadline returns the deadline for the next read or write, which is never after end. Callers ignore the error
+// of setting it, which occurs only if the connection is closed.
+func nextDeadline(end time.Time) time.Time {
+	return time.Now().Add(min(stallTime, time.Until(end)))
+}
 
 // timedBody is a body that must neither stall nor miss its deadline.
 type timedBody struct {
@@ -44,7 +54,7 @@ type timedBody struct {
 	end     time.Time
 }
 
-// Read implements io.Reader. At the body's end the server removes the deadline.
+// Read implements io.Reader. At the end of the body, net/http removes the deadline.
 func (b *timedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err == nil {
@@ -59,10 +69,10 @@ func (b *timedBody) extend() { _ = b.control.SetReadDeadline(nextDeadline(b.end)
 type timedWriter struct {
 	http.ResponseWriter
 	end    time.Time
-	status int // 0: nothing is written yet
+	status int // 0 until something is written
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (w *timedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // WriteHeader implements http.ResponseWriter.
@@ -74,6 +84,7 @@ func (w *timedWriter) WriteHeader(status int) {
 // Write implements io.Writer.
 func (w *timedWriter) Write(p []byte) (written int, err error) {
 	w.status = cmp.Or(w.status, http.StatusOK)
+
 	for part := range slices.Chunk(p, writeSize) {
 		w.extend()
 		n, err := w.ResponseWriter.Write(part)

@@ -23,19 +23,24 @@ const defaultPage = 20
 
 func fileObject(f jobs.File) object {
 	return object{
-		"id": f.ID, "object": "file", "bytes": f.Bytes, "created_at": f.Created.Unix(), "filename": f.Name, "purpose": f.Purpose(),
-		"status": "processed",
+		"id":         f.ID,
+		"object":     "file",
+		"bytes":      f.Bytes,
+		"created_at": f.Created.Unix(),
+		"filename":   f.Name,
+		"purpose":    f.Purpose(),
+		"status":     "processed",
 	}
 }
 
 func (s *Server) upload(r *http.Request) (any, error) {
-	f, err := s.jobs.Upload(r)
+	f, err := s.jobs.Files.Upload(r)
 	return fileObject(f), err
 }
 
 func (s *Server) listFiles(r *http.Request) (any, error) {
 	var all []object
-	for _, f := range s.jobs.Files() {
+	for _, f := range s.jobs.Files.List() {
 		if cmp.Or(r.URL.Query().Get("purpose"), jobs.Purpose) == jobs.Purpose {
 			all = append(all, fileObject(f))
 		}
@@ -44,7 +49,7 @@ func (s *Server) listFiles(r *http.Request) (any, error) {
 }
 
 func (s *Server) getFile(r *http.Request) (any, error) {
-	f, content, err := s.jobs.OpenFile(r.PathValue("id"))
+	f, content, err := s.jobs.Results.OpenFile(r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
@@ -52,18 +57,26 @@ func (s *Server) getFile(r *http.Request) (any, error) {
 }
 
 func (s *Server) fileContent(w http.ResponseWriter, r *http.Request) error {
-	f, content, err := s.jobs.OpenFile(r.PathValue("id"))
+	f, content, err := s.jobs.Results.OpenFile(r.PathValue("id"))
 	if err != nil {
 		return err
 	}
 	defer content.Close()
-	w.Header().Set("Content-Type", "application/octet-stream") // a browser must not show it as one of our pages
+
+	// A browser must not render the file as one of the server's pages.
+	w.Header().Set("Content-Type", "application/octet-stream")
 	http.ServeContent(w, r, "", f.Created, content)
 	return nil
 }
 
 func (s *Server) deleteFile(r *http.Request) (any, error) {
-	return object{"id": r.PathValue("id"), "object": "file", "deleted": true}, s.jobs.DeleteFile(r.PathValue("id"))
+	id := r.PathValue("id")
+	return deletedObject("file", id), s.jobs.Queue.DeleteFile(id)
+}
+
+// deletedObject returns the response to a successful deletion.
+func deletedObject(kind, id string) object {
+	return object{"id": id, "object": kind, "deleted": true}
 }
 
 // openAIStatus has OpenAI's name for each state of a job.
@@ -83,20 +96,43 @@ var openAIStatus = map[job.State]string{
 
 func jobObject(j jobs.Job) object {
 	h := cmp.Or(j.Chosen, new(j.Asked()))
+	seed := carillon.Recipe{}.Spec().Seed
+	if j.Seed != nil {
+		seed = *j.Seed
+	}
+
 	o := object{
-		"id": j.ID, "object": "fine_tuning.job", "organization_id": "carillon", "model": j.Model, "status": openAIStatus[j.State],
-		"created_at": j.Created.Unix(), "finished_at": nil, "estimated_finish": nil, "fine_tuned_model": nil, "error": nil,
-		"training_file": j.TrainingFile, "validation_file": orNull(j.ValidationFile),
-		"result_files": []string{}, "integrations": []string{},
-		"hyperparameters": h, "method": j.MethodWith(*h),
-		"seed": *cmp.Or(j.Seed, new(carillon.Recipe{}.Spec().Seed)), "user_provided_suffix": orNull(j.Suffix), "metadata": j.Metadata,
-		"trained_tokens": orNull(j.Tokens),
+		"id":                   j.ID,
+		"object":               "fine_tuning.job",
+		"organization_id":      "carillon",
+		"model":                j.Model,
+		"status":               openAIStatus[j.State],
+		"created_at":           j.Created.Unix(),
+		"finished_at":          nil,
+		"estimated_finish":     nil,
+		"fine_tuned_model":     nil,
+		"error":                nil,
+		"training_file":        j.TrainingFile,
+		"validation_file":      orNull(j.ValidationFile),
+		"result_files":         []string{},
+		"integrations":         []string{},
+		"hyperparameters":      h,
+		"method":               j.MethodWith(*h),
+		"seed":                 seed,
+		"user_provided_suffix": orNull(j.Suffix),
+		"metadata":             j.Metadata,
+		"trained_tokens":       orNull(j.Tokens),
 		"carillon": object{
-			"keys": j.Carillon, "adapter_sha256": orNull(j.AdapterSHA256), "created_by": orNull(j.Key),
-			"headline": j.Result.Headline, "scores": j.Result.Scores, "warnings": append([]string{}, j.Result.Warnings...),
-			"downloads": append([]string{}, j.Result.Downloads...),
+			"keys":           j.Carillon,
+			"adapter_sha256": orNull(j.AdapterSHA256),
+			"created_by":     orNull(j.Key),
+			"headline":       j.Result.Headline,
+			"scores":         j.Result.Scores,
+			"warnings":       append([]string{}, j.Result.Warnings...),
+			"downloads":      append([]string{}, j.Result.Downloads...),
 		},
 	}
+
 	if j.IsFinal() {
 		o["finished_at"] = j.Finished.Unix()
 	}
@@ -123,25 +159,31 @@ func (s *Server) createJob(r *http.Request) (any, error) {
 	if err := decode(r, &request); err != nil {
 		return nil, err
 	}
-	j, err := s.jobs.Create(r.Context(), request)
+
+	j, err := s.jobs.Queue.Create(r.Context(), request)
 	return jobObject(j), err
 }
 
 func (s *Server) listJobs(r *http.Request) (any, error) {
 	var all []object
-	for _, j := range s.jobs.Jobs() {
-		if hasMetadata(j, r) {
+	for _, j := range s.jobs.Queue.List() {
+		if matchesMetadata(j, r) {
 			all = append(all, jobObject(j))
 		}
 	}
 	return pageOf(r, all, defaultPage, "metadata")
 }
 
-// hasMetadata reports whether a job has all that a request names as metadata[KEY]=VALUE; with metadata=null, none.
-func hasMetadata(j jobs.Job, r *http.Request) bool {
+// matchesMetadata reports whether a job passes all of a request's filters of the form metadata[KEY]=VALUE. The filter
+// metadata=null selects the jobs without metadata.
+func matchesMetadata(j jobs.Job, r *http.Request) bool {
 	for name, values := range r.URL.Query() {
+		if name == "metadata" && len(j.Metadata) > 0 {
+			return false
+		}
+
 		key, isKey := strings.CutPrefix(name, "metadata[")
-		if isKey && j.Metadata[strings.TrimSuffix(key, "]")] != values[0] || name == "metadata" && len(j.Metadata) > 0 {
+		if isKey && j.Metadata[strings.TrimSuffix(key, "]")] != values[0] {
 			return false
 		}
 	}
@@ -149,23 +191,24 @@ func hasMetadata(j jobs.Job, r *http.Request) bool {
 }
 
 func (s *Server) getJob(r *http.Request) (any, error) {
-	j, err := s.jobs.Job(r.PathValue("id"))
+	j, err := s.jobs.Queue.Get(r.PathValue("id"))
 	return jobObject(j), err
 }
 
 func (s *Server) changeJob(verb string) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		j, err := s.jobs.Change(r.Context(), r.PathValue("id"), verb)
+		j, err := s.jobs.Queue.Change(r.Context(), r.PathValue("id"), verb)
 		return jobObject(j), err
 	}
 }
 
 func (s *Server) deleteJob(r *http.Request) (any, error) {
-	return object{"id": r.PathValue("id"), "object": "fine_tuning.job", "deleted": true}, s.jobs.Delete(r.Context(), r.PathValue("id"))
+	id := r.PathValue("id")
+	return deletedObject("fine_tuning.job", id), s.jobs.Queue.Delete(r.Context(), id)
 }
 
 func (s *Server) download(w http.ResponseWriter, r *http.Request) error {
-	return s.jobs.Download(r.Context(), r.PathValue("id"), r.PathValue("kind"), func(name string) io.Writer {
+	return s.jobs.Results.Download(r.Context(), r.PathValue("id"), r.PathValue("kind"), func(name string) io.Writer {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 		return w
@@ -173,22 +216,30 @@ func (s *Server) download(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) listEvents(r *http.Request) (any, error) {
-	events, err := s.jobs.Events(r.PathValue("id"))
+	events, err := s.jobs.Queue.Events(r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]object, len(events))
 	for i, e := range events {
 		all[i] = object{
-			"id": fmt.Sprintf("ftevent-%s-%d", strings.TrimPrefix(r.PathValue("id"), "ftjob-"), i+1), "object": "fine_tuning.job.event",
-			"created_at": e.Time.Unix(), "level": e.Level, "message": e.Message, "type": "message", "data": object{},
+			"id":         fmt.Sprintf("ftevent-%s-%d", strings.TrimPrefix(r.PathValue("id"), "ftjob-"), i+1),
+			"object":     "fine_tuning.job.event",
+			"created_at": e.Time.Unix(),
+			"level":      e.Level,
+			"message":    e.Message,
+			"type":       "message",
+			"data":       object{},
 		}
 		if e.Step != nil {
 			data := metricsObject(*e.Step)
 			data["total_steps"] = e.Steps
-			all[i]["type"], all[i]["data"] = "metrics", data
+			all[i]["type"] = "metrics"
+			all[i]["data"] = data
 		}
 	}
+
 	return pageOf(r, all, defaultPage)
 }
 
@@ -200,22 +251,29 @@ func metricsObject(m train.Metrics) object {
 		}
 		return o
 	}
+
 	return object{"step": m.Step, "train_loss": orNull(m.Loss), "full_valid_loss": m.EvalLoss}
 }
 
 func (s *Server) listCheckpoints(r *http.Request) (any, error) {
 	id := r.PathValue("id")
-	saved, err := s.jobs.Checkpoints(r.Context(), id)
+	saved, err := s.jobs.Results.Checkpoints(r.Context(), id)
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]object, len(saved))
 	for i, c := range saved {
 		all[i] = object{
-			"id": fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step), "object": "fine_tuning.job.checkpoint",
-			"created_at": c.Created.Unix(), "fine_tuning_job_id": id, "fine_tuned_model_checkpoint": c.Model,
-			"step_number": c.Metrics.Step, "metrics": metricsObject(c.Metrics),
+			"id":                          fmt.Sprintf("ftckpt-%s-%d", strings.TrimPrefix(id, "ftjob-"), c.Metrics.Step),
+			"object":                      "fine_tuning.job.checkpoint",
+			"created_at":                  c.Created.Unix(),
+			"fine_tuning_job_id":          id,
+			"fine_tuned_model_checkpoint": c.Model,
+			"step_number":                 c.Metrics.Step,
+			"metrics":                     metricsObject(c.Metrics),
 		}
 	}
+
 	return pageOf(r, all, defaultPage)
 }

@@ -17,14 +17,18 @@ import (
 
 // ids returns the ids of a list, page by page.
 func (s *testServer) ids(path string) (all []string) {
-	for after, more := "", true; more; {
+	after := ""
+	for {
 		page := s.ok("GET "+path+"?limit=2&after="+after, "")
 		for _, item := range page.at("data").([]any) {
 			all = append(all, item.(object)["id"].(string))
 		}
-		after, more = page.string("last_id"), page.at("has_more") == true
+
+		if page.at("has_more") != true {
+			return all
+		}
+		after = page.string("last_id")
 	}
-	return all
 }
 
 func (s *testServer) answer(model string) string {
@@ -37,6 +41,7 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
+
 	// With max_loss_increase, the checkpoint of an evaluated step is never skipped.
 	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"},
 		"carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none",
@@ -44,6 +49,7 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 		"method": {"type": "supervised", "supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
 	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "batch_size=4",
 		"val_set_size=4", "eval_steps=2", "max_loss_increase=1000")
+
 	j := s.until(path, "succeeded")
 	model := j.string("fine_tuned_model")
 	if j.at("carillon.adapter_sha256") != want.AdapterSHA256 || !strings.HasPrefix(model, "ft:tiny:carillon:mine:") ||
@@ -53,22 +59,26 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	if got := must(carillon.OpenRun(s.jobs.RunDir(j.string("id")))).Identity; got != want.Identity {
 		t.Errorf("the job's identity is %s, and that of the same settings through the API %s", got, want.Identity)
 	}
+
 	events := s.ok("GET "+path+"/events?limit=100", "")
 	if n := len(events.at("data").([]any)); n < 8 || len(s.ids(path+"/events")) != n ||
 		!strings.Contains(events.string("data.0.message"), model) || strings.Contains(events.text, s.config.Dir) {
 		t.Errorf("events, of which the pages have %d: %s", len(s.ids(path+"/events")), events.text)
 	}
+
 	saved := s.ok("GET "+path+"/checkpoints", "")
 	answer := predicted(t, want.Path(""), 5, "q 1")[0].string("answer")
 	if s.answer(model) != answer || s.answer(saved.string("data.0.fine_tuned_model_checkpoint")) != answer ||
 		saved.at("data.1.metrics.train_loss") == nil {
 		t.Errorf("the model or its last checkpoint does not answer %q: %s", answer, saved.text)
 	}
+
 	losses := "/v1/files/" + j.string("result_files.0")
 	if text := s.ok("GET "+losses+"/content", "").text; strings.Count(text, "\n") != int(want.Steps)+1 ||
 		s.ok("GET "+losses, "").at("purpose") != "fine-tune-results" {
 		t.Errorf("want a line for each of %d steps: %s", want.Steps, text)
 	}
+
 	if s.ok("GET "+jobsPath+"?metadata[team]=a", "").at("data.0") == nil ||
 		s.ok("GET "+jobsPath+"?metadata[team]=b", "").at("data.0") != nil {
 		t.Error("metadata does not choose the jobs")
@@ -76,8 +86,9 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 
 	s.stop()
 	s = startWith(t, s.config)
-	further := s.until(s.create(model, chats, `"carillon": {"chat_template": "chatml", "max_steps": 1, "watch": "none"}`),
-		"succeeded").string("fine_tuned_model")
+	path = s.create(model, chats, `"carillon": {"chat_template": "chatml", "max_steps": 1, "watch": "none"}`)
+	further := s.until(path, "succeeded").string("fine_tuned_model")
+
 	s.refuses(s.do("DELETE /v1/models/tiny", ""), 403, "the operator's")
 	s.ok("DELETE /v1/models/"+model, "")
 	s.refuses(s.do("GET /v1/models/"+model, ""), 404, "no model")
@@ -97,12 +108,14 @@ func TestAReinforcementJobGivesTheAdapterOfTrain(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
+
 	records := strings.Repeat(`{"prompt": "q", "letters": ["a", "b", "c", "d", "e", "f", "g", "h"]}`+"\n", 8)
 	grader := withGrader(`{"type": "multi", "calculate_output": "2 * has", "graders": {"has":
 		{"type": "string_check", "operation": "ilike", "input": "{{ sample.output_text }}", "reference": "{{item.letters}}"}}}`)
 	path := s.create("tiny", records, grader+`, "carillon": {"max_steps": 2, "lanes": 1, "max_completion_length": 6, "watch": "none"}`)
 	want := trainRun(t, base, records, "max_steps=2", "lanes=1", "max_completion_length=6",
 		"graders=[{type: contains, field: letters, ignore_case: true, weight: 2, name: has}]")
+
 	if j := s.until(path, "succeeded"); j.at("carillon.adapter_sha256") != want.AdapterSHA256 ||
 		j.at("method.reinforcement.grader.type") != "multi" {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
@@ -117,9 +130,11 @@ func TestAMultiplierMultipliesTheRateThatWouldBeChosen(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
+
 	path := s.create("tiny", answers, `"hyperparameters": {"learning_rate_multiplier": 2}, "carillon": {"max_steps": 3, "watch": "none"}`)
 	usual := must(trainRun(t, base, answers, short).Settings()).Spec()
 	want := trainRun(t, base, answers, short, fmt.Sprint("learning_rate=", 2*usual.LearningRate))
+
 	if j := s.until(path, "succeeded"); j.at("carillon.adapter_sha256") != want.AdapterSHA256 {
 		t.Errorf("%s, want the hash %s", j.text, want.AdapterSHA256)
 	}
@@ -130,16 +145,21 @@ func TestPausesAndRestartsChangeNoBit(t *testing.T) {
 	t.Parallel()
 	base := newBase(t)
 	s := start(t, base)
+
 	const keys = `"carillon": {"max_steps": 300, "lanes": 1, "watch": "none"}`
 	path := s.create("tiny", answers, keys)
 	next := s.create("tiny", answers, keys)
+
 	s.ok("POST "+next+"/cancel", "")
 	s.refuses(s.do("POST "+next+"/resume", ""), 409, "it is cancelled")
+
 	s.untilEvent(path, "training loss")
 	s.ok("POST "+path+"/pause", "")
 	s.refuses(s.do("DELETE /v1/files/"+s.until(path, "paused").string("training_file"), ""), 409, "still needs file")
+
 	s.ok("POST "+path+"/resume", "")
 	s.until(path, "running")
+
 	s.stop()
 	s = startWith(t, s.config)
 	want := trainRun(t, base, answers, "max_steps=300", "lanes=1").AdapterSHA256
@@ -153,6 +173,7 @@ func TestABadFileFailsItsJobAndNotTheNext(t *testing.T) {
 	s := start(t, newBase(t))
 	bad := s.create("tiny", answers+"{oops\n", `"seed": 1`)
 	good := s.create("tiny", classes, `"carillon": {"max_steps": 1, "dataset": {"input": "text", "output": "label"}}`)
+
 	if j := s.until(bad, "failed"); j.at("error.code") != "invalid_input" || !strings.Contains(j.string("error.message"), " upload:25") {
 		t.Errorf("%s, want the file's name and the line", j.text)
 	}
@@ -165,6 +186,7 @@ func TestAFileThatTakesTooMuchMemoryFailsItsJob(t *testing.T) {
 	s := startWith(t, Config{Models: []carillon.NamedModel{newBase(t)}, JobMemory: 200e6})
 	file := s.sendFile("POST /v1/files", "a.csv", "fine-tune", strings.Repeat(",", 20e6)).string("id")
 	path := jobsPath + "/" + s.ok("POST "+jobsPath, `{"model": "tiny", "training_file": %q}`, file).string("id")
+
 	for _, text := range []string{s.until(path, "failed").string("error.message"), s.ok("GET /new?file="+file, "").text} {
 		if !strings.Contains(text, "MB of memory, which is the limit") {
 			t.Error(text)
@@ -176,9 +198,10 @@ func TestTheBaseOfAnAdapterCannotBeDeleted(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
-	whole := s.until(s.create("tiny", answers, `"carillon": {"method": "full", "max_steps": 1, "watch": "none"}`), "succeeded").string(
-		"fine_tuned_model")
+	path := s.create("tiny", answers, `"carillon": {"method": "full", "max_steps": 1, "watch": "none"}`)
+	whole := s.until(path, "succeeded").string("fine_tuned_model")
 	adapter := s.until(s.create(whole, answers, `"carillon": {"max_steps": 1, "watch": "none"}`), "succeeded").string("fine_tuned_model")
+
 	s.refuses(s.do("DELETE /v1/models/"+whole, ""), 409, "is the base of "+adapter)
 	s.ok("DELETE /v1/models/"+adapter, "")
 	s.ok("DELETE /v1/models/"+whole, "")
@@ -188,6 +211,7 @@ func TestAStalledUploadIsEnded(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
+
 	body, sender := io.Pipe()
 	defer sender.Close()
 	r := s.request("POST /v1/files", "")
@@ -210,6 +234,7 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
 	file := s.uploaded(answers)
+
 	for params, want := range map[string]string{
 		`"method": {"type": "reinforcement"}`:                              "expected a grader",
 		`"method": {"type": "dpo", "supervised": {"hyperparameters": {}}}`: "another type",
@@ -243,6 +268,7 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 	} {
 		s.refuses(s.do("POST "+jobsPath, fmt.Sprintf(`{"model": "tiny", "training_file": %q, %s}`, file, params)), 400, want)
 	}
+
 	if jobs := s.ids(jobsPath); jobs != nil {
 		t.Errorf("refused requests have left jobs: %v", jobs)
 	}
@@ -251,9 +277,11 @@ func TestWhatAJobCannotHonourIsRefused(t *testing.T) {
 func TestFiles(t *testing.T) {
 	t.Parallel()
 	s := start(t, newBase(t))
+
 	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "batch", answers), 400, "expected fine-tune")
 	s.refuses(s.sendFile("POST /v1/files", "a.jsonl", "fine-tune", ""), 400, "empty")
 	s.refuses(s.sendFile("POST /v1/files", strings.Repeat("a", 256), "fine-tune", "a"), 400, "at most 255")
+
 	var ids []string
 	for _, name := range []string{"../../keys.json", "..", `c:\a b*[1].csv`, strings.Repeat("語", 85)} {
 		ids = slices.Insert(ids, 0, s.sendFile("POST /v1/files", name, "fine-tune", name).string("id"))
@@ -261,10 +289,12 @@ func TestFiles(t *testing.T) {
 			t.Errorf("%q has become %q", name, got)
 		}
 	}
+
 	s.ok("DELETE /v1/files/"+ids[0], "")
 	if next := s.ok("GET /v1/files?after="+ids[0], ""); next.at("data.0.id") != ids[1] {
 		t.Errorf("after a deleted file: %s", next.text)
 	}
+
 	s.stop()
 	s = startWith(t, s.config)
 	if got := s.ids("/v1/files"); !slices.Equal(got, ids[1:]) ||
@@ -273,7 +303,7 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// A new key of recipes that takes any text may name a file. Then its mark must refuse it; else it belongs into this list.
+// A new recipe key that takes a string could name a file. The server must refuse it, unless it is listed in areNoPaths.
 func TestNoKeyNamesAPath(t *testing.T) {
 	t.Parallel()
 	const areNoPaths = "split_by baseline balance_by source_prefix init_sha256 metric_for_best_model device_kind"

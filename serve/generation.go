@@ -22,13 +22,13 @@ import (
 // (https://platform.openai.com/docs/api-reference/chat/create).
 type sampling struct {
 	Model             string            `json:"model"`
-	MaxTokens         *float64          `json:"max_tokens"` // some clients write 16.0
+	MaxTokens         *float64          `json:"max_tokens"` // a float, because some clients write 16.0
 	MaxCompletion     *float64          `json:"max_completion_tokens"`
 	MaxOutput         *float64          `json:"max_output_tokens"`
 	Temperature       float64           `json:"temperature"` // 0 by default, as for predict
 	TopP              *float64          `json:"top_p"`
-	TopK              int               `json:"top_k"`              // as in vLLM
-	RepetitionPenalty float64           `json:"repetition_penalty"` // likewise
+	TopK              int               `json:"top_k"`              // an extension of vLLM
+	RepetitionPenalty float64           `json:"repetition_penalty"` // an extension of vLLM
 	Seed              *int64            `json:"seed"`
 	Stop              oneOrMany[string] `json:"stop"`
 	Stream            bool              `json:"stream"`
@@ -44,10 +44,10 @@ const (
 	maxStopLength  = 1 << 10 // bytes
 	maxChoices     = 256     // prompts times n
 	maxTopLogprobs = 20
-	maxLogprobs    = 1 << 17 // in a response, with the alternatives
+	maxLogprobs    = 1 << 17 // log-probabilities in a response, including the top tokens
 )
 
-// tokenLimit returns max_tokens under any of its names, or -1 if there is none. That is also how llama.cpp's clients say so.
+// tokenLimit returns max_tokens under any of its names. It returns -1 for no limit, which llama.cpp's clients also send.
 func (p sampling) tokenLimit() (int, error) {
 	n := cmp.Or(p.MaxCompletion, p.MaxOutput, p.MaxTokens, new(-1.0))
 	if p.MaxTokens != nil && *p.MaxTokens != *n {
@@ -59,44 +59,62 @@ func (p sampling) tokenLimit() (int, error) {
 	return int(min(*n, math.MaxInt32)), nil
 }
 
-// config returns the configuration of a request whose answers run until the model ends them, up to the operator's limit.
+// config returns the request's generation settings. limit is the operator's maximum number of new tokens.
 func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 	n, err := p.tokenLimit()
-	switch {
-	case err != nil:
+	if err != nil {
 		return c, err
-	case n == 0:
+	}
+	if n == 0 {
 		return c, httperr.Invalid("max_tokens", "0; expected 1 or more")
-	case len(p.Stop) > maxStops || slices.ContainsFunc(p.Stop, func(s string) bool { return s == "" || len(s) > maxStopLength }):
+	}
+
+	hasBadStop := slices.ContainsFunc(p.Stop, func(s string) bool { return s == "" || len(s) > maxStopLength })
+	if len(p.Stop) > maxStops || hasBadStop {
 		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
-	case n > 0:
+	}
+
+	if n > 0 {
 		limit = min(n, limit)
 	}
 	c.UpTo = limit
 	c.StopStrings = p.Stop
 	c.Temperature = p.Temperature
 	c.RepetitionPenalty = p.RepetitionPenalty
-	c.Seed = uint64(*cmp.Or(p.Seed, new(int64(rng.HashName(rand.Text())))))
-	if c.Temperature != 0 { // else they change nothing
-		c.TopK, c.TopP = max(0, p.TopK), *cmp.Or(p.TopP, new(1.0))
-		if c.TopP == 0 { // the smallest set of tokens
+
+	c.Seed = rng.HashName(rand.Text())
+	if p.Seed != nil {
+		c.Seed = uint64(*p.Seed)
+	}
+
+	// Greedy decoding ignores top_k and top_p.
+	if c.Temperature != 0 {
+		c.TopK = max(0, p.TopK)
+		c.TopP = 1
+		if p.TopP != nil {
+			c.TopP = *p.TopP
+		}
+
+		// A top_p of 0 keeps only the most likely token.
+		if c.TopP == 0 {
 			c.TopK = 1
 		}
 	}
+
 	return c, job.BadInput(c.Check())
 }
 
 // answerFunc computes one choice.
 type answerFunc func(ctx context.Context, m *predict.Model, choice int, c carillon.GenerationConfig) (predict.Reply, error)
 
-// generation is the work for a request: choices, one after the other.
+// generation describes the choices that a request asks for. They are computed one after the other.
 type generation struct {
 	model   string
 	config  carillon.GenerationConfig
 	choices int
 	answer  answerFunc
 
-	// These return the events of a stream. Without onEnd nothing is streamed.
+	// These functions return the events of a stream. If onEnd is nil, nothing is streamed.
 	onText      func(choice int, text string) []object
 	onReasoning func(choice int, text string) []object // may be nil
 	onEnd       func(choice int, r predict.Reply) []object
@@ -117,6 +135,7 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 	if err := g.check(); err != nil {
 		return nil, err
 	}
+
 	err = s.models.Use(r.Context(), g.model, func(ctx context.Context, m *predict.Model) error {
 		logprobs := 0
 		for i := range g.choices {
@@ -128,19 +147,23 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 			if g.onReasoning != nil {
 				config.OnReasoning = func(_ int, text string) { out.send(ctx, g.onReasoning(i, text)...) }
 			}
+
 			reply, err := g.answer(ctx, m, i, config)
-			if err == nil {
-				err = timeslice.Yield(ctx)
-			}
 			if err != nil {
 				return err
 			}
+			if err := timeslice.Yield(ctx); err != nil {
+				return err
+			}
+
 			logprobs += len(reply.Logprobs) * (1 + config.TopLogprobs)
 			if logprobs > maxLogprobs {
 				return httperr.Invalid("logprobs", "the response would have more than %d: send fewer prompts at once", maxLogprobs)
 			}
+
 			s.monitor.tokens.WithLabelValues("prompt").Add(float64(reply.PromptTokens))
 			s.monitor.tokens.WithLabelValues("generated").Add(float64(reply.Tokens))
+
 			replies = append(replies, reply)
 			if g.onEnd != nil {
 				out.send(ctx, g.onEnd(i, reply)...)
@@ -151,32 +174,38 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 	return replies, err
 }
 
+// streamBuffer is the number of events by which the model may get ahead of the client.
+const streamBuffer = 16
+
 // stream writes server-sent events in a goroutine of its own, so that a slow reader does not keep the device.
 type stream struct {
 	w       http.ResponseWriter
-	events  chan []byte // nil before the first one
-	written chan struct{}
+	events  chan []byte   // nil until the first event is sent
+	written chan struct{} // closed when all events are written
 }
 
-// send queues events. One with a field type also has that as its name, as in the Responses API.
+// send queues events. If an event has a field "type", that is also its name, as in the Responses API.
 func (s *stream) send(ctx context.Context, events ...object) {
 	for _, e := range events {
 		var text []byte
 		if name, ok := e["type"]; ok {
 			text = fmt.Appendf(text, "event: %s\n", name)
 		}
-		data, _ := json.Marshal(e) // its numbers are finite
+
+		data, _ := json.Marshal(e) // Encoding cannot fail, because all numbers are finite.
 		s.sendText(ctx, fmt.Appendf(text, "data: %s\n\n", data))
 	}
 }
 
+// sendText queues an encoded event. If the buffer is full, it releases the device while it waits.
 func (s *stream) sendText(ctx context.Context, text []byte) {
 	if s.events == nil {
 		s.w.Header().Set("Content-Type", "text/event-stream")
-		s.events = make(chan []byte, 16)
+		s.events = make(chan []byte, streamBuffer)
 		s.written = make(chan struct{})
 		go s.write()
 	}
+
 	select {
 	case s.events <- text:
 	default:
@@ -184,7 +213,7 @@ func (s *stream) sendText(ctx context.Context, text []byte) {
 	}
 }
 
-// write ignores errors, because the server then ends the request's context.
+// write sends the queued events to the client. It ignores errors, because net/http then cancels the request's context.
 func (s *stream) write() {
 	defer close(s.written)
 	for text := range s.events {
@@ -193,7 +222,7 @@ func (s *stream) write() {
 	}
 }
 
-// streaming returns a handler that may write to a stream. An error after the first event becomes the last one.
+// streaming returns a handler that may write to a stream. Once the stream has begun, an error is sent as its last event.
 func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
 	return func(w http.ResponseWriter, r *http.Request) (err error) {
 		out := &stream{w: w}
@@ -201,6 +230,7 @@ func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
 			if out.events == nil {
 				return
 			}
+
 			if err != nil {
 				out.send(r.Context(), errorObject(s.forClient(r, err)))
 				err = nil
@@ -208,6 +238,7 @@ func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
 			close(out.events)
 			<-out.written
 		}()
+
 		return handle(out, r)
 	}
 }

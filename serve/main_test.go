@@ -26,7 +26,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	spill.OnHeap = 1 << 20 // so that a small file reaches the limit of what a job may spill
+	spill.OnHeap = 1 << 20 // A small file must be able to reach a job's limit for spilling.
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	testtool.Overlap(4)
@@ -51,7 +51,7 @@ func newBase(t testing.TB) carillon.NamedModel {
 	return carillon.NamedModel{Name: "tiny", Path: dir}
 }
 
-// lines returns 24 records, in whose format %[1]d is a number and %[2]s one of two words.
+// lines returns 24 records. In format, %[1]d stands for the record's number, and %[2]s for "up" or "down".
 func lines(format string) string {
 	var text strings.Builder
 	for i := range 24 {
@@ -71,9 +71,11 @@ var (
 func trainRun(t *testing.T, base carillon.NamedModel, data string, set ...string) *carillon.Run {
 	dir := t.TempDir()
 	must(0, os.WriteFile(filepath.Join(dir, "data.jsonl"), []byte(data), 0o644))
+
 	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q}]\nmethod: lora\nwatch: none\noutput_dir: %q\n",
 		base.Path, filepath.Join(dir, "data.jsonl"), filepath.Join(dir, "run"))
 	recipe := must(must(recipe.Parse("r.yaml", []byte(text))).With(set...))
+
 	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
 }
 
@@ -92,7 +94,9 @@ func start(t testing.TB, models ...carillon.NamedModel) *testServer {
 }
 
 func startWith(t testing.TB, c Config) *testServer {
-	c.Listen, c.Dir = cmp.Or(c.Listen, "127.0.0.1:0"), cmp.Or(c.Dir, t.TempDir())
+	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
+	c.Dir = cmp.Or(c.Dir, t.TempDir())
+
 	var mu sync.Mutex
 	var lines string
 	env := env
@@ -106,10 +110,12 @@ func startWith(t testing.TB, c Config) *testServer {
 		defer mu.Unlock()
 		return lines
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	s := must(Listen(ctx, env, c))
 	done := make(chan error)
 	go func() { done <- s.Serve(ctx) }()
+
 	stop := sync.OnceFunc(func() {
 		cancel()
 		if err := testtool.Receive(t, done); err != nil {
@@ -117,6 +123,7 @@ func startWith(t testing.TB, c Config) *testServer {
 		}
 	})
 	t.Cleanup(stop)
+
 	return &testServer{Server: s, t: t, log: log, stop: stop, client: &http.Client{Timeout: testtool.Limit(t)}, url: s.URL()}
 }
 
@@ -147,8 +154,8 @@ func (r response) string(path string) string { return fmt.Sprint(r.at(path)) }
 func (s *testServer) request(route, body string) *http.Request {
 	method, path, _ := strings.Cut(route, " ")
 	r := must(http.NewRequestWithContext(s.t.Context(), method, s.url+path, strings.NewReader(body)))
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if s.key != "" { // as curl does
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // This is curl's default.
+	if s.key != "" {
 		r.Header.Set("Authorization", "Bearer "+s.key)
 	}
 	return r
@@ -162,7 +169,7 @@ func (s *testServer) send(r *http.Request) response {
 
 func (s *testServer) do(route, body string) response { return s.send(s.request(route, body)) }
 
-// ok is do for a request that must succeed. Its body has the form of fmt.Sprintf.
+// ok sends a request that must succeed. It formats the body with fmt.Sprintf.
 func (s *testServer) ok(route, format string, args ...any) response {
 	s.t.Helper()
 	r := s.do(route, fmt.Sprintf(format, args...))
@@ -186,12 +193,13 @@ func (s *testServer) sendFile(route, name, purpose, content string) response {
 	must(io.WriteString(must(form.CreateFormFile("file", name)), content))
 	must(0, form.WriteField("purpose", purpose))
 	must(0, form.Close())
+
 	r := s.request(route, body.String())
 	r.Header.Set("Content-Type", form.FormDataContentType())
 	return s.send(r)
 }
 
-// uploaded returns the id of a new file, with the name that OpenAI's client gives to bytes.
+// uploaded uploads a file, and returns its id. The file has the name that OpenAI's client uses for raw bytes.
 func (s *testServer) uploaded(content string) string {
 	return s.sendFile("POST /v1/files", "upload", "fine-tune", content).string("id")
 }
@@ -204,11 +212,12 @@ func (s *testServer) create(model, data, params string) string {
 	return jobsPath + "/" + s.ok("POST "+jobsPath, `{"model": %q, "training_file": %q, %s}`, model, s.uploaded(data), params).string("id")
 }
 
-// until waits until a job has a status, and returns it.
+// until waits until a job has a status, and returns the job.
 func (s *testServer) until(path, status string) (j response) {
 	s.t.Helper()
 	testtool.Until(s.t, "a job that is "+status, func() bool {
-		if j = s.ok("GET "+path, ""); j.at("status") != status && j.at("finished_at") != nil {
+		j = s.ok("GET "+path, "")
+		if j.at("status") != status && j.at("finished_at") != nil {
 			s.t.Fatalf("want %s: %s", status, j.text)
 		}
 		return j.at("status") == status

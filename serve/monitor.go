@@ -21,7 +21,7 @@ import (
 	"carillon/serve/keys"
 )
 
-// monitor is what the operator sees of the requests: log lines, and Prometheus metrics.
+// monitor reports requests to the operator, in log lines and Prometheus metrics.
 type monitor struct {
 	env      carillon.Env
 	metrics  http.Handler
@@ -29,7 +29,9 @@ type monitor struct {
 	seconds  *prometheus.HistogramVec
 	tokens   *prometheus.CounterVec
 
-	withKey, withoutKey refusalLog // so that strangers cannot hide what a key does
+	// The logs have separate limits, so that a flood of requests without a key cannot hide the refusals of a key.
+	withKey    refusalLog
+	withoutKey refusalLog
 }
 
 // refusalLog keeps a flood of refused requests from filling the disk.
@@ -40,24 +42,34 @@ type refusalLog struct {
 
 func newMonitor(env carillon.Env, queue *jobs.Queue) *monitor {
 	const linesPerSecond, burst = 2, 200
+
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	with := promauto.With(registry)
+	factory := promauto.With(registry)
+
 	for _, state := range job.States {
-		with.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "carillon_server_jobs", Help: "Fine-tuning jobs.", ConstLabels: prometheus.Labels{"state": string(state)},
-		}, func() float64 { return float64(queue.Count(state)) })
+		options := prometheus.GaugeOpts{
+			Name:        "carillon_server_jobs",
+			Help:        "Fine-tuning jobs.",
+			ConstLabels: prometheus.Labels{"state": string(state)},
+		}
+		factory.NewGaugeFunc(options, func() float64 { return float64(queue.Count(state)) })
 	}
+
+	requests := prometheus.CounterOpts{Name: "carillon_server_requests_total", Help: "Answered requests."}
+	tokens := prometheus.CounterOpts{Name: "carillon_server_tokens_total", Help: "Tokens of completions."}
+	seconds := prometheus.HistogramOpts{
+		Name:    "carillon_server_request_seconds",
+		Help:    "Time of a request.",
+		Buckets: prometheus.ExponentialBuckets(0.01, 4, 9),
+	}
+
 	return &monitor{
-		env:     env,
-		metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
-		requests: with.NewCounterVec(prometheus.CounterOpts{Name: "carillon_server_requests_total", Help: "Answered requests."},
-			[]string{"route", "status"}),
-		seconds: with.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "carillon_server_request_seconds", Help: "Time of a request.", Buckets: prometheus.ExponentialBuckets(0.01, 4, 9),
-		}, []string{"route"}),
-		tokens: with.NewCounterVec(prometheus.CounterOpts{Name: "carillon_server_tokens_total", Help: "Tokens of completions."},
-			[]string{"kind"}),
+		env:        env,
+		metrics:    promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
+		requests:   factory.NewCounterVec(requests, []string{"route", "status"}),
+		seconds:    factory.NewHistogramVec(seconds, []string{"route"}),
+		tokens:     factory.NewCounterVec(tokens, []string{"kind"}),
 		withKey:    refusalLog{limit: rate.NewLimiter(linesPerSecond, burst)},
 		withoutKey: refusalLog{limit: rate.NewLimiter(linesPerSecond, burst)},
 	}
@@ -80,10 +92,12 @@ func (m *monitor) logRefusal(r *http.Request, e httperr.Error) {
 	if key != "" {
 		log = &m.withKey
 	}
+
 	if !log.limit.Allow() {
 		log.skipped.Add(1)
 		return
 	}
+
 	line := fmt.Sprintf("refused %.100q from %s, %s: %d %s",
 		r.Method+" "+r.URL.Path, addressOf(r.RemoteAddr), keys.Describe(key), e.Status, e.Code)
 	if n := log.skipped.Swap(0); n > 0 {
@@ -92,7 +106,7 @@ func (m *monitor) logRefusal(r *http.Request, e httperr.Error) {
 	m.env.Note(line)
 }
 
-// httpLog takes the lines of net/http, such as one for each failed TLS handshake, which any stranger can cause.
+// httpLog receives the error log of net/http. It limits the lines about failed TLS handshakes, which anyone can cause.
 type httpLog struct {
 	env   carillon.Env
 	limit *rate.Limiter

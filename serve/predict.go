@@ -35,7 +35,8 @@ func (s *Server) getModel(r *http.Request) (any, error) {
 }
 
 func (s *Server) deleteModel(r *http.Request) (any, error) {
-	return object{"id": r.PathValue("id"), "object": "model", "deleted": true}, s.jobs.DeleteModel(r.Context(), r.PathValue("id"))
+	id := r.PathValue("id")
+	return deletedObject("model", id), s.jobs.Queue.DeleteModel(r.Context(), id)
 }
 
 // maxInputs is how many texts a request may have. LangChain sends up to 1,000.
@@ -63,12 +64,14 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		}
 		return nil, err
 	}
+
 	if f := request.Format; f != "" && f != "float" && f != "base64" {
 		return nil, httperr.Invalid("encoding_format", "%.40q; expected float or base64", f)
 	}
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
 	}
+
 	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
 		vectors, tokens, err := m.Embedder().EmbedWithPrompt(ctx, request.PromptName, request.Input...)
 		var data []object
@@ -79,27 +82,32 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 			}
 			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
 		}
+
 		answer = object{
-			"object": "list", "model": request.Model, "data": data, "usage": object{"prompt_tokens": tokens, "total_tokens": tokens},
+			"object": "list",
+			"model":  request.Model,
+			"data":   data,
+			"usage":  object{"prompt_tokens": tokens, "total_tokens": tokens},
 		}
 		return err
 	})
 	return answer, err
 }
 
-// encodeVector returns a vector in float32, or its bytes, which JSON writes in base64.
+// encodeVector converts a vector to float32. For the format base64 it returns the bytes, which JSON encodes that way.
 func encodeVector(v []float64, format string) any {
 	short := make([]float32, len(v))
 	for i, x := range v {
 		short[i] = float32(x)
 	}
+
 	if format == "base64" {
 		return floatbytes.Of(short)
 	}
 	return short
 }
 
-// predict answers with what carillon predict prints as JSON, for texts or records.
+// predict returns the predictions for texts or records, in the JSON format of "carillon predict".
 func (s *Server) predict(r *http.Request) (answer any, err error) {
 	var request struct {
 		Model     string                     `json:"model"`
@@ -112,6 +120,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 	if err := checkInputs(len(request.Input)); err != nil {
 		return nil, err
 	}
+
 	var lines bytes.Buffer
 	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
 		inputs, err := inputsOf(m, request.Input)
@@ -123,12 +132,14 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 				return err
 			}
 		}
+
 		all, err := m.PredictInputs(ctx, inputs, carillon.PredictOptions{})
 		if err != nil {
 			return err
 		}
 		return m.Table(inputs, all).WriteJSON(&lines)
 	})
+
 	var data []json.RawMessage
 	for line := range bytes.Lines(lines.Bytes()) {
 		data = append(data, line)
@@ -141,6 +152,7 @@ func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error)
 	texts := make([]string, len(items))
 	rows := make([]records.Record, len(items))
 	areTexts := items[0][0] == '"'
+
 	for i, item := range items {
 		var err error
 		rows[i].From = fmt.Sprint("input ", i+1)
@@ -154,6 +166,7 @@ func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error)
 				i+1, item)
 		}
 	}
+
 	if areTexts {
 		return schema.Texts(texts...), nil
 	}

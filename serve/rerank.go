@@ -29,24 +29,27 @@ func (s *Server) rerank(r *http.Request) (any, error) {
 		TopN            int      `json:"top_n"`
 		ReturnDocuments bool     `json:"return_documents"`
 	}
-	err := decode(r, &request)
+	if err := decode(r, &request); err != nil {
+		return nil, err
+	}
+
 	n := len(request.Documents)
 	switch {
-	case err != nil:
-		return nil, err
 	case n < 1 || n > maxInputs:
 		return nil, httperr.Invalid("documents", "%d texts; expected 1 to %d", n, maxInputs)
 	case request.TopN < 0:
 		return nil, httperr.Invalid("top_n", "%d; expected a number of documents", request.TopN)
 	}
+
 	var scores []carillon.Prediction
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) (err error) {
+	err := s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) (err error) {
 		scores, err = m.Rerank(ctx, request.Query, request.Documents...)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	results := make([]ranked, n)
 	for i, p := range scores {
 		results[i] = ranked{Index: i, Score: 1 / (1 + strictmath.Exp(-p.Value)), Truncated: p.TextTruncated}
@@ -54,6 +57,10 @@ func (s *Server) rerank(r *http.Request) (any, error) {
 			results[i].Document = object{"text": request.Documents[i]}
 		}
 	}
+
 	slices.SortStableFunc(results, func(a, b ranked) int { return cmp.Compare(scores[b.Index].Value, scores[a.Index].Value) })
-	return object{"model": request.Model, "results": results[:min(n, cmp.Or(request.TopN, n))]}, nil
+	if request.TopN > 0 {
+		results = results[:min(n, request.TopN)]
+	}
+	return object{"model": request.Model, "results": results}, nil
 }

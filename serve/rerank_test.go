@@ -23,6 +23,7 @@ func adapterFor(t *testing.T, task tasks.Task, input string) carillon.NamedModel
 		Objective: job.Objective{TaskType: task},
 		Tuning:    job.Tuning{Method: "ia3", IA3: &job.IA3{}},
 	}))
+
 	metadata := fmt.Sprintf(`{"version": 1, "base_sha256": "%x", "task_type": %q, %s}`,
 		must(model.HashDir(base, model.Options{})), task, input)
 	must(0, os.WriteFile(filepath.Join(dir, "carillon.json"), []byte(metadata), 0o644))
@@ -34,6 +35,7 @@ func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 	s := start(t, adapterFor(t, tasks.Reranker, `"field_text": "q", "field_text2": "d"`))
 	const request = `{"model": "reranker", "query": "a", "documents": ["b", "c", "d", "e"], "top_n": 3, "return_documents": true}`
 	answer := s.ok("POST /v1/rerank", request)
+
 	last := 1.0
 	for i := range 3 {
 		at := fmt.Sprint("results.", i)
@@ -45,6 +47,7 @@ func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 		}
 		last = got
 	}
+
 	if n := len(answer.at("results").([]any)); n != 3 {
 		t.Errorf("%d results, want 3", n)
 	}
@@ -54,14 +57,17 @@ func TestRerankOrdersByTheScoresOfPredict(t *testing.T) {
 func TestATunedEmbeddingCanBeShortened(t *testing.T) {
 	t.Parallel()
 	s := start(t, adapterFor(t, tasks.Embedding, `"min_dimensions": 2`))
+
 	const request = `{"model": "embedding", "input": "a", "dimensions": %d}`
 	full := s.ok("POST /v1/embeddings", request, 16).at("data.0.embedding").([]any)
 	short := s.ok("POST /v1/embeddings", request, 2).at("data.0.embedding").([]any)
+
 	x := full[0].(float64)
 	y := full[1].(float64)
 	if len(short) != 2 || math.Abs(short[0].(float64)-x/math.Hypot(x, y)) > 1e-5 {
 		t.Errorf("%v is shortened to %v", full, short)
 	}
+
 	s.refuses(s.do("POST /v1/embeddings", fmt.Sprintf(request, 1)), 400, "trained for 2 to 16")
 	s.refuses(s.do("POST /v1/rerank", `{"model": "embedding", "query": "a", "documents": ["b"]}`), 400, "expected a reranker")
 }

@@ -12,7 +12,7 @@ func TestAResponsesOutputIsAValidInput(t *testing.T) {
 	reply.Text = "42"
 	reply.Reasoning = "6 times 7"
 
-	output, err := json.Marshal(new(responseForm).response(&reply)["output"])
+	output, err := json.Marshal(new(responseFormatter).response(&reply)["output"])
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"maps"
@@ -12,14 +11,15 @@ import (
 	"carillon/predict"
 )
 
-// responseRequest is https://platform.openai.com/docs/api-reference/responses/create, for text only. Nothing is stored.
+// responseRequest is a request of the Responses API (https://platform.openai.com/docs/api-reference/responses/create).
+// Only text is supported, and responses are not stored.
 type responseRequest struct {
 	sampling
 	Input        responseInput `json:"input"`
 	Instructions content       `json:"instructions"`
 }
 
-// responseInput is messages, or the text of the user's only one.
+// responseInput is decoded from a list of messages, or from the text of a single user message.
 type responseInput []message
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -58,30 +58,39 @@ func (s *Server) respond(out *stream, r *http.Request) error {
 	if request.Instructions != "" {
 		request.Input = slices.Insert(request.Input, 0, message{Role: "system", Content: request.Instructions})
 	}
-	conversation, err1 := conversationOf(request.Input, nil)
-	config, err2 := request.config(s.config.MaxNewTokens)
-	if err := cmp.Or(err1, err2); err != nil {
+
+	conversation, err := conversationOf(request.Input, nil)
+	if err != nil {
 		return err
 	}
-	form := &responseForm{request: request, id: rand.Text(), created: time.Now().Unix()}
+	config, err := request.config(s.config.MaxNewTokens)
+	if err != nil {
+		return err
+	}
+
+	formatter := &responseFormatter{request: request, id: rand.Text(), created: time.Now().Unix()}
 	g := generation{model: request.Model, config: config, choices: 1, answer: replyTo(conversation)}
 	if request.Stream {
-		g.onText = form.onText
-		g.onEnd = form.onEnd
+		g.onText = formatter.onText
+		g.onEnd = formatter.onEnd
 	}
+
 	replies, err := s.generate(r, out, g)
-	if err != nil || request.Stream {
+	if err != nil {
 		return err
 	}
-	return writeJSON(out.w, http.StatusOK, form.response(&replies[0]))
+	if request.Stream {
+		return nil
+	}
+	return writeJSON(out.w, http.StatusOK, formatter.response(&replies[0]))
 }
 
-// responseForm writes a response, and its events. A reply is nil until it is complete.
-type responseForm struct {
+// responseFormatter formats a response and its events. Its methods take a nil reply while the response is in progress.
+type responseFormatter struct {
 	request responseRequest
 	id      string
 	created int64
-	events  int // so far
+	events  int // the number of events so far
 }
 
 func statusOf(r *predict.Reply) string {
@@ -98,7 +107,7 @@ func outputText(text string) object {
 	return object{"type": "output_text", "text": text, "annotations": []object{}}
 }
 
-func (f *responseForm) item(r *predict.Reply) object {
+func (f *responseFormatter) item(r *predict.Reply) object {
 	item := object{"id": "msg_" + f.id, "type": "message", "role": "assistant", "status": statusOf(r), "content": []object{}}
 	if r != nil {
 		item["content"] = []object{outputText(r.Text)}
@@ -106,49 +115,66 @@ func (f *responseForm) item(r *predict.Reply) object {
 	return item
 }
 
-func (f *responseForm) response(r *predict.Reply) object {
+func (f *responseFormatter) response(r *predict.Reply) object {
 	o := object{
-		"id": "resp_" + f.id, "object": "response", "created_at": f.created, "model": f.request.Model, "status": statusOf(r),
-		"output": []object{}, "error": nil, "incomplete_details": nil, "instructions": orNull(f.request.Instructions),
-		"tools": []object{}, "tool_choice": "auto", "parallel_tool_calls": true, "store": false,
-		"temperature": f.request.Temperature, "top_p": f.request.TopP, "metadata": object{},
+		"id":                  "resp_" + f.id,
+		"object":              "response",
+		"created_at":          f.created,
+		"model":               f.request.Model,
+		"status":              statusOf(r),
+		"output":              []object{},
+		"error":               nil,
+		"incomplete_details":  nil,
+		"instructions":        orNull(f.request.Instructions),
+		"tools":               []object{},
+		"tool_choice":         "auto",
+		"parallel_tool_calls": true,
+		"store":               false,
+		"temperature":         f.request.Temperature,
+		"top_p":               f.request.TopP,
+		"metadata":            object{},
 	}
 	if r == nil {
 		return o
 	}
 
 	output := []object{f.item(r)}
-	if r.Reasoning != "" { // It comes last, because a stream has announced the message as the first item.
+	if r.Reasoning != "" {
+		// The reasoning comes last, because a stream has announced the message as the first item.
 		content := []object{{"type": "reasoning_text", "text": r.Reasoning}}
 		output = append(output, object{"id": "rs_" + f.id, "type": "reasoning", "summary": []object{}, "content": content})
 	}
 
 	o["output"] = output
 	o["usage"] = object{
-		"input_tokens": r.PromptTokens, "output_tokens": r.Tokens, "total_tokens": r.PromptTokens + r.Tokens,
-		"input_tokens_details": object{"cached_tokens": 0, "cache_write_tokens": 0}, "output_tokens_details": object{"reasoning_tokens": 0},
+		"input_tokens":          r.PromptTokens,
+		"output_tokens":         r.Tokens,
+		"total_tokens":          r.PromptTokens + r.Tokens,
+		"input_tokens_details":  object{"cached_tokens": 0, "cache_write_tokens": 0},
+		"output_tokens_details": object{"reasoning_tokens": 0},
 	}
 	if r.Cut {
 		o["incomplete_details"] = object{"reason": "max_output_tokens"}
 	}
 	if r.PromptCut {
-		o["text_cut"] = true // as in /v1/predict
+		o["text_cut"] = true // /v1/predict has the same field.
 	}
 	return o
 }
 
-func (f *responseForm) event(name string, fields object) object {
+func (f *responseFormatter) event(name string, fields object) object {
 	e := object{"type": "response." + name, "sequence_number": f.events}
 	if fields["response"] == nil {
 		maps.Copy(e, object{"item_id": "msg_" + f.id, "output_index": 0, "content_index": 0})
 	}
 	maps.Copy(e, fields)
+
 	f.events++
 	return e
 }
 
-// opening returns the first events, once.
-func (f *responseForm) opening() []object {
+// opening returns the events that begin a stream, or nil if the stream has begun.
+func (f *responseFormatter) opening() []object {
 	if f.events > 0 {
 		return nil
 	}
@@ -160,11 +186,11 @@ func (f *responseForm) opening() []object {
 	}
 }
 
-func (f *responseForm) onText(_ int, text string) []object {
+func (f *responseFormatter) onText(_ int, text string) []object {
 	return append(f.opening(), f.event("output_text.delta", object{"delta": text, "logprobs": []object{}}))
 }
 
-func (f *responseForm) onEnd(_ int, r predict.Reply) []object {
+func (f *responseFormatter) onEnd(_ int, r predict.Reply) []object {
 	return append(f.opening(),
 		f.event("output_text.done", object{"text": r.Text, "logprobs": []object{}}),
 		f.event("content_part.done", object{"part": outputText(r.Text)}),

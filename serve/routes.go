@@ -18,7 +18,7 @@ import (
 // handler answers a request. If it returns an error after it has written, the connection is aborted.
 type handler func(http.ResponseWriter, *http.Request) error
 
-// route is something that a client can ask for.
+// route is a URL pattern with its handler, and the role that a key needs for it.
 type route struct {
 	pattern string
 	role    keys.Role
@@ -60,7 +60,7 @@ func (s *Server) routes() []route {
 		{"GET /{$}", keys.Look, s.pages.Runs},
 		{"GET /page.js", keys.Look, s.pages.Script},
 		{"GET /runs/{id}", keys.Look, s.pages.Run},
-		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // it has examples of the data
+		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes the data.
 		{"GET /runs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /runs/{id}", keys.Train, s.pages.Change},
 		{"GET /compare", keys.Look, s.pages.Compare},
@@ -74,7 +74,7 @@ func (s *Server) routes() []route {
 	}
 }
 
-// The numbers of requests at a time. One client gets half of them: see quota.Slots.
+// These are the limits of concurrent requests. One client gets at most half of each: see quota.Slots.
 const (
 	maxRequests      = 256
 	maxModelRequests = 32
@@ -86,50 +86,72 @@ func (s *Server) handler() http.Handler {
 	for _, rt := range append(s.routes(), route{pattern: "/", role: keys.Look, handle: unknownRoute}) {
 		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w.(*timedWriter), r, rt) })
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.handling.RLock()
 		defer s.handling.RUnlock()
-		timed := &timedWriter{ResponseWriter: w, end: time.Now().Add(max(transferTime, s.config.RequestTimeout+stallTime))}
-		defer timed.extend() // for what is still buffered
+
+		timeout := max(transferTime, s.config.RequestTimeout+stallTime)
+		timed := &timedWriter{ResponseWriter: w, end: time.Now().Add(timeout)}
+
+		// net/http flushes its buffer after the handler returns, which needs a new deadline.
+		defer timed.extend()
+
 		limitBody(w, r)
 		setSafeHeaders(w.Header())
 		if s.access.allowOrigin(w.Header(), r) {
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
+
 		mux.ServeHTTP(timed, r)
 	})
 }
 
+// serveRoute checks a request's key, calls the route's handler, and reports any error to the client.
 func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
-	defer func(began time.Time) { s.monitor.observe(rt.pattern, w.status, began) }(time.Now())
+	began := time.Now()
+	defer func() { s.monitor.observe(rt.pattern, w.status, began) }()
+
 	key, err := s.access.admit(r, rt.role)
 	client := addressOf(r.RemoteAddr)
 	if key.Name != "" {
 		client = keys.Describe(key.Name)
 	}
 	r = r.WithContext(quota.WithClient(keys.With(r.Context(), key), client))
+
 	switch {
-	case err != nil || rt.role == keys.Anyone: // a stranger takes no slot, and the server does not wait for its body
-		w.Header().Set("Connection", "close")
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
-		if err == nil {
-			err = rt.handle(w, r)
-		}
+	case err != nil:
+		closeAfterResponse(w)
+	case rt.role == keys.Anyone:
+		closeAfterResponse(w)
+		err = rt.handle(w, r)
 	default:
 		err = s.handleAdmitted(w, r, rt.handle)
 	}
-	if err != nil && w.status != 0 {
+	if err == nil {
+		return
+	}
+
+	// If the response has begun, abort the connection, so that the client does not take it for complete.
+	if w.status != 0 {
 		if r.Context().Err() == nil {
 			s.env.Emit(run.Warning{Text: fmt.Sprintf("%s: the response is incomplete: %v", r.Pattern, err)})
 		}
-		panic(http.ErrAbortHandler) // so that the client does not take a part for the whole
+		panic(http.ErrAbortHandler)
 	}
-	if err != nil {
-		s.writeError(w, r, err)
-	}
+
+	s.writeError(w, r, err)
 }
 
+// closeAfterResponse keeps an unauthorized client from holding its connection. The server waits at most a second for
+// the request's body.
+func closeAfterResponse(w http.ResponseWriter) {
+	w.Header().Set("Connection", "close")
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
+}
+
+// handleAdmitted calls a handler while the request holds a slot, and its connection is protected from being closed.
 func (s *Server) handleAdmitted(w http.ResponseWriter, r *http.Request, handle handler) error {
 	free, err := s.requests.Take(r.Context())
 	if err != nil {
@@ -137,13 +159,14 @@ func (s *Server) handleAdmitted(w http.ResponseWriter, r *http.Request, handle h
 		return err
 	}
 	defer free()
+
 	s.connections.setBusy(r, true)
 	defer s.connections.setBusy(r, false)
 	return handle(w, r)
 }
 
-// queued returns a handler that has one of the slots for models, from reading its request to writing its response, and that
-// ends after Config.RequestTimeout.
+// queued returns a handler that holds one of the slots for model requests, from reading the request to writing the
+// response. The request times out after Config.RequestTimeout.
 func (s *Server) queued(handle handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		free, err := s.modelRequests.Take(r.Context())
@@ -151,6 +174,7 @@ func (s *Server) queued(handle handler) handler {
 			return err
 		}
 		defer free()
+
 		ctx, cancel := context.WithTimeout(r.Context(), s.config.RequestTimeout)
 		defer cancel()
 		return handle(w, r.WithContext(ctx))
@@ -161,7 +185,7 @@ func unknownRoute(_ http.ResponseWriter, r *http.Request) error {
 	return httperr.New(http.StatusNotFound, "unknown_url", "this server has no %s %.200s", r.Method, r.URL.Path)
 }
 
-// asJSON returns a handler that answers with a value.
+// asJSON returns a handler that sends the result of answer as JSON.
 func asJSON(answer func(*http.Request) (any, error)) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		value, err := answer(r)
@@ -174,15 +198,17 @@ func asJSON(answer func(*http.Request) (any, error)) handler {
 
 func writeJSON(w http.ResponseWriter, status int, value any) error {
 	text, err := json.Marshal(value)
-	if err == nil {
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(status)
-		_, _ = w.Write(append(text, '\n')) // the client is gone if this fails
+	if err != nil {
+		return err
 	}
-	return err
+
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_, _ = w.Write(append(text, '\n')) // A write fails only if the client is gone.
+	return nil
 }
 
-// writeError answers with an error: the API with an object, and else with a page.
+// writeError sends an error as a JSON object on the API's routes, and as a page on all others.
 func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := s.forClient(r, err)
 	switch e.Status {
@@ -191,31 +217,36 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusTooManyRequests:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusConflict:
-		w.Header().Set("X-Should-Retry", "false") // OpenAI's clients would
+		// OpenAI's clients retry a conflict by default.
+		w.Header().Set("X-Should-Retry", "false")
 	}
+
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
-		_ = writeJSON(w, e.Status, errorObject(e)) // it is only strings
+		_ = writeJSON(w, e.Status, errorObject(e)) // Encoding strings cannot fail.
 	} else {
 		s.pages.Error(w, r, e)
 	}
 }
 
-// forClient returns an error as a client gets it, and tells the operator.
+// forClient logs an error for the operator, and returns the version of it that the client may see.
 func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		err = httperr.New(http.StatusRequestTimeout, "timeout",
 			"the request has taken more than %v, which is the limit", s.config.RequestTimeout)
-	case r.Context().Err() != nil: // the client may still listen
+	case r.Context().Err() != nil:
+		// The client may still be listening.
 		err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
 	}
+
 	e := httperr.Of(err)
 	if e.Status == http.StatusInternalServerError {
 		s.env.Emit(run.Warning{Text: fmt.Sprintf("%s, %s: %v", r.Pattern, keys.Describe(keys.In(r.Context()).Name), err)})
 	} else {
 		s.monitor.logRefusal(r, e)
 	}
-	e.Message = s.jobs.WithoutPaths(e.Message)
+
+	e.Message = s.jobs.Redactor.WithoutPaths(e.Message)
 	return e
 }
 
@@ -232,7 +263,8 @@ func errorObject(e httperr.Error) object {
 
 // orNull returns nil for a zero value.
 func orNull[T comparable](value T) any {
-	if value == *new(T) {
+	var zero T
+	if value == zero {
 		return nil
 	}
 	return value

@@ -1,19 +1,13 @@
 // Package serve is an HTTP server for trained models, with OpenAI's API for inference and fine-tuning, and a web UI
 // (docs/guides/serving.md).
 //
-// # How
+// routes.go lists every route with the role that it needs. The handlers only translate requests and responses:
+// serve/models opens the models, serve/internal/jobs trains them, and serve/internal/page renders the web UI.
+// The operator chooses the models, and controls access with API keys.
 //
-// routes.go has every route, with the role that it needs. The handlers only translate: package serve/models opens the models, serve/internal/jobs
-// trains, and both do that through the root package. Package serve/internal/page has the pages.
-//
-// # Failure
-//
-// A refused request changes nothing, and gets an error object as at OpenAI. What a client sends is bounded, and so is every queue.
-// Clients share the connections, the queues and the device, so that none can starve the others (package quota).
-//
-// # Who decides
-//
-// The operator: which models there are, and with keys who may do what (access.go).
+// A refused request changes nothing, and gets an error object as at OpenAI. The size of requests and the length of
+// every queue are limited. Connections, queues and the device are divided among the clients, so that no client can
+// starve the others.
 package serve
 
 import (
@@ -52,20 +46,25 @@ import (
 
 // Config describes a server.
 type Config struct {
-	Listen      string                // host:port
-	Dir         string                // for uploads, jobs and keys
-	Models      []carillon.NamedModel // that are served and can be fine-tuned, besides the base models of runs among them
-	Cluster     *client.Client        // nil: jobs run on this machine
-	Certificate *tls.Certificate      // nil: plain HTTP, only on loopback
+	Listen string // host:port
+	Dir    string // the directory for uploads, jobs and keys
 
-	AllowedOrigins []string // of web pages that may use the API, such as http://localhost:3000
+	// Models are served, and can be fine-tuned. For a run, the same holds for its base model.
+	Models []carillon.NamedModel
+
+	Cluster     *client.Client   // nil if jobs run on this machine
+	Certificate *tls.Certificate // nil for plain HTTP, which is allowed only on loopback
+
+	AllowedOrigins []string // origins of web pages that may use the API, such as http://localhost:3000
 	AllowedHosts   []string // names besides localhost under which a server without keys answers
 
-	// These limits have a default for 0.
-	MaxPromptTokens, MaxNewTokens int
-	RequestTimeout                time.Duration // for a model's answer, and for a preview
-	JobMemory                     int64         // bytes of a job on this machine; by default, 60 % of its memory
-	JobDisk, UploadDisk           int64         // bytes of a job's files, and of all uploads; by default, a quarter of the disk each
+	// A limit of 0 selects the default.
+	MaxPromptTokens int
+	MaxNewTokens    int
+	RequestTimeout  time.Duration // the time limit for a model's answer, and for a preview
+	JobMemory       int64         // bytes of memory for a job; by default, 60 % of the machine's memory
+	JobDisk         int64         // bytes for the files of a job; by default, a quarter of the disk
+	UploadDisk      int64         // bytes for all uploads; by default, a quarter of the disk
 }
 
 // The defaults of Config. The memory for a prompt grows with the square of its length.
@@ -84,13 +83,13 @@ func (c *Config) setDefaults() {
 	c.UploadDisk = cmp.Or(c.UploadDisk, diskspace.Total(c.Dir)/4, math.MaxInt64)
 }
 
-// Errors of Listen, for errors.Is. A server on another address than loopback needs both.
+// Listen wraps these errors if the address is not on loopback, and the server lacks a certificate or an API key.
 var (
 	ErrNeedsTLS = errors.New("needs a certificate")
 	ErrNeedsKey = errors.New("needs an API key")
 )
 
-// Server is a server that listens.
+// Server serves models and trains jobs. Create it with Listen.
 type Server struct {
 	env      carillon.Env
 	listener net.Listener
@@ -100,12 +99,13 @@ type Server struct {
 	access   *access
 	monitor  *monitor
 	models   *models.Catalog
-	jobs     *jobs.Queue
+	jobs     *jobs.Service
 	pages    *page.Pages
 
-	connections             connections
-	requests, modelRequests *quota.Slots
-	handling                sync.RWMutex // each request holds it for reading
+	connections   connections
+	requests      *quota.Slots
+	modelRequests *quota.Slots
+	handling      sync.RWMutex // read-locked by each request, so that Serve can wait for them
 }
 
 // Listen checks the configuration, fetches the models, and opens the port. Call Serve next.
@@ -114,13 +114,19 @@ func Listen(ctx context.Context, env carillon.Env, c Config) (s *Server, err err
 		return nil, err
 	}
 	c.setDefaults()
+
 	s = &Server{
-		env: env, config: c, lock: flock.New(filepath.Join(c.Dir, "lock")), connections: connections{open: map[net.Conn]*connection{}},
-		requests: quota.NewSlots("requests", maxRequests), modelRequests: quota.NewSlots("requests for models", maxModelRequests),
+		env:           env,
+		config:        c,
+		lock:          flock.New(filepath.Join(c.Dir, "lock")),
+		connections:   connections{open: map[net.Conn]*connection{}},
+		requests:      quota.NewSlots("requests", maxRequests),
+		modelRequests: quota.NewSlots("requests for models", maxModelRequests),
 	}
 	if s.access, err = newAccess(c); err != nil {
 		return nil, err
 	}
+
 	if err := s.listen(c); err != nil {
 		return nil, err
 	}
@@ -130,25 +136,34 @@ func Listen(ctx context.Context, env carillon.Env, c Config) (s *Server, err err
 	return s, nil
 }
 
+// listen opens the port. An address that is not on loopback requires a certificate and a key.
 func (s *Server) listen(c Config) error {
 	address, err := net.ResolveTCPAddr("tcp", c.Listen)
 	if err != nil {
 		return job.BadInput(fmt.Errorf("%w; expected host:port, such as 127.0.0.1:8000", err))
 	}
-	all, err := s.access.keys.List()
 	s.access.loopback = address.IP.IsLoopback()
-	switch {
-	case err != nil:
+
+	all, err := s.access.keys.List()
+	if err != nil {
 		return err
-	case !s.access.loopback && c.Certificate == nil:
-		return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w", c.Listen, ErrNeedsTLS))
-	case !s.access.loopback && !slices.ContainsFunc(all, func(k keys.Key) bool { return !k.Revoked }):
-		return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w, and %s has none", c.Listen, ErrNeedsKey, c.Dir))
 	}
+	hasKey := slices.ContainsFunc(all, func(k keys.Key) bool { return !k.Revoked })
+
+	if !s.access.loopback {
+		if c.Certificate == nil {
+			return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w", c.Listen, ErrNeedsTLS))
+		}
+		if !hasKey {
+			return job.BadInput(fmt.Errorf("%s is not on loopback, so the server %w, and %s has none", c.Listen, ErrNeedsKey, c.Dir))
+		}
+	}
+
 	l, err := net.ListenTCP("tcp", address)
 	if err != nil {
 		return err
 	}
+
 	s.listener = l
 	s.scheme = "http"
 	if c.Certificate != nil {
@@ -158,6 +173,7 @@ func (s *Server) listen(c Config) error {
 	return nil
 }
 
+// open locks the server's directory, locates the models, and reads the earlier files and jobs.
 func (s *Server) open(ctx context.Context, c Config) error {
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
@@ -169,21 +185,30 @@ func (s *Server) open(ctx context.Context, c Config) error {
 	if !locked {
 		return job.BadInput(fmt.Errorf("another server is using %s; give each server its own folder", c.Dir))
 	}
+
 	if s.models, err = models.New(ctx, s.env, c.Models, c.MaxPromptTokens); err != nil {
 		return err
 	}
 	s.jobs, err = jobs.Open(jobs.Config{
-		Dir: c.Dir, Env: s.env, Models: s.models, Cluster: c.Cluster,
-		JobMemory: c.JobMemory, JobDisk: c.JobDisk, UploadDisk: c.UploadDisk, PreviewTimeout: c.RequestTimeout,
+		Dir:            c.Dir,
+		Env:            s.env,
+		Models:         s.models,
+		Cluster:        c.Cluster,
+		JobMemory:      c.JobMemory,
+		JobDisk:        c.JobDisk,
+		UploadDisk:     c.UploadDisk,
+		PreviewTimeout: c.RequestTimeout,
 	})
 	if err != nil {
 		return err
 	}
-	s.pages, s.monitor = page.New(s.jobs), newMonitor(s.env, s.jobs)
+
+	s.pages = page.New(s.jobs)
+	s.monitor = newMonitor(s.env, s.jobs.Queue)
 	return nil
 }
 
-// URL returns the server's address, with the machine's name if it listens on all. That of the API has /v1 after it.
+// URL returns the server's address, with the host name if it listens on all interfaces. The API is under /v1.
 func (s *Server) URL() string {
 	address := s.listener.Addr().(*net.TCPAddr)
 	if host, err := os.Hostname(); err == nil && address.IP.IsUnspecified() {
@@ -196,13 +221,21 @@ func (s *Server) URL() string {
 func (s *Server) Serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	web := &http.Server{
-		Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx }, ErrorLog: log.New(httpLog{env: s.env, limit: rate.NewLimiter(1, 20)}, "", 0),
-		WriteTimeout: stallTime, ConnContext: s.connections.add, ConnState: s.connections.onState,
+		Handler:           s.handler(),
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    64 << 10,
+		BaseContext:       func(net.Listener) context.Context { return ctx },
+		ErrorLog:          log.New(httpLog{env: s.env, limit: rate.NewLimiter(1, 20)}, "", 0),
+		WriteTimeout:      stallTime,
+		ConnContext:       s.connections.add,
+		ConnState:         s.connections.onState,
 	}
-	defer context.AfterFunc(ctx, func() { _ = web.Close() })() // Serve has its errors
+	stopClosing := context.AfterFunc(ctx, func() { _ = web.Close() })
+	defer stopClosing()
+
 	g.Go(func() error {
-		s.jobs.Work(ctx)
+		s.jobs.Worker.Run(ctx)
 		return nil
 	})
 	g.Go(func() error {
@@ -212,7 +245,9 @@ func (s *Server) Serve(ctx context.Context) error {
 		return nil
 	})
 	err := g.Wait()
-	s.handling.Lock() // the requests end, because their connections are closed
+
+	// Wait for the remaining requests, which end because their connections are closed.
+	s.handling.Lock()
 	defer s.handling.Unlock()
 	return errors.Join(err, s.models.Close(), s.lock.Close())
 }

@@ -1,5 +1,5 @@
-// Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits, so a plain SHA-256 is enough.
-// The file is read for each request, so a change takes effect immediately.
+// Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits, so a
+// plain SHA-256 is enough. The file is read for each request, so a change takes effect immediately.
 package keys
 
 import (
@@ -26,27 +26,38 @@ type Role string
 
 // The roles.
 const (
-	Anyone Role = ""      // of a route that needs no key
-	Look   Role = "look"  // view runs and jobs, and query models
-	Train  Role = "train" // also upload, read and delete files, and start and end its own jobs
-	Admin  Role = "admin" // also change and delete the jobs of other keys
+	Anyone Role = ""      // marks a route that needs no key
+	Look   Role = "look"  // may view runs and jobs, and query models
+	Train  Role = "train" // may also upload, read and delete files, and start and end its own jobs
+	Admin  Role = "admin" // may also change and delete the jobs of other keys
 )
 
 // Allows reports whether a role includes another. The empty role allows nothing.
 func (r Role) Allows(needed Role) bool {
-	return r == Admin || r == Train && needed != Admin || r == Look && needed == Look
+	switch r {
+	case Admin:
+		return true
+	case Train:
+		return needed != Admin
+	case Look:
+		return needed == Look
+	default:
+		return false
+	}
 }
 
-// Key describes a key.
+// Key is the stored record of an API key.
 type Key struct {
 	Name    string    `json:"name"`
 	Role    Role      `json:"role"`
 	SHA256  string    `json:"sha256"`
 	Created time.Time `json:"created"`
-	Revoked bool      `json:"revoked,omitempty"` // it stays in the file, so that a server does not become open with its last key
+
+	// A revoked key stays in the file, so that revoking the last key does not open the server to everyone.
+	Revoked bool `json:"revoked,omitempty"`
 }
 
-// File is the keys of the server whose folder it names.
+// File is the key file in a server's directory.
 type File struct{ Dir string }
 
 func (f File) path() string { return filepath.Join(f.Dir, "keys.json") }
@@ -57,6 +68,7 @@ func (f File) List() (all []Key, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
+
 	if err == nil {
 		err = json.Unmarshal(text, &all)
 	}
@@ -66,7 +78,7 @@ func (f File) List() (all []Key, err error) {
 	return all, nil
 }
 
-// Of returns the key with a secret. Without one, its role is "".
+// Of returns the valid key that has a secret, or the zero Key if there is none.
 func Of(all []Key, secret string) Key {
 	hash := hashOf(secret)
 	if i := slices.IndexFunc(all, func(k Key) bool { return k.SHA256 == hash && !k.Revoked }); i >= 0 {
@@ -77,7 +89,7 @@ func Of(all []Key, secret string) Key {
 
 type contextKey struct{}
 
-// With returns the context of a request with a key.
+// With returns a context that carries a request's key.
 func With(ctx context.Context, k Key) context.Context { return context.WithValue(ctx, contextKey{}, k) }
 
 // In returns a request's key, or the zero Key.
@@ -101,6 +113,7 @@ func (f File) Create(name string, role Role) (secret string, err error) {
 	if !role.Allows(Look) {
 		return "", job.BadInput(fmt.Errorf("role %q: expected %s, %s or %s", role, Look, Train, Admin))
 	}
+
 	secret = "ck-" + rand.Text()
 	return secret, f.change(func(all []Key) ([]Key, error) {
 		if find(all, name) >= 0 {
@@ -117,6 +130,7 @@ func (f File) Revoke(name string) error {
 		if i < 0 {
 			return nil, job.BadInput(fmt.Errorf("%s has no valid key %q", f.path(), name))
 		}
+
 		all[i].Revoked = true
 		return all, nil
 	})
@@ -126,20 +140,23 @@ func find(all []Key, name string) int {
 	return slices.IndexFunc(all, func(k Key) bool { return k.Name == name && !k.Revoked })
 }
 
-// change replaces the keys, while no other process does.
+// change applies a function to the stored keys, under a lock that excludes other processes.
 func (f File) change(change func([]Key) ([]Key, error)) error {
 	if err := durable.MkdirAll(f.Dir, 0o700); err != nil {
 		return err
 	}
+
 	lock := flock.New(f.path() + ".lock")
 	if err := lock.Lock(); err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	all, err := f.List()
-	if err == nil {
-		all, err = change(all)
+	if err != nil {
+		return err
 	}
+	all, err = change(all)
 	if err != nil {
 		return err
 	}

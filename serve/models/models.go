@@ -1,22 +1,14 @@
 // Package models manages the models that a server offers, and the queue of requests for them.
 //
-// # How
+// The operator names the models, and a request can only choose among their ids. A model is opened when it is first
+// used. All models share a library, so that each base model is in memory once. Clients take turns on the device in
+// time slices. Requests are not batched together, so an answer does not depend on other requests.
 //
-// A model is opened when it is first used. All share a library, so each base model is in memory once. Clients take turns in time
-// slices (turns.go), and each request is computed alone: its answer does not depend on the others.
-//
-// # Failure
-//
-// After an error that is not the request's fault, and when too many models are open, the library is replaced. The old one is
-// closed when its last request ends. Until then a request that would need a third one is refused.
-//
-// # Who decides
-//
-// The operator names the models. A request can only choose among their ids.
+// The library is replaced after an error that is not the request's fault, and when too many models are open. The old
+// library is closed when its last request ends. Until then, a request that would need a third library is refused.
 package models
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -36,15 +28,16 @@ import (
 // Entry is a model that is offered.
 type Entry struct {
 	ID      string
-	Title   string // for people; "": ID
-	Path    string // what carillon.Open takes
+	Title   string // the display name, if it differs from ID
+	Path    string // the argument for carillon.Open
 	Created time.Time
-	Encoder bool // it is a base model that cannot generate text
+	Encoder bool // whether this is a base model that cannot generate text
 }
 
-// Catalog is the models of a server. It is safe for concurrent use.
+// Catalog holds the models of a server. It is safe for concurrent use.
 type Catalog struct {
-	// Missing, unless it is nil, is asked for the path of an id that is not listed. Set it before the first request.
+	// Missing is optional. It returns the path for an id that is not listed, or "" if there is none. Set it before
+	// the first request.
 	Missing func(ctx context.Context, id string) (path string, err error)
 
 	env             carillon.Env
@@ -52,11 +45,13 @@ type Catalog struct {
 	runs            []Entry
 	scheduler       scheduler
 
-	current, retired *library // guarded by the device's turn; retired is nil unless requests still use it
+	// Only the holder of the device may use the libraries.
+	current *library
+	retired *library // the previous library while requests still use it, or nil
 
 	mu      sync.Mutex // guards the fields below
 	entries []Entry
-	deleted []string // folders whose models may still be open
+	deleted []string // directories whose models may still be open
 }
 
 // List returns the models, the oldest entry first.
@@ -83,11 +78,12 @@ func (c *Catalog) Remove(id string) {
 	c.entries = slices.DeleteFunc(c.entries, func(e Entry) bool { return e.ID == id })
 }
 
-// Forget frees the models in a folder that was deleted. It does not wait for the device, so that may happen later.
+// Forget frees the models in a directory that was deleted. If the device is busy, they are freed later.
 func (c *Catalog) Forget(dir string) {
 	c.mu.Lock()
 	c.deleted = append(c.deleted, dir)
 	c.mu.Unlock()
+
 	select {
 	case c.scheduler.device <- struct{}{}:
 		c.tidy()
@@ -106,40 +102,51 @@ func (c *Catalog) Find(id string) (Entry, error) {
 		"there is no model %.200q; /v1/models lists those that this server offers", id)
 }
 
-// Use waits for its turn, and calls use with a model, which is valid until that returns. use must compute with the context
-// that it gets, through which it yields to other requests.
+// Use waits for the device, and calls use with a model that is valid until use returns. use must compute with the
+// context that it gets, through which it yields to other requests.
 func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *predict.Model) error) error {
 	e, err := c.resolve(ctx, id)
 	if err != nil {
 		return err
 	}
+
 	return c.scheduler.run(ctx, quota.Client(ctx), func(t *turn) error {
-		c.current.stale = c.current.stale || !c.current.canOpen(e.Path)
+		if !c.current.canOpen(e.Path) {
+			c.current.stale = true
+		}
 		c.tidy()
+
 		l := c.current
 		if !l.canOpen(e.Path) {
 			return httperr.Busy("too many models are in use")
 		}
+
 		l.requests++
 		defer func() {
 			l.requests--
 			c.tidy()
 		}()
+
 		m, err := l.model(ctx, e)
 		if err != nil {
-			_, deleted := c.resolve(ctx, id) // while the request waited
-			return cmp.Or(deleted, err)
+			// The model may have been deleted while the request waited.
+			if _, resolveErr := c.resolve(ctx, id); resolveErr != nil {
+				return resolveErr
+			}
+			return err
 		}
+
 		defer malloc.TrimIfSlow(time.Now())
 		err = use(timeslice.With(ctx, t), m)
-		if err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError {
+		isServersFault := err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError
+		if isServersFault {
 			l.stale = true
 		}
 		return err
 	})
 }
 
-// resolve returns a listed model, or else the one of Missing.
+// resolve returns a listed model, or else asks Missing for it.
 func (c *Catalog) resolve(ctx context.Context, id string) (Entry, error) {
 	e, err := c.Find(id)
 	if err != nil && c.Missing != nil {
@@ -150,22 +157,28 @@ func (c *Catalog) resolve(ctx context.Context, id string) (Entry, error) {
 	return e, err
 }
 
-// tidy replaces a stale library, and closes the one that no request uses any more. The caller has the turn.
+// tidy drops deleted models, replaces a stale library, and closes the retired library once no request uses it. The
+// caller holds the device.
 func (c *Catalog) tidy() {
 	c.mu.Lock()
 	for _, dir := range c.deleted {
 		for path, m := range c.current.open {
 			if strings.HasPrefix(path, dir) {
-				c.current.stale = c.current.stale || m != nil && !m.IsAdapter() // only an adapter is freed on its own
+				// A full model can be freed only with its whole library.
+				if m != nil && !m.IsAdapter() {
+					c.current.stale = true
+				}
 				c.current.open[path] = nil
 			}
 		}
 	}
 	c.deleted = nil
 	c.mu.Unlock()
+
 	c.closeRetired()
 	if c.current.stale && c.retired == nil {
-		c.retired, c.current = c.current, c.newLibrary()
+		c.retired = c.current
+		c.current = c.newLibrary()
 		c.closeRetired()
 	}
 }
@@ -174,6 +187,7 @@ func (c *Catalog) closeRetired() {
 	if c.retired == nil || c.retired.requests > 0 {
 		return
 	}
+
 	if err := c.retired.Close(); err != nil {
 		c.env.Emit(run.Warning{Text: "models could not be freed: " + err.Error()})
 	}

@@ -19,15 +19,17 @@ import (
 	"carillon/run"
 )
 
-// New returns a catalog of the named models, and of the base models of those that are runs. It fetches those of the hub, but opens none.
-// A model without a name has that of its folder, or its name on the hub. Any other folder stands for the runs in it.
+// New returns a catalog of the named models, and of the base models of the runs among them. It downloads models
+// from the Hub, but opens none. A model without a name is named after its directory or its repository. A directory
+// that is neither a run nor a model stands for the runs in it.
 func New(ctx context.Context, env carillon.Env, named []carillon.NamedModel, maxPromptTokens int) (*Catalog, error) {
 	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens}
 	c.scheduler = scheduler{device: make(chan struct{}, 1), clients: map[string]*client{}}
 	c.current = c.newLibrary()
+
 	for _, a := range named {
 		add := c.addNamed
-		if isPlainFolder(a.Path) {
+		if isPlainDir(a.Path) {
 			add = c.addRunsIn
 		}
 
@@ -35,24 +37,25 @@ func New(ctx context.Context, env carillon.Env, named []carillon.NamedModel, max
 			return nil, job.BadInput(err)
 		}
 	}
+
 	for _, e := range c.runs {
 		c.addBaseOf(ctx, e)
 	}
 	return c, nil
 }
 
-// isPlainFolder reports whether a path is a folder that is neither a run nor a model.
-func isPlainFolder(path string) bool {
+// isPlainDir reports whether a path is a directory that is neither a run nor a model.
+func isPlainDir(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir() && !run.Is(path) && inspect.KindOf(path) == ""
 }
 
-// ServerDir is the default name of a server's own folder, which is beside the runs.
+// ServerDir is the default name of a server's own directory, which is beside the runs.
 const ServerDir = "server"
 
-// addRunsIn adds the runs that are directly in a folder. If the folder was given a name, theirs begin with it.
-func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.NamedModel) error {
-	entries, err := os.ReadDir(folder.Path)
+// addRunsIn adds the runs that are directly in a directory. If the directory was given a name, it prefixes their names.
+func (c *Catalog) addRunsIn(ctx context.Context, dir carillon.NamedModel) error {
+	entries, err := os.ReadDir(dir.Path)
 	if err != nil {
 		return err
 	}
@@ -61,9 +64,9 @@ func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.NamedModel) err
 	found := false
 
 	for _, entry := range entries {
-		child := carillon.NamedModel{Path: filepath.Join(folder.Path, entry.Name())}
-		if folder.Name != "" {
-			child.Name = folder.Name + "-" + entry.Name()
+		child := carillon.NamedModel{Path: filepath.Join(dir.Path, entry.Name())}
+		if dir.Name != "" {
+			child.Name = dir.Name + "-" + entry.Name()
 		}
 
 		switch {
@@ -79,10 +82,10 @@ func (c *Catalog) addRunsIn(ctx context.Context, folder carillon.NamedModel) err
 
 	if !found {
 		return fmt.Errorf("%s is not a run, an adapter or a model, and contains no runs; name one of these, or a model on the Hub",
-			folder.Path)
+			dir.Path)
 	}
 	if len(others) > 0 {
-		c.env.Note(fmt.Sprintf("these folders in %s are not runs, and are not served: %s", folder.Path, strings.Join(others, ", ")))
+		c.env.Note(fmt.Sprintf("these folders in %s are not runs, and are not served: %s", dir.Path, strings.Join(others, ", ")))
 	}
 	return nil
 }
@@ -95,6 +98,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.NamedModel) error {
 	if c.isTaken(e.ID) {
 		return fmt.Errorf("%s: another model has the name %s already; write NAME=%[1]s", a.Path, e.ID)
 	}
+
 	if run.Is(e.Path) {
 		c.runs = append(c.runs, e)
 	}
@@ -102,6 +106,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.NamedModel) error {
 		c.env.Emit(run.Warning{Text: err.Error() + "; it is listed, but not served"})
 		return nil
 	}
+
 	c.Add(e)
 	return nil
 }
@@ -114,7 +119,10 @@ func (c *Catalog) addBaseOf(ctx context.Context, e Entry) {
 	}
 	if err != nil {
 		c.env.Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
-	} else if !c.isTaken(e.ID) {
+		return
+	}
+
+	if !c.isTaken(e.ID) {
 		c.Add(e)
 	}
 }
@@ -133,22 +141,28 @@ func (c *Catalog) isTaken(id string) bool {
 	return slices.ContainsFunc(append(c.List(), c.runs...), func(e Entry) bool { return e.ID == id })
 }
 
-// locate returns an entry whose path is valid from any directory, and names a model of the hub with its commit.
+// locate returns the entry for a model. Its path is absolute, or is a name on the Hub that is pinned to a commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, error) {
 	e := Entry{Path: a.Path, Created: time.Now()}
 	dir := a.Path
 	if err := c.env.Locate(ctx, &dir); err != nil {
 		return e, err
 	}
+
 	kind, err := model.KindOf(dir)
 	e.Encoder = err == nil && kind == tasks.Encoder
+
 	info, err := os.Stat(a.Path)
-	if err != nil { // it is a name on the hub
+	if err != nil {
+		// The path does not exist, so it is a name on the Hub.
 		name, _, _ := strings.Cut(a.Path, "@")
-		e.ID, e.Path = cmp.Or(a.Name, name), hub.Portable(dir)
+		e.ID = cmp.Or(a.Name, name)
+		e.Path = hub.Portable(dir)
 		return e, nil
 	}
+
 	e.Path, err = filepath.Abs(a.Path)
-	e.ID, e.Created = cmp.Or(a.Name, filepath.Base(e.Path)), info.ModTime()
+	e.ID = cmp.Or(a.Name, filepath.Base(e.Path))
+	e.Created = info.ModTime()
 	return e, err
 }

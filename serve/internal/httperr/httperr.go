@@ -18,7 +18,7 @@ import (
 // Error is a refused or failed request.
 type Error struct {
 	Status  int
-	Code    string // for programs; may be ""
+	Code    string // a machine-readable code; may be ""
 	Param   string // the parameter that is wrong; may be ""
 	Message string
 }
@@ -32,7 +32,8 @@ func New(status int, code, format string, args ...any) error {
 
 // Invalid says what is wrong with a parameter.
 func Invalid(param, format string, args ...any) error {
-	return &Error{Status: http.StatusBadRequest, Code: "invalid_value", Param: param, Message: param + ": " + fmt.Sprintf(format, args...)}
+	message := param + ": " + fmt.Sprintf(format, args...)
+	return &Error{Status: http.StatusBadRequest, Code: "invalid_value", Param: param, Message: message}
 }
 
 // Unsupported says that a parameter asks for something that the server cannot do.
@@ -76,15 +77,18 @@ func Of(err error) Error {
 	}
 	if e, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return Error{
-			Status: http.StatusRequestEntityTooLarge, Code: "request_too_large",
+			Status:  http.StatusRequestEntityTooLarge,
+			Code:    "request_too_large",
 			Message: "the request is too large: expected at most " + humanize.IBytes(uint64(e.Limit)),
 		}
 	}
+
 	for _, c := range causes {
 		if errors.Is(err, c.err) {
 			return Error{Status: c.status, Code: c.code, Message: err.Error()}
 		}
 	}
+
 	if _, ok := errors.AsType[*job.InputError](err); ok {
 		return Error{Status: http.StatusBadRequest, Code: "invalid_value", Message: err.Error()}
 	}

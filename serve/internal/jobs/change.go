@@ -16,46 +16,59 @@ import (
 	"carillon/serve/keys"
 )
 
-// The causes with which a client ends the worker's job.
+// These are the causes with which a client's request stops the attempt at a job.
 var (
 	errAsked     = errors.New("requested by a client")
 	errCancelled = fmt.Errorf("%w: %w", errAsked, carillon.ErrDiscard)
 )
 
+// openStates are the states of a job that has not ended.
 var openStates = slices.DeleteFunc(slices.Clone(job.States), job.State.HasEnded)
 
-// transitions are what a client can do with a job.
-var transitions = map[string]struct {
+// transition is a change of state that a client can ask for.
+type transition struct {
 	from  []job.State
 	to    job.State
-	cause error // for the worker
-}{
-	"cancel": {append([]job.State{job.Stopped}, openStates...), job.Cancelled, errCancelled},
-	"pause":  {openStates, job.Stopped, errAsked},
-	"resume": {[]job.State{job.Stopped, job.Held}, job.Queued, errAsked},
+	cause error // the cause with which the job's attempt is stopped
 }
 
-// Allows reports whether a job can be cancelled, paused or resumed: see Change.
+// transitions has the transition for each verb.
+var transitions = map[string]transition{
+	"cancel": {from: append([]job.State{job.Stopped}, openStates...), to: job.Cancelled, cause: errCancelled},
+	"pause":  {from: openStates, to: job.Stopped, cause: errAsked},
+	"resume": {from: []job.State{job.Stopped, job.Held}, to: job.Queued, cause: errAsked},
+}
+
+// Allows reports whether the job's state allows a verb, which is "cancel", "pause" or "resume".
 func (j Job) Allows(verb string) bool {
 	return !j.deleting && slices.Contains(transitions[verb].from, j.State)
 }
 
-// Change carries out cancel, pause or resume. A job that is paused saves its last finished step afterwards.
+// Change cancels, pauses or resumes a job. It does not wait for the process of a paused job to save its last step.
 func (q *Queue) Change(ctx context.Context, id, verb string) (Job, error) {
-	j, isCurrent, err := q.change(id, verb, keys.In(ctx))
-	if err == nil && j.State == job.Held && q.Cluster != nil {
-		j.State = job.Queued
-		return j, q.Cluster.For(keys.In(ctx).Name).Update(ctx, job.ID(id), ledger.Update{Held: new(false)})
+	j, hasAttempt, err := q.applyTransition(id, verb, keys.In(ctx))
+	if err != nil {
+		return Job{}, err
 	}
-	if err == nil && !isCurrent && j.State != job.Queued && j.Chosen != nil { // it may have kept running while the server was down
+
+	if j.State == job.Held && q.config.Cluster != nil {
+		j.State = job.Queued
+		return j, q.config.Cluster.For(keys.In(ctx).Name).Update(ctx, job.ID(id), ledger.Update{Held: new(false)})
+	}
+
+	// A job without an attempt may have kept running in the cluster while the server was down.
+	mayRunUnattended := !hasAttempt && j.Chosen != nil
+	if mayRunUnattended && j.State != job.Queued {
 		q.stopOrWarn(ctx, id)
 	}
-	return j, err
+	return j, nil
 }
 
-func (q *Queue) change(id, verb string, key keys.Key) (_ Job, isCurrent bool, err error) {
+// applyTransition saves the job's new state, and stops its attempt if it has one.
+func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttempt bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	j, err := q.findOwn(id, key)
 	if err != nil {
 		return Job{}, false, err
@@ -63,12 +76,18 @@ func (q *Queue) change(id, verb string, key keys.Key) (_ Job, isCurrent bool, er
 	if !j.Allows(verb) {
 		return Job{}, false, httperr.Conflict("cannot %.20s job %s: it is %s", verb, id, j.State)
 	}
-	if info, err := os.Stat(q.eventsFile(id)); err == nil && info.Size() > 2*maxEvents && verb == "resume" {
-		return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
+
+	if verb == "resume" {
+		if info, err := os.Stat(q.config.eventsFile(id)); err == nil && info.Size() > 2*maxEvents {
+			return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
+		}
+
+		// A held job is still in the cluster's queue, so it is not submitted again.
+		if j.State == job.Held {
+			return *j, true, nil
+		}
 	}
-	if verb == "resume" && j.State == job.Held { // the cluster still has it
-		return *j, true, nil
-	}
+
 	next := *j
 	next.State = transitions[verb].to
 	next.Stage = submitting
@@ -79,24 +98,30 @@ func (q *Queue) change(id, verb string, key keys.Key) (_ Job, isCurrent bool, er
 	if err := q.save(j, next, "the job is "+string(next.State)+byKey(key.Name)); err != nil {
 		return Job{}, false, err
 	}
-	isCurrent = j.attempt != nil
-	if isCurrent {
+
+	hasAttempt = j.attempt != nil
+	if hasAttempt {
 		j.attempt.stop(transitions[verb].cause)
 	}
-	return next, isCurrent, nil
+	return next, hasAttempt, nil
 }
 
-// findOwn is find for a job that a key wants to change. q.mu is held.
+// findOwn returns a job, or an error if the key may not change it. The caller holds q.mu.
 func (q *Queue) findOwn(id string, key keys.Key) (*Job, error) {
 	j, err := q.find(id)
-	if j.Key != "" && j.Key != key.Name && key.Role == keys.Train {
+	if err != nil {
+		return j, err
+	}
+
+	belongsToOther := j.Key != "" && j.Key != key.Name
+	if belongsToOther && key.Role == keys.Train {
 		return j, httperr.New(http.StatusForbidden, "insufficient_permissions",
 			"job %s belongs to %s; only that key, or one with role %s, may change it", id, keys.Describe(j.Key), keys.Admin)
 	}
-	return j, err
+	return j, nil
 }
 
-// byKey names the key of a request, for the end of a message.
+// byKey returns a suffix for a message that names the API key of a request, if there is one.
 func byKey(name string) string {
 	if name == "" {
 		return ""

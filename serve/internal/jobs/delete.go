@@ -22,25 +22,27 @@ import (
 // files stay. After an error it can be repeated.
 func (q *Queue) Delete(ctx context.Context, id string) error {
 	return q.erase(ctx, id, func(j *Job) error {
-		if err := os.Remove(filepath.Join(q.jobDir(id), recordFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(q.config.jobDir(id), recordFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+
 		q.jobs = slices.DeleteFunc(q.jobs, func(other *Job) bool { return other == j })
-		q.Env.Note("job " + id + ": the job is deleted" + byKey(keys.In(ctx).Name))
-		return os.RemoveAll(q.jobDir(id))
+		q.config.Env.Note("job " + id + ": the job is deleted" + byKey(keys.In(ctx).Name))
+		return os.RemoveAll(q.config.jobDir(id))
 	})
 }
 
-// DeleteModel is Delete for the job that has made a model, but keeps its record and its events.
+// DeleteModel deletes a fine-tuned model with the files of its job, but keeps the job's record and events.
 func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 	made, ok := q.jobOfModel(model)
 	if !ok || made.AdapterSHA256 == "" {
-		if _, err := q.Models.Find(model); err != nil {
+		if _, err := q.config.Models.Find(model); err != nil {
 			return err
 		}
 		return httperr.New(http.StatusForbidden, "not_fine_tuned",
 			"model %s is the operator's: only those of this server's jobs can be deleted", model)
 	}
+
 	return q.erase(ctx, made.ID, func(j *Job) error {
 		next := *j
 		next.AdapterSHA256 = ""
@@ -49,7 +51,8 @@ func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 	})
 }
 
-// erase stops a job and removes its run. It then calls finish, while q.mu is held. Until then it needs no free disk space.
+// erase stops a job, removes its run, and then calls finish with q.mu held. Nothing before finish needs free
+// disk space.
 func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) error {
 	done, err := q.beginErasing(id, keys.In(ctx))
 	if err != nil {
@@ -58,10 +61,13 @@ func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) e
 	if done != nil {
 		<-done
 	}
+
 	err = q.removeRun(context.WithoutCancel(ctx), id)
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	j, _ := q.find(id) // only this call can remove it
+	// The job still exists, because beginErasing refuses a second deletion.
+	j, _ := q.find(id)
 	j.deleting = false
 	if err != nil {
 		return err
@@ -69,10 +75,12 @@ func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) e
 	return finish(j)
 }
 
-// beginErasing cancels a job, and keeps others from using it. done is nil unless it has an attempt.
+// beginErasing cancels a job, and marks it so that nothing else uses it. If the job has an attempt, done is closed
+// when the attempt has ended. Otherwise done is nil.
 func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	j, err := q.findOwn(id, key)
 	if err != nil {
 		return nil, err
@@ -85,13 +93,18 @@ func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err
 			return nil, err
 		}
 	}
+
 	j.deleting = true
 	j.changedBy = key.Name
 	if !j.IsFinal() {
-		j.State, j.Finished = job.Cancelled, time.Now()
-		_ = q.save(j, *j, "") // so that a restart does not train it, if the disk has room for that
+		j.State = job.Cancelled
+		j.Finished = time.Now()
+
+		// The record keeps a restarted server from training the job. A full disk must not prevent the deletion.
+		_ = q.save(j, *j, "")
 	}
-	q.Models.Remove(j.ModelID())
+	q.config.Models.Remove(j.ModelID())
+
 	if j.attempt == nil {
 		return nil, nil
 	}
@@ -100,18 +113,40 @@ func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err
 	return j.attempt.done, nil
 }
 
+// removeRun removes a job from the cluster, and deletes its run and its temporary directories.
 func (q *Queue) removeRun(ctx context.Context, id string) error {
 	if err := q.removeFromCluster(ctx, id); err != nil {
 		return err
 	}
-	q.exporting.Lock()
-	defer q.exporting.Unlock()
-	scratch, err := filepath.Glob(filepath.Join(q.scratchDir(), id+"-*"))
-	for _, dir := range append(scratch, q.RunDir(id)) {
+
+	q.scratch.exporting.Lock()
+	defer q.scratch.exporting.Unlock()
+
+	tempDirs, err := filepath.Glob(filepath.Join(q.config.scratchDir(), id+"-*"))
+	for _, dir := range append(tempDirs, q.config.RunDir(id)) {
 		err = errors.Join(err, os.RemoveAll(dir))
-		q.Models.Forget(dir)
+		q.config.Models.Forget(dir)
 	}
 	return err
+}
+
+// DeleteFile deletes an uploaded file, unless a job still needs it. It holds q.mu throughout, so that no job that
+// uses the file can be created in the meantime.
+func (q *Queue) DeleteFile(id string) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if _, err := q.files.Get(id); err != nil {
+		return err
+	}
+	for _, j := range q.jobs {
+		usesFile := j.TrainingFile == id || j.ValidationFile == id
+		if usesFile && !j.IsFinal() {
+			return httperr.Conflict("job %s still needs file %s: wait for it to finish, or cancel it", j.ID, id)
+		}
+	}
+
+	return q.files.remove(id)
 }
 
 // checkUnneeded returns an error if another job, or its adapter, needs the model that a job has made.
@@ -119,8 +154,9 @@ func (q *Queue) checkUnneeded(made, other Job) error {
 	var recipe struct {
 		Base string `json:"base_model"`
 	}
-	_ = json.Unmarshal(other.Recipe, &recipe) // the server has written it
-	isBase := strings.HasPrefix(recipe.Base, q.RunDir(made.ID))
+	_ = json.Unmarshal(other.Recipe, &recipe) // The server wrote this JSON itself.
+	isBase := strings.HasPrefix(recipe.Base, q.config.RunDir(made.ID))
+
 	switch {
 	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
 		return httperr.Conflict("job %s still needs model %s: wait for it to finish, or cancel it", other.ID, made.ModelID())

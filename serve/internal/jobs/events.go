@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -25,7 +24,7 @@ type Event struct {
 	Message string    `json:"message"`
 
 	Step   *train.Metrics     `json:"step,omitempty"`
-	Steps  uint64             `json:"steps,omitempty"` // with Step: of the whole job
+	Steps  uint64             `json:"steps,omitempty"` // the job's total number of steps, if Step is set
 	Roster *run.RosterChanged `json:"roster,omitempty"`
 	Saved  uint64             `json:"saved,omitempty"` // the step of a new checkpoint
 }
@@ -37,42 +36,52 @@ func levelOf(s job.State) string {
 	return "info"
 }
 
-func (q *Queue) eventsFile(id string) string { return filepath.Join(q.jobDir(id), "events.jsonl") }
-
 // Events returns a job's events, the oldest first. It skips a line that a crash has truncated.
 func (q *Queue) Events(id string) (all []Event, err error) {
-	if _, err := q.Job(id); err != nil {
+	if _, err := q.Get(id); err != nil {
 		return nil, err
 	}
-	text, err := os.ReadFile(q.eventsFile(id))
+
+	text, err := os.ReadFile(q.config.eventsFile(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+
 	for line := range bytes.Lines(text) {
 		var e Event
 		if json.Unmarshal(line, &e) == nil {
 			all = append(all, e)
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
 	return all, err
 }
 
-// addEvent appends an event. If it cannot, it tells the operator. q.mu is held.
+// addEvent appends an event to a job's log, and warns the operator if that fails. The caller holds q.mu.
 func (q *Queue) addEvent(id string, e Event) {
-	e.Time, e.Message = time.Now(), shorten(q.WithoutPaths(e.Message))
-	f, err := os.OpenFile(q.eventsFile(id), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err == nil {
-		line, encodeErr := json.Marshal(e)
-		_, err = f.Write(append([]byte("\n"), line...)) // the line before may be truncated
-		err = errors.Join(encodeErr, err, f.Close())
-	}
-	if err != nil {
-		q.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
+	e.Time = time.Now()
+	e.Message = shorten(q.redactor.WithoutPaths(e.Message))
+
+	if err := appendEvent(q.config.eventsFile(id), e); err != nil {
+		q.config.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s: an event is not recorded: %v", id, err)})
 	}
 }
 
-// The limits of a job's events, in bytes.
-const maxMessage, maxEvents = 8 << 10, 4 << 20
+func appendEvent(path string, e Event) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+
+	// The newline comes first, because a crash may have truncated the previous line.
+	line, encodeErr := json.Marshal(e)
+	_, err = f.Write(append([]byte("\n"), line...))
+	return errors.Join(encodeErr, err, f.Close())
+}
+
+const (
+	maxMessage = 8 << 10 // bytes in the message of one event
+	maxEvents  = 4 << 20 // bytes in a job's log, after which only changes of state are recorded
+)
 
 func shorten(message string) string {
 	if len(message) <= maxMessage {
@@ -84,28 +93,35 @@ func shorten(message string) string {
 func (q *Queue) setLive(id string, change func(*Live)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	j, _ := q.find(id) // of a deleted job it changes a copy
+
+	// If the job was deleted, find returns an empty one, and the change has no effect.
+	j, _ := q.find(id)
 	change(&j.Live)
 }
 
 // stepEvents is about how many events report a job's steps. The first ones are denser, so that a long job soon has a curve.
 const stepEvents = 200
 
-// listener turns the events of a run into those of its job.
+// listener records the events of a run in the log and the live status of its job.
 type listener struct {
-	q  *Queue
-	id string
+	queue *Queue
+	id    string
 
-	mu   sync.Mutex // guards the fields below
-	told uint64     // the last step with an event
-	pace run.Pace
-	full bool // it has said that maxEvents is reached
+	mu         sync.Mutex // guards the fields below
+	loggedStep uint64     // the last step that has an event
+	pace       run.Pace
+	full       bool // whether the log already says that it has reached maxEvents
+}
+
+func newListener(q *Queue, id string) *listener {
+	return &listener{queue: q, id: id}
 }
 
 // onEvent implements carillon.Env.OnEvent.
 func (l *listener) onEvent(event run.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch e := event.(type) {
 	case run.Note:
 		l.add(Event{Level: "info", Message: e.Text})
@@ -117,39 +133,49 @@ func (l *listener) onEvent(event run.Event) {
 	case run.RosterChanged:
 		l.addRoster(e)
 	case run.Progress:
-		l.q.setLive(l.id, func(live *Live) {
-			live.Activity = l.q.WithoutPaths(train.ActivityText(e.What, int64(e.Done), int64(e.Total)))
+		l.queue.setLive(l.id, func(live *Live) {
+			live.Activity = l.queue.redactor.WithoutPaths(train.ActivityText(e.What, int64(e.Done), int64(e.Total)))
 		})
 	case run.Status:
 		l.onStatus(e)
 	}
 }
 
+// add appends an event to the job's log, unless the log is full.
 func (l *listener) add(e Event) {
-	l.q.mu.Lock()
-	defer l.q.mu.Unlock()
-	if info, err := os.Stat(l.q.eventsFile(l.id)); err != nil || info.Size() < maxEvents {
-		l.q.addEvent(l.id, e)
-	} else if !l.full {
+	l.queue.mu.Lock()
+	defer l.queue.mu.Unlock()
+
+	info, err := os.Stat(l.queue.config.eventsFile(l.id))
+	isFull := err == nil && info.Size() >= maxEvents
+	if !isFull {
+		l.queue.addEvent(l.id, e)
+		return
+	}
+
+	if !l.full {
 		l.full = true
-		l.q.addEvent(l.id, Event{Level: "info", Message: "the job has too many events: only changes of its state are recorded from now on"})
+		const message = "the job has too many events: only changes of its state are recorded from now on"
+		l.queue.addEvent(l.id, Event{Level: "info", Message: message})
 	}
 }
 
-// noteProgress records that the current start has saved a checkpoint.
+// noteProgress resets the job's count of starts after it has saved a checkpoint.
 func (l *listener) noteProgress() {
-	l.q.mu.Lock()
-	defer l.q.mu.Unlock()
-	if j, _ := l.q.find(l.id); j.Starts > 0 {
+	l.queue.mu.Lock()
+	defer l.queue.mu.Unlock()
+
+	if j, _ := l.queue.find(l.id); j.Starts > 0 {
 		j.Starts = 0
 		j.Crash = ""
-		_ = l.q.save(j, *j, "") // the next record has it, too
+		_ = l.queue.save(j, *j, "") // If this fails, the next save includes the change.
 	}
 }
 
 // addRoster adds a roster, unless a cluster has reported it before the job was resumed.
 func (l *listener) addRoster(r run.RosterChanged) {
-	old, _ := l.q.Events(l.id) // at worst it is reported twice
+	// If the log cannot be read, the roster is at worst reported twice.
+	old, _ := l.queue.Events(l.id)
 	if !slices.ContainsFunc(old, func(e Event) bool { return e.Roster != nil && *e.Roster == r }) {
 		l.add(Event{Level: "info", Message: fmt.Sprintf("roster %v: %s", r.Number, r.Reason), Roster: &r})
 	}
@@ -159,13 +185,19 @@ func (l *listener) onStatus(s run.Status) {
 	live := Live{Status: s}
 	if m := s.Step; m != nil {
 		live.Left = l.pace.Left(time.Now(), m.Step, s.Steps)
-		if m.Step > l.told && (m.Step >= l.told+min(s.Steps/stepEvents, l.told/4) || m.Step == s.Steps) {
-			l.told = m.Step
+
+		interval := min(s.Steps/stepEvents, l.loggedStep/4)
+		isDue := m.Step >= l.loggedStep+interval || m.Step == s.Steps
+		if m.Step > l.loggedStep && isDue {
+			l.loggedStep = m.Step
 			l.add(Event{
-				Level: "info", Message: fmt.Sprintf("step %d/%d: training %s", m.Step, s.Steps, m.LossName().Format(m.Loss)),
-				Step: m, Steps: s.Steps,
+				Level:   "info",
+				Message: fmt.Sprintf("step %d/%d: training %s", m.Step, s.Steps, m.LossName().Format(m.Loss)),
+				Step:    m,
+				Steps:   s.Steps,
 			})
 		}
 	}
-	l.q.setLive(l.id, func(old *Live) { *old = live })
+
+	l.queue.setLive(l.id, func(old *Live) { *old = live })
 }

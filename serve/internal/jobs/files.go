@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -19,6 +20,7 @@ import (
 	"carillon/internal/diskspace"
 	"carillon/internal/durable"
 	"carillon/serve/internal/httperr"
+	"carillon/serve/internal/quota"
 	"carillon/serve/keys"
 )
 
@@ -27,77 +29,101 @@ const (
 	MaxFileSize = 512 << 20 // bytes, as at OpenAI
 	maxName     = 255       // bytes
 	maxFiles    = 10_000
-	maxUploads  = 8 // at the same time
+	maxUploads  = 8 // concurrent uploads
 )
 
-// Purpose is the only one that a file can have.
+// Purpose is the only value that an upload may have in its field "purpose".
 const Purpose = "fine-tune"
 
 // File is an uploaded file.
 type File struct {
 	ID      string    `json:"id"`
-	Name    string    `json:"name"`          // as the client has given it
+	Name    string    `json:"name"`          // the file name that the client sent
 	Key     string    `json:"key,omitempty"` // the name of the API key that has uploaded it
 	Bytes   int64     `json:"bytes"`
 	Created time.Time `json:"created"`
 }
 
-var notInName = regexp.MustCompile(`[^\pL\pN._-]+`)
+// FileStore keeps the uploaded files. It is safe for concurrent use. Files are deleted through Queue.DeleteFile,
+// which knows whether a job still needs them.
+type FileStore struct {
+	config  Config
+	uploads *quota.Slots
+	ids     idSource
 
-// Path returns where a file's content is. It keeps the extensions of the name, which say the format.
-func (q *Queue) Path(f File) string {
-	name := []rune(notInName.ReplaceAllString(f.Name, "_"))
-	return filepath.Join(q.fileDir(f.ID), "content", cmp.Or(strings.TrimLeft(string(name[max(0, len(name)-60):]), "."), "data"))
+	mu    sync.Mutex // guards files
+	files []File
 }
 
-func (q *Queue) fileDir(id string) string { return filepath.Join(q.Dir, "files", id) }
+// openFileStore reads the records of the files that were uploaded earlier.
+func openFileStore(c Config) (*FileStore, error) {
+	files, err := readRecords[File](c.fileDir(""))
+	if err != nil {
+		return nil, err
+	}
+	return &FileStore{config: c, uploads: quota.NewSlots("uploads", maxUploads), files: files}, nil
+}
 
-// Upload stores the part file of a request's form, whose part purpose must be Purpose.
-func (q *Queue) Upload(r *http.Request) (f File, err error) {
-	free, err := q.uploads.Take(r.Context())
+var notInName = regexp.MustCompile(`[^\pL\pN._-]+`)
+
+// path returns the location of a file's content. It keeps the end of the client's file name, because the
+// extensions determine the format.
+func (s *FileStore) path(f File) string {
+	safe := []rune(notInName.ReplaceAllString(f.Name, "_"))
+	tail := string(safe[max(0, len(safe)-60):])
+	name := cmp.Or(strings.TrimLeft(tail, "."), "data")
+	return filepath.Join(s.config.fileDir(f.ID), "content", name)
+}
+
+// Upload stores the field "file" of a multipart form. The form's field "purpose" must equal Purpose.
+func (s *FileStore) Upload(r *http.Request) (f File, err error) {
+	free, err := s.uploads.Take(r.Context())
 	if err != nil {
 		return f, err
 	}
 	defer free()
+
 	size := r.ContentLength
 	if size < 0 {
 		size = MaxFileSize
 	}
-	if err := diskspace.Check(q.Dir, min(size, MaxFileSize), diskReserve); err != nil {
+	if err := diskspace.Check(s.config.Dir, min(size, MaxFileSize), diskReserve); err != nil {
 		return f, err
 	}
+
 	form, err := r.MultipartReader()
 	if err != nil {
 		return f, httperr.Invalid("file", "%v", err)
 	}
-	q.mu.Lock()
-	f = File{ID: q.newID("file"), Key: keys.In(r.Context()).Name, Created: time.Now()}
-	q.mu.Unlock()
-	if err = q.readForm(form, &f); err == nil {
-		err = q.addFile(f)
+
+	f = File{ID: s.ids.next("file"), Key: keys.In(r.Context()).Name, Created: time.Now()}
+	err = s.readForm(form, &f)
+	if err == nil {
+		err = s.add(f)
 	}
 	if err != nil {
-		return File{}, errors.Join(err, os.RemoveAll(q.fileDir(f.ID)))
+		return File{}, errors.Join(err, os.RemoveAll(s.config.fileDir(f.ID)))
 	}
 	return f, nil
 }
 
-func (q *Queue) readForm(form *multipart.Reader, f *File) error {
+// readForm stores the content of the form's file, and sets the name and the size in f.
+func (s *FileStore) readForm(form *multipart.Reader, f *File) error {
 	var purpose []byte
 	for {
 		part, err := form.NextPart()
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return blameUpload(err)
+		}
+
 		switch {
-		case err == io.EOF && string(purpose) != Purpose:
-			return httperr.Invalid("purpose", "%q; expected %s", purpose, Purpose)
-		case err == io.EOF && f.Bytes == 0:
-			return httperr.Invalid("file", "it is missing or empty")
-		case err == io.EOF:
-			return nil
-		case err != nil:
 		case part.FormName() == "purpose":
 			purpose, err = io.ReadAll(io.LimitReader(part, 100))
 		case part.FormName() == "file" && f.Name == "":
-			err = q.store(part, f)
+			err = s.writeContent(part, f)
 		default:
 			return httperr.Invalid(fmt.Sprintf("%.100s", part.FormName()), "not supported; expected one file and its purpose")
 		}
@@ -105,87 +131,98 @@ func (q *Queue) readForm(form *multipart.Reader, f *File) error {
 			return blameUpload(err)
 		}
 	}
+
+	if string(purpose) != Purpose {
+		return httperr.Invalid("purpose", "%q; expected %s", purpose, Purpose)
+	}
+	if f.Bytes == 0 {
+		return httperr.Invalid("file", "it is missing or empty")
+	}
+	return nil
 }
 
-// blameUpload returns the error of an upload. It is the client's fault, unless it comes from the disk.
+// blameUpload marks the error of an upload as the client's fault, unless it is a disk error or already has a status.
 func blameUpload(err error) error {
-	if _, isDisk := errors.AsType[*os.PathError](err); isDisk || httperr.Of(err).Status != http.StatusInternalServerError {
+	_, isDisk := errors.AsType[*os.PathError](err)
+	hasStatus := httperr.Of(err).Status != http.StatusInternalServerError
+	if isDisk || hasStatus {
 		return err
 	}
 	return httperr.Invalid("file", "the upload is incomplete: %v", err)
 }
 
-// store writes a file's content into its folder, which counts only once it has a record.
-func (q *Queue) store(part *multipart.Part, f *File) error {
+// writeContent writes a file's content into its directory. The file is not listed until add has written its record.
+func (s *FileStore) writeContent(part *multipart.Part, f *File) error {
 	f.Name = cmp.Or(part.FileName(), "upload")
 	if len(f.Name) > maxName {
 		return httperr.Invalid("file", "its name has %d bytes; expected at most %d", len(f.Name), maxName)
 	}
-	if err := durable.MkdirAll(filepath.Dir(q.Path(*f)), 0o700); err != nil {
+
+	path := s.path(*f)
+	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	out, err := os.OpenFile(q.Path(*f), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
+
 	if f.Bytes, err = io.Copy(out, http.MaxBytesReader(nil, part, MaxFileSize)); err != nil {
 		return err
 	}
-	return durable.SyncAll(filepath.Dir(q.Path(*f)))
+	return durable.SyncAll(filepath.Dir(path))
 }
 
-func (q *Queue) addFile(f File) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// add writes a file's record and lists the file, unless that would exceed the storage limits.
+func (s *FileStore) add(f File) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	stored := f.Bytes
-	for _, other := range q.files {
+	for _, other := range s.files {
 		stored += other.Bytes
 	}
-	if stored > q.UploadDisk || len(q.files) >= maxFiles {
+	if stored > s.config.UploadDisk || len(s.files) >= maxFiles {
 		return httperr.New(http.StatusRequestEntityTooLarge, "storage_limit", "this server keeps at most %d files and %s: delete some",
-			maxFiles, humanize.Bytes(uint64(q.UploadDisk)))
+			maxFiles, humanize.Bytes(uint64(s.config.UploadDisk)))
 	}
-	if err := durable.WriteJSON(filepath.Join(q.fileDir(f.ID), recordFile), f, 0o600); err != nil {
+
+	if err := durable.WriteJSON(filepath.Join(s.config.fileDir(f.ID), recordFile), f, 0o600); err != nil {
 		return err
 	}
-	q.files = append(q.files, f)
-	slices.SortFunc(q.files, func(a, b File) int { return cmp.Compare(a.ID, b.ID) })
+
+	s.files = append(s.files, f)
+	slices.SortFunc(s.files, func(a, b File) int { return cmp.Compare(a.ID, b.ID) })
 	return nil
 }
 
-// Files returns all files, the oldest first.
-func (q *Queue) Files() []File {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return slices.Clone(q.files)
+// List returns all files, the oldest first.
+func (s *FileStore) List() []File {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.files)
 }
 
-// File returns the file with an id.
-func (q *Queue) File(id string) (File, error) { return findFile(q.Files(), id) }
-
-func findFile(all []File, id string) (File, error) {
-	if i := slices.IndexFunc(all, func(f File) bool { return f.ID == id }); i >= 0 {
-		return all[i], nil
+// Get returns the file with an id.
+func (s *FileStore) Get(id string) (File, error) {
+	for _, f := range s.List() {
+		if f.ID == id {
+			return f, nil
+		}
 	}
 	return File{}, httperr.NotFound("file", id)
 }
 
-// DeleteFile deletes a file, unless a job still needs it.
-func (q *Queue) DeleteFile(id string) error {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if _, err := findFile(q.files, id); err != nil {
-		return err
-	}
-	for _, j := range q.jobs {
-		if !j.IsFinal() && (j.TrainingFile == id || j.ValidationFile == id) {
-			return httperr.Conflict("job %s still needs file %s: wait for it to finish, or cancel it", j.ID, id)
-		}
-	}
-	if err := os.Remove(filepath.Join(q.fileDir(id), recordFile)); err != nil {
+// remove deletes a file, beginning with its record.
+func (s *FileStore) remove(id string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if err := os.Remove(filepath.Join(s.config.fileDir(id), recordFile)); err != nil {
 		return fmt.Errorf("delete file %s: %w", id, err)
 	}
-	q.files = slices.DeleteFunc(q.files, func(f File) bool { return f.ID == id })
-	return os.RemoveAll(q.fileDir(id))
+
+	s.files = slices.DeleteFunc(s.files, func(f File) bool { return f.ID == id })
+	return os.RemoveAll(s.config.fileDir(id))
 }

@@ -13,7 +13,7 @@ import (
 	"carillon/serve/internal/httperr"
 )
 
-// Method is OpenAI's kind of training. It may have the section that its type names.
+// Method is the kind of training in OpenAI's API. Only the section that Type names may be set.
 type Method struct {
 	Type          string  `json:"type"`
 	Supervised    Section `json:"supervised,omitzero"`
@@ -34,8 +34,11 @@ const (
 	reinforcement = "reinforcement"
 )
 
+// section returns the section that is set, if any. m may be nil.
 func (m *Method) section() Section {
-	m = cmp.Or(m, &Method{})
+	if m == nil {
+		return Section{}
+	}
 	return cmp.Or(m.Supervised, m.Preferences, m.Reinforcement)
 }
 
@@ -45,28 +48,34 @@ func (r Request) MethodWith(h Hyperparameters) map[string]any {
 	return map[string]any{"type": name, name: Section{Hyperparameters: &h, Grader: r.Method.section().Grader}}
 }
 
-// setMethod sets the task and its keys. For supervised training the data decides.
+// setMethod sets the recipe keys for the request's method. The task of supervised training is inferred from the data.
 func (r Request) setMethod(keys map[string]any) (err error) {
 	m := cmp.Or(r.Method, &Method{Type: supervised})
 	beta := r.Asked().Beta
+
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
 	own, known := sections[m.Type]
 	delete(sections, m.Type)
+	hasOtherSection := cmp.Or(sections[supervised], sections[preferences], sections[reinforcement]) != Section{}
+
 	switch {
 	case !known:
 		return httperr.Invalid("method", "type %.40q; expected %s, %s or %s", m.Type, supervised, preferences, reinforcement)
-	case cmp.Or(sections[supervised], sections[preferences], sections[reinforcement]) != Section{}:
+	case hasOtherSection:
 		return httperr.Invalid("method", "it has the settings of another type; expected only those of %s", m.Type)
 	case beta > 0 && m.Type != preferences:
 		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
 	case (own.Grader != nil) != (m.Type == reinforcement):
 		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
-	case m.Type == preferences:
+	}
+
+	switch m.Type {
+	case preferences:
 		keys["task_type"] = string(tasks.DPO)
 		if beta != 0 {
 			keys["beta"] = float64(beta)
 		}
-	case m.Type == reinforcement:
+	case reinforcement:
 		keys["graders"], err = gradersOf(*own.Grader, false)
 	}
 	return err
@@ -74,36 +83,47 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 
 // openAIGrader has the fields of the graders that have an equivalent here (https://platform.openai.com/docs/api-reference/graders).
 type openAIGrader struct {
-	Type, Name, Input, Reference, Operation string
-	Metric                                  string `json:"evaluation_metric"`
-	Formula                                 string `json:"calculate_output"`
-	Graders                                 map[string]json.RawMessage
+	Type      string
+	Name      string
+	Input     string
+	Reference string
+	Operation string
+	Metric    string `json:"evaluation_metric"`
+	Formula   string `json:"calculate_output"`
+	Graders   map[string]json.RawMessage
 }
 
 var (
+	// equivalents maps the type and the operation or metric of an OpenAI grader to a built-in grader.
 	equivalents = map[string]job.Grader{
 		"string_check eq":         {Type: "exact"},
 		"string_check like":       {Type: "contains"},
 		"string_check ilike":      {Type: "contains", IgnoreCase: true},
 		"text_similarity rouge_l": {Type: "rouge"},
 	}
+
 	sampleText  = regexp.MustCompile(`^{{ *sample\.output_text *}}$`)
 	itemField   = regexp.MustCompile(`^{{ *item\.([\w.]+) *}}$`)
 	formulaTerm = regexp.MustCompile(`^ *(?:(-?\d{1,9}(?:\.\d+)?) *\* *)?(\w+) *$`)
 )
 
+// gradersOf translates an OpenAI grader into built-in graders. isTerm says that the grader is a term of a sum,
+// and so may not be a sum itself.
 func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
 	var g openAIGrader
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	err := d.Decode(&g)
+
 	kind := strings.TrimSpace(g.Type + " " + g.Operation + g.Metric)
 	isSum := g.Type == "multi" && !isTerm
-	same, field := equivalents[kind], itemField.FindStringSubmatch(g.Reference)
+	equivalent := equivalents[kind]
+	field := itemField.FindStringSubmatch(g.Reference)
+
 	switch {
 	case len(text) > MaxKeysSize:
 		return nil, httperr.Invalid("grader", "%d bytes; expected at most %d", len(text), MaxKeysSize)
-	case same.Type == "" && !isSum:
+	case equivalent.Type == "" && !isSum:
 		return nil, httperr.Invalid("grader", "%.60q is not supported; expected string_check (eq, like or ilike), "+
 			"text_similarity (rouge_l), or a multi of these", kind)
 	case err != nil:
@@ -114,9 +134,10 @@ func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
 		return nil, httperr.Invalid("grader", "input %.60q and reference %.60q; expected {{sample.output_text}} and {{item.FIELD}}",
 			g.Input, g.Reference)
 	}
-	same.Name = g.Name
-	same.Field = field[1]
-	return []job.Grader{same}, nil
+
+	equivalent.Name = g.Name
+	equivalent.Field = field[1]
+	return []job.Grader{equivalent}, nil
 }
 
 // terms returns the graders of a weighted sum.
@@ -127,12 +148,16 @@ func (g openAIGrader) terms() (all []job.Grader, _ error) {
 		if m == nil || g.Graders[m[2]] == nil || len(terms) != len(g.Graders) {
 			return nil, httperr.Invalid("grader", "calculate_output %.80q; expected a sum of all graders, such as 0.8 * a + b", g.Formula)
 		}
-		one, err := gradersOf(g.Graders[m[2]], true)
+		factor := m[1]
+		name := m[2]
+
+		one, err := gradersOf(g.Graders[name], true)
 		if err != nil {
 			return nil, err
 		}
-		weight, _ := strconv.ParseFloat(cmp.Or(m[1], "1"), 64) // the pattern has checked it
-		one[0].Name = m[2]
+
+		weight, _ := strconv.ParseFloat(cmp.Or(factor, "1"), 64) // formulaTerm matches only valid numbers.
+		one[0].Name = name
 		one[0].Weight = &weight
 		all = append(all, one...)
 	}

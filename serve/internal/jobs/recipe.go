@@ -27,17 +27,17 @@ type Request struct {
 	Seed            *uint64           `json:"seed,omitempty"`
 	Metadata        map[string]string `json:"metadata,omitempty"`
 	Method          *Method           `json:"method,omitempty"`
-	Hyperparameters *Hyperparameters  `json:"hyperparameters,omitempty"` // their deprecated location
+	Hyperparameters *Hyperparameters  `json:"hyperparameters,omitempty"` // deprecated by OpenAI in favor of Method
 
-	// Carillon has further keys of a recipe. Its key dataset has the keys of both files, such as input and output.
+	// Carillon has further recipe keys. Its key "dataset" holds the dataset keys for both files, such as input and output.
 	Carillon map[string]json.RawMessage `json:"carillon,omitempty"`
 }
 
 // Hyperparameters are OpenAI's settings.
 type Hyperparameters struct {
 	Epochs     Auto `json:"n_epochs"`
-	BatchSize  Auto `json:"batch_size"`               // examples of a step
-	Multiplier Auto `json:"learning_rate_multiplier"` // of the rate that would be chosen
+	BatchSize  Auto `json:"batch_size"`               // examples per step
+	Multiplier Auto `json:"learning_rate_multiplier"` // a factor for the default learning rate
 	Beta       Auto `json:"beta,omitempty"`
 }
 
@@ -49,7 +49,9 @@ func (a *Auto) UnmarshalJSON(text []byte) error {
 	if string(text) == `"auto"` || string(text) == "null" {
 		return nil
 	}
-	if err := json.Unmarshal(text, (*float64)(a)); err != nil || *a <= 0 {
+
+	isPositive := json.Unmarshal(text, (*float64)(a)) == nil && *a > 0
+	if !isPositive {
 		return httperr.Invalid("hyperparameters", `%.40s; expected "auto", or a number above 0`, text)
 	}
 	return nil
@@ -63,7 +65,7 @@ func (a Auto) MarshalJSON() ([]byte, error) {
 	return json.Marshal(float64(a))
 }
 
-// Asked returns a request's hyperparameters, wherever it has them.
+// Asked returns the hyperparameters in the request's method, or else those at its top level.
 func (r Request) Asked() Hyperparameters {
 	return *cmp.Or(r.Method.section().Hyperparameters, r.Hyperparameters, &Hyperparameters{})
 }
@@ -71,9 +73,12 @@ func (r Request) Asked() Hyperparameters {
 // The limits of a request.
 const (
 	maxBatchSize = 1 << 16
-	MaxKeysSize  = 64 << 10 // bytes of the object carillon, or of a form's YAML
+	MaxKeysSize  = 64 << 10 // bytes in Request.Carillon, or in the YAML of a form
 
-	maxMetadata, maxMetadataKey, maxMetadataValue = 16, 64, 512 // as at OpenAI
+	// The metadata has the same limits as at OpenAI.
+	maxMetadata      = 16
+	maxMetadataKey   = 64
+	maxMetadataValue = 512
 )
 
 var suffixPattern = regexp.MustCompile(`^[\w.-]{0,64}$`)
@@ -89,34 +94,39 @@ func (r Request) check() error {
 	case len(r.Metadata) > maxMetadata:
 		return httperr.Invalid("metadata", "%d keys; expected at most %d", len(r.Metadata), maxMetadata)
 	}
+
 	for key, value := range r.Metadata {
 		if utf8.RuneCountInString(key) > maxMetadataKey || utf8.RuneCountInString(value) > maxMetadataValue {
 			return httperr.Invalid("metadata", "%.80q; expected a key of at most %d characters, and a value of at most %d",
 				key, maxMetadataKey, maxMetadataValue)
 		}
 	}
-	if text, _ := json.Marshal(r.Carillon); len(text) > MaxKeysSize { // it was JSON before
+
+	text, _ := json.Marshal(r.Carillon) // A value that was decoded from JSON always encodes.
+	if len(text) > MaxKeysSize {
 		return httperr.Invalid("carillon", "%d bytes; expected at most %d", len(text), MaxKeysSize)
 	}
 	return nil
 }
 
 func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
-	r, err := recipe.Parse("carillon", text) // errors begin with this name
+	// The parser's errors begin with this name, which is that of the request's parameter.
+	r, err := recipe.Parse("carillon", text)
 	r.Name = job.ID(id)
 	return r, err
 }
 
 // recipeText returns the checked recipe of a job, in JSON.
 func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
-	keys := map[string]any{"output_dir": q.RunDir(id)}
 	if err := r.check(); err != nil {
 		return nil, err
 	}
-	if err := q.setModel(keys, r.Model); err != nil {
+
+	keys := map[string]any{"output_dir": q.config.RunDir(id)}
+	if err := r.setModel(keys, q.config.Models); err != nil {
 		return nil, err
 	}
-	if err := q.setFiles(keys, r); err != nil {
+	if err := r.setFiles(keys, q.files); err != nil {
 		return nil, err
 	}
 	r.setHyperparameters(keys)
@@ -126,6 +136,7 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	if err := r.setOwnKeys(keys); err != nil {
 		return nil, err
 	}
+
 	text, err := json.Marshal(keys)
 	if err != nil {
 		return nil, err
@@ -134,60 +145,85 @@ func (q *Queue) recipeText(r Request, id string) ([]byte, error) {
 	if err != nil {
 		return nil, httperr.Invalid("carillon", "%s", positions.ReplaceAllString(err.Error(), ""))
 	}
-	if parsed.Spec().RunsPrograms() && !q.Env.AllowPrograms {
+
+	if parsed.Spec().RunsPrograms() && !q.config.Env.AllowPrograms {
 		return nil, httperr.Invalid("carillon.graders", "%v; expected built-in graders", grader.ErrNotAllowed)
 	}
 	return text, r.checkRemoteKeys(parsed.Spec())
 }
 
-// positions matches the places in the errors of a recipe that the client has never seen.
+// positions matches the line and column in a recipe's errors. They are of no use to the client, who never sees the recipe.
 var positions = regexp.MustCompile(`(?m)^carillon(:\d+)*: `)
 
-// setModel sets the model to start from. Of a run with an adapter that is its base, with the adapter.
-func (q *Queue) setModel(keys map[string]any, id string) (err error) {
-	e, err := q.Models.Find(id)
-	if err != nil && strings.Contains(id, checkpointMark) {
+// setModel sets the model to start from. If that model is a run with an adapter, the job continues to train the
+// adapter on the run's base model.
+func (r Request) setModel(keys map[string]any, catalog *models.Catalog) error {
+	e, err := catalog.Find(r.Model)
+	if err != nil && strings.Contains(r.Model, checkpointMark) {
 		return httperr.Invalid("model", "a checkpoint can be queried, but not fine-tuned: expected the model of a job that has finished")
-	} else if err != nil {
+	}
+	if err != nil {
 		return httperr.Invalid("model", "%v", err)
 	}
-	keys["base_model"], keys["method"] = e.Path, "lora"
-	r, err := carillon.OpenRun(e.Path)
-	switch {
-	case !run.Is(e.Path):
+
+	keys["base_model"] = e.Path
+	keys["method"] = "lora"
+	if !run.Is(e.Path) {
 		return nil
-	case err != nil:
-	case r.ExportsFullModel():
-		keys["base_model"] = r.Export
-	default:
-		keys["init_from"], keys["method"] = r.Export, r.Method
-		keys["base_model"], err = models.BaseOf(e.Path)
 	}
+
+	earlier, err := carillon.OpenRun(e.Path)
+	if err != nil {
+		return err
+	}
+	if earlier.ExportsFullModel() {
+		keys["base_model"] = earlier.Export
+		return nil
+	}
+
+	keys["init_from"] = earlier.Export
+	keys["method"] = earlier.Method
+	keys["base_model"], err = models.BaseOf(e.Path)
 	return err
 }
 
-// setFiles sets the datasets.
-func (q *Queue) setFiles(keys map[string]any, r Request) error {
-	for _, set := range []struct{ key, param, id string }{
-		{"datasets", "training_file", r.TrainingFile}, {"test_datasets", "validation_file", r.ValidationFile},
-	} {
-		if set.id == "" && set.key != "datasets" {
-			continue
-		}
-		f, err := q.File(set.id)
+// setFiles sets the training set, and the validation set if the request has one.
+func (r Request) setFiles(keys map[string]any, files *FileStore) error {
+	training, err := r.datasetOf(files, "training_file", r.TrainingFile)
+	if err != nil {
+		return err
+	}
+	keys["datasets"] = []any{training}
+
+	if r.ValidationFile != "" {
+		validation, err := r.datasetOf(files, "validation_file", r.ValidationFile)
 		if err != nil {
-			return httperr.Invalid(set.param, "%v", err)
+			return err
 		}
-		var d map[string]any
-		if text := r.Carillon["dataset"]; text != nil && (json.Unmarshal(text, &d) != nil || d["path"] != nil) {
-			return httperr.Invalid("carillon.dataset", "expected an object with the keys of a dataset, without path")
-		}
-		own := map[string]any{}
-		maps.Copy(own, d)
-		own["path"] = q.Path(f)
-		keys[set.key] = []any{own}
+		keys["test_datasets"] = []any{validation}
 	}
 	return nil
+}
+
+// datasetOf returns the dataset keys for an uploaded file. param names the request's parameter in errors.
+func (r Request) datasetOf(files *FileStore, param, id string) (map[string]any, error) {
+	f, err := files.Get(id)
+	if err != nil {
+		return nil, httperr.Invalid(param, "%v", err)
+	}
+
+	var asked map[string]any
+	if text := r.Carillon["dataset"]; text != nil {
+		isValid := json.Unmarshal(text, &asked) == nil && asked["path"] == nil
+		if !isValid {
+			return nil, httperr.Invalid("carillon.dataset", "expected an object with the keys of a dataset, without path")
+		}
+	}
+
+	dataset := map[string]any{}
+	maps.Copy(dataset, asked)
+	dataset["path"] = files.path(f)
+	return dataset, nil
 }
 
 func (r Request) setHyperparameters(keys map[string]any) {
@@ -203,12 +239,16 @@ func (r Request) setHyperparameters(keys map[string]any) {
 	}
 }
 
-// setOwnKeys adds the keys of the object carillon.
+// setOwnKeys adds the keys in r.Carillon. Of the keys that are already set, they may replace only the method.
 func (r Request) setOwnKeys(keys map[string]any) error {
 	for _, key := range slices.Sorted(maps.Keys(r.Carillon)) {
-		if _, isSet := keys[key]; isSet && key != "method" || key == "learning_rate" && r.Asked().Multiplier > 0 {
+		_, isSet := keys[key]
+		replacesKey := isSet && key != "method"
+		setsRateTwice := key == "learning_rate" && r.Asked().Multiplier > 0
+		if replacesKey || setsRateTwice {
 			return httperr.Invalid("carillon."+key, "the server or another parameter sets it: omit it")
 		}
+
 		if key != "dataset" {
 			keys[key] = r.Carillon[key]
 		}
@@ -216,16 +256,19 @@ func (r Request) setOwnKeys(keys map[string]any) error {
 	return nil
 }
 
-// checkRemoteKeys returns an error if the request sets a key that clients may not. spec is that of the whole recipe.
+// checkRemoteKeys returns an error if the request sets a key that clients may not set. spec comes from the whole recipe.
 func (r Request) checkRemoteKeys(spec job.Spec) error {
-	var dataset map[string]any
-	_ = json.Unmarshal(r.Carillon["dataset"], &dataset) // setFiles has checked it
-	text, _ := json.Marshal(r.Carillon)                 // it was JSON before
-	own, _ := recipe.Parse("carillon", text)            // it lacks keys, but resolves the other spellings of those that it has
+	// Parsing resolves the aliases of the client's keys. Its error is ignored, because they are not a complete recipe.
+	text, _ := json.Marshal(r.Carillon)
+	own, _ := recipe.Parse("carillon", text)
 	written := own.Written()
+
+	var dataset map[string]any
+	_ = json.Unmarshal(r.Carillon["dataset"], &dataset) // setFiles has checked the object.
 	for key := range dataset {
 		written = append(written, "datasets."+key)
 	}
+
 	for _, key := range written {
 		if reason := recipe.RemoteProblem(key, spec); reason != "" {
 			return httperr.Invalid("carillon."+key, "%s", reason)

@@ -1,47 +1,47 @@
 package jobs
 
 import (
-	"cmp"
-	"context"
 	"fmt"
+	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"carillon"
-	"carillon/checkpoint"
-	"carillon/internal/diskspace"
-	"carillon/internal/durable"
-	"carillon/job"
 	"carillon/job/tasks"
 	"carillon/metrics"
-	"carillon/model/export"
-	"carillon/objstore"
-	"carillon/objstore/open"
-	"carillon/run"
-	"carillon/train"
+	"carillon/serve/internal/quota"
 )
+
+// Results serves what jobs have produced: summaries, reports, downloads and checkpoints. It is safe for concurrent use.
+type Results struct {
+	config    Config
+	redactor  Redactor
+	files     *FileStore
+	queue     *Queue
+	scratch   *scratchSpace
+	downloads *quota.Slots
+}
 
 // Result is what lists and pages show of a run that has finished.
 type Result struct {
 	Task        tasks.Task        `json:"task_type"`
 	Method      string            `json:"method"`
 	IsFullModel bool              `json:"full_model,omitempty"`
-	Headline    *metrics.Headline `json:"headline,omitempty"` // nil: it was not evaluated
+	Headline    *metrics.Headline `json:"headline,omitempty"` // nil if the model was not evaluated
 	Verdict     string            `json:"verdict,omitempty"`  // see metrics.Scores.Verdict
 	Scores      metrics.Values    `json:"scores,omitempty"`
 	Warnings    []string          `json:"warnings,omitempty"`
 	Downloads   []string          `json:"downloads,omitempty"` // kinds of Downloads
 }
 
-// maxWarnings bounds a job's record. Its events have all warnings.
+// maxWarnings limits the warnings in a job's record. The job's events keep all of them.
 const maxWarnings = 20
 
-// ResultOf returns the Result of a run, with the warnings among its job's events.
-func (q *Queue) ResultOf(r *carillon.Run, events []Event) Result {
+// Summarize returns the Result of a run, including the warnings among its job's events.
+func (rs *Results) Summarize(r *carillon.Run, events []Event) Result {
 	result := Result{Task: r.Task, Method: r.Method, IsFullModel: r.ExportsFullModel(), Downloads: downloadsOf(r)}
+
 	var warnings []string
 	if r.Scores != nil {
 		result.Headline = new(r.Scores.Main())
@@ -52,18 +52,21 @@ func (q *Queue) ResultOf(r *carillon.Run, events []Event) Result {
 	if r.NotEvaluated != "" {
 		warnings = append(warnings, "the model was not evaluated: "+r.NotEvaluated)
 	}
+
 	for _, text := range slices.Concat(warnings, r.Warnings, Warnings(events)) {
-		if text = shorten(q.WithoutPaths(text)); text != "" && !slices.Contains(result.Warnings, text) {
+		text = shorten(rs.redactor.WithoutPaths(text))
+		if text != "" && !slices.Contains(result.Warnings, text) {
 			result.Warnings = append(result.Warnings, text)
 		}
 	}
+
 	if n := len(result.Warnings) - maxWarnings; n > 0 {
 		result.Warnings = append(result.Warnings[:maxWarnings], fmt.Sprintf("the job's messages have %d more warnings", n))
 	}
 	return result
 }
 
-// Warnings returns the different warnings among events.
+// Warnings returns the distinct warnings among events.
 func Warnings(events []Event) (all []string) {
 	for _, e := range events {
 		if e.Level == "warn" && !slices.Contains(all, e.Message) {
@@ -73,113 +76,61 @@ func Warnings(events []Event) (all []string) {
 	return all
 }
 
-// Checkpoint is a saved state of a job.
-type Checkpoint struct {
-	Model   string // the id under which it is served
-	Created time.Time
-	Metrics train.Metrics // of its step; if these are not known, only the step is set
+// resultPrefix begins the id of the file with a job's losses. That file is generated from the job's run whenever it is read.
+const resultPrefix = "file-result-"
 
-	name string // in the store
-}
+// ResultFile returns the id of the file with a job's losses.
+func (j Job) ResultFile() string { return resultPrefix + j.ID }
 
-// checkpointMark stands between the id of a job's model and the step of a checkpoint.
-const checkpointMark = ":ckpt-step-"
-
-// Checkpoints returns the checkpoints that the store has of a job, the oldest first.
-func (q *Queue) Checkpoints(ctx context.Context, id string) ([]Checkpoint, error) {
-	all, _, err := q.checkpoints(ctx, id)
-	return all, err
-}
-
-func (q *Queue) checkpoints(ctx context.Context, id string) (all []Checkpoint, store objstore.Store, err error) {
-	j, err := q.Job(id)
-	if err != nil || !run.Is(q.RunDir(id)) {
-		return nil, nil, err
+// Purpose returns OpenAI's name for the kind of a file.
+func (f File) Purpose() string {
+	if strings.HasPrefix(f.ID, resultPrefix) {
+		return "fine-tune-results"
 	}
-	r, store, err := q.openRun(ctx, id)
+	return Purpose
+}
+
+// OpenFile opens an uploaded file, or the ResultFile of a job that has its model.
+func (rs *Results) OpenFile(id string) (File, io.ReadSeekCloser, error) {
+	j, _ := rs.queue.Get(strings.TrimPrefix(id, resultPrefix))
+	if j.AdapterSHA256 != "" && id == j.ResultFile() {
+		text, err := rs.stepMetrics(j)
+		f := File{ID: id, Name: "step_metrics.csv", Bytes: int64(len(text)), Created: j.Finished}
+		return f, textFile{Reader: strings.NewReader(text)}, err
+	}
+
+	f, err := rs.files.Get(id)
 	if err != nil {
-		return nil, nil, err
+		return f, nil, err
 	}
-	manifests, err1 := checkpoint.List(ctx, store, job.ID(id))
-	events, err2 := q.Events(id)
-	curve, err3 := r.Curve()
-	for _, m := range manifests {
-		c := Checkpoint{Model: fmt.Sprint(j.ModelID(), checkpointMark, m.Step), Created: j.Created, name: m.Name()}
-		if i := slices.IndexFunc(events, func(e Event) bool { return e.Saved >= m.Step }); i >= 0 {
-			c.Created = events[i].Time
-		}
-		if i := slices.IndexFunc(curve, func(x train.Metrics) bool { return x.Step == m.Step }); i >= 0 {
-			c.Metrics = curve[i]
-		}
-		c.Metrics.Step = m.Step
-		all = append(all, c)
-	}
-	return all, store, cmp.Or(err1, err2, err3)
+	content, err := os.Open(rs.files.path(f))
+	return f, content, err
 }
 
-// openRun opens the run of a job, and its store.
-func (q *Queue) openRun(ctx context.Context, id string) (*carillon.Run, objstore.Store, error) {
-	r, err := carillon.OpenRun(q.RunDir(id))
+// stepMetrics returns a job's losses as CSV, with OpenAI's names of columns.
+func (rs *Results) stepMetrics(j Job) (string, error) {
+	r, err := carillon.OpenRun(rs.config.RunDir(j.ID))
 	if err != nil {
-		return nil, nil, err
-	}
-	recipe, err := r.Settings()
-	if err != nil {
-		return nil, nil, err
-	}
-	store, err := open.Interactive(ctx, cmp.Or(recipe.Spec().Store, r.Path(run.StoreDir)))
-	return r, store, err
-}
-
-// checkpointModel implements models.Catalog.Missing. It exports a checkpoint on first use.
-func (q *Queue) checkpointModel(ctx context.Context, model string) (path string, err error) {
-	final, _, _ := strings.Cut(model, checkpointMark)
-	j, ok := q.jobOfModel(final)
-	if !ok {
-		return "", nil
-	}
-	q.exporting.Lock()
-	defer q.exporting.Unlock()
-	all, store, err := q.checkpoints(ctx, j.ID)
-	i := slices.IndexFunc(all, func(c Checkpoint) bool { return c.Model == model })
-	if i < 0 {
 		return "", err
 	}
-	path = filepath.Join(q.scratchDir(), fmt.Sprint(j.ID, "-step-", all[i].Metrics.Step))
-	if _, err = os.Stat(path); err != nil {
-		if err := diskspace.Check(q.Dir, diskReserve); err != nil {
-			return "", err
-		}
-		if err := durable.MkdirAll(q.scratchDir(), 0o700); err != nil {
-			return "", err
-		}
-		if _, err := export.FromStore(ctx, store, export.Job{ID: job.ID(j.ID), State: all[i].name}, path, ""); err != nil {
-			return "", err
-		}
+	curve, err := r.Curve()
+	if err != nil {
+		return "", err
 	}
-	return path, q.keepExport(path)
+
+	name := r.Task.LossName()
+	lines := []string{fmt.Sprintf("step,train_%s,valid_%[1]s\n", name)}
+	for _, m := range curve {
+		validation := ""
+		if m.EvalLoss != nil {
+			validation = fmt.Sprint(name.Of(*m.EvalLoss))
+		}
+		lines = append(lines, fmt.Sprintf("%d,%v,%s\n", m.Step, name.Of(m.Loss), validation))
+	}
+	return strings.Join(lines, ""), nil
 }
 
-// maxExports is how many exported checkpoints stay on the disk.
-const maxExports = 4
+type textFile struct{ *strings.Reader }
 
-// keepExport notes the use of an exported checkpoint, and removes the least recently used one if there are too many.
-func (q *Queue) keepExport(path string) error {
-	q.exports = append(slices.DeleteFunc(q.exports, func(p string) bool { return p == path }), path)
-	if len(q.exports) <= maxExports {
-		return nil
-	}
-	oldest := q.exports[0]
-	q.exports = q.exports[1:]
-	q.Models.Forget(oldest)
-	return os.RemoveAll(oldest)
-}
-
-func (q *Queue) jobOfModel(model string) (_ Job, ok bool) {
-	for _, j := range q.Jobs() {
-		if j.ModelID() == model {
-			return j, true
-		}
-	}
-	return Job{}, false
-}
+// Close implements io.Closer.
+func (textFile) Close() error { return nil }

@@ -1,13 +1,14 @@
 package jobs
 
 import (
-	"cmp"
-	"context"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 
 	"carillon"
 	"carillon/internal/durable"
+	"carillon/serve/internal/quota"
 )
 
 const (
@@ -16,50 +17,63 @@ const (
 	maxClasses  = 1000
 
 	// A job may spill minSpill bytes, and spillFactor times the size of its files, which may be compressed.
-	minSpill, spillFactor = 256 << 20, 50
+	minSpill    = 256 << 20
+	spillFactor = 50
+
+	// maxExports is how many exported checkpoints stay on the disk.
+	maxExports = 4
 )
 
-// scratchDir has the temporary folders. Each one's name begins with the id of its job or file.
-func (q *Queue) scratchDir() string { return filepath.Join(q.Dir, "tmp") }
+// scratchSpace manages the temporary directories of child processes and of exported checkpoints.
+type scratchSpace struct {
+	config  Config
+	files   *FileStore
+	helpers *quota.Slots // limits the processes for previews and merges
 
-// newWorker returns a worker for a job or a file. The caller removes its TempDir.
-func (q *Queue) newWorker(id string, r Request, memory int64) (w carillon.Worker, err error) {
-	w = carillon.Worker{Env: q.Env, MaxMemory: memory, MaxDisk: q.JobDisk, MaxSpill: minSpill, MaxClasses: maxClasses}
-	w.Env.OnEvent = nil
-	for _, f := range q.Files() {
-		if f.ID == r.TrainingFile || f.ID == r.ValidationFile {
-			w.MaxSpill += spillFactor * f.Bytes
-		}
-	}
-	w.MaxSpill = min(w.MaxSpill, cmp.Or(q.JobDisk, w.MaxSpill))
-	if err := durable.MkdirAll(q.scratchDir(), 0o700); err != nil {
-		return w, err
-	}
-	w.TempDir, err = os.MkdirTemp(q.scratchDir(), filepath.Base(id)+"-")
-	return w, err
+	// exporting guards exports. It is held while a checkpoint is exported, or a run is removed.
+	exporting sync.Mutex
+	exports   []string // directories of exported checkpoints, the least recently used first
 }
 
-// Preview plans a request without training it. With an error, the preview has what was known until then.
-func (q *Queue) Preview(ctx context.Context, r Request) (p carillon.Preview, err error) {
-	text, err := q.recipeText(r, "preview")
-	if err != nil {
-		return p, err
+// newProcess prepares a child process for a job or a file, with limits and a temporary directory. The caller must
+// remove its TempDir.
+func (s *scratchSpace) newProcess(id string, r Request, memory int64) (process carillon.Worker, err error) {
+	process = carillon.Worker{
+		Env:        s.config.Env,
+		MaxMemory:  memory,
+		MaxDisk:    s.config.JobDisk,
+		MaxSpill:   minSpill,
+		MaxClasses: maxClasses,
 	}
-	recipe, err := parseRecipe("preview", text)
-	if err != nil {
-		return p, err
+	process.Env.OnEvent = nil
+
+	for _, f := range s.files.List() {
+		if f.ID == r.TrainingFile || f.ID == r.ValidationFile {
+			process.MaxSpill += spillFactor * f.Bytes
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, q.PreviewTimeout)
-	defer cancel()
-	free, err := q.helpers.Wait(ctx)
-	if err != nil {
-		return p, err
+	if s.config.JobDisk != 0 {
+		process.MaxSpill = min(process.MaxSpill, s.config.JobDisk)
 	}
-	defer free()
-	w, err := q.newWorker(r.TrainingFile, r, q.JobMemory/4)
-	if err != nil {
-		return p, err
+
+	if err := durable.MkdirAll(s.config.scratchDir(), 0o700); err != nil {
+		return process, err
 	}
-	defer os.RemoveAll(w.TempDir) // else the next start of the server does it
-	return w.Preview(ctx, recipe)
+	process.TempDir, err = os.MkdirTemp(s.config.scratchDir(), filepath.Base(id)+"-")
+	return process, err
+}
+
+// keepExport notes the use of an exported checkpoint, and removes the least recently used one if there are too many.
+// The caller holds s.exporting.
+func (s *scratchSpace) keepExport(path string) error {
+	s.exports = slices.DeleteFunc(s.exports, func(p string) bool { return p == path })
+	s.exports = append(s.exports, path)
+	if len(s.exports) <= maxExports {
+		return nil
+	}
+
+	oldest := s.exports[0]
+	s.exports = s.exports[1:]
+	s.config.Models.Forget(oldest)
+	return os.RemoveAll(oldest)
 }

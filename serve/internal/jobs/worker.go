@@ -19,47 +19,81 @@ import (
 )
 
 const (
-	maxStarts    = 3 // of a job, without a new checkpoint
-	diskInterval = 5 * time.Second
-	fullDiskWait = time.Minute // before a job that has filled the disk starts again
+	maxStarts    = 3               // how often a job may start without saving a new checkpoint
+	diskInterval = 5 * time.Second // the interval at which a full disk is checked again
+	fullDiskWait = time.Minute     // the delay before a job that has filled the disk starts again
 
 	waitingForDisk = "waiting for free disk space"
 )
 
-// attempt is a start of a job.
+// Worker takes jobs from a queue, and runs them in child processes or in the cluster. All of its state is in the
+// queue's jobs, under the queue's lock.
+type Worker struct {
+	config   Config
+	redactor Redactor
+	queue    *Queue
+	results  *Results
+	scratch  *scratchSpace
+}
+
+// stage is what the worker does next for a job.
+type stage string
+
+const (
+	submitting stage = ""          // A process tokenizes the data and uploads it to the cluster.
+	following  stage = "following" // The job is in the cluster, and needs no process here.
+	scoring    stage = "scoring"   // A process fetches the result from the cluster, and evaluates it.
+	local      stage = "local"     // A process trains and evaluates on this machine.
+)
+
+func (s stage) hasResult() bool { return s == scoring || s == local }
+
+// attempt is one execution of a job's stage.
 type attempt struct {
 	stage   stage
 	deleted chan struct{} // closed when the job is being deleted
 	stop    context.CancelCauseFunc
-	done    chan struct{} // closed when its process has ended, and that is recorded
+	done    chan struct{} // closed when the attempt has ended, and its outcome is recorded
 }
 
-// Work trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and one in a
+// Run trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and a job in a
 // cluster continues.
-func (q *Queue) Work(ctx context.Context) {
+func (w *Worker) Run(ctx context.Context) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
+
 	for ctx.Err() == nil {
 		jobCtx, stop := context.WithCancelCause(ctx)
-		j, ok := q.take(stop)
+		j, ok := w.take(stop)
 		if !ok {
 			stop(nil)
-			sleep(ctx, q.wake)
+			sleep(ctx, w.queue.wake)
 			continue
 		}
+
 		attempts.Go(func() {
 			defer stop(nil)
-			err := q.train(jobCtx, j)
-			stopInCluster := sync.OnceFunc(func() { q.stopOrWarn(ctx, j.ID) })
-			next, _ := afterAttempt(j, nil, err, jobCtx.Err() != nil)
-			if next.State == job.Failed || errors.Is(context.Cause(jobCtx), errAsked) {
-				stopInCluster()
-			}
-			q.record(ctx, jobCtx, j, err)
-			if errors.Is(context.Cause(jobCtx), errAsked) { // maybe only just now
-				stopInCluster()
-			}
+			w.runAttempt(ctx, jobCtx, j)
 		})
+	}
+}
+
+// runAttempt runs the attempt at a job, and records its outcome. ctx ends with the server, and jobCtx also ends
+// when the job is stopped.
+func (w *Worker) runAttempt(ctx, jobCtx context.Context, j Job) {
+	err := w.train(jobCtx, j)
+
+	stopInCluster := sync.OnceFunc(func() { w.queue.stopOrWarn(ctx, j.ID) })
+	next, _ := afterAttempt(j, nil, err, jobCtx.Err() != nil)
+	if next.State == job.Failed || errors.Is(context.Cause(jobCtx), errAsked) {
+		stopInCluster()
+	}
+
+	w.recordOutcome(ctx, jobCtx, j, err)
+
+	// A client may have stopped the job since the check above.
+	if errors.Is(context.Cause(jobCtx), errAsked) {
+		stopInCluster()
 	}
 }
 
@@ -73,17 +107,21 @@ func sleep(ctx context.Context, wake <-chan struct{}) {
 }
 
 // take begins an attempt at the next job whose stage has room, and counts its start. The job waits if the disk is full.
-func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	i := slices.IndexFunc(q.jobs, func(j *Job) bool {
-		return !j.State.HasEnded() && j.attempt == nil && !j.deleting && time.Now().After(j.notBefore) && q.hasRoom(q.stageOf(j))
+func (w *Worker) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
+	w.queue.mu.Lock()
+	defer w.queue.mu.Unlock()
+
+	i := slices.IndexFunc(w.queue.jobs, func(j *Job) bool {
+		isReady := !j.State.HasEnded() && j.attempt == nil && !j.deleting && time.Now().After(j.notBefore)
+		return isReady && w.hasRoom(w.stageOf(j))
 	})
 	if i < 0 {
 		return Job{}, false
 	}
-	j, next := q.jobs[i], *q.jobs[i]
-	next.attempt = &attempt{stage: q.stageOf(j), stop: stop, deleted: make(chan struct{}), done: make(chan struct{})}
+	j := w.queue.jobs[i]
+
+	next := *j
+	next.attempt = &attempt{stage: w.stageOf(j), stop: stop, deleted: make(chan struct{}), done: make(chan struct{})}
 	next.Live = Live{}
 	if next.attempt.stage != following {
 		next.Starts++
@@ -91,37 +129,62 @@ func (q *Queue) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
 	if next.attempt.stage == local || next.attempt.stage == submitting {
 		next.State = job.Preparing
 	}
-	err := diskspace.Check(q.Dir, diskReserve)
+
+	err := diskspace.Check(w.config.Dir, diskReserve)
 	if err == nil {
-		err = q.save(j, next, "")
+		err = w.queue.save(j, next, "")
 	}
 	if err != nil {
-		q.waitForDisk(j, err)
+		w.waitForDisk(j, err)
 		return Job{}, false
 	}
 	return *j, true
 }
 
-// waitForDisk shows why a job waits, and tells the operator once. q.mu is held.
-func (q *Queue) waitForDisk(j *Job, err error) {
+func (w *Worker) stageOf(j *Job) stage {
+	if w.config.Cluster == nil || j.Fitted {
+		return local
+	}
+	return j.Stage
+}
+
+// hasRoom reports whether a stage can begin. At most one process submits a job, and at most one loads a model, while
+// any number of jobs can be followed. The caller holds the queue's lock.
+func (w *Worker) hasRoom(s stage) bool {
+	if s == following {
+		return true
+	}
+
+	for _, j := range w.queue.jobs {
+		hasProcess := j.attempt != nil && j.attempt.stage != following
+		if hasProcess && j.attempt.stage.hasResult() == s.hasResult() {
+			return false
+		}
+	}
+	return true
+}
+
+// waitForDisk marks a job as waiting for disk space, and warns the operator once. The caller holds the queue's lock.
+func (w *Worker) waitForDisk(j *Job, err error) {
 	if j.Live.Activity != waitingForDisk {
-		q.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s is %s: %v", j.ID, waitingForDisk, err)})
+		w.config.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s is %s: %v", j.ID, waitingForDisk, err)})
 	}
 	j.Live = Live{Activity: waitingForDisk}
 }
 
 // train runs the stage of a job's attempt.
-func (q *Queue) train(ctx context.Context, j Job) (err error) {
-	stage := q.stageOf(&j)
-	memory := q.JobMemory
+func (w *Worker) train(ctx context.Context, j Job) (err error) {
+	stage := w.stageOf(&j)
 	if stage == following {
-		return q.follow(ctx, j.ID)
+		return w.follow(ctx, j.ID)
 	}
+
 	if j.Starts > maxStarts {
-		q.stopOrWarn(ctx, j.ID)
+		w.queue.stopOrWarn(ctx, j.ID)
 		return fmt.Errorf("it was started %d times, and saved no progress: %s",
 			maxStarts, cmp.Or(j.Crash, "the server has ended each time"))
 	}
+
 	request := carillon.WorkerJob{Name: job.ID(j.ID), Owner: j.Key, Resume: j.Chosen != nil}
 	if request.Recipe, err = parseRecipe(j.ID, j.Recipe); err != nil {
 		return err
@@ -130,36 +193,67 @@ func (q *Queue) train(ctx context.Context, j Job) (err error) {
 		request.Multiplier = float64(j.Asked().Multiplier)
 	}
 	if stage != local {
-		request.Cluster = new(q.Cluster.Target())
+		request.Cluster = new(w.config.Cluster.Target())
 		request.Attach = stage == scoring
 	}
+
+	memory := w.config.JobMemory
 	if stage == submitting {
-		memory /= 2 // it runs beside another job's process
-		q.setLive(j.ID, func(l *Live) { l.Activity = "waiting for the cluster" })
-		if err := q.stopInCluster(ctx, j.ID, "the server submits it again"); err != nil {
+		// The process runs beside that of another job.
+		memory /= 2
+
+		w.queue.setLive(j.ID, func(l *Live) { l.Activity = "waiting for the cluster" })
+		if err := w.queue.stopInCluster(ctx, j.ID, "the server submits it again"); err != nil {
 			return err
 		}
 	}
-	w, err := q.newWorker(j.ID, j.Request, memory)
+
+	process, err := w.scratch.newProcess(j.ID, j.Request, memory)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(w.TempDir) // else the next start of the server does it
-	w.Env.OnEvent = (&listener{q: q, id: j.ID}).onEvent
-	q.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
-	return w.Train(ctx, request, func(p carillon.Planned) { q.begin(j.ID, p) })
+	defer os.RemoveAll(process.TempDir)
+
+	process.Env.OnEvent = newListener(w.queue, j.ID).onEvent
+	w.queue.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
+	return process.Train(ctx, request, func(p carillon.Planned) { w.recordPlan(j.ID, p) })
 }
 
-// begin records a job's plan. If it cannot, it stops the job, which could not be resumed without that.
-func (q *Queue) begin(id string, p carillon.Planned) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	j, _ := q.find(id) // the worker's job exists
+// follow records a job's events and states until it has ended in the cluster.
+func (w *Worker) follow(ctx context.Context, id string) error {
+	r, err := carillon.OpenRun(w.config.RunDir(id))
+	if err != nil {
+		return err
+	}
+
+	l := newListener(w.queue, id)
+	env := carillon.Env{OnEvent: func(e run.Event) {
+		l.onEvent(e)
+
+		w.queue.mu.Lock()
+		defer w.queue.mu.Unlock()
+
+		j, _ := w.queue.find(id)
+		if s, ok := e.(run.Status); ok && ctx.Err() == nil && !s.State.HasEnded() {
+			j.State = s.State
+		}
+	}}
+
+	return carillon.Cluster{Client: w.config.Cluster}.Follow(ctx, env, r)
+}
+
+// recordPlan saves a job's plan. If that fails, it stops the job, which could not be resumed without the plan.
+func (w *Worker) recordPlan(id string, p carillon.Planned) {
+	w.queue.mu.Lock()
+	defer w.queue.mu.Unlock()
+
+	j, _ := w.queue.find(id) // A job is not removed while it has an attempt.
 	next := *j
-	message := ""
+
 	multiplier := cmp.Or(j.Asked().Multiplier, 1)
 	if multiplier != 1 && j.Chosen == nil {
-		next.Recipe, _ = json.Marshal(p.Recipe) // it was JSON before
+		// The planned recipe has the multiplied learning rate, which a resumed job must keep.
+		next.Recipe, _ = json.Marshal(p.Recipe)
 	}
 	next.Chosen = &Hyperparameters{
 		Epochs:     Auto(p.Epochs),
@@ -168,59 +262,69 @@ func (q *Queue) begin(id string, p carillon.Planned) {
 		Beta:       j.Asked().Beta,
 	}
 	next.Fitted = p.Fitted
+
+	message := ""
 	if j.State == job.Preparing && j.attempt.stage == local {
 		next.State = job.Running
 		message = "the job is running"
 	}
-	if err := q.save(j, next, message); err != nil {
+
+	if err := w.queue.save(j, next, message); err != nil {
 		j.attempt.stop(carillon.ErrDiscard)
 	}
 }
 
-// record records how an attempt has ended. It waits while the disk is full, unless the job is being deleted.
-func (q *Queue) record(ctx, jobCtx context.Context, taken Job, failure error) {
+// recordOutcome saves how an attempt has ended. It retries while the disk is full, unless the job is being deleted.
+func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure error) {
 	id := taken.ID
 	attempt := taken.attempt
 	if errors.Is(failure, carillon.ErrDiskLimit) {
-		_ = os.RemoveAll(q.RunDir(id)) // deleting the job tries again
+		_ = os.RemoveAll(w.config.RunDir(id)) // If this fails, deleting the job tries again.
 	}
+
 	var result Result
 	var r *carillon.Run
 	if failure == nil && attempt.stage.hasResult() {
-		result, r, failure = q.readResult(id)
+		result, r, failure = w.readResult(id)
 	}
 	if headline := result.Headline; headline != nil {
-		(&listener{q: q, id: id}).add(Event{Level: "info", Message: headline.String()})
+		newListener(w.queue, id).add(Event{Level: "info", Message: headline.String()})
 	}
+
 	for {
-		q.mu.Lock()
-		j, _ := q.find(id)
+		w.queue.mu.Lock()
+		j, _ := w.queue.find(id)
 		next, message := afterAttempt(*j, r, failure, jobCtx.Err() != nil)
 		if next.State == job.Finished {
 			next.Result = result
 		}
-		next.Error = q.WithoutPaths(next.Error)
-		err := q.save(j, next, message)
+		next.Error = w.redactor.WithoutPaths(next.Error)
+
+		err := w.queue.save(j, next, message)
 		if err == nil && !j.deleting {
-			q.offer(*j)
+			w.queue.offer(*j)
 		}
-		if err == nil || j.deleting || ctx.Err() != nil {
+
+		isSettled := err == nil || j.deleting || ctx.Err() != nil
+		if isSettled {
 			close(attempt.done)
 			j.attempt = nil
-			q.wakeWorker()
-			q.mu.Unlock()
+			w.queue.wakeWorker()
+			w.queue.mu.Unlock()
 			return
 		}
-		q.waitForDisk(j, err)
-		q.mu.Unlock()
+
+		w.waitForDisk(j, err)
+		w.queue.mu.Unlock()
 		sleep(ctx, attempt.deleted)
 	}
 }
 
-// afterAttempt returns what a job becomes when its process has ended, and a message for its events. r is its run if it has a
-// result. If the server has interrupted the job, its state says what follows.
+// afterAttempt returns a job's record after an attempt has ended, and a message for its events. r is the job's run
+// if the attempt has produced a result. An interrupted job is queued again, unless it was paused or cancelled.
 func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next Job, message string) {
 	j.Live = Live{}
+
 	switch {
 	case interrupted:
 		j.Starts = 0
@@ -228,49 +332,93 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 			j.State = job.Queued
 		}
 		return j, ""
+
 	case errors.Is(failure, carillon.ErrCrashed):
-		j.State, j.Crash = job.Queued, failure.Error()
+		j.State = job.Queued
+		j.Crash = failure.Error()
 		return j, "the job starts again: " + j.Crash
+
 	case errors.Is(failure, carillon.ErrStoreFull), errors.Is(failure, syscall.ENOSPC):
 		j.State = job.Queued
 		j.Starts = 0
 		j.notBefore = time.Now().Add(fullDiskWait)
 		j.Live.Activity = waitingForDisk
 		return j, "the job waits for free disk space: " + failure.Error()
-	case errors.Is(failure, carillon.ErrStopped): // with carillon jobs cancel, or because all machines have left
+
+	case errors.Is(failure, carillon.ErrStopped):
+		// Someone has run "carillon jobs cancel", or all machines have left.
 		j.State = job.Stopped
 		j.Starts = 0
 		return j, "the job was stopped, and can be resumed"
+
 	case failure != nil:
 		_, j.BadInput = errors.AsType[*carillon.InputError](failure)
-		j.State, j.Finished = job.Failed, time.Now()
+		j.State = job.Failed
+		j.Finished = time.Now()
 		j.Error = shorten(failure.Error())
 		return j, "the job has failed: " + j.Error
+
 	case r == nil && j.Stage == submitting:
 		j.Stage = following
 		j.State = job.Queued
 		j.Starts = 0
 		return j, ""
+
 	case r == nil:
 		j.Stage = scoring
 		j.State = job.Running
 		return j, ""
 	}
-	curve, _ := r.Curve() // without it the tokens are not counted
+
+	// If the curve cannot be read, the tokens are not counted.
+	curve, _ := r.Curve()
 	for _, m := range curve {
 		j.Tokens += m.Tokens
 	}
-	j.State, j.Finished = job.Finished, time.Now()
+
+	j.State = job.Finished
+	j.Finished = time.Now()
 	j.AdapterSHA256 = r.AdapterSHA256
 	return j, "the job has finished: its model is " + j.ModelID()
 }
 
 // readResult reads the run of a job whose process has succeeded.
-func (q *Queue) readResult(id string) (Result, *carillon.Run, error) {
-	r, err := carillon.OpenRun(q.RunDir(id))
+func (w *Worker) readResult(id string) (Result, *carillon.Run, error) {
+	r, err := carillon.OpenRun(w.config.RunDir(id))
 	if err != nil {
 		return Result{}, nil, err
 	}
-	events, _ := q.Events(id) // without them it has only the run's warnings
-	return q.ResultOf(r, events), r, nil
+
+	// If the events cannot be read, the result has only the run's own warnings.
+	events, _ := w.queue.Events(id)
+	return w.results.Summarize(r, events), r, nil
+}
+
+// Preview plans a request in a child process, without training. After an error, the preview has what was known so far.
+func (w *Worker) Preview(ctx context.Context, r Request) (p carillon.Preview, err error) {
+	text, err := w.queue.recipeText(r, "preview")
+	if err != nil {
+		return p, err
+	}
+	recipe, err := parseRecipe("preview", text)
+	if err != nil {
+		return p, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, w.config.PreviewTimeout)
+	defer cancel()
+
+	free, err := w.scratch.helpers.Wait(ctx)
+	if err != nil {
+		return p, err
+	}
+	defer free()
+
+	process, err := w.scratch.newProcess(r.TrainingFile, r, w.config.JobMemory/4)
+	if err != nil {
+		return p, err
+	}
+	defer os.RemoveAll(process.TempDir)
+
+	return process.Preview(ctx, recipe)
 }

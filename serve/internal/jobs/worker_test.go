@@ -13,13 +13,20 @@ func TestOnlyCrashesUseUpStarts(t *testing.T) {
 		failure     error
 		interrupted bool
 		starts      int
-	}{{carillon.ErrCrashed, false, 2}, {carillon.ErrStoreFull, false, 0}, {carillon.ErrStopped, true, 0}} {
-		if j, _ := afterAttempt(Job{State: job.Running, Starts: 2}, nil, tt.failure, tt.interrupted); j.State != job.Queued ||
-			j.Starts != tt.starts {
+	}{
+		{carillon.ErrCrashed, false, 2},
+		{carillon.ErrStoreFull, false, 0},
+		{carillon.ErrStopped, true, 0},
+	} {
+		j, _ := afterAttempt(Job{State: job.Running, Starts: 2}, nil, tt.failure, tt.interrupted)
+		if j.State != job.Queued || j.Starts != tt.starts {
 			t.Errorf("after %v: %s with %d starts, want queued with %d", tt.failure, j.State, j.Starts, tt.starts)
 		}
 	}
-	if err := new(Queue).train(t.Context(), Job{Starts: maxStarts + 1}); err == nil || !strings.Contains(err.Error(), "started 3 times") {
+
+	w := &Worker{queue: &Queue{}}
+	err := w.train(t.Context(), Job{Starts: maxStarts + 1})
+	if err == nil || !strings.Contains(err.Error(), "started 3 times") {
 		t.Error(err)
 	}
 }

@@ -1,7 +1,6 @@
 package page
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -20,25 +19,37 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 	if len(ids) != 2 {
 		return httperr.Invalid("run", "%d are selected; expected two", len(ids))
 	}
-	a, errA := p.find(ids[0])
-	b, errB := p.find(ids[1])
-	if err := cmp.Or(errA, errB); err != nil {
+
+	a, err := p.find(ids[0])
+	if err != nil {
+		return err
+	}
+	b, err := p.find(ids[1])
+	if err != nil {
 		return err
 	}
 	if a.Run == nil || b.Run == nil {
 		return httperr.Conflict("one of the jobs has not begun to train")
 	}
+
+	// Runs with the same name are told apart by their time.
 	if a.Name() == b.Name() {
-		a.Job.Suffix, b.Job.Suffix = a.Name()+a.Created().Format(" of 15:04:05"), b.Name()+b.Created().Format(" of 15:04:05")
+		a.Job.Suffix = a.Name() + a.Created().Format(" of 15:04:05")
+		b.Job.Suffix = b.Name() + b.Created().Format(" of 15:04:05")
 	}
+
 	f := facts{
-		"Title": a.Name() + " and " + b.Name(), "Verdict": verdictOf(a, b), "Results": resultsOf(a, b), "Settings": p.settingsOf(a, b),
+		"Title":    a.Name() + " and " + b.Name(),
+		"Verdict":  verdictOf(a, b),
+		"Results":  resultsOf(a, b),
+		"Settings": p.settingsOf(a, b),
 	}
 	if chart := lossChart(a, b); len(chart.Series) > 0 {
-		if f["Curve"], errA = chart.HTML(); errA != nil {
-			return errA
+		if f["Curve"], err = chart.HTML(); err != nil {
+			return err
 		}
 	}
+
 	return show(w, r, http.StatusOK, "compare.html", f)
 }
 
@@ -54,6 +65,7 @@ func verdictOf(a, b shownRun) string {
 	case x.Metric == metrics.Loss && a.Run.DataSHA256 != b.Run.DataSHA256:
 		return "The runs split their texts into different tokens, so their losses cannot be compared."
 	}
+
 	gain, significant := x.Lead(*y)
 	if gain == 0 {
 		return fmt.Sprintf("Both runs have the same score: %s.", a.Score())
@@ -61,6 +73,7 @@ func verdictOf(a, b shownRun) string {
 	if gain < 0 {
 		a, b = b, a
 	}
+
 	scores := a.Score() + " against " + metrics.Named(x.Metric).Format(b.Result.Headline.Value)
 	if significant {
 		return fmt.Sprintf("%s is better: %s. That is unlikely to be chance.", a.Name(), scores)
@@ -68,13 +81,14 @@ func verdictOf(a, b shownRun) string {
 	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", a.Name(), scores, x.Examples)
 }
 
-// lossChart has the mean training loss of each twentieth of the steps, and the validation losses.
+// lossChart plots the mean training loss of each twentieth of the steps, and the validation losses.
 func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
 		curve := s.curve()
 		trained := report.Series{Name: s.Name() + ", training"}
 		validation := report.Series{Name: s.Name() + ", validation"}
+
 		for part := range slices.Chunk(curve, 1+len(curve)/20) {
 			mean := 0.0
 			for _, m := range part {
@@ -86,8 +100,10 @@ func lossChart(runs ...shownRun) report.Chart {
 			}
 			trained.Points = append(trained.Points, pointAt(part[len(part)/2].Step, mean))
 		}
+
 		chart.Series = append(chart.Series, trained, validation)
 	}
+
 	chart.Series = slices.DeleteFunc(chart.Series, func(s report.Series) bool { return s.Points == nil })
 	return chart
 }
@@ -103,6 +119,7 @@ func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.
 	right := values(b)
 	both := maps.Clone(left)
 	maps.Copy(both, right)
+
 	for _, name := range slices.Sorted(maps.Keys(both)) {
 		t.Rows = append(t.Rows, []string{name, left[name], right[name]})
 	}
@@ -113,33 +130,45 @@ func resultsOf(a, b shownRun) *report.Table {
 	return sideBySide(a, b, func(s shownRun) map[string]string {
 		r := s.Run
 		all := map[string]string{
-			"status": s.Status(), "steps": fmt.Sprint(r.Steps), "seconds": fmt.Sprintf("%.0f", r.Seconds),
-			"warnings": fmt.Sprint(len(s.Result.Warnings)), "trainable parameters": fmt.Sprint(r.Trainable),
+			"status":               s.Status(),
+			"steps":                fmt.Sprint(r.Steps),
+			"seconds":              fmt.Sprintf("%.0f", r.Seconds),
+			"warnings":             fmt.Sprint(len(s.Result.Warnings)),
+			"trainable parameters": fmt.Sprint(r.Trainable),
 		}
-		for name, value := range cmp.Or(r.Scores, &metrics.Scores{}).Values {
-			all["validation "+strings.TrimPrefix(metrics.Named(name).Name, "validation ")] = fmt.Sprintf("%.4f", value)
+
+		if r.Scores != nil {
+			for name, value := range r.Scores.Values {
+				metric := strings.TrimPrefix(metrics.Named(name).Name, "validation ")
+				all["validation "+metric] = fmt.Sprintf("%.4f", value)
+			}
 		}
 		return all
 	})
 }
 
+// settingsOf returns a table of the settings in which two runs differ.
 func (p *Pages) settingsOf(a, b shownRun) *report.Table {
 	t := sideBySide(a, b, func(s shownRun) map[string]string {
 		var keys map[string]any
-		recipe, _ := s.Run.Settings() // one that cannot be read shows the defaults
+		recipe, _ := s.Run.Settings() // If the recipe cannot be read, the defaults are shown.
 		_ = json.Unmarshal(recipe.Spec().Encode(), &keys)
-		if s.Run.IsFitted() { // it runs no steps, and ignores their settings
+
+		// A fitted method runs no steps, and ignores their settings.
+		if s.Run.IsFitted() {
 			keys = map[string]any{"method": keys["method"], "base_model": keys["base_model"], "feature": keys["feature"]}
 		}
+
 		all := map[string]string{}
 		p.flatten(all, "", keys)
 		return all
 	})
+
 	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool { return row[1] == row[2] || row[0] == "output dir" })
 	return t
 }
 
-// flatten adds a row for each setting in a value, with its keys in words.
+// flatten adds a row for each setting in a JSON value. A row's name is its path of keys, separated by spaces.
 func (p *Pages) flatten(rows map[string]string, name string, value any) {
 	switch v := value.(type) {
 	case nil:
@@ -152,6 +181,6 @@ func (p *Pages) flatten(rows map[string]string, name string, value any) {
 			p.flatten(rows, name, item)
 		}
 	default:
-		rows[name] = strings.TrimPrefix(rows[name]+", "+p.jobs.WithoutPaths(fmt.Sprint(v)), ", ")
+		rows[name] = strings.TrimPrefix(rows[name]+", "+p.jobs.Redactor.WithoutPaths(fmt.Sprint(v)), ", ")
 	}
 }

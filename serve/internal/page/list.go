@@ -10,7 +10,7 @@ import (
 	"carillon/metrics"
 )
 
-// listColumns are the columns of the list of runs, each with its order.
+// listColumns are the columns in the list of runs, each with its sort order.
 var listColumns = []struct {
 	name    string
 	compare func(a, b shownRun) int
@@ -28,15 +28,21 @@ var listColumns = []struct {
 func compareScores(a, b shownRun) int {
 	x := cmp.Or(a.Result.Headline, &metrics.Headline{})
 	y := cmp.Or(b.Result.Headline, &metrics.Headline{})
-	return cmp.Or(cmp.Compare(y.Metric, x.Metric), cmp.Compare(0, metrics.Named(x.Metric).Gain(x.Value, y.Value)))
+	if x.Metric != y.Metric {
+		return cmp.Compare(y.Metric, x.Metric)
+	}
+
+	gain := metrics.Named(x.Metric).Gain(x.Value, y.Value)
+	return cmp.Compare(0, gain)
 }
 
-// heading is the heading of a column, which sorts by it.
+// heading is the heading of a column. Its link sorts the list by that column.
 type heading struct{ Name, Link, Order string }
 
-// Runs shows the queue, and the runs that match the parameter q, in the order of the parameters sort and reverse.
+// Runs shows the queue, and the runs that match the parameter "q". The parameters "sort" and "reverse" set the order.
 func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
+
 	var queue, ended []shownRun
 	for _, s := range p.all() {
 		if s.Job.ID == "" {
@@ -48,6 +54,7 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 			ended = append(ended, s)
 		}
 	}
+
 	var headings []heading
 	for _, c := range listColumns {
 		h := heading{Name: c.name}
@@ -62,17 +69,31 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 				link.Set("reverse", "")
 			}
 		}
+
 		h.Link = "?" + link.Encode()
 		headings = append(headings, h)
 	}
+
 	return show(w, r, http.StatusOK, "runs.html", facts{
-		"Title": "Runs", "Queue": queue, "Runs": ended, "Headings": headings, "Form": query, "Live": len(queue) > 0,
-		"Cluster": p.jobs.Cluster != nil,
+		"Title":    "Runs",
+		"Queue":    queue,
+		"Runs":     ended,
+		"Headings": headings,
+		"Form":     query,
+		"Live":     len(queue) > 0,
+		"Cluster":  p.jobs.Cluster != nil,
 	})
 }
 
 // matches reports whether a run's row has all words of a search.
 func (s shownRun) matches(search string) bool {
-	row := strings.ToLower(strings.Join([]string{s.ID, s.Name(), s.Status(), s.Base, s.File, s.Job.Key, s.Result.Method}, " "))
-	return !slices.ContainsFunc(strings.Fields(strings.ToLower(search)), func(word string) bool { return !strings.Contains(row, word) })
+	cells := []string{s.ID, s.Name(), s.Status(), s.Base, s.File, s.Job.Key, s.Result.Method}
+	row := strings.ToLower(strings.Join(cells, " "))
+
+	for _, word := range strings.Fields(strings.ToLower(search)) {
+		if !strings.Contains(row, word) {
+			return false
+		}
+	}
+	return true
 }

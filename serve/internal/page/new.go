@@ -1,7 +1,6 @@
 package page
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -21,69 +20,89 @@ import (
 
 // Upload stores a dropped file, and redirects to its preview.
 func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
-	f, err := p.jobs.Upload(r)
-	if err == nil {
-		redirect(w, r, "new?file="+f.ID)
+	f, err := p.jobs.Files.Upload(r)
+	if err != nil {
+		return err
 	}
-	return err
+
+	redirect(w, r, "new?file="+f.ID)
+	return nil
 }
 
 // DeleteFile deletes an uploaded file.
 func (p *Pages) DeleteFile(w http.ResponseWriter, r *http.Request) error {
-	err := p.jobs.DeleteFile(r.PathValue("id"))
-	if err == nil {
-		redirect(w, r, "new")
+	if err := p.jobs.Queue.DeleteFile(r.PathValue("id")); err != nil {
+		return err
 	}
-	return err
+
+	redirect(w, r, "new")
+	return nil
 }
 
-// Preview shows the form for a job. With a file it also shows its first records, and what the job would do.
+// Preview shows the form for a new job. Once a file is chosen, it also shows the file's first records and the job's plan.
 func (p *Pages) Preview(w http.ResponseWriter, r *http.Request) error {
 	return p.showForm(w, r, r.URL.Query(), nil)
 }
 
-// Start starts the job of a form, and redirects to its page. A mistake returns to the form.
+// Start starts the job of a form, and redirects to the job's page. If the job is refused, it shows the form again.
 func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
 	}
+
 	request, err := requestOf(r.PostForm)
-	var preview carillon.Preview
-	if err == nil {
-		preview, err = p.jobs.Preview(r.Context(), request)
-	}
-	if err != nil && !preview.OverLimit {
-		return p.showForm(w, r, r.PostForm, err)
-	}
-	j, err := p.jobs.Create(r.Context(), request)
 	if err != nil {
 		return p.showForm(w, r, r.PostForm, err)
 	}
+
+	// A file that exceeds the limits of a preview can still be trained on.
+	preview, err := p.jobs.Worker.Preview(r.Context(), request)
+	if err != nil && !preview.OverLimit {
+		return p.showForm(w, r, r.PostForm, err)
+	}
+
+	j, err := p.jobs.Queue.Create(r.Context(), request)
+	if err != nil {
+		return p.showForm(w, r, r.PostForm, err)
+	}
+
 	redirect(w, r, shownRun{ID: j.ID}.Link())
 	return nil
 }
 
-// showForm shows a form with the values that it had. refused is why its job was not started, or nil.
+// showForm shows the form with the user's values. refused is the reason why the job was not started, or nil.
 func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values, refused error) (err error) {
-	f := facts{"Title": "New job", "Files": p.jobs.Files(), "Models": p.jobs.Models.List(), "Methods": job.Methods, "Form": form}
+	f := facts{
+		"Title":   "New job",
+		"Files":   p.jobs.Files.List(),
+		"Models":  p.jobs.Models.List(),
+		"Methods": job.Methods,
+		"Form":    form,
+	}
 	status := http.StatusOK
 	if refused != nil {
 		status = httperr.Of(refused).Status
 	}
+
 	if !form.Has("file") {
 		if refused != nil {
 			return refused
 		}
 		return show(w, r, status, "new.html", f)
 	}
-	if f["File"], err = p.jobs.File(form.Get("file")); err != nil {
+	if f["File"], err = p.jobs.Files.Get(form.Get("file")); err != nil {
 		return err
 	}
+
 	preview, err := p.preview(r, form)
 	if r.Context().Err() != nil {
 		return r.Context().Err()
 	}
-	if err = cmp.Or(refused, err); err != nil {
+
+	if refused != nil {
+		err = refused
+	}
+	if err != nil {
 		f["Error"] = p.plain(err.Error())
 	}
 	if preview.OverLimit && refused == nil {
@@ -92,31 +111,45 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
 		f["Fixes"] = fixesOf(form, fixable.Changes)
 	}
-	f["Preview"], f["Columns"] = preview, columnsOf(form, preview)
-	f["Warnings"], f["Notes"] = p.allPlain(preview.Warnings), p.allPlain(preview.Notes)
+
+	f["Preview"] = preview
+	f["Columns"] = columnsOf(form, preview)
+	f["Warnings"] = p.allPlain(preview.Warnings)
+	f["Notes"] = p.allPlain(preview.Notes)
 	if preview.Task != "" {
 		f["Figures"] = []figure{
-			{"task", preview.Task.Wording().Name}, {"training examples", humanize.Comma(int64(preview.Train))},
-			{"validation examples", humanize.Comma(int64(preview.Validation))}, {"memory needed", humanize.Bytes(uint64(preview.Memory))},
+			{Name: "task", Value: preview.Task.Wording().Name},
+			{Name: "training examples", Value: humanize.Comma(int64(preview.Train))},
+			{Name: "validation examples", Value: humanize.Comma(int64(preview.Validation))},
+			{Name: "memory needed", Value: humanize.Bytes(uint64(preview.Memory))},
 		}
 	}
+
 	return show(w, r, status, "new.html", f)
 }
 
-// preview previews a form. Without a model, it chooses the first base model that can learn from the file.
+// preview plans the job of a form. If the form names no model, it chooses the first base model that suits the file.
 func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Preview, err error) {
 	candidates := []string{form.Get("model")}
 	if !form.Has("model") {
 		candidates = suggestedModels(p.jobs.Models.List())
 	}
+
 	for _, model := range candidates {
 		form.Set("model", model)
 		request, mistake := requestOf(form)
-		preview, err = p.jobs.Preview(r.Context(), request)
-		if err != nil && httperr.Of(err).Param != "" { // the table is still wanted
-			preview, _ = p.jobs.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
+
+		preview, err = p.jobs.Worker.Preview(r.Context(), request)
+		if err != nil && httperr.Of(err).Param != "" {
+			// A setting is wrong. Plan without the settings, so that the page can still show the file's records.
+			preview, _ = p.jobs.Worker.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
 		}
-		if err = cmp.Or(mistake, err); err == nil && (preview.Task != tasks.MaskedLM || len(candidates) == 1) {
+		if mistake != nil {
+			err = mistake
+		}
+
+		isSuitable := preview.Task != tasks.MaskedLM || len(candidates) == 1
+		if err == nil && isSuitable {
 			break
 		}
 	}
@@ -126,10 +159,12 @@ func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Prev
 // suggestedModels returns an encoder, which classifies best for its size, and a model that generates text.
 func suggestedModels(all []models.Entry) (ids []string) {
 	for _, encoder := range []bool{true, false} {
-		if i := slices.IndexFunc(all, func(e models.Entry) bool { return e.Encoder == encoder && !run.Is(e.Path) }); i >= 0 {
+		i := slices.IndexFunc(all, func(e models.Entry) bool { return e.Encoder == encoder && !run.Is(e.Path) })
+		if i >= 0 {
 			ids = append(ids, all[i].ID)
 		}
 	}
+
 	if ids == nil && len(all) > 0 {
 		return []string{all[0].ID}
 	}

@@ -1,18 +1,11 @@
 // Package page is a server's web UI: runs and the queue, machines, starting a job, and trying a model.
 //
-// # How
-//
 // All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job, take
 // a dropped file and stream a conversation; without it, links and forms still work. All links are relative, because a proxy
 // may show the pages under a path prefix that the server does not know.
 //
-// # Failure
-//
-// A handler that returns an error has written nothing, and its caller shows Error.
-//
-// # Who decides
-//
-// Package serve says who may see a page. Jobs and models are those of the API.
+// A handler that returns an error has written nothing, and its caller shows the error with Pages.Error. Package serve
+// decides who may see a page.
 package page
 
 import (
@@ -35,25 +28,33 @@ var templates = template.Must(report.Templates().ParseFS(files, "*.html"))
 
 // Pages has a handler for each page. It is safe for concurrent use.
 type Pages struct {
-	jobs    *jobs.Queue
-	devices func() string // of this machine
+	jobs    *jobs.Service
+	devices func() string // describes the devices of this machine
 }
 
-// New returns the pages of a queue and its models.
-func New(q *jobs.Queue) *Pages {
-	p := &Pages{jobs: q}
+// New returns the pages for a server's jobs and models.
+func New(service *jobs.Service) *Pages {
+	p := &Pages{jobs: service}
 	p.devices = sync.OnceValue(p.findDevices)
 	return p
 }
 
-// plainWords replaces what messages call the datasets of a recipe, which the pages never show.
+// plainWords rewrites the recipe terms in messages, because the pages never show a recipe.
 var plainWords = strings.NewReplacer(
-	"test_datasets[0]", "the validation file", "datasets[0]: ", "", "datasets[0].", "", "datasets[0]", "the file", "carillon.", "",
-	"carillon: ", "", ", or to a file that ends in .jinja", "", "suffix: ", "name: ",
+	"test_datasets[0]", "the validation file",
+	"datasets[0]: ", "",
+	"datasets[0].", "",
+	"datasets[0]", "the file",
+	"carillon.", "",
+	"carillon: ", "",
+	", or to a file that ends in .jinja", "",
+	"suffix: ", "name: ",
 )
 
-// plain returns a message for a page.
-func (p *Pages) plain(message string) string { return plainWords.Replace(p.jobs.WithoutPaths(message)) }
+// plain returns a message without the server's paths and without recipe terms.
+func (p *Pages) plain(message string) string {
+	return plainWords.Replace(p.jobs.Redactor.WithoutPaths(message))
+}
 
 func (p *Pages) allPlain(messages []string) (all []string) {
 	for _, m := range messages {
@@ -65,7 +66,7 @@ func (p *Pages) allPlain(messages []string) (all []string) {
 // facts are what a template shows.
 type facts = map[string]any
 
-// show answers with a template.
+// show renders a template as the response.
 func show(w http.ResponseWriter, r *http.Request, status int, name string, f facts) error {
 	f["Root"] = rootFrom(r)
 
@@ -73,13 +74,14 @@ func show(w http.ResponseWriter, r *http.Request, status int, name string, f fac
 	if err := templates.ExecuteTemplate(&out, name, f); err != nil {
 		return err
 	}
+
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = out.WriteTo(w) // the client is gone if this fails
+	_, _ = out.WriteTo(w) // A write fails only if the client is gone.
 	return nil
 }
 
-// rootFrom returns the link from a request's page to the first page. It ends with a slash.
+// rootFrom returns the relative link from a request's page to the home page. The link ends with a slash.
 func rootFrom(r *http.Request) string {
 	depth := strings.Count(r.URL.EscapedPath(), "/") - 1
 	if depth <= 0 {
@@ -88,7 +90,7 @@ func rootFrom(r *http.Request) string {
 	return strings.Repeat("../", depth)
 }
 
-// redirect sends the browser to a link that is relative to the first page. http.Redirect would make that link absolute.
+// redirect sends the browser to a link that is relative to the home page. http.Redirect would make that link absolute.
 func redirect(w http.ResponseWriter, r *http.Request, link string) {
 	w.Header().Set("Location", rootFrom(r)+link)
 	w.WriteHeader(http.StatusSeeOther)
@@ -96,7 +98,8 @@ func redirect(w http.ResponseWriter, r *http.Request, link string) {
 
 // Error shows an error.
 func (p *Pages) Error(w http.ResponseWriter, r *http.Request, e httperr.Error) {
-	_ = show(w, r, e.Status, "error.html", facts{"Title": http.StatusText(e.Status), "Error": e.Message}) // it has only strings
+	// The template cannot fail, because it shows only strings.
+	_ = show(w, r, e.Status, "error.html", facts{"Title": http.StatusText(e.Status), "Error": e.Message})
 }
 
 // Script answers with page.js.

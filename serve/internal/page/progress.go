@@ -8,16 +8,17 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"carillon"
 	"carillon/run"
 	"carillon/serve/internal/jobs"
 )
 
-// curve returns the steps in a run's directory. A cluster's come only at the end, so until then those of the events, and the newest.
+// curve returns the metrics of the run's steps. A cluster delivers them to the run's directory only at the end, so
+// later steps are taken from the job's events and its live status.
 func (s shownRun) curve() (c run.Curve) {
 	if s.Run != nil {
-		c, _ = s.Run.Curve() // the events have it, too
+		c, _ = s.Run.Curve() // After an error, the events provide the steps.
 	}
+
 	for _, e := range append(slices.Clip(s.events), jobs.Event{Step: s.Job.Live.Step}) {
 		if e.Step != nil && (len(c) == 0 || e.Step.Step > c[len(c)-1].Step) {
 			c = append(c, *e.Step)
@@ -26,7 +27,7 @@ func (s shownRun) curve() (c run.Curve) {
 	return c
 }
 
-// thinned returns about as many steps as a chart can show, with all that were evaluated.
+// thinned returns about as many steps as a chart can show, including all steps that were evaluated.
 func thinned(c run.Curve) (some run.Curve) {
 	const points = 600
 	for i, m := range c {
@@ -37,35 +38,49 @@ func thinned(c run.Curve) (some run.Curve) {
 	return some
 }
 
-// figure is a number with its name.
+// figure is a named value on a page.
 type figure struct{ Name, Value string }
 
+// figures returns the numbers that summarize a run's progress.
 func (s shownRun) figures(c run.Curve) (all []figure) {
 	if len(c) == 0 {
 		return nil
 	}
+
 	last := c[len(c)-1]
 	live := s.Job.Live
-	add := func(applies bool, name, format string, value any) {
-		if applies {
-			all = append(all, figure{Name: name, Value: fmt.Sprintf(format, value)})
-		}
+	add := func(name, format string, value any) {
+		all = append(all, figure{Name: name, Value: fmt.Sprintf(format, value)})
 	}
+
 	name := last.LossName()
-	add(true, "training "+string(name), "%.4f", name.Of(last.Loss))
-	if loss := cmp.Or(live.ValidationLoss, cmp.Or(s.Run, &carillon.Run{}).ValidationLoss); loss != nil {
-		add(true, "validation "+string(name), "%.4f", name.Of(*loss))
+	add("training "+string(name), "%.4f", name.Of(last.Loss))
+
+	validationLoss := live.ValidationLoss
+	if validationLoss == nil && s.Run != nil {
+		validationLoss = s.Run.ValidationLoss
 	}
-	add(live.Left > 0, "time left", "%s", run.FormatLeft(live.Left))
-	add(last.Seconds > 0, cmp.Or(live.Unit, s.unit())+" per second", "%.0f", last.TokensPerSecond)
-	add(last.Nodes > 1, "nodes", "%d", last.Nodes)
-	add(last.Nodes > 1, "sent per step", "%s", humanize.Bytes(last.BytesSent))
-	fraction := s.stepTimeFraction(c)
-	add(fraction > 0, "time spent on steps", "%.0f %%", 100*fraction)
+	if validationLoss != nil {
+		add("validation "+string(name), "%.4f", name.Of(*validationLoss))
+	}
+
+	if live.Left > 0 {
+		add("time left", "%s", run.FormatLeft(live.Left))
+	}
+	if last.Seconds > 0 {
+		add(cmp.Or(live.Unit, s.unit())+" per second", "%.0f", last.TokensPerSecond)
+	}
+	if last.Nodes > 1 {
+		add("nodes", "%d", last.Nodes)
+		add("sent per step", "%s", humanize.Bytes(last.BytesSent))
+	}
+	if fraction := s.stepTimeFraction(c); fraction > 0 {
+		add("time spent on steps", "%.0f %%", 100*fraction)
+	}
 	return all
 }
 
-// unit returns what the steps of a run that has ended count as tokens.
+// unit returns the unit of a run's throughput, for when there is no live status that names it.
 func (s shownRun) unit() string {
 	if s.Run != nil && s.Run.Task.PerText() {
 		return "examples"
@@ -75,37 +90,44 @@ func (s shownRun) unit() string {
 
 // stepTimeFraction returns the fraction of the time from the start to the last step that was spent on steps, or 0 if it is unknown.
 func (s shownRun) stepTimeFraction(c run.Curve) float64 {
-	var spent, took float64
-	for _, m := range c { // the curve may have only some steps
-		spent += m.Seconds * float64(c[len(c)-1].Step) / float64(len(c))
+	lastStep := float64(c[len(c)-1].Step)
+
+	// The curve and the events may have only some of the steps, so both times are scaled to all steps.
+	var spent float64
+	for _, m := range c {
+		spent += m.Seconds * lastStep / float64(len(c))
 	}
-	if first := slices.IndexFunc(s.events, func(e jobs.Event) bool { return e.Roster != nil }); first >= 0 {
+
+	var took float64
+	first := slices.IndexFunc(s.events, func(e jobs.Event) bool { return e.Roster != nil })
+	if first >= 0 {
 		for _, e := range s.events[first:] {
 			if e.Step != nil {
-				took = e.Time.Sub(s.events[first].Time).Seconds() * float64(c[len(c)-1].Step) / float64(e.Step.Step)
+				took = e.Time.Sub(s.events[first].Time).Seconds() * lastStep / float64(e.Step.Step)
 			}
 		}
 	} else if s.Run != nil {
 		took = s.Run.Seconds
 	}
+
 	if took == 0 {
 		return 0
 	}
 	return min(1, spent/took)
 }
 
-// moment is a line of the messages.
-type moment struct {
+// logLine is a line in the technical log on a run's page.
+type logLine struct {
 	Time  time.Time
 	Text  string
 	Warns bool
 }
 
 // messages returns the events that are not about steps, the newest first.
-func (s shownRun) messages() (all []moment) {
+func (s shownRun) messages() (all []logLine) {
 	for _, e := range slices.Backward(s.events) {
 		if e.Step == nil {
-			all = append(all, moment{Time: e.Time, Text: e.Message, Warns: e.Level != "info"})
+			all = append(all, logLine{Time: e.Time, Text: e.Message, Warns: e.Level != "info"})
 		}
 	}
 	return all

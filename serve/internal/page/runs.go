@@ -24,9 +24,9 @@ import (
 // shownRun is a job of this server, or a run that the operator has named.
 type shownRun struct {
 	ID     string
-	Job    jobs.Job // its ID is "" for the operator's
+	Job    jobs.Job // empty for a run that the operator has named
 	Result jobs.Result
-	Run    *carillon.Run // nil: it was not opened, or has no directory yet
+	Run    *carillon.Run // nil if the run was not opened, or has no directory yet
 
 	Base string // the name of the base model
 	File string // the names of the training files
@@ -35,11 +35,11 @@ type shownRun struct {
 	events []jobs.Event
 }
 
-// Name is what people call the run.
+// Name returns the run's display name.
 func (s shownRun) Name() string { return cmp.Or(s.Job.Name(), s.ID) }
 
-// Created is when the job was created. For the operator's run it is when that has finished, or else when it was last started or
-// stopped. It is zero if the run is gone.
+// Created returns the time at which the job was created. For an operator's run, it returns the time at which the run
+// finished, or else was last started or stopped. The time is zero if the run is gone.
 func (s shownRun) Created() time.Time {
 	if s.Job.ID != "" {
 		return s.Job.Created
@@ -55,14 +55,15 @@ func (s shownRun) Created() time.Time {
 	return info.ModTime()
 }
 
-// Link is the address of its page, relative to the first page.
+// Link returns the address of the run's page, relative to the home page.
 func (s shownRun) Link() string { return "runs/" + url.PathEscape(s.ID) }
 
-// Status says how far the run is.
+// Status describes the run's state and progress.
 func (s shownRun) Status() string {
 	if s.Job.ID == "" && s.Run != nil {
 		return string(s.Run.State)
 	}
+
 	if why := s.Job.Live.Waiting; why != "" && s.Job.State.IsInQueue() {
 		return fmt.Sprintf("%s: %s", s.Job.State, why)
 	}
@@ -72,7 +73,7 @@ func (s shownRun) Status() string {
 	return cmp.Or(string(s.Job.State), "gone")
 }
 
-// Score is the metric and the value of the run's headline, or "".
+// Score returns the name and the value of the run's main metric, or "".
 func (s shownRun) Score() string {
 	h := s.Result.Headline
 	if h == nil || h.Metric == "" {
@@ -81,7 +82,7 @@ func (s shownRun) Score() string {
 	return metrics.Named(h.Metric).Name + " " + metrics.Named(h.Metric).Format(h.Value)
 }
 
-// verdict says in one sentence how a run has ended, or is "".
+// verdict says in one sentence how a run has ended. It returns "" if there is neither a result nor a failure.
 func (s shownRun) verdict() string {
 	switch h := s.Result.Headline; {
 	case s.Job.State == job.Failed:
@@ -96,13 +97,13 @@ func (s shownRun) verdict() string {
 	return fmt.Sprintf("The model is trained: %s.", s.Score())
 }
 
-// warnings returns the error of a job, and the warnings of its result, or those so far.
+// warnings returns the error of a failed job, the warnings of a result, or the warnings so far of an unfinished job.
 func (s shownRun) warnings() []string {
 	switch {
 	case s.Job.Error != "":
 		return []string{s.Job.Error}
 	case s.Result.Method != "":
-		// The advice begins with the doubt that it answers.
+		// Leave out a warning that the advice repeats at its beginning.
 		return slices.DeleteFunc(slices.Clone(s.Result.Warnings), func(warning string) bool {
 			return s.Run != nil && s.Run.Advice != nil && strings.HasPrefix(s.Run.Advice.Text, warning)
 		})
@@ -119,7 +120,7 @@ func (p *Pages) adviceOf(s shownRun) (all []run.Advice) {
 	for _, advice := range s.Run.AllAdvice() {
 		shown := run.Advice{Text: p.plain(advice.Text), Set: advice.Set}
 		for _, argument := range advice.Command {
-			shown.Command = append(shown.Command, p.jobs.WithoutPaths(argument))
+			shown.Command = append(shown.Command, p.jobs.Redactor.WithoutPaths(argument))
 		}
 		all = append(all, shown)
 	}
@@ -134,10 +135,10 @@ func (s shownRun) isLive() bool {
 	return s.Run != nil && s.Run.State == job.Running
 }
 
-// Task is the run's task in words. The run must have a directory.
+// Task returns the name of the run's task. s.Run must not be nil.
 func (s shownRun) Task() string { return s.Run.Task.Wording().Name }
 
-// Model is the id under which the run's result is served, or "".
+// Model returns the id under which the run's result is served, or "".
 func (s shownRun) Model() string {
 	switch {
 	case s.Job.AdapterSHA256 != "":
@@ -148,9 +149,9 @@ func (s shownRun) Model() string {
 	return ""
 }
 
-// all returns the jobs, the newest first, and then the operator's runs. It opens none.
+// all returns the jobs, the newest first, and then the operator's runs. It does not read their directories.
 func (p *Pages) all() (all []shownRun) {
-	for _, j := range slices.Backward(p.jobs.Jobs()) {
+	for _, j := range slices.Backward(p.jobs.Queue.List()) {
 		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, Base: j.Model, File: j.FileName, dir: p.jobs.RunDir(j.ID)})
 	}
 	for _, e := range p.jobs.Models.Runs() {
@@ -159,7 +160,7 @@ func (p *Pages) all() (all []shownRun) {
 	return all
 }
 
-// opened returns a run with its record, if it has one.
+// opened returns s with the details from the run's directory, if the run has one.
 func (p *Pages) opened(s shownRun) shownRun {
 	s.Run, _ = carillon.OpenRun(s.dir)
 	if s.Job.ID != "" || s.Run == nil {
@@ -167,10 +168,10 @@ func (p *Pages) opened(s shownRun) shownRun {
 	}
 
 	if s.Run.Export != "" {
-		s.Result = p.jobs.ResultOf(s.Run, nil)
+		s.Result = p.jobs.Results.Summarize(s.Run, nil)
 	}
 
-	recipe, _ := s.Run.Settings() // One that cannot be read leaves the names empty.
+	recipe, _ := s.Run.Settings() // If the recipe cannot be read, the names stay empty.
 	spec := recipe.Spec()
 
 	var files []string
@@ -198,9 +199,10 @@ func (p *Pages) find(id string) (s shownRun, err error) {
 	if i < 0 {
 		return s, httperr.NotFound("run", id)
 	}
+
 	s = p.opened(all[i])
 	if s.Job.ID != "" {
-		s.events, err = p.jobs.Events(id)
+		s.events, err = p.jobs.Queue.Events(id)
 	}
 	return s, err
 }
@@ -239,6 +241,7 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
+
 	return show(w, r, http.StatusOK, "run.html", f)
 }
 
@@ -251,12 +254,15 @@ func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 	if s.Run == nil || s.Run.Files.Report == "" {
 		return httperr.NotFound("report", s.ID)
 	}
-	text, err := p.jobs.Report(s.Run)
-	if err == nil {
-		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = io.WriteString(w, text) // the client is gone if this fails
+
+	text, err := p.jobs.Results.Report(s.Run)
+	if err != nil {
+		return err
 	}
-	return err
+
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	_, _ = io.WriteString(w, text) // A write fails only if the client is gone.
+	return nil
 }
 
 // Change cancels, pauses, resumes or deletes a job.
@@ -264,16 +270,19 @@ func (p *Pages) Change(w http.ResponseWriter, r *http.Request) (err error) {
 	if err := parseForm(r); err != nil {
 		return err
 	}
+
 	id := r.PathValue("id")
 	next := ""
 	if verb := r.PostForm.Get("verb"); verb == "delete" {
-		err = p.jobs.Delete(r.Context(), id)
+		err = p.jobs.Queue.Delete(r.Context(), id)
 	} else {
-		_, err = p.jobs.Change(r.Context(), id, verb)
+		_, err = p.jobs.Queue.Change(r.Context(), id, verb)
 		next = shownRun{ID: id}.Link()
 	}
-	if err == nil {
-		redirect(w, r, next)
+	if err != nil {
+		return err
 	}
-	return err
+
+	redirect(w, r, next)
+	return nil
 }

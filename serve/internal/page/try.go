@@ -9,12 +9,13 @@ import (
 	"carillon/predict"
 )
 
-// Try shows a form for a conversation, which page.js holds with the API. After a POST it shows a
-// model's output for its text, next to the base model's.
+// Try shows a form in which the user can chat with a model, through page.js and the API. After a POST, it shows the
+// model's output for the posted text next to that of the base model.
 func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	if err := parseForm(r); err != nil {
 		return err
 	}
+
 	f := facts{"Title": "Try a model", "Models": p.jobs.Models.List(), "Form": r.Form}
 	if r.Method == http.MethodPost {
 		err := p.jobs.Models.Use(r.Context(), r.Form.Get("model"), func(ctx context.Context, m *predict.Model) (err error) {
@@ -27,21 +28,27 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 			f["Error"] = p.plain(err.Error())
 		}
 	}
+
 	return show(w, r, http.StatusOK, "try.html", f)
 }
 
 // answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
 func answersOf(ctx context.Context, m *predict.Model, in []schema.Input) ([]figure, error) {
 	own, err := answerOf(ctx, m, in)
-	if err != nil || !m.Task.Generates() || m.BaseName == "" {
-		return []figure{{"this model", own}}, err
+	answers := []figure{{Name: "this model", Value: own}}
+	if err != nil {
+		return answers, err
 	}
+	if !m.Task.Generates() || m.BaseName == "" {
+		return answers, nil
+	}
+
 	base, err := m.Base(ctx)
 	if err != nil {
-		return []figure{{"this model", own}}, err
+		return answers, err
 	}
 	before, err := answerOf(ctx, base, in)
-	return []figure{{"this model", own}, {"base model", before}}, err
+	return append(answers, figure{Name: "base model", Value: before}), err
 }
 
 func answerOf(ctx context.Context, m *predict.Model, in []schema.Input) (string, error) {

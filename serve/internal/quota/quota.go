@@ -1,4 +1,4 @@
-// Package quota divides what a server has among its clients, so that none can take it all.
+// Package quota divides a server's resources among its clients, so that no client can take them all.
 package quota
 
 import (
@@ -10,7 +10,7 @@ import (
 
 type clientKey struct{}
 
-// WithClient returns the context of a client's request. A client is a key's name, or an address.
+// WithClient returns a context that names the client of a request. A client is a key's name, or an address.
 func WithClient(ctx context.Context, client string) context.Context {
 	return context.WithValue(ctx, clientKey{}, client)
 }
@@ -29,28 +29,29 @@ type Slots struct {
 
 	mu    sync.Mutex // guards the fields below
 	free  int
-	held  map[string]int // by client
+	held  map[string]int // the number of slots that each client holds
 	freed chan struct{}  // is closed and replaced when a slot is freed
 }
 
-// NewSlots returns n slots. what names their users in the plural, for errors.
+// NewSlots returns n slots. what is a plural noun for error messages, such as "uploads".
 func NewSlots(what string, n int) *Slots {
 	return &Slots{what: what, free: n, held: map[string]int{}, freed: make(chan struct{})}
 }
 
-// Take takes a slot for a context's client until free is called, or says that the server is busy.
+// Take takes a slot for the context's client, or returns an error if it gets none. free may be called more than once.
 func (s *Slots) Take(ctx context.Context) (free func(), err error) {
 	free, _, err = s.take(Client(ctx))
 	return free, err
 }
 
-// Wait is Take, but waits for a slot until the context ends.
+// Wait takes a slot for the context's client. It waits until one is available, or the context ends.
 func (s *Slots) Wait(ctx context.Context) (free func(), err error) {
 	for {
 		free, freed, err := s.take(Client(ctx))
 		if err == nil {
 			return free, nil
 		}
+
 		select {
 		case <-freed:
 		case <-ctx.Done():
@@ -62,9 +63,11 @@ func (s *Slots) Wait(ctx context.Context) (free func(), err error) {
 func (s *Slots) take(client string) (free func(), freed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.held[client] >= s.free {
 		return nil, s.freed, httperr.Busy("too many %s at once", s.what)
 	}
+
 	s.free--
 	s.held[client]++
 	return sync.OnceFunc(func() { s.release(client) }), nil, nil
@@ -73,11 +76,13 @@ func (s *Slots) take(client string) (free func(), freed <-chan struct{}, err err
 func (s *Slots) release(client string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.free++
 	s.held[client]--
 	if s.held[client] == 0 {
 		delete(s.held, client)
 	}
+
 	close(s.freed)
 	s.freed = make(chan struct{})
 }

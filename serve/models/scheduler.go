@@ -11,8 +11,8 @@ const (
 	maxInFlight = 4 // requests of one client that have begun to compute; each may have a KV cache
 )
 
-// scheduler gives the device to the clients in turn, and a client's turns to its requests. It relies on the order in which
-// Go serves the senders of a channel.
+// scheduler gives the device to the clients in turn, and divides a client's turns among its requests. It relies on
+// Go serving the blocked senders of a channel in FIFO order.
 type scheduler struct {
 	device chan struct{} // full while a request computes
 
@@ -20,14 +20,14 @@ type scheduler struct {
 	clients map[string]*client
 }
 
-// client is a client that has requests.
+// client is the scheduler's state for a client with at least one request.
 type client struct {
 	requests int
 	begun    chan struct{} // has a value for each request that has begun
-	next     chan struct{} // full while one of them has the device, or waits for it
+	next     chan struct{} // full while one of the client's requests holds the device, or waits for it
 }
 
-// turn is a request's timeslice.Turn.
+// turn implements timeslice.Turn for one request.
 type turn struct {
 	next, device chan struct{}
 	since        time.Time
@@ -42,7 +42,7 @@ func (t *turn) Release() {
 	<-t.next
 }
 
-// Acquire implements timeslice.Turn. It ignores the context, because a request also needs its turn to end.
+// Acquire implements timeslice.Turn. It cannot be cancelled, because a request also needs the device to clean up.
 func (t *turn) Acquire() {
 	t.next <- struct{}{}
 	t.device <- struct{}{}
@@ -53,15 +53,18 @@ func (t *turn) Acquire() {
 func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) error) error {
 	c := s.count(name, 1)
 	defer s.count(name, -1)
+
 	select {
 	case c.begun <- struct{}{}:
 		defer func() { <-c.begun }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	t := &turn{next: c.next, device: s.device}
 	t.Acquire()
 	defer t.Release()
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -72,11 +75,13 @@ func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) er
 func (s *scheduler) count(name string, n int) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	c := s.clients[name]
 	if c == nil {
 		c = &client{begun: make(chan struct{}, maxInFlight), next: make(chan struct{}, 1)}
 		s.clients[name] = c
 	}
+
 	c.requests += n
 	if c.requests == 0 {
 		delete(s.clients, name)

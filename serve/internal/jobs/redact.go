@@ -1,0 +1,74 @@
+package jobs
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"carillon/serve/models"
+)
+
+// Redactor removes the server's paths from texts that are sent to clients.
+type Redactor struct {
+	rules []pathRule
+}
+
+// pathRule replaces a path of the server.
+type pathRule struct {
+	path  *regexp.Regexp
+	with  string
+	broad bool // whether the rule could also match a path in a user's data
+}
+
+// hubSnapshot matches the directory of a model in the Hub's cache.
+var hubSnapshot = regexp.MustCompile(`/[^\s"'<>]*/models--([^\s/]+?)--([^\s/]+)/snapshots/\w+`)
+
+// newRedactor returns a redactor for the server's directory, the models in the catalog, and the caches.
+func newRedactor(c Config) Redactor {
+	serverDir := regexp.QuoteMeta(c.Dir)
+	rules := []pathRule{
+		{path: regexp.MustCompile(serverDir + `/(files/[^/]+/content/)?`)},
+		{path: hubSnapshot, with: "$1/$2"},
+	}
+
+	// The path of a model becomes its id. Longer paths come first, because one path may contain another.
+	entries := slices.Concat(c.Models.List(), c.Models.Runs())
+	slices.SortFunc(entries, func(a, b models.Entry) int { return cmp.Compare(len(b.Path), len(a.Path)) })
+	for _, e := range entries {
+		if filepath.IsAbs(e.Path) {
+			path := regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`)
+			rules = append(rules, pathRule{path: path, with: strings.ReplaceAll(e.ID, "$", "$$")})
+		}
+	}
+
+	for _, findDir := range []func() (string, error){os.UserCacheDir, os.Getwd, os.UserHomeDir} {
+		if dir, err := findDir(); err == nil && dir != "/" {
+			path := regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`)
+			rules = append(rules, pathRule{path: path, broad: true})
+		}
+	}
+
+	rules = append(rules, pathRule{path: regexp.MustCompile(serverDir), with: "the server's folder", broad: true})
+	return Redactor{rules: rules}
+}
+
+// WithoutPaths removes the server's directories from a text for a client.
+func (r Redactor) WithoutPaths(text string) string {
+	for _, rule := range r.rules {
+		text = rule.path.ReplaceAllString(text, rule.with)
+	}
+	return text
+}
+
+// withoutInputPaths removes only the paths of models and uploaded files. Use it for a text that contains a user's data.
+func (r Redactor) withoutInputPaths(text string) string {
+	for _, rule := range r.rules {
+		if !rule.broad {
+			text = rule.path.ReplaceAllString(text, rule.with)
+		}
+	}
+	return text
+}
