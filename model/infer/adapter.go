@@ -15,7 +15,8 @@ import (
 	"carillon/model/export"
 )
 
-// WithAdapter returns the model with the adapter in dir, which must be for this base. name is for messages.
+// WithAdapter returns the model with the adapter in dir, which must have been trained on this base model. name
+// identifies the adapter in messages.
 func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	info, tensors, err := export.OpenOn(dir, b.dir)
 	if err != nil {
@@ -24,17 +25,19 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err := b.checkBase(info); err != nil {
 		return nil, err
 	}
+
 	slot, err := b.slotFor(info.ForSession())
 	if err != nil {
 		return nil, err
 	}
+
 	a := &Model{Base: b, name: name, slot: slot, Input: info.Input}
 	a.trainables, err = a.flatten(tensors)
 	return a, err
 }
 
-// Alone returns the model without an adapter. Without a task it has the task that it was made for. A head that it
-// lacks for another task, or for other labels, is random.
+// Alone returns the base model without an adapter. If task is empty, the model uses the task that it was made
+// for. If it has no head for the given task and labels, it gets a random head.
 func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	recorded, err := export.ReadTask(b.dir)
 	if err != nil {
@@ -61,8 +64,8 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	return &Model{Base: b, name: BaseName, slot: slot, Input: input}, err
 }
 
-// AtStart returns the model at step 0 of a job with this base: its init_from, or else its method's initial values. It samples at the
-// job's temperature.
+// AtStart returns the model at step 0 of a job on this base model. It has the job's init_from adapter, or else
+// the initial values of the job's method. It samples at the job's temperature.
 func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
 	of.BaseModel = b.dir
 	if of.Tuning, err = export.InheritSection(of.Tuning, b.dir); err != nil {
@@ -88,7 +91,9 @@ func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := export.LoadInitWeights(of, hash, a.params()); err != nil { // it must still be the same adapter
+
+	// Check that init_from is still the adapter that the job started from.
+	if _, err := export.LoadInitWeights(of, hash, a.params()); err != nil {
 		return nil, err
 	}
 
@@ -108,9 +113,9 @@ func (a *Model) params() (all []checkpoint.Param) {
 	return all
 }
 
-// checkBase returns an error if an adapter is for another base model, according to the
-// hash that it has of its base, else to the hash of the directory that it names. If it
-// has neither, checkBase returns nil: the tensors' shapes are checked later.
+// checkBase returns an error if an adapter was trained on another base model. It compares the base hash that the
+// adapter records, or else the hash of the directory that the adapter names. If neither exists, it accepts the
+// adapter, and only the shapes of the tensors are checked later.
 func (b *Base) checkBase(info export.AdapterInfo) error {
 	if info.BaseSHA256 != "" {
 		ours, err := b.model.Hash()
@@ -119,23 +124,32 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 		}
 		return info.CheckBase(b.dir, ours)
 	}
+
 	if err := info.CheckBase(b.dir, [32]byte{}); err != nil {
 		return err
 	}
+
 	theirConfig, err := os.Stat(filepath.Join(info.Base, "config.json"))
+	namesDirectory := err == nil && info.Base != ""
 	ourConfig, _ := os.Stat(filepath.Join(b.dir, "config.json"))
-	if err != nil || info.Base == "" || os.SameFile(ourConfig, theirConfig) {
+	if !namesDirectory || os.SameFile(ourConfig, theirConfig) {
 		return nil
 	}
+
 	hash, err := model.HashDir(info.Base, model.Options{})
 	if err != nil {
 		return err
 	}
+
 	ours, err := b.model.Hash()
-	if err == nil && hash != ours {
-		err = fmt.Errorf("it is for the base model %s with hash %.6x…, and %s has %.6x…", info.Base, hash, b.dir, ours)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if hash != ours {
+		return fmt.Errorf("it is for the base model %s with hash %.6x…, and %s has %.6x…", info.Base, hash, b.dir, ours)
+	}
+	return nil
 }
 
 // flatten copies tensors into the session's flat order.
@@ -144,9 +158,11 @@ func (a *Model) flatten(tensors []safetensors.Tensor) ([]float32, error) {
 	for _, p := range a.session().Params() {
 		offsets[p.Name] = p.Offset
 	}
+
 	if err := export.CheckFit(tensors, a.params()); err != nil {
 		return nil, fmt.Errorf("the tensors do not fit %s: %w", a.dir, err)
 	}
+
 	flat := make([]float32, a.session().Size())
 	for _, t := range tensors {
 		copy(flat[offsets[t.Name]:], t.Data)

@@ -49,6 +49,7 @@ func TestAdaptersAnswerAsEachDoesAlone(t *testing.T) {
 	be, base, adapters := twoAdapters(t)
 	dirs := append(adapters, "")
 	models := openAll(t, be, base, dirs...)
+
 	prompts := []string{"the bell rings", "in the morning"}
 	seen := map[string]string{}
 	for range 2 {
@@ -64,6 +65,7 @@ func TestAdaptersAnswerAsEachDoesAlone(t *testing.T) {
 			seen[strings.Join(got, "|")] = a.Name()
 		}
 	}
+
 	if len(seen) != len(adapters)+1 {
 		t.Errorf("answers and their adapters: %v; want four different answers", seen)
 	}
@@ -77,6 +79,7 @@ func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 	if err := errors.Join(infertest.BaseWithSeed(be, other, 7), infertest.Adapter(be, other, theirs, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	b := openBase(t, be, base)
 	_, err := b.WithAdapter("theirs", theirs)
 	for _, text := range []string{"it is for the base model " + other + " with hash ", "and " + base + " has "} {
@@ -95,11 +98,15 @@ func TestAnAdapterOfAnotherBaseIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	info.Base, info.BaseSHA256, info.FanInFanOut = "elsewhere", hex.EncodeToString(hash[:]), true
+
+	info.Base = "elsewhere"
+	info.BaseSHA256 = hex.EncodeToString(hash[:])
+	info.FanInFanOut = true
 	if _, err := export.Adapter(theirs, info, tensors); err != nil {
 		t.Fatal(err)
 	}
 	open(t, be, other, theirs)
+
 	want := fmt.Sprintf("base model elsewhere with hash %.6x…, and %s has ", hash, base)
 	if _, err := b.WithAdapter("theirs", theirs); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("over another base: %v; want %q in it", err, want)

@@ -11,8 +11,7 @@ import (
 	"carillon/model/backend"
 )
 
-// Base is a base model in memory. All models over it share it: its weights are on
-// the device once.
+// Base is a loaded base model. All Models made from it share one copy of its weights on the device.
 type Base struct {
 	dir   string
 	model *model.Model
@@ -25,19 +24,20 @@ type Base struct {
 // have the same names and shapes, so the programs compiled for one serve all.
 type slot struct {
 	session *model.Session
-	loaded  *Model // the model whose trainable parameters are in the session; nil: none
-	initial bool   // the session has its method's initial values
+	loaded  *Model // the model whose trainable parameters are in the session, or nil
+	initial bool   // whether the session still has its method's initial values
 }
 
-// BaseName is the name of the base model alone, among adapters.
+// BaseName is the name of a Model without an adapter.
 const BaseName = "base"
 
-// OpenBase loads the model in dir. For bits, see model.Options.
+// OpenBase loads the model in dir. bits quantizes its weights, as model.Options.Bits does.
 func OpenBase(be *backend.Backend, dir string, bits int) (b *Base, err error) {
 	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[job.InputFormat]*chat.Template{}}
 	if b.model, err = model.Load(be, dir, model.Options{Bits: bits}); err != nil {
 		return nil, err
 	}
+
 	if b.tok, err = model.OpenTokenizerFor(dir, b.model.Config()); err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
@@ -47,7 +47,7 @@ func OpenBase(be *backend.Backend, dir string, bits int) (b *Base, err error) {
 // Tokenizer returns the base model's tokenizer.
 func (b *Base) Tokenizer() *tokenizer.Tokenizer { return b.tok }
 
-// Weights returns the model of package model.
+// Weights returns the underlying model.Model.
 func (b *Base) Weights() *model.Model { return b.model }
 
 // slotFor returns the slot for a method and a task, and opens its session if needed.
@@ -71,8 +71,8 @@ func (b *Base) slotFor(settings model.Settings) (*slot, error) {
 	return b.slots[key], nil
 }
 
-// withDefaultMethod gives settings without a method, which a session needs, the smallest one
-// that leaves the base as it is.
+// withDefaultMethod fills in a missing method, because a session needs one. It chooses LoRA with rank 1, whose
+// initial values leave the base model's outputs unchanged.
 func withDefaultMethod(settings model.Settings) model.Settings {
 	if settings.Method == "" {
 		settings.Method = "lora"
@@ -81,7 +81,7 @@ func withDefaultMethod(settings model.Settings) model.Settings {
 	return settings
 }
 
-// Close frees the model on the device, with all sessions over it.
+// Close frees the model and all its sessions on the device.
 func (b *Base) Close() error {
 	var errs []error
 	for _, s := range b.slots {

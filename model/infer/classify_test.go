@@ -18,20 +18,23 @@ func TestAClassifierCompletesNothing(t *testing.T) {
 	spec := recipe.New(base, job.Dataset{Path: "none.csv"}).Spec()
 	spec.TaskType = tasks.SeqCls
 	spec.Labels = []string{"dull", "clear", "loud"}
+
 	for _, method := range []string{"lora", "full"} {
 		dir := filepath.Join(t.TempDir(), method)
 		spec.Method = method
 		if err := infertest.Classifier(be, base, dir, spec); err != nil {
 			t.Fatal(err)
 		}
+
 		var a *infer.Model
 		if method == "full" {
 			a = open(t, be, dir, "")
 		} else {
 			a = open(t, be, base, dir)
 		}
-		if _, err := complete(t.Context(), a, []string{"the"}, infer.GenerationConfig{MaxNewTokens: 2}); err == nil ||
-			!strings.Contains(err.Error(), "task_type seq_cls") {
+
+		_, err := complete(t.Context(), a, []string{"the"}, infer.GenerationConfig{MaxNewTokens: 2})
+		if err == nil || !strings.Contains(err.Error(), "task_type seq_cls") {
 			t.Errorf("%s: %v", method, err)
 		}
 	}

@@ -7,9 +7,10 @@ import (
 	"carillon/data/chat"
 )
 
-// CountEndings lets the model read conversations up to the last word of their last answer. It returns after how many of them its
-// most probable token ends the turn, and how many it has read: it skips those that do not fit the chat template or the context.
-// Unlike generating answers, this takes one step, however long they are.
+// CountEndings checks whether the model ends its turns. It feeds the model each conversation up to the end of the
+// last answer, and counts how often the most probable next token is a stop token. read is the number of
+// conversations checked, without those that do not fit the chat template or the context. Unlike generating the
+// answers, this takes a single step, however long they are.
 func (a *Model) CountEndings(ctx context.Context, conversations []chat.Conversation) (ended, read int, err error) {
 	template, err := a.openChat(a.Input)
 	if err != nil {

@@ -2,6 +2,7 @@ package infer
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,7 @@ func alone(t *testing.T, be *backend.Backend, dir string) *Model {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() })
+
 	a, err := b.Alone("", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -45,15 +47,15 @@ func TestAPromptsOwnEndEndsItsAnswer(t *testing.T) {
 	if err != nil || len(drawn[0]) != 6 {
 		t.Fatalf("drew %v, %v; want six tokens", drawn, err)
 	}
+
 	end := drawn[0][3]
-	first := 0
-	for drawn[0][first] != end {
-		first++
-	}
+	first := slices.Index(drawn[0], end)
+
 	answers, err := a.generate(t.Context(), []prompt{{tokens: p.tokens, stops: []int32{end}}, p}, GenerationConfig{MaxNewTokens: 6})
 	if err != nil || answers[0].Tokens != first+1 || answers[1].Tokens != 6 {
 		t.Errorf("%+v, %v; want %d tokens, and 6", answers, err, first+1)
 	}
+
 	// An answer that ends with its last allowed token is whole.
 	answers, err = a.generate(t.Context(), []prompt{{tokens: p.tokens, stops: []int32{end}}, p}, GenerationConfig{MaxNewTokens: first + 1})
 	if err != nil || answers[0].Cut || !answers[1].Cut {
@@ -67,8 +69,9 @@ func TestAnAnswerThatIsStoppedIsNotCut(t *testing.T) {
 	if err != nil || !long[0].Cut {
 		t.Fatalf("%+v, %v; want an answer that is cut", long, err)
 	}
-	if got, err := Generate(t.Context(), requests, GenerationConfig{MaxNewTokens: 6, StopStrings: []string{long[0].Text}}); err != nil ||
-		got[0].Cut {
+
+	got, err := Generate(t.Context(), requests, GenerationConfig{MaxNewTokens: 6, StopStrings: []string{long[0].Text}})
+	if err != nil || got[0].Cut {
 		t.Errorf("%+v, %v; want an answer that is not cut", got, err)
 	}
 }

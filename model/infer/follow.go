@@ -18,15 +18,15 @@ func (r Request) Tokens() ([]int32, error) {
 // Fit says how closely a text matches a model's greedy output.
 type Fit struct {
 	Fits   bool    `json:"fits"`
-	Tokens int     `json:"tokens"`             // that fit
-	Gap    float64 `json:"gap"`                // the largest distance of one of their logits from the best
-	Wanted string  `json:"expected,omitempty"` // if it does not fit: the text of those tokens and of the model's next one
+	Tokens int     `json:"tokens"`             // the number of tokens that fit
+	Gap    float64 `json:"gap"`                // the largest distance of such a token's logit from the best logit
+	Wanted string  `json:"expected,omitempty"` // after a mismatch: the text so far, with the model's next token
 }
 
-// Follow checks whether texts, one for each request to this model, could be its greedy answers in an engine that
-// rounds differently: each of their first n tokens must have a logit within margin of the best one. The model reads
-// the tokens of the text, not its own choices, so the check continues after a near tie. A text may end only where the
-// model does.
+// Follow checks whether texts, one per request, could be this model's greedy answers in an inference engine that
+// rounds differently. Each of a text's first n tokens must have a logit within margin of the best logit. The model
+// is fed the tokens of the text (teacher forcing), so the check continues after a near tie. A text may end only
+// where the model would end it.
 func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
 	prompts := make([]prompt, len(requests))
 	all := make([]follower, len(requests))
@@ -34,11 +34,20 @@ func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, 
 		if prompts[i], err = r.prompt(i, GenerationConfig{}); err != nil {
 			return nil, err
 		}
-		all[i] = follower{Fit: Fit{Fits: true}, model: a, text: valid(texts[i]), stops: prompts[i].stops, margin: margin}
-		all[i].reasoning = prompts[i].reasoning
+
+		all[i] = follower{
+			Fit:       Fit{Fits: true},
+			model:     a,
+			text:      valid(texts[i]),
+			stops:     prompts[i].stops,
+			margin:    margin,
+			reasoning: prompts[i].reasoning,
+		}
 	}
+
 	choose := func(i int, logits []float32) int32 { return all[i].next(logits) }
 	_, err = a.generate(ctx, prompts, GenerationConfig{MaxNewTokens: n, choose: choose})
+
 	for _, f := range all {
 		fits = append(fits, f.Fit)
 	}
@@ -50,37 +59,44 @@ type follower struct {
 	Fit
 	model  *Model
 	text   string
-	stops  []int32 // as in prompt
+	stops  []int32 // the stop tokens
 	margin float64
 	chosen []int32
 
-	reasoning job.ReasoningTags // as in prompt
+	reasoning job.ReasoningTags // the tags around the model's reasoning
 }
 
+// next returns the token that continues the text, and updates Fit. After a mismatch it decodes greedily.
 func (f *follower) next(logits []float32) int32 {
 	best := int32(decoding.Argmax(logits))
 	if !f.Fits {
 		return best
 	}
+
 	token, ok := f.choose(logits, logits[best])
 	if !ok {
-		f.Fits, f.Wanted = false, f.with(best)
+		f.Fits = false
+		f.Wanted = f.with(best)
 		return best
 	}
+
 	f.chosen = append(f.chosen, token)
 	f.Tokens++
 	f.Gap = max(f.Gap, float64(logits[best]-logits[token]))
 	return token
 }
 
-// choose returns the token within the margin that continues the text best; of equal ones the likeliest.
+// choose returns the token within the margin that continues the text best. A tie goes to the higher logit.
 func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) {
 	most := 0
 	for id, logit := range logits {
 		if float64(top-logit) > f.margin {
 			continue
 		}
-		if match := f.match(int32(id)); match > most || match == most && logit > logits[token] {
+
+		match := f.match(int32(id))
+		winsTie := match == most && logit > logits[token]
+		if match > most || winsTie {
 			token = int32(id)
 			most = match
 		}
@@ -88,10 +104,15 @@ func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) 
 	return token, most > 0
 }
 
-// match is 0 if a token does not continue the text. It is higher for one that spells more of it, and spells it exactly.
+// match scores how well a token continues the text. The score is 0 for a mismatch, and 1 if only the visible
+// characters match. An exact match scores higher, the more of the text it covers.
 func (f *follower) match(token int32) int {
 	spelled := f.with(token)
-	switch whole := strings.TrimRight(spelled, "\uFFFD"); { // a token may end within a character
+
+	// A token may end in the middle of a character.
+	whole := strings.TrimRight(spelled, "\uFFFD")
+
+	switch {
 	case slices.Contains(f.stops, token):
 		if visible(f.spell(f.chosen)) != visible(f.text) {
 			return 0
@@ -110,7 +131,8 @@ func (f *follower) with(token int32) string {
 	return valid(f.spell(append(slices.Clip(f.chosen), token)))
 }
 
-// spell decodes tokens. If the opening tag of the reasoning is a special token and a word, it leaves out that word too.
+// spell decodes tokens without the special ones. If the reasoning's opening tag consists of a special token and a
+// word, spell removes that word too.
 func (f *follower) spell(tokens []int32) string {
 	tok := f.model.tok
 	text := tok.DecodeText(tokens)
@@ -129,7 +151,7 @@ func valid(text string) string { return string([]rune(text)) }
 
 var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")
 
-// visible returns a text without what servers trim or take out: white space, and the tags around reasoning.
+// visible removes what servers may strip from a text: white space, broken characters and the reasoning tags.
 func visible(text string) string {
 	return strings.Join(strings.Fields(unseen.Replace(valid(text))), "")
 }

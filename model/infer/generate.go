@@ -16,57 +16,58 @@ import (
 
 // GenerationConfig says how texts are continued, or answered by a model with a decoder.
 type GenerationConfig struct {
-	// MaxNewTokens is the most tokens to add. With 0 an answer may be as long as the longest trained one, or else as
-	// DefaultLength, or else 64 tokens, as far as the model's context has room.
+	// MaxNewTokens is the maximum number of tokens to generate. If it is 0, the limit is the length of the longest
+	// answer in training, or else DefaultLength, or else 64, and at most what fits into the model's context.
 	MaxNewTokens, DefaultLength int
-	// UpTo replaces MaxNewTokens if it is above 0. An answer ends sooner if the context is full, which is then no error.
+	// UpTo replaces MaxNewTokens if it is positive. With UpTo, a full context ends the answer instead of causing
+	// an error.
 	UpTo         int
-	Logprobs     bool     // answers have them
-	TopLogprobs  int      // alternatives for each token
-	ChatTemplate string   // replaces the model's own; it takes what a recipe's chat_template does
-	StopStrings  []string // each ends a text and is left out, as is the end-of-text token
+	Logprobs     bool     // whether answers include log-probabilities
+	TopLogprobs  int      // the number of most probable tokens to list at each position
+	ChatTemplate string   // a replacement for the model's template, like a recipe's chat_template
+	StopStrings  []string // strings that end an answer, and are not part of it
 	decoding.Strategy
 
 	// ChatTemplateKwargs are added to those that the model was trained with. It is an error if the template never reads one.
 	ChatTemplateKwargs job.Kwargs
 
-	// OnText, unless it is nil, gets a prompt's number and each piece of its answer as
-	// soon as that is final: with several beams, when the answer is complete.
+	// OnText, if set, is called with the prompt's index and each piece of the answer, as soon as the piece is final.
+	// With beam search, that is only when the answer is complete.
 	OnText func(prompt int, text string)
-	// OnReasoning is OnText for the reasoning before an answer.
+	// OnReasoning, if set, is called in the same way with the reasoning that precedes an answer.
 	OnReasoning func(prompt int, text string)
 
 	// KeepUnparsedCalls leaves tool calls in the text if the chat template does not write them as JSON. Otherwise tools are an
 	// error with such a template.
 	KeepUnparsedCalls bool
 
-	choose func(prompt int, logits []float32) int32 // decoding.Config.Choose
+	choose func(prompt int, logits []float32) int32 // see decoding.Config.Choose
 }
 
 // Answer is a generated text.
 type Answer struct {
 	Text         string
 	Reasoning    string // what the model wrote before Text, between the chat template's tags for reasoning
-	Tokens       int    // generated for it
+	Tokens       int    // the number of generated tokens
 	PromptTokens int
-	Cut          bool // it reached the length limit
-	PromptCut    bool // the source was too long for a model with a decoder, and was truncated
+	Cut          bool // whether the answer reached the length limit
+	PromptCut    bool // whether the input of an encoder-decoder model was truncated
 
-	Logprobs []Logprob       // of its tokens, and of the end-of-text token if that has ended it
-	Calls    []chat.ToolCall // of the conversation's tools; Text is without them
+	Logprobs []Logprob       // one entry per token, including a final end-of-text token
+	Calls    []chat.ToolCall // the tool calls, which are removed from Text
 }
 
 // PromptError says what is wrong with one prompt of several.
 type PromptError = model.PromptError
 
-// ErrTooLong is in the chain of the error for a text that has more tokens than a model takes.
+// ErrTooLong matches the error for a text that has more tokens than the model accepts.
 var ErrTooLong = model.ErrTooLong
 
-// prompt is the tokens that an answer follows.
+// prompt is a tokenized request, with the rules for ending and parsing its answer.
 type prompt struct {
 	tokens    []int32
-	stops     []int32 // each ends the answer, and is left out of its text
-	cut       bool
+	stops     []int32 // tokens that end the answer, and are left out of its text
+	cut       bool    // whether tokens was truncated
 	calls     chat.CallFormat
 	reasoning job.ReasoningTags
 }
@@ -74,20 +75,26 @@ type prompt struct {
 // isEndedBy reports whether the last of the added tokens ends the answer.
 func (p prompt) isEndedBy(added []int32) bool { return slices.Contains(p.stops, added[len(added)-1]) }
 
-// prompt tokenizes a text, with the special tokens that examples have in training. A text
-// to be continued gets only those in front of it.
+// prompt tokenizes a text, and adds the special tokens that training examples have. A text that the model
+// continues gets only the leading special tokens.
 func (a *Model) prompt(text string) prompt {
 	tokens := a.tok.Encode(text, nil)
 	around := a.tok.AddSpecialTokens(tokens, nil)
+
 	if a.isSeq2Seq() {
 		excess := min(len(tokens), max(0, len(around)-a.Input.Limit(a.Context())))
 		kept := a.Input.TruncationSide.Truncate(tokens, len(tokens)-excess)
 		return prompt{tokens: a.tok.AddSpecialTokens(kept, nil), stops: a.stopTokens(), cut: excess > 0}
 	}
-	const marker = -1 // not a token
+
+	// Count the leading special tokens, by wrapping an id that is not a token.
+	const marker = -1
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
-	if front <= len(tokens) && slices.Equal(tokens[:front], around[:front]) {
-		return prompt{tokens: tokens, stops: a.stopTokens()} // a chat template has written the text
+
+	// A text that a chat template has rendered already starts with the special tokens.
+	hasFront := front <= len(tokens) && slices.Equal(tokens[:front], around[:front])
+	if hasFront {
+		return prompt{tokens: tokens, stops: a.stopTokens()}
 	}
 	return prompt{tokens: around[:front+len(tokens)], stops: a.stopTokens()}
 }
@@ -103,22 +110,27 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 	if task := a.session().Task(); task.Output() != tasks.NextTokens && !a.isSeq2Seq() {
 		return nil, fmt.Errorf("the model of %s is for task_type %s and does not generate text", a.dir, task)
 	}
+
 	tokens := make([][]int32, len(prompts))
 	for i, p := range prompts {
 		tokens[i] = p.tokens
 	}
+
 	streamers := a.newStreamers(prompts, config)
 	settings := a.streamConfig(ctx, prompts, streamers, config)
+
 	answers := make([]Answer, len(prompts))
 	if config.Logprobs {
 		settings.OnLogits = func(i int, token int32, logits []float32) {
 			answers[i].Logprobs = append(answers[i].Logprobs, a.logprobOf(token, logits, config.TopLogprobs))
 		}
 	}
+
 	added, err := a.generateTokens(tokens, settings)
 	if err != nil {
 		return nil, err
 	}
+
 	for i, s := range streamers {
 		answer := &answers[i]
 		answer.Text, answer.Calls = prompts[i].calls.Parse(s.finish())
@@ -136,9 +148,11 @@ func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32,
 	if err != nil {
 		return nil, err
 	}
+
 	if len(prompts) != 1 {
 		return session.Generate(prompts, c)
 	}
+
 	added, err := session.GenerateOne(prompts[0], c)
 	return [][]int32{added}, err
 }
@@ -158,8 +172,12 @@ func (a *Model) yield(ctx context.Context) func() error {
 func (a *Model) newStreamers(prompts []prompt, config GenerationConfig) []*textStreamer {
 	streamers := make([]*textStreamer, len(prompts))
 	for i, p := range prompts {
-		streamers[i] = &textStreamer{decoder: chat.NewReasoningParser(a.tok, p.reasoning, p.tokens), stopTokens: p.stops,
-			stops: config.StopStrings}
+		streamers[i] = &textStreamer{
+			decoder:    chat.NewReasoningParser(a.tok, p.reasoning, p.tokens),
+			stopTokens: p.stops,
+			stops:      config.StopStrings,
+		}
+
 		if config.OnReasoning != nil {
 			streamers[i].onReasoning = func(text string) { config.OnReasoning(i, text) }
 		}
@@ -170,19 +188,22 @@ func (a *Model) newStreamers(prompts []prompt, config GenerationConfig) []*textS
 	return streamers
 }
 
-// streamConfig returns settings for the model that make it push its tokens to streamers.
+// streamConfig returns a decoding.Config that pushes each generated token to its prompt's streamer.
 func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []*textStreamer, config GenerationConfig) decoding.Config {
 	m := decoding.Config{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Strategy: config.Strategy, Choose: config.choose}
 	if eos, ok := a.tok.EOS(); ok {
 		m.StopToken = eos
 	}
+
 	m.Yield = a.yield(ctx)
 	m.OnToken = func(i int, token int32) { streamers[i].push(token) }
 	m.IsComplete = func(i int, added []int32) bool {
 		if ctx.Err() != nil || prompts[i].isEndedBy(added) {
 			return true
 		}
-		if config.NumBeams > 1 { // added is one of several candidates, unknown to the streamer
+
+		if config.NumBeams > 1 {
+			// added is one of several candidates, which the streamer has not seen.
 			_, text := chat.NewReasoningParser(a.tok, prompts[i].reasoning, prompts[i].tokens).Decode(added)
 			_, found := cutAtStop(text, config.StopStrings)
 			return found

@@ -36,7 +36,9 @@ func (c *GenerationConfig) Set(change string) (err error) {
 
 	switch field := c.fields()[key].(type) {
 	case *int:
-		if *field, err = strconv.Atoi(value); err != nil || *field < 0 {
+		*field, err = strconv.Atoi(value)
+		isValid := err == nil && *field >= 0
+		if !isValid {
 			return fmt.Errorf("%s: expected an integer, 0 or more", change)
 		}
 	case *float64:

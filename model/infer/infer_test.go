@@ -19,8 +19,11 @@ import (
 // tiny makes a base model and an adapter of it.
 func tiny(t *testing.T) (be *backend.Backend, base, adapter string) {
 	t.Helper()
-	be, dir := backendtest.Go(t), t.TempDir()
-	base, adapter = filepath.Join(dir, "base"), filepath.Join(dir, "adapter")
+	be = backendtest.Go(t)
+	dir := t.TempDir()
+	base = filepath.Join(dir, "base")
+	adapter = filepath.Join(dir, "adapter")
+
 	if err := errors.Join(infertest.Base(be, base), infertest.Adapter(be, base, adapter, 1)); err != nil {
 		t.Fatal(err)
 	}
@@ -64,6 +67,7 @@ func complete(ctx context.Context, a *infer.Model, prompts []string, config infe
 	for _, prompt := range prompts {
 		requests = append(requests, infer.Request{Model: a, Prompt: prompt})
 	}
+
 	answers, err := infer.Generate(ctx, requests, config)
 	for _, answer := range answers {
 		texts = append(texts, answer.Text)
@@ -79,13 +83,15 @@ func TestCompleteDoesNotDependOnTheOtherPrompts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, text := range texts {
 		if text != texts[i%2] {
 			t.Errorf("prompt %d %q: got %q, before that %q", i, prompts[i], text, texts[i%2])
 		}
 	}
-	if _, err := complete(t.Context(), a, []string{strings.Repeat("zq", 40)}, infer.GenerationConfig{MaxNewTokens: 6}); err == nil ||
-		!strings.Contains(err.Error(), "context length of 64") {
+
+	_, err = complete(t.Context(), a, []string{strings.Repeat("zq", 40)}, infer.GenerationConfig{MaxNewTokens: 6})
+	if err == nil || !strings.Contains(err.Error(), "context length of 64") {
 		t.Errorf("a prompt longer than the context: %v", err)
 	}
 }
@@ -97,15 +103,22 @@ func TestTensorsThatDoNotFitAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	info.FanInFanOut = true
-	name, extra, shape := tensors[0].Name, slices.Clone(tensors), slices.Clone(tensors)
+	name := tensors[0].Name
+
+	extra := slices.Clone(tensors)
 	for i := range 2 { // lora_A and lora_B
 		extra[i].Name = strings.Replace(extra[i].Name, "h.0", "h.7", 1)
 	}
+
+	shape := slices.Clone(tensors)
 	shape[0].Shape = []int{2, 1}
 	shape[0].Data = []float32{0, 0}
+
 	b := openBase(t, be, base)
 	for want, tensors := range map[string][]safetensors.Tensor{
-		name + " is missing": tensors[2:], extra[0].Name + " is not trained": extra, name + " is [2 1], expected [": shape,
+		name + " is missing":              tensors[2:],
+		extra[0].Name + " is not trained": extra,
+		name + " is [2 1], expected [":    shape,
 	} {
 		if _, err := export.Adapter(adapter, info, tensors); err != nil {
 			t.Fatal(err)

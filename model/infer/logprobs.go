@@ -12,27 +12,31 @@ import (
 
 // Logprob is a token with the natural logarithm of its probability, before temperature and penalties.
 type Logprob struct {
-	Token   string    // its text
+	Token   string    // the token's text
 	Logprob float64   // NaN for the first token of a prompt
-	Top     []Logprob // the most probable tokens at its position, the best first
+	Top     []Logprob // the most probable tokens at this position, best first
 }
 
-// logprobOf returns a token's Logprob under logits [vocabulary], with a number of alternatives.
+// logprobOf returns a token's Logprob under logits [vocabulary], and lists the top most probable tokens in it.
 func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 	largest := float64(slices.Max(logits))
 	sum := 0.0
 	var best []int32
 	for id, x := range logits {
 		sum += strictmath.Exp(float64(x) - largest)
-		if len(best) < top || top > 0 && x > logits[best[top-1]] {
+
+		isAmongBest := len(best) < top || (top > 0 && x > logits[best[top-1]])
+		if isAmongBest {
 			best = append(best, int32(id))
 			slices.SortStableFunc(best, func(i, j int32) int { return cmp.Compare(logits[j], logits[i]) })
 			best = best[:min(top, len(best))]
 		}
 	}
+
 	of := func(id int32) Logprob {
 		return Logprob{Token: a.tokenText(id), Logprob: float64(logits[id]) - largest - strictmath.Log(sum)}
 	}
+
 	l := of(token)
 	for _, id := range best {
 		l.Top = append(l.Top, of(id))
@@ -40,7 +44,8 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 	return l
 }
 
-// tokenText returns a token's text inside of a text. Alone, a SentencePiece token would lose its space.
+// tokenText returns a token's text as it appears in the middle of a text. Decoded alone, a SentencePiece token
+// would lose its leading space.
 func (a *Model) tokenText(id int32) string {
 	alone := a.tok.Decode([]int32{id})
 	twice := a.tok.Decode([]int32{id, id})
@@ -57,6 +62,7 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 	if err != nil {
 		return Answer{}, err
 	}
+
 	echo := Answer{Text: cmp.Or(r.Prompt, a.tok.Decode(p.tokens)), PromptTokens: len(p.tokens), Cut: true}
 	if !config.Logprobs {
 		return echo, nil
@@ -64,10 +70,12 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 	if a.isSeq2Seq() {
 		return Answer{}, &PromptError{Reason: "has no log-probabilities, because an encoder reads it"}
 	}
+
 	session, err := a.Session()
 	if err != nil {
 		return Answer{}, err
 	}
+
 	echo.Logprobs = []Logprob{{Token: a.tokenText(p.tokens[0]), Logprob: math.NaN()}}
 	err = session.EachLogits(p.tokens, a.yield(ctx), func(position int, logits []float32) {
 		if position+1 < len(p.tokens) {
@@ -77,15 +85,17 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 	return echo, err
 }
 
-// TextOffsets returns the character in which each token of Logprobs begins. A token may have only some of a character's bytes.
+// TextOffsets returns the index of the character at which each token of Logprobs begins. A token may hold only
+// some of a character's bytes.
 func (a Answer) TextOffsets() (offsets []int) {
-	begun := 0 // characters
+	begun := 0 // the number of characters that have begun so far
 	for _, l := range a.Logprobs {
 		if l.Token == "" || utf8.RuneStart(l.Token[0]) {
 			offsets = append(offsets, begun)
 		} else {
 			offsets = append(offsets, max(0, begun-1))
 		}
+
 		for _, b := range []byte(l.Token) {
 			if utf8.RuneStart(b) {
 				begun++

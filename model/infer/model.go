@@ -9,43 +9,47 @@ import (
 	"carillon/model"
 )
 
-// Model is a base model with or without an adapter, ready for inference. Of all models
-// that share a base, only one may be used at a time, or while another one yields (package timeslice).
+// Model is a base model with or without an adapter, ready for inference. Models that share a Base must not be used
+// concurrently, except that one may run while another yields (package timeslice).
 type Model struct {
 	*Base
 	name       string // the adapter's name, for messages
 	slot       *slot
-	trainables []float32 // the adapter's, in the session's order; nil: the method's initial ones
+	trainables []float32 // the adapter's parameters in flat order, or nil for the method's initial values
 
 	Input job.InputFormat // format of the data that the adapter, or else the full model, was trained on
 }
 
-// PortableInput returns Input for another model that is to get the same tokens, although its own chat template may differ.
+// PortableInput returns Input with this model's chat template filled in. Another model then formats prompts the
+// same way, even if its own template differs.
 func (a *Model) PortableInput() job.InputFormat {
 	return a.Input.Or(job.InputFormat{ChatTemplate: a.tok.ChatTemplate()})
 }
 
-// Name returns the adapter's name, or BaseName for the base
-// model alone.
+// Name returns the adapter's name, or BaseName for a model without an adapter.
 func (a *Model) Name() string { return a.name }
 
-// session returns the session that this model shares, for its facts: it may hold another
-// adapter.
+// session returns the shared session without loading this model's adapter. Use it only to read properties,
+// because it may hold another adapter.
 func (a *Model) session() *model.Session { return a.slot.session }
 
 // Session returns the session with this model's adapter in it. It is valid until another model of the
 // same base is used.
 func (a *Model) Session() (*model.Session, error) {
 	slot := a.slot
-	if slot.loaded == a || slot.initial && a.trainables == nil {
+	isLoaded := slot.loaded == a || (slot.initial && a.trainables == nil)
+	if isLoaded {
 		return slot.session, nil
 	}
+
 	slot.loaded = nil
 	slot.initial = false
+
 	flat := a.trainables
 	if flat == nil {
 		flat = slot.session.Initial()
 	}
+
 	if err := slot.session.Upload(flat); err != nil {
 		return nil, fmt.Errorf("adapter %s: %w", a.name, err)
 	}
@@ -62,5 +66,5 @@ func (a *Model) Labels() []string { return a.session().Labels() }
 // Context returns the length of the longest text that the model takes, in tokens.
 func (a *Model) Context() int { return a.session().Context() }
 
-// Modules returns those of an embedding model.
+// Modules returns the modules that follow the transformer in an embedding model, such as pooling.
 func (a *Model) Modules() sentence.Modules { return a.session().Modules() }

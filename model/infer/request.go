@@ -15,29 +15,31 @@ import (
 type Request struct {
 	Model             *Model
 	Prompt            string
-	PromptIDs         []int32 // instead of Prompt
-	chat.Conversation         // instead of Prompt
+	PromptIDs         []int32 // a tokenized prompt, used instead of Prompt
+	chat.Conversation         // a conversation, used instead of Prompt
 }
 
-// Generate returns the answers in the order of the requests. Requests to one model run as one batch, and sample as if
-// there were no others. A request gets the source prefix and the system message that its model was trained with,
-// unless it has its own. A bad request is a PromptError with its number.
+// Generate returns the answers in the order of the requests. The requests to one model run as a batch, whose
+// sampling does not depend on the requests to other models. A request gets the source prefix and the system
+// message that its model was trained with, unless it has its own. An invalid request causes a PromptError with
+// the request's index.
 func Generate(ctx context.Context, requests []Request, config GenerationConfig) ([]Answer, error) {
-	prompts, groups, err := groupRequests(requests, config)
+	prompts, batches, err := batchRequests(requests, config)
 	if err != nil {
 		return nil, err
 	}
+
 	answers := make([]Answer, len(requests))
-	for _, g := range groups {
-		if err := g.generate(ctx, prompts, config, answers); err != nil {
+	for _, b := range batches {
+		if err := b.generate(ctx, prompts, config, answers); err != nil {
 			return nil, err
 		}
 	}
 	return answers, nil
 }
 
-// Check returns a PromptError if a request does not fit the chat template, leaves no room for its answer, or has more than
-// maxTokens, unless that is 0.
+// Check returns a PromptError if a request does not fit the chat template, leaves no room for its answer, or has
+// more than maxTokens tokens. A maxTokens of 0 means no limit.
 func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	p, err := r.prompt(0, config)
 	if err != nil {
@@ -46,7 +48,7 @@ func (r Request) Check(config GenerationConfig, maxTokens int) error {
 	return r.checkLength(len(p.tokens), r.Model.answerLength(p, config), maxTokens)
 }
 
-// CheckEcho is Check for Echo, which needs no room for an answer.
+// CheckEcho checks a request for Echo. Unlike Check, it requires no room for an answer.
 func (r Request) CheckEcho(maxTokens int) error {
 	p, err := r.prompt(0, GenerationConfig{})
 	if err != nil {
@@ -55,47 +57,54 @@ func (r Request) CheckEcho(maxTokens int) error {
 	return r.checkLength(len(p.tokens), 0, maxTokens)
 }
 
-// checkLength checks a prompt of n tokens, and room for its answer.
+// checkLength checks that a prompt of n tokens fits the limits, and leaves room tokens for its answer.
 func (r Request) checkLength(n, room, maxTokens int) error {
-	switch context := r.Model.Context(); {
+	context := r.Model.Context()
+	isSeq2Seq := r.Model.isSeq2Seq()
+	hasInputLimit := maxTokens > 0 && (maxTokens < context || isSeq2Seq)
+	exceedsContext := n > context || (!isSeq2Seq && n+room > context)
+
+	switch {
 	case n == 0:
 		return &PromptError{Reason: "is empty"}
-	case maxTokens > 0 && n > maxTokens && (maxTokens < context || r.Model.isSeq2Seq()):
+	case hasInputLimit && n > maxTokens:
 		// LiteLLM recognizes this error and the next by their words.
 		return &PromptError{Reason: fmt.Sprintf("has %d tokens; the maximum input length is %d", n, maxTokens), TooLong: true}
-	case n > context, n+room > context && !r.Model.isSeq2Seq():
+	case exceedsContext:
 		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, room, context)
 		return &PromptError{Reason: reason, TooLong: true}
 	}
 	return nil
 }
 
-// group is the requests, by number, for one model and one length of answers.
-type group struct {
+// batch lists the requests that have the same model and the same limit on the answer's length.
+type batch struct {
 	model        *Model
 	maxNewTokens int
-	numbers      []int
+	numbers      []int // the indices of the requests
 }
 
-// groupRequests tokenizes the requests, and groups them.
-func groupRequests(requests []Request, config GenerationConfig) (prompts []prompt, groups []group, err error) {
+// batchRequests tokenizes the requests, and divides them into batches.
+func batchRequests(requests []Request, config GenerationConfig) (prompts []prompt, batches []batch, err error) {
 	prompts = make([]prompt, len(requests))
 	for i, r := range requests {
 		if prompts[i], err = r.prompt(i, config); err != nil {
 			return nil, nil, err
 		}
+
 		length := r.Model.answerLength(prompts[i], config)
-		at := slices.IndexFunc(groups, func(g group) bool { return g.model == r.Model && g.maxNewTokens == length })
+		at := slices.IndexFunc(batches, func(b batch) bool { return b.model == r.Model && b.maxNewTokens == length })
 		if at < 0 {
-			at = len(groups)
-			groups = append(groups, group{model: r.Model, maxNewTokens: length, numbers: nil})
+			at = len(batches)
+			batches = append(batches, batch{model: r.Model, maxNewTokens: length})
 		}
-		groups[at].numbers = append(groups[at].numbers, i)
+		batches[at].numbers = append(batches[at].numbers, i)
 	}
-	return prompts, groups, nil
+	return prompts, batches, nil
 }
 
-// usualAnswerLength is for a model that does not know how long its trained answers were, in tokens.
+// usualAnswerLength is the default limit, in tokens, for a model that does not record the length of its
+// training answers.
 const usualAnswerLength = 64
 
 // answerLength returns the most tokens that a prompt's answer may have.
@@ -103,41 +112,48 @@ func (a *Model) answerLength(p prompt, config GenerationConfig) int {
 	if config.MaxNewTokens > 0 && config.UpTo == 0 {
 		return config.MaxNewTokens
 	}
+
 	room := a.Context()
 	if !a.isSeq2Seq() {
 		room -= len(p.tokens)
 	}
-	return max(1, min(room, cmp.Or(config.UpTo, a.Input.AnswerLength, config.DefaultLength, usualAnswerLength)))
+
+	limit := cmp.Or(config.UpTo, a.Input.AnswerLength, config.DefaultLength, usualAnswerLength)
+	return max(1, min(room, limit))
 }
 
-// generate answers a group's requests, and stores the answers by the requests' numbers.
-func (g group) generate(ctx context.Context, prompts []prompt, config GenerationConfig, answers []Answer) error {
-	ours := make([]prompt, len(g.numbers))
-	for k, i := range g.numbers {
+// generate answers the requests of a batch, and stores each answer at its request's index.
+func (b batch) generate(ctx context.Context, prompts []prompt, config GenerationConfig, answers []Answer) error {
+	ours := make([]prompt, len(b.numbers))
+	for k, i := range b.numbers {
 		ours[k] = prompts[i]
 	}
+
 	if onText := config.OnText; onText != nil {
-		config.OnText = func(k int, text string) { onText(g.numbers[k], text) }
+		config.OnText = func(k int, text string) { onText(b.numbers[k], text) }
 	}
 	if onReasoning := config.OnReasoning; onReasoning != nil {
-		config.OnReasoning = func(k int, text string) { onReasoning(g.numbers[k], text) }
+		config.OnReasoning = func(k int, text string) { onReasoning(b.numbers[k], text) }
 	}
-	config.MaxNewTokens = g.maxNewTokens
-	all, err := g.model.generate(ctx, ours, config)
+
+	config.MaxNewTokens = b.maxNewTokens
+	all, err := b.model.generate(ctx, ours, config)
 	if bad, ok := errors.AsType[*PromptError](err); ok {
-		return &PromptError{Prompt: g.numbers[bad.Prompt], Reason: bad.Reason, TooLong: bad.TooLong}
+		return &PromptError{Prompt: b.numbers[bad.Prompt], Reason: bad.Reason, TooLong: bad.TooLong}
 	}
+
 	for k, answer := range all {
-		answers[g.numbers[k]] = answer
+		answers[b.numbers[k]] = answer
 	}
 	return err
 }
 
-// prompt tokenizes the request with a number.
+// prompt tokenizes the request. number is the request's index, for errors.
 func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 	a := r.Model
 	if r.PromptIDs != nil {
-		if i := slices.IndexFunc(r.PromptIDs, func(id int32) bool { return id < 0 || int(id) >= a.tok.VocabSize() }); i >= 0 {
+		isUnknown := func(id int32) bool { return id < 0 || int(id) >= a.tok.VocabSize() }
+		if i := slices.IndexFunc(r.PromptIDs, isUnknown); i >= 0 {
 			reason := fmt.Sprintf("has the token %d; expected 0 to %d", r.PromptIDs[i], a.tok.VocabSize()-1)
 			return prompt{}, &PromptError{Prompt: number, Reason: reason}
 		}
@@ -175,25 +191,27 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 // a turn, as its export does.
 func (a *Model) stopTokens() []int32 {
 	if a.Input.IsChat() {
-		if t, err := a.openChat(a.Input); err == nil { // A text needs no template.
+		// A plain text needs no template, so an error is ignored.
+		if t, err := a.openChat(a.Input); err == nil {
 			return t.StopTokens()
 		}
 	}
 	return a.tok.StopTokens()
 }
 
-// openChat opens the chat template of a format, once.
+// openChat returns the chat template of a format, and caches it.
 func (b *Base) openChat(format job.InputFormat) (t *chat.Template, err error) {
 	if format.ChatTemplate == "" && b.tok.ChatTemplate() == "" {
 		return nil, fmt.Errorf("%s %w: specify one, such as chatml or a file that ends in .jinja", b.dir, ErrNoTemplate)
 	}
 
-	format.Dataset = nil // An adapter that is loaded again has another pointer.
+	// Leave this pointer out of the cache key, because it changes whenever an adapter is reloaded.
+	format.Dataset = nil
 	if b.chats[format] == nil {
 		b.chats[format], err = chat.OpenFormat(format, b.tok)
 	}
 	return b.chats[format], err
 }
 
-// ErrNoTemplate is in the chain of the error for a conversation with a model that has no chat template.
+// ErrNoTemplate matches the error for a conversation with a model that has no chat template.
 var ErrNoTemplate = errors.New("has no chat template")

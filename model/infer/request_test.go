@@ -23,6 +23,7 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 	for i := range 8 {
 		requests = append(requests, infer.Request{Model: models[i%4], Prompt: fmt.Sprintf("ring %d", i)})
 	}
+
 	for _, sampling := range []decoding.Strategy{{}, {Temperature: 1, Seed: 3}} {
 		streamed := make([]string, len(requests))
 		w := infer.GenerationConfig{MaxNewTokens: 6, Strategy: sampling, OnText: func(i int, text string) { streamed[i] += text }}
@@ -30,6 +31,7 @@ func TestAnswersComeInTheOrderOfTheRequests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for i, r := range requests {
 			// Each adapter has two requests, which ran as one batch.
 			pair := []string{requests[i%4].Prompt, requests[i%4+4].Prompt}
@@ -47,6 +49,7 @@ func TestWhatIsWrongWithARequestIsNumbered(t *testing.T) {
 	alone := models[0]
 	first := models[1]
 	prefix := models[2]
+
 	for _, tt := range []struct {
 		wrong infer.Request
 		want  string
@@ -73,22 +76,27 @@ func TestConversations(t *testing.T) {
 	requests := []infer.Request{
 		{Model: a, Conversation: chat.Conversation{Messages: messages}}, {Model: a, Prompt: "ring:bell>"}, {Model: a, Prompt: "ring"},
 	}
-	if _, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8}); err == nil ||
-		!strings.Contains(err.Error(), "has no chat template") {
+
+	_, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{MaxNewTokens: 8})
+	if err == nil || !strings.Contains(err.Error(), "has no chat template") {
 		t.Errorf("a base without a template: %v", err)
 	}
+
 	template := filepath.Join(t.TempDir(), "plain.jinja")
 	const source = "{% for m in messages %}{{ m.content }}{% if not loop.last %}:{% endif %}{% endfor %}{% if add_generation_prompt " +
 		"%}>{% endif %}"
 	if err := os.WriteFile(template, []byte(source), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	answers, err := infer.Generate(t.Context(), requests, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 8})
 	if err != nil || answers[0].Text == "" || answers[0].Text != answers[1].Text || answers[0].Text == answers[2].Text {
 		t.Errorf("%+v, %v; want the first two to be one text, and the third another", answers, err)
 	}
-	if _, err := infer.Generate(t.Context(), []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}},
-		infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1}); err == nil || !strings.Contains(err.Error(), "no messages") {
+
+	empty := []infer.Request{{Model: a, Conversation: chat.Conversation{Messages: []chat.Message{}}}}
+	_, err = infer.Generate(t.Context(), empty, infer.GenerationConfig{ChatTemplate: template, MaxNewTokens: 1})
+	if err == nil || !strings.Contains(err.Error(), "no messages") {
 		t.Errorf("no messages: %v", err)
 	}
 }
@@ -98,10 +106,17 @@ func TestAnswersEndWithTheirContext(t *testing.T) {
 	be, base, _ := tiny(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	drawn := 0
-	_, err := infer.Generate(ctx, []infer.Request{{Model: open(t, be, base, ""), Prompt: "bell"}},
-		infer.GenerationConfig{MaxNewTokens: 50, OnText: func(int, string) { drawn++; cancel() }})
-	if !errors.Is(err, context.Canceled) || drawn > 2 { // text that was held back comes at the end
+	onText := func(int, string) {
+		drawn++
+		cancel()
+	}
+	requests := []infer.Request{{Model: open(t, be, base, ""), Prompt: "bell"}}
+	_, err := infer.Generate(ctx, requests, infer.GenerationConfig{MaxNewTokens: 50, OnText: onText})
+
+	// Text that was held back may arrive as a second piece.
+	if !errors.Is(err, context.Canceled) || drawn > 2 {
 		t.Errorf("%v after %d pieces of text; want the context's error after one", err, drawn)
 	}
 }

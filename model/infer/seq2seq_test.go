@@ -10,8 +10,8 @@ import (
 	"carillon/internal/testing/infertest"
 )
 
-// A model with a decoder answers what its encoder reads, with beams and without: the text
-// that the session generates, cut at the stop strings.
+// An encoder-decoder model answers with the text that its session generates, cut at the stop strings. That holds
+// with and without beam search.
 func TestADecoderAnswers(t *testing.T) {
 	be := backendtest.Go(t)
 	dir := filepath.Join(t.TempDir(), "base")
@@ -19,6 +19,7 @@ func TestADecoderAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := alone(t, be, dir)
+
 	source := a.tok.AddSpecialTokens(a.tok.Encode("the bell rings", nil), nil)
 	for _, beams := range []int{1, 3} {
 		drawn, err := a.session().Generate([][]int32{source}, decoding.Config{
@@ -27,10 +28,12 @@ func TestADecoderAnswers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want := a.tok.DecodeText(drawn[0])
 		if len(want) < 3 {
 			t.Fatalf("%d beams: the answer %q is too short to be cut", beams, want)
 		}
+
 		stop := want[2:3]
 		cut, _, _ := strings.Cut(want, stop)
 		for _, tt := range []struct {
@@ -42,11 +45,14 @@ func TestADecoderAnswers(t *testing.T) {
 				MaxNewTokens: 8, StopStrings: tt.stops, Strategy: decoding.Strategy{NumBeams: beams, LengthPenalty: 1},
 				OnText: func(_ int, text string) { streamed += text },
 			}
+
 			got, err := Generate(t.Context(), []Request{{Model: a, Prompt: "the bell rings"}}, w)
 			if err != nil || streamed != got[0].Text {
 				t.Fatalf("%d beams, stops %q: %+v, streamed %q, %v", beams, tt.stops, got, streamed, err)
 			}
-			if beams > 1 && tt.stops != nil { // texts that may end earlier rank differently
+
+			if beams > 1 && tt.stops != nil {
+				// A stop string ends some beams earlier, which changes their ranking.
 				if strings.Contains(streamed, stop) {
 					t.Errorf("%d beams: the stop %q is in %q", beams, stop, streamed)
 				}
@@ -55,9 +61,10 @@ func TestADecoderAnswers(t *testing.T) {
 			}
 		}
 	}
-	if _, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, GenerationConfig{
-		Strategy: decoding.Strategy{NumBeams: 2, Temperature: 1},
-	}); err == nil || !strings.Contains(err.Error(), "2 beams") {
+
+	sampledBeams := GenerationConfig{Strategy: decoding.Strategy{NumBeams: 2, Temperature: 1}}
+	_, err := Generate(t.Context(), []Request{{Model: a, Prompt: "bell"}}, sampledBeams)
+	if err == nil || !strings.Contains(err.Error(), "2 beams") {
 		t.Errorf("beams that draw: %v", err)
 	}
 }

@@ -12,15 +12,15 @@ import (
 // stop string.
 type textStreamer struct {
 	decoder    *chat.ReasoningParser
-	stopTokens []int32 // they have no text
-	stops      []string
-	onText     func(text string) // gets what is emitted; may be nil
-	pending    string            // decoded, not yet emitted
-	text       strings.Builder   // emitted
-	tokens     int               // pushed
-	stopped    bool              // by a stop string
+	stopTokens []int32           // tokens that add no text
+	stops      []string          // the stop strings
+	onText     func(text string) // the callback for emitted text; may be nil
+	pending    string            // text that is decoded, but not yet emitted
+	text       strings.Builder   // the text emitted so far
+	tokens     int               // the number of tokens pushed
+	stopped    bool              // whether a stop string was found
 
-	reasoning   strings.Builder   // stop strings do not apply to it
+	reasoning   strings.Builder   // the reasoning so far, to which stop strings do not apply
 	onReasoning func(text string) // may be nil
 }
 
@@ -32,7 +32,7 @@ func (s *textStreamer) push(token int32) {
 	}
 }
 
-// add adds a piece of the reasoning, and then one of the text.
+// add adds a piece of the reasoning, and then a piece of the text.
 func (s *textStreamer) add(reasoning, text string) {
 	s.reasoning.WriteString(reasoning)
 	if reasoning != "" && s.onReasoning != nil {
@@ -47,6 +47,7 @@ func (s *textStreamer) addText(text string) {
 	if s.stopped {
 		return
 	}
+
 	s.pending += text
 	final, found := cutAtStop(s.pending, s.stops)
 	s.stopped = found
@@ -56,8 +57,7 @@ func (s *textStreamer) addText(text string) {
 	s.emit(final)
 }
 
-// partialStop returns the length of the longest end of pending that may start a stop
-// string.
+// partialStop returns the length of the longest suffix of pending that is a prefix of a stop string.
 func (s *textStreamer) partialStop() (n int) {
 	for _, stop := range s.stops {
 		for k := min(len(stop)-1, len(s.pending)); k > n; k-- {

@@ -11,13 +11,14 @@ import (
 	"carillon/job"
 )
 
-// bytewise has a token for each byte.
+// bytewise returns a tokenizer with one token for each byte.
 func bytewise(t *testing.T) *tokenizer.Tokenizer {
 	t.Helper()
 	tokenizerDir := t.TempDir()
 	if err := tokenizertest.Write(tokenizerDir, "the bell rings", 257, "<|endoftext|>"); err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +26,7 @@ func bytewise(t *testing.T) *tokenizer.Tokenizer {
 	return tok
 }
 
-// The pieces of text that a streamer emits.
+// A streamer holds back partial characters, and text that may start a stop string.
 func TestTextStreamer(t *testing.T) {
 	tok := bytewise(t)
 	for _, tt := range []struct {
@@ -53,6 +54,7 @@ func TestTextStreamer(t *testing.T) {
 			f.push(id)
 		}
 		whole := f.finish()
+
 		if got, want := strings.Join(emitted, "|"), strings.Join(tt.emitted, "|"); got != want {
 			t.Errorf("%q with stops %q: emitted %q, want %q", tt.text, tt.stops, got, want)
 		}
@@ -74,10 +76,12 @@ func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
 		}
 		return b.String()
 	}
+
 	for range 2000 {
 		text := random(12)
 		stops := []string{random(1 + draw.IntN(4)), random(1 + draw.IntN(4))}
 		f := &textStreamer{decoder: chat.NewReasoningParser(tok, job.ReasoningTags{}, nil), stops: stops}
+
 		want := text
 		found := false
 		for n := range len(text) {
@@ -86,6 +90,7 @@ func TestStreamedTextEndsBeforeTheFirstStop(t *testing.T) {
 				found = true
 			}
 		}
+
 		for _, id := range tok.Encode(text, nil) {
 			f.push(id)
 		}
