@@ -22,8 +22,8 @@ type beamSearch struct {
 // beam is one candidate text.
 type beam struct {
 	added []int32
-	from  int     // row of the batch whose text it extends
-	token int32   // the newest token, StopToken too
+	from  int     // the row of the batch whose text this beam extends
+	token int32   // the newest token, which may be StopToken
 	score float64 // log-probability; for a complete text divided by length^LengthPenalty
 	ended bool
 }
@@ -53,6 +53,7 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 	n := s.config.NumBeams
 	length := 1 + len(s.beams[0].added)
 	best := s.topBeams(logits, 2*n)
+
 	var running []beam
 	for i, b := range best {
 		switch {
@@ -63,16 +64,20 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 			running = append(running, b)
 		}
 	}
+
 	slices.SortStableFunc(s.finished, func(a, b beam) int { return cmp.Compare(b.score, a.score) })
 	s.finished = s.finished[:min(n, len(s.finished))]
+
 	s.stopped = len(running) == 0 || s.canStop(running[0].score, length)
 	if s.stopped {
 		s.emitTokens()
 		return make([]int32, n), make([]int32, n)
 	}
+
 	for len(running) < n {
 		running = append(running, beam{added: running[0].added, from: running[0].from, token: running[0].token, score: minScore})
 	}
+
 	s.beams = running
 	for _, b := range running {
 		tokens = append(tokens, b.token)
@@ -91,12 +96,16 @@ func (s *beamSearch) topBeams(logits []float32, k int) []beam {
 			if len(best) == k && cmp.Compare(next.score, best[k-1].score) <= 0 {
 				continue
 			}
+
 			at, _ := slices.BinarySearchFunc(best, next, func(a, b beam) int {
-				return cmp.Or(cmp.Compare(b.score, a.score), -1) // after equal scores
+				// Insert after the beams with an equal score.
+				return cmp.Or(cmp.Compare(b.score, a.score), -1)
 			})
-			best = slices.Insert(best, at, next)[:min(k, len(best)+1)]
+			best = slices.Insert(best, at, next)
+			best = best[:min(k, len(best))]
 		}
 	}
+
 	for i := range best {
 		best[i].appendToken(s)
 	}
@@ -109,6 +118,7 @@ func (b *beam) appendToken(s *beamSearch) {
 		b.ended = true
 		return
 	}
+
 	b.added = append(slices.Clip(b.added), b.token)
 	b.ended = s.complete(b.added)
 }
@@ -121,6 +131,7 @@ func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
 	for _, x := range logits {
 		sum += strictmath.Exp(float64(x) - largest)
 	}
+
 	all := make([]float32, len(logits))
 	for i, x := range logits {
 		all[i] = float32(float64(x) - largest - strictmath.Log(sum))
@@ -129,8 +140,7 @@ func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
 }
 
 // canStop reports whether no unfinished text can beat the complete ones, by the rules of
-// EarlyStopping. best is the score of the most probable unfinished text, of length
-// tokens.
+// EarlyStopping. best and length are the score and the length of the most probable unfinished text.
 func (s *beamSearch) canStop(best float64, length int) bool {
 	if len(s.finished) < s.config.NumBeams {
 		return false
@@ -138,10 +148,12 @@ func (s *beamSearch) canStop(best float64, length int) bool {
 	if s.config.EarlyStopping == "true" {
 		return true
 	}
+
 	if s.config.EarlyStopping == "never" && s.config.LengthPenalty > 0 {
 		length = s.config.MaxNewTokens
 	}
-	return best/strictmath.Pow(float64(length), s.config.LengthPenalty) <= s.finished[len(s.finished)-1].score
+	worst := s.finished[len(s.finished)-1].score
+	return best/strictmath.Pow(float64(length), s.config.LengthPenalty) <= worst
 }
 
 // emitTokens calls OnToken for each token of the result.

@@ -7,24 +7,24 @@ import "slices"
 // Config says how to continue prompts, like generation_config.json of
 // transformers.
 type Config struct {
-	MaxNewTokens int   // the most tokens that are added to a prompt
-	StopToken    int32 // ends a text and is not returned; negative: none
+	MaxNewTokens int   // the maximum number of tokens added to a prompt
+	StopToken    int32 // the token that ends a text and is not returned, or negative for none
 	Strategy
 
-	// IsComplete, if set, reports whether the text added to a prompt is complete: for
-	// stop words of several tokens. prompt is the prompt's index.
+	// IsComplete, if set, reports whether the text added to a prompt is complete. It allows stop strings of several
+	// tokens. prompt is the prompt's index.
 	IsComplete func(prompt int, added []int32) bool
-	// OnToken, if set, is called for each token added to a prompt as soon as it is final;
-	// with beam search when the text is complete.
+	// OnToken, if set, is called for each token added to a prompt, as soon as the token is final. With beam search,
+	// that is only when the text is complete.
 	OnToken func(prompt int, token int32)
 	// Choose, if set, chooses a prompt's next token from the logits [vocabulary] in place of
-	// Strategy, which must not ask for beams. It must not keep them, or call the session.
+	// Strategy, which must not ask for beams. It must not retain the logits, or call the session.
 	Choose func(prompt int, logits []float32) int32
-	// OnLogits, if set, gets each chosen token, also StopToken, with the logits [vocabulary] that it was chosen from. It
-	// must not keep them. Beam search does not call it.
+	// OnLogits, if set, is called with each chosen token, including StopToken, and the logits [vocabulary] that the
+	// token was chosen from. It must not retain the logits. Beam search does not call it.
 	OnLogits func(prompt int, token int32, logits []float32)
-	// Yield, if set, is called before each block of the model. Others may use the session until it returns, but it must then
-	// have the same parameters again. An error ends the generation.
+	// Yield, if set, is called before each block of the model. Others may use the session during the call, but the
+	// session must have the same parameters again when Yield returns. An error ends the generation.
 	Yield func() error
 }
 
@@ -77,12 +77,14 @@ func (s *sampler) Add(logits []float32) (tokens, from []int32) {
 	if s.config.OnLogits != nil {
 		s.config.OnLogits(s.promptIndex, token, logits)
 	}
+
 	tokens = []int32{token}
 	from = []int32{0}
 	if token == s.config.StopToken {
 		s.ended = true
 		return tokens, from
 	}
+
 	s.tokens = append(s.tokens, token)
 	if s.config.OnToken != nil {
 		s.config.OnToken(s.promptIndex, token)
@@ -93,5 +95,8 @@ func (s *sampler) Add(logits []float32) (tokens, from []int32) {
 
 // complete reports whether a text that does not end in StopToken is finished.
 func (s *sampler) complete(added []int32) bool {
-	return len(added) == s.config.MaxNewTokens || s.config.IsComplete != nil && s.config.IsComplete(s.promptIndex, added)
+	if len(added) == s.config.MaxNewTokens {
+		return true
+	}
+	return s.config.IsComplete != nil && s.config.IsComplete(s.promptIndex, added)
 }

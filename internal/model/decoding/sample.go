@@ -12,28 +12,26 @@ import (
 
 // Strategy says how the tokens of a text are chosen. The zero value always takes the most probable one.
 type Strategy struct {
-	// Temperature divides the logits: below 1 probable tokens become more probable. 0:
-	// always the most probable token.
+	// Temperature divides the logits, so a value below 1 favors probable tokens. 0 means greedy decoding.
 	Temperature float64
-	// TopK keeps only the k most probable tokens; 0: all.
+	// TopK keeps only the k most probable tokens. 0 keeps all tokens.
 	TopK int
-	// TopP keeps the smallest set of most probable tokens whose probabilities reach it; 0
-	// or 1: all. (Holtzman et al., 2020, https://arxiv.org/abs/1904.09751)
+	// TopP keeps the smallest set of most probable tokens whose probabilities add up to TopP. 0 and 1 keep all
+	// tokens (Holtzman et al., 2020, https://arxiv.org/abs/1904.09751).
 	TopP float64
 	// RepetitionPenalty makes tokens that the text already contains less probable: it
-	// divides their positive logits and multiplies negative ones. 0 or 1: no penalty.
-	// (Keskar et al., 2019, https://arxiv.org/abs/1909.05858)
+	// divides their positive logits and multiplies negative ones. 0 and 1 mean no penalty
+	// (Keskar et al., 2019, https://arxiv.org/abs/1909.05858).
 	RepetitionPenalty float64
 	// Seed makes sampling repeatable: the same seed, prompt index and text give the same
 	// token.
 	Seed uint64
 
 	// NumBeams is the width of the beam search. The most probable text that it finds is
-	// returned. 0 or 1: no beam search.
+	// returned. 0 and 1 turn beam search off.
 	NumBeams int
 	// LengthPenalty is for beam search: the log-probability of a complete text is divided
-	// by length^LengthPenalty, so that longer texts can compete. 0: no division;
-	// transformers' default is 1.
+	// by length^LengthPenalty, so that longer texts can compete. 0 turns it off. The default in transformers is 1.
 	LengthPenalty float64
 	// EarlyStopping says when beam search ends, as in transformers: "true" as soon as
 	// NumBeams texts are complete, "false" or "" if no unfinished text would be better
@@ -61,26 +59,29 @@ func (p Strategy) Check() error {
 		return fmt.Errorf("top-p %v: expected 0 to 1", p.TopP)
 	case !(p.RepetitionPenalty >= 0) || math.IsInf(p.RepetitionPenalty, 0):
 		return fmt.Errorf("repetition penalty %v: expected a number above 0; 1 is no penalty", p.RepetitionPenalty)
-	case p.Temperature == 0 && (p.TopK > 0 || p.TopP > 0 && p.TopP < 1):
+	case p.Temperature == 0 && (p.TopK > 0 || p.hasTopP()):
 		return errors.New("top-k and top-p need a temperature above 0; temperature 0 always takes the most probable token")
 	}
 	return nil
 }
 
+// hasTopP reports whether top-p sampling is on.
+func (p Strategy) hasTopP() bool { return p.TopP > 0 && p.TopP < 1 }
+
 // candidate is a token that may come next.
 type candidate struct {
 	token int32
-	logit float64 // after softmax the probability
+	logit float64 // the logit, until softmax replaces it with the probability
 }
 
-// next returns the token after text, whose logits are given: it applies penalty,
-// temperature, top-k and top-p in transformers' order. text is prompt n with its new
-// tokens.
+// next chooses the token that follows text. It applies the repetition penalty, temperature, top-k and top-p to
+// the logits, in the same order as transformers. text is the prompt with index n, followed by its new tokens.
 func (p Strategy) next(logits []float32, text []int32, n int) int32 {
 	penalized := p.penalize(logits, text)
 	if p.Temperature == 0 {
 		return int32(Argmax(penalized))
 	}
+
 	candidates := p.candidates(penalized)
 	u := float64(rng.NewKey(p.Seed, rng.ForSampling, uint64(n)).Uniform(uint64(len(text))))
 	for _, c := range candidates[:len(candidates)-1] {
@@ -97,6 +98,7 @@ func (p Strategy) penalize(logits []float32, text []int32) []float32 {
 	if p.RepetitionPenalty == 0 || p.RepetitionPenalty == 1 {
 		return logits
 	}
+
 	penalty := float32(p.RepetitionPenalty)
 	out := slices.Clone(logits)
 	for _, token := range text {
@@ -110,25 +112,28 @@ func (p Strategy) penalize(logits []float32, text []int32) []float32 {
 }
 
 // candidates returns the tokens that may come next with their probabilities, the most
-// probable first. Of equal ones the smaller token comes first.
+// probable first. Ties are ordered by token id.
 func (p Strategy) candidates(logits []float32) []candidate {
 	order := byLogit(logits)
 	if p.TopK > 0 {
 		order = order[:min(p.TopK, len(order))]
 	}
+
 	all := make([]candidate, len(order))
 	for i, key := range order {
 		token := int32(uint32(key))
 		all[i] = candidate{token: token, logit: float64(logits[token]) / p.Temperature}
 	}
 	softmax(all)
-	if p.TopP > 0 && p.TopP < 1 {
+
+	if p.hasTopP() {
 		sum := 0.0
 		n := 0
 		for n < len(all) && sum < p.TopP {
 			sum += all[n].logit
 			n++
 		}
+
 		all = all[:n]
 		for i := range all {
 			all[i].logit /= sum
@@ -137,8 +142,8 @@ func (p Strategy) candidates(logits []float32) []candidate {
 	return all
 }
 
-// byLogit returns the tokens by descending logit, each in the lower half of a number: such
-// numbers sort faster than pairs.
+// byLogit returns the tokens sorted by descending logit. Each element has the logit's rank in its upper 32 bits
+// and the token in its lower 32 bits, because integers sort faster than pairs.
 func byLogit(logits []float32) []uint64 {
 	keys := make([]uint64, len(logits))
 	for i, x := range logits {
@@ -148,7 +153,7 @@ func byLogit(logits []float32) []uint64 {
 	return keys
 }
 
-// rank is smaller for larger x, and equal for equal ones; NaN comes last.
+// rank maps x to an integer that sorts in descending order of x. Both zeros have one rank, and NaN comes last.
 func rank(x float32) uint32 {
 	bits := math.Float32bits(x)
 	switch {
@@ -163,7 +168,7 @@ func rank(x float32) uint32 {
 	}
 }
 
-// softmax replaces logits, the largest first, by probabilities.
+// softmax replaces the logits with probabilities. The first candidate must have the largest logit.
 func softmax(c []candidate) {
 	largest := c[0].logit
 	sum := 0.0
@@ -171,6 +176,7 @@ func softmax(c []candidate) {
 		c[i].logit = strictmath.Exp(c[i].logit - largest)
 		sum += c[i].logit
 	}
+
 	for i := range c {
 		c[i].logit /= sum
 	}
@@ -187,9 +193,11 @@ func Argmax(numbers []float32) int {
 	return best
 }
 
-// Draw returns the token at which the sum of the probabilities passes u, which lies in [0, 1). It needs no sorting.
+// Draw returns the token at which the cumulative probability exceeds u, which lies in [0, 1). It needs no sorting.
 func Draw(logProbs []float32, u float32) int32 {
-	const negligible = -25 // a million such tokens together have a probability of 1e-5
+	// A million tokens with this log-probability have a total probability of 1e-5.
+	const negligible = -25
+
 	rest := float64(u)
 	for token, logP := range logProbs {
 		if logP > negligible {
@@ -199,5 +207,7 @@ func Draw(logProbs []float32, u float32) int32 {
 			return int32(token)
 		}
 	}
-	return int32(Argmax(logProbs)) // by rounding, the sum is a little below 1
+
+	// Rounding has left the total probability slightly below 1.
+	return int32(Argmax(logProbs))
 }

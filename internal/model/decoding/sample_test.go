@@ -16,6 +16,7 @@ func TestSamplingFollowsTheProbabilities(t *testing.T) {
 		}
 		return shares
 	}
+
 	softmax := func(temperature float64, tokens ...int) (want [4]float64) {
 		sum := 0.0
 		for _, i := range tokens {
@@ -27,6 +28,7 @@ func TestSamplingFollowsTheProbabilities(t *testing.T) {
 		}
 		return want
 	}
+
 	for name, tt := range map[string]struct {
 		p    Strategy
 		want [4]float64
@@ -58,6 +60,7 @@ func TestARepetitionIsPenalised(t *testing.T) {
 			t.Errorf("after %v comes %d, want %d", tt.text, got, tt.want)
 		}
 	}
+
 	if got := (Strategy{RepetitionPenalty: 2}).next([]float32{-1, -1.5}, []int32{0}, 0); got != 1 {
 		t.Errorf("a negative logit is not made smaller: %d", got)
 	}
@@ -65,8 +68,11 @@ func TestARepetitionIsPenalised(t *testing.T) {
 
 func TestBadSamplingIsRefused(t *testing.T) {
 	for want, p := range map[string]Strategy{
-		"temperature -1": {Temperature: -1}, "top-p 1.5": {Temperature: 1, TopP: 1.5}, "top-k -1": {Temperature: 1, TopK: -1},
-		"repetition penalty NaN": {RepetitionPenalty: math.NaN()}, "temperature 0": {TopK: 5},
+		"temperature -1":         {Temperature: -1},
+		"top-p 1.5":              {Temperature: 1, TopP: 1.5},
+		"top-k -1":               {Temperature: 1, TopK: -1},
+		"repetition penalty NaN": {RepetitionPenalty: math.NaN()},
+		"temperature 0":          {TopK: 5},
 	} {
 		if err := p.Check(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want one with %q", p, err, want)
@@ -74,11 +80,12 @@ func TestBadSamplingIsRefused(t *testing.T) {
 	}
 }
 
-// Of equal logits the smaller token comes first; NaN comes last.
+// Equal logits are ordered by token id, and NaN comes last.
 func TestTokensAreInOrder(t *testing.T) {
 	inf := float32(math.Inf(1))
 	nan := float32(math.NaN())
 	logits := []float32{nan, -2, 0, 3, float32(math.Copysign(0, -1)), -inf, inf, 3, -1, 1e-40}
+
 	var got []int32
 	for _, key := range byLogit(logits) {
 		got = append(got, int32(uint32(key)))
