@@ -1,10 +1,11 @@
 // Package groups runs a lane of a task whose examples are groups of rows (tasks.Groups).
 //
-// A lane takes its rows from the shard, or samples and grades them. It sorts them by length, and runs the forward half of as many
-// passes as they need. The task's objectives.GroupLoss turns the outputs into weights, and the backward half starts from those.
-// If the loss compares all lanes, the lane waits in between, and the caller gathers the outputs.
+// A lane takes its rows from the shard, or samples and grades them. It sorts the rows by length, divides them
+// into batches, and runs the forward half of a pass for each batch. The task's objectives.GroupLoss computes the
+// weights, which are the gradient of the loss with respect to the outputs. The backward half starts from those.
+// If the loss compares all lanes, the lane waits in between while the caller gathers the outputs.
 //
-// An error of yield or of a grader says nothing about the device.
+// An error from yield or from a grader does not indicate a faulty device.
 package groups
 
 import (
@@ -23,28 +24,30 @@ import (
 	"carillon/shard"
 )
 
-// Objective is what all lanes of a job share. It is safe for concurrent use.
+// Objective holds the settings that all lanes of a job share. It is safe for concurrent use.
 type Objective struct {
 	Settings model.Settings
-	// Only a task that samples needs these.
+
+	// Tokenizer and Graders are needed only if the task samples answers.
 	Tokenizer *tokenizer.Tokenizer
 	Graders   grader.Set
 }
 
-// Lane is a lane between the two halves of its passes.
+// Lane holds the state of a lane between its forward and its backward pass.
 type Lane struct {
 	session  *model.Session
 	dropout  rng.Key
 	groups   []objectives.Group
-	rows     []*objectives.Row // those that the passes compute, in their order
+	rows     []*objectives.Row // the rows that the passes compute, in batch order
 	batches  []shard.Batch
 	counters allreduce.Counters
-	backward *model.Backward // nil without passes, and after Free
-	weighted bool            // backward has the weights
+	backward *model.Backward // nil if there are no batches, and after Free
+	weighted bool            // whether the weights of backward are set
 }
 
-// Forward runs the forward half of a lane, and its loss, unless that needs the other lanes. The zero dropout key marks a validation
-// batch. yield is called before each block of the model; its error ends the lane.
+// Forward runs the forward half of a lane. It also computes the loss, unless the loss needs the other lanes. The
+// zero dropout key marks a validation batch. yield is called before each block of the model, and an error from
+// it ends the lane.
 func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
 	task := o.Settings.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
@@ -53,7 +56,9 @@ func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yi
 			return nil, err
 		}
 	}
+
 	l.layOut(o.Settings)
+
 	var outputs [][]float32
 	if task.Reference {
 		if outputs, err = s.ReferenceOutputs(l.batches, yield); err != nil {
@@ -61,12 +66,14 @@ func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yi
 		}
 		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Reference = convert[float64](y) })
 	}
+
 	if len(l.batches) > 0 {
 		if l.backward, outputs, err = s.StartRows(l.batches, dropout, yield); err != nil {
 			return nil, err
 		}
 		l.eachRow(outputs, func(r *objectives.Row, y []float32) { r.Outputs = convert[float64](y) })
 	}
+
 	if !task.InBatch {
 		l.counters = o.loss(l.groups)
 	}
@@ -94,22 +101,29 @@ func rowsOf(groups ...objectives.Group) (rows []*objectives.Row) {
 	return rows
 }
 
-// Sample returns the graded answers to each prompt of a batch: num_generations of them, or the most probable one for an
-// evaluation. The random numbers follow from the prompt's position.
+// Sample returns num_generations graded answers for each prompt of a batch. In an evaluation it returns one greedy
+// answer instead. The random numbers are derived from the prompt's position in the job.
 func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yield func() error) ([]objectives.Group, error) {
 	c := o.Settings.Sampling(b.Len, evaluation)
 	c.Yield = yield
+
 	var prompts [][]int32
 	for _, g := range b.Groups {
 		prompts = append(prompts, g.Rows[0].Tokens)
-		for i := 0; i < c.Answers && !evaluation; i++ {
+		if evaluation {
+			continue
+		}
+
+		for i := range c.Answers {
 			c.Keys = append(c.Keys, rng.NewKey(o.Settings.Seed, rng.ForCompletions, g.Position, uint64(i)))
 		}
 	}
+
 	completions, err := s.Sample(prompts, c)
 	if err != nil {
 		return nil, err
 	}
+
 	answers := make([]grader.Answer, len(completions))
 	for i, a := range completions {
 		if a.Ended {
@@ -126,6 +140,7 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 			Record:     json.RawMessage(b.Groups[i/c.Answers].Record),
 		}
 	}
+
 	grades, err := o.Graders.Grade(answers, yield)
 	groups := make([]objectives.Group, len(prompts))
 	for i, grade := range grades {
@@ -133,8 +148,14 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 		g := &groups[i/c.Answers]
 		prompt := prompts[i/c.Answers]
 		row := shard.Row{Tokens: slices.Concat(prompt, a.Tokens), Start: int32(len(prompt)), Target: float32(grade.Reward)}
-		g.Rows = append(g.Rows, objectives.Row{Row: row, Reference: a.LogProbs, Scores: grade.Scores, Ended: a.Ended,
-			Text: answers[i].Completion})
+
+		g.Rows = append(g.Rows, objectives.Row{
+			Row:       row,
+			Reference: a.LogProbs,
+			Scores:    grade.Scores,
+			Ended:     a.Ended,
+			Text:      answers[i].Completion,
+		})
 	}
 	return groups, err
 }
@@ -146,9 +167,13 @@ func (l *Lane) layOut(settings model.Settings) {
 			l.rows = append(l.rows, rowsOf(g)...)
 		}
 	}
-	if l.rows == nil && l.session.QuantizesOnDevice() && l.dropout != (rng.Key{}) { // the device must hold a gradient, even of zeros
+
+	// A device that quantizes must hold a gradient for each lane, even if the gradient is zero.
+	isTraining := l.dropout != rng.Key{}
+	if l.rows == nil && l.session.QuantizesOnDevice() && isTraining {
 		l.rows = rowsOf(l.groups[0])
 	}
+
 	slices.SortStableFunc(l.rows, func(a, b *objectives.Row) int { return len(b.Tokens) - len(a.Tokens) })
 	passes := settings.Passes()
 	for chunk := range slices.Chunk(l.rows, passes.Rows) {
@@ -160,13 +185,16 @@ func (l *Lane) layOut(settings model.Settings) {
 	}
 }
 
-// eachRow gives use each row, and its part of values, which has the shape of the passes' outputs.
+// eachRow calls use with each row and the row's slice of values. values has the shape of the passes' outputs.
 func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []float32)) {
 	for i, r := range l.rows {
-		n := l.batches[0].Rows
-		width := len(values[i/n]) / n
-		own := values[i/n][i%n*width:][:width]
-		if l.session.Task().Generates() { // the position before a token predicts it
+		batchSize := l.batches[0].Rows
+		batch := values[i/batchSize]
+		width := len(batch) / batchSize
+		own := batch[i%batchSize*width:][:width]
+
+		if l.session.Task().Generates() {
+			// Each token of the answer is predicted at the position before it.
 			own = own[r.Start-1 : len(r.Tokens)-1]
 		}
 		use(r, own)
@@ -175,7 +203,10 @@ func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []
 
 func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
 	sums := objectives.OfGroups(o.Settings.Objective, groups)
-	c[allreduce.Tokens], c[allreduce.Examples], c[allreduce.Groups] = int64(sums.Divisor), int64(len(groups)), int64(len(groups))
+
+	c[allreduce.Tokens] = int64(sums.Divisor)
+	c[allreduce.Examples] = int64(len(groups))
+	c[allreduce.Groups] = int64(len(groups))
 	c.AddLoss(float32(sums.Loss))
 	for i, x := range sums.Metrics {
 		c[allreduce.FirstMetric+i] = allreduce.FixedPointLoss(float32(x))
@@ -193,7 +224,9 @@ func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]fl
 			r.Outputs = convert[float64](y[k*width:][:width])
 		}
 	}
+
 	counters := o.loss(slices.Concat(lanes...))
+
 	weights := make([][]float32, len(lanes))
 	for i, groups := range lanes {
 		for _, r := range rowsOf(groups...) {
@@ -203,7 +236,7 @@ func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]fl
 	return weights, counters
 }
 
-// Counters returns the lane's loss and metrics, unless they are BatchLoss's.
+// Counters returns the lane's loss and metrics. They are zero if BatchLoss computes the loss.
 func (l *Lane) Counters() allreduce.Counters { return l.counters }
 
 // Outputs returns the outputs of all rows, in the order of the batch.
@@ -214,29 +247,33 @@ func (l *Lane) Outputs() (all []float32) {
 	return all
 }
 
-// SetWeights sets the derivative of the loss by each of Outputs.
+// SetWeights sets the gradient of the loss with respect to each of Outputs.
 func (l *Lane) SetWeights(weights []float32) {
 	for _, r := range rowsOf(l.groups...) {
-		r.Gradient, weights = convert[float64](weights[:len(r.Outputs)]), weights[len(r.Outputs):]
+		r.Gradient = convert[float64](weights[:len(r.Outputs)])
+		weights = weights[len(r.Outputs):]
 	}
 }
 
-// Backward returns the backward half, or nil if the gradient is zero. After Free it runs the forward half again, to the same bits
-// (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
+// Backward returns the backward pass, or nil if the gradient is zero. After Free it first repeats the forward
+// pass, which gives the same bits (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
 func (l *Lane) Backward() (_ *model.Backward, err error) {
 	if l.weighted || len(l.batches) == 0 {
 		return l.backward, nil
 	}
+
 	if l.backward == nil {
 		if l.backward, _, err = l.session.StartRows(l.batches, l.dropout, nil); err != nil {
 			return nil, err
 		}
 	}
+
 	var weights [][]float32
 	for _, b := range l.batches {
 		weights = append(weights, make([]float32, b.Rows*cmp.Or(l.session.Outputs(), b.Len)))
 	}
 	l.eachRow(weights, func(r *objectives.Row, w []float32) { copy(w, convert[float32](r.Gradient)) })
+
 	l.weighted = true
 	return l.backward, l.backward.SetWeights(weights)
 }

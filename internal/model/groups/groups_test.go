@@ -52,19 +52,22 @@ func newFixture(t *testing.T, be *backend.Backend, dir string, task tasks.Task, 
 	spec.MicroBatchSize = 2
 	spec.LengthBuckets = []int{4, 8}
 	spec.Pooling = "mean"
+
 	m := must(model.Load(be, "../../../model/testdata/"+dir, spec.Options()))
 	f := fixture{Objective: Objective{Settings: spec}, session: must(m.NewSession(spec))}
 	t.Cleanup(func() { must(0, errors.Join(f.session.Close(), m.Close())) })
+
 	f.start = f.session.Initial()
 	for i := range f.start {
 		f.start[i] += 0.1 * (training.Uniform(uint64(i)) - 0.5)
 	}
+
 	must(0, f.session.Upload(f.start))
 	must(0, model.KeepReference(f.session))
 	return f
 }
 
-// batchesOf returns two lanes with two groups and one, whose rows have different lengths.
+// batchesOf returns a lane with two groups and a lane with one group. The rows have different lengths.
 func batchesOf(rows int) []shard.Batch {
 	batches := []shard.Batch{{Len: 8, Rows: 2 * rows}, {Len: 8, Rows: rows}}
 	for i := range 3 {
@@ -81,21 +84,25 @@ func batchesOf(rows int) []shard.Batch {
 	return batches
 }
 
-// step returns the counters and the summed gradient of lanes. With free they drop their activations in between.
+// step returns the counters and the summed gradient of the lanes. If free is set, each lane frees its activations
+// after the forward pass.
 func (f fixture) step(batches []shard.Batch, free bool) (counters allreduce.Counters, gradient []float32) {
 	var lanes []*Lane
 	var outputs, weights [][]float32
 	for i := range batches {
 		l := must(f.Forward(f.session, &batches[i], training, nil))
 		counters.Add(l.Counters())
-		lanes, outputs = append(lanes, l), append(outputs, l.Outputs())
+		lanes = append(lanes, l)
+		outputs = append(outputs, l.Outputs())
 		if free {
 			must(0, l.Free())
 		}
 	}
+
 	if f.Settings.TaskType.Groups().InBatch {
 		weights, counters = f.BatchLoss(batches, outputs)
 	}
+
 	gradient = make([]float32, f.session.Size())
 	for i, l := range lanes {
 		if weights != nil {
@@ -118,10 +125,13 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		spec model.Settings
 		rows int
 	}{
-		{"bert-base", tasks.Embedding, model.Settings{
-			Tuning: job.Tuning{Method: "full"},
-		}, 3}, {"llama", tasks.Similarity, lora, 2}, {"bert-base", tasks.Reranker, lora, 3},
-		{"llama", tasks.Reward, lora, 2}, {"llama", tasks.DPO, lora, 2}, {"gpt2", tasks.SimPO, prompt, 2}, {"gpt2", tasks.ORPO, lora, 2},
+		{"bert-base", tasks.Embedding, model.Settings{Tuning: job.Tuning{Method: "full"}}, 3},
+		{"llama", tasks.Similarity, lora, 2},
+		{"bert-base", tasks.Reranker, lora, 3},
+		{"llama", tasks.Reward, lora, 2},
+		{"llama", tasks.DPO, lora, 2},
+		{"gpt2", tasks.SimPO, prompt, 2},
+		{"gpt2", tasks.ORPO, lora, 2},
 	} {
 		t.Run(string(tt.task), func(t *testing.T) {
 			f := newFixture(t, backendtest.Go(t), tt.dir, tt.task, tt.spec)
@@ -130,6 +140,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 			if _, again := f.step(batches, true); !slices.Equal(again, gradient) {
 				t.Error("a second forward pass gives other bits")
 			}
+
 			norm := floats.Norm(convert[float64](gradient), 2)
 			lossAt := func(distance float64) float64 {
 				moved := slices.Clone(f.start)
@@ -140,6 +151,7 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 				counters, _ := f.step(batches, false)
 				return 3 * counters.MeanLoss()
 			}
+
 			if slope := (lossAt(0.003) - lossAt(-0.003)) / 0.006; !(math.Abs(slope/norm-1) < 0.01) {
 				t.Errorf("the loss has the slope %v along the gradient, whose norm is %v", slope, norm)
 			}
@@ -162,27 +174,32 @@ func TestSamplerAndTrainerHaveEqualLogProbabilities(t *testing.T) {
 	if be.Kind() != backend.CPU {
 		t.Skipf("only XLA on the CPU adds in a fixed order; the backend is %s", be.Why())
 	}
+
 	for dir, change := range map[string]func(*model.Settings){
 		"llama":   func(*model.Settings) {},
 		"mistral": func(s *model.Settings) { s.Temperature, s.LoadIn8Bit = 0.7, true },
 	} {
 		t.Run(dir, func(t *testing.T) {
-			spec, words := lora, t.TempDir()
+			spec := lora
 			spec.MaxCompletionLength = 12
 			spec.Graders = []job.Grader{{Type: "ended"}}
 			for token := range int32(16) {
 				spec.StopTokens = append(spec.StopTokens, 16*token)
 			}
 			change(&spec)
+
+			words := t.TempDir()
 			must(0, tokenizertest.Write(words, "", 257, "</s>"))
 			f := newFixture(t, be, dir, tasks.GRPO, spec)
 			f.Tokenizer = must(model.OpenTokenizer(words))
 			f.Graders.Graders = spec.Graders
+
 			l := must(f.Forward(f.session, &batchesOf(1)[0], training, nil))
 			defer l.Free()
 			if len(l.rows) != 16 {
 				t.Fatalf("%d answers are trained, want 16", len(l.rows))
 			}
+
 			for _, r := range l.rows {
 				if !slices.Equal(r.Outputs, r.Reference) || r.Ended != (r.Tokens[len(r.Tokens)-1]%16 == 0) {
 					t.Errorf("tokens %v, ended %v: the trainer has %v, and the sampler %v", r.Tokens, r.Ended, r.Outputs, r.Reference)
