@@ -11,21 +11,21 @@ import (
 
 // Kernel is the work of one operation of a program, with the elementwise operations that are fused into it.
 type Kernel struct {
-	FLOPs float64 // of its matrix products
-	BF16  bool    // their factors are bfloat16
-	Bytes float64 // read and written
+	FLOPs float64 // floating-point operations in matmuls
+	BF16  bool    // whether the matmuls have bfloat16 operands
+	Bytes float64 // bytes read and written
 }
 
-// Work is what a device runs for a part of a pass.
+// Work lists the kernels and counts the programs that a device runs for a part of a pass.
 type Work struct {
 	Kernels  []Kernel
-	Programs int // The host waits for each.
+	Programs int // the number of program launches, each of which the host waits for
 }
 
 // Bucket is a lane's work in the layers of one gradient bucket.
 type Bucket struct {
 	Parameters        int
-	WeightBytes       int64 // of the device's copy of those parameters
+	WeightBytes       int64 // size of the bucket's parameters on the device
 	Forward, Backward Work
 }
 
@@ -38,12 +38,16 @@ func Kernels(outputs []*Node) []Kernel {
 	return l.kernels
 }
 
-// kernelList divides a graph into kernels, roughly as XLA does for a GPU. Products, reductions and outputs are stored in
-// memory, and so are the factors of products. Elementwise operations are fused into their readers.
+// kernelList divides a graph into kernels, roughly as XLA does for a GPU. The graph's outputs, the results of
+// reductions, and the operands and results of matmuls are stored in memory. Elementwise operations are fused
+// into their readers.
 type kernelList struct {
 	kernels []Kernel
 	stored  map[storedResult]bool
-	read    map[*Node]bool // by elementwise operations. Those with the same operand share a kernel, so it counts once
+
+	// read holds the nodes that elementwise operations have read. Operations with the same operand share a kernel,
+	// so each operand counts once.
+	read map[*Node]bool
 }
 
 // storedResult names a result. All conversions of a node to one type are the same result.
@@ -59,10 +63,12 @@ func (l *kernelList) store(n *Node) {
 	if n.Type() == NodeTypeConvertDType {
 		result.node = source(n.Inputs()[0])
 	}
+
 	if l.stored[result] || ofParameter(n) {
 		return
 	}
 	l.stored[result] = true
+
 	k := Kernel{FLOPs: flopsOf(n), BF16: n.Inputs()[0].DType() == dtypes.BFloat16, Bytes: float64(resultBytes(n))}
 	for _, in := range usedInputs(n) {
 		k.Bytes += float64(l.reads(n, in))
@@ -73,28 +79,31 @@ func (l *kernelList) store(n *Node) {
 // reads returns the bytes that a kernel reads for one of its inputs.
 func (l *kernelList) reads(kernel, in *Node) (bytes int64) {
 	behindBarrier := in.Type() == NodeTypeOptimizationBarrier
+	in = source(in)
 
-	switch in = source(in); {
+	switch {
 	case kernel.Type() == NodeTypeGather:
 		return min(resultBytes(kernel), resultBytes(in))
-	case fateOf(kernel) == stored:
+	case kindOf(kernel) == stored:
 		l.store(in)
 		return resultBytes(in)
 	case l.read[in]:
 		return 0
 	}
+
 	l.read[in] = true
-	if fateOf(in) != fused || behindBarrier {
+	if kindOf(in) != fused || behindBarrier {
 		l.store(in)
 		return resultBytes(in)
 	}
+
 	for _, x := range usedInputs(in) {
 		bytes += l.reads(kernel, x)
 	}
 	return bytes
 }
 
-// usedInputs leaves out what nn.Keep has replaced by a saved value.
+// usedInputs returns the inputs of n, without those that nn.Keep has replaced with a saved value.
 func usedInputs(n *Node) []*Node {
 	if in := n.Inputs(); n.Type() == NodeTypeWhere && in[0].Type() == NodeTypeConstant {
 		return in[1:2]
@@ -102,19 +111,20 @@ func usedInputs(n *Node) []*Node {
 	return n.Inputs()
 }
 
-// summedAxes finds the contracting axes of a product's first factor, which GoMLX tells only in a node's description.
-var summedAxes = regexp.MustCompile(`lhsContractingAxes=\[(.*?)\]`)
+// contractingAxes matches the contracting axes of a matmul's left operand. GoMLX exposes them only in a node's description.
+var contractingAxes = regexp.MustCompile(`lhsContractingAxes=\[(.*?)\]`)
 
 func flopsOf(n *Node) float64 {
 	first := n.Inputs()[0].Shape()
 	switch n.Type() {
-	case NodeTypeFusedScaledDotProductAttention: // two products with half of the scores; the queries are [B, heads, T, d]
+	case NodeTypeFusedScaledDotProductAttention:
+		// Causal attention has two matmuls over half of the scores. The queries are [B, heads, T, d].
 		return 2 * float64(first.Size()) * float64(first.Dim(2))
 	case NodeTypeFusedScaledDotProductAttentionVJP:
 		return 5 * float64(first.Size()) * float64(first.Dim(2))
 	case NodeTypeDotGeneral:
 		flops := 2 * float64(n.Shape().Size())
-		for axis := range strings.FieldsSeq(summedAxes.FindStringSubmatch(n.String())[1]) {
+		for axis := range strings.FieldsSeq(contractingAxes.FindStringSubmatch(n.String())[1]) {
 			i, _ := strconv.Atoi(axis)
 			flops *= float64(first.Dim(i))
 		}

@@ -12,8 +12,8 @@ import (
 //
 // It assumes that the compiler behaves like XLA: operations run in the order in which the
 // graph was built; elementwise operations are fused into their readers, and their
-// results are stored only if an operation that cannot fuse reads them (a matrix
-// product, or a reduction beside other readers); and a buffer is freed after its last reader.
+// results are stored only if an operation that cannot fuse reads them (a matmul, or a
+// reduction that is not their only reader); and a buffer is freed after its last reader.
 type Liveness struct {
 	nodes []*Node        // the nodes that the outputs depend on, in order
 	at    map[*Node]int  // each node's index in nodes
@@ -27,12 +27,12 @@ type Liveness struct {
 type Fusion int
 
 const (
-	Unfused Fusion = iota // all
-	AsOnCPU               // those that a product reads, or a reduction beside other readers
-	AsOnGPU               // those that a product reads
+	Unfused Fusion = iota // All results are stored.
+	AsOnCPU               // A result is stored if a matmul reads it, or if a reduction is one of several readers.
+	AsOnGPU               // A result is stored if a matmul reads it.
 )
 
-// Needed returns those of a graph's nodes that the outputs depend on, in their order.
+// Needed returns the nodes in all that the outputs depend on, in their original order.
 func Needed(all, outputs []*Node) []*Node {
 	needed := map[*Node]bool{}
 	var need func(n *Node)
@@ -44,13 +44,15 @@ func Needed(all, outputs []*Node) []*Node {
 			}
 		}
 	}
+
 	for _, n := range outputs {
 		need(n)
 	}
+
 	return slices.DeleteFunc(slices.Clone(all), func(n *Node) bool { return !needed[n] })
 }
 
-// NewLiveness prepares the nodes of a graph, in creation order.
+// NewLiveness analyzes a graph. all must list its nodes in creation order.
 func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 	l := &Liveness{nodes: Needed(all, outputs), at: map[*Node]int{}, given: map[*Node]bool{}}
 	for _, n := range outputs {
@@ -59,6 +61,7 @@ func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 	for i, n := range l.nodes {
 		l.at[n] = i
 	}
+
 	l.keep(fusing)
 	l.follow()
 	return l
@@ -69,26 +72,35 @@ func (l *Liveness) keep(fusing Fusion) {
 	readers := make([]int, len(l.nodes))
 	summed := make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
+
 	for i, n := range l.nodes {
-		k := fateOf(n)
-		l.kept[i] = l.kept[i] || k == stored || k == summing || l.given[n] || k == fused && fusing == Unfused
-		if n.Type() == NodeTypeOptimizationBarrier && fateOf(source(n)) == fused { // nothing is fused across it
+		k := kindOf(n)
+		needsMemory := k == stored || k == reduction || (k == fused && fusing == Unfused)
+		if needsMemory || l.given[n] {
+			l.kept[i] = true
+		}
+
+		// Nothing is fused across an optimization barrier.
+		if n.Type() == NodeTypeOptimizationBarrier && kindOf(source(n)) == fused {
 			l.kept[l.at[source(n)]] = true
 		}
 		if k == alias {
 			continue
 		}
+
 		for _, in := range n.Inputs() {
 			at := l.at[source(in)]
 			readers[at]++
-			summed[at] = summed[at] || k == summing
-			if k == stored && fateOf(l.nodes[at]) == fused && !ofParameter(l.nodes[at]) {
+			summed[at] = summed[at] || k == reduction
+			if k == stored && kindOf(l.nodes[at]) == fused && !ofParameter(l.nodes[at]) {
 				l.kept[at] = true
 			}
 		}
 	}
+
 	for i, n := range l.nodes {
-		if fusing == AsOnCPU && summed[i] && readers[i] > 1 && fateOf(n) == fused {
+		hasReductionAmongReaders := summed[i] && readers[i] > 1
+		if fusing == AsOnCPU && hasReductionAmongReaders && kindOf(n) == fused {
 			l.kept[i] = true
 		}
 	}
@@ -96,7 +108,9 @@ func (l *Liveness) keep(fusing Fusion) {
 
 // follow finds the last reader of each kept node.
 func (l *Liveness) follow() {
-	l.reads, l.last = make([]map[int]bool, len(l.nodes)), make([]int, len(l.nodes))
+	l.reads = make([]map[int]bool, len(l.nodes))
+	l.last = make([]int, len(l.nodes))
+
 	for i, n := range l.nodes {
 		reads := map[int]bool{}
 		for _, in := range n.Inputs() {
@@ -109,6 +123,7 @@ func (l *Liveness) follow() {
 				reads[k] = true
 			}
 		}
+
 		l.reads[i] = reads
 		if l.kept[i] {
 			for k := range reads {
@@ -128,33 +143,34 @@ func (l *Liveness) Peak() (maxBytes int64) {
 			now += size
 			freed[max(i, l.last[i])] += size
 		}
+
 		maxBytes = max(maxBytes, now)
 		now -= freed[i]
 	}
 	return maxBytes
 }
 
-// Widened returns the size of the float32 copies that the fake GPU makes of bfloat16 factors, if all exist at once.
+// Widened returns the total size of the float32 copies that the fake GPU makes of bfloat16 matmul operands.
 func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
-	for _, factor := range l.bfloat16Factors() {
-		if x := source(factor.Inputs()[0]); !seen[x] {
+	for _, operand := range l.bfloat16Operands() {
+		if x := source(operand.Inputs()[0]); !seen[x] {
 			seen[x] = true
-			bytes += 2 * resultBytes(factor)
+			bytes += 2 * resultBytes(operand)
 		}
 	}
 	return bytes
 }
 
-// Padded returns the size of the bfloat16 weights that a GPU copies, because its products need dimensions that are multiples
-// of 8 (XLA's CublasPadForGemms). GPT-2 has 50,257 tokens.
+// Padded returns the size of the bfloat16 weights that a GPU copies to pad them. Its matmuls need dimensions that
+// are multiples of 8 (XLA's CublasPadForGemms), and GPT-2, for example, has a vocabulary of 50,257 tokens.
 func (l *Liveness) Padded() (bytes int64) {
 	seen := map[*Node]bool{}
-	for _, factor := range l.bfloat16Factors() {
-		odd := slices.ContainsFunc(factor.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
-		if x := unconverted(factor); odd && ofParameter(factor) && !seen[x] {
+	for _, operand := range l.bfloat16Operands() {
+		needsPadding := slices.ContainsFunc(operand.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
+		if x := unconverted(operand); needsPadding && ofParameter(operand) && !seen[x] {
 			seen[x] = true
-			bytes += resultBytes(factor)
+			bytes += resultBytes(operand)
 		}
 	}
 	return bytes
@@ -172,17 +188,17 @@ func (l *Liveness) FlashWorkspace() (bytes int64) {
 	return bytes
 }
 
-// bfloat16Factors returns the factors of all products in bfloat16.
-func (l *Liveness) bfloat16Factors() (factors []*Node) {
+// bfloat16Operands returns the operands of all bfloat16 matmuls.
+func (l *Liveness) bfloat16Operands() (operands []*Node) {
 	for _, n := range l.nodes {
 		if n.Type() == NodeTypeDotGeneral && n.Inputs()[0].DType() == dtypes.BFloat16 {
-			factors = append(factors, n.Inputs()...)
+			operands = append(operands, n.Inputs()...)
 		}
 	}
-	return factors
+	return operands
 }
 
-// resultBytes returns the size of a node's results. Those of flash attention are as large as the queries.
+// resultBytes returns the size of a node's results. Each result of flash attention is as large as the queries.
 func resultBytes(n *Node) int64 {
 	switch n.Type() {
 	case NodeTypeFusedScaledDotProductAttention:
@@ -193,25 +209,25 @@ func resultBytes(n *Node) int64 {
 	return int64(n.Shape().ByteSize())
 }
 
-// fate says how an operation's result is computed and stored.
-type fate int
+// opKind says how an operation's result is computed and stored.
+type opKind int
 
 const (
-	fused   fate = iota // elementwise, fused into its readers
-	alias               // the same memory as its input
-	given               // already exists: parameters, constants
-	summing             // a reduction, which fuses its input
-	stored              // needs its inputs stored in memory
+	fused     opKind = iota // elementwise, fused into its readers
+	alias                   // the same memory as its input
+	given                   // a value that already exists, such as a parameter or a constant
+	reduction               // a reduction, which fuses its input
+	stored                  // an operation that needs its inputs stored in memory, such as a matmul
 )
 
-func fateOf(n *Node) fate {
+func kindOf(n *Node) opKind {
 	switch n.Type() {
 	case NodeTypeReshape, NodeTypeIdentity, NodeTypeBitcast, NodeTypeOptimizationBarrier, NodeTypeSplitNode:
 		return alias
 	case NodeTypeParameter, NodeTypeConstant, NodeTypeIota:
 		return given
 	case NodeTypeReduceSum, NodeTypeReduceMax, NodeTypeReduceMin, NodeTypeReduceProduct:
-		return summing
+		return reduction
 	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax,
 		NodeTypeCumSum, NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
 		return stored
@@ -221,22 +237,22 @@ func fateOf(n *Node) fate {
 
 // source follows aliases to the node that owns the memory.
 func source(n *Node) *Node {
-	for fateOf(n) == alias {
+	for kindOf(n) == alias {
 		n = n.Inputs()[0]
 	}
 	return n
 }
 
-// ofParameter reports whether a node is a transposed or reshaped parameter, which matrix
-// products read in place. It may have been converted to another type and back.
+// ofParameter reports whether a node is a transposed or reshaped parameter, which a matmul reads in place. The
+// parameter may have been converted to another type and back.
 func ofParameter(n *Node) bool {
 	x := unconverted(n)
-	return fateOf(x) == given && x.DType() == n.DType()
+	return kindOf(x) == given && x.DType() == n.DType()
 }
 
 // unconverted follows aliases, transposes and conversions to their input.
 func unconverted(n *Node) *Node {
-	for fateOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
+	for kindOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
 		n = n.Inputs()[0]
 	}
 	return n
