@@ -22,20 +22,23 @@ type device struct {
 	session  *model.Session
 	expected []byte // the result of the test batch when the node started
 
-	// keeping are the passes that have kept a gradient since the last Quantize. Such a device runs one pass at a time.
+	// keeping lists the passes whose gradients wait on the device for Quantize. It needs no lock, because a device
+	// that quantizes runs one pass at a time.
 	keeping []*pass
 }
 
 func (d *device) Number() int { return d.session.Backend().Number() }
 
-// Concurrency is 1 for an accelerator. The CPU runs a lane on each core, as far as half of the available memory holds them. The
-// other cores then share the lanes' matrix multiplications.
+// Concurrency returns how many lanes can run at once, which is 1 on an accelerator. The CPU runs one lane per
+// core, as long as the lanes fit into half of the available memory. The remaining cores help with the matmuls.
 func (d *device) Concurrency() int {
 	threads := int64(d.session.Backend().Threads())
 	if threads < 2 || d.set.activations == 0 {
 		return 1
 	}
-	return int(max(1, min(threads, hostmemory.Available()/2/d.set.activations)))
+
+	lanesInMemory := hostmemory.Available() / 2 / d.set.activations
+	return int(max(1, min(threads, lanesInMemory)))
 }
 
 // isShortOfMemory reports whether the host cannot keep the activations of further lanes.
@@ -81,7 +84,8 @@ func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ e
 		return nil, err
 	}
 
-	// The lane waits for all others. If it frees its activations meanwhile, it computes them again.
+	// A batch loss makes the lane wait for all others. If memory is short, the lane frees its activations now, and
+	// recomputes them for the backward pass.
 	if d.set.Model.BatchLoss != nil && d.isShortOfMemory() {
 		err = p.groups.Free()
 	}
@@ -123,7 +127,7 @@ type pass struct {
 	device   *device
 	batch    *shard.Batch
 	groups   *groups.Lane    // nil unless the task has groups; Start has then run the whole forward pass
-	backward *model.Backward // nil for groups before resume, and if their gradient is zero
+	backward *model.Backward // with groups: nil before resume, and nil if the gradient is zero
 	loss     float32
 
 	kept  *rounding.Lane // the gradient that waits for Quantize, or nil

@@ -18,20 +18,20 @@ import (
 
 // Options describe the job of a Set.
 type Options struct {
-	Settings      model.Settings // with the base model's directory on this machine
+	Settings      model.Settings // the job's settings, with BaseModel set to a directory on this machine
 	AllowPrograms bool           // whether the job's graders may run its user's code
 	Log           *slog.Logger
 }
 
-// Set is the devices of a node.
+// Set holds the devices of a node.
 type Set struct {
 	Model engine.Model
 
 	devices     []*device
 	objective   *groups.Objective // nil unless the task has groups
-	activations int64             // the bytes that a running lane takes; 0 if only one is open at a time
+	activations int64             // the memory of a running lane in bytes, or 0 if only one lane is open at a time
 	testBatch   TestBatch
-	freeMemory  func() // returns to the system what loading took, once
+	freeMemory  func() // on its first call, returns the memory used for loading to the operating system
 }
 
 // NewSet returns a device for each session. The sessions share their memory (Model.NewSessionBeside).
@@ -64,7 +64,8 @@ func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 			Graders:  grader.Set{Graders: o.Settings.Graders, AllowPrograms: o.AllowPrograms},
 		}
 	}
-	if task == tasks.GRPO { // The graders read the sampled answers as text.
+	if task == tasks.GRPO {
+		// The graders read the sampled answers as text.
 		var err error
 		if s.objective.Tokenizer, err = model.OpenTokenizer(o.Settings.BaseModel); err != nil {
 			return nil, err
@@ -92,8 +93,9 @@ type TestBatch struct {
 	Seed      uint64
 }
 
-// Fingerprint runs the test batch of each length on each device, and checks that it quantizes as q does. It returns the fingerprint of
-// the devices that remain in the pool, and records what their self-tests must find. ofJob is as for engine.Pool.KeepMatching.
+// Fingerprint runs the test batch of each length on each device, and checks that the device quantizes like q. It
+// returns the fingerprint of the devices that remain in the pool, and records the expected result of their
+// self-tests. ofJob is the job's fingerprint (see engine.Pool.KeepMatching).
 func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, ofJob string) ([32]byte, error) {
 	s.testBatch = b
 
