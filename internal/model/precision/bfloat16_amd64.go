@@ -5,7 +5,8 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// toBFloat16Vectors converts the first values, and returns how many. The slices have the same length.
+// toBFloat16Vectors converts a prefix of x with SIMD instructions, and returns the length of that prefix. The
+// slices must have the same length.
 func toBFloat16Vectors(half []bfloat16.BFloat16, x []float32) int {
 	n := len(x) &^ 15
 	if !cpu.X86.HasAVX2 || n == 0 {
@@ -16,7 +17,7 @@ func toBFloat16Vectors(half []bfloat16.BFloat16, x []float32) int {
 	return n
 }
 
-// n is a multiple of 16, not 0.
+// toBFloat16AVX2 converts n values. n must be a positive multiple of 16.
 //
 //go:noescape
 func toBFloat16AVX2(half *bfloat16.BFloat16, x *float32, n int)

@@ -4,5 +4,5 @@ package precision
 
 import "github.com/gomlx/compute/dtypes/bfloat16"
 
-// Other processors have no vector code, so the plain loop does all the work.
+// toBFloat16Vectors converts nothing, because there is SIMD code only for amd64.
 func toBFloat16Vectors([]bfloat16.BFloat16, []float32) int { return 0 }

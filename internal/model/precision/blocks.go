@@ -21,39 +21,47 @@ func blockShapes(dims []int, code dtypes.DType, width int) []shapes.Shape {
 	return []shapes.Shape{shapes.Make(code, n, width), shapes.Make(dtypes.Float32, n, 1)}
 }
 
-// minMagnitude is the largest magnitude of a block that counts as zeros. Above it no expanded number is denormal, and
-// so none depends on whether a backend has such numbers.
+// minMagnitude is the magnitude up to which a whole block is treated as zeros. Above it no dequantized value is
+// denormal, so the results do not depend on whether a backend flushes denormals to zero.
 const minMagnitude = 1e-30
 
-// eachBlock calls do for each block of x, on all cores, with its largest magnitude and its numbers divided by that.
+// eachBlock calls do for each block of x, on all cores. It passes the block's index, its largest magnitude, and
+// its values divided by that magnitude.
 func eachBlock(x []float32, do func(b int, largest float32, unit *[block]float32)) {
 	parallel.Chunks(blocksOf(len(x)), chunk/block, func(from, to int) {
 		var unit [block]float32
 		for b := from; b < to; b++ {
-			clear(unit[copy(unit[:], x[b*block:]):])
-			do(b, normalize(&unit), &unit)
+			n := copy(unit[:], x[b*block:])
+			clear(unit[n:])
+
+			largest := normalize(&unit)
+			do(b, largest, &unit)
 		}
 	})
 }
 
-// normalize scales x to [-1, 1], and returns its largest magnitude.
+// normalize scales x to [-1, 1], and returns the largest magnitude that x had before.
 func normalize(x *[block]float32) float32 {
 	var top uint32
 	for _, v := range x {
 		top = max(top, math.Float32bits(v)&^(1<<31))
 	}
+
 	largest := math.Float32frombits(top)
 	if largest <= minMagnitude {
 		clear(x[:])
 		return 0
 	}
-	for i, inverse := 0, 1/largest; i < block; i++ {
+
+	inverse := 1 / largest
+	for i := range block {
 		x[i] *= inverse
 	}
 	return largest
 }
 
-// roundBlocks replaces each number of x by expand of its place in [-1, 1] and its block's largest magnitude.
+// roundBlocks replaces each value of x with the result of expand, which receives the value normalized to [-1, 1]
+// and the largest magnitude of its block.
 func roundBlocks(x []float32, expand func(unit, largest float32) float32) {
 	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
 		for i := range min(block, len(x)-b*block) {
@@ -62,7 +70,7 @@ func roundBlocks(x []float32, expand func(unit, largest float32) float32) {
 	})
 }
 
-// fromBlocks returns the tensor in x [blocks, block].
+// fromBlocks removes the padding from x [blocks, block], and reshapes it to dims.
 func fromBlocks(x *Node, dims []int) *Node {
 	if n := shapes.Make(dtypes.Float32, dims...).Size(); n%block != 0 {
 		x = Slice(Reshape(x, -1), AxisRange(0, n))
@@ -79,6 +87,7 @@ func (int8Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, d
 func (int8Format) Encode(x []float32) []any {
 	codes := make([]int8, blocksOf(len(x))*block)
 	scales := make([]float32, blocksOf(len(x)))
+
 	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
 		scales[b] = largest / math.MaxInt8
 		for i, v := range unit {

@@ -26,6 +26,7 @@ func (nf4Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, dt
 func (nf4Format) Encode(x []float32) []any {
 	codes := make([]uint8, blocksOf(len(x))*halfBlock)
 	scales := make([]float32, blocksOf(len(x)))
+
 	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
 		scales[b] = largest
 		for i := range halfBlock {
@@ -35,7 +36,7 @@ func (nf4Format) Encode(x []float32) []any {
 	return []any{codes, scales}
 }
 
-// nf4Code returns the number of the nearest level; of two, the lower.
+// nf4Code returns the index of the nearest level, by binary search. A tie goes to the lower level.
 func nf4Code(unit float32) (code uint8) {
 	for step := uint8(8); step > 0; step /= 2 {
 		var above uint8
@@ -53,6 +54,7 @@ func (nf4Format) Decode(stored []*Node, dims []int) *Node {
 	shift := MulScalar(Iota(bytes.Graph(), halves, 1), int32(4))
 	codes := BitwiseShiftRightLogical(BroadcastToShape(ExpandDims(bytes, 1), halves), shift)
 	blocks := Mul(Reshape(choose(codes, nf4Levels[:]), -1, block), stored[1])
+
 	if cpu, ok := blocks.Graph().Backend().(hasKernel); ok {
 		if err := cpu.UseExpansionKernel(blocks, stored[0], stored[1], Const(blocks.Graph(), nf4Levels[:])); err != nil {
 			panic(err)
@@ -61,16 +63,17 @@ func (nf4Format) Decode(stored []*Node, dims []int) *Node {
 	return fromBlocks(blocks, dims)
 }
 
-// hasKernel is a backend that computes the same numbers faster.
+// hasKernel is implemented by a backend with a faster dequantization kernel that gives the same values.
 type hasKernel interface {
 	UseExpansionKernel(y, codes, scales, levels *Node) error
 }
 
-// choose returns the levels that the low bits of codes name. It selects bit by bit, because a TPU is slow at lookups.
+// choose returns the levels that the low bits of codes index. It selects bit by bit, because lookups are slow on a TPU.
 func choose(codes *Node, levels []float32) *Node {
 	if len(levels) == 1 {
 		return BroadcastToDims(Const(codes.Graph(), levels[0]), codes.Shape().Dimensions...)
 	}
+
 	half := len(levels) / 2
 	isLow := Equal(BitwiseAnd(codes, Const(codes.Graph(), int32(half))), Const(codes.Graph(), int32(0)))
 	return Where(isLow, choose(codes, levels[:half]), choose(codes, levels[half:]))

@@ -15,7 +15,7 @@ import (
 type Format interface {
 	// Shapes returns the shapes of the stored tensors.
 	Shapes(dims []int) []shapes.Shape
-	// Encode returns a slice for each of them. It may be x itself.
+	// Encode returns one slice for each stored tensor. The result may alias x.
 	Encode(x []float32) []any
 	// Decode returns the float32 tensor with these dimensions.
 	Decode(stored []*Node, dims []int) *Node
@@ -23,16 +23,24 @@ type Format interface {
 	Round(x []float32)
 }
 
-// The formats.
+// These are the supported formats.
 var (
 	Float32  Format = float32Format{}
 	BFloat16 Format = bfloat16Format{}
-	Int8     Format = int8Format{} // 8.5 bits for a number
-	NF4      Format = nf4Format{}  // 4.5 bits
+	Int8     Format = int8Format{} // 8.5 bits per value
+	NF4      Format = nf4Format{}  // 4.5 bits per value
 )
 
 // Quantized returns the format with 8 or 4 bits, or else nil.
-func Quantized(bits int) Format { return map[int]Format{8: Int8, 4: NF4}[bits] }
+func Quantized(bits int) Format {
+	switch bits {
+	case 8:
+		return Int8
+	case 4:
+		return NF4
+	}
+	return nil
+}
 
 // Bytes returns the size of a stored tensor.
 func Bytes(f Format, dims []int) (n int64) {
@@ -42,7 +50,7 @@ func Bytes(f Format, dims []int) (n int64) {
 	return n
 }
 
-// chunk is how many numbers are worth a goroutine.
+// chunk is the number of values that a goroutine converts at a time.
 const chunk = 1 << 16
 
 type float32Format struct{}
@@ -75,7 +83,8 @@ func ToBFloat16(half []bfloat16.BFloat16, x []float32) {
 		return
 	}
 
-	for i := toBFloat16Vectors(half[:len(x)], x); i < len(x); i++ {
+	converted := toBFloat16Vectors(half[:len(x)], x)
+	for i := converted; i < len(x); i++ {
 		half[i] = bfloat16.FromFloat32(x[i])
 	}
 }

@@ -38,6 +38,7 @@ func decoder(be *backend.Backend, f precision.Format, x []float32, dims ...int) 
 	for i, flat := range f.Encode(x) {
 		stored = append(stored, must(be.Compute().BufferFromFlatData(0, flat, f.Shapes(dims)[i])))
 	}
+
 	programs := backend.NewPrograms(be.Compute())
 	return func() compute.Buffer {
 		return must(programs.Run("decode", stored, func(_ *Graph, in []*Node) []*Node { return []*Node{f.Decode(in, dims)} }))[0]
@@ -51,8 +52,11 @@ func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 			x := normal(7 * 43)
 			got := make([]float32, 7*43)
 			for i := range 64 {
-				x[i], x[64+i], x[128+i] = 0, x[64+i]*1e-35, x[128+i]*1e37
+				x[i] = 0
+				x[64+i] *= 1e-35
+				x[128+i] *= 1e37
 			}
+
 			err := decoder(be, f, x, 7, 43)().ToFlatData(got)
 			f.Round(x)
 			if err != nil || !slices.Equal(got, x) {
@@ -60,6 +64,7 @@ func TestAProgramExpandsToTheHostsNumbers(t *testing.T) {
 			}
 		}
 	}
+
 	backendtest.Each(t, test)
 	t.Run(backend.FakeGPU, func(t *testing.T) { test(t, backendtest.FakeGPU(t, 0)) }) // XLA without the CPU's kernel
 }
@@ -83,9 +88,11 @@ func TestErrorsAndSizes(t *testing.T) {
 		for i := range x {
 			sum += math.Pow(float64(x[i]-rounded[i]), 2)
 		}
-		if off := math.Sqrt(sum / float64(len(x))); math.Abs(off/want-1) > 0.1 ||
-			precision.Bytes(f, []int{128, 128}) != int64(2*bits+1)<<10 {
-			t.Errorf("%d bits: error %.4f, want about %v; %d bytes", bits, off, want, precision.Bytes(f, []int{128, 128}))
+
+		off := math.Sqrt(sum / float64(len(x)))
+		size := precision.Bytes(f, []int{128, 128})
+		if math.Abs(off/want-1) > 0.1 || size != int64(2*bits+1)<<10 {
+			t.Errorf("%d bits: error %.4f, want about %v; %d bytes", bits, off, want, size)
 		}
 	}
 }
@@ -109,6 +116,7 @@ func BenchmarkToBFloat16(b *testing.B) {
 	for i := range x {
 		x[i] = 1.37 * float32(i)
 	}
+
 	half := make([]bfloat16.BFloat16, len(x))
 	for b.Loop() {
 		precision.ToBFloat16(half, x)
