@@ -15,15 +15,17 @@ import (
 	"carillon/job/rng"
 )
 
-// checkSize is the length of the lanes of Check: a block for each exponent of a float32, and part of one.
+// checkSize is the length of the test gradients in Check: one block per float32 exponent, and a partial block.
 const checkSize = 256*allreduce.Block + 100
 
-// Check returns an error unless the device gives the host's exponents and integers for two lanes with numbers of every
-// size. With half the lanes are bfloat16. Otherwise the bits of a job would depend on which lanes the device had room for.
+// Check returns an error unless the device computes the same exponents and integers as the host. A difference
+// would make a job's result depend on which lanes were offloaded. Check uses two lanes with values of every
+// magnitude, which are bfloat16 if half is set.
 func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
 	exps := make([]byte, allreduce.Blocks(checkSize))
 	wantExps := make([]byte, allreduce.Blocks(checkSize))
+
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	for _, key := range noise {
@@ -31,21 +33,25 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 		if err != nil {
 			return err
 		}
+
 		values, err := g.Values()
 		if err != nil {
 			return errors.Join(err, g.Close())
 		}
+
 		allreduce.MergeExponents(exps, g.Exponents())
 		allreduce.MaxExponents(wantExps, values[:checkSize])
 		onDevice = append(onDevice, g)
 		onHost = append(onHost, allreduce.Lane{Gradient: values[:checkSize], Noise: key})
 	}
+
 	sum := make([]int32, checkSize)
 	want := make([]int32, checkSize)
 	q.SumLanes(want, wantExps, onHost...)
 	if err := SumLanes(q, sum, exps, onDevice, noise); err != nil {
 		return err
 	}
+
 	if !slices.Equal(exps, wantExps) || !slices.Equal(sum, want) {
 		return fmt.Errorf(
 			"the device and the host round gradients to different integers (compression %s); report it with the output of carillon doctor",
@@ -54,26 +60,33 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	return nil
 }
 
-// keepValues is Keep for a vector of the host.
+// keepValues uploads a vector, and keeps it on the device as a lane's gradient.
 func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
 	b, err := r.Device.BufferFromFlatData(0, x, shapes.Make(dtypes.Float32, len(x)))
 	if err != nil {
 		return nil, err
 	}
-	g, err := r.Keep(fmt.Sprint("a copy, in bfloat16: ", half), []compute.Buffer{b}, len(x), half, func(_ *Graph, in []*Node) *Node {
-		return in[0]
-	})
+
+	name := fmt.Sprint("a copy, in bfloat16: ", half)
+	identity := func(_ *Graph, in []*Node) *Node { return in[0] }
+	g, err := r.Keep(name, []compute.Buffer{b}, len(x), half, identity)
 	return g, errors.Join(err, b.Finalize())
 }
 
-// allMagnitudes returns random numbers whose largest exponent field is another one in each block: zeros, denormal
-// numbers, infinities and NaN among them. Every second one has a short mantissa, so that some lie between two integers.
+// allMagnitudes returns random values with a different largest exponent in each block. They include zeros,
+// denormals, infinities and NaN. Every second value has a short mantissa, so that some lie halfway between two
+// integers after scaling.
 func allMagnitudes(key rng.Key) []float32 {
 	x := make([]float32, checkSize)
 	for i := range x {
 		random := key.Uint32(uint64(i))
 		exponent := max(0, (i/allreduce.Block+127)%256-int(random>>23&31))
-		x[i] = math.Float32frombits(random&^(0xff<<23|uint32(i%2)*(1<<20-1)) | uint32(exponent)<<23)
+
+		signAndMantissa := random &^ (0xff << 23)
+		if i%2 == 1 {
+			signAndMantissa &^= 1<<20 - 1
+		}
+		x[i] = math.Float32frombits(signAndMantissa | uint32(exponent)<<23)
 	}
 	return x
 }

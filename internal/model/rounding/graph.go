@@ -9,10 +9,10 @@ import (
 	"carillon/nn"
 )
 
-// These graphs work on the bits of floats, and add only normal numbers. So they give the same integers on a device
-// that flushes denormal numbers to zero, and a compiler finds no product to fuse with a sum.
+// These graphs scale floats by changing their bits, and add only normal numbers. They therefore give the same
+// integers on a device that flushes denormals to zero, and with a compiler that fuses multiply-adds.
 
-// inBlocks returns a vector as [blocks, allreduce.Block], with zeros at the end.
+// inBlocks pads a vector with zeros, and reshapes it to [blocks, allreduce.Block].
 func inBlocks(x *Node) *Node {
 	n := x.Shape().Size()
 	if missing := allreduce.Blocks(n)*allreduce.Block - n; missing > 0 {
@@ -21,33 +21,43 @@ func inBlocks(x *Node) *Node {
 	return Reshape(x, -1, allreduce.Block)
 }
 
-// bitsOf returns the bits of x as a float32, in an int32.
+// bitsOf converts x to float32, and returns the bits as int32.
 func bitsOf(x *Node) *Node { return Bitcast(ConvertDType(x, dtypes.Float32), dtypes.Int32) }
 
-// exponentOf returns the biased exponent field in such bits.
+// exponentOf extracts the biased exponent from the bits of a float32.
 func exponentOf(bits *Node) *Node {
 	return BitwiseAnd(BitwiseShiftRightLogical(bits, constant(bits, 23)), constant(bits, 255))
 }
 
 func constant(beside *Node, x int32) *Node { return Const(beside.Graph(), x) }
 
-// exponents is allreduce.MaxExponents of x [blocks, Block]: uint8 [blocks].
+// exponents returns the largest exponent in each block of x [blocks, Block], as uint8 [blocks]. It mirrors
+// allreduce.MaxExponents.
 func exponents(x *Node) *Node { return ConvertDType(ReduceMax(exponentOf(bitsOf(x)), 1), dtypes.Uint8) }
 
-// integers is q.SumLanes of one lane x [blocks, Block], for exps uint8 [blocks, 1] and a random key uint32 [2]: int32.
+// integers quantizes one lane x [blocks, Block] to int32, exactly as q.SumLanes does. exps holds the shared
+// exponents, uint8 [blocks, 1], and key is the lane's random key, uint32 [2].
 func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 	bits := bitsOf(x)
 	e := BroadcastToDims(ConvertDType(exps, dtypes.Int32), x.Shape().Dimensions...)
 	k := Sub(constant(e, int32(q.Bits()-1+126)), e)
-	isNormal := GreaterThan(exponentOf(bits), Max(Neg(k), constant(e, 0))) // both x and x * 2^k
-	counts := LogicalAnd(isNormal, LogicalAnd(GreaterThan(e, constant(e, 0)), LessThan(e, constant(e, 255))))
-	scaled := Bitcast(Where(counts, Add(bits, BitwiseShiftLeft(k, constant(e, 23))), ZerosLike(bits)), dtypes.Float32)
+
+	// A value becomes zero unless both x and x * 2^k are normal, and its block is neither zero nor non-finite.
+	isNormal := GreaterThan(exponentOf(bits), Max(Neg(k), constant(e, 0)))
+	hasScale := LogicalAnd(GreaterThan(e, constant(e, 0)), LessThan(e, constant(e, 255)))
+	counts := LogicalAnd(isNormal, hasScale)
+
+	// Multiply by 2^k by adding k to the exponent.
+	scaledBits := Add(bits, BitwiseShiftLeft(k, constant(e, 23)))
+	scaled := Bitcast(Where(counts, scaledBits, ZerosLike(bits)), dtypes.Float32)
+
 	switch q.Codec() {
 	case allreduce.Q8:
 		return floor(Add(scaled, uniform(key, x.Shape().Dim(0))))
 	case allreduce.Q16:
 		return floor(AddScalar(scaled, 0.5))
 	}
+
 	// The host adds 1/2 in float64, which TPUs lack. Comparing the fractional part gives the same result.
 	roundsUp := GreaterOrEqual(Sub(scaled, Floor(scaled)), Const(x.Graph(), float32(0.5)))
 	return Add(floor(scaled), ConvertDType(roundsUp, dtypes.Int32))
@@ -55,14 +65,18 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 
 func floor(x *Node) *Node { return ConvertDType(Floor(x), dtypes.Int32) }
 
-// uniform is rng.Key.Uniform for each index of [blocks, Block].
+// uniform returns random numbers [blocks, Block] that equal rng.Key.Uniform at each flat index.
 func uniform(key *Node, blocks int) *Node {
 	g := key.Graph()
 	shape := shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
 	word := func(x uint32) *Node { return Const(g, x) }
+
 	block := Iota(g, shape, 0)
 	low := Add(Mul(block, word(allreduce.Block)), Iota(g, shape, 1))
 	high := Div(block, word(1<<32/allreduce.Block))
+
 	top := Bitcast(BitwiseShiftRightLogical(nn.RandomBits(key, high, low), word(8)), dtypes.Int32)
-	return MulScalar(ConvertDType(top, dtypes.Float32), 1.0/(1<<24)) // exact, so it may be fused with the sum
+
+	// This multiplication is exact, so fusing it with the caller's addition changes nothing.
+	return MulScalar(ConvertDType(top, dtypes.Float32), 1.0/(1<<24))
 }

@@ -1,8 +1,8 @@
-// Package rounding lets a device round and add up the gradients of its lanes, so that device-to-host traffic does not
-// grow with their number. The integers are exactly those of allreduce.Quantizer.
+// Package devicequant quantizes and adds the gradients of a device's lanes on that device, so that device-to-host
+// traffic does not grow with the number of lanes. The integers are exactly those of allreduce.Quantizer.
 //
-// A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs its memory
-// meanwhile (package offload), the gradient is rounded on the host.
+// A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs the
+// memory meanwhile (package offload), the gradient is quantized on the host.
 package rounding
 
 import (
@@ -18,22 +18,22 @@ import (
 	"carillon/model/backend"
 )
 
-// Rounder rounds gradients on a device. Its methods return GoMLX's errors; building a graph may panic.
+// Rounder quantizes gradients on a device. Its methods return GoMLX's errors, and may panic while they build a graph.
 type Rounder struct {
 	Device   *offload.Device
-	Programs *backend.Programs // for Device
+	Programs *backend.Programs // the program cache of Device
 }
 
 // Lane is one bucket of a lane's gradient.
 type Lane struct {
-	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], with zeros at the end
-	size   int            // without those zeros
+	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], padded with zeros
+	size   int            // the number of values without the padding
 	exps   []byte
 	on     Rounder
 }
 
-// Keep returns the gradient that build makes of the inputs: float32 [size], which with half is rounded to bfloat16.
-// name is as for backend.Programs.
+// Keep computes a gradient, float32 [size], by applying build to the inputs, and keeps it on the device. If half
+// is set, the gradient is rounded to bfloat16. name identifies the program in backend.Programs.
 func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool, build func(*Graph, []*Node) *Node) (*Lane, error) {
 	outputs, err := r.Programs.Run(name, inputs, func(g *Graph, in []*Node) []*Node {
 		values := inBlocks(build(g, in))
@@ -45,6 +45,7 @@ func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool,
 	if err != nil {
 		return nil, err
 	}
+
 	g := &Lane{values: outputs[0], size: size, on: r}
 	if g.exps, err = r.exponents(g.values); err != nil {
 		return nil, errors.Join(err, g.Close())
@@ -52,7 +53,8 @@ func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool,
 	return g, nil
 }
 
-// exponents has a program of its own: within one, a compiler may take them from the numbers before their rounding to bfloat16.
+// exponents returns the largest exponent of each block. It runs as a separate program, because within Keep's
+// program the compiler might read the exponents before the values are rounded to bfloat16.
 func (r Rounder) exponents(values compute.Buffer) ([]byte, error) {
 	outputs, err := r.Programs.Run("exponents", []compute.Buffer{values}, func(_ *Graph, in []*Node) []*Node {
 		return []*Node{exponents(in[0])}
@@ -60,6 +62,7 @@ func (r Rounder) exponents(values compute.Buffer) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	exps, err := backend.Download[byte](outputs[0])
 	return exps, errors.Join(err, backend.Free(outputs...))
 }
@@ -70,11 +73,12 @@ func (g *Lane) Exponents() []byte { return g.exps }
 // Close frees the gradient.
 func (g *Lane) Close() error { return g.values.Finalize() }
 
-// Values returns the gradient, and zeros up to the end of its last block.
+// Values downloads the gradient, including the zeros that pad its last block.
 func (g *Lane) Values() ([]float32, error) {
 	if shape, _ := g.values.Shape(); shape.DType == dtypes.Float32 {
 		return backend.Download[float32](g.values)
 	}
+
 	half, err := backend.Download[bfloat16.BFloat16](g.values)
 	values := make([]float32, len(half))
 	parallel.Chunks(len(half), chunk, func(from, to int) {
@@ -85,5 +89,5 @@ func (g *Lane) Values() ([]float32, error) {
 	return values, err
 }
 
-// chunk is how many numbers are worth a goroutine.
+// chunk is the number of values that a goroutine converts at a time.
 const chunk = 1 << 17

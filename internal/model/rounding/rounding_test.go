@@ -11,7 +11,7 @@ import (
 )
 
 func rounderOn(t *testing.T, be *backend.Backend) Rounder {
-	r := Rounder{be.Offload(), backend.NewPrograms(be.Compute())}
+	r := Rounder{Device: be.Offload(), Programs: backend.NewPrograms(be.Compute())}
 	t.Cleanup(r.Programs.Close)
 	return r
 }
@@ -23,7 +23,7 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// XLA takes denormal numbers for zero, and the Go backend does not.
+// XLA flushes denormal numbers to zero, and the Go backend does not. Both must match the host.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) *backend.Backend{
 		"go":  func(t *testing.T) *backend.Backend { return backendtest.FakeGPUOnGo(t, 0) },
@@ -42,21 +42,24 @@ func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	}
 }
 
-// sumOf adds up lanes of equal numbers that round to the largest integer. It returns the bytes that came down.
+// sumOf adds lanes whose values all quantize to the largest integer. It returns the number of bytes downloaded.
 func sumOf(t *testing.T, r Rounder, lanes, size int) (down int64) {
 	t.Helper()
 	q := must(allreduce.NewQuantizer(allreduce.Q8, lanes))
 	x := slices.Repeat([]float32{1.99999}, size)
 	exps := make([]byte, allreduce.Blocks(size))
 	before := r.Device.Stats().Down
+
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	var noise []rng.Key
 	for i := range lanes {
-		onDevice, noise = append(onDevice, must(r.keepValues(x, false))), append(noise, rng.NewKey(1, rng.ForRounding, uint64(i)))
+		onDevice = append(onDevice, must(r.keepValues(x, false)))
+		noise = append(noise, rng.NewKey(1, rng.ForRounding, uint64(i)))
 		onHost = append(onHost, allreduce.Lane{Gradient: x, Noise: noise[i]})
 		allreduce.MergeExponents(exps, onDevice[i].Exponents())
 	}
+
 	got := make([]int32, size)
 	want := make([]int32, size)
 	q.SumLanes(want, exps, onHost...)

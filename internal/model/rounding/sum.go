@@ -27,7 +27,7 @@ type Sum struct {
 	values    compute.Buffer // [blocks, allreduce.Block]; nil before the first lane
 }
 
-// SumBytes returns the size of an integer in a Sum of that many lanes.
+// SumBytes returns the size in bytes of each integer in a Sum over the given number of lanes.
 func SumBytes(q allreduce.Quantizer, lanes int) int { return sumType(q, lanes).Size() }
 
 func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
@@ -37,8 +37,9 @@ func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
 	return dtypes.Int32
 }
 
-// Quantize is q.SumLanes for the lanes of one device, each with its random key. It closes them. Lanes that were offloaded are not
-// uploaded again: onHost gets them. Unless it returns an error, call Download.
+// Quantize quantizes and adds the lanes of one device, with the same result as q.SumLanes, and closes them. noise
+// holds each lane's random key. Offloaded lanes are passed to onHost instead of being uploaded again. On success,
+// the caller must call Download on the result.
 func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key, onHost func(allreduce.Lane)) (_ *Sum, err error) {
 	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
 
@@ -117,7 +118,7 @@ func (s *Sum) Download() (sum allreduce.DeviceSum, release func(), err error) {
 	return sum, release, errors.Join(err, backend.Free(s.values))
 }
 
-// SumLanes is Quantize and Download in one call, for checks. It sets sum.
+// SumLanes quantizes and adds all lanes, including offloaded ones, and stores the result in sum. It is meant for checks.
 func SumLanes(q allreduce.Quantizer, sum []int32, exps []byte, lanes []*Lane, noise []rng.Key) error {
 	clear(sum)
 	onDevice, err := Quantize(q, exps, lanes, noise, func(l allreduce.Lane) { q.AddLanes(sum, exps, l) })
