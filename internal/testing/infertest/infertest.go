@@ -16,7 +16,7 @@ import (
 	"carillon/model/export"
 )
 
-// Vocab is the vocabulary of the model that Base makes.
+// Vocab is the vocabulary size of the model that Base makes.
 const Vocab = 260
 
 // config is a minimal GPT-2.
@@ -32,7 +32,7 @@ const T5 = `{"model_type": "t5", "architectures": ["T5ForConditionalGeneration"]
 // Base makes a GPT-2 of a few thousand parameters, with a tokenizer, in dir.
 func Base(be *backend.Backend, dir string) error { return BaseWithSeed(be, dir, 1) }
 
-// BaseWithSeed is Base with a seed for the random weights.
+// BaseWithSeed makes the same model as Base, with random weights from the given seed.
 func BaseWithSeed(be *backend.Backend, dir string, seed uint64) error {
 	return Make(be, dir, config, Vocab, seed)
 }
@@ -46,6 +46,7 @@ func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644); err != nil {
 		return err
 	}
+
 	if err := tokenizertest.Write(dir, "the bell rings in the morning and the thing is rung again\n", vocab, "<|endoftext|>"); err != nil {
 		return err
 	}
@@ -61,19 +62,23 @@ func weights(be *backend.Backend, dir string, seed uint64) error {
 	if err != nil {
 		return err
 	}
+
 	buffers, err := model.NewBuffers(dir)
 	if err != nil {
 		return err
 	}
+
 	f, err := os.Create(filepath.Join(dir, safetensors.SingleFile))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	return safetensors.Write(f, safetensors.F32, append(tensors, buffers...))
 }
 
-// Adapter makes a LoRA adapter for the model in base, which changes its output, in dir. The change grows with times.
+// Adapter writes a LoRA adapter for the model in base to dir. The adapter changes the model's output, and times
+// scales its weight update.
 func Adapter(be *backend.Backend, base, dir string, times float32) error {
 	settings := model.Settings{
 		Tuning: job.Tuning{
@@ -86,13 +91,16 @@ func Adapter(be *backend.Backend, base, dir string, times float32) error {
 	if err != nil {
 		return err
 	}
+
 	for _, t := range tensors {
-		if strings.HasSuffix(t.Name, "lora_B.weight") { // initially zero
+		// LoRA initializes B to zero, which would leave the output unchanged.
+		if strings.HasSuffix(t.Name, "lora_B.weight") {
 			for i := range t.Data {
 				t.Data[i] = times * float32(i%5-2) / 4
 			}
 		}
 	}
+
 	info := export.AdapterInfo{Settings: export.Settings{Tuning: settings.Tuning}, Base: base, FanInFanOut: true}
 	_, err = export.Adapter(dir, info, tensors)
 	return err
@@ -104,28 +112,31 @@ func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
 	if err != nil {
 		return err
 	}
+
 	info, err := export.NewAdapterInfo(export.SettingsOf(spec), base, base)
 	if err != nil {
 		return err
 	}
+
 	info.Base = base
 	_, err = export.Adapter(dir, info, tensors)
 	return err
 }
 
-// Classifier writes to dir what spec's method (lora or full) trains in the model in base
-// for its task, before the first step, with a head of zeros: it predicts class 0, or the
-// number 0, for every text.
+// Classifier writes an untrained classifier for the model in base to dir, with spec's task and method (lora or
+// full). Its head is all zeros, so it predicts class 0, or the number 0, for every text.
 func Classifier(be *backend.Backend, base, dir string, spec job.Spec) error {
 	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
 	if err != nil {
 		return err
 	}
+
 	for _, t := range tensors {
 		if strings.HasSuffix(t.Name, "score.weight") {
 			clear(t.Data)
 		}
 	}
+
 	if spec.Method == "full" {
 		_, err = export.FullModel(dir, base, export.SettingsOf(spec), tensors)
 	} else {
@@ -134,18 +145,20 @@ func Classifier(be *backend.Backend, base, dir string, spec job.Spec) error {
 	return err
 }
 
-// tensorsOf returns the initial values of what a method trains in a model.
+// tensorsOf returns the initial values of the tensors that a method trains in a model.
 func tensorsOf(be *backend.Backend, dir string, opts model.Options, settings model.Settings) ([]safetensors.Tensor, error) {
 	m, err := model.Load(be, dir, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer m.Close()
+
 	s, err := m.NewSession(settings)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	defer s.Close()
+
 	flat := s.Initial()
 	var tensors []safetensors.Tensor
 	for _, p := range s.Params() {
