@@ -19,25 +19,30 @@ import (
 //
 //	task's loss per token + weight · term's loss per token
 //
-// Each batch of the task is followed by one general text (see general.go), in a pass of its own and
+// Each batch of the task is followed by one general text (see generaltexts.go), in a pass of its own and
 // without dropout. The term adds to the gradient only: the loss that a session returns is the task's.
 type lossTerm struct {
-	weight func(Settings) float64 // 0: the term is off
-	// loss returns the loss [B, T] at each position, of the logits [B, T, V] of the model and of its base.
+	weight func(Settings) float64 // A weight of 0 turns the term off.
+	// loss returns the loss [B, T] at each position, given the logits [B, T, V] of the model and of the base model.
 	loss func(logits, base *Node) *Node
 }
 
-// lossTerms are all terms. Their gradients are added in this order.
+// lossTerms lists all auxiliary loss terms. Their gradients are added in this order.
 var lossTerms = []lossTerm{
-	{func(s Settings) float64 { return s.KLWeight }, objectives.KL},
+	{
+		weight: func(s Settings) float64 { return s.KLWeight },
+		loss:   objectives.KL,
+	},
 }
 
-// terms are the loss terms of a session, and what they need.
+// terms holds the state of a session's auxiliary loss terms.
 type terms struct {
-	weights []float64                     // one for each of lossTerms
-	shape   shard.Batch                   // of a general text
-	base    *Session                      // the model without the method
-	texts   func() ([]shard.Batch, error) // the general texts; the first call moves base to the device, and generates them
+	weights []float64   // the weight of each of lossTerms
+	shape   shard.Batch // the batch shape of a general text
+	base    *Session    // the model without the method
+
+	// texts returns the general texts. The first call moves the base model to the device, and generates them.
+	texts func() ([]shard.Batch, error)
 }
 
 // addTerms gives a session the terms that the settings ask for, if any. It moves nothing to the device.
@@ -51,11 +56,13 @@ func (s *Session) addTerms(settings Settings) error {
 	if !isOn {
 		return nil
 	}
+
 	t := task{name: s.task.name, bf16: s.task.bf16}.forArchitecture(s.model.arch)
 	o, err := s.model.outline(noMethod{}, t)
 	if err != nil {
 		return err
 	}
+
 	all.shape = generalShape(s.Context())
 	all.base = s.model.newSession(noMethod{}, t, o)
 	all.texts = sync.OnceValues(func() ([]shard.Batch, error) {
@@ -64,14 +71,19 @@ func (s *Session) addTerms(settings Settings) error {
 		}
 		return all.generateTexts(settings.KLTexts, settings.Seed)
 	})
-	s.terms, s.frozenBytes = all, all.base.frozenBytes // what the method trains of the base has a frozen copy now
+
+	s.terms = all
+
+	// The device now also holds a frozen copy of the base parameters that the method trains.
+	s.frozenBytes = all.base.frozenBytes
 	return nil
 }
 
-// keys returns the keys of the passes of the terms that are on. There are none if t is nil.
+// keys returns the program key of each enabled term. It returns nothing if t is nil.
 func (t *terms) keys() (keys []programKey) {
 	if t == nil {
 		return nil
+
 	}
 	for i, weight := range t.weights {
 		if weight > 0 {
@@ -83,27 +95,37 @@ func (t *terms) keys() (keys []programKey) {
 	return keys
 }
 
-// openTerms opens the passes of the terms for b, the pass of a batch. The batch's random key chooses the general text.
+// openTerms opens a pass for each enabled term, and attaches it to b. The batch's random key selects the
+// general text.
 func (b *Backward) openTerms(batch shard.Batch, random rng.Key) error {
 	s := b.session
 	if s.terms == nil {
 		return nil
 	}
+
 	texts, err := s.terms.texts()
 	if err != nil {
 		return err
 	}
-	text := texts[rng.NewKey(uint64(random[0])<<32|uint64(random[1]), rng.ForGeneralTexts).Uint32(0)%uint32(len(texts))]
+	choice := rng.NewKey(uint64(random[0])<<32|uint64(random[1]), rng.ForGeneralTexts).Uint32(0)
+	text := texts[choice%uint32(len(texts))]
+
 	logits, err := s.terms.logitsFor(b.pass, text)
-	// The step divides the sum of all lanes by the task's tokens, so the term counts as many as the batch has.
+	if err != nil {
+		return err
+	}
+
+	// The step divides the gradient by the task's token count, so scale the term to the token count of the batch.
 	batch.Task = s.task.name
 	ratio := float64(batch.Predicted()) / float64(text.Predicted())
+
 	for _, key := range s.terms.keys() {
-		if err == nil {
-			err = b.openTerm(key, text, logits, float32(ratio*s.terms.weights[key.term-1]))
+		factor := float32(ratio * s.terms.weights[key.term-1])
+		if err := b.openTerm(key, text, logits, factor); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute.Buffer, factor float32) error {
@@ -111,8 +133,10 @@ func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute
 	if err != nil {
 		return err
 	}
+
 	term := newBackward(r, b.once)
 	b.terms = append(b.terms, term)
+
 	r.fixed = append(r.fixed, baseLogits)
 	return r.upload([]float32{factor}, shapes.Make(dtypes.Float32, 1))
 }
@@ -121,11 +145,13 @@ func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute
 func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
 	err = t.base.runBatch(programKey{kind: allLogits}, in, make([]uint32, in.Rows), func(r *pass) error {
 		all, err := r.outputs()
-		if err == nil {
-			logits = r.take(all[:1])[0]
-			owner.live[logits] = true
+		if err != nil {
+			return err
 		}
-		return err
+
+		logits = r.take(all[:1])[0]
+		owner.live[logits] = true
+		return nil
 	})
 	return logits, err
 }
@@ -135,16 +161,23 @@ func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	s := b.session
 	key := b.key
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
-	text := AxisRange(x.Shape().Dim(1) - key.outputLen()) // without the method's virtual tokens
-	each := lossTerms[key.term-1].loss(s.model.arch.Logits(p, Slice(x, AxisRange(), text)), in.baseLogits)
-	return Mul(objectives.SumLabeled(each, Slice(s.task.head().predicted(seq, in.inputs), AxisRange(), text)), Reshape(in.factor))
+
+	// Skip the method's virtual tokens.
+	text := AxisRange(x.Shape().Dim(1) - key.outputLen())
+	logits := s.model.arch.Logits(p, Slice(x, AxisRange(), text))
+	tokenLosses := lossTerms[key.term-1].loss(logits, in.baseLogits)
+	labels := Slice(s.task.head().predicted(seq, in.inputs), AxisRange(), text)
+
+	return Mul(objectives.SumLabeled(tokenLosses, labels), Reshape(in.factor))
+
 }
 
-// addTerms adds the memory of the terms' passes, which run beside that of the task.
+// addTerms adds the memory of the terms' passes, which are open at the same time as the task's pass.
 func (m *Memory) addTerms(s *Session) {
 	for _, key := range s.terms.keys() {
 		var term Memory
 		term.measure(s, key)
+
 		logits := 4 * int64(key.outputLen()*s.model.config.Vocab)
 		m.Activations += term.Activations + logits
 		m.Unfused += term.Unfused + logits

@@ -27,11 +27,13 @@ func writeModel(t *testing.T, config func(string) string, tensors func([]safeten
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	files, err := safetensors.OpenDir("testdata/gpt2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer files.Close()
+
 	var all []safetensors.Tensor
 	for _, info := range files.Tensors() {
 		x := safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: make([]float32, info.Size())}
@@ -40,10 +42,12 @@ func writeModel(t *testing.T, config func(string) string, tensors func([]safeten
 		}
 		all = append(all, x)
 	}
+
 	var b bytes.Buffer
 	if err := safetensors.Write(&b, safetensors.F32, tensors(all)); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, data := range map[string][]byte{"config.json": []byte(config(string(data))), "model.safetensors": b.Bytes()} {
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o644); err != nil {
 			t.Fatal(err)
@@ -96,6 +100,7 @@ func TestBadDirectoriesAreRefusedByName(t *testing.T) {
 			return append(x, safetensors.Tensor{Name: name, Shape: shape, Data: make([]float32, size)})
 		}
 	}
+
 	for _, tt := range []struct {
 		name    string
 		config  func(string) string
@@ -138,6 +143,7 @@ func TestBadDirectoriesAreRefusedByName(t *testing.T) {
 				}
 				return
 			}
+
 			if err == nil {
 				t.Fatal("the directory was loaded")
 			}
@@ -157,27 +163,24 @@ func TestHugeSizesAreRefused(t *testing.T) {
 	if err != nil || len(configs) == 0 {
 		t.Fatal(configs, err)
 	}
+
 	for _, path := range configs {
 		config := layers.ReplaceAllString(readFile(t, path), `"$1": 1000000`)
 		if _, _, err := families.Parse([]byte(config)); err == nil || !strings.Contains(err.Error(), "is 1000000; it must be between") {
 			t.Errorf("%s with a million layers: %v", path, err)
 		}
 	}
+
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	tiny := job.Bottleneck{Architecture: "seq_bn", ReductionFactor: 1e-9}
-	if _, err := m.NewSession(Settings{
-		Tuning:       job.Tuning{Method: "adapter", Bottleneck: &tiny},
-		LearningRate: 1,
-	}); err == nil ||
-		!strings.Contains(err.Error(), "the method would train") {
+	_, err = m.NewSession(Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &tiny}, LearningRate: 1})
+	if err == nil || !strings.Contains(err.Error(), "the method would train") {
 		t.Errorf("a tiny reduction factor: %v", err)
 	}
+
 	lora := job.LoRA{R: 1, LoraAlpha: 4, TargetModules: []string{"c_attn"}, RankPattern: map[string]int{"h.1.attn.c_attn": 1 << 30}}
-	if _, err := m.NewSession(Settings{
-		Tuning:       job.Tuning{Method: "lora", LoRA: &lora},
-		LearningRate: 1,
-	}); err == nil ||
-		!strings.Contains(err.Error(), "expected at most 96") {
+	_, err = m.NewSession(Settings{Tuning: job.Tuning{Method: "lora", LoRA: &lora}, LearningRate: 1})
+	if err == nil || !strings.Contains(err.Error(), "expected at most 96") {
 		t.Errorf("a huge rank: %v", err)
 	}
 }
@@ -189,19 +192,22 @@ func TestNaNInAWeightIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	bits := math.Float32bits(float32(math.NaN()))
 	copy(data[len(data)-4:], []byte{byte(bits), byte(bits >> 8), byte(bits >> 16), byte(bits >> 24)})
 	if err := os.WriteFile(path, data, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := Load(backendtest.Go(t), dir, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, method := range []string{"full", "lora"} {
 		spec := Settings{Tuning: job.Tuning{Method: method, LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"c_attn"}}}}
-		if _, err := m.NewSession(spec); err == nil ||
-			!strings.Contains(err.Error(), "tensor transformer.wte.weight: element 8191 is NaN") {
+		_, err := m.NewSession(spec)
+		if err == nil || !strings.Contains(err.Error(), "tensor transformer.wte.weight: element 8191 is NaN") {
 			t.Errorf("%s: error %v, want one that names transformer.wte.weight", method, err)
 		}
 	}
@@ -209,21 +215,28 @@ func TestNaNInAWeightIsNamed(t *testing.T) {
 
 func TestBadBatchesAreRefused(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
-	for name, change := range map[string]func(*shard.Batch){
-		"a long row":        func(in *shard.Batch) { in.Rows, in.Len = 1, 65 },
-		"no rows":           func(in *shard.Batch) { in.Rows = 0 },
-		"a short mask":      func(in *shard.Batch) { in.Mask = in.Mask[1:] },
-		"a token too large": func(in *shard.Batch) { in.Tokens[3] = 256 },
-		"a negative token":  func(in *shard.Batch) { in.Tokens[3] = -1 },
-		"a label too large": func(in *shard.Batch) { in.Labels[3] = 256 },
-		"a negative label":  func(in *shard.Batch) { in.Labels[3] = -1 },
+	for _, tt := range []struct {
+		name   string
+		change func(*shard.Batch)
+		want   string
+	}{
+		{"a long row", func(in *shard.Batch) { in.Rows, in.Len = 1, 65 }, "exceed the model's context"},
+		{"no rows", func(in *shard.Batch) { in.Rows = 0 }, "is empty"},
+		{"a short mask", func(in *shard.Batch) { in.Mask = in.Mask[1:] }, "mask entries"},
+		{"a token too large", func(in *shard.Batch) { in.Tokens[3] = 256 }, "token 256 in row"},
+		{"a negative token", func(in *shard.Batch) { in.Tokens[3] = -1 }, "token -1 in row"},
+		{"a label too large", func(in *shard.Batch) { in.Labels[3] = 256 }, "label 256 in row"},
+		{"a negative label", func(in *shard.Batch) { in.Labels[3] = -1 }, "label -1 in row"},
 	} {
 		in := openFixture(t, "base").batch()
-		change(&in)
-		if _, err := s.Gradient(in, rng.Key{}, make([]float32, s.Size())); err == nil {
-			t.Errorf("a batch with %s was run", name)
+		tt.change(&in)
+
+		_, err := s.Gradient(in, rng.Key{}, make([]float32, s.Size()))
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("a batch with %s: error %v, want %q", tt.name, err, tt.want)
 		}
 	}
+
 	if err := s.Upload(make([]float32, 3)); err == nil {
 		t.Error("three trainables were uploaded")
 	}
@@ -240,9 +253,11 @@ func TestRandomWeightsAndHashes(t *testing.T) {
 		t.Cleanup(func() { m.Close() })
 		return m
 	}
+
 	file := load(Options{})
 	one := load(Options{ReinitWeights: true, Seed: 1})
 	two := load(Options{ReinitWeights: true, Seed: 2})
+
 	hash := func(m *Model) [32]byte {
 		sum, err := m.Hash()
 		if err != nil {
@@ -250,9 +265,11 @@ func TestRandomWeightsAndHashes(t *testing.T) {
 		}
 		return sum
 	}
+
 	if hash(file) != hash(load(Options{})) || hash(file) == hash(one) || hash(one) == hash(two) {
 		t.Errorf("hashes %x (file), %x and %x (random)", hash(file), hash(one), hash(two))
 	}
+
 	s := startSession(t, one, methods.Full{})
 	flat := s.Initial()
 	for _, p := range s.Params() {
@@ -266,19 +283,21 @@ func TestRandomWeightsAndHashes(t *testing.T) {
 		case strings.Contains(p.Name, "ln_"):
 			want = 1
 		}
+
 		if got := rms(x); math.Abs(got-want) > 0.05*want {
 			t.Errorf("%s: root mean square %v, want %v", p.Name, got, want)
 		}
 	}
 }
 
-// A clone of a repository has weights that the hub's cache lacks. It is the same base model.
+// A clone of a repository may have weight files that the hub's cache lacks. Both are the same base model.
 func TestUnreadWeightsDoNotChangeTheHash(t *testing.T) {
 	dir := withConfig(t, "testdata/gpt2", readFile(t, "testdata/gpt2/config.json"))
 	want, err := HashDir(dir, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(filepath.Join(dir, "model.fp16.safetensors"), []byte("other"), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ func TestPromptAndPrefixOfATextEqualTheText(t *testing.T) {
 	tokens := []int32{5, 61, 250}
 	whole := logitsOf(t, startSession(t, m, methods.Full{}), append(text[:4:4], tokens...))
 	want := whole[len(whole)-3*256:]
+
 	for _, tt := range []struct {
 		method nn.Method
 		values func([]int32) ([]float32, error)
@@ -34,6 +35,7 @@ func TestPromptAndPrefixOfATextEqualTheText(t *testing.T) {
 		if err := s.Upload(flat); err != nil {
 			t.Fatal(err)
 		}
+
 		got := logitsOf(t, s, tokens)
 		if d := furthest(got[len(got)-len(want):], want) / largest(want); d > 1e-6 {
 			t.Errorf("%T: logits differ by %.2g of the largest", tt.method, d)
@@ -48,6 +50,7 @@ func logitsOf(t *testing.T, s *Session, tokens []int32) []float32 {
 	for i := range in.Mask {
 		in.Mask[i] = 1
 	}
+
 	logits, err := s.Logits(in)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +58,7 @@ func logitsOf(t *testing.T, s *Session, tokens []int32) []float32 {
 	return logits
 }
 
-// Equal seeds give equal initial values, other seeds others.
+// Equal seeds give equal initial values, and different seeds give different values.
 func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	for _, method := range []string{"prompt", "prefix"} {
@@ -75,6 +78,7 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 			defer s.Close()
 			return bits(s.Initial())
 		}
+
 		if a := first(1); a != first(1) || a == first(2) {
 			t.Errorf("%s: initial values do not follow from the seed", method)
 		}
@@ -84,10 +88,11 @@ func TestInitialValuesFollowFromTheSeed(t *testing.T) {
 func TestInitialValuesThatFail(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	text := &job.Prompt{NumVirtualTokens: 3, PromptTuningInit: "text", PromptTuningInitText: "Answer:"}
-	if _, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "prompt", Prompt: text}}); err == nil ||
-		!strings.Contains(err.Error(), "prompt_tuning_init_text") {
+	_, err := m.NewSession(Settings{Tuning: job.Tuning{Method: "prompt", Prompt: text}})
+	if err == nil || !strings.Contains(err.Error(), "prompt_tuning_init_text") {
 		t.Errorf("a text without a tokenizer: %v", err)
 	}
+
 	for _, ids := range [][]int32{{256}, {-1}, nil, make([]int32, 65)} {
 		if _, err := (baseValues{m}).Embeddings(ids); err == nil {
 			t.Errorf("%d ids %v have embeddings", len(ids), ids)

@@ -21,38 +21,45 @@ import (
 type headUse uint8
 
 const (
-	noHead       headUse = iota // the base model has none
-	keptHead                    // the task starts from it
-	widenedHead                 // its only output becomes the logit of class 1, and that of class 0 starts at zero
-	replacedHead                // the task has a new head, or that of a language model
+	noHead       headUse = iota // The base model has no such head.
+	keptHead                    // The task starts from the head.
+	widenedHead                 // The head's only output becomes the logit of class 1. The logit of class 0 starts at zero.
+	replacedHead                // The task uses a new head, or the language model head.
 )
 
 // useOfHead decides whether the base model's head is kept or replaced.
 func (t task) useOfHead(arch families.Architecture) headUse {
-	switch own := ownTask(arch); {
+	own := ownTask(arch)
+	sameOutputs := t.name.Output() == own.name.Output() && t.outputs == own.outputs
+	isBinary := t.name == tasks.SeqCls && slices.Equal(t.labels, []string{"0", "1"})
+
+	switch {
 	case arch.Describe().OtherHead != "":
 		return replacedHead
 	case own.outputs == 0:
 		return noHead
 	case t.pooledHead:
 		return replacedHead
-	case t.name.Output() == own.name.Output() && t.outputs == own.outputs && sameClasses(own.labels, t.labels) && !t.newHead:
+	case sameOutputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
-	case own.name.Output() == tasks.Number && t.name == tasks.SeqCls && slices.Equal(t.labels, []string{"0", "1"}):
-		return widenedHead // a cross-encoder: the softmax of 0 and its score is the sigmoid that it was trained with
+	case own.name.Output() == tasks.Number && isBinary:
+		// The base model is a cross-encoder. softmax(0, score) equals the sigmoid that it was trained with.
+		return widenedHead
 	}
 	return replacedHead
 }
 
 // classifierFor returns the base model's pooled head, or nil if a task with a pooled head starts with a new one.
 func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, error) {
-	if !t.modules.HasClassifier || settings.NewHead || settings.ReinitWeights || settings.InitFrom != "" {
+	ignoresBaseHead := settings.NewHead || settings.ReinitWeights || settings.InitFrom != ""
+	if !t.modules.HasClassifier || ignoresBaseHead {
 		return nil, nil
 	}
 
 	c, err := sentence.ReadClassifier(m.dir)
 	if err != nil {
 		return nil, err
+
 	}
 	if len(c.Bias) != t.outputs || c.Inputs() != t.vectorWidth(m.config.Width) {
 		return nil, nil
@@ -60,7 +67,7 @@ func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, 
 	return c, nil
 }
 
-// vectorWidth returns the length of the vector that the task's modules make of a row, for a transformer of a width.
+// vectorWidth returns the length of a row's embedding vector, given the hidden size of the transformer.
 func (t task) vectorWidth(transformer int) int {
 	if t.packed {
 		return sentence.PairWidth(t.modules.Width(transformer))
@@ -98,20 +105,23 @@ func numbered(labels []string) bool {
 	return true
 }
 
-// checkOrder returns an error if only the order of the labels keeps the task from using the head of the base
-// model, whose task is own.
+// checkOrder returns an error if the task has the labels of the base model's own task in a different order,
+// which would prevent it from reusing the head.
 func (t task) checkOrder(own task) error {
 	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
-	if t.name.Output() == own.name.Output() && !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels)) {
+	isReordered := !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels))
+
+	if t.name.Output() == own.name.Output() && isReordered {
 		return fmt.Errorf("the base model is %v, and the job's task is %v: the labels are in another order; "+
 			"list the recipe's labels in the base model's order", own, t)
 	}
 	return nil
 }
 
-// headNote tells the user what happens to the base model's head. It is "" if there is none.
+// headNote returns a message that tells the user what happens to the base model's head, or "" without a head.
 func (t task) headNote(arch families.Architecture, method job.Method) string {
 	head := "the base model's head for " + cmp.Or(arch.Describe().OtherHead, ownTask(arch).String())
+
 	switch {
 	case t.baseClassifier != nil:
 		return fmt.Sprintf("the base model's classifier is kept, and trained further for %v", t)
@@ -131,7 +141,8 @@ func (t task) headNote(arch families.Architecture, method job.Method) string {
 	return fmt.Sprintf("%s is replaced by a new one for %v", head, t)
 }
 
-// missingPooler returns those of decls that belong to a pooler that the files lack, as the files of a question-answering BERT do.
+// missingPooler returns the pooler parameters in decls that the model's files lack. For example, a BERT for
+// question answering has no pooler.
 func (m *Model) missingPooler(decls []nn.Decl) (missing []nn.Decl) {
 	for _, d := range decls {
 		if !m.options.ReinitWeights && strings.HasPrefix(d.Name, m.arch.Describe().Pooler+".") && !m.has(d.Name) {
@@ -148,6 +159,7 @@ func NewPooler(dir string, name tasks.Task, labels []string) (all []safetensors.
 		return nil, err
 	}
 	defer m.compute.Finalize()
+
 	o, err := outlineOf(m.compute, m.arch, noMethod{}, task{name: name, outputs: max(1, len(labels))})
 	for _, d := range m.missingPooler(o.decls) {
 		all = append(all, neutralTensor(d))
@@ -155,14 +167,16 @@ func NewPooler(dir string, name tasks.Task, labels []string) (all []safetensors.
 	return all, err
 }
 
-// neutralTensor returns a frozen parameter that the base model's files lack: a vector has its constant initial value, and a
-// weight [d, d] is the identity. No adapter holds it, so it must not depend on a job's seed.
+// neutralTensor returns the values of a frozen parameter that the base model's files lack. A vector has its
+// constant initial value, and a weight [d, d] is the identity. Adapters do not store such a parameter, so its
+// values must not depend on a job's seed.
 func neutralTensor(d nn.Decl) safetensors.Tensor {
 	t := safetensors.Tensor{Name: d.Name, Shape: d.Shape, Data: make([]float32, d.Size())}
 	if len(d.Shape) == 1 {
 		d.Init(rng.Key{}, t.Data)
 		return t
 	}
+
 	for i := 0; i < len(t.Data); i += d.Shape[1] + 1 {
 		t.Data[i] = 1
 	}

@@ -15,8 +15,8 @@ import (
 	"carillon/job/tasks"
 )
 
-// withHead copies a classifier of testdata with another class, more keys in its config.json, and one layer with n
-// outputs instead of its head and pooler.
+// withHead copies a classifier from testdata, and replaces its head and pooler with one layer of n outputs. It
+// sets the class in config.json, and appends keys to that file.
 func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 	t.Helper()
 	out := copyModel(t, dir, func(all []safetensors.Tensor) []safetensors.Tensor {
@@ -27,8 +27,9 @@ func withHead(t *testing.T, dir, class, keys, layer string, n int) string {
 		}
 		return append(all, safetensors.Tensor{Name: layer + ".weight", Shape: []int{n, 32}, Data: slices.Repeat([]float32{0.5}, n*32)})
 	})
-	config := strings.TrimSuffix(strings.TrimSpace(readFile(t, filepath.Join(out, "config.json"))), "}") + `, "architectures": ["` +
-		class + `"]` + keys + "}"
+
+	config := strings.TrimSpace(readFile(t, filepath.Join(out, "config.json")))
+	config = strings.TrimSuffix(config, "}") + `, "architectures": ["` + class + `"]` + keys + "}"
 	if err := os.WriteFile(filepath.Join(out, "config.json"), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -61,11 +62,13 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 			Objective: job.Objective{TaskType: tasks.Seq2SeqLM},
 		}, "is not used"},
 	} {
-		tt.spec.Method, tt.spec.BaseModel = "full", withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
+		tt.spec.Method = "full"
+		tt.spec.BaseModel = withHead(t, tt.dir, tt.class, tt.keys, tt.layer, 3)
 		if f, err := Inspect(tt.spec); err != nil || !strings.Contains(f.HeadNote, tt.note) || f.NewPooler != (tt.dir == "bert-cls") {
 			t.Errorf("%s: %q, new pooler %v, %v; want %q", tt.class, f.HeadNote, f.NewPooler, err, tt.note)
 		}
 	}
+
 	spec := Settings{
 		Model:  job.Model{BaseModel: withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "qa_outputs", 2)},
 		Tuning: job.Tuning{Method: "full"},
@@ -73,6 +76,7 @@ func TestAnyHeadCanBeLeftOut(t *testing.T) {
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "(GPT2ForQuestionAnswering) is not supported") {
 		t.Errorf("as it is: %v", err)
 	}
+
 	spec.BaseModel = withHead(t, "gpt2-cls", "GPT2ForQuestionAnswering", "", "transformer.extra", 2)
 	spec.TaskType = tasks.CausalLM
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "transformer.extra.weight is unknown") {
@@ -85,7 +89,7 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 	three := withHead(t, "gpt2-cls", "GPT2ForSequenceClassification", "", "score", 3) // negative, neutral, positive
 	for _, tt := range []struct {
 		dir, labels string
-		rows        []float32 // the value in each row of the head; nil: it is new
+		rows        []float32 // the value in each row of the head, or nil for a new head
 		note        string
 	}{
 		{three, "Negative Neutral Positive", []float32{0.5, 0.5, 0.5}, "(negative, neutral, positive) is kept"},
@@ -106,16 +110,24 @@ func TestAHeadIsKeptOnlyForItsClasses(t *testing.T) {
 		if tt.labels == "" {
 			spec.TaskType = tasks.Regression
 		}
+
 		f, err := Inspect(spec)
 		if err != nil || !strings.Contains(f.HeadNote, tt.note) {
 			t.Fatalf("%q: %q, %v; want %q", tt.labels, f.HeadNote, err, tt.note)
 		}
+
 		head := initialValues(t, spec, "score.weight")
 		var want []float32
 		for _, x := range tt.rows {
 			want = append(want, slices.Repeat([]float32{x}, 32)...)
 		}
-		if isNew := largest(head) < 0.1 && largest(head) > 0; tt.rows == nil && !isNew || tt.rows != nil && !slices.Equal(head, want) {
+
+		asExpected := slices.Equal(head, want)
+		if tt.rows == nil {
+			// A new head has small random values.
+			asExpected = largest(head) > 0 && largest(head) < 0.1
+		}
+		if !asExpected {
 			t.Errorf("%q: the head starts as %v", tt.labels, head)
 		}
 	}
@@ -155,6 +167,7 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
+
 	s, err := m.NewSession(Settings{
 		Objective:    job.Objective{TaskType: tasks.SeqCls},
 		Tuning:       job.Tuning{Method: "full", LayerLRDecay: 1},
@@ -164,6 +177,7 @@ func TestOnlyTheOutputLayerHasTheHeadLearningRate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	rates := map[string]float64{}
 	for _, p := range s.Params() {
 		if p.Rate > 1 {
@@ -183,11 +197,13 @@ func initialValues(t *testing.T, spec Settings, name string) []float32 {
 		t.Fatal(err)
 	}
 	defer m.Close()
+
 	s, err := m.NewSession(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	p := s.Params()[slices.IndexFunc(s.Params(), func(p Param) bool { return p.Name == name })]
 	return s.Initial()[p.Offset:][:elements(p.Shape)]
 }

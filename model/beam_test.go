@@ -24,7 +24,7 @@ type beamRun struct {
 	Output            []int32 `json:"output_ids"`
 }
 
-// Beam search finds transformers' texts, with a decoder and without.
+// Beam search finds the same texts as transformers, with encoder-decoder and decoder-only models.
 func TestBeamSearchEqualsTransformers(t *testing.T) {
 	for _, name := range []string{"t5", "t5-v1_1", "gpt2"} {
 		runs := openBeams(t, name)
@@ -35,6 +35,7 @@ func TestBeamSearchEqualsTransformers(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("XLA", func(t *testing.T) {
 		s := startSession(t, openModel(t, backendtest.CPU(t), "t5"), methods.Full{})
 		openBeams(t, "t5")[0].check(t, s)
@@ -47,6 +48,7 @@ func openBeams(t *testing.T, name string) []beamRun {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var file struct{ Runs []beamRun }
 	if err := json.Unmarshal(data, &file); err != nil {
 		t.Fatal(err)
@@ -58,18 +60,23 @@ func openBeams(t *testing.T, name string) []beamRun {
 func (run beamRun) check(t *testing.T, s *Session) {
 	t.Helper()
 	c := decoding.Config{
-		MaxNewTokens: 12, StopToken: run.Stop,
+		MaxNewTokens: 12,
+		StopToken:    run.Stop,
 		Strategy: decoding.Strategy{
-			NumBeams: run.NumBeams, LengthPenalty: run.LengthPenalty, EarlyStopping: run.EarlyStopping,
+			NumBeams:          run.NumBeams,
+			LengthPenalty:     run.LengthPenalty,
+			EarlyStopping:     run.EarlyStopping,
 			RepetitionPenalty: run.RepetitionPenalty,
 		},
 	}
+
 	var streamed []int32
 	c.OnToken = func(prompt int, token int32) {
 		if prompt == 1 {
 			streamed = append(streamed, token)
 		}
 	}
+
 	got, err := s.Generate([][]int32{run.Input[:2], run.Input}, c)
 	if err != nil {
 		t.Fatal(err)
@@ -81,8 +88,11 @@ func (run beamRun) check(t *testing.T, s *Session) {
 
 func TestBadGenerationConfigsAreRefused(t *testing.T) {
 	for want, c := range map[string]decoding.Strategy{
-		"num_beams -1": {NumBeams: -1}, "length penalty NaN": {LengthPenalty: math.NaN()}, `early stopping "yes"`: {EarlyStopping: "yes"},
-		"temperature 0.5 with 3 beams": {NumBeams: 3, Temperature: 0.5}, "top-p 2": {Temperature: 1, TopP: 2},
+		"num_beams -1":                 {NumBeams: -1},
+		"length penalty NaN":           {LengthPenalty: math.NaN()},
+		`early stopping "yes"`:         {EarlyStopping: "yes"},
+		"temperature 0.5 with 3 beams": {NumBeams: 3, Temperature: 0.5},
+		"top-p 2":                      {Temperature: 1, TopP: 2},
 	} {
 		if err := c.Check(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want one with %q", c, err, want)

@@ -34,6 +34,7 @@ func randomModel(t testing.TB, be *backend.Backend, s size) *Model {
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), config, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := Load(be, dir, Options{ReinitWeights: true, Seed: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +64,7 @@ func pairs(n int, a, b func()) (ta, tb time.Duration, ratio float64) {
 		f()
 		return time.Since(start)
 	}
+
 	a()
 	b()
 	for range n {
@@ -72,6 +74,7 @@ func pairs(n int, a, b func()) (ta, tb time.Duration, ratio float64) {
 		bs = append(bs, y)
 		ratios = append(ratios, float64(x)/float64(y))
 	}
+
 	slices.Sort(as)
 	slices.Sort(bs)
 	slices.Sort(ratios)
@@ -96,6 +99,7 @@ func BenchmarkGradientAgainstBare(b *testing.B) {
 				layers: shape.layers, d: shape.d, heads: shape.heads, vocab: shape.vocab, rows: shape.rows, length: shape.length,
 				lora: tt.lora,
 			})
+
 			ours := newGradientStep(b, be, shape, tt.method)
 			for b.Loop() {
 				x, y, ratio := pairs(20, ours, func() { bare.step(b) })
@@ -115,6 +119,7 @@ func newGradientStep(b testing.TB, be *backend.Backend, shape size, method nn.Me
 	in := randomInput(s, shape.rows, shape.length)
 	flat := s.Initial()
 	grad := make([]float32, s.Size())
+
 	return func() {
 		if err := s.Upload(flat); err != nil {
 			b.Fatal(err)

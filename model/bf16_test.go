@@ -18,8 +18,7 @@ import (
 	"carillon/shard"
 )
 
-// With bfloat16 products loss and gradient are off by their rounding (2^-9 of each
-// factor), not by more.
+// With bfloat16 matmuls, loss and gradient differ only by the rounding of the operands (2^-9 of each).
 func TestBF16IsNearTheReference(t *testing.T) {
 	for _, tt := range []struct {
 		model, fixture string
@@ -36,12 +35,14 @@ func TestBF16IsNearTheReference(t *testing.T) {
 			if tt.xla {
 				be = backendtest.Device(t)
 			}
+
 			want := openFixture(t, tt.model+"/"+tt.fixture)
 			in := openFixture(t, tt.model+"/base").batch()
 			s := startTask(t, openModel(t, be, tt.model), tt.method, task{name: tasks.CausalLM, bf16: true, recompute: tt.again})
 			if err := s.Upload(want.initial(s)); err != nil {
 				t.Fatal(err)
 			}
+
 			checkNear(t, s, in, want)
 		})
 	}
@@ -58,10 +59,12 @@ func checkNear(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	if d := math.Abs(float64(loss)/want.facts.LossSum - 1); d == 0 || d > 2e-3 {
 		t.Errorf("loss %v, want %v but for rounding (off by %.2g)", loss, want.facts.LossSum, d)
 	}
+
 	for _, p := range s.Params() {
 		if !want.has("grad/" + p.Name) {
 			continue
 		}
+
 		ref := want.floats("grad/" + p.Name)
 		got := want.withoutNoise(p.Name, grad[p.Offset:][:len(ref)], ref)
 		var off, size float64
@@ -89,6 +92,7 @@ func TestFrozenMatricesAreStoredAsBF16(t *testing.T) {
 			t.Errorf("%s is stored as %v", at.name, shape)
 		}
 	}
+
 	if len(m.buffers) == 0 || s.Size() == 0 {
 		t.Error("there are no buffers")
 	}
@@ -104,20 +108,20 @@ func TestBF16IsForGPUs(t *testing.T) {
 	}
 }
 
-// With bf16 the backward pass, too, multiplies only bfloat16.
+// With bf16, all matmuls have bfloat16 operands, including those of the backward pass.
 func TestBF16GradientsHaveNoFloat32Product(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "llama"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
+
 	products := map[dtypes.DType]int{}
 	dryRun{s, programKey{kind: gradients, rows: 1, len: 8}}.eachProgram(func(p builtProgram) {
-		g := p.graph
-		outputs := p.outputs
-		for _, n := range cost.Needed(g.Nodes(), outputs) {
+		for _, n := range cost.Needed(p.graph.Nodes(), p.outputs) {
 			if n.Type() == graph.NodeTypeDotGeneral {
 				products[n.Inputs()[0].DType()]++
 				products[n.Inputs()[1].DType()]++
 			}
 		}
 	})
+
 	if len(products) != 1 || products[dtypes.BFloat16] == 0 {
 		t.Errorf("factors by type: %v, want only bfloat16", products)
 	}

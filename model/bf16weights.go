@@ -8,22 +8,24 @@ import (
 	"carillon/internal/model/precision"
 )
 
-// bf16Weights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so a pack is
-// converted once after each Upload, when the first device needs it. The Converter keeps it fresh without an Upload.
+// bf16Weights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so
+// a pack is converted only once after each Upload, when the first device needs it. Session.Converter updates
+// the copy without an Upload.
 type bf16Weights struct {
 	mu    sync.Mutex
-	flat  []bfloat16.BFloat16 // nil until a pack needs it
-	fresh map[[2]int]bool     // the starts and sizes of the packs that are converted
+	flat  []bfloat16.BFloat16 // allocated on first use
+	fresh map[[2]int]bool     // the offset and size of each pack that is up to date
 }
 
 // invalidate notes that the float32 parameters have changed.
 func (h *bf16Weights) invalidate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	clear(h.fresh)
 }
 
-// memory returns the copy of a flat vector of that size.
+// memory returns the bfloat16 vector, and allocates it with the given size on first use.
 func (h *bf16Weights) memory(size int) []bfloat16.BFloat16 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,7 +37,7 @@ func (h *bf16Weights) memory(size int) []bfloat16.BFloat16 {
 	return h.flat
 }
 
-// of returns a pack of the flat vector in bfloat16.
+// of returns the values of a pack in bfloat16. It converts them from flat if they are out of date.
 func (h *bf16Weights) of(p pack, flat []float32) []bfloat16.BFloat16 {
 	half := h.memory(len(flat))[p.from:][:p.size()]
 

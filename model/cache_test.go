@@ -33,6 +33,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
+
 			if err := s.Upload(disturbed(s, rng.Key{5, 6})); err != nil {
 				t.Fatal(err)
 			}
@@ -41,7 +42,7 @@ func TestCachedStepsGiveTheLogitsOfWholeTexts(t *testing.T) {
 	}
 }
 
-// checkSteps extends two texts of each prompt, which change rows.
+// checkSteps extends two beams per prompt while it reorders them, and compares the logits with wholeLogits.
 func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	t.Helper()
 	config := decoding.Config{MaxNewTokens: 9, Strategy: decoding.Strategy{NumBeams: 2}}
@@ -49,6 +50,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	if s.task.hasDecoder {
 		batch.slots = 4
 	}
+
 	batch.session.mu.RLock()
 	defer batch.session.mu.RUnlock()
 	defer func() {
@@ -56,6 +58,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 			t.Error(err)
 		}
 	}()
+
 	logits, err := batch.prefill()
 	added := make([][]int32, 4)
 	for i := int32(0); ; i++ {
@@ -71,6 +74,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 		if i == 9 {
 			return
 		}
+
 		tokens := []int32{i, 20 + 7*i, 40 + 5*i, 60 + 3*i}
 		from := []int32{1, i % 2, 2, 2 + i%2}
 		before := slices.Clone(added)
@@ -81,7 +85,7 @@ func checkSteps(t *testing.T, s *Session, prompts [][]int32) {
 	}
 }
 
-// wholeLogits reads the prompts with the tokens added to each row at once.
+// wholeLogits returns the next token's logits for each prompt and its added tokens, without a KV cache.
 func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 	t.Helper()
 	const length = 20
@@ -93,21 +97,25 @@ func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 			answer := append([]int32{s.model.decoderStart()}, more...)
 			last[r] = int32(len(answer) - 1)
 			in.TargetLen = length
-			in.DecoderTokens = append(append(in.DecoderTokens, answer...), make([]int32, length-len(answer))...)
+			in.DecoderTokens = slices.Concat(in.DecoderTokens, answer, make([]int32, length-len(answer)))
 		} else {
 			text = append(text, more...)
 			last[r] = int32(len(text) - 1)
 		}
+
 		padding := make([]int32, length-len(text))
-		in.Tokens = append(append(in.Tokens, text...), padding...)
-		in.Mask = append(append(in.Mask, slices.Repeat([]int32{1}, len(text))...), padding...)
+		in.Tokens = slices.Concat(in.Tokens, text, padding)
+		in.Mask = slices.Concat(in.Mask, slices.Repeat([]int32{1}, len(text)), padding)
 	}
+
 	all, err := s.Logits(in)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var logits []float32
-	vocab, row := s.model.config.Vocab, len(all)/len(last) // a row begins with the method's virtual tokens
+	vocab := s.model.config.Vocab
+	row := len(all) / len(last) // A row begins with the method's virtual tokens.
 	for r, at := range last {
 		logits = append(logits, all[(r+1)*row-(length-int(at))*vocab:][:vocab]...)
 	}
@@ -118,6 +126,7 @@ func wholeLogits(t *testing.T, s *Session, prompts, added [][]int32) []float32 {
 // calls are safe.
 func TestFewProgramsAreCompiledForGeneration(t *testing.T) {
 	s := full("gpt2", "base").start(t, openModel(t, backendtest.Go(t), "gpt2"), openFixture(t, "gpt2/base"))
+
 	var all sync.WaitGroup
 	for n := 1; n <= 16; n += 3 {
 		all.Go(func() {
@@ -128,15 +137,17 @@ func TestFewProgramsAreCompiledForGeneration(t *testing.T) {
 		})
 	}
 	all.Wait()
+
 	if n := s.countRuns(); n != 2 {
 		t.Errorf("programs for %d kinds of run, want 2", n)
 	}
+
 	if _, err := s.GenerateGreedy([][]int32{slices.Repeat([]int32{7}, 20)}, 5, -1); err != nil || s.countRuns() != 3 {
 		t.Errorf("programs for %d kinds of run, want one more for longer prompts: %v", s.countRuns(), err)
 	}
 }
 
-// countRuns returns the number of different runs that the session has programs for.
+// countRuns returns the number of program sets that the session has compiled.
 func (s *Session) countRuns() int { return len(s.programs.sets) }
 
 func TestLongTextsShareLengths(t *testing.T) {
@@ -157,6 +168,7 @@ func TestAGrowingPromptReusesItsPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if n := s.countRuns(); n > 4 {
 		t.Errorf("%d sets of programs, want a prefill and a step for each of two buckets", n)
 	}
@@ -171,10 +183,12 @@ func TestProgramsAreBounded(t *testing.T) {
 		}
 		return all
 	}
+
 	want := logits(1, 1)
 	for i := range maxProgramSets + 3 {
 		logits(1+i%9, 1+i/9)
 	}
+
 	if n := s.countRuns(); n > maxProgramSets+1 || !slices.Equal(logits(1, 1), want) {
 		t.Errorf("%d sets of programs, or a freed one computes other logits", n)
 	}

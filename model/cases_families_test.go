@@ -58,18 +58,20 @@ func openFamily(t *testing.T, be *backend.Backend, name, config string) familyCa
 	if err := os.Rename(filepath.Join(dir, config), filepath.Join(dir, "config.json")); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := Load(be, dir, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { m.Close() })
+
 	if name == "embeddinggemma" {
 		m.arch = meanAsLogits{m.arch}
 	}
 	return familyCase{m, name}
 }
 
-// meanAsLogits is the classifier that the fixtures make of an embedding model.
+// meanAsLogits turns an embedding model into a classifier whose logits are the mean embedding, as the fixtures do.
 type meanAsLogits struct{ families.Architecture }
 
 func (a meanAsLogits) Classes() []string  { return make([]string, a.Describe().Width) }
@@ -78,7 +80,7 @@ func (meanAsLogits) Score(_ nn.Params, x *graph.Node, s nn.Sequence, _ int) *gra
 	return nn.Poolings["mean"](x, s.Mask)
 }
 
-// fixture opens a case, with the names that its parameters have here.
+// fixture opens a case, and renames its tensors to the model's parameter names.
 func (c familyCase) fixture(t *testing.T, name string) fixture {
 	f := readFixture(t, filepath.Join(*familyFixtures, "cases", c.name, name))
 	prefix := regexp.MustCompile(`^(grad|init)/(base_model\.model\.)?`)
@@ -87,7 +89,9 @@ func (c familyCase) fixture(t *testing.T, name string) fixture {
 			delete(f.tensors, key)
 			param := c.arch.Describe().ParamName(key[len(start):])
 			f.tensors[start+param] = values
-			if strings.HasSuffix(param, "attn.k.bias") { // it shifts all scores of a query alike
+
+			// The keys' bias shifts all scores of a query equally, so its gradient is zero.
+			if strings.HasSuffix(param, "attn.k.bias") {
 				f.facts.Zero = append(f.facts.Zero, param)
 			}
 		}
@@ -113,18 +117,23 @@ func checkFamily(t *testing.T, be *backend.Backend, name string) {
 	base := c.fixture(t, "base")
 	tuned := c.fixture(t, "lora")
 	in := base.batch()
+
 	s := full(name, "base").start(t, c.Model, base)
 	checkOutputs(t, s, in, base)
 	checkGradient(t, s, in, base)
+
 	adapted := lora(name, "lora", on(methods.AllLinear)).start(t, c.Model, tuned)
 	checkOutputs(t, adapted, in, tuned)
 	checkGradient(t, adapted, in, tuned)
+
 	if _, err := os.Stat(filepath.Join(c.dir, "config-v4.json")); err == nil {
 		checkOutputs(t, startSession(t, openFamily(t, be, name, "config-v4.json").Model, methods.Full{}), in, base)
 	}
+
 	if !s.Task().Generates() {
 		return
 	}
+
 	c.checkGreedyTokens(t, s)
 	checkSteps(t, adapted, [][]int32{{9}, {100, 3, 50, 61, 72, 83, 94, 105, 16, 27, 38}})
 
@@ -139,20 +148,21 @@ func (c familyCase) checkGreedyTokens(t *testing.T, s *Session) {
 	if err := errors.Join(err, json.Unmarshal(data, &texts)); err != nil {
 		t.Fatal(err)
 	}
+
 	var prompts, want [][]int32
 	for _, text := range texts {
 		prompts = append(prompts, text.Prompt)
 		want = append(want, text.Tokens)
 	}
+
 	if got, err := s.Generate(prompts, decoding.Config{MaxNewTokens: 12, StopToken: -1}); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("greedy tokens %v (%v), want %v", got, err, want)
 	}
 }
 
-// A loss that is computed in parts keeps the scale and the cap of the logits.
+// A chunked loss still applies the model's scale and soft cap to the logits.
 func TestPartsOfTheLossScaleTheLogits(t *testing.T) {
-	defer func(old int) { logitsLimit = old }(logitsLimit)
-	logitsLimit = 256 * 20
+	override(t, &logitsLimit, 256*20)
 	for _, name := range []string{"granite", "gemma2"} {
 		c := openFamily(t, backendtest.Go(t), name, "config.json")
 		want := c.fixture(t, "base")
@@ -166,6 +176,7 @@ func TestPerLayerEmbeddingsStayOnTheHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	memory := func(rows string) Memory {
 		fields := nn.FieldsOf(json.RawMessage(config))
 		spec := lora("", "", on(methods.AllLinear)).spec
@@ -177,19 +188,23 @@ func TestPerLayerEmbeddingsStayOnTheHost(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(spec.BaseModel, "config.json"), fields.JSON(), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		m, err := MemoryOn(backend.CUDA, spec)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return m
 	}
-	if small, large := memory("256"), memory("16000000"); !reflect.DeepEqual(small, large) {
+
+	small := memory("256")
+	large := memory("16000000")
+	if !reflect.DeepEqual(small, large) {
 		t.Errorf("memory %+v with a large table, want %+v", large, small)
 	}
 }
 
-// With bf16 on a device, the gradient of a LoRA points nearly where it does in float32. In 8 and 4 bits, it is exactly that of the
-// rounded weights.
+// With bf16 on a device, LoRA's gradient has nearly the same direction as in float32. With a base model in 8 or
+// 4 bits, it equals the gradient for the dequantized weights exactly.
 func TestFamiliesInLowerPrecision(t *testing.T) {
 	testtool.Long(t)
 	for _, name := range familyModels(t) {
@@ -201,17 +216,21 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 				adapter.spec.BF16 = bf16
 				f := c.fixture(t, "lora")
 				s := adapter.start(t, c.Model, f)
+
 				grad := make([]float32, s.Size())
 				_, err := s.Gradient(f.batch(), rng.Key{}, grad)
 				check(t, err)
+
 				for _, x := range grad {
 					all = append(all, float64(x))
 				}
 				return all
 			}
+
 			if r := stat.Correlation(gradient(true), gradient(false), nil); !(0.95 < r && r < 1) {
 				t.Errorf("correlation %.4f with bf16, want above 0.95, and below 1 because of rounding", r)
 			}
+
 			for _, bits := range []int{8, 4} {
 				wantExpandedBits(t, backendtest.Go(t), filepath.Join(*familyFixtures, "models", name), bits)
 			}
@@ -219,18 +238,20 @@ func TestFamiliesInLowerPrecision(t *testing.T) {
 	}
 }
 
-// Attention in bands gives what a mask on all pairs gives: padding makes the rows long enough for it.
+// Banded attention gives the same result as a dense mask. Padding makes the rows long enough to use the bands.
 func TestLongRowsOfEncoders(t *testing.T) {
 	for _, name := range []string{"modernbert-cls", "embeddinggemma"} {
 		c := openFamily(t, backendtest.Go(t), name, "config.json")
 		want := c.fixture(t, "base")
 		short := want.batch()
+
 		long := shard.Batch{Rows: 3, Len: short.Len + 25, Targets: short.Targets}
 		padding := make([]int32, 25)
 		for r := range 3 {
 			long.Tokens = slices.Concat(long.Tokens, short.Tokens[r*short.Len:][:short.Len], padding)
 			long.Mask = slices.Concat(long.Mask, short.Mask[r*short.Len:][:short.Len], padding)
 		}
+
 		checkGradient(t, startSession(t, c.Model, methods.Full{}), long, want)
 	}
 }

@@ -11,20 +11,19 @@ func lora(model, name string, change job.LoRA) refCase {
 	l := change
 	l.R = 4
 	l.LoraAlpha = 8
-	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "lora", LoRA: &l}}, false, ""}
+	return newCase(model, name, job.Tuning{Method: "lora", LoRA: &l})
 }
 
 // on returns LoRA settings with these target_modules.
 func on(modules ...string) job.LoRA { return job.LoRA{TargetModules: modules} }
 
 func ia3(model string, targets, feedForward []string) refCase {
-	return refCase{model, "ia3", Settings{
-		Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{TargetModules: targets, FeedforwardModules: feedForward}},
-	}, false, ""}
+	settings := &job.IA3{TargetModules: targets, FeedforwardModules: feedForward}
+	return newCase(model, "ia3", job.Tuning{Method: "ia3", IA3: settings})
 }
 
 func bitfit(model string) refCase {
-	return refCase{model, "bitfit", Settings{Tuning: job.Tuning{Method: "bitfit"}}, false, ""}
+	return newCase(model, "bitfit", job.Tuning{Method: "bitfit"})
 }
 
 var loraCases = slices.Concat([]refCase{

@@ -10,22 +10,18 @@ import (
 
 // prompt returns a case with 5 virtual tokens, prefix and projection return cases with 4.
 func prompt(model string) refCase {
-	return refCase{
-		model, "prompt", Settings{
-			Tuning: job.Tuning{Method: "prompt", Prompt: &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}},
-		}, false, "",
-	}
+	p := &job.Prompt{NumVirtualTokens: 5, PromptTuningInit: "random"}
+	return newCase(model, "prompt", job.Tuning{Method: "prompt", Prompt: p})
 }
 
 func prefix(model string) refCase {
-	return refCase{model, "prefix", Settings{
-		Tuning: job.Tuning{Method: "prefix", Prefix: &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}},
-	}, false, ""}
+	p := &job.Prefix{NumVirtualTokens: 4, PrefixInit: "random"}
+	return newCase(model, "prefix", job.Tuning{Method: "prefix", Prefix: p})
 }
 
 func projection(model string) refCase {
 	p := &job.Prefix{NumVirtualTokens: 4, PrefixProjection: true, EncoderHiddenSize: 24}
-	return refCase{model, "prefix-projection", Settings{Tuning: job.Tuning{Method: "prefix", Prefix: p}}, false, ""}
+	return newCase(model, "prefix-projection", job.Tuning{Method: "prefix", Prefix: p})
 }
 
 // bottleneck returns a case of AdapterHub's configuration for an architecture, with
@@ -39,7 +35,7 @@ func bottlenecks(model, name string, b job.Bottleneck) refCase {
 	if b.ReductionFactor == 0 {
 		b.ReductionFactor = 4
 	}
-	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &b}}, false, ""}
+	return newCase(model, name, job.Tuning{Method: "adapter", Bottleneck: &b})
 }
 
 var softCases = []refCase{
@@ -59,7 +55,7 @@ var softCases = []refCase{
 func TestVirtualTokensShortenTheContext(t *testing.T) {
 	for _, c := range []refCase{prompt("gpt2"), prefix("gpt2")} {
 		s := c.start(t, openModel(t, backendtest.Go(t), c.model), openFixture(t, c.model+"/"+c.name))
-		_, err := s.Fingerprint(1, []int{61}, 0, 1, 1)
+		_, err := s.fingerprint(1, []int{61}, 0, 1, 1)
 		if err == nil || !strings.Contains(err.Error(), "virtual tokens exceed the model's context of 64") {
 			t.Errorf("%s: 61 tokens: %v", c.name, err)
 		}

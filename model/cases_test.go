@@ -20,40 +20,50 @@ import (
 // Tolerances of the fixtures' README: about ten times the error of PyTorch in float32
 // against the float64 reference.
 const (
-	logitsTolerance   = 2e-5 // of the largest logit
-	lossTolerance     = 2e-6 // of the loss
-	exampleTolerance  = 1e-5 // of an example's loss
-	gradientTolerance = 3e-5 // of the case's largest gradient
-	tensorTolerance   = 1e-4 // of the tensor's own largest gradient
-	stepLossTolerance = 1e-5 // of the loss
-	normTolerance     = 2e-5 // of the norm
+	logitsTolerance   = 2e-5 // relative to the largest logit
+	lossTolerance     = 2e-6 // relative to the loss
+	exampleTolerance  = 1e-5 // relative to an example's loss
+	gradientTolerance = 3e-5 // relative to the case's largest gradient
+	tensorTolerance   = 1e-4 // relative to the tensor's own largest gradient
+	stepLossTolerance = 1e-5 // relative to the loss
+	normTolerance     = 2e-5 // relative to the norm
 	finalTolerance    = 4e-4 // absolute
 )
 
-// allOnXLA is an environment variable: 1 runs every case on XLA too, which compiles for some
-// seconds a case. By default the Go backend runs all cases, and XLA two. In package methods
-// TestEveryFamilyOnXLA runs one of each family.
+// allOnXLA names an environment variable. If it is set, every case also runs on XLA, which takes a few seconds
+// per case to compile. By default all cases run on the Go backend, and two on XLA. TestEveryFamilyOnXLA in
+// package methods covers each family.
 const allOnXLA = "CARILLON_FIXTURES_XLA"
 
 // refCase is a case of the fixtures: testdata/cases/<model>/<name>, of the model in
 // testdata/<model>.
 type refCase struct {
 	model, name string
-	spec        Settings // its method; without a task, so that the base model's own counts
-	xla         bool     // runs on XLA too
-	dir         string   // of the model; "": testdata/<model>
+	spec        Settings // the method; the task is the base model's own
+	xla         bool     // whether the case also runs on XLA
+	dir         string   // the model's directory in testdata, if it differs from model
+}
+
+func newCase(model, name string, tuning job.Tuning) refCase {
+	return refCase{model: model, name: name, spec: Settings{Tuning: tuning}}
 }
 
 // full returns a case of method full; name "base" has only the base model's outputs.
 func full(model, name string) refCase {
-	return refCase{model, name, Settings{Tuning: job.Tuning{Method: "full"}}, false, ""}
+	return newCase(model, name, job.Tuning{Method: "full"})
 }
 
 // onXLA makes the case run on both backends.
-func (c refCase) onXLA() refCase { c.xla = true; return c }
+func (c refCase) onXLA() refCase {
+	c.xla = true
+	return c
+}
 
 // from runs the case on another directory with the same model.
-func (c refCase) from(dir string) refCase { c.dir = dir; return c }
+func (c refCase) from(dir string) refCase {
+	c.dir = dir
+	return c
+}
 
 // cases returns all cases.
 func cases() []refCase {
@@ -72,6 +82,7 @@ func TestFixturesMatchTheReference(t *testing.T) {
 		// Five steps check the optimizer. Each family's gradient is checked without them.
 		steps := !trained[c.name] || c.xla || os.Getenv(allOnXLA) != ""
 		trained[c.name] = true
+
 		t.Run(cmp.Or(c.dir, c.model)+"/"+c.name, func(t *testing.T) {
 			if !c.xla && os.Getenv(allOnXLA) == "" {
 				c.check(t, backendtest.Go(t), steps)
@@ -86,6 +97,7 @@ func (c refCase) check(t *testing.T, be *backend.Backend, steps bool) {
 	want := openFixture(t, c.model+"/"+c.name)
 	s := c.start(t, openModel(t, be, cmp.Or(c.dir, c.model)), want)
 	in := want.batch()
+
 	if want.has("logits") {
 		checkOutputs(t, s, in, want)
 	}
@@ -113,6 +125,7 @@ func (c refCase) start(t *testing.T, m *Model, want fixture) *Session {
 			t.Error(err)
 		}
 	})
+
 	if err := s.Upload(want.initial(s)); err != nil {
 		t.Fatal(err)
 	}
@@ -134,6 +147,7 @@ func checkOutputs(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if s.task.name == tasks.CausalLM || s.task.name == tasks.MaskedLM {
 		hidePadding(got, in, s.model.config.Vocab)
 	}
@@ -154,7 +168,7 @@ func hidePadding(logits []float32, in shard.Batch, vocab int) {
 	}
 }
 
-// checkLosses compares the loss of each example, in a batch in which no other has labels.
+// checkLosses compares the loss of each example, in a batch where only that example has labels.
 func checkLosses(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	t.Helper()
 	for r, ref := range want.facts.Losses {
@@ -190,18 +204,22 @@ func checkGradient(t *testing.T, s *Session, in shard.Batch, want fixture) {
 	if d := math.Abs(float64(loss)-want.facts.LossSum) / want.facts.LossSum; d > lossTolerance {
 		t.Errorf("loss sum %v, want %v (off by %.2g)", loss, want.facts.LossSum, d)
 	}
+
 	top := 0.0
 	for _, p := range s.Params() {
 		top = max(top, largest(want.floats("grad/"+p.Name)))
 	}
+
 	for i, p := range s.Params() {
 		ref := want.floats("grad/" + p.Name)
 		got := want.withoutNoise(p.Name, sampled(grad[p.Offset:][:s.trainables.decls[i].Size()], ref), ref)
 		d := furthest(got, ref)
-		if d > gradientTolerance*top || d > tensorTolerance*largest(ref) && !want.isZero(p.Name) {
+		offForTensor := d > tensorTolerance*largest(ref) && !want.isZero(p.Name)
+		if d > gradientTolerance*top || offForTensor {
 			t.Errorf("gradient of %s is off by %.2g: %.2g of the case's largest, %.2g of its own", p.Name, d, d/top, d/largest(ref))
 		}
 	}
+
 	if n := want.count("grad/"); n != len(s.Params()) {
 		t.Errorf("%d trainables, the fixture has %d", len(s.Params()), n)
 	}

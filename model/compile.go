@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/model/backend"
@@ -18,21 +19,21 @@ import (
 type programCache struct {
 	session *Session
 	mu      sync.Mutex // guards the fields below
-	uses    uint64     // of all sets
+	uses    uint64     // the number of lookups so far, which orders the sets by last use
 	sets    map[programKey]*programSet
-	numbers map[[2]uint32]compute.Buffer // see number
+	numbers map[[2]uint32]compute.Buffer // the buffers that the method number has returned
 }
 
 func newProgramCache(s *Session) *programCache {
 	return &programCache{session: s, sets: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
 }
 
-// programSet holds the programs of runs with one programKey. Different sets are compiled at the same time.
+// programSet holds the programs of all units for one programKey. Different sets can compile concurrently.
 type programSet struct {
 	mu       sync.Mutex
 	programs map[unitKey]*program
 	blocks   map[blockProgram]int // the first block with each program
-	lastUse  uint64               // programCache.uses at that time; guarded by programCache.mu
+	lastUse  uint64               // the value of programCache.uses at the last lookup; guarded by programCache.mu
 }
 
 // blockProgram identifies a block's program within its stack.
@@ -47,21 +48,25 @@ func (c *programCache) program(key unitKey, v values[compute.Buffer]) (*program,
 	set := c.programSet(key.programKey)
 	set.mu.Lock()
 	defer set.mu.Unlock()
+
 	return c.findProgram(set, key, v)
 }
 
 func (c *programCache) programSet(key programKey) *programSet {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.sets[key] == nil {
 		c.sets[key] = &programSet{programs: map[unitKey]*program{}, blocks: map[blockProgram]int{}}
 	}
+
 	c.uses++
 	c.sets[key].lastUse = c.uses
 	return c.sets[key]
 }
 
-// maxProgramSets is more than a job or a conversation needs. Only a server that gets batches of all shapes reaches it.
+// maxProgramSets limits the size of a programCache. A job or a conversation needs fewer sets. Only a server
+// that receives batches of many shapes reaches the limit.
 const maxProgramSets = 64
 
 // limitPrograms frees the least recently used programs beyond maxProgramSets, unless a program is running.
@@ -69,38 +74,53 @@ func (s *Session) limitPrograms() {
 	c := s.programs
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(c.sets) <= maxProgramSets || !s.mu.TryLock() {
 		return
 	}
 	defer s.mu.Unlock()
-	keys := slices.SortedFunc(maps.Keys(c.sets), func(a, b programKey) int { return cmp.Compare(c.sets[b].lastUse, c.sets[a].lastUse) })
+
+	newestFirst := func(a, b programKey) int { return cmp.Compare(c.sets[b].lastUse, c.sets[a].lastUse) }
+	keys := slices.SortedFunc(maps.Keys(c.sets), newestFirst)
 	for _, key := range keys[maxProgramSets:] {
 		c.sets[key].free()
 		delete(c.sets, key)
 	}
 }
 
-// findProgram is program while set.mu is held. Blocks with equal programs share their gradient
-// program, too.
-func (c *programCache) findProgram(set *programSet, key unitKey, v values[compute.Buffer]) (p *program, err error) {
+// findProgram looks up or compiles the program for a key. The caller must hold set.mu.
+func (c *programCache) findProgram(set *programSet, key unitKey, v values[compute.Buffer]) (*program, error) {
 	if p, ok := set.programs[key]; ok {
 		return p, nil
 	}
-	own := set.programs[unitKey{programKey: key.programKey, Unit: key.Unit}]
-	if own != nil && own.like != key.Layer {
+
+	// A block that has the same forward program as an earlier block also shares that block's gradient program.
+	forward := set.programs[unitKey{programKey: key.programKey, Unit: key.Unit}]
+	if forward != nil && forward.like != key.Layer {
 		first := key
-		first.Layer = own.like
-		if p, err = c.findProgram(set, first, v); err != nil {
+		first.Layer = forward.like
+		shared, err := c.findProgram(set, first, v)
+		if err != nil {
 			return nil, err
 		}
-		p = &program{
-			executable: p.executable, packs: own.packs, packOutputs: p.packOutputs, donated: p.donated, frozen: own.frozen, like: own.like,
+
+		set.programs[key] = &program{
+			executable:  shared.executable,
+			packs:       forward.packs,
+			packOutputs: shared.packOutputs,
+			donated:     shared.donated,
+			frozen:      forward.frozen,
+			like:        forward.like,
 		}
-	} else if p, err = c.compile(key, v); err == nil {
-		p.like = c.firstLike(set, key, p)
-	} else {
+		return set.programs[key], nil
+	}
+
+	p, err := c.compile(key, v)
+	if err != nil {
 		return nil, err
 	}
+
+	p.like = c.firstLike(set, key, p)
 	set.programs[key] = p
 	return p, nil
 }
@@ -110,10 +130,16 @@ func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
 	if c.session.model.engine == nil || key.gradient || key.Layer == nn.Between {
 		return key.Layer
 	}
-	b := blockProgram{stack: key.Stack, hasGradient: !before(key.Unit, c.session.units.lowest), id: c.session.model.engine.ProgramID(p.executable)}
+
+	b := blockProgram{
+		stack:       key.Stack,
+		hasGradient: !before(key.Unit, c.session.units.lowest),
+		id:          c.session.model.engine.ProgramID(p.executable),
+	}
 	if b.id == 0 {
 		return key.Layer
 	}
+
 	if _, ok := set.blocks[b]; !ok {
 		set.blocks[b] = key.Layer
 	}
@@ -123,14 +149,15 @@ func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
 func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program, error) {
 	g := NewGraph(c.session.model.compute, "unit")
 	p := &program{}
+
 	err := try(func() error {
-		shapes := values[shapeOf]{
+		inputShapes := values[shapes.Shape]{
 			in:    backend.ShapesOf(v.in),
 			cache: backend.ShapesOf(v.cache),
 			kept:  backend.ShapesOf(v.kept),
 			dy:    backend.ShapesOf(v.dy),
 		}
-		if err := g.Compile(c.session.build(g, key, shapes, p)...); err != nil {
+		if err := g.Compile(c.session.build(g, key, inputShapes, p)...); err != nil {
 			return err
 		}
 		p.executable = g.Executable()
@@ -145,21 +172,25 @@ func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program,
 // free frees the compiled programs.
 func (set *programSet) free() {
 	for key, p := range set.programs {
-		if !key.gradient || p.like == key.Layer { // else another block's program has the same executable
+		// A gradient program may have borrowed the executable of an earlier block.
+		ownsExecutable := !key.gradient || p.like == key.Layer
+		if ownsExecutable {
 			p.executable.Finalize()
 		}
 	}
 }
 
-// number returns a unit's input of that name: a block's number in its stack, or the part of the loss,
-// and the first dropout site. It stays on the device.
+// number returns the buffer for a program's "number" input. It holds the index of the block in its stack (or of
+// the loss chunk), and the unit's first dropout site. The buffer is cached on the device.
 func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	key := [2]uint32{uint32(layer), site}
 	if b, ok := c.numbers[key]; ok {
 		return b, nil
 	}
+
 	b, err := c.session.model.compute.BufferFromFlatData(0, key[:], numberShape)
 	if err != nil {
 		return nil, oneLine{error: err}
@@ -172,9 +203,11 @@ func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 func (c *programCache) close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, set := range c.sets {
 		set.free()
 	}
+
 	err := backend.Free(slices.Collect(maps.Values(c.numbers))...)
 	clear(c.sets)
 	clear(c.numbers)

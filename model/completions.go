@@ -17,29 +17,34 @@ import (
 
 // Completion is an answer that the model has sampled for training.
 type Completion struct {
-	Tokens   []int32   // with the stop token, so that the model learns to end
-	LogProbs []float64 // of each token, at the task's temperature
-	Ended    bool      // by a stop token
+	Tokens   []int32   // the answer including its stop token, so that the model learns to end
+	LogProbs []float64 // the log-probability of each token, at the task's temperature
+	Ended    bool      // whether a stop token ended the answer
 }
 
-// Sampling says how Sample continues prompts. Its sizes alone choose the programs, so that all nodes run the same.
+// Sampling says how Sample continues prompts. The programs depend only on its sizes, so all nodes run the same
+// programs.
 type Sampling struct {
-	Prompts, Length int // the batch is padded to that many prompts and tokens
-	Answers         int // for each prompt
-	MaxTokens       int // of an answer
-	Stop            []int32
-	Keys            []rng.Key    // one for each answer; nil: always the most probable token
+	Prompts, Length int          // the padded shape of the batch: number of prompts, and tokens per prompt
+	Answers         int          // answers per prompt
+	MaxTokens       int          // maximum length of an answer
+	Stop            []int32      // the stop tokens
+	Keys            []rng.Key    // one random key per answer, or nil for greedy decoding
 	Yield           func() error // see decoding.Config
 }
 
-// Sampling returns how to sample for a lane, or for an evaluation batch, whose prompts have a padded length.
+// Sampling returns the sampling settings of a lane or an evaluation batch whose prompts are padded to length.
 func (s Settings) Sampling(length int, evaluation bool) Sampling {
 	c := Sampling{
-		Prompts: s.MicroBatchSize, Length: length, Answers: s.NumGenerations, MaxTokens: s.MaxCompletionLength,
-		Stop: s.StopTokens,
+		Prompts:   s.MicroBatchSize,
+		Length:    length,
+		Answers:   s.NumGenerations,
+		MaxTokens: s.MaxCompletionLength,
+		Stop:      s.StopTokens,
 	}
+
 	if evaluation {
-		c.Prompts = c.Prompts * c.Answers
+		c.Prompts *= c.Answers
 		c.Answers = 1
 	}
 	return c
@@ -51,55 +56,73 @@ func (s *Session) Sample(prompts [][]int32, c Sampling) (all []Completion, err e
 		if row == len(all) {
 			all = append(all, Completion{})
 		}
+
 		a := &all[row]
 		if a.Ended {
 			return 0, false
 		}
+
 		if c.Keys == nil {
 			token = int32(decoding.Argmax(logProbs))
 		} else {
 			token = decoding.Draw(logProbs, c.Keys[row].Uniform(uint64(len(a.Tokens))))
 		}
-		a.Tokens, a.LogProbs = append(a.Tokens, token), append(a.LogProbs, float64(logProbs[token]))
+
+		a.Tokens = append(a.Tokens, token)
+		a.LogProbs = append(a.LogProbs, float64(logProbs[token]))
 		a.Ended = slices.Contains(c.Stop, token)
 		return token, !a.Ended && len(a.Tokens) < c.MaxTokens
 	})
 	return all, err
 }
 
-// sample lets choose pick the next token of each answer, until none wants more.
+// sample generates answers token by token. It calls choose for each row, and stops when no row needs more tokens.
 func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, logProbs []float32) (token int32, more bool)) (err error) {
 	config := decoding.Config{Strategy: decoding.Strategy{NumBeams: c.Answers}, Yield: c.Yield}
-	b := generation{session: s, config: config, rows: c.Prompts, length: c.Length, slots: c.Length + c.MaxTokens}.newTextBatch(prompts)
+	g := generation{session: s, config: config, rows: c.Prompts, length: c.Length, slots: c.Length + c.MaxTokens}
+	b := g.newTextBatch(prompts)
 	b.logProbs = true
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...)) }()
+
 	logProbs, err := b.prefill()
-	b.beams = 1 // unlike beams, the answers keep their rows
+	if err != nil {
+		return err
+	}
+
+	// Unlike beams, sampled answers never change rows, so the steps need not reorder the cache.
+	b.beams = 1
+
 	tokens := make([]int32, len(b.positions))
 	vocab := s.model.config.Vocab
-	for err == nil {
+	for {
 		more := make([]bool, len(prompts)*c.Answers)
 		for row := range more {
 			tokens[row], more[row] = choose(row, logProbs[row*vocab:][:vocab])
 		}
 		if !slices.Contains(more, true) {
-			break
+			return nil
 		}
+
 		logProbs, err = b.step(tokens, make([]int32, len(tokens)))
+		if err != nil {
+			return err
+		}
 	}
-	return err
 }
 
-// hashSampling hashes the log-probabilities of the first two tokens after a fixed prompt, and so compiles the programs of Sample.
+// hashSampling hashes the log-probabilities of the first two tokens after a fixed prompt. As a side effect, it
+// compiles the programs of Sample.
 func (s *Session) hashSampling(c Sampling) ([]byte, error) {
 	prompt := make([]int32, c.Length)
-	h := sha256.New()
-	calls := 0
 	for i := range prompt {
 		prompt[i] = int32(i % s.model.config.Vocab)
 	}
+
+	h := sha256.New()
+	calls := 0
 	err := s.sample([][]int32{prompt}, c, func(_ int, logProbs []float32) (int32, bool) {
 		writeFloats(h, logProbs)
 		calls++
@@ -108,7 +131,8 @@ func (s *Session) hashSampling(c Sampling) ([]byte, error) {
 	return h.Sum(nil), err
 }
 
-// nextLogits returns what generation outputs [B, V] for hidden states [B, d].
+// nextLogits returns the next token's logits [B, V] for hidden states [B, d]. If the program's key asks for
+// log-probabilities, it returns those instead.
 func (b *unitGraph) nextLogits(p nn.Params, x *Node) *Node {
 	logits := b.session.model.arch.Logits(p, x)
 	if !b.key.logProbs {
@@ -117,4 +141,5 @@ func (b *unitGraph) nextLogits(p nn.Params, x *Node) *Node {
 	return objectives.LogProbabilities(b.session.task.tempered(logits))
 }
 
+// tempered divides the logits by the task's temperature, if it has one.
 func (t task) tempered(logits *Node) *Node { return nn.Scale(logits, 1/cmp.Or(t.temperature, 1)) }

@@ -56,6 +56,7 @@ func BenchmarkStep(b *testing.B) {
 	if *stepShape == "" {
 		b.Skip("no -step.shape")
 	}
+
 	be := backendtest.CPU(b)
 	s := newStepSession(b, be)
 	in := randomInput(s, *stepRows, *stepLength)
@@ -65,6 +66,7 @@ func BenchmarkStep(b *testing.B) {
 	v := make([]float32, s.Size())
 	adam := optim.AdamW{Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8}
 	update := uint64(0)
+
 	step := func() {
 		if err := s.Upload(flat); err != nil {
 			b.Fatal(err)
@@ -72,6 +74,7 @@ func BenchmarkStep(b *testing.B) {
 		if _, err := s.Gradient(in, rng.Key{1, 2}, grad); err != nil {
 			b.Fatal(err)
 		}
+
 		apply := adam.Updater(flat, m, v, update, 1e-4, 1)
 		parallel.Chunks(len(flat), 1<<15, func(from, to int) { apply(from, grad[from:to]) })
 		update++
@@ -81,12 +84,14 @@ func BenchmarkStep(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+
 	for b.Loop() {
 		start := time.Now()
 		step()
 		compile := time.Since(start)
 		whole, alone, _ := pairs(*stepCount, step, graph)
 		tokens := float64(in.Rows * in.Len)
+
 		b.ReportMetric(0, "ns/op")
 		b.ReportMetric(whole.Seconds()*1e3, "ms/step")
 		b.ReportMetric(alone.Seconds()*1e3, "ms/graph")
@@ -105,10 +110,12 @@ func newStepSession(b *testing.B, be *backend.Backend) *Session {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { m.Close() })
+
 	targets := []string{"q_proj", "v_proj"}
 	if *stepShape == "gpt2" {
 		targets = []string{"c_attn"}
 	}
+
 	s, err := m.NewSession(Settings{
 		Model:  job.Model{BF16: *stepBF16, GradientCheckpointing: *stepAgain},
 		Tuning: job.Tuning{Method: *stepMethod, LoRA: &job.LoRA{R: 8, LoraAlpha: 16, TargetModules: targets}},
@@ -127,6 +134,7 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 	if config == nil {
 		b.Fatalf("-step.shape is %q", *stepShape)
 	}
+
 	dir := b.TempDir()
 	text, err := json.Marshal(config)
 	if err != nil {
@@ -135,6 +143,7 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), text, 0o644); err != nil {
 		b.Fatal(err)
 	}
+
 	_, arch, err := families.Parse(text)
 	if err != nil {
 		b.Fatal(err)
@@ -143,24 +152,28 @@ func randomDir(b *testing.B, be *backend.Backend, config map[string]any) string 
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	var infos []safetensors.Info
 	for _, d := range p.required {
 		infos = append(infos, safetensors.Info{Name: d.Name, DType: safetensors.BF16, Shape: d.Shape})
 	}
+
 	f, err := os.Create(filepath.Join(dir, "model.safetensors"))
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer f.Close()
+
 	w := bufio.NewWriterSize(f, 1<<20)
 	drawn := drawNumbers(1<<20 + 7) // not a multiple of a row
 	err = safetensors.WriteEach(w, infos, func(t safetensors.Info, dst []float32) error {
-		for i := 0; i < len(dst) && len(t.Shape) > 1; {
-			i += copy(dst[i:], drawn)
-		}
-		for i := range dst {
-			if len(t.Shape) == 1 {
+		if len(t.Shape) == 1 {
+			for i := range dst {
 				dst[i] = 1
+			}
+		} else if len(t.Shape) > 1 {
+			for piece := range slices.Chunk(dst, len(drawn)) {
+				copy(piece, drawn)
 			}
 		}
 		return nil
@@ -185,7 +198,7 @@ func drawNumbers(n int) []float32 {
 }
 
 // memoryTaken returns the used memory of the GPU, or without one the peak memory of the
-// process, in bytes; 0: unknown.
+// process, in bytes. It returns 0 if the amount is unknown.
 func memoryTaken(be *backend.Backend) float64 {
 	if be.Kind() == backend.CUDA {
 		out, err := exec.Command("nvidia-smi", "--query-gpu=memory.used", "--format=csv,noheader,nounits").Output()
@@ -195,12 +208,14 @@ func memoryTaken(be *backend.Backend) float64 {
 		}
 		return mib * (1 << 20)
 	}
-	status, _ := os.ReadFile("/proc/self/status") // empty where there is none
+
+	status, _ := os.ReadFile("/proc/self/status") // The status is empty on systems without /proc.
 	lines := strings.Split(string(status), "\n")
 	i := slices.IndexFunc(lines, func(l string) bool { return strings.HasPrefix(l, "VmHWM:") })
 	if i < 0 {
 		return 0
 	}
+
 	var kib float64
 	fmt.Sscanf(lines[i], "VmHWM: %f kB", &kib)
 	return kib * 1024

@@ -38,41 +38,39 @@ func modelOf(t *testing.T, be *backend.Backend, config string) *Model {
 	dir := t.TempDir()
 	check(t, os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644))
 	check(t, tokenizertest.Write(dir, "", 257, "</s>"))
+
 	m, err := Load(be, dir, Options{ReinitWeights: true, Seed: 1})
 	check(t, err)
 	t.Cleanup(func() { check(t, m.Close()) })
 	return m
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// laneSums is a step's sum of three lanes, part by part. With onHost the host rounds the lanes.
+// laneSums returns the quantized sum of three lanes, bucket by bucket. onHost makes the host quantize them.
 func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 	t.Helper()
 	q, err := allreduce.NewQuantizer(allreduce.Q8, 3)
 	check(t, err)
+
 	noise := []rng.Key{{1, 2}, {3, 4}, {5, 6}}
-	lanes := []*Backward(nil)
+	var lanes []*Backward
 	for _, key := range noise {
 		b, err := s.Start(testBatch{s, key, 2, 4}.input(4), key)
 		check(t, err)
 		defer func() { check(t, b.Close()) }()
 		lanes = append(lanes, b)
 	}
-	sumPart := sumOnDevice
+
+	sumBucket := sumOnDevice
 	if onHost {
-		sumPart = sumOnHost
+		sumBucket = sumOnHost
 	}
+
 	for _, p := range slices.Backward(s.trainables.buckets) {
 		sum := make([]int32, p.to-p.from)
-		sumPart(t, q, sum, lanes, noise)
+		sumBucket(t, q, sum, lanes, noise)
 		all = append(all, sum...)
 	}
+
 	if slices.Max(all) < 64 {
 		t.Fatalf("the largest integer is %d; want a gradient", slices.Max(all))
 	}
@@ -81,31 +79,35 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 
 func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
 	exps := make([]byte, allreduce.Blocks(len(sum)))
-	kept := []*rounding.Lane(nil)
+	var kept []*rounding.Lane
 	for _, b := range lanes {
 		g, _, err := b.Keep()
 		check(t, err)
 		allreduce.MergeExponents(exps, g.Exponents())
 		kept = append(kept, g)
 	}
+
 	check(t, rounding.SumLanes(q, sum, exps, kept, noise))
 }
 
 func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
 	exps := make([]byte, allreduce.Blocks(len(sum)))
-	all := []allreduce.Lane(nil)
+	var all []allreduce.Lane
 	for i, b := range lanes {
 		g := make([]float32, len(sum))
 		_, err := b.Next(addInto(g))
 		check(t, err)
+
 		for k := range g {
 			if b.session.task.bf16 {
 				g[k] = bfloat16.FromFloat32(g[k]).Float32()
 			}
 		}
+
 		allreduce.MaxExponents(exps, g)
 		all = append(all, allreduce.Lane{Gradient: g, Noise: noise[i]})
 	}
+
 	q.SumLanes(sum, exps, all...)
 }
 
@@ -124,9 +126,11 @@ func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 			if os.Getenv(backendtest.DeviceEnv) != "" {
 				be = backendtest.Device(t)
 			}
+
 			s, err := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 2`, 1)).NewSession(spec)
 			check(t, err)
 			check(t, s.Upload(disturbed(s, rng.Key{7})))
+
 			if !slices.Equal(laneSums(t, s, false), laneSums(t, s, true)) {
 				t.Error("the device's integers differ from the host's")
 			}
@@ -146,12 +150,14 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 				be := backendtest.FakeGPUOnGo(t, memory)
 				s := startTask(t, modelOf(t, be, deepLlama), method, task{name: tasks.CausalLM, bf16: true})
 				check(t, s.Upload(disturbed(s, rng.Key{7})))
+
 				sums := laneSums(t, s, false)
 				stats := be.Offload().Stats()
 				texts, err := s.Generate([][]int32{{1, 2, 3}}, decoding.Config{MaxNewTokens: 3, StopToken: -1})
 				check(t, err)
 				return sums, texts, stats
 			}
+
 			want, wantTexts, all := step(0)
 			for _, memory := range []int64{all.Peak / 2, all.Peak / 5} {
 				got, texts, stats := step(memory)
@@ -173,6 +179,7 @@ func TestADeviceKeepsOnlyWeights(t *testing.T) {
 	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM})
 	first := laneSums(t, s, false)
 	used := be.Offload().Stats().Used
+
 	check(t, s.Upload(disturbed(s, rng.Key{7})))
 	if slices.Equal(laneSums(t, s, false), first) {
 		t.Error("the device has computed with the old weights")
@@ -186,6 +193,7 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.FakeGPUOnGo(t, 0), "gpt2"), methods.Full{}, task{name: tasks.CausalLM, bf16: true})
 	p := s.trainables.params[slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == "transformer.wte.weight" })]
 	host := s.Memory()[p.Offset:][:p.Shape[0]*p.Shape[1]]
+
 	for _, wantEqual := range []bool{true, false} {
 		got, err := s.ReadBack(p.Name)
 		check(t, err)
@@ -197,20 +205,26 @@ func TestReadBackFindsAChangedBF16(t *testing.T) {
 }
 
 func TestFlashAttentionIsNearTheReference(t *testing.T) {
-	for _, dir := range []string{"gpt2", "llama"} { // the second has grouped keys
-		t.Run(dir, func(t *testing.T) {
-			m := modelOf(t, backendtest.FakeGPUOnGo(t, 0), map[string]string{
-				"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
-					`2, "initializer_range": 0.2}`,
-				"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
-			}[dir])
+	configs := map[string]string{
+		"gpt2": `{"model_type": "gpt2", "vocab_size": 40, "n_positions": 16, "n_embd": 32, "n_layer": 1, "n_head": ` +
+			`2, "initializer_range": 0.2}`,
+		// This model has grouped-query attention.
+		"llama": strings.Replace(deepLlama, `layers": 8`, `layers": 1, "initializer_range": 0.2`, 1),
+	}
+
+	for name, config := range configs {
+		t.Run(name, func(t *testing.T) {
+			m := modelOf(t, backendtest.FakeGPUOnGo(t, 0), config)
+
 			grads := map[bool][]float32{}
 			for _, flash := range []bool{false, true} {
 				s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: flash})
 				grads[flash] = make([]float32, s.Size())
-				_, err := s.Gradient(testBatch{s, rng.Key{1}, 3, 0}.input(12), rng.Key{}, grads[flash]) // its rows are padded
+				padded := testBatch{s, rng.Key{1}, 3, 0}.input(12)
+				_, err := s.Gradient(padded, rng.Key{}, grads[flash])
 				check(t, err)
 			}
+
 			if off := furthest(grads[true], grads[false]) / largest(grads[false]); off == 0 || off > 0.02 {
 				t.Errorf("the gradient is off by %.2g of its largest value; want only other rounding", off)
 			}
@@ -242,6 +256,7 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 			t.Errorf("error %v, want %q", err, want)
 		}
 	}
+
 	s := startTask(t, modelOf(t, be, deepLlama), methods.Full{}, task{name: tasks.CausalLM, bf16: true, flash: true})
 	_, err := s.Loss(shard.Batch{Rows: 2, Len: 2, Tokens: make([]int32, 4), Mask: []int32{1, 0, 0, 1}})
 	if err == nil || !strings.Contains(err.Error(), "row 1 has padding before token 1") {
@@ -264,13 +279,15 @@ func TestTheLeastMemoryIsEnough(t *testing.T) {
 		spec.ReinitWeights = true
 		spec.MicroBatchSize = 2
 		spec.SequenceLen = 8
+
 		memory, err := MemoryOn(backend.FakeGPU, spec)
 		check(t, err)
 		m, err := Load(backendtest.FakeGPU(t, memory.Least), spec.BaseModel, spec.Options())
 		check(t, err)
 		s, err := m.NewSession(spec)
 		check(t, err)
-		_, err = s.Fingerprint(2, []int{8}, 0, 1, 1)
+
+		_, err = s.fingerprint(2, []int{8}, 0, 1, 1)
 		check(t, errors.Join(err, s.Close(), m.Close()))
 	}
 }
@@ -281,11 +298,13 @@ func TestALaneOfLoRAIsOneDownload(t *testing.T) {
 		s := startTask(t, modelOf(t, be, config), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}),
 			task{name: tasks.CausalLM})
 		check(t, s.Upload(disturbed(s, rng.Key{7})))
+
 		g := make([]float32, s.Size())
 		loss, err := s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, g)
 		check(t, err)
 		return loss, g
 	}
+
 	device := backendtest.FakeGPUOnGo(t, 0)
 	wantLoss, want := gradient(backendtest.Go(t))
 	if loss, got := gradient(device); loss != wantLoss || !slices.Equal(got, want) {
@@ -301,16 +320,20 @@ func TestGenerationUpdatesTheKVCacheInPlace(t *testing.T) {
 	const oneLayer = `{"model_type": "llama", "vocab_size": 257, "hidden_size": 128, "intermediate_size": 8, "num_hidden_layers": 1,
 		"num_attention_heads": 1, "max_position_embeddings": 4096}`
 	const cache = 2 * 4096 * 128 * 4 // bytes
+
 	be := backendtest.FakeGPU(t, 0)
 	s := startTask(t, modelOf(t, be, oneLayer), loraOf(job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{"q_proj"}}),
 		task{name: tasks.CausalLM})
+
 	b := generation{session: s, rows: 1, length: 16, slots: 4096}.newTextBatch([][]int32{{1, 2}})
 	_, err := b.prefill()
 	check(t, err)
+
 	be.Offload().ResetPeak()
 	used := be.Offload().Stats().Used
 	_, err = b.step([]int32{3}, []int32{0})
 	check(t, errors.Join(err, backend.Free(slices.Concat(b.cache...)...)))
+
 	if more := be.Offload().Stats().Peak - used; more > cache/4 {
 		t.Errorf("a step needs %d more bytes, and the cache has %d", more, cache)
 	}
@@ -321,13 +344,17 @@ func TestDevicesShareTheHostsWork(t *testing.T) {
 		Model:  job.Model{BF16: true},
 		Tuning: job.Tuning{Method: "lora", LoRA: &job.LoRA{R: 2, LoraAlpha: 4, TargetModules: []string{methods.AllLinear}}},
 	}
+
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS(openModel(t, backendtest.Go(t), "llama").dir)))
 	models, err := LoadOn([]*backend.Backend{backendtest.FakeGPUOnGo(t, 0), backendtest.FakeGPUOnGo(t, 0)}, dir, Options{})
 	check(t, err)
+
 	first, err := models[0].NewSession(spec)
 	check(t, err)
-	check(t, os.RemoveAll(dir)) // the second device needs no file
+
+	// The second device must not need the files.
+	check(t, os.RemoveAll(dir))
 	second, err := models[1].NewSessionBeside(first, spec)
 	check(t, err)
 	if sums, errs := Fingerprints([]*Session{first, second}, 2, []int{4}, 0, 1, 1); errors.Join(errs...) != nil || sums[0] != sums[1] {
@@ -372,8 +399,8 @@ func (p lateProgram) Execute(in []compute.Buffer, donate []bool, on compute.Devi
 }
 
 func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
-	defer func(limit int) { deviceLogitsLimit = limit }(deviceLogitsLimit)
-	deviceLogitsLimit = 3 * 257
+	override(t, &deviceLogitsLimit, 3*257)
+
 	var gradients [2][]float32
 	var losses [2]float32
 	for i, countdown := range []int{0, 2} {
@@ -381,6 +408,7 @@ func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
 		be := backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 		m := modelOf(t, be, strings.Replace(deepLlama, `layers": 8`, `layers": 1`, 1))
 		s := startTask(t, m, methods.Full{}, task{name: tasks.CausalLM})
+
 		gradients[i] = make([]float32, s.Size())
 		var err error
 		losses[i], err = s.Gradient(testBatch{s, rng.Key{1}, 2, 4}.input(4), rng.Key{}, gradients[i])
@@ -388,6 +416,7 @@ func TestALossIsSummedAgainIfItsDonatedSumIsLost(t *testing.T) {
 			t.Fatalf("error %v; %d more programs should have had a donated input", err, countdown)
 		}
 	}
+
 	if losses[0] != losses[1] || !slices.Equal(gradients[0], gradients[1]) {
 		t.Error("the failure has changed the loss or the gradient")
 	}

@@ -26,21 +26,27 @@ const driftTokens = 32
 // HiddenStates at the same n positions, and labels [n] the tokens that follow there.
 func (s *Session) DriftFrom(other *Session, states, otherStates []float32, labels []int32) (d Drift, err error) {
 	width := s.model.config.Width
-	if len(states) != len(labels)*width || len(otherStates) != len(states) || other.model.config.Vocab != s.model.config.Vocab {
+	sizesMatch := len(states) == len(labels)*width && len(otherStates) == len(states)
+	if !sizesMatch || other.model.config.Vocab != s.model.config.Vocab {
 		return d, fmt.Errorf(
 			"%d labels with states of %d and %d numbers, and vocabularies of %d and %d; expected %d numbers, and one vocabulary",
 			len(labels), len(states), len(otherStates), s.model.config.Vocab, other.model.config.Vocab, len(labels)*width)
 	}
+
 	for at := 0; at < len(labels); at += driftTokens {
 		logits, err := other.runHead(headLogits, otherStates[at*width:], labels[at:], nil)
 		if err != nil {
 			return d, err
 		}
+
 		sums, err := s.runHead(headDrift, states[at*width:], labels[at:], logits)
 		if err != nil {
 			return d, err
 		}
-		d = Drift{Loss: d.Loss + float64(sums[0]), OtherLoss: d.OtherLoss + float64(sums[1]), KL: d.KL + float64(sums[2])}
+
+		d.Loss += float64(sums[0])
+		d.OtherLoss += float64(sums[1])
+		d.KL += float64(sums[2])
 	}
 	return d, nil
 }
@@ -52,23 +58,35 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 	y := slices.Repeat([]int32{nn.IgnoreIndex}, driftTokens)
 	copy(x, states)
 	copy(y, labels)
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	r := s.newPass(programKey{kind: k, rows: driftTokens, len: 1})
-	err = errors.Join(r.upload(x, shapes.Make(dtypes.Float32, driftTokens, c.Width)), r.upload(y, shapes.Make(dtypes.Int32, driftTokens)))
-	if err == nil && k == headDrift {
-		err = r.upload(otherLogits, shapes.Make(dtypes.Float32, driftTokens, c.Vocab))
+	defer func() { err = errors.Join(err, r.close()) }()
+
+	err = errors.Join(
+		r.upload(x, shapes.Make(dtypes.Float32, driftTokens, c.Width)),
+		r.upload(y, shapes.Make(dtypes.Int32, driftTokens)),
+	)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		out, err = r.numbers()
+
+	if k == headDrift {
+		if err := r.upload(otherLogits, shapes.Make(dtypes.Float32, driftTokens, c.Vocab)); err != nil {
+			return nil, err
+		}
 	}
-	return out, errors.Join(err, r.close())
+	return r.numbers()
+
 }
 
-// driftNode returns the fields of Drift [3] for logits [n, V].
+// driftNode returns the three fields of Drift as a vector, for logits [n, V].
 func driftNode(logits *Node, in runNodes) *Node {
 	sums := []*Node{
-		objectives.CrossEntropy(logits, in.labels, nil), objectives.CrossEntropy(in.baseLogits, in.labels, nil),
+		objectives.CrossEntropy(logits, in.labels, nil),
+		objectives.CrossEntropy(in.baseLogits, in.labels, nil),
 		objectives.SumLabeled(objectives.KL(logits, in.baseLogits), in.labels),
 	}
 	return Stack(sums, 0)

@@ -3,6 +3,7 @@ package model
 import (
 	"slices"
 
+	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/internal/model/cost"
@@ -22,31 +23,37 @@ type builtProgram struct {
 	graph    *Graph
 	outputs  []*Node
 	gradient bool
-	largest  bool // of its unit
-	runs     int  // for one lane
+	largest  bool // whether this is the unit's largest program
+	runs     int  // how often one lane runs the program
 }
 
-// eachProgram builds the programs of a run without compiling them, and shows each. It returns the size of all that is kept
-// for the gradients, in bytes.
+// eachProgram builds the programs of a pass without compiling them, and calls look for each. It returns the size
+// in bytes of all activations that are saved for the backward pass.
 func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 	s := d.session
 	key := d.key
-	var in []shapeOf
+
+	var in []shapes.Shape // the input shapes of the next unit
 	enter := func(u nn.Unit) {
-		v := values[shapeOf]{in: in}
+		v := values[shapes.Shape]{in: in}
 		last := u == s.units.last(key.kind)
 		hasGradient := !before(u, s.units.lowest)
+
 		forwardRuns := 1
-		runs := 1
-		if last { // it runs forward and backward in one program
+		if last {
+			// The last unit runs forward and backward in a single program.
 			forwardRuns = 0
 		}
+
+		runs := 1
 		if len(in) > 0 {
-			runs, _ = s.lossParts(key, u, in[0])
+			runs, _ = s.lossChunks(key, u, in[0])
 		}
+
 		outputs, keeps := d.build(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) {
 			look(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: forwardRuns})
 		})
+
 		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
 		if last {
 			v.dy = s.sumShapes(back, in)
@@ -54,18 +61,24 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 			keeps = nil
 		} else {
 			v.kept = keeps
-			v.dy = append(outputs, in[min(len(in), 1):]...)[:max(len(outputs), back.wanted)]
+
+			// The program takes the gradients of the outputs, and of the inputs that all blocks share.
+			shared := in[min(len(in), 1):]
+			v.dy = append(outputs, shared...)[:max(len(outputs), back.wanted)]
 		}
+
 		if hasGradient {
 			d.build(back, v, func(g *Graph, all []*Node) {
 				look(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: runs})
 			})
 		}
+
 		for _, shape := range append(outputs, keeps...) {
 			kept += int64(shape.ByteSize())
 		}
 		in = append(outputs, in[min(len(in), len(outputs)):]...)
 	}
+
 	for i, l := range s.units.stacks {
 		for layer := nn.Between; layer < l.Count; layer++ {
 			enter(nn.Unit{Stack: i, Layer: layer})
@@ -76,26 +89,28 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 	return kept
 }
 
-// build builds the graph of a unit. It returns the shapes of the unit's
-// outputs, and of what is kept for its gradient.
-func (d dryRun) build(key unitKey, v values[shapeOf], look func(*Graph, []*Node)) (outputs, kept []shapeOf) {
+// build builds the graph of a unit, and passes it to look. For a forward program, it returns the shapes of the
+// unit's outputs and of its saved activations.
+func (d dryRun) build(key unitKey, v values[shapes.Shape], look func(*Graph, []*Node)) (outputs, kept []shapes.Shape) {
 	g := NewGraph(d.session.model.compute, "memory")
 	p := &program{}
 	defer g.Finalize()
+
 	all := d.session.build(g, key, v, p)
 	look(g, all)
-	var shapes []shapeOf
+
+	var outputShapes []shapes.Shape
 	for _, x := range all {
-		shapes = append(shapes, x.Shape())
+		outputShapes = append(outputShapes, x.Shape())
 	}
 	if key.gradient {
 		return nil, nil
 	}
-	return shapes[:p.outputs:p.outputs], shapes[p.outputs+p.cached:]
+	return outputShapes[:p.outputs:p.outputs], outputShapes[p.outputs+p.cached:]
 }
 
-// LaneCost returns what a device of a kind computes for the gradient of one lane with the job's longest batch, by gradient bucket.
-// It is read off the graphs; nothing is compiled, and the weights may be missing.
+// LaneCost returns the work of computing one lane's gradient for the job's longest batch on a kind of backend,
+// by gradient bucket. It only analyzes the graphs: nothing is compiled, and the weights may be missing.
 func LaneCost(kind string, settings Settings) (buckets []cost.Bucket, err error) {
 	_, err = inspectWith(settings, kind, func(s *Session) error {
 		t := s.trainables
@@ -134,11 +149,12 @@ func LaneCost(kind string, settings Settings) (buckets []cost.Bucket, err error)
 	return buckets, err
 }
 
-// Kernels lists all kernels of LaneCost.
+// Kernels returns the kernels of all buckets of LaneCost in one list.
 func Kernels(kind string, settings Settings) (all []cost.Kernel, err error) {
 	buckets, err := LaneCost(kind, settings)
 	for _, b := range buckets {
-		all = append(append(all, b.Forward.Kernels...), b.Backward.Kernels...)
+		all = append(all, b.Forward.Kernels...)
+		all = append(all, b.Backward.Kernels...)
 	}
 	return all, err
 }

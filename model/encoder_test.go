@@ -33,6 +33,7 @@ func newMaskedLM(t *testing.T, config string) *Session {
 	if err := os.WriteFile(filepath.Join(dir, "config.json"), []byte(config+"}"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := Load(backendtest.Go(t), dir, Options{ReinitWeights: true, Seed: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -49,14 +50,12 @@ func newMaskedLM(t *testing.T, config string) *Session {
 func randomValues(s *Session) map[string][]float32 {
 	values := map[string][]float32{}
 	for _, p := range s.Params() {
-		x := make([]float32, product(p.Shape))
+		x := make([]float32, elements(p.Shape))
 		nn.Normal(0.5)(rng.NewKey(7, rng.ForInit, rng.HashName(p.Name)), x)
 		values[p.Name] = x
 	}
 	return values
 }
-
-func product(shape []int) int { return nn.Decl{Shape: shape}.Size() }
 
 // upload sets the session's trainable parameters to values.
 func upload(t *testing.T, s *Session, values map[string][]float32) {
@@ -65,6 +64,7 @@ func upload(t *testing.T, s *Session, values map[string][]float32) {
 	for _, p := range s.Params() {
 		copy(flat[p.Offset:], values[p.Name])
 	}
+
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
@@ -86,11 +86,13 @@ func TestMaskedLMLoss(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
+
 		loss, err := s.Loss(maskedBatch)
-		if want := maskedLoss(logits, maskedBatch.Labels); s.Task() != tasks.MaskedLM || err != nil ||
-			math.Abs(float64(loss)-want) > 1e-5*want {
+		want := maskedLoss(logits, maskedBatch.Labels)
+		if err != nil || s.Task() != tasks.MaskedLM || math.Abs(float64(loss)-want) > 1e-5*want {
 			t.Errorf("%s: loss %v of %s, want %v, %v", name, loss, s.Task(), want, err)
 		}
+
 		later := maskedBatch
 		later.Tokens = slices.Clone(later.Tokens)
 		later.Tokens[4] = 12
@@ -107,6 +109,7 @@ func maskedLoss(logits []float32, labels []int32) (sum float64) {
 		if label < 0 {
 			continue
 		}
+
 		all := 0.0
 		for _, z := range logits[i*vocab : (i+1)*vocab] {
 			all += math.Exp(float64(z))
@@ -128,11 +131,13 @@ func TestTheMaskedLMHeadIsTiedToTheEmbeddings(t *testing.T) {
 		own := newMaskedLM(t, maskedConfigs[name]+`, "tie_word_embeddings": false`)
 		values := randomValues(own)
 		values[at[1]] = values[at[0]]
+
 		want := gradientsBy(t, own, values)
 		for i, g := range want[at[1]] {
 			want[at[0]][i] += g
 		}
 		delete(want, at[1])
+
 		got := gradientsBy(t, tied, values)
 		if len(got) != len(want) {
 			t.Errorf("%s: %d tensors, want %d", name, len(got), len(want))
@@ -153,9 +158,10 @@ func gradientsBy(t *testing.T, s *Session, values map[string][]float32) map[stri
 	if _, err := s.Gradient(maskedBatch, rng.Key{}, grad); err != nil {
 		t.Fatal(err)
 	}
+
 	by := map[string][]float32{}
 	for _, p := range s.Params() {
-		by[p.Name] = grad[p.Offset:][:product(p.Shape)]
+		by[p.Name] = grad[p.Offset:][:elements(p.Shape)]
 	}
 	return by
 }

@@ -19,8 +19,8 @@ func TestClassesOfOtherFamiliesAreRefused(t *testing.T) {
 	} {
 		config := regexp.MustCompile(`\["\w+"\]`).ReplaceAllString(config, `["`+class+`"]`)
 		modelType, _, err := families.Parse([]byte(config + "}"))
-		if want := `architecture "` + class + `" is unknown for ` + modelType + "; expected one of ["; err == nil ||
-			!strings.HasPrefix(err.Error(), want) {
+		want := `architecture "` + class + `" is unknown for ` + modelType + "; expected one of ["
+		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
@@ -46,10 +46,12 @@ func TestSpecialTokensFollowFromTheModelType(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		tok, err := OpenTokenizer(dir)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text := tok.Decode(tok.AddSpecialTokens(tok.Encode("a", nil), nil))
 		if pad := tok.SpecialText("pad_token"); pad != tt.pad || text != tt.text {
 			t.Errorf("%s: pad_token %q and text %q, want %q and %q", tt.config, pad, text, tt.pad, tt.text)
@@ -87,6 +89,7 @@ func TestUnsupportedKindsAreRefusedByName(t *testing.T) {
 func changedCopy(t *testing.T, name, keys string) string {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("testdata/"+name)))
+
 	text, err := os.ReadFile(filepath.Join(dir, "config.json"))
 	check(t, err)
 	config := nn.FieldsOf(json.RawMessage(text))
@@ -97,8 +100,8 @@ func changedCopy(t *testing.T, name, keys string) string {
 
 func TestEveryFamilyRefusesUnknownKeys(t *testing.T) {
 	for _, name := range []string{"gpt2", "bert-cls", "t5", "llama", "families/models/modernbert-cls", "families/models/gemma3-wrapped"} {
-		if _, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`)); err == nil ||
-			!strings.Contains(err.Error(), "use_magic is false") {
+		_, err := ReadTraits(changedCopy(t, name, `{"use_magic": false}`))
+		if !errorMatches(err, "use_magic is false") {
 			t.Errorf("%s: error %v, want one that names the key", name, err)
 		}
 	}
@@ -106,7 +109,7 @@ func TestEveryFamilyRefusesUnknownKeys(t *testing.T) {
 
 func TestKeysOfTransformers5(t *testing.T) {
 	const unscaled = `{"tie_word_embeddings": true, "scale_decoder_outputs": false}`
-	for name, tied := range map[string]bool{"t5": true, "t5-v1_1": false} { // the second has a head of its own
+	for name, tied := range map[string]bool{"t5": true, "t5-v1_1": false} { // T5 1.1 has a separate head.
 		if got, err := ReadTraits(changedCopy(t, name, unscaled)); err != nil || got.Tied != tied || got.HeadScale != 0 {
 			t.Errorf("%s: %+v, %v; want no scale, and tied: %v", name, got.Tokens, err, tied)
 		}

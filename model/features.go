@@ -19,26 +19,29 @@ import (
 // for concurrent use.
 type Encoder struct{ session *Session }
 
-// Encoder returns an encoder that reduces the hidden states of a text to one vector, as a
-// recipe's pooling says. Of a model with a decoder it runs only the encoder. The Dense layers of an
-// embedding model follow, if the pooling is the model's own.
-// The format says whether a row is a pair of separately encoded texts.
+// Encoder returns an encoder that pools the hidden states of a text into one vector. pooling takes the values of
+// the recipe key. If it is the embedding model's own pooling, the model's Dense layers are applied afterwards.
+// An encoder-decoder model runs only its encoder. format says whether a row is a pair of separately encoded texts.
 func (m *Model) Encoder(pooling string, format job.InputFormat) (*Encoder, error) {
 	modules, err := m.modulesWith(pooling)
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := m.frozenSession(modules, format.Embeddings == 2)
 	return &Encoder{session: s}, err
 }
 
-// modulesWith returns what turns hidden states into vectors with a pooling.
+// modulesWith returns the modules that turn hidden states into a vector, for the given pooling.
 func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 	if nn.Poolings[pooling] == nil {
 		return sentence.Modules{}, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
 	}
+
+	// A read error is reported only where the model's own pooling is looked up.
 	own, err := sentence.Read(m.dir)
-	if err != nil || own.Pooling != pooling { // whoever asks for the model's own pooling gets the error
+	isOwnPooling := err == nil && own.Pooling == pooling
+	if !isOwnPooling {
 		return sentence.Modules{Pooling: pooling}, nil
 	}
 	return own, own.LoadDense(m.dir, m.config.Width)
@@ -49,7 +52,8 @@ func (e *Encoder) Width() int { return e.session.task.vectorWidth(e.session.mode
 
 // frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
 func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, error) {
-	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch) // the task of a bare encoder
+	// Masked language modelling is the task of a bare encoder.
+	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch)
 	t.hasDecoder = false
 	t.modules = modules
 	t.packed = pairs
@@ -61,7 +65,7 @@ func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, e
 	return m.newSession(noMethod{}, t, o), m.moveFrozen(o.decls, false)
 }
 
-// vectors returns what the task's modules make of the last hidden states.
+// vectors applies the task's modules, such as pooling, to the last hidden states.
 func (t task) vectors(arch families.Architecture, p nn.Params, in inputs) *Node {
 	x, s := t.hidden(arch, p, in)
 	return t.modules.Apply(p, x, s)
@@ -71,11 +75,10 @@ func (t task) vectors(arch families.Architecture, p nn.Params, in inputs) *Node 
 // Mask. Pooling cls needs padding on the right.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) { return e.FeaturesYielding(in, nil) }
 
-// FeaturesYielding is Features with a yield function as in decoding.Config.
+// FeaturesYielding works like Features, but calls yield before each block (see decoding.Config.Yield).
 func (e *Encoder) FeaturesYielding(in shard.Batch, yield func() error) ([]float32, error) {
-	return e.session.firstOutput(programKey{kind: pooled}, shard.Batch{
-		Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask,
-	}, yield)
+	texts := shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask}
+	return e.session.firstOutput(programKey{kind: pooled}, texts, yield)
 }
 
 // Close frees the compiled programs. The model owns the parameters.

@@ -20,6 +20,7 @@ func features(t *testing.T, m *Model, pooling string, in shard.Batch) []float32 
 		t.Fatal(err)
 	}
 	defer e.Close()
+
 	x, err := e.Features(in)
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +47,7 @@ func checkFeatures(t *testing.T, be *backend.Backend, name, pooling string) {
 	want := openFixture(t, name+"/feature")
 	got := features(t, m, pooling, want.batch())
 	ref := want.floats("features")
+
 	if name == "bert-cls" {
 		got = bertPooler(t, m, got)
 	}
@@ -65,6 +67,7 @@ func bertPooler(t *testing.T, m *Model, rows []float32) (y []float32) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for row := range slices.Chunk(rows, len(b)) {
 		for o := range b {
 			sum := float64(b[o])
@@ -82,6 +85,7 @@ func TestMeanIgnoresPadding(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
 	short := shard.Batch{Rows: 1, Len: 3, Tokens: []int32{5, 6, 7}, Mask: []int32{1, 1, 2}}
 	long := shard.Batch{Rows: 2, Len: 5, Tokens: []int32{5, 6, 7, 9, 9, 0, 0, 0, 0, 0}, Mask: []int32{1, 1, 2, 0, 0, 0, 0, 0, 0, 0}}
+
 	a := features(t, m, "mean", short)
 	b := features(t, m, "mean", long)
 	if d := furthest(a, b[:len(a)]); d > 1e-5 {
@@ -97,21 +101,23 @@ func TestMeanIgnoresPadding(t *testing.T) {
 
 func TestBadEncoderInputsAreRefused(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "bert-cls")
-	if _, err := m.Encoder("min", job.InputFormat{}); err == nil {
-		t.Error("pooling min: no error")
+	if _, err := m.Encoder("min", job.InputFormat{}); !errorMatches(err, `pooling "min" is unknown`) {
+		t.Errorf("pooling min: error %v", err)
 	}
+
 	e, err := m.Encoder("mean", job.InputFormat{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, in := range map[string]shard.Batch{
-		"token":  {Rows: 1, Len: 1, Tokens: []int32{nn.IgnoreIndex}, Mask: []int32{1}},
-		"mask":   {Rows: 1, Len: 2, Tokens: []int32{1, 1}, Mask: []int32{1}},
-		"length": {Rows: 1, Len: 5000, Tokens: make([]int32, 5000), Mask: make([]int32, 5000)},
-		"rows":   {},
+
+	for want, in := range map[string]shard.Batch{
+		"not in the vocabulary":      {Rows: 1, Len: 1, Tokens: []int32{nn.IgnoreIndex}, Mask: []int32{1}},
+		"1 mask entries":             {Rows: 1, Len: 2, Tokens: []int32{1, 1}, Mask: []int32{1}},
+		"exceed the model's context": {Rows: 1, Len: 5000, Tokens: make([]int32, 5000), Mask: make([]int32, 5000)},
+		"is empty":                   {},
 	} {
-		if _, err := e.Features(in); err == nil {
-			t.Errorf("%s: no error", name)
+		if _, err := e.Features(in); !errorMatches(err, want) {
+			t.Errorf("error %v, want %q", err, want)
 		}
 	}
 }

@@ -15,40 +15,36 @@ import (
 	"carillon/shard"
 )
 
-// Fingerprint identifies the bits that the compute backend produces: it hashes (SHA-256)
-// the losses and gradients of a batch of each length, with nonzero trainable parameters that follow
-// from seed. target is the length of the decoder's rows, if there is a decoder. Nodes
-// with equal fingerprints can train together. The programs for all lengths are compiled on the way, up to workers
-// at the same time. Afterwards the trainable parameters have their Initial values again.
-func (s *Session) Fingerprint(rows int, lengths []int, target int, seed uint64, workers int) (sum [sha256.Size]byte, err error) {
-	sums, errs := Fingerprints([]*Session{s}, rows, lengths, target, seed, workers)
-	return sums[0], errs[0]
-}
-
-// Fingerprints is Fingerprint for sessions that share their Memory, each on its device and all at the same time.
+// Fingerprints identifies the bits that the device of each session computes. Nodes with equal fingerprints can
+// train together. The sessions must share their Memory, and run concurrently.
+//
+// A fingerprint is the SHA-256 of the losses and gradients of a test batch of each length, computed with nonzero
+// trainable parameters derived from seed. target is the length of the decoder's rows, if there is a decoder.
+// As a side effect the programs for all lengths are compiled, up to workers at a time. Afterwards the trainable
+// parameters have their Initial values again.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
 	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	sums := make([][sha256.Size]byte, len(all))
 	errs := make([]error, len(all))
+
+	// Perturb the parameters in place, because they may fill half of the memory.
 	err := all[0].Reset()
-	perturb(all[0].trainables.flat, key) // no copy: they may fill half of the memory
+	perturb(all[0].trainables.flat, key)
 	for i, s := range all {
 		errs[i] = s.Upload(s.trainables.flat)
 	}
+
 	var devices sync.WaitGroup
 	for i, s := range all {
-		if errs[i] == nil {
-			devices.Go(func() {
-				sums[i], errs[i] = testBatch{
-					session: s,
-					key:     key,
-					rows:    rows,
-					target:  target,
-				}.hashGradients(lengths, workers)
-			})
+		if errs[i] != nil {
+			continue
 		}
+
+		test := testBatch{session: s, key: key, rows: rows, target: target}
+		devices.Go(func() { sums[i], errs[i] = test.hashGradients(lengths, workers) })
 	}
 	devices.Wait()
+
 	err = errors.Join(err, all[0].Reset())
 	for i, s := range all {
 		uploadErr := s.Upload(s.trainables.flat)
@@ -59,9 +55,10 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 
 // testBatch makes the random batches of a fingerprint, and hashes their gradients.
 type testBatch struct {
-	session      *Session
-	key          rng.Key
-	rows, target int // target is the length of the decoder's rows
+	session *Session
+	key     rng.Key
+	rows    int
+	target  int // the length of the decoder's rows
 }
 
 // hashGradients hashes the gradients of a batch of each length.
@@ -76,28 +73,34 @@ func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]b
 		}
 		return err
 	})
+
 	if err == nil && t.session.terms != nil {
-		texts, _ := t.session.terms.texts() // the gradients had them
-		for _, text := range texts {        // a single token that is sampled differently makes another job
+		// Hash the general texts too, because a single differently sampled token changes the job's result.
+		// The gradients have already used the texts, so this call cannot fail.
+		texts, _ := t.session.terms.texts()
+		for _, text := range texts {
 			sums = append(sums, floatbytes.Of(text.Tokens), floatbytes.Of(text.Targets))
 		}
 	}
+
 	return sha256.Sum256(slices.Concat(sums...)), err
 }
 
-// hashGradient hashes the gradient of a batch and its loss. It runs each program once: blocks with an
-// equal one are left out.
+// hashGradient hashes the gradient and the loss of a batch. It runs each distinct program once, and skips the
+// blocks that repeat a program.
 func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 	b, err := t.session.start(in, t.key, true)
 	if err != nil {
 		return nil, err
 	}
+
 	h := sha256.New()
 	if t.session.task.name.HasGroups() {
 		var outputs []float32
 		outputs, err = b.readOutputs()
 		writeFloats(h, outputs)
 	}
+
 	for i := 0; err == nil && i < len(t.session.trainables.buckets); i++ {
 		_, err = b.Next(func(_ int, piece []float32) { writeFloats(h, piece) })
 	}
@@ -105,7 +108,7 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 	return h.Sum(nil), errors.Join(err, b.Close())
 }
 
-// perturb adds small numbers, so that no product in the gradient has a factor 0.
+// perturb adds small random numbers to the parameters, so that no zero weight hides a part of the gradient.
 func perturb(flat []float32, key rng.Key) {
 	parallel.Chunks(len(flat), 1<<16, func(from, to int) {
 		for i := from; i < to; i++ {
@@ -114,20 +117,24 @@ func perturb(flat []float32, key rng.Key) {
 	})
 }
 
-// input returns rows of different lengths. The first half of each has no loss,
-// and in a packed row is a segment of its own.
+// input returns a batch of random rows with different amounts of padding. The first half of each row has no
+// loss. With packing, each half is a segment.
 func (t testBatch) input(length int) shard.Batch {
 	key := t.key
 	rows := t.rows
 	n := rows * length
 	in := shard.Batch{Rows: rows, Len: length, Tokens: make([]int32, n), Labels: make([]int32, n), Mask: make([]int32, n)}
+
 	for i := range n {
 		row := i / length
 		at := i % length
 		in.Labels[i] = nn.IgnoreIndex
-		if at > 1 && at >= length-row%4 {
-			continue // padding
+
+		isPadding := at > 1 && at >= length-row%4
+		if isPadding {
+			continue
 		}
+
 		in.Mask[i] = 1
 		in.Tokens[i] = int32(key.Uint32(1<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
 		if at >= length/2 {
@@ -137,6 +144,7 @@ func (t testBatch) input(length int) shard.Batch {
 			in.Mask[i] = 2
 		}
 	}
+
 	if t.session.task.hasDecoder {
 		t.addDecoder(&in)
 		return in
@@ -153,9 +161,11 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 	key := t.key
 	target := t.target
 	in.TargetLen = target
+
 	for i := range in.Rows * target {
 		id := int32(key.Uint32(3<<32|uint64(i)) % uint32(t.session.model.config.Vocab))
-		in.DecoderTokens, in.Targets = append(in.DecoderTokens, id), append(in.Targets, id)
+		in.DecoderTokens = append(in.DecoderTokens, id)
+		in.Targets = append(in.Targets, id)
 		if i%target < target/2 {
 			in.Targets[i] = nn.IgnoreIndex
 		}
@@ -164,7 +174,8 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 
 // writeFloats hashes the bits of x, little-endian.
 func writeFloats(h hash.Hash, x []float32) {
-	for piece := range slices.Chunk(x, 1<<18) { // see checkpoint.NextDigest
+	// Hash in pieces, as checkpoint.NextDigest does.
+	for piece := range slices.Chunk(x, 1<<18) {
 		h.Write(floatbytes.Of(piece))
 	}
 }

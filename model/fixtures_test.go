@@ -38,7 +38,7 @@ type trainFacts struct {
 	LossAfter float64   `json:"loss_after"`
 }
 
-// openFixture opens testdata/cases/<name>; a name without a folder is in gpt2.
+// openFixture opens testdata/cases/<name>. A name without a directory refers to gpt2.
 func openFixture(t testing.TB, name string) fixture {
 	t.Helper()
 	if !strings.Contains(name, "/") {
@@ -55,6 +55,7 @@ func readFixture(t testing.TB, name string) fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := binary.LittleEndian.Uint64(data)
 	var header map[string]struct {
 		Offsets [2]int `json:"data_offsets"`
@@ -62,6 +63,7 @@ func readFixture(t testing.TB, name string) fixture {
 	if err := json.Unmarshal(data[8:8+n], &header); err != nil {
 		t.Fatal(err)
 	}
+
 	for key, h := range header {
 		raw := data[8+n:][h.Offsets[0]:h.Offsets[1]]
 		bits := make([]uint32, len(raw)/4)
@@ -70,6 +72,7 @@ func readFixture(t testing.TB, name string) fixture {
 		}
 		f.tensors[strings.Replace(key, ".adapters.demo.", ".adapters."+methods.AdapterName+".", 1)] = bits
 	}
+
 	facts, err := os.ReadFile(name + ".json")
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +80,9 @@ func readFixture(t testing.TB, name string) fixture {
 	if err := json.Unmarshal(facts, &f.facts); err != nil {
 		t.Fatal(err)
 	}
-	if !f.has("input/input_ids") { // all cases of a model share a batch
+
+	// A case without inputs uses the batch of the model's base case.
+	if !f.has("input/input_ids") {
 		maps.Copy(f.tensors, readFixture(t, filepath.Join(filepath.Dir(name), "base")).inputs())
 	}
 	return f
@@ -97,6 +102,7 @@ func (f fixture) floats(name string) []float32 {
 	if !f.has(name) {
 		f.t.Fatalf("the fixture has no tensor %s", name)
 	}
+
 	out := make([]float32, len(f.tensors[name]))
 	for i, w := range f.tensors[name] {
 		out[i] = math.Float32frombits(w)
@@ -114,14 +120,21 @@ func (f fixture) ints(name string) []int32 {
 
 // batch returns the case's batch of 3 rows.
 func (f fixture) batch() shard.Batch {
-	in := shard.Batch{Rows: 3, Len: len(f.tensors["input/input_ids"]) / 3, Tokens: f.ints("input/input_ids"),
-		Mask: f.ints("input/attention_mask")}
+	in := shard.Batch{
+		Rows:   3,
+		Len:    len(f.tensors["input/input_ids"]) / 3,
+		Tokens: f.ints("input/input_ids"),
+		Mask:   f.ints("input/attention_mask"),
+	}
 	for i, kind := range f.ints("input/token_type_ids") {
 		in.Mask[i] *= 1 + kind
 	}
+
 	switch labels := f.ints("input/labels"); {
 	case f.has("input/decoder_input_ids"):
-		in.Targets, in.DecoderTokens, in.TargetLen = labels, f.ints("input/decoder_input_ids"), len(labels)/in.Rows
+		in.Targets = labels
+		in.DecoderTokens = f.ints("input/decoder_input_ids")
+		in.TargetLen = len(labels) / in.Rows
 	case len(labels) == 0: // the case has only features
 	case len(labels) == in.Rows:
 		in.Targets = labels
@@ -175,7 +188,8 @@ func startTask(t testing.TB, m *Model, method nn.Method, task task) *Session {
 	return s
 }
 
-// sampled returns the values of got that a fixture has: all, or a sample and then the largest magnitude.
+// sampled returns the values of got that correspond to ref. A fixture stores either all values, or a sample
+// followed by the largest magnitude.
 func sampled(got, ref []float32) []float32 {
 	if len(got) == len(ref) {
 		return got

@@ -19,7 +19,7 @@ type bufferKey struct {
 	format precision.Format
 }
 
-// formatOf returns how a frozen parameter is stored on the device; half means bf16.
+// formatOf returns the format of a frozen parameter on the device. half says whether the job uses bf16.
 func (m *Model) formatOf(d nn.Decl, half bool) precision.Format {
 	switch quantized := precision.Quantized(m.options.Bits); {
 	case quantized != nil && d.InBlock && d.Key == "":
@@ -35,12 +35,16 @@ func (m *Model) formatOf(d nn.Decl, half bool) precision.Format {
 func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
-		return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}] != nil || d.Key != "" || d.PerToken
+		isOnDevice := m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}] != nil
+		isTrained := d.Key != ""
+		return isOnDevice || isTrained || d.PerToken
 	})
 	if m.canShare(half) {
 		missing, m.shareErr = m.viewFrozen(missing)
 	}
+
 	return m.read(missing, func(r reader) error {
 		for _, d := range missing {
 			if err := m.move(r, d, m.formatOf(d, half)); err != nil {
@@ -51,12 +55,13 @@ func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
 	})
 }
 
-// move moves one parameter, also to the devices of the replicas. m.mu is held.
+// move moves one parameter to the devices of the model and of its replicas. The caller must hold m.mu.
 func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 	stored, err := r.encoded(d, f)
 	if err != nil {
 		return err
 	}
+
 	all := append([]*Model{m}, m.replicas...)
 	return parallel.Each(len(all), len(all), func(i int) error {
 		if i > 0 {
@@ -67,27 +72,30 @@ func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 	})
 }
 
-// put moves an encoded parameter to the device, unless it is there. m.mu is held.
+// put moves an encoded parameter to the device, unless it is already there. The caller must hold m.mu.
 func (m *Model) put(d nn.Decl, f precision.Format, stored []any) (err error) {
 	key := bufferKey{name: d.Name, format: f}
 	if m.buffers[key] != nil {
 		return nil
 	}
+
 	buffers := make([]compute.Buffer, len(stored))
 	for i, shape := range f.Shapes(d.Shape) {
 		if buffers[i], err = m.toDevice(stored[i], shape); err != nil {
 			return fmt.Errorf("move %s to the device: %w", d.Name, oneLine{error: err})
 		}
 	}
+
 	m.buffers[key] = buffers
 	return nil
 }
 
-// encoded returns a base parameter in a format.
+// encoded reads a base parameter, and encodes it in format f.
 func (r reader) encoded(d nn.Decl, f precision.Format) ([]any, error) {
 	if r.model.options.NoValues {
 		return make([]any, len(f.Shapes(d.Shape))), nil
 	}
+
 	x := make([]float32, d.Size())
 	if err := r.value(d, x); err != nil {
 		return nil, err
@@ -95,7 +103,7 @@ func (r reader) encoded(d nn.Decl, f precision.Format) ([]any, error) {
 	return f.Encode(x), nil
 }
 
-// toDevice returns a buffer for weights, and may keep flat.
+// toDevice returns a device buffer with the weights in flat. It may retain flat.
 func (m *Model) toDevice(flat any, shape shapes.Shape) (compute.Buffer, error) {
 	if m.device != nil {
 		return m.device.Move(flat, shape), nil
@@ -107,6 +115,7 @@ func (m *Model) toDevice(flat any, shape shapes.Shape) (compute.Buffer, error) {
 func (m *Model) frozen(d nn.Decl, half bool) []compute.Buffer {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}]
 }
 
@@ -117,6 +126,7 @@ func ParamsIn(dir string, opts Options) ([]nn.Decl, error) {
 		return nil, err
 	}
 	defer m.compute.Finalize()
+
 	return m.params, nil
 }
 

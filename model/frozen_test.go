@@ -11,8 +11,8 @@ import (
 	"carillon/shard"
 )
 
-// No gradient of frozen parameters is computed: the program has no product, and no sum of
-// rows, in the shape of a frozen matrix. With method full, which needs them, it has.
+// No gradient of a frozen parameter is computed: no matmul or scatter in the program has the shape of a frozen
+// matrix. Method full serves as the control, because it needs such operations.
 func TestFrozenMatricesGetNoGradient(t *testing.T) {
 	for _, c := range []refCase{
 		lora("gpt2", "lora", on("c_attn")), prompt("gpt2"), prefix("gpt2"), bottleneck("gpt2", "seq_bn"), full("gpt2", "full"),
@@ -25,16 +25,18 @@ func TestFrozenMatricesGetNoGradient(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
+
 			matrices := matrixShapes(s.model.params)
 			if c.spec.Method == "full" {
-				if s.countProducts(t, matrices) == 0 {
+				if s.countMatmuls(t, matrices) == 0 {
 					t.Error("no gradient of a matrix is found in full tuning")
 				}
 				return
 			}
-			trained := matrixShapes(s.trainables.decls) // products of these shapes are needed
+
+			trained := matrixShapes(s.trainables.decls) // Gradients with these shapes are needed.
 			frozen := slices.DeleteFunc(matrices, func(m [2]int) bool { return slices.Contains(trained, m) })
-			if n := s.countProducts(t, frozen); n > 0 || len(frozen) < 6 {
+			if n := s.countMatmuls(t, frozen); n > 0 || len(frozen) < 6 {
 				t.Errorf("%d gradients of frozen matrices of %d shapes are computed", n, len(frozen))
 			}
 		})
@@ -51,9 +53,9 @@ func matrixShapes(decls []nn.Decl) (shapes [][2]int) {
 	return shapes
 }
 
-// countProducts counts the products and sums of rows with the given shapes in the
-// gradient's program. Activations have one axis more.
-func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
+// countMatmuls counts the matmuls and scatters with the given shapes in the gradient programs. Activations
+// never match, because they have a third axis.
+func (s *Session) countMatmuls(t *testing.T, shapes [][2]int) (n int) {
 	t.Helper()
 	seen := map[*Node]bool{}
 	var visit func(x *Node)
@@ -62,15 +64,18 @@ func (s *Session) countProducts(t *testing.T, shapes [][2]int) (n int) {
 			return
 		}
 		seen[x] = true
-		product := x.Type() == NodeTypeDotGeneral || x.Type() == NodeTypeScatterSum
-		if product && x.Rank() == 2 && slices.Contains(shapes, [2]int(x.Shape().Dimensions)) {
+
+		isMatmulOrScatter := x.Type() == NodeTypeDotGeneral || x.Type() == NodeTypeScatterSum
+		if isMatmulOrScatter && x.Rank() == 2 && slices.Contains(shapes, [2]int(x.Shape().Dimensions)) {
 			n++
 		}
 		for _, in := range x.Inputs() {
 			visit(in)
 		}
 	}
-	dryRun{s, s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7})}.eachProgram(func(p builtProgram) {
+
+	key := s.task.key(programKey{kind: gradients}, shard.Batch{Rows: 3, Len: 11, TargetLen: 7})
+	dryRun{session: s, key: key}.eachProgram(func(p builtProgram) {
 		for _, out := range p.outputs {
 			if p.gradient {
 				visit(out)

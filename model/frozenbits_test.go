@@ -1,7 +1,6 @@
 package model
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -19,22 +18,26 @@ import (
 	"carillon/nn"
 )
 
-// expandedCopy writes the model in dir with the values that it has in so many bits, as float32.
+// expandedCopy writes a float32 copy of the model in dir, with its weights quantized to bits and dequantized.
 func expandedCopy(t *testing.T, dir string, bits int) string {
 	t.Helper()
 	out := t.TempDir()
 	m, err := Load(backendtest.Go(t), dir, Options{})
 	check(t, err)
 	defer m.Close()
+
 	files, err := safetensors.OpenDir(dir)
 	check(t, err)
 	defer files.Close()
+
 	var tensors []safetensors.Tensor
 	for _, info := range files.Tensors() {
 		i := slices.IndexFunc(m.params, func(d nn.Decl) bool { return m.tensors[d.Name] == info.Name })
-		if i < 0 { // such as a vision tower's
+		if i < 0 {
+			// The model does not use this tensor, which may belong to a vision tower.
 			continue
 		}
+
 		x := make([]float32, info.Size())
 		check(t, files.Float32(info.Name, x))
 		if m.params[i].InBlock {
@@ -42,11 +45,15 @@ func expandedCopy(t *testing.T, dir string, bits int) string {
 		}
 		tensors = append(tensors, safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: x})
 	}
+
 	file, err := os.Create(filepath.Join(out, "model.safetensors"))
 	check(t, err)
+	check(t, safetensors.Write(file, safetensors.F32, tensors))
+	check(t, file.Close())
+
 	config, err := os.ReadFile(filepath.Join(dir, "config.json"))
-	check(t, errors.Join(err, safetensors.Write(file, safetensors.F32, tensors), file.Close(),
-		os.WriteFile(filepath.Join(out, "config.json"), config, 0o644)))
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(out, "config.json"), config, 0o644))
 	return out
 }
 
@@ -57,6 +64,7 @@ func gradientOn(t *testing.T, be *backend.Backend, dir string, bits int) ([]floa
 	check(t, err)
 	t.Cleanup(func() { check(t, m.Close()) })
 	s := startSession(t, m, loraOf(job.LoRA{R: 2, LoraAlpha: 4, UseDoRA: true, TargetModules: []string{methods.AllLinear}}))
+
 	key := rng.Key{1, 2}
 	grad := make([]float32, s.Size())
 	check(t, s.Upload(disturbed(s, key)))

@@ -19,18 +19,26 @@ const (
 // Generate continues each prompt, or answers it if the model has a decoder, until
 // StopToken or MaxNewTokens. It returns only the new tokens.
 func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, error) {
-	g := generation{session: s, config: c, rows: max(1, min(len(prompts), generateRows/c.Beams()))}
-	if err := g.check(prompts); err != nil || c.MaxNewTokens < 1 {
+	rows := max(1, min(len(prompts), generateRows/c.Beams()))
+	g := generation{session: s, config: c, rows: rows}
+	if err := g.check(prompts); err != nil {
 		return make([][]int32, len(prompts)), err
 	}
+	if c.MaxNewTokens < 1 {
+		return make([][]int32, len(prompts)), nil
+	}
+
 	longest := 0
 	for _, p := range prompts {
 		longest = max(longest, len(p))
 	}
-	g.length, g.slots = g.roundUp(longest), g.roundUp(longest+c.MaxNewTokens)
+
+	g.length = g.roundUp(longest)
+	g.slots = g.roundUp(longest + c.MaxNewTokens)
 	if s.task.hasDecoder {
 		g.slots = g.roundUp(c.MaxNewTokens)
 	}
+
 	var all [][]int32
 	for batch := range slices.Chunk(prompts, g.rows) {
 		texts, err := g.newTextBatch(batch).generate(g.newSearches(batch, len(all)))
@@ -42,23 +50,61 @@ func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, err
 	return all, nil
 }
 
-// generation is one call of Generate.
+// minDoubledLength is the shortest length that doubledLength pads to, in tokens.
+const minDoubledLength = 32
+
+// doubledLength returns the padded length for n tokens: the next power of two, but at most the context length.
+func (s *Session) doubledLength(n int) int {
+	length := minDoubledLength
+	for length < n {
+		length *= 2
+	}
+	return min(length, s.Context())
+}
+
+// GenerateOne returns the tokens that the model generates for a single prompt. Unlike Generate, it pads the
+// prompt to a power of two, and doubles the KV cache whenever the cache is full. A few programs therefore serve
+// all lengths, and a high MaxNewTokens does not slow down a short answer.
+func (s *Session) GenerateOne(prompt []int32, c decoding.Config) ([]int32, error) {
+	g := generation{session: s, config: c, rows: 1}
+	prompts := [][]int32{prompt}
+	if err := g.check(prompts); err != nil {
+		return nil, err
+	}
+	if c.MaxNewTokens < 1 {
+		return nil, nil
+	}
+
+	g.length = s.doubledLength(len(prompt))
+	g.slots = g.length
+	if s.task.hasDecoder {
+		g.slots = s.doubledLength(1)
+	}
+
+	texts, err := g.newTextBatch(prompts).generate(g.newSearches(prompts, 0))
+	if err != nil {
+		return nil, err
+	}
+	return texts[0], nil
+}
+
+// generation holds the settings and the batch shape of one call of Generate.
 type generation struct {
 	session *Session
 	config  decoding.Config
 	rows    int // prompts in a batch
-	length  int // of their rows, in tokens
-	slots   int // tokens that a new KV cache has room for
+	length  int // padded length of the prompts, in tokens
+	slots   int // capacity of a new KV cache, in tokens
 }
 
 // PromptError says what is wrong with one prompt of several.
 type PromptError struct {
-	Prompt  int // its number, from 0
+	Prompt  int // the index of the prompt
 	Reason  string
-	TooLong bool // a shorter prompt would do; the error is then ErrTooLong
+	TooLong bool // whether the prompt is too long; the error then matches ErrTooLong
 }
 
-// ErrTooLong is in the chain of the error for a text that has more tokens than a model takes.
+// ErrTooLong matches the error for a text that has more tokens than the model accepts.
 var ErrTooLong = errors.New("too long")
 
 // Is implements errors.Is.
@@ -66,14 +112,14 @@ func (e *PromptError) Is(target error) bool { return e.TooLong && target == ErrT
 
 func (e *PromptError) Error() string { return fmt.Sprintf("prompt %d %s", e.Prompt, e.Reason) }
 
-// check rejects prompts that the session cannot continue, before it runs
-// anything.
+// check rejects invalid settings, and prompts that the session cannot continue.
 func (g generation) check(prompts [][]int32) error {
 	s := g.session
 	c := g.config
 	if err := c.Check(); err != nil {
 		return err
 	}
+
 	if !s.task.name.Generates() {
 		return fmt.Errorf("the model's task is %v: it does not generate text", s.task)
 	}
@@ -85,16 +131,18 @@ func (g generation) check(prompts [][]int32) error {
 			return fmt.Errorf("decoder_start_token_id (or else pad_token_id): %w", err)
 		}
 	}
+
 	for i, prompt := range prompts {
 		if len(prompt) == 0 {
 			return &PromptError{Prompt: i, Reason: "is empty"}
 		}
+
 		n := len(prompt) + max(c.MaxNewTokens, 0)
-		context := s.Context()
 		if s.task.hasDecoder {
 			n = max(len(prompt), c.MaxNewTokens)
 		}
-		if n > context {
+
+		if context := s.Context(); n > context {
 			reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d",
 				len(prompt), c.MaxNewTokens, context)
 			return &PromptError{Prompt: i, Reason: reason, TooLong: true}
@@ -105,7 +153,8 @@ func (g generation) check(prompts [][]int32) error {
 
 // roundUp returns the padded length of rows for n tokens.
 func (g generation) roundUp(n int) int {
-	return min(job.PaddedLength((n+generateStep-1)/generateStep*generateStep), g.session.Context())
+	multiple := (n + generateStep - 1) / generateStep * generateStep
+	return min(job.PaddedLength(multiple), g.session.Context())
 }
 
 // newSearches returns a search for each prompt. first is the index of the first prompt.

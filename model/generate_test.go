@@ -2,6 +2,7 @@ package model
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -23,10 +24,12 @@ func openRuns(t *testing.T, name string) []run {
 	if !strings.Contains(name, "/") {
 		name = "gpt2/" + name
 	}
+
 	data, err := os.ReadFile("testdata/cases/" + name + ".json")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var file struct{ Runs []run }
 	if err := json.Unmarshal(data, &file); err != nil {
 		t.Fatal(err)
@@ -50,6 +53,7 @@ func TestGreedyTextEqualsTransformers(t *testing.T) {
 				if be.Kind() != backend.Go && !c.xla && os.Getenv(allOnXLA) == "" {
 					t.Skip("another case of the family is on XLA")
 				}
+
 				s := c.start(t, openModel(t, be, c.model), openFixture(t, c.model+"/"+c.name))
 				runs := "generate-" + c.name
 				if c.name == "base" {
@@ -70,14 +74,17 @@ func checkRuns(t *testing.T, s *Session, runs []run) {
 		prompts = append(prompts, r.Input)
 		want = append(want, r.Output)
 	}
+
 	got, err := s.GenerateGreedy(prompts, 12, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range want {
 		if !slices.Equal(got[i], want[i]) {
 			t.Errorf("prompt %d in a batch: %v, want %v", i, got[i], want[i])
 		}
+
 		if s.model.compute.Name() != "go" {
 			continue
 		}
@@ -92,25 +99,29 @@ func TestGenerateStops(t *testing.T) {
 	s := startSession(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{})
 	prompt := openRuns(t, "generate")[0].Input
 	many := slices.Repeat([][]int32{prompt}, 2*generateRows+1) // more than one batch
-	got, err := s.GenerateGreedy(many, 12, 43)                 // 38 236 236 236 236 42 243 64 83 83 120 38
+
+	// The greedy tokens are 38 236 236 236 236 42 243 64 83 83 120 38.
+	got, err := s.GenerateGreedy(many, 12, 43)
 	if err != nil || len(got) != len(many) {
 		t.Fatalf("%d texts, want %d, %v", len(got), len(many), err)
 	}
+
 	for stop, want := range map[int32]int{83: 8, 38: 0, -1: 12} {
 		got, err := s.GenerateGreedy(many[:1], 12, stop)
 		if err != nil || len(got[0]) != want {
 			t.Errorf("until %d: %v, want %d tokens, %v", stop, got, want, err)
 		}
 	}
-	if _, err := s.GenerateGreedy([][]int32{prompt}, 59, -1); err == nil {
-		t.Error("a text longer than the context was generated")
+
+	if _, err := s.GenerateGreedy([][]int32{prompt}, 59, -1); !errors.Is(err, ErrTooLong) {
+		t.Errorf("a text longer than the context: error %v", err)
 	}
-	if _, err := s.GenerateGreedy([][]int32{{}}, 1, -1); err == nil {
-		t.Error("an empty prompt was continued")
+	if _, err := s.GenerateGreedy([][]int32{{}}, 1, -1); !errorMatches(err, "is empty") {
+		t.Errorf("an empty prompt: error %v", err)
 	}
 }
 
-// GenerateGreedy is Generate with the most probable token each time.
+// GenerateGreedy calls Generate with greedy decoding.
 func (s *Session) GenerateGreedy(prompts [][]int32, maxNew int, stop int32) ([][]int32, error) {
 	return s.Generate(prompts, decoding.Config{MaxNewTokens: maxNew, StopToken: stop})
 }

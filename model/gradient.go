@@ -14,20 +14,24 @@ import (
 	"carillon/shard"
 )
 
-// Gradient returns the loss of a batch, summed over its tokens with a label (of a
-// classifier, over its rows), and fills grad (Size numbers) with the gradient of that
-// sum and of the recipe's loss terms. dropout is the random key of the batch's dropout; the zero key turns dropout off.
+// Gradient returns the loss of a batch, summed over its labeled tokens (for a classifier, over its rows). It
+// fills grad, which must have Size elements, with the gradient of that loss and of the recipe's loss terms.
+// dropout is the random key for dropout. The zero key turns dropout off.
 func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (loss float32, err error) {
 	if len(grad) != s.trainables.size {
 		return 0, fmt.Errorf("the gradient vector has %d elements, expected %d", len(grad), s.trainables.size)
 	}
+
 	b, err := s.Start(in, dropout)
 	if err != nil {
 		return 0, err
 	}
+
 	clear(grad)
-	for i := len(s.trainables.buckets) - 1; err == nil && i >= 0; i-- {
-		loss, err = b.Next(addInto(grad[s.trainables.buckets[i].from:]))
+	for _, bucket := range slices.Backward(s.trainables.buckets) {
+		if loss, err = b.Next(addInto(grad[bucket.from:])); err != nil {
+			break
+		}
 	}
 	return loss, errors.Join(err, b.Close())
 }
@@ -38,7 +42,7 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 	return s.LossYielding(in, nil)
 }
 
-// LossYielding is Loss with a yield function as in decoding.Config.
+// LossYielding works like Loss, but calls yield before each block (see decoding.Config.Yield).
 func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32, err error) {
 	b, err := s.openTask(in, rng.Key{}, false)
 	if err != nil {
@@ -55,15 +59,15 @@ func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32
 	return b.loss, errors.Join(err, b.Close())
 }
 
-// Evaluate returns the loss of a batch as Loss does, up to rounding. It compiles
-// programs that keep nothing for a gradient. For a classifier it also returns the head's outputs
-// [Rows, classes], for token_cls [Rows, Len, classes], for a regression [Rows, 1]; Labels and Targets
-// may be nil then, and the loss is 0.
+// Evaluate returns the same loss as Loss, up to rounding, but uses programs that save no activations.
+//
+// It also returns the outputs of the head: [Rows, classes] for a classifier, [Rows, Len, classes] for token_cls,
+// and [Rows, 1] for a regression. For these tasks Labels and Targets may be nil, which gives a loss of 0.
 func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err error) {
 	return s.EvaluateYielding(in, nil)
 }
 
-// EvaluateYielding is Evaluate with a yield function as in decoding.Config.
+// EvaluateYielding works like Evaluate, but calls yield before each block (see decoding.Config.Yield).
 func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
 		r.yield = yield
@@ -71,17 +75,22 @@ func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss flo
 		if err != nil {
 			return err
 		}
-		return r.eachPart(x, func() error {
+
+		return r.eachChunk(x, func() error {
 			buffers, err := r.last(x)
 			if err != nil {
 				return err
 			}
-			part, err := scalar(buffers[0])
-			loss += part
-			if err != nil || s.task.outputs == 0 {
+
+			chunkLoss, err := scalar(buffers[0])
+			if err != nil {
 				return err
 			}
-			outputs, err = backend.Download[float32](buffers[1])
+			loss += chunkLoss
+
+			if s.task.outputs > 0 {
+				outputs, err = backend.Download[float32](buffers[1])
+			}
 			return err
 		})
 	})
@@ -102,8 +111,8 @@ func scalar(b compute.Buffer) (float32, error) {
 	return x[0], err
 }
 
-// Logits returns the logits [Rows, Len, vocabulary] at all positions, of the decoder if
-// there is one. Labels and a decoder's Targets may be nil.
+// Logits returns the logits [Rows, Len, vocabulary] at all positions. For an encoder-decoder model, these are
+// the decoder's positions. Labels and Targets may be nil.
 func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v: it has no next token", s.task)
@@ -111,7 +120,49 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	return s.firstOutput(programKey{kind: allLogits}, in, nil)
 }
 
-// firstOutput runs the model on a batch, and returns what it computes first.
+// EachLogits calls use with the logits [vocabulary] after each token of a text, in order. use must not retain
+// the logits. The model must be decoder-only. yield works like decoding.Config.Yield, and may be nil.
+func (s *Session) EachLogits(text []int32, yield func() error, use func(position int, logits []float32)) error {
+	if !s.task.name.Generates() || s.task.hasDecoder {
+		return errors.New("only a model without an encoder predicts the tokens of a prompt")
+	}
+
+	in := shard.PadInputs([]shard.Example{{Tokens: text}}, 1, max(len(text), s.doubledLength(len(text))))
+	var states []float32
+	err := s.runBatch(programKey{kind: lastStates}, in, make([]uint32, 1), func(r *pass) (err error) {
+		r.yield = yield
+		states, err = r.numbers()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	width := s.model.config.Width
+	vocab := s.model.config.Vocab
+
+	// Skip the method's virtual tokens.
+	states = states[len(states)-in.Len*width:]
+
+	for at := 0; at < len(text); at += driftTokens {
+		logits, err := s.runHead(headLogits, states[at*width:], nil, nil)
+		if err != nil {
+			return err
+		}
+
+		for i := range min(driftTokens, len(text)-at) {
+			use(at+i, logits[i*vocab:][:vocab])
+		}
+		if yield != nil {
+			if err := yield(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// firstOutput runs the model on a batch, and returns the first output of the last unit.
 func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) (out []float32, err error) {
 	err = s.runBatch(k, in, make([]uint32, in.Rows), func(r *pass) error {
 		r.yield = yield
@@ -131,15 +182,17 @@ func (t task) key(key programKey, in shard.Batch) programKey {
 	return key
 }
 
-// runBatch checks a batch, and lets use run the model on it. extra are the dropout's inputs or the
-// positions of the logits, see runNodes.
+// runBatch checks a batch, opens a pass for it, and calls use with the pass. extra holds the dropout input or
+// the positions of the wanted logits (see runNodes).
 func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
+
 	s.limitPrograms()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	r, err := s.startBatch(s.task.key(k, in), in, extra)
 	if err != nil {
 		return err
@@ -147,35 +200,55 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use fun
 	return errors.Join(use(r), r.close())
 }
 
-// startBatch moves a batch to the device. s.mu is held for reading until the run is closed.
+// startBatch opens a pass, and moves a batch to the device. The caller must hold s.mu for reading until the
+// pass is closed.
 func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*pass, error) {
 	r := s.newPass(key)
-	r.tokens = slices.Clone(in.Tokens) // the caller may reuse the batch before the backward pass
-	err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra)))
-	if err == nil {
-		err = r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len))
-	}
-	if err == nil && s.task.head().labelSets {
-		n := s.task.outputs
-		err = r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n))
-	}
-	if err == nil && key.target > 0 {
-		decoder := slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
-		err = r.upload(decoder, shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen))
-	}
-	shape := s.rowOutputsShape(key)
-	if err == nil && key.kind == gradients && s.task.name.HasGroups() {
-		err = r.upload(slices.Repeat([]float32{1}, shape.Size()), shape) // until SetWeights
-	}
-	if err != nil {
+
+	// The caller may reuse the batch before the backward pass.
+	r.tokens = slices.Clone(in.Tokens)
+
+	if err := r.uploadBatch(in, extra); err != nil {
 		return nil, errors.Join(err, r.close())
 	}
 	return r, nil
 }
 
-// HiddenStates returns the inputs of a language model's head for a batch, [Rows, Len, d],
-// or of the decoder's rows [Rows, TargetLen, d]. Labels and a decoder's Targets may be
-// nil. The same batch gives the same bits.
+// uploadBatch uploads the inputs of a batch, in the order in which runNodes declares them.
+func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
+	s := r.session
+	if err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra))); err != nil {
+		return err
+	}
+	if err := r.upload(s.task.batch(in), shapes.Make(dtypes.Int32, 4, in.Rows, in.Len)); err != nil {
+		return err
+	}
+
+	if s.task.head().labelSets {
+		n := s.task.outputs
+		if err := r.upload(targetsOrNone(in, in.Rows*n), shapes.Make(dtypes.Int32, in.Rows, n)); err != nil {
+			return err
+		}
+	}
+
+	if r.key.target > 0 {
+		decoder := slices.Concat(in.DecoderTokens, targetsOrNone(in, len(in.DecoderTokens)))
+		if err := r.upload(decoder, shapes.Make(dtypes.Int32, 2, in.Rows, in.TargetLen)); err != nil {
+			return err
+		}
+	}
+
+	if r.key.kind == gradients && s.task.name.HasGroups() {
+		// All weights are 1 until SetWeights replaces them.
+		shape := s.rowOutputsShape(r.key)
+		return r.upload(slices.Repeat([]float32{1}, shape.Size()), shape)
+	}
+	return nil
+}
+
+// HiddenStates returns the inputs of a language model's head for a batch. Their shape is [Rows, Len, d], or
+// [Rows, TargetLen, d] for an encoder-decoder model. Labels and Targets may be nil. The same batch always gives
+// the same bits.
 func (s *Session) HiddenStates(in shard.Batch) ([]float32, error) {
 	if s.task.outputs > 0 {
 		return nil, fmt.Errorf("the model's task is %v; only language models have hidden states for their head", s.task)

@@ -25,7 +25,7 @@ var TokenizerFiles = []string{
 // Files lists the files of a model directory that a job depends on, sorted by name. Weights
 // that nothing reads are left out, because only some copies of a model have them.
 func Files(dir string, opts Options) ([]string, error) {
-	names := append(slices.Clone(TokenizerFiles), "config.json") // and what else results or exports depend on
+	names := append(slices.Clone(TokenizerFiles), "config.json")
 	if !opts.ReinitWeights {
 		weights, err := safetensors.Files(filepath.Join(dir, safetensors.IndexFile))
 		if err != nil {
@@ -33,9 +33,12 @@ func Files(dir string, opts Options) ([]string, error) {
 		}
 		names = append(names, weights...)
 	}
-	modules, _ := sentence.Read(dir) // whoever runs them reports an error
+
+	// An error is reported when the modules are used.
+	modules, _ := sentence.Read(dir)
 	names = append(names, modules.DenseFiles()...)
 	slices.Sort(names)
+
 	missing := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return errors.Is(err, fs.ErrNotExist)
@@ -51,6 +54,7 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 	if err != nil {
 		return sum, err
 	}
+
 	var lines strings.Builder
 	for _, name := range names {
 		h, err := HashFile(filepath.Join(dir, name))
@@ -59,6 +63,7 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 		}
 		fmt.Fprintf(&lines, "%s %x\n", name, h)
 	}
+
 	if opts.ReinitWeights {
 		fmt.Fprintf(&lines, "random weights, seed %d\n", opts.Seed)
 	}
@@ -72,6 +77,7 @@ func HashFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	h := sha256.New()
 	if _, err := io.Copy(h, f); err != nil {
 		return nil, fmt.Errorf("read %s: %w", path, err)
@@ -79,13 +85,14 @@ func HashFile(path string) ([]byte, error) {
 	return h.Sum(nil), nil
 }
 
-// ParametersIn returns how many numbers the weights of the full model in dir have; 0 if there is no such model.
+// ParametersIn returns the number of parameters in the weight files in dir, or 0 if it cannot open them.
 func ParametersIn(dir string) (n int) {
 	weights, err := safetensors.OpenDir(dir)
 	if err != nil {
 		return 0
 	}
 	defer weights.Close()
+
 	for _, t := range weights.Tensors() {
 		n += t.Size()
 	}

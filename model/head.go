@@ -18,31 +18,32 @@ import (
 // head is the part of a session that depends on its task's tasks.Output: which targets a batch has, how they reach the
 // graph, and what the model outputs for them.
 type head struct {
-	// check rejects a batch whose labels or targets have no loss. vocab is the size of the model's vocabulary.
+	// check rejects a batch with invalid labels or targets. vocab is the size of the model's vocabulary.
 	check func(t task, in shard.Batch, vocab int) error
 
 	// rowTarget returns a row's only target as the graph reads it. It is nil if a row does not have exactly one.
 	rowTarget func(t task, target int32) int32
-	// labelSets says that the targets are an input of their own, inputs.labelSets.
+	// labelSets says that the targets are passed as a separate input, inputs.labelSets.
 	labelSets bool
 
-	// outputs returns what the loss is computed from (see objectives.Inputs).
+	// outputs returns the outputs and targets that the loss is computed from (see objectives.Inputs).
 	outputs func(t task, h headInputs) (outputs, targets *Node)
 	// predicted returns the token that a language model must predict at each position of its last hidden states, int32 [B, T].
 	// It is nil for other heads.
 	predicted func(s nn.Sequence, in inputs) *Node
 
-	// randomTargets gives a fingerprint's batch valid targets. It is nil if the tokens serve as labels, or if there are none.
+	// randomTargets sets valid random targets in a test batch. It is nil if the tokens serve as labels, or if the
+	// task has no targets.
 	randomTargets func(t task, in *shard.Batch, key rng.Key)
 }
 
-// headInputs are what a head's graph is built from.
+// headInputs holds the arguments for building a head's graph.
 type headInputs struct {
 	arch     families.Architecture
 	params   nn.Params
 	batch    inputs
-	states   *Node       // the last hidden states [B, T, d], with those of virtual tokens
-	sequence nn.Sequence // as the method has changed it
+	states   *Node       // the last hidden states [B, T, d], including virtual tokens
+	sequence nn.Sequence // the input sequence after the method has changed it
 }
 
 // head returns the head for the task's output.
@@ -100,7 +101,8 @@ func (t task) head() head {
 		}
 	}
 
-	return head{} // taskOf rejects an unknown task
+	// taskOf has rejected unknown tasks.
+	return head{}
 }
 
 // checkTokens rejects labels outside the vocabulary, and packed rows whose segments are out of order.
@@ -111,18 +113,20 @@ func (t task) checkTokens(in shard.Batch, vocab int) error {
 // checkDecoder checks the decoder's inputs and targets.
 func (task) checkDecoder(in shard.Batch, vocab int) error {
 	n := in.Rows * in.TargetLen
-	if len(in.DecoderTokens) != n || in.Targets != nil && len(in.Targets) != n {
+	targetsFit := in.Targets == nil || len(in.Targets) == n
+	if len(in.DecoderTokens) != n || !targetsFit {
 		return fmt.Errorf("a batch of %d x %d targets has %d decoder tokens and %d targets",
 			in.Rows, in.TargetLen, len(in.DecoderTokens), len(in.Targets))
 	}
+
 	return errors.Join(checkIDs(in.DecoderTokens, in.TargetLen, vocab), checkLabels(in.Targets, in.TargetLen, vocab))
 }
 
 // tokenLogits returns the logits [B, T, V] of a language model, and the tokens that they should predict.
 func (t task) tokenLogits(h headInputs) (outputs, targets *Node) {
 	targets = t.head().predicted(h.sequence, h.batch)
-	if h.batch.part != nil {
-		targets = h.batch.part.labels(targets)
+	if h.batch.chunk != nil {
+		targets = h.batch.chunk.labels(targets)
 	}
 
 	return h.arch.Logits(h.params, h.states), targets
@@ -188,7 +192,8 @@ func (task) checkNumbers(in shard.Batch, _ int) error {
 
 	for r, target := range in.Targets {
 		value := math.Float32frombits(uint32(target))
-		if target != nn.IgnoreIndex && value-value != 0 {
+		isFinite := value-value == 0
+		if target != nn.IgnoreIndex && !isFinite {
 			return fmt.Errorf("the target of row %d is %v; expected a finite number", r, value)
 		}
 	}
@@ -196,7 +201,7 @@ func (task) checkNumbers(in shard.Batch, _ int) error {
 	return nil
 }
 
-// standardized returns a row's number as the head is to predict it.
+// standardized standardizes a regression target. Argument and result hold the bits of a float32.
 func (t task) standardized(target int32) int32 {
 	if target == nn.IgnoreIndex {
 		return target
@@ -220,6 +225,7 @@ func (t task) checkLabelSets(in shard.Batch, _ int) error {
 	if in.Targets != nil && len(in.Targets) != in.Rows*t.outputs {
 		return fmt.Errorf("a batch of %d rows has %d targets for %d labels", in.Rows, len(in.Targets), t.outputs)
 	}
+
 	if i := indexOutside(in.Targets, 2); i >= 0 {
 		return fmt.Errorf("target %d of row %d is %d; expected 0, 1 or %d", i%t.outputs, i/t.outputs, in.Targets[i], nn.IgnoreIndex)
 	}

@@ -44,7 +44,7 @@ type publishedFile struct {
 
 var widths = map[string]int{"F32": 4, "BF16": 2, "I64": 8}
 
-// The test writes files of the checkpoints' full size with holes for the numbers. Every
+// The test writes sparse files that have the headers and sizes of published checkpoints. Every
 // tensor must be a parameter, a copy, or known to be unused.
 func TestPublishedCheckpointsMatchByNameAndShape(t *testing.T) {
 	testtool.Long(t)
@@ -52,6 +52,7 @@ func TestPublishedCheckpointsMatchByNameAndShape(t *testing.T) {
 	if err != nil || len(paths) != 13 {
 		t.Fatalf("%d headers of published files (%v), want 13", len(paths), err)
 	}
+
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".json"), func(t *testing.T) {
 			var h publishedFile
@@ -62,6 +63,7 @@ func TestPublishedCheckpointsMatchByNameAndShape(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			h.checkTensors(t, m)
 			for class := range h.Classes {
 				h.checkClass(t, m, class)
@@ -70,7 +72,7 @@ func TestPublishedCheckpointsMatchByNameAndShape(t *testing.T) {
 	}
 }
 
-// write writes the files, with holes for the numbers.
+// write writes the checkpoint as sparse files, and returns their directory.
 func (h publishedFile) write(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -83,11 +85,13 @@ func (h publishedFile) write(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
+
 	fileOf := map[string]string{}
 	for i, name := range h.Files {
 		header, size := h.header(i, fileOf)
 		put(name, header, size)
 	}
+
 	put("config.json", h.Config, 0)
 	if len(h.Files) > 1 {
 		index, err := json.Marshal(map[string]any{"metadata": map[string]any{}, "weight_map": fileOf})
@@ -109,20 +113,23 @@ func (h publishedFile) header(file int, fileOf map[string]string) (header []byte
 		}
 	}
 	slices.Sort(names)
+
 	shuffle := func() {
 		if h.Layout[file].Order == "random" { // neither by name nor by offset
 			rand.New(rand.NewSource(1)).Shuffle(len(names), func(a, b int) { names[a], names[b] = names[b], names[a] })
 		}
 	}
+
 	shuffle()
 	entries := map[string]string{}
 	for _, name := range names {
 		x := h.Tensors[name]
 		n := size + elements(x.Shape)*widths[x.DType]
-		shape, _ := json.Marshal(x.Shape) // numbers
+		shape, _ := json.Marshal(x.Shape) // Integers always marshal.
 		entries[name] = fmt.Sprintf(`%q:{"dtype":%q,"shape":%s,"data_offsets":[%d,%d]}`, name, x.DType, shape, size, n)
 		size = n
 	}
+
 	shuffle()
 	text := `{"__metadata__":{"format":"pt"}`
 	for _, name := range names {
@@ -143,6 +150,7 @@ func (h publishedFile) checkTensors(t *testing.T, m *Model) {
 		t.Fatal(err)
 	}
 	defer files.Close()
+
 	p, err := fileParamsOf(m.compute, m.arch)
 	if err != nil {
 		t.Fatal(err)
@@ -151,9 +159,11 @@ func (h publishedFile) checkTensors(t *testing.T, m *Model) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if n := len(found.tensors) + len(found.unused) + len(found.copies); n != h.Counts.Tensors || len(files.Tensors()) != n {
 		t.Errorf("%d tensors are accounted for, want %d", n, h.Counts.Tensors)
 	}
+
 	for name := range h.Tensors {
 		listed := slices.ContainsFunc(h.Ignore, func(i struct{ Names string }) bool {
 			return regexp.MustCompile(i.Names).MatchString(name)
@@ -182,12 +192,14 @@ func (h publishedFile) checkClass(t *testing.T, m *Model, class string) {
 	default:
 		return // unsupported: no head, another task, or an encoder of an encoder-decoder
 	}
+
 	o, err := outlineOf(m.compute, m.arch, noMethod{}, task)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	used := 0
-	missing := []string(nil)
+	var missing []string
 	for _, d := range o.decls {
 		if m.has(d.Name) {
 			used++
@@ -195,6 +207,7 @@ func (h publishedFile) checkClass(t *testing.T, m *Model, class string) {
 			missing = append(missing, d.Name)
 		}
 	}
+
 	if used != want.Used || !slices.Equal(missing, want.New) {
 		t.Errorf("%s: %d tensors are used and %v are new, want %d and %v", class, used, missing, want.Used, want.New)
 	}

@@ -11,10 +11,11 @@ import (
 	"carillon/nn"
 )
 
-// This file serves nn.Params.TokenRows: a frozen table stays in its mapped file, and a program gets the rows of its tokens.
+// This file implements nn.Params.TokenRows. A frozen embedding table stays in its memory-mapped file, and a
+// program receives only the rows for its tokens.
 
-// rowsShape returns the shape of a table's rows in a run. A generation step has one token a row.
-func rowsShape(key programKey, table nn.Decl) shapeOf {
+// rowsShape returns the shape of the table rows that a pass looks up. A generation step has one token per text.
+func rowsShape(key programKey, table nn.Decl) shapes.Shape {
 	return shapes.Make(dtypes.Float32, key.rows, max(key.len, 1), table.Shape[1])
 }
 
@@ -30,21 +31,27 @@ func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
 	m := r.session.model
 	width := table.Shape[1]
 	rows := make([]float32, len(r.tokens)*width)
+
 	for i, token := range r.tokens {
 		if err := m.readRow(table, int(token), rows[i*width:][:width]); err != nil {
 			return nil, err
 		}
 	}
+
 	return m.compute.BufferFromFlatData(0, rows, rowsShape(r.key, table))
 }
 
+// readRow reads one row of a table into dst. The first call opens the model's files.
 func (m *Model) readRow(table nn.Decl, row int, dst []float32) (err error) {
-	if m.options.ReinitWeights { // only measurements freeze random weights
+	if m.options.ReinitWeights {
+		// Only benchmarks freeze random weights.
 		table.Init(rng.NewKey(m.options.Seed, rng.ForInit, rng.HashName(table.Name)+uint64(row)), dst)
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.files == nil {
 		if m.files, err = safetensors.OpenDir(m.dir); err != nil {
 			return err

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -14,10 +13,12 @@ func (s *Session) checkShape(key programKey) error {
 	if err := s.model.checkShape(key.rows, key.len); err != nil {
 		return err
 	}
+
 	if n := s.Context(); key.len > n {
 		context := s.model.config.Context
 		return fmt.Errorf("rows of %d tokens and %d virtual tokens exceed the model's context of %d", key.len, context-n, context)
 	}
+
 	if !s.task.hasDecoder {
 		return nil
 	}
@@ -31,8 +32,8 @@ func (s *Session) checkShape(key programKey) error {
 // context less the method's virtual tokens.
 func (s *Session) Context() int { return s.model.config.Context - s.task.virtualTokens(s.method) }
 
-// virtualTokens returns how many positions of the context the method takes; none in a
-// model with a decoder.
+// virtualTokens returns how many positions of the context the method occupies. It returns 0 for an
+// encoder-decoder model.
 func (t task) virtualTokens(method nn.Method) int {
 	if m, ok := method.(nn.VirtualTokens); ok && !t.hasDecoder {
 		return m.NumVirtualTokens()
@@ -50,18 +51,24 @@ func (m *Model) checkShape(rows, length int) error {
 	return nil
 }
 
-// checkInput rejects batches on which an engine would crash, or clamp ids silently.
+// checkInput rejects batches that would crash the backend, or whose ids it would silently clamp.
 func (s *Session) checkInput(in shard.Batch) error {
 	if err := s.checkShape(s.task.key(programKey{kind: gradients}, in)); err != nil {
 		return err
 	}
+
 	n := in.Rows * in.Len
 	vocab := s.model.config.Vocab
-	if len(in.Tokens) != n || len(in.Mask) != n || in.Labels != nil && len(in.Labels) != n {
+	labelsFit := in.Labels == nil || len(in.Labels) == n
+	if len(in.Tokens) != n || len(in.Mask) != n || !labelsFit {
 		return fmt.Errorf("a batch of %d x %d has %d tokens, %d mask entries and %d labels",
 			in.Rows, in.Len, len(in.Tokens), len(in.Mask), len(in.Labels))
 	}
-	if err := cmp.Or(checkIDs(in.Tokens, in.Len, vocab), s.task.checkPadding(in)); err != nil {
+
+	if err := checkIDs(in.Tokens, in.Len, vocab); err != nil {
+		return err
+	}
+	if err := s.task.checkPadding(in); err != nil {
 		return err
 	}
 
@@ -87,7 +94,9 @@ func checkLabels(labels []int32, length, vocab int) error {
 
 // indexOutside returns the index of the first label that is neither nn.IgnoreIndex nor in [0, n), or -1.
 func indexOutside(labels []int32, n int) int {
-	return slices.IndexFunc(labels, func(label int32) bool { return label != nn.IgnoreIndex && (label < 0 || int(label) >= n) })
+	return slices.IndexFunc(labels, func(label int32) bool {
+		return label != nn.IgnoreIndex && (label < 0 || int(label) >= n)
+	})
 }
 
 // checkSegments rejects packed rows whose segments are not numbered in order.
@@ -95,10 +104,12 @@ func (t task) checkSegments(in shard.Batch) error {
 	if !t.packed {
 		return nil
 	}
+
 	for r := range in.Rows {
 		last := int32(0)
 		for _, segment := range in.Mask[r*in.Len:][:in.Len] {
-			if segment != 0 && segment < last || segment < 0 {
+			isPadding := segment == 0
+			if !isPadding && segment < last {
 				return fmt.Errorf("segment %d comes after segment %d in row %d", segment, last, r)
 			}
 			last = max(last, segment)
@@ -107,15 +118,17 @@ func (t task) checkSegments(in shard.Batch) error {
 	return nil
 }
 
-// batch returns a program's first input: tokens, labels, mask and positions, one after
-// the other. A classifier's target is the first label of its row.
+// batch returns a program's "batch" input, which concatenates tokens, labels, mask and positions. A
+// classifier's target is stored as the first label of its row.
 func (t task) batch(in shard.Batch) []int32 {
 	n := in.Rows * in.Len
 	all := make([]int32, 4*n)
 	copy(all, in.Tokens)
+
 	labels := all[n : 2*n]
 	mask := all[2*n : 3*n]
 	positions := all[3*n:]
+
 	t.fillLabels(labels, in)
 	for from := 0; from < n; from += in.Len {
 		to := from + in.Len
@@ -124,7 +137,7 @@ func (t task) batch(in shard.Batch) []int32 {
 	return all
 }
 
-// targetsOrNone returns the batch's targets, or n without a loss if it has none.
+// targetsOrNone returns the batch's targets. If the batch has none, it returns n times nn.IgnoreIndex.
 func targetsOrNone(in shard.Batch, n int) []int32 {
 	if in.Targets == nil {
 		return slices.Repeat([]int32{nn.IgnoreIndex}, n)
@@ -134,7 +147,8 @@ func targetsOrNone(in shard.Batch, n int) []int32 {
 
 // fillLabels fills in the label of each token, or the target of each row.
 func (t task) fillLabels(labels []int32, in shard.Batch) {
-	if !t.name.PerText() && copy(labels, in.Labels) > 0 {
+	if !t.name.PerText() && len(in.Labels) > 0 {
+		copy(labels, in.Labels)
 		return
 	}
 
@@ -149,10 +163,9 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 	}
 }
 
-// fillPositions fills in the positions of a row's tokens: the number of tokens before
-// each, as Hugging Face counts from the mask, in a packed row within its segment. Padding
-// has the position of the token before it. The first token of a segment has no loss:
-// nothing before it predicts it.
+// fillPositions fills in the mask and the position ids of a row. As in transformers, a token's position is the
+// number of unmasked tokens before it, and padding repeats the previous position. In a packed row, the positions
+// restart with each segment, and the first token of a segment has no loss, because no token predicts it.
 func (t task) fillPositions(segments, labels, mask, positions []int32) {
 	seen := int32(0)
 	for i, segment := range segments {
@@ -160,6 +173,7 @@ func (t task) fillPositions(segments, labels, mask, positions []int32) {
 			seen = 0
 			labels[i] = nn.IgnoreIndex
 		}
+
 		if segment != 0 {
 			seen++
 			mask[i] = 1

@@ -18,34 +18,38 @@ import (
 	"carillon/nn"
 )
 
-// Facts describe a base model and a method; no program runs to find them.
+// Facts describes a base model and a method. The facts are found without running the model.
 type Facts struct {
 	Config
 	Hash          [sha256.Size]byte // the base hash
-	Trainables    []Param           // trained by the method, in flat order
-	TrainableSize int               // elements of Trainables
-	Total         int               // elements of all parameters, trained or not, with those that method and head add
-	TotalBytes    int64             // their size without bf16, as in an evaluation
+	Trainables    []Param           // the tensors that the method trains, in flat order
+	TrainableSize int               // the number of trainable parameters
+	Total         int               // the number of all parameters, including those that the method and the head add
+	TotalBytes    int64             // the size of all parameters without bf16, as in an evaluation
 	VirtualTokens int               // positions of the context that the method takes
-	Memory        Memory            // needed for a gradient
-	CouldFlash    bool              // the model and the recipe allow flash attention
-	HeadNote      string            // for the user: what happens to the base model's head; "" if it has none, or a language model's
-	NewPooler     bool              // the task needs a pooler that the base model's files lack; see NewPooler
+	Memory        Memory            // the memory that a gradient needs
+	CouldFlash    bool              // whether the model and the recipe allow flash attention
+	HeadNote      string            // a message about what happens to the base model's task head, or ""
+	NewPooler     bool              // whether the task needs a pooler that the base model's files lack; see NewPooler
 }
 
-// KindOf returns what the model in dir can do. How data is read depends on it. A model that is not supported is an error.
+// KindOf returns the kind of the model in dir, which determines how data is read. It returns an error if the
+// model is not supported.
 func KindOf(dir string) (tasks.Base, error) {
 	arch, err := architectureIn(dir)
 	if err != nil {
 		return 0, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
+
 	if _, is := arch.(families.EncoderDecoder); is {
 		return tasks.EncoderDecoder, nil
 	}
 	if !arch.Describe().Causal {
 		return tasks.Encoder, nil
 	}
-	if tok, err := OpenTokenizer(dir); err == nil && tok.ChatTemplate() != "" { // whoever tokenizes reports an error
+
+	// A broken tokenizer is reported when the data is tokenized.
+	if tok, err := OpenTokenizer(dir); err == nil && tok.ChatTemplate() != "" {
 		return tasks.ChatModel, nil
 	}
 	return tasks.Decoder, nil
@@ -59,24 +63,30 @@ func CheckConfig(config []byte) error {
 	return nil
 }
 
-// architectureIn returns the architecture of the model in dir, or nil and why it is not supported.
+// architectureIn returns the architecture of the model in dir. After an error the architecture is nil.
 func architectureIn(dir string) (families.Architecture, error) {
 	_, arch, err := ReadArchitecture(dir)
 	return arch, err
 }
 
-// ReadArchitecture is families.Parse for a directory, whose weights may untie the head.
+// ReadArchitecture parses the config.json in dir. If the configuration ties the head to the embeddings, but the
+// weights contain a different head, it unties them where the family allows that.
 func ReadArchitecture(dir string) (modelType string, arch families.Architecture, err error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
 		return "", nil, err
 	}
+
 	if modelType, arch, err = families.Parse(data); err != nil {
 		return "", nil, configError(err)
 	}
-	if t := arch.Describe(); !t.Tied || !t.MayUntie || !hasOwnHead(dir, t) {
+
+	traits := arch.Describe()
+	mustUntie := traits.Tied && traits.MayUntie && hasOwnHead(dir, traits)
+	if !mustUntie {
 		return modelType, arch, nil
 	}
+
 	config := nn.FieldsOf(json.RawMessage(data))
 	config["tie_word_embeddings"] = json.RawMessage("false")
 	return families.Parse(config.JSON())
@@ -91,7 +101,7 @@ func ReadTraits(dir string) (nn.Traits, error) {
 	return arch.Describe(), nil
 }
 
-// Traits returns the traits of the model in dir; the zero value if its config.json is of an unknown type.
+// Traits returns the traits of the model in dir, or the zero value if the model is unreadable or not supported.
 func Traits(dir string) nn.Traits {
 	t, _ := ReadTraits(dir)
 	return t
@@ -143,20 +153,20 @@ func KeepsHead(settings Settings) bool {
 	if arch == nil {
 		return false
 	}
-	t, _ := taskOf(settings, arch) // Inspect reports the error
+
+	t, _ := taskOf(settings, arch) // Inspect reports the error.
 	return t.baseHead == keptHead || t.baseHead == widenedHead
 }
 
-// HeadHasBias reports whether the head that the model in dir has for a task adds a bias. In transformers the heads of
-// encoders do, and those of decoders only if they classify tokens.
+// HeadHasBias reports whether the model in dir has a bias in its head for a task. In transformers, the heads of
+// encoders have one. The heads of decoders have one only for token classification.
 func HeadHasBias(dir string, task tasks.Task) bool {
 	arch, _ := architectureIn(dir)
 	return arch != nil && (arch.Describe().ScoreBias || !task.PerText())
 }
 
-// Inspect reads the facts of a job's base model and its method, if it has one, and checks that the
-// tensors fit the configuration. It hashes the weights, but does not check them for NaN: Load's
-// sessions do.
+// Inspect returns the facts of a job's base model and method, and checks that the tensors fit the configuration.
+// The method may be empty. Inspect hashes the weights, but only a session checks them for NaN.
 func Inspect(settings Settings) (Facts, error) {
 	f, err := inspect(settings, "")
 	if err == nil {
@@ -168,13 +178,13 @@ func Inspect(settings Settings) (Facts, error) {
 	return f, nil
 }
 
-// MemoryOn returns Facts.Memory for a kind of backend, and an error if that cannot train the job.
+// MemoryOn returns Facts.Memory for a kind of backend. It returns an error if that backend cannot train the job.
 func MemoryOn(kind string, settings Settings) (Memory, error) {
 	f, err := inspect(settings, kind)
 	return f.Memory, err
 }
 
-// inspect is Inspect without the hash, for a kind of backend or, with "", any.
+// inspect returns all facts except the hash. kind is the kind of backend, or "" if none has been chosen.
 func inspect(settings Settings, kind string) (f Facts, err error) {
 	var memory Memory
 	f, err = inspectWith(settings, kind, func(s *Session) (err error) {
@@ -185,14 +195,15 @@ func inspect(settings Settings, kind string) (f Facts, err error) {
 	return f, err
 }
 
-// inspectWith finds all facts but the hash and the memory. If the job has a method, look gets its session, which builds
-// graphs and runs none.
+// inspectWith returns all facts except the hash and the memory. If the job has a method, it calls look with a
+// session that can build graphs but not run them.
 func inspectWith(settings Settings, kind string, look func(*Session) error) (f Facts, err error) {
 	m, err := openForGraphs(settings.BaseModel, settings.Options())
 	if err != nil {
 		return f, err
 	}
 	defer m.compute.Finalize()
+
 	f.Config = m.config
 	m.backendKind = kind
 	if settings.Method != "" {
@@ -201,12 +212,13 @@ func inspectWith(settings Settings, kind string, look func(*Session) error) (f F
 	return f, err
 }
 
-// openForGraphs opens a model that builds graphs and runs none. The caller finalizes its compute.
+// openForGraphs opens a model that can build graphs but not run them. The caller must finalize m.compute.
 func openForGraphs(dir string, opts Options) (*Model, error) {
 	be, err := backend.ForGraphs()
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := open(be, dir, opts)
 	if err != nil {
 		be.Finalize()
@@ -220,6 +232,7 @@ func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) 
 	if err != nil {
 		return err
 	}
+
 	task, err := m.taskFor(settings)
 	if err != nil {
 		return err
@@ -227,18 +240,22 @@ func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) 
 	if err := m.checkClass(settings); err != nil {
 		return err
 	}
+
 	f.VirtualTokens = task.virtualTokens(method)
 	o, err := m.outline(method, task)
 	if err != nil {
 		return err
 	}
+
 	f.HeadNote = task.headNote(m.arch, job.MethodNamed(settings.Method))
 	f.NewPooler = m.missingPooler(o.decls) != nil
 	f.CouldFlash = o.params.FlashObstacle() == ""
+
 	s := m.newSession(method, task, o)
 	if err := s.addTerms(settings); err != nil {
 		return err
 	}
+
 	f.Trainables = s.trainables.params
 	f.TrainableSize = s.trainables.size
 	for _, d := range o.decls {
@@ -247,26 +264,31 @@ func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) 
 			f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
 		}
 	}
+
 	return look(s)
 }
 
-// OpenTokenizerFor is OpenTokenizer, and checks that a model knows all its tokens.
+// OpenTokenizerFor opens the tokenizer in dir, and checks that all its tokens are in the model's vocabulary.
 func OpenTokenizerFor(dir string, c Config) (*tokenizer.Tokenizer, error) {
 	tok, err := OpenTokenizer(dir)
-	if err == nil && tok.VocabSize() > c.Vocab {
+	if err != nil {
+		return nil, err
+	}
+
+	if tok.VocabSize() > c.Vocab {
 		return nil, fmt.Errorf("%s: the tokenizer has %d tokens, and the model's vocab_size is %d", dir, tok.VocabSize(), c.Vocab)
 	}
-	return tok, err
+	return tok, nil
 }
 
 // OpenTokenizer opens the tokenizer of a Hugging Face directory. If its files do not name
-// the tokenizer's class, it follows from the model_type in config.json.
+// the tokenizer's class, the model_type in config.json determines the class.
 func OpenTokenizer(dir string) (*tokenizer.Tokenizer, error) {
 	var config struct {
 		ModelType string `json:"model_type"`
 	}
 	if data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config); err == nil {
-		_ = json.Unmarshal(data, &config) // tokenizer.Open reports the error
+		_ = json.Unmarshal(data, &config) // tokenizer.Open reports the error.
 	}
 	return tokenizer.Open(dir, families.TokenizerClass(config.ModelType))
 }

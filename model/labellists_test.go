@@ -20,7 +20,7 @@ type labelListCase struct {
 	Task                 tasks.Task
 	Tokens, Mask, Labels []int32
 	Loss                 float64
-	Gradients            map[string][2]float64 // the length, and the dot product with wave
+	Gradients            map[string][2]float64 // each gradient's norm, and its dot product with wave
 }
 
 func wave(i int) float64 { return math.Sin(float64(i+1)) / 10 }
@@ -31,6 +31,7 @@ func TestSeveralLabelsAndTokenLabelsMatchTransformers(t *testing.T) {
 	if err != nil || json.Unmarshal(text, &cases) != nil || len(cases) == 0 {
 		t.Fatalf("%d cases: %v", len(cases), err)
 	}
+
 	for _, c := range cases {
 		t.Run(c.Model+" "+string(c.Task), func(t *testing.T) {
 			s, in := c.start(t)
@@ -47,18 +48,24 @@ func TestSeveralLabelsAndTokenLabelsMatchTransformers(t *testing.T) {
 func (c labelListCase) start(t *testing.T) (*Session, shard.Batch) {
 	m := openModel(t, backendtest.Go(t), c.Model)
 	s := startTask(t, m, methods.Full{}, task{name: c.Task, outputs: 3}.forArchitecture(m.arch))
+
 	flat := s.Initial()
 	for _, p := range s.Params() {
-		for i := 0; methods.InHead(p.Name) && i < elements(p.Shape); i++ {
+		if !methods.InHead(p.Name) {
+			continue
+		}
+		for i := range elements(p.Shape) {
 			flat[p.Offset+i] = float32(wave(i))
 		}
 	}
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
+
 	in := shard.Batch{Rows: 2, Len: len(c.Tokens) / 2, Tokens: c.Tokens, Mask: c.Mask, Labels: c.Labels}
 	if c.Task == tasks.MultiLabel {
-		in.Labels, in.Targets = nil, c.Labels
+		in.Labels = nil
+		in.Targets = c.Labels
 	}
 	return s, in
 }
@@ -67,11 +74,14 @@ func (c labelListCase) checkGradients(t *testing.T, params []Param, grad []float
 	if len(params) != len(c.Gradients) {
 		t.Errorf("%d parameters, want %d", len(params), len(c.Gradients))
 	}
+
 	for _, p := range params {
 		var square, dot float64
 		for i, g := range grad[p.Offset:][:elements(p.Shape)] {
-			square, dot = square+float64(g*g), dot+float64(g)*wave(i)
+			square += float64(g * g)
+			dot += float64(g) * wave(i)
 		}
+
 		want, ok := c.Gradients[p.Name]
 		if off := max(math.Abs(math.Sqrt(square)-want[0]), math.Abs(dot-want[1])); !ok || !(off <= 1e-5*want[0]+1e-6) {
 			t.Errorf("%s: length %v and product %v, want %v", p.Name, math.Sqrt(square), dot, want)

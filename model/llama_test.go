@@ -35,9 +35,12 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	right := openFixture(t, "qwen2/base").batch()
 	left := openFixture(t, "qwen2/base-left").batch()
-	right.Targets, left.Targets = []int32{1, 0, 2}, []int32{1, 0, 2}
+	right.Targets = []int32{1, 0, 2}
+	left.Targets = []int32{1, 0, 2}
+
 	_, a, err := s.Evaluate(right)
 	if err != nil {
 		t.Fatal(err)
@@ -49,6 +52,7 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	if largest(a) == 0 || furthest(a, b) > 1e-5*largest(a) {
 		t.Errorf("outputs %v with padding on the right, %v on the left", a, b)
 	}
+
 	last := slices.Clone(right.Tokens)
 	last[right.Len-1] = (last[right.Len-1] + 1) % 256 // the first row is full, the others end in padding
 	last[2*right.Len-1]++
@@ -57,7 +61,8 @@ func TestLlamaClassifiesByTheLastToken(t *testing.T) {
 	if err != nil || slices.Equal(a[:3], c[:3]) || !slices.Equal(a[3:], c[3:]) {
 		t.Errorf("outputs %v (%v) with another last token in the first row and other padding in the second, before %v", c, err, a)
 	}
-	var grad = make([]float32, s.Size())
+
+	grad := make([]float32, s.Size())
 	if _, err := s.Gradient(right, rng.Key{}, grad); err != nil {
 		t.Error(err)
 	}

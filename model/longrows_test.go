@@ -74,7 +74,9 @@ func TestALongPrefillEqualsAShortOne(t *testing.T) {
 	c := openLong(t, backendtest.Go(t), "gemma2")
 	s := startSession(t, c.Model, methods.Prefix{N: 4, Init: "zero"})
 	check(t, s.Upload(disturbed(s, rng.Key{1, 2})))
-	prompt := c.fixture(t, "long").batch().Tokens[:258] // its last window reaches back into the first block
+
+	// The prompt's last attention window reaches back into the first block of queries.
+	prompt := c.fixture(t, "long").batch().Tokens[:258]
 
 	twoLogits := func(length int) []float32 {
 		g := generation{session: s, config: decoding.Config{MaxNewTokens: 2}, rows: 1, length: length, slots: length}

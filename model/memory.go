@@ -20,11 +20,11 @@ type Memory struct {
 	Trained     int64          // the device's copy of the trainable parameters
 	Activations int64          // peak of the intermediate results
 	Kept        int64          // the part of Activations that stays until the backward pass
-	Buckets     engine.Buckets // whose gradients are computed one after the other
-	Bucket      int64          // size of the largest one
+	Buckets     engine.Buckets // the gradient buckets, which are computed one after the other
+	Bucket      int64          // size of the largest bucket
 	Tied        int64          // gradients of tied parameters, which a lane keeps from one bucket to another
 	Quantizes   bool           // see Session.QuantizesOnDevice
-	Least       int64          // the most that one program needs with its weights: a device's memory must hold that
+	Least       int64          // the minimum device memory: the largest program together with its inputs and weights
 	Unfused     int64          // Activations on the Go backend, which fuses no operations
 	Operations  int            // nodes of the gradient's graph
 }
@@ -41,10 +41,12 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 	for _, p := range s.trainables.buckets {
 		m.Bucket = max(m.Bucket, 4*int64(p.to-p.from))
 	}
+
 	key := s.longestBatch(settings)
 	if s.trainables.size == 0 || s.checkShape(key) != nil {
 		return m, nil
 	}
+
 	return m, try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
@@ -71,23 +73,30 @@ func (m *Memory) measure(s *Session, key programKey) {
 		if !p.largest {
 			return
 		}
-		g := p.graph
-		outputs := p.outputs
+
+		nodes := p.graph.Nodes()
+		parameters := slices.DeleteFunc(slices.Clone(nodes), func(x *Node) bool { return x.Type() != NodeTypeParameter })
+		inputs := cost.Bytes(parameters)
 		fused := p.workspace(s.model.backendKind)
-		inputs := cost.Bytes(slices.DeleteFunc(slices.Clone(g.Nodes()), func(x *Node) bool { return x.Type() != NodeTypeParameter }))
+
 		maxFused = max(maxFused, fused)
-		maxUnfused = max(maxUnfused, cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak())
-		m.Operations = max(m.Operations, len(g.Nodes()))
+		maxUnfused = max(maxUnfused, cost.NewLiveness(nodes, p.outputs, cost.Unfused).Peak())
+
+		m.Operations = max(m.Operations, len(nodes))
 		m.Least = max(m.Least, inputs+fused)
 	})
-	m.Activations, m.Unfused = m.Kept+maxFused, m.Kept+maxUnfused
+
+	m.Activations = m.Kept + maxFused
+	m.Unfused = m.Kept + maxUnfused
 }
 
-// workspace returns the memory that a program needs besides its inputs. On the host, the outputs of a forward pass are
-// counted as kept. Those of a gradient are copied, and then freed.
+// workspace returns the memory that a program needs besides its inputs. On the CPU it leaves out the outputs of
+// a forward program, which Memory.Kept counts. It includes the outputs of a gradient program, which are freed
+// after they have been copied.
 func (p builtProgram) workspace(backendKind string) int64 {
 	nodes := p.graph.Nodes()
 	outputs := cost.Bytes(p.outputs)
+
 	switch backendKind {
 	case backend.CUDA, backend.TPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnGPU)
@@ -96,33 +105,41 @@ func (p builtProgram) workspace(backendKind string) int64 {
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
 		return l.Peak() + l.Widened() + outputs
 	}
+
 	if !p.gradient {
 		outputs = 0
 	}
 	return cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU).Peak() + outputs
 }
 
-// addGroups adds the further passes of a lane, the KV cache that samples its rows, and the reference.
+// addGroups adds the memory of a task with groups: a lane's additional passes, the KV cache for sampling, and
+// the reference parameters.
 func (m *Memory) addGroups(s *Session, settings Settings) {
 	more := int64(settings.Passes().Max-1) * m.Kept
-	m.Kept, m.Activations, m.Unfused = m.Kept+more, m.Activations+more, m.Unfused+more
+	m.Kept += more
+	m.Activations += more
+	m.Unfused += more
+
 	stack := s.units.stacks[0]
 	if settings.TaskType.Example() == tasks.Prompt {
 		tokens := settings.MicroBatchSize * settings.NumGenerations * slices.Max(settings.Passes().Lengths)
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
 		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))
 	}
+
 	if settings.TaskType.Groups().Reference {
 		m.Frozen += m.Trained
 	}
 }
 
-// addRounding adds what Backward.Keep needs: a bucket's pieces in float32, and the vector that it makes of them.
+// addRounding adds the memory of Backward.Keep: the float32 pieces of a bucket, and their concatenation.
 func (m *Memory) addRounding(s *Session) {
 	pieces := m.Bucket + m.Tied
-	if s.model.backendKind == backend.FakeGPU { // XLA on the CPU joins them before it converts them
+	if s.model.backendKind == backend.FakeGPU {
+		// XLA on the CPU concatenates the pieces before it converts them.
 		pieces += m.Bucket
 	}
+
 	if m.Quantizes {
 		m.Activations = max(m.Activations, m.Kept+pieces)
 		m.Least = max(m.Least, pieces+m.Bucket)
@@ -137,6 +154,6 @@ func (m *Memory) addDownloads(s *Session) {
 	}
 }
 
-// keeps reports whether the outputs of linear layers are saved for the backward pass, not recomputed.
-// Both give the same bits. The Go backend would compute it anyway.
+// keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed.
+// Both ways give the same bits. The Go backend saves nothing, because it would recompute the outputs anyway.
 func (s *Session) keeps() bool { return !s.task.recompute && s.model.backendKind != backend.Go }

@@ -13,13 +13,13 @@ import (
 	"carillon/job"
 )
 
-// Peaks computed by hand, for a batch [4, 8] and products with a matrix [8, 8].
+// The expected peaks were computed by hand, for a batch [4, 8] and matmuls with a matrix [8, 8].
 func TestLivenessPeak(t *testing.T) {
 	const row, byte4 = 4 * 8, 4
 	for name, tt := range map[string]struct {
 		build func(x, w *Node) []*Node
 		want  int64
-		one   int64 // without fusing
+		one   int64 // the peak without fusion
 	}{
 		"the result is not counted": {func(x, w *Node) []*Node { return []*Node{Dot(x, w).MatMul()} }, 0, 0},
 		"a factor is":               {func(x, w *Node) []*Node { return []*Node{Dot(Exp(x), w).MatMul()} }, row, row},
@@ -41,9 +41,11 @@ func TestLivenessPeak(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := NewGraph(backendtest.Go(t).Compute(), "by_hand")
 			defer g.Finalize()
+
 			x := Parameter(g, "x", shapes.Make(dtypes.Float32, 4, 8))
 			w := Parameter(g, "w", shapes.Make(dtypes.Float32, 8, 8))
 			outputs := tt.build(x, w)
+
 			fused := cost.NewLiveness(g.Nodes(), outputs, cost.AsOnCPU).Peak()
 			one := cost.NewLiveness(g.Nodes(), outputs, cost.Unfused).Peak()
 			if fused != tt.want*byte4 || one != tt.one*byte4 {
@@ -53,7 +55,7 @@ func TestLivenessPeak(t *testing.T) {
 	}
 }
 
-// A GPU copies bfloat16 weights of an odd size, once for all their products.
+// A GPU pads bfloat16 weights of an odd size in one copy, which all their matmuls share.
 func TestPaddedWeightsAreCounted(t *testing.T) {
 	for vocabulary, want := range map[int]int64{16: 0, 17: 17 * 8 * 2} {
 		g := NewGraph(backendtest.Go(t).Compute(), "head")
@@ -62,6 +64,7 @@ func TestPaddedWeightsAreCounted(t *testing.T) {
 		w := Parameter(g, "w", shapes.Make(dtypes.BFloat16, 8, vocabulary))
 		logits := Dot(ConvertDType(x, dtypes.BFloat16), w).MatMul()
 		dx := Dot(logits, Transpose(w, 0, 1)).MatMul()
+
 		if got := cost.NewLiveness(g.Nodes(), []*Node{dx}, cost.AsOnGPU).Padded(); got != want {
 			t.Errorf("%d tokens: %d bytes, want %d", vocabulary, got, want)
 		}
@@ -78,6 +81,7 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 			half := memoryOf(t, dir, func(s *Settings) { s.BF16 = true })
 			full := memoryOf(t, dir, func(s *Settings) { s.Method, s.LoRA = "full", nil })
 			long := memoryOf(t, dir, func(s *Settings) { s.SequenceLen = 1 << 12 })
+
 			switch {
 			case base.Activations == 0 || base.Unfused < base.Activations || base.Frozen == 0 || base.Operations == 0:
 				t.Errorf("%+v: something is nothing", base)
@@ -89,7 +93,7 @@ func TestMemoryFollowsTheRecipe(t *testing.T) {
 				t.Errorf("bfloat16: %+v after %+v", half, base)
 			case full.Frozen != 0:
 				t.Errorf("full: %+v", full)
-			case dir != "t5" && long.Activations != 0 || long.Frozen != base.Frozen:
+			case (dir != "t5" && long.Activations != 0) || long.Frozen != base.Frozen:
 				t.Errorf("longer than the model takes, which of t5 is nothing: %+v", long)
 			}
 		})
@@ -110,6 +114,7 @@ func memoryOf(t *testing.T, dir string, change func(*Settings)) Memory {
 	if change != nil {
 		change(&spec)
 	}
+
 	f, err := Inspect(spec)
 	if err != nil {
 		t.Fatal(err)

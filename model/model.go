@@ -2,33 +2,32 @@
 // and gradient of the parameters that a fine-tuning method trains, text generation, and
 // the outputs of classifiers and regressions.
 //
-// # How
+// A Model is a directory and its frozen parameters on the device. A Session applies a fine-tuning method to a
+// model, for one task: Upload sets the trainable parameters, and Gradient runs one batch. Other packages see only
+// flat []float32 vectors, names and shapes. The flat vector holds the trainable tensors in the order in which
+// the model uses them, each in its file's layout.
 //
-// A Model is a directory and its frozen parameters on the device. A Session is a model
-// with a method in it, for one task: Upload sets the trainable parameters, Gradient runs
-// one batch. Other packages see flat []float32 vectors, names and shapes. The flat vector
-// holds the trainable tensors in the order in which the model uses them, each in its file's
-// layout.
+// A pass runs the model as a sequence of units (nn.Unit), each with its own program. A unit is a transformer
+// block, or the layers before or after a stack of blocks. Programs are compiled on the first use of each batch
+// shape. Fingerprints compiles them in advance.
 //
-// Frozen parameters go to the device once, as far as it has room (package offload). A step moves only the trainable
-// parameters there, and their gradient back. Programs are compiled for each batch shape, when the first
-// batch comes; Fingerprint does it beforehand.
+// Frozen parameters are moved to the device once, as far as they fit (package offload). A step uploads only the
+// trainable parameters, and downloads their gradient.
 //
 // Generation keeps a KV cache on the device: one program reads the prompts, another reads
 // one token of each text at a time.
 //
-// # Same bits
+// # Reproducibility
 //
-// The same input gives the same bits in every process whose backend has the same
-// Fingerprint, as x86-64 processors with AVX2 and FMA, and arm64, do. The shape of the batch is part of the input: a row gives
+// The same input gives the same bits on all backends with the same fingerprint. For example, x86-64 processors
+// with AVX2 and FMA agree with each other and with arm64. The shape of the batch is part of the input: a row gives
 // different bits next to different rows, or with different padding.
 //
-// # Failure
+// # Errors
 //
 // A directory whose tensors do not fit its configuration is refused, and the error names
 // all of them. Panics of GoMLX while it builds a graph are returned as errors. A
-// non-finite loss or gradient is a result, not an error: the caller, which sums the
-// lanes, decides. No method retries anything.
+// non-finite loss or gradient is returned as a result, and the caller decides how to handle it.
 package model
 
 import (
@@ -55,14 +54,14 @@ type Options struct {
 	// model. Weights in the directory are ignored and may be missing.
 	ReinitWeights bool
 	Seed          uint64
-	// ShareDir is a folder for a file with the frozen parameters that all processes of
-	// this machine map, so that memory holds them once. Only engines that can compute
-	// with mapped memory use it (XLA on the CPU does). With other engines, with "", and
-	// if the disk is full, each process has its own copy.
+	// ShareDir is a directory for a file with the frozen parameters. All processes on this machine map that file,
+	// so that the parameters are in memory only once. This needs a backend that can compute with mapped memory,
+	// such as XLA on the CPU. Otherwise, or if ShareDir is empty or the disk is full, each process has its own copy.
 	ShareDir string
-	// Bits quantizes the frozen weights of the blocks' linear layers: 8 or 4 (package precision), or 0 for not at all.
+	// Bits quantizes the frozen weights of the blocks' linear layers to 8 or 4 bits (package precision). 0 turns
+	// quantization off.
 	Bits int
-	// NoValues leaves all parameters without values, for a device that has only shapes. It needs ReinitWeights.
+	// NoValues leaves all parameters without values, for a device that tracks only shapes. It needs ReinitWeights.
 	NoValues bool
 }
 
@@ -79,22 +78,22 @@ type Config struct {
 type Model struct {
 	compute     compute.Backend
 	backendKind string            // "" if the model only builds graphs for any backend
-	device      *offload.Device   // compute, if it has memory of its own; else nil
+	device      *offload.Device   // compute as a device with its own memory, or nil on the CPU
 	programs    *backend.Programs // the programs that do not belong to a unit
-	engine      *backend.Backend  // owns compute; nil in some tests
+	engine      *backend.Backend  // the owner of compute; nil if the model only builds graphs
 	config      Config
 	arch        families.Architecture
 	options     Options
-	hash        func() ([sha256.Size]byte, error) // reads all files, once
+	hash        func() ([sha256.Size]byte, error) // the base hash, computed on first use
 	params      []nn.Decl                         // parameters that the files hold
 	dir         string
-	replicas    []*Model          // on further devices, see LoadOn
+	replicas    []*Model          // the same model on other devices, see LoadOn
 	tensors     map[string]string // parameter -> tensor in dir's files; nil with ReinitWeights
 
 	mu       sync.Mutex                     // guards the fields below
 	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device
-	shared   *sharedWeights                 // the file that they are mapped from, or nil
-	files    *safetensors.Dir               // open once a pass has read rows of a table, see readRow
+	shared   *sharedWeights                 // the mapped file with the frozen parameters, or nil
+	files    *safetensors.Dir               // the weight files, opened by the first call of readRow
 	shareErr error                          // why ShareDir could not be used
 }
 
@@ -108,12 +107,16 @@ func Load(be *backend.Backend, dir string, opts Options) (*Model, error) {
 	if err != nil {
 		return nil, fmt.Errorf("base model %s: %w", hub.Portable(dir), err)
 	}
-	m.backendKind, m.engine, m.device = be.Kind(), be, be.Offload()
+
+	m.backendKind = be.Kind()
+	m.engine = be
+	m.device = be.Offload()
 	return m, nil
 }
 
-// LoadOn is Load for several devices. The sessions of the first model read and encode each frozen parameter once, and move it
-// to all devices at the same time. What is offloaded is on the host once.
+// LoadOn loads the model in dir on each of the devices. The sessions of the first model read and encode each
+// frozen parameter once, and move it to all devices concurrently. The devices share one host copy of the
+// parameters that are offloaded.
 func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model, _ error) {
 	for _, be := range devices {
 		m, err := Load(be, dir, opts)
@@ -122,20 +125,29 @@ func LoadOn(devices []*backend.Backend, dir string, opts Options) (all []*Model,
 		}
 		all = append(all, m)
 	}
+
 	all[0].replicas = all[1:]
 	return all, nil
 }
 
 // open reads the configuration and matches the tensors with parameters.
 func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
-	m := &Model{compute: be, dir: dir, options: opts, buffers: map[bufferKey][]compute.Buffer{}, programs: backend.NewPrograms(be)}
-	m.hash = sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) })
+	m := &Model{
+		compute:  be,
+		dir:      dir,
+		options:  opts,
+		buffers:  map[bufferKey][]compute.Buffer{},
+		programs: backend.NewPrograms(be),
+		hash:     sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(dir, opts) }),
+	}
+
 	if m.config.Type, m.arch, err = ReadArchitecture(dir); err != nil {
 		return nil, err
 	}
 	if err := m.checkDepth(); err != nil {
 		return nil, err
 	}
+
 	p, err := fileParamsOf(be, m.arch)
 	if err != nil {
 		return nil, err
@@ -143,12 +155,14 @@ func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 	if err := m.matchFiles(p); err != nil {
 		return nil, err
 	}
+
 	t := m.arch.Describe()
 	m.config.Vocab = t.Vocab
 	m.config.Context = t.Context
 	m.config.Width = t.Width
 	m.config.Depth = t.Depth
 	m.config.Heads = t.Heads
+
 	for _, d := range m.params {
 		m.config.Parameters += d.Size()
 	}
@@ -158,9 +172,6 @@ func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 // Config describes the model.
 func (m *Model) Config() Config { return m.config }
 
-// Bits returns Options.Bits.
-func (m *Model) Bits() int { return m.options.Bits }
-
 // Hash returns the base hash, see HashDir. The first call reads all files.
 func (m *Model) Hash() ([sha256.Size]byte, error) { return m.hash() }
 
@@ -169,9 +180,12 @@ func (m *Model) Hash() ([sha256.Size]byte, error) { return m.hash() }
 func (m *Model) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.programs.Close()
-	err := backend.Free(slices.Concat(slices.Collect(maps.Values(m.buffers))...)...)
+	buffers := slices.Concat(slices.Collect(maps.Values(m.buffers))...)
+	err := backend.Free(buffers...)
 	clear(m.buffers)
+
 	if m.files != nil {
 		err = errors.Join(err, m.files.Close())
 		m.files = nil

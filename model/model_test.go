@@ -30,20 +30,25 @@ func loraOf(l job.LoRA) nn.Method {
 	return m
 }
 
-// The trainable parameters lie in the order in which the model reads them, so that a part of them is a
-// part of the model.
+// The trainable parameters are in the order in which the model reads them, so that a range of the flat vector
+// corresponds to consecutive layers.
 func TestFlatOrderFollowsTheModel(t *testing.T) {
 	place := func(name string) int { // embeddings, layer 0, layer 1, ..., final norm
-		var layer int
+		if strings.Contains(name, "ln_f") {
+			return 1000
+		}
 		at := strings.Index(name, ".h.")
 		if at < 0 {
-			return map[bool]int{true: 1000, false: -1}[strings.Contains(name, "ln_f")]
+			return -1
 		}
+
+		var layer int
 		if _, err := fmt.Sscanf(name[at:], ".h.%d.", &layer); err != nil {
 			t.Fatal(err)
 		}
 		return layer
 	}
+
 	be := backendtest.Go(t)
 	for _, method := range []nn.Method{methods.Full{}, loraAllLinear} {
 		s := startSession(t, openModel(t, be, "gpt2"), method)
@@ -72,6 +77,7 @@ func TestInitialValues(t *testing.T) {
 	m := openModel(t, be, "gpt2")
 	lora := startSession(t, m, loraCase)
 	flat := lora.Initial()
+
 	for _, p := range lora.Params() {
 		x := flat[p.Offset:][:p.Shape[0]*p.Shape[1]]
 		switch isA := p.Shape[0] == 4; {
@@ -84,6 +90,7 @@ func TestInitialValues(t *testing.T) {
 	if !slices.Equal(flat, lora.Initial()) {
 		t.Error("Initial gives other values the second time")
 	}
+
 	full := startSession(t, m, methods.Full{})
 	logits, err := full.Logits(openFixture(t, "base").batch())
 	if err != nil {
@@ -108,6 +115,7 @@ func TestReadBack(t *testing.T) {
 		if err := s.Upload(flat); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, p := range s.Params() {
 			got, err := s.ReadBack(p.Name)
 			if err != nil {
@@ -117,6 +125,7 @@ func TestReadBack(t *testing.T) {
 				t.Errorf("%s was read back as %v…, want %v…", p.Name, got[:1], want[:1])
 			}
 		}
+
 		if _, err := s.ReadBack("no such"); err == nil {
 			t.Error("a trainable that does not exist was read back")
 		}
@@ -129,13 +138,14 @@ func TestLayerLRDecay(t *testing.T) {
 			"bert.embeddings.LayerNorm.bias": 0.125, "bert.encoder.layer.0.output.dense.bias": 0.25,
 			"bert.encoder.layer.1.output.dense.bias": 0.5, "bert.pooler.dense.weight": 1, "classifier.weight": 1,
 		},
-		"families/models/lfm2": {"model.embed_tokens.weight": 0.0625, "model.embedding_norm.weight": 1}, // its final norm
+		"families/models/lfm2": {"model.embed_tokens.weight": 0.0625, "model.embedding_norm.weight": 1}, // LFM2's final norm
 	} {
 		facts, err := Inspect(Settings{
 			Model:  job.Model{BaseModel: "testdata/" + dir},
 			Tuning: job.Tuning{Method: "full", LayerLRDecay: 0.5},
 		})
 		check(t, err)
+
 		got := map[string]float64{}
 		for _, p := range facts.Trainables {
 			if want[p.Name] != 0 {

@@ -25,7 +25,8 @@ import (
 // operands are matrices of one shape. x, y and z lie between -8 and 8. wide is finite, and has every exponent and both signs.
 type operands struct{ x, y, z, wide *Node }
 
-// operationHashes hold wherever committedHashes do. If those fail on a processor, these say which operation differs.
+// operationHashes must match on the same processors as committedHashes. If a model's hash differs on a
+// processor, these hashes show which operation is responsible.
 var operationHashes = []struct {
 	name string
 	of   func(operands) *Node
@@ -79,6 +80,7 @@ func TestOperationsGiveTheSameBitsOnAllProcessors(t *testing.T) {
 			}
 			return out
 		}).MustCall(operandValues()...)
+
 		for i, op := range operationHashes {
 			result := floatbytes.Of(tensors.MustCopyFlatData[float32](results[i]))
 			if got := fmt.Sprintf("%.6x", sha256.Sum256(result)); got != op.hash {
@@ -95,10 +97,12 @@ func TestNoVocabularySizeCallsTheCLibrary(t *testing.T) {
 	for remainder := range 16 {
 		sizes = append(sizes, 64+remainder)
 	}
+
 	var logits []any
 	for _, size := range sizes {
 		logits = append(logits, tensors.FromFlatDataAndDimensions(make([]float32, 16*size), 16, size))
 	}
+
 	MustNewExec(backendtest.CPU(t).Compute(), func(in []*Node) (out []*Node) {
 		for _, x := range in {
 			loss := objectives.CrossEntropy(x, ConvertDType(ZerosLike(ReduceMax(x, 1)), dtypes.Int32), nil)
@@ -106,6 +110,7 @@ func TestNoVocabularySizeCallsTheCLibrary(t *testing.T) {
 		}
 		return out
 	}).MustCall(logits...)
+
 	if found := backend.MachineDependent(); len(found) > 0 {
 		t.Errorf("the losses use %q", slices.Compact(found))
 	}

@@ -8,7 +8,48 @@ import (
 	"carillon/nn"
 )
 
-// runNodes are the inputs that all programs of a run get.
+// inputs holds the graph's input nodes for a batch.
+type inputs struct {
+	tokens, labels, mask, positions *Node      // int32 [B, T]
+	decoderTokens, decoderLabels    *Node      // int32 [B, Td]; nil without a decoder
+	labelSets                       *Node      // multi_label: int32 [B, labels], see shard.Batch.Targets
+	chunk                           *lossChunk // the tokens whose loss is computed, or nil for all tokens
+}
+
+// targets returns the target of each row, int32 [B]: the first of its labels.
+func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), AxisElem(0)), 1) }
+
+// batchNodes creates the inputs of a graph for a batch: an int32 [4, B, T], for multi_label
+// an int32 [B, labels], and for a model with a decoder an int32 [2, B, Td].
+func (t task) batchNodes(g *Graph, key programKey) inputs {
+	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
+	in := inputs{
+		tokens:    batchSlice(batch, 0),
+		labels:    batchSlice(batch, 1),
+		mask:      batchSlice(batch, 2),
+		positions: batchSlice(batch, 3),
+	}
+
+	if t.head().labelSets {
+		in.labelSets = Parameter(g, "label_sets", shapes.Make(dtypes.Int32, key.rows, t.outputs))
+	}
+
+	if key.target > 0 {
+		decoder := Parameter(g, "decoder", shapes.Make(dtypes.Int32, 2, key.rows, key.target))
+		in.decoderTokens = batchSlice(decoder, 0)
+		in.decoderLabels = batchSlice(decoder, 1)
+	}
+
+	return in
+}
+
+// batchSlice returns x[i] of x [n, B, T].
+func batchSlice(x *Node, i int) *Node {
+	dims := x.Shape().Dimensions
+	return Reshape(Slice(x, AxisElem(i)), dims[1], dims[2])
+}
+
+// runNodes holds the input nodes that all programs of a pass share.
 type runNodes struct {
 	inputs
 	dropout *Node // uint32 [3]: see nn.NewParams; nil without gradients
@@ -17,17 +58,17 @@ type runNodes struct {
 	states  *Node // the hidden states for headLogits and headDrift [n, d]
 
 	baseLogits *Node // the logits to compare with: [B, T, V] for a loss term, [n, V] for headDrift
-	factor     *Node // [1]: of a loss term
-	weights    *Node // the derivative of the loss by each of rowOutputs
+	factor     *Node // [1]: the scale factor of a loss term
+	weights    *Node // the gradient of the loss with respect to rowOutputs
 }
 
-// runNodes creates the inputs for a run of the model: a batch, int32 [4, B, T]; for a model with a
-// decoder its batch, int32 [2, B, Td]; and dropout or positions. Or, for a generation step, step,
-// and for a model with a decoder the mask of the encoder's padding.
+// runNodes creates the input nodes that all programs of a pass share. They depend on the kind of program, and
+// their order must match the order in which the pass uploads its inputs.
 func (b *unitGraph) runNodes() (in runNodes) {
 	s := b.session
 	g := b.graph
 	key := b.key.programKey
+
 	switch key.kind {
 	case stepLogits:
 		in.step = Parameter(g, "step", shapes.Make(dtypes.Int32, stepInputs, key.rows))
@@ -47,10 +88,12 @@ func (b *unitGraph) runNodes() (in runNodes) {
 	default:
 		in.at = Parameter(g, "at", shapes.Make(dtypes.Uint32, key.rows))
 	}
+
 	in.inputs = s.task.batchNodes(g, key)
 	if key.kind == gradients && s.task.name.HasGroups() {
 		in.weights = Parameter(g, "weights", s.rowOutputsShape(key))
 	}
+
 	if key.term > 0 {
 		in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, key.outputLen(), s.model.config.Vocab))
 		in.factor = Parameter(g, "factor", shapes.Make(dtypes.Float32, 1))
@@ -58,11 +101,12 @@ func (b *unitGraph) runNodes() (in runNodes) {
 	return in
 }
 
-// outputs returns the output nodes of a run of the model.
+// outputs builds the whole model for the kind of program, and returns its output nodes.
 func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	s := b.session
 	key := b.key
 	arch := b.session.model.arch
+
 	switch key.kind {
 	case gradients, lossOnly:
 		if key.term > 0 {
@@ -71,6 +115,7 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 		if in.weights != nil {
 			return []*Node{b.rowOutputs(p, in)}
 		}
+
 		loss, outputs := s.task.loss(arch, p, in.inputs)
 		if s.task.outputs == 0 || key.kind == gradients {
 			return []*Node{loss}
@@ -85,9 +130,11 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	case stepLogits:
 		x := s.task.stepHidden(arch, p, in)
 		return []*Node{b.nextLogits(p, Squeeze(x, 1))}
-	case pooled, keysValues: // The second reads only the KV cache.
+	case pooled, keysValues:
+		// For keysValues the caller ignores this output, and reads only the KV cache.
 		return []*Node{s.task.vectors(arch, p, in.inputs)}
 	}
+
 	x, seq := s.task.hidden(arch, p, in.inputs)
 	if key.kind == lastStates {
 		return []*Node{x}
@@ -95,8 +142,11 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	if key.kind == allLogits {
 		return []*Node{arch.Logits(p, x)}
 	}
+
+	// A prefill returns the logits at one position of each row, repeated for each beam.
 	virtual := x.Shape().Dim(1) - key.outputLen()
 	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtual)))
+
 	all := []*Node{repeatRows(b.nextLogits(p, x), key.beams)}
 	if s.task.hasDecoder {
 		all = append(all, repeatRows(seq.Mask, key.beams))

@@ -9,7 +9,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// adder gets the pieces of a gradient, each with its index in the flat vector.
+// adder receives the pieces of a gradient, each with its offset in the flat vector.
 type adder func(at int, piece []float32)
 
 // addInto returns the adder that adds to a vector.
@@ -21,17 +21,17 @@ func addInto(vector []float32) adder {
 	}
 }
 
-// packGradient is what a unit's program returns for a pack: its gradient, in its shape. For an embedding
-// table [V, d] it is the gradient of the rows that were looked up [..., d], and then their ids, int32 [...],
-// like PyTorch's sparse gradient. A lane touches few of the table's rows.
+// packGradient holds the gradient that a unit's program returns for a pack. A dense gradient is one buffer with
+// the pack's shape. An embedding table [V, d] may have a sparse gradient as in PyTorch, because a lane touches few
+// of its rows. That is two buffers: the gradient of the rows that were looked up [..., d], and their ids, int32 [...].
 type packGradient []compute.Buffer
 
-// taker gets the gradients of packs, and frees them.
-type taker func(pack, packGradient) error
+// gradientSink receives the gradient of a pack, and is responsible for freeing it.
+type gradientSink func(pack, packGradient) error
 
-// toHost returns the taker that gives all gradients to add, at the latest when d is flushed. An id's rows come in the order of
-// the tokens.
-func toHost(d *downloads, add adder) taker {
+// toHost returns a gradientSink that downloads the gradients and passes them to add, at the latest when d is flushed.
+// The rows of a sparse gradient are added in token order.
+func toHost(d *downloads, add adder) gradientSink {
 	return func(p pack, g packGradient) error {
 		return d.add(g, func(words [][]uint32) {
 			values := as[float32](words[0])
@@ -39,39 +39,59 @@ func toHost(d *downloads, add adder) taker {
 				add(p.from, values)
 				return
 			}
+
 			rows := p.shape.Dim(0)
 			width := p.shape.Dim(1)
 			for i, id := range as[int32](words[1]) {
-				add(p.from+width*max(0, min(int(id), rows-1)), values[i*width:][:width]) // the lookup clamps, too
+				// Clamp the id, as the lookup does.
+				row := max(0, min(int(id), rows-1))
+				add(p.from+width*row, values[i*width:][:width])
 			}
 		})
 	}
 }
 
-// discard is the taker that needs no gradient.
+// discard is a gradientSink that frees the gradient without reading it.
 func discard(_ pack, g packGradient) error { return backend.Free(g...) }
 
 // onlyLookup returns the node that looks up rows of a pack's table (nn.Embedding), if nothing else in the graph reads
 // the table. Otherwise it returns nil.
 func onlyLookup(table *Node) *Node {
-	readers := slices.DeleteFunc(slices.Clone(table.Graph().Nodes()), func(n *Node) bool { return !slices.Contains(n.Inputs(), table) })
-	if table.Type() != NodeTypeParameter || table.Rank() != 2 || len(readers) != 1 || readers[0].Type() != NodeTypeGather {
+	if table.Type() != NodeTypeParameter || table.Rank() != 2 {
 		return nil
 	}
-	if ids := readers[0].Inputs()[1]; ids.Shape().Dim(-1) != 1 || readers[0].Shape().Size() != ids.Shape().Size()*table.Shape().Dim(1) {
+
+	var readers []*Node
+	for _, n := range table.Graph().Nodes() {
+		if slices.Contains(n.Inputs(), table) {
+			readers = append(readers, n)
+		}
+	}
+	if len(readers) != 1 || readers[0].Type() != NodeTypeGather {
 		return nil
 	}
-	return readers[0]
+
+	lookup := readers[0]
+	ids := lookup.Inputs()[1].Shape()
+	readsWholeRows := ids.Dim(-1) == 1 && lookup.Shape().Size() == ids.Size()*table.Shape().Dim(1)
+	if !readsWholeRows {
+		return nil
+	}
+	return lookup
 }
 
-// wantedOf returns the nodes of a pack whose gradients are wanted, and the function that makes the
-// program's outputs of these gradients: see packGradient.
+// wantedOf returns the nodes to differentiate for a pack, and a function that turns their gradients into the
+// program's outputs (see packGradient). byRows allows a sparse gradient.
 func (b *unitGraph) wantedOf(p pack, byRows bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
 	for _, x := range p.tensors {
 		wanted = append(wanted, b.trained[b.session.trainables.decls[x.decl].Key])
 	}
+
 	if lookup := onlyLookup(wanted[0]); byRows && lookup != nil {
-		return []*Node{lookup}, func(gradients []*Node) []*Node { return []*Node{gradients[0], lookup.Inputs()[1]} }
+		sparse := func(gradients []*Node) []*Node { return []*Node{gradients[0], lookup.Inputs()[1]} }
+		return []*Node{lookup}, sparse
 	}
-	return wanted, func(gradients []*Node) []*Node { return []*Node{p.join(gradients)} }
+
+	dense := func(gradients []*Node) []*Node { return []*Node{p.join(gradients)} }
+	return wanted, dense
 }

@@ -25,12 +25,16 @@ func packRows(in shard.Batch) shard.Batch {
 			if in.Mask[i] == 0 {
 				continue
 			}
-			out.Tokens, out.Labels, out.Mask = append(out.Tokens, in.Tokens[i]), append(out.Labels, in.Labels[i]),
-				append(out.Mask, int32(r+1))
+			out.Tokens = append(out.Tokens, in.Tokens[i])
+			out.Labels = append(out.Labels, in.Labels[i])
+			out.Mask = append(out.Mask, int32(r+1))
 		}
 	}
+
 	for range 2 {
-		out.Tokens, out.Labels, out.Mask = append(out.Tokens, 0), append(out.Labels, nn.IgnoreIndex), append(out.Mask, 0)
+		out.Tokens = append(out.Tokens, 0)
+		out.Labels = append(out.Labels, nn.IgnoreIndex)
+		out.Mask = append(out.Mask, 0)
 	}
 	out.Len = len(out.Tokens)
 	return out
@@ -49,13 +53,14 @@ func TestPackedEqualsUnpacked(t *testing.T) {
 				if tt.goOnly && be.Kind() != backend.Go {
 					t.Skip("another case has packed rows on XLA")
 				}
+
 				want := openFixture(t, tt.fixture)
 				in := openFixture(t, "base").batch()
 				s := startTask(t, openModel(t, be, "gpt2"), tt.method, packedTask)
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)
 				}
-				checkGradient(t, s, packRows(in), want) // that of the unpacked batch
+				checkGradient(t, s, packRows(in), want)
 			})
 		})
 	}
@@ -70,12 +75,14 @@ func TestSegmentsDoNotSeeEachOther(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		changed := slices.Index(in.Mask, 2) + 1
 		in.Tokens[changed] = (in.Tokens[changed] + 1) % 256
 		after, err := s.Logits(in)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		vocab := s.model.config.Vocab
 		for i, segment := range in.Mask {
 			same := slices.Equal(before[i*vocab:][:vocab], after[i*vocab:][:vocab])
@@ -94,6 +101,7 @@ func TestWithoutPackingSegmentsAreOneText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, m := range in.Mask {
 		if m != 0 && i%in.Len > 3 {
 			in.Mask[i] = 2
@@ -109,6 +117,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 	s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Full{}, packedTask)
 	in := packRows(openFixture(t, "base").batch())
 	first := slices.Index(in.Mask, 2)
+
 	losses := map[int32]float32{in.Tokens[first]: 0, nn.IgnoreIndex: 0}
 	for label := range losses {
 		in.Labels[first] = label
@@ -118,6 +127,7 @@ func TestFirstTokenOfASegmentHasNoLoss(t *testing.T) {
 		}
 		losses[label] = loss
 	}
+
 	if losses[in.Tokens[first]] != losses[nn.IgnoreIndex] {
 		t.Errorf("losses %v depend on the label of a segment's first token", losses)
 	}

@@ -42,7 +42,8 @@ var committedHashes = []struct {
 func TestSameBitsOnAllProcessors(t *testing.T) {
 	for _, c := range committedHashes {
 		backendtest.EachCPU(t, path.Base(c.model), func(t *testing.T, be *backend.Backend) {
-			if path.Dir(c.model) != "." { // these have several kinds of blocks to compile
+			if path.Dir(c.model) != "." {
+				// These models have several kinds of blocks to compile.
 				testtool.Long(t)
 			}
 			m := openModel(t, be, c.model)
@@ -50,7 +51,7 @@ func TestSameBitsOnAllProcessors(t *testing.T) {
 			if m.isRecurrent(0) {
 				length = 70 // two chunks
 			}
-			sum, err := startSession(t, m, c.method).Fingerprint(2, []int{length}, 24, 7, 1)
+			sum, err := startSession(t, m, c.method).fingerprint(2, []int{length}, 24, 7, 1)
 			if got := fmt.Sprintf("%x", sum[:8]); err != nil || got != c.hash {
 				t.Errorf("hash %s, want %s; error %v", got, c.hash, err)
 			}
@@ -58,8 +59,8 @@ func TestSameBitsOnAllProcessors(t *testing.T) {
 	}
 }
 
-// The same holds for blockwise attention, here on a packed row. A node with little memory recomputes its activations, and must
-// still agree with the others.
+// Blockwise attention on a packed row gives the same bits on all processors. A node with little memory recomputes
+// its activations, and must still agree with the others.
 func TestLongRowsGiveTheSameBitsOnAllProcessors(t *testing.T) {
 	const want = "c6fa6084bc59bf60"
 
@@ -70,7 +71,7 @@ func TestLongRowsGiveTheSameBitsOnAllProcessors(t *testing.T) {
 		packed.recompute = strings.HasSuffix(t.Name(), "x_1")
 		s := startTask(t, openLong(t, be, "granite").Model, methods.Full{}, packed)
 
-		sum, err := s.Fingerprint(1, []int{job.MaxDenseAttention + 16}, 0, 7, 1)
+		sum, err := s.fingerprint(1, []int{job.MaxDenseAttention + 16}, 0, 7, 1)
 		if got := fmt.Sprintf("%x", sum[:8]); err != nil || got != want {
 			t.Errorf("hash %s, want %s; error %v", got, want, err)
 		}

@@ -13,32 +13,32 @@ import (
 	"carillon/nn"
 )
 
-// programKind says what a run of the model computes.
+// programKind says what a pass of the model computes.
 type programKind uint8
 
 const (
 	gradients       programKind = iota // the loss, and the gradient of each pack
 	lossOnly                           // the loss, and a classifier's outputs [B, n]
-	allLogits                          // [B, T, V], of the decoder, where there is one
-	lastStates                         // [B, T, d]: the input of the language model's head
-	pooled                             // [B, d], or without pooling [B, T, d]: see task.modules
-	tokenEmbeddings                    // [B, T, d]
-	keysValues                         // no logits, but the keys and values of each block
-	headLogits                         // for hidden states [n, d]: the logits [n, V]
-	headDrift                          // for hidden states, labels and another model's logits: a Drift
+	allLogits                          // the logits [B, T, V] at all positions
+	lastStates                         // the input [B, T, d] of the language model's head
+	pooled                             // the output of task.modules: [B, d], or [B, T, d] without pooling
+	tokenEmbeddings                    // the token embeddings [B, T, d]
+	keysValues                         // the keys and values of each block
+	headLogits                         // the logits [n, V] for given hidden states [n, d]
+	headDrift                          // a Drift for given hidden states, labels and another model's logits
 	firstLogits                        // prefill: [B, V] at one position of each row, and the KV cache
 	stepLogits                         // generation step: [B, V] after one more token of each row, and the KV cache
 )
 
-// programKey identifies a run of the model: one with another key needs other programs.
+// programKey identifies the kind and the shape of a pass. Passes with equal keys share their programs.
 type programKey struct {
 	kind      programKind
 	rows, len int
-	target    int  // length of the decoder's rows; 0: no decoder
-	slots     int  // tokens that the KV cache has room for
-	beams     int  // rows generated for each prompt; of steps: 1 if rows keep their places
-	logProbs  bool // generation returns the log-probabilities at the task's temperature instead of logits
-	term      int  // the pass is for this one of lossTerms, from 1; 0: for the task
+	target    int  // length of the decoder's rows, or 0 without a decoder
+	slots     int  // capacity of the KV cache, in tokens
+	beams     int  // rows generated per prompt; a generation step reorders its rows if this is above 1
+	logProbs  bool // whether generation returns log-probabilities at the task's temperature instead of logits
+	term      int  // 1 + the index in lossTerms, or 0 for the task's own loss
 }
 
 func (k programKey) String() string {
@@ -59,20 +59,20 @@ func (k programKey) outputLen() int {
 	return k.len
 }
 
-// unitKey identifies the program of a unit in a run, or of its gradient.
+// unitKey identifies the forward program or the gradient program of a unit.
 type unitKey struct {
 	programKey
 	nn.Unit
 	gradient bool
-	wanted   int // for its gradient: how many of values.in need a gradient
+	wanted   int // in a gradient program: how many of values.in need a gradient
 }
 
 // values are a unit's inputs besides the batch and the parameters: buffers, shapes, or nodes.
 type values[T any] struct {
 	in    []T // see nn.UnitBuilder
 	cache []T // in a generation step: the KV cache
-	kept  []T // for its gradient: the saved outputs of linear layers
-	dy    []T // for its gradient: the gradient of each of its outputs
+	kept  []T // in a gradient program: the saved outputs of linear layers
+	dy    []T // in a gradient program: the gradient of each of the unit's outputs
 }
 
 func (v values[T]) all() []T { return slices.Concat(v.in, v.cache, v.kept, v.dy) }
@@ -85,6 +85,7 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 		}
 		return out
 	}
+
 	return values[B]{
 		in:    each(v.in),
 		cache: each(v.cache),
@@ -93,21 +94,19 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 	}
 }
 
-type shapeOf = shapes.Shape
-
 // program is the compiled code of a unit. Its inputs are the batch, the unit's number and its first
 // dropout site (uint32 [2]), values, the packs, and the frozen parameters. A forward program returns
 // the unit's outputs, the KV cache, and the activations kept for the gradient. A gradient program returns
 // the loss (last unit only), the gradients of values.in, and the gradients of the packs.
 type program struct {
 	executable  compute.Executable
-	packs       []int            // numbers of the packs that it reads
-	packOutputs []int            // of a gradient program: the number of outputs for each pack, see packGradient
-	frozen      []compute.Buffer // nil stands for the rows of hostTable
+	packs       []int            // indices of the packs that the program reads
+	packOutputs []int            // in a gradient program: the number of outputs for each pack, see packGradient
+	frozen      []compute.Buffer // the frozen parameters; a nil entry stands for the rows of hostTable
 	hostTable   *nn.Decl
 	donated     []int  // the indices in values.all of the inputs that an output replaces
 	outputs     int    // number of the unit's own outputs, without cache and kept
-	cached      int    // outputs for the KV cache
+	cached      int    // number of outputs for the KV cache
 	dropouts    uint32 // number of dropout sites
 	like        int    // the first block of the stack with an equal program
 }
@@ -117,51 +116,68 @@ type unitGraph struct {
 	session *Session
 	graph   *Graph
 	key     unitKey
-	program *program         // gets what the graph needs
+	program *program         // the record of the graph's inputs and outputs
 	trained map[string]*Node // the unit's trainable tensors, by key
 }
 
-// build builds the graph of a unit's program, records in p what it needs, and returns its outputs.
-// Blocks of equal shape have equal graphs, down to the names, so that an engine can compile them once.
-func (s *Session) build(g *Graph, key unitKey, shapes values[shapeOf], p *program) []*Node {
+// build builds the graph of a unit's program, records its inputs in p, and returns its outputs. Blocks of equal
+// shape get identical graphs, including all names, so that the backend compiles them only once.
+func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape], p *program) []*Node {
 	s.building.Lock()
 	defer s.building.Unlock()
+
 	b := &unitGraph{session: s, graph: g, key: key, program: p}
 	in := b.runNodes()
 	number := Parameter(g, "number", numberShape)
+
 	n := 0
-	v := convert(shapes, func(shape shapeOf) *Node {
+	v := convert(inputShapes, func(shape shapes.Shape) *Node {
 		n++
 		return Parameter(g, fmt.Sprintf("value_%d", n), shape)
 	})
+
 	b.addTrained()
 	params := s.task.params(g, s.method, b.parameter, in.dropout)
 	cache := in.useCache(params, key.programKey, v.cache, s.model.isRecurrent(key.Layer))
+
 	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
-	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !(s.task.name.HasGroups() && key.Unit == s.units.last(key.kind))
-	if in.part = b.newLossPart(number, v.in); in.part != nil {
-		u.In = []*Node{in.part.of(v.in[0])}
+
+	// With groups, the last unit runs forward only to read its outputs, so it saves no activations.
+	onlyReadsOutputs := s.task.name.HasGroups() && key.Unit == s.units.last(key.kind)
+	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !onlyReadsOutputs
+
+	in.chunk = b.newLossChunk(number, v.in)
+	if in.chunk != nil {
+		u.In = []*Node{in.chunk.of(v.in[0])}
 	}
+
 	outputs := u.Build(params, func() []*Node { return b.outputs(params, in) })
 	p.dropouts = params.Dropouts()
 	p.outputs = len(outputs)
-	if key.gradient && in.part != nil {
+
+	if key.gradient && in.chunk != nil {
+		// The first output is the loss. The gradients accumulate over the chunks, in the memory of v.dy.
 		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
-		return b.aliasOutputs(v, v.dy, 1, append(found[:1], in.part.sum(v.dy, found[1:], key.wanted)...))
+		sums := in.chunk.sum(v.dy, found[1:], key.wanted)
+		return b.aliasOutputs(v, v.dy, 1, append(found[:1], sums...))
 	}
 	if key.gradient {
 		return b.gradientNodes(outputs, v)
 	}
+
 	all := append(slices.Clone(outputs), cacheNodes(key.programKey, cache)...)
 	p.cached = len(all) - len(outputs)
-	if key.kind == stepLogits && key.beams <= 1 && p.cached > 0 { // beams change their rows, which needs a copy anyway
+
+	// Update the KV cache in place, except in beam search, which has to copy it to reorder the rows.
+	if key.kind == stepLogits && key.beams <= 1 && p.cached > 0 {
 		b.aliasOutputs(v, v.cache[:p.cached], len(outputs), all)
 	}
 	return append(all, u.Kept...)
 }
 
-// aliasOutputs makes the outputs from an index on take the memory of some of the values, and returns the outputs.
+// aliasOutputs lets outputs[first+i] reuse the memory of inputs[i] where possible (buffer donation). It returns
+// the outputs.
 func (b *unitGraph) aliasOutputs(v values[*Node], inputs []*Node, first int, outputs []*Node) []*Node {
 	for i, x := range inputs {
 		if x.Shape().Equal(outputs[first+i].Shape()) && backend.Alias(x, first+i) {
@@ -182,13 +198,16 @@ func (b *unitGraph) parameter(d nn.Decl) *Node {
 	if d.PerToken {
 		return b.hostRows(d)
 	}
+
 	m := b.session.model
 	bf16 := b.session.task.bf16
 	f := m.formatOf(d, bf16)
+
 	var stored []*Node
 	for _, shape := range f.Shapes(d.Shape) {
 		stored = append(stored, Parameter(b.graph, fmt.Sprintf("frozen_%d", b.graph.NumParameters()), shape))
 	}
+
 	b.program.frozen = append(b.program.frozen, m.frozen(d, bf16)...)
 	return f.Decode(stored, d.Shape)
 }
@@ -210,11 +229,13 @@ func (b *unitGraph) addTrained() {
 	t := b.session.trainables
 	b.trained = map[string]*Node{}
 	b.program.packs = t.packsOf(b.key.Unit)
+
 	for k, i := range b.program.packs {
 		pack := t.packs[i]
 		f := t.formatOf(pack)
 		dims := pack.shape.Dimensions
 		stored := Parameter(b.graph, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
+
 		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), t.decls) {
 			b.trained[t.decls[pack.tensors[k].decl].Key] = n
 		}
@@ -227,33 +248,38 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	s := b.session
 	key := b.key
 	p := b.program
+
+	// The last unit has the loss. Other units differentiate the sum of outputs·dy, a vector-Jacobian product.
 	loss := outputs[0]
-	if len(v.dy) > 0 {
-		for i, dy := range v.dy[:len(outputs)] {
-			part := ReduceAllSum(Mul(outputs[i], dy))
-			if i == 0 {
-				loss = part
-			} else {
-				loss = Add(loss, part)
-			}
-		}
-	} else {
+	if len(v.dy) == 0 {
 		all = append(all, loss)
+	} else {
+		loss = ReduceAllSum(Mul(outputs[0], v.dy[0]))
+		for i := 1; i < len(outputs); i++ {
+			loss = Add(loss, ReduceAllSum(Mul(outputs[i], v.dy[i])))
+		}
 	}
+
+	// The last unit and Backward.Keep add gradients on the device, so they need dense gradients.
+	byRows := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice()
+
 	wrt := slices.Clone(v.in[:key.wanted])
 	ends := []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		byRows := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice() // the last unit, and Keep, add up dense gradients
 		wanted, f := b.wantedOf(s.trainables.packs[i], byRows)
 		wrt = append(wrt, wanted...)
 		finish = append(finish, f)
 		ends = append(ends, len(wrt))
 	}
+
 	found := Gradient(loss, wrt...)
-	for i := 1; i < key.wanted; i++ { // what all blocks of a stack share gets the sum of their gradients
+
+	// All blocks of a stack share the inputs after the first, so those gradients accumulate.
+	for i := 1; i < key.wanted; i++ {
 		found[i] = Add(found[i], v.dy[i])
 	}
+
 	all = append(all, found[:key.wanted]...)
 	for k, f := range finish {
 		outputs := f(found[ends[k]:ends[k+1]])

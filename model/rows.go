@@ -18,28 +18,31 @@ import (
 	"carillon/shard"
 )
 
-// This file pauses a pass after its forward half, for a task with groups. The caller reads the outputs y, computes the loss, and
-// sets its derivative w; the backward half is that of the sum of w·y.
+// For a task with groups, a pass pauses after its forward half. The caller reads the outputs y, computes the
+// loss, and sets the weights w = d loss / d y. The backward half then differentiates the sum of w·y.
 
 // rowOutputsShape returns the shape of y: [B, outputs], or [B, T] for the log-probability of the token after each position.
-func (s *Session) rowOutputsShape(key programKey) shapeOf {
+func (s *Session) rowOutputsShape(key programKey) shapes.Shape {
 	return shapes.Make(dtypes.Float32, key.rows, cmp.Or(s.task.outputs, key.len))
 }
 
-// rowOutputs returns y or, for the gradient, the sum of w·y. Log-probabilities include virtual tokens, and come in parts.
+// rowOutputs returns y in a forward program, and the sum of w·y in a gradient program. If y holds
+// log-probabilities, it includes the virtual tokens, and covers one loss chunk at a time.
 func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
 	t := b.session.task
 	w := in.weights
 	y, targets := t.headOutputs(b.session.model.arch, p, in.inputs)
+
 	if t.name.Generates() {
 		y = objectives.LogLikelihood(t.tempered(y), targets)
 		w = nn.PadZeros(w, 1, b.session.promptTokens(), 0)
 	}
+
 	if !b.key.gradient {
 		return y
 	}
-	if in.part != nil {
-		w = Squeeze(in.part.of(ExpandDims(w, -1)), 2)
+	if in.chunk != nil {
+		w = Squeeze(in.chunk.of(ExpandDims(w, -1)), 2)
 	}
 	return ReduceAllSum(Mul(w, y))
 }
@@ -52,52 +55,68 @@ func (s *Session) promptTokens() int {
 	return s.task.virtualTokens(s.method)
 }
 
-// StartRows runs the forward half of a pass for each batch, and returns their outputs: for each row its embedding or score, or
-// the log-probability of the token after each position, if that has a label. Call SetWeights before the backward half, which
-// adds the passes' gradients. yield is as in decoding.Config.
+// StartRows runs the forward half of a pass for each batch, and returns the outputs of each batch. A row's
+// output is its embedding, its score, or the log-probability of the next token wherever that token has a label.
+//
+// Call SetWeights before the backward half, which sums the gradients of all passes. yield works like
+// decoding.Config.Yield.
 func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func() error) (*Backward, [][]float32, error) {
 	s.mu.RLock()
+
 	var passes []*Backward
 	var outputs [][]float32
 	for i, in := range batches {
-		b, y, err := s.forwardRows(s.trainables, in, dropout, uint32(i)<<16, yield) // each pass has its own dropout sites
+		// Each pass has its own range of dropout sites.
+		b, y, err := s.forwardRows(s.trainables, in, dropout, uint32(i)<<16, yield)
 		if err != nil {
 			s.mu.RUnlock()
-			return nil, nil, errors.Join(err, (&Backward{terms: passes}).closeTerms())
+			opened := &Backward{terms: passes}
+			return nil, nil, errors.Join(err, opened.closeTerms())
 		}
+
 		passes = append(passes, b)
 		outputs = append(outputs, y)
 	}
+
 	passes[0].terms = passes[1:]
 	return passes[0], outputs, nil
 }
 
-// ReferenceOutputs returns the outputs of StartRows for the parameters of KeepReference. It runs the same programs, so equal
-// parameters give equal bits.
+// ReferenceOutputs computes the outputs that StartRows would return with the parameters that KeepReference saved.
+// It runs the same programs, so equal parameters give equal bits.
 func (s *Session) ReferenceOutputs(batches []shard.Batch, yield func() error) (outputs [][]float32, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	for _, in := range batches {
 		b, y, err := s.forwardRows(s.reference, in, rng.Key{}, 0, yield)
-		if err == nil {
-			err = b.close()
-		}
 		if err != nil {
 			return nil, err
 		}
+		if err := b.close(); err != nil {
+			return nil, err
+		}
+
 		outputs = append(outputs, y)
 	}
 	return outputs, nil
 }
 
-// KeepReference copies Memory as the reference of sessions that share it. No program may run meanwhile.
+// KeepReference saves a copy of the current trainable parameters as the reference model. The sessions must share
+// their Memory, and must not run a program meanwhile.
 func KeepReference(all ...*Session) (err error) {
 	for _, s := range all {
 		t := s.trainables
 		s.reference = &trainables{
-			model: t.model, task: t.task, decls: t.decls, size: t.size, packs: t.packs, half: &bf16Weights{},
+			model:   t.model,
+			task:    t.task,
+			decls:   t.decls,
+			size:    t.size,
+			packs:   t.packs,
+			half:    &bf16Weights{},
 			weights: make([]compute.Buffer, len(t.packs)),
 		}
+
 		first := all[0].reference
 		if s == all[0] {
 			err = first.allocate()
@@ -106,29 +125,35 @@ func KeepReference(all ...*Session) (err error) {
 			s.reference.flat = first.flat
 			s.reference.half = first.half
 		}
+
 		err = errors.Join(err, s.reference.renew())
 	}
 	return err
 }
 
-// forwardRows runs the forward half of one pass. s.mu is held for reading.
+// forwardRows runs the forward half of one pass. The caller must hold s.mu for reading.
 func (s *Session) forwardRows(
 	trained *trainables, in shard.Batch, dropout rng.Key, site uint32, yield func() error,
 ) (b *Backward, y []float32, err error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, nil, err
 	}
+
 	r, err := s.startBatch(s.task.key(programKey{kind: gradients}, in), in, dropoutInput(dropout))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	r.trained = trained
 	r.site = site
 	r.yield = yield
+
 	b = newBackward(r, false)
-	if err = b.runForward(); err == nil {
-		y, err = b.readOutputs()
+	if err := b.runForward(); err != nil {
+		return nil, nil, errors.Join(err, r.close())
 	}
+
+	y, err = b.readOutputs()
 	if err != nil {
 		return nil, nil, errors.Join(err, r.close())
 	}
@@ -138,22 +163,28 @@ func (s *Session) forwardRows(
 // readOutputs runs the last unit forward, and returns y.
 func (b *Backward) readOutputs() ([]float32, error) {
 	defer backend.Computing()()
+
 	width := b.session.rowOutputsShape(b.key).Dim(1)
 	skipped := 0
 	if b.session.task.name.Generates() {
 		skipped = b.session.promptTokens()
 	}
+
 	all := make([]float32, b.key.rows*(skipped+width))
-	err := b.eachPart(b.dy, func() error {
+	err := b.eachChunk(b.dy, func() error {
 		outputs, err := b.pass.last(b.dy)
 		if err != nil {
 			return err
 		}
-		part, err := backend.Download[float32](outputs[0])
-		rest := all[min(b.part*len(part), len(all)):]
-		copy(rest, part[max(0, len(part)-len(rest)):]) // the last part overlaps the one before
+
+		// The last chunk may overlap the previous one, so copy only its end.
+		chunk, err := backend.Download[float32](outputs[0])
+		rest := all[min(b.chunk*len(chunk), len(all)):]
+		overlap := max(0, len(chunk)-len(rest))
+		copy(rest, chunk[overlap:])
 		return errors.Join(err, b.drop(outputs...))
 	})
+
 	var y []float32
 	for row := range slices.Chunk(all, skipped+width) {
 		y = append(y, row[skipped:]...)
@@ -161,10 +192,11 @@ func (b *Backward) readOutputs() ([]float32, error) {
 	return y, err
 }
 
-// SetWeights sets the derivative of the loss by each output of StartRows.
+// SetWeights sets the gradient of the loss with respect to each output of StartRows.
 func (b *Backward) SetWeights(weights [][]float32) error {
 	for i, r := range append([]*Backward{b}, b.terms...) {
-		r.fixed = r.fixed[:len(r.fixed)-1] // startBatch has put the weights last
+		// Replace the previous weights, which are the last input.
+		r.fixed = r.fixed[:len(r.fixed)-1]
 		if err := r.upload(weights[i], b.session.rowOutputsShape(r.key)); err != nil {
 			return err
 		}
@@ -175,5 +207,5 @@ func (b *Backward) SetWeights(weights [][]float32) error {
 // Outputs returns the length of an embedding, or the number of a head's outputs.
 func (s *Session) Outputs() int { return s.task.outputs }
 
-// Modules returns those of an embedding model.
+// Modules returns the modules that follow the transformer in an embedding model, such as pooling.
 func (s *Session) Modules() sentence.Modules { return s.task.modules }

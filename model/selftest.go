@@ -10,9 +10,9 @@ import (
 	"carillon/model/backend"
 )
 
-// SelfTest returns a hash of the loss and the gradient of a test batch, as Fingerprint does for one length. It runs the
-// job's programs, but with constant numbers in place of the trainable parameters, which it neither reads nor changes. So a
-// device that works returns the same hash at every step. No other method may run meanwhile.
+// SelfTest returns a hash of the loss and the gradient of a test batch. It runs the job's programs with fixed
+// values in place of the trainable parameters, which it neither reads nor changes. A healthy device therefore
+// returns the same hash at every step. No other method of the session may run meanwhile.
 func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, err error) {
 	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	weights, free, err := s.trainables.testWeights(key)
@@ -20,8 +20,10 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 	if err != nil {
 		return nil, err
 	}
+
 	s.swapWeights(&weights)
 	defer s.swapWeights(&weights)
+
 	t := testBatch{
 		session: s,
 		key:     key,
@@ -34,20 +36,24 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 func (s *Session) swapWeights(weights *[]compute.Buffer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.trainables.weights, *weights = *weights, s.trainables.weights
 }
 
-// testWeights returns a buffer of random numbers for each pack. All packs begin at the same place of one vector, so the
-// test takes only the memory of the largest.
+// testWeights returns a buffer of random numbers for each pack. All buffers are prefixes of one vector, so the
+// test needs only the host memory of the largest pack. The caller must call free, even after an error.
 func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free func() error, err error) {
 	size := 0
 	for _, p := range t.packs {
 		size = max(size, p.size())
 	}
+
 	test := &trainables{model: t.model, task: t.task, decls: t.decls, flat: alignedVector(size), half: &bf16Weights{}}
 	perturb(test.flat, key)
+
 	var pin runtime.Pinner
 	pin.Pin(&test.flat[0])
+
 	for _, p := range t.packs {
 		p.from = 0
 		var b compute.Buffer
@@ -61,8 +67,10 @@ func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free fu
 		}
 		weights = append(weights, b)
 	}
-	return weights, func() error {
+
+	free = func() error {
 		defer pin.Unpin()
 		return backend.Free(weights...)
-	}, err
+	}
+	return weights, free, err
 }

@@ -18,47 +18,50 @@ type Param struct {
 	Name   string // Hugging Face's or PEFT's state-dict key
 	Shape  []int
 	Offset int
-	Decay  bool    // subject to weight decay: neither a bias nor a norm's weight
-	Rate   float64 // factor of the learning rate; 0 means 1
+	Decay  bool    // whether weight decay applies; false for biases and the weights of norms
+	Rate   float64 // multiplier of the learning rate; 0 means 1
 }
 
-// Session is a model with a method in it, ready to train or to generate. All methods are
-// safe for concurrent use; Upload waits until running calls have ended.
+// Session is a model with a fine-tuning method applied, ready to train or to generate. It is safe for concurrent
+// use. Upload waits until running calls have ended.
 type Session struct {
 	model  *Model
 	method nn.Method
 	task   task
 	units  units
-	terms  *terms // nil: the task has the only loss
+	terms  *terms // the auxiliary loss terms, or nil
 
 	frozenOf    map[nn.Unit][]nn.Decl // the frozen parameters that each unit reads
-	frozenBytes int64                 // of all of them on the device
+	frozenBytes int64                 // the size of all frozen parameters on the device
 
 	mu         sync.RWMutex // guards the memory of trainables; read-locked while a program runs
 	trainables *trainables
 	reference  *trainables // see KeepReference; may be nil
 
-	building sync.Mutex // held while a graph is built: a method may note what the model asks of it
+	// building is held while a graph is built, because a fine-tuning method may record the calls it receives.
+	building sync.Mutex
 	programs *programCache
 }
 
-// NewSession puts a method into the model, with the initial trainable parameters. If the settings name no task, the session
-// has the one that the base model was made for.
+// NewSession applies a method to the model, and initializes the trainable parameters. If the settings name no
+// task, the session uses the task that the base model was made for.
 func (m *Model) NewSession(settings Settings) (*Session, error) {
 	return m.NewSessionBeside(nil, settings)
 }
 
-// NewSessionBeside is NewSession for the same model on an additional device. It shares the Memory of the first device's
-// session, unless that is nil.
+// NewSessionBeside creates a session on an additional device. The new session shares the Memory of first, the
+// session on the first device. If first is nil, it works like NewSession.
 func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, error) {
 	method, err := methods.New(settings.ForMethod())
 	if err != nil {
 		return nil, err
 	}
+
 	task, err := m.taskFor(settings)
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := m.sessionFor(method, task, settings.Seed, first)
 	if err != nil {
 		return nil, err
@@ -66,26 +69,30 @@ func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, e
 	return s, s.addTerms(settings)
 }
 
-// sessionFor puts a method into the model for a task, with the initial trainable
-// parameters.
+// sessionFor creates a session, and moves its parameters to the device. The session shares the trainable
+// parameters of beside, or initializes its own if beside is nil.
 func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Session) (*Session, error) {
 	o, err := m.outline(method, t)
 	if err != nil {
 		return nil, err
 	}
+
 	s := m.newSession(method, t, o)
 	s.trainables.seed = seed
 	if s.trainables.size == 0 {
 		return nil, errors.New("the method trains nothing in this model")
 	}
+
 	if err := m.moveFrozen(o.decls, t.bf16); err != nil {
 		return nil, err
 	}
+
 	if beside != nil {
 		s.trainables.flat = beside.trainables.flat
 		s.trainables.half = beside.trainables.half
 		return s, s.trainables.renew()
 	}
+
 	if err := s.trainables.allocate(); err != nil {
 		return nil, err
 	}
@@ -94,9 +101,16 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 
 // newSession returns a session whose parameters are not on the device yet.
 func (m *Model) newSession(method nn.Method, t task, o outline) *Session {
-	s := &Session{model: m, method: method, task: t, trainables: layOut(m, method, t, o), frozenOf: map[nn.Unit][]nn.Decl{}}
+	s := &Session{
+		model:      m,
+		method:     method,
+		task:       t,
+		trainables: layOut(m, method, t, o),
+		frozenOf:   map[nn.Unit][]nn.Decl{},
+	}
 	s.programs = newProgramCache(s)
 	s.units = newUnits(o.params.Stacks(), t.hasDecoder, s.trainables.buckets)
+
 	for _, d := range o.decls {
 		if d.Key != "" || d.PerToken {
 			continue
@@ -118,7 +132,7 @@ func (s *Session) Task() tasks.Task { return s.task.name }
 // Labels returns the names of a classifier's classes, by number.
 func (s *Session) Labels() []string { return s.task.labels }
 
-// Params returns the trainable tensors in flat order. The slice is the session's.
+// Params returns the trainable tensors in flat order. The caller must not modify the slice.
 func (s *Session) Params() []Param { return s.trainables.params }
 
 // Buckets returns the gradient buckets of the flat vector, which are computed one after the other (Backward).
@@ -132,7 +146,7 @@ func (s *Session) Buckets() (bounds engine.Buckets) {
 // Size returns the length of the flat vector.
 func (s *Session) Size() int { return s.trainables.size }
 
-// unlocked runs f without s.mu, which the caller holds for reading, so that others can use the session meanwhile.
+// unlocked releases the caller's read lock on s.mu while f runs, so that others can use the session meanwhile.
 func (s *Session) unlocked(f func()) {
 	s.mu.RUnlock()
 	defer s.mu.RLock()
@@ -143,6 +157,7 @@ func (s *Session) unlocked(f func()) {
 func (s *Session) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	err := errors.Join(s.programs.close(), s.trainables.close())
 	if s.reference != nil {
 		err = errors.Join(err, s.reference.close())

@@ -14,7 +14,7 @@ type Settings struct {
 	job.Tuning
 	job.Batching
 
-	// A session runs no optimizer. These give the factors in Param.Rate.
+	// The learning rates only determine the multipliers in Param.Rate, because a session runs no optimizer.
 	LearningRate, HeadLearningRate float64
 
 	RefuseUnmatched bool // see methods.Settings
@@ -34,7 +34,7 @@ func SettingsOf(spec job.Spec) Settings {
 	}
 }
 
-// Options returns how the base model is loaded.
+// Options returns the options for loading the base model.
 func (s Settings) Options() Options {
 	return Options{ReinitWeights: s.ReinitWeights, Seed: s.Seed, Bits: s.BaseBits()}
 }
@@ -44,7 +44,7 @@ func (s Settings) Passes() job.Passes {
 	return s.Batching.Passes(s.Objective, s.SequenceLen)
 }
 
-// ForMethod returns what the method is made from.
+// ForMethod returns the settings that methods.New needs.
 func (s Settings) ForMethod() methods.Settings {
 	return methods.Settings{
 		Tuning:          s.Tuning,

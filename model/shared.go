@@ -28,11 +28,12 @@ import (
 	"carillon/nn"
 )
 
-// sharedWeights is a mapped file with the frozen parameters. All processes that compute
-// on a machine's cores map it, so that memory holds them once; the first process writes it.
-// The file holds the base model's parameters one after the other, as float32 aligned for the
-// engine, then the SHA-256 of that, which each process checks before it maps the file. The
-// folder keeps one such file. If sharing fails, each process has its own copy.
+// sharedWeights is a memory-mapped file with the frozen parameters. All processes that compute on a machine's
+// CPU map it, so that the parameters are in memory only once. The first process writes the file. If sharing
+// fails, each process has its own copy.
+//
+// The file holds the base model's parameters as float32, each aligned for the backend, followed by the SHA-256 of
+// those bytes. Each process checks the hash before it maps the file. The directory keeps only one such file.
 type sharedWeights struct {
 	memory mmap.MMap
 	layout layout
@@ -41,7 +42,7 @@ type sharedWeights struct {
 // layout describes the file of sharedWeights.
 type layout struct {
 	decls []nn.Decl
-	at    []int  // offset of each, in bytes
+	at    []int  // offset of each parameter, in bytes
 	size  int    // total size of the parameters, in bytes
 	name  string // the file's name, derived from model and layout
 }
@@ -57,49 +58,58 @@ func (m *Model) layout() (l layout, err error) {
 	if err != nil {
 		return l, err
 	}
+
 	id := sha256.New()
 	fmt.Fprintf(id, "weights 1: base %x\n", base)
+
 	for _, d := range m.params {
 		if d.Key != "" || d.PerToken {
 			continue
 		}
+
 		fmt.Fprintf(id, "%s at %d: %v\n", d.Name, l.size, d.Shape)
-		l.decls, l.at = append(l.decls, d), append(l.at, l.size)
+		l.decls = append(l.decls, d)
+		l.at = append(l.at, l.size)
 		l.size = aligned(l.size + 4*d.Size())
 	}
+
 	l.name = hex.EncodeToString(id.Sum(nil)) + sharedExt
 	return l, nil
 }
 
-// aligned rounds n up to the alignment that the engine needs.
+// aligned rounds n up to the alignment that the backend needs.
 func aligned(n int) int {
 	return (n + backend.ViewAlignment - 1) / backend.ViewAlignment * backend.ViewAlignment
 }
 
-// canShare reports whether the frozen parameters can be mapped; half: they are stored as
-// bfloat16.
+// canShare reports whether the frozen parameters can be mapped. half says whether the job uses bf16.
 func (m *Model) canShare(half bool) bool {
-	return m.options.ShareDir != "" && !half && m.options.Bits == 0 && m.engine != nil && m.engine.CanView()
+	isFloat32 := !half && m.options.Bits == 0
+	canView := m.engine != nil && m.engine.CanView()
+	return m.options.ShareDir != "" && isFloat32 && canView
 }
 
 // ShareError returns why this model has its own copy of the frozen parameters although
-// Options.ShareDir is set; nil if they are mapped or the engine cannot use mapped memory.
+// Options.ShareDir is set. It returns nil if they are mapped, or if the backend cannot use mapped memory.
 func (m *Model) ShareError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	return m.shareErr
 }
 
 // viewFrozen creates buffers in the mapped memory, and returns the parameters that are
-// not in it. m.mu is held.
+// not in the file. The caller must hold m.mu.
 func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 	if len(decls) == 0 {
 		return nil, m.shareErr
 	}
+
 	s, err := m.mapShared()
 	if err != nil {
 		return decls, err
 	}
+
 	for i, d := range decls {
 		x := s.value(d)
 		shape := shapes.Make(dtypes.Float32, d.Shape...)
@@ -107,6 +117,7 @@ func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 			rest = append(rest, d)
 			continue
 		}
+
 		b, err := m.engine.View(x, shape)
 		if err != nil {
 			return append(rest, decls[i:]...), fmt.Errorf("map %s into the engine: %w", d.Name, oneLine{error: err})
@@ -122,51 +133,64 @@ func (s *sharedWeights) value(d nn.Decl) []float32 {
 	if i < 0 {
 		return nil
 	}
+
 	at := s.layout.at[i]
 	return floatbytes.Numbers[float32](s.memory[at : at+4*d.Size()])
 }
 
-// mapShared maps the file. If it is missing or damaged it writes it first. m.mu is held.
+// mapShared maps the file, and first writes it if it is missing or damaged. The caller must hold m.mu.
 func (m *Model) mapShared() (*sharedWeights, error) {
 	if m.shared != nil {
 		return m.shared, nil
 	}
+
 	l, err := m.layout()
 	if err != nil {
 		return nil, err
 	}
+
 	dir := m.options.ShareDir
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
 	path := filepath.Join(dir, l.name)
+
 	lock := flock.New(filepath.Join(dir, "lock"))
 	defer lock.Close()
 	if err := lock.RLock(); err != nil {
 		return nil, err
 	}
+
 	before, _ := os.Stat(path)
 	s, err := l.open(path)
 	if err != nil {
-		if err := errors.Join(lock.Unlock(), m.replaceShared(l, path, lock, before), lock.RLock()); err != nil {
+		// Writing needs the exclusive lock, so give up the shared lock meanwhile.
+		unlockErr := lock.Unlock()
+		writeErr := m.replaceShared(l, path, lock, before)
+		if err := errors.Join(unlockErr, writeErr, lock.RLock()); err != nil {
 			return nil, fmt.Errorf("write the weights for all processes of this machine: %w", err)
 		}
 		s, err = l.open(path)
 	}
+
 	m.shared = s
 	return s, err
 }
 
-// replaceShared deletes all files of shared weights and writes this model's, unless
-// another process has written it since before (nil: there was no file).
+// replaceShared deletes all files of shared weights, and writes the file for this model. It does nothing if
+// another process has written the file meanwhile. before describes the file that the caller saw, or is nil.
 func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, before fs.FileInfo) error {
 	if err := lock.Lock(); err != nil {
 		return err
 	}
 	defer lock.Unlock()
-	if now, err := os.Stat(path); err == nil && (before == nil || !os.SameFile(now, before)) {
+
+	now, err := os.Stat(path)
+	wasReplaced := err == nil && (before == nil || !os.SameFile(now, before))
+	if wasReplaced {
 		return nil
 	}
+
 	if err := removeShared(filepath.Dir(path)); err != nil {
 		return err
 	}
@@ -176,8 +200,7 @@ func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, before f
 	return m.write(l, path)
 }
 
-// removeShared removes the files in the folder. Processes that have mapped one keep their
-// memory.
+// removeShared removes all files of shared weights in dir. Existing mappings stay valid.
 func removeShared(dir string) error {
 	files, err := os.ReadDir(dir)
 	errs := []error{err}
@@ -189,22 +212,28 @@ func removeShared(dir string) error {
 	return errors.Join(errs...)
 }
 
-// open checks the file's hash and maps it. Reading it first makes a disk failure an
-// error; in mapped memory it would crash the process.
+// open checks the file's hash, and maps the file. It hashes with ordinary reads, which report a disk failure as
+// an error. The same failure in mapped memory would crash the process.
 func (l layout) open(path string) (*sharedWeights, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
 	sum := sha256.New()
-	want := make([]byte, sha256.Size)
 	if _, err := io.CopyN(sum, f, int64(l.size)); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if _, err := io.ReadFull(f, want); err != nil || !bytes.Equal(sum.Sum(nil), want) {
+
+	want := make([]byte, sha256.Size)
+	if _, err := io.ReadFull(f, want); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s is damaged", path), err)
 	}
+	if !bytes.Equal(sum.Sum(nil), want) {
+		return nil, fmt.Errorf("%s is damaged", path)
+	}
+
 	m, err := mmap.Map(f, mmap.RDONLY, 0)
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", path, err)
@@ -218,8 +247,9 @@ func (m *Model) write(l layout, path string) error {
 	if err != nil {
 		return err
 	}
-	err = m.writeTo(f, l)
-	if err = errors.Join(err, f.Close()); err == nil {
+
+	err = errors.Join(m.writeTo(f, l), f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
@@ -233,6 +263,7 @@ func (m *Model) writeTo(f io.Writer, l layout) error {
 	buf := bufio.NewWriterSize(f, 1<<20)
 	sum := sha256.New()
 	out := io.MultiWriter(buf, sum)
+
 	err := m.read(l.decls, func(r reader) error {
 		var x []float32
 		for _, d := range l.decls {
@@ -240,10 +271,13 @@ func (m *Model) writeTo(f io.Writer, l layout) error {
 			if err := r.value(d, x); err != nil {
 				return err
 			}
+
 			if _, err := out.Write(floatbytes.Of(x)); err != nil {
 				return err
 			}
-			if _, err := out.Write(make([]byte, aligned(4*d.Size())-4*d.Size())); err != nil {
+
+			padding := make([]byte, aligned(4*d.Size())-4*d.Size())
+			if _, err := out.Write(padding); err != nil {
 				return err
 			}
 		}
@@ -252,6 +286,9 @@ func (m *Model) writeTo(f io.Writer, l layout) error {
 	if err != nil {
 		return err
 	}
-	buf.Write(sum.Sum(nil)) // Flush returns its error
+
+	if _, err := buf.Write(sum.Sum(nil)); err != nil {
+		return err
+	}
 	return buf.Flush()
 }

@@ -25,11 +25,13 @@ func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer m.Close()
+
 		s := startTask(t, m, loraCase, ownTask(m.arch))
 		defer s.Close()
 		if err := s.Upload(disturbed(s, rng.Key{3, 4})); err != nil {
 			t.Fatal(err)
 		}
+
 		out, err := s.Logits(in)
 		if err != nil {
 			t.Fatal(err)
@@ -39,12 +41,14 @@ func TestSharedWeightsGiveTheSameBits(t *testing.T) {
 		}
 		return out
 	}
+
 	for _, random := range []bool{false, true} {
 		want := logits(Options{ReinitWeights: random, Seed: 5})
 		if got := logits(Options{ReinitWeights: random, Seed: 5, ShareDir: dir}); !slices.Equal(got, want) {
 			t.Errorf("random %v: other logits", random)
 		}
 	}
+
 	if n := len(weightFiles(t, dir)); be.CanView() && n != 1 {
 		t.Errorf("%d files of weights, want that of the model opened last", n)
 	}
@@ -65,11 +69,13 @@ func TestDamagedSharedWeights(t *testing.T) {
 		{"another model's", func(path string) { os.Rename(path, filepath.Join(dir, "f00.weights")) }},
 	} {
 		paths := weightFiles(t, dir)
-		if tt.before != nil && len(paths) != 1 {
-			t.Fatalf("files of weights: %v", paths)
-		} else if tt.before != nil {
+		if tt.before != nil {
+			if len(paths) != 1 {
+				t.Fatalf("files of weights: %v", paths)
+			}
 			tt.before(paths[0])
 		}
+
 		m, err := Load(be, filepath.Join("testdata", "gpt2"), Options{ShareDir: dir})
 		if err != nil {
 			t.Fatal(err)
@@ -78,6 +84,7 @@ func TestDamagedSharedWeights(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
 		}
+
 		err = m.read(m.params, func(r reader) error {
 			for _, d := range m.params {
 				want := make([]float32, d.Size())
@@ -96,10 +103,11 @@ func TestDamagedSharedWeights(t *testing.T) {
 	}
 }
 
-// Of several models that start together one writes the file, and all map it.
+// When several models start together, one writes the file, and all map it.
 func TestManyShareWeightsAtOnce(t *testing.T) {
 	be := backendtest.Go(t)
 	dir := t.TempDir()
+
 	var all sync.WaitGroup
 	for range 8 {
 		m, err := Load(be, filepath.Join("testdata", "gpt2"), Options{ShareDir: dir})
@@ -116,6 +124,7 @@ func TestManyShareWeightsAtOnce(t *testing.T) {
 		})
 	}
 	all.Wait()
+
 	if n := len(weightFiles(t, dir)); n != 1 {
 		t.Errorf("%d files of weights, want one", n)
 	}
@@ -137,6 +146,7 @@ func damage(t *testing.T, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b[len(b)/2] ^= 1
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
@@ -152,10 +162,12 @@ func TestSharedWeightsOnAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer m.Close()
+
 	l, err := m.layout()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(m.options.ShareDir, l.name)
 	if err := os.Symlink("/dev/full", path+".part"); err != nil {
 		t.Fatal(err)
@@ -163,14 +175,15 @@ func TestSharedWeightsOnAFullDisk(t *testing.T) {
 	if err := m.write(l, path); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("%v, want %v", err, syscall.ENOSPC)
 	}
+
 	if left, _ := filepath.Glob(path + "*"); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
-	m.options.ShareDir = filepath.Join(path, "lock") // beneath a file
-	write := os.WriteFile(path, nil, 0o600)
-	if err := m.moveFrozen(m.params[:1], false); err != nil || write != nil {
-		t.Fatal(err, write)
-	}
+
+	// A directory cannot be created beneath a file.
+	m.options.ShareDir = filepath.Join(path, "lock")
+	check(t, os.WriteFile(path, nil, 0o600))
+	check(t, m.moveFrozen(m.params[:1], false))
 	if m.frozen(m.params[0], false) == nil {
 		t.Error("there is no copy")
 	}

@@ -21,47 +21,48 @@ type task struct {
 	name           tasks.Task
 	labels         []string             // a classifier's classes, by number
 	outputs        int                  // the head's outputs: one for each class, 1 for a regression, 0 for a language model
-	weights        []float32            // factor of each class's loss; nil: 1
-	scale          job.Scale            // the head of a regression predicts standardized targets
-	newHead        bool                 // the base model's head is not known to have the targets' unit
-	bias           []float32            // the initial bias of a new head; nil: 0
-	headRate       float64              // factor of the output layer's learning rate; 0: the method decides
-	packed         bool                 // rows hold several examples that do not attend to each other
-	noise          float64              // NEFTune's alpha; 0: none
-	bf16           bool                 // matrix products have bfloat16 factors
-	flash          bool                 // causal attention is cuDNN's, where that applies
+	weights        []float32            // the loss weight of each class, or nil for equal weights
+	scale          job.Scale            // the standardization of a regression's targets
+	newHead        bool                 // whether to replace the base model's regression head, whose unit may differ
+	bias           []float32            // the initial bias of a new head, or nil for zeros
+	headRate       float64              // multiplier of the output layer's learning rate; with 0 the method decides
+	packed         bool                 // whether rows hold several examples that do not attend to each other
+	noise          float64              // NEFTune's alpha, or 0 for no noise
+	bf16           bool                 // whether matmuls have bfloat16 operands
+	flash          bool                 // whether causal attention uses cuDNN's flash attention where possible
 	recompute      bool                 // gradient checkpointing: each block is recomputed in the backward pass
-	hasDecoder     bool                 // the model has an encoder and a decoder
-	segmentIDs     bool                 // the mask holds segment numbers even without packing (token types)
-	modules        sentence.Modules     // what turns hidden states into a vector
-	pooledHead     bool                 // the classifier reads that vector, instead of being the family's own head
+	hasDecoder     bool                 // whether the model has an encoder and a decoder
+	segmentIDs     bool                 // whether the mask holds segment numbers even without packing (token types)
+	modules        sentence.Modules     // the modules that turn hidden states into an embedding vector
+	pooledHead     bool                 // whether a classifier on that vector replaces the family's own head
 	baseClassifier *sentence.Classifier // the base model's pooled head, if the task starts from it
 	smoothing      float64              // label_smoothing_factor
-	temperature    float64              // divides the logits of sampled answers; 0: there are none
-	samplings      []Sampling           // all that the job runs
+	temperature    float64              // the sampling temperature, or 0 if the task does not sample
+	samplings      []Sampling           // all sampling shapes that the job uses
 	baseHead       headUse              // what happens to the base model's head
 }
 
 // ownTask returns the task that a base model was made for, by its configuration.
 func ownTask(arch families.Architecture) task {
-	if c, ok := arch.(families.Classifier); ok {
-		switch labels := c.Classes(); len(labels) {
-		case 0:
-		case 1:
-			return task{name: c.HeadTask(), outputs: 1}.forArchitecture(arch)
-		default:
-			return task{name: c.HeadTask(), labels: labels, outputs: len(labels)}.forArchitecture(arch)
-		}
+	classifier, ok := arch.(families.Classifier)
+	if !ok || len(classifier.Classes()) == 0 {
+		return task{name: languageTask(arch)}.forArchitecture(arch)
 	}
-	return task{name: languageTask(arch)}.forArchitecture(arch)
+
+	labels := classifier.Classes()
+	t := task{name: classifier.HeadTask(), outputs: len(labels)}
+	if len(labels) > 1 {
+		t.labels = labels
+	}
+	return t.forArchitecture(arch)
 }
 
 // languageTask returns the task of the architecture's language model head.
 func languageTask(arch families.Architecture) tasks.Task {
-	switch _, decodes := arch.(families.EncoderDecoder); {
-	case decodes:
+	if _, ok := arch.(families.EncoderDecoder); ok {
 		return tasks.Seq2SeqLM
-	case arch.Describe().Causal:
+	}
+	if arch.Describe().Causal {
 		return tasks.CausalLM
 	}
 	return tasks.MaskedLM
@@ -81,12 +82,14 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	if other := arch.Describe().OtherHead; other != "" && settings.TaskType == "" {
 		return t, fmt.Errorf("the model's head (%s) is not supported; it can still be fine-tuned", other)
 	}
+
 	if settings.TaskType != "" {
 		if err := settings.TaskType.Check(); err != nil {
 			return t, err
 		}
 		t = task{name: settings.TaskType, labels: settings.Labels, outputs: len(settings.Labels), bias: settings.HeadBias}
 	}
+
 	switch {
 	case t.name.Output() == tasks.Number:
 		t.labels = nil
@@ -94,20 +97,24 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 		t.scale = settings.TargetScale
 		t.newHead = settings.NewHead
 	case t.name.HasClasses() && t.outputs == 0:
-		t.labels, t.outputs = own.labels, len(own.labels)
+		t.labels = own.labels
+		t.outputs = len(own.labels)
 	}
+
 	for _, w := range settings.ClassWeights {
 		t.weights = append(t.weights, float32(w))
 	}
 	if settings.HeadLearningRate > 0 {
 		t.headRate = settings.HeadLearningRate / settings.LearningRate
 	}
+
 	if t.name.Example() == tasks.Prompt {
 		t.temperature = settings.Temperature
 		for _, length := range settings.LengthBuckets {
 			t.samplings = append(t.samplings, settings.Sampling(length, false), settings.Sampling(length, true))
 		}
 	}
+
 	t.pooledHead = settings.Input.Embeddings > 0 && !job.IsFitted(settings.Method, t.name)
 	t.packed = settings.SamplePacking || (t.pooledHead && settings.Input.Embeddings == 2)
 	t.noise = settings.NeftuneNoiseAlpha
@@ -116,14 +123,20 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	t.flash = settings.FlashAttention
 	t.recompute = settings.GradientCheckpointing
 	t = t.forArchitecture(arch)
-	if err := t.check(arch); err != nil || settings.ReinitWeights && t.outputs > 0 {
+
+	if err := t.check(arch); err != nil {
 		return t, err
 	}
+	if settings.ReinitWeights && t.outputs > 0 {
+		// A model with random weights has no trained head to keep.
+		return t, nil
+	}
+
 	t.baseHead = t.useOfHead(arch)
 	return t, t.checkOrder(own)
 }
 
-// taskFor is taskOf, with the modules of an embedding model.
+// taskFor returns the task for the settings, and loads the modules of an embedding model if the task needs them.
 func (m *Model) taskFor(settings Settings) (t task, err error) {
 	if t, err = taskOf(settings, m.arch); err != nil {
 		return t, err
@@ -158,6 +171,7 @@ func (t task) check(arch families.Architecture) error {
 	if err := t.checkArchitecture(arch); err != nil {
 		return err
 	}
+
 	switch {
 	case t.name.HasClasses() && t.outputs < 2:
 		return fmt.Errorf("task_type %s needs at least two labels; there are %d", t.name, t.outputs)
@@ -196,6 +210,7 @@ func (t task) String() string {
 	if !t.name.HasClasses() {
 		return string(t.name)
 	}
+
 	const shown = 5
 	list := strings.Join(t.labels[:min(shown, len(t.labels))], ", ")
 	if len(t.labels) > shown {
@@ -204,19 +219,25 @@ func (t task) String() string {
 	return fmt.Sprintf("%s with %d labels (%s)", t.name, t.outputs, list)
 }
 
-// hidden returns the input of the model's head, and the sequence as the method changed
-// it.
+// hidden returns the last hidden states, and the input sequence after the method has changed it.
 func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node, nn.Sequence) {
 	s := nn.Sequence{
-		X: arch.Embed(p, in.tokens), Tokens: in.tokens, Positions: in.positions, Mask: in.mask,
-		Packed: t.packed, Encoder: t.hasDecoder, Classify: t.name.PerText() && t.name.HasHead() && !t.pooledHead,
+		X:         arch.Embed(p, in.tokens),
+		Tokens:    in.tokens,
+		Positions: in.positions,
+		Mask:      in.mask,
+		Packed:    t.packed,
+		Encoder:   t.hasDecoder,
+		Classify:  t.name.PerText() && t.name.HasHead() && !t.pooledHead,
 	}
+
 	if !s.Classify {
 		s.Labels = in.labels
 	}
 	if t.noise > 0 {
 		s.X = p.Noise(s, t.noise)
 	}
+
 	s = nn.ChangeInputs(p, s)
 	x := arch.Hidden(p, s)
 	if t.hasDecoder {
@@ -228,23 +249,30 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 // loss returns the summed loss, and the outputs of the head that it was computed from (see objectives.Inputs).
 func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
 	outputs, targets := t.headOutputs(arch, p, in)
+
 	name := t.name
 	switch {
-	case name.HasGroups() && !name.Generates(): // a row alone has no loss
+	case name.HasGroups() && !name.Generates():
+		// The loss compares rows, so a single row has none.
 		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
-	case name.HasGroups(): // it is evaluated as any language model
+	case name.HasGroups():
+		// A generating model is evaluated like any other language model.
 		name = tasks.CausalLM
 	}
+
 	objective, err := objectives.Of(name)
 	if err != nil {
-		panic(err) // as GoMLX does while it builds a graph; try returns it
+		// GoMLX also panics while it builds a graph, and try turns the panic into an error.
+		panic(err)
 	}
-	return objective(objectives.Inputs{
+
+	loss = objective(objectives.Inputs{
 		Outputs:        outputs,
 		Targets:        targets,
 		ClassWeights:   t.weights,
 		LabelSmoothing: p.WhileTraining(t.smoothing),
-	}), outputs
+	})
+	return loss, outputs
 }
 
 // headOutputs returns the outputs of the task's head, and their targets.

@@ -13,9 +13,8 @@ import (
 	"carillon/nn"
 )
 
-// fileParams are the parameters that the files of a base model hold or may hold. Files
-// may contain heads of other tasks: bert-base has one for masked words, and the first
-// layer of a classifier's.
+// fileParams lists the parameters that the files of a base model must or may hold. The files may contain the
+// heads of other tasks. For example, bert-base has a masked language model head, and a classifier's pooler.
 type fileParams struct {
 	required []nn.Decl // parameters of the model and its own task's head
 	optional []nn.Decl // parameters of the family's other heads
@@ -23,32 +22,50 @@ type fileParams struct {
 
 // fileParamsOf returns the parameters that files of an architecture may hold.
 func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams, err error) {
+	// Embedding models keep the class of the masked language model that they were tuned from, but not its head.
 	own := ownTask(arch)
-	declared := func(t task, headless bool) (decls []nn.Decl) {
-		if err == nil {
-			var o outline
-			o, err = outlineOfGraph(be, noMethod{}, t, func(params nn.Params, in inputs) {
-				if headless {
-					t.hidden(arch, params, in)
-					return
-				}
-				t.loss(arch, params, in)
-			})
-			decls = o.decls
-		}
-		return decls
+	mayLackHead := own.name == tasks.MaskedLM || arch.Describe().Bare || arch.Describe().OtherHead != ""
+	if p.required, err = declaredParams(be, arch, own, mayLackHead); err != nil {
+		return p, err
 	}
-	mayLackHead := own.name == tasks.MaskedLM // embedding models keep the class that they were tuned from
-	p.required = declared(own, mayLackHead || arch.Describe().Bare || arch.Describe().OtherHead != "")
-	p.optional = declared(task{name: languageTask(arch)}.forArchitecture(arch), false)
+
+	language := task{name: languageTask(arch)}.forArchitecture(arch)
+	if p.optional, err = declaredParams(be, arch, language, false); err != nil {
+		return p, err
+	}
+
 	if _, ok := arch.(families.Classifier); ok {
-		two := declared(classifierTask(2, arch), false)
-		three := declared(classifierTask(3, arch), false)
+		two, err := declaredParams(be, arch, classifierTask(2, arch), false)
+		if err != nil {
+			return p, err
+		}
+		three, err := declaredParams(be, arch, classifierTask(3, arch), false)
+		if err != nil {
+			return p, err
+		}
+
 		// Parameters whose shape depends on the number of classes are not the base model's.
-		p.optional = append(p.optional, slices.DeleteFunc(two, func(d nn.Decl) bool { return !contains(three, d) })...)
+		for _, d := range two {
+			if contains(three, d) {
+				p.optional = append(p.optional, d)
+			}
+		}
 	}
+
 	p.optional = slices.DeleteFunc(p.optional, func(d nn.Decl) bool { return contains(p.required, d) })
-	return p, err
+	return p, nil
+}
+
+// declaredParams returns the parameters that an architecture declares for a task. headless leaves out the head.
+func declaredParams(be compute.Backend, arch families.Architecture, t task, headless bool) ([]nn.Decl, error) {
+	o, err := outlineOfGraph(be, noMethod{}, t, func(params nn.Params, in inputs) {
+		if headless {
+			t.hidden(arch, params, in)
+		} else {
+			t.loss(arch, params, in)
+		}
+	})
+	return o.decls, err
 }
 
 // classifierTask returns the task of a classifier with n classes.
@@ -64,31 +81,36 @@ func contains(decls []nn.Decl, d nn.Decl) bool {
 // tensorMatch assigns the tensors of a base model's files to parameters.
 type tensorMatch struct {
 	traits  nn.Traits
-	params  map[string]nn.Decl // by name
+	params  map[string]nn.Decl // parameter name -> declaration
 	tensors map[string]string  // parameter -> tensor
 	unused  map[string]string  // tensor -> why no parameter needs it
 	copies  map[string]string  // tensor -> the tied parameter that it repeats
-	wrong   []string
+	wrong   []string           // a message for each mismatch
 }
 
-// match assigns tensors to parameters. Its error names all tensors and parameters that
-// have no partner.
+// match assigns tensors to parameters. Its error names every unmatched tensor and parameter.
 func (p fileParams) match(arch families.Architecture, tensors []safetensors.Info) (*tensorMatch, error) {
 	m := &tensorMatch{
-		traits: arch.Describe(), params: map[string]nn.Decl{}, tensors: map[string]string{}, unused: map[string]string{},
-		copies: map[string]string{},
+		traits:  arch.Describe(),
+		params:  map[string]nn.Decl{},
+		tensors: map[string]string{},
+		unused:  map[string]string{},
+		copies:  map[string]string{},
 	}
 	for _, d := range slices.Concat(p.optional, p.required) {
 		m.params[d.Name] = d
 	}
+
 	for _, t := range tensors {
 		m.assign(t)
 	}
+
 	for _, d := range p.required {
 		if m.tensors[d.Name] == "" && !m.useCopy(d, tensors) {
-			m.wrong = append(m.wrong, fmt.Sprintf("tensor %s is missing", d.Name))
+			m.refuse("tensor %s is missing", d.Name)
 		}
 	}
+
 	if len(m.wrong) > 0 {
 		return nil, fmt.Errorf("its tensors do not fit config.json: %s", strings.Join(m.wrong, "; "))
 	}
@@ -105,6 +127,7 @@ func (m *tensorMatch) assign(t safetensors.Info) {
 		m.copies[t.Name] = original
 		return
 	}
+
 	name := m.traits.ParamName(t.Name)
 	d, ok := m.params[name]
 	switch {
@@ -131,13 +154,16 @@ func (m *tensorMatch) refuse(format string, args ...any) {
 	m.wrong = append(m.wrong, fmt.Sprintf(format, args...))
 }
 
-// useCopy looks for a missing parameter among its copies, except the head: files may hold only one
-// of them.
+// useCopy assigns a tied copy to a missing parameter, and reports whether it found one. Files may hold only one
+// of several tied tensors. The language model head does not count as a copy.
 func (m *tensorMatch) useCopy(d nn.Decl, tensors []safetensors.Info) bool {
-	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool { return m.traits.Copies[m.traits.ParamName(t.Name)] == d.Name })
+	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool {
+		return m.traits.Copies[m.traits.ParamName(t.Name)] == d.Name
+	})
 	if i < 0 {
 		return false
 	}
+
 	m.tensors[d.Name] = tensors[i].Name
 	delete(m.copies, tensors[i].Name)
 	m.check(tensors[i], d)

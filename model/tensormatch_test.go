@@ -24,6 +24,7 @@ func copyModel(t *testing.T, dir string, change func([]safetensors.Tensor) []saf
 		t.Fatal(err)
 	}
 	defer files.Close()
+
 	var all []safetensors.Tensor
 	for _, info := range files.Tensors() {
 		x := safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: make([]float32, info.Size())}
@@ -32,10 +33,12 @@ func copyModel(t *testing.T, dir string, change func([]safetensors.Tensor) []saf
 		}
 		all = append(all, x)
 	}
+
 	var b bytes.Buffer
 	if err := safetensors.Write(&b, safetensors.F32, change(all)); err != nil {
 		t.Fatal(err)
 	}
+
 	out := withConfig(t, filepath.Join("testdata", dir), readFile(t, filepath.Join("testdata", dir, "config.json")))
 	if err := os.WriteFile(filepath.Join(out, safetensors.SingleFile), b.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
@@ -53,16 +56,21 @@ func named(all []safetensors.Tensor, name string) int {
 func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 	const shared, copied = "shared.weight", "decoder.embed_tokens.weight"
 	rename := func(name string) func([]safetensors.Tensor) []safetensors.Tensor {
-		return func(x []safetensors.Tensor) []safetensors.Tensor { x[named(x, shared)].Name = name; return x }
+		return func(x []safetensors.Tensor) []safetensors.Tensor {
+			x[named(x, shared)].Name = name
+			return x
+		}
 	}
 	repeat := func(change float32) func([]safetensors.Tensor) []safetensors.Tensor {
 		return func(x []safetensors.Tensor) []safetensors.Tensor {
 			again := x[named(x, shared)]
-			again.Name, again.Data = copied, slices.Clone(again.Data)
+			again.Name = copied
+			again.Data = slices.Clone(again.Data)
 			again.Data[5] += change
 			return append(x, again)
 		}
 	}
+
 	for _, tt := range []struct {
 		name   string
 		change func([]safetensors.Tensor) []safetensors.Tensor
@@ -75,12 +83,13 @@ func TestEmbeddingsAreFoundUnderTheirCopies(t *testing.T) {
 	} {
 		dir := copyModel(t, "t5", tt.change)
 		m, err := Load(backendtest.Go(t), dir, Options{})
-		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if !errorMatches(err, tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 		if err != nil {
 			continue
 		}
+
 		got := make([]float32, 256*32)
 		i := slices.IndexFunc(m.params, nameIs(shared))
 		if err := m.read(m.params, func(r reader) error { return r.value(m.params[i], got) }); err != nil || largest(got) == 0 {
@@ -103,11 +112,13 @@ func TestFilesWithOtherHeads(t *testing.T) {
 	if _, err := Inspect(spec); err != nil {
 		t.Error(err)
 	}
+
 	spec.TaskType = tasks.MaskedLM
 	spec.Labels = nil
 	if _, err := Inspect(spec); err == nil || !strings.Contains(err.Error(), "needs the head of a language model") {
 		t.Errorf("a bare encoder was accepted as a masked LM: %v", err)
 	}
+
 	// The pooler belongs to the classification head, but the base's file has it.
 	m := openModel(t, backendtest.Go(t), "bert-base")
 	if !m.has("bert.pooler.dense.weight") || m.has("classifier.weight") {
@@ -134,7 +145,7 @@ func TestTasksMustFitTheArchitecture(t *testing.T) {
 			Tuning:    job.Tuning{Method: "full"},
 		}
 		_, err := Inspect(spec)
-		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+		if !errorMatches(err, tt.want) {
 			t.Errorf("%s for %q: %v, want %q", tt.dir, tt.task, err, tt.want)
 		}
 	}
@@ -149,6 +160,7 @@ func TestDecoderBatches(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	good := openFixture(t, "t5/base").batch()
 	for want, change := range map[string]func(*shard.Batch){
 		"33 decoder tokens and 32 targets": func(in *shard.Batch) { in.Targets = in.Targets[1:] },
@@ -158,7 +170,10 @@ func TestDecoderBatches(t *testing.T) {
 			in.DecoderTokens = slices.Clone(in.DecoderTokens)
 			in.DecoderTokens[3] = 256
 		},
-		"label -1 in row 1": func(in *shard.Batch) { in.Targets = slices.Clone(in.Targets); in.Targets[12] = -1 },
+		"label -1 in row 1": func(in *shard.Batch) {
+			in.Targets = slices.Clone(in.Targets)
+			in.Targets[12] = -1
+		},
 	} {
 		in := good
 		change(&in)
@@ -166,13 +181,15 @@ func TestDecoderBatches(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	a, err := s.Fingerprint(2, []int{16}, 8, 7, 1)
+
+	a, err := s.fingerprint(2, []int{16}, 8, 7, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b, err := s.Fingerprint(2, []int{16}, 9, 7, 1); err != nil || a == b {
+	if b, err := s.fingerprint(2, []int{16}, 9, 7, 1); err != nil || a == b {
 		t.Errorf("targets of another length give the same fingerprint, %v", err)
 	}
+
 	good.Targets = nil // logits need no targets
 	if logits, err := s.Logits(good); err != nil || len(logits) != 3*11*256 {
 		t.Errorf("%d logits, %v", len(logits), err)

@@ -21,18 +21,25 @@ type textBatch struct {
 	in        shard.Batch        // the prompts, and the decoders' start tokens
 	logProbs  bool               // see programKey
 	beams     int                // rows generated for each prompt
-	slots     int                // tokens that the KV cache of a row has room for
+	slots     int                // capacity of each row's KV cache, in tokens
 	positions []int32            // the position of each row's newest token
 	cache     [][]compute.Buffer // the KV cache of each block
 	mask      []compute.Buffer   // the encoder's padding mask, for a model with a decoder
 }
 
-// newTextBatch lays out prompts in a batch of rows; more rows than prompts are padding.
+// newTextBatch lays out the prompts in a batch of g.rows rows. The remaining rows are padding.
 func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 	s := g.session
 	c := g.config
 	rows := g.rows
-	b := &textBatch{session: s, beams: c.Beams(), slots: g.slots, yield: c.Yield, positions: make([]int32, rows*c.Beams())}
+	b := &textBatch{
+		session:   s,
+		beams:     c.Beams(),
+		slots:     g.slots,
+		yield:     c.Yield,
+		positions: make([]int32, rows*c.Beams()),
+	}
+
 	examples := make([]shard.Example, len(prompts))
 	for r, prompt := range prompts {
 		examples[r].Tokens = prompt
@@ -41,6 +48,7 @@ func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 		}
 	}
 	b.in = shard.PadInputs(examples, rows, g.length)
+
 	if s.task.hasDecoder {
 		clear(b.positions)
 		b.in.TargetLen = 1
@@ -56,16 +64,24 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	b.session.limitPrograms()
 	b.session.mu.RLock()
 	defer b.session.mu.RUnlock()
-	defer func() { err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...)) }()
+	defer func() {
+		err = errors.Join(err, backend.Free(slices.Concat(b.cache...)...), backend.Free(b.mask...))
+	}()
+
 	tokens := make([]int32, len(b.positions))
 	from := make([]int32, len(b.positions))
 	logits, err := b.prefill()
-	for more := true; err == nil && more; {
-		b.session.unlocked(func() { more = b.add(searches, logits, tokens, from) }) // a callback may wait for a reader
-		if more {
-			logits, err = b.step(tokens, from)
+	for err == nil {
+		// Release the session, because a callback may block until a client reads the text.
+		var more bool
+		b.session.unlocked(func() { more = b.add(searches, logits, tokens, from) })
+		if !more {
+			break
 		}
+
+		logits, err = b.step(tokens, from)
 	}
+
 	for _, search := range searches {
 		texts = append(texts, search.Text())
 	}
@@ -80,10 +96,12 @@ func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, fr
 		if search.Done() {
 			continue
 		}
-		t, f := search.Add(logits[i*size : (i+1)*size])
-		for k := range t {
-			tokens[i*b.beams+k] = t[k]
-			from[i*b.beams+k] = int32(i*b.beams) + f[k]
+
+		chosen, parents := search.Add(logits[i*size : (i+1)*size])
+		firstRow := i * b.beams
+		for k := range chosen {
+			tokens[firstRow+k] = chosen[k]
+			from[firstRow+k] = int32(firstRow) + parents[k]
 		}
 		more = more || !search.Done()
 	}
@@ -95,14 +113,17 @@ func (b *textBatch) prefill() ([]float32, error) {
 	if err := b.session.checkInput(b.in); err != nil {
 		return nil, err
 	}
+
 	key := b.session.task.key(programKey{kind: firstLogits}, b.in)
 	key.slots = b.slots
 	key.beams = b.beams
 	key.logProbs = b.logProbs
+
 	extra := make([]uint32, b.in.Rows)
 	for r := range extra {
 		extra[r] = uint32(b.positions[r*b.beams])
 	}
+
 	r, err := b.session.startBatch(key, b.in, extra)
 	if err != nil {
 		return nil, err
@@ -118,16 +139,21 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 	if err := b.growCache(); err != nil {
 		return nil, err
 	}
+
 	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
 	for _, shape := range backend.ShapesOf(b.mask) {
 		key.len = shape.Dim(1)
 	}
+
 	r := b.session.newPass(key)
 	r.tokens = tokens
-	if err := r.upload(slices.Concat(tokens, b.positions, from), shapes.Make(dtypes.Int32, stepInputs, len(b.positions))); err != nil {
+	inputs := slices.Concat(tokens, b.positions, from)
+	if err := r.upload(inputs, shapes.Make(dtypes.Int32, stepInputs, len(b.positions))); err != nil {
 		return nil, err
 	}
-	r.fixed, r.cache = append(r.fixed, b.mask...), slices.Clone(b.cache)
+
+	r.fixed = append(r.fixed, b.mask...)
+	r.cache = slices.Clone(b.cache)
 	return b.run(r)
 }
 
@@ -139,14 +165,16 @@ func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	if err != nil {
 		return nil, errors.Join(err, r.close())
 	}
+
 	b.cache = r.cache
-	new := r.take(slices.Concat(b.cache...))
+	current := r.take(slices.Concat(b.cache...))
 	if len(outputs) > 1 {
 		b.mask = r.take(outputs[1:])
 	}
+
 	logits, err = backend.Download[float32](outputs[0])
 	for _, buffer := range old {
-		if !slices.Contains(new, buffer) {
+		if !slices.Contains(current, buffer) {
 			err = errors.Join(err, buffer.Finalize())
 		}
 	}

@@ -37,13 +37,19 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 	m := make([]float32, s.Size())
 	v := make([]float32, s.Size())
 	adam := optim.AdamW{
-		Beta1: 0.9, Beta2: 0.999, Epsilon: 1e-8, WeightDecay: 0.01, Groups: []optim.ParamGroup{{From: 0, To: s.Size(), Decay: true}},
+		Beta1:       0.9,
+		Beta2:       0.999,
+		Epsilon:     1e-8,
+		WeightDecay: 0.01,
+		Groups:      []optim.ParamGroup{{From: 0, To: s.Size(), Decay: true}},
 	}
+
 	near := func(what string, got, ref, tolerance float64) {
 		if math.Abs(got-ref) > tolerance*ref {
 			t.Errorf("%s %v, want %v", what, got, ref)
 		}
 	}
+
 	facts := want.facts.Train
 	for step, lr := range facts.LR {
 		if err := s.Upload(w); err != nil {
@@ -54,12 +60,14 @@ func trainFive(t *testing.T, s *Session, in shard.Batch, want fixture) []float32
 			t.Fatal(err)
 		}
 		near("loss", float64(loss)/float64(tokens), facts.Loss[step], stepLossTolerance)
+
 		mean := optim.NewMean(len(g), tokens)
 		mean.Divide(0, g)
 		norm := math.Sqrt(mean.Squares())
 		near("gradient norm", norm, facts.GradNorm[step], normTolerance)
 		adam.Updater(w, m, v, uint64(step), lr, optim.ClipFactor(norm, 1))(0, g)
 	}
+
 	if err := s.Upload(w); err != nil {
 		t.Fatal(err)
 	}
@@ -81,11 +89,13 @@ func TestGradientsRepeatBitForBit(t *testing.T) {
 		if err := s.Upload(openFixture(t, "lora").initial(s)); err != nil {
 			t.Fatal(err)
 		}
+
 		run := func(key rng.Key) (string, error) {
 			grad := make([]float32, s.Size())
 			loss, err := s.Gradient(in, key, grad)
 			return bits(append(grad, loss)), err
 		}
+
 		want, err := run(key)
 		if err != nil {
 			t.Fatal(err)
@@ -94,6 +104,7 @@ func TestGradientsRepeatBitForBit(t *testing.T) {
 		if other, _ := run(rng.NewKey(1, rng.ForDropout, 2, 4)); other == want {
 			t.Error("another dropout key gives the same gradient")
 		}
+
 		loss, err := s.Loss(in)
 		if err != nil || math.Abs(float64(loss)-162.679270) > 1e-3 {
 			t.Errorf("loss without dropout %v, %v; want 162.679", loss, err)
@@ -114,6 +125,7 @@ func checkConcurrently(t *testing.T, call func() (string, error), want string) {
 			got <- x
 		}()
 	}
+
 	for range 4 {
 		if x := testtool.Receive(t, got); x != want {
 			t.Error("a concurrent call gave other bits")
@@ -133,16 +145,17 @@ func bits(x []float32) string {
 func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
 	be := backendtest.Go(t)
 	s := startSession(t, openModel(t, be, "gpt2"), loraCase)
-	a, err := s.Fingerprint(2, []int{16}, 0, 7, 1)
+	a, err := s.fingerprint(2, []int{16}, 0, 7, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b, err := startSession(t, openModel(t, be, "gpt2"), loraCase).Fingerprint(2, []int{16}, 0, 7, 1); err != nil || b != a {
+	if b, err := startSession(t, openModel(t, be, "gpt2"), loraCase).fingerprint(2, []int{16}, 0, 7, 1); err != nil || b != a {
 		t.Errorf("the same seed gives fingerprints %x and %x, %v", a, b, err)
 	}
-	if b, err := s.Fingerprint(2, []int{16}, 0, 8, 1); err != nil || b == a {
+	if b, err := s.fingerprint(2, []int{16}, 0, 8, 1); err != nil || b == a {
 		t.Errorf("another seed gives the same fingerprint, %v", err)
 	}
+
 	flat := s.Initial()
 	for _, p := range s.Params() {
 		got, err := s.ReadBack(p.Name)
@@ -152,12 +165,13 @@ func TestFingerprintRepeatsAndLeavesNoTrace(t *testing.T) {
 	}
 }
 
-// Noise on the embeddings changes the gradient's loss, by its key, but not Loss.
+// Noise on the embeddings changes the training loss, depending on the random key. It does not change Loss.
 func TestNoiseChangesOnlyGradients(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	in := openFixture(t, "base").batch()
 	plain := startSession(t, m, loraCase)
 	noisy := startTask(t, m, loraCase, task{name: tasks.CausalLM, noise: 5})
+
 	losses := func(s *Session, key rng.Key) (training, evaluated float32) {
 		training, err := s.Gradient(in, key, make([]float32, s.Size()))
 		if err != nil {
@@ -168,6 +182,7 @@ func TestNoiseChangesOnlyGradients(t *testing.T) {
 		}
 		return training, evaluated
 	}
+
 	want, _ := losses(plain, rng.Key{1, 2})
 	first, evaluated := losses(noisy, rng.Key{1, 2})
 	second, _ := losses(noisy, rng.Key{1, 3})
@@ -185,6 +200,7 @@ func TestEvaluateGivesTheLoss(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, outputs, err := s.Evaluate(in)
 	if err != nil || outputs != nil || math.Abs(float64(got-want)) > 1e-5*float64(want) {
 		t.Errorf("%v: loss %v with %d outputs, want %v", err, got, len(outputs), want)

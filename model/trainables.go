@@ -27,27 +27,29 @@ type trainables struct {
 	seed  uint64
 
 	params  []Param
-	decls   []nn.Decl // one for each of params
+	decls   []nn.Decl // the declaration of each of params
 	size    int
 	packs   []pack
 	buckets []bucket
 
 	// Session.mu guards the fields below and their memory.
-	weights []compute.Buffer // on the device, one buffer a pack
+	weights []compute.Buffer // one device buffer per pack
 	flat    []float32        // see Session.Memory
-	half    *bf16Weights     // shared as flat is
-	pin     *runtime.Pinner  // keeps flat in its place, if weights are views of it; else nil
+	half    *bf16Weights     // the bfloat16 copy of flat, shared by the same sessions
+	pin     *runtime.Pinner  // pins flat if weights are views of it; otherwise nil
 }
 
-// layOut returns the trainable parameters of an outline in their places. They have no memory yet.
+// layOut arranges the trainable parameters of an outline into packs and buckets. It does not allocate their values.
 func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 	t := &trainables{model: m, task: task, half: &bf16Weights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
 	t.packs = packsOf(t.decls, o.params.Users)
+
 	for _, d := range t.decls {
 		t.params = append(t.params, Param{Name: d.Key, Shape: d.Shape, Offset: t.size, Decay: d.Decay})
 		t.size += d.Size()
 	}
+
 	if m, ok := method.(nn.Rates); ok {
 		for i, rate := range m.Rates(t.decls) {
 			t.params[i].Rate = rate
@@ -58,6 +60,7 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 			t.params[i].Rate = task.headRate
 		}
 	}
+
 	size := bucketSize
 	if t.size <= singleBucketLimit {
 		size = t.size
@@ -71,6 +74,7 @@ func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 func (t *trainables) close() error {
 	err := backend.Free(t.weights...)
 	clear(t.weights)
+
 	if t.pin != nil {
 		t.pin.Unpin()
 		pins.Delete(t.pin)
@@ -78,13 +82,13 @@ func (t *trainables) close() error {
 	return err
 }
 
-// Initial returns the trainable parameters before the first step. The base model's
-// parameters have its values. New ones (of the method, or of a new head) have initial
-// values that depend only on seed and name. A new session has uploaded them.
+// Initial returns the trainable parameters before the first step. Parameters of the base model have their
+// pretrained values. Parameters of the method or of a new head have initial values that depend only on the seed
+// and their name. A new session starts with these values.
 func (s *Session) Initial() []float32 {
 	flat := make([]float32, s.trainables.size)
 	if err := s.trainables.readInitial(flat); err != nil {
-		// sessionFor has read the same values.
+		// This is not expected to fail, because sessionFor has already read the same values.
 		panic(fmt.Sprintf("cannot read the initial trainable parameters again: %v", err))
 	}
 	return flat
@@ -94,6 +98,7 @@ func (s *Session) Initial() []float32 {
 func (s *Session) Reset() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return errors.Join(s.trainables.readInitial(s.trainables.flat), s.trainables.renew())
 }
 
@@ -102,12 +107,15 @@ func (t *trainables) readInitial(flat []float32) error {
 	if t.model.options.NoValues {
 		return nil
 	}
+
 	parallel.Chunks(len(flat), 1<<18, func(from, to int) { clear(flat[from:to]) })
 	return t.model.read(t.decls, func(r reader) error {
 		for i, d := range t.decls {
 			dst := flat[t.params[i].Offset:][:d.Size()]
 			key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
-			switch kept := t.fromBase(d, dst); {
+			kept := t.fromBase(d, dst)
+
+			switch {
 			case d.InitFromBase != nil:
 				if err := d.InitFromBase(baseValues{model: t.model}, key, dst); err != nil {
 					return fmt.Errorf("initial values of %s: %w", d.Key, err)
@@ -123,32 +131,38 @@ func (t *trainables) readInitial(flat []float32) error {
 				if err := r.value(d, kept); err != nil {
 					return err
 				}
-				methods.UnfoldScale(d.Name, dst, t.task.scale) // the base model's head predicts in the targets' unit
+
+				// The base model's head predicts in the unit of the targets, but training uses standardized targets.
+				methods.UnfoldScale(d.Name, dst, t.task.scale)
 			}
 		}
 		return nil
 	})
 }
 
-// Upload sets the trainable parameters to flat (Size numbers), which may be Memory. It keeps no other.
-// After an error they are undefined.
+// Upload sets the trainable parameters to flat, which must have Size elements. flat may be the session's Memory.
+// Any other slice is copied. After an error the parameters are undefined.
 func (s *Session) Upload(flat []float32) error {
 	if len(flat) != s.trainables.size {
 		return fmt.Errorf("upload %d trainables, expected %d", len(flat), s.trainables.size)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if &flat[0] != &s.trainables.flat[0] {
 		parallelCopy(s.trainables.flat, flat)
 	}
 	return s.trainables.renew()
 }
 
-// Unload frees a device's copy of the trainable parameters, so that Memory can change without an Upload. Each pack is uploaded when
-// a pass needs or prefetches it. By then it must have its new values, and the Converter must have seen them.
+// Unload frees the device's copy of the trainable parameters, so that Memory can change without an Upload. Each
+// pack is then uploaded when a pass needs or prefetches it. By that time Memory must hold the pack's new values,
+// and the function from Converter must have been called for them.
 func (s *Session) Unload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	return s.trainables.replaceBuffers()
 }
 
@@ -177,6 +191,7 @@ func (t *trainables) renew() error {
 func (t *trainables) replaceBuffers() error {
 	err := backend.Free(t.weights...)
 	clear(t.weights)
+
 	for i := 0; err == nil && i < len(t.packs); i++ {
 		t.weights[i], err = t.packBuffer(t.packs[i])
 	}
@@ -188,7 +203,8 @@ func (t *trainables) replaceBuffers() error {
 
 // packBuffer returns a buffer with a pack's values. A device fetches them when a program needs them.
 func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
-	m, f := t.model, t.formatOf(p)
+	m := t.model
+	f := t.formatOf(p)
 	values := func() any {
 		switch {
 		case m.options.NoValues:
@@ -198,6 +214,7 @@ func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
 		}
 		return p.of(t.flat, 0)
 	}
+
 	shape := f.Shapes(p.shape.Dimensions)[0]
 	if m.device != nil {
 		return m.device.Weights(shape, values), nil
@@ -213,21 +230,32 @@ func (t *trainables) formatOf(p pack) precision.Format {
 	return precision.Float32
 }
 
-// pins holds the pinners of all open sessions. XLA has the address of their memory, so it must
-// stay even if nobody else uses the session.
+// pins holds the pinners of all open sessions. XLA has the address of the pinned memory, so that memory must stay
+// alive even if the session becomes unreachable.
 var pins sync.Map // *runtime.Pinner -> true
 
-// allocate makes the Memory of the trainable parameters, and lets the engine compute with it, if it can.
+// canView reports whether the backend can compute directly with the host memory of the trainable parameters.
+func (t *trainables) canView() bool {
+	if t.model.engine == nil || !t.model.engine.CanView() || t.task.bf16 {
+		return false
+	}
+
+	isMisaligned := func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }
+	return !slices.ContainsFunc(t.packs, isMisaligned)
+}
+
+// allocate allocates the host memory of the trainable parameters. If possible, the buffers become views of it.
 func (t *trainables) allocate() error {
-	if e := t.model.engine; e == nil || !e.CanView() ||
-		slices.ContainsFunc(t.packs, func(p pack) bool { return 4*p.from%backend.ViewAlignment != 0 }) || t.task.bf16 {
+	if !t.canView() {
 		t.flat = make([]float32, t.size)
 		return nil
 	}
+
 	t.flat = alignedVector(t.size)
 	t.pin = &runtime.Pinner{}
 	t.pin.Pin(unsafe.SliceData(t.flat))
 	pins.Store(t.pin, true)
+
 	for i, p := range t.packs {
 		var err error
 		if t.weights[i], err = t.model.engine.View(p.of(t.flat, 0), p.shape); err != nil {
@@ -237,7 +265,7 @@ func (t *trainables) allocate() error {
 	return nil
 }
 
-// alignedVector returns a vector that an engine can view.
+// alignedVector allocates a vector that is aligned to backend.ViewAlignment.
 func alignedVector(size int) []float32 {
 	memory := make([]float32, size+backend.ViewAlignment/4)
 	for uintptr(unsafe.Pointer(unsafe.SliceData(memory)))%backend.ViewAlignment != 0 {
@@ -246,26 +274,30 @@ func alignedVector(size int) []float32 {
 	return memory[:size:size]
 }
 
-// Memory returns the host's memory of the trainable parameters. Whoever changes it calls Upload afterwards, and runs
-// no program meanwhile.
+// Memory returns the host memory of the trainable parameters. A caller that changes it must call Upload
+// afterwards, and must not run a program in between.
 func (s *Session) Memory() []float32 { return s.trainables.flat }
 
-// ReadBack returns a trainable tensor from the device. If the device has it in bfloat16, each correctly rounded
-// value is replaced by the host's.
+// ReadBack downloads a trainable tensor from the device. If the device stores it in bfloat16, each value that is
+// the correct rounding of the host's value is returned as the host's float32, so only corrupted values differ.
 func (s *Session) ReadBack(name string) ([]float32, error) {
 	i := slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("read back %q: no trainable tensor has this name", name)
 	}
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	at := s.trainables.params[i].Offset
 	k := slices.IndexFunc(s.trainables.packs, func(p pack) bool { return at < p.from+p.size() })
 	all, err := s.trainables.readPack(k)
 	if err != nil {
 		return nil, fmt.Errorf("read back %s: %w", name, oneLine{error: err})
 	}
-	return all[at-s.trainables.packs[k].from:][:s.trainables.decls[i].Size()], nil
+
+	offset := at - s.trainables.packs[k].from
+	return all[offset:][:s.trainables.decls[i].Size()], nil
 }
 
 func (t *trainables) readPack(k int) ([]float32, error) {
@@ -274,9 +306,11 @@ func (t *trainables) readPack(k int) ([]float32, error) {
 			return nil, err
 		}
 	}
+
 	if t.formatOf(t.packs[k]) == precision.Float32 {
 		return backend.Download[float32](t.weights[k])
 	}
+
 	all := slices.Clone(t.packs[k].of(t.flat, 0))
 	half := make([]bfloat16.BFloat16, len(all))
 	err := t.weights[k].ToFlatData(half)
@@ -288,7 +322,7 @@ func (t *trainables) readPack(k int) ([]float32, error) {
 	return all, err
 }
 
-// packsOf returns the numbers of the packs that a unit reads.
+// packsOf returns the indices of the packs that a unit reads.
 func (t *trainables) packsOf(u nn.Unit) (all []int) {
 	for i, pack := range t.packs {
 		if slices.Contains(pack.users, u) {
@@ -298,11 +332,12 @@ func (t *trainables) packsOf(u nn.Unit) (all []int) {
 	return all
 }
 
-// fromBase returns the part of a trainable parameter that starts with the base model's values: all of dst, nothing,
-// or in a widened head the last row.
+// fromBase returns the part of dst that is initialized with the base model's values. That is all of dst for a
+// pretrained parameter, nil for a new one, and the last row for a widened head.
 func (t *trainables) fromBase(d nn.Decl, dst []float32) []float32 {
 	i := slices.IndexFunc(t.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
-	if d.Added || i < 0 || t.task.baseHead == replacedHead && methods.InHead(d.Name) {
+	isNewHead := t.task.baseHead == replacedHead && methods.InHead(d.Name)
+	if d.Added || i < 0 || isNewHead {
 		return nil
 	}
 	return dst[len(dst)-t.model.params[i].Size():]

@@ -2,10 +2,10 @@ package model
 
 import "carillon/nn"
 
-// units is the order in which the units of a model run.
+// units describes the order in which the units of a model run.
 type units struct {
 	stacks     []nn.Layers // the stacks of blocks
-	hasDecoder bool        // the stacks are an encoder and a decoder
+	hasDecoder bool        // whether the stacks are an encoder and a decoder
 	lowest     nn.Unit     // the first unit with trainable parameters
 }
 
@@ -17,8 +17,8 @@ func newUnits(stacks []nn.Layers, hasDecoder bool, buckets []bucket) units {
 	return us
 }
 
-// stacksOf returns the stacks of blocks in a run, and the number of the first. Of a model with an
-// encoder and a decoder, some runs need only one.
+// stacksOf returns the stacks of blocks that a kind of pass runs, and the index of the first. For example, a
+// generation step of an encoder-decoder model runs only the decoder.
 func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 	switch {
 	case kind == headLogits || kind == headDrift:
@@ -31,13 +31,13 @@ func (us units) stacksOf(kind programKind) (first int, stacks []nn.Layers) {
 	return 0, us.stacks
 }
 
-// last returns the unit after the last block of a run.
+// last returns the unit after the last block of a pass.
 func (us units) last(kind programKind) nn.Unit {
 	first, stacks := us.stacksOf(kind)
 	return nn.Unit{Stack: first + len(stacks), Layer: nn.Between}
 }
 
-// after returns the unit that runs after u, which is not the last one.
+// after returns the unit that runs after u. u must not be the last unit.
 func (us units) after(u nn.Unit) nn.Unit {
 	if u.Layer+1 < us.stacks[u.Stack].Count {
 		return nn.Unit{Stack: u.Stack, Layer: u.Layer + 1}
@@ -46,12 +46,15 @@ func (us units) after(u nn.Unit) nn.Unit {
 }
 
 // wanted returns how many of a unit's n inputs need a gradient. A block always returns
-// the gradient of x, so that all blocks of a stack have the same program.
+// the gradient of its hidden states, so that all blocks of a stack have the same program.
 func (us units) wanted(u nn.Unit, n int) int {
-	switch start := (nn.Unit{Stack: u.Stack, Layer: nn.Between}); {
-	case u.Layer == nn.Between && !before(us.lowest, u):
+	isBlock := u.Layer != nn.Between
+	stackStart := nn.Unit{Stack: u.Stack, Layer: nn.Between}
+
+	switch {
+	case !isBlock && !before(us.lowest, u):
 		return 0
-	case u.Layer != nn.Between && before(start, us.lowest):
+	case isBlock && before(stackStart, us.lowest):
 		return 1
 	}
 	return n

@@ -8,10 +8,12 @@ import (
 )
 
 const (
-	// duplicateDistance is how far apart two rows of untrained tokens may be, relative to their length. In Granite 4 and SmolLM2,
-	// unused tokens are within 0.001, and those that only instruction tuning has taught are more than 0.1 from any other.
+	// duplicateDistance is the largest distance between the rows of two untrained tokens, relative to their norm.
+	// In Granite 4 and SmolLM2, unused tokens are within 0.001 of each other. Tokens that were learned only in
+	// instruction tuning are more than 0.1 away from any other token.
 	duplicateDistance = 0.05
-	// duplicateWindow is how many rows are compared on each side of a token, and at the end of the vocabulary. Reserved tokens are there.
+	// duplicateWindow is the number of rows that are compared on each side of a token, and at the end of the
+	// vocabulary, where reserved tokens usually are.
 	duplicateWindow = 256
 )
 
@@ -47,7 +49,7 @@ func CannotLearnToken(settings Settings, token int32) bool {
 	return false
 }
 
-// trainsHead reports whether the method is sure to change the language model's head, which has this name.
+// trainsHead reports whether the method is certain to change the language model's head. name is the head's module.
 func (s Settings) trainsHead(name string) bool {
 	if s.LoRA != nil {
 		return slices.Contains(s.LoRA.ModulesToSave, name) || slices.Contains(s.LoRA.TargetModules, name)
@@ -71,7 +73,9 @@ func hasNearDuplicate(files *safetensors.Dir, matrix safetensors.Info, row int) 
 	if row >= rows || files.Row(matrix.Name, row, own) != nil {
 		return false
 	}
-	limit := duplicateDistance * duplicateDistance * squaredDistance(own, other) // other is still zero.
+
+	// other is still zero, so this distance is the squared norm of own.
+	limit := duplicateDistance * duplicateDistance * squaredDistance(own, other)
 
 	for i := range rows {
 		inWindow := max(i-row, row-i) <= duplicateWindow || i >= rows-duplicateWindow

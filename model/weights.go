@@ -13,8 +13,8 @@ import (
 	"carillon/nn"
 )
 
-// reader reads the initial values of base parameters. Its files are open only while it is
-// used: mapped files count as memory of the process.
+// reader reads the initial values of base parameters. It keeps the files open only while it is in use, because
+// mapped files count toward the memory of the process.
 type reader struct {
 	model *Model
 	files *safetensors.Dir // nil with ReinitWeights
@@ -25,12 +25,13 @@ func (m *Model) has(name string) bool {
 	return slices.ContainsFunc(m.params, func(d nn.Decl) bool { return d.Name == name })
 }
 
-// read calls fn with a reader, and opens the weights for it if they hold any of decls.
+// read calls fn with a reader. It opens the weight files only if they hold one of decls.
 func (m *Model) read(decls []nn.Decl, fn func(reader) error) error {
 	ours := func(d nn.Decl) bool { return m.has(d.Name) }
 	if m.options.ReinitWeights || !slices.ContainsFunc(decls, ours) {
 		return fn(reader{model: m})
 	}
+
 	files, err := safetensors.OpenDir(m.dir)
 	if err != nil {
 		return err
@@ -40,20 +41,24 @@ func (m *Model) read(decls []nn.Decl, fn func(reader) error) error {
 
 // value fills dst with the initial value of a base parameter.
 func (r reader) value(d nn.Decl, dst []float32) error {
-	tensor := r.model.tensors[d.Name]
 	if r.model.missingPooler([]nn.Decl{d}) != nil {
 		copy(dst, neutralTensor(d).Data)
 		return nil
 	}
-	if tensor == "" { // ReinitWeights, or a new head
+
+	tensor := r.model.tensors[d.Name]
+	if tensor == "" {
+		// The weights are reinitialized, or the parameter belongs to a new head.
 		d.Init(rng.NewKey(r.model.options.Seed, rng.ForInit, rng.HashName(d.Name)), dst)
 		return nil
 	}
+
 	if err := r.files.Float32(tensor, dst); err != nil {
 		return err
 	}
+
 	for i, x := range dst {
-		if x-x != 0 { // NaN or infinite
+		if isFinite := x-x == 0; !isFinite {
 			return fmt.Errorf("base model %s: tensor %s: element %d is %v; expected a finite number",
 				hub.Portable(r.model.dir), tensor, i, x)
 		}
@@ -62,12 +67,13 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 }
 
 // matchFiles assigns the files' tensors to parameters, and sets m.params to the
-// parameters that the files hold; with ReinitWeights to the parameters for the model's own task.
+// parameters that the files hold. With ReinitWeights, m.params are the parameters of the model's own task.
 func (m *Model) matchFiles(p fileParams) error {
 	m.params = p.required
 	if m.options.ReinitWeights {
 		return nil
 	}
+
 	files, err := safetensors.OpenDir(m.dir)
 	if err != nil {
 		return err
@@ -80,12 +86,14 @@ func (m *Model) applyMatch(p fileParams, files *safetensors.Dir) error {
 	if err != nil {
 		return err
 	}
+
 	m.tensors = found.tensors
 	for _, d := range p.optional {
 		if m.tensors[d.Name] != "" {
 			m.params = append(m.params, d)
 		}
 	}
+
 	return found.checkCopies(files)
 }
 
@@ -94,8 +102,10 @@ func (m *tensorMatch) checkCopies(files *safetensors.Dir) error {
 	for _, name := range slices.Sorted(maps.Keys(m.copies)) {
 		original := m.tensors[m.copies[name]]
 		if original == "" {
-			continue // the copy belongs to a head that the file lacks
+			// The copy belongs to a head that the files lack.
+			continue
 		}
+
 		same, err := files.Same(original, name)
 		if err != nil {
 			return err
@@ -111,29 +121,33 @@ func (m *tensorMatch) checkCopies(files *safetensors.Dir) error {
 func hasOwnHead(dir string, t nn.Traits) bool {
 	files, err := safetensors.OpenDir(dir)
 	if err != nil {
-		return false // whoever loads the model reports it
+		// Load reports the error.
+		return false
 	}
 	defer files.Close()
+
 	tensors := map[string]string{}
 	for _, tensor := range files.Tensors() {
 		tensors[t.ParamName(tensor.Name)] = tensor.Name
 	}
+
 	same, err := files.Same(tensors[t.Table+".weight"], tensors[t.LMHead+".weight"])
 	return err == nil && !same
 }
 
-// ErrNoWeights is in the chain of the error of a model whose directory lacks a file of weights.
+// ErrNoWeights matches the error for a model whose directory lacks a weight file.
 var ErrNoWeights = errors.New("it has no weights")
 
 // minLayerTensors is less than the number of tensors in a layer of any family.
 const minLayerTensors = 4
 
-// checkDepth rejects a configuration with far more layers than the files can have, before their
-// graph is built, which takes long.
+// checkDepth rejects a configuration with far more layers than the files can hold. It runs before the graph is
+// built, because building that many layers would take long.
 func (m *Model) checkDepth() error {
 	if m.options.ReinitWeights {
 		return nil
 	}
+
 	files, err := safetensors.OpenDir(m.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w (%w)", ErrNoWeights, err)
@@ -141,7 +155,10 @@ func (m *Model) checkDepth() error {
 	if err != nil {
 		return err
 	}
-	if layers, tensors := m.arch.Describe().Depth, len(files.Tensors()); layers*minLayerTensors > tensors {
+
+	layers := m.arch.Describe().Depth
+	tensors := len(files.Tensors())
+	if layers*minLayerTensors > tensors {
 		err = fmt.Errorf("its tensors do not fit config.json: the configuration has %d layers, and the files have only %d tensors; "+
 			"use the config.json that belongs to these weights", layers, tensors)
 	}

@@ -12,7 +12,7 @@ import (
 	"carillon/nn"
 )
 
-// Gradient checkpointing gives the reference's numbers, whatever is trained.
+// Gradient checkpointing gives the reference gradient with every method.
 func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 	for _, tt := range []struct {
 		model, fixture string
@@ -33,6 +33,7 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 				if !tt.xla && be.Kind() != backend.Go {
 					t.Skip("another case is on XLA")
 				}
+
 				want := openFixture(t, tt.model+"/"+tt.fixture)
 				in := openFixture(t, tt.model+"/base").batch()
 				m := openModel(t, be, tt.model)
@@ -42,29 +43,33 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 				if err := s.Upload(want.initial(s)); err != nil {
 					t.Fatal(err)
 				}
+
 				checkGradient(t, s, in, want)
 			})
 		})
 	}
 }
 
-// A block that is computed again draws the same dropout.
+// A recomputed block draws the same dropout mask.
 func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
 	m := openModel(t, backendtest.Go(t), "gpt2")
 	in := openFixture(t, "gpt2/base").batch()
 	key := rng.Key{3, 4}
 	lora := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{methods.AllLinear}})
+
 	var grads [2][]float32
 	for i, again := range []bool{false, true} {
 		s := startTask(t, m, lora, task{name: tasks.CausalLM, recompute: again})
 		if err := s.Upload(disturbed(s, key)); err != nil {
 			t.Fatal(err)
 		}
+
 		grads[i] = make([]float32, s.Size())
 		if _, err := s.Gradient(in, key, grads[i]); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if d := furthest(grads[0], grads[1]); largest(grads[0]) == 0 || d > 1e-6*largest(grads[0]) {
 		t.Errorf("gradients differ by %v of at most %v", d, largest(grads[0]))
 	}

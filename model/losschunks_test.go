@@ -11,8 +11,8 @@ import (
 	"carillon/shard"
 )
 
-// The loss and its gradient are the same if the logits are computed for some tokens after the others,
-// also where the last part is shorter, and where the head's weights are the embeddings.
+// Computing the logits in chunks changes neither the loss nor its gradient. That includes a shorter last chunk,
+// and a head that is tied to the embeddings.
 func TestLossInParts(t *testing.T) {
 	for _, name := range []string{"gpt2", "llama", "t5", "bert-mlm"} {
 		t.Run(name, func(t *testing.T) {
@@ -21,9 +21,9 @@ func TestLossInParts(t *testing.T) {
 			for i := range gradients {
 				m := openModel(t, backendtest.Go(t), name)
 				if i == 1 {
-					defer func(before int) { logitsLimit = before }(logitsLimit)
-					logitsLimit = 7 * m.config.Vocab
+					override(t, &logitsLimit, 7*m.config.Vocab)
 				}
+
 				s := startSession(t, m, methods.Full{})
 				in := openFixture(t, name+"/base").batch()
 				gradients[i] = make([]float32, s.Size())
@@ -35,11 +35,13 @@ func TestLossInParts(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			for k, want := range losses[0] {
 				if got := losses[1][k]; math.Abs(float64(got/want-1)) > 1e-6 {
 					t.Errorf("the loss is %v, want %v", got, want)
 				}
 			}
+
 			if d := distance(gradients[1], gradients[0]); d > 1e-6 {
 				t.Errorf("the gradient differs by %.1g of its norm", d)
 			}
@@ -47,7 +49,7 @@ func TestLossInParts(t *testing.T) {
 	}
 }
 
-// distance returns the norm of a-b as a part of b's.
+// distance returns the norm of a-b, relative to the norm of b.
 func distance(a, b []float32) float64 {
 	var difference, norm float64
 	for i := range b {
@@ -57,23 +59,26 @@ func distance(a, b []float32) float64 {
 	return math.Sqrt(difference / norm)
 }
 
-// Log-probabilities and their weighted gradient do not depend on the parts, also after virtual tokens.
+// Log-probabilities and their weighted gradient do not depend on the chunks, even with virtual tokens.
 func TestRowOutputsInParts(t *testing.T) {
-	defer func(old int) { logitsLimit = old }(logitsLimit)
 	in := openFixture(t, "base").batch()
 	run := func(limit int) []float32 {
-		logitsLimit = limit
+		override(t, &logitsLimit, limit)
 		s := startTask(t, openModel(t, backendtest.Go(t), "gpt2"), methods.Prompt{N: 3, Init: "random"}, task{name: tasks.DPO})
 		b, outputs, err := s.StartRows([]shard.Batch{in}, rng.Key{}, nil)
 		check(t, err)
 		defer b.Close()
+
 		check(t, b.SetWeights(outputs))
 		gradient := make([]float32, s.Size())
 		_, err = b.Next(addInto(gradient))
 		check(t, err)
 		return append(gradient, outputs[0]...)
 	}
-	if whole, parts := run(1<<25), run(256*13); furthest(parts, whole) > 1e-5*largest(whole) {
+
+	whole := run(1 << 25)
+	parts := run(256 * 13)
+	if furthest(parts, whole) > 1e-5*largest(whole) {
 		t.Errorf("in parts they are off by %v of %v", furthest(parts, whole), largest(whole))
 	}
 }

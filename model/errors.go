@@ -5,13 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+
+	"github.com/gomlx/gomlx/support/exceptions"
 )
 
-// configError is ConfigError for a file whose directory the caller names.
-func configError(err error) error { return ConfigError("config.json", err) }
+// configError describes an error in the JSON of a config.json without naming Go types. The caller adds the
+// directory.
+func configError(err error) error {
+	const path = "config.json"
 
-// ConfigError describes an error in the JSON of a config.json without naming Go types.
-func ConfigError(path string, err error) error {
 	var typeError *json.UnmarshalTypeError
 	switch {
 	case !errors.As(err, &typeError):
@@ -38,3 +40,21 @@ func jsonTypeName(t reflect.Type) string {
 	}
 	return "an object"
 }
+
+// try calls fn, and returns a panic as an error. GoMLX panics when it fails to build or run a graph.
+func try(fn func() error) (err error) {
+	thrown := exceptions.Try(func() { err = fn() })
+	switch thrown := thrown.(type) {
+	case nil:
+		return err
+	case error:
+		return oneLine{error: thrown}
+	default:
+		return errors.New(fmt.Sprint(thrown))
+	}
+}
+
+// oneLine hides the stack trace that GoMLX prints with its errors.
+type oneLine struct{ error }
+
+func (e oneLine) Unwrap() error { return e.error }

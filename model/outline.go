@@ -3,21 +3,60 @@ package model
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gomlx/compute"
+	"github.com/gomlx/compute/dtypes"
+	"github.com/gomlx/compute/shapes"
+	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/families"
 	"carillon/job"
 	"carillon/nn"
 )
 
-// outline returns the outline of the model with a method in it, for a task.
+// outline records the parameters and modules that an architecture declares while it builds a graph.
+type outline struct {
+	decls  []nn.Decl // the parameters, sorted by name
+	params nn.Params // the modules, the stacks of blocks, and the units that use each parameter
+}
+
+// outlineOf returns the outline of a task's loss.
+func outlineOf(be compute.Backend, arch families.Architecture, method nn.Method, t task) (outline, error) {
+	return outlineOfGraph(be, method, t, func(p nn.Params, in inputs) { t.loss(arch, p, in) })
+}
+
+// outlineOfGraph builds a graph on a task's inputs without running it.
+func outlineOfGraph(be compute.Backend, method nn.Method, t task, build func(nn.Params, inputs)) (o outline, err error) {
+	g := NewGraph(be, "outline")
+	defer g.Finalize()
+
+	err = try(func() error {
+		in := t.batchNodes(g, programKey{rows: 1, len: 1, target: 1})
+		o.params = nn.NewParams(g, method, func(d nn.Decl) *Node {
+			o.decls = append(o.decls, d)
+			return Parameter(g, d.Name, shapes.Make(dtypes.Float32, d.Shape...))
+		}, nil)
+		build(o.params, in)
+		return nil
+	})
+
+	slices.SortFunc(o.decls, func(a, b nn.Decl) int { return strings.Compare(a.Name, b.Name) })
+	return o, err
+}
+
+// outline returns the outline of the model with a method applied, and checks that it can train for the task.
 func (m *Model) outline(method nn.Method, t task) (outline, error) {
 	if err := checkVirtualTokens(method, m.arch.Describe()); err != nil {
 		return outline{}, err
 	}
+
 	o, err := outlineOf(m.compute, m.arch, method, t)
 	if err != nil {
 		return o, err
 	}
+
 	if err := checkMethod(method, o.decls, o.params.Modules()); err != nil {
 		return o, err
 	}
@@ -27,7 +66,7 @@ func (m *Model) outline(method nn.Method, t task) (outline, error) {
 	return o, cmp.Or(m.checkHead(t, o.decls), m.checkDevice(t, o))
 }
 
-// checkVirtualTokens rejects a prefix or a prompt that the model has no place for.
+// checkVirtualTokens rejects prefix tuning or prompt tuning if the model does not support it.
 func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 	var name, obstacle string
 	switch method.(type) {
@@ -38,6 +77,7 @@ func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 		name = "prompt"
 		obstacle = traits.NoPrompt
 	}
+
 	if obstacle != "" {
 		return fmt.Errorf("%s tuning does not work with this model: %s; use method lora", name, obstacle)
 	}
@@ -49,9 +89,11 @@ func (m *Model) checkClass(settings Settings) error {
 	if settings.TaskType == "" || settings.TaskType.Generates() || job.IsFitted(settings.Method, settings.TaskType) {
 		return nil
 	}
-	if settings.Input.Embeddings > 0 { // The result has the class of a model without a head.
+	if settings.Input.Embeddings > 0 {
+		// The result is exported as a model without a head.
 		return nil
 	}
+
 	if _, err := families.ByModelType[m.config.Type].ClassFor(settings.TaskType.HF().Class); err != nil {
 		return fmt.Errorf("task_type %s: %w, so no other program could load the result; use another base model, or method feature",
 			settings.TaskType, err)
@@ -59,8 +101,8 @@ func (m *Model) checkClass(settings Settings) error {
 	return nil
 }
 
-// checkTrainable rejects a method that trains far more than the model has. An untrusted adapter
-// could otherwise fill the memory with a rank that its tensors do not have.
+// checkTrainable rejects a method that trains far more parameters than the model has. Otherwise an untrusted
+// adapter could exhaust the memory by declaring a huge rank in its configuration.
 func (m *Model) checkTrainable(decls []nn.Decl) error {
 	total := 0.0
 	for _, d := range decls {
@@ -72,6 +114,7 @@ func (m *Model) checkTrainable(decls []nn.Decl) error {
 			total += size
 		}
 	}
+
 	if total > 4*float64(m.config.Parameters)+1<<24 {
 		return fmt.Errorf(
 			"the method would train %.0f parameters, but the model has only %d; reduce the rank or size in the method's settings",
@@ -86,6 +129,7 @@ func (m *Model) checkHead(t task, decls []nn.Decl) error {
 	if t.outputs > 0 || m.options.ReinitWeights {
 		return nil
 	}
+
 	for _, d := range decls {
 		if !d.Added && !m.has(d.Name) {
 			return fmt.Errorf("task_type %s needs the head of a language model; the base model's files lack %s", t.name, d.Name)
@@ -101,6 +145,7 @@ func checkMethod(method nn.Method, decls []nn.Decl, modules []string) error {
 	if !ok {
 		return nil
 	}
+
 	var own []string
 	for _, d := range decls {
 		if !d.Added {

@@ -11,17 +11,17 @@ import (
 	"carillon/shard"
 )
 
-// The loss terms keep a model near its base on general texts. On the task's own texts they would only hold the
-// task back, and protect little else. The base model generates these texts itself, so no data is needed, and they cover
-// what it knows (as in Liu et al., 2023, https://arxiv.org/abs/2305.17888, section 2.1).
+// The loss terms keep a model close to its base model on general texts. On the task's own texts, they would
+// slow down learning and prevent little forgetting. The base model generates the general texts itself, so they
+// need no dataset and cover what the model knows (Liu et al., 2023, https://arxiv.org/abs/2305.17888, section 2.1).
 
-// openings are the lines that the base model continues, or answers if it has a decoder.
+// openings holds the prompts of the general texts, one per line.
 //
 //go:embed openings.txt
 var openings string
 
-// generalShape returns the shape of a general text's batch, for a context length in tokens. The text is
-// short, because each lane of each step reads one. A decoder's row is the generated text.
+// generalShape returns the batch shape of a general text, given the model's context length. The text is short,
+// because every lane of every step reads one. TargetLen is the number of generated tokens.
 func generalShape(context int) shard.Batch {
 	length := min(32, context)
 	return shard.Batch{Rows: 1, Len: length, TargetLen: length - length/4}
@@ -34,9 +34,13 @@ func (t *terms) generateTexts(n int, seed uint64) ([]shard.Batch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the base model cannot generate general texts: %w", err)
 	}
+
 	generated, err := t.base.Generate(prompts, decoding.Config{
-		MaxNewTokens: t.shape.TargetLen, StopToken: -1, Strategy: decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))},
+		MaxNewTokens: t.shape.TargetLen,
+		StopToken:    -1,
+		Strategy:     decoding.Strategy{Temperature: 1, Seed: uint64(key.Uint32(0))},
 	})
+
 	texts := make([]shard.Batch, len(generated))
 	for i := range generated {
 		texts[i] = t.generalText(prompts[i], generated[i])
@@ -50,11 +54,13 @@ func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	lines := strings.Split(strings.TrimSpace(openings), "\n")
 	room := t.shape.Len
 	if !t.base.task.hasDecoder {
 		room -= t.shape.TargetLen
 	}
+
 	for i := range n {
 		ids := tok.AddSpecialTokens(tok.Encode(lines[i%len(lines)], nil), nil)
 		all = append(all, ids[:min(room, len(ids))])
@@ -68,6 +74,7 @@ func (t *terms) generalText(prompt, generated []int32) shard.Batch {
 	if t.base.task.hasDecoder {
 		x = shard.Example{Tokens: prompt, Labels: generated}
 	}
+
 	info := shard.Info{Task: t.base.task.name, DecoderStart: t.base.model.decoderStart()}
 	return info.Pad([]shard.Example{x}, 1, t.shape.Len, t.shape.TargetLen)
 }

@@ -14,20 +14,20 @@ import (
 	"carillon/nn"
 )
 
-// pass runs the model's units one after the other. So only one program is compiled for all blocks
-// of equal shape, and gradients exist for one unit at a time.
+// pass runs the model's units one after the other, each as its own program. All blocks of equal shape therefore
+// need only one compilation, and gradients exist for only one unit at a time.
 type pass struct {
 	session *Session
 	key     programKey
-	trained *trainables             // the session's, or its reference
-	fixed   []compute.Buffer        // inputs of all programs
-	tokens  []int32                 // of the batch, or of a generation step
+	trained *trainables             // the session's trainable parameters, or their reference copy
+	fixed   []compute.Buffer        // the inputs that all programs share
+	tokens  []int32                 // the tokens of the batch, or of a generation step
 	live    map[compute.Buffer]bool // buffers that close frees
 	site    uint32                  // dropout sites so far
 	visited []visit                 // units whose gradient may be wanted
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
-	part    int                     // the current part of the loss, see lossParts
-	once    bool                    // run only one of the blocks that have equal programs
+	chunk   int                     // the index of the current loss chunk, see lossChunks
+	once    bool                    // whether to run only the first of the blocks that share a program
 	yield   func() error            // see decoding.Config; may be nil
 }
 
@@ -45,12 +45,13 @@ func (s *Session) newPass(key programKey) *pass {
 	return &pass{session: s, trained: s.trainables, key: key, live: map[compute.Buffer]bool{}}
 }
 
-// upload adds an input of all programs.
+// upload moves a tensor to the device, and appends it to the inputs that all programs share.
 func (r *pass) upload(flat any, shape shapes.Shape) error {
 	b, err := r.session.model.compute.BufferFromFlatData(0, flat, shape)
 	if err != nil {
 		return oneLine{error: err}
 	}
+
 	r.fixed = append(r.fixed, b)
 	r.live[b] = true
 	return nil
@@ -61,7 +62,7 @@ func (r *pass) close() error {
 	return backend.Free(slices.Collect(maps.Keys(r.live))...)
 }
 
-// take makes the caller responsible for buffers.
+// take transfers the ownership of buffers to the caller, so that close does not free them.
 func (r *pass) take(buffers []compute.Buffer) []compute.Buffer {
 	for _, b := range buffers {
 		delete(r.live, b)
@@ -80,7 +81,8 @@ func (r *pass) outputs() ([]compute.Buffer, error) {
 
 // last runs the last unit, and returns its outputs.
 func (r *pass) last(x []compute.Buffer) ([]compute.Buffer, error) {
-	_, all, err := r.execute(unitKey{programKey: r.key, Unit: r.session.units.last(r.key.kind)}, r.site, values[compute.Buffer]{in: x})
+	key := unitKey{programKey: r.key, Unit: r.session.units.last(r.key.kind)}
+	_, all, err := r.execute(key, r.site, values[compute.Buffer]{in: x})
 	return all, err
 }
 
@@ -93,26 +95,26 @@ func (r *pass) numbers() ([]float32, error) {
 	return backend.Download[float32](all[0])
 }
 
-// cursor is a place in a forward pass: the unit that runs next, and its inputs.
+// cursor is a position in a forward pass: the unit that runs next, and its inputs.
 type cursor struct {
 	unit nn.Unit
 	x    []compute.Buffer
 }
 
-// begin returns the place before the first unit.
+// begin returns a cursor at the first unit.
 func (r *pass) begin() cursor {
 	first, _ := r.session.units.stacksOf(r.key.kind)
 	return cursor{unit: nn.Unit{Stack: first, Layer: nn.Between}}
 }
 
-// forward runs all units but the last, and returns its input.
+// forward runs all units except the last, and returns the last unit's input.
 func (r *pass) forward() ([]compute.Buffer, error) {
 	at := r.begin()
 	err := r.advance(&at, r.session.units.last(r.key.kind))
 	return at.x, err
 }
 
-// advance runs the units from a cursor up to end, which does not run.
+// advance runs the units from the cursor up to, but not including, end.
 func (r *pass) advance(at *cursor, end nn.Unit) (err error) {
 	done := backend.Computing()
 	defer func() { done() }()
@@ -147,30 +149,42 @@ func (r *pass) advance(at *cursor, end nn.Unit) (err error) {
 	return nil
 }
 
-// enter runs one unit, and keeps what is needed later.
+// enter runs one unit forward, and saves its KV cache or the activations for its gradient.
 func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	v := values[compute.Buffer]{in: in}
 	if r.once && u.Layer != nn.Between {
-		if p, err := r.session.programs.program(unitKey{programKey: r.key, Unit: u}, v); err != nil || p.like != u.Layer {
-			return slices.Clip(in[:1]), err // as if the block changed nothing
+		p, err := r.session.programs.program(unitKey{programKey: r.key, Unit: u}, v)
+		if err != nil {
+			return nil, err
+		}
+		if p.like != u.Layer {
+			// An earlier block has already run this program, so pass the input through.
+			return slices.Clip(in[:1]), nil
 		}
 	}
+
 	step := r.key.kind == stepLogits && u.Layer != nn.Between
 	if step {
 		v.cache = r.cache[u.Layer]
 	}
+
 	r.prefetch(r.session.units.after(u))
 	p, all, err := r.execute(unitKey{programKey: r.key, Unit: u}, r.site, v)
 	if err != nil {
 		return nil, err
 	}
-	y, cached, kept := all[:p.outputs], all[p.outputs:p.outputs+p.cached], all[p.outputs+p.cached:]
+
+	y := all[:p.outputs]
+	cached := all[p.outputs : p.outputs+p.cached]
+	kept := all[p.outputs+p.cached:]
+
 	switch {
 	case step:
 		r.cache[u.Layer] = append(slices.Clone(cached), v.cache[len(cached):]...)
 	case len(cached) > 0:
 		r.cache = append(r.cache, cached)
 	}
+
 	if r.key.kind == gradients {
 		v := visit{
 			unit: u,
@@ -192,21 +206,26 @@ func (r *pass) drop(all ...compute.Buffer) error {
 	return backend.Free(r.take(all)...)
 }
 
-// execute runs the program of a unit, or of its gradient. The caller still frees the values, also those that were donated.
+// execute runs a unit's forward program or gradient program. The caller must still free all buffers in v,
+// including the donated ones.
 func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*program, []compute.Buffer, error) {
 	p, err := r.session.programs.program(key, v)
 	if err != nil {
 		return nil, nil, err
 	}
-	number, err := r.session.programs.number(max(0, key.Layer)+r.part, site+uint32(r.part)<<20) // each part has a dropout of its own
+
+	// Each loss chunk has its own range of dropout sites.
+	number, err := r.session.programs.number(max(0, key.Layer)+r.chunk, site+uint32(r.chunk)<<20)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	inputs := slices.Concat(r.fixed, []compute.Buffer{number}, v.all())
 	for _, i := range p.packs {
 		inputs = append(inputs, r.trained.weights[i])
 	}
 	inputs = append(inputs, p.frozen...)
+
 	if p.hostTable != nil {
 		rows, err := r.hostRows(*p.hostTable)
 		if err != nil {
@@ -215,25 +234,29 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 		defer rows.Finalize()
 		inputs[slices.Index(inputs, nil)] = rows
 	}
+
 	donate := make([]bool, len(inputs))
 	for _, i := range p.donated {
 		donate[len(r.fixed)+1+i] = true
 	}
+
 	outputs, err := p.executable.Execute(inputs, donate, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("run on %v: %w", key.programKey, oneLine{error: err})
 	}
+
 	for _, b := range outputs {
 		r.live[b] = true
 	}
 	return p, outputs, nil
 }
 
-// zeros returns float32 buffers of zeros. The device makes them itself.
-func (r *pass) zeros(all []shapeOf) (zeros []compute.Buffer, err error) {
+// zeros returns float32 buffers of zeros with the given shapes. They are filled on the device, without an upload.
+func (r *pass) zeros(all []shapes.Shape) (zeros []compute.Buffer, err error) {
 	if len(all) == 0 {
 		return nil, nil
 	}
+
 	zeros, err = r.session.model.programs.Run(fmt.Sprint("zeros ", all), nil, func(g *Graph, _ []*Node) (nodes []*Node) {
 		for _, shape := range all {
 			nodes = append(nodes, Zeros(g, shapes.Make(dtypes.Float32, shape.Dimensions...)))
@@ -243,6 +266,7 @@ func (r *pass) zeros(all []shapeOf) (zeros []compute.Buffer, err error) {
 	if err != nil {
 		return nil, oneLine{error: err}
 	}
+
 	for _, b := range zeros {
 		r.live[b] = true
 	}
