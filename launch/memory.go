@@ -7,8 +7,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/cluster/node"
+	"carillon/internal/model/devicequant"
 	"carillon/internal/model/offload"
-	"carillon/internal/model/rounding"
 	"carillon/job"
 	"carillon/model"
 	"carillon/model/backend"
@@ -128,7 +128,7 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	}
 	if m.Buckets.Count() > 1 && m.Quantizes { // A bucket's sum is downloaded while the lanes compute the next.
 		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // The recipe has checked it.
-		device += m.Bucket / 4 * int64(rounding.SumBytes(q, int(lanes)))
+		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
 	}
 
 	switch {

@@ -10,7 +10,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/allreduce"
-	"carillon/internal/model/rounding"
+	"carillon/internal/model/devicequant"
 	"carillon/model/backend"
 	"carillon/nn"
 	"carillon/shard"
@@ -44,9 +44,9 @@ func (r *pass) park(all ...compute.Buffer) {
 	}
 }
 
-// roundingLimit is the number of trainable parameters above which a device quantizes its gradients itself.
+// hostQuantizationLimit is the number of trainable parameters above which a device quantizes its gradients itself.
 // Tests change it.
-var roundingLimit = 1 << 25
+var hostQuantizationLimit = 1 << 25
 
 // UseSmallBuckets makes all sessions treat a small model like a large one: each unit is a gradient bucket, and
 // gradients are quantized on the device. It changes the results, so only tests may call it, and they must not
@@ -54,33 +54,33 @@ var roundingLimit = 1 << 25
 func UseSmallBuckets() (restore func()) {
 	single := singleBucketLimit
 	size := bucketSize
-	limit := roundingLimit
+	limit := hostQuantizationLimit
 
 	singleBucketLimit = 0
 	bucketSize = 1
-	roundingLimit = 0
+	hostQuantizationLimit = 0
 
 	return func() {
 		singleBucketLimit = single
 		bucketSize = size
-		roundingLimit = limit
+		hostQuantizationLimit = limit
 	}
 }
 
-// QuantizesOnDevice reports whether training must use Keep and rounding.Quantize, instead of Next and the host's
+// QuantizesOnDevice reports whether training must use Keep and devicequant.Quantize, instead of Next and the host's
 // quantizer. The answer depends only on the model, the method and the kind of backend, so all nodes agree.
 func (s *Session) QuantizesOnDevice() bool {
-	return backend.IsDevice(s.model.backendKind) && s.trainables.size > roundingLimit
+	return backend.IsDevice(s.model.backendKind) && s.trainables.size > hostQuantizationLimit
 }
 
-func (s *Session) rounder() rounding.Rounder {
-	return rounding.Rounder{Device: s.model.device, Programs: s.model.programs}
+func (s *Session) quantizer() devicequant.Quantizer {
+	return devicequant.Quantizer{Device: s.model.device, Programs: s.model.programs}
 }
 
 // Keep computes the gradient of the next bucket like Next, but leaves it on the device. With bf16 the gradient
 // is rounded to bfloat16, after the gradients of tied parameters and of the loss terms have been added. The
-// caller must close the result, or pass it to rounding.Quantize.
-func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
+// caller must close the result, or pass it to devicequant.Quantize.
+func (b *Backward) Keep() (g *devicequant.Lane, loss float32, err error) {
 	s := b.session
 	bucket := s.trainables.buckets[b.buckets-1]
 
@@ -99,7 +99,7 @@ func (b *Backward) Keep() (g *rounding.Lane, loss float32, err error) {
 	name := fmt.Sprint("the gradient with pieces at ", offsets, ", in bfloat16: ", s.task.bf16)
 	join := func(_ *Graph, in []*Node) *Node { return joinPieces(in, offsets) }
 	err = try(func() (err error) {
-		g, err = s.rounder().Keep(name, pieces, bucket.to-bucket.from, s.task.bf16, join)
+		g, err = s.quantizer().Keep(name, pieces, bucket.to-bucket.from, s.task.bf16, join)
 		return err
 	})
 
@@ -124,9 +124,9 @@ func joinPieces(pieces []*Node, offsets []int) *Node {
 	return Concatenate(all, 0)
 }
 
-// CheckRounding returns an error if the device quantizes gradients to other integers than q does on the host.
-func (s *Session) CheckRounding(q allreduce.Quantizer) error {
-	return try(func() error { return s.rounder().Check(q, s.task.bf16) })
+// CheckQuantizer returns an error if the device quantizes gradients to other integers than q does on the host.
+func (s *Session) CheckQuantizer(q allreduce.Quantizer) error {
+	return try(func() error { return s.quantizer().Check(q, s.task.bf16) })
 }
 
 // checkDevice returns an error if the task asks for bf16 or flash attention, and the backend or the model does

@@ -14,8 +14,8 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/model/decoding"
+	"carillon/internal/model/devicequant"
 	"carillon/internal/model/offload"
-	"carillon/internal/model/rounding"
 	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/testtool"
 	"carillon/internal/testing/tokenizertest"
@@ -79,7 +79,7 @@ func laneSums(t *testing.T, s *Session, onHost bool) (all []int32) {
 
 func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {
 	exps := make([]byte, allreduce.Blocks(len(sum)))
-	var kept []*rounding.Lane
+	var kept []*devicequant.Lane
 	for _, b := range lanes {
 		g, _, err := b.Keep()
 		check(t, err)
@@ -87,7 +87,7 @@ func sumOnDevice(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Back
 		kept = append(kept, g)
 	}
 
-	check(t, rounding.SumLanes(q, sum, exps, kept, noise))
+	check(t, devicequant.SumLanes(q, sum, exps, kept, noise))
 }
 
 func sumOnHost(t *testing.T, q allreduce.Quantizer, sum []int32, lanes []*Backward, noise []rng.Key) {

@@ -51,7 +51,7 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 		m.measure(s, key)
 		m.addTerms(s)
 		m.addGroups(s, settings)
-		m.addRounding(s)
+		m.addQuantization(s)
 		m.addDownloads(s)
 		return nil
 	})
@@ -132,8 +132,8 @@ func (m *Memory) addGroups(s *Session, settings Settings) {
 	}
 }
 
-// addRounding adds the memory of Backward.Keep: the float32 pieces of a bucket, and their concatenation.
-func (m *Memory) addRounding(s *Session) {
+// addQuantization adds the memory of Backward.Keep: the float32 pieces of a bucket, and their concatenation.
+func (m *Memory) addQuantization(s *Session) {
 	pieces := m.Bucket + m.Tied
 	if s.model.backendKind == backend.FakeGPU {
 		// XLA on the CPU concatenates the pieces before it converts them.

@@ -5,7 +5,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/model/cost"
-	"carillon/internal/model/rounding"
+	"carillon/internal/model/devicequant"
 )
 
 // What is assumed of machines that we have not measured (docs/cluster/large-models.md).
@@ -108,7 +108,7 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 		// One program joins a lane's float32 gradients in the weights' precision, one finds the exponents, and one quantizes.
 		program := func(bytes float64) float64 { return r.program + r.kernel(cost.Kernel{Bytes: bytes}) }
 		gradient := float64(b.WeightBytes)
-		sum := size * float64(rounding.SumBytes(j.Quantizer, int(lanes)))
+		sum := size * float64(devicequant.SumBytes(j.Quantizer, int(lanes)))
 
 		s.backward += lanes * (program(4*size+gradient) + program(gradient))
 		s.quantize = lanes * program(gradient+2*sum)

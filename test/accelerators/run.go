@@ -12,7 +12,7 @@ import (
 
 	"carillon/allreduce"
 	"carillon/internal/model/decoding"
-	"carillon/internal/model/rounding"
+	"carillon/internal/model/devicequant"
 	"carillon/internal/testing/tokenizertest"
 	"carillon/job"
 	"carillon/job/rng"
@@ -152,7 +152,7 @@ func (r *run) step() (err error) {
 }
 
 func (r *run) bucket(lanes []*model.Backward, size int) (err error) {
-	kept := make([]*rounding.Lane, len(lanes))
+	kept := make([]*devicequant.Lane, len(lanes))
 	for i := 0; err == nil && i < len(lanes); i++ {
 		if r.session.QuantizesOnDevice() {
 			kept[i], _, err = lanes[i].Keep()
@@ -167,7 +167,7 @@ func (r *run) bucket(lanes []*model.Backward, size int) (err error) {
 	if err != nil {
 		return err
 	}
-	return rounding.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
+	return devicequant.SumLanes(q, make([]int32, size), make([]byte, allreduce.Blocks(size)), kept, make([]rng.Key, len(lanes)))
 }
 
 // input returns a batch in which every token has a loss.

@@ -16,7 +16,7 @@ import (
 // The test has q8, q16 and q32, from float32 and from bfloat16, with numbers of every size.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	begin(t)
-	binary := buildTests(t, "internal/model/rounding")
+	binary := buildTests(t, "internal/model/devicequant")
 
 	kinds := []string{"l4", "rtx5090"}
 	if testing.Short() || !emulated {

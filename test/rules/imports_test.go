@@ -16,7 +16,7 @@ var importers = []struct {
 	{
 		"github.com/gomlx/",
 		"families/... methods objectives nn model model/backend internal/flash internal/xlaplugin " +
-			"internal/model/cost internal/model/offload internal/model/precision internal/model/rounding internal/model/sentence " +
+			"internal/model/cost internal/model/offload internal/model/precision internal/model/devicequant internal/model/sentence " +
 			"internal/model/fakegpu internal/testing/backendtest test/accelerators",
 		"everything else sees numbers as []float32, names and shapes",
 	},

@@ -9,8 +9,8 @@ import (
 	"carillon/allreduce"
 	"carillon/engine"
 	"carillon/internal/hostmemory"
+	"carillon/internal/model/devicequant"
 	"carillon/internal/model/groups"
-	"carillon/internal/model/rounding"
 	"carillon/job/rng"
 	"carillon/model"
 	"carillon/shard"
@@ -106,7 +106,7 @@ func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, er
 }
 
 func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
-	var lanes []*rounding.Lane
+	var lanes []*devicequant.Lane
 	var noise []rng.Key
 	for _, p := range d.keeping {
 		lanes = append(lanes, p.kept)
@@ -115,7 +115,7 @@ func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allred
 	}
 	d.keeping = nil
 
-	sum, err := rounding.Quantize(q, exps, lanes, noise, onHost)
+	sum, err := devicequant.Quantize(q, exps, lanes, noise, onHost)
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ type pass struct {
 	backward *model.Backward // with groups: nil before resume, and nil if the gradient is zero
 	loss     float32
 
-	kept  *rounding.Lane // the gradient that waits for Quantize, or nil
+	kept  *devicequant.Lane // the gradient that waits for Quantize, or nil
 	noise rng.Key
 }
 

@@ -107,7 +107,7 @@ func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, ofJob string) ([32
 
 	for i, d := range s.devices {
 		if errs[i] == nil && s.Model.QuantizesOnDevice {
-			errs[i] = d.session.CheckRounding(q)
+			errs[i] = d.session.CheckQuantizer(q)
 		}
 		if errs[i] == nil {
 			d.expected, errs[i] = d.runTestBatch()

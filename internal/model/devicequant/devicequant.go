@@ -3,7 +3,7 @@
 //
 // A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs the
 // memory meanwhile (package offload), the gradient is quantized on the host.
-package rounding
+package devicequant
 
 import (
 	"errors"
@@ -18,8 +18,8 @@ import (
 	"carillon/model/backend"
 )
 
-// Rounder quantizes gradients on a device. Its methods return GoMLX's errors, and may panic while they build a graph.
-type Rounder struct {
+// Quantizer quantizes gradients on a device. Its methods return GoMLX's errors, and may panic while they build a graph.
+type Quantizer struct {
 	Device   *offload.Device
 	Programs *backend.Programs // the program cache of Device
 }
@@ -29,13 +29,13 @@ type Lane struct {
 	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], padded with zeros
 	size   int            // the number of values without the padding
 	exps   []byte
-	on     Rounder
+	on     Quantizer
 }
 
 // Keep computes a gradient, float32 [size], by applying build to the inputs, and keeps it on the device. If half
 // is set, the gradient is rounded to bfloat16. name identifies the program in backend.Programs.
-func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool, build func(*Graph, []*Node) *Node) (*Lane, error) {
-	outputs, err := r.Programs.Run(name, inputs, func(g *Graph, in []*Node) []*Node {
+func (dq Quantizer) Keep(name string, inputs []compute.Buffer, size int, half bool, build func(*Graph, []*Node) *Node) (*Lane, error) {
+	outputs, err := dq.Programs.Run(name, inputs, func(g *Graph, in []*Node) []*Node {
 		values := inBlocks(build(g, in))
 		if half {
 			values = ConvertDType(values, dtypes.BFloat16)
@@ -46,8 +46,8 @@ func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool,
 		return nil, err
 	}
 
-	g := &Lane{values: outputs[0], size: size, on: r}
-	if g.exps, err = r.exponents(g.values); err != nil {
+	g := &Lane{values: outputs[0], size: size, on: dq}
+	if g.exps, err = dq.exponents(g.values); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
 	return g, nil
@@ -55,8 +55,8 @@ func (r Rounder) Keep(name string, inputs []compute.Buffer, size int, half bool,
 
 // exponents returns the largest exponent of each block. It runs as a separate program, because within Keep's
 // program the compiler might read the exponents before the values are rounded to bfloat16.
-func (r Rounder) exponents(values compute.Buffer) ([]byte, error) {
-	outputs, err := r.Programs.Run("exponents", []compute.Buffer{values}, func(_ *Graph, in []*Node) []*Node {
+func (dq Quantizer) exponents(values compute.Buffer) ([]byte, error) {
+	outputs, err := dq.Programs.Run("exponents", []compute.Buffer{values}, func(_ *Graph, in []*Node) []*Node {
 		return []*Node{exponents(in[0])}
 	})
 	if err != nil {
@@ -73,8 +73,8 @@ func (g *Lane) Exponents() []byte { return g.exps }
 // Close frees the gradient.
 func (g *Lane) Close() error { return g.values.Finalize() }
 
-// Values downloads the gradient, including the zeros that pad its last block.
-func (g *Lane) Values() ([]float32, error) {
+// download copies the gradient to the host, including the zeros that pad its last block.
+func (g *Lane) download() ([]float32, error) {
 	if shape, _ := g.values.Shape(); shape.DType == dtypes.Float32 {
 		return backend.Download[float32](g.values)
 	}

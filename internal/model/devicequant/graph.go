@@ -1,4 +1,4 @@
-package rounding
+package devicequant
 
 import (
 	"github.com/gomlx/compute/dtypes"

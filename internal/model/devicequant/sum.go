@@ -1,4 +1,4 @@
-package rounding
+package devicequant
 
 import (
 	"cmp"
@@ -49,7 +49,7 @@ func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key
 			return cmp.Or(thrown, err)
 		}
 
-		values, err := lane.Values()
+		values, err := lane.download()
 		if err != nil {
 			return err
 		}

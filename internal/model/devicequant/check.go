@@ -1,4 +1,4 @@
-package rounding
+package devicequant
 
 import (
 	"errors"
@@ -21,7 +21,7 @@ const checkSize = 256*allreduce.Block + 100
 // Check returns an error unless the device computes the same exponents and integers as the host. A difference
 // would make a job's result depend on which lanes were offloaded. Check uses two lanes with values of every
 // magnitude, which are bfloat16 if half is set.
-func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
+func (dq Quantizer) Check(q allreduce.Quantizer, half bool) error {
 	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
 	exps := make([]byte, allreduce.Blocks(checkSize))
 	wantExps := make([]byte, allreduce.Blocks(checkSize))
@@ -29,12 +29,12 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 	var onDevice []*Lane
 	var onHost []allreduce.Lane
 	for _, key := range noise {
-		g, err := r.keepValues(allMagnitudes(key), half)
+		g, err := dq.keepValues(allMagnitudes(key), half)
 		if err != nil {
 			return err
 		}
 
-		values, err := g.Values()
+		values, err := g.download()
 		if err != nil {
 			return errors.Join(err, g.Close())
 		}
@@ -61,15 +61,15 @@ func (r Rounder) Check(q allreduce.Quantizer, half bool) error {
 }
 
 // keepValues uploads a vector, and keeps it on the device as a lane's gradient.
-func (r Rounder) keepValues(x []float32, half bool) (*Lane, error) {
-	b, err := r.Device.BufferFromFlatData(0, x, shapes.Make(dtypes.Float32, len(x)))
+func (dq Quantizer) keepValues(x []float32, half bool) (*Lane, error) {
+	b, err := dq.Device.BufferFromFlatData(0, x, shapes.Make(dtypes.Float32, len(x)))
 	if err != nil {
 		return nil, err
 	}
 
 	name := fmt.Sprint("a copy, in bfloat16: ", half)
 	identity := func(_ *Graph, in []*Node) *Node { return in[0] }
-	g, err := r.Keep(name, []compute.Buffer{b}, len(x), half, identity)
+	g, err := dq.Keep(name, []compute.Buffer{b}, len(x), half, identity)
 	return g, errors.Join(err, b.Finalize())
 }
 
