@@ -32,7 +32,7 @@ func (textPredictor) fields(p Prediction, _ []string) []Field {
 	return fields
 }
 
-// request asks a language model as it was asked in training.
+// request builds a generation request in the prompt format of the training, unless the options ask for another.
 func (g Generator) request(in schema.Input, o Options) infer.Request {
 	format := g.model.Input
 	needsChat := o.Chat || o.ChatTemplate != "" || (o.System != "" && format.Template == "")
@@ -50,6 +50,7 @@ func (g Generator) request(in schema.Input, o Options) infer.Request {
 	return r
 }
 
+// Answer generates an answer to each request, and returns the answers as predictions.
 func (g Generator) Answer(ctx context.Context, requests []infer.Request, config infer.GenerationConfig) ([]Prediction, error) {
 	answers, err := infer.Generate(ctx, requests, config)
 	all := make([]Prediction, len(answers))
@@ -64,7 +65,7 @@ func (g Generator) Answer(ctx context.Context, requests []infer.Request, config 
 	return all, err
 }
 
-// TrimAnswer removes the space that keeps an answer apart from the template.
+// TrimAnswer removes the leading space that separates an answer from the column template, if the model has one.
 func (g Generator) TrimAnswer(text string) string {
 	if g.model.Input.ColumnTemplate() == "" {
 		return text
@@ -75,7 +76,7 @@ func (g Generator) TrimAnswer(text string) string {
 // cutMark follows an answer that has reached the length limit, in human-readable output.
 const cutMark = " [cut]"
 
-// MarkedAnswer returns the answer for display.
+// MarkedAnswer returns the answer for display, followed by " [cut]" if it has reached the length limit.
 func (p Prediction) MarkedAnswer() string {
 	if p.AnswerTruncated {
 		return p.Answer + cutMark

@@ -13,11 +13,14 @@ import (
 	"carillon/model/infer"
 )
 
-// Base returns the untuned model that a language model was trained from. It gets its input in the same form.
+// Base returns the base model that m was trained from, with m's input format. It fails if the base model has no
+// head for m's task.
 func (m *Model) Base(ctx context.Context) (*Model, error) {
-	switch err := m.CheckOpen(); {
-	case err != nil:
+	if err := m.CheckOpen(); err != nil {
 		return nil, err
+	}
+
+	switch {
 	case m.Task.HasHead() && !baseStartsTrained(ctx, m):
 		return nil, job.BadInput(fmt.Errorf(
 			"%s is for task_type %s, and its base model has no head for that; the scores include a trivial baseline to compare with",
@@ -25,6 +28,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	case m.BaseName == "":
 		return nil, job.BadInput(fmt.Errorf("%s does not say which model it was trained from", m.Name))
 	}
+
 	b, err := m.loader.openBase(ctx, m.BaseName, m.BaseBits)
 	if err != nil {
 		return nil, err
@@ -33,6 +37,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
 	base.use(alone)
 
@@ -42,30 +47,34 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	return base, nil
 }
 
-// UnquantizedBase is Base with its own weights, even if m was trained on quantized ones.
+// UnquantizedBase returns m's base model with its original weights, even if m was trained on quantized weights.
 func UnquantizedBase(ctx context.Context, m *Model) (*Model, error) {
 	unquantized := *m
 	unquantized.BaseBits = 0
 	return unquantized.Base(ctx)
 }
 
-// baseStartsTrained is StartsTrained for the model's own base.
+// baseStartsTrained reports whether m's base model can do m's task without training.
 func baseStartsTrained(ctx context.Context, m *Model) bool {
 	if m.Task.HasLabels() {
 		return false
 	}
+
 	dir, err := m.loader.locate(ctx, m.BaseName)
 	return err == nil && StartsTrained(m.Task, dir)
 }
 
-// StartsTrained reports whether the base model in dir can do a task as it is, so that it is a baseline: the task needs no head, or
-// only a score, which the model has.
+// StartsTrained reports whether the base model in dir can do a task without training. That is the case if the
+// task needs no head, or if it ranks by a single output and the model has such a head.
 func StartsTrained(task tasks.Task, dir string) bool {
-	return !task.HasHead() || !task.HasLabels() && model.IsRegression(dir)
+	if !task.HasHead() {
+		return true
+	}
+	return !task.HasLabels() && model.IsRegression(dir)
 }
 
-// Untuned returns the model that m's training started from: a run's init_from, or else the base. It is closed with
-// m. It is an error if that model cannot do m's task.
+// Untuned returns the model that m's training started from: the run's init_from, or else the base model. The
+// model is closed with m. If it cannot do m's task, the error is an [OtherTaskError].
 func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	name := cmp.Or(m.InitFrom, m.BaseName)
 	if name == "" {
@@ -74,34 +83,50 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	if m.InitFrom == "" && !m.Task.HasHead() {
 		return m.Base(ctx)
 	}
+
 	dir, err := m.loader.locate(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	if m.InitFrom == "" && model.Classes(dir) == nil && !model.IsRegression(dir) && !sentence.HasClassifier(dir) {
+	if m.InitFrom == "" && !hasTrainedHead(dir) {
 		return nil, OtherTaskError{error: fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
+
 	start, err := m.loader.open(ctx, NamedModel{Path: name})
-	if err == nil && !predictAlike(m, start) {
-		err = OtherTaskError{error: fmt.Errorf("%s does not predict the same classes or numbers", name)}
+	if err != nil {
+		return nil, err
 	}
-	return start, err
+	if !predictAlike(m, start) {
+		return start, OtherTaskError{error: fmt.Errorf("%s does not predict the same classes or numbers", name)}
+	}
+	return start, nil
 }
 
-// OtherTaskError says that the model which a training started from cannot do its task.
+// hasTrainedHead reports whether the model in dir has a classification or regression head.
+func hasTrainedHead(dir string) bool {
+	return model.Classes(dir) != nil || model.IsRegression(dir) || sentence.HasClassifier(dir)
+}
+
+// OtherTaskError says that the model from which a training started cannot do the task of that training.
 type OtherTaskError struct{ error }
 
+// predictAlike reports whether two models have the same task, and the same classes or the same scale of numbers.
 func predictAlike(m, other *Model) bool {
-	if m.Task.HasHead() && !m.Task.HasClasses() {
-		return other.Task == m.Task && m.Input.Unit.Near(other.Input.Unit)
+	if other.Task != m.Task {
+		return false
 	}
-	return other.Task == m.Task && slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))
+	if m.Task.HasHead() && !m.Task.HasClasses() {
+		return m.Input.Unit.Near(other.Input.Unit)
+	}
+	return slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))
 }
 
-// NetworkAtStart returns the network at step 0. An adapter shares its base with it, and a full model opens its base model.
+// NetworkAtStart returns the network at step 0 of a training with the settings s. If m is an adapter, the network
+// shares the weights in base. If m is a full model, its base model is opened. That model is quantized as s says
+// if s comes from a recipe, and otherwise as in m's training.
 func NetworkAtStart(ctx context.Context, m *Model, base *infer.Base, s model.Settings, hasRecipe bool) (_ *infer.Model, err error) {
 	if name := cmp.Or(s.BaseModel, m.BaseName); m.IsFull && name != "" {
-		bits := m.BaseBits // a file has no such key
+		bits := m.BaseBits
 		if hasRecipe {
 			bits = s.BaseBits()
 		}

@@ -39,7 +39,11 @@ func (classPredictor) describe(p Prediction, labels []string) string {
 
 func (classPredictor) fields(p Prediction, labels []string) []Field {
 	each := p.byLabel(labels)
-	return []Field{{Name: "prediction", Value: p.Class}, {Name: "probability", Value: each[p.Class]}, {Name: "probabilities", Value: labelColumns{inCSV: nil, each: each}}}
+	return []Field{
+		{Name: "prediction", Value: p.Class},
+		{Name: "probability", Value: each[p.Class]},
+		{Name: "probabilities", Value: labelColumns{each: each}},
+	}
 }
 
 // ofClass returns the probability of the predicted class.
@@ -78,7 +82,10 @@ func (labelSetPredictor) describe(p Prediction, labels []string) string {
 }
 
 func (labelSetPredictor) fields(p Prediction, labels []string) []Field {
-	return []Field{{Name: "prediction", Value: p.Labels}, {Name: "probabilities", Value: labelColumns{inCSV: labels, each: p.byLabel(labels)}}}
+	return []Field{
+		{Name: "prediction", Value: p.Labels},
+		{Name: "probabilities", Value: labelColumns{inCSV: labels, each: p.byLabel(labels)}},
+	}
 }
 
 // byLabel returns the probability of each label.
@@ -90,7 +97,7 @@ func (p Prediction) byLabel(labels []string) map[string]json.Number {
 	return each
 }
 
-// ClassOf returns the number of a class, or -1. Case matters only if the model has classes that differ by it.
+// ClassOf returns the index of a label, or -1. It ignores case if there is no exact match.
 func ClassOf(label string, labels []string) int {
 	if i := slices.Index(labels, label); i >= 0 {
 		return i

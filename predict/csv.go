@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// writeCSV writes lines of cells, none of which a spreadsheet runs as a formula.
+// writeCSV writes lines of cells, and escapes the cells that a spreadsheet would run as formulas.
 func writeCSV(w io.Writer, lines [][]string) error {
 	escaped := make([][]string, len(lines))
 	for i, line := range lines {

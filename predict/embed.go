@@ -22,19 +22,20 @@ type Embedder struct{ model *Model }
 // Embedder returns the model's embedder. Only an embedding model or a full model can embed.
 func (m *Model) Embedder() Embedder { return Embedder{model: m} }
 
-// Embed returns a vector of length 1 for each text, [texts][width], and the number of their tokens. It runs the modules of
-// sentence-transformers, with the default prompt, or else takes the mean of the hidden states. It is an error if it is neither an
-// embedding model nor a full model, or a text is too long.
+// Embed returns a unit vector for each text, as [texts][width], and the total number of tokens. It applies the
+// model's sentence-transformers modules and default prompt, or else mean pooling. It fails if the model cannot
+// embed, or if a text is empty or too long.
 func (e Embedder) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
 	return e.EmbedWithPrompt(ctx, "", texts...)
 }
 
-// EmbedWithPrompt is Embed with one of the model's prompts, such as "query" or "document".
+// EmbedWithPrompt embeds texts after one of the model's named prompts, such as "query" or "document".
 func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts ...string) (vectors [][]float64, tokens int, err error) {
 	m := e.model
 	if err := e.open(); err != nil {
 		return nil, 0, err
 	}
+
 	modules := m.modules.WithPrompts(m.Input.Prompts)
 	prompted := make([]string, len(texts))
 	for i, text := range texts {
@@ -42,15 +43,18 @@ func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts 
 			return nil, 0, job.BadInput(err)
 		}
 	}
+
 	inputs := schema.Texts(prompted...)
 	limit := m.embedder.context
-	if m.Task.Output() == tasks.Vector { // beyond this, sentence-transformers would give other vectors
+	if m.Task.Output() == tasks.Vector {
+		// sentence-transformers would truncate a longer text, and so give another vector.
 		limit = m.Input.Limit(limit)
 	}
 	examples, cut, err := data.TokenizeInputs(m.embedder.task, m.embedder.tok, limit, job.InputFormat{}, inputs)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	for i, text := range texts {
 		tokens += len(examples[i].Tokens)
 		if cut[i] {
@@ -61,21 +65,30 @@ func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts 
 			return nil, tokens, job.BadInput(fmt.Errorf("text %d is empty", i+1))
 		}
 	}
+
 	vectors, _, err = m.embedder.outputs(ctx, m.loader.env, inputs, job.InputFormat{})
 	return vectors, tokens, err
 }
 
+// open creates the model's embedding head on first use.
 func (e Embedder) open() error {
 	m := e.model
-	switch err := m.CheckOpen(); {
-	case err != nil && (m == nil || err != m.noHead):
+
+	// A model without a head can still embed.
+	err := m.CheckOpen()
+	onlyLacksHead := m != nil && err == m.noHead
+	if err != nil && !onlyLacksHead {
 		return err
+	}
+
+	switch {
 	case m.embedder != nil:
 		return nil
 	case m.weights == nil:
 		return job.BadInput(fmt.Errorf(
 			"%s is an adapter or a classifier, and gives no embeddings: use a full model, such as its base", m.Name))
 	}
+
 	modules, err := sentence.Read(m.Dir)
 	if err != nil {
 		return job.BadInput(err)
@@ -85,6 +98,7 @@ func (e Embedder) open() error {
 		return err
 	}
 	m.loader.closers = append(m.loader.closers, encoder.Close)
+
 	m.modules = modules
 	m.embedder = &tokenHead{
 		task:      tasks.Embedding,
@@ -97,13 +111,18 @@ func (e Embedder) open() error {
 	return nil
 }
 
+// minNorm prevents a division by zero. It is the eps of torch.nn.functional.normalize.
+const minNorm = 1e-12
+
+// normalized returns x scaled to a unit vector.
 func normalized(x []float32) []float64 {
 	y := toFloat64(x)
-	floats.Scale(1/max(floats.Norm(y, 2), 1e-12), y) // the bound is that of torch.nn.functional.normalize
+	floats.Scale(1/max(floats.Norm(y, 2), minNorm), y)
 	return y
 }
 
-// Shorten cuts a vector of the model to n numbers, and gives it length 1 again. The model must have been trained for that.
+// Shorten truncates an embedding to n dimensions, and normalizes it again. The model must have been trained with
+// matryoshka_dims.
 func (e Embedder) Shorten(vector []float64, n int) ([]float64, error) {
 	switch least := e.model.Input.MinDimensions; {
 	case n == len(vector):
@@ -113,9 +132,12 @@ func (e Embedder) Shorten(vector []float64, n int) ([]float64, error) {
 	case n < least || n > len(vector):
 		return nil, fmt.Errorf("%d; this model was trained for %d to %d", n, least, len(vector))
 	}
-	return floats.ScaleTo(make([]float64, n), 1/max(floats.Norm(vector[:n], 2), 1e-12), vector[:n]), nil
+
+	scale := 1 / max(floats.Norm(vector[:n], 2), minNorm)
+	return floats.ScaleTo(make([]float64, n), scale, vector[:n]), nil
 }
 
+// Prompts returns the prompts that the model puts before queries, documents and other texts.
 func (e Embedder) Prompts() job.Prompts {
 	return e.model.modules.WithPrompts(e.model.Input.Prompts).Roles()
 }

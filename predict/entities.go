@@ -13,20 +13,21 @@ import (
 	"carillon/metrics"
 )
 
-// Entity is a run of words with one type. It is what transformers' pipeline token-classification finds with
-// aggregation_strategy="first". If the labels mark no entities, such as parts of speech, each word is one.
+// Entity is a span of words with one type, as the token-classification pipeline of transformers finds it with
+// aggregation_strategy="first". If the labels do not mark entities, as with parts of speech, each word is an
+// Entity.
 type Entity struct {
 	Type        string  `json:"type"` // PER for the labels B-PER and I-PER
 	Text        string  `json:"text"`
-	Start       int     `json:"start"` // Text is the characters (not bytes) [Start, End) of the input's text
-	End         int     `json:"end"`
-	Probability float64 `json:"probability"` // the mean of its words', to four decimals
+	Start       int     `json:"start"`       // offset in the input, in characters (not bytes)
+	End         int     `json:"end"`         // offset after the last character
+	Probability float64 `json:"probability"` // mean probability of the words' labels, to four decimals
 }
 
 // wordPredictor predicts a label for each word.
 type wordPredictor struct{ withHead }
 
-// decode makes a prediction of the logits [words, labels] of an input.
+// decode turns the logits [words, labels] of an input into labels and entities.
 func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string) Prediction {
 	p := Prediction{Words: in.WordsOrSplit(), Entities: []Entity{}, Outputs: outputs}
 	for logits := range slices.Chunk(outputs, len(labels)) {
@@ -34,11 +35,13 @@ func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string)
 		p.Labels = append(p.Labels, labels[best])
 		p.Probabilities = append(p.Probabilities, math.Exp(logits[best]-floats.LogSumExp(logits)))
 	}
+
 	starts := startsOf(p.Words, in.Text)
 	for _, s := range metrics.Spans(p.Labels, labels) {
 		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
 		start := utf8.RuneCountInString(in.Text[:starts[s.From]])
 		mean := floats.Sum(p.Probabilities[s.From:s.To]) / float64(s.To-s.From)
+
 		p.Entities = append(p.Entities, Entity{
 			Type:        s.Type,
 			Text:        text,
@@ -62,7 +65,7 @@ func (wordPredictor) fields(p Prediction, _ []string) []Field {
 	return []Field{{Name: "words", Value: p.Words}, {Name: "prediction", Value: p.Labels}, {Name: "entities", Value: p.Entities}}
 }
 
-// startsOf returns the byte at which each of a text's words starts, or nil if the text lacks one.
+// startsOf returns the byte offset of each word in the text, or nil if a word is missing.
 func startsOf(words []string, text string) (starts []int) {
 	end := 0
 	for _, word := range words {
@@ -70,6 +73,7 @@ func startsOf(words []string, text string) (starts []int) {
 		if at < 0 {
 			return nil
 		}
+
 		starts = append(starts, end+at)
 		end += at + len(word)
 	}

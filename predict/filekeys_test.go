@@ -13,6 +13,7 @@ func TestFileKeysAreReusedWhereTheyFit(t *testing.T) {
 	cyrillic := job.Dataset{Path: "a.csv", Encoding: "windows-1251"}
 	quoted := job.Dataset{Path: "a.csv", QuoteChar: "'"}
 	nested := job.Dataset{Path: "a.json", Field: "test"}
+
 	for _, tt := range []struct {
 		trained    job.Dataset
 		name, text string
@@ -32,6 +33,7 @@ func TestFileKeysAreReusedWhereTheyFit(t *testing.T) {
 		if err := os.WriteFile(d.Path, []byte(tt.text), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		r := Reader{File: tt.trained, Input: job.InputFormat{Text: "text"}}
 		if got := fileKeys(r.WithFileKeys(t.Context(), d)); slices.Equal(got, fileKeys(tt.trained)) != tt.reused {
 			t.Errorf("%q after training with %q is read with %q", tt.text, fileKeys(tt.trained), got)

@@ -21,29 +21,34 @@ type Generator struct{ model *Model }
 // Generator returns the model's generator. Any model can Reply, but only a language model generates text.
 func (m *Model) Generator() Generator { return Generator{model: m} }
 
-// Complete answers a text as Predict does. But a text that is in the model's format already, such as Alpaca's prompt or the output of
-// a chat template, is continued as it is.
+// Complete formats a text as in training, and generates an answer. A text that is already in the model's format,
+// such as an Alpaca prompt or the output of a chat template, is continued as it is.
 func (g Generator) Complete(ctx context.Context, text string, config infer.GenerationConfig) (infer.Answer, error) {
 	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
+
 	if g.isPrompt(text) {
 		return g.answerOne(ctx, infer.Request{Model: g.model.Network, Prompt: text}, config)
 	}
 	return g.answerInput(ctx, schema.Input{Text: text}, Options{GenerationConfig: config})
 }
 
-// Chats reports whether the model was tuned on conversations, or was not tuned here and has a chat template.
+// Chats reports whether the model was tuned on conversations, or is a published model with a chat template.
 func (g Generator) Chats() bool {
 	m := g.model
-	return m.Input.IsChat() ||
-		m.CheckGenerates() == nil && m.Input.Dataset == nil && m.Input.Template == "" && m.Network.PortableInput().ChatTemplate != ""
+	if m.Input.IsChat() {
+		return true
+	}
+
+	isPublished := m.Input.Dataset == nil && m.Input.Template == ""
+	return isPublished && m.CheckGenerates() == nil && m.Network.PortableInput().ChatTemplate != ""
 }
 
 // Prompt is a text or its token ids.
 type Prompt struct {
 	Text string
-	IDs  []int32 // instead of Text
+	IDs  []int32 // replaces Text if it is set
 }
 
 func (g Generator) rawRequest(p Prompt) infer.Request {
@@ -71,10 +76,12 @@ func (g Generator) Echo(ctx context.Context, p Prompt, config infer.GenerationCo
 	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
 	}
+
 	r := g.rawRequest(p)
 	if err := r.CheckEcho(g.model.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
+
 	echo, err := r.Echo(ctx, config)
 	if _, ok := errors.AsType[*infer.PromptError](err); ok {
 		err = job.BadInput(err)
@@ -85,40 +92,50 @@ func (g Generator) Echo(ctx context.Context, p Prompt, config infer.GenerationCo
 // Reply is an answer to a conversation.
 type Reply struct {
 	infer.Answer
-	Probabilities map[string]float64 // of a classifier's classes, or labels
+	Probabilities map[string]float64 // a classifier's probability for each class or label
 }
 
-// ErrNoChat is in the chain of Reply's error if the model answers only a single message.
+// ErrNoChat means that a model can answer only a single message.
 var ErrNoChat = errors.New("was not trained on conversations")
 
-// Reply answers a conversation. A single message of the user, after a system message or none, is answered as by Predict. Only a
-// model that Chats takes more messages, or tools. A model that generates no text answers with its prediction for the last message.
+// Reply answers a conversation. A single user message, with an optional system message, is formatted as in
+// training. More messages, or tools, need a model that [Generator.Chats]. A model that generates no text replies
+// with its prediction for the last message.
 func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (r Reply, err error) {
 	m := g.model
 	if err := m.CheckOpen(); err != nil {
 		return r, err
 	}
+
 	chats := g.Chats()
-	system, text, isSingle := singleMessage(c.Messages)
-	hasFields := isSingle && len(c.Messages[len(c.Messages)-1].Fields) > 0 // which only a chat template can use
+
 	switch {
 	case !chats && len(c.Tools) > 0:
-		err = job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
+		return r, job.BadInput(fmt.Errorf("%s has no chat template, so it cannot call tools", m.Name))
 	case !chats && config.ChatTemplateKwargs != "":
-		err = job.BadInput(fmt.Errorf("%s has no chat template, so it takes no chat_template_kwargs", m.Name))
+		return r, job.BadInput(fmt.Errorf("%s has no chat template, so it takes no chat_template_kwargs", m.Name))
 	case !m.Task.Generates():
 		return g.replyWithPrediction(ctx, c.Messages, config)
-	case !chats && (!isSingle || system != "" && m.Input.Template == ""):
-		err = job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
-	case chats && (!isSingle || hasFields || len(c.Tools) > 0 || fills(m.Input.ColumnTemplate().Fill(gapFor), text)):
-		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
-	default:
-		r.Answer, err = g.answerInput(ctx, schema.Input{Text: text}, Options{Chat: chats, System: system, GenerationConfig: config})
 	}
+
+	system, text, isSingle := singleMessage(c.Messages)
+	dropsSystem := system != "" && m.Input.Template == ""
+	if !chats && (!isSingle || dropsSystem) {
+		return r, job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
+	}
+
+	// Only a chat template can render several messages, their extra fields, or tools.
+	isPlain := isSingle && len(c.Messages[len(c.Messages)-1].Fields) == 0 && len(c.Tools) == 0
+	if chats && (!isPlain || g.fillsColumnTemplate(text)) {
+		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
+		return r, err
+	}
+
+	r.Answer, err = g.answerInput(ctx, schema.Input{Text: text}, Options{Chat: chats, System: system, GenerationConfig: config})
 	return r, err
 }
 
-// replyWithPrediction answers with a class, with labels, or with what Describe says.
+// replyWithPrediction replies with the predicted class or labels, or else with the description of the prediction.
 func (g Generator) replyWithPrediction(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (r Reply, err error) {
 	m := g.model
 	switch {
@@ -127,10 +144,12 @@ func (g Generator) replyWithPrediction(ctx context.Context, messages []chat.Mess
 	case len(messages) == 0 || messages[len(messages)-1].Role != "user":
 		return r, job.BadInput(fmt.Errorf("%s reads only the last message: expected one of the user", m.Name))
 	}
+
 	all, err := m.Predict(ctx, messages[len(messages)-1].Content)
 	if err != nil {
 		return r, err
 	}
+
 	p := all[0]
 	r.Text = m.Describe(p)
 	r.PromptCut = p.TextTruncated
@@ -141,37 +160,44 @@ func (g Generator) replyWithPrediction(ctx context.Context, messages []chat.Mess
 			r.Probabilities[label] = p.Probabilities[i]
 		}
 	}
+
 	if config.OnText != nil {
 		config.OnText(0, r.Text)
 	}
 	return r, nil
 }
 
-// singleMessage returns the texts of a conversation that has one message of the user, and perhaps a system message before it.
+// singleMessage returns the texts of a conversation that consists of an optional system message and one user message.
 func singleMessage(messages []chat.Message) (system, text string, ok bool) {
 	if len(messages) == 2 && messages[0].Role == "system" {
 		system = messages[0].Content
 		messages = messages[1:]
 	}
+
 	if len(messages) != 1 || messages[0].Role != "user" {
 		return "", "", false
 	}
 	return system, messages[0].Content, true
 }
 
-// answerInput is PredictInputs for one input of a language model.
+// answerInput formats one input as in training, and generates its answer.
 func (g Generator) answerInput(ctx context.Context, in schema.Input, o Options) (infer.Answer, error) {
 	in = in.As(g.model.Input)
 	if problem := inputProblem(in); problem != "" {
 		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", g.model.Name, problem))
 	}
+
 	if onText := o.OnText; onText != nil {
-		trim := g.TrimAnswer
+		isFirst := true
 		o.OnText = func(i int, text string) {
-			onText(i, trim(text))
-			trim = strings.Clone // only the first piece
+			if isFirst {
+				text = g.TrimAnswer(text)
+				isFirst = false
+			}
+			onText(i, text)
 		}
 	}
+
 	a, err := g.answerOne(ctx, g.request(in, o), o.GenerationConfig)
 	a.Text = g.TrimAnswer(a.Text)
 	return a, err
@@ -181,6 +207,7 @@ func (g Generator) answerOne(ctx context.Context, r infer.Request, config infer.
 	if err := r.Check(config, g.model.loader.maxPromptTokens); err != nil {
 		return infer.Answer{}, job.BadInput(err)
 	}
+
 	answers, err := infer.Generate(ctx, []infer.Request{r}, config)
 	if err != nil {
 		return infer.Answer{}, err
@@ -188,30 +215,41 @@ func (g Generator) answerOne(ctx context.Context, r infer.Request, config infer.
 	return answers[0], nil
 }
 
-// gap stands for the text that is put into a format.
+// gap is a placeholder that shows where a template inserts the user's text.
 const gap = "\x00"
 
-func gapFor(string) string { return gap }
+// fillsColumnTemplate reports whether a text could be the output of the model's column template.
+func (g Generator) fillsColumnTemplate(text string) bool {
+	format := g.model.Input.ColumnTemplate().Fill(func(string) string { return gap })
+	return fills(format, text)
+}
 
-// isPrompt reports whether a text is in the model's format.
+// isPrompt reports whether a text is already in the model's prompt format.
 func (g Generator) isPrompt(text string) bool {
 	m := g.model
 	if m.Input.IsChat() {
 		tok := m.Network.Tokenizer()
 		return slices.ContainsFunc(tok.Encode(text, nil), tok.IsSpecial)
 	}
+
 	alone, _ := schema.Input{Text: gap}.Prompt(m.Input)
 	withInput, _ := schema.Input{Text: gap, Record: records.Record{Fields: map[string]any{"input": gap}}}.Prompt(m.Input)
+
 	text = strings.TrimPrefix(text, m.Input.SourcePrefix)
-	return fills(alone, text) || fills(withInput, text) || fills(m.Input.ColumnTemplate().Fill(gapFor), text)
+	return fills(alone, text) || fills(withInput, text) || g.fillsColumnTemplate(text)
 }
 
-// fills reports whether a text is a format with something in its gaps. No text fills a format that has only gaps and spaces.
+// fills reports whether a text matches a format, in which each gap matches anything. A format that has only gaps
+// and spaces matches no text.
 func fills(format, text string) bool {
 	parts := strings.Split(format, gap)
+	if strings.TrimSpace(strings.Join(parts, "")) == "" {
+		return false
+	}
+
 	text, ok := strings.CutPrefix(text, parts[0])
 	for i := 1; ok && i < len(parts)-1; i++ {
 		_, text, ok = strings.Cut(text, parts[i])
 	}
-	return ok && strings.HasSuffix(text, parts[len(parts)-1]) && strings.TrimSpace(strings.Join(parts, "")) != ""
+	return ok && strings.HasSuffix(text, parts[len(parts)-1])
 }

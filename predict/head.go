@@ -3,6 +3,7 @@ package predict
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"gonum.org/v1/gonum/floats"
@@ -20,22 +21,29 @@ import (
 	"carillon/shard"
 )
 
-// head computes a logit for each class, or one number, for each input, or for each of its words in turn.
-// It reports which texts it has truncated.
+// head computes the raw outputs for each input: logits, a number or an embedding. For token classification, the
+// logits of all words are concatenated. cut says which inputs were truncated.
 type head interface {
 	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
 }
 
-// finiteOutputs returns the outputs of the model's head, and which inputs were truncated.
+// finiteOutputs returns the outputs of the model's head, and which inputs were truncated. It fails if an output
+// is not finite.
 func finiteOutputs(ctx context.Context, m *Model, inputs []schema.Input) ([][]float64, []bool, error) {
 	outputs, cut, err := m.head.outputs(ctx, m.Env(), inputs, m.Input)
+	if err != nil {
+		return nil, nil, err
+	}
+
 	for i, row := range outputs {
-		if sum := floats.Sum(row); sum-sum != 0 {
+		if notFinite(floats.Sum(row)) {
 			return nil, nil, fmt.Errorf("%s: the outputs of %s are %v; expected finite numbers", inputs[i].From, m.Name, row)
 		}
 	}
-	return outputs, cut, err
+	return outputs, cut, nil
 }
+
+func notFinite(x float64) bool { return math.IsNaN(x) || math.IsInf(x, 0) }
 
 // headFor returns the head that a task needs.
 func headFor(task tasks.Task, h *tokenHead) head {
@@ -47,13 +55,17 @@ func headFor(task tasks.Task, h *tokenHead) head {
 
 // tokenHead is a head on a model that reads tokens.
 type tokenHead struct {
-	task      tasks.Task // only an embedder needs one
+	task      tasks.Task // set only for an embedder
 	tok       *tokenizer.Tokenizer
-	context   int
-	maxTokens int                                                         // a longer text is refused; 0: no limit
-	compute   func(in shard.Batch, yield func() error) ([]float32, error) // the same number of values for each row
-	finish    func(row []float32) []float64
-	cache     *feature.Cache // replaces compute; may be nil
+	context   int // the model's context length
+	maxTokens int // the length above which a text is refused, or 0
+
+	// compute runs a batch, and returns the same number of values for each row.
+	compute func(in shard.Batch, yield func() error) ([]float32, error)
+	// finish turns the computed values of a text or a word into outputs.
+	finish func(row []float32) []float64
+	// cache replaces compute, unless it is nil.
+	cache *feature.Cache
 }
 
 func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
@@ -61,12 +73,14 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for i, x := range examples {
 		if h.maxTokens > 0 && len(x.Tokens) > h.maxTokens {
 			return nil, nil, job.BadInput(fmt.Errorf("text %d is %w: it has %d tokens; the maximum input length is %d",
 				i+1, infer.ErrTooLong, len(x.Tokens), h.maxTokens))
 		}
 	}
+
 	all := make([][]float64, len(inputs))
 	err = h.eachRow(ctx, env, examples, func(i int, values []float32, _ int) { all[i] = h.finish(values) })
 	if err != nil {
@@ -75,18 +89,20 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	return all, cut, nil
 }
 
-// eachRow gives use the index of each example, its values, and the length of its row.
+// eachRow computes the rows in batches. It calls use with each row's index, its values, and its length in the batch.
 func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Example, use func(i int, values []float32, length int)) error {
 	if h.cache != nil {
 		encoded, err := h.cache.Encode(ctx, rows)
 		if err != nil {
 			return err
 		}
+
 		for i, values := range encoded.Texts {
 			use(i, values, len(rows[i].Tokens))
 		}
 		return encoded.Close()
 	}
+
 	done := 0
 	for batch, in := range shard.Batches(rows, h.context, len(rows)) {
 		env.Progress("predicting", done, len(rows))
@@ -94,6 +110,7 @@ func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Examp
 		if err != nil {
 			return err
 		}
+
 		for r, i := range batch {
 			use(i, flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows], in.Len)
 		}
@@ -110,8 +127,8 @@ func toFloat64(x []float32) []float64 {
 	return y
 }
 
-// taggingHead is a head whose compute returns values for each token. It reads the first token of each word. It truncates no
-// text: a long one is read in several rows.
+// taggingHead is a head for token classification, which takes the outputs at the first token of each word. It
+// splits a long text into several rows instead of truncating it.
 type taggingHead struct{ *tokenHead }
 
 func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) ([][]float64, []bool, error) {
@@ -119,6 +136,7 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	if err != nil {
 		return nil, nil, err
 	}
+
 	rows := slices.Concat(byInput...)
 	byRow := make([][]float64, len(rows))
 	err = h.eachRow(ctx, env, rows, func(i int, values []float32, length int) {
@@ -130,6 +148,7 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	if err != nil {
 		return nil, nil, err
 	}
+
 	all := make([][]float64, len(inputs))
 	for i, own := range byInput {
 		all[i] = slices.Concat(byRow[:len(own)]...)
@@ -138,6 +157,7 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	return all, make([]bool, len(inputs)), nil
 }
 
+// wordsHead is a bag-of-words classifier.
 type wordsHead struct{ *words.Classifier }
 
 func (h wordsHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input, _ job.InputFormat) ([][]float64, []bool, error) {

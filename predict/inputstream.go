@@ -14,11 +14,11 @@ import (
 	"carillon/run"
 )
 
-// InputStream is the inputs for Model.PredictStream. They are read as they are needed.
+// InputStream provides the inputs for Model.PredictStream. It reads them as they are needed.
 type InputStream struct {
 	inputs  iter.Seq2[schema.Input, error] // ends after its first error
-	count   int                            // 0: unknown
-	columns []string                       // of all records; nil: each record has all
+	count   int                            // the number of inputs, or 0 if it is unknown
+	columns []string                       // the fields of all records, or nil if every record has the same
 }
 
 // StreamTexts returns a stream of texts.
@@ -33,7 +33,8 @@ func StreamTexts(texts ...string) InputStream {
 	return InputStream{inputs: inputs, count: len(texts)}
 }
 
-// StreamLines returns a stream of the lines of r, without the white space around them. It fails if r is empty. name is for errors.
+// StreamLines returns a stream of the lines of r, without the white space around them. The stream fails if r is
+// empty. name identifies r in error messages.
 func StreamLines(name string, r io.Reader) InputStream {
 	inputs := func(yield func(schema.Input, error) bool) {
 		lines := bufio.NewReader(r)
@@ -59,10 +60,12 @@ func StreamLines(name string, r io.Reader) InputStream {
 	return InputStream{inputs: inputs}
 }
 
-// StreamFile returns a stream of the inputs that ReadInputs would return. It reads the file once to count the records and to find
-// their fields. The stream reads it again, as long as ctx lasts, so the file must not be a pipe.
+// StreamFile returns a stream of the inputs that ReadInputs would return. It reads the file once to count the
+// records and to find their fields. The stream reads it again, as long as ctx lasts, so the file must not be a
+// pipe.
 //
-// A record that cannot be read is an error if it is in the first chunk. A later one is a warning, and the stream fails there.
+// A record that cannot be read is an error if it is in the first chunk. A later one is a warning, and the stream
+// fails there.
 func (r Reader) StreamFile(ctx context.Context, d job.Dataset) (InputStream, error) {
 	d = r.WithFileKeys(ctx, d)
 

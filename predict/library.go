@@ -6,12 +6,12 @@ import (
 	"carillon/run"
 )
 
-// Library opens models one after the other. All that have the same base model share one copy of it. Only one goroutine may
-// use the library and its models at a time, but others may while that one yields (package timeslice).
+// Library opens models on demand, and keeps one copy of each base model. Only one goroutine at a time may use the
+// library and its models. That goroutine can yield to others through package timeslice.
 type Library struct{ loader *loader }
 
-// NewLibrary returns a library without models. Its models refuse a text of more than maxPromptTokens tokens; 0 is no
-// limit but their context.
+// NewLibrary returns an empty library. Its models refuse a text of more than maxPromptTokens tokens, unless that
+// limit is 0.
 func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 	l := newLoader(env)
 	l.several = true
@@ -20,7 +20,8 @@ func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 	return &Library{loader: l}
 }
 
-// Open opens a model, on the base model that it names itself. A model without a head, such as one of sentence-transformers, can only Embed.
+// Open opens a model on the base model that its files name. A model without a head, such as a
+// sentence-transformers model, can only embed.
 func (l *Library) Open(ctx context.Context, a NamedModel) (*Model, error) {
 	l.loader.base = ""
 	return l.loader.open(ctx, a)

@@ -13,7 +13,7 @@ import (
 	"carillon/run"
 )
 
-// FeatureFunc returns a row for each input, or for each of their words.
+// FeatureFunc returns a row of features for each input, or for each word in token classification.
 type FeatureFunc func(inputs []schema.Input) (linear.Rows, error)
 
 // NewLinear returns a model that applies a linear classifier to features. It has the task and the labels of like,
@@ -71,6 +71,9 @@ func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format j
 
 	features := func(inputs []schema.Input) (linear.Rows, error) {
 		embeddings, _, err := embedder.outputs(ctx, m.Env(), inputs, format)
+		if err != nil {
+			return nil, err
+		}
 
 		var flat []float32
 		for _, embedding := range embeddings {
@@ -78,7 +81,7 @@ func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format j
 				flat = append(flat, float32(x))
 			}
 		}
-		return feature.Vectors(slices.Collect(slices.Chunk(flat, encoder.Width()))), err
+		return feature.Vectors(slices.Collect(slices.Chunk(flat, encoder.Width()))), nil
 	}
 	return features, encoder, nil
 }

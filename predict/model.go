@@ -55,43 +55,54 @@ type Training struct {
 	Settings model.Settings
 }
 
-// use makes a network the model.
+// use sets the model's network, and takes the task, the labels, the input format and the head from it.
 func (m *Model) use(network *infer.Model) {
 	m.Network = network
 	m.Task = network.Task()
 	m.Labels = network.Labels()
 	m.Input = network.Input
+
 	compute := func(in shard.Batch, yield func() error) ([]float32, error) {
 		session, err := network.Session()
 		if err != nil {
 			return nil, err
 		}
+
 		_, outputs, err := session.EvaluateYielding(in, func() error {
 			if err := yield(); err != nil {
 				return err
 			}
-			_, err := network.Session() // another request may have loaded its adapter
+
+			// Another request may have loaded its adapter in the meantime, so this model's is loaded again.
+			_, err := network.Session()
 			return err
 		})
 		return outputs, err
 	}
+
 	h := &tokenHead{
-		tok: network.Tokenizer(), context: network.Context(), maxTokens: m.loader.maxPromptTokens, compute: compute, finish: toFloat64,
+		tok:       network.Tokenizer(),
+		context:   network.Context(),
+		maxTokens: m.loader.maxPromptTokens,
+		compute:   compute,
+		finish:    toFloat64,
 	}
 	if m.Task.Output() == tasks.Vector {
 		h.task = m.Task
 		h.finish = normalized
-		m.embedder, m.modules = h, network.Modules()
+		m.embedder = h
+		m.modules = network.Modules()
 	}
 	m.head = headFor(m.Task, h)
 }
 
-// IsAdapter reports whether the model is an adapter on a base. Its own weights are freed by the garbage collector.
+// IsAdapter reports whether the model is an adapter. The garbage collector frees an adapter's own weights.
 func (m *Model) IsAdapter() bool { return m.Network != nil && !m.IsFull }
 
-// Close frees the model, and all that were opened with it.
+// Close frees the model, and all models that were opened with it.
 func (m *Model) Close() error { return m.loader.close() }
 
+// CheckOpen returns an error if the model cannot predict, because it is closed or has no head.
 func (m *Model) CheckOpen() error {
 	if m == nil || m.loader == nil || m.loader.closed {
 		return job.BadInput(errors.New("the model is not open"))
@@ -99,15 +110,18 @@ func (m *Model) CheckOpen() error {
 	return m.noHead
 }
 
-// ErrNoText is in the chain of CheckGenerates' error.
+// ErrNoText means that a model which predicts classes, numbers or embeddings was asked for text.
 var ErrNoText = errors.New("does not generate text")
 
 // CheckGenerates returns an error unless the model generates text.
 func (m *Model) CheckGenerates() error {
-	if err := m.CheckOpen(); err != nil || m.Task.Generates() {
+	if err := m.CheckOpen(); err != nil {
 		return err
 	}
-	return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
+	if !m.Task.Generates() {
+		return job.BadInput(fmt.Errorf("%s is for task_type %s and %w", m.Name, m.Task, ErrNoText))
+	}
+	return nil
 }
 
 // Env returns the environment in which the model predicts.
@@ -119,7 +133,7 @@ func (m *Model) Env() run.Env {
 	return env
 }
 
-// OpenBeside opens a model that shares with m what they have in common, such as the base of two adapters. It is closed with m.
+// OpenBeside opens another model that shares m's backend and base model. The new model is closed with m.
 func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err

@@ -32,10 +32,14 @@ type relevancePredictor struct{}
 
 func (relevancePredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
 	outputs, cut, err := finiteOutputs(ctx, m, inputs)
+	if err != nil {
+		return nil, err
+	}
+
 	for i, row := range outputs {
 		all = append(all, Prediction{Value: row[0], TextTruncated: cut[i]})
 	}
-	return all, err
+	return all, nil
 }
 
 func (relevancePredictor) describe(p Prediction, _ []string) string {
@@ -46,24 +50,30 @@ func (relevancePredictor) fields(p Prediction, _ []string) []Field {
 	return []Field{{Name: "score", Value: p.Value}}
 }
 
-// Rerank returns the score of each document for a query, as a logit in Prediction.Value. The model must be a reranker, or a
-// published cross-encoder with one output.
+// Rerank returns the score of each document for a query, as a logit in Prediction.Value. The model must be a
+// reranker, or a published cross-encoder with one output.
 func (m *Model) Rerank(ctx context.Context, query string, documents ...string) ([]Prediction, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err
 	}
-	if isPublished := m.Task == tasks.Regression && m.Input.Dataset == nil; m.Task != tasks.Reranker && !isPublished {
+
+	isPublished := m.Task == tasks.Regression && m.Input.Dataset == nil
+	if m.Task != tasks.Reranker && !isPublished {
 		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s; expected a %s", m.Name, m.Task, tasks.Reranker))
 	}
 	if strings.TrimSpace(query) == "" {
 		return nil, job.BadInput(errors.New("the query is empty"))
 	}
+
 	inputs := make([]schema.Input, len(documents))
 	for i, text := range documents {
-		inputs[i].Text, inputs[i].Text2, inputs[i].From = query, text, fmt.Sprint("document ", i+1)
+		inputs[i].Text = query
+		inputs[i].Text2 = text
+		inputs[i].From = fmt.Sprint("document ", i+1)
 		if strings.TrimSpace(text) == "" {
 			return nil, job.BadInput(fmt.Errorf("%s is empty", inputs[i].From))
 		}
 	}
+
 	return relevancePredictor{}.predict(ctx, m, inputs, Options{})
 }

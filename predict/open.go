@@ -34,7 +34,7 @@ import (
 
 // NamedModel names one of several models that are opened together.
 type NamedModel struct {
-	Name string // for the user; may be ""
+	Name string // the name in messages and reports; the default is Path
 	Path string // anything that Open takes
 }
 
@@ -47,22 +47,23 @@ func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
 	return all[0], nil
 }
 
-// OpenOptions name the base model of the models that are opened together, and its precision.
+// OpenOptions apply to all models that are opened together.
 type OpenOptions struct {
-	// Base is the base model; "" is the one that each model names.
+	// Base, if it is set, replaces the base model that each model names.
 	Base string
-	// Unquantized opens an adapter on its base model's own weights, even if it was trained on quantized ones.
+	// Unquantized opens an adapter on the original weights of its base model, even if it was trained on quantized
+	// weights.
 	Unquantized bool
 	// BaseBits quantizes a full model, as load_in_4bit or load_in_8bit do: 4, 8, or 0 for not at all.
 	BaseBits int
-	// Task is that of a full model; "" is the one that it was made for.
+	// Task is the task for which a full model is opened. The default is the task that the model was made for.
 	Task tasks.Task
-	// Threshold replaces the one that a classifier stores, unless it is 0. See Model.WithThreshold.
+	// Threshold, if it is not 0, replaces the decision threshold that is stored with a classifier.
 	Threshold float64
 }
 
-// OpenAll opens models. Those with the same base model share one copy of it. Without any it opens o.Base itself, whatever
-// that is. Closing one of the models closes all.
+// OpenAll opens several models, with one copy of each base model. If models is empty, it opens o.Base as the only
+// model. Closing one of the models closes all.
 func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedModel) (all []*Model, err error) {
 	if err := backend.CheckName(env.Backend); err != nil {
 		return nil, job.BadInput(err)
@@ -93,20 +94,20 @@ func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedMode
 	return all, nil
 }
 
-// loader holds what models share.
+// loader opens models, and owns what they share: the backend and the base models.
 type loader struct {
 	env     run.Env
 	options OpenOptions
-	base    string // of the adapters
+	base    string // the base model for adapters, or "" to use the one that the next adapter names
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // the notes that were already emitted
-	several bool            // adapters were named
+	several bool            // whether there are several models, so that notes must name them
 	closers []func() error
 	closed  bool
 
-	takesHeadless   bool // a model without a head is opened, for Embed
-	maxPromptTokens int  // the longest text that a model takes, whatever its context; 0: no such limit
+	takesHeadless   bool // whether a model without a head is opened, for embedding only
+	maxPromptTokens int  // the length above which a text is refused, or 0
 }
 
 func newLoader(env run.Env) *loader {
@@ -116,22 +117,28 @@ func newLoader(env run.Env) *loader {
 // baseKey identifies a loaded model.
 type baseKey struct {
 	dir  string
-	bits int // see model.Options
+	bits int // the bits of quantization, or 0
 }
 
+// open finds out what kind of model a path names, and opens the model.
 func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
 		return nil, err
 	}
-	if r, err := run.Open(a.Path); err == nil { // it finds a base model that has moved with it
+
+	// A run's path to its base model is preferred, because it stays valid if both directories move.
+	if r, err := run.Open(a.Path); err == nil {
 		if recipe, err := r.Settings(); err == nil {
-			m.BaseName, m.InitFrom = recipe.Spec().BaseModel, recipe.Spec().InitFrom
+			spec := recipe.Spec()
+			m.BaseName = spec.BaseModel
+			m.InitFrom = spec.InitFrom
 		}
 	}
 	if r := run.Around(m.Dir); r != nil {
 		followRun(m, r)
 	}
+
 	switch inspect.KindOf(m.Dir) {
 	case inspect.Words:
 		return m, openWords(m)
@@ -146,11 +153,11 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 		a.Path, run.RecordFile))
 }
 
-// followRun makes a run's result read and score new records as the run did its own.
+// followRun records the run that trained m, so that new records are read like the run's own.
 func followRun(m *Model, r *run.Run) {
 	m.Run = r
 
-	recipe, _ := r.Settings() // one that cannot be read has no keys
+	recipe, _ := r.Settings() // An unreadable recipe counts as empty.
 	spec := recipe.Spec()
 	m.Training.SplitBy = spec.SplitBy
 	m.Training.Settings = model.SettingsOf(spec)
@@ -164,21 +171,29 @@ func (l *loader) locate(ctx context.Context, name string) (string, error) {
 	if name == "" {
 		return "", job.BadInput(errors.New("no base model is named, and no adapter names its own"))
 	}
+
 	dir, err := run.ResultIn(name)
-	if err == nil {
-		err = l.env.Locate(ctx, &dir)
+	if err != nil {
+		return "", job.BadInput(err)
 	}
+
+	err = l.env.Locate(ctx, &dir)
 	return dir, job.BadInput(err)
 }
 
-// openBase loads a full model, once.
+// openBase loads a full model, unless it is already loaded with the same quantization.
 func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Base, error) {
 	dir, err := l.locate(ctx, name)
-	absolute, _ := filepath.Abs(dir) // it fails only without a working directory
-	key := baseKey{dir: cmp.Or(absolute, dir), bits: bits}
-	if err != nil || l.bases[key] != nil {
-		return l.bases[key], err
+	if err != nil {
+		return nil, err
 	}
+
+	absolute, _ := filepath.Abs(dir) // Abs fails only without a working directory.
+	key := baseKey{dir: cmp.Or(absolute, dir), bits: bits}
+	if loaded := l.bases[key]; loaded != nil {
+		return loaded, nil
+	}
+
 	if err := l.openBackend(ctx); err != nil {
 		return nil, err
 	}
@@ -186,6 +201,7 @@ func (l *loader) openBase(ctx context.Context, name string, bits int) (*infer.Ba
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	l.bases[key] = b
 	l.closers = append(l.closers, b.Close)
 	return b, nil
@@ -195,13 +211,18 @@ func (l *loader) openBackend(ctx context.Context) (err error) {
 	if l.backend != nil {
 		return nil
 	}
+
 	if l.backend, err = backend.Open(ctx, l.env.BackendOptions(0)); err != nil {
 		return err
 	}
 	if l.backend.Choice().Fallback {
 		l.env.Note(l.backend.Why())
 	}
-	l.closers = append(l.closers, func() error { l.backend.Close(); return nil })
+
+	l.closers = append(l.closers, func() error {
+		l.backend.Close()
+		return nil
+	})
 	return nil
 }
 
@@ -209,6 +230,7 @@ func (l *loader) close() (err error) {
 	for _, close := range slices.Backward(l.closers) {
 		err = errors.Join(err, close())
 	}
+
 	l.closers = nil
 	l.closed = true
 	return err
@@ -220,9 +242,13 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return err
 	}
 	m.weights = b
+
 	alone, err := b.Alone(l.options.Task, nil)
-	if modules, _ := sentence.Read(m.Dir); err != nil && modules.Pooling != "" && !l.takesHeadless { // a published embedding model
-		alone, err = b.Alone(tasks.Embedding, nil)
+	if err != nil && !l.takesHeadless {
+		// A published embedding model has a pooling module instead of a head.
+		if modules, _ := sentence.Read(m.Dir); modules.Pooling != "" {
+			alone, err = b.Alone(tasks.Embedding, nil)
+		}
 	}
 	if err != nil && l.takesHeadless {
 		m.noHead = job.BadInput(noHeadError(m, err))
@@ -231,20 +257,28 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
+
 	m.use(alone)
 	if m.StoredThreshold, err = export.ReadThreshold(m.Dir); err != nil {
 		return job.BadInput(err)
 	}
+
 	name, bits, err := export.ReadBase(m.Dir)
-	m.IsFull, m.BaseName, m.BaseBits = true, cmp.Or(l.options.Base, m.BaseName, name), bits
+	if err != nil {
+		return job.BadInput(err)
+	}
+
+	m.IsFull = true
+	m.BaseName = cmp.Or(l.options.Base, m.BaseName, name)
+	m.BaseBits = bits
 	if bits > 0 {
 		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
 	}
-	return job.BadInput(err)
+	return nil
 }
 
-// noHeadError says why a model can only embed texts. Published encoders usually lack a head, so the cause, which names tensors,
-// is given only for other models.
+// noHeadError says why a model can only embed texts. Published encoders usually lack a head, so the cause, which
+// names tensors, is given only for other models.
 func noHeadError(m *Model, cause error) error {
 	kind, err := model.KindOf(m.Dir)
 
@@ -255,7 +289,8 @@ func noHeadError(m *Model, cause error) error {
 	return fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, cause)
 }
 
-// quantized returns the bits of the base model for m, which was trained with the given bits, and notes them.
+// quantized returns the bits to which m's base model is quantized now, given the bits of m's training. It tells
+// the user if the training was quantized.
 func (l *loader) quantized(m *Model, bits int) int {
 	if bits > 0 {
 		l.note(m, job.BaseNote(bits, l.options.Unquantized))
@@ -282,6 +317,7 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
+
 	b, err := l.baseOf(ctx, m, info.Base, info.BaseBits)
 	if err != nil {
 		return err
@@ -290,20 +326,23 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
+
 	m.use(with)
 	m.StoredThreshold = info.Threshold
 	return nil
 }
 
-// ErrNoBase is in the chain of the error if the base model that an adapter names cannot be opened.
+// ErrNoBase means that the base model which an adapter names cannot be opened.
 var ErrNoBase = errors.New("its base model cannot be opened")
 
-// baseOf opens the base model of an adapter or a classifier, which names one itself, and was trained on it with the given bits.
+// baseOf opens the base model of an adapter or a classifier. named and bits are the base model and the
+// quantization that m's files record. A base model that the user or the run names takes precedence.
 func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (*infer.Base, error) {
 	m.BaseBits = l.quantized(m, bits)
 	given := l.base != ""
 	l.base = cmp.Or(l.base, m.BaseName, named)
 	m.BaseName = l.base
+
 	b, err := l.openBase(ctx, l.base, m.BaseBits)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
@@ -311,6 +350,7 @@ func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (
 	return b, err
 }
 
+// openClassifier opens a linear classifier of the method feature, with its base model as the encoder.
 func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	c, err := feature.Load(m.Dir)
 	if err == nil && !c.Task.HasHead() {
@@ -319,6 +359,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	if err != nil {
 		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
 	}
+
 	b, err := l.baseOf(ctx, m, c.Base, c.BaseBits)
 	if err != nil {
 		return err
@@ -328,20 +369,31 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("classifier %s on %s: %w", m.Name, m.BaseName, err))
 	}
 	l.closers = append(l.closers, encoder.Close)
+
 	m.Task = c.Task
 	m.Labels = c.Labels
 	m.Input = c.InputFormat
 	m.StoredThreshold = c.Threshold
+
 	config := b.Weights().Config()
 	config.Width = encoder.Width()
 	h := tokenHead{
-		tok: b.Tokenizer(), context: config.Context, maxTokens: l.maxPromptTokens, compute: encoder.FeaturesYielding, finish: c.Outputs,
+		tok:       b.Tokenizer(),
+		context:   config.Context,
+		maxTokens: l.maxPromptTokens,
+		compute:   encoder.FeaturesYielding,
+		finish:    c.Outputs,
 	}
 	m.head = headFor(m.Task, &h)
+
 	m.cached = func(dir string) head {
 		cached := h
 		cached.cache = &feature.Cache{Dir: dir, Progress: l.env.Progress, Encoder: feature.Encoder{
-			Config: config, BaseHash: c.BaseHash, BaseBits: m.BaseBits, Pooling: c.Pooling, Backend: l.backend.Kind(),
+			Config:   config,
+			BaseHash: c.BaseHash,
+			BaseBits: m.BaseBits,
+			Pooling:  c.Pooling,
+			Backend:  l.backend.Kind(),
 			Features: encoder.Features,
 		}}
 		return headFor(m.Task, &cached)
@@ -349,19 +401,26 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	return nil
 }
 
+// openEncoder returns the encoder that gives a classifier its features. It fails unless the classifier was fitted
+// to this base model.
 func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
-	switch hash, err := b.Weights().Hash(); {
-	case err != nil:
+	hash, err := b.Weights().Hash()
+	if err != nil {
 		return nil, err
-	case hex.EncodeToString(hash[:]) != c.BaseHash:
+	}
+	if hex.EncodeToString(hash[:]) != c.BaseHash {
 		return nil, fmt.Errorf("it is for a base model with hash %.12s…, and this one has %.6x…", c.BaseHash, hash)
 	}
+
 	encoder, err := b.Weights().Encoder(c.Pooling, c.InputFormat)
-	if err == nil && c.Width() != encoder.Width() {
+	if err != nil {
+		return nil, err
+	}
+	if c.Width() != encoder.Width() {
 		err = fmt.Errorf("it takes vectors of %d numbers, and the base model gives %d", c.Width(), encoder.Width())
 		return nil, errors.Join(err, encoder.Close())
 	}
-	return encoder, err
+	return encoder, nil
 }
 
 func openWords(m *Model) error {
@@ -369,6 +428,7 @@ func openWords(m *Model) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
+
 	m.Task = tasks.SeqCls
 	m.Labels = c.Labels
 	m.Input = c.InputFormat

@@ -13,27 +13,36 @@ import (
 	"carillon/model/infer"
 )
 
-// Prediction is a model's output for a text.
+// Prediction is a model's output for one input. The model's task determines which fields are set.
 type Prediction struct {
-	Class         string    // a classifier's most likely class; of two, the second if it is above Model.Threshold
-	Probabilities []float64 // for each of Model.Labels; for token_cls, of each word's label
-	Labels        []string  // multi_label: those with a probability above Model.Threshold; token_cls: one for each of Words
-	Words         []string  // token_cls
-	Entities      []Entity  // token_cls: the runs of words that Labels mark
-	Value         float64   // a regression's number, a score, or a cosine
-	Vector        []float64 // an embedding, of length 1
-	Answer        string    // a language model's text
-	Reasoning     string    // what it wrote before that
+	// Class is a classifier's most likely class. With two classes, it is the second class if the probability of
+	// that class is above the threshold.
+	Class string
+	// Probabilities has the probability of each of Model.Labels. For token_cls, it has the probability of each
+	// word's label.
+	Probabilities []float64
+	// Labels are the labels above the threshold for multi_label, and the label of each word for token_cls.
+	Labels []string
 
-	LeftOut         string // why there is no prediction: the text is empty, for instance; the other fields are empty then
-	TextTruncated   bool   // the text was too long, and was truncated
-	AnswerTruncated bool   // the answer has reached the length limit
+	Words     []string  // the words of the input, for token_cls
+	Entities  []Entity  // the spans of words that Labels mark, for token_cls
+	Value     float64   // the number of a regression, a relevance, a reward or a similarity
+	Vector    []float64 // an embedding, normalized to a unit vector
+	Answer    string    // a language model's answer
+	Reasoning string    // the reasoning that preceded the answer
+
+	// LeftOut says why there is no prediction, for example because the text is empty. If it is set, all other
+	// fields are empty.
+	LeftOut string
+
+	TextTruncated   bool // whether the input was truncated
+	AnswerTruncated bool // whether the answer has reached the length limit
 
 	// Outputs are the raw outputs of a classification or regression head, such as logits.
 	Outputs []float64 `json:"-"`
 }
 
-// Describe puts one of the model's predictions into words.
+// Describe formats one of the model's predictions for display.
 func (m *Model) Describe(p Prediction) string {
 	if p.LeftOut != "" {
 		return "[left out: " + p.LeftOut + "]"
@@ -43,9 +52,13 @@ func (m *Model) Describe(p Prediction) string {
 
 // Options say how a language model answers.
 type Options struct {
-	Chat   bool   // a text is a user's message, whatever the model was trained on
-	NoChat bool   // a text is continued, even if the model was trained on conversations or instructions
-	System string // the system message of inputs that have none; "": that of the training data
+	// Chat treats each text as a user's message, whatever the model was trained on.
+	Chat bool
+	// NoChat continues each text, even if the model was trained on conversations or instructions.
+	NoChat bool
+	// System is the system message for inputs that have none. The default is the system message of the training.
+	System string
+
 	infer.GenerationConfig
 }
 
@@ -54,11 +67,14 @@ func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, err
 	return m.PredictInputs(ctx, schema.Texts(texts...), Options{})
 }
 
-// PredictInputs returns a prediction for each input. One that the model cannot take is marked as left out; it is a
-// *NoUsableInputError if all are.
+// PredictInputs returns a prediction for each input. An input that the model cannot take is marked as left out.
+// If that applies to all inputs, the error is a *NoUsableInputError.
 func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Options) ([]Prediction, error) {
-	if err := m.CheckOpen(); err != nil || len(inputs) == 0 {
+	if err := m.CheckOpen(); err != nil {
 		return nil, err
+	}
+	if len(inputs) == 0 {
+		return nil, nil
 	}
 
 	canTake := func(in schema.Input) bool { return CanTake(m, in, o) }
@@ -71,7 +87,7 @@ func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Opti
 // NoUsableInputError says that a model can take none of its inputs.
 type NoUsableInputError struct {
 	First  schema.Input
-	Reason string // why it cannot take First
+	Reason string // why the model cannot take First
 }
 
 // Error names the first input and its problem.
@@ -83,6 +99,7 @@ func noUsableInput(m *Model, first schema.Input, o Options) error {
 	return job.BadInput(&NoUsableInputError{First: first, Reason: problemWith(m, first.As(m.Input), o)})
 }
 
+// CanTake reports whether the model can predict for an input, instead of leaving it out.
 func CanTake(m *Model, in schema.Input, o Options) bool {
 	return problemWith(m, in.As(m.Input), o) == ""
 }
@@ -101,17 +118,22 @@ func predictUsable(ctx context.Context, m *Model, inputs []schema.Input, o Optio
 	if len(usable) == 0 {
 		return all, nil
 	}
+
 	made, err := predictorOf(m.Task).predict(ctx, m, usable, o)
-	for i := 0; i < len(all) && err == nil; i++ {
+	if err != nil {
+		return all, err
+	}
+
+	for i := range all {
 		if all[i].LeftOut == "" {
 			all[i] = made[0]
 			made = made[1:]
 		}
 	}
-	return all, err
+	return all, nil
 }
 
-// problemWith says why the model cannot take an input, or is "".
+// problemWith returns the reason why the model cannot take an input, or "".
 func problemWith(m *Model, in schema.Input, o Options) string {
 	if in.Conversation.Messages != nil && !m.Task.Generates() {
 		return fmt.Sprintf("the record has a list of messages, and a model for %s reads a text", m.Task)
@@ -119,16 +141,22 @@ func problemWith(m *Model, in schema.Input, o Options) string {
 	if in.Conversation.Messages != nil && o.NoChat {
 		return "the record has a list of messages, which needs a chat template"
 	}
-	if problem := inputProblem(in); problem != "" || !m.Task.Generates() {
+
+	if problem := inputProblem(in); problem != "" {
 		return problem
 	}
-	if bad, ok := errors.AsType[*infer.PromptError](m.Generator().request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)); ok {
+	if !m.Task.Generates() {
+		return ""
+	}
+
+	err := m.Generator().request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)
+	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
 		return "the text " + bad.Reason
 	}
 	return ""
 }
 
-// inputProblem says why no model can take an input, or is "".
+// inputProblem returns the reason why no model can take an input, or "".
 func inputProblem(in schema.Input) string {
 	if in.Problem == "" && strings.TrimSpace(in.Text) == "" {
 		return "the text is empty"

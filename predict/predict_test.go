@@ -15,8 +15,6 @@ import (
 	"carillon/run"
 )
 
-// The root package tests that training, evaluating and predicting agree.
-
 var env = run.Env{Backend: backend.Go, Offline: true}
 
 func must[T any](x T, err error) T {

@@ -8,7 +8,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// predictor makes and presents the predictions of a task. labels are the model's.
+// predictor makes and formats the predictions of a task. The argument labels is always Model.Labels.
 type predictor interface {
 	// predict returns a prediction for each input.
 	predict(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error)
@@ -67,6 +67,10 @@ type withHead struct{}
 
 func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) ([]Prediction, error) {
 	outputs, cut, err := finiteOutputs(ctx, m, inputs)
+	if err != nil {
+		return nil, err
+	}
+
 	all := make([]Prediction, len(outputs))
 	for i, row := range outputs {
 		all[i] = Decode(m.Task, inputs[i], row, m.Labels)
@@ -75,5 +79,5 @@ func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ 
 		}
 		all[i].TextTruncated = cut[i]
 	}
-	return all, err
+	return all, nil
 }

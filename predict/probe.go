@@ -21,7 +21,7 @@ type Probe struct {
 	Text     string   `json:"text,omitempty"`
 	Text2    string   `json:"text2,omitempty"`
 	Words    []string `json:"words,omitempty"`
-	Messages []Turn   `json:"messages,omitempty"` // instead of Text
+	Messages []Turn   `json:"messages,omitempty"` // a conversation, which replaces Text
 
 	Kwargs job.Kwargs `json:"chat_template_kwargs,omitempty"` // what another program needs to render Messages
 
@@ -36,7 +36,7 @@ type Turn struct {
 	Content string `json:"content"`
 }
 
-// ownTexts are the probes unless the user has others. They come from no dataset, so a model can be published with them.
+// ownTexts are the default probes. They come from no dataset, so a model can be published with them.
 var ownTexts = []string{
 	"Who are you?",
 	"What is a bell for?",
@@ -51,12 +51,13 @@ var ownTexts = []string{
 // maxProbes limits the time that probes take, and the size of their file.
 const maxProbes = 100
 
-// ReadProbes returns probes without outputs for a model of a task and an input format: the records of a file, or with ""
-// texts of our own.
+// ReadProbes reads the records of a file as probes, still without outputs, for a model with the given task and
+// input format. If file is "", it returns the default probes.
 func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, format job.InputFormat) (probes []Probe, err error) {
 	if file == "" {
 		return ownProbes(format), nil
 	}
+
 	inputs, err := Reader{Env: env, Task: task, Input: format}.ReadInputs(ctx, job.Dataset{Path: file})
 	if err != nil {
 		return nil, fmt.Errorf("probes: %w", err)
@@ -64,6 +65,7 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, 
 	if len(inputs) > maxProbes {
 		return nil, job.BadInput(fmt.Errorf("probes: %s has %d records; expected at most %d", file, len(inputs), maxProbes))
 	}
+
 	for _, in := range inputs {
 		in = in.As(format)
 		if in.Problem != "" || in.Text == "" {
@@ -79,10 +81,14 @@ func ownProbes(format job.InputFormat) (probes []Probe) {
 	for i, text := range ownTexts {
 		in := schema.Input{Text: text}
 		if t := format.ColumnTemplate(); t != "" {
-			in.Text = t.Fill(func(column string) string { return ownTexts[(i+slices.Index(t.Columns(), column))%len(ownTexts)] })
+			in.Text = t.Fill(func(column string) string {
+				offset := slices.Index(t.Columns(), column)
+				return ownTexts[(i+offset)%len(ownTexts)]
+			})
 		} else if format.Text2 != "" {
 			in.Text2 = ownTexts[(i+1)%len(ownTexts)]
 		}
+
 		probes = append(probes, probeOf(in, format))
 	}
 	return probes
@@ -90,12 +96,14 @@ func ownProbes(format job.InputFormat) (probes []Probe) {
 
 func probeOf(in schema.Input, format job.InputFormat) Probe {
 	text, messages := in.Prompt(format)
-	if messages != nil && in.Text2 != "" { // of a reward model
+	if messages != nil && in.Text2 != "" {
+		// A reward model takes a prompt and an answer.
 		return Probe{Text: in.Text, Text2: in.Text2}
 	}
 	if messages == nil {
 		return Probe{Text: format.WithSourcePrefix(text), Text2: in.Text2, Words: in.Words}
 	}
+
 	p := Probe{Kwargs: format.ChatTemplateKwargs}
 	for _, message := range chat.WithSystem(format.System, messages) {
 		p.Messages = append(p.Messages, Turn{Role: message.Role, Content: message.Content})
@@ -122,19 +130,24 @@ func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
 	if err := p.Model.CheckOpen(); err != nil {
 		return nil, err
 	}
+
 	compute := p.losses
 	if !p.Model.Task.PredictsTokens() {
 		compute = p.logits
 	}
 	outputs, err := compute(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	probes := slices.Clone(p.Probes)
 	for i, row := range outputs {
 		probes[i].Outputs = row
-		if slices.ContainsFunc(row, func(x float64) bool { return x-x != 0 }) {
+		if slices.ContainsFunc(row, notFinite) {
 			return nil, fmt.Errorf("the outputs for probe %d are %v; expected finite numbers", i+1, row)
 		}
 	}
-	return probes, err
+	return probes, nil
 }
 
 func (p Prober) logits(ctx context.Context) ([][]float64, error) {
@@ -146,7 +159,8 @@ func (p Prober) logits(ctx context.Context) ([][]float64, error) {
 	return outputs, err
 }
 
-// losses uses the programs of an evaluation. A model with a decoder has to repeat its input.
+// losses returns a language model's mean loss on the tokens of each probe. An encoder-decoder model has its input
+// as the target. The rows are padded as in an evaluation, so that the same compiled programs serve.
 func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 	m := p.Model
 	rows := make([]shard.Example, len(p.Probes))
@@ -156,20 +170,27 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("probe %d: %w", i+1, err)
 		}
+
 		tokens = tokens[max(0, len(tokens)-m.Network.Context()):]
 		rows[i] = shard.Example{Tokens: tokens, Labels: tokens}
 		length = max(length, len(tokens))
 	}
 	length = min(1<<bits.Len(uint(length-1)), m.Network.Context())
+
 	session, err := m.Network.Session()
 	if err != nil {
 		return nil, err
 	}
+
 	for _, row := range rows {
 		loss, _, err := session.Evaluate(Pad(m, row, length, length))
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		if err != nil {
 			return nil, err
 		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+
 		losses = append(losses, []float64{float64(loss) / float64(max(1, len(row.Tokens)))})
 	}
 	return losses, nil
@@ -194,6 +215,7 @@ func (p Prober) Answers(ctx context.Context, n int) (texts []string, err error) 
 	if err := p.Model.CheckGenerates(); err != nil {
 		return nil, err
 	}
+
 	answers, err := infer.Generate(ctx, p.requests(), infer.GenerationConfig{MaxNewTokens: n})
 	for _, a := range answers {
 		texts = append(texts, a.Reasoning+a.Text)
@@ -214,13 +236,16 @@ func (p Prober) Room() (int, error) {
 	if err := p.Model.CheckGenerates(); err != nil {
 		return 0, err
 	}
+
 	longest := 0
 	for _, r := range p.requests() {
 		tokens, err := r.Tokens()
 		if err != nil {
 			return 0, err
 		}
-		if p.Model.Task.Output() == tasks.NextTokens { // the prompt and the answer share the context
+
+		// In a decoder-only model, the prompt and the answer share the context.
+		if p.Model.Task.Output() == tasks.NextTokens {
 			longest = max(longest, len(tokens))
 		}
 	}

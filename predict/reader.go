@@ -26,8 +26,8 @@ func (m *Model) Reader() Reader {
 	return Reader{Env: m.Env(), Task: m.Task, Labels: m.Labels, Input: m.Input, File: m.Training.File}
 }
 
-// ReadInputs reads the records of a file to predict for. Unless d names its input, that is in the columns that the
-// training data had it in, or else in one with a usual name. It reaches the model through the same template.
+// ReadInputs reads the inputs in a file. It takes them from the columns that d names, or else from the columns of
+// the training data, or else from a column with a common name such as text. The template of the training applies.
 func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
 	d = r.WithFileKeys(ctx, d)
 	rows, err := schema.ReadRecords(ctx, r.Env.Hub(), d)
@@ -42,7 +42,8 @@ func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 	return parser.Inputs(rows), nil
 }
 
-// fileParser returns the parser for count records of a file, and notes how they are read. rows must cover all their fields.
+// fileParser returns the parser for a file with count records, and tells the user how the file is read. rows is a
+// sample of the records that has all their fields.
 func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*schema.InputParser, error) {
 	for _, note := range records.Notes(rows) {
 		r.Env.Note(note)
@@ -52,8 +53,11 @@ func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*sc
 	}
 
 	parser, err := r.parser(rows, d)
-	if errors.Is(err, schema.ErrNoText) && d.InputColumns() == nil && len(r.Input.Columns()) == 1 {
-		d, _ = r.inputsOf(d) // it has not failed before
+
+	// If the file lacks the only column of the training data, a column with a common name may replace it.
+	mayGuess := d.InputColumns() == nil && len(r.Input.Columns()) == 1
+	if errors.Is(err, schema.ErrNoText) && mayGuess {
+		d, _ = r.inputsOf(d) // The same call has succeeded in parser.
 		d.Input = nil
 		d.Template = ""
 		if usual, errUsual := schema.NewInputParser(rows, d); errUsual == nil {
@@ -63,7 +67,8 @@ func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*sc
 	return parser, err
 }
 
-// Inputs is ReadInputs for records that were read already, but takes no other column for the trained one. d's path names them in errors.
+// Inputs returns the inputs in records that were already read. Unlike ReadInputs, it never guesses a column.
+// d.Path names the records in error messages.
 func (r Reader) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, error) {
 	parser, err := r.parser(rows, d)
 	if err != nil {
@@ -79,15 +84,17 @@ func (r Reader) parser(rows []records.Record, d job.Dataset) (*schema.InputParse
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	parser, err := schema.NewInputParser(rows, asTrained)
 	return parser, job.BadInput(err)
 }
 
-// inputsOf returns d with the input and the template of the training data, unless it has its own.
+// inputsOf returns d with the input columns and the template of the training data, unless d has its own.
 func (r Reader) inputsOf(d job.Dataset) (job.Dataset, error) {
 	if r.Task == tasks.TokenCls {
 		d.Type = schema.TypeTokenCls
 	}
+
 	trained := r.Input.Columns()
 	switch {
 	case d.Template != "" || len(trained) == 0:
@@ -97,6 +104,7 @@ func (r Reader) inputsOf(d job.Dataset) (job.Dataset, error) {
 	case len(d.Input) != len(trained):
 		return d, fmt.Errorf("input: %q; the model was trained on %q: expected the same number of columns", d.Input, trained)
 	}
+
 	d.Input = job.InPlaceOf(trained, d.Input)
 	d.Template = r.Input.ColumnTemplate().Renamed(d.Input)
 	return d, nil

@@ -23,19 +23,20 @@ import (
 // referenceVersion is the version of the format of a Reference.
 const referenceVersion = 1
 
-// Reference is what a model is verified against. It is stored in the model's directory (run/FORMAT.md#verifyjson-version-1).
+// Reference is what a model is verified against. It is stored in the model's directory
+// (run/FORMAT.md#verifyjson-version-1).
 type Reference struct {
 	Version int               `json:"version"`
 	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes
-	Base    string            `json:"base_sha256,omitempty"` // the base hash; a full model has none
+	Base    string            `json:"base_sha256,omitempty"` // the hash of the base model; a full model has none
 
-	Backend  string  `json:"backend,omitempty"` // that computed the outputs, as Model.Backend names it
-	Program  string  `json:"program,omitempty"` // its version
+	Backend  string  `json:"backend,omitempty"` // the Model.Backend that computed the outputs
+	Program  string  `json:"program,omitempty"` // the version of Carillon that computed the outputs
 	Probes   []Probe `json:"probes,omitempty"`
 	NoProbes string  `json:"no_probes,omitempty"` // why Probes is empty
 }
 
-// ErrNoReference is in the chain of ReadReference's error if the model has none.
+// ErrNoReference means that a model was stored without a Reference.
 var ErrNoReference = errors.New("has no " + hub.ReferenceFile)
 
 // ReadReference reads the reference of the model in dir.
@@ -45,10 +46,11 @@ func ReadReference(dir string) (Reference, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return Reference{}, job.BadInput(fmt.Errorf("%s %w, so there is nothing to verify it against", dir, ErrNoReference))
 	}
-	var r Reference
-	if err == nil {
-		r, err = parseReference(text)
+	if err != nil {
+		return Reference{}, job.BadInput(fmt.Errorf("%s: %w", path, err))
 	}
+
+	r, err := parseReference(text)
 	if err != nil {
 		return r, job.BadInput(fmt.Errorf("%s: %w", path, err))
 	}
@@ -56,18 +58,27 @@ func ReadReference(dir string) (Reference, error) {
 }
 
 func parseReference(text []byte) (r Reference, err error) {
-	switch err := json.Unmarshal(text, &r); {
-	case err != nil:
+	if err := json.Unmarshal(text, &r); err != nil {
 		return r, err
+	}
+
+	// A reference has either probes, or the reason why it has none.
+	hasProbes := len(r.Probes) > 0
+	hasReason := r.NoProbes != ""
+
+	switch {
 	case r.Version != referenceVersion:
 		return r, fmt.Errorf("version %d; this program reads %d", r.Version, referenceVersion)
 	case len(r.Files) == 0:
 		return r, errors.New("files is empty; expected the hash of each file")
-	case len(r.Probes) > maxProbes || (len(r.Probes) == 0) == (r.NoProbes == ""):
+	case len(r.Probes) > maxProbes || hasProbes == hasReason:
 		return r, fmt.Errorf("%d probes; expected 1 to %d, or else no_probes", len(r.Probes), maxProbes)
 	}
-	if i := slices.IndexFunc(r.Probes, func(p Probe) bool { return p.Input() == "" || len(p.Outputs) == 0 }); i >= 0 {
-		return r, fmt.Errorf("probe %d lacks its input or its outputs", i+1)
+
+	for i, p := range r.Probes {
+		if p.Input() == "" || len(p.Outputs) == 0 {
+			return r, fmt.Errorf("probe %d lacks its input or its outputs", i+1)
+		}
 	}
 	return r, nil
 }
@@ -82,6 +93,7 @@ func (p Prober) WriteReference(ctx context.Context) (err error) {
 	if r.Base, err = m.BaseSHA256(); err != nil {
 		return err
 	}
+
 	return r.write(m.Dir)
 }
 
@@ -93,54 +105,67 @@ func (r Reference) write(dir string) (err error) {
 	if r.Files, err = HashFiles(dir); err != nil {
 		return err
 	}
+
 	text, err := json.MarshalIndent(r, "", "  ")
-	if err == nil && len(text) >= bounded.Config {
-		err = fmt.Errorf("the probes take %d bytes; expected fewer than %d", len(text), bounded.Config)
-	}
 	if err != nil {
 		return err
 	}
+	if len(text) >= bounded.Config {
+		return fmt.Errorf("the probes take %d bytes; expected fewer than %d", len(text), bounded.Config)
+	}
+
 	return durable.WriteFile(filepath.Join(dir, hub.ReferenceFile), append(text, '\n'), 0o644)
 }
 
-// HashFiles returns Reference.Files for a directory as it is now. It leaves out the reference itself, and hidden folders
-// such as .git.
+// HashFiles returns the SHA-256 of each file below dir, by its path. It skips the reference itself, and hidden
+// directories such as .git.
 func HashFiles(dir string) (map[string]string, error) {
 	sums := map[string]string{}
-	return sums, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
-		switch {
-		case err != nil || name == "." || name == hub.ReferenceFile:
+	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil {
 			return err
+		}
+
+		switch {
+		case name == "." || name == hub.ReferenceFile:
+			return nil
 		case e.IsDir() && e.Name()[0] == '.':
 			return fs.SkipDir
 		case e.IsDir():
 			return nil
 		}
+
+		// Only regular files are read, because reading a pipe would never end.
 		path := filepath.Join(dir, name)
-		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // reading a pipe would never end
+		info, err := os.Stat(path)
+		isRegular := err == nil && info.Mode().IsRegular()
+		if !isRegular {
 			sums[name] = "no regular file"
 			return nil
 		}
+
 		sum, err := model.HashFile(path)
 		sums[name] = fmt.Sprintf("%x", sum)
 		return err
 	})
+	return sums, err
 }
 
 // Backend returns the kind of backend and of processor that compute the model, such as "cpu/amd64".
 func (m *Model) Backend() string {
-	if m.loader.backend == nil { // a bag of words
+	if m.loader.backend == nil { // A bag of words opens no backend.
 		return backend.Choice{Kind: backend.Go}.Platform()
 	}
 	return m.loader.backend.Choice().Platform()
 }
 
-// BaseSHA256 returns the base hash of the model that an adapter or a classifier runs on; "" if it needs none.
+// BaseSHA256 returns the hash of the base model that an adapter or a classifier runs on, or "" if it needs none.
+// All models that were opened with m must have the same base model.
 func (m *Model) BaseSHA256() (string, error) {
 	bases := slices.Collect(maps.Values(m.loader.bases))
 	if m.IsFull || len(bases) == 0 {
 		return "", nil
 	}
-	sum, err := bases[0].Weights().Hash() // adapters that are opened together have one
+	sum, err := bases[0].Weights().Hash()
 	return fmt.Sprintf("%x", sum), err
 }

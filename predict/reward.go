@@ -55,15 +55,15 @@ func Rewards(ctx context.Context, m *Model, examples []schema.Example) (rewards 
 	}
 
 	rewards = make([][]float64, len(rows))
-	var notFinite error
+	var badOutput error
 	err = h.eachRow(ctx, m.Env(), rows, func(i int, values []float32, _ int) {
 		rewards[i] = h.finish(values)
-		if values[0]-values[0] != 0 {
-			notFinite = fmt.Errorf("%s gives the score %v; expected a finite number", m.Name, values[0])
+		if notFinite(float64(values[0])) {
+			badOutput = fmt.Errorf("%s gives the score %v; expected a finite number", m.Name, values[0])
 		}
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	return rewards, leftOut, notFinite
+	return rewards, leftOut, badOutput
 }

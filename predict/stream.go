@@ -9,8 +9,8 @@ import (
 	"carillon/run"
 )
 
-// The number of inputs in a chunk. It never depends on time or on the machine, because the inputs of a chunk are batched
-// together, and the shape of a batch can change the last bits of its outputs.
+// The number of inputs in a chunk. It never depends on time or on the machine, because the inputs of a chunk are
+// batched together, and the shape of a batch can change the last bits of its outputs.
 const (
 	headChunkSize   = 2048 // enough to fill batches with texts of similar length
 	answerChunkSize = 64   // generating an answer takes far longer
@@ -23,17 +23,18 @@ func chunkSize(task tasks.Task) int {
 	return headChunkSize
 }
 
-// Chunk is consecutive inputs of a stream, with a prediction for each.
+// Chunk holds consecutive inputs of a stream, with a prediction for each.
 type Chunk struct {
 	Inputs      []schema.Input
 	Predictions []Prediction
-	Table       Table // of both, with the columns of the whole stream
+	Table       Table // the inputs and the predictions, with the columns of the whole stream
 }
 
-// PredictStream is PredictInputs for any number of inputs. It predicts one chunk at a time, passes it to write, and reports its
-// progress. A language model that samples takes the next seed for each chunk.
+// PredictStream predicts for any number of inputs, one chunk at a time. It passes each chunk to write, and
+// reports its progress. A language model that samples uses the next seed for each chunk.
 //
-// If an input cannot be read, those before it are still written. If the model can take none of the inputs, nothing is written.
+// If an input cannot be read, those before it are still written. If the model can take none of the inputs,
+// nothing is written.
 func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options, write func(Chunk) error) error {
 	if err := m.CheckOpen(); err != nil {
 		return err
@@ -65,8 +66,8 @@ func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options
 	return nil
 }
 
-// chunksOf yields the inputs of a stream in chunks, and then its error, if it has one. The first chunk grows until it has an input
-// that the model can take.
+// chunksOf yields the inputs of a stream in chunks, and then its error, if it has one. The first chunk grows
+// until it has an input that the model can take.
 func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input, error] {
 	return func(yield func([]schema.Input, error) bool) {
 		var chunk []schema.Input
@@ -106,8 +107,8 @@ func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input,
 	}
 }
 
-// forChunk returns a copy of the model that reports its progress in a chunk of size inputs as progress in the whole stream. That
-// has total inputs, of which done precede the chunk.
+// forChunk returns a copy of the model that reports progress within a chunk as progress within the whole stream.
+// The chunk has size inputs, done inputs precede it, and the stream has total inputs.
 func forChunk(m *Model, done, size, total int) *Model {
 	inChunk := *m
 	inChunk.onEvent = func(event run.Event) {

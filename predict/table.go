@@ -12,14 +12,14 @@ import (
 	"carillon/job/tasks"
 )
 
-// Table is records with a model's prediction for each.
+// Table holds records with their predictions, and writes them as CSV or JSON Lines.
 type Table struct {
 	records []records.Record
-	added   [][]Field // by record
-	columns []string  // for a chunk of a stream: the fields of all the stream's records
+	added   [][]Field // the fields that are added to each record
+	columns []string  // the fields of all records of the stream, if the table is a chunk
 }
 
-// Field is a field that a prediction adds to a record.
+// Field is a named value in a row of a Table.
 type Field struct {
 	Name  string
 	Value any
@@ -39,7 +39,7 @@ func (m *Model) Table(inputs []schema.Input, predictions []Prediction) (t Table)
 	return t
 }
 
-// Fields returns what a prediction adds to its record.
+// Fields returns the fields that a prediction adds to its record in a Table.
 func Fields(task tasks.Task, p Prediction, labels []string) (all []Field) {
 	if p.LeftOut != "" {
 		return []Field{{Name: "left_out", Value: p.LeftOut}}
@@ -55,7 +55,8 @@ func Fields(task tasks.Task, p Prediction, labels []string) (all []Field) {
 	return all
 }
 
-// labelColumns are the probabilities of labels: one object in JSON, and in CSV a column for each of inCSV.
+// labelColumns holds the probabilities of labels. JSON has them as one object, and CSV has a column for each
+// label in inCSV.
 type labelColumns struct {
 	inCSV []string
 	each  map[string]json.Number
@@ -64,7 +65,7 @@ type labelColumns struct {
 // MarshalJSON implements json.Marshaler.
 func (c labelColumns) MarshalJSON() ([]byte, error) { return json.Marshal(c.each) }
 
-// flat returns the table with a field for each of the labelColumns.
+// flat returns the table with each labelColumns value expanded into separate fields.
 func (t Table) flat() Table {
 	flat := Table{records: t.records, columns: t.columns, added: make([][]Field, len(t.added))}
 	for i, fields := range t.added {
@@ -81,11 +82,11 @@ func (t Table) flat() Table {
 	return flat
 }
 
-// Rounded gives a number four decimals.
+// Rounded formats a number with four decimals.
 func Rounded(x float64) json.Number { return json.Number(strconv.FormatFloat(x, 'f', 4, 64)) }
 
-// rows returns each record's fields in order, then the new ones. If a record has a field of a new one's name, the new
-// ones get the prefix model_.
+// rows returns each record's own fields, followed by the added fields. An added field gets the prefix model_ if
+// any record has a field of the same name.
 func (t Table) rows() [][]Field {
 	taken := records.FieldNames(t.records)
 	for _, name := range t.columns {
@@ -97,6 +98,7 @@ func (t Table) rows() [][]Field {
 		for _, name := range r.Names() {
 			rows[i] = append(rows[i], Field{Name: name, Value: r.Fields[name]})
 		}
+
 		for _, f := range t.added[i] {
 			for taken[f.Name] {
 				f.Name = "model_" + f.Name
@@ -107,7 +109,7 @@ func (t Table) rows() [][]Field {
 	return rows
 }
 
-// WriteJSON writes a JSON object for each record, one a line.
+// WriteJSON writes the records as JSON Lines.
 func (t Table) WriteJSON(w io.Writer) error {
 	for _, row := range t.rows() {
 		if err := writeObject(w, row); err != nil {
@@ -117,13 +119,15 @@ func (t Table) WriteJSON(w io.Writer) error {
 	return nil
 }
 
-// WriteCSV writes the records as comma-separated values. A text that a spreadsheet would run as a formula gets an apostrophe.
+// WriteCSV writes the records as comma-separated values. A text that a spreadsheet would run as a formula gets an
+// apostrophe.
 func (t Table) WriteCSV(w io.Writer) error {
 	header, lines := t.cells(nil)
 	return writeCSV(w, append([][]string{header}, lines...))
 }
 
-// cells returns the table as text, with a cell for each column in each line. The header begins with that of the earlier chunks.
+// cells returns the table as text, with a cell for each column in each line. The header begins with earlier,
+// which is the header of the previous chunks.
 func (t Table) cells(earlier []string) (header []string, lines [][]string) {
 	t = t.flat()
 	rows := t.rows()
@@ -173,7 +177,8 @@ func cellOf(value any) string {
 	case float64:
 		return strconv.FormatFloat(v, 'f', -1, 32)
 	}
-	text, _ := json.Marshal(value) // it came from a file
+
+	text, _ := json.Marshal(value) // Values from data files and predictions can be marshaled.
 	return string(text)
 }
 
@@ -182,21 +187,24 @@ func writeObject(w io.Writer, fields []Field) error {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
+
 	b.WriteByte('{')
 	for i, f := range fields {
 		if i > 0 {
 			b.WriteByte(',')
 		}
+
 		for k, part := range []any{f.Name, f.Value} {
 			if err := e.Encode(part); err != nil {
 				return err
 			}
-			b.Truncate(b.Len() - 1) // the line break
+			b.Truncate(b.Len() - 1) // Encode has appended a line break.
 			if k == 0 {
 				b.WriteByte(':')
 			}
 		}
 	}
+
 	b.WriteString("}\n")
 	_, err := w.Write(b.Bytes())
 	return err

@@ -13,23 +13,25 @@ import (
 	"carillon/internal/durable"
 )
 
-// TableFile is a CSV or JSON Lines file that is written one Chunk at a time. It is valid after each, and in the end it has
-// the same bytes as a single Table of all records.
+// TableFile is a CSV or JSON Lines file that is written one Chunk at a time. The file is valid after each chunk,
+// and in the end it has the same bytes as a single Table of all records.
 //
-// Until Finish the file has the name PartialPath, so that it neither replaces an earlier result nor is mistaken for a complete one.
+// Until Finish the file has the name PartialPath, so that it neither replaces an earlier result nor is mistaken
+// for a complete one.
 type TableFile struct {
 	path    string
 	partial string
 	size    int64    // bytes written
-	header  []string // of a CSV file
+	header  []string // the columns so far, for a CSV file
 }
 
-// NewTableFile returns a file that has CSV if its name ends in .csv, and otherwise JSON Lines. The first Append creates it.
+// NewTableFile returns a file that has CSV if its name ends in .csv, and otherwise JSON Lines. The first Append
+// creates it.
 func NewTableFile(path string) *TableFile {
 	extension := filepath.Ext(path)
 	stem := strings.TrimSuffix(path, extension) + ".partial"
 
-	// A file of that name has the predictions of an interrupted run, or may even be this run's input.
+	// An existing partial file is kept. It has the predictions of an interrupted run, or may even be this run's input.
 	partial := stem + extension
 	for n := 2; ; n++ {
 		if _, err := os.Lstat(partial); err != nil {
@@ -39,10 +41,12 @@ func NewTableFile(path string) *TableFile {
 	}
 }
 
-// PartialPath returns the name of the unfinished file: out.partial.csv for out.csv, or out.partial-2.csv if that name is taken.
+// PartialPath returns the name of the unfinished file: out.partial.csv for out.csv, or out.partial-2.csv if that
+// name is taken.
 func (f *TableFile) PartialPath() string { return f.partial }
 
-// Append adds the records of a table. After an error, such as a full disk, the file has only the records that it had before.
+// Append adds the records of a table. After an error, such as a full disk, the file has only the records that it
+// had before.
 func (f *TableFile) Append(t Table) error {
 	var text bytes.Buffer
 
@@ -70,7 +74,7 @@ func (f *TableFile) Append(t Table) error {
 	return f.write(text.Bytes())
 }
 
-// Finish gives the file its name.
+// Finish renames the partial file to its final name.
 func (f *TableFile) Finish() error { return durable.Rename(f.PartialPath(), f.path) }
 
 // write adds whole records to the file.
@@ -96,8 +100,8 @@ func (f *TableFile) write(text []byte) error {
 	return file.Close()
 }
 
-// widen rewrites a CSV file with more columns, which are empty. A column such as text_cut exists only if a record needs it,
-// and there are few such columns.
+// widen rewrites a CSV file with more columns, which are empty. A column such as text_cut exists only if a record
+// needs it, and there are few such columns.
 func (f *TableFile) widen(header []string) error {
 	narrow, err := os.Open(f.PartialPath())
 	if err != nil {
@@ -129,8 +133,8 @@ func (f *TableFile) widen(header []string) error {
 	return nil
 }
 
-// copyPadded copies the records after a CSV file's header, and adds n empty cells to each. It does not use csv.Reader, which
-// changes \r\n inside a cell.
+// copyPadded copies the records after a CSV file's header, and adds n empty cells to each. It does not use
+// csv.Reader, which changes \r\n inside a cell.
 func copyPadded(to io.Writer, from io.Reader, n int) error {
 	in := bufio.NewReader(from)
 	out := bufio.NewWriter(to)

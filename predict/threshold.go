@@ -11,8 +11,8 @@ import (
 	"carillon/model/export"
 )
 
-// Threshold returns the probability above which a multi-label model predicts a label, and a model with two classes the
-// second. It is 0 for other models.
+// Threshold returns the probability above which a multi-label model predicts a label, or a binary classifier
+// predicts its second class. It is 0 for other models.
 func (m *Model) Threshold() float64 {
 	if !m.Task.HasThreshold(m.Labels) {
 		return 0
@@ -20,7 +20,7 @@ func (m *Model) Threshold() float64 {
 	return cmp.Or(m.CustomThreshold, m.StoredThreshold, job.DefaultThreshold)
 }
 
-// WithThreshold returns the model with another threshold. It is closed with m, and its files do not change.
+// WithThreshold returns a copy of the model with another threshold. The model's files do not change.
 func (m *Model) WithThreshold(threshold float64) (*Model, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err
@@ -28,6 +28,7 @@ func (m *Model) WithThreshold(threshold float64) (*Model, error) {
 	if err := job.CheckThreshold(m.Task, threshold, m.Labels); err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	other := *m
 	other.CustomThreshold = threshold
 	return &other, nil
@@ -42,6 +43,7 @@ func (m *Model) StoreThreshold(threshold float64) error {
 	if err := write(m.Dir, threshold); err != nil {
 		return err
 	}
+
 	m.StoredThreshold = threshold
 	return nil
 }

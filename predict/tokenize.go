@@ -43,13 +43,15 @@ func TokenizeGroups(
 	return groups, leftOut, nil
 }
 
-// Pad returns the batch of one row with its labels. target is the length of a decoder's row.
+// Pad returns a batch with one row and its labels, padded to length tokens. The decoder's row of an
+// encoder-decoder model is padded to target tokens.
 func Pad(m *Model, row shard.Example, length, target int) shard.Batch {
 	task := m.Task
-	if task.ComparesAnswers() { // the row is one answer, not a group
+	if task.ComparesAnswers() {
+		// The row is a single answer, not a group.
 		task = tasks.CausalLM
 	}
 
-	start, _ := m.Network.Tokenizer().PAD() // as in training
+	start, _ := m.Network.Tokenizer().PAD() // The decoder starts with the padding token, as in training.
 	return shard.Info{Task: task, DecoderStart: start}.Pad([]shard.Example{row}, 1, length, target)
 }

@@ -18,18 +18,24 @@ type embeddingPredictor struct{}
 
 // predict embeds each text after the default prompt.
 func (embeddingPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
+	prompts := m.Embedder().Prompts()
 	inputs = slices.Clone(inputs)
 	for i, in := range inputs {
 		if in.Text2 != "" {
 			return nil, job.BadInput(fmt.Errorf("%s: %s embeds one text, not two; set input to its column", in.From, m.Name))
 		}
-		inputs[i].Text = m.Embedder().Prompts().Apply(m.Embedder().Prompts().Default, in.Text)
+		inputs[i].Text = prompts.Apply(prompts.Default, in.Text)
 	}
+
 	vectors, cut, err := finiteOutputs(ctx, m, inputs)
+	if err != nil {
+		return nil, err
+	}
+
 	for i, vector := range vectors {
 		all = append(all, Prediction{Vector: vector, TextTruncated: cut[i]})
 	}
-	return all, err
+	return all, nil
 }
 
 func (embeddingPredictor) describe(p Prediction, _ []string) string {
@@ -44,15 +50,19 @@ func (s embeddingPredictor) fields(p Prediction, _ []string) []Field {
 type cosinePredictor struct{ relevancePredictor }
 
 func (cosinePredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
+	prompt := m.Embedder().Prompts().Default
+
 	var t TextSet
 	var pairs [][2]int
 	for _, in := range inputs {
-		pairs = append(pairs, [2]int{t.Add(m.Embedder().Prompts().Default, in.Text), t.Add(m.Embedder().Prompts().Default, in.Text2)})
+		pairs = append(pairs, [2]int{t.Add(prompt, in.Text), t.Add(prompt, in.Text2)})
 	}
+
 	vectors, cut, err := t.Embed(ctx, m)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, p := range pairs {
 		cosine := floats.Dot(vectors[p[0]], vectors[p[1]])
 		all = append(all, Prediction{Value: m.Input.Unit.InUnit(cosine), TextTruncated: cut[p[0]] || cut[p[1]]})
@@ -64,23 +74,26 @@ func (cosinePredictor) fields(p Prediction, _ []string) []Field {
 	return numberPredictor{}.fields(p, nil)
 }
 
-// TextSet numbers the different texts of an evaluation, so that each is embedded once.
+// TextSet collects distinct texts, so that each is embedded once. The zero value is ready to use.
 type TextSet struct {
-	numbers map[[2]string]int
-	Texts   []string
-	prompts []string
+	Texts []string // the texts, without their prompts
+
+	prompts []string          // the prompt of each text
+	numbers map[[2]string]int // the index in Texts, by prompt and text
 }
 
-// Add returns the number of a text with a prompt.
+// Add adds a text with its prompt, unless the set has that pair, and returns the text's index.
 func (t *TextSet) Add(prompt, text string) int {
 	if t.numbers == nil {
 		t.numbers = map[[2]string]int{}
 	}
+
 	n, known := t.numbers[[2]string{prompt, text}]
 	if !known {
 		n = len(t.Texts)
 		t.numbers[[2]string{prompt, text}] = n
-		t.Texts, t.prompts = append(t.Texts, text), append(t.prompts, prompt)
+		t.Texts = append(t.Texts, text)
+		t.prompts = append(t.prompts, prompt)
 	}
 	return n
 }
@@ -89,7 +102,8 @@ func (t *TextSet) Add(prompt, text string) int {
 func (t *TextSet) Embed(ctx context.Context, m *Model) ([][]float64, []bool, error) {
 	inputs := make([]schema.Input, len(t.Texts))
 	for i, text := range t.Texts {
-		inputs[i].Text, inputs[i].From = m.Embedder().Prompts().Apply(t.prompts[i], text), fmt.Sprintf("%.40q", text)
+		inputs[i].Text = m.Embedder().Prompts().Apply(t.prompts[i], text)
+		inputs[i].From = fmt.Sprintf("%.40q", text)
 	}
 	return finiteOutputs(ctx, m, inputs)
 }
