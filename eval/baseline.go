@@ -1,7 +1,9 @@
 package eval
 
 import (
+	"regexp"
 	"slices"
+	"strings"
 
 	"carillon/metrics"
 	"carillon/predict"
@@ -25,7 +27,7 @@ func column(name string) baseline {
 	}
 }
 
-// alternative returns the baseline whose predictions are kept with the outcomes.
+// alternative returns a baseline whose outputs were computed earlier, and stored in the outcomes.
 func alternative(kind metrics.Alternative) baseline {
 	return func(o *Outcome) (baselineOutput, bool) {
 		p, ok := o.alternatives[kind]
@@ -33,33 +35,42 @@ func alternative(kind metrics.Alternative) baseline {
 	}
 }
 
-// beside returns the measured outcomes for which a baseline has a prediction: with the model's, and with that one.
-func (r *Result) beside(b baseline) (ours, theirs *Result) {
+// pairWith returns two results for the measured records on which a baseline has a prediction. ours has the
+// model's predictions, and theirs has the baseline's.
+func pairWith(r *Result, b baseline) (ours, theirs *Result) {
 	ours = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
+
 	for _, o := range r.measured() {
-		if p, ok := b(o); ok {
-			other := *o
-			other.Prediction = p.prediction
-			other.ranking = p.ranking
-			other.Answered = true
-			ours.Outcomes = append(ours.Outcomes, *o)
-			theirs.Outcomes = append(theirs.Outcomes, other)
+		out, ok := b(o)
+		if !ok {
+			continue
 		}
+
+		other := *o
+		other.Prediction = out.prediction
+		other.ranking = out.ranking
+		other.Answered = true
+
+		ours.Outcomes = append(ours.Outcomes, *o)
+		theirs.Outcomes = append(theirs.Outcomes, other)
 	}
 	return ours, theirs
 }
 
+// hasPrediction reports whether a measured outcome has a prediction. A language model may have only a loss.
 func (r *Result) hasPrediction(o *Outcome) bool {
 	return o.Answered || !r.Task.PredictsTokens() || r.Task.ComparesAnswers()
 }
 
-// scoreBaselines scores the column Baseline, and the simple answers to the prompts that the model has answered.
-func (r *Result) scoreBaselines(s *metrics.Scores) {
+// scoreBaselines adds the scores of the baselines that need no fitting: the baseline column, TF-IDF similarity,
+// and answers that are copied from the prompt.
+func scoreBaselines(r *Result, s *metrics.Scores) {
 	scoresOf := func(b baseline) metrics.Scores {
-		_, theirs := r.beside(b)
+		_, theirs := pairWith(r, b)
 		return theirs.Scores()
 	}
+
 	if r.Baseline != "" {
 		of := scoresOf(column(r.Baseline))
 		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
@@ -73,4 +84,34 @@ func (r *Result) scoreBaselines(s *metrics.Scores) {
 	if slices.ContainsFunc(r.measured(), hasSecondSentence) {
 		s.FirstSentence = scoresOf(firstSentence).Values
 	}
+}
+
+// copyInput is the baseline that answers with the prompt itself.
+func copyInput(o *Outcome) (baselineOutput, bool) {
+	p := predict.Prediction{Answer: o.Example.Given()}
+	return baselineOutput{prediction: p}, o.Answered
+}
+
+// sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is not a sentence.
+var sentenceEnd = regexp.MustCompile(`\pL.*?(?:[.!?]["')”’]*\s|[。！？])`)
+
+// firstSentence is the baseline that answers with the first sentence of the prompt.
+func firstSentence(o *Outcome) (baselineOutput, bool) {
+	text := o.Example.Given()
+	if at := sentenceEnd.FindStringIndex(text); at != nil {
+		text = text[:at[1]]
+	}
+
+	p := predict.Prediction{Answer: strings.TrimSpace(text)}
+	return baselineOutput{prediction: p}, o.Answered
+}
+
+// hasSecondSentence reports whether firstSentence differs from copyInput.
+func hasSecondSentence(o *Outcome) bool {
+	if !o.Answered {
+		return false
+	}
+
+	first, _ := firstSentence(o)
+	return first.prediction.Answer != strings.TrimSpace(o.Example.Given())
 }

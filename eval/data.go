@@ -19,32 +19,32 @@ import (
 	"carillon/run"
 )
 
-// Data is records with known answers.
+// Data holds records with known answers, and the settings for evaluating on them.
 type Data struct {
-	Examples []schema.Example
-	Skipped  []records.Record // that could not be read, with on_bad_row: skip
+	Examples   []schema.Example
+	Skipped    []records.Record // unreadable records, with on_bad_row: skip
+	Incomplete []records.Record // records that lack their text or their answer
 
-	Incomplete []records.Record // that lack their text or their answer
-
-	// settings say how the examples become an input: Input replaces the model's.
-	// They have the task and the labels if the data is a recipe's.
+	// settings.Input replaces the model's input format. The task and the labels are set if the data comes from a
+	// recipe.
 	settings model.Settings
 
-	baseline string // a column with other predictions; "": none
-	metric   string // the headline's; "": the model's
-	limit    int    // how many of the examples are measured; 0: all
+	baseline string // the column with a baseline's predictions, or ""
+	metric   string // the metric of the headline, or "" to use the metric of the model's run
+	limit    int    // the number of examples to measure, or 0 for all
 
-	sharedTexts map[string]int // see data.Corpus.SharedFirstTexts
+	// sharedTexts has the first texts that several pairs share. See data.Corpus.SharedFirstTexts.
+	sharedTexts map[string]int
 
-	choosesThreshold bool // see job.Spec.ChoosesThreshold; only a validation set does
+	choosesThreshold bool // whether this is a validation set on which the threshold is chosen
+	unlabeled        bool // whether the records lack their answers
+	untrusted        bool // whether grader programs need Env.AllowPrograms to run
 
-	unlabeled bool // see ReadLabeledOrNot
-	untrusted bool // see recipe.Recipe
-
-	atStart measuredAnswers // of the model at step 0, which is both the reference and the baseline
+	// atStart caches the losses of the model at step 0, which is both the reference and the baseline.
+	atStart measuredAnswers
 }
 
-// newData returns examples that are evaluated as a job says.
+// newData returns examples with the evaluation settings of a job.
 func newData(spec job.Spec, examples []schema.Example) *Data {
 	return &Data{
 		Examples: examples,
@@ -55,7 +55,7 @@ func newData(spec job.Spec, examples []schema.Example) *Data {
 	}
 }
 
-// hasRecipe reports whether the data has a task of its own, as a recipe's does. A file usually has none.
+// hasRecipe reports whether the data names its task, as data from a recipe does. Data from a file usually does not.
 func (d *Data) hasRecipe() bool { return d.settings.TaskType != "" }
 
 // ErrNoValidationSet is returned if a recipe has no examples to evaluate on.
@@ -77,6 +77,7 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 		}
 	}
 
+	// The sources of test_datasets follow the sources of datasets.
 	for _, s := range c.Sources()[len(spec.Datasets):] {
 		d.Skipped = append(d.Skipped, s.Skipped...)
 		d.Incomplete = append(d.Incomplete, s.Incomplete...)
@@ -87,8 +88,8 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	return d, nil
 }
 
-// ReadValidation reads the validation examples of a recipe. If hash is not "", it is the examples_sha256 of a run, and other
-// examples are an error.
+// ReadValidation reads the validation set of a recipe. If hash is not "", it is a run's examples_sha256, and data
+// with another hash causes ErrDataChanged.
 func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash string) (*Data, error) {
 	c, spec, err := loadCorpus(ctx, m, r)
 	if err != nil {
@@ -107,9 +108,10 @@ func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash
 	return d, nil
 }
 
-// loadCorpus reads a recipe's data as its training does, and returns the recipe's spec for it.
+// loadCorpus reads a recipe's data as its training does, and resolves the recipe for that data.
 func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.Corpus, job.Spec, error) {
-	env, spec := m.Env(), r.Spec()
+	env := m.Env()
+	spec := r.Spec()
 
 	// The base model matters only if the recipe leaves types to be inferred.
 	base := tasks.Decoder
@@ -133,7 +135,7 @@ func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.C
 	return c, spec, err
 }
 
-// kindAtStart returns the kind of model that the training of a recipe reads its records for.
+// kindAtStart returns the kind of model that a recipe starts from, which decides how untyped records are read.
 func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base, error) {
 	spec := r.Spec()
 	if err := env.Locate(ctx, &spec.BaseModel); err != nil {
@@ -155,10 +157,10 @@ func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base,
 	return data.KindAtStart(base, r, learned), err
 }
 
-// ErrDataChanged is in the chain of CheckUnchanged's error.
+// ErrDataChanged means that a run's data files no longer give the examples that the run had.
 var ErrDataChanged = errors.New("the data has changed since the run")
 
-// CheckUnchanged returns an error unless a corpus has a run's examples_sha256, or that is "".
+// CheckUnchanged returns ErrDataChanged if a corpus does not have the given hash. An empty hash matches any corpus.
 func CheckUnchanged(c *data.Corpus, hash string) error {
 	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
 		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are now in the validation set",
@@ -168,3 +170,22 @@ func CheckUnchanged(c *data.Corpus, hash string) error {
 }
 
 func isPair(x schema.Example) bool { return x.Text2 != "" }
+
+// Like returns data with d's settings and other examples. The limit of eval_examples does not apply to them.
+func (d *Data) Like(examples []schema.Example) *Data {
+	return &Data{
+		Examples:  examples,
+		settings:  d.settings,
+		baseline:  d.baseline,
+		metric:    d.metric,
+		unlabeled: d.unlabeled,
+		untrusted: d.untrusted,
+	}
+}
+
+// settingsFor returns the data's settings with the defaults of a task.
+func (d *Data) settingsFor(task tasks.Task) model.Settings {
+	s := d.settings
+	s.Objective = recipe.ForTask(s.Objective, task)
+	return s
+}

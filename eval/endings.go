@@ -8,11 +8,13 @@ import (
 	"carillon/predict"
 )
 
-// checkedEndings is the most conversations that EndingWarning reads. A good model may well go on after some references.
+// checkedEndings is the maximum number of conversations that EndingWarning checks. One would not be enough,
+// because even a good model continues after some reference answers.
 const checkedEndings = 8
 
-// EndingWarning returns a warning if a model that was tuned on conversations does not end its answers, and otherwise "". r is its
-// evaluation. The loss hardly shows this fault, because the end is one token of many.
+// EndingWarning returns a warning if a model that was tuned on conversations does not end its answers, and
+// otherwise "". r is the model's evaluation. The loss hardly shows this fault, because the end of an answer is
+// one token of many.
 func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, error) {
 	if !m.Input.IsChat() || !m.Task.Generates() {
 		return "", nil

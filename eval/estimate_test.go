@@ -20,11 +20,18 @@ import (
 // predicted returns the outcome of a classifier of two classes that gives the second one a probability.
 func predicted(i int, class, second float64) Outcome {
 	p := []float64{1 - second, second}
+	prediction := predict.Prediction{
+		Class:         []string{"a", "b"}[floats.MaxIdx(p)],
+		Probabilities: p,
+		Outputs:       []float64{math.Log(p[0]), math.Log(p[1])},
+	}
+
 	return Outcome{
-		Example: schema.Example{From: fmt.Sprint(i)}, target: class, Tokens: 1, Loss: -math.Log(p[int(class)]),
-		Prediction: predict.Prediction{
-			Class: []string{"a", "b"}[floats.MaxIdx(p)], Probabilities: p, Outputs: []float64{math.Log(p[0]), math.Log(p[1])},
-		},
+		Example:    schema.Example{From: fmt.Sprint(i)},
+		Prediction: prediction,
+		target:     class,
+		Tokens:     1,
+		Loss:       -math.Log(p[int(class)]),
 	}
 }
 
@@ -43,10 +50,12 @@ func TestIntervalsHoldTheTrueScore(t *testing.T) {
 	const samples = 100
 	random := rand.New(rand.NewPCG(1, 2))
 	truth := simulated(random, 50_000).Scores().Values
+
 	for _, key := range []string{metrics.MacroF1, metrics.Matthews, metrics.ROCAUC} {
 		held := 0
 		for range samples {
-			if e, _ := simulated(random, 100).Estimate(metrics.Named(key)); e.Contains(truth[key]) && e.High-e.Low < 0.45 {
+			e, _ := simulated(random, 100).Estimate(metrics.Named(key))
+			if e.Contains(truth[key]) && e.High-e.Low < 0.45 {
 				held++
 			}
 		}
@@ -61,6 +70,7 @@ func TestAPerfectScoreHasAnInterval(t *testing.T) {
 	for i := range 20 {
 		r.Outcomes = append(r.Outcomes, predicted(i, float64(i%2), 0.1+0.8*float64(i%2)))
 	}
+
 	if e, ok := r.Estimate(metrics.Named(metrics.MacroF1)); !ok || e.Value != 1 || e.High != 1 || e.Low > 0.85 {
 		t.Errorf("got %+v", e)
 	}
@@ -74,12 +84,16 @@ func TestMarginOfLossesIsThePairedTTest(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	a := simulated(random, 30)
 	b := simulated(random, 30)
+
 	var differences []float64
 	for i := range a.Outcomes {
 		differences = append(differences, a.Outcomes[i].Loss-b.Outcomes[i].Loss)
 	}
+
 	slices.Reverse(b.Outcomes)
-	if got, want := a.Margin(b, metrics.Named(metrics.Loss)), metrics.Margin(differences); math.Abs(got-want) > 1e-9 {
+	got := a.Margin(b, metrics.Named(metrics.Loss))
+	want := metrics.Margin(differences)
+	if math.Abs(got-want) > 1e-9 {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -89,11 +103,14 @@ func TestLikelyWrongLabels(t *testing.T) {
 	for i, x := range [][2]float64{{0, 0.1}, {0, 0.2}, {0, 0.55}, {0, 0.9}, {1, 0.9}, {1, 0.95}, {1, 0.8}, {1, 0.01}} {
 		r.Outcomes = append(r.Outcomes, predicted(i, x[0], x[1]))
 	}
+
 	var got []string
 	for _, o := range r.LikelyWrong().Outcomes {
 		got = append(got, o.Example.From)
 	}
-	if want := []string{"7", "3"}; !slices.Equal(got, want) { // record 2 is a mistake, but the model is not sure
+
+	// The model is also wrong about record 2, but not confident.
+	if want := []string{"7", "3"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -103,11 +120,13 @@ func TestGroupsHaveOneRowForAllSpellings(t *testing.T) {
 	for _, value := range []string{"f", "F ", "f ", "20", "20.0", "007", "7", "", "NA"} {
 		r.Outcomes = append(r.Outcomes, Outcome{Example: schema.Example{Record: records.Record{Fields: map[string]any{"g": value}}}})
 	}
+
 	groups, err := r.By("g")
 	got := ""
 	for _, g := range groups {
 		got += fmt.Sprint(g.Value, ":", len(g.Outcomes), " ")
 	}
+
 	if want := "(none):1 007:1 20/20.0:2 7:1 F/f:3 NA:1 "; got != want || err != nil {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}

@@ -19,7 +19,7 @@ import (
 	"carillon/run"
 )
 
-// The root package tests that training, evaluating and predicting agree.
+// The tests in test/training check that training, evaluating and predicting agree.
 
 var env = run.Env{Backend: backend.Go, Offline: true}
 
@@ -41,6 +41,7 @@ func open(t *testing.T, labels ...string) *predict.Model {
 		dir = filepath.Join(t.TempDir(), "adapter")
 		must(0, infertest.Classifier(be, base, dir, spec))
 	}
+
 	m := must(predict.Open(t.Context(), env, dir))
 	t.Cleanup(func() { m.Close() })
 	return m
@@ -65,10 +66,12 @@ func TestRightAnswersAreCountedByGroup(t *testing.T) {
 	if s := r.Scores(); s.Records != 4 || s.Confusion.Correct() != 2 || s.Values[metrics.Accuracy] != 0.5 || s.Unknown.Records != 1 {
 		t.Errorf("%+v", s)
 	}
+
 	groups := must(r.By("land"))
 	if len(groups) != 2 || groups[0].Scores().Values[metrics.Accuracy] != 0.5 || groups[1].Scores().Values[metrics.Accuracy] != 0.5 {
 		t.Errorf("%+v", groups)
 	}
+
 	if wrong := r.Mistakes(5); len(wrong) != 2 || wrong[0].Input != "y" || wrong[1].Expected != "c" {
 		t.Errorf("the mistakes are %+v", wrong)
 	}
@@ -86,12 +89,14 @@ func TestRecordsWithOnePromptShareAnAnswer(t *testing.T) {
 func TestWhatCannotBeEvaluatedIsBadInput(t *testing.T) {
 	m := open(t)
 	recipe := must(recipe.New(m.Dir, job.Dataset{Path: file(t, "x.csv", "prompt,completion\nbell,rings\n")}).With("val_set_size=0"))
+
 	_, nothing := eval.ReadValidation(t.Context(), m, recipe, "")
 	_, changed := eval.ReadValidation(t.Context(), m, recipe, "0123")
 	_, otherTask := eval.EvaluateData(t.Context(), m,
 		must(eval.ReadFile(t.Context(), m, job.Dataset{Path: file(t, "x.csv", "text,label\nx,a\ny,b\n"), Type: "classification"})),
 		eval.Options{})
 	_, noBase := m.Base(t.Context())
+
 	for want, err := range map[string]error{
 		"there is no validation set": nothing, "has changed": changed, "is for task_type causal_lm": otherTask,
 		"which model it was trained from": noBase,
@@ -110,12 +115,15 @@ func TestNumbersInAFileAreReadInAKnownOrder(t *testing.T) {
 		}
 	}
 	defer func() { env.OnEvent = nil }()
+
 	m := open(t, "bad", "good")
 	d := job.Dataset{Path: file(t, "a.csv", "text,label\nx,0\ny,1\n")}
 	m.Labels = []string{"bad", "good"} // the adapter has no names
+
 	if got := must(eval.ReadFile(t.Context(), m, d, "labels=good,bad")).Examples[0].Label; got != "good" || warned != "" {
 		t.Errorf("with labels, 0 is %s; warning %q", got, warned)
 	}
+
 	if got := must(eval.ReadFile(t.Context(), m, d)).Examples[0].Label; got != "bad" || !strings.Contains(warned, "0 = bad, 1 = good") {
 		t.Errorf("without labels, 0 is %s; warning %q", got, warned)
 	}

@@ -26,23 +26,25 @@ import (
 	"carillon/shard"
 )
 
-// Options say what Evaluate does besides the loss, for a language model, and where it may cache vectors.
+// Options configure EvaluateData. With the zero value, a language model is scored only by its loss.
 type Options struct {
 	// Answers is the number of prompts to answer, from the first. Records with the same prompt share one answer.
 	Answers int
-	// MaxNewTokens limits an answer. With 0 it is as long as the longest trained one, or else the longest reference.
+	// MaxNewTokens limits the length of an answer. The default is the length of the longest training answer, or
+	// else of the longest reference.
 	MaxNewTokens int
-	// Shots are examples that are put before each prompt for the loss, as many as fit.
+	// Shots are few-shot examples. As many as fit are put before each prompt when the loss is computed.
 	Shots []schema.Example
-	// FeatureCache is the folder in which a classifier of method feature finds and stores its texts' vectors; "": none.
+	// FeatureCache, if it is set, is the directory in which a classifier of the method feature caches embeddings.
 	FeatureCache string
-	// FitThreshold chooses the threshold on a validation set, if its recipe leaves that open. It is in Result.Threshold.
+	// FitThreshold chooses Result.Threshold on a validation set, unless the recipe sets the threshold.
 	FitThreshold bool
-	// CrossFit gives the scores of FitThreshold if the validation set has chosen the model's threshold before.
+	// CrossFit reports cross-fitted scores if the model's threshold was chosen on this validation set.
 	CrossFit bool
 }
 
-// For returns the options with answers if a metric needs them: to the given number of prompts, or to all if that is 0 or less.
+// For returns the options that a metric needs. For a metric of generated answers it sets Answers to the given
+// number, or to AllAnswers if that number is not positive.
 func (o Options) For(m metrics.Metric, answers int) Options {
 	if m.OfAnswers {
 		o.Answers = cmp.Or(max(0, answers), AllAnswers)
@@ -62,11 +64,12 @@ func Evaluate(ctx context.Context, m *predict.Model, file string) (*Result, erro
 	return EvaluateData(ctx, m, d, Options{})
 }
 
-// EvaluateData returns an outcome for each example. It is an error if none can be measured.
+// EvaluateData evaluates a model, and returns an outcome for each record. It fails if no record can be measured.
 func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*Result, error) {
 	if d == nil || len(d.Examples) == 0 {
 		return nil, job.BadInput(errors.New("there are no records to evaluate on"))
 	}
+
 	m, err := forData(m, d)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -74,26 +77,42 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 	if o.FeatureCache != "" {
 		m = predict.WithFeatureCache(m, o.FeatureCache)
 	}
+
 	r := &Result{
-		Model: m.Name, Task: m.Task, Labels: m.Labels, Outcomes: newOutcomes(d), Baseline: d.baseline,
-		Metric: cmp.Or(d.metric, metricOf(m.Run)), Threshold: m.Threshold(), Unlabeled: d.unlabeled,
+		Model:     m.Name,
+		Task:      m.Task,
+		Labels:    m.Labels,
+		Outcomes:  newOutcomes(d),
+		Baseline:  d.baseline,
+		Metric:    cmp.Or(d.metric, metricOf(m.Run)),
+		Threshold: m.Threshold(),
+		Unlabeled: d.unlabeled,
 	}
-	err = scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o)
-	d.dropTruncated(r)
-	if err == nil && o.Answers > 0 && m.Task.Generates() && m.Task != tasks.GRPO {
-		err = evaluateAnswers(ctx, m, r, o)
-	}
-	if err == nil && len(r.measured()) == 0 {
-		first := r.Outcomes[0]
-		err = job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
-	}
-	if err == nil {
-		err = job.BadInput(r.checkAnyKnown())
-	}
-	if err != nil {
+	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o); err != nil {
 		return r, err
 	}
+	d.dropTruncated(r)
+
+	// The scorer of GRPO has already generated its answers.
+	if o.Answers > 0 && m.Task.Generates() && m.Task != tasks.GRPO {
+		if err := evaluateAnswers(ctx, m, r, o); err != nil {
+			return r, err
+		}
+	}
+
+	if len(r.measured()) == 0 {
+		return r, nothingMeasured(r)
+	}
+	if err := checkAnyKnown(r); err != nil {
+		return r, job.BadInput(err)
+	}
 	return withFittedThreshold(m, r, d, o), nil
+}
+
+// nothingMeasured returns the error for a result whose records were all left out.
+func nothingMeasured(r *Result) error {
+	first := r.Outcomes[0]
+	return job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
 }
 
 // metricOf returns the metric of a run's headline, or "" if r is nil or has no scores.
@@ -104,7 +123,8 @@ func metricOf(r *run.Run) string {
 	return r.Scores.Main().Metric
 }
 
-// newOutcomes returns an outcome for each example. With eval_examples, the same ones are measured as in training.
+// newOutcomes returns an empty outcome for each record. With eval_examples, it selects the same examples as the
+// training does.
 func newOutcomes(d *Data) []Outcome {
 	all := make([]Outcome, len(d.Examples))
 	for k := range all {
@@ -115,6 +135,7 @@ func newOutcomes(d *Data) []Outcome {
 			all[i].LeftOut = fmt.Sprint("beyond eval_examples ", d.limit)
 		}
 	}
+
 	for _, r := range d.Skipped {
 		all = append(all, Outcome{Example: schema.Example{From: r.From, Record: r}, LeftOut: "bad record"})
 	}
@@ -124,8 +145,8 @@ func newOutcomes(d *Data) []Outcome {
 	return all
 }
 
-// dropTruncated leaves out the validation examples that were truncated, if their recipe drops long examples: the nodes have not
-// measured them either.
+// dropTruncated leaves out the validation examples that were truncated, if their recipe drops long examples: the
+// nodes have not measured them either.
 func (d *Data) dropTruncated(r *Result) {
 	for _, o := range r.measured() {
 		if o.Prediction.TextTruncated && d.settings.ExcessLengthStrategy == "drop" && d.hasRecipe() {
@@ -134,18 +155,20 @@ func (d *Data) dropTruncated(r *Result) {
 	}
 }
 
-// forData returns a copy of the model with the data's input format and its recipe's threshold. It is an error if they are
-// for different tasks.
+// forData returns a copy of the model with the data's input format and threshold. It fails if the model and the
+// data are for different tasks.
 func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err
 	}
+
 	asked := *m
 	task, otherTask := readerOf(m).taskOf(d)
 	switch {
 	case otherTask == nil:
 		asked.Task = task
-	case task != m.Task && m.IsFull && d.hasRecipe(): // a recipe's base model, before its training
+	case task != m.Task && m.IsFull && d.hasRecipe():
+		// The model is a recipe's base model, which has not been trained for the task yet.
 		untrained, err := predict.ForTask(m, task, d.settings.Labels)
 		if err != nil {
 			return nil, err
@@ -158,13 +181,14 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		return nil, otherTask
 	}
 
-	// The reader of a file has checked its columns, but a recipe may have others.
+	// ReadFile has checked the columns of a file, but a recipe may have other columns than the training had.
 	needsPairs := otherTask == nil && m.Task.LabelsTexts() && m.Input.ReadsPairs()
 	if needsPairs && !d.settings.Input.ReadsPairs() && !slices.ContainsFunc(d.Examples, isPair) {
 		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
 	}
 
-	embeddings := asked.Input.Embeddings // They belong to the head, not to the data.
+	// The data decides the input format, except for the parts that belong to the trained model.
+	embeddings := asked.Input.Embeddings
 	asked.Input = d.settings.Input.Or(m.Input)
 	asked.Input.AnswerLength = m.Input.AnswerLength
 	asked.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
@@ -172,11 +196,14 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 	if embeddings > 0 {
 		asked.Input.Prompts = m.Input.Prompts
 	}
+
+	// These tasks tokenize in the format of the network, which is copied so that m does not change.
 	if !task.HasHead() || task == tasks.Reward {
 		network := *asked.Network
 		network.Input = asked.Input
 		asked.Network = &network
 	}
+
 	if d.settings.Threshold > 0 && m.CustomThreshold == 0 {
 		return asked.WithThreshold(d.settings.Threshold)
 	}

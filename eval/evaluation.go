@@ -10,18 +10,27 @@ import (
 
 // Evaluation names models, and the records that all of them are evaluated on.
 type Evaluation struct {
-	Models  []predict.NamedModel // a run adds its own result; without any, a recipe's base model is evaluated
-	Data    string               // a data file, or the run or the recipe whose validation set is used
-	Changes []string             // of the keys that say how Data is read, as for Recipe.With
+	// Models are the models to evaluate. If Data is a run, its result is added. If Data is a recipe, the default
+	// is the model that the recipe starts from.
+	Models []predict.NamedModel
+	// Data is a data file, or a run or a recipe whose validation set is used.
+	Data string
+	// Changes set recipe keys that say how Data is read, in the form "key=value".
+	Changes []string
+
 	predict.OpenOptions
 
-	WithBase     bool   // the base model of the first is evaluated too, as the last
-	By           string // the columns to break the scores down by, as for Result.By
-	Answers      int    // the number of prompts that a language model answers
-	MaxNewTokens int    // limits an answer; 0: the longest trained one
+	// WithBase also evaluates the base model of the first model. Its report comes last.
+	WithBase bool
+	// By names the columns that the scores are broken down by. See [Result.By].
+	By string
+	// Answers is the number of prompts that a language model answers.
+	Answers int
+	// MaxNewTokens limits the length of an answer. The default is the length of the longest training answer.
+	MaxNewTokens int
 }
 
-// Report is the scores of one model in an Evaluation.
+// Report holds the scores of one model in an Evaluation.
 type Report struct {
 	Model string `json:"model"`
 	metrics.Scores
@@ -56,7 +65,7 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 		if results[i], err = e.evaluate(ctx, source, m); err != nil {
 			return nil, err
 		}
-		results[i].Metric = results[0].Metric // The headlines are then comparable.
+		results[i].Metric = results[0].Metric // All headlines use the same metric.
 	}
 
 	reports := make([]Report, len(results))
@@ -111,13 +120,13 @@ func (e Evaluation) report(r *Result) (Report, error) {
 		return report, nil
 	}
 
-	groups, err := r.By(e.By)
+	subgroups, err := r.By(e.By)
 	if err != nil {
 		return Report{}, err
 	}
 
 	report.By = map[string]metrics.Scores{}
-	for _, g := range groups {
+	for _, g := range subgroups {
 		report.Groups = append(report.Groups, g.Value)
 		report.By[g.Value] = g.Judged()
 	}
@@ -130,8 +139,8 @@ type ForgettingReport struct {
 	run.Forgetting
 }
 
-// forgettingOf returns the change of loss and the KL divergence of each model on the records. The fields that only
-// concern scores, from WithBase on, do not apply.
+// Forgetting compares each model with its base model, and returns the change of the loss and the KL divergence.
+// It ignores WithBase, By, Answers and MaxNewTokens.
 func (e Evaluation) Forgetting(ctx context.Context, env run.Env) ([]ForgettingReport, error) {
 	source, models, err := e.Open(ctx, env)
 	if err != nil {

@@ -21,15 +21,15 @@ import (
 	"carillon/shard"
 )
 
-// These bound the cost of the baselines. A linear model is fitted to a sample of the training set, which has a row for each
-// text or for each word, and compared with the model on a sample of the validation set.
+// These limits bound the cost of the linear baselines. Each is fitted to a sample of the training set's texts or
+// words, and is compared with the model on a sample of the validation set.
 const (
 	baselineTexts      = 2000
 	baselineWords      = 5000
 	baselineValidation = 2000
 )
 
-// A base model with more parameters than this embeds proportionally fewer training texts, but at least minFrozenTexts.
+// A base model with more than frozenParameters embeds proportionally fewer training texts, but at least minFrozenTexts.
 const (
 	frozenParameters = 500_000_000
 	minFrozenTexts   = 200
@@ -54,7 +54,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		}
 	}
 
-	// A short trial must not wait longer for its baselines than for its steps.
+	// A short test run must not spend more time on its baselines than on its steps.
 	limit := baselineTexts
 	if spec.MaxSteps > 0 && !spec.IsFitted() {
 		limit = min(limit, spec.MaxSteps*spec.BatchSize)
@@ -68,7 +68,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		words += len(examples[i].Words)
 	}
 
-	// In the order of the data, the folds of the linear model are those of method feature.
+	// Restoring the order of the data gives the linear model the same folds as the method feature has.
 	slices.Sort(chosen)
 
 	var sample []schema.Example
@@ -78,14 +78,14 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	return sample
 }
 
-// Baselines adds the cheap alternatives to fine-tuning to a result, for its verdict. An
-// alternative that does not apply to the model is left out.
+// Baselines adds the baselines that must be fitted or run to a result, so that its verdict considers them. Each
+// method does nothing if its baseline does not apply to the model.
 type Baselines struct {
 	Model      *predict.Model
-	Parameters int              // of the model
-	Training   []schema.Example // see TrainingSample
-	Validation *Data            // of the model's recipe
-	Result     *Result          // of Model on Validation
+	Parameters int              // the number of the model's parameters
+	Training   []schema.Example // the examples from TrainingSample
+	Validation *Data            // the validation set of the model's recipe
+	Result     *Result          // the evaluation of Model on Validation
 }
 
 // AddTFIDF adds a linear model on the words of the texts.
@@ -95,7 +95,9 @@ func (b Baselines) AddTFIDF(ctx context.Context) error {
 	}
 
 	features := words.NewFeatures(inputsOf(b.Training))
-	return b.addLinear(ctx, metrics.TFIDF, func(inputs []schema.Input) (linear.Rows, error) { return features.Rows(inputs), nil })
+	return b.addLinear(ctx, metrics.TFIDF, func(inputs []schema.Input) (linear.Rows, error) {
+		return features.Rows(inputs), nil
+	})
 }
 
 // AddFrozen adds a linear model on the embeddings of the base model, as method feature would fit it.
@@ -120,7 +122,8 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	return b.addLinear(ctx, metrics.Frozen, features)
 }
 
-// frozenFormat returns how a frozen base model with these modules reads the texts. It truncates them as the training did.
+// frozenFormat returns the input format for a frozen base model with these modules. It truncates texts as the
+// training did.
 func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	format := b.Model.Input
 	format.MaxLength = b.Validation.settings.SequenceLen
@@ -134,11 +137,12 @@ func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	return format
 }
 
-// AddUntuned adds the model that the job has started from, if that can do the same task.
+// AddUntuned adds the model that the job has started from, if that model can do the same task.
 func (b Baselines) AddUntuned(ctx context.Context) error {
 	settings := b.Validation.settings
 
-	// The other tasks have their base model, or their model at step 0, as Result.Untuned.
+	// A task without labels has its base model or its model at step 0 in Result.Untuned, so only init_from can be
+	// missing.
 	continues := settings.InitFrom != "" && !b.Model.Task.ComparesAnswers()
 	isWanted := b.Model.Task.HasLabels() || continues
 	if !isWanted || settings.NewHead {
@@ -214,7 +218,7 @@ func (b Baselines) trainingLabels() (rows [][]int32) {
 			rows = slices.AppendSeq(rows, slices.Chunk(classes(x.Labels...), 1))
 		case tasks.Number:
 			rows = append(rows, []int32{int32(math.Float32bits(float32(x.Value)))})
-		case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // These have no sample.
+		case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector: // TrainingSample is empty for these outputs.
 		}
 	}
 	return rows

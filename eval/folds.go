@@ -5,10 +5,11 @@ import (
 	"carillon/metrics"
 )
 
-// Pool joins the evaluations of folds, which have the same labels.
+// Pool joins the results of the folds of a cross-validation. The folds must have the same labels.
 func Pool(folds []*Result) *Result {
 	all := *folds[0]
 	all.Outcomes = nil
+
 	var untuned []*Result
 	for _, r := range folds {
 		untuned = append(untuned, r.Untuned)
@@ -17,14 +18,16 @@ func Pool(folds []*Result) *Result {
 			all.Threshold = 0
 		}
 	}
+
 	if all.Untuned != nil {
 		all.Untuned = Pool(untuned)
 	}
 	return &all
 }
 
-// OverFolds returns the estimate of pooled folds with an interval that knows how they differ, and the score of each. With
-// one fold, or if one lacks the metric, the estimate is unchanged and there are no scores.
+// OverFolds widens the interval of a pooled estimate by the variation between the folds, and returns the score of
+// each fold. If there is only one fold, or a fold lacks the metric, the estimate is unchanged and there are no
+// scores.
 func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ metrics.Estimate, scores []float64) {
 	for _, r := range folds {
 		x, ok := r.Scores().Values[m.Key]
@@ -36,25 +39,29 @@ func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ me
 	return m.OverFolds(pooled, scores), scores
 }
 
-// InOrderOf returns the pooled folds of a recipe's first datasets in the order of the data, and with the records that
-// are in no fold's validation set.
+// InOrderOf returns a pooled result in the order of the corpus, including the records that no fold has validated
+// on. datasets is the number of the corpus's sources that are training data; the remaining sources are test sets.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	byPlace := map[string][]Outcome{}
-	ordered := *r
 	for _, o := range r.Outcomes {
 		byPlace[o.Example.From] = append(byPlace[o.Example.From], o)
 	}
+
+	ordered := *r
 	ordered.Outcomes = nil
 	for _, x := range c.Examples() {
-		o := Outcome{Example: x, LeftOut: "only trained on"}
 		if own := byPlace[x.From]; len(own) > 0 {
-			o = own[0]
+			ordered.Outcomes = append(ordered.Outcomes, own[0])
 			byPlace[x.From] = own[1:]
-		} else if isTest := x.Validation && datasets < len(c.Sources()); isTest || x.Copied {
 			continue
 		}
-		ordered.Outcomes = append(ordered.Outcomes, o)
+
+		isTest := x.Validation && datasets < len(c.Sources())
+		if !isTest && !x.Copied {
+			ordered.Outcomes = append(ordered.Outcomes, Outcome{Example: x, LeftOut: "only trained on"})
+		}
 	}
+
 	for _, s := range c.Sources()[:datasets] {
 		if s.Replay {
 			continue

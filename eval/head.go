@@ -6,22 +6,23 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/data/schema"
 	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/predict"
 )
 
-// headScorer is the scorer of a task with a classification or regression head. It embeds withHead. labels are the model's.
+// headScorer is the scorer of a task with a classification or regression head. It embeds withHead. The argument
+// labels always has the model's labels.
 type headScorer interface {
 	scorer
-	// setTarget translates the answer of an outcome's example for the model.
+	// setTarget stores the true answer of an outcome in the model's terms: a class index, labels or a number.
 	setTarget(o *Outcome, labels []string)
 	// loss returns Outcome.Loss and Outcome.Tokens, given the target and the prediction.
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
 	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
 	classes(o *Outcome, labels []string) (truth, predicted []string)
-	// constant returns the best answer that ignores the input. Its outputs have the lowest loss of such answers.
+	// constant returns the baseline that gives the best constant answer, with the constant logits that have the
+	// lowest loss.
 	constant(r *Result) trivial
 	// mistake returns the true and the predicted answer as text.
 	mistake(o *Outcome, labels []string) (expected, output string)
@@ -30,20 +31,16 @@ type headScorer interface {
 // headScorerOf returns the scorer of a task that has a head.
 func headScorerOf(task tasks.Task) headScorer { return scorerOf(task).(headScorer) }
 
-// withHead has the methods that are the same for each headScorer.
+// withHead implements measure for every headScorer.
 type withHead struct{}
 
-func (h withHead) measure(ctx context.Context, m subject, r *Result, _ Options) error {
-	task := headScorerOf(m.Task)
-	var inputs []schema.Input
-	for _, o := range r.measured() {
-		x := o.Example
-		inputs = append(inputs, schema.Input{Text: x.Text, Text2: x.Text2, Words: x.Words, Record: x.Record})
-	}
-	predictions, err := predict.Formatted(ctx, m.Model, inputs)
+func (withHead) measure(ctx context.Context, m subject, r *Result, _ Options) error {
+	predictions, err := predict.Formatted(ctx, m.Model, inputsOf(r.examples()))
 	if err != nil {
 		return err
 	}
+
+	task := headScorerOf(m.Task)
 	for i, o := range r.measured() {
 		o.Prediction = predictions[i]
 		if !r.Unlabeled {
@@ -59,7 +56,7 @@ func (r *Result) isRight(o *Outcome) bool {
 	return slices.Equal(headScorerOf(r.Task).classes(o, r.Labels))
 }
 
-// withLabelLists is withHead for a task whose examples have a list of labels.
+// withLabelLists has the methods that are shared by the tasks whose examples have a list of labels.
 type withLabelLists struct{ withHead }
 
 func (withLabelLists) setTarget(o *Outcome, labels []string) {
@@ -73,7 +70,7 @@ func (withLabelLists) classes(o *Outcome, _ []string) (truth, predicted []string
 	return o.labels, o.Prediction.Labels
 }
 
-// setMicroAverages sets precision, recall and F1 of all tallies together. f1 is the name of the last.
+// setMicroAverages sets the micro-averaged precision, recall and F1. The F1 is stored under the key f1.
 func setMicroAverages(s *metrics.Scores, f1 string) {
 	all := s.Tallies.Sum().Score()
 	s.Values.Set(metrics.Precision, all.Precision)
@@ -82,3 +79,17 @@ func setMicroAverages(s *metrics.Scores, f1 string) {
 }
 
 func listOrNone(all []string) string { return cmp.Or(strings.Join(all, ", "), "(none)") }
+
+// Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They
+// are nil unless the task classifies entire texts.
+func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
+	if !r.Task.PerText() || !r.Task.HasLabels() {
+		return nil, nil
+	}
+
+	truth, predicted = headScorerOf(r.Task).classes(o, r.Labels)
+	if r.Unlabeled {
+		truth = nil
+	}
+	return truth, predicted
+}

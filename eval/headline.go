@@ -8,14 +8,17 @@ import (
 	"carillon/predict"
 )
 
-// trivial is what a model is compared with to see whether it has learned anything.
+// trivial is the baseline that shows whether a model has learned anything.
 type trivial struct {
-	name   string  // as in metrics.Headline.Baseline
-	result *Result // on the same records
-	// evidence are the metrics in which a lead over it shows learning. Macro F1 and average precision are never among them,
-	// because random answers have a lead there.
+	name   string  // a description, such as "always answering the mean"
+	result *Result // the baseline's result on the model's records
+
+	// evidence lists the metrics in which beating the baseline shows learning. It never has macro F1 or average
+	// precision, in which even random answers beat a constant.
 	evidence []string
-	ceiling  float64 // a model with a higher loss is far worse
+
+	// ceiling is the loss above which a model is far worse than the baseline, or 0 for no such limit.
+	ceiling float64
 }
 
 var untunedName = metrics.Untuned.Name()
@@ -25,16 +28,19 @@ type withTrivial interface {
 	trivial(r *Result) (_ trivial, ok bool)
 }
 
-// trivial returns the best constant answer, or for a language model the untuned base. ok is false without one.
-func (r *Result) trivial() (_ trivial, ok bool) {
-	switch own, hasOwn := scorerOf(r.Task).(withTrivial); {
-	case hasOwn:
+// trivialOf returns the result's trivial baseline: usually the best constant answer, or the base model of a
+// language model. ok is false if there is none.
+func trivialOf(r *Result) (_ trivial, ok bool) {
+	if own, ok := scorerOf(r.Task).(withTrivial); ok {
 		return own.trivial(r)
-	case r.Task.HasHead():
+	}
+	if r.Task.HasHead() {
 		return headScorerOf(r.Task).constant(r), true
-	case r.Untuned == nil:
+	}
+	if r.Untuned == nil {
 		return trivial{}, false
 	}
+
 	return trivial{
 		name:     untunedName,
 		result:   r.Untuned,
@@ -44,7 +50,7 @@ func (r *Result) trivial() (_ trivial, ok bool) {
 }
 
 // withPredictions returns the measured outcomes with other predictions, and their losses.
-func (r *Result) withPredictions(predictionFor func(*Outcome) predict.Prediction) *Result {
+func withPredictions(r *Result, predictionFor func(*Outcome) predict.Prediction) *Result {
 	other := &Result{Task: r.Task, Labels: r.Labels}
 	for _, measured := range r.measured() {
 		o := *measured
@@ -66,21 +72,31 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	if h.Estimate, ok = r.Estimate(m); !ok {
 		return h, false
 	}
-	examples, groups := r.sampleFor(m)
+
+	examples, clusters := sampleSize(r, m)
 	h.Metric = m.Key
 	h.Examples = examples
-	if groups < examples {
-		h.Groups = groups
+	if clusters < examples {
+		h.Groups = clusters
 	}
 	if m.Key == metrics.Accuracy && r.Task == tasks.SeqCls {
 		h.Right = new(int(math.Round(h.Value * float64(examples))))
 	}
-	if t, ok := r.trivial(); ok {
-		theirs := t.result.Scores().Values // what is undefined for a constant, such as a correlation, counts as 0
-		h.Baseline, h.BaselineValue, h.Standing = t.name, theirs[m.Key], r.standing(t, theirs)
-		if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 { // the lead is in a score that is not shown
-			h.Standing = metrics.NoBetter
-		}
+
+	t, ok := trivialOf(r)
+	if !ok {
+		return h, true
+	}
+
+	// A metric that is undefined for a constant answer, such as a correlation, counts as 0.
+	theirs := t.result.Scores().Values
+	h.Baseline = t.name
+	h.BaselineValue = theirs[m.Key]
+	h.Standing = standingOf(r, t, theirs)
+
+	// An insignificant lead does not count if it is only in a metric that the headline does not show.
+	if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 {
+		h.Standing = metrics.NoBetter
 	}
 	return h, true
 }
@@ -88,11 +104,14 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 // minGain is the fraction of the baseline's loss by which a model must be better to have a lead.
 const minGain = 0.01
 
-// standing compares the result with the trivial one, which has the scores theirs. It is "" if both make no mistake.
-func (r *Result) standing(t trivial, theirs metrics.Values) metrics.Standing {
+// standingOf compares the result with its trivial baseline, whose scores are in theirs. It returns "" if neither
+// makes a mistake.
+func standingOf(r *Result, t trivial, theirs metrics.Values) metrics.Standing {
 	ours := r.Scores().Values
 	first := metrics.Named(t.evidence[0])
-	switch isPerfect := !first.Lower && ours[first.Key] == 1; {
+	isPerfect := !first.Lower && ours[first.Key] == 1
+
+	switch {
 	case ours[metrics.Loss] > t.ceiling && t.ceiling > 0:
 		return metrics.FarWorse
 	case isPerfect && theirs[first.Key] == 1:
@@ -100,13 +119,16 @@ func (r *Result) standing(t trivial, theirs metrics.Values) metrics.Standing {
 	case isPerfect:
 		return metrics.Better
 	}
+
 	standing := metrics.NoBetter
 	for _, key := range t.evidence {
 		m := metrics.Named(key)
 		gain := m.Gain(ours[key], theirs[key])
-		if gain <= 0 || m.Lower && gain <= minGain*theirs[key] {
+		isNegligible := m.Lower && gain <= minGain*theirs[key]
+		if gain <= 0 || isNegligible {
 			continue
 		}
+
 		if len(blocksOf(r)) > 1 && gain > r.Margin(t.result, m) {
 			return metrics.Better
 		}

@@ -20,7 +20,9 @@ func measuredBy(task tasks.Task, labels []string, n int, example func(i int) (sc
 	head := headScorerOf(task)
 	for i := range n {
 		x, outputs := example(i)
-		x.From, x.Text = fmt.Sprint(i), strings.Join(x.Words, " ")
+		x.From = fmt.Sprint(i)
+		x.Text = strings.Join(x.Words, " ")
+
 		o := Outcome{Example: x, Prediction: predict.Decode(task, schema.Input{Text: x.Text, Words: x.Words}, outputs, labels)}
 		if task.HasThreshold(labels) {
 			predict.Decide(task, &o.Prediction, labels, 0.5)
@@ -32,8 +34,8 @@ func measuredBy(task tasks.Task, labels []string, n int, example func(i int) (sc
 	return r
 }
 
-// classified returns the result of a classifier of a and b. Each word of rows is a record: its class, and the answer.
-// Each run of perGroup records is a group. sure is the answer's logit.
+// classified returns the result of a classifier of a and b. Each word of rows is a record: its class, and the
+// answer. Every perGroup consecutive records share a split key. sure is the logit of the answer.
 func classified(rows string, perGroup int, sure float64) *Result {
 	all := strings.Fields(rows)
 	return measuredBy(tasks.SeqCls, []string{"a", "b"}, len(all), func(i int) (schema.Example, []float64) {
@@ -48,11 +50,13 @@ func TestHeadlines(t *testing.T) {
 	byAuthor := n("aa ", 40) + n("bb ", 40) + n("ab ", 40) + n("bb ", 40)
 	rare := classified(n("aa ", 380)+n("ab ", 70)+n("ba ", 10)+n("bb ", 40), 1, 1)
 	rare.Metric = metrics.MacroF1
+
 	numbers := func(slope float64) *Result {
 		return measuredBy(tasks.Regression, nil, 40, func(i int) (schema.Example, []float64) {
 			return schema.Example{Value: float64(i % 2)}, []float64{0.5 + slope*(float64(i%2)-0.5)}
 		})
 	}
+
 	labelSets := func(lead float64) *Result { // y is rare, and its probability is always below a half
 		return measuredBy(tasks.MultiLabel, []string{"x", "y"}, 80, func(i int) (schema.Example, []float64) {
 			if i%4 == 0 {
@@ -61,9 +65,11 @@ func TestHeadlines(t *testing.T) {
 			return schema.Example{Labels: []string{"x"}}, []float64{9, -1.1 - 3*lead}
 		})
 	}
+
 	noEntities := measuredBy(tasks.TokenCls, []string{"O", "B-PER"}, 20, func(int) (schema.Example, []float64) {
 		return schema.Example{Words: []string{"Ann", "is", "here"}, Labels: []string{"B-PER", "O", "O"}}, []float64{1, 0, 1, 0, 1, 0}
 	})
+
 	for _, tt := range []struct {
 		name   string
 		result *Result
@@ -98,6 +104,7 @@ func TestTheIntervalOfTheLossFollowsGroups(t *testing.T) {
 	rows := strings.Repeat("aa ", 40) + strings.Repeat("ab ", 40) + strings.Repeat("bb ", 80)
 	alone := classified(rows, 1, 1).Scores().Intervals[metrics.Loss]
 	grouped := classified(rows, 40, 1).Scores().Intervals[metrics.Loss]
+
 	if grouped[1]-grouped[0] < 5*(alone[1]-alone[0]) {
 		t.Errorf("%v for four groups, and %v for independent records", grouped, alone)
 	}
@@ -107,6 +114,7 @@ func TestTheIntervalOfFoldsKnowsHowTheyDiffer(t *testing.T) {
 	folds := []*Result{classified(strings.Repeat("aa bb ", 20), 1, 1), classified(strings.Repeat("aa ba ", 20), 1, 1)}
 	m := metrics.Named(metrics.Accuracy)
 	pooled := metrics.Estimate{Value: 0.75, Low: 0.65, High: 0.85}
+
 	if e, scores := OverFolds(m, pooled, folds); e.Low >= 0.5 || fmt.Sprint(scores) != "[1 0.5]" {
 		t.Errorf("%v for the scores %v", e, scores)
 	}
@@ -124,10 +132,12 @@ func TestGuessingIsRarelyTakenForLearning(t *testing.T) {
 		for range 60 {
 			rows += fmt.Sprintf("%c%c ", 'a'+random.IntN(2), 'a'+random.IntN(2))
 		}
+
 		if h, _ := classified(rows, 1, 1).Headline(metrics.Named(metrics.MacroF1)); h.Standing == metrics.Better {
 			learned++
 		}
 	}
+
 	if learned > 4 {
 		t.Errorf("%d of 40 coins have learned something", learned)
 	}
@@ -141,6 +151,7 @@ func TestALanguageModelStandsBesideItsBase(t *testing.T) {
 		}
 		return r
 	}
+
 	for loss, want := range map[float64]metrics.Standing{2: metrics.Better, 2.99: metrics.NoBetter, 7: metrics.FarWorse} {
 		r := withLoss(loss)
 		r.Untuned = withLoss(3)
@@ -158,6 +169,7 @@ func TestUnknownLabelsAreMistakes(t *testing.T) {
 	words := measuredBy(tasks.TokenCls, []string{"O", "B-PER"}, 1, func(int) (schema.Example, []float64) {
 		return schema.Example{Words: []string{"Ann", "Rome"}, Labels: []string{"B-PER", "B-LOC"}}, []float64{0, 1, 1, 0}
 	})
+
 	loss := math.Log1p(math.Exp(-1))
 	for _, tt := range []struct {
 		result  *Result
@@ -178,7 +190,7 @@ func TestUnknownLabelsAreMistakes(t *testing.T) {
 			}
 		}
 	}
-	if err := classified("ca db", 1, 1).checkAnyKnown(); err == nil || !strings.Contains(err.Error(), `has "c"; expected one of "a", "b"`) {
+	if err := checkAnyKnown(classified("ca db", 1, 1)); err == nil || !strings.Contains(err.Error(), `has "c"; expected one of "a", "b"`) {
 		t.Errorf("without any known class the error is %v", err)
 	}
 }

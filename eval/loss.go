@@ -3,6 +3,7 @@ package eval
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/bits"
 	"runtime"
 	"slices"
@@ -25,41 +26,58 @@ type lossMeter struct{ model *predict.Model }
 // depend on the others.
 func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Example) error {
 	tokens, err := predict.Tokenize(ctx, l.model, r.examples())
-	if err == nil && len(shots) > 0 {
-		r.Shots, err = l.addShots(ctx, tokens, shots)
-	}
 	if err != nil {
 		return job.BadInput(err)
 	}
+
+	if len(shots) > 0 {
+		if r.Shots, err = l.addShots(ctx, tokens, shots); err != nil {
+			return job.BadInput(err)
+		}
+	}
+
 	session, err := l.model.Network.Session()
 	if err != nil {
 		return err
 	}
+
 	return l.measureAll(ctx, session, r.measured(), tokens)
 }
 
-// addShots puts as many shots before each row as the model's context has room for, without a loss, and returns their
-// number.
+// addShots puts as many few-shot examples before each row as the model's context has room for, and returns their
+// number. Their tokens have no loss.
 func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
 	tokens, err := predict.Tokenize(ctx, l.model, shots)
+	if err != nil {
+		return 0, err
+	}
+
 	room := l.model.Network.Context() - longest(all, func(x shard.Example) []int32 { return x.Tokens })
 	front := []int32{}
-	for ; n < len(tokens) && len(tokens[n].Rows) == 1 && len(front)+len(tokens[n].Rows[0].Tokens) <= room; n++ {
-		front = append(front, tokens[n].Rows[0].Tokens...)
+	for _, shot := range tokens {
+		fits := len(shot.Rows) == 1 && len(front)+len(shot.Rows[0].Tokens) <= room
+		if !fits {
+			break
+		}
+
+		front = append(front, shot.Rows[0].Tokens...)
+		n++
 	}
+
+	ignored := slices.Repeat([]int32{shard.Ignore}, len(front)+1)
 	for _, t := range all {
 		for i, row := range t.Rows {
 			if row.Labels == nil {
-				return 0, err // plain texts have no prompts
+				return 0, nil // Plain texts have no prompts, so they get no shots.
 			}
 			t.Rows[i].Tokens = slices.Concat(front, row.Tokens)
-			t.Rows[i].Labels = slices.Concat(slices.Repeat([]int32{shard.Ignore}, len(front)+1), row.Labels[1:])
+			t.Rows[i].Labels = slices.Concat(ignored, row.Labels[1:])
 		}
 	}
-	return n, err
+	return n, nil
 }
 
-// longest returns the greatest length of a part of the rows.
+// longest returns the maximum of len(part(row)) over all rows.
 func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
 	for _, t := range all {
 		for _, row := range t.Rows {
@@ -69,11 +87,19 @@ func longest(all []data.Tokens, part func(shard.Example) []int32) (n int) {
 	return n
 }
 
-// measureAll fills in the outcomes, on all cores.
+// targetLength returns the length to which the decoder's rows of an encoder-decoder model are padded.
+func (l lossMeter) targetLength(tokens []data.Tokens) int {
+	labels := longest(tokens, func(x shard.Example) []int32 { return x.Labels })
+	return min(job.PaddedLength(labels), l.model.Network.Context())
+}
+
+// measureAll computes the loss of each outcome from its tokens, several outcomes at a time.
 func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
-	target := min(job.PaddedLength(longest(tokens, func(x shard.Example) []int32 { return x.Labels })), l.model.Network.Context())
+	target := l.targetLength(tokens)
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
+
 	for i, o := range outcomes {
 		l.model.Env().Progress("evaluating", i, len(outcomes))
 		o.LeftOut = tokens[i].LeftOut
@@ -92,14 +118,16 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+
 		in, predicted := l.batchOf(row, target)
 		loss, _, err := session.Evaluate(in)
-		if err == nil && loss-loss != 0 {
+		if err == nil && !isFinite(float64(loss)) {
 			err = fmt.Errorf("the loss is %v", loss)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", o.Example.From, err)
 		}
+
 		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
 		o.Loss += float64(loss)
 		o.Tokens += len(predicted)
@@ -108,12 +136,17 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 	return nil
 }
 
-// batchOf returns the batch of one row, and a copy of the labels that the model predicts. Lengths are powers of two,
-// because each is compiled.
+func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
+
+// batchOf returns the batch of one row, and a copy of the labels that the model predicts. The row is padded to a
+// power of two, because each length needs its own compiled program.
 func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
-	length := min(1<<bits.Len(uint(max(16, len(row.Tokens))-1)), l.model.Network.Context())
+	powerOfTwo := 1 << bits.Len(uint(max(16, len(row.Tokens))-1))
+	length := min(powerOfTwo, l.model.Network.Context())
 	in = predict.Pad(l.model, row, length, target)
-	if l.model.Task.Output() == tasks.NextTokens { // nothing predicts the first token
+
+	if l.model.Task.Output() == tasks.NextTokens {
+		// No position predicts the first token.
 		return in, slices.Clone(in.Labels[1:])
 	}
 	return in, slices.Concat(in.Labels, in.Targets)

@@ -28,13 +28,15 @@ func (numberScorer) classes(*Outcome, []string) (truth, predicted []string) { re
 func (t numberScorer) score(r *Result, s *metrics.Scores) { t.scorePredictions(r, s) }
 
 func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
-	maps.Copy(s.Values, metrics.OfNumbers(r.columns(func(o *Outcome) float64 { return o.Prediction.Value })))
+	targets, predicted := targetsWith(r, func(o *Outcome) float64 { return o.Prediction.Value })
+	maps.Copy(s.Values, metrics.OfNumbers(targets, predicted))
 }
 
 func (numberScorer) constant(r *Result) trivial {
-	targets, _ := r.columns(func(*Outcome) float64 { return 0 })
+	targets, _ := targetsWith(r, func(*Outcome) float64 { return 0 })
 	mean := stat.Mean(targets, nil)
-	same := r.withPredictions(func(*Outcome) predict.Prediction { return predict.Prediction{Value: mean} })
+	same := withPredictions(r, func(*Outcome) predict.Prediction { return predict.Prediction{Value: mean} })
+
 	return trivial{
 		name:     "always answering the mean",
 		result:   same,
@@ -47,12 +49,14 @@ func (numberScorer) mistake(o *Outcome, _ []string) (expected, output string) {
 	return fmt.Sprintf("%.6g", o.Example.Value), fmt.Sprintf("%.6g", o.Prediction.Value)
 }
 
-// StandardizedLoss returns the mean loss as the training computes it: for numbers, on targets that are standardized by scale.
+// StandardizedLoss returns the mean loss as the training computes it. For a regression, predictions and targets
+// are standardized by scale first.
 func (r *Result) StandardizedLoss(scale job.Scale) float64 {
 	t, ok := scorerOf(r.Task).(numberScorer)
 	if !ok {
 		return r.losses().Value()
 	}
+
 	standardized := r.clone()
 	for _, o := range standardized.measured() {
 		o.Loss = t.lossOf(scale.Standardize(o.Prediction.Value), scale.Standardize(o.target))

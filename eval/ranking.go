@@ -1,7 +1,6 @@
 package eval
 
 import (
-	"cmp"
 	"slices"
 
 	"carillon/data"
@@ -14,14 +13,15 @@ import (
 // withRankings scores a task in which each query orders documents. The records of one query share its ranking.
 type withRankings struct{}
 
-// HasOwnLoss reports whether a task's loss in an evaluation may differ from the validation loss of its training. It then depends on
-// neither batch size, temperature nor matryoshka_dims, and leaves out the queries that cannot be ranked.
+// HasOwnLoss reports whether a task's evaluation loss may differ from the validation loss of its training. Such
+// an evaluation loss does not depend on the batch size, the temperature or matryoshka_dims, and leaves out the
+// queries that cannot be ranked.
 func HasOwnLoss(task tasks.Task) bool {
 	return task.Output() == tasks.Vector || task == tasks.Reranker
 }
 
 // checkTexts returns an error if a record has the wrong number of texts.
-func (r *Result) checkTexts() error {
+func checkTexts(r *Result) error {
 	for _, o := range r.measured() {
 		if err := data.CheckTexts(r.Task, o.Example); err != nil {
 			return job.BadInput(err)
@@ -30,8 +30,8 @@ func (r *Result) checkTexts() error {
 	return nil
 }
 
-// byQuery checks the measured outcomes, and groups them by their text.
-func (r *Result) byQuery() (queries [][]*Outcome, err error) {
+// byQuery returns the measured outcomes of each distinct query. The error says if the records cannot be ranked.
+func byQuery(r *Result) (queries [][]*Outcome, err error) {
 	var known predict.TextSet
 	for _, o := range r.measured() {
 		n := known.Add("", o.Example.Text)
@@ -40,14 +40,21 @@ func (r *Result) byQuery() (queries [][]*Outcome, err error) {
 		}
 		queries[n] = append(queries[n], o)
 	}
-	return queries, cmp.Or(r.checkTexts(), job.BadInput(data.CheckRankingBaseline(r.Baseline)))
+
+	if err := checkTexts(r); err != nil {
+		return queries, err
+	}
+	return queries, job.BadInput(data.CheckRankingBaseline(r.Baseline))
 }
 
-// rank gives the outcomes of a query the metrics of the model's scores and of TF-IDF's, or leaves them out.
+// rank stores the ranking metrics of the model, of TF-IDF and of a random order in the outcomes of one query.
+// scores, tfidf and gains have an element for each document. If the gains define no order, the outcomes are left
+// out.
 func rank(query []*Outcome, scores, tfidf, gains []float64) {
 	ours := metrics.OfRanking(scores, gains)
 	theirs := metrics.OfRanking(tfidf, gains)
 	random := metrics.OfRanking(make([]float64, len(gains)), gains)
+
 	for _, o := range query {
 		switch {
 		case ours == nil:
@@ -67,7 +74,7 @@ func rank(query []*Outcome, scores, tfidf, gains []float64) {
 func (w withRankings) score(r *Result, s *metrics.Scores) { w.scorePredictions(r, s) }
 
 func (withRankings) scorePredictions(r *Result, s *metrics.Scores) {
-	queries, _ := r.byQuery() // measure has checked them
+	queries, _ := byQuery(r) // The method measure has already reported any error.
 	sums := metrics.Values{}
 	for _, query := range queries {
 		s.Documents += float64(query[0].documents)
@@ -75,6 +82,7 @@ func (withRankings) scorePredictions(r *Result, s *metrics.Scores) {
 			sums[key] += x
 		}
 	}
+
 	s.Documents /= float64(len(queries))
 	for key, sum := range sums {
 		s.Values.Set(key, sum/float64(len(queries)))
@@ -85,6 +93,7 @@ func (withRankings) trivial(r *Result) (trivial, bool) {
 	if r.Untuned != nil {
 		return trivial{name: untunedName, result: r.Untuned, evidence: []string{metrics.NDCG10}}, true
 	}
-	_, random := r.beside(func(o *Outcome) (baselineOutput, bool) { return baselineOutput{ranking: o.atRandom}, true })
+
+	_, random := pairWith(r, func(o *Outcome) (baselineOutput, bool) { return baselineOutput{ranking: o.atRandom}, true })
 	return trivial{name: "a random order", result: random, evidence: []string{metrics.NDCG10}}, r.Metric != metrics.Loss
 }

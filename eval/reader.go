@@ -18,14 +18,15 @@ import (
 	"carillon/run"
 )
 
-// readerOf reads records in the form of a model's training data. The model need not exist yet.
+// reader reads records with their answers in the same way as a model's training data was read. The model need not
+// exist yet.
 type reader struct {
 	predict.Reader
 
-	name            string         // of the model, for errors
-	hasChatTemplate bool           // the model's tokenizer has one
-	splitBy         string         // of the model's run
-	settings        model.Settings // of that run
+	name            string         // the model's name, for error messages
+	hasChatTemplate bool           // whether the model's tokenizer has a chat template
+	splitBy         string         // the split_by of the model's run
+	settings        model.Settings // the settings of the model's run
 }
 
 func readerOf(m *predict.Model) reader {
@@ -39,8 +40,8 @@ func readerOf(m *predict.Model) reader {
 	}
 }
 
-// ReadFile reads all records of a file. Unless d names a type or fields, they are as in the training data, or else
-// guessed. changes are keys of a recipe, such as on_bad_row=skip or sequence_len=128.
+// ReadFile reads all records of a file for a model. The type and the columns come from d, or else from the
+// training data, or else they are inferred. changes set recipe keys, such as on_bad_row=skip or sequence_len=128.
 func ReadFile(ctx context.Context, m *predict.Model, d job.Dataset, changes ...string) (*Data, error) {
 	return readerOf(m).readFile(ctx, d, changes...)
 }
@@ -73,17 +74,17 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	read.sharedTexts = c.SharedFirstTexts()
 	read.Skipped = c.Sources()[0].Skipped
 	read.Incomplete = c.Sources()[0].Incomplete
-	read.untrusted = spec.Graders == nil // else the user has named them
+	read.untrusted = spec.Graders == nil // Only graders that the user has named in changes are trusted.
 
 	return read, nil
 }
 
-// recipeOfFile returns a recipe with one dataset, and changes.
+// recipeOfFile returns a recipe that has d as its only dataset, with the changes applied.
 func recipeOfFile(d job.Dataset, changes []string) (recipe.Recipe, error) {
 	return recipe.New("", d).With(append(slices.Clone(changes), "val_set_size=0")...)
 }
 
-// inputFor returns the model's input format, with what a file's recipe changes.
+// inputFor returns the model's input format, overridden by the keys that a file's recipe sets.
 func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
 	spec := file.Spec()
 
@@ -98,17 +99,23 @@ func (r reader) inputFor(file recipe.Recipe) job.InputFormat {
 	return input
 }
 
-// nameLabels replaces numbers in a file by the given labels. Without those it must assume the model's order, and says so.
+// nameLabels replaces numeric labels by the given names. If none are given, it assumes the model's order of
+// classes, and warns the user.
 func (r reader) nameLabels(c *data.Corpus, given []string) {
 	if !r.Task.HasClasses() {
 		return
 	}
+
 	name := c.NameClasses
 	if r.Task.HasLabelLists() {
 		name = c.NameLabelLists
 	}
+
 	name(given)
-	if name(r.Labels) && r.Labels[0] != "LABEL_0" { // such names say no more than numbers
+	assumedOrder := name(r.Labels)
+
+	// Default names such as LABEL_0 are only numbers themselves, so they need no warning.
+	if assumedOrder && r.Labels[0] != "LABEL_0" {
 		r.Env.Emit(run.Warning{Text: "the file has numeric labels, which are read in the model's order: " + numberedLabels(r.Labels) +
 			"; if the file has another order, set labels to the names in that order"})
 	}
@@ -117,18 +124,19 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 // numberedLabels returns the first labels with their numbers: "0 = bad, 1 = good".
 func numberedLabels(labels []string) string {
 	const shown = 20
+
 	var all []string
 	for i, label := range labels[:min(shown, len(labels))] {
 		all = append(all, fmt.Sprintf("%d = %s", i, label))
 	}
+
 	if len(labels) > shown {
 		all = append(all, "…")
 	}
 	return strings.Join(all, ", ")
 }
 
-// readAsTrained reads the only dataset of a file's settings for the model's task, if possible with the columns of its
-// training data.
+// readAsTrained reads the only dataset in file for the model's task, if possible with the columns of the training data.
 func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, graders []job.Grader) (*data.Corpus, error) {
 	as := file
 	as.Datasets = []job.Dataset{r.WithFileKeys(ctx, file.Datasets[0])}
@@ -137,7 +145,9 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 	as.Graders = graders
 	as.Like = r.Input.Dataset
 
-	if asked := file.TaskType; asked != r.Task && asked.HasGroups() && asked.Output() == r.Task.Output() { // it needs the same head
+	// The user may ask for another task, if it needs the same head.
+	asked := file.TaskType
+	if asked != r.Task && asked.HasGroups() && asked.Output() == r.Task.Output() {
 		as.TaskType = asked
 		as.Like = nil
 	}
@@ -146,7 +156,9 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 	}
 
 	c, err := data.Read(ctx, as, r.kind(), r.Env)
-	if err != nil && r.Task.ComparesAnswers() && !errors.As(err, new(*records.Error)) { // it is a language model, too
+	_, isFileError := errors.AsType[*records.Error](err)
+	if err != nil && r.Task.ComparesAnswers() && !isFileError {
+		// The model is also a language model, which can be evaluated on ordinary records.
 		as.TaskType = tasks.CausalLM
 		as.Graders = nil
 		as.Like = nil
@@ -157,28 +169,35 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 			err = nil
 		}
 	}
-	if bad, ok := errors.AsType[*data.DatasetError](err); ok { // the user has named a file, not a recipe's key
+
+	// The user has named a file, so the error should not mention a recipe's key.
+	if bad, ok := errors.AsType[*data.DatasetError](err); ok {
 		return nil, bad.Err
 	}
 	if err != nil {
 		return nil, err
 	}
-	if s := c.Sources()[0]; s.Reading.Guessed && len(s.Reading.Columns) > 1 || s.NotSelected > 0 {
-		r.Env.Note(s.String())
+
+	source := c.Sources()[0]
+	guessedColumns := source.Reading.Guessed && len(source.Reading.Columns) > 1
+	if guessedColumns || source.NotSelected > 0 {
+		r.Env.Note(source.String())
 	}
 	return c, c.CheckBaseline(file.Baseline, true)
 }
 
-// kind returns what the model can do, now that it has its task.
+// kind returns the kind of model that the records are read for, which follows from the task and the input format.
 func (r reader) kind() tasks.Base {
 	if r.Task == tasks.Reward && r.Input.IsChat() {
 		return tasks.ChatModel
 	}
+
 	switch r.Task.Output() {
 	case tasks.TargetTokens:
 		return tasks.EncoderDecoder
 	case tasks.NextTokens:
-		if r.Input.IsChat() || r.Input.Dataset == nil && r.hasChatTemplate {
+		isPublishedChatModel := r.Input.Dataset == nil && r.hasChatTemplate
+		if r.Input.IsChat() || isPublishedChatModel {
 			return tasks.ChatModel
 		}
 		return tasks.Decoder
@@ -187,16 +206,50 @@ func (r reader) kind() tasks.Base {
 	return tasks.Encoder
 }
 
-// taskOf returns the task of the data, and an error if that is not the model's.
+// taskOf returns the task of the data. It also returns an error if the model cannot do that task.
 func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	first := d.Examples[0]
 	encoderDecoder := r.Task == tasks.Seq2SeqLM
-	if d.settings.TaskType == r.Task || d.settings.TaskType == "" && data.Accepts(r.Task, first.Type, encoderDecoder) {
+
+	fitsModel := d.settings.TaskType == "" && data.Accepts(r.Task, first.Type, encoderDecoder)
+	if d.settings.TaskType == r.Task || fitsModel {
 		return r.Task, nil
 	}
+
 	task := cmp.Or(d.settings.TaskType, data.DefaultTask(first.Type, encoderDecoder))
-	if (task.Generates() || task.HasGroups()) && task.Output() == r.Task.Output() { // they have the same head
+	sameHead := (task.Generates() || task.HasGroups()) && task.Output() == r.Task.Output()
+	if sameHead {
 		return task, nil
 	}
+
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.Task, first.From, first.Type, task)
+}
+
+// inherit returns the settings of a file's recipe. A key that affects the scores keeps its value from the
+// training, unless the recipe sets it.
+func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
+	s := model.SettingsOf(file.Spec())
+	s.BaseModel = cmp.Or(s.BaseModel, trained.BaseModel)
+	s.RPOAlpha = cmp.Or(s.RPOAlpha, trained.RPOAlpha)
+
+	if !file.Has("beta") {
+		s.Beta = trained.Beta
+	}
+	if !file.Has("simpo_gamma") {
+		s.SimPOGamma = trained.SimPOGamma
+	}
+	if !file.Has("max_completion_length") {
+		s.MaxCompletionLength = trained.MaxCompletionLength
+	}
+	if s.Graders == nil {
+		s.Graders = trained.Graders
+	}
+
+	// The method and the seed are needed to rebuild the model at step 0.
+	if s.InitFrom == "" && trained.TaskType.ComparesAnswers() {
+		s.Tuning = trained.Tuning
+		s.Seed = trained.Seed
+	}
+
+	return s
 }

@@ -2,6 +2,7 @@ package eval
 
 import (
 	"fmt"
+	"slices"
 
 	"carillon/internal/data/schema"
 	"carillon/job/tasks"
@@ -11,27 +12,32 @@ import (
 
 // Outcome is the result of evaluating one record.
 type Outcome struct {
-	Example    schema.Example // with its record
-	LeftOut    string         // why it was not measured; the fields below are empty then
+	Example schema.Example
+
+	// LeftOut says why the record was not measured. If it is set, the fields below are empty.
+	LeftOut string
+
 	Prediction predict.Prediction
-	Answered   bool    // a language model's Prediction has an answer
+	Answered   bool    // whether a language model has generated an answer
 	Loss       float64 // the task's loss, summed over Tokens; a cross-entropy is in nats
-	Tokens     int     // with a loss; 1 for a text's labels or its number; for token_cls, words
-	Bytes      int     // the text of these tokens
+	Tokens     int     // the number of terms of the loss: tokens, words, or 1 for a whole text
+	Bytes      int     // the size of a language model's target tokens, as text
 
-	atStart   *Outcome       // of the reference, for a task that has one
-	means     metrics.Values // its terms of the scores that are means over the examples
-	target    float64        // the number of the class, -1 for an unknown one; or the number to predict
-	ending    string         // the special token at the end of the reference, which no decoded answer has
-	documents int            // that its query ranks
-	ranking   metrics.Values // the metrics of its query
-	atRandom  metrics.Values // the expected metrics of a random order of them
-	unknown   []string       // its labels that the model lacks
-	labels    []string       // Example.Labels as the model spells them; for multi_label in its order
+	atStart   *Outcome       // the reference model's outcome, for a preference task
+	means     metrics.Values // the record's value of each metric that is a mean over records
+	target    float64        // the true number, or the index of the true class (-1 if the model lacks it)
+	ending    string         // the special token that ends the reference answer; decoded answers lack it
+	documents int            // the number of documents that the record's query ranks
+	ranking   metrics.Values // the metrics of the model's order of these documents
+	atRandom  metrics.Values // the expected metrics of a random order
+	unknown   []string       // the record's labels that the model lacks
+	labels    []string       // Example.Labels in the model's spelling, and for multi_label in the model's order
 
-	sharesText bool // other pairs have the same first text, so it is not independent of them
+	// sharesText is set if other pairs have the same first text, so that they are not independent.
+	sharesText bool
 
-	alternatives map[metrics.Alternative]baselineOutput // of the baselines that had to be computed
+	// alternatives has the outputs of the baselines that had to be fitted or run.
+	alternatives map[metrics.Alternative]baselineOutput
 }
 
 func (o *Outcome) setAlternative(kind metrics.Alternative, p baselineOutput) {
@@ -41,30 +47,39 @@ func (o *Outcome) setAlternative(kind metrics.Alternative, p baselineOutput) {
 	o.alternatives[kind] = p
 }
 
-// question identifies what a language model is asked.
+// question returns a key that is equal for records with the same prompt or conversation.
 func (o *Outcome) question() string {
 	prompt, conversation, _, _ := o.Example.Question()
 	return fmt.Sprintf("%q %q", prompt, fmt.Sprint(conversation))
 }
 
-// Result is an evaluation: one outcome for each record, in the order of the data, and then the bad records.
+// Result is the evaluation of one model. It has an outcome for each record, in the order of the data, with the
+// unreadable and incomplete records last.
 type Result struct {
-	Model    string // its name
+	Model    string // the model's name
 	Task     tasks.Task
 	Labels   []string
 	Outcomes []Outcome
-	Shots    int     // examples before each prompt
-	Baseline string  // a column of the records with other predictions, or ""
-	Metric   string  // of the headline, and decides whether the model beats a baseline; "": the task's usual one
-	Untuned  *Result // a language model's base on the same records, which is the headline's baseline; may be nil
+	Shots    int    // the number of few-shot examples before each prompt
+	Baseline string // the column with a baseline's predictions, or ""
 
-	Threshold   float64 // as Model.Threshold; 0 also if pooled folds have different ones
-	CrossFitted bool    // some records were decided by another threshold, see fitThreshold
-	Unlabeled   bool    // the records have no answers: outcomes have only predictions, and Scores only counts
+	// Metric is the metric of the headline and of the verdict. The default is the task's usual metric.
+	Metric string
+	// Untuned is the result of the untuned model on the same records, or nil. It is the baseline of a language
+	// model's headline.
+	Untuned *Result
 
-	start           *Result                     // of init_from, unless the task has labels; see Baselines.AddUntuned
-	fittedTo        map[metrics.Alternative]int // see metrics.Comparison
-	predictionsOnly bool                        // the outcomes' losses and probabilities are not scored
+	// Threshold is the decision threshold. It is 0 if the task has none, or if pooled folds have different thresholds.
+	Threshold float64
+	// CrossFitted means that some records were decided by another threshold, which was chosen without them.
+	CrossFitted bool
+	// Unlabeled means that the records have no answers. The outcomes then have only predictions, and Scores has
+	// only counts.
+	Unlabeled bool
+
+	start           *Result                     // the result of the init_from model, for a task without labels
+	fittedTo        map[metrics.Alternative]int // the number of training examples of each linear baseline
+	predictionsOnly bool                        // whether Scores ignores losses and probabilities
 }
 
 // measured returns the outcomes that are not left out.
@@ -95,12 +110,17 @@ func (r *Result) leaveOut(reasons []string) {
 // Scores computes the metrics of the task.
 func (r *Result) Scores() metrics.Scores {
 	s := metrics.Scores{
-		Task: r.Task, Records: len(r.Outcomes), LeftOut: map[string]int{}, Values: metrics.Values{}, Intervals: map[string][2]float64{},
+		Task:        r.Task,
+		Records:     len(r.Outcomes),
+		LeftOut:     map[string]int{},
+		Values:      metrics.Values{},
+		Intervals:   map[string][2]float64{},
+		Threshold:   r.Threshold,
+		CrossFitted: r.CrossFitted,
+		Unknown:     countUnknown(r),
 	}
-	s.Threshold = r.Threshold
-	s.CrossFitted = r.CrossFitted
-	s.Unknown = r.unknown()
-	r.count(&s)
+	countRecords(r, &s)
+
 	if s.Examples == 0 || r.Unlabeled {
 		return s
 	}
@@ -108,23 +128,28 @@ func (r *Result) Scores() metrics.Scores {
 		scorerOf(r.Task).scorePredictions(r, &s)
 		return s
 	}
+
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
-	if r.Task != tasks.GRPO { // its loss is minus the reward
+	if r.Task != tasks.GRPO {
+		// Only the loss of GRPO, which is minus the reward, can be negative.
 		loss.Low = max(0, loss.Low)
 	}
 	s.SetInterval(metrics.Loss, loss)
+
 	scorerOf(r.Task).score(r, &s)
-	r.scoreBaselines(&s)
+	scoreBaselines(r, &s)
 	return s
 }
 
-func (r *Result) count(s *metrics.Scores) {
+// countRecords adds the numbers of measured, truncated and left-out records to s.
+func countRecords(r *Result, s *metrics.Scores) {
 	for _, o := range r.Outcomes {
 		if o.LeftOut != "" {
 			s.LeftOut[o.LeftOut]++
 			continue
 		}
+
 		s.Examples++
 		if o.Prediction.TextTruncated {
 			s.Cut++
@@ -140,29 +165,36 @@ func (r *Result) losses() (all metrics.Ratio) {
 	return all
 }
 
-// columns returns the targets of the measured outcomes, and another number of each.
-func (r *Result) columns(of func(*Outcome) float64) (targets, others []float64) {
+// targetsWith returns two values for each measured outcome: its target, and valueOf(outcome).
+func targetsWith(r *Result, valueOf func(*Outcome) float64) (targets, others []float64) {
 	for _, o := range r.measured() {
 		targets = append(targets, o.target)
-		others = append(others, of(o))
+		others = append(others, valueOf(o))
 	}
 	return targets, others
 }
 
 // Answered returns the outcomes with an answer, grouped by their prompt.
-func (r *Result) Answered() (groups [][]*Outcome) {
+func (r *Result) Answered() (byPrompt [][]*Outcome) {
 	numbers := map[string]int{}
 	for _, o := range r.measured() {
 		if !o.Answered {
 			continue
 		}
+
 		i, known := numbers[o.question()]
 		if !known {
-			i = len(groups)
+			i = len(byPrompt)
 			numbers[o.question()] = i
-			groups = append(groups, nil)
+			byPrompt = append(byPrompt, nil)
 		}
-		groups[i] = append(groups[i], o)
+		byPrompt[i] = append(byPrompt[i], o)
 	}
-	return groups
+	return byPrompt
+}
+
+func (r *Result) clone() *Result {
+	c := *r
+	c.Outcomes = slices.Clone(r.Outcomes)
+	return &c
 }

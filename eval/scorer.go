@@ -9,13 +9,15 @@ import (
 	"carillon/predict"
 )
 
-// scorer is all that this package knows of one task. Each task registers its own, in the file task_NAME.go.
+// scorer measures and scores the models of one task. Each task registers its scorer in the file task_NAME.go.
 type scorer interface {
-	// measure fills in the prediction and the loss of each outcome that is not left out, or leaves it out with a reason.
+	// measure fills in the prediction and the loss of each outcome that is not left out, or leaves it out with a
+	// reason.
 	measure(ctx context.Context, m subject, r *Result, o Options) error
 	// score adds the task's metrics to s, which has the counts and the loss. At least one outcome is measured.
 	score(r *Result, s *metrics.Scores)
-	// scorePredictions adds only the metrics that need neither losses nor probabilities, which a baseline does not have.
+	// scorePredictions adds only the metrics that need neither losses nor probabilities, which a baseline does
+	// not have.
 	scorePredictions(r *Result, s *metrics.Scores)
 }
 
@@ -27,10 +29,9 @@ type subject struct {
 
 var scorers = map[tasks.Task]scorer{}
 
-// addScorer registers the scorer of a task. It returns a value so that a declaration can call it.
-func addScorer(task tasks.Task, s scorer) struct{} {
+// addScorer registers the scorer of a task.
+func addScorer(task tasks.Task, s scorer) {
 	scorers[task] = s
-	return struct{}{}
 }
 
 // scorerOf returns the scorer of a task. A model with an unknown task is refused when it is opened.

@@ -28,6 +28,7 @@ func TestATaskChoosesTheLossOfItsNumbers(t *testing.T) {
 		{Prediction: predict.Prediction{Value: 14}, target: 10, Tokens: 1},
 		{Prediction: predict.Prediction{Value: 12}, target: 20, Tokens: 1},
 	}}
+
 	absolute := numberScorer{lossOf: func(predicted, target float64) float64 { return math.Abs(predicted - target) }}
 	for expected, s := range map[float64]scorer{10: usual, 3: absolute} {
 		addScorer(tasks.Regression, s)

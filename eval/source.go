@@ -18,7 +18,7 @@ import (
 	"carillon/run"
 )
 
-// Source is the records that models are evaluated on: a data file, or the validation set of a run or a recipe.
+// Source provides the records that models are evaluated on: a data file, or the validation set of a run or a recipe.
 type Source struct {
 	// LabelsOptional lets Read accept a file without labels.
 	LabelsOptional bool
@@ -27,16 +27,16 @@ type Source struct {
 	path    string
 	changes []string
 	recipe  *recipe.Recipe // nil for a data file
-	run     *run.Run       // nil unless it is a run
+	run     *run.Run       // nil unless the source is a run
 }
 
-// ErrNoModel is in the chain of Source.OpenModels' error if there is only a data file.
+// ErrNoModel means that an evaluation names a data file, but no model.
 var ErrNoModel = errors.New("no model is named")
 
-// ErrNoData is in the chain of OpenSource's error if its path is a model.
+// ErrNoData means that an evaluation names a model or a missing path instead of its data.
 var ErrNoData = errors.New("only a run or a recipe has a validation set")
 
-// OpenSource finds out what a path is. changes are applied as by recipe.Recipe.With, and say how the records are read.
+// OpenSource opens a run, a recipe or a data file. changes set recipe keys that say how the records are read.
 func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 	for _, change := range changes {
 		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
@@ -51,12 +51,14 @@ func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 
 	switch {
 	case run.Is(path):
-		if s.run, err = run.Open(path); err == nil {
-			written, err = s.run.Settings()
+		if s.run, err = run.Open(path); err != nil {
+			return nil, err
 		}
+		written, err = s.run.Settings()
 	case inspect.KindOf(path) != "":
 		return nil, job.BadInput(fmt.Errorf("%s is a model, and %w", path, ErrNoData))
 	case err != nil && extension != ".yaml" && extension != ".yml":
+		// The path is not a recipe, so it is taken for a data file.
 		return s, nil
 	}
 	if err != nil {
@@ -71,8 +73,8 @@ func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 	return s, nil
 }
 
-// OpenModels is OpenAll for the models to evaluate. A run adds its result, as the last. Without models, a recipe gives the one
-// that it starts from.
+// OpenModels opens the models to evaluate. If the source is a run, its result is added as the last model. If it
+// is a recipe, the default is the model that the recipe starts from.
 func (s *Source) OpenModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
 	s.warnOfLeaks(models)
 
@@ -102,7 +104,7 @@ func (s *Source) OpenModels(ctx context.Context, o predict.OpenOptions, models [
 	return predict.OpenAll(ctx, s.env, o, models)
 }
 
-// warnOfLeaks names the models that may have been trained on the records.
+// warnOfLeaks warns about each model that may have been trained on the source's records.
 func (s *Source) warnOfLeaks(models []predict.NamedModel) {
 	for _, m := range models {
 		switch r := run.Around(m.Path); {

@@ -11,11 +11,11 @@ import (
 	"carillon/shard"
 )
 
-// This file has what the tasks that compare answers share.
+// This file has the code that the scorers of the preference tasks and of GRPO share.
 
 const startName = "the model at step 0"
 
-// Start returns the language model that the data's recipe, or else the model's run, has at step 0. It is closed with m.
+// Start returns the language model at step 0 of the data's recipe, or else of m's run. The model is closed with m.
 func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, error) {
 	start, err := forData(m, d)
 	if err != nil {
@@ -43,8 +43,8 @@ func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, erro
 // isStart reports whether Start has returned the model.
 func (m subject) isStart() bool { return m.Name == startName }
 
-// besideUntuned returns the baseline of a result that has one. A lead in the task's usual metric shows learning.
-func (r *Result) besideUntuned() (trivial, bool) {
+// untunedBaseline returns the untuned model as the trivial baseline, and false if that model was not evaluated.
+func untunedBaseline(r *Result) (trivial, bool) {
 	t := trivial{name: untunedName, result: r.Untuned, evidence: r.Task.Metrics()[:1]}
 	if r.Untuned != nil && r.Untuned.Model == startName {
 		t.name = startName
@@ -64,7 +64,7 @@ func (m subject) tokenizeGroups(ctx context.Context, r *Result, limit int) ([]sh
 }
 
 // addMeans adds the scores that are means over the examples.
-func (r *Result) addMeans(s *metrics.Scores) {
+func addMeans(r *Result, s *metrics.Scores) {
 	outcomes := r.measured()
 	for key := range outcomes[0].means {
 		sum := 0.0

@@ -12,22 +12,25 @@ import (
 // Table returns all records with their predictions. A record that was left out has the reason instead.
 func (r *Result) Table() (t predict.Table) {
 	for _, o := range r.Outcomes {
-		t.Add(o.Example.Record, r.fields(o))
+		t.Add(o.Example.Record, outcomeFields(r, o))
 	}
 	return t
 }
 
-func (r *Result) fields(o Outcome) (all []predict.Field) {
+// outcomeFields returns the fields that an outcome adds to its record.
+func outcomeFields(r *Result, o Outcome) (all []predict.Field) {
 	if o.LeftOut != "" {
 		return []predict.Field{{Name: "left_out", Value: o.LeftOut}, {Name: "left_out_at", Value: o.Example.From}}
 	}
 	if o.means != nil {
 		return o.meanFields(r.Task)
 	}
+
 	if r.hasPrediction(&o) {
-		all = r.predictionFields(o)
+		all = predictionFields(r, o)
 	}
-	if r.Task.HasClasses() { // the record may have the class's number, or its name in a different case
+	if r.Task.HasClasses() {
+		// Comparing the columns would not show this: the record may have the class's number, or another spelling.
 		all = append(all, predict.Field{Name: "correct", Value: r.isRight(&o)})
 	}
 	if !r.Task.HasHead() {
@@ -37,7 +40,7 @@ func (r *Result) fields(o Outcome) (all []predict.Field) {
 }
 
 // predictionFields returns the fields of an outcome's prediction, or the metrics of its query if it ranks documents.
-func (r *Result) predictionFields(o Outcome) []predict.Field {
+func predictionFields(r *Result, o Outcome) []predict.Field {
 	if len(o.ranking) == 0 {
 		return predict.Fields(r.Task, o.Prediction, r.Labels)
 	}
@@ -49,7 +52,7 @@ func (r *Result) predictionFields(o Outcome) []predict.Field {
 	return all
 }
 
-// meanFields returns what an outcome with means adds to its record in a Table.
+// meanFields returns the fields of an outcome of GRPO or a preference task: its answer, if any, and its metrics.
 func (o Outcome) meanFields(task tasks.Task) (all []predict.Field) {
 	if o.Answered {
 		all = predict.Fields(task, o.Prediction, nil)

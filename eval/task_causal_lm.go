@@ -7,18 +7,22 @@ import (
 	"carillon/metrics"
 )
 
-var _ = addScorer(tasks.CausalLM, causalScorer{})
+func init() {
+	addScorer(tasks.CausalLM, causalScorer{})
+}
 
 // causalScorer scores a language model that predicts continuous text, whose loss can be given per byte.
 type causalScorer struct{ tokenScorer }
 
 func (t causalScorer) score(r *Result, s *metrics.Scores) {
 	t.tokenScorer.score(r, s)
+
 	nats := 0.0
 	bytes := 0
 	for _, o := range r.measured() {
 		nats += o.Loss
 		bytes += o.Bytes
 	}
+
 	s.Values.Set(metrics.BitsPerByte, nats/math.Ln2/float64(bytes))
 }

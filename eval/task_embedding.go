@@ -13,19 +13,23 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.Embedding, retrievalScorer{})
-
-// retrievalScorer lets each query rank the documents of all records, as InformationRetrievalEvaluator of sentence-transformers
-// does. A text with a class is both a query and a document, and the other texts of its class are relevant.
-type retrievalScorer struct{ withRankings }
-
-// collection is the documents of an evaluation.
-type collection struct {
-	predict.TextSet
-	byClass map[string][]int
+func init() {
+	addScorer(tasks.Embedding, retrievalScorer{})
 }
 
-// addRecord adds the documents of an example, unless it has them. It returns those that are relevant, as far as they were added.
+// retrievalScorer lets each query rank the documents of all records, as InformationRetrievalEvaluator of
+// sentence-transformers does. A text with a class is both a query and a document, and the other texts of its
+// class are relevant.
+type retrievalScorer struct{ withRankings }
+
+// collection holds the documents of an evaluation.
+type collection struct {
+	predict.TextSet
+	byClass map[string][]int // the indexes of each class's texts
+}
+
+// addRecord adds the new documents of an example. It returns the indexes of the example's positives, or of all
+// texts of its class that were added so far.
 func (c *collection) addRecord(x schema.Example, prompts job.Prompts) (relevant []int) {
 	_, prompt := x.Prompts(prompts)
 	if x.Type == schema.TypeClassification {
@@ -34,6 +38,7 @@ func (c *collection) addRecord(x schema.Example, prompts job.Prompts) (relevant 
 		}
 		return c.byClass[x.Label]
 	}
+
 	for _, text := range slices.Concat(x.Positives, x.Negatives) {
 		relevant = append(relevant, c.Add(prompt, text))
 	}
@@ -41,35 +46,46 @@ func (c *collection) addRecord(x schema.Example, prompts job.Prompts) (relevant 
 }
 
 func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
-	queries, err := r.byQuery()
+	queries, err := byQuery(r)
 	if err != nil {
 		return err
 	}
+
+	prompts := m.Embedder().Prompts()
 	c := collection{byClass: map[string][]int{}}
 	for _, o := range r.measured() {
-		c.addRecord(o.Example, m.Embedder().Prompts())
+		c.addRecord(o.Example, prompts)
 	}
 	documents := c.Texts
+
+	// The queries are embedded together with the documents.
 	anchors := make([]int, len(queries))
 	for i, query := range queries {
-		prompt, _ := query[0].Example.Prompts(m.Embedder().Prompts())
+		prompt, _ := query[0].Example.Prompts(prompts)
 		anchors[i] = c.Add(prompt, query[0].Example.Text)
 	}
+
 	vectors, cut, err := c.Embed(ctx, m.Model)
 	if err != nil {
 		return err
 	}
+
 	index := words.NewIndex(documents)
-	for i := 0; i < len(queries) && ctx.Err() == nil; i++ {
-		query := queries[i]
-		text := c.Texts[anchors[i]]
+	for i, query := range queries {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+
 		gainOf := make([]float64, len(documents))
 		for _, o := range query {
-			for _, n := range c.addRecord(o.Example, m.Embedder().Prompts()) {
+			for _, n := range c.addRecord(o.Example, prompts) {
 				gainOf[n] = 1
 			}
-			o.Prediction.TextTruncated = cut[anchors[i]] || c.hasCut(o.Example, m.Embedder().Prompts(), cut)
+			o.Prediction.TextTruncated = cut[anchors[i]] || c.hasCut(o.Example, prompts, cut)
 		}
+
+		// The query ranks every document but its own text.
+		text := c.Texts[anchors[i]]
 		var others []int
 		var scores, gains []float64
 		for n, document := range documents {
@@ -79,6 +95,7 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 				scores = append(scores, floats.Dot(vectors[anchors[i]], vectors[n])/tasks.CosineTemperature)
 			}
 		}
+
 		for _, o := range query {
 			o.Loss = rankingLoss(job.SoftmaxLoss, scores, gains)
 		}
@@ -89,6 +106,10 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 
 // hasCut reports whether one of a record's own documents was truncated.
 func (c *collection) hasCut(x schema.Example, prompts job.Prompts, cut []bool) bool {
-	return x.Type == schema.TypeRetrieval &&
-		slices.ContainsFunc(slices.Concat(x.Positives, x.Negatives), func(text string) bool { return cut[c.Add(prompts.Document, text)] })
+	if x.Type != schema.TypeRetrieval {
+		return false
+	}
+
+	isCut := func(text string) bool { return cut[c.Add(prompts.Document, text)] }
+	return slices.ContainsFunc(slices.Concat(x.Positives, x.Negatives), isCut)
 }

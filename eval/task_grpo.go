@@ -21,15 +21,17 @@ import (
 	"carillon/shard"
 )
 
-var _ = addScorer(tasks.GRPO, gradedScorer{})
+func init() {
+	addScorer(tasks.GRPO, gradedScorer{})
+}
 
-// gradedScorer grades a language model's most probable answer to each prompt, as the nodes do.
+// gradedScorer grades a language model's greedy answer to each prompt, as the validation during training does.
 type gradedScorer struct{ tokenScorer }
 
-func (gradedScorer) trivial(r *Result) (trivial, bool) { return r.besideUntuned() }
+func (gradedScorer) trivial(r *Result) (trivial, bool) { return untunedBaseline(r) }
 
 func (gradedScorer) score(r *Result, s *metrics.Scores) {
-	r.addMeans(s)
+	addMeans(r, s)
 	for _, o := range r.measured() {
 		if o.Prediction.AnswerTruncated {
 			s.CutAnswers++
@@ -40,12 +42,14 @@ func (gradedScorer) score(r *Result, s *metrics.Scores) {
 func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
 	s := m.data.settingsFor(m.Task)
 	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
-	s.NumGenerations = 16 // the prompts of a batch
+	s.NumGenerations = 16 // With greedy decoding, this is the number of prompts in a batch.
 
 	graded, err := m.sample(ctx, r, s, true)
 	if err != nil {
 		return err
 	}
+
+	// The graders' metrics follow the task's own metrics.
 	names := s.StepMetrics()[len(m.Task.Groups().Metrics):]
 	for i, o := range r.measured() {
 		a := graded[i].Rows[0]
@@ -53,6 +57,7 @@ func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options O
 		o.Tokens = 1
 		o.Answered = true
 		o.Prediction = predict.Prediction{Answer: m.Generator().TrimAnswer(a.Text), AnswerTruncated: !a.Ended}
+
 		o.means = metrics.Values{metrics.MeanReward: float64(a.Target), metrics.MeanLength: float64(len(a.Reference))}
 		for k, name := range names {
 			o.means[name] = a.Scores[k]
@@ -61,7 +66,7 @@ func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options O
 	return nil
 }
 
-// newSampler returns what samples and grades the model's answers, for one prompt at a time.
+// newSampler returns the objective that samples and grades the model's answers, with a micro-batch size of 1.
 func (m subject) newSampler(s model.Settings) (o groups.Objective, err error) {
 	switch {
 	case s.RunsPrograms() && m.data.untrusted && !m.Env().AllowPrograms:
@@ -86,18 +91,20 @@ func (m subject) newSampler(s model.Settings) (o groups.Objective, err error) {
 	return groups.Objective{Settings: s, Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
 }
 
-// sample returns the graded answers to the prompts that it does not leave out: the most probable one, or num_generations of them.
+// sample generates and grades answers to the measured prompts: one greedy answer each, or else num_generations
+// samples. It leaves out the prompts that have no room for an answer.
 func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy bool) (all []objectives.Group, err error) {
 	o, err := m.newSampler(s)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
 
-	env, room := m.Env(), m.Network.Context()-s.MaxCompletionLength
+	room := m.Network.Context() - s.MaxCompletionLength
 	examples, err := m.tokenizeGroups(ctx, r, room)
 	if err != nil {
 		return nil, err
 	}
+
 	prompts := make([]shard.Group, len(examples))
 	length := 0
 	for i, x := range examples {
@@ -105,12 +112,14 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy
 		prompts[i].Position = uint64(i)
 		length = max(length, min(job.PaddedLength(len(x.Tokens)), room))
 	}
+
 	session, err := m.Network.Session()
 	if err != nil {
 		return nil, err
 	}
+
 	for some := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
-		env.Progress("answering", len(all), len(prompts))
+		m.Env().Progress("answering", len(all), len(prompts))
 		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
 		if err != nil {
 			return nil, err
@@ -120,9 +129,11 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy
 	return all, nil
 }
 
-// SampleAtStart samples and grades answers to n training prompts from all over the data, as the first step of a job would.
+// SampleAtStart samples and grades answers to n training prompts from all over the data, as the first step of a
+// job would.
 func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Spec, n int) (all []run.SampledGroup, _ error) {
-	d := newData(spec, slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation }))
+	training := slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation })
+	d := newData(spec, training)
 	d.limit = n
 
 	models, err := predict.OpenAll(ctx, env, predict.OpenOptions{Base: spec.BaseModel, BaseBits: spec.BaseBits()}, nil)
@@ -130,12 +141,18 @@ func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Sp
 		return nil, err
 	}
 	defer models[0].Close()
+
 	start, err := Start(ctx, models[0], d)
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Result{Outcomes: newOutcomes(d)}
 	graded, err := subject{Model: start, data: d}.sample(ctx, r, d.settings, false)
+	if err != nil {
+		return nil, err
+	}
+
 	for i, o := range r.measured()[:len(graded)] {
 		g := run.SampledGroup{From: o.Example.From, Input: shorten(o.Example.Given())}
 		for _, a := range graded[i].Rows {
@@ -144,5 +161,5 @@ func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Sp
 		}
 		all = append(all, g)
 	}
-	return all, err
+	return all, nil
 }

@@ -2,4 +2,6 @@ package eval
 
 import "carillon/job/tasks"
 
-var _ = addScorer(tasks.MaskedLM, tokenScorer{})
+func init() {
+	addScorer(tasks.MaskedLM, tokenScorer{})
+}

@@ -13,12 +13,14 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.MultiLabel, labelSetScorer{})
+func init() {
+	addScorer(tasks.MultiLabel, labelSetScorer{})
+}
 
 // labelSetScorer scores a model that predicts any number of labels for a text.
 type labelSetScorer struct{ withLabelLists }
 
-// setTarget puts the labels into the model's order, which predictions have too. Unknown ones come last.
+// setTarget sorts the true labels into the model's order, like the predicted labels. Unknown labels come last.
 func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	t.withLabelLists.setTarget(o, labels)
 	o.labels = slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return !slices.Contains(o.labels, label) })
@@ -34,11 +36,13 @@ func (labelSetScorer) loss(o *Outcome, labels []string) (float64, int) {
 // score adds the calibration error of all probabilities, and the mean average precision of the labels that occur.
 func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 	t.scorePredictions(r, s)
+
 	var calibration metrics.Calibration
 	var precisions []float64
 	measured := r.measured()
 	logits := make([]float64, len(measured))
 	has := make([]bool, len(measured))
+
 	for k, label := range r.Labels {
 		for i, o := range measured {
 			logits[i] = o.Prediction.Outputs[k]
@@ -49,6 +53,7 @@ func (t labelSetScorer) score(r *Result, s *metrics.Scores) {
 			precisions = append(precisions, metrics.AveragePrecision(logits, has))
 		}
 	}
+
 	s.Values.Set(metrics.AvgPrecision, stat.Mean(precisions, nil))
 	s.Values.Set(metrics.CalibrationError, calibration.ExpectedError())
 }
@@ -57,6 +62,7 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	all := r.allLabels()
 	s.Labels = r.Labels
 	s.Tallies = make(metrics.Tallies, len(all))
+
 	right := 0
 	for _, o := range r.measured() {
 		predicted := among(all, o.Prediction.Labels)
@@ -67,6 +73,7 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 			right++
 		}
 	}
+
 	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Examples))
 	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
 	setMicroAverages(s, metrics.MicroF1)
@@ -75,28 +82,31 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func (t labelSetScorer) constant(r *Result) trivial {
 	s := metrics.Scores{Values: metrics.Values{}, Examples: len(r.measured())}
 	t.scorePredictions(r, &s)
+
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		has := s.Tallies[i].Support
 		logits[i] = math.Log((float64(has) + pseudoCount) / (float64(s.Examples-has) + pseudoCount))
 	}
+
 	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
 	all := r.allLabels()
 	p.Labels = nil
 	for _, i := range slices.Sorted(slices.Values(s.Tallies.BestConstant(s.Examples))) {
 		p.Labels = append(p.Labels, all[i])
 	}
-	same := r.withPredictions(func(*Outcome) predict.Prediction { return p })
+
+	same := withPredictions(r, func(*Outcome) predict.Prediction { return p })
 	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
 	return trivial{
 		name:     name,
 		result:   same,
-		evidence: []string{metrics.MicroF1, metrics.Loss},
+		evidence: []string{metrics.MicroF1, metrics.Loss}, // The loss shows learning even with a poor threshold.
 		ceiling:  crossEntropyCeiling(2),
-	} // the loss needs no threshold
+	}
 }
 
-// among says for each of all labels whether it is one of some.
+// among reports for each label in all whether some contains it.
 func among(all, some []string) []bool {
 	has := make([]bool, len(all))
 	for i, label := range all {

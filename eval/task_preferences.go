@@ -17,20 +17,22 @@ import (
 	"carillon/shard"
 )
 
-var (
-	_ = addScorer(tasks.DPO, preferenceScorer{})
-	_ = addScorer(tasks.SimPO, preferenceScorer{})
-	_ = addScorer(tasks.ORPO, preferenceScorer{})
-	_ = addScorer(tasks.Reward, rewardScorer{})
-)
+func init() {
+	addScorer(tasks.DPO, preferenceScorer{})
+	addScorer(tasks.SimPO, preferenceScorer{})
+	addScorer(tasks.ORPO, preferenceScorer{})
+	addScorer(tasks.Reward, rewardScorer{})
+}
 
-// pairScores scores pairs. Prediction.Value is the margin by which the chosen answer wins.
+// pairScores scores pairs of a chosen and a rejected answer. Prediction.Value is the margin by which the chosen
+// answer wins.
 type pairScores struct{}
 
-// wins counts a tie as half, so that a model that equals its reference has the accuracy of chance.
+// wins returns 1 for a positive margin and 0 for a negative margin. A tie counts as 0.5, so that a model that
+// equals its reference has the accuracy of chance.
 func wins(margin float64) float64 { return float64(1+cmp.Compare(margin, 0)) / 2 }
 
-func (pairScores) score(r *Result, s *metrics.Scores) { r.addMeans(s) }
+func (pairScores) score(r *Result, s *metrics.Scores) { addMeans(r, s) }
 
 func (pairScores) scorePredictions(r *Result, s *metrics.Scores) {
 	sum := 0.0
@@ -40,22 +42,27 @@ func (pairScores) scorePredictions(r *Result, s *metrics.Scores) {
 	s.Values.Set(r.Task.Metrics()[0], sum/float64(s.Examples))
 }
 
+// longerAnswer is the baseline that prefers the answer with more characters.
 func longerAnswer(o *Outcome) (baselineOutput, bool) {
 	_, _, chosen, _ := o.Example.Question()
 	p := predict.Prediction{Value: float64(utf8.RuneCountInString(chosen) - utf8.RuneCountInString(o.Example.Rejected.Content))}
 	return baselineOutput{prediction: p}, true
 }
 
-// setPair computes the training's loss and metrics of a pair.
+// setPair sets the outcome's loss and metrics as the training computes them. pair has the chosen and then the
+// rejected answer.
 func (o *Outcome) setPair(objective job.Objective, pair []objectives.Row) {
 	pair[0].Target = 1
 	sums := objectives.OfGroups(objective, []objectives.Group{{Rows: pair}})
 	o.Loss = sums.Loss
 	o.Tokens = 1
+
+	// A reward model's margin is the difference of its outputs. A language model's loss overwrites the margin.
 	o.means = metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
-	for i, name := range objective.TaskType.Groups().Metrics { // a language model has a margin of its own
+	for i, name := range objective.TaskType.Groups().Metrics {
 		o.means[name] = sums.Metrics[i]
 	}
+
 	o.Prediction.Value = o.means[metrics.RewardMargin]
 	o.means[objective.TaskType.Metrics()[0]] = wins(o.Prediction.Value)
 }
@@ -67,10 +74,11 @@ type preferenceScorer struct {
 
 func (preferenceScorer) trivial(r *Result) (trivial, bool) {
 	if !r.Task.Groups().Reference {
-		t, ok := r.besideUntuned()
+		t, ok := untunedBaseline(r)
 		t.evidence = append(t.evidence, metrics.Loss)
 		return t, ok
 	}
+
 	reference := r.clone()
 	for _, o := range reference.measured() {
 		*o = *o.atStart
@@ -83,17 +91,25 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 	if err != nil {
 		return err
 	}
+
 	own, err := m.answerLosses(ctx, r, groups)
-	reference := own
-	if err == nil && m.Task.Groups().Reference && !m.isStart() {
-		var start *predict.Model
-		if start, err = Start(ctx, m.Model, m.data); err == nil {
-			reference, err = subject{Model: start, data: m.data}.answerLosses(ctx, r, groups)
-		}
-	}
 	if err != nil {
 		return err
 	}
+
+	reference := own
+	if m.Task.Groups().Reference && !m.isStart() {
+		start, err := Start(ctx, m.Model, m.data)
+		if err != nil {
+			return err
+		}
+
+		reference, err = subject{Model: start, data: m.data}.answerLosses(ctx, r, groups)
+		if err != nil {
+			return err
+		}
+	}
+
 	objective := m.data.settingsFor(m.Task).Objective
 	for i, o := range r.measured() {
 		o.atStart = &Outcome{Example: o.Example}
@@ -103,23 +119,30 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 	return nil
 }
 
-// setAnswers is setPair for the summed losses of the first two answers.
+// setAnswers sets the outcome's loss and metrics from the losses of its two answers. These are the first two
+// elements of own for the model, and of reference for the reference model.
 func (o *Outcome) setAnswers(objective job.Objective, own, reference []*Outcome) {
 	var pair []objectives.Row
 	for k := range 2 {
-		outputs := make([]float64, own[k].Tokens) // only their number and their sum matter
+		// The preference losses use only the number and the sum of the tokens' log-probabilities.
+		outputs := make([]float64, own[k].Tokens)
 		outputs[0] = -own[k].Loss
 		pair = append(pair, objectives.Row{Outputs: outputs, Reference: []float64{-reference[k].Loss}})
 	}
+
 	o.setPair(objective, pair)
 	o.means[metrics.LikelierChosen] = wins(own[1].Loss - own[0].Loss)
 }
 
-// answerLosses returns the summed loss of each answer of the measured pairs. The data keeps those of the model at step 0.
+// answerLosses returns the summed loss of each answer of the measured pairs. The losses of the model at step 0
+// are cached in the data.
 func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
-	if known := m.data.atStart; m.isStart() && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups) {
+	known := m.data.atStart
+	isCached := m.isStart() && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups)
+	if isCached {
 		return known.losses, nil
 	}
+
 	var tokens []data.Tokens
 	for i, o := range r.measured() {
 		for row := range slices.Chunk(groups[i].Rows(m.Task), 1) {
@@ -127,16 +150,24 @@ func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Exa
 			tokens = append(tokens, data.Tokens{Rows: row})
 		}
 	}
+
 	session, err := m.Network.Session()
-	if err == nil {
-		err = lossMeter{model: m.Model}.measureAll(ctx, session, all, tokens)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && m.isStart() {
+
+	meter := lossMeter{model: m.Model}
+	if err := meter.measureAll(ctx, session, all, tokens); err != nil {
+		return nil, err
+	}
+
+	if m.isStart() {
 		m.data.atStart = measuredAnswers{base: m.Network.Base, groups: groups, losses: all}
 	}
-	return all, err
+	return all, nil
 }
 
+// measuredAnswers holds the losses of answers, with the base model and the tokens that they were computed from.
 type measuredAnswers struct {
 	base   *infer.Base
 	groups []shard.Example

@@ -4,7 +4,9 @@ import (
 	"carillon/job/tasks"
 )
 
-var _ = addScorer(tasks.Regression, numberScorer{lossOf: squaredError})
+func init() {
+	addScorer(tasks.Regression, numberScorer{lossOf: squaredError})
+}
 
 func squaredError(predicted, target float64) float64 {
 	return (predicted - target) * (predicted - target)

@@ -12,18 +12,21 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.Reranker, rerankScorer{})
+func init() {
+	addScorer(tasks.Reranker, rerankScorer{})
+}
 
 // rerankScorer lets each query rank the documents of its own records.
 type rerankScorer struct {
 	withRankings
 }
 
-func (s rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
-	queries, err := r.byQuery()
+func (rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
+	queries, err := byQuery(r)
 	if err != nil {
 		return err
 	}
+
 	var inputs []schema.Input
 	var collection predict.TextSet
 	for _, o := range slices.Concat(queries...) {
@@ -33,29 +36,37 @@ func (s rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Optio
 			collection.Add("", text)
 		}
 	}
+
 	predictions, err := predict.Formatted(ctx, m.Model, inputs)
 	if err != nil {
 		return err
 	}
+
 	index := words.NewIndex(collection.Texts)
 	for _, query := range queries {
 		var numbers []int
 		var scores, gains []float64
+
 		for _, o := range query {
 			documents, targets := o.Example.Documents(m.Input.Unit)
+
 			var own []float64
 			for i, p := range predictions[:len(documents)] {
 				own = append(own, p.Value)
 				o.Prediction.TextTruncated = o.Prediction.TextTruncated || p.TextTruncated
-				if n := collection.Add("", documents[i]); !slices.Contains(numbers, n) { // triplets repeat their positive
+
+				// A document is ranked once, even if several triplets repeat it.
+				if n := collection.Add("", documents[i]); !slices.Contains(numbers, n) {
 					numbers = append(numbers, n)
 					scores = append(scores, p.Value)
 					gains = append(gains, targets[i])
 				}
 			}
+
 			o.Loss = rankingLoss(m.Input.LossType, own, targets)
 			predictions = predictions[len(documents):]
 		}
+
 		rank(query, scores, index.Cosines(query[0].Example.Text, numbers), gains)
 	}
 	return nil
@@ -68,5 +79,7 @@ func rankingLoss(lossType string, scores, targets []float64) float64 {
 		rows[i].Outputs = scores[i : i+1]
 		rows[i].Target = float32(targets[i])
 	}
-	return objectives.OfGroups(job.Objective{TaskType: tasks.Reranker, LossType: lossType}, []objectives.Group{{Rows: rows}}).Loss
+
+	objective := job.Objective{TaskType: tasks.Reranker, LossType: lossType}
+	return objectives.OfGroups(objective, []objectives.Group{{Rows: rows}}).Loss
 }

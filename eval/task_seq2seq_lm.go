@@ -4,4 +4,6 @@ import (
 	"carillon/job/tasks"
 )
 
-var _ = addScorer(tasks.Seq2SeqLM, tokenScorer{})
+func init() {
+	addScorer(tasks.Seq2SeqLM, tokenScorer{})
+}

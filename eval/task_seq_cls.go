@@ -15,7 +15,9 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.SeqCls, classScorer{})
+func init() {
+	addScorer(tasks.SeqCls, classScorer{})
+}
 
 // classScorer scores a model that predicts one class for a text.
 type classScorer struct{ withHead }
@@ -46,31 +48,39 @@ func (classScorer) classes(o *Outcome, labels []string) (truth, predicted []stri
 }
 
 func (classScorer) score(r *Result, s *metrics.Scores) {
-	s.Labels, s.Confusion = r.Labels, r.confusion(r.allLabels())
+	s.Labels = r.Labels
+	s.Confusion = confusionOf(r, r.allLabels())
 	scoreConfusion(s.Confusion, s)
+
 	if len(r.Labels) == 2 {
-		truth, scores := r.columns(func(o *Outcome) float64 { return o.Prediction.Outputs[1] - o.Prediction.Outputs[0] })
+		truth, scores := targetsWith(r, func(o *Outcome) float64 { return o.Prediction.Outputs[1] - o.Prediction.Outputs[0] })
 		isSecond := make([]bool, len(truth))
 		for i, class := range truth {
 			isSecond[i] = class == 1
 		}
+
 		s.Values.Set(metrics.ROCAUC, metrics.AUC(scores, isSecond))
 		s.Values.Set(metrics.AvgPrecision, metrics.AveragePrecision(scores, isSecond))
 	}
-	var calibration metrics.Calibration // of the most likely class, so it does not depend on a threshold
+
+	// Calibration is measured on the most likely class, so it does not depend on a threshold.
+	var calibration metrics.Calibration
 	for _, o := range r.measured() {
 		logits := o.Prediction.Outputs
-		calibration.Add(math.Exp(slices.Max(logits)-floats.LogSumExp(logits)), floats.MaxIdx(logits) == int(o.target))
+		confidence := math.Exp(slices.Max(logits) - floats.LogSumExp(logits))
+		calibration.Add(confidence, floats.MaxIdx(logits) == int(o.target))
 	}
 	s.Values.Set(metrics.CalibrationError, calibration.ExpectedError())
 }
 
 func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
-	scoreConfusion(r.confusion(append(r.allLabels(), "")), s) // a baseline may answer a class that no record has
+	// A baseline may answer with a class that no record has. An extra class collects such answers.
+	classes := append(r.allLabels(), "")
+	scoreConfusion(confusionOf(r, classes), s)
 }
 
-// confusion counts the answers by classes. An answer that is not among them counts as the last.
-func (r *Result) confusion(classes []string) metrics.Confusion {
+// confusionOf returns the confusion matrix for the given classes. Any other prediction counts as the last class.
+func confusionOf(r *Result, classes []string) metrics.Confusion {
 	var truth, predicted []int
 	for _, o := range r.measured() {
 		answer := predict.ClassOf(o.Prediction.Class, classes)
@@ -80,6 +90,7 @@ func (r *Result) confusion(classes []string) metrics.Confusion {
 		if answer < 0 {
 			answer = len(classes) - 1
 		}
+
 		truth = append(truth, slices.Index(classes, o.class(r.Labels)))
 		predicted = append(predicted, answer)
 	}
@@ -92,18 +103,21 @@ func scoreConfusion(c metrics.Confusion, s *metrics.Scores) {
 	s.Values.Set(metrics.Matthews, c.Matthews())
 }
 
-func (t classScorer) constant(r *Result) trivial {
+func (classScorer) constant(r *Result) trivial {
 	classes := r.allLabels()
-	c := r.confusion(classes)
+	c := confusionOf(r, classes)
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		logits[i] = math.Log(float64(c.Tally(i).Support) + pseudoCount)
 	}
+
 	commonest, _ := c.Majority()
 	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
 	p.Class = classes[commonest]
-	same := r.withPredictions(func(*Outcome) predict.Prediction { return p })
-	evidence := []string{metrics.Accuracy, metrics.Matthews} // finding a rare class may cost accuracy
+	same := withPredictions(r, func(*Outcome) predict.Prediction { return p })
+
+	// Accuracy alone is not enough, because a model that finds a rare class may lose accuracy.
+	evidence := []string{metrics.Accuracy, metrics.Matthews}
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", p.Class),
 		result:   same,
@@ -117,30 +131,40 @@ func (classScorer) mistake(o *Outcome, labels []string) (expected, output string
 	return o.Example.Label, fmt.Sprintf("%s (%.2f)", o.Prediction.Class, probability)
 }
 
-// LikelyWrong returns the records of seq_cls whose label is probably wrong, the most doubtful first. No model must have
-// trained on the records that it has predicted. A record counts if another class has the highest probability, and that
-// is at least the class's mean probability on its own records (confident learning: Northcutt, Jiang and Chuang, JAIR 70,
-// 2021, equations 1 and 2). It must also be clearly above the label's, or a model that only guesses would doubt half of them.
-// It returns nil unless the task has one class for each text.
+// LikelyWrong returns the records whose label is probably wrong, the most doubtful first. It returns nil unless
+// the task is seq_cls. Each record must have been predicted by a model that was not trained on it.
+//
+// A label is doubted if another class is the most likely, with at least the mean probability that this class has
+// on its own records (confident learning: Northcutt, Jiang and Chuang, JAIR 70, 2021, equations 1 and 2).
 func (r *Result) LikelyWrong() *Result {
-	const sure = 3 // times as likely
+	// The other class must also be this many times as likely as the label. Otherwise a model that only guesses
+	// would doubt half of the labels.
+	const minRatio = 3
+
 	if r.Task != tasks.SeqCls {
 		return nil
 	}
+
 	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
 	known := slices.DeleteFunc(r.measured(), func(o *Outcome) bool { return o.unknown != nil })
 	thresholds := selfConfidence(known, len(r.Labels))
+
 	for _, o := range known {
 		p := o.Prediction.Probabilities
-		if best := floats.MaxIdx(p); p[best] >= max(thresholds[best], sure*p[int(o.target)]) && !r.isRight(o) {
+		best := floats.MaxIdx(p)
+
+		isConfident := p[best] >= max(thresholds[best], minRatio*p[int(o.target)])
+		if isConfident && !r.isRight(o) {
 			doubted.Outcomes = append(doubted.Outcomes, *o)
 		}
 	}
+
 	slices.SortStableFunc(doubted.Outcomes, func(a, b Outcome) int { return cmp.Compare(b.Loss, a.Loss) })
 	return doubted
 }
 
-// selfConfidence returns the mean probability of each class on the records that have it as their label; NaN without any.
+// selfConfidence returns the mean probability of each class on the records that have it as their label. The mean
+// is NaN for a class without records.
 func selfConfidence(outcomes []*Outcome, classes int) []float64 {
 	sums := make([]float64, classes)
 	counts := make([]float64, classes)

@@ -12,32 +12,40 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.Similarity, cosineScorer{})
+func init() {
+	addScorer(tasks.Similarity, cosineScorer{})
+}
 
-// cosineScorer compares the cosine of two texts' embeddings with their score. It predicts on the scale of the training scores.
+// cosineScorer compares the cosine similarity of two texts with their true score, on the scale of the training scores.
 type cosineScorer struct{}
 
-func (s cosineScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
-	if err := r.checkTexts(); err != nil {
+func (cosineScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
+	if err := checkTexts(r); err != nil {
 		return err
 	}
+
 	var inputs []schema.Input
 	var both []string
 	for _, o := range r.measured() {
 		inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: o.Example.Text2})
 		both = append(both, o.Example.Text, o.Example.Text2)
 	}
+
 	predictions, err := predict.Formatted(ctx, m.Model, inputs)
 	if err != nil {
 		return err
 	}
+
 	index := words.NewIndex(both)
 	for i, o := range r.measured() {
 		o.Prediction = predictions[i]
 		o.target = o.Example.Value
 		o.Loss = m.Input.Unit.Loss(squaredError(o.Prediction.Value, o.target))
 		o.Tokens = 1
-		o.setAlternative(metrics.TFIDF, baselineOutput{prediction: predict.Prediction{Value: index.Cosines(o.Example.Text, []int{2*i + 1})[0]}})
+
+		second := 2*i + 1 // the index of the pair's second text
+		cosine := index.Cosines(o.Example.Text, []int{second})[0]
+		o.setAlternative(metrics.TFIDF, baselineOutput{prediction: predict.Prediction{Value: cosine}})
 	}
 	return nil
 }

@@ -13,7 +13,9 @@ import (
 	"carillon/predict"
 )
 
-var _ = addScorer(tasks.TokenCls, wordScorer{})
+func init() {
+	addScorer(tasks.TokenCls, wordScorer{})
+}
 
 // wordScorer scores a model that predicts a label for each word.
 type wordScorer struct{ withLabelLists }
@@ -30,7 +32,7 @@ func (wordScorer) loss(o *Outcome, labels []string) (sum float64, words int) {
 	return sum, words
 }
 
-// constant gives every word the commonest label. For entities that is O, which finds none.
+// constant gives every word the most common label. With entity tags that is usually O, so it finds no entity.
 func (wordScorer) constant(r *Result) trivial {
 	all := r.allLabels()
 	counts := make([]float64, len(all))
@@ -40,13 +42,19 @@ func (wordScorer) constant(r *Result) trivial {
 		}
 	}
 	commonest := all[floats.MaxIdx(counts)]
+
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
 		logits[i] = math.Log(counts[i] + pseudoCount)
 	}
-	same := r.withPredictions(func(o *Outcome) predict.Prediction {
-		return predict.Prediction{Labels: slices.Repeat([]string{commonest}, len(o.labels)), Outputs: slices.Repeat(logits, len(o.labels))}
+
+	same := withPredictions(r, func(o *Outcome) predict.Prediction {
+		return predict.Prediction{
+			Labels:  slices.Repeat([]string{commonest}, len(o.labels)),
+			Outputs: slices.Repeat(logits, len(o.labels)),
+		}
 	})
+
 	evidence := []string{metrics.Usual(r.Task, r.Labels).Key}
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", commonest),
@@ -64,6 +72,7 @@ func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	for _, o := range r.measured() {
 		truth = append(truth, metrics.Spans(o.labels, r.Labels))
 		predicted = append(predicted, metrics.Spans(o.Prediction.Labels, r.Labels))
+
 		for i, label := range o.labels {
 			s.Tokens++
 			if label == o.Prediction.Labels[i] {
@@ -71,6 +80,7 @@ func (wordScorer) scorePredictions(r *Result, s *metrics.Scores) {
 			}
 		}
 	}
+
 	s.Labels, s.Tallies = metrics.TallySpans(truth, predicted)
 	s.Values.Set(metrics.Accuracy, float64(right)/float64(s.Tokens))
 	s.Values.Set(metrics.MacroF1, s.Tallies.MacroF1())
@@ -87,5 +97,6 @@ func (wordScorer) mistake(o *Outcome, labels []string) (expected, output string)
 		}
 		return shorten(listOrNone(all))
 	}
+
 	return entities(o.labels), entities(o.Prediction.Labels)
 }

@@ -18,16 +18,17 @@ type decider interface {
 	decisions(labels []string) int
 }
 
-// thresholdExamples is the largest number of examples on which a threshold is chosen, and thresholdFolds the number of parts
-// into which they are divided for cross-fitting.
+// thresholdExamples is the largest number of examples on which a threshold is chosen, and thresholdFolds the
+// number of parts into which they are divided for cross-fitting.
 const (
 	thresholdExamples = 2000
 	thresholdFolds    = 5
 )
 
-// fitThreshold sets the threshold that is best for the result's records. Its score on them would be optimistic, so each record
-// is decided by the threshold that is best for the other folds (cross-fitting).
-func (r *Result) fitThreshold() {
+// fitThreshold sets the threshold that is best for the result's records. Scoring that threshold on the same
+// records would be optimistic, so each record is decided by the threshold that is best for the other folds
+// (cross-fitting).
+func fitThreshold(r *Result) {
 	measured := r.measured()
 	sample := spread(measured, thresholdExamples)
 	blocks := blocksOf(r)
@@ -40,7 +41,7 @@ func (r *Result) fitThreshold() {
 				others.Outcomes = append(others.Outcomes, *o)
 			}
 		}
-		return others.bestThreshold()
+		return bestThreshold(&others)
 	}
 
 	const noFold = -1
@@ -51,13 +52,14 @@ func (r *Result) fitThreshold() {
 		thresholds[fold] = bestWithout(fold)
 		r.CrossFitted = r.CrossFitted || thresholds[fold] != r.Threshold
 	}
+
 	for _, o := range measured {
 		predict.Decide(r.Task, &o.Prediction, r.Labels, thresholds[foldOf(o)])
 	}
 }
 
-// withFittedThreshold returns the result with fitThreshold applied, if the model's threshold comes from this data: now, because
-// the options ask for that, or when the model was trained.
+// withFittedThreshold returns a cross-fitted copy of r if the threshold is chosen on this data now, or was chosen
+// on it when the model was trained. Otherwise it returns r.
 func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
 	isSet := m.CustomThreshold > 0 || !m.Task.HasThreshold(m.Labels)
 	isWanted := o.FitThreshold || o.CrossFit
@@ -66,15 +68,15 @@ func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Resul
 	}
 
 	fitted := r.clone()
-	fitted.fitThreshold()
+	fitThreshold(fitted)
 	if o.FitThreshold || fitted.Threshold == m.StoredThreshold {
 		return fitted
 	}
 	return r
 }
 
-// ChooseThreshold returns the best threshold for a job's TrainingSample. It serves only without a validation set, because a model
-// is more confident on the examples that it was trained on.
+// ChooseThreshold returns the best threshold for a job's TrainingSample. Use it only if there is no validation
+// set, because a model is more confident on the examples that it was trained on.
 func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sample []schema.Example) (float64, error) {
 	spec.EvalExamples = 0
 
@@ -82,7 +84,7 @@ func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sampl
 	if err != nil {
 		return 0, err
 	}
-	return r.bestThreshold(), nil
+	return bestThreshold(r), nil
 }
 
 // spread returns at most limit elements, from all over a list.
@@ -98,26 +100,32 @@ func spread[T any](all []T, limit int) []T {
 	return some
 }
 
-// thresholdMetrics are those that a threshold can be chosen by. Precision or recall alone would choose an extreme one.
+// thresholdMetrics are the metrics that a threshold can be chosen by. Precision or recall alone would choose an
+// extreme threshold.
 var thresholdMetrics = []string{metrics.Accuracy, metrics.MicroF1, metrics.MacroF1, metrics.Matthews}
 
-// bestThreshold returns the hundredth with the best score; of equal ones the nearest to 0.5, and then the lower. It returns 0.5
-// unless the gain is above 1/√n for n decisions, the widest 95 % margin of a proportion: a smaller gain rests on a few
-// examples, and is as likely to be a loss on others.
-func (r *Result) bestThreshold() float64 {
+// bestThreshold returns the multiple of 0.01 with the best score. A tie goes to the threshold that is nearest to
+// 0.5, and then to the lower one.
+//
+// It keeps 0.5 unless the gain is above 1/√n for n decisions, which is the widest 95 % margin of a proportion. A
+// smaller gain rests on a few examples, and may well be a loss on other data.
+func bestThreshold(r *Result) float64 {
 	key := r.Metric
 	if !slices.Contains(thresholdMetrics, key) {
 		key = metrics.Usual(r.Task, r.Labels).Key
 	}
+
 	task := scorerOf(r.Task).(decider)
 	tried := Result{Task: r.Task, Labels: r.Labels, Outcomes: slices.Clone(r.Outcomes), predictionsOnly: true}
 	measured := tried.measured()
+
 	scoreAt := func(threshold float64) float64 {
 		for _, o := range measured {
 			predict.Decide(r.Task, &o.Prediction, r.Labels, threshold)
 		}
-		return tried.Scores().Values[key] // 0 if it is undefined
+		return tried.Scores().Values[key] // An undefined score counts as 0.
 	}
+
 	best := job.DefaultThreshold
 	toBeat := scoreAt(best) + 1/math.Sqrt(float64(len(measured)*task.decisions(r.Labels)))
 	for distance := 1.0; distance < 50; distance++ {

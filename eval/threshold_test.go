@@ -54,9 +54,10 @@ func TestBestThreshold(t *testing.T) {
 		{"a gain of a few examples", resultOf(tasks.SeqCls, "", texts{0.95, 50, 0}, texts{0.705, 0, 9}, texts{0.1, 0, 41}), 0.5},
 	} {
 		before := slices.Clone(tt.result.Outcomes)
-		if got := tt.result.bestThreshold(); got != tt.want {
+		if got := bestThreshold(tt.result); got != tt.want {
 			t.Errorf("%s: the threshold is %v; expected %v", tt.name, got, tt.want)
 		}
+
 		if !slices.EqualFunc(before, tt.result.Outcomes, func(a, b Outcome) bool { return a.Prediction.Class == b.Prediction.Class }) {
 			t.Errorf("%s: the predictions have changed", tt.name)
 		}
@@ -67,20 +68,23 @@ func TestScoresOfProbabilities(t *testing.T) {
 	for task, calibration := range map[tasks.Task]float64{tasks.SeqCls: 0.125, tasks.MultiLabel: 0.0625} {
 		got := resultOf(task, "", texts{0.25, 2, 2}, texts{0.75, 3, 1}).Scores().Values
 		precision := (3*0.75 + 2*0.625) / 5
-		if a, b := got["average_precision"]-precision, got["calibration_error"]-calibration; a*a+b*b > 1e-12 {
+
+		a := got["average_precision"] - precision
+		b := got["calibration_error"] - calibration
+		if a*a+b*b > 1e-12 {
 			t.Errorf("%s: %v; expected an average precision of %v and a calibration error of %v", task, got, precision, calibration)
 		}
 	}
 }
 
-// Only the records of one fold gain from a low threshold, so a score that they have not chosen shows no gain.
+// Only the records of one fold gain from a low threshold, so the cross-fitted score must show no gain.
 func TestAThresholdIsNotScoredOnTheRecordsThatChoseIt(t *testing.T) {
 	r := resultOf(tasks.SeqCls, "", texts{0.255, 20, 0}, texts{0.95, 40, 0}, texts{0.015, 0, 40})
 	for i, o := range r.measured() {
 		o.Example.Group = fmt.Sprint(i / 20)
 	}
 
-	r.fitThreshold()
+	fitThreshold(r)
 	if s := r.Scores(); s.Threshold != 0.25 || !s.CrossFitted || s.Values["accuracy"] != 0.8 {
 		t.Errorf("%+v; expected the threshold 0.25, and the accuracy 0.8 of 0.5", s)
 	}

@@ -27,6 +27,7 @@ func (t tokenScorer) score(r *Result, s *metrics.Scores) {
 	for _, o := range r.measured() {
 		s.Tokens += o.Tokens
 	}
+
 	s.Values.Set(metrics.Perplexity, math.Exp(r.losses().Value()))
 	t.scorePredictions(r, s)
 }
@@ -34,53 +35,68 @@ func (t tokenScorer) score(r *Result, s *metrics.Scores) {
 func (tokenScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	var answers []string
 	var references [][]string
-	for i, group := range r.Answered() {
-		first := group[0]
+	for i, askers := range r.Answered() {
+		first := askers[0]
 		answers = append(answers, job.WithoutReasoning(first.Prediction.Answer))
+
 		references = append(references, nil)
-		for _, o := range group {
+		for _, o := range askers {
 			_, _, reference, _ := o.Example.Question()
 			reference = strings.TrimSuffix(strings.TrimSpace(reference), o.ending)
 			references[i] = append(references[i], job.WithoutReasoning(reference))
 		}
+
 		if first.Prediction.AnswerTruncated {
 			s.CutAnswers++
 		}
 	}
+
 	s.Answers = len(answers)
 	if s.Answers > 0 {
 		maps.Copy(s.Values, metrics.OfTexts(answers, references))
 	}
 }
 
-// evaluateAnswers answers the first prompts.
+// evaluateAnswers generates answers to the first o.Answers distinct prompts, and stores them in the outcomes. It
+// changes m's network, so m must be a copy from forData.
 func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options) error {
 	var requests []infer.Request
-	var askers [][]*Outcome // by request
+	var askers [][]*Outcome // the outcomes that share each request
 	config := infer.GenerationConfig{KeepUnparsedCalls: true}
 	numbers := map[string]int{}
-	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength) // of forData's copy; the context may leave less room
+
+	// The model's context may limit an answer further.
+	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength)
+
 	for _, out := range r.measured() {
 		prompt, conversation, reference, ok := out.Example.Question()
 		i, known := numbers[out.question()]
-		if !ok || !known && len(requests) == o.Answers {
+		isBeyondLimit := !known && len(requests) == o.Answers
+		if !ok || isBeyondLimit {
 			continue
 		}
+
 		if !known {
 			i = len(requests)
 			numbers[out.question()] = i
 			askers = append(askers, nil)
 			requests = append(requests, infer.Request{Model: m.Network, Prompt: prompt, Conversation: conversation})
 		}
+
 		askers[i] = append(askers[i], out)
 		out.ending = specialEnding(m.Network.Tokenizer(), reference)
 		config.DefaultLength = max(config.DefaultLength, len(m.Network.Tokenizer().Encode(reference, nil))+1)
 	}
+
 	m.Env().Progress("answering", 0, len(requests))
 	predictions, err := m.Generator().Answer(ctx, requests, config)
 	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
 		return job.BadInput(fmt.Errorf("%s: the prompt %s", askers[bad.Prompt][0].Example.From, bad.Reason))
 	}
+	if err != nil {
+		return err
+	}
+
 	for i, p := range predictions {
 		for _, out := range askers[i] {
 			out.Answered = true
@@ -89,7 +105,7 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 			out.Prediction.Reasoning = p.Reasoning
 		}
 	}
-	return err
+	return nil
 }
 
 // specialEnding returns the special token that a text ends with, or "".

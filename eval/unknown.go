@@ -9,20 +9,21 @@ import (
 	"carillon/predict"
 )
 
-// spell returns a label as the model spells it. If the model lacks the label, spell adds it to o.unknown: no prediction can
-// be right then, and the loss, which would be infinite, leaves the label out.
+// spell returns a label as the model spells it. If the model lacks the label, spell adds it to o.unknown: no
+// prediction can be right then, and the loss, which would be infinite, leaves the label out.
 func (o *Outcome) spell(label string, labels []string) string {
 	if class := predict.ClassOf(label, labels); class >= 0 {
 		return labels[class]
 	}
+
 	if !slices.Contains(o.unknown, label) {
 		o.unknown = append(o.unknown, label)
 	}
 	return label
 }
 
-// unknown counts the measured records with a label that the model lacks.
-func (r *Result) unknown() (u metrics.Unknown) {
+// countUnknown counts the measured records with a label that the model lacks.
+func countUnknown(r *Result) (u metrics.Unknown) {
 	labels := map[string]bool{}
 	for _, o := range r.measured() {
 		u.Records += min(1, len(o.unknown))
@@ -30,19 +31,22 @@ func (r *Result) unknown() (u metrics.Unknown) {
 			labels[label] = true
 		}
 	}
+
 	u.Labels = slices.Sorted(maps.Keys(labels))
 	return u
 }
 
 // allLabels returns the model's labels, and then the unknown ones.
-func (r *Result) allLabels() []string { return slices.Concat(r.Labels, r.unknown().Labels) }
+func (r *Result) allLabels() []string { return slices.Concat(r.Labels, countUnknown(r).Labels) }
 
-// checkAnyKnown returns an error if the model lacks the class of every record: they are for another model.
-func (r *Result) checkAnyKnown() error {
+// checkAnyKnown returns an error if the model lacks the class of every record, which suggests that the data is
+// for another model.
+func checkAnyKnown(r *Result) error {
 	measured := r.measured()
 	if slices.ContainsFunc(measured, func(o *Outcome) bool { return o.Tokens > 0 || o.unknown == nil }) {
 		return nil
 	}
+
 	return fmt.Errorf("no record has a class of the model; the first, %s, has %q; expected one of %s",
 		measured[0].Example.From, measured[0].unknown[0], metrics.QuoteSome(r.Labels))
 }

@@ -11,7 +11,8 @@ import (
 	"carillon/predict"
 )
 
-// ReadLabeledOrNot is ReadFile, but a classifier or a regression also takes a file without labels. The result for such data is Unlabeled.
+// ReadLabeledOrNot reads a file like ReadFile, but also accepts a file without labels for a classifier or a
+// regression. The evaluation of such data has Result.Unlabeled set.
 func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, changes ...string) (*Data, error) {
 	r, err := recipeOfFile(d, changes)
 	if err != nil {
@@ -19,15 +20,22 @@ func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, chan
 	}
 
 	spec := r.Spec()
-	if !m.Task.PerText() || !m.Task.HasLabels() || spec.Datasets[0].Output != "" {
+	labelsTexts := m.Task.PerText() && m.Task.HasLabels()
+	if !labelsTexts || spec.Datasets[0].Output != "" {
 		return ReadFile(ctx, m, d, changes...)
 	}
+
 	file := m.Reader().WithFileKeys(ctx, spec.Datasets[0])
 	d = d.InFileOf(file)
 	rows, err := schema.ReadRecords(ctx, m.Env().Hub(), file)
-	if err != nil || hasNamedLabels(m, rows) { // ReadFile reports the error, or skips the record
+	if err != nil {
+		// ReadFile reports the error, or skips the bad record.
 		return ReadFile(ctx, m, d, changes...)
 	}
+	if hasNamedLabels(m, rows) {
+		return ReadFile(ctx, m, d, changes...)
+	}
+
 	switch columns := columnsWithClasses(m, rows); len(columns) {
 	case 0:
 		return readUnlabeled(ctx, m, file, readerOf(m).inputFor(r))
@@ -61,35 +69,43 @@ func readUnlabeled(ctx context.Context, m *predict.Model, d job.Dataset, format 
 	return data, nil
 }
 
-// hasNamedLabels reports whether a record has a value in the training data's output column, or in one with a usual name
-// for labels. Contents do not decide, because a column of groups looks like one of labels.
+// hasNamedLabels reports whether any record has a value in the training data's output column, or in a column with
+// a common name for labels. It goes by the names, because a column of subgroups has the same kind of values as a
+// column of labels.
 func hasNamedLabels(m *predict.Model, rows []records.Record) bool {
 	var columns []string
 	if m.Input.Dataset != nil {
 		columns = schema.OutputColumns(m.Input.Dataset.Output, rows)
 	}
+
 	for name := range records.FieldNames(rows) {
 		if slices.Contains([]string{"label", "labels", "target", "score"}, strings.ToLower(name)) {
 			columns = append(columns, name)
 		}
 	}
-	return slices.ContainsFunc(columns, func(name string) bool {
-		return slices.ContainsFunc(rows, func(r records.Record) bool {
-			value, _ := records.LookUp(r.Fields, name)
-			return !records.Missing(value)
-		})
-	})
+
+	for _, name := range columns {
+		for _, r := range rows {
+			if value, _ := records.LookUp(r.Fields, name); !records.Missing(value) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
-// columnsWithClasses returns the columns in which most records name one of the model's classes. A number could be anything.
+// columnsWithClasses returns the columns in which most records name one of the model's classes. Numbers do not
+// count, because they could mean anything.
 func columnsWithClasses(m *predict.Model, rows []records.Record) (columns []string) {
 	for name := range records.FieldNames(rows) {
 		n := 0
 		for _, r := range rows {
-			if _, isNumber := r.Number(name); !isNumber && predict.ClassOf(records.Text(r.Fields[name]), m.Labels) >= 0 {
+			_, isNumber := r.Number(name)
+			if !isNumber && predict.ClassOf(records.Text(r.Fields[name]), m.Labels) >= 0 {
 				n++
 			}
 		}
+
 		if 2*n > len(rows) {
 			columns = append(columns, name)
 		}

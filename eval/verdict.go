@@ -2,34 +2,34 @@ package eval
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 
 	"carillon/metrics"
-	"carillon/predict"
 )
 
 // Judged returns the Scores with their Headline and their Comparisons. This takes much longer than Scores.
 func (r *Result) Judged() metrics.Scores {
 	s := r.Scores()
-	if h, ok := r.Headline(metrics.Named(s.Values.FirstOf(r.Metric, metrics.Usual(r.Task, r.Labels).Key, metrics.Loss))); ok {
+
+	key := s.Values.FirstOf(r.Metric, metrics.Usual(r.Task, r.Labels).Key, metrics.Loss)
+	if h, ok := r.Headline(metrics.Named(key)); ok {
 		s.Headline = &h
 		s.SetInterval(h.Metric, h.Estimate)
 	}
+
 	if _, known := s.Intervals[metrics.Accuracy]; !known && s.Confusion != nil {
 		e, _ := r.Estimate(metrics.Named(metrics.Accuracy))
 		s.SetInterval(metrics.Accuracy, e)
 	}
 
 	if s.Headline != nil {
-		s.Comparisons = r.comparisons(s)
+		s.Comparisons = comparisons(r, s)
 	}
 	return s
 }
 
-// comparisons compares the result, which has the scores s, with each alternative. The strongest comes first.
-func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
+// comparisons compares the result, which has the scores s, with each baseline. The strongest baseline comes first.
+func comparisons(r *Result, s metrics.Scores) (all []metrics.Comparison) {
 	add := func(kind metrics.Alternative, name string, ours, theirs *Result) {
 		if c, ok := compare(ours, theirs, r.Metric); ok {
 			c.Alternative = kind
@@ -39,7 +39,7 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		}
 	}
 	addBaseline := func(kind metrics.Alternative, name string, b baseline) {
-		ours, theirs := r.beside(func(o *Outcome) (baselineOutput, bool) {
+		ours, theirs := pairWith(r, func(o *Outcome) (baselineOutput, bool) {
 			p, ok := b(o)
 			return p, ok && r.hasPrediction(o)
 		})
@@ -50,7 +50,7 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 		addBaseline(metrics.Column, fmt.Sprintf("the column %q", r.Baseline), column(r.Baseline))
 	}
 
-	if t, ok := r.trivial(); ok {
+	if t, ok := trivialOf(r); ok {
 		kind := metrics.Trivial
 		if t.name == untunedName {
 			kind = metrics.Untuned
@@ -78,13 +78,14 @@ func (r *Result) comparisons(s metrics.Scores) (all []metrics.Comparison) {
 	return all
 }
 
-// compare runs a paired test on two results for the same records, by the wanted metric if both have it. ok is false if they
-// have no metric in common, as without any record.
+// compare runs a paired test on two results for the same records, by the wanted metric if both have it. ok is
+// false if they have no metric in common, for example because they have no records.
 func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool) {
 	ourScores := ours.Scores().Values
 	theirScores := theirs.Scores().Values
 
-	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, metrics.RougeL} { // A baseline may have no loss.
+	// ROUGE-L is the last resort for a language model, whose baseline may have no loss.
+	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, metrics.RougeL} {
 		_, inOurs := ourScores[key]
 		_, inTheirs := theirScores[key]
 		if !inOurs || !inTheirs {
@@ -104,49 +105,23 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 	return c, false
 }
 
-// differingGroups returns metrics.Comparison.Groups. As in McNemar's test, a record to which two classifiers give the same
-// answer is no evidence for either.
+// differingGroups returns the number of independent clusters that count as evidence in a comparison. As in
+// McNemar's test, a record to which two classifiers give the same answer does not count.
 func differingGroups(ours, theirs *Result, metric metrics.Metric) int {
 	a := ours.measured()
 	b := theirs.measured()
 
 	isOfDecisions := metric.Key == metrics.EntityF1 || slices.Contains(thresholdMetrics, metric.Key)
 	if !ours.Task.HasClasses() || !isOfDecisions {
-		_, groups := ours.sampleFor(metric)
-		return groups
+		_, clusters := sampleSize(ours, metric)
+		return clusters
 	}
 
-	groups := map[string]bool{}
+	clusters := map[string]bool{}
 	for i, o := range a {
 		if o.Prediction.Class != b[i].Prediction.Class || !slices.Equal(o.Prediction.Labels, b[i].Prediction.Labels) {
-			groups[o.cluster()] = true
+			clusters[o.cluster()] = true
 		}
 	}
-	return len(groups)
-}
-
-func copyInput(o *Outcome) (baselineOutput, bool) {
-	p := predict.Prediction{Answer: o.Example.Given()}
-	return baselineOutput{prediction: p}, o.Answered
-}
-
-// sentenceEnd matches up to the end of a sentence. A leading number, as in "4.1. The", is not a sentence.
-var sentenceEnd = regexp.MustCompile(`\pL.*?(?:[.!?]["')”’]*\s|[。！？])`)
-
-func firstSentence(o *Outcome) (baselineOutput, bool) {
-	text := o.Example.Given()
-	if at := sentenceEnd.FindStringIndex(text); at != nil {
-		text = text[:at[1]]
-	}
-	p := predict.Prediction{Answer: strings.TrimSpace(text)}
-	return baselineOutput{prediction: p}, o.Answered
-}
-
-// hasSecondSentence reports whether firstSentence differs from copyInput.
-func hasSecondSentence(o *Outcome) bool {
-	if !o.Answered {
-		return false
-	}
-	first, _ := firstSentence(o)
-	return first.prediction.Answer != strings.TrimSpace(o.Example.Given())
+	return len(clusters)
 }

@@ -18,13 +18,16 @@ import (
 	"carillon/predict"
 )
 
-// forecasts returns a result of the classes d and u. Each word of rows is a record: its class, the model's answer, and
-// that of the column rule, which is missing for "-". Each run of perGroup records is a group.
+// forecasts returns a result with the classes d and u. Each word of rows is a record: its class, the model's
+// answer, and the answer in the column "rule", or "-" for none. Every perGroup consecutive records share a split
+// key.
 func forecasts(rows string, perGroup int) *Result {
 	r := &Result{Task: tasks.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
 	for i, row := range strings.Fields(rows) {
 		x := schema.Example{
-			Type: schema.TypeClassification, Label: row[:1], Group: fmt.Sprint(i / perGroup),
+			Type:   schema.TypeClassification,
+			Label:  row[:1],
+			Group:  fmt.Sprint(i / perGroup),
 			Record: records.Record{Fields: map[string]any{}},
 		}
 		if row[2] != '-' {
@@ -56,6 +59,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 	} {
 		r := forecasts(tt.rows, tt.perGroup)
 		r.Metric = tt.metric
+
 		m := withColumn(r)
 		if got := fmt.Sprintf("%s %.2f %.2f %s", m.Metric, m.Model, m.Baseline, m.Standing); got != tt.want {
 			t.Errorf("%s: %s (%+v), want %s", tt.name, got, m, tt.want)
@@ -63,7 +67,8 @@ func TestVerdictOnAColumn(t *testing.T) {
 	}
 }
 
-// For independent records the margin is that of the paired t-test: scipy.stats.ttest_1samp([1]*10 + [-1]*7 + [0]*23, 0).
+// For independent records the margin is that of the paired t-test: scipy.stats.ttest_1samp([1]*10 + [-1]*7 +
+// [0]*23, 0).
 func TestMarginOfAMatchIsPaired(t *testing.T) {
 	n := strings.Repeat
 	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); math.Abs(m.Margin-0.209749) > 1e-5 {
@@ -75,15 +80,19 @@ func TestVerdictOnAnswers(t *testing.T) {
 	r := &Result{Task: tasks.Seq2SeqLM}
 	for i := range 12 {
 		x := schema.Example{
-			Type: schema.TypeSeq2Seq, Prompt: fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i),
+			Type:       schema.TypeSeq2Seq,
+			Prompt:     fmt.Sprintf("4.1. The rent is %d. It is due on the first day of each month", i),
 			Completion: "4.1. The rent is due",
 		}
-		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: predict.Prediction{Answer: "the rent is"}})
+		p := predict.Prediction{Answer: "the rent is"}
+		r.Outcomes = append(r.Outcomes, Outcome{Example: x, Tokens: 1, Answered: i < 8, Prediction: p})
 	}
+
 	var got []string
 	for _, m := range r.Judged().Comparisons {
 		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Alternative, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
 	}
+
 	if want := "first_sentence rougeL 0.67 0.83 8 worse, copy_input rougeL 0.67 0.55 8 better"; strings.Join(got, ", ") != want {
 		t.Errorf("%q, want %s", got, want)
 	}

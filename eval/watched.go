@@ -21,12 +21,13 @@ import (
 //go:embed general.txt
 var general string
 
-// ReadWatched reads a file of a resolved spec's watch, as ReadFile of the job's result would. It is an error if the
-// records are for another task.
+// ReadWatched reads one of the files in a job's watch key, before the job's model exists. spec must be resolved.
+// It fails if the records are for another task.
 func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
 	if file == job.WatchGeneral {
 		return generalSample(spec.TaskType, spec.Input), nil
 	}
+
 	r := reader{
 		Reader: predict.Reader{Env: env, Task: spec.TaskType, Labels: spec.Labels, Input: spec.Input},
 		name:   "the model",
@@ -36,6 +37,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 		r.hasChatTemplate = r.Input.IsChat()
 		r.Input.Dataset = nil
 	}
+
 	d, err := r.readFile(ctx, job.Dataset{Path: file}, "on_bad_row="+spec.OnBadRow)
 	if err != nil {
 		return nil, job.NotFixable(err)
@@ -43,15 +45,18 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 	if len(d.Examples) == 0 {
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
-	if r.Task.PredictsTokens() { // the training's lengths are for other texts
+
+	// The length limits of the training were chosen for other texts.
+	if r.Task.PredictsTokens() {
 		d.settings.Input.MaxLength = 0
 		d.settings.Input.MaxTargetLength = 0
 	}
+
 	task, err := r.taskOf(d)
-	if err == nil {
-		err = checkWatchable(task, d)
+	if err != nil {
+		return d, job.BadInput(err)
 	}
-	return d, job.BadInput(err)
+	return d, job.BadInput(checkWatchable(task, d))
 }
 
 func checkWatchable(task tasks.Task, d *Data) error {
@@ -62,20 +67,26 @@ func checkWatchable(task tasks.Task, d *Data) error {
 	return nil
 }
 
-// generalSample returns the general sample in the form that a job trains on, but without its system message and prefix.
+// generalSample returns the built-in sample in the form that a job trains on, but without the job's system
+// message and prefix.
 func generalSample(task tasks.Task, input job.InputFormat) *Data {
 	d := &Data{}
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
 		question, answer, _ := strings.Cut(part, "\n")
-		x := schema.Example{Type: schema.TypeText, Text: answer}
-		if task == tasks.Seq2SeqLM {
+
+		var x schema.Example
+		switch {
+		case task == tasks.Seq2SeqLM:
 			x = schema.Example{Type: schema.TypeSeq2Seq, Prompt: question, Completion: answer}
-		} else if input.IsChat() {
+		case input.IsChat():
 			x = schema.Example{
 				Type:     schema.TypeMessages,
 				Messages: []chat.Message{{Role: "user", Content: question}, {Role: "assistant", Content: answer}},
 			}
+		default:
+			x = schema.Example{Type: schema.TypeText, Text: answer}
 		}
+
 		x.From = fmt.Sprint("the general sample, paragraph ", i+1)
 		d.Examples = append(d.Examples, x)
 	}

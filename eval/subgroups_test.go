@@ -20,6 +20,7 @@ func TestByCombinationsAndRanges(t *testing.T) {
 		}
 		r.Outcomes = append(r.Outcomes, Outcome{Example: schema.Example{Record: records.Record{From: "f:1", Fields: fields}}})
 	}
+
 	for by, want := range map[string]string{
 		"age":          "5 to 20=4; 25 to 40=4; 45 to 60=4; 65 to 80=4; NA=1; ",
 		"age:80:12:99": "5 to 10=2; 15 to 75=13; 80=1; NA=1; ",
@@ -39,6 +40,7 @@ func TestByCombinationsAndRanges(t *testing.T) {
 		if err != nil {
 			got = err.Error()
 		}
+
 		if !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %s, want %s", by, got, want)
 		}

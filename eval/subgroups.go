@@ -15,10 +15,14 @@ import (
 	"carillon/job"
 )
 
-// Group is the outcomes whose records have the same values in some fields.
+// Group holds the outcomes whose records have the same values in the fields that were passed to Result.By.
 type Group struct {
-	Value   string // for each field all its spellings, as in "F/f", or a range, as in "18 to 29", or NoValue
-	Indexes []int  // of its outcomes in the whole result
+	// Value names the subgroup. For each field it has all spellings of the value ("F/f"), a range ("18 to 29"),
+	// or NoValue.
+	Value string
+	// Indexes are the positions of the outcomes in the whole result.
+	Indexes []int
+
 	*Result
 }
 
@@ -26,30 +30,34 @@ type Group struct {
 const NoValue = "(none)"
 
 const (
-	maxGroups  = 50 // the most by which results are worth reading
-	maxNumbers = 10 // a field with more different numbers is divided into ranges
+	maxGroups  = 50 // A breakdown into more subgroups is not worth reading.
+	maxNumbers = 10 // A field with more distinct numbers is divided into ranges.
 )
 
-// CheckField returns an error if a result on the data could not be divided By some fields.
+// CheckField returns the error that Result.By would return for these fields, without evaluating a model.
 func (d *Data) CheckField(fields string) error {
 	_, err := (&Result{Outcomes: newOutcomes(d)}).By(fields)
 	return err
 }
 
-// By divides the outcomes by a field, or by the combinations of several, such as "gender,age". The groups are sorted. Case and
-// the spelling of a number make no difference. A field with many numbers is divided at its quartiles; "age:30:50" names
-// the numbers at which ranges begin, and "age:each" makes no ranges.
-func (r *Result) By(fields string) (groups []Group, err error) {
+// By divides the outcomes into sorted subgroups, by one field or by several, such as "gender,age". It ignores
+// case and the spelling of numbers. A field with many numbers is divided at its quartiles. "age:30:50" gives the
+// numbers at which the ranges begin instead, and "age:each" makes no ranges.
+func (r *Result) By(fields string) (subgroups []Group, err error) {
 	all := make([]records.Record, len(r.Outcomes))
 	for i, o := range r.Outcomes {
 		all[i] = o.Example.Record
 	}
-	ranks, names := make([][]int, len(all)), make([][]string, len(all)) // by record and field
+
+	// Find the level of each record in each field. Both slices are indexed [record][field].
+	ranks := make([][]int, len(all))
+	names := make([][]string, len(all))
 	for _, field := range splitUnlessField(fields, ",", all) {
 		levels, err := levelsOf(field, all)
 		if err != nil {
 			return nil, job.BadInput(err)
 		}
+
 		for rank, l := range levels {
 			for _, i := range l.members {
 				ranks[i] = append(ranks[i], rank)
@@ -57,23 +65,37 @@ func (r *Result) By(fields string) (groups []Group, err error) {
 			}
 		}
 	}
+
 	members := map[string][]int{}
 	for i := range all {
-		key := fmt.Sprintf("%09d", ranks[i]) // it sorts as the ranks do
+		key := fmt.Sprintf("%09d", ranks[i]) // The padding makes the keys sort like the ranks.
 		members[key] = append(members[key], i)
 	}
 	if len(members) > maxGroups {
 		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", fields, len(members), maxGroups))
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(members)) {
-		groups = append(groups, Group{Value: strings.Join(names[members[key][0]], ", "), Indexes: members[key], Result: r.part(members[key])})
+		indexes := members[key]
+		subgroups = append(subgroups, Group{
+			Value:   strings.Join(names[indexes[0]], ", "),
+			Indexes: indexes,
+			Result:  subset(r, indexes),
+		})
 	}
-	return groups, nil
+	return subgroups, nil
 }
 
-// part returns the result for some of the outcomes.
-func (r *Result) part(indexes []int) *Result {
-	part := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, Baseline: r.Baseline, Metric: r.Metric, Unlabeled: r.Unlabeled}
+// subset returns the result for some of the outcomes.
+func subset(r *Result, indexes []int) *Result {
+	part := &Result{
+		Model:     r.Model,
+		Task:      r.Task,
+		Labels:    r.Labels,
+		Baseline:  r.Baseline,
+		Metric:    r.Metric,
+		Unlabeled: r.Unlabeled,
+	}
 	for _, i := range indexes {
 		part.Outcomes = append(part.Outcomes, r.Outcomes[i])
 	}
@@ -85,6 +107,7 @@ func splitUnlessField(text, separator string, all []records.Record) []string {
 	if schema.HasField(all, text) {
 		return []string{text}
 	}
+
 	parts := strings.Split(text, separator)
 	for i := range parts {
 		parts[i] = strings.TrimSpace(parts[i])
@@ -98,11 +121,12 @@ type level struct {
 	members []int // indexes of records
 }
 
-// levelsOf divides records by one field of By.
+// levelsOf divides records by one field, which is written as for Result.By: "age", "age:30:50" or "age:each".
 func levelsOf(text string, all []records.Record) ([]level, error) {
 	parts := splitUnlessField(text, ":", all)
 	field := parts[0]
 	starts := parts[1:]
+
 	byValue := map[string][]int{}
 	for i, r := range all {
 		value := cmp.Or(data.GroupOf(r, field), NoValue)
@@ -111,23 +135,29 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 	if len(byValue[NoValue]) == len(all) {
 		return nil, fmt.Errorf("no record has a field %q; the fields are %s", field, english.ListNames(records.FieldNames(all), field))
 	}
+
 	var values []level
 	for _, value := range slices.Sorted(maps.Keys(byValue)) {
 		values = append(values, level{name: spellings(all, byValue[value], field), members: byValue[value]})
 	}
+
 	c, err := numbersOf(values, all, field)
+	hasManyNumbers := err == nil && len(values)-len(c.missing) > maxNumbers
+
 	switch {
-	case slices.Equal(starts, []string{"each"}), len(starts) == 0 && (err != nil || len(values)-len(c.missing) <= maxNumbers):
+	case slices.Equal(starts, []string{"each"}), len(starts) == 0 && !hasManyNumbers:
 		return values, nil
 	case err != nil:
 		return nil, err
 	case len(starts) == 0:
 		return c.ranges(c.quartiles()), nil
 	}
+
 	var numbers []float64
 	for _, start := range starts {
 		x, err := strconv.ParseFloat(start, 64)
-		if err != nil || x-x != 0 {
+		isNumber := err == nil && isFinite(x)
+		if !isNumber {
 			return nil, fmt.Errorf("%q: expected the numbers at which ranges begin, as in %s:30:50, or %[2]s:each", text, field)
 		}
 		numbers = append(numbers, x)
@@ -135,7 +165,7 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 	return c.ranges(numbers), nil
 }
 
-// spellings returns the ways in which some records write their value.
+// spellings returns the distinct spellings of a field's value in the member records, joined by slashes.
 func spellings(all []records.Record, members []int, field string) string {
 	seen := map[string]bool{}
 	for _, i := range members {
@@ -147,8 +177,8 @@ func spellings(all []records.Record, members []int, field string) string {
 
 // numberColumn is a field of numbers.
 type numberColumn struct {
-	cells   []numberCell // ascending
-	missing []level      // such as NA
+	cells   []numberCell // the numbers, in ascending order
+	missing []level      // the values that stand for a missing number, such as NA
 }
 
 type numberCell struct {
@@ -162,6 +192,7 @@ func numbersOf(values []level, all []records.Record, field string) (c numberColu
 		r := all[l.members[0]]
 		value, _ := records.LookUp(r.Fields, field)
 		x, ok := r.Number(field)
+
 		switch {
 		case ok:
 			for _, i := range l.members {
@@ -173,14 +204,17 @@ func numbersOf(values []level, all []records.Record, field string) (c numberColu
 			return c, fmt.Errorf("%s: field %q is %q; expected a number, for ranges", r.From, field, records.Text(value))
 		}
 	}
+
 	slices.SortStableFunc(c.cells, func(a, b numberCell) int { return cmp.Compare(a.number, b.number) })
 	return c, nil
 }
 
-// quartiles returns the numbers at which the second, third and fourth quarter begin. If most records have the lowest number,
-// the second range begins after it.
+// quartiles returns the numbers at which the second, third and fourth quarter begin. If most records have the
+// lowest number, the second range begins after it.
 func (c numberColumn) quartiles() (starts []float64) {
-	second := max(0, slices.IndexFunc(c.cells, func(x numberCell) bool { return x.number > c.cells[0].number }))
+	aboveLowest := func(x numberCell) bool { return x.number > c.cells[0].number }
+	second := max(0, slices.IndexFunc(c.cells, aboveLowest))
+
 	for quarter := 1; quarter < 4; quarter++ {
 		starts = append(starts, c.cells[max(second, quarter*len(c.cells)/4)].number)
 	}
@@ -191,10 +225,12 @@ func (c numberColumn) quartiles() (starts []float64) {
 func (c numberColumn) ranges(starts []float64) (all []level) {
 	var low float64
 	for i, x := range c.cells {
-		if i == 0 || slices.ContainsFunc(starts, func(start float64) bool { return low < start && start <= x.number }) {
+		crossesStart := slices.ContainsFunc(starts, func(start float64) bool { return low < start && start <= x.number })
+		if i == 0 || crossesStart {
 			low = x.number
 			all = append(all, level{name: formatNumber(low)})
 		}
+
 		l := &all[len(all)-1]
 		l.members = append(l.members, x.record)
 		if x.number > low {
