@@ -15,15 +15,17 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 	tokenize := bleuTokenizer(references)
 
 	const longest = 4
-	var same, all [longest]int
+	var same, all [longest]int // the matching n-grams and all n-grams of the answers, by n-1
 	length := 0
 	referenceLength := 0
+
 	for i, answer := range answers {
 		a := tokenize(answer)
 		refs := make([][]string, len(references[i]))
 		for k, reference := range references[i] {
 			refs[k] = tokenize(reference)
 		}
+
 		length += len(a)
 		referenceLength += closestLength(len(a), refs)
 		for n := range longest {
@@ -31,6 +33,7 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 			all[n] += max(0, len(a)-n)
 		}
 	}
+
 	logs := 0.0
 	smooth := 1.0
 	for n := range longest {
@@ -44,12 +47,13 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 			logs += math.Log(float64(same[n]) / float64(all[n]))
 		}
 	}
+
 	brevity := min(0, 1-float64(referenceLength)/float64(length))
 	return 100 * math.Exp(brevity+logs/longest)
 }
 
-// bleuTokenizer returns tokens13a. If most references are in a script without spaces, it also separates the characters of such
-// scripts, much as sacreBLEU does if the target language is Chinese.
+// bleuTokenizer returns tokens13a. If most references are in a script without spaces, it also separates the
+// characters of such scripts, much as sacreBLEU does if the target language is Chinese.
 func bleuTokenizer(references [][]string) func(string) []string {
 	unspaced := 0
 	for _, texts := range references {
@@ -64,10 +68,13 @@ func bleuTokenizer(references [][]string) func(string) []string {
 	return func(text string) []string { return tokens13a(addSpaces(text)) }
 }
 
-// closestLength returns the length of the reference that is closest to n; the shorter of two.
+// closestLength returns the length of the reference whose length is closest to n. A tie goes to the shorter reference.
 func closestLength(n int, references [][]string) int {
 	distance := func(r []string) int { return max(len(r)-n, n-len(r)) }
-	return len(slices.MinFunc(references, func(a, b []string) int { return cmp.Or(distance(a)-distance(b), len(a)-len(b)) }))
+	closest := slices.MinFunc(references, func(a, b []string) int {
+		return cmp.Or(distance(a)-distance(b), len(a)-len(b))
+	})
+	return len(closest)
 }
 
 // clippedCount counts an answer's n-grams, each at most as often as one reference has it.
@@ -79,6 +86,7 @@ func clippedCount(answer []string, references [][]string, n int) (sum int) {
 			limits[words] = max(limits[words], count)
 		}
 	}
+
 	counts, _ := ngrams(answer, n)
 	for words, count := range counts {
 		sum += min(count, limits[words])
@@ -101,7 +109,10 @@ var (
 
 // tokens13a splits a text as NIST's script mteval-v13a does.
 func tokens13a(text string) []string {
-	text = " " + entities.Replace(strings.ReplaceAll(strings.ReplaceAll(text, "-\n", ""), "\n", " ")) + " "
+	text = strings.ReplaceAll(text, "-\n", "")
+	text = strings.ReplaceAll(text, "\n", " ")
+	text = " " + entities.Replace(text) + " "
+
 	for _, s := range splits13a {
 		text = s.at.ReplaceAllString(text, s.by)
 	}

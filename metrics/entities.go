@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Span is the words [From, To) of a text that form one entity.
+// Span is an entity that covers the words [From, To) of a text.
 type Span struct {
 	Type     string
 	From, To int
@@ -22,11 +22,11 @@ func MarkEntities(labels []string) bool {
 	return slices.ContainsFunc(labels, func(label string) bool { return label == outside || strings.HasPrefix(label, "B-") })
 }
 
-// Entities returns the entities that the tags of a text's words mark, as seqeval's default mode and the script of
-// CoNLL-2000 do for the schemes IOB1, IOB2, IOE and IOBES: I-PER after O begins an entity. Beyond them, L- and U- (BILOU)
-// count as E- and S-, and a tag without a prefix as one with I-.
+// Entities returns the entities that the tags of a text's words mark. It reads the schemes IOB1, IOB2, IOE and
+// IOBES like seqeval's default mode and the CoNLL-2000 script, so I-PER after O begins an entity. In addition, L-
+// and U- (BILOU) count as E- and S-, and a tag without a prefix counts as I-.
 func Entities(tags []string) (all []Span) {
-	open := false // the last entity may continue
+	open := false // whether the last entity may continue
 	for i, tag := range tags {
 		prefix, typ := splitTag(tag)
 		switch {
@@ -50,8 +50,8 @@ func splitTag(tag string) (prefix, typ string) {
 	return prefix, cmp.Or(typ, "_")
 }
 
-// TallySpans compares the true and the predicted spans of each text. A span is right if its type and both ends are. It
-// returns the types, sorted, and a tally for each.
+// TallySpans compares the true and the predicted spans of each text. A span is right if its type and both of its
+// ends match. TallySpans returns the sorted types, and a tally for each type.
 func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	byType := map[string]Tally{}
 	add := func(s Span, occurs, predicted bool) {
@@ -59,6 +59,7 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 		t.Add(occurs, predicted)
 		byType[s.Type] = t
 	}
+
 	for i := range truth {
 		for _, s := range truth[i] {
 			add(s, true, slices.Contains(predicted[i], s))
@@ -67,6 +68,7 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 			add(s, false, !slices.Contains(truth[i], s))
 		}
 	}
+
 	types = slices.Sorted(maps.Keys(byType))
 	for _, typ := range types {
 		tallies = append(tallies, byType[typ])
@@ -74,11 +76,12 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	return types, tallies
 }
 
-// Spans returns the entities that tags mark. If a model's labels mark none, each word is a span.
+// Spans returns the entities that tags mark. If the model's labels are not entity tags, each word is a span.
 func Spans(tags, labels []string) (all []Span) {
 	if MarkEntities(labels) {
 		return Entities(tags)
 	}
+
 	for i, tag := range tags {
 		all = append(all, Span{Type: tag, From: i, To: i + 1})
 	}

@@ -28,6 +28,7 @@ func TestASpanIsRightOnlyWithItsTypeAndBothEnds(t *testing.T) {
 	if got := fmt.Sprint(types, tallies); got != "[A B C] [{1 3 2} {0 0 1} {0 1 0}]" {
 		t.Error(got)
 	}
+
 	if micro, macro := tallies.Sum().Score().F1, append(tallies, Tally{}).MacroF1(); micro != 2.0/7 || math.Abs(macro-0.4/3) > 1e-12 {
 		t.Errorf("micro F1 %v, macro F1 %v", micro, macro)
 	}

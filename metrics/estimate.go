@@ -3,6 +3,9 @@ package metrics
 import (
 	"fmt"
 	"math"
+
+	"gonum.org/v1/gonum/stat"
+	"gonum.org/v1/gonum/stat/distuv"
 )
 
 // Estimate is a score with its 95 % confidence interval.
@@ -15,40 +18,48 @@ type Estimate struct {
 // Contains reports whether x is in the interval.
 func (e Estimate) Contains(x float64) bool { return e.Low <= x && x <= e.High }
 
-// Describe writes an estimate of the metric: "0.9120 (0.8810 to 0.9350)".
+// Describe formats an estimate of the metric: "0.9120 (0.8810 to 0.9350)".
 func (m Metric) Describe(e Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", m.Format(e.Value), m.Format(e.Low), m.Format(e.High))
 }
 
-// JackknifeMargin returns half the width of a statistic's 95 % confidence interval. without are its values when each
-// block of the data is left out in turn (Kott, The delete-a-group jackknife, Journal of Official Statistics 17, 2001).
+// JackknifeMargin returns half the width of a statistic's 95 % confidence interval. Its argument has the
+// statistic's value with each block of the data left out in turn (Kott, The delete-a-group jackknife, Journal of
+// Official Statistics 17, 2001).
 func JackknifeMargin(without []float64) float64 {
 	return Margin(without) * float64(max(0, len(without)-1))
 }
 
-// Around returns the estimate of a value that was measured on n examples with a margin. A proportion gets Wilson's interval
-// for the number of examples that would give this margin, at most n (Korn and Graubard, Survey Methodology 24, 1998): it
-// stays between 0 and 1, and is not empty if all examples are right.
+// Around returns the estimate for a value with a margin, measured on n examples. A proportion gets Wilson's
+// interval for the effective sample size that gives this margin, at most n (Korn and Graubard, Survey Methodology
+// 24, 1998). That interval stays between 0 and 1, and is not empty if all examples are right.
 func (m Metric) Around(value, margin float64, n int) Estimate {
 	if !m.isFraction {
 		return m.clip(Estimate{Value: value, Low: value - margin, High: value + margin})
 	}
+
 	if margin > 0 && value > 0 && value < 1 {
-		n = max(1, int(min(float64(n), math.Round(z95*z95*value*(1-value)/(margin*margin)))))
+		effective := math.Round(z95 * z95 * value * (1 - value) / (margin * margin))
+		n = max(1, int(min(float64(n), effective)))
 	}
+
 	low, high := Interval(value, n)
 	return Estimate{Value: value, Low: min(low, value), High: max(high, value)}
 }
 
-// OverFolds returns the score of all folds' records together, with an interval that is at least as wide as Student's t
-// over the folds. The mean of the folds would hide a class that only some of them have (Forman and Scholz, Apples-to-apples
-// in cross-validation studies, 2010).
+// OverFolds returns the score of all folds' records together, with an interval that is at least as wide as
+// Student's t over the folds. The mean of the folds would hide a class that only some of them have (Forman and
+// Scholz, Apples-to-apples in cross-validation studies, 2010).
 func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 	margin := Margin(folds)
-	return m.clip(Estimate{Value: pooled.Value, Low: min(pooled.Low, pooled.Value-margin), High: max(pooled.High, pooled.Value+margin)})
+	return m.clip(Estimate{
+		Value: pooled.Value,
+		Low:   min(pooled.Low, pooled.Value-margin),
+		High:  max(pooled.High, pooled.Value+margin),
+	})
 }
 
-// clip ends an interval where the metric's values end.
+// clip limits an interval to the range of the metric.
 func (m Metric) clip(e Estimate) Estimate {
 	if m.isFraction || m.Lower || m.OfAnswers {
 		e.Low = max(0, e.Low)
@@ -57,4 +68,33 @@ func (m Metric) clip(e Estimate) Estimate {
 		e.High = min(1, e.High)
 	}
 	return e
+}
+
+// Margin returns half the width of the 95 % confidence interval of the mean of x (Student's t). It is 0 for
+// fewer than two numbers.
+func Margin(x []float64) float64 {
+	n := float64(len(x))
+	if n < 2 {
+		return 0
+	}
+	return distuv.StudentsT{Sigma: 1, Nu: n - 1}.Quantile(0.975) * stat.StdErr(stat.StdDev(x, nil), n)
+}
+
+// z95 is the number of standard deviations around the mean that hold 95 % of a normal distribution.
+const z95 = 1.959964
+
+// Interval returns the 95 % confidence interval of a proportion, such as an accuracy, that was measured on n
+// examples (Wilson, 1927, https://doi.org/10.1080/01621459.1927.10502953).
+func Interval(fraction float64, n int) (low, high float64) {
+	const z = z95
+	if n == 0 {
+		return 0, 1
+	}
+
+	count := float64(n)
+	middle := fraction + z*z/(2*count)
+	width := z * math.Sqrt(fraction*(1-fraction)/count+z*z/(4*count*count))
+	low = max(0, (middle-width)/(1+z*z/count))
+	high = min(1, (middle+width)/(1+z*z/count))
+	return low, high
 }

@@ -9,26 +9,27 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// Headline is the first thing that every command and page says about a model: the score that decides, its 95 % confidence
-// interval, and the score of a model that has learned nothing.
+// Headline is the summary of a model that every command and page shows first: the main score, its 95 % confidence
+// interval, and the score of a trivial baseline.
 type Headline struct {
 	Metric string `json:"metric"`
 	Estimate
-	Examples int       `json:"examples"`         // that were measured; for a metric of answers, the answers
-	Right    *int      `json:"right,omitempty"`  // of the examples, if the metric is their accuracy
-	Groups   int       `json:"groups,omitempty"` // the interval counts these, if the examples are not independent
-	Seeds    []float64 `json:"seeds,omitempty"`  // the scores whose mean this is
+	Examples int       `json:"examples"`         // the number of measured examples, or of answers for a metric of answers
+	Right    *int      `json:"right,omitempty"`  // the number of right predictions, if the metric is a classifier's accuracy
+	Groups   int       `json:"groups,omitempty"` // the number of independent clusters, if there are fewer than Examples
+	Seeds    []float64 `json:"seeds,omitempty"`  // the score for each seed, if Value is their mean
 
-	Baseline      string   `json:"baseline,omitempty"` // a constant answer or the untuned base model, in words; "": there is none
+	Baseline      string   `json:"baseline,omitempty"` // the description of a constant answer or of the untuned model, or ""
 	BaselineValue float64  `json:"baseline_value"`
-	Standing      Standing `json:"standing,omitempty"` // beside the baseline: Better, Unclear, NoBetter or FarWorse
+	Standing      Standing `json:"standing,omitempty"` // Better, Unclear, NoBetter or FarWorse than the baseline
 }
 
-// Main returns the Headline. Scores that have none get one with only the value of the task's usual metric.
+// Main returns the Headline. If s has none, Main builds a headline with only the value of the task's usual metric.
 func (s Scores) Main() Headline {
 	if s.Headline != nil {
 		return *s.Headline
 	}
+
 	key := s.Values.FirstOf(Usual(s.Task, s.Labels).Key, Loss)
 	x := s.Values[key]
 	return Headline{Metric: key, Estimate: Estimate{Value: x, Low: x, High: x}, Examples: s.Examples}
@@ -51,6 +52,7 @@ func (h Headline) String() string {
 	if h.Metric == "" {
 		return "no record was measured"
 	}
+
 	m := Named(h.Metric)
 	facts := []string{h.sample()}
 	if h.Seeds != nil {
@@ -59,6 +61,7 @@ func (h Headline) String() string {
 	if h.Low < h.High {
 		facts = append(facts, fmt.Sprintf("95 %% interval %s to %s", m.Format(h.Low), m.Format(h.High)))
 	}
+
 	line := fmt.Sprintf("%s %s (%s)", m.Name, m.Format(h.Value), strings.Join(facts, "; "))
 	if h.Baseline != "" {
 		line += fmt.Sprintf("; %s gives %s", h.Baseline, m.Format(h.BaselineValue))
@@ -90,10 +93,11 @@ var marks = map[Standing]string{Unclear: "may have learned nothing", NoBetter: "
 
 // Mark returns a few words for a trained model that is not clearly better than its baseline, and else "".
 func (h Headline) Mark() string {
-	if mark := marks[h.Standing]; mark == "" || h.Seeds == nil {
-		return mark
+	mark := marks[h.Standing]
+	if mark != "" && h.Seeds != nil {
+		mark += " with at least one seed"
 	}
-	return marks[h.Standing] + " with at least one seed"
+	return mark
 }
 
 // Doubt returns the Mark as a sentence with its reason, or "".
@@ -102,25 +106,30 @@ func (h Headline) Doubt() string {
 	if h.Groups > 0 {
 		evidence = english.Plural(h.Groups, "group", "") + " of examples"
 	}
-	reason, ok := map[Standing]string{
-		Unclear:  fmt.Sprintf("with %s, its lead over %s may be due to chance", evidence, h.Baseline),
-		NoBetter: h.Baseline + " is about as good, or better",
-		FarWorse: "its loss is far above that of " + h.Baseline,
-	}[h.Standing]
-	if !ok {
+
+	var reason string
+	switch h.Standing {
+	case Unclear:
+		reason = fmt.Sprintf("with %s, its lead over %s may be due to chance", evidence, h.Baseline)
+	case NoBetter:
+		reason = h.Baseline + " is about as good, or better"
+	case FarWorse:
+		reason = "its loss is far above that of " + h.Baseline
+	default:
 		return ""
 	}
 	return "the model " + h.Mark() + ": " + reason
 }
 
-// Lead returns by how much h is better than another headline of the same metric, and whether that is significant at p = 0.05.
-// It combines the facing halves of the two intervals (Newcombe, 1998, method 10), as for independent samples. On the same records
-// a paired test can find a smaller difference.
+// Lead returns by how much h is better than another headline of the same metric, and whether that is significant
+// at p = 0.05. It combines the facing halves of the two intervals (Newcombe, 1998, method 10), as for independent
+// samples. On the same records a paired test can find a smaller difference.
 func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 	gain = Named(h.Metric).Gain(h.Value, other.Value)
 	if h.Value < other.Value {
 		h, other = other, h
 	}
+
 	hasIntervals := h.Low < h.High && other.Low < other.High
 	return gain, hasIntervals && h.Value-other.Value > math.Hypot(h.Value-h.Low, other.High-other.Value)
 }
@@ -133,14 +142,17 @@ func MeanOverSeeds(runs []Headline) Headline {
 	if len(runs) == 1 {
 		return mean
 	}
+
 	worstLast := []Standing{Better, Unclear, NoBetter, FarWorse}
 	mean.Estimate = Estimate{}
 	mean.Right = nil
+
 	for _, h := range runs {
 		mean.Value += h.Value / n
 		mean.Low += h.Low / n
 		mean.High += h.High / n
 		mean.Seeds = append(mean.Seeds, h.Value)
+
 		if slices.Index(worstLast, h.Standing) > slices.Index(worstLast, mean.Standing) {
 			mean.Standing = h.Standing
 		}

@@ -4,13 +4,21 @@ import "testing"
 
 func TestHeadline(t *testing.T) {
 	h := Headline{
-		Metric: Accuracy, Estimate: Estimate{0.5, 0.15, 0.85}, Examples: 160, Right: new(80), Groups: 4,
-		Baseline: `always answering "no"`, BaselineValue: 0.25, Standing: Unclear,
+		Metric:        Accuracy,
+		Estimate:      Estimate{0.5, 0.15, 0.85},
+		Examples:      160,
+		Right:         new(80),
+		Groups:        4,
+		Baseline:      `always answering "no"`,
+		BaselineValue: 0.25,
+		Standing:      Unclear,
 	}
+
 	collapsed := h
 	collapsed.Estimate = Estimate{0.25, 0.05, 0.65}
 	collapsed.Standing = NoBetter
 	unjudged := Scores{Task: "future", Examples: 3, Values: Values{Loss: 1}}.Main()
+
 	for _, tt := range [][2]string{
 		{
 			h.String(),

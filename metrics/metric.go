@@ -7,18 +7,20 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"carillon/job/tasks"
 )
 
 // Metric describes a score.
 type Metric struct {
-	Key       string // in Values and in recipes
-	Name      string // for display
-	Lower     bool   // lower is better
-	OfAnswers bool   // a language model must generate answers for it
+	Key       string // the key in Values and in recipes
+	Name      string // the name for display
+	Lower     bool   // whether lower is better
+	OfAnswers bool   // whether a language model must generate answers to be scored
 
-	isFraction bool   // it is between 0 and 1
-	unbounded  bool   // it may have any value
-	format     string // "": four decimals
+	isFraction bool   // whether the value is between 0 and 1
+	unbounded  bool   // whether the value has no bounds
+	format     string // the format for fmt; the default has four decimals
 }
 
 var all = []Metric{
@@ -48,8 +50,13 @@ var all = []Metric{
 	{Key: BitsPerByte, Name: "bits per byte", Lower: true},
 	{Key: RewardAccuracy, Name: "reward accuracy", isFraction: true},
 	{Key: LikelierChosen, Name: "chosen is likelier", isFraction: true},
-	unbounded(RewardMargin), unbounded("rewards/chosen"), unbounded("rewards/rejected"), unbounded(ChosenLogP), unbounded("logps/rejected"),
-	unbounded(MeanReward), unbounded(MeanLength),
+	unbounded(RewardMargin),
+	unbounded("rewards/chosen"),
+	unbounded("rewards/rejected"),
+	unbounded(ChosenLogP),
+	unbounded("logps/rejected"),
+	unbounded(MeanReward),
+	unbounded(MeanLength),
 	{Key: ExactMatch, Name: "exact match", OfAnswers: true, isFraction: true},
 	{Key: TokenF1, Name: "F1 of words", OfAnswers: true, isFraction: true},
 	{Key: Rouge1, Name: "ROUGE-1", OfAnswers: true, isFraction: true},
@@ -60,7 +67,7 @@ var all = []Metric{
 
 func unbounded(key string) Metric { return Metric{Key: key, Name: key, unbounded: true} }
 
-// Named returns the metric with a key. An unknown one is shown by its key, and higher is better.
+// Named returns the metric with a key. An unknown metric has its key as its name, and higher values count as better.
 func Named(key string) Metric {
 	if i := slices.IndexFunc(all, func(m Metric) bool { return m.Key == key }); i >= 0 {
 		return all[i]
@@ -68,10 +75,10 @@ func Named(key string) Metric {
 	return Metric{Key: key, Name: key}
 }
 
-// Format writes a value of the metric.
+// Format formats a value of the metric.
 func (m Metric) Format(x float64) string { return fmt.Sprintf(cmp.Or(m.format, "%.4f"), x) }
 
-// FormatAll lists values of the metric.
+// FormatAll formats values of the metric as a comma-separated list.
 func (m Metric) FormatAll(values []float64) string {
 	var all []string
 	for _, x := range values {
@@ -88,12 +95,17 @@ func (m Metric) Gain(a, b float64) float64 {
 	return a - b
 }
 
-// Compare orders results by the metric, the worst first. One that lacks it is the worst, and the loss decides between
-// equal ones.
+// Compare orders results by the metric, the worst first. A result that lacks the metric is the worst. The loss
+// breaks ties.
 func (m Metric) Compare(a, b Values) int {
-	return cmp.Or(cmp.Compare(m.merit(a), m.merit(b)), cmp.Compare(Named(Loss).merit(a), Named(Loss).merit(b)))
+	loss := Named(Loss)
+	return cmp.Or(
+		cmp.Compare(m.merit(a), m.merit(b)),
+		cmp.Compare(loss.merit(a), loss.merit(b)),
+	)
 }
 
+// merit returns the metric's value with a sign that makes higher better, or -Inf if the value is missing.
 func (m Metric) merit(v Values) float64 {
 	if x, ok := v[m.Key]; ok {
 		return m.Gain(x, 0)
@@ -101,9 +113,29 @@ func (m Metric) merit(v Values) float64 {
 	return math.Inf(-1)
 }
 
-// Only returns what Metric.Compare needs.
+// Only returns a copy of v with only the metric and the loss, which are all that Metric.Compare needs.
 func (v Values) Only(m Metric) Values {
 	only := maps.Clone(v)
 	maps.DeleteFunc(only, func(key string, _ float64) bool { return key != m.Key && key != Loss })
 	return only
+}
+
+// KeysFor returns the keys of the metrics that a model with a task and these labels can have, the usual one first.
+func KeysFor(task tasks.Task, labels []string) []string {
+	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
+	return slices.DeleteFunc(task.Metrics(), func(key string) bool {
+		isOfEntities := key == EntityF1 || key == Precision || key == Recall
+		needsTwoClasses := key == ROCAUC || (key == AvgPrecision && !task.HasLabelLists())
+		return (needsTwoClasses && len(labels) != 2) || (isOfEntities && hasNoEntities)
+	})
+}
+
+// Usual returns the metric by which models with a task and these labels are usually compared. It is the loss if
+// the task is not known.
+func Usual(task tasks.Task, labels []string) Metric {
+	keys := KeysFor(task, labels)
+	if len(keys) == 0 {
+		return Named(Loss)
+	}
+	return Named(keys[0])
 }

@@ -18,6 +18,7 @@ func read(t *testing.T, name string, into any) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := json.Unmarshal(text, into); err != nil {
 		t.Fatal(err)
 	}
@@ -52,16 +53,22 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 		}
 	}
 	read(t, "classification.json", &file)
+
 	for i, c := range file.Cases {
 		got := NewConfusion(len(c.Labels), c.Truth, c.Predicted)
 		near(t, "accuracy", got.Accuracy(), c.Accuracy)
 		near(t, "Matthews' coefficient", orZero(got.Matthews()), c.Matthews)
+
 		used := slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.Truth, c.Predicted))))
-		near(t, "macro F1", got.MacroF1(), c.Macro.F1*float64(len(c.Labels))/float64(len(used))) // the file counts an unused label as 0
+		// The file counts the F1 of an unused label as 0.
+		near(t, "macro F1", got.MacroF1(), c.Macro.F1*float64(len(c.Labels))/float64(len(used)))
+
 		for k, want := range c.Classes {
-			if score := got.Class(k); score.Support != want.Support ||
-				math.Abs(orZero(score.Precision)-want.Precision)+math.Abs(orZero(score.Recall)-want.Recall)+
-					math.Abs(orZero(score.F1)-want.F1) > 1e-12 {
+			score := got.Class(k)
+			distance := math.Abs(orZero(score.Precision)-want.Precision) +
+				math.Abs(orZero(score.Recall)-want.Recall) +
+				math.Abs(orZero(score.F1)-want.F1)
+			if score.Support != want.Support || distance > 1e-12 {
 				t.Errorf("case %d, class %d: %+v, want %+v", i, k, score, want)
 			}
 			for answer, n := range got[k] {
@@ -71,6 +78,7 @@ func TestClassesAreThoseOfScikitLearn(t *testing.T) {
 			}
 		}
 	}
+
 	if len(file.Cases) < 10 {
 		t.Errorf("%d cases", len(file.Cases))
 	}
@@ -85,6 +93,7 @@ func TestNumbersAreThoseOfScikitLearn(t *testing.T) {
 		}
 	}
 	read(t, "correlation.json", &file)
+
 	for _, c := range file.Cases {
 		got := OfNumbers(c.X, c.Y)
 		near(t, "mean squared error", got[MSE], c.MSE)
@@ -110,25 +119,30 @@ func TestTextsAreThoseOfRougeScoreAndSacreBLEU(t *testing.T) {
 		}
 	}
 	read(t, "text.json", &file)
+
 	var answers []string
 	var references [][]string
 	for _, p := range file.Pairs {
 		answers = append(answers, p.Candidate)
 		references = append(references, []string{p.Reference})
+
 		got := OfTexts([]string{p.Candidate}, [][]string{{p.Reference}})
 		for what, x := range map[string][2]float64{
 			"ROUGE-1": {got[Rouge1], p.Rouge.Rouge1.F1}, "ROUGE-2": {got[Rouge2], p.Rouge.Rouge2.F1},
 			"ROUGE-L":     {got[RougeL], p.Rouge.RougeL.F1},
 			"exact match": {got[ExactMatch], p.Exact}, "token F1": {got[TokenF1], p.F1},
 		} {
-			if !strings.ContainsFunc(p.Reference, isUnspaced) { // those programs cannot read it: see the next test
+			// The reference implementations cannot read scripts without spaces.
+			if !strings.ContainsFunc(p.Reference, isUnspaced) {
 				near(t, what+" of "+p.Candidate, x[0], x[1])
 			}
 		}
+
 		if tokens := strings.Join(tokens13a(p.Candidate), " "); tokens != p.Tokens.Candidate {
 			t.Errorf("tokens %q, want %q", tokens, p.Tokens.Candidate)
 		}
 	}
+
 	near(t, "BLEU", OfTexts(answers, references)[BLEU], file.Corpus.BLEU.Score)
 }
 
@@ -208,6 +222,7 @@ func TestValuesLeaveOutUndefinedMetrics(t *testing.T) {
 	} {
 		got := OfNumbers(tt.truth, tt.predicted)
 		got.Set(Perplexity, math.Inf(1))
+
 		if !slices.Equal(slices.Sorted(maps.Keys(got)), tt.want) {
 			t.Errorf("%v for %v: %v; want only %q", tt.predicted, tt.truth, got, tt.want)
 		}

@@ -1,26 +1,31 @@
 package metrics
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sort"
 )
 
-// AveragePrecision returns the area under the precision-recall curve of scores for a class, as scikit-learn's
-// average_precision_score: the mean, over the examples of the class, of the precision among all examples with at least their
-// score. Random scores give about the class's frequency. It is NaN if no example is of the class.
-func AveragePrecision(scores []float64, of []bool) float64 {
+// AveragePrecision returns the area under the precision-recall curve, like scikit-learn's
+// average_precision_score. It takes the score of each positive example as the threshold, and averages the
+// precisions. Random scores give about the fraction of positives. The result is NaN without a positive example.
+func AveragePrecision(scores []float64, isPositive []bool) float64 {
 	var positives []float64
-	for i, yes := range of {
+	for i, yes := range isPositive {
 		if yes {
 			positives = append(positives, scores[i])
 		}
 	}
 	slices.Sort(positives)
-	reaching := make([]int, len(positives)+1) // [k]: the examples whose score reaches that of exactly k positives
+
+	// reaching[k] counts the examples that score at least as high as exactly k positives.
+	reaching := make([]int, len(positives)+1)
 	for _, x := range scores {
-		reaching[sort.Search(len(positives), func(k int) bool { return positives[k] > x })]++
+		reached := sort.Search(len(positives), func(k int) bool { return positives[k] > x })
+		reaching[reached]++
 	}
+
 	sum := 0.0
 	predicted := 0
 	for k, x := range slices.Backward(positives) {
@@ -33,7 +38,7 @@ func AveragePrecision(scores []float64, of []bool) float64 {
 
 // Calibration compares probabilities with how often their events occur, in 15 bins of equal width.
 type Calibration struct {
-	excess [15]float64 // of each bin: the sum of its probabilities, less the number of events that occurred
+	excess [15]float64 // each bin's sum of probabilities, minus its number of events that occurred
 	count  int
 }
 
@@ -54,4 +59,44 @@ func (c *Calibration) ExpectedError() (sum float64) {
 		sum += math.Abs(x)
 	}
 	return sum / float64(c.count)
+}
+
+// AUC returns the area under the ROC curve: the probability that a positive example has a higher score than a
+// negative example. It is NaN unless there are examples of both kinds.
+func AUC(scores []float64, isPositive []bool) float64 {
+	ranks := ranksOf(scores)
+	sum := 0.0
+	n := 0
+	for i, yes := range isPositive {
+		if yes {
+			sum += ranks[i]
+			n++
+		}
+	}
+
+	return (sum - float64(n*(n+1))/2) / float64(n*(len(isPositive)-n))
+}
+
+// ranksOf returns the rank of each number, from 1. Equal numbers have their mean rank.
+func ranksOf(x []float64) []float64 {
+	order := make([]int, len(x))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(x[a], x[b]) })
+
+	ranks := make([]float64, len(x))
+	for from := 0; from < len(order); {
+		// A run of ties starts with one element, because NaN is not equal to itself.
+		to := from + 1
+		for to < len(order) && x[order[to]] == x[order[from]] {
+			to++
+		}
+
+		for _, i := range order[from:to] {
+			ranks[i] = float64(from+1+to) / 2
+		}
+		from = to
+	}
+	return ranks
 }

@@ -19,6 +19,7 @@ func TestAveragePrecision(t *testing.T) {
 	} {
 		near(t, "the average precision", AveragePrecision(tt.scores, tt.of), tt.want)
 	}
+
 	if got := AveragePrecision([]float64{1, 2}, []bool{false, false}); !math.IsNaN(got) {
 		t.Errorf("without an example of the class it is %v", got)
 	}
@@ -32,5 +33,6 @@ func TestCalibrationError(t *testing.T) {
 	}
 	c.Add(0, true)
 	c.Add(1, true)
+
 	near(t, "the calibration error", c.ExpectedError(), (4*0.4+1)/10)
 }

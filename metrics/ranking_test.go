@@ -18,6 +18,7 @@ func TestOfRanking(t *testing.T) {
 	if got := OfRanking([]float64{11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1}, gains); !sameRanking(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+
 	if got := OfRanking([]float64{1, 2}, []float64{0, 0.4}); got != nil {
 		t.Errorf("without a relevant document: %v", got)
 	}
@@ -32,6 +33,7 @@ func TestTiedDocumentsGetTheMeanOfTheirOrders(t *testing.T) {
 				want[key] += x / 24
 			}
 		}
+
 		if got := OfRanking(append(make([]float64, 4), ahead...), gains); !sameRanking(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

@@ -3,10 +3,12 @@ package metrics
 // Term is what one record adds to a Ratio.
 type Term struct {
 	Sum, Weight float64
-	Cluster     string // records that are not independent of each other have the same; "": this one is independent
+
+	// Cluster is equal for records that depend on each other. A record without a cluster is independent.
+	Cluster string
 }
 
-// Ratio is a ratio of two sums over a sample of records: loss by tokens, or false positives by negatives.
+// Ratio is a ratio of two sums over a sample of records, such as the loss per token or the false positive rate.
 type Ratio []Term
 
 // Totals returns the numerator and the denominator.
@@ -24,11 +26,12 @@ func (r Ratio) Value() float64 {
 	return sum / weight
 }
 
-// Influence returns how far each cluster moves the ratio up or down: the linearized terms of the ratio estimator (Cochran,
-// Sampling Techniques, 1977, section 2.11 and chapter 9).
+// Influence returns how far each cluster moves the ratio up or down: the linearized terms of the ratio estimator
+// (Cochran, Sampling Techniques, 1977, section 2.11 and chapter 9).
 func (r Ratio) Influence() []float64 { return r.InfluenceOnDifference(nil) }
 
-// InfluenceOnDifference is Influence for r minus other. A cluster may have records in both.
+// InfluenceOnDifference returns how far each cluster moves the difference of r and other. A cluster may have
+// records in both.
 func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
 	index := map[string]int{}
 	add := func(terms Ratio, sign float64) {
@@ -41,6 +44,7 @@ func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
 			all[index[t.Cluster]] += sign * (t.Sum - sum/weight*t.Weight) / weight
 		}
 	}
+
 	add(r, 1)
 	add(other, -1)
 	return all

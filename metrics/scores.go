@@ -2,10 +2,12 @@ package metrics
 
 import (
 	"math"
-
-	"carillon/job/tasks"
+	"strconv"
+	"strings"
 
 	"gonum.org/v1/gonum/floats"
+
+	"carillon/job/tasks"
 )
 
 // The names of metrics.
@@ -19,12 +21,12 @@ const (
 	Matthews = "matthews"
 	ROCAUC   = "auc" // two classes only
 
-	AvgPrecision     = "average_precision" // of the second of two classes, or the mean over several labels
+	AvgPrecision     = "average_precision" // for the second of two classes, or the mean over the labels of multi_label
 	CalibrationError = "calibration_error"
 
-	MicroF1   = "micro_f1"  // several labels for a text
+	MicroF1   = "micro_f1"  // for multi_label
 	EntityF1  = "entity_f1" // the micro F1 of whole entities
-	Precision = "precision" // beside one of the two
+	Precision = "precision" // micro-averaged over labels or entities, like Recall
 	Recall    = "recall"
 
 	MSE      = "mean_squared_error"
@@ -35,7 +37,7 @@ const (
 
 	NDCG10     = "ndcg_at_10"
 	MRR10      = "mrr_at_10"
-	Accuracy1  = "accuracy_at_1" // the first document is relevant
+	Accuracy1  = "accuracy_at_1" // how often the first document is relevant
 	Accuracy10 = "accuracy_at_10"
 	Recall1    = "recall_at_1"
 	Recall10   = "recall_at_10" // the fraction of the relevant documents that are among the first ten
@@ -56,7 +58,7 @@ const (
 	BLEU       = "bleu"
 )
 
-// Values are metrics by name. One that is not defined is missing.
+// Values holds metrics by their keys. An undefined metric is missing.
 type Values map[string]float64
 
 // Set adds a metric, unless it is NaN or infinite.
@@ -77,26 +79,28 @@ type Scores struct {
 
 	Values    Values                `json:"metrics"`
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
-	Headline  *Headline             `json:"headline,omitempty"`  // see Main
+	Headline  *Headline             `json:"headline,omitempty"`  // may be nil; see Main
 
 	Baseline    *Baseline    `json:"baseline,omitempty"`
-	Comparisons []Comparison `json:"comparisons,omitempty"` // with each alternative, the strongest first
+	Comparisons []Comparison `json:"comparisons,omitempty"` // one for each baseline, the strongest first
 
-	// An embedding model and a reranker have these.
-	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the cosines of TF-IDF vectors
-	Documents float64 `json:"documents,omitempty"` // the mean number that a query ranks
+	// These fields are set for an embedding model or a reranker.
+	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the TF-IDF baseline
+	Documents float64 `json:"documents,omitempty"` // the mean number of documents that a query ranks
 
-	// A classifier has these. Confusion, and the Tallies of a multi-label model, continue with Unknown.Labels.
+	// These fields are set for a classifier. In Confusion, and in the Tallies of a multi-label model,
+	// Unknown.Labels follow Labels.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
-	Threshold float64   `json:"threshold,omitempty"` // by which it has decided, if it has two classes or is multi-label
-	// CrossFitted means that Threshold was chosen on these records, so each was decided by a threshold that others have chosen.
+	Threshold float64   `json:"threshold,omitempty"` // the decision threshold of a binary or multi-label model
+	// CrossFitted means that Threshold was chosen on these records, so each record was decided by a threshold
+	// that was chosen without it.
 	CrossFitted bool `json:"cross_fitted,omitempty"`
-	// With several labels for a text, or labels for words, it has no Confusion but a tally for each of Labels. For
-	// named entities these are their types.
+	// Tallies has a tally for each of Labels, and replaces Confusion for multi_label and token_cls. For named
+	// entities, Labels are the entity types.
 	Tallies Tallies `json:"tallies,omitempty"`
 
-	// A language model has these.
+	// These fields are set for a language model.
 	Tokens     int    `json:"tokens,omitempty"`      // tokens with a loss; for token_cls, words
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
 	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the length limit
@@ -108,7 +112,7 @@ type Scores struct {
 // Baseline says how good the predictions in a column of the data are.
 type Baseline struct {
 	Column   string `json:"column"`
-	Examples int    `json:"examples"` // the measured records that have a value in it
+	Examples int    `json:"examples"` // the number of measured records with a value in the column
 	Values   Values `json:"metrics"`
 }
 
@@ -119,7 +123,7 @@ func (s Scores) SetInterval(key string, e Estimate) {
 	}
 }
 
-// Class returns the score of the i-th of Labels, and its row of the Confusion, if there is one.
+// Class returns the score of Labels[i], and its row of the confusion matrix if there is one.
 func (s Scores) Class(i int) (Score, []int) {
 	if s.Confusion == nil {
 		return s.Tallies[i].Score(), nil
@@ -134,4 +138,26 @@ func ExampleLoss(outputs []float64, target float64) float64 {
 		return (outputs[0] - target) * (outputs[0] - target)
 	}
 	return floats.LogSumExp(outputs) - outputs[int(target)]
+}
+
+// Unknown counts the records with a class or label that the model lacks. They count as wrong answers, but the
+// loss leaves these labels out.
+type Unknown struct {
+	Records int      `json:"records"`
+	Labels  []string `json:"labels"` // sorted
+}
+
+// QuoteSome lists the first labels, in quotes.
+func QuoteSome(labels []string) string {
+	const shown = 5
+
+	var all []string
+	for _, label := range labels[:min(shown, len(labels))] {
+		all = append(all, strconv.Quote(label))
+	}
+
+	if len(labels) > shown {
+		all = append(all, "…")
+	}
+	return strings.Join(all, ", ")
 }

@@ -7,12 +7,12 @@ import (
 
 // Tally counts how often a label, or a type of entity, is predicted and how often it occurs.
 type Tally struct {
-	Right     int `json:"right"` // predicted where it occurs
-	Predicted int `json:"predicted"`
-	Support   int `json:"support"` // occurrences
+	Right     int `json:"right"`     // true positives
+	Predicted int `json:"predicted"` // true and false positives
+	Support   int `json:"support"`   // true positives and false negatives
 }
 
-// Add counts one place.
+// Add counts one text or span, in which the label may occur and may be predicted.
 func (t *Tally) Add(occurs, predicted bool) {
 	if occurs {
 		t.Support++
@@ -38,10 +38,12 @@ func (t Tally) Score() Score {
 // Tallies has a tally for each label.
 type Tallies []Tally
 
-// Sum adds up the tallies. Its scores are the micro averages.
+// Sum adds up the tallies. The scores of the sum are the micro averages.
 func (all Tallies) Sum() (sum Tally) {
 	for _, t := range all {
-		sum = Tally{Right: sum.Right + t.Right, Predicted: sum.Predicted + t.Predicted, Support: sum.Support + t.Support}
+		sum.Right += t.Right
+		sum.Predicted += t.Predicted
+		sum.Support += t.Support
 	}
 	return sum
 }
@@ -51,13 +53,14 @@ func (all Tallies) MacroF1() float64 {
 	return meanF1(len(all), func(i int) Score { return all[i].Score() })
 }
 
-// BestConstant returns the answer for all of n texts that has the best micro F1: the numbers of some of the commonest labels.
+// BestConstant returns the indexes of the labels that give the best micro F1 if they are predicted for all n texts.
 func (all Tallies) BestConstant(n int) (best []int) {
 	order := make([]int, len(all))
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return all[b].Support - all[a].Support })
+
 	answer := Tally{Support: all.Sum().Support}
 	bestF1 := 0.0
 	for k, i := range order {

@@ -12,11 +12,12 @@ import (
 // https://arxiv.org/abs/1606.05250). ROUGE is the F1 of common words, of pairs of words, and of the longest common
 // subsequence (Lin, 2004, https://aclanthology.org/W04-1013).
 //
-// Unlike the original programs, these scores read all scripts, and keep the sign of a number. ExactMatch and TokenF1 also keep
-// the punctuation inside a number, so that 1/2 is not 12.
+// Unlike the original programs, these scores read all scripts, and keep the sign of a number. ExactMatch and
+// TokenF1 also keep the punctuation inside a number, so that 1/2 is not 12.
 func OfTexts(answers []string, references [][]string) Values {
 	sums := Values{}
 	v := Values{BLEU: corpusBLEU(answers, references)}
+
 	for i, answer := range answers {
 		best := Values{}
 		for _, reference := range references[i] {
@@ -24,31 +25,35 @@ func OfTexts(answers []string, references [][]string) Values {
 				best[name] = max(best[name], x)
 			}
 		}
+
 		for name, x := range best {
 			sums[name] += x
 		}
 	}
+
 	for name, sum := range sums {
 		v[name] = sum / float64(len(answers))
 	}
 	return v
 }
 
-// OfPair is OfTexts for one answer and one reference, without BLEU.
+// OfPair compares one answer with one reference. It returns all metrics of OfTexts except BLEU.
 func OfPair(answer, reference string) Values {
 	a, b := squadWords(answer, reference)
 	v := Values{ExactMatch: 0, TokenF1: f1(common(a, b, 1))}
 	if slices.Equal(a, b) {
 		v[ExactMatch] = 1
 	}
-	a, b = rougeWords(answer), rougeWords(reference)
+
+	a = rougeWords(answer)
+	b = rougeWords(reference)
 	v[Rouge1] = f1(common(a, b, 1))
 	v[Rouge2] = f1(common(a, b, 2))
 	v[RougeL] = f1(longestCommon(a, b), len(a), len(b))
 	return v
 }
 
-// f1 returns the F1 for the number of common items among a and b; 0 if there are none.
+// f1 returns the F1 of two lists with a and b items, which share same items. It is 0 if they share none.
 func f1(same, a, b int) float64 { return fraction(2*same, max(1, a+b)) }
 
 // ngrams counts the sequences of n words.
@@ -75,7 +80,7 @@ func common(a, b []string, n int) (same, ofA, ofB int) {
 func longestCommon(a, b []string) int {
 	row := make([]int, len(b)+1)
 	for _, x := range a {
-		before := 0 // the row above, one column to the left
+		before := 0 // the value in the previous row and the previous column
 		for k, y := range b {
 			above := row[k+1]
 			row[k+1] = max(row[k+1], row[k])

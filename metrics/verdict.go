@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// Alternative is a way to get answers without fine-tuning.
+// Alternative identifies a baseline: a way to get answers without fine-tuning.
 type Alternative string
 
-// The alternatives that a model is compared with.
+// The baselines that a model is compared with.
 const (
 	Column        Alternative = "column"  // predictions that the user has already
-	Trivial       Alternative = "trivial" // Headline.Baseline, unless that is the untuned model
+	Trivial       Alternative = "trivial" // a constant or random answer, or the model at step 0
 	Untuned       Alternative = "untuned"
 	InitFrom      Alternative = "init_from"
 	Frozen        Alternative = "frozen"
@@ -33,7 +33,7 @@ var alternativeNames = map[Alternative]string{
 	LongerAnswer:  "choosing the longer answer",
 }
 
-// Name returns the alternative in words. It is "" for Column and Trivial, whose names depend on the data.
+// Name describes the baseline. It returns "" for Column and Trivial, whose names depend on the data.
 func (a Alternative) Name() string { return alternativeNames[a] }
 
 // Standing says how a model compares with a baseline.
@@ -46,24 +46,24 @@ const (
 	Worse   Standing = "worse"
 
 	NoBetter Standing = "no_better" // only in a Headline: the model has no lead
-	FarWorse Standing = "far_worse" // only in a Headline: its loss is many times as high
+	FarWorse Standing = "far_worse" // only in a Headline: the model's loss is a multiple of the baseline's
 )
 
-// Comparison is a paired test of a model and an alternative by one metric, on the records for which both have a prediction.
+// Comparison is a paired test of a model and a baseline by one metric, on the records for which both have a prediction.
 type Comparison struct {
 	Alternative Alternative `json:"alternative"`
-	Name        string      `json:"name"` // the alternative in words
+	Name        string      `json:"name"` // the description of the baseline
 	Metric      string      `json:"metric"`
-	Model       float64     `json:"model"`
-	Baseline    float64     `json:"baseline"`
-	Groups      int         `json:"groups"` // independent records, or groups of records, on which the two differ
-	Margin      float64     `json:"margin"` // the smallest difference that is significant at p = 0.05
+	Model       float64     `json:"model"`    // the model's score
+	Baseline    float64     `json:"baseline"` // the baseline's score
+	Groups      int         `json:"groups"`   // the number of independent clusters on which model and baseline differ
+	Margin      float64     `json:"margin"`   // the smallest difference that is significant at p = 0.05
 	Standing    Standing    `json:"standing"`
-	FittedTo    int         `json:"fitted_to,omitempty"` // the training examples of a linear model; 0 for other alternatives
+	FittedTo    int         `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
 }
 
-// MinGroups is the smallest number of groups that can show a difference. With five, chance alone puts one side ahead in
-// all of them in one case in sixteen.
+// MinGroups is the smallest number of independent clusters that can show a difference. With five, chance alone
+// puts one side ahead in all of them once in sixteen times.
 const MinGroups = 6
 
 // Decided returns the comparison with its Standing.
@@ -79,11 +79,12 @@ func (c Comparison) Decided() Comparison {
 	return c
 }
 
-// Gain returns by how much the model is ahead. It is negative if the alternative is.
+// Gain returns by how much the model is ahead of the baseline. It is negative if the model is behind.
 func (c Comparison) Gain() float64 { return Named(c.Metric).Gain(c.Model, c.Baseline) }
 
-// StrongestFirst orders comparisons by their standing, and then by the model's lead. So a model that beats the first alternative
-// beats all of them, which needs no correction for multiple tests (Berger, 1982, intersection-union test).
+// StrongestFirst orders comparisons by their standing, and then by the model's lead. So a model that beats the
+// first baseline beats all of them, which needs no correction for multiple tests (Berger, 1982,
+// intersection-union test).
 func StrongestFirst(a, b Comparison) int {
 	order := []Standing{Worse, Unclear, Better}
 
@@ -109,7 +110,7 @@ func (c Comparison) String() string {
 		claims[c.Standing], c.Name, metric.Name, metric.Format(c.Model), metric.Format(c.Baseline), chance)
 }
 
-// Strongest returns the comparison with the strongest alternative. It is zero if there is none.
+// Strongest returns the comparison with the strongest baseline. It is zero if there is none.
 func (s Scores) Strongest() Comparison {
 	if len(s.Comparisons) == 0 {
 		return Comparison{}
@@ -117,8 +118,8 @@ func (s Scores) Strongest() Comparison {
 	return s.Comparisons[0]
 }
 
-// Verdict says whether the model beats the strongest alternative, in the same sentence for every command and page. It is "" if
-// there is no alternative.
+// Verdict says whether the model beats the strongest baseline, in the same sentence for every command and page.
+// It is "" if there is no baseline.
 func (s Scores) Verdict() string {
 	if len(s.Comparisons) == 0 {
 		return ""
@@ -136,8 +137,8 @@ func (s Scores) Fitted() (fitted []Comparison) {
 	return fitted
 }
 
-// KeepFittedBaselines takes the comparisons of a run's recorded scores, if s repeats that evaluation. Only training fits the
-// linear baselines. recorded may be nil.
+// KeepFittedBaselines copies the comparisons from a run's recorded scores, if s repeats that evaluation. A later
+// evaluation cannot compute them, because only training fits the linear baselines. recorded may be nil.
 func (s *Scores) KeepFittedBaselines(recorded *Scores) {
 	if recorded == nil || recorded.Fitted() == nil {
 		return

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// FoldNumerals replaces the digits of all scripts, their separators and the variants of the minus sign with those of ASCII.
+// FoldNumerals replaces the digits of all scripts, their separators and the variants of the minus sign with those
+// of ASCII.
 func FoldNumerals(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch r {
@@ -27,7 +28,8 @@ func FoldNumerals(text string) string {
 			return r
 		}
 
-		zero := r // Unicode has its decimal digits in runs from 0 to 9
+		// Unicode has its decimal digits in runs from 0 to 9.
+		zero := r
 		for unicode.IsDigit(zero - 1) {
 			zero--
 		}
@@ -41,12 +43,13 @@ var spacedSign = regexp.MustCompile(`((?:^|[=<>≤≥({\[]|(?:^|\s)\$|####) *)- 
 // JoinSigns turns "- 31" and "x = - 31", which are common in LaTeX, into "-31" and "x = -31".
 func JoinSigns(text string) string { return spacedSign.ReplaceAllString(text, "$1-$2") }
 
-// isUnspaced reports whether a character is of a script without spaces between words. Each such character counts as a word.
+// isUnspaced reports whether a character is of a script without spaces between words. Each such character counts
+// as a word.
 func isUnspaced(r rune) bool {
 	return unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar)
 }
 
-// addSpaces puts spaces around each character that isUnspaced.
+// addSpaces puts spaces around each character of a script that has no spaces between words.
 func addSpaces(text string) string {
 	var spaced strings.Builder
 	for _, r := range text {
@@ -65,12 +68,12 @@ var (
 	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)
 	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`)
 
-	// The signs at the end of A+, AB- and C# are part of the word, as is that of < 2. They become symbols that are not punctuation.
+	// The signs in A+, AB-, C# and < 2 carry meaning. They are replaced by symbols that do not count as punctuation.
 	keptSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])|[<>]=? ?−?\d`)
-	arrows    = strings.NewReplacer("->", "", "=>", "") // These are punctuation.
+	arrows    = strings.NewReplacer("->", "", "=>", "") // Arrows count as punctuation.
 	asSymbols = strings.NewReplacer("+", "＋", "-", "−", "#", "♯", "<=", "≤", ">=", "≥", "<", "＜", ">", "＞")
 
-	// These match a text from normalize, in which only signs are written as −.
+	// These patterns match the output of normalize, in which only the signs of numbers are written as −.
 	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)
 	squadPart = regexp.MustCompile(`−?\d+([.,/:]\d+)*|[^\d\pP[:punct:]]+`)
 )
@@ -87,8 +90,8 @@ func rougeWords(text string) []string {
 	return rougeWord.FindAllString(normalize(text), -1)
 }
 
-// squadWords returns the words of an answer and its reference without case, punctuation and articles. If the reference has
-// nothing else, as "A" or "+" has, both keep their articles or their punctuation.
+// squadWords returns the words of an answer and its reference without case, punctuation and articles. If the
+// reference has nothing else, as "A" or "+" has, both keep their articles or their punctuation.
 func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
 	ofAnswer = withoutPunctuation(answer)
 	ofReference = withoutPunctuation(reference)
@@ -105,9 +108,12 @@ func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
 
 func isArticle(word string) bool { return word == "a" || word == "an" || word == "the" }
 
-// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or a grade.
+// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or
+// a grade.
 func withoutPunctuation(text string) []string {
-	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string { return strings.ReplaceAll(number, ",", "") })
+	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string {
+		return strings.ReplaceAll(number, ",", "")
+	})
 	text = arrows.Replace(text)
 	text = keptSigns.ReplaceAllStringFunc(text, asSymbols.Replace)
 	return strings.Fields(strings.Join(squadPart.FindAllString(text, -1), ""))

@@ -8,13 +8,13 @@ import (
 	"carillon/job/tasks"
 )
 
-var (
-	_ = register(tasks.CausalLM, classLoss)
-	_ = register(tasks.MaskedLM, classLoss)
-	_ = register(tasks.Seq2SeqLM, classLoss)
-	_ = register(tasks.SeqCls, classLoss)
-	_ = register(tasks.TokenCls, classLoss)
-)
+func init() {
+	register(tasks.CausalLM, classLoss)
+	register(tasks.MaskedLM, classLoss)
+	register(tasks.Seq2SeqLM, classLoss)
+	register(tasks.SeqCls, classLoss)
+	register(tasks.TokenCls, classLoss)
+}
 
 // classLoss is the cross-entropy. With label smoothing ε, its target is (1-ε)·onehot + ε/C (Szegedy et al., 2016,
 // https://arxiv.org/abs/1512.00567, section 7). An example has the weight of its own class in both terms.
@@ -24,7 +24,8 @@ func classLoss(in Inputs) *Node {
 		return loss
 	}
 
-	uniform := sumByClass(Neg(ReduceMean(LogProbabilities(in.Outputs), -1)), in.Targets, in.ClassWeights)
+	meanNLL := Neg(ReduceMean(LogProbabilities(in.Outputs), -1))
+	uniform := sumByClass(meanNLL, in.Targets, in.ClassWeights)
 	return Add(Mul(OneMinus(in.LabelSmoothing), loss), Mul(in.LabelSmoothing, uniform))
 }
 
@@ -39,22 +40,27 @@ func CrossEntropy(logits, target *Node, weights []float32) *Node {
 func sumByClass(losses, target *Node, weights []float32) *Node {
 	g := losses.Graph()
 	if weights != nil {
-		losses = Mul(losses, Gather(Const(g, weights), ExpandDims(Max(target, ZerosLike(target)), -1)))
+		table := Const(g, weights)
+		class := ExpandDims(Max(target, ZerosLike(target)), -1) // IgnoreIndex becomes class 0, and is masked below.
+		losses = Mul(losses, Gather(table, class))
 	}
 
 	labeled := GreaterOrEqual(target, ScalarZero(g, dtypes.Int32))
 	return ReduceAllSum(Where(labeled, losses, ZerosLike(losses)))
 }
 
-// negativeLogLikelihood returns the negative log-likelihood [...] of each class under logits [...,
-// C], and which classes are labels (not IgnoreIndex).
+// negativeLogLikelihood returns the negative log-likelihood [...] of each class under logits [..., C].
+// labeled [...] is false where the class is IgnoreIndex.
 func negativeLogLikelihood(logits, class *Node) (nll, labeled *Node) {
 	g := logits.Graph()
 	dims := logits.Shape().Dimensions
+
 	z := Sub(logits, StopGradient(ReduceAndKeep(logits, ReduceMax, -1)))
 	lse := Log(ReduceSum(Exp(z), -1))
+
 	classes := Iota(g, shapes.Make(dtypes.Int32, dims...), len(dims)-1)
 	picked := ReduceSum(Where(Equal(classes, ExpandDims(class, -1)), z, ZerosLike(z)), -1)
+
 	labeled = GreaterOrEqual(class, ScalarZero(g, dtypes.Int32))
 	return Sub(lse, picked), labeled
 }

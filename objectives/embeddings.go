@@ -1,7 +1,6 @@
 package objectives
 
 import (
-	"cmp"
 	"math"
 
 	"carillon/internal/floatbytes"
@@ -10,13 +9,14 @@ import (
 	"carillon/job/tasks"
 )
 
-var (
-	_ = registerGroups(tasks.Embedding, onUnitVectors(inBatchNegatives))
-	_ = registerGroups(tasks.Similarity, onUnitVectors(squaredCosineError))
-)
+func init() {
+	registerGroups(tasks.Embedding, onUnitVectors(inBatchNegatives))
+	registerGroups(tasks.Similarity, onUnitVectors(squaredCosineError))
+}
 
-// onUnitVectors applies a loss to the embeddings with length 1, and adds it for their beginnings of matryoshka_dims numbers
-// (Kusupati et al., 2022, https://arxiv.org/abs/2205.13147, equation 1).
+// onUnitVectors returns a loss that applies loss to the normalized embeddings. For each n in matryoshka_dims it
+// adds the same loss on their first n dimensions (Kusupati et al., 2022, https://arxiv.org/abs/2205.13147,
+// equation 1).
 func onUnitVectors(loss GroupLoss) GroupLoss {
 	return func(o job.Objective, groups []Group) Sums {
 		width := len(groups[0].Rows[0].Outputs)
@@ -30,9 +30,10 @@ func onUnitVectors(loss GroupLoss) GroupLoss {
 	}
 }
 
-// normalized applies a loss to the first n numbers of each embedding, divided by their length.
+// normalized applies a loss to the first n dimensions of each embedding, scaled to a unit vector.
 func normalized(loss GroupLoss, o job.Objective, groups []Group, n int) Sums {
 	scaleOf := func(r Row) float64 { return 1 / max(math.Sqrt(dot(r.Outputs[:n], r.Outputs)), 1e-12) }
+
 	units := make([]Group, len(groups))
 	for i, g := range groups {
 		units[i].Class = g.Class
@@ -42,7 +43,10 @@ func normalized(loss GroupLoss, o job.Objective, groups []Group, n int) Sums {
 			units[i].Rows = append(units[i].Rows, unit)
 		}
 	}
+
 	s := loss(o, units)
+
+	// Backpropagate through the normalization, which removes the gradient's component along the unit vector.
 	for i, g := range groups {
 		for k, r := range g.Rows {
 			unit := units[i].Rows[k]
@@ -61,53 +65,70 @@ func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 		documents = append(documents, g.Rows[1:]...)
 	}
 	labels := relevances(groups)
+
 	losses := make([]float64, len(groups))
 	hits := make([]float64, len(groups))
 	slopes := make([][]float64, len(groups))
+
+	// The first pass writes the anchors' gradients and the second the documents', so no row has two writers.
 	parallel.Chunks(len(groups), 1, func(i, _ int) {
 		anchor := groups[i].Rows[0]
 		logits := make([]float64, len(documents))
 		for j, d := range documents {
 			logits[j] = dot(anchor.Outputs, d.Outputs) / o.Temperature
 		}
+
 		losses[i], slopes[i], hits[i] = softmaxLoss(logits, labels[i])
 		for j, d := range documents {
 			addScaled(anchor.Gradient, slopes[i][j]/o.Temperature, d.Outputs)
 		}
 	})
+
 	parallel.Chunks(len(documents), 1, func(j, _ int) {
 		for i, g := range groups {
 			addScaled(documents[j].Gradient, slopes[i][j]/o.Temperature, g.Rows[0].Outputs)
 		}
 	})
+
 	for i := range groups {
 		s.add(losses[i], 1, hits[i])
 	}
 	return s
 }
 
-// relevances returns what each document of all groups is to each anchor. False negatives are masked: the text of the anchor
-// itself, and of any positive in a group with the same anchor or class.
+// relevances labels every document of the batch for every anchor, as [anchors][documents]. It masks the false
+// negatives: documents whose text is the anchor or a positive of any group with the same anchor or class.
 func relevances(groups []Group) [][]relevance {
-	numbers, texts := map[string]int{}, make([][]int, len(groups)) // equal texts have one number
+	// Number the texts from 1, so that equal texts have the same number.
+	numbers := map[string]int{}
+	texts := make([][]int, len(groups))
 	for i, g := range groups {
 		for _, r := range g.Rows {
 			text := string(floatbytes.Of(r.Tokens))
-			numbers[text] = cmp.Or(numbers[text], len(numbers)+1)
+			if numbers[text] == 0 {
+				numbers[text] = len(numbers) + 1
+			}
 			texts[i] = append(texts[i], numbers[text])
 		}
 	}
+
 	all := make([][]relevance, len(groups))
 	for i, own := range groups {
 		byText := make([]relevance, len(numbers)+1)
 		for k, g := range groups {
-			related := texts[k][0] == texts[i][0] || own.Class != 0 && g.Class == own.Class
-			for row := 0; related && row < len(g.Rows); row++ {
+			sameAnchor := texts[k][0] == texts[i][0]
+			sameClass := own.Class != 0 && g.Class == own.Class
+			if !sameAnchor && !sameClass {
+				continue
+			}
+
+			for row := range g.Rows {
 				if row == 0 || g.Rows[row].Target > 0 {
 					byText[texts[k][row]] = masked
 				}
 			}
 		}
+
 		for k, g := range groups {
 			for row := 1; row < len(g.Rows); row++ {
 				label := byText[texts[k][row]]
@@ -121,13 +142,14 @@ func relevances(groups []Group) [][]relevance {
 	return all
 }
 
-// squaredCosineError is (cos(a, b) − b's target)² (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3;
-// CosineSimilarityLoss in sentence-transformers).
+// squaredCosineError is (cos(a, b) − b's target)² (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084,
+// section 3; CosineSimilarityLoss in sentence-transformers).
 func squaredCosineError(_ job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
 		a := g.Rows[0]
 		b := g.Rows[1]
 		off := dot(a.Outputs, b.Outputs) - float64(b.Target)
+
 		addScaled(a.Gradient, 2*off, b.Outputs)
 		addScaled(b.Gradient, 2*off, a.Outputs)
 		s.add(float64(off*off), 1)

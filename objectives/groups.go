@@ -9,40 +9,42 @@ import (
 	"carillon/shard"
 )
 
-// Group is an example of a task with groups, after the forward pass.
+// Group holds the rows of one example that a loss compares, after the forward pass.
 type Group struct {
 	Rows  []Row
-	Class int32 // see shard.Group
+	Class int32 // the example's class, or 0 for none; see shard.Group
 }
 
 // Row is a row of a group, with what the model has computed for it.
 type Row struct {
 	shard.Row
-	// Outputs are its embedding, its score, or the log-probability of each token of its answer.
+	// Outputs has the row's embedding, its score, or the log-probability of each token of its answer.
 	Outputs []float64
-	// Reference has those log-probabilities for the model at step 0, or for the sampler.
+	// Reference has the tokens' log-probabilities under the model at step 0, or under the sampler for GRPO.
 	Reference []float64
-	// Gradient is the derivative of the loss by each of Outputs. The loss adds to it, and the backward pass starts from it.
+	// Gradient is the derivative of the loss with respect to Outputs. The loss adds to it, and the backward pass
+	// starts from it.
 	Gradient []float64
 
-	// A sampled answer also has these. Its reward is the Target.
+	// These fields are set for a sampled answer, whose reward is in Target.
 	Text   string
-	Scores []float64 // by grader
-	Ended  bool      // it has a stop token
+	Scores []float64 // the score from each grader
+	Ended  bool      // whether the answer has a stop token
 }
 
 // Sums are a loss and its metrics, each summed over groups.
 type Sums struct {
 	Loss    float64
-	Divisor int       // of the gradient: the groups, or the sampled tokens
-	Metrics []float64 // see job.Objective.StepMetrics
+	Divisor int       // the gradient's denominator: the number of groups or of sampled tokens
+	Metrics []float64 // in the order of job.Objective.StepMetrics
 }
 
-// add adds a group.
+// add adds the terms of one group.
 func (s *Sums) add(loss float64, divisor int, metrics ...float64) {
 	if s.Metrics == nil {
 		s.Metrics = make([]float64, len(metrics))
 	}
+
 	s.Loss += loss
 	s.Divisor += divisor
 	for i, x := range metrics {
@@ -50,18 +52,20 @@ func (s *Sums) add(loss float64, divisor int, metrics ...float64) {
 	}
 }
 
-// GroupLoss returns the loss of a lane's groups, or of all lanes' if tasks.Groups says InBatch, and fills in their Gradient. It
-// gives the same bits on every processor: it uses package strictmath, and converts each product before it adds to it.
+// GroupLoss returns the loss of groups, and fills in the Gradient of their rows. It gets the groups of one lane,
+// or of all lanes for a task with in-batch negatives.
+//
+// It must give the same bits on every processor. So it uses package strictmath, and writes float64(x*y) before an
+// addition, which prevents a fused multiply-add.
 type GroupLoss func(job.Objective, []Group) Sums
 
 var groupLosses = map[tasks.Task]GroupLoss{}
 
-func registerGroups(task tasks.Task, loss GroupLoss) GroupLoss {
+func registerGroups(task tasks.Task, loss GroupLoss) {
 	groupLosses[task] = loss
-	return loss
 }
 
-// OfGroups applies the GroupLoss of an objective's task, which must have groups. It gives the rows a new Gradient.
+// OfGroups returns the loss of groups, and replaces the Gradient of their rows. The objective's task must have groups.
 func OfGroups(o job.Objective, groups []Group) Sums {
 	for _, g := range groups {
 		for i := range g.Rows {
@@ -77,7 +81,7 @@ func logistic(x float64) (loss, slope float64) {
 	return loss, -strictmath.Exp(-x - loss)
 }
 
-// The labels of softmaxLoss.
+// relevance is the label of a logit in softmaxLoss. A masked logit is ignored.
 type relevance uint8
 
 const (
@@ -86,20 +90,25 @@ const (
 	masked
 )
 
-// softmaxLoss returns the cross-entropy of each positive logit against all negative ones, averaged over the positives, and its
-// derivative by each logit. hit is 1 if a positive logit is above all negative ones. Without a positive, all are zero.
+// softmaxLoss returns the cross-entropy of each positive logit against all negative logits, averaged over the
+// positives. slopes has its derivative with respect to each logit. hit is 1 if a positive logit is above all
+// negative logits. Without a positive, all results are zero.
 func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []float64, hit float64) {
 	slopes = make([]float64, len(logits))
-	top := [...]float64{math.Inf(-1), math.Inf(-1), masked: 0}
+
+	// Find the largest logit and the number of logits for each label.
+	top := [...]float64{negative: math.Inf(-1), positive: math.Inf(-1), masked: 0}
 	count := [masked + 1]float64{}
 	for i, label := range labels {
 		top[label] = max(top[label], logits[i])
 		count[label]++
 	}
+
 	hit = indicator(top[positive] > top[negative])
 	if count[negative] == 0 {
 		return 0, slopes, hit
 	}
+
 	var total, pull float64
 	for i, label := range labels {
 		if label == negative {
@@ -107,6 +116,8 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 			total += slopes[i]
 		}
 	}
+
+	// Each positive competes with the log-sum-exp of the negatives. pull is the derivative with respect to that sum.
 	for i, label := range labels {
 		if label == positive {
 			one, slope := logistic(logits[i] - top[negative] - strictmath.Log(total))
@@ -115,6 +126,8 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 			pull -= slopes[i]
 		}
 	}
+
+	// The negatives share the pull in proportion to their softmax.
 	for i, label := range labels {
 		if label == negative {
 			slopes[i] *= pull / total

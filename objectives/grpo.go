@@ -9,21 +9,26 @@ import (
 	"carillon/job/tasks"
 )
 
-var _ = registerGroups(tasks.GRPO, grpo)
+func init() {
+	registerGroups(tasks.GRPO, grpo)
+}
 
 // maxRatio truncates the importance weights.
 const maxRatio = 2
 
-// grpo is the policy gradient with advantages relative to the group (Shao et al., 2024, https://arxiv.org/abs/2402.03300, section
-// 4.1), averaged over all tokens of the step (Yu et al., 2025, https://arxiv.org/abs/2503.14476, section 3.3). Each batch of
-// samples gives one update, so nothing is clipped. If the sampler's log-probabilities differ from the trainer's, as they do on a
-// GPU, their ratio corrects the gradient.
+// grpo is the policy gradient with advantages relative to the group (Shao et al., 2024,
+// https://arxiv.org/abs/2402.03300, section 4.1), averaged over all tokens of the step (Yu et al., 2025,
+// https://arxiv.org/abs/2503.14476, section 3.3). Each batch of samples gives one update, so nothing is clipped.
+// If the sampler's log-probabilities differ from the trainer's, as they do on a GPU, their ratio corrects the
+// gradient.
 //
-// The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. Rows without a signal need no Outputs.
+// The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. A group whose rewards are
+// all equal needs no Outputs.
 func grpo(o job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
 		n := float64(len(g.Rows))
 		scores := make([]float64, len(o.Graders))
+
 		var mean, squares, clipped, gap float64
 		tokens := 0
 		for _, r := range g.Rows {
@@ -33,9 +38,11 @@ func grpo(o job.Objective, groups []Group) (s Sums) {
 			addScaled(scores, 1/n, r.Scores)
 		}
 		mean /= n
+
 		for _, r := range g.Rows {
 			squares += float64((float64(r.Target) - mean) * (float64(r.Target) - mean))
 		}
+
 		for _, r := range g.Rows {
 			advantage := (float64(r.Target) - mean) / (math.Sqrt(squares/max(n-1, 1)) + 1e-4)
 			for i, logP := range r.Outputs {
@@ -43,6 +50,7 @@ func grpo(o job.Objective, groups []Group) (s Sums) {
 				r.Gradient[i] = -advantage * min(strictmath.Exp(logP-r.Reference[i]), maxRatio)
 			}
 		}
+
 		metrics := []float64{indicator(!g.HasSignal()), float64(tokens) / n, clipped / n, gap / float64(tokens)}
 		s.add(-mean, tokens, append(metrics, scores...)...)
 	}

@@ -31,6 +31,7 @@ func TestLossesOfRows(t *testing.T) {
 		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, nil) }, []float64{1, 0, 1}, nll)
 		checkRows(t, be, logits, target, func(x, target *Node) *Node { return CrossEntropy(x, target, []float32{3, 0.5, 2}) },
 			[]float64{2, 0, 0.5}, nll)
+
 		values := []int32{int32(math.Float32bits(0.25)), nn.IgnoreIndex, int32(math.Float32bits(-3))}
 		squared := func(x, target *Node) *Node { return squaredError(Inputs{Outputs: x, Targets: target}) }
 		checkRows(t, be, [][]float32{{1}, {9}, {-2}}, values, squared, []float64{1, 0, 1}, square)
@@ -77,6 +78,7 @@ func checkRows(
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	sum := 0.0
 	grad := tensors.MustCopyFlatData[float32](out[1])
 	for r, w := range weights {
@@ -84,12 +86,15 @@ func checkRows(
 		if w > 0 {
 			sum += w * value
 		}
+
 		for i, d := range derivatives {
-			if got := float64(grad[r*len(x[r])+i]); w == 0 && got != 0 || w > 0 && math.Abs(got-w*d) > 1e-5 {
+			got := float64(grad[r*len(x[r])+i])
+			if (w == 0 && got != 0) || (w > 0 && math.Abs(got-w*d) > 1e-5) {
 				t.Errorf("gradient of row %d, element %d is %v, want %v", r, i, got, w*d)
 			}
 		}
 	}
+
 	if got := float64(tensors.ToScalar[float32](out[0])); math.Abs(got-sum) > 1e-5 {
 		t.Errorf("loss %v, want %v", got, sum)
 	}
@@ -100,6 +105,7 @@ func nll(x []float32, class int32) (value float64, derivatives []float64) {
 	for _, v := range x {
 		sum += math.Exp(float64(v))
 	}
+
 	for i, v := range x {
 		p := math.Exp(float64(v)) / sum
 		if int32(i) == class {

@@ -1,8 +1,8 @@
-// Package objectives has the loss of each task, as a graph, or as a GroupLoss if the task compares several rows.
+// Package objectives defines the loss of each task. A loss is a graph, or plain Go if the task compares several rows.
 //
-// Each file has one formula, and registers it for the tasks that minimize it. Package model runs the head that a task's
-// tasks.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once, after all lanes
-// were added, so that the result does not depend on how the lanes are spread over the nodes.
+// Each file has one formula, and registers it for the tasks that minimize it. Package model runs the head that a
+// task's tasks.Output needs, and passes its outputs here. A loss is a sum, never a mean: the step divides once,
+// after all lanes were added, so that the result does not depend on how the lanes are spread over the nodes.
 package objectives
 
 import (
@@ -25,7 +25,7 @@ import (
 // With a large vocabulary the loss is computed in chunks: B is then 1, and T a range of the batch's tokens.
 type Inputs struct {
 	Outputs        *Node     // float32: logits, or the predicted number
-	Targets        *Node     // int32, aligned with Outputs; nn.IgnoreIndex: no loss
+	Targets        *Node     // int32, aligned with Outputs; nn.IgnoreIndex marks a position without a loss
 	ClassWeights   []float32 // [classes]: the recipe's class_weights, or nil
 	LabelSmoothing *Node     // a float32 scalar: the recipe's label_smoothing_factor, or nil
 }
@@ -35,9 +35,8 @@ type Loss func(Inputs) *Node
 
 var losses = map[tasks.Task]Loss{}
 
-func register(task tasks.Task, loss Loss) Loss {
+func register(task tasks.Task, loss Loss) {
 	losses[task] = loss
-	return loss
 }
 
 // Of returns the loss of a task.

@@ -5,14 +5,17 @@ import (
 	"carillon/job/tasks"
 )
 
-var (
-	_ = registerGroups(tasks.Reranker, func(o job.Objective, groups []Group) Sums { return ranking(groups, o.LossType) })
-	_ = registerGroups(tasks.Reward, func(_ job.Objective, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
-)
+func init() {
+	registerGroups(tasks.Reranker, func(o job.Objective, groups []Group) Sums { return ranking(groups, o.LossType) })
+	registerGroups(tasks.Reward, func(_ job.Objective, groups []Group) Sums { return ranking(groups, job.SoftmaxLoss) })
+}
 
-// ranking is the loss of one score for each candidate. The softmax loss takes those with a target above 0 as right; of two
-// candidates it is Bradley and Terry's (Ouyang et al., 2022, https://arxiv.org/abs/2203.02155, equation 1). The logistic loss is
-// the mean binary cross-entropy, for targets from 0 to 1 (Nogueira and Cho, 2019, https://arxiv.org/abs/1901.04085).
+// ranking is the loss of a model that gives each candidate one score.
+//
+// The softmax loss takes the candidates with a target above 0 as positives. For two candidates it is the
+// Bradley-Terry loss (Ouyang et al., 2022, https://arxiv.org/abs/2203.02155, equation 1). The logistic loss is
+// the mean binary cross-entropy, for targets from 0 to 1 (Nogueira and Cho, 2019,
+// https://arxiv.org/abs/1901.04085).
 func ranking(groups []Group, lossType string) (s Sums) {
 	for _, g := range groups {
 		scores := make([]float64, len(g.Rows))
@@ -23,6 +26,7 @@ func ranking(groups []Group, lossType string) (s Sums) {
 				labels[i] = positive
 			}
 		}
+
 		loss, slopes, hit := softmaxLoss(scores, labels)
 		n := float64(len(g.Rows))
 		if lossType != job.SoftmaxLoss {
@@ -34,9 +38,12 @@ func ranking(groups []Group, lossType string) (s Sums) {
 				slopes[i] = (slope + wrong) / n
 			}
 		}
-		if len(g.Rows) == 1 { // a labeled pair has no rival
+
+		// A single candidate cannot be ranked, so it is a hit if it is classified correctly.
+		if len(g.Rows) == 1 {
 			hit = indicator((scores[0] > 0) == (g.Rows[0].Target >= 0.5))
 		}
+
 		for i, r := range g.Rows {
 			r.Gradient[0] = slopes[i]
 		}
