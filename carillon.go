@@ -1,14 +1,25 @@
-// Package carillon fine-tunes language models on machines that may join, leave or fail: the same job gives
-// bitwise identical results. This package is the API; the command line is built on it.
+// Package carillon fine-tunes language models on machines that may join, leave or fail. The same job gives
+// bitwise identical weights, however many machines train it. The carillon command is built on this package.
 //
-// A [Recipe] says what to train. [NewPlan] checks it against the data and the base model, [Train] trains the plan
-// and evaluates the result, and [Open] opens any result as a [Model], which evaluates and predicts. [Evaluate] compares
-// models, and [Export] writes one for other programs. Each takes an [Env].
+// # Training
 //
-// Nodes are child processes of your own program, so its main function must call [RunChild] first.
+// A [Recipe] says what to train. [NewPlan] checks the recipe against the data and the base model, and chooses the
+// missing settings. [Train] trains the plan, evaluates the result, and writes both to a directory, which is called
+// a [Run]. [Resume] continues an interrupted run.
 //
-// An error of type [*InputError] means that the recipe, the data or the model is wrong. Nothing here prints; progress
-// goes to Env.OnEvent. To learn how it works, read docs/internals/design.md, then train/step.go.
+// Training runs in child processes of your own program, so its main function must call [RunChild] first.
+//
+// # Using a model
+//
+// [Open] opens a run or a published model as a [Model], which predicts, chats and embeds. [Evaluate] scores and
+// compares models, and [Export] writes a model in a format that other programs read.
+//
+// # Errors and progress
+//
+// An [*InputError] means that the recipe, the data or the model is wrong. The package prints nothing. It reports
+// progress and warnings to the OnEvent function of the [Env] that you pass.
+//
+// To learn how training works, read docs/internals/design.md, and then train/step.go.
 package carillon
 
 import (
@@ -27,91 +38,108 @@ import (
 	"carillon/run/report"
 )
 
-// Env selects the compute backend, whether downloads are allowed, and the progress callback. The zero value is ready to use.
+// Env selects the compute backend, whether downloads are allowed, and the progress callback. The zero value is
+// ready to use.
 type Env = run.Env
 
-// LoadRecipe reads a recipe from a YAML or JSON file (docs/reference/recipe.md).
+// LoadRecipe reads a recipe from a YAML or JSON file. docs/reference/recipe.md lists the keys.
 func LoadRecipe(path string) (Recipe, error) { return recipe.Load(path) }
 
-// NewRecipe returns a recipe that trains a base model on a data file, with LoRA. NewPlan chooses the task, the
-// columns that data leaves unset, and all other settings.
+// NewRecipe returns a recipe that fine-tunes a base model on a dataset with LoRA. base is a directory, or a name
+// on the Hugging Face Hub. [NewPlan] chooses the task, the columns that data does not name, and all other
+// settings. To set a key yourself, call the recipe's With method.
 func NewRecipe(base string, data Dataset) Recipe { return recipe.New(base, data) }
 
-// NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a job that
-// cannot be trained.
+// NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a
+// job that cannot be trained.
 func NewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.Make(ctx, env, recipe)
 }
 
-// PreviewPlan is NewPlan for inspecting the data and the settings: if the base model has no weights, that is a warning,
-// and the plan cannot be trained.
+// PreviewPlan makes a plan for inspecting the data and the chosen settings. Unlike [NewPlan], it only warns if
+// the base model has no weights. Such a plan cannot be trained.
 func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 	return plan.MakePreview(ctx, env, recipe)
 }
 
-// SampleAnswers samples and grades answers to n prompts with the model that a plan starts from. It returns none if the plan has no
-// graders, or no weights.
+// SampleAnswers lets you test the graders of a reinforcement learning (GRPO) job before training. It samples
+// answers to n training prompts from the model that the plan starts from, and grades them. It returns nil if the
+// plan has another task, or if its base model has no weights.
 func SampleAnswers(ctx context.Context, env Env, p *Plan, n int) ([]run.SampledGroup, error) {
 	corpus, err := p.Corpus(ctx, env)
-	if err != nil || p.Spec.TaskType != tasks.GRPO || p.CheckWeights() != nil {
+	if err != nil {
 		return nil, err
+	}
+
+	canSample := p.Spec.TaskType == tasks.GRPO && p.CheckWeights() == nil
+	if !canSample {
+		return nil, nil
 	}
 	return eval.SampleAtStart(ctx, env, corpus, p.Spec, n)
 }
 
-// Resume is NewPlan for a job that continues from its newest checkpoint. runner is where it will be trained; nil is Local.
+// Resume returns a plan that continues a recipe's job from its newest checkpoint. Pass the plan to [Train] with
+// the same runner. A nil runner means [Local].
 func Resume(ctx context.Context, env Env, recipe Recipe, runner Runner) (*Plan, error) {
 	return launch.Resume(ctx, env, recipe, runner)
 }
 
-// Train trains a plan, evaluates the result on the validation examples, and writes both to the recipe's output_dir.
+// Train trains a plan, evaluates the result on the validation set, and writes the model and its scores to the
+// recipe's output_dir.
 //
-// When ctx ends, the last finished step is saved, and the error is ErrStopped. The run is nil if the job was rejected
-// before it started.
+// If ctx ends, Train saves the last finished step and returns [ErrStopped], and [Resume] continues the job. The
+// returned run is nil if the job was rejected before it started.
 func Train(ctx context.Context, env Env, p *Plan, o TrainOptions) (*Run, error) {
 	return launch.Train(ctx, env, p, o)
 }
 
-// PredictMemory returns the memory that a plan needs on this machine, and a *TooLargeError if it does not fit.
+// PredictMemory returns the memory that a plan needs on this machine. If the plan does not fit, the error is a
+// [*TooLargeError].
 func PredictMemory(ctx context.Context, env Env, p *Plan, where Local) (Memory, error) {
 	return where.PredictMemory(ctx, env, p)
 }
 
-// EstimateOn returns the memory, time and cost of a plan on other machines, and a *TooLargeError if it does not fit there.
-// The plan needs no weights (PreviewPlan).
+// EstimateOn estimates the memory, time and cost of training a plan on other machines. If the plan does not fit
+// there, the error is a [*TooLargeError]. No weights are needed, so the plan may come from [PreviewPlan].
 func EstimateOn(p *Plan, m Machines) (Estimate, error) { return estimate.Of(p, m) }
 
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 
-// Evaluate evaluates models on the same records, and returns a report for each. e.Data is a data file, or a run or a recipe,
-// whose validation set is used. A run's own result is evaluated too.
+// Evaluate evaluates models on the same records, and returns a report for each model. e.Data names a data file,
+// or a run or a recipe whose validation set is used. If it names a run, that run's model is evaluated too.
 func Evaluate(ctx context.Context, env Env, e Evaluation) ([]Report, error) { return e.Run(ctx, env) }
 
-// MeasureForgetting returns how far each language model has moved from its base model on the records: the change of its loss,
-// and the KL divergence, both in nats per token.
+// MeasureForgetting compares each language model with its base model on the records of e.Data. It reports the
+// change of the loss and the KL divergence, both in nats per token.
 func MeasureForgetting(ctx context.Context, env Env, e Evaluation) ([]ForgettingReport, error) {
 	return e.Forgetting(ctx, env)
 }
 
-// Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] takes, or "" if o names a store.
-// A run that has no result yet is exported from its checkpoint. Export replaces an earlier export, and no other directory.
+// Export writes a model in the format [Native], [Merged] or [GGUF]. name is anything that [Open] accepts, or ""
+// if the options name a checkpoint store. A run that has no result yet is exported from its checkpoint.
+//
+// Export overwrites an earlier export, but no other directory.
 func Export(ctx context.Context, env Env, name string, o ExportOptions) (ExportResult, error) {
 	return launch.Export(ctx, env, name, o)
 }
 
-// Pull downloads a model or an adapter into the cache of the Hugging Face Hub, unless it is there, and returns its directory.
+// Pull downloads a model or an adapter from the Hugging Face Hub, unless it is already in the local cache. It
+// returns the directory in the cache.
 func Pull(ctx context.Context, env Env, name string) (dir string, err error) {
 	return env.Hub().Locate(ctx, name)
 }
 
-// Push uploads a run's result, an adapter or a model to the repository USER/NAME on the Hugging Face Hub, and returns its
-// address. It writes a model card if there is none. Unless public is set, a new repository is private, and a public one is refused.
+// Push uploads the run's result, adapter or model in dir to a repository on the Hugging Face Hub, and returns its
+// URL. repository has the form USER/NAME. If dir has no model card, Push generates one.
+//
+// Unless public is true, Push creates a private repository, and refuses to upload to a public one.
 func Push(ctx context.Context, env Env, dir, repository string, public bool) (url string, err error) {
 	repo, ok := hub.ParseName(hub.Model, repository)
 	if !ok {
 		return "", job.BadInput(fmt.Errorf("%s: expected the name of a repository, USER/NAME", repository))
 	}
+
 	if err := hub.CheckTypo(dir); err != nil {
 		return "", job.BadInput(err)
 	}

@@ -12,26 +12,38 @@ import (
 	"carillon/model/backend"
 )
 
-// children are the processes that Carillon starts, by their first argument.
+// children maps the first argument of each child process to the function that the process runs.
 var children = map[string]func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error{
-	"trainer":    node.Command,        // a node
+	"trainer":    node.Command,        // a training node
 	"voter":      coordinator.Command, // a coordinator of a local run
-	isolate.Verb: isolate.Command,     // of a Worker
-	"probe": func(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error { // tests a compute backend
-		return backend.ProbeCommand(ctx, args, stdin, os.Stdout, stderr)
-	},
+	isolate.Verb: isolate.Command,     // the process of a Worker
+	"probe":      probeBackend,        // a test of a compute backend
 }
 
-// RunChild must be the first call of a program that trains, or uses a GPU or TPU; in tests, of TestMain. Carillon starts
-// the program again as a node, with the first argument trainer, voter, worker or probe. In such a process RunChild does
-// that work and never returns. Otherwise it returns at once.
+func probeBackend(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
+	return backend.ProbeCommand(ctx, args, stdin, os.Stdout, stderr)
+}
+
+// RunChild lets Carillon start your program as a child process. Call it first in main, or in TestMain, if the
+// program trains or uses a GPU or TPU:
+//
+//	func main() {
+//		carillon.RunChild()
+//		// Your own code follows.
+//	}
+//
+// In a child process, whose first argument is trainer, voter, worker or probe, RunChild does the child's work and
+// exits. In any other process it returns at once.
 func RunChild() {
 	subprocess.AllowSelf()
 	if len(os.Args) < 2 || children[os.Args[1]] == nil {
 		return
 	}
+
+	// A signal only cancels the context. The parent decides when to kill the process.
 	ctx, stop := context.WithCancel(context.Background())
-	subprocess.OnStop(func(os.Signal) { stop() }, nil) // its parent ends it
+	subprocess.OnStop(func(os.Signal) { stop() }, nil)
+
 	if err := children[os.Args[1]](ctx, os.Args[2:], os.Stdin, os.Stderr); err != nil {
 		subprocess.PrintError(os.Stderr, err)
 		os.Exit(1)

@@ -10,10 +10,13 @@ import (
 	"carillon/predict"
 )
 
-// Model is a model that is ready to predict. Only one goroutine at a time may use the models that were opened together.
+// Model is an opened model that predicts, generates text or embeds, depending on its task.
+//
+// A Model is not safe for concurrent use. Models that were opened together share state, so only one goroutine at
+// a time may use any of them.
 type Model struct {
-	Name   string     // as the caller has named it
-	Task   tasks.Task // a recipe's task_type
+	Name   string     // the name or the path under which the model was opened
+	Task   tasks.Task // what the model was trained for, as in a recipe's task_type
 	Labels []string   // the names of a classifier's classes
 
 	opened *predict.Model
@@ -23,8 +26,8 @@ func newModel(m *predict.Model) *Model {
 	return &Model{Name: m.Name, Task: m.Task, Labels: m.Labels, opened: m}
 }
 
-// Open opens a model: the directory of a run, an adapter or a full model, or a name on the Hugging Face Hub.
-// Close it when you are done.
+// Open opens a model. name is the directory of a run, an adapter or a full model, or a name on the Hugging Face
+// Hub. An adapter is opened together with its base model. The caller must close the model.
 func Open(ctx context.Context, env Env, name string) (*Model, error) {
 	m, err := predict.Open(ctx, env, name)
 	if err != nil {
@@ -33,7 +36,8 @@ func Open(ctx context.Context, env Env, name string) (*Model, error) {
 	return newModel(m), nil
 }
 
-// OpenAll opens several models. Those with the same base model share one copy of it.
+// OpenAll opens several models, and keeps only one copy of each base model in memory. Closing one of the models
+// closes all of them.
 func OpenAll(ctx context.Context, env Env, o OpenOptions, names ...NamedModel) ([]*Model, error) {
 	opened, err := predict.OpenAll(ctx, env, o, names)
 	if err != nil {
@@ -47,11 +51,11 @@ func OpenAll(ctx context.Context, env Env, o OpenOptions, names ...NamedModel) (
 	return models, nil
 }
 
-// Close frees the model, and all that were opened with it.
+// Close frees the model, and all models that were opened with it.
 func (m *Model) Close() error { return m.opened.Close() }
 
-// Base returns the untuned model that m was trained from. It gets its input in the same format, and is closed with m. A model
-// with a new head has none.
+// Base returns the base model that m was trained from, for comparison. The base model formats its inputs like m,
+// and is closed with m. Base fails if m's task needs a head that the training has added, as a classifier does.
 func (m *Model) Base(ctx context.Context) (*Model, error) {
 	base, err := m.opened.Base(ctx)
 	if err != nil {
@@ -60,19 +64,23 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	return newModel(base), nil
 }
 
-// Predict returns a class, labels, a number or an answer for each text, which is formatted as in training. A text that the model
-// cannot take is marked as left out. If all are, the error is a [*NoUsableInputError].
+// Predict returns a prediction for each text: a class, labels, a number, an embedding or an answer. It formats
+// the texts as the training did.
+//
+// If the model cannot take a text, such as an empty one, the prediction's LeftOut field says why. If it can take
+// none of the texts, the error is a [*NoUsableInputError].
 func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, error) {
 	return m.opened.Predict(ctx, texts...)
 }
 
-// Describe puts one of the model's predictions into words.
+// Describe formats one of the model's predictions for display, such as "billing (0.9731)".
 func (m *Model) Describe(p Prediction) string { return m.opened.Describe(p) }
 
-// CheckGenerates returns an error with [ErrNoText] unless the model generates text.
+// CheckGenerates returns an error that wraps [ErrNoText] if the model does not generate text.
 func (m *Model) CheckGenerates() error { return m.opened.CheckGenerates() }
 
-// Generate is [Model.Predict] for a language model, with a length limit and a decoding strategy. The prompts run as one batch.
+// Generate returns a language model's answer to each prompt. It formats the prompts like [Model.Predict], and
+// runs them as a batch. The options set the length limit and the decoding strategy.
 func (m *Model) Generate(ctx context.Context, o PredictOptions, prompts ...string) ([]Prediction, error) {
 	if err := m.CheckGenerates(); err != nil {
 		return nil, err
@@ -80,18 +88,21 @@ func (m *Model) Generate(ctx context.Context, o PredictOptions, prompts ...strin
 	return m.opened.PredictInputs(ctx, schema.Texts(prompts...), o)
 }
 
-// Chat returns the assistant's next message, which may call the conversation's tools. If the conversation is too long, the error
-// is a [*PromptError].
+// Chat returns the assistant's next message, which may call the conversation's tools. If the conversation is too
+// long, the error is a [*PromptError].
 func (m *Model) Chat(ctx context.Context, c Conversation, config GenerationConfig) (Answer, error) {
 	return m.opened.Generator().Chat(ctx, c, config)
 }
 
-// Embed returns a vector of length 1 for each text, as [texts][dimensions], and the number of their tokens.
+// Embed returns a unit vector for each text, as [texts][dimensions], and the total number of tokens. The model
+// must be an embedding model or a full model. A text is never truncated: if it is too long, the error wraps
+// [ErrTooLong].
 func (m *Model) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
 	return m.opened.Embedder().Embed(ctx, texts...)
 }
 
-// Rerank returns a prediction for each document, in their order. Its Value is higher if the document is more relevant to the query.
+// Rerank scores documents for a query with a reranker. It returns a prediction for each document, in the order of
+// the arguments. A higher Value means a more relevant document.
 func (m *Model) Rerank(ctx context.Context, query string, documents ...string) ([]Prediction, error) {
 	return m.opened.Rerank(ctx, query, documents...)
 }
@@ -101,23 +112,24 @@ func (m *Model) Evaluate(ctx context.Context, file string) (*Result, error) {
 	return eval.Evaluate(ctx, m.opened, file)
 }
 
-// PredictStream is [Model.Predict] for any number of inputs. It passes them to write in chunks, with their predictions. If an input
-// cannot be read, those before it are still written.
+// PredictStream predicts for any number of inputs, without holding them all in memory. It calls write for each
+// chunk of inputs and predictions. If an input cannot be read, the earlier inputs are still written.
 func (m *Model) PredictStream(ctx context.Context, inputs InputStream, o PredictOptions, write func(Chunk) error) error {
 	return m.opened.PredictStream(ctx, inputs, o, write)
 }
 
-// StreamFile returns the records of a file as the inputs for [Model.PredictStream]. Unless d names their columns, these are the
-// ones of the training data. The file is read twice, so it must not be a pipe.
+// StreamFile returns the records of a file as inputs for [Model.PredictStream]. It uses the columns of the
+// training data, unless d names others. The file is read twice, so it must not be a pipe.
 func (m *Model) StreamFile(ctx context.Context, d Dataset) (InputStream, error) {
 	return m.opened.Reader().StreamFile(ctx, d)
 }
 
-// StreamTexts returns texts as the inputs for Model.PredictStream. Model.StreamFile does that for a data file.
+// StreamTexts returns texts as inputs for [Model.PredictStream].
 func StreamTexts(texts ...string) InputStream { return predict.StreamTexts(texts...) }
 
-// StreamLines returns the lines of r as the inputs for Model.PredictStream. name is for errors.
+// StreamLines returns the lines of r as inputs for [Model.PredictStream]. name identifies r in error messages.
 func StreamLines(name string, r io.Reader) InputStream { return predict.StreamLines(name, r) }
 
-// NewTableFile returns a file for the chunks of Model.PredictStream: CSV if its name ends in .csv, and otherwise JSON Lines.
+// NewTableFile returns an output file for the chunks of [Model.PredictStream]. It is written as CSV if path ends
+// in .csv, and otherwise as JSON Lines. Append each chunk's Table, and then call Finish.
 func NewTableFile(path string) *TableFile { return predict.NewTableFile(path) }

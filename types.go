@@ -19,158 +19,194 @@ import (
 	"carillon/run"
 )
 
-// What is trained.
+// These types describe a job.
 type (
-	// Recipe is a job's configuration as the user wrote it; omitted keys stay unset. Its method With overrides keys.
+	// Recipe is a job's configuration as the user wrote it, without defaults. Its With method returns a copy with
+	// other keys, as in With("learning_rate=1e-4").
 	Recipe = recipe.Recipe
-	// Dataset names a file or a dataset on the hub, and the fields of its records.
+	// Dataset names a data file or a dataset on the Hugging Face Hub, and optionally the columns to use.
 	Dataset = job.Dataset
-	// Plan is a job that is ready to train.
+	// Plan is a job that is ready to train: its recipe is checked, and all its settings are chosen.
 	Plan = plan.Plan
 )
 
-// Where it is trained.
+// These types say where a job is trained, and describe its result.
 type (
-	// TrainOptions name the Runner, and how a language model is evaluated.
+	// TrainOptions say where a plan is trained, and how its result is evaluated. The zero value trains on this machine.
 	TrainOptions = launch.Options
-	// Runner is Local, Cluster or Hosts. All give the same bits, scores and files.
+	// Runner is the place where a job is trained: [Local], [Cluster] or [Hosts]. The result does not depend on it.
 	Runner = launch.Runner
 	// Local trains on this machine.
 	Local = launch.Local
-	// Cluster trains in a running cluster, which package cluster/client connects to.
+	// Cluster trains in a running cluster. Connect to the cluster with package cluster/client.
 	Cluster = launch.Cluster
 	// Hosts trains on machines that it reaches by ssh, or in a Slurm allocation.
 	Hosts = launch.Hosts
 	// Memory is the predicted memory of a job, item by item.
 	Memory = launch.Prediction
-	// Machines are machines that a job could be trained on.
+	// Machines describes the hardware for which [EstimateOn] estimates a job.
 	Machines = steptime.Machines
 	// Estimate is the memory, time and cost of a job on Machines.
 	Estimate = estimate.Estimate
-	// Run is a run's directory and its record: state, hashes, scores and warnings.
+	// Run is the output directory of a training, with its recorded state, hashes, scores and warnings.
 	Run = run.Run
-	// Event is a progress report for Env.OnEvent. Package run defines its types.
+	// Event is a progress report, a note or a warning for Env.OnEvent. Package run defines the types of events.
 	Event = run.Event
 )
 
-// Where untrusted data is trained.
+// These types isolate jobs with untrusted data, such as uploads to a server.
 type (
 	// Worker previews, trains and merges in a child process, with limits on memory and disk.
 	Worker = isolate.Worker
 	// WorkerJob is a job for Worker.Train.
 	WorkerJob = isolate.Job
-	// Planned is what was chosen for a WorkerJob.
+	// Planned describes what the planning has chosen for a [WorkerJob].
 	Planned = isolate.Planned
-	// Preview is a dataset as a table, and what a job would do with it.
+	// Preview shows a dataset as a table, and says what a job would do with it.
 	Preview = isolate.Preview
 )
 
-// How a model is used.
+// These types are for predicting and evaluating.
 type (
-	// OpenOptions name the base model for OpenAll, and its precision.
+	// OpenOptions let [OpenAll] override the base model, its quantization, the task and the decision threshold.
 	OpenOptions = predict.OpenOptions
-	// Evaluation names Models and their Data. WithBase, By and Answers add to the scores.
+	// Evaluation names the models and the data for [Evaluate]. It can also ask for a comparison with the base
+	// model, a breakdown by columns, and generated answers.
 	Evaluation = eval.Evaluation
-	// Report is the scores of one model in an Evaluation.
+	// Report holds the scores of one model in an [Evaluation].
 	Report = eval.Report
 	// ForgettingReport says how far a language model has moved from its base model.
 	ForgettingReport = eval.ForgettingReport
-	// NamedModel is the path of a model, and a name for it.
+	// NamedModel is the path of a model, with an optional name for messages and reports.
 	NamedModel = predict.NamedModel
-	// Result is an evaluation: one outcome for each record. Its method Scores computes the metrics.
+	// Result holds a model's prediction and loss for each evaluated record. Its Scores method computes the metrics.
 	Result = eval.Result
-	// Prediction is a class, labels, a number or an answer.
+	// Prediction is a model's output for one input: a class, labels, a number, an embedding or an answer.
 	Prediction = predict.Prediction
 	// PredictOptions configure generation for a language model.
 	PredictOptions = predict.Options
-	// Table is records with their predictions, for a CSV or JSON file.
+	// Table holds records with their predictions, and writes them as CSV or JSON Lines.
 	Table = predict.Table
 	// TableFile is a CSV or JSON Lines file that is written one Chunk at a time.
 	TableFile = predict.TableFile
-	// InputStream is the inputs for Model.PredictStream. They are read as they are needed.
+	// InputStream provides the inputs for [Model.PredictStream], and reads them as they are needed.
 	InputStream = predict.InputStream
-	// Chunk is consecutive inputs of a stream, with their predictions.
+	// Chunk holds consecutive inputs of a stream, with their predictions.
 	Chunk = predict.Chunk
 	// NoUsableInputError says that a model can take none of its inputs.
 	NoUsableInputError = predict.NoUsableInputError
 
 	// Message is a turn of a conversation.
 	Message = chat.Message
-	// Conversation is messages, and the tools that the assistant can call.
+	// Conversation holds messages, and the tools that the assistant can call.
 	Conversation = chat.Conversation
 	// GenerationConfig configures the output length and the decoding strategy.
 	GenerationConfig = infer.GenerationConfig
-	// Answer is a generated text.
+	// Answer is a generated text, with any reasoning and tool calls.
 	Answer = infer.Answer
 	// Logprob is a token with its log-probability.
 	Logprob = infer.Logprob
 )
 
-// How a model is exported.
+// These types are for [Export].
 type (
-	// ExportOptions have the Format, the directory Out, and the Dtype and Scale of the weights.
+	// ExportOptions select the format, the output directory and the data type of an export.
 	ExportOptions = launch.ExportOptions
-	// ExportFormat is Native, Merged or GGUF.
+	// ExportFormat is [Native], [Merged] or [GGUF].
 	ExportFormat = launch.ExportFormat
-	// ExportResult is the directory and the hash of an export.
+	// ExportResult holds the directory and the hash of an export.
 	ExportResult = launch.ExportResult
 	// StoredJob names a store, and a job whose checkpoints are in it.
 	StoredJob = launch.StoredJob
 )
 
-// The formats of Export.
+// These are the formats of [Export].
 const (
 	Native = launch.Native // what training writes: an adapter, or a full model
-	Merged = launch.Merged // a Hugging Face model, with the adapter in its weights
-	GGUF   = launch.GGUF   // Merged, with files for llama.cpp and Ollama
+	Merged = launch.Merged // a Hugging Face model, with the adapter merged into its weights
+	GGUF   = launch.GGUF   // a merged model, plus files for llama.cpp and Ollama
 )
 
-// AllAnswers makes an evaluation generate a response to every prompt.
+// AllAnswers is the value of Evaluation.Answers that generates an answer to every prompt.
 const AllAnswers = eval.AllAnswers
 
-// Errors to look for with errors.As.
+// Check for these error types with [errors.As].
 type (
 	// InputError says that a recipe, data or a model is wrong or missing.
 	InputError = job.InputError
-	// UndecidedError lists the ways to read a table whose columns cannot be guessed.
+	// UndecidedError says that the roles of a table's columns are ambiguous, and lists the ways to read the table.
 	UndecidedError = guess.Undecided
-	// PromptError says what is wrong with one request of several.
+	// PromptError says which prompt cannot be answered, and why.
 	PromptError = infer.PromptError
-	// TooLargeError says that a job needs more memory than this machine has.
+	// TooLargeError says that a job needs more memory than a machine has.
 	TooLargeError = launch.TooLargeError
-	// LongerError refuses to resume a job with more steps, and says how to train its result further.
+	// LongerError says that a job cannot be resumed with more steps, and how to train its result further instead.
 	LongerError = launch.LongerError
 )
 
-// Errors to look for with errors.Is, even if they occurred on another machine.
+// Check for these errors with [errors.Is]. That also works if they occurred on another machine.
 var (
-	ErrStopped           = launch.ErrStopped           // the run was stopped and saved; Resume continues it
-	ErrStillRunning      = launch.ErrStillRunning      // the job continues in the cluster
-	ErrHasCheckpoint     = launch.ErrHasCheckpoint     // the job was trained before, and is not resumed
-	ErrDirInUse          = launch.ErrDirInUse          // the output directory has another run
-	ErrNoRun             = launch.ErrNoRun             // there is nothing to resume
-	ErrJobExists         = launch.ErrJobExists         // the cluster has a job of this name
-	ErrNeedsNoNodes      = launch.ErrNeedsNoNodes      // only Local trains with this method
-	ErrNoStore           = launch.ErrNoStore           // Hosts needs a store
-	ErrBadStore          = launch.ErrBadStore          // the store cannot keep checkpoints
-	ErrNoCheckpoints     = launch.ErrNoCheckpoints     // a run's store is not where the run says
-	ErrWhichJob          = launch.ErrWhichJob          // the store has several jobs, and none is named
-	ErrNeedsFormat       = launch.ErrNeedsFormat       // the export cannot be Native
-	ErrNeedsOut          = launch.ErrNeedsOut          // the export needs a directory
-	ErrNoModel           = eval.ErrNoModel             // an evaluation has only data
-	ErrNoData            = eval.ErrNoData              // an evaluation has only a model
-	ErrCrashed           = isolate.ErrCrashed          // a Worker's process has ended without a result
-	ErrDiskLimit         = isolate.ErrDiskLimit        // a Worker has exceeded MaxDisk
-	ErrDiscard           = isolate.ErrDiscard          // as a context's cause, it stops a Worker's run without saving
-	ErrNotFinite         = allreduce.ErrNotFinite      // training has diverged
-	ErrStoreFull         = objstore.ErrFull            // a checkpoint does not fit into the store
-	ErrOtherBackend      = leader.ErrOtherBackend      // a node's backend gives different bits, and mixed is not set
-	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint // the state is lost; Resume continues from an older checkpoint
-	ErrDataChanged       = eval.ErrDataChanged         // the validation examples are no longer the run's
-	ErrNoBase            = predict.ErrNoBase           // an adapter's base model cannot be found
-	ErrNoReference       = predict.ErrNoReference      // the model was stored without hashes and probes
-	ErrNoChat            = predict.ErrNoChat           // the model answers only a single message
-	ErrNoTemplate        = infer.ErrNoTemplate         // a conversation needs a chat template
-	ErrTooLong           = infer.ErrTooLong            // a text has more tokens than the model takes
-	ErrNoText            = predict.ErrNoText           // the model predicts classes or numbers
+	// ErrStopped means that the run was stopped and saved. [Resume] continues it.
+	ErrStopped = launch.ErrStopped
+	// ErrStillRunning means that the caller has stopped waiting, but the job continues in the cluster.
+	ErrStillRunning = launch.ErrStillRunning
+	// ErrHasCheckpoint means that the job already has a checkpoint, but the plan does not resume it.
+	ErrHasCheckpoint = launch.ErrHasCheckpoint
+	// ErrDirInUse means that the output directory contains another run.
+	ErrDirInUse = launch.ErrDirInUse
+	// ErrNoRun means that there is no run to resume.
+	ErrNoRun = launch.ErrNoRun
+	// ErrJobExists means that the cluster already has a job with this name.
+	ErrJobExists = launch.ErrJobExists
+	// ErrNeedsNoNodes means that the recipe's method can be trained only with [Local].
+	ErrNeedsNoNodes = launch.ErrNeedsNoNodes
+	// ErrNoStore means that [Hosts] was given no store for the checkpoints.
+	ErrNoStore = launch.ErrNoStore
+	// ErrBadStore means that the store cannot keep checkpoints.
+	ErrBadStore = launch.ErrBadStore
+
+	// ErrNoCheckpoints means that a run's checkpoint store is not at the recorded location.
+	ErrNoCheckpoints = launch.ErrNoCheckpoints
+	// ErrWhichJob means that a store has several jobs, and none was named.
+	ErrWhichJob = launch.ErrWhichJob
+	// ErrNeedsFormat means that an export needs another format than [Native].
+	ErrNeedsFormat = launch.ErrNeedsFormat
+	// ErrNeedsOut means that an export needs an output directory.
+	ErrNeedsOut = launch.ErrNeedsOut
+
+	// ErrNoModel means that an [Evaluation] names a data file, but no model.
+	ErrNoModel = eval.ErrNoModel
+	// ErrNoData means that an [Evaluation] names no data to evaluate on.
+	ErrNoData = eval.ErrNoData
+
+	// ErrCrashed means that the process of a [Worker] has ended without a result.
+	ErrCrashed = isolate.ErrCrashed
+	// ErrDiskLimit means that a [Worker] has exceeded its MaxDisk.
+	ErrDiskLimit = isolate.ErrDiskLimit
+	// ErrDiscard stops the run of a [Worker] without saving it, if you cancel the context with this cause.
+	ErrDiscard = isolate.ErrDiscard
+
+	// ErrNotFinite means that the training has diverged to NaN or infinity.
+	ErrNotFinite = allreduce.ErrNotFinite
+	// ErrStoreFull means that a checkpoint does not fit into the store.
+	ErrStoreFull = objstore.ErrFull
+	// ErrOtherBackend means that a node's backend computes different bits, and the recipe does not set the key mixed.
+	ErrOtherBackend = leader.ErrOtherBackend
+	// ErrDamagedCheckpoint means that the job's state cannot be restored. [Resume] continues from an older checkpoint.
+	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint
+
+	// ErrDataChanged means that a run's data has changed since the training, so its validation set cannot be rebuilt.
+	ErrDataChanged = eval.ErrDataChanged
+	// ErrNoBase means that the base model of an adapter cannot be opened.
+	ErrNoBase = predict.ErrNoBase
+	// ErrNoReference means that a model cannot be verified, because it was stored without hashes and probes.
+	ErrNoReference = predict.ErrNoReference
+	// ErrNoChat means that a model can answer only a single message, not a conversation.
+	ErrNoChat = predict.ErrNoChat
+	// ErrNoTemplate means that a conversation needs a chat template, and the model has none.
+	ErrNoTemplate = infer.ErrNoTemplate
+	// ErrTooLong means that a text has more tokens than the model accepts.
+	ErrTooLong = infer.ErrTooLong
+	// ErrNoText means that a model does not generate text.
+	ErrNoText = predict.ErrNoText
 )
