@@ -27,10 +27,10 @@ func column(name string) baseline {
 	}
 }
 
-// alternative returns a baseline whose outputs were computed earlier, and stored in the outcomes.
-func alternative(kind metrics.Alternative) baseline {
+// storedBaseline returns a baseline whose outputs were computed earlier, and stored in the outcomes.
+func storedBaseline(kind metrics.BaselineKind) baseline {
 	return func(o *Outcome) (baselineOutput, bool) {
-		p, ok := o.alternatives[kind]
+		p, ok := o.baselines[kind]
 		return p, ok
 	}
 }
@@ -75,8 +75,8 @@ func scoreBaselines(r *Result, s *metrics.Scores) {
 		of := scoresOf(column(r.Baseline))
 		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
 	}
-	if _, ok := r.measured()[0].alternatives[metrics.TFIDF]; ok && r.Task.HasGroups() {
-		s.TFIDF = scoresOf(alternative(metrics.TFIDF)).Values
+	if _, ok := r.measured()[0].baselines[metrics.TFIDF]; ok && r.Task.HasGroups() {
+		s.TFIDF = scoresOf(storedBaseline(metrics.TFIDF)).Values
 	}
 	if s.Answers > 0 {
 		s.CopyInput = scoresOf(copyInput).Values

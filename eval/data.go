@@ -95,7 +95,7 @@ func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
-	if err := CheckUnchanged(c, hash); err != nil {
+	if err := checkUnchanged(c, hash); err != nil {
 		return nil, job.BadInput(err)
 	}
 
@@ -160,8 +160,8 @@ func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base,
 // ErrDataChanged means that a run's data files no longer give the examples that the run had.
 var ErrDataChanged = errors.New("the data has changed since the run")
 
-// CheckUnchanged returns ErrDataChanged if a corpus does not have the given hash. An empty hash matches any corpus.
-func CheckUnchanged(c *data.Corpus, hash string) error {
+// checkUnchanged returns ErrDataChanged if a corpus does not have the given hash. An empty hash matches any corpus.
+func checkUnchanged(c *data.Corpus, hash string) error {
 	if now := fmt.Sprintf("%x", c.Hash()); hash != "" && now != hash {
 		return fmt.Errorf("%w (hash %.12s, was %.12s), so the model may have been trained on examples that are now in the validation set",
 			ErrDataChanged, now, hash)

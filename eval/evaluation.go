@@ -37,8 +37,8 @@ type Report struct {
 	By      map[string]metrics.Scores `json:"by,omitempty"`
 	Samples []run.Sample              `json:"samples,omitempty"` // the first answers
 
-	Groups []string `json:"-"` // the keys of By, in order
-	Result *Result  `json:"-"`
+	Subgroups []string `json:"-"` // the keys of By, in order
+	Result    *Result  `json:"-"`
 }
 
 const reportedAnswers = 10
@@ -91,12 +91,12 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 
 // Open opens the data and at least one model. Closing one of the models closes all.
 func (e Evaluation) Open(ctx context.Context, env run.Env) (*Source, []*predict.Model, error) {
-	source, err := OpenSource(env, e.Data, e.Changes)
+	source, err := openSource(env, e.Data, e.Changes)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	models, err := source.OpenModels(ctx, e.OpenOptions, e.Models)
+	models, err := source.openModels(ctx, e.OpenOptions, e.Models)
 	return source, models, err
 }
 
@@ -127,7 +127,7 @@ func (e Evaluation) report(r *Result) (Report, error) {
 
 	report.By = map[string]metrics.Scores{}
 	for _, g := range subgroups {
-		report.Groups = append(report.Groups, g.Value)
+		report.Subgroups = append(report.Subgroups, g.Value)
 		report.By[g.Value] = g.Judged()
 	}
 	return report, nil

@@ -172,7 +172,7 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 }
 
 // addLinear fits a linear model to the features of the training sample, and adds its predictions.
-func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, features predict.FeatureFunc) error {
+func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, features predict.FeatureFunc) error {
 	if len(b.Training) < linear.Folds {
 		return nil
 	}
@@ -192,7 +192,7 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.Alternative, feat
 	}
 
 	if b.Result.fittedTo == nil {
-		b.Result.fittedTo = map[metrics.Alternative]int{}
+		b.Result.fittedTo = map[metrics.BaselineKind]int{}
 	}
 	b.Result.fittedTo[kind] = len(b.Training)
 
@@ -225,7 +225,7 @@ func (b Baselines) trainingLabels() (rows [][]int32) {
 }
 
 // add evaluates another model on a sample of the result's records, and keeps its predictions with their outcomes.
-func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *predict.Model) error {
+func (b Baselines) add(ctx context.Context, kind metrics.BaselineKind, other *predict.Model) error {
 	outcomes := spread(b.Result.measured(), baselineValidation)
 
 	sample := *b.Validation
@@ -242,7 +242,7 @@ func (b Baselines) add(ctx context.Context, kind metrics.Alternative, other *pre
 
 	for i, o := range outcomes {
 		if their := theirs.Outcomes[i]; their.LeftOut == "" {
-			o.setAlternative(kind, baselineOutput{prediction: their.Prediction})
+			o.setBaseline(kind, baselineOutput{prediction: their.Prediction})
 		}
 	}
 	return nil

@@ -63,7 +63,7 @@ func rank(query []*Outcome, scores, tfidf, gains []float64) {
 			*o = Outcome{Example: o.Example, LeftOut: "all documents are equally relevant to its query"}
 		default:
 			o.ranking = ours
-			o.setAlternative(metrics.TFIDF, baselineOutput{ranking: theirs})
+			o.setBaseline(metrics.TFIDF, baselineOutput{ranking: theirs})
 			o.atRandom = random
 			o.documents = len(gains)
 			o.Tokens = 1

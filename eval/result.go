@@ -36,15 +36,15 @@ type Outcome struct {
 	// sharesText is set if other pairs have the same first text, so that they are not independent.
 	sharesText bool
 
-	// alternatives has the outputs of the baselines that had to be fitted or run.
-	alternatives map[metrics.Alternative]baselineOutput
+	// baselines has the outputs of the baselines that had to be fitted or run.
+	baselines map[metrics.BaselineKind]baselineOutput
 }
 
-func (o *Outcome) setAlternative(kind metrics.Alternative, p baselineOutput) {
-	if o.alternatives == nil {
-		o.alternatives = map[metrics.Alternative]baselineOutput{}
+func (o *Outcome) setBaseline(kind metrics.BaselineKind, p baselineOutput) {
+	if o.baselines == nil {
+		o.baselines = map[metrics.BaselineKind]baselineOutput{}
 	}
-	o.alternatives[kind] = p
+	o.baselines[kind] = p
 }
 
 // question returns a key that is equal for records with the same prompt or conversation.
@@ -77,9 +77,9 @@ type Result struct {
 	// only counts.
 	Unlabeled bool
 
-	start           *Result                     // the result of the init_from model, for a task without labels
-	fittedTo        map[metrics.Alternative]int // the number of training examples of each linear baseline
-	predictionsOnly bool                        // whether Scores ignores losses and probabilities
+	start           *Result                      // the result of the init_from model, for a task without labels
+	fittedTo        map[metrics.BaselineKind]int // the number of training examples of each linear baseline
+	predictionsOnly bool                         // whether Scores ignores losses and probabilities
 }
 
 // measured returns the outcomes that are not left out.

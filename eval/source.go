@@ -36,8 +36,8 @@ var ErrNoModel = errors.New("no model is named")
 // ErrNoData means that an evaluation names a model or a missing path instead of its data.
 var ErrNoData = errors.New("only a run or a recipe has a validation set")
 
-// OpenSource opens a run, a recipe or a data file. changes set recipe keys that say how the records are read.
-func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
+// openSource opens a run, a recipe or a data file. changes set recipe keys that say how the records are read.
+func openSource(env run.Env, path string, changes []string) (*Source, error) {
 	for _, change := range changes {
 		if key, _, _ := strings.Cut(change, "="); recipe.IsForTraining(key) {
 			env.Emit(run.Warning{Text: fmt.Sprintf("%s does not change the model that is evaluated, because %s is a key for training",
@@ -73,9 +73,9 @@ func OpenSource(env run.Env, path string, changes []string) (*Source, error) {
 	return s, nil
 }
 
-// OpenModels opens the models to evaluate. If the source is a run, its result is added as the last model. If it
+// openModels opens the models to evaluate. If the source is a run, its result is added as the last model. If it
 // is a recipe, the default is the model that the recipe starts from.
-func (s *Source) OpenModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
+func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
 	s.warnOfLeaks(models)
 
 	switch {

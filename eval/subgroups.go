@@ -15,8 +15,8 @@ import (
 	"carillon/job"
 )
 
-// Group holds the outcomes whose records have the same values in the fields that were passed to Result.By.
-type Group struct {
+// Subgroup holds the outcomes whose records have the same values in the fields that were passed to Result.By.
+type Subgroup struct {
 	// Value names the subgroup. For each field it has all spellings of the value ("F/f"), a range ("18 to 29"),
 	// or NoValue.
 	Value string
@@ -30,8 +30,8 @@ type Group struct {
 const NoValue = "(none)"
 
 const (
-	maxGroups  = 50 // A breakdown into more subgroups is not worth reading.
-	maxNumbers = 10 // A field with more distinct numbers is divided into ranges.
+	maxSubgroups = 50 // A breakdown into more subgroups is not worth reading.
+	maxNumbers   = 10 // A field with more distinct numbers is divided into ranges.
 )
 
 // CheckField returns the error that Result.By would return for these fields, without evaluating a model.
@@ -43,7 +43,7 @@ func (d *Data) CheckField(fields string) error {
 // By divides the outcomes into sorted subgroups, by one field or by several, such as "gender,age". It ignores
 // case and the spelling of numbers. A field with many numbers is divided at its quartiles. "age:30:50" gives the
 // numbers at which the ranges begin instead, and "age:each" makes no ranges.
-func (r *Result) By(fields string) (subgroups []Group, err error) {
+func (r *Result) By(fields string) (subgroups []Subgroup, err error) {
 	all := make([]records.Record, len(r.Outcomes))
 	for i, o := range r.Outcomes {
 		all[i] = o.Example.Record
@@ -71,13 +71,13 @@ func (r *Result) By(fields string) (subgroups []Group, err error) {
 		key := fmt.Sprintf("%09d", ranks[i]) // The padding makes the keys sort like the ranks.
 		members[key] = append(members[key], i)
 	}
-	if len(members) > maxGroups {
-		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", fields, len(members), maxGroups))
+	if len(members) > maxSubgroups {
+		return nil, job.BadInput(fmt.Errorf("field %q has %d values; expected a field with at most %d", fields, len(members), maxSubgroups))
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		indexes := members[key]
-		subgroups = append(subgroups, Group{
+		subgroups = append(subgroups, Subgroup{
 			Value:   strings.Join(names[indexes[0]], ", "),
 			Indexes: indexes,
 			Result:  subset(r, indexes),

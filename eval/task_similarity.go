@@ -45,7 +45,7 @@ func (cosineScorer) measure(ctx context.Context, m subject, r *Result, _ Options
 
 		second := 2*i + 1 // the index of the pair's second text
 		cosine := index.Cosines(o.Example.Text, []int{second})[0]
-		o.setAlternative(metrics.TFIDF, baselineOutput{prediction: predict.Prediction{Value: cosine}})
+		o.setBaseline(metrics.TFIDF, baselineOutput{prediction: predict.Prediction{Value: cosine}})
 	}
 	return nil
 }

@@ -30,15 +30,15 @@ func (r *Result) Judged() metrics.Scores {
 
 // comparisons compares the result, which has the scores s, with each baseline. The strongest baseline comes first.
 func comparisons(r *Result, s metrics.Scores) (all []metrics.Comparison) {
-	add := func(kind metrics.Alternative, name string, ours, theirs *Result) {
+	add := func(kind metrics.BaselineKind, name string, ours, theirs *Result) {
 		if c, ok := compare(ours, theirs, r.Metric); ok {
-			c.Alternative = kind
+			c.Kind = kind
 			c.Name = name
 			c.FittedTo = r.fittedTo[kind]
 			all = append(all, c)
 		}
 	}
-	addBaseline := func(kind metrics.Alternative, name string, b baseline) {
+	addBaseline := func(kind metrics.BaselineKind, name string, b baseline) {
 		ours, theirs := pairWith(r, func(o *Outcome) (baselineOutput, bool) {
 			p, ok := b(o)
 			return p, ok && r.hasPrediction(o)
@@ -60,8 +60,8 @@ func comparisons(r *Result, s metrics.Scores) (all []metrics.Comparison) {
 	if r.start != nil {
 		add(metrics.InitFrom, metrics.InitFrom.Name(), r, r.start)
 	}
-	for _, kind := range []metrics.Alternative{metrics.Untuned, metrics.InitFrom, metrics.TFIDF, metrics.Frozen} {
-		addBaseline(kind, kind.Name(), alternative(kind))
+	for _, kind := range []metrics.BaselineKind{metrics.Untuned, metrics.InitFrom, metrics.TFIDF, metrics.Frozen} {
+		addBaseline(kind, kind.Name(), storedBaseline(kind))
 	}
 
 	if _, ok := s.Values[metrics.RewardMargin]; ok {
@@ -97,7 +97,7 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 			Metric:   key,
 			Model:    ourScores[key],
 			Baseline: theirScores[key],
-			Groups:   differingGroups(ours, theirs, metric),
+			Groups:   differingClusters(ours, theirs, metric),
 			Margin:   ours.Margin(theirs, metric),
 		}
 		return c.Decided(), true
@@ -105,9 +105,9 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 	return c, false
 }
 
-// differingGroups returns the number of independent clusters that count as evidence in a comparison. As in
+// differingClusters returns the number of independent clusters that count as evidence in a comparison. As in
 // McNemar's test, a record to which two classifiers give the same answer does not count.
-func differingGroups(ours, theirs *Result, metric metrics.Metric) int {
+func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
 	a := ours.measured()
 	b := theirs.measured()
 

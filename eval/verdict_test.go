@@ -90,7 +90,7 @@ func TestVerdictOnAnswers(t *testing.T) {
 
 	var got []string
 	for _, m := range r.Judged().Comparisons {
-		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Alternative, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
+		got = append(got, fmt.Sprintf("%s %s %.2f %.2f %d %s", m.Kind, m.Metric, m.Model, m.Baseline, m.Groups, m.Standing))
 	}
 
 	if want := "first_sentence rougeL 0.67 0.83 8 worse, copy_input rougeL 0.67 0.55 8 better"; strings.Join(got, ", ") != want {
@@ -101,17 +101,17 @@ func TestVerdictOnAnswers(t *testing.T) {
 // withColumn returns a result's comparison with its baseline column.
 func withColumn(r *Result) metrics.Comparison {
 	all := r.Judged().Comparisons
-	return all[slices.IndexFunc(all, func(c metrics.Comparison) bool { return c.Alternative == metrics.Column })]
+	return all[slices.IndexFunc(all, func(c metrics.Comparison) bool { return c.Kind == metrics.Column })]
 }
 
 func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 	r := forecasts(strings.Repeat("uud ddu ", 15)+strings.Repeat("udd ", 10), 1)
-	if got := r.Judged().Strongest().Alternative; got != metrics.Trivial {
+	if got := r.Judged().Strongest().Kind; got != metrics.Trivial {
 		t.Errorf("the strongest alternative is %s; expected the constant, because the column is always wrong", got)
 	}
 
 	for _, o := range r.measured() {
-		o.setAlternative(metrics.Frozen, baselineOutput{prediction: predict.Prediction{Class: o.Example.Label}})
+		o.setBaseline(metrics.Frozen, baselineOutput{prediction: predict.Prediction{Class: o.Example.Label}})
 	}
 
 	const want = "the model is worse than a linear model on the frozen embeddings " +

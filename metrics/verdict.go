@@ -7,23 +7,23 @@ import (
 	"slices"
 )
 
-// Alternative identifies a baseline: a way to get answers without fine-tuning.
-type Alternative string
+// BaselineKind identifies a baseline: a way to get answers without fine-tuning.
+type BaselineKind string
 
 // The baselines that a model is compared with.
 const (
-	Column        Alternative = "column"  // predictions that the user has already
-	Trivial       Alternative = "trivial" // a constant or random answer, or the model at step 0
-	Untuned       Alternative = "untuned"
-	InitFrom      Alternative = "init_from"
-	Frozen        Alternative = "frozen"
-	TFIDF         Alternative = "tfidf"
-	CopyInput     Alternative = "copy_input"
-	FirstSentence Alternative = "first_sentence"
-	LongerAnswer  Alternative = "longer_answer"
+	Column        BaselineKind = "column"  // predictions that the user has already
+	Trivial       BaselineKind = "trivial" // a constant or random answer, or the model at step 0
+	Untuned       BaselineKind = "untuned"
+	InitFrom      BaselineKind = "init_from"
+	Frozen        BaselineKind = "frozen"
+	TFIDF         BaselineKind = "tfidf"
+	CopyInput     BaselineKind = "copy_input"
+	FirstSentence BaselineKind = "first_sentence"
+	LongerAnswer  BaselineKind = "longer_answer"
 )
 
-var alternativeNames = map[Alternative]string{
+var baselineNames = map[BaselineKind]string{
 	Untuned:       "the untuned base model",
 	InitFrom:      "the adapter of init_from",
 	Frozen:        "a linear model on the frozen embeddings",
@@ -34,7 +34,7 @@ var alternativeNames = map[Alternative]string{
 }
 
 // Name describes the baseline. It returns "" for Column and Trivial, whose names depend on the data.
-func (a Alternative) Name() string { return alternativeNames[a] }
+func (a BaselineKind) Name() string { return baselineNames[a] }
 
 // Standing says how a model compares with a baseline.
 type Standing string
@@ -51,15 +51,15 @@ const (
 
 // Comparison is a paired test of a model and a baseline by one metric, on the records for which both have a prediction.
 type Comparison struct {
-	Alternative Alternative `json:"alternative"`
-	Name        string      `json:"name"` // the description of the baseline
-	Metric      string      `json:"metric"`
-	Model       float64     `json:"model"`    // the model's score
-	Baseline    float64     `json:"baseline"` // the baseline's score
-	Groups      int         `json:"groups"`   // the number of independent clusters on which model and baseline differ
-	Margin      float64     `json:"margin"`   // the smallest difference that is significant at p = 0.05
-	Standing    Standing    `json:"standing"`
-	FittedTo    int         `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
+	Kind     BaselineKind `json:"alternative"`
+	Name     string       `json:"name"` // the description of the baseline
+	Metric   string       `json:"metric"`
+	Model    float64      `json:"model"`    // the model's score
+	Baseline float64      `json:"baseline"` // the baseline's score
+	Groups   int          `json:"groups"`   // the number of independent clusters on which model and baseline differ
+	Margin   float64      `json:"margin"`   // the smallest difference that is significant at p = 0.05
+	Standing Standing     `json:"standing"`
+	FittedTo int          `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
 }
 
 // MinGroups is the smallest number of independent clusters that can show a difference. With five, chance alone

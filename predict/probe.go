@@ -36,8 +36,8 @@ type Turn struct {
 	Content string `json:"content"`
 }
 
-// ownTexts are the default probes. They come from no dataset, so a model can be published with them.
-var ownTexts = []string{
+// defaultTexts are the default probes. They come from no dataset, so a model can be published with them.
+var defaultTexts = []string{
 	"Who are you?",
 	"What is a bell for?",
 	"My order is late. What now?",
@@ -55,7 +55,7 @@ const maxProbes = 100
 // input format. If file is "", it returns the default probes.
 func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, format job.InputFormat) (probes []Probe, err error) {
 	if file == "" {
-		return ownProbes(format), nil
+		return defaultProbes(format), nil
 	}
 
 	inputs, err := Reader{Env: env, Task: task, Input: format}.ReadInputs(ctx, job.Dataset{Path: file})
@@ -76,17 +76,17 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, 
 	return probes, nil
 }
 
-// ownProbes puts one of ownTexts into each column that a model reads.
-func ownProbes(format job.InputFormat) (probes []Probe) {
-	for i, text := range ownTexts {
+// defaultProbes puts one of defaultTexts into each column that a model reads.
+func defaultProbes(format job.InputFormat) (probes []Probe) {
+	for i, text := range defaultTexts {
 		in := schema.Input{Text: text}
 		if t := format.ColumnTemplate(); t != "" {
 			in.Text = t.Fill(func(column string) string {
 				offset := slices.Index(t.Columns(), column)
-				return ownTexts[(i+offset)%len(ownTexts)]
+				return defaultTexts[(i+offset)%len(defaultTexts)]
 			})
 		} else if format.Text2 != "" {
-			in.Text2 = ownTexts[(i+1)%len(ownTexts)]
+			in.Text2 = defaultTexts[(i+1)%len(defaultTexts)]
 		}
 
 		probes = append(probes, probeOf(in, format))

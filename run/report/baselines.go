@@ -16,7 +16,7 @@ import (
 // which baselines are missing from the comparison.
 func comparisonLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
-	isColumn := func(c metrics.Comparison) bool { return c.Alternative == metrics.Column }
+	isColumn := func(c metrics.Comparison) bool { return c.Kind == metrics.Column }
 	if hasColumn && !s.Task.HasHead() && !slices.ContainsFunc(s.Comparisons, isColumn) {
 		return []string{fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records",
 			s.Baseline.Column)}
@@ -51,7 +51,7 @@ func fittedLines(s metrics.Scores) []string {
 
 	lines := []string{strings.Join(scores, ", and ")}
 	strongest := s.Strongest()
-	tfidfWins := strongest.Alternative == metrics.TFIDF && strongest.Gain() < 0
+	tfidfWins := strongest.Kind == metrics.TFIDF && strongest.Gain() < 0
 	if tfidfWins && !canSaveTFIDF(s.Task) {
 		lines = append(lines, "TF-IDF cannot be saved for this task; to use it, fit a linear model on scikit-learn's TfidfVectorizer")
 	}
@@ -75,7 +75,7 @@ func (t Training) AdviseBaseline() *run.Advice {
 		return nil
 	}
 
-	strongest := t.Scores.Strongest().Alternative
+	strongest := t.Scores.Strongest().Kind
 	canBeFitted := t.Spec.BalanceBy == "" && !t.Spec.HasWeights()
 
 	switch {

@@ -10,7 +10,7 @@ import (
 
 func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 	for _, tt := range []struct {
-		alternative metrics.Alternative
+		alternative metrics.BaselineKind
 		score       float64
 		want        string
 	}{
@@ -24,7 +24,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 		training.Task = tasks.SeqCls
 		training.Spec.BaseModel = "some/model"
 		training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
-			{Alternative: tt.alternative, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
+			{Kind: tt.alternative, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
 		}}
 
 		got := ""
@@ -47,9 +47,9 @@ func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
 }
 
 func TestRemarksSayWhatTheAlternativesLack(t *testing.T) {
-	constant := metrics.Comparison{Alternative: metrics.Trivial, Metric: metrics.MicroF1, Standing: metrics.Better}
-	words := metrics.Comparison{Alternative: metrics.TFIDF, Metric: metrics.MicroF1, Baseline: 0.9, FittedTo: 2000}
-	frozen := metrics.Comparison{Alternative: metrics.Frozen, Metric: metrics.MicroF1, FittedTo: 200}
+	constant := metrics.Comparison{Kind: metrics.Trivial, Metric: metrics.MicroF1, Standing: metrics.Better}
+	words := metrics.Comparison{Kind: metrics.TFIDF, Metric: metrics.MicroF1, Baseline: 0.9, FittedTo: 2000}
+	frozen := metrics.Comparison{Kind: metrics.Frozen, Metric: metrics.MicroF1, FittedTo: 200}
 
 	for want, comparisons := range map[string][]metrics.Comparison{
 		"the verdict leaves out TF-IDF":       {constant},
@@ -67,7 +67,7 @@ func TestAdviceSaysHowTheBaseModelScoresPairs(t *testing.T) {
 	var training Training
 	training.Task = tasks.Similarity
 	training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
-		{Alternative: metrics.Untuned, Metric: metrics.Spearman, Baseline: 1},
+		{Kind: metrics.Untuned, Metric: metrics.Spearman, Baseline: 1},
 	}}
 
 	if advice := training.AdviseBaseline(); !strings.Contains(advice.Text, "cosine") {

@@ -140,7 +140,7 @@ type auditor struct {
 	measurement
 	Options Options
 	result  *carillon.Result // of all models
-	groups  []eval.Group
+	groups  []eval.Subgroup
 }
 
 // analyze completes the report from the measurement.
@@ -206,7 +206,7 @@ func (a auditor) compareGroups() error {
 }
 
 // recordsOf returns a group's measured records. base has the outcomes of a.result in the same order, or is nil.
-func (a auditor) recordsOf(g eval.Group, base *carillon.Result) (all []record) {
+func (a auditor) recordsOf(g eval.Subgroup, base *carillon.Result) (all []record) {
 	for _, i := range g.Indexes {
 		o := &a.result.Outcomes[i]
 		if o.LeftOut != "" {

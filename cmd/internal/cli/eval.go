@@ -140,7 +140,7 @@ func describeReport(r carillon.Report, all []carillon.Report, by string) string 
 		}
 	}
 
-	lines = append(lines, report.Subgroups(by, r.Groups, r.By)...)
+	lines = append(lines, report.Subgroups(by, r.Subgroups, r.By)...)
 	return strings.Join(lines, "\n") + "\n" + report.Answers(r.Samples)
 }
 
