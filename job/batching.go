@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"carillon/job/tasks"
 )
 
-// MaxLanes is the most lanes of a job: a sum of 2^12 lanes of q16 fits an int32.
+// MaxLanes is the maximum number of lanes of a job. The sum of 2^12 lanes of q16 values fits an int32.
 const MaxLanes = 4096
 
 // MaxDenseAttention is the length, in tokens, of the longest rows whose attention scores are computed all at once. Longer rows
@@ -25,14 +27,15 @@ func (s Batching) TotalSteps(examples int) uint64 {
 	return (seen + perStep - 1) / perStep
 }
 
-// LanesAdvice says how to get more lanes, and keep the batch size as far as possible.
+// LanesAdvice tells the user which settings give this number of lanes, with about the same batch size.
 func (s Batching) LanesAdvice(lanes int) string {
-	return fmt.Sprintf("set lanes: %d and micro_batch_size: %d", lanes, max(1, (s.Lanes*s.MicroBatchSize+lanes/2)/lanes))
+	microBatchSize := max(1, (s.Lanes*s.MicroBatchSize+lanes/2)/lanes)
+	return fmt.Sprintf("set lanes: %d and micro_batch_size: %d", lanes, microBatchSize)
 }
 
-// PaddedLength returns the length that n tokens are padded to: the next of 8, 16, ..., 64, and then of four steps to
-// each doubling: 80, 96, 112, 128, 160, and so on. Each length needs a compiled program. All lengths that Carillon
-// chooses come from this list, unless a limit is lower, so that other data finds the programs in the cache.
+// PaddedLength rounds n tokens up to a standard length: a multiple of 8 up to 64, and above that one of four
+// lengths per doubling (80, 96, 112, 128, 160, and so on). Each length needs a compiled program, so standard
+// lengths let jobs with different data share the cached programs.
 func PaddedLength(n int) int {
 	step := 8
 	for 8*step < n {
@@ -43,3 +46,46 @@ func PaddedLength(n int) int {
 
 // LongestBucket returns the length that the longest batches are padded to, in tokens. It is at most sequence_len.
 func (s Batching) LongestBucket() int { return slices.Max(s.LengthBuckets) }
+
+// Passes describes the batches that a lane computes gradients for. A lane with groups sorts its rows by length, and runs
+// them in as many passes as it needs.
+type Passes struct {
+	Rows    int   // number of rows in each pass
+	Lengths []int // the lengths that rows are padded to, ascending
+	Max     int   // maximum number of passes per lane
+}
+
+// PassShapes returns the number of rows in each pass of the job, and their padded lengths in ascending order.
+func (s Spec) PassShapes() (rows int, lengths []int) {
+	p := s.Passes(s.Objective, s.SequenceLen)
+	return p.Rows, p.Lengths
+}
+
+// Passes returns the passes of a lane for an objective, with examples of at most sequenceLen tokens.
+func (b Batching) Passes(o Objective, sequenceLen int) Passes {
+	p := Passes{Rows: b.MicroBatchSize, Lengths: b.LengthBuckets}
+	if len(p.Lengths) == 0 {
+		p.Lengths = []int{sequenceLen}
+	}
+
+	// The rows of a group are about equally long, except for an embedding model's queries and documents.
+	similarRows := o.TaskType.HasGroups() && o.TaskType.Output() != tasks.Vector && o.GroupRows != 1
+
+	switch {
+	case o.TaskType.Example() == tasks.Prompt:
+		var withAnswers []int
+		for _, prompt := range p.Lengths {
+			withAnswers = append(withAnswers, prompt+o.MaxCompletionLength)
+		}
+
+		p.Rows = o.NumGenerations
+		p.Lengths = withAnswers
+	case similarRows:
+		p.Rows = 2 * b.MicroBatchSize
+	}
+
+	laneRows := b.MicroBatchSize * max(1, o.GroupRows, o.NumGenerations)
+	p.Max = 1 + (laneRows-1)/max(1, p.Rows)
+
+	return p
+}

@@ -91,7 +91,7 @@ type Dataset struct {
 // program without that package does not check ds_type.
 var FileTypes []string
 
-// NoQuotes is the quotechar of a table whose quotes are all text.
+// NoQuotes is the value of quotechar that turns quoting off.
 const NoQuotes = "none"
 
 // The values of label_position.
@@ -100,7 +100,7 @@ const (
 	LabelAtEnd   = "end"
 )
 
-// splitSyntax is the name of a split and a slice of it, as Hugging Face's datasets writes them: train[:10%].
+// splitSyntax matches a split's name with an optional slice, as in Hugging Face's datasets: train[:10%].
 var splitSyntax = regexp.MustCompile(`^([\w.-]*)(?:\[(-?\d{1,15}%?)?:(-?\d{1,15}%?)?\])?$`)
 
 // splitParts returns the name of the split and the two ends of its slice. Each may be "".
@@ -120,9 +120,9 @@ func (d Dataset) SplitName() string {
 	return cmp.Or(name, "train")
 }
 
-// Select returns the indices of the records that the split's slice and the limit keep of n, in ascending order. The limit
-// draws a sample of the slice, because files are often sorted. The sample does not depend on the job's seed, so all jobs
-// and evaluations get the same records, and a larger limit only adds to them.
+// Select applies the split's slice and the limit to n records, and returns the remaining indices in ascending
+// order. The limit draws a random sample, because files are often sorted. The sample does not depend on the
+// job's seed, so all jobs and evaluations get the same records, and a larger limit only adds to them.
 func (d Dataset) Select(n int) (indices []int) {
 	_, first, last := d.splitParts()
 	to := sliceIndex(last, n, n)
@@ -132,19 +132,22 @@ func (d Dataset) Select(n int) (indices []int) {
 	if d.Limit == 0 || d.Limit >= len(indices) {
 		return indices
 	}
-	key := rng.NewKey(0, rng.ForLimit) // a bijection, so there are no ties
+
+	// Uint32 is a bijection, so this random order has no ties.
+	key := rng.NewKey(0, rng.ForLimit)
 	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(key.Uint32(uint64(a)), key.Uint32(uint64(b))) })
 	return slices.Sorted(slices.Values(indices[:d.Limit]))
 }
 
-// sliceIndex returns an end of a slice of n records. A negative one counts from the end, and a percentage is rounded to
-// the nearest record.
+// sliceIndex converts a slice bound to an index into n records, or returns unset for an empty bound. A negative
+// bound counts from the end, and a percentage is rounded to the nearest record.
 func sliceIndex(text string, unset, n int) int {
 	number, isPercent := strings.CutSuffix(text, "%")
 	i, err := strconv.Atoi(number)
 	if err != nil {
 		return unset
 	}
+
 	if isPercent {
 		i = int(math.RoundToEven(float64(i) * float64(n) / 100))
 	}
@@ -154,7 +157,7 @@ func sliceIndex(text string, unset, n int) int {
 	return min(n, max(0, i))
 }
 
-// WithInferred fills in what a job's first run has inferred about its datasets.
+// WithInferred returns a copy of datasets, completed with the keys that a job's first run inferred and saved.
 func WithInferred(datasets, saved []Dataset) []Dataset {
 	datasets = slices.Clone(datasets)
 	for i, s := range saved[:min(len(saved), len(datasets))] {
@@ -162,12 +165,38 @@ func WithInferred(datasets, saved []Dataset) []Dataset {
 		if d.IsBare() {
 			*d = s.InFileOf(*d)
 		}
-		d.Type, d.Output, d.Template = cmp.Or(d.Type, s.Type), cmp.Or(d.Output, s.Output), cmp.Or(d.Template, s.Template)
+
+		d.Type = cmp.Or(d.Type, s.Type)
+		d.Output = cmp.Or(d.Output, s.Output)
+		d.Template = cmp.Or(d.Template, s.Template)
 		if d.Input == nil {
 			d.Input = s.Input
 		}
 	}
 	return datasets
+}
+
+// InFileOf returns d with the keys of o that specify the file: its location, how it is read, and its weight.
+// The keys that describe the fields of a record are unchanged.
+func (d Dataset) InFileOf(o Dataset) Dataset {
+	d.Path = o.Path
+	d.DsType = o.DsType
+	d.Split = o.Split
+	d.Name = o.Name
+	d.Limit = o.Limit
+
+	d.Weight = o.Weight
+	d.Replay = o.Replay
+
+	d.Columns = o.Columns
+	d.Header = o.Header
+	d.Delimiter = o.Delimiter
+	d.Encoding = o.Encoding
+	d.Sheet = o.Sheet
+	d.QuoteChar = o.QuoteChar
+	d.LabelPosition = o.LabelPosition
+	d.Field = o.Field
+	return d
 }
 
 // IsBare reports whether a dataset only says where its records are, and not what their fields mean.
@@ -184,7 +213,7 @@ func (d Dataset) Lines() (lines []string) {
 	return lines
 }
 
-// InputColumns returns the columns that the dataset's template or its input names, or nil if they are left to be inferred.
+// InputColumns returns the columns of Template, or else Input. It returns nil if they must be inferred.
 func (d Dataset) InputColumns() []string {
 	if columns := d.Template.Columns(); columns != nil {
 		return columns

@@ -9,10 +9,10 @@ import (
 
 // Drill is a scripted event: a process is killed, or a node joins late, at a given step.
 type Drill struct {
-	Kind   string `json:"kind"`             // Kill or Join
-	Target string `json:"target"`           // a node's name, n1 and up, or Coordinator
+	Kind   string `json:"kind"`             // DrillKill or DrillJoin
+	Target string `json:"target"`           // a node's name, such as n1, or DrillCoordinator
 	Step   uint64 `json:"step"`             // kill during this step, or let the node join after it
-	During string `json:"during,omitempty"` // the phase of the step in which a node is killed; "": before the sum
+	During string `json:"during,omitempty"` // the phase in which a node is killed; "" means before the all-reduce
 }
 
 // The kinds of drills, and the one target that is not a node.
@@ -22,8 +22,8 @@ const (
 	DrillCoordinator = "coordinator"
 )
 
-// The phases of a step. Only a task with groups has the first, which includes its sampling, and only one that compares all lanes
-// has the second.
+// The phases of a step. DuringForward includes sampling, and exists only for tasks with groups. DuringGather
+// exists only for tasks whose loss compares the rows of all lanes.
 const (
 	DuringForward  = "forward"
 	DuringGather   = "gather"
@@ -42,12 +42,14 @@ func ParseDrills(s string) ([]Drill, error) {
 		if item == "" {
 			continue
 		}
+
 		d, err := parseDrill(item)
 		if err != nil {
 			return nil, fmt.Errorf("drill %q: %w", item, err)
 		}
 		drills = append(drills, d)
 	}
+
 	return drills, nil
 }
 
@@ -57,21 +59,26 @@ func parseDrill(s string) (Drill, error) {
 	if !ok || (kind != DrillKill && kind != DrillJoin) {
 		return Drill{}, fmt.Errorf("expected kill=NODE@STEP, kill=coordinator@STEP or join=NODE@STEP, for instance kill=n2@7")
 	}
+
 	step, during, hasPhase := strings.Cut(step, ":")
 	phases := []string{DuringForward, DuringGather, DuringBackward}
-	if hasPhase && (kind != DrillKill || target == DrillCoordinator || !slices.Contains(phases, during)) {
+	killsNode := kind == DrillKill && target != DrillCoordinator
+	if hasPhase && (!killsNode || !slices.Contains(phases, during)) {
 		return Drill{}, fmt.Errorf("phase %q: expected one of %q, when a node is killed", during, phases)
 	}
+
 	n, err := strconv.ParseUint(step, 10, 32)
 	if err != nil || n == 0 {
 		return Drill{}, fmt.Errorf("step %q: expected a number from 1", step)
 	}
+
 	if target == DrillCoordinator && kind == DrillJoin {
 		return Drill{}, fmt.Errorf("only nodes join")
 	}
 	if target != DrillCoordinator && !isNodeName(target) {
 		return Drill{}, fmt.Errorf("target %q: expected coordinator, or a node such as n2", target)
 	}
+
 	return Drill{Kind: kind, Target: target, Step: n, During: during}, nil
 }
 

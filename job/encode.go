@@ -23,8 +23,8 @@ func (s Spec) MarshalJSON() ([]byte, error) {
 	return json.Marshal(encoded{Version: specVersion, plain: plain(s)})
 }
 
-// UnmarshalJSON reads what MarshalJSON wrote. Unknown keys and versions are errors: this
-// program might train something else than the one that wrote them.
+// UnmarshalJSON reads what MarshalJSON wrote. Unknown keys and versions are errors, because ignoring them
+// could change what the job trains.
 func (s *Spec) UnmarshalJSON(b []byte) error {
 	var head struct{ Version int }
 	if err := json.Unmarshal(b, &head); err != nil {
@@ -33,12 +33,14 @@ func (s *Spec) UnmarshalJSON(b []byte) error {
 	if head.Version != specVersion {
 		return fmt.Errorf("spec: version %d; this program reads %d", head.Version, specVersion)
 	}
+
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	var e encoded
 	if err := d.Decode(&e); err != nil {
 		return fmt.Errorf("spec: %w", err)
 	}
+
 	*s = Spec(e.plain)
 	return nil
 }
@@ -53,7 +55,7 @@ func (s Spec) Encode() json.RawMessage {
 	return b
 }
 
-// Canonical returns JSON with sorted keys, no spaces and no needless escapes. It panics if v has no JSON.
+// Canonical returns JSON with sorted map keys, no spaces and no HTML escapes. It panics if v cannot be encoded.
 func Canonical(v any) []byte {
 	var b bytes.Buffer
 
@@ -65,7 +67,7 @@ func Canonical(v any) []byte {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// ErrOtherVersion is in the chain of an error if this program cannot continue a job, because it would compute other
-// bits than the version that started the job.
+// ErrOtherVersion means that this program cannot continue a job, because its results would differ from those
+// of the version that started the job.
 var ErrOtherVersion = errors.New("this job was started by another version of carillon, which gives different results: " +
 	"finish it with that version")

@@ -18,20 +18,30 @@ func (s Spec) Watched() (files []string) {
 	case s.Watch == "" || s.Watch == WatchNone:
 		return nil
 	}
+
 	for file := range strings.SplitSeq(s.Watch, ",") {
 		files = append(files, strings.TrimSpace(file))
 	}
 	return files
 }
 
-// The default of watch_points: an adapter's curve has curvePoints, if the job has curveSteps.
-const curvePoints, curveSteps = 4, 40
+// By default, an adapter's forgetting is measured at curvePoints steps, if the job has at least curveSteps.
+const (
+	curvePoints = 4
+	curveSteps  = 40
+)
 
-// WatchesState reports whether forgetting is measured after a step that is not the last of all steps.
+// WatchesState reports whether forgetting is measured after an intermediate step. steps is the job's total.
 func (s Spec) WatchesState(step, steps uint64) bool {
+	if step == 0 || step >= steps {
+		return false
+	}
+
 	points := uint64(s.WatchPoints)
 	if points == 0 && steps >= curveSteps && !s.ExportsFullModel() {
 		points = curvePoints
 	}
-	return step > 0 && step < steps && step*points/steps > (step-1)*points/steps && len(s.Watched()) > 0
+
+	reachesNextPoint := step*points/steps > (step-1)*points/steps
+	return reachesNextPoint && len(s.Watched()) > 0
 }

@@ -39,6 +39,7 @@ func TestWatchedStates(t *testing.T) {
 				got = append(got, step)
 			}
 		}
+
 		if !slices.Equal(got, tt.want) {
 			t.Errorf("%s, %s, watch %q, %d steps: keeps %v, want %v",
 				tt.spec.TaskType, tt.spec.Method, tt.spec.Watch, tt.steps, got, tt.want)

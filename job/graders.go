@@ -33,16 +33,21 @@ const ProgramGrader = "program"
 // GraderTypes are the values of Grader.Type.
 var GraderTypes = []string{"exact", "contains", "last_number", "regex", "json", "ended", "f1", "rouge", ProgramGrader}
 
-// MaxGraders is how many graders have a counter in a step.
+// MaxGraders is the maximum number of graders. Each needs one of the counters that a step reports.
 const MaxGraders = 4
 
-// Label returns the grader's name.
+// Label returns the grader's name, which defaults to its type.
 func (g Grader) Label() string { return cmp.Or(g.Name, g.Type) }
 
-// Factor returns the grader's weight.
-func (g Grader) Factor() float64 { return *cmp.Or(g.Weight, new(1.0)) }
+// Factor returns the grader's weight, which defaults to 1.
+func (g Grader) Factor() float64 {
+	if g.Weight == nil {
+		return 1
+	}
+	return *g.Weight
+}
 
-// RunsPrograms reports whether the job runs code of its user on each node.
+// RunsPrograms reports whether a grader runs a user's script on the nodes.
 func (s Objective) RunsPrograms() bool {
 	return slices.ContainsFunc(s.Graders, func(g Grader) bool { return g.Type == ProgramGrader })
 }

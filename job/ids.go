@@ -34,8 +34,8 @@ func (id ID) OwnedBy(owner string) ID {
 	return id + "@" + ID(owner)
 }
 
-// NodeID names one process of a node: the node's name and 64 random bits, new at each start.
-// So an old roster never includes a restarted node.
+// NodeID names one process of a node. It consists of the node's name and 64 random bits that change at each
+// start, so an old roster never includes a restarted node.
 type NodeID string
 
 // NewNodeID returns the id of a node that starts now.
@@ -97,8 +97,12 @@ func (l Location) String() string {
 
 // LogValue logs the four fields separately.
 func (l Location) LogValue() slog.Value {
-	return slog.GroupValue(slog.String(LogJob, string(l.Job)), slog.String(LogRoster, l.Roster.String()),
-		slog.Uint64(LogStep, l.Step), slog.String(LogNode, string(l.Node)))
+	return slog.GroupValue(
+		slog.String(LogJob, string(l.Job)),
+		slog.String(LogRoster, l.Roster.String()),
+		slog.Uint64(LogStep, l.Step),
+		slog.String(LogNode, string(l.Node)),
+	)
 }
 
 // locationError is an error with the location where it happened.
@@ -114,7 +118,10 @@ func (e *locationError) Unwrap() error { return e.err }
 // Wrap adds the location and the failed operation to err, unless err is nil or has a
 // location already.
 func (l Location) Wrap(op string, err error) error {
-	if _, located := errors.AsType[*locationError](err); err == nil || located {
+	if err == nil {
+		return nil
+	}
+	if _, located := errors.AsType[*locationError](err); located {
 		return err
 	}
 	return &locationError{at: l, op: op, err: err}
@@ -122,12 +129,16 @@ func (l Location) Wrap(op string, err error) error {
 
 var notInID = regexp.MustCompile(`[^a-z0-9-]+`)
 
-// IDFor returns the valid job name that is nearest to a text.
+// IDFor turns any text into a valid job name, by replacing invalid characters and truncating it.
 func IDFor(text string) ID {
 	const maxLength = 63
 
-	id := strings.Trim(notInID.ReplaceAllString(strings.ToLower(text), "-"), "-")
-	return ID(cmp.Or(strings.Trim(id[:min(len(id), maxLength)], "-"), "job"))
+	id := notInID.ReplaceAllString(strings.ToLower(text), "-")
+	id = strings.Trim(id, "-")
+	if len(id) > maxLength {
+		id = strings.Trim(id[:maxLength], "-")
+	}
+	return ID(cmp.Or(id, "job"))
 }
 
 // IsSHA256 reports whether text is a SHA-256 in lower-case hex.

@@ -19,6 +19,7 @@ func TestNewNodeID(t *testing.T) {
 			t.Errorf("NewNodeID(%q) = %s, then %s, name %q", name, a, b, a.Name())
 		}
 	}
+
 	if got := NodeID("odd").Name(); got != "odd" {
 		t.Errorf("Name of an id without digits = %q", got)
 	}
@@ -36,6 +37,7 @@ func TestRosterNumberOrder(t *testing.T) {
 			t.Errorf("%v.IsZero() = %v", a, a.IsZero())
 		}
 	}
+
 	b, err := json.Marshal(RosterNumber{1, 7})
 	if err != nil || string(b) != `{"incarnation":1,"count":7}` {
 		t.Errorf("JSON %s, %v", b, err)
@@ -45,15 +47,18 @@ func TestRosterNumberOrder(t *testing.T) {
 func TestWrapAddsTheLocationOnce(t *testing.T) {
 	at := Location{"lora-7", RosterNumber{1, 4}, 1200, "n3-00"}
 	cause := errors.New("link broke")
+
 	err := at.Wrap("sum gradient", fmt.Errorf("hop 2: %w", cause))
 	const want = "job lora-7 roster 1.4 step 1200 node n3-00: sum gradient: hop 2: link broke"
 	if err.Error() != want || !errors.Is(err, cause) {
 		t.Errorf("Wrap = %v\nwant   %s", err, want)
 	}
+
 	outer := Location{Job: "other"}.Wrap("step", fmt.Errorf("train: %w", err))
 	if outer.Error() != "train: "+want {
 		t.Errorf("wrapped again: %v", outer)
 	}
+
 	if at.Wrap("nothing", nil) != nil {
 		t.Error("Wrap(nil) returns an error")
 	}
@@ -75,12 +80,15 @@ func TestParseDrills(t *testing.T) {
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("ParseDrills = %v, %v; want %v", got, err, want)
 	}
+
 	if s := fmt.Sprint(want); s != "[kill=n2@7:gather join=n4@12 kill=coordinator@9]" {
 		t.Errorf("printed %s", s)
 	}
+
 	if got, err := ParseDrills(""); len(got) != 0 || err != nil {
 		t.Errorf("ParseDrills(\"\") = %v, %v", got, err)
 	}
+
 	for text, want := range map[string]string{
 		"kill":               "expected kill=NODE@STEP",
 		"kill=n2":            "expected kill=NODE@STEP",
@@ -93,8 +101,8 @@ func TestParseDrills(t *testing.T) {
 		"kill=n0@7":          `target "n0"`,
 		"kill=@7":            `target ""`,
 	} {
-		if _, err := ParseDrills("kill=n1@1," + text); err == nil || !strings.Contains(err.Error(), want) ||
-			!strings.Contains(err.Error(), fmt.Sprintf("drill %q", text)) {
+		_, err := ParseDrills("kill=n1@1," + text)
+		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), fmt.Sprintf("drill %q", text)) {
 			t.Errorf("ParseDrills(%s): %v; want %s", text, err, want)
 		}
 	}

@@ -13,46 +13,48 @@ import (
 // reach the model in the same form: in evaluation, in serving, and in a job that continues from the result.
 // chat.OpenFormat applies it to conversations.
 type InputFormat struct {
-	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil: unknown
+	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil if unknown
 
-	Text         string `json:"field_text,omitempty"`    // the field with the text; "": it has a usual name
+	Text         string `json:"field_text,omitempty"`    // the field with the text; "" for a standard name
 	Text2        string `json:"field_text2,omitempty"`   // the field with the second text of a pair
-	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "": it has a usual name
-	Template     string `json:"template,omitempty"`      // one of the constants below; "": the text is the prompt
+	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "" for a standard name
+	Template     string `json:"template,omitempty"`      // a constant such as ChatPrompt; "" if the text is the prompt
 	System       string `json:"system,omitempty"`        // the system message that all conversations have
-	SourcePrefix string `json:"source_prefix,omitempty"` // as in the recipe
+	SourcePrefix string `json:"source_prefix,omitempty"` // the recipe's source_prefix
 
-	// ChatTemplate is as in the recipe; "" stands for the template of the model's tokenizer.
+	// ChatTemplate is the recipe's chat_template. If it is empty, the tokenizer's template is used.
 	ChatTemplate string `json:"chat_template,omitempty"`
 
-	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it; 0: only the model limits a text
-	AnswerLength int `json:"answer_length,omitempty"` // tokens of the longest answer in the data; 0: unknown
+	MaxLength    int `json:"max_length,omitempty"`    // sequence_len if the user has set it, otherwise 0
+	AnswerLength int `json:"answer_length,omitempty"` // length of the longest answer in the data, in tokens; 0 if unknown
 
-	TruncationSide     TruncationSide `json:"truncation_side,omitempty"`      // as in the recipe
-	ChatTemplateKwargs Kwargs         `json:"chat_template_kwargs,omitempty"` // as in the recipe
+	TruncationSide     TruncationSide `json:"truncation_side,omitempty"`      // the recipe's truncation_side
+	ChatTemplateKwargs Kwargs         `json:"chat_template_kwargs,omitempty"` // the recipe's chat_template_kwargs
 
-	// Unit is the scale of a regression's targets. The result predicts in it already; a later job can tell whether it has the same.
+	// Unit is the scale of a regression's targets. The exported model already predicts in the targets' unit. The
+	// scale is stored so that a later job can compare it with the scale of its own targets.
 	Unit Scale `json:"unit,omitzero"`
 
 	// Embeddings is the number of texts that a classifier on an embedding model encodes separately: 1, or 2 for a pair.
 	// It is 0 for all other models.
 	Embeddings int `json:"embeddings,omitempty"`
 
-	Prompts       Prompts `json:"prompts,omitzero"`         // of an embedding model
-	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims; 0: there are none
-	LossType      string  `json:"loss_type,omitempty"`      // as in the recipe
+	Prompts       Prompts `json:"prompts,omitzero"`         // the prompts of an embedding model
+	MinDimensions int     `json:"min_dimensions,omitempty"` // the smallest of matryoshka_dims, or 0
+	LossType      string  `json:"loss_type,omitempty"`      // the recipe's loss_type
 
-	// EOSBetweenTexts means that the EOS token separates a reranker's query from its document, if the tokenizer puts nothing there.
+	// EOSBetweenTexts means that the EOS token separates a reranker's query from its document, unless the
+	// tokenizer adds a separator itself.
 	EOSBetweenTexts bool `json:"eos_between_texts,omitempty"`
 
-	// These are the recipe's keys. They say which tokens have a loss.
+	// These copies of recipe keys determine which tokens contribute to the loss.
 	MaxTargetLength int     `json:"max_target_length,omitempty"`
 	MaskHistory     bool    `json:"mask_history,omitempty"`
 	TrainOnInputs   bool    `json:"train_on_inputs,omitempty"`
 	MLMProbability  float64 `json:"mlm_probability,omitempty"`
 }
 
-// Format returns Input with the keys that also apply at inference.
+// Format returns t.Input, completed with the recipe keys that also apply at inference.
 func (t Tokenization) Format() InputFormat {
 	f := t.Input
 	f.ChatTemplate = t.ChatTemplate
@@ -64,7 +66,7 @@ func (t Tokenization) Format() InputFormat {
 	return f
 }
 
-// Or returns the format of some data, completed with what a model has learned wherever the data says nothing.
+// Or returns f, with its unset template, prompt and length settings taken from a model's training format.
 func (f InputFormat) Or(learned InputFormat) InputFormat {
 	f.ChatTemplate = cmp.Or(f.ChatTemplate, learned.ChatTemplate)
 	f.ChatTemplateKwargs = cmp.Or(f.ChatTemplateKwargs, learned.ChatTemplateKwargs)
@@ -75,11 +77,11 @@ func (f InputFormat) Or(learned InputFormat) InputFormat {
 	return f
 }
 
-// Prompts say how an embedding model reads a text: after the prompt for its role, and perhaps in lower case.
+// Prompts are the prefixes that an embedding model expects before each kind of text.
 type Prompts struct {
 	Query     string `json:"query,omitempty"`
 	Document  string `json:"document,omitempty"`
-	Default   string `json:"default,omitempty"` // for texts that are compared with their like
+	Default   string `json:"default,omitempty"` // the prompt for texts that are neither queries nor documents
 	LowerCase bool   `json:"do_lower_case,omitempty"`
 	// Custom means that a recipe has set the prompts, so that they replace all of the base model's.
 	Custom bool `json:"custom,omitempty"`
@@ -95,7 +97,7 @@ func (s Tokenization) CustomPrompts() Prompts {
 	}
 }
 
-// Apply returns a text as the model reads it after a prompt.
+// Apply prepends a prompt to a text, and converts both to lower case if LowerCase is set.
 func (p Prompts) Apply(prompt, text string) string {
 	if p.LowerCase {
 		return strings.ToLower(prompt + text)
@@ -103,17 +105,18 @@ func (p Prompts) Apply(prompt, text string) string {
 	return prompt + text
 }
 
-// Limit returns the length at which texts are truncated, for a model that takes context tokens.
+// Limit returns the length at which texts are truncated, given the model's context length in tokens.
 func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
 
 // ReadsPairs reports whether the model was trained on pairs of texts.
 func (f InputFormat) ReadsPairs() bool { return f.Text2 != "" || f.Embeddings == 2 }
 
-// TextLimit returns the length at which each separately encoded text is truncated, if all of them may have limit tokens.
+// TextLimit divides an example's token limit among its separately encoded texts.
 func (f InputFormat) TextLimit(limit int) int { return limit / max(1, f.Embeddings) }
 
-// EmbeddingsFor returns InputFormat.Embeddings for a model with a pooling, whose examples may be pairs. A frozen model without a
-// pooling of its own is a language model, which compares two texts only if it sees both.
+// EmbeddingsFor returns the number of texts that a model with pooling encodes separately (see
+// InputFormat.Embeddings). It is 0 for a frozen language model, which can compare two texts only if it reads
+// them together.
 func EmbeddingsFor(task tasks.Task, pairs, isFrozenLanguageModel bool) int {
 	switch {
 	case !task.LabelsTexts() || isFrozenLanguageModel:
@@ -135,32 +138,11 @@ func (f InputFormat) CheckEmbeddings() error {
 // NoPooling is the value of the key pooling that gives a classifier the head of transformers' ForSequenceClassification.
 const NoPooling = "none"
 
-// InFileOf returns d with the keys of another dataset that say where the records are, how their file is read, and how
-// often they are drawn.
-func (d Dataset) InFileOf(o Dataset) Dataset {
-	d.Path = o.Path
-	d.DsType = o.DsType
-	d.Split = o.Split
-	d.Name = o.Name
-	d.Limit = o.Limit
-	d.Weight = o.Weight
-	d.Replay = o.Replay
-	d.Columns = o.Columns
-	d.Header = o.Header
-	d.Delimiter = o.Delimiter
-	d.Encoding = o.Encoding
-	d.Sheet = o.Sheet
-	d.QuoteChar = o.QuoteChar
-	d.LabelPosition = o.LabelPosition
-	d.Field = o.Field
-	return d
-}
-
 // The values of InputFormat.Template.
 const (
 	ChatPrompt        = "chat"        // the text is a user's message
 	AlpacaPrompt      = "alpaca"      // the text is an instruction in Alpaca's prompt
-	InstructionPrompt = "instruction" // the text is an instruction, which with its input is a user's message
+	InstructionPrompt = "instruction" // an instruction and its input together form a user's message
 )
 
 // IsChat reports whether the model was trained on conversations.
@@ -182,4 +164,9 @@ func (f InputFormat) ColumnTemplate() Template {
 		return ""
 	}
 	return f.Dataset.Template
+}
+
+// WithSourcePrefix puts the recipe's source_prefix before a text, unless the text begins with it.
+func (f InputFormat) WithSourcePrefix(text string) string {
+	return f.SourcePrefix + strings.TrimPrefix(text, f.SourcePrefix)
 }

@@ -4,38 +4,40 @@ import (
 	"carillon/job/tasks"
 )
 
-// Method is a training method, as everything but its own code needs to know it: a row of
-// Methods. Its formula is in package methods.
+// Method describes a fine-tuning method. Its implementation is in package methods.
 type Method struct {
 	Name    string   // the value of the recipe's key method
 	Summary string   // what it trains, for docs/reference/recipe.md
 	Use     string   // what it is commonly used for, for carillon compare
-	Aliases []string // its names in other trainers: an error then says how it is spelled here
+	Aliases []string // names in other trainers, for suggestions in error messages
 
-	// Examples is the number of training examples that it should have; 0: any. With fewer,
-	// full training overfits, and prompts do not converge.
+	// Examples is the recommended minimum number of training examples, or 0. With fewer, full fine-tuning
+	// overfits, and prompts do not converge.
 	Examples int
-	// LearningRate is the default. The defaults for adapter, prompt and prefix were the best or
+
+	// LearningRate is the default learning rate. The rates for adapter, prompt and prefix were the best or
 	// second best of five on a small encoder and 1,600 short texts. The libraries' own
 	// defaults (1e-4, 1e-3, 5e-3) learned little or nothing there in a few hundred steps.
 	LearningRate float64
-	// With a MaxRate, LearningRate is for a base model with a hidden size of 768. For others it is in proportion to 1/width,
-	// as for Adam in the maximal update parametrization (Yang et al., 2022, table 8): then one value
-	// suits models of any size. MaxRate is the limit for very narrow ones.
-	MaxRate      float64
-	RateWithHead float64 // replaces LearningRate in a task with a head, which a high rate can destroy; 0: it does not
-	// RateByOutput replaces both for some tasks: T5's weights are larger than other families', and a label for each token gives
-	// a less noisy gradient than one for each text.
+	// MaxRate, if set, scales the default rate by 768 / hidden size, up to this limit. The scaling is that of
+	// Adam in the maximal update parametrization (Yang et al., 2022, table 8), and lets one value suit models of
+	// any size.
+	MaxRate float64
+	// RateWithHead, if set, replaces LearningRate in a task with a head, which a high rate can destroy.
+	RateWithHead float64
+	// RateByOutput overrides LearningRate and RateWithHead for some tasks. T5's weights are larger than those
+	// of other families, and a label per token gives a less noisy gradient than a label per text.
 	RateByOutput map[tasks.Output]float64
-	OtherRate    *OtherRate // nil: LearningRate is always the default
+	// OtherRate, if set, overrides all these rates for some settings of the method.
+	OtherRate *OtherRate
 
-	Fitted        bool // for a task with a head, it fits a linear model instead of running steps: see Spec.IsFitted
-	FullModel     bool // unless it is fitted, its export is a full model, not an adapter
-	Merges        bool // its adapter can be merged into the base model
-	InitFrom      bool // it can continue from an adapter
-	ChangesOutput bool // its initial values change what the model computes
+	Fitted        bool // a task with a head is learned by fitting a linear model; see IsFitted
+	FullModel     bool // the result is a full model, not an adapter; see ExportsFullModel
+	Merges        bool // the adapter can be merged into the base model
+	InitFrom      bool // training can continue from an existing adapter
+	ChangesOutput bool // the untrained adapter already changes the model's output
 
-	Section string // the recipe's key for its settings; "": it has none
+	Section string // the recipe key of the method's settings, if it has any
 }
 
 // KeepsArchitecture reports whether the method changes only weights, so that sentence-transformers can run its result.
@@ -44,44 +46,73 @@ func (m Method) KeepsArchitecture() bool { return m.Merges || (m.FullModel && !m
 // OtherRate is the default learning rate for some settings of a method.
 type OtherRate struct {
 	Rate    float64
-	When    string // for docs/reference/recipe.md
+	When    string // the condition in words, for docs/reference/recipe.md
 	Applies func(Tuning) bool
 }
 
-// Methods are all methods. Recipes, defaults, exports, carillon compare and the documentation
-// take what they know about methods from here.
+// Methods lists all fine-tuning methods. Recipes, defaults, exports, carillon compare and the documentation
+// all use this table.
 var Methods = []Method{
 	{
-		Name: "full", Summary: "all weights", Use: "large changes of domain",
-		Examples: 1000, LearningRate: 5e-5, MaxRate: 1e-4, FullModel: true,
+		Name:         "full",
+		Summary:      "all weights",
+		Use:          "large changes of domain",
+		Examples:     1000,
+		LearningRate: 5e-5,
+		MaxRate:      1e-4,
+		FullModel:    true,
 	},
 	{
-		Name: "lora", Use: "several tasks, small files", Aliases: []string{"LORA"},
-		Examples: 100, LearningRate: 7.5e-4, RateWithHead: 5e-4, MaxRate: 3e-3, Merges: true, InitFrom: true,
+		Name:         "lora",
+		Use:          "several tasks, small files",
+		Aliases:      []string{"LORA"},
+		Examples:     100,
+		LearningRate: 7.5e-4,
+		RateWithHead: 5e-4,
+		MaxRate:      3e-3,
+		Merges:       true,
+		InitFrom:     true,
 		RateByOutput: map[tasks.Output]float64{tasks.TargetTokens: 2e-3, tasks.TokenClasses: 1e-3},
 		Section:      "lora",
 	},
 	{
-		Name: "adapter", Summary: "small bottleneck layers", Use: "several tasks on one base",
-		Aliases:  []string{"seq_bn", "houlsby", "pfeiffer"},
-		Examples: 100, LearningRate: 1.5e-3, RateWithHead: 1e-3, MaxRate: 3e-3, InitFrom: true, ChangesOutput: true,
+		Name:          "adapter",
+		Summary:       "small bottleneck layers",
+		Use:           "several tasks on one base",
+		Aliases:       []string{"seq_bn", "houlsby", "pfeiffer"},
+		Examples:      100,
+		LearningRate:  1.5e-3,
+		RateWithHead:  1e-3,
+		MaxRate:       3e-3,
+		InitFrom:      true,
+		ChangesOutput: true,
 		OtherRate: &OtherRate{
-			Rate:    3e-4, // its outputs are scaled by 4
+			Rate:    3e-4, // par_bn scales its outputs by 4
 			When:    "for par_bn",
 			Applies: func(s Tuning) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" },
 		},
 		Section: "bottleneck",
 	},
 	{
-		Name: "prompt", Summary: "virtual tokens before the text", Use: "large models, quick trials",
-		Aliases:  []string{"PROMPT_TUNING", "prompt_tuning"},
-		Examples: 200, LearningRate: 1e-2, InitFrom: true, ChangesOutput: true,
-		Section: "prompt",
+		Name:          "prompt",
+		Summary:       "virtual tokens before the text",
+		Use:           "large models, quick trials",
+		Aliases:       []string{"PROMPT_TUNING", "prompt_tuning"},
+		Examples:      200,
+		LearningRate:  1e-2,
+		InitFrom:      true,
+		ChangesOutput: true,
+		Section:       "prompt",
 	},
 	{
-		Name: "prefix", Summary: "virtual keys and values in each layer", Use: "cheap at inference, domains",
-		Aliases:  []string{"PREFIX_TUNING", "prefix_tuning"},
-		Examples: 200, LearningRate: 1e-2, InitFrom: true, ChangesOutput: true,
+		Name:          "prefix",
+		Summary:       "virtual keys and values in each layer",
+		Use:           "cheap at inference, domains",
+		Aliases:       []string{"PREFIX_TUNING", "prefix_tuning"},
+		Examples:      200,
+		LearningRate:  1e-2,
+		InitFrom:      true,
+		ChangesOutput: true,
 		OtherRate: &OtherRate{
 			Rate:    5e-5,
 			When:    "with `prefix_projection`",
@@ -90,23 +121,36 @@ var Methods = []Method{
 		Section: "prefix",
 	},
 	{
-		Name: "ia3", Summary: "a scale for each channel", Use: "the smallest files", Aliases: []string{"IA3"},
-		LearningRate: 1e-3, Merges: true, InitFrom: true,
-		Section: "ia3",
+		Name:         "ia3",
+		Summary:      "a scale for each channel",
+		Use:          "the smallest files",
+		Aliases:      []string{"IA3"},
+		LearningRate: 1e-3,
+		Merges:       true,
+		InitFrom:     true,
+		Section:      "ia3",
 	},
 	{
-		Name: "bitfit", Summary: "only biases", Use: "a cheap strong baseline", Aliases: []string{"bias-only"},
-		LearningRate: 5e-4, FullModel: true,
+		Name:         "bitfit",
+		Summary:      "only biases",
+		Use:          "a cheap strong baseline",
+		Aliases:      []string{"bias-only"},
+		LearningRate: 5e-4,
+		FullModel:    true,
 	},
 	{
-		Name: "feature", Use: "quick tasks, few resources",
+		Name: "feature",
+		Use:  "quick tasks, few resources",
 		Summary: "the model stays frozen; a small classifier is fitted to its embeddings, " +
 			"or a language model's output layer is trained",
-		LearningRate: 3e-4, MaxRate: 1e-3, Fitted: true, FullModel: true,
+		LearningRate: 3e-4,
+		MaxRate:      1e-3,
+		Fitted:       true,
+		FullModel:    true,
 	},
 }
 
-// MethodNamed returns the method with a name, or one without a name if there is none.
+// MethodNamed looks up a method. It returns the zero value for an unknown name.
 func MethodNamed(name string) Method {
 	for _, m := range Methods {
 		if m.Name == name {

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// ReplayWeight is the weight of a replayed dataset that has none.
+// ReplayWeight is the default weight of a replayed dataset.
 const ReplayWeight = 0.1
 
-// Fraction returns the dataset's weight with its default; 0: it has none.
+// Fraction returns the dataset's weight, which defaults to ReplayWeight if it is replayed, and to 0 otherwise.
 func (d Dataset) Fraction() float64 {
 	if d.Replay {
 		return cmp.Or(d.Weight, ReplayWeight)
@@ -21,35 +21,41 @@ func (s Data) HasWeights() bool {
 	return slices.ContainsFunc(s.Datasets, func(d Dataset) bool { return d.Fraction() > 0 })
 }
 
-// ReplayFraction returns the fraction of all replayed datasets.
+// ReplayFraction returns the fraction of the training examples that come from replayed datasets.
 func (s Data) ReplayFraction() float64 {
 	replayed, _, _ := s.SumWeights()
 	return replayed
 }
 
-// SumWeights adds the weights of the replayed datasets and those of the others, and reports whether one has none.
-func (s Data) SumWeights() (replayed, others float64, open bool) {
+// SumWeights returns the total weights of the replayed datasets and of the others, and whether any dataset has
+// no weight.
+func (s Data) SumWeights() (replayed, others float64, hasUnweighted bool) {
 	for _, d := range s.Datasets {
-		open = open || d.Fraction() == 0
+		if d.Fraction() == 0 {
+			hasUnweighted = true
+		}
+
 		if d.Replay {
 			replayed += d.Fraction()
 		} else {
 			others += d.Fraction()
 		}
 	}
-	return replayed, others, open
+	return replayed, others, hasUnweighted
 }
 
-// Fractions returns the fractions of the training examples, which add up to 1: first that of all datasets without a
-// weight, then one for each of Datasets, which is 0 without a weight.
+// Fractions returns how the training examples are divided among the datasets. Element 0 is the fraction of all
+// unweighted datasets together. Element i+1 is that of Datasets[i], or 0 if it is unweighted. The sum is 1.
 func (s Data) Fractions() []float64 {
-	replayed, others, open := s.SumWeights()
+	replayed, others, hasUnweighted := s.SumWeights()
+
 	fractions := []float64{1 - replayed - others}
 	scale := 1.0
-	if !open {
+	if !hasUnweighted {
 		fractions[0] = 0
 		scale = (1 - replayed) / others
 	}
+
 	for _, d := range s.Datasets {
 		if d.Replay {
 			fractions = append(fractions, d.Fraction())
@@ -61,7 +67,12 @@ func (s Data) Fractions() []float64 {
 }
 
 // SeedOfSplit returns the seed that decides the validation split.
-func (s Spec) SeedOfSplit() uint64 { return *cmp.Or(s.SplitSeed, &s.Seed) }
+func (s Spec) SeedOfSplit() uint64 {
+	if s.SplitSeed != nil {
+		return *s.SplitSeed
+	}
+	return s.Seed
+}
 
 // IsRare reports whether a class of n examples is rare compared with the most common class.
 func IsRare(n, mostCommon int) bool { return 4*n <= mostCommon }

@@ -21,8 +21,8 @@ func CheckBaseBits(bits int) error {
 	return nil
 }
 
-// BaseNote tells the user which base model a result is used with, if it was trained on one quantized to this many bits. It is ""
-// for 0 bits.
+// BaseNote tells the user the precision in which the base model is used, for a result that was trained on a base
+// model quantized to this many bits. It returns "" if bits is 0.
 func BaseNote(bits int, unquantized bool) string {
 	switch {
 	case bits == 0:

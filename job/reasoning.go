@@ -11,8 +11,8 @@ type ReasoningTags struct {
 	Close string `json:"close"`
 }
 
-// reasoningTags are the known ways to enclose reasoning. They cannot be found by rendering a message, because many templates
-// only ever remove it.
+// reasoningTags lists the known tags. They cannot be detected by rendering a message, because many chat
+// templates only strip reasoning, and never write it.
 var reasoningTags = []ReasoningTags{
 	{Open: "<think>", Close: "</think>"},             // Qwen, DeepSeek, SmolLM3, OLMo
 	{Open: "<|channel>thought", Close: "<channel|>"}, // Gemma 4
@@ -34,8 +34,8 @@ func (g Grader) ReasoningTags() ReasoningTags {
 	return ReasoningTagsIn(strings.NewReplacer(`\`, "", "/?", "/").Replace(g.Pattern))
 }
 
-// WithoutReasoning returns what follows the reasoning that a text starts with, in any of the known tags. Reasoning that is never
-// closed leaves nothing.
+// WithoutReasoning removes the reasoning, in any of the known tags, from the start of a text. It returns "" if
+// the closing tag is missing.
 func WithoutReasoning(text string) string {
 	for _, tags := range reasoningTags {
 		if strings.HasPrefix(strings.TrimSpace(text), tags.Open) {

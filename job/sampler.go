@@ -6,28 +6,28 @@ import "cmp"
 type SamplerConfig struct {
 	Seed       uint64
 	Lanes      int
-	MicroBatch int // rows of a lane
+	MicroBatch int // number of rows per lane
 	// Epochs is the number of epochs, each of shard.Set.EpochLen positions. Rows after that are
-	// empty. 0: no end (max_steps ends the job).
+	// empty. With 0 the epochs never end, and max_steps ends the job.
 	Epochs float64
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
 	// smallest that fits the lane's examples.
 	Buckets []int
-	// EvalExamples limits the number of evaluated validation examples; 0: all.
+	// EvalExamples limits the number of evaluated validation examples. 0 means no limit.
 	EvalExamples int
 	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. tasks.OneClass only. The pools of a shard
-	// that has some are balanced already.
+	// same probability, then one of its examples. It applies only to tasks.OneClass. If a shard has pools, they
+	// are already balanced.
 	Balanced bool
 	// TokenDropout is the fraction of a training row's tokens that are replaced by a blank token,
 	// in [0, 1). The first token of a segment is never replaced.
 	TokenDropout float64
 	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
-	// (0, 1]. tasks.MaskedTokens only, else 0.
+	// (0, 1]. It is 0 unless the task's output is tasks.MaskedTokens.
 	MLMProbability float64
-	// TargetLen is the padded length of targets. tasks.TargetTokens only.
+	// TargetLen is the padded length of targets. It applies only to tasks.TargetTokens.
 	TargetLen int
-	// Generations is the number of answers that are sampled for a training example, if any are.
+	// Generations is the number of answers that GRPO samples per prompt, or 0 for other tasks.
 	Generations int
 }
 
@@ -47,6 +47,7 @@ func (s Spec) SamplerConfig() SamplerConfig {
 		TargetLen:      cmp.Or(s.MaxTargetLength, s.SequenceLen),
 		Generations:    s.NumGenerations,
 	}
+
 	if s.MaxSteps > 0 {
 		p.Epochs = 0
 	}

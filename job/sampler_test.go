@@ -15,11 +15,13 @@ func TestSamplerConfig(t *testing.T) {
 		!slices.Equal(p.Buckets, []int{64}) || p.TargetLen != 64 || p.Balanced || p.TokenDropout != 0 {
 		t.Errorf("sampler %+v", p)
 	}
+
 	spec.MaxSteps = 10
 	spec.LengthBuckets = []int{32, 64}
 	if p := spec.SamplerConfig(); p.Epochs != 0 || !slices.Equal(p.Buckets, []int{32, 64}) {
 		t.Errorf("with max_steps and length_buckets: sampler %+v", p)
 	}
+
 	spec.MaxTargetLength = 16
 	spec.Balance = "sampling"
 	spec.TokenDropout = 0.25

@@ -12,7 +12,7 @@ type Scale struct {
 	Std  float32 `json:"std"` // root mean square of y - Mean; 0 means 1
 }
 
-// Factor returns what a standardized difference is multiplied by to have the targets' unit.
+// Factor returns the standard deviation, or 1 for the zero Scale.
 func (s Scale) Factor() float64 { return float64(cmp.Or(s.Std, 1)) }
 
 // Standardize returns the standardized form of a number in the targets' unit.
@@ -21,11 +21,11 @@ func (s Scale) Standardize(y float64) float64 { return (y - float64(s.Mean)) / s
 // InUnit is the inverse of Standardize.
 func (s Scale) InUnit(z float64) float64 { return float64(z*s.Factor()) + float64(s.Mean) }
 
-// Loss returns a squared error in the targets' unit as the loss that training minimizes.
+// Loss converts a squared error in the targets' unit to the standardized loss that training minimizes.
 func (s Scale) Loss(squared float64) float64 { return squared / s.Factor() / s.Factor() }
 
-// Near reports whether targets of the scale o are in about the unit of s: the spreads differ at most by a factor of 3,
-// and the means by twice the spread of s. No scale is near the zero Scale, which is unknown.
+// Near reports whether two scales probably describe the same unit: their standard deviations differ by at most a
+// factor of 3, and their means by at most two standard deviations of s. It returns false if o is the zero Scale.
 func (s Scale) Near(o Scale) bool {
 	ratio := float64(o.Std) / s.Factor()
 	return ratio >= 1.0/3 && ratio <= 3 && math.Abs(s.Standardize(float64(o.Mean))) <= 2

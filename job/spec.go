@@ -1,6 +1,10 @@
 package job
 
-import "carillon/job/tasks"
+import (
+	"slices"
+
+	"carillon/job/tasks"
+)
 
 // Spec is a job with all its settings. It is sent and stored as one flat JSON object.
 //
@@ -20,7 +24,7 @@ type Spec struct {
 	Placement
 }
 
-// Model is the base model, and how it computes.
+// Model specifies the base model, its precision and its memory options.
 type Model struct {
 	// BaseModel is the model to start from: its name on the Hugging Face Hub (USER/NAME, or USER/NAME@REVISION), or a
 	// directory in Hugging Face's format (config.json, model.safetensors, tokenizer.json).
@@ -195,15 +199,16 @@ type Objective struct {
 	// Graders give each answer of grpo its reward: the weighted sum of the scores of up to four [graders](#graders).
 	Graders []Grader `json:"graders,omitempty"`
 
-	// TargetScale and the following fields are not recipe keys. It is derived from the training targets of a regression.
+	// The following fields are not recipe keys. They are derived from the data and the model.
+
+	// TargetScale standardizes the targets of a regression.
 	TargetScale Scale `json:"target_scale,omitzero"`
-	// NewHead is derived too: the head of BaseModel or InitFrom has the right shape for another task, such as for targets in
-	// another unit, and is replaced.
+	// NewHead reinitializes the head of BaseModel or InitFrom although its shape fits, because it was trained for
+	// another task, such as for targets in another unit.
 	NewHead bool `json:"new_head,omitempty"`
-	// HeadBias is derived from the training labels: the initial bias of a new classification head, one for each label. nil:
-	// 0.
+	// HeadBias is the initial bias of a new classification head, with one value per label. nil means all zeros.
 	HeadBias []float32 `json:"head_bias,omitempty"`
-	// GroupRows is the most rows of an example in the data, for a task with groups.
+	// GroupRows is the number of rows of the largest group in the data, for a task with groups.
 	GroupRows int `json:"group_rows,omitempty"`
 	// StopTokens end a sampled answer.
 	StopTokens []int32 `json:"stop_tokens,omitempty"`
@@ -211,7 +216,7 @@ type Objective struct {
 	ReasoningTags ReasoningTags `json:"reasoning_tags,omitzero"`
 }
 
-// Tuning is the fine-tuning method: which parameters are trained, and from which values.
+// Tuning specifies the fine-tuning method: which parameters are trained, and how they are initialized.
 type Tuning struct {
 	// Method is the training method: one of Methods.
 	Method string `json:"method"`
@@ -289,7 +294,7 @@ type Optimization struct {
 	MaxGradNorm float64 `json:"max_grad_norm"`
 }
 
-// AllReduce says how the nodes sum their gradients.
+// AllReduce configures the all-reduce of the gradients.
 type AllReduce struct {
 	// Compression says how gradients are quantized before they are summed: q8 (8 bits, stochastic rounding), q16 or q32 (16
 	// or 32 bits, rounded to nearest).
@@ -381,4 +386,9 @@ type Placement struct {
 	Mixed bool `json:"mixed"`
 	// CPUThreads is the number of CPU threads per node. It does not change the result.
 	CPUThreads int `json:"cpu_threads"`
+}
+
+// ReportsToMLflow reports whether report_to includes MLflow. The process that waits for the job does the logging.
+func (s Saving) ReportsToMLflow() bool {
+	return slices.Contains(s.ReportTo, "mlflow")
 }

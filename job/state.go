@@ -1,25 +1,25 @@
 package job
 
-// State says how far a job is. The same words are in run.json, the ledger, carillon jobs status and carillon jobs list, and the
-// server's records and pages. Not every place has every state: a run on one machine is never queued, for instance.
+// State is the stage of a job's life cycle. run.json, the ledger, the carillon jobs commands and the server all
+// use these names. Not every state occurs everywhere: for example, a run on one machine is never queued.
 type State string
 
 // The states of a job that has not ended, in their usual order.
 const (
 	Queued    State = "queued"    // other jobs run first, or no machine fits
-	Held      State = "held"      // it gets no machines until it is released
-	Preparing State = "preparing" // its data is being read and checked
-	Waiting   State = "waiting"   // it is its turn, and it waits for nodes
-	Running   State = "running"   // in run.json also if its process was killed, or a cluster continues without that
-	Stopping  State = "stopping"  // its last finished step is being saved
+	Held      State = "held"      // the job gets no machines until it is released
+	Preparing State = "preparing" // the data is being read and checked
+	Waiting   State = "waiting"   // the job is scheduled, and waits for nodes
+	Running   State = "running"   // the job trains; run.json also keeps this state if its writer is killed or detaches
+	Stopping  State = "stopping"  // the last finished step is being saved
 )
 
 // The states of a job that has ended.
 const (
-	Stopped   State = "stopped"   // on request; its last finished step is saved, and it can be resumed
-	Paused    State = "paused"    // after the step of PauseAfter, which is its result until it is resumed
-	Cancelled State = "cancelled" // on request, and it cannot be resumed
-	Finished  State = "finished"  // after its last step, or by early stopping
+	Stopped   State = "stopped"   // the user stopped the job, which can be resumed from its last finished step
+	Paused    State = "paused"    // the job reached PauseAfter; that step is its result until it is resumed
+	Cancelled State = "cancelled" // the user cancelled the job, which cannot be resumed
+	Finished  State = "finished"  // the job ran its last step, or ended by early stopping
 	Failed    State = "failed"
 )
 
@@ -31,5 +31,5 @@ func (s State) HasEnded() bool {
 	return s == Stopped || s == Paused || s == Cancelled || s == Finished || s == Failed
 }
 
-// IsInQueue reports whether the job is open, and has no machines.
+// IsInQueue reports whether the job is queued or held.
 func (s State) IsInQueue() bool { return s == Queued || s == Held }

@@ -11,13 +11,13 @@ import (
 // braces.
 type Template string
 
-// NoTemplate is the template of a dataset whose input columns must not get one: they reach the model unchanged.
+// NoTemplate turns the automatic template off, so that the input columns reach the model unchanged.
 const NoTemplate Template = "none"
 
 // placeholder matches the parts of a template that are not plain text. Its capture group is a column's name.
 var placeholder = regexp.MustCompile(`\{\{|\}\}|\{([^{}]+)\}|[{}]`)
 
-// TemplateFor returns the template that has a line for each column, with its name.
+// TemplateFor returns a template with a line "name: {name}" for each column.
 func TemplateFor(columns []string) Template {
 	var lines []string
 	for _, name := range columns {
@@ -36,15 +36,18 @@ func (t Template) Columns() (names []string) {
 	return names
 }
 
-// Fill returns the text with the value of each column. Braces in a value have no meaning.
+// Fill replaces each placeholder with its column's value. Braces in a value are not interpreted.
 func (t Template) Fill(value func(column string) string) string {
 	return placeholder.ReplaceAllStringFunc(string(t), func(part string) string {
-		if len(part) <= 2 {
+		if isBrace(part) {
 			return part[:1]
 		}
 		return value(part[1 : len(part)-1])
 	})
 }
+
+// isBrace reports whether a match of placeholder is a single or a doubled brace, and not a column.
+func isBrace(match string) bool { return len(match) <= 2 }
 
 // Check returns an error if the template has a single brace, or no column.
 func (t Template) Check() error {
@@ -53,27 +56,31 @@ func (t Template) Check() error {
 			return fmt.Errorf("%q has a single %s; expected {column}, or %[2]s%[2]s for a brace", t, part)
 		}
 	}
+
 	if t.Columns() == nil {
 		return fmt.Errorf(`%q has no column; expected a text such as "Q: {question}"`, t)
 	}
 	return nil
 }
 
-// Renamed returns the template with other names for its Columns. It must have as many.
+// Renamed returns the template with its columns renamed. names must have an entry for each of t.Columns().
 func (t Template) Renamed(names []string) Template {
 	old := t.Columns()
 	return Template(placeholder.ReplaceAllStringFunc(string(t), func(part string) string {
-		if len(part) <= 2 {
+		if isBrace(part) {
 			return part
 		}
-		return "{" + names[slices.Index(old, part[1:len(part)-1])] + "}"
+
+		column := part[1 : len(part)-1]
+		return "{" + names[slices.Index(old, column)] + "}"
 	}))
 }
 
-// InPlaceOf returns the columns of new records in the order of as many that a model was trained on. A known name keeps
-// its place, and the others take the free places in their order.
+// InPlaceOf matches the columns of new records to the columns that a model was trained on, and returns them in
+// the trained order. Equal names are matched first. The other columns fill the remaining positions in order.
 func InPlaceOf(trained, columns []string) []string {
 	others := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return slices.Contains(trained, name) })
+
 	placed := slices.Clone(trained)
 	for i, name := range trained {
 		if !slices.Contains(columns, name) && len(others) > 0 {

@@ -10,7 +10,7 @@ import (
 // DefaultThreshold is the threshold of a model that stores none.
 const DefaultThreshold = 0.5
 
-// CheckThreshold returns an error unless a model for the task and these labels can decide by a threshold.
+// CheckThreshold returns an error if the threshold is out of range, or the task and labels do not support one.
 func CheckThreshold(task tasks.Task, threshold float64, labels []string) error {
 	const needs = "it requires two classes, or a multi-label task"
 
@@ -33,9 +33,11 @@ func CheckStoredThreshold(threshold float64) error {
 	return nil
 }
 
-// ChoosesThreshold reports whether the threshold of a resolved spec's result is chosen from the data. Class weights that
-// the user has set say what each mistake costs, and a threshold would undo them. For the accuracy of two unweighted classes,
-// 0.5 is the best threshold already (the Bayes classifier), and another would only fit the validation set.
+// ChoosesThreshold reports whether the result's threshold is tuned on the data. The spec must be resolved.
+//
+// The threshold is not tuned if the user has set class weights: they state the cost of each mistake, and tuning
+// would undo them. Nor is it tuned for the accuracy of two unweighted classes, where 0.5 is already optimal (the
+// Bayes classifier), and any other value would overfit the validation set.
 func (s Spec) ChoosesThreshold() bool {
 	switch {
 	case !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0:

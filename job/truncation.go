@@ -2,7 +2,7 @@ package job
 
 import "slices"
 
-// TruncationSide is the part of a long text that truncation removes. "" is TruncateRight.
+// TruncationSide is the part of a long text that truncation removes. The zero value means TruncateRight.
 type TruncationSide string
 
 // The values of truncation_side. Left and right are as in Hugging Face's tokenizers.
@@ -12,7 +12,7 @@ const (
 	TruncateMiddle TruncationSide = "middle"
 )
 
-// TruncationSides are all these values.
+// TruncationSides lists the values of truncation_side.
 var TruncationSides = []string{string(TruncateRight), string(TruncateLeft), string(TruncateMiddle)}
 
 // Truncate returns at most n of a text's tokens. With TruncateMiddle a quarter of them is from the head and the rest from
@@ -22,6 +22,7 @@ func (side TruncationSide) Truncate(tokens []int32, n int) []int32 {
 	if len(tokens) <= n {
 		return tokens
 	}
+
 	head := n
 	switch side {
 	case TruncateLeft:
@@ -29,8 +30,10 @@ func (side TruncationSide) Truncate(tokens []int32, n int) []int32 {
 	case TruncateMiddle:
 		head = (n + 3) / 4
 	}
-	return slices.Concat(tokens[:head], tokens[len(tokens)-(n-head):])
+
+	tail := n - head
+	return slices.Concat(tokens[:head], tokens[len(tokens)-tail:])
 }
 
-// Wrapped is the packing_strategy that joins texts.
+// Wrapped is the packing_strategy that concatenates texts and cuts them into rows.
 const Wrapped = "wrapped"

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 )
 
-// WithSectionsOf returns t with those sections of other that it lacks.
+// WithSectionsOf returns t, with each missing method section taken from other.
 func (t Tuning) WithSectionsOf(other Tuning) Tuning {
 	t.LoRA = cmp.Or(t.LoRA, other.LoRA)
 	t.Bottleneck = cmp.Or(t.Bottleneck, other.Bottleneck)

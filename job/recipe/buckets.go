@@ -9,28 +9,31 @@ import (
 	"carillon/job/rng"
 )
 
-// maxBuckets is the maximum number of length_buckets. Each costs a compilation, so one is chosen only if it saves a
-// tenth of the computation.
+// maxBuckets is the maximum number of length_buckets. Each length costs a compilation.
 const maxBuckets = 4
 
-// batchLengths returns the length of each micro batch in an epoch of examples with these lengths. As in training, a step draws
-// its examples at random, and sorts them by length. The order does not depend on the job's seed.
-// A lane with groups has a micro batch for each of its passes.
-func batchLengths(s job.Spec, f Tokens) (longest []int) {
-	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
-	shuffled := slices.Clone(f.Groups)
-	key := rng.NewKey(0, rng.ForBuckets)
+// batchLengths simulates an epoch, and returns the length of the longest row of each micro-batch. As in training,
+// a step draws its examples at random, and sorts them by length. The order does not depend on the job's seed. In a
+// lane with groups, each pass counts as a micro-batch.
+func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
+	// An example is represented by the lengths of its rows.
+	shuffled := slices.Clone(tokens.Groups)
 	if shuffled == nil {
-		shuffled = slices.Collect(slices.Chunk(f.Lengths, 1))
+		shuffled = slices.Collect(slices.Chunk(tokens.Lengths, 1))
 	} else {
-		longest = []int{s.SequenceLen} // the shortest valid length may be above all rows
+		// The smallest valid sequence_len may exceed every row, and must be covered too.
+		longest = []int{s.SequenceLen}
 	}
 
+	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
 	slices.SortStableFunc(shuffled, byLongest)
+
+	key := rng.NewKey(0, rng.ForBuckets)
 	for i := range shuffled {
 		j := key.Uint32(uint64(i)) % uint32(i+1)
 		shuffled[i], shuffled[j] = shuffled[j], shuffled[i]
 	}
+
 	passRows, _ := s.PassShapes()
 	for step := range slices.Chunk(shuffled, s.Lanes*s.MicroBatchSize) {
 		slices.SortStableFunc(step, byLongest)
@@ -45,22 +48,31 @@ func batchLengths(s job.Spec, f Tokens) (longest []int) {
 	return longest
 }
 
-// chooseLengths returns the padded length of the longest micro batch, after shorter ones if they save enough. None
-// is above maxLen.
+// chooseLengths returns ascending length buckets, up to maxLen, for micro-batches of these lengths. It starts with
+// a bucket for the longest micro-batch, and greedily adds buckets that save at least a tenth of the tokens.
 func chooseLengths(lengths []int, maxLen int) []int {
-	count := map[int]int{} // number of micro batches, by padded length
+	count := map[int]int{} // number of micro-batches, by padded length
 	for _, n := range lengths {
 		count[min(job.PaddedLength(n), maxLen)]++
 	}
 	sorted := slices.Sorted(maps.Keys(count))
 	chosen := sorted[len(sorted)-1:]
+
 	for len(chosen) < maxBuckets {
-		better, limit := chosen, computed(count, chosen)*9/10
+		better := chosen
+		limit := paddedTokens(count, chosen) * 9 / 10
 		for _, n := range sorted {
-			if with := append([]int{n}, chosen...); !slices.Contains(chosen, n) && computed(count, with) <= limit {
-				better, limit = with, computed(count, with)
+			if slices.Contains(chosen, n) {
+				continue
+			}
+
+			candidate := append([]int{n}, chosen...)
+			if tokens := paddedTokens(count, candidate); tokens <= limit {
+				better = candidate
+				limit = tokens
 			}
 		}
+
 		if len(better) == len(chosen) {
 			break
 		}
@@ -70,16 +82,16 @@ func chooseLengths(lengths []int, maxLen int) []int {
 	return chosen
 }
 
-// computed returns the number of tokens if each micro batch is padded to the shortest length that fits.
-func computed(count map[int]int, lengths []int) (tokens int) {
-	for n, examples := range count {
+// paddedTokens returns the total length of the micro-batches if each is padded to the shortest length that fits.
+func paddedTokens(count map[int]int, lengths []int) (tokens int) {
+	for n, batches := range count {
 		fits := math.MaxInt
 		for _, length := range lengths {
 			if length >= n {
 				fits = min(fits, length)
 			}
 		}
-		tokens += examples * fits
+		tokens += batches * fits
 	}
 	return tokens
 }

@@ -16,8 +16,8 @@ type keyError struct{ key, problem string }
 
 func (e *keyError) Error() string { return e.key + ": " + e.problem }
 
-// Check returns the first mistake in a spec that has come from elsewhere: the key, its value and what would be right.
-func Check(s job.Spec) error {
+// checkSpec validates a decoded spec, and returns its first mistake.
+func checkSpec(s job.Spec) error {
 	r := &resolver{spec: s, facts: Facts{Saved: &s}}
 	if all := r.problems(); len(all) > 0 {
 		return all[0]
@@ -57,21 +57,29 @@ func (r *resolver) problems() (all []*keyError) {
 	return all
 }
 
+// problemOf returns the first mistake of a key, or nil.
 func (r *resolver) problemOf(k *key) *keyError {
 	v := k.in(&r.spec)
 
-	switch {
-	case k.section == "":
-	case !v.IsValid() && k.method == r.spec.Method && r.spec.InitFrom == "":
-		return &keyError{key: k.section, problem: "missing; expected the section that configures method " + k.method}
-	case !v.IsValid(), job.MethodNamed(r.spec.Method).Name == "": // an unknown method has its own error
-		return nil
-	case k.method != r.spec.Method:
-		problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
-		return &keyError{key: k.section, problem: problem}
+	if k.section != "" {
+		hasSection := v.IsValid()
+		needsSection := k.method == r.spec.Method && r.spec.InitFrom == ""
+
+		switch {
+		case !hasSection && needsSection:
+			return &keyError{key: k.section, problem: "missing; expected the section that configures method " + k.method}
+		case !hasSection:
+			return nil
+		case job.MethodNamed(r.spec.Method).Name == "":
+			// An unknown method has its own error.
+			return nil
+		case k.method != r.spec.Method:
+			problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
+			return &keyError{key: k.section, problem: problem}
+		}
 	}
 
-	// A key that the task does not have may still be turned off.
+	// The zero value is allowed even if the task does not accept the key.
 	if isZero(v) && !k.accepts(r.spec.TaskType) {
 		return nil
 	}
@@ -85,7 +93,8 @@ func (r *resolver) problemOf(k *key) *keyError {
 	return nil
 }
 
-// checkValue checks a value by itself. name is the key's name in errors.
+// checkValue checks a value against the key's choices and bounds. name is the key's name in errors, and written
+// says whether the user has set the value.
 func (k *key) checkValue(name string, v reflect.Value, written bool) *keyError {
 	switch {
 	case v.Kind() == reflect.Slice:
@@ -99,7 +108,9 @@ func (k *key) checkValue(name string, v reflect.Value, written bool) *keyError {
 		return checkEntry(entrySection(k.name), name, v)
 	case v.Kind() == reflect.Pointer && !v.IsNil():
 		return k.checkValue(name, v.Elem(), true)
-	case v.Kind() == reflect.Pointer, k.optional && isZero(v) && !written:
+	case v.Kind() == reflect.Pointer:
+		return nil
+	case k.optional && isZero(v) && !written:
 		return nil
 	}
 
@@ -120,15 +131,15 @@ func (k *key) checkValue(name string, v reflect.Value, written bool) *keyError {
 	return &keyError{key: name, problem: problem}
 }
 
-// checkEntry checks a dataset or a grader. name is its place, such as datasets[0].
+// checkEntry checks a dataset or a grader. name is the entry's name in errors, such as datasets[0].
 func checkEntry(section, name string, entry reflect.Value) *keyError {
 	for _, k := range keys {
 		if k.section != section {
 			continue
 		}
 
-		own := name + strings.TrimPrefix(k.name, section)
-		if err := k.checkValue(own, entry.FieldByIndex(k.field.Index), false); err != nil {
+		fieldName := name + strings.TrimPrefix(k.name, section)
+		if err := k.checkValue(fieldName, entry.FieldByIndex(k.field.Index), false); err != nil {
 			return err
 		}
 
@@ -136,7 +147,7 @@ func checkEntry(section, name string, entry reflect.Value) *keyError {
 			continue
 		}
 		if problem := k.checkEntry(entry.Interface()); problem != "" {
-			return &keyError{key: own, problem: problem}
+			return &keyError{key: fieldName, problem: problem}
 		}
 	}
 	return nil
@@ -179,7 +190,7 @@ func describeValue(v reflect.Value) string {
 // knowsData reports whether the facts that the defaults depend on are complete.
 func (r *resolver) knowsData() bool { return r.facts.Saved != nil || r.facts.Tokens.Examples > 0 }
 
-// isPending reports whether a key has no value yet, because that will be chosen from the data.
+// isPending reports whether a key's value is still to be chosen from the data.
 func (r *resolver) isPending(name string) bool {
 	return !r.knowsData() && !r.wrote(name) && !r.isDecided(keysByName[name])
 }
@@ -192,7 +203,7 @@ func when(isWrong bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// ofEntry makes a key's checkEntry of a function for its type of entry.
+// ofEntry adapts a check of a job.Dataset or a job.Grader to the type of key.checkEntry.
 func ofEntry[T any](check func(T) string) func(any) string {
 	return func(entry any) string { return check(entry.(T)) }
 }
@@ -242,12 +253,12 @@ func (b *bounds) String() string {
 	return fmt.Sprintf("a number %s %v %s %.10g", from, b.min, to, b.max)
 }
 
-// choices are the values of a key that has one of a few.
+// choices are the values of an enumerated key.
 type choices struct {
 	supported   []string
-	rare        []string          // supported, too, but not suggested
-	unsupported []string          // known from other trainers
-	spellings   map[string]string // from other trainers' values to those here
+	rare        []string          // supported values that errors do not suggest
+	unsupported []string          // values that only other trainers support
+	spellings   map[string]string // other trainers' values, mapped to Carillon's
 }
 
 func oneOf(supported ...string) *choices { return &choices{supported: supported} }

@@ -5,10 +5,11 @@ import (
 	"carillon/job/tasks"
 )
 
-// Facts are what the defaults depend on, besides other keys. They are learned in stages, because the settings say how
-// the data is read, so planning resolves a recipe several times. A fact with its zero value is not known yet.
+// Facts are the properties of the data and the model that defaults depend on. They become known in stages, because
+// the settings determine how the data is read, so planning resolves a recipe several times. A zero value means
+// that the fact is not known yet.
 //
-// Nothing about the machines is a fact, so that the same job gives the same bits on any.
+// Facts include nothing about the machines, so that a job gives the same bits wherever it runs.
 type Facts struct {
 	Files   Files
 	Base    Base
@@ -20,51 +21,52 @@ type Facts struct {
 	// Learned is the input format of the model that the job starts from: that of init_from, or else of the base model.
 	Learned job.InputFormat
 
-	// PauseAfter is the step after which this run of the job ends; 0: the last one.
+	// PauseAfter is the step after which the job pauses. 0 means no pause.
 	PauseAfter uint64
 
-	// Saved is the spec in the checkpoint of a resumed job. It has all that was chosen when the job began.
+	// Saved is the spec in the checkpoint of a resumed job. It holds the values chosen when the job began.
 	Saved *job.Spec
 }
 
-// Files are the contents of the files that a recipe names. They take the place of the names, because they are part of the
-// job's identity, and other machines need them.
+// Files holds the contents of the files that a recipe names. The contents replace the file names in the spec,
+// because they are part of the job's identity, and other machines need them.
 type Files struct {
 	Swap         string       // the word lists
-	ChatTemplate string       // the template's text; also that of a named template which had to be fixed
-	Graders      []job.Grader // with the texts of their programs
+	ChatTemplate string       // the text of a template file, or of a named template that had to be repaired
+	Graders      []job.Grader // the graders, with the text of each program
 }
 
 // Base describes the base model.
 type Base struct {
-	Dir       string // its directory on this machine
-	Width     int    // its hidden size
-	Context   int    // its maximum number of tokens
-	MinLength int    // the shortest sequence_len with room for its special tokens
-	HasHead   bool   // it has a trained classification head of transformers
-	Decoder   bool   // it is a decoder-only model
+	Dir       string // directory on this machine
+	Width     int    // hidden size
+	Context   int    // context length in tokens
+	MinLength int    // the shortest sequence_len with room for the special tokens
+	HasHead   bool   // the model has a trained classification head in the format of transformers
+	Decoder   bool   // the model is decoder-only
 
-	Pooling   string      // the pooling in its sentence-transformers modules
-	Prompts   job.Prompts // the prompts of those modules
+	Pooling   string      // the pooling in the model's sentence-transformers configuration
+	Prompts   job.Prompts // the prompts in the model's sentence-transformers configuration
 	HostTable string      // the name of per-layer embeddings that are too large for a device
-	NewPooler string      // the name of a pooler that the task needs and its weights lack
+	NewPooler string      // the name of a pooler that the task needs, if the model's weights lack it
 
-	// UntrainedEnd means that the model never learned the token with which the chat template ends a turn, and the method cannot teach it.
+	// UntrainedEnd means that the model never learned the chat template's end-of-turn token, and that the method
+	// cannot train this token.
 	UntrainedEnd bool
 
-	// These describe the head that the job starts with, which may be that of the adapter.
+	// These fields describe the head that the job starts with, which may come from the adapter.
 	Labels         []string // the classes of a trained head
 	NewEncoderHead bool     // the model is an encoder, and its classification head is untrained
-	OtherHead      bool     // see job.Objective.NewHead
+	OtherHead      bool     // the head was trained for another task; see job.Objective.NewHead
 }
 
 // Adapter describes the adapter that init_from names.
 type Adapter struct {
-	Dir     string      // its directory on this machine
-	Tuning  *job.Tuning // its method, with that section
-	Pooling string      // if it is that of an embedding model
-	HasHead bool        // it has a classification head
-	SHA256  string      // of the weights that the job starts from
+	Dir     string      // directory on this machine
+	Tuning  *job.Tuning // the adapter's method and its settings
+	Pooling string      // the pooling, if the adapter is for an embedding model
+	HasHead bool        // the adapter has a classification head
+	SHA256  string      // hash of the adapter's weights
 }
 
 // Split describes the examples before the validation split.
@@ -77,41 +79,41 @@ type Split struct {
 // Data describes the examples.
 type Data struct {
 	Task                   tasks.Task
-	Datasets, TestDatasets []job.Dataset   // with the keys that were inferred
-	Format                 job.InputFormat // the part that follows from the records
+	Datasets, TestDatasets []job.Dataset   // the recipe's datasets, with their inferred keys
+	Format                 job.InputFormat // the part of the input format that follows from the records
 
 	Labels  []string       // the classes that the examples have, in the order of their ids
-	Classes map[string]int // the training examples of each class, if an example has one
+	Classes map[string]int // number of training examples per class, for single-label data
 
 	Pairs       bool      // an example has two texts
-	TargetScale job.Scale // of a regression
+	TargetScale job.Scale // the scale of a regression's targets
 }
 
 // Tokens describes the examples after tokenizing.
 type Tokens struct {
-	Examples   int  // in an epoch, without the replayed ones
-	Validation int  // examples that are evaluated; 0 also if examples are not rows
+	Examples   int  // number of examples per epoch, excluding replayed ones
+	Validation int  // number of validation examples; 0 with packing or plain text
 	OnlyText   bool // all examples are plain text
 
-	// Records has the lengths of the records before any limit, except for plain text. It is known if LimitFollowsData.
+	// Records counts the records by untruncated length, except plain text. It is set only if LimitFollowsData.
 	Records LengthCounts
 
 	// The other lengths are in tokens, and within the limit that the recipe had when they were measured.
-	Lengths []int   // of each example; nil if examples are packed
-	Groups  [][]int // of the rows of each example, for a task with groups
-	Target  int     // of the longest target, for seq2seq_lm
+	Lengths []int   // length of each example; nil if examples are packed
+	Groups  [][]int // lengths of each example's rows, for a task with groups
+	Target  int     // length of the longest target, for seq2seq_lm
 	// ReplaysText means that plain text is replayed, which is cut into rows of sequence_len.
 	ReplaysText bool
-	Replayed    []Longest // for each replayed dataset whose examples cannot be divided
+	Replayed    []Longest // maximum lengths of each replayed dataset whose examples cannot be split
 
-	StopTokens    []int32           // end a sampled answer
-	ReasoningTags job.ReasoningTags // enclose its reasoning
+	StopTokens    []int32           // the tokens that end a sampled answer
+	ReasoningTags job.ReasoningTags // the tags around the reasoning in a sampled answer
 
-	// These are known only after tokenizing with the final lengths.
+	// These fields are known only after tokenizing with the final lengths.
 	LongestAnswer int
-	GroupRows     int       // the most rows of an example
+	GroupRows     int       // number of rows of the largest group
 	HeadBias      []float32 // the initial bias of a new classification head
-	RareClass     string    // a class that job.IsRare
+	RareClass     string    // the name of a rare class, if any; see job.IsRare
 }
 
 // Longest is the length of a dataset's longest example and of its longest target, in tokens.
@@ -122,5 +124,5 @@ type Longest struct{ Example, Target int }
 func NeedsLengths(r Recipe, s job.Spec) bool {
 	hasBatch := r.Has("lanes") && r.Has("micro_batch_size")
 	hasLengths := r.Has("length_buckets") && (r.Has("max_target_length") || s.TaskType != tasks.Seq2SeqLM)
-	return !s.SamplePacking && !(hasBatch && hasLengths)
+	return !s.SamplePacking && (!hasBatch || !hasLengths)
 }

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// foreignKey says what to do about some keys of Axolotl, LLaMA-Factory, TRL or transformers. Keys that only have another
-// name here are in suggestedKeys.
+// foreignKey holds the advice for some keys of Axolotl, LLaMA-Factory, TRL or transformers. Keys that merely
+// have a different name in Carillon are in suggestedKeys.
 type foreignKey struct {
 	kind   foreignKind
-	keys   string // separated by spaces; * stands for any characters
-	advice string // a %s stands for the key's value
+	keys   string // space-separated key names, in which * matches any characters
+	advice string // the message, in which %s stands for the key's value
 }
 
 type foreignKind int
 
 // The kinds of other trainers' keys. The first three are accepted if they only turn their feature off.
 const (
-	noEffect    foreignKind = iota // the result is the same without it
-	unsupported                    // its feature is missing
-	switchedOn                     // another key turns its feature on
-	different                      // another key does its work
-	alwaysOn                       // Carillon has one behavior, which the value false does not describe
+	noEffect    foreignKind = iota // the key would not change the result
+	unsupported                    // Carillon lacks the feature
+	switchedOn                     // another key turns the feature on
+	different                      // another key configures the same thing
+	alwaysOn                       // Carillon's behavior is fixed, and cannot be turned off
 )
 
 // foreignKeys is searched in order.
@@ -254,9 +254,10 @@ func findForeignKey(name string) (foreignKey, bool) {
 // check returns the error for the key in a recipe, or nil if the key only turns off a feature.
 func (f foreignKey) check(name, value string) error {
 	isOff := slices.Contains([]string{"false", "no", "none", "0"}, strings.ToLower(value))
+	mayBeOff := f.kind != different && f.kind != alwaysOn
 
 	switch {
-	case isBlank(value), isOff && f.kind != different && f.kind != alwaysOn:
+	case isBlank(value), isOff && mayBeOff:
 		return nil
 	case f.kind == different, f.kind == switchedOn:
 		return fmt.Errorf("%s is not a key here: %s", name, strings.ReplaceAll(f.advice, "%s", value))
@@ -271,7 +272,7 @@ func (f foreignKey) check(name, value string) error {
 // isBlank reports whether a key was written without a value.
 func isBlank(value string) bool { return slices.Contains([]string{"", "~", "null", "[]", "{}"}, value) }
 
-// foreignValues says what to do about values that other trainers allow for one of the keys here.
+// foreignValues holds the advice for values that only other trainers accept, by key and value.
 var foreignValues = map[string]map[string]string{
 	"bf16":          {"auto": "write true for a GPU, or leave it out"},
 	"max_steps":     {"-1": "leave it out, so that num_epochs decides"},

@@ -15,7 +15,7 @@ import (
 	"carillon/job"
 )
 
-// IdentityFormat is the version of what Identity hashes, and of the numbers that a job computes.
+// IdentityFormat is hashed into every identity. Raise it when the hashed fields or a job's arithmetic change.
 const IdentityFormat = 10
 
 // IsInIdentity reports whether a key of a recipe can change the trained weights.
@@ -33,7 +33,7 @@ func Identity(s job.Spec, base, data [32]byte) [32]byte {
 		delete(m, "max_steps")
 	}
 
-	// Blockwise attention rounds differently, so a program without it must not share such a job.
+	// Blockwise attention rounds differently, so a version of Carillon that lacks it must not join this job.
 	if s.SequenceLen+s.MaxCompletionLength > job.MaxDenseAttention {
 		m["attention"] = "blockwise"
 	}
@@ -88,7 +88,7 @@ func identityFields(s job.Spec) map[string]any {
 	delete(m, "input")
 	delete(m, "pause_after")
 
-	// Contents count instead of paths.
+	// The identity depends on the contents of files, not on their paths.
 	delete(m, "base_model")
 	delete(m, "init_sha256")
 	if s.InitFrom != "" {
@@ -101,7 +101,8 @@ func identityFields(s job.Spec) map[string]any {
 		}
 	}
 
-	if s.PackingStrategy == "bfd" { // it is the same as none
+	// bfd is the default, so it must hash like an unset key.
+	if s.PackingStrategy == "bfd" {
 		delete(m, "packing_strategy")
 	}
 	return m
@@ -119,8 +120,8 @@ func specFields(s job.Spec) map[string]any {
 	return m
 }
 
-// CheckVersion returns job.ErrOtherVersion if identity is not what this program derives from the spec, and from the hashes
-// of base model and data. All three are in hex.
+// CheckVersion returns job.ErrOtherVersion if this program computes a different identity for the spec, the base
+// model and the data. identity, baseHash and dataHash are in hex.
 func CheckVersion(s job.Spec, identity, baseHash, dataHash string) error {
 	if !job.IsSHA256(baseHash) || !job.IsSHA256(dataHash) {
 		return fmt.Errorf("the base model and the data have hashes %q and %q; expected 64 hex digits each", baseHash, dataHash)
@@ -146,7 +147,7 @@ func DecodeSpec(text []byte) (job.Spec, error) {
 		return job.Spec{}, errors.New("spec: data after the JSON object; expected one object")
 	}
 
-	if err := Check(s); err != nil {
+	if err := checkSpec(s); err != nil {
 		return job.Spec{}, fmt.Errorf("spec: %w", err)
 	}
 	return s, nil

@@ -3,6 +3,8 @@ package recipe
 import (
 	"encoding/hex"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
 	"reflect"
 	"slices"
@@ -43,6 +45,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 			"[words, kind], input: words, output: kind}]",
 		"test_datasets": "[{path: moved}]",
 	}
+
 	counts := map[string]string{
 		"split_seed": "0", "train_share": "0.5", "num_folds": "2", "fold": "1", "seed": "1", "lanes": "4", "micro_batch_size": "1",
 		"sequence_len": "300", "length_buckets": "256", "max_steps": "201",
@@ -57,6 +60,7 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 		"flash_attention": "false", "load_in_4bit": "false", "gradient_checkpointing": "false", "source_prefix": "",
 		"chat_template": "zephyr",
 	}
+
 	for _, tt := range []struct {
 		changes map[string]string
 		counts  bool
@@ -66,12 +70,15 @@ func TestIdentityIncludesWhatCanChangeTheWeights(t *testing.T) {
 			if reflect.DeepEqual(s, base) {
 				t.Errorf("%s=%s changes nothing", key, value)
 			}
+
 			differs := Identity(s, [32]byte{}, [32]byte{}) != Identity(base, [32]byte{}, [32]byte{})
-			if diff := Differences(base, s); differs != tt.counts || mentions(diff, key) != tt.counts || len(diff) > 0 != tt.counts {
+			diff := Differences(base, s)
+			if differs != tt.counts || mentions(diff, key) != tt.counts || (len(diff) > 0) != tt.counts {
 				t.Errorf("%s=%s: another identity: %v, difference %q; want %v", key, value, differs, diff, tt.counts)
 			}
 		}
 	}
+
 	if Identity(base, [32]byte{1}, [32]byte{}) == Identity(base, [32]byte{}, [32]byte{1}) {
 		t.Error("exchanging the hashes of base model and data does not change the identity")
 	}
@@ -82,7 +89,7 @@ func mentions(diff []string, key string) bool {
 	return slices.ContainsFunc(diff, func(d string) bool { return strings.HasPrefix(d, key+" is ") })
 }
 
-// A run that can go on with more steps is the same job. Others need max_steps for each learning rate.
+// max_steps is part of the identity only if the learning rate schedule depends on it.
 func TestOnlyAConstantRunCanContinue(t *testing.T) {
 	for _, tt := range []struct {
 		name, set string
@@ -97,6 +104,7 @@ func TestOnlyAConstantRunCanContinue(t *testing.T) {
 		short := resolved(t, r, facts(64, 100, nil, 0))
 		long := short
 		long.MaxSteps = 60
+
 		same := Identity(short, [32]byte{}, [32]byte{}) == Identity(long, [32]byte{}, [32]byte{})
 		if diff := Differences(short, long); same != tt.want || (len(diff) == 0) != tt.want {
 			t.Errorf("%s: the same identity: %t, difference %q; want %t", tt.name, same, diff, tt.want)
@@ -109,11 +117,13 @@ func TestIdentityDiffNamesAMissingSection(t *testing.T) {
 	b := whole(t)
 	b.Method = "full"
 	b.LoRA = nil
+
 	lora := string(job.Canonical(specFields(a)["lora"]))
 	want := []string{"lora is " + lora + " here and not set there", `method is "lora" here and "full" there`}
 	if got := Differences(a, b); !slices.Equal(got, want) {
 		t.Errorf("a against b: %q, want %q", got, want)
 	}
+
 	want = []string{"lora is not set here and " + lora + " there", `method is "full" here and "lora" there`}
 	if got := Differences(b, a); !slices.Equal(got, want) {
 		t.Errorf("b against a: %q, want %q", got, want)
@@ -126,6 +136,7 @@ func TestSpecJSON(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, s) {
 		t.Errorf("decoded %+v, %v\nwant %+v", got, err, s)
 	}
+
 	embedded, err := json.Marshal(struct{ Spec job.Spec }{s})
 	if err != nil || !strings.Contains(string(embedded), `"Spec":{"version":3,"base_model":`) {
 		t.Errorf("as a field: %s, %v", embedded, err)
@@ -157,4 +168,23 @@ func FuzzDecodeSpec(f *testing.F) {
 			Identity(s, [32]byte{}, [32]byte{})
 		}
 	})
+}
+
+// A run cannot be resumed by a version that would compute different results.
+func TestRunsOfVersionsWithOtherBitsAreRefused(t *testing.T) {
+	spec := job.Spec{Tuning: job.Tuning{Method: "full"}, Batching: job.Batching{Seed: 3}}
+	base := [32]byte{1}
+	data := [32]byte{2}
+	check := func(identity string) error {
+		return CheckVersion(spec, identity, fmt.Sprintf("%x", base), fmt.Sprintf("%x", data))
+	}
+
+	if err := check(fmt.Sprintf("%x", Identity(spec, base, data))); err != nil {
+		t.Error(err)
+	}
+
+	// An earlier IdentityFormat would have given a different identity.
+	if err := check(strings.Repeat("0", 64)); !errors.Is(err, job.ErrOtherVersion) {
+		t.Errorf("%v; want a refusal", err)
+	}
 }

@@ -19,13 +19,16 @@ func TestIdentityIncludesTheInitialAdapter(t *testing.T) {
 		s.InitSHA256 = hash
 		return s
 	}
+
 	here := from("a", adapterHash)
 	moved := from("b", adapterHash)
 	other := from("a", strings.Repeat("0", 64))
 	id := func(s job.Spec) [32]byte { return Identity(s, [32]byte{}, [32]byte{}) }
+
 	if id(here) != id(moved) || len(Differences(here, moved)) > 0 {
 		t.Errorf("moving the adapter makes another job: %q", Differences(here, moved))
 	}
+
 	for _, s := range []job.Spec{none, other} {
 		if diff := Differences(here, s); id(here) == id(s) || len(diff) != 1 || !strings.HasPrefix(diff[0], "init_from is \""+adapterHash) {
 			t.Errorf("another initial adapter: %q", diff)
@@ -47,7 +50,7 @@ func TestTheSectionComesFromTheAdapter(t *testing.T) {
 		}
 	}
 
-	// One key of the section leaves the others to the adapter.
+	// If the recipe sets one key of the section, the others still come from the adapter.
 	want := *section
 	want.LoraDropout = 0.1
 	r = with(t, r, "lora.lora_dropout=0.1")
@@ -78,10 +81,11 @@ func TestParseRefusesInitFrom(t *testing.T) {
 			t.Errorf("%s: %v; want %s", tt.more, err, tt.want)
 		}
 	}
+
 	for _, method := range []string{"full", "bitfit", "feature"} {
 		text := strings.Replace(small, "method: lora", "method: "+method, 1) + "init_from: a\n"
-		if _, err := parseSpec("r.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(),
-			"init_from: method "+method+" cannot") {
+		_, err := parseSpec("r.yaml", []byte(text))
+		if err == nil || !strings.Contains(err.Error(), "init_from: method "+method+" cannot") {
 			t.Errorf("method %s: %v", method, err)
 		}
 	}
@@ -93,8 +97,8 @@ func TestAWrittenKeyTakesThePlaceOfTheAdapters(t *testing.T) {
 	f := Facts{Adapter: Adapter{Tuning: &job.Tuning{Bottleneck: section}}}
 
 	for _, text := range []string{jsonOf(t, r), string(savedText(r, resolved(t, r, f)))} {
-		if got := resolved(t, recipeOf(t, text), f).Bottleneck; got.BottleneckSize != 8 || got.ReductionFactor != 0 ||
-			len(got.LeaveOut) > 0 {
+		got := resolved(t, recipeOf(t, text), f).Bottleneck
+		if got.BottleneckSize != 8 || got.ReductionFactor != 0 || len(got.LeaveOut) > 0 {
 			t.Errorf("%s gives %+v", text, got)
 		}
 	}

@@ -9,13 +9,13 @@ import (
 	"carillon/job/tasks"
 )
 
-// key is all that is known about one key of a recipe. Its type and its description are those of the field of job.Spec
-// that has its name in JSON.
+// key describes one key of a recipe. Its type and its documentation come from the field of job.Spec with the same
+// JSON name.
 type key struct {
-	name string // such as lanes, lora.r or datasets.path
+	name string // the full name, such as lanes, lora.r or datasets.path
 
-	// The default is the result of choose or derive. If the key has neither, or they return nil, it is value, and
-	// without that the zero value of its type.
+	// value is the constant default. It applies if neither choose nor derive returns one. If value is nil too, the
+	// default is the zero value of the key's type.
 	value any
 	// why is the reason for the default, unless choose gives one.
 	why string
@@ -28,12 +28,13 @@ type key struct {
 	unless []string
 	// learned returns the key's value in Facts.Learned, or nil if the task has no use for it. With init_from it is the default.
 	learned func(r *resolver) any
-	// doc describes the default in the reference, unless value says it all.
+	// doc describes the default in the reference page. If it is empty, the page shows value and why.
 	doc string
 
-	// complete returns what the job needs in place of the value, such as the text of a file for its name.
+	// complete returns a replacement for the value, such as a file's contents for its name.
 	complete func(r *resolver) any
-	// unsaved keeps a chosen value out of the recipe that a run saves, because it would mean more if it were written.
+	// unsaved keeps a default out of the recipe that a run saves, because setting the key explicitly has further
+	// effects. For example, an explicit sequence_len also truncates inputs at inference.
 	unsaved bool
 
 	bounds  *bounds
@@ -42,25 +43,26 @@ type key struct {
 	optional bool
 	// check returns what is wrong with the value, or with its combination with other keys, or "".
 	check func(r *resolver) string
-	// checkEntry is check for a key of a dataset or a grader.
+	// checkEntry returns what is wrong with this key of a dataset or a grader, or "".
 	checkEntry func(entry any) string
-	// excludes is a key that cannot be set as well. A later change of either replaces the other.
+	// excludes names a mutually exclusive key. Setting either key with Recipe.With removes the other.
 	excludes string
 
-	// tasks accept the key; nil means all. With other tasks it is zero, or the result of fixed.
+	// tasks lists the tasks that accept the key. nil means all tasks.
 	tasks []tasks.Task
+	// fixed returns the key's value for a task that does not accept the key. Without fixed, that value is zero.
 	fixed func(tasks.Task) any
-	// otherwise says what to do with another task.
+	// otherwise is the advice in the error for a task that does not accept the key.
 	otherwise string
 
 	// outsideIdentity means that the key cannot change the trained weights, so it may change when a job is resumed.
 	outsideIdentity bool
-	// trainingOnly means that the key says how weights are trained, and nothing about the data or its scores.
+	// trainingOnly means that the key affects only training, and neither the data nor the evaluation.
 	trainingOnly bool
 	// remote returns why a server's client may not set the key to its value, or "". nil forbids every value.
 	remote func(s job.Spec) string
 
-	// The rest follows from the name.
+	// findField derives the remaining fields from the name.
 	section      string // the part before the dot, or "" at the top level
 	method       string // the method that the section configures, or ""
 	sectionField reflect.StructField
@@ -68,17 +70,27 @@ type key struct {
 }
 
 var (
-	// keys are the rows of all keys. Resolve fills in their defaults in this order.
+	// keys is the table of all keys. Resolve fills in their defaults in this order.
 	keys []*key
-	// keysInFieldOrder has the order of the fields of job.Spec, and lacks the keys of a list's entries.
+	// keysInFieldOrder lists the keys in the order of job.Spec's fields, without those of list entries.
 	keysInFieldOrder []*key
 	keysByName       = map[string]*key{}
 )
 
-func init() { // some rows look up others, so they cannot be the initializer of keys
+// init builds the table. A variable initializer would be cyclic, because some rows look up other rows.
+func init() {
 	rows := slices.Concat(
-		modelKeys(), methodKeys(), dataKeys(), objectiveKeys(), tokenizationKeys(), batchKeys(), forTraining(optimizerKeys()),
-		evaluationKeys(), forTraining(runKeys()), datasetKeys(), graderKeys(),
+		modelKeys(),
+		methodKeys(),
+		dataKeys(),
+		objectiveKeys(),
+		tokenizationKeys(),
+		batchKeys(),
+		forTraining(optimizerKeys()),
+		evaluationKeys(),
+		forTraining(runKeys()),
+		datasetKeys(),
+		graderKeys(),
 	)
 
 	for _, k := range rows {
@@ -103,7 +115,7 @@ func forTraining(rows []key) []key {
 	return rows
 }
 
-// findField fills in the part of a row that follows from its name.
+// findField sets the key's section, method and struct fields from its name.
 func (k *key) findField() {
 	parent := reflect.TypeFor[job.Spec]()
 
@@ -118,7 +130,7 @@ func (k *key) findField() {
 	k.field = fieldByName(parent, name)
 }
 
-// Keys returns the names of all keys, sorted. A key of a section or a list has that name before it: lora.r, datasets.path.
+// Keys returns the sorted names of all keys. Nested keys have dotted names, such as lora.r and datasets.path.
 func Keys() []string {
 	var names []string
 	for _, k := range keys {
@@ -166,7 +178,7 @@ func joinName(section, name string) string {
 // isList reports whether a section is a list, and its keys are those of each entry.
 func isList(section string) bool { return section == "datasets" || section == "graders" }
 
-// entrySection returns the section with the keys of a list's entries.
+// entrySection returns the section that defines the keys of a list's entries: datasets for test_datasets.
 func entrySection(list string) string { return strings.TrimPrefix(list, "test_") }
 
 // methodOf returns the name of the method that a section configures, or "".
@@ -179,7 +191,7 @@ func methodOf(section string) string {
 	return ""
 }
 
-// fieldByName returns the field of a struct that has a name in JSON.
+// fieldByName returns the struct field with the given JSON name. It panics if there is none.
 func fieldByName(t reflect.Type, name string) reflect.StructField {
 	for _, f := range reflect.VisibleFields(t) {
 		if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag == name {
@@ -192,8 +204,8 @@ func fieldByName(t reflect.Type, name string) reflect.StructField {
 // typ returns the type of the key's values.
 func (k *key) typ() reflect.Type { return k.field.Type }
 
-// in returns the key's field in a spec. It is not valid if the spec lacks the key's section, or if the key is one of a
-// list's entries.
+// in returns the key's field in a spec. It returns the zero Value if the spec lacks the key's section, or if the
+// key belongs to the entries of a list.
 func (k *key) in(s *job.Spec) reflect.Value {
 	parent := reflect.ValueOf(s).Elem()
 

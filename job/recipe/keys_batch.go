@@ -72,20 +72,32 @@ func batchKeys() []key {
 }
 
 const (
-	// usualLanes is the default of lanes, and the smallest batch size that is chosen. A job with little work in a lane gets half.
+	// usualLanes is the default number of lanes, and the smallest default batch size. A job with little work per
+	// lane gets half as many lanes.
 	usualLanes = 8
-	// The batch size grows up to maxBatch if that leaves stepsPerEpoch.
-	maxBatch, stepsPerEpoch = 32, 125
-	// An example with one label gives a noisy gradient, and at a batch size of 8 a single hard example can destroy a classifier.
-	// With at least headBatchExamples, a task with a head gets headBatch.
-	headBatch, headBatchExamples = 16, 160
-	// An embedding model gets maxBatch as long as an epoch has minVectorSteps.
+
+	// The default batch size grows up to maxBatch, as long as an epoch still has stepsPerEpoch steps.
+	maxBatch      = 32
+	stepsPerEpoch = 125
+
+	// A task with a head gets a batch size of at least headBatch if it has headBatchExamples examples. An example
+	// with one label gives a noisy gradient, and in a batch of 8 a single hard example can destroy a classifier.
+	headBatch         = 16
+	headBatchExamples = 160
+
+	// An embedding model's batch size grows up to maxBatch, as long as an epoch still has minVectorSteps steps.
 	minVectorSteps = 10
-	// laneTokens limits a lane's memory. Without a language model's logits, a lane may have laneValues: tokens times hidden size.
-	laneTokens, laneValues = 512, 1 << 20
-	// Each lane reads all weights and writes a whole gradient, which takes longer than computing a few tokens. A lane with fewer than
-	// minLaneTokens is merged with another, unless the hidden size is above smallWidth: a large model needs many machines.
-	minLaneTokens, smallWidth = 256, 1024
+
+	// laneTokens is the token budget of a lane, which limits its memory. A task that computes no vocabulary logits
+	// may exceed it, until tokens times hidden size reaches laneValues.
+	laneTokens = 512
+	laneValues = 1 << 20
+
+	// Each lane reads all weights and writes a whole gradient, which takes longer than computing a few tokens. So
+	// the number of lanes is halved if each would have fewer than minLaneTokens tokens. A model with a hidden size
+	// above smallWidth keeps its lanes, because it needs many machines.
+	minLaneTokens = 256
+	smallWidth    = 1024
 )
 
 // batchSizeForData returns the batch size that suits the data and the model.
@@ -99,7 +111,7 @@ func (r *resolver) batchSizeForData() int {
 	return usualLanes * max(1, min(r.wantedBatchSize()/usualLanes, r.examplesThatFit()))
 }
 
-// targetBatchSize returns the batch size that unset lanes and micro_batch_size should give.
+// targetBatchSize returns the batch size that the defaults of lanes and micro_batch_size aim for.
 func (r *resolver) targetBatchSize() int {
 	if r.wrote("batch_size") {
 		return max(1, r.spec.BatchSize)
@@ -107,14 +119,15 @@ func (r *resolver) targetBatchSize() int {
 	return r.batchSizeForData()
 }
 
-// lanesFor returns the divisor of a batch size that is nearest to the usual number of lanes, among those that leave each
-// lane no more examples than it has memory for.
+// lanesFor returns the number of lanes for a batch size. Among the divisors whose micro-batches fit a lane's
+// memory, it picks the one nearest to the usual number of lanes.
 func (r *resolver) lanesFor(batch int) int {
 	fit := max(1, r.examplesThatFit())
 
 	preferred := usualLanes
 	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth
-	if hasLittleWork && 2*batch <= usualLanes*fit {
+	fitsHalfTheLanes := 2*batch <= usualLanes*fit
+	if hasLittleWork && fitsHalfTheLanes {
 		preferred = usualLanes / 2
 	}
 
@@ -122,7 +135,12 @@ func (r *resolver) lanesFor(batch int) int {
 
 	best := 1
 	for lanes := 2; lanes <= min(batch, job.MaxLanes); lanes++ {
-		if batch%lanes == 0 && (batch/best > fit || distance(lanes) < distance(best)) {
+		if batch%lanes != 0 {
+			continue
+		}
+
+		needsMoreLanes := batch/best > fit
+		if needsMoreLanes || distance(lanes) < distance(best) {
 			best = lanes
 		}
 	}
@@ -134,7 +152,8 @@ func (r *resolver) wantedBatchSize() int {
 	task := r.spec.TaskType
 	examples := r.facts.Tokens.Examples
 
-	if task.Output() == tasks.Vector { // the other examples of a batch may be the negatives
+	// Embedding models prefer large batches, because the other examples may serve as negatives.
+	if task.Output() == tasks.Vector {
 		return min(maxBatch, examples/minVectorSteps)
 	}
 
@@ -148,7 +167,9 @@ func (r *resolver) wantedBatchSize() int {
 // examplesThatFit returns how many of the longest examples a lane has memory for. It may be 0.
 func (r *resolver) examplesThatFit() int {
 	task := r.spec.TaskType
-	if r.facts.Tokens.Examples == 0 || r.spec.SamplePacking || task == tasks.GRPO { // the answers to one prompt fill a lane
+
+	// A packed row fills a lane, and so do the answers to one GRPO prompt.
+	if r.facts.Tokens.Examples == 0 || r.spec.SamplePacking || task == tasks.GRPO {
 		return 1
 	}
 
@@ -164,7 +185,7 @@ func (r *resolver) examplesThatFit() int {
 	return fit
 }
 
-// meanTokens returns the tokens of an average example with its padded target.
+// meanTokens returns the mean length of an example in tokens, including its padded target.
 func (r *resolver) meanTokens() int {
 	lengths := r.facts.Tokens.Lengths
 	if len(lengths) == 0 {
@@ -199,15 +220,16 @@ func chooseMicroBatchSize(r *resolver) (any, string) {
 
 func chooseBatchSize(r *resolver) (any, string) {
 	s := r.spec
-
-	switch {
-	case r.wrote("lanes") && r.wrote("micro_batch_size"):
-		return r.batchSize(), ""
-	case r.batchSize() != r.batchSizeForData():
-		return r.batchSize(), r.ifTrained(fmt.Sprintf("%d lanes of %d: the nearest to the %d that suit this much data",
-			s.Lanes, s.MicroBatchSize, r.batchSizeForData()))
+	size := r.batchSize()
+	if r.wrote("lanes") && r.wrote("micro_batch_size") {
+		return size, ""
 	}
-	return r.batchSize(), r.ifTrained(fmt.Sprintf("it suits this much data; %d in each lane", s.MicroBatchSize))
+
+	reason := fmt.Sprintf("it suits this much data; %d in each lane", s.MicroBatchSize)
+	if ideal := r.batchSizeForData(); size != ideal {
+		reason = fmt.Sprintf("%d lanes of %d: the nearest to the %d that suit this much data", s.Lanes, s.MicroBatchSize, ideal)
+	}
+	return size, r.ifTrained(reason)
 }
 
 func checkBatchSize(r *resolver) string {
@@ -219,7 +241,8 @@ func checkBatchSize(r *resolver) string {
 	case r.wrote("lanes") && r.wrote("micro_batch_size"):
 		return fmt.Sprintf("%d, but lanes %d x micro_batch_size %d is %d; leave one of the three out",
 			s.BatchSize, s.Lanes, s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
-	case r.facts.Saved != nil: // the checkpoint is another job's, which resuming reports
+	case r.facts.Saved != nil:
+		// The checkpoint belongs to a different job. Resuming reports that error.
 		return ""
 	case r.wrote("lanes"):
 		return fmt.Sprintf("%d cannot be divided among %d lanes; expected a multiple of lanes, such as %d", s.BatchSize, s.Lanes,
@@ -229,7 +252,7 @@ func checkBatchSize(r *resolver) string {
 		r.batchSize())
 }
 
-// batchSize returns the examples of a step. It is at least 1, so that a wrong value gets its error, and no panic.
+// batchSize returns the number of examples per step. It is at least 1, so invalid keys cause no division by zero.
 func (r *resolver) batchSize() int { return max(1, r.spec.Lanes*r.spec.MicroBatchSize) }
 
 func chooseEpochs(r *resolver) (any, string) {
@@ -247,7 +270,8 @@ func chooseEpochs(r *resolver) (any, string) {
 	return epochs, r.ifTrained("for enough steps")
 }
 
-// epochsForData returns as many epochs as give the task enough steps, within its limits. The examples must be known.
+// epochsForData returns the number of epochs that gives the task enough steps, within the task's limits. The
+// number of examples must be known.
 func (r *resolver) epochsForData() float64 {
 	defaults := r.spec.TaskType.Defaults()
 
@@ -279,7 +303,8 @@ func chooseBuckets(r *resolver) (any, string) {
 	// Only the batches that have a long replayed example are padded to its length.
 	extend := func(length int) {
 		if length > slices.Max(buckets) {
-			buckets = append(buckets[max(0, len(buckets)+1-maxBuckets):], length)
+			dropped := max(0, len(buckets)+1-maxBuckets)
+			buckets = append(buckets[dropped:], length)
 		}
 	}
 	for _, longest := range r.facts.Tokens.Replayed {
@@ -294,7 +319,8 @@ func chooseBuckets(r *resolver) (any, string) {
 
 func checkBuckets(r *resolver) string {
 	buckets := r.spec.LengthBuckets
-	if r.spec.SequenceLen < 2 && !r.wrote("length_buckets") { // the error is that of sequence_len
+	if r.spec.SequenceLen < 2 && !r.wrote("length_buckets") {
+		// The check of sequence_len reports this error.
 		return ""
 	}
 
@@ -305,7 +331,10 @@ func checkBuckets(r *resolver) string {
 
 	// Chosen buckets end at the longest example, which may be far below the limit. Written ones must cover the limit.
 	limit := r.spec.SequenceLen
-	isValid = isValid && slices.Max(buckets) <= limit && (slices.Max(buckets) == limit || !r.wrote("length_buckets"))
+	if isValid {
+		longest := slices.Max(buckets)
+		isValid = longest == limit || (longest < limit && !r.wrote("length_buckets"))
+	}
 
 	return when(!isValid, "%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, limit)
 }

@@ -114,14 +114,14 @@ func dataKeys() []key {
 // ValidationSize returns the default of val_set_size for a number of examples.
 func ValidationSize(examples int) float64 {
 	switch {
-	case examples < 20: // a fifth of them would measure nothing
+	case examples < 20: // the validation set would be too small to measure anything
 		return 0
 	case examples < 1000:
 		return 0.2
 	case examples < 10000:
 		return 0.1
 	}
-	return 1000 // enough to know an accuracy to three points
+	return 1000 // this measures an accuracy to within three percentage points
 }
 
 // completeDatasets returns a list of datasets with the keys that were inferred from their records, now or when a resumed
@@ -137,7 +137,8 @@ func (r *resolver) completeDatasets(list *key, asRead []job.Dataset) []job.Datas
 	return datasets
 }
 
-// maxWeights is the most that weights may take from other datasets. Beyond it an epoch would be impractically long.
+// maxWeights limits the sum of the weights if other datasets must fill the remainder. With a smaller remainder,
+// an epoch would be impractically long.
 const maxWeights = 0.999
 
 func checkDatasets(r *resolver) string {

@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// datasetKeys are the keys of each of datasets and test_datasets. Their defaults depend on the file, so the readers in
-// package data infer them.
+// datasetKeys returns the keys of an entry of datasets or test_datasets. Their defaults depend on the file, so
+// the readers in package data infer them.
 func datasetKeys() []key {
 	return []key{
 		{

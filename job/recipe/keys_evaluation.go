@@ -108,11 +108,11 @@ func evaluationKeys() []key {
 	}
 }
 
-// maxEvaluations are enough for a curve.
+// maxEvaluations limits the default number of evaluations. That many are enough for a loss curve.
 const maxEvaluations = 20
 
-// chooseEvalSteps returns the steps of an epoch. It returns more if there are many epochs, or if the validation set is so
-// large that evaluations would take much of the time.
+// chooseEvalSteps evaluates once per epoch. It evaluates less often if there are many epochs, or if the validation
+// set is so large that evaluations would take much of the time.
 func chooseEvalSteps(r *resolver) (any, string) {
 	s := r.spec
 	tokens := r.facts.Tokens
@@ -121,13 +121,14 @@ func chooseEvalSteps(r *resolver) (any, string) {
 	}
 
 	trained := max(int(s.NumEpochs*float64(tokens.Examples)), s.MaxSteps*r.batchSize())
-	between := max(tokens.Examples, 3*tokens.Validation, trained/maxEvaluations)
-	steps := (between + r.batchSize() - 1) / r.batchSize()
+	examplesBetween := max(tokens.Examples, 3*tokens.Validation, trained/maxEvaluations)
+	steps := (examplesBetween + r.batchSize() - 1) / r.batchSize()
 
 	// Replayed examples make an epoch longer.
 	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))
 
-	if s.MaxSteps > 0 && steps >= s.MaxSteps { // the last step is evaluated anyway
+	// The last step is evaluated anyway.
+	if s.MaxSteps > 0 && steps >= s.MaxSteps {
 		return nil, ""
 	}
 	return steps, r.ifTrained("to notice overfitting")
@@ -140,8 +141,9 @@ func chooseMaxLossIncrease(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	// Each evaluation would save a checkpoint, and so many would take much of the time.
-	steps := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}.TotalSteps(tokens.Examples)
+	// Each evaluation would save a checkpoint, which takes too long if there are many evaluations.
+	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}
+	steps := batching.TotalSteps(tokens.Examples)
 	if steps > 2*maxEvaluations*uint64(s.EvalSteps) {
 		return nil, ""
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func methodKeys() []key {
-	own := []key{
+	common := []key{
 		{name: "method", doc: "required", choices: methodChoices(), check: checkMethodForTask, remote: anyValue, trainingOnly: true},
 		{
 			name:     "init_from",
@@ -76,7 +76,8 @@ func methodKeys() []key {
 			trainingOnly: true,
 		},
 	}
-	return slices.Concat(own, loraKeys(), bottleneckKeys(), promptKeys(), prefixKeys(), ia3Keys())
+
+	return slices.Concat(common, loraKeys(), bottleneckKeys(), promptKeys(), prefixKeys(), ia3Keys())
 }
 
 func methodChoices() *choices {
@@ -93,7 +94,7 @@ func methodChoices() *choices {
 	return c
 }
 
-// methodsWhere returns the names of the methods that are wanted.
+// methodsWhere returns the names of the methods that satisfy wanted.
 func methodsWhere(wanted func(job.Method) bool) (names []string) {
 	for _, m := range job.Methods {
 		if wanted(m) {
@@ -173,7 +174,9 @@ func loraKeys() []key {
 			why:  "the base model's weights lack the pooler",
 			complete: func(r *resolver) any {
 				modules := r.spec.LoRA.ModulesToSave
-				if pooler := r.facts.Base.NewPooler; pooler != "" && r.spec.InitFrom == "" && !slices.Contains(modules, pooler) {
+				pooler := r.facts.Base.NewPooler
+				needsPooler := pooler != "" && r.spec.InitFrom == ""
+				if needsPooler && !slices.Contains(modules, pooler) {
 					return append(slices.Clip(modules), pooler)
 				}
 				return modules
@@ -188,8 +191,8 @@ func loraKeys() []key {
 	}
 }
 
-// checkNoise refuses noise in a task that compares answers. It would make the model differ from its reference or its
-// sampler, and the log-probabilities of two answers incomparable.
+// checkNoise refuses dropout and NEFTune noise in a task that compares answers. Noise would make the model differ
+// from its reference or its sampler, and the log-probabilities of two answers incomparable.
 func (r *resolver) checkNoise(amount float64) string {
 	return when(amount > 0 && r.spec.TaskType.ComparesAnswers(),
 		"%v is not supported with task_type %s, which needs exact log-probabilities; expected 0", amount, r.spec.TaskType)
@@ -205,7 +208,8 @@ func checkEach[T any](entries map[string]T, expected string, isValid func(string
 	return ""
 }
 
-// Most defaults of a bottleneck follow from its architecture, as in AdapterHub. Package methods has those presets.
+// bottleneckKeys returns the keys of method adapter. As in AdapterHub, most defaults follow from the architecture.
+// Package methods has those presets.
 func bottleneckKeys() []key {
 	return []key{
 		{
@@ -317,8 +321,8 @@ func prefixKeys() []key {
 			bounds: between(0, 1<<16),
 			check: func(r *resolver) string {
 				p := r.spec.Prefix
-				return when(p.EncoderHiddenSize > 0 &&
-					!p.PrefixProjection, "set without prefix_projection: true; only then is there a network")
+				return when(p.EncoderHiddenSize > 0 && !p.PrefixProjection,
+					"set without prefix_projection: true; only then is there a network")
 			},
 			remote: anyValue,
 		},
@@ -341,8 +345,8 @@ func prefixKeys() []key {
 				if p.PrefixInit == "text" {
 					return when(p.PrefixInitText == "", "missing; expected the text to initialize the prefix with")
 				}
-				return when(p.PrefixInit != "" &&
-					p.PrefixInitText != "", "set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)
+				return when(p.PrefixInit != "" && p.PrefixInitText != "",
+					"set with prefix_init: %s; expected prefix_init: text", p.PrefixInit)
 			},
 			remote: anyValue,
 		},

@@ -20,8 +20,8 @@ func modelKeys() []key {
 				if s.ReinitWeights && s.TaskType.ComparesAnswers() {
 					return "true; task_type " + string(s.TaskType) + " improves the answers of a trained model"
 				}
-				return when(s.ReinitWeights &&
-					r.isNotFull(), "most weights would stay random with method %s; expected method full", s.Method)
+				return when(s.ReinitWeights && r.isNotFull(),
+					"most weights would stay random with method %s; expected method full", s.Method)
 			},
 			remote: anyValue,
 		},
@@ -52,7 +52,7 @@ func modelKeys() []key {
 		{
 			name:         "gradient_checkpointing",
 			doc:          "false; a local job on the CPU turns it on if it would not fit otherwise",
-			unsaved:      true, // a written false forbids that
+			unsaved:      true, // an explicit false would keep a job from turning it on
 			remote:       anyValue,
 			trainingOnly: true,
 		},

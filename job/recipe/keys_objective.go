@@ -10,7 +10,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// taskKey comes before all keys that only some tasks have.
+// taskKey returns the row of task_type. It must precede all keys that only some tasks accept.
 func taskKey() key {
 	return key{
 		name: "task_type",
@@ -86,7 +86,7 @@ func classKeys() []key {
 			doc:     "none, or computed if `balance` is weights",
 			why:     "for balance: weights",
 			choose:  chooseClassWeights,
-			unsaved: true, // they must follow a change of balance or labels
+			unsaved: true, // the weights must be recomputed if balance or labels change
 			bounds:  positive(1e6),
 			check:   checkClassWeights,
 			tasks:   []tasks.Task{tasks.SeqCls},
@@ -98,7 +98,8 @@ func classKeys() []key {
 			bounds: belowOne,
 			check: func(r *resolver) string {
 				s := r.spec
-				return when(s.Threshold > 0 && len(s.Labels) > 0 && s.TaskType.HasClasses() && !s.TaskType.HasThreshold(s.Labels),
+				hasKnownClasses := len(s.Labels) > 0 && s.TaskType.HasClasses()
+				return when(s.Threshold > 0 && hasKnownClasses && !s.TaskType.HasThreshold(s.Labels),
 					"%v is not supported with %d classes; it requires two classes, or a multi-label task", s.Threshold, len(s.Labels))
 			},
 			tasks:           []tasks.Task{tasks.SeqCls, tasks.MultiLabel},
@@ -122,14 +123,19 @@ func chooseLabels(r *resolver) (any, string) {
 	return known, ""
 }
 
-// chooseBalance weights the classes if one is rare, and the recipe says nothing on how often examples count.
+// chooseBalance weights the classes if one of them is rare, unless the recipe weights its datasets.
 func chooseBalance(r *resolver) (any, string) {
-	// Fewer examples of a class may be mistakes, and their weight would be huge.
+	// A class with fewer examples may be a labeling mistake, and its weight would be huge.
 	const minWeighted = 10
 
 	sizes := slices.Sorted(maps.Values(r.facts.Data.Classes))
 	hasEveryClass := len(sizes) > 0 && len(sizes) >= len(r.spec.Labels)
-	if !hasEveryClass || r.spec.HasWeights() || sizes[0] < minWeighted || !job.IsRare(sizes[0], slices.Max(sizes)) {
+	if !hasEveryClass || r.spec.HasWeights() {
+		return nil, ""
+	}
+
+	smallest := sizes[0]
+	if smallest < minWeighted || !job.IsRare(smallest, slices.Max(sizes)) {
 		return nil, ""
 	}
 	return "weights", "a class is rare; none turns it off"
@@ -244,16 +250,16 @@ func regularizationKeys() []key {
 	}
 }
 
-// poolingTasks may make one vector of a text.
+// poolingTasks are the tasks that can pool a text into one vector.
 var poolingTasks = []tasks.Task{tasks.Embedding, tasks.Similarity, tasks.SeqCls, tasks.MultiLabel, tasks.Regression}
 
-// mustPool reports whether the job cannot do without a pooling, if its task has that key.
+// mustPool reports whether a job of one of the poolingTasks requires pooling.
 func (r *resolver) mustPool() bool {
 	return r.spec.TaskType.Output() == tasks.Vector || r.spec.IsFitted()
 }
 
-// choosePooling uses an embedding model as it was trained. Its first token, which transformers' classification head reads,
-// says little about a text.
+// choosePooling keeps the pooling that an embedding model was trained with. The classification head of
+// transformers would read the first token, which in such a model says little about the text.
 func choosePooling(r *resolver) (any, string) {
 	s := r.spec
 	base := r.facts.Base
@@ -285,16 +291,18 @@ func checkPooling(r *resolver) string {
 		"%s with method %s gives no model that sentence-transformers can run; remove the key, or use method lora", s.Pooling, s.Method)
 }
 
-// embeddings returns job.InputFormat.Embeddings.
+// embeddings returns the number of texts that a classifier encodes separately; see job.InputFormat.Embeddings.
 func (r *resolver) embeddings() int {
 	s := r.spec
 	if s.Pooling == "" || s.Pooling == job.NoPooling {
 		return 0
 	}
-	return job.EmbeddingsFor(s.TaskType, r.facts.Data.Pairs, s.IsFitted() && r.facts.Base.Pooling == "")
+
+	isFrozenLanguageModel := s.IsFitted() && r.facts.Base.Pooling == ""
+	return job.EmbeddingsFor(s.TaskType, r.facts.Data.Pairs, isFrozenLanguageModel)
 }
 
-// groupKeys are the keys of the tasks whose examples have several rows.
+// groupKeys returns the keys of the tasks whose examples have several rows.
 func groupKeys() []key {
 	const asInTRL = "as in TRL"
 

@@ -18,7 +18,7 @@ func optimizerKeys() []key {
 			doc: "[up to ten times](../guides/settings.md#defaults) `learning_rate` for a new classification head on an encoder, " +
 				"otherwise 0",
 			choose:  chooseHeadLearningRate,
-			unsaved: true, // it must follow a change of learning_rate
+			unsaved: true, // the rate must be recomputed if learning_rate changes
 			bounds:  between(0, 1),
 			tasks:   tasks.Where(tasks.Task.HasHead),
 			remote:  anyValue,
@@ -97,14 +97,14 @@ const usualWidth = 768
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
 const MinSteps = 100
 
-// LearningRate returns the default learning rate of a method for a task, and for a base model with a hidden size
-// (0: not known). It is 0 for an unknown method.
+// LearningRate returns the default learning rate of a method for a task, or 0 for an unknown method. width is the
+// base model's hidden size, or 0 if that is unknown.
 func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	m := job.MethodNamed(t.Method)
 
 	switch {
 	case m.Fitted && task.HasHead():
-		return 1 // it is not used
+		return 1 // a fitted model ignores the learning rate
 	case m.OtherRate != nil && m.OtherRate.Applies(t):
 		return m.OtherRate.Rate
 	}
@@ -121,7 +121,7 @@ func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	return rate
 }
 
-// twoDigits rounds a rate as it is printed, so that a recipe with the printed rate is the same job.
+// twoDigits rounds a rate to the two significant digits that are printed, so a copied rate gives the same job.
 func twoDigits(rate float64) float64 {
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
 	return rounded
@@ -133,7 +133,8 @@ func chooseLearningRate(r *resolver) (any, string) {
 
 	rate := LearningRate(s.Tuning, s.TaskType, r.facts.Base.Width)
 	if rate == 0 {
-		return 1, "" // the error is that of the method
+		// The method is unknown. A valid rate avoids a second error.
+		return 1, ""
 	}
 
 	examples := r.facts.Tokens.Examples
@@ -141,27 +142,32 @@ func chooseLearningRate(r *resolver) (any, string) {
 		return rate, reason
 	}
 
-	// LoRA's update starts at zero. If the data is too small for MinSteps, it gets far enough only at a higher rate.
-	// These are the steps of the default epochs, so that neither num_epochs nor max_steps changes the rate.
-	steps := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.epochsForData()}.TotalSteps(examples)
-	if steps < MinSteps {
-		rate = twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*min(2, MinSteps/float64(steps))))
+	// LoRA's update starts at zero, so a dataset that is too small for MinSteps needs a higher rate. The steps are
+	// counted with the default number of epochs, so that neither num_epochs nor max_steps changes the rate.
+	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, NumEpochs: r.epochsForData()}
+	if steps := batching.TotalSteps(examples); steps < MinSteps {
+		boost := min(2, MinSteps/float64(steps))
+		rate = twoDigits(min(job.MethodNamed(s.Method).MaxRate, rate*boost))
 	}
 	return rate, reason
 }
 
-// chooseHeadLearningRate gives a new head a higher rate. It starts at random, so it has further to go than the pretrained
-// weights; while it is poor, its gradient distorts their features (Kumar et al., 2022, https://arxiv.org/abs/2202.10054).
-// A decoder's hidden states are larger, so this rate would be too high for its head.
+// chooseHeadLearningRate gives an encoder's new head a higher rate. The head starts from random weights, and
+// until it is trained, its gradient distorts the pretrained features (Kumar et al., 2022,
+// https://arxiv.org/abs/2202.10054). A decoder's hidden states are larger, so this rate would be too high for it.
 func chooseHeadLearningRate(r *resolver) (any, string) {
-	const times, limit = 10, 5e-3 // the limit is for usualWidth
+	const (
+		factor = 10
+		limit  = 5e-3 // the maximum rate at usualWidth
+	)
 
 	base := r.facts.Base
 	if !base.NewEncoderHead || base.Width == 0 || r.spec.IsFitted() {
 		return nil, ""
 	}
 
-	rate := twoDigits(min(times*r.spec.LearningRate, limit*usualWidth/float64(max(base.Width, usualWidth/2))))
+	maxRate := limit * usualWidth / float64(max(base.Width, usualWidth/2))
+	rate := twoDigits(min(factor*r.spec.LearningRate, maxRate))
 	if rate <= r.spec.LearningRate {
 		return nil, ""
 	}

@@ -6,7 +6,7 @@ import (
 	"carillon/job"
 )
 
-// runKeys say what a run writes, and where it runs. None of them changes the trained weights.
+// runKeys returns the keys for what a run writes, and where it runs. None of them changes the trained weights.
 func runKeys() []key {
 	const maxNodes = 1 << 12
 

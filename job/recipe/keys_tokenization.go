@@ -137,11 +137,14 @@ func (r *resolver) ifChats(value any) any {
 	return value
 }
 
-// The limit of an example's length, unless the recipe sets one.
+// These constants determine the maximum length of an example, unless the recipe sets it.
 const (
-	usualLimit     = 512  // tokens
-	highestLimit   = 4096 // tokens, if the limit follows the data
-	coveredPercent = 99   // of the records; a few very long ones must not decide the memory of the whole job
+	usualLimit   = 512  // the default limit, in tokens
+	highestLimit = 4096 // the highest limit that is chosen from the data, in tokens
+
+	// coveredPercent is the percentage of the records that a limit chosen from the data covers. A few very long
+	// records must not decide the memory of the whole job.
+	coveredPercent = 99
 )
 
 // SetsLength reports whether the recipe limits the length of an example itself.
@@ -154,7 +157,7 @@ func LimitFollowsData(r Recipe, s job.Spec, f Facts) bool {
 	return hasAnswers && f.Base.Decoder && !f.Tokens.OnlyText && !r.SetsLength()
 }
 
-// lengthLimit returns the most tokens that an example or a target may have.
+// lengthLimit returns the maximum length of an example or a target, in tokens.
 func (r *resolver) lengthLimit() int {
 	switch {
 	case r.wrote("sequence_len"):
@@ -169,7 +172,7 @@ func (r *resolver) lengthLimit() int {
 		if r.spec.ExcessLengthStrategy == "error" {
 			percent = 100
 		}
-		limit = min(max(usualLimit, r.facts.Tokens.Records.Covering(percent)), highestLimit)
+		limit = min(max(usualLimit, r.facts.Tokens.Records.covering(percent)), highestLimit)
 	}
 
 	if r.facts.Base.Context > 0 {
@@ -178,7 +181,7 @@ func (r *resolver) lengthLimit() int {
 	return limit
 }
 
-// room returns the tokens of the base model's context that the method leaves for a text.
+// room returns the base model's context length minus the method's virtual tokens.
 func (r *resolver) room() int { return r.facts.Base.Context - r.spec.VirtualTokens() }
 
 // padded returns the length that n tokens are padded to.
@@ -213,7 +216,7 @@ func chooseSequenceLen(r *resolver) (any, string) {
 		length = max(length, r.padded(longest.Example))
 	}
 
-	// Each text of a separately encoded pair may have half of the length, and one of them may be nearly all of an example.
+	// Each text of a separately encoded pair is limited to half of sequence_len, but may be nearly the whole example.
 	if r.embeddings() == 2 {
 		return min(2*length, r.lengthLimit()), ""
 	}

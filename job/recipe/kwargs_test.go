@@ -14,6 +14,7 @@ func TestKwargsSurviveEveryEncoding(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	asYAML := savedText(r, r.Spec())
 	asJSON, _ := json.Marshal(r)
 	for _, text := range [][]byte{asYAML, asJSON} {
@@ -21,6 +22,7 @@ func TestKwargsSurviveEveryEncoding(t *testing.T) {
 			t.Errorf("%s gives %s, %v", text, again.Spec().ChatTemplateKwargs, err)
 		}
 	}
+
 	var s job.Spec
 	if err := json.Unmarshal(r.Spec().Encode(), &s); err != nil || s.ChatTemplateKwargs != want {
 		t.Errorf("the spec has %s, %v", s.ChatTemplateKwargs, err)

@@ -7,7 +7,7 @@ import (
 	"carillon/job"
 )
 
-// LengthCounts has the number of records of each padded length (job.PaddedLength), in tokens.
+// LengthCounts is a histogram that maps a padded length (see job.PaddedLength) to its number of records.
 type LengthCounts map[int]int
 
 // Add counts a record of n tokens.
@@ -27,8 +27,8 @@ func (c LengthCounts) Above(limit int) int {
 // Total returns the number of all records.
 func (c LengthCounts) Total() int { return c.Above(0) }
 
-// Covering returns the shortest padded length that has room for a percentage of the records, or 0 if there are none.
-func (c LengthCounts) Covering(percent int) int {
+// covering returns the shortest padded length that has room for a percentage of the records, or 0 if there are none.
+func (c LengthCounts) covering(percent int) int {
 	total := c.Total()
 
 	covered := 0

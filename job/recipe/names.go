@@ -11,7 +11,7 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// aliases maps other spellings, such as Axolotl's flat ones, to the keys here. They are accepted.
+// aliases maps accepted alternative spellings, such as Axolotl's flat ones, to Carillon's keys.
 var aliases = map[string]string{
 	"adapter":             "method",
 	"lora_r":              "lora.r",
@@ -27,7 +27,7 @@ var aliases = map[string]string{
 	"loraplus_lr_ratio":    "lora.loraplus_lr_ratio",
 }
 
-// suggestedKeys maps other trainers' keys to those here, for errors. They are not accepted.
+// suggestedKeys maps other trainers' keys to Carillon's, by section. They are rejected with a suggestion.
 var suggestedKeys = map[string]map[string]string{
 	"": {
 		"global_batch_size":           "batch_size",
@@ -96,8 +96,8 @@ var suggestedKeys = map[string]map[string]string{
 	},
 }
 
-// KeyFor returns the key that a name means, here or in another trainer, or "" if the name is unknown. For another trainer's key
-// without a counterpart, the error says what to do instead.
+// KeyFor translates a key of Carillon or of another trainer to Carillon's key, or returns "" for an unknown name.
+// If another trainer's key has no counterpart, the error says what to do instead.
 func KeyFor(name string) (string, error) {
 	if keysByName[name] != nil {
 		return name, nil
@@ -105,7 +105,9 @@ func KeyFor(name string) (string, error) {
 	if key := cmp.Or(aliases[name], suggestedKeys[""][name]); key != "" {
 		return key, nil
 	}
-	if key := joinName("datasets", cmp.Or(suggestedKeys["datasets"][name], name)); keysByName[key] != nil {
+
+	entryKey := cmp.Or(suggestedKeys["datasets"][name], name)
+	if key := joinName("datasets", entryKey); keysByName[key] != nil {
 		return key, nil
 	}
 
@@ -115,10 +117,11 @@ func KeyFor(name string) (string, error) {
 	return "", nil
 }
 
-// lookUp returns the full name of a key or a section that is written as name in a section. It returns "" if the key only
-// turns off a feature that does not exist here. value is for errors.
+// lookUp resolves a name that appears in a section to the full name of a key or a section. It returns "" for
+// another trainer's key whose value only turns off a feature that Carillon lacks.
 func lookUp(section, name, value string) (string, error) {
-	if outer, inner := splitName(name); section == "" && methodOf(outer) != "" { // such as lora.r
+	// The top level accepts dotted names, such as lora.r.
+	if outer, inner := splitName(name); section == "" && methodOf(outer) != "" {
 		return lookUp(outer, inner, value)
 	}
 
@@ -134,16 +137,17 @@ func lookUp(section, name, value string) (string, error) {
 		return "", spellingError(section, name, value)
 	}
 
-	// A pattern of foreign keys may match a typo.
+	// A wildcard in foreignKeys may also match a misspelled key, which should be reported as a typo.
 	f, isForeign := findForeignKey(full)
 	_, distance := nearestKey(section, name)
-	if isForeign && (distance > 1 || slices.Contains(strings.Fields(f.keys), full)) {
+	isTypo := distance <= 1 && !slices.Contains(strings.Fields(f.keys), full)
+	if isForeign && !isTypo {
 		return "", f.check(full, value)
 	}
 	return "", unknownKeyError(section, name)
 }
 
-// spellingError says how one of suggestedKeys is written here, and if its value is not one of that key.
+// spellingError returns the error for one of suggestedKeys. It names Carillon's key, and reports an invalid value.
 func spellingError(section, name, value string) error {
 	here := suggestedKeys[section][name]
 	text := fmt.Sprintf("%s is spelled %s here", joinName(section, name), joinName(section, here))
@@ -162,13 +166,15 @@ func unknownKeyError(section, name string) error {
 	full := joinName(section, name)
 
 	for _, other := range Keys() {
-		switch otherSection, otherName := splitName(other); {
-		case otherName != name:
-		case otherSection == "":
-			return fmt.Errorf("unknown key %q; it belongs at the top level", full)
-		default:
-			return fmt.Errorf("unknown key %q; it belongs under %s", full, otherSection)
+		otherSection, otherName := splitName(other)
+		if otherName != name {
+			continue
 		}
+
+		if otherSection == "" {
+			return fmt.Errorf("unknown key %q; it belongs at the top level", full)
+		}
+		return fmt.Errorf("unknown key %q; it belongs under %s", full, otherSection)
 	}
 
 	nearest, distance := nearestKey(section, name)
@@ -178,7 +184,7 @@ func unknownKeyError(section, name string) error {
 	return fmt.Errorf("unknown key %q; the nearest key is %s", full, joinName(section, nearest))
 }
 
-// nearestKey returns the name in a section that is most similar to another, and their edit distance.
+// nearestKey returns the key of a section that is most similar to name, and its edit distance.
 func nearestKey(section, name string) (nearest string, distance int) {
 	var known []string
 	for _, other := range Keys() {

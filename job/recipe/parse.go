@@ -19,14 +19,20 @@ var errEmpty = errors.New("empty; expected keys such as base_model, datasets and
 // parseYAML returns the one YAML document in text.
 func parseYAML(text []byte) (*yaml.Node, error) {
 	d := yaml.NewDecoder(bytes.NewReader(jsonAsYAML(text)))
-	var doc, more yaml.Node
+
+	var doc yaml.Node
 	switch err := d.Decode(&doc); {
-	case errors.Is(err, io.EOF) || (err == nil && len(doc.Content) == 0):
+	case errors.Is(err, io.EOF):
 		return nil, errEmpty
 	case err != nil:
 		return nil, fmt.Errorf("not YAML: %w", err)
+	case len(doc.Content) == 0:
+		return nil, errEmpty
 	}
+
+	var more yaml.Node
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
+
 		return nil, errors.New("more than one YAML document; expected one")
 	}
 	return followAlias(doc.Content[0]), nil
@@ -53,8 +59,8 @@ func jsonAsYAML(text []byte) []byte {
 // parser reads the values of keys from YAML nodes, and remembers their lines. It continues after an error, so that a user
 // sees all of them at once.
 type parser struct {
-	values map[*key]any   // nil for a key without a value
-	lines  map[string]int // by names such as lanes, lora, lora.r and datasets[0].path
+	values map[*key]any   // the parsed values; nil for a key that is null
+	lines  map[string]int // line numbers, by names such as lanes, lora, lora.r and datasets[0].path
 	errs   []lineError
 }
 
@@ -69,13 +75,13 @@ func (p *parser) hasError(name string) bool {
 	return slices.ContainsFunc(p.errs, func(e lineError) bool { return e.key == name || strings.HasPrefix(e.key, name+"[") })
 }
 
-// suggests reports whether an error says to write a key.
+// suggests reports whether an earlier error already tells the user to set this key.
 func (p *parser) suggests(name string) bool {
 	advice := regexp.MustCompile(`(spelled|nearest key is|write) ` + regexp.QuoteMeta(name) + `\b`)
 	return slices.ContainsFunc(p.errs, func(e lineError) bool { return advice.MatchString(e.err.Error()) })
 }
 
-// firstError is the error of a single change, which has no line.
+// firstError returns the first error without its line number, or nil.
 func (p *parser) firstError() error {
 	if len(p.errs) == 0 {
 		return nil
@@ -92,7 +98,8 @@ func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full str
 	}
 
 	for pair := range slices.Chunk(n.Content, 2) {
-		name, value := pair[0], followAlias(pair[1])
+		name := pair[0]
+		value := followAlias(pair[1])
 
 		full, err := lookUp(section, name.Value, nodeText(value))
 		if err != nil {
@@ -103,7 +110,7 @@ func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full str
 			continue
 		}
 
-		// A key may not be set twice, not even once by another name.
+		// A key may be set only once, under any of its names.
 		placed := place + strings.TrimPrefix(full, section)
 		if line, ok := p.lines[placed]; ok {
 			p.fail(name.Line, placed, fmt.Errorf("%s is already set on line %d", placed, line))
@@ -121,11 +128,14 @@ func (p *parser) readKeys(section string, n *yaml.Node) { p.eachKey(section, sec
 // readKey reads the value of a key, or the keys of a section.
 func (p *parser) readKey(name string, n *yaml.Node) {
 	k := keysByName[name]
+	if k == nil {
+		if !isNull(n) {
+			p.readKeys(name, n)
+		}
+		return
+	}
 
 	switch {
-	case k == nil && isNull(n):
-	case k == nil:
-		p.readKeys(name, n)
 	case isNull(n):
 		p.values[k] = nil
 	case foreignValues[name][n.Value] != "":
@@ -167,9 +177,9 @@ func (p *parser) readList(v reflect.Value, name string, n *yaml.Node) {
 
 	v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
 	for i, item := range items {
-		own := fmt.Sprintf("%s[%d]", name, i)
-		p.lines[own] = item.Line
-		p.readValue(v.Index(i), own, item)
+		itemName := fmt.Sprintf("%s[%d]", name, i)
+		p.lines[itemName] = item.Line
+		p.readValue(v.Index(i), itemName, item)
 	}
 }
 
@@ -186,7 +196,7 @@ func (p *parser) readEntry(v reflect.Value, name string, n *yaml.Node) {
 	})
 }
 
-// readMap reads a map from names to numbers.
+// readMap reads a map with string keys.
 func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
 		p.fail(n.Line, name, fmt.Errorf("%s%s; expected names with numbers, such as {q_proj: 16}", keyPrefix(name), describeNode(n)))
@@ -211,14 +221,13 @@ func nodeText(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.ScalarNode && len(n.Value) <= maxLength:
 		return n.Value
-	case n.Kind == yaml.ScalarNode:
-	case len(n.Content) == 0:
+	case n.Kind != yaml.ScalarNode && len(n.Content) == 0:
 		return "[]"
 	}
 	return elided
 }
 
-// keyPrefix returns the beginning of an error about a key; "" for the whole recipe.
+// keyPrefix returns the prefix of an error about a key. An error about the whole recipe has no key and no prefix.
 func keyPrefix(key string) string {
 	if key == "" {
 		return ""

@@ -35,6 +35,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := job.Spec{
 		Model:        job.Model{BaseModel: "demo/base"},
 		Data:         job.Data{Datasets: []job.Dataset{{Path: "d.jsonl"}}, OnBadRow: "error", Balance: "none"},
@@ -65,6 +66,7 @@ func TestParseFillsInDefaults(t *testing.T) {
 		},
 		Placement: job.Placement{Nodes: 1, MinNodes: 1},
 	}
+
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
 	}
@@ -75,10 +77,12 @@ func TestParseReadsEveryKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := parseSpec("whole.yaml", text)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := job.Spec{
 		Model: job.Model{
 			BaseModel:             "models/gpt2",
@@ -167,18 +171,20 @@ func TestParseReadsEveryKey(t *testing.T) {
 		},
 		Placement: job.Placement{Nodes: 3, MinNodes: 2, MaxNodes: 4, DeviceKind: "A10G", Mixed: true, CPUThreads: 2},
 	}
+
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("Parse = %+v\nwant    %+v", s, want)
 	}
+
+	exempt := []string{
+		"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
+		"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
+		"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
+		"prompts", "default_prompt_name", "max_loss_increase",
+	}
 	for _, key := range Keys() {
-		if !strings.Contains(key, ".") && !strings.Contains(string(text), "\n"+key+":") &&
-			!slices.Contains([]string{
-				"split_seed", "num_epochs", "warmup_steps", "reinit_weights", "unfrozen_parameters", "bottleneck", "prompt", "prefix",
-				"ia3", "feature", "init_from", "init_sha256", "temperature", "loss_type", "rpo_alpha", "max_completion_length",
-				"kl_texts", "num_generations", "simpo_gamma", "graders", "pooling", "matryoshka_dims", "beta",
-				"prompts", "default_prompt_name",
-				"max_loss_increase",
-			}, key) {
+		isRequired := !strings.Contains(key, ".") && !slices.Contains(exempt, key)
+		if isRequired && !strings.Contains(string(text), "\n"+key+":") {
 			t.Errorf("testdata/whole.yaml does not set %s", key)
 		}
 	}
@@ -226,6 +232,7 @@ func TestParseMethodSections(t *testing.T) {
 			t.Errorf("%s: %v", tt.text, err)
 			continue
 		}
+
 		got := job.Spec{
 			Tuning:       job.Tuning{Bottleneck: s.Bottleneck, Prompt: s.Prompt, Prefix: s.Prefix, IA3: s.IA3},
 			Optimization: job.Optimization{LearningRate: s.LearningRate},
@@ -233,6 +240,7 @@ func TestParseMethodSections(t *testing.T) {
 		if !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: %s, want %s", tt.text, got.Encode(), tt.want.Encode())
 		}
+
 		r := must(Parse("r.yaml", []byte("base_model: b\ndatasets: {path: x}\n"+tt.text+"\n")))
 		if err := with(t, r, "method=full").Validate(); err != nil {
 			t.Errorf("%s, then method full: %v", tt.text, err)
@@ -245,6 +253,7 @@ func TestParseAcceptsAxolotlSpellings(t *testing.T) {
 		"lora_target_modules: [q_proj]\nbf16: false\nwarmup_ratio:\n"
 	ours := "base_model: b\ndatasets: [{path: x.jsonl}]\nmethod: lora\nlora: {r: 4, lora_alpha: 32, lora_dropout: 0.1, target_modules: " +
 		"q_proj}\n"
+
 	a, err := parseSpec("r.yaml", []byte(theirs))
 	if err != nil {
 		t.Fatal(err)
@@ -253,6 +262,7 @@ func TestParseAcceptsAxolotlSpellings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if !reflect.DeepEqual(a, b) {
 		t.Errorf("flat: %+v\nnested: %+v", a, b)
 	}
@@ -449,7 +459,7 @@ func TestHintsNameKnownKeys(t *testing.T) {
 	}
 }
 
-// One message says all that there is to change.
+// A single error lists every key that the user must change.
 func TestParseListsEveryForeignKey(t *testing.T) {
 	for text, want := range map[string][]string{
 		"base_model: b\nadapter: qlora\ndatasets:\n- path: x\n  field_instruction: q\noptimizer: paged_adamw_8bit\nwandb_project:\n" +
@@ -498,6 +508,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// The weights in demo/base were trained with these settings.
 	want := job.Spec{
 		Model: job.Model{BaseModel: "demo/base", ReinitWeights: true},
@@ -525,6 +536,7 @@ func TestParseRecipeOfTheDemoBase(t *testing.T) {
 		Saving:     job.Saving{SaveSteps: 100, SaveMinutes: 10, SaveTotalLimit: 3, SaveDtype: "float16", OutputDir: "out/base"},
 		Placement:  job.Placement{Nodes: 1, MinNodes: 1},
 	}
+
 	if !reflect.DeepEqual(base, want) {
 		t.Errorf("base.yaml: %+v\nwant       %+v", base, want)
 	}
@@ -535,6 +547,7 @@ func TestOurRecipesAreValid(t *testing.T) {
 	if err != nil || len(files) < 5 {
 		t.Fatalf("%d recipes, %v", len(files), err)
 	}
+
 	for _, file := range files {
 		if _, err := Load(file); err != nil {
 			t.Error(err)
@@ -547,15 +560,18 @@ func FuzzParse(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add(whole)
 	f.Add([]byte(small + "lora: {r: 8}\n"))
 	f.Add([]byte("a: &a [*a]\n"))
 	f.Add([]byte("datasets: [{path: &p x}, {path: *p}]\n<<: {a: b}\n"))
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		s, err := parseSpec("r.yaml", text)
 		if err != nil {
 			return
 		}
+
 		decoded, err := DecodeSpec(s.Encode())
 		if err != nil || string(decoded.Encode()) != string(s.Encode()) {
 			t.Errorf("%q: decoded %+v, %v; want %+v", text, decoded, err, s)

@@ -229,7 +229,7 @@ func TestAWrittenValueSurvivesOrIsRefused(t *testing.T) {
 	})
 }
 
-// A later change of another key keeps a value, unless the recipe says that it has replaced it.
+// Changing one key keeps the values of the others, unless a note reports that they were replaced.
 func TestALaterChangeKeepsOtherValues(t *testing.T) {
 	later := []string{"method=lora", "method=full", "method=prefix", "task_type=seq_cls", "max_steps=9", "num_epochs=2", "warmup_steps=3"}
 

@@ -17,18 +17,18 @@ import (
 type Recipe struct {
 	// Name is the job's name: by default, the name of the recipe's file.
 	Name job.ID
-	// Untrusted says that the user may not have written it: it comes from a run, a server's client or JSON.
-	// Its grader programs need consent.
+	// Untrusted means that someone else may have written the recipe, because it comes from a run, a server's
+	// client or a JSON file. Its grader programs run only with the user's consent.
 	Untrusted bool
 
-	file   string // for errors
-	stem   string // for the default of output_dir
+	file   string // the file name in errors
+	stem   string // the file name without its extension, for the default of output_dir
 	values map[*key]written
 	lines  map[string]int // the line of each key, section and entry in the file
 	notes  []string
 }
 
-// written is the value of a key in a recipe. It has the type of the key's field, and nothing may change it.
+// written is a value that a recipe sets. It has the type of the key's field, and must not be modified.
 type written struct {
 	value  any
 	source Source
@@ -42,7 +42,9 @@ func Load(path string) (Recipe, error) {
 	}
 
 	r, err := Parse(path, text)
-	r.Untrusted = !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) // the user may take it for a dataset
+
+	// The user may have mistaken a file with any other extension for a dataset.
+	r.Untrusted = !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path))
 	return r, err
 }
 
@@ -55,8 +57,10 @@ func Parse(file string, text []byte) (Recipe, error) {
 	}
 
 	r := named(file, strings.TrimSuffix(filepath.Base(file), filepath.Ext(file)))
+
 	p := newParser()
 	p.readKeys("", root)
+
 	r.lines = p.lines
 	for k, value := range p.values {
 		r.store(k, value, FromFile)
@@ -66,7 +70,8 @@ func Parse(file string, text []byte) (Recipe, error) {
 		line := r.lineOf(problem.key)
 
 		// A key may seem wrong only because it could not be read, or missing only because it is spelled differently.
-		if !p.hasError(problem.key) && (line > 0 || !p.suggests(problem.key)) {
+		isFollowUp := p.hasError(problem.key) || (line == 0 && p.suggests(problem.key))
+		if !isFollowUp {
 			p.fail(line, problem.key, problem)
 		}
 	}
@@ -99,16 +104,17 @@ func (r Recipe) Written() []string {
 	return slices.DeleteFunc(Keys(), func(name string) bool { return !r.Has(name) })
 }
 
-// Notes says what changes have done to other keys, as when max_steps removes num_epochs.
+// Notes describes the side effects of calls to With, such as max_steps removing num_epochs.
 func (r Recipe) Notes() []string { return slices.Clone(r.notes) }
 
-// Spec is Resolve without any facts, and without its error. Use it to read what needs no data, such as base_model.
+// Spec resolves the recipe without any facts, and ignores mistakes. Use it to read settings that do not depend on
+// the data, such as base_model.
 func (r Recipe) Spec() job.Spec { return resolve(r, Facts{}).spec }
 
-// Validate returns the mistakes that the recipe has with any data.
+// Validate returns the mistakes that can be found without reading the data or the model.
 func (r Recipe) Validate() error { return r.errorOf(resolve(r, Facts{}).problems()) }
 
-// lineOf returns the first line of a key or a section in the file, or 0 if it is not from there.
+// lineOf returns the first line of a key or a section, or 0 if it does not come from the recipe's file.
 func (r Recipe) lineOf(name string) (first int) {
 	for other, line := range r.lines {
 		isPart := other == name || strings.HasPrefix(other, name+".")
@@ -135,7 +141,7 @@ func (r Recipe) errorOf(problems []*keyError) error {
 	return r.join(all)
 }
 
-// join returns the errors in the order of the recipe, each with its place.
+// join combines errors into a *job.InputError. It sorts them by line, and prefixes each with its file and line.
 func (r Recipe) join(errs []lineError) error {
 	slices.SortStableFunc(errs, func(a, b lineError) int { return a.line - b.line })
 

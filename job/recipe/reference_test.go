@@ -290,8 +290,17 @@ func (k *key) typeSchema(t reflect.Type) schema {
 	}
 
 	if b := k.bounds; b != nil {
-		s[map[bool]string{false: "minimum", true: "exclusiveMinimum"}[b.minExclusive]] = b.min
-		s[map[bool]string{false: "maximum", true: "exclusiveMaximum"}[b.maxExclusive]] = b.max
+		if b.minExclusive {
+			s["exclusiveMinimum"] = b.min
+		} else {
+			s["minimum"] = b.min
+		}
+
+		if b.maxExclusive {
+			s["exclusiveMaximum"] = b.max
+		} else {
+			s["maximum"] = b.max
+		}
 	}
 	return s
 }
@@ -311,7 +320,8 @@ func TestRowsAreComplete(t *testing.T) {
 		for _, f := range reflect.VisibleFields(typ) {
 			tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 			name := joinName(section, tag)
-			if !f.Anonymous && tag != "-" && keysByName[name] == nil && methodOf(name) == "" && !slices.Contains(derived, name) {
+			needsRow := !f.Anonymous && tag != "-" && methodOf(name) == "" && !slices.Contains(derived, name)
+			if needsRow && keysByName[name] == nil {
 				t.Errorf("the field %s of %s has no row", f.Name, typ)
 			}
 		}

@@ -17,12 +17,12 @@ func RemoteProblem(name string, s job.Spec) string {
 	return k.remote(s)
 }
 
-// anyValue is for keys of which no value reaches beyond the job: to a path, an address, another model or more processes.
+// anyValue allows every value. Use it for keys that cannot name a path, an address or a model, or add processes.
 func anyValue(job.Spec) string { return "" }
 
 const namesAPath = "a request cannot name a path of the server"
 
-// never is for keys that name paths.
+// never refuses every value. Use it for keys that name paths.
 func never(job.Spec) string { return namesAPath }
 
 func atMost(limit, value int) string {

@@ -18,7 +18,7 @@ const (
 	FromFile       Source = "file"       // the recipe's text
 	FromFlag       Source = "flag"       // a change of the recipe, as by Recipe.With
 	FromAdapter    Source = "init_from"  // the adapter that the job continues
-	FromCheckpoint Source = "checkpoint" // it was chosen when the resumed job began
+	FromCheckpoint Source = "checkpoint" // the checkpoint of a resumed job
 	FromDefault    Source = "default"
 )
 
@@ -27,11 +27,11 @@ type Setting struct {
 	Key    string          `json:"key"`
 	Value  json.RawMessage `json:"value"`
 	Source Source          `json:"source"`
-	Reason string          `json:"reason,omitempty"` // for a default
+	Reason string          `json:"reason,omitempty"` // the reason for a default
 	Chosen bool            `json:"chosen,omitempty"` // the default was chosen for this data and model
 }
 
-// Text returns the value as a change of the recipe would have it.
+// Text returns the value in the syntax of Recipe.With.
 func (s Setting) Text() string {
 	var text string
 	if json.Unmarshal(s.Value, &text) == nil {
@@ -49,11 +49,11 @@ func Resolve(recipe Recipe, facts Facts) (job.Spec, []Setting, error) {
 	return r.spec, r.settings(), recipe.errorOf(r.problems())
 }
 
-// resolver has what a key's default and its check may look at.
+// resolver holds the state of Resolve, which the keys' defaults and checks read.
 type resolver struct {
 	recipe  Recipe
 	facts   Facts
-	spec    job.Spec // has all written values, and the defaults of the earlier keys
+	spec    job.Spec // all values that the user has set, and the defaults resolved so far
 	origins map[*key]Setting
 }
 
@@ -86,7 +86,7 @@ func resolve(recipe Recipe, facts Facts) *resolver {
 	return r
 }
 
-// complete replaces the value of a key by what the job needs in its place.
+// complete replaces a key's value with the result of k.complete.
 func (r *resolver) complete(k *key) {
 	wasEmpty := isEmpty(k.in(&r.spec))
 	k.set(&r.spec, k.complete(r))
@@ -96,10 +96,10 @@ func (r *resolver) complete(k *key) {
 	}
 }
 
-// wrote reports whether the recipe has one of the keys.
+// wrote reports whether the recipe sets any of the keys.
 func (r *resolver) wrote(names ...string) bool { return slices.ContainsFunc(names, r.recipe.Has) }
 
-// applies reports whether the job's task and method have the key.
+// applies reports whether the key applies to the job's task and method.
 func (r *resolver) applies(k *key) bool {
 	if k.section != "" {
 		return k.method != "" && k.method == r.spec.Method && !r.awaitsAdapter(k)
@@ -107,7 +107,7 @@ func (r *resolver) applies(k *key) bool {
 	return k.accepts(r.spec.TaskType)
 }
 
-// awaitsAdapter reports whether the section of a key is left to the adapter of init_from, which has not been read yet.
+// awaitsAdapter reports whether a key's section will come from the init_from adapter, which is not read yet.
 func (r *resolver) awaitsAdapter(k *key) bool {
 	isKnown := r.facts.Adapter.Tuning != nil || r.facts.Saved != nil || k.in(&r.spec).IsValid()
 	return r.spec.InitFrom != "" && !isKnown
@@ -124,6 +124,7 @@ func (r *resolver) setDefault(k *key) {
 	r.origins[k] = origin
 }
 
+// defaultOf returns a key's default and its origin. A nil default stands for the zero value.
 func (r *resolver) defaultOf(k *key) (any, Setting) {
 	if value, source := r.inherited(k); value.IsValid() {
 		return value.Interface(), Setting{Source: source}
@@ -150,13 +151,13 @@ func (r *resolver) defaultOf(k *key) (any, Setting) {
 	return k.value, Setting{Source: FromDefault, Reason: k.why}
 }
 
-// isDecided reports whether the recipe has another key that decides what this one would.
+// isDecided reports whether the recipe sets another key that takes the place of k; see key.excludes and key.unless.
 func (r *resolver) isDecided(k *key) bool {
 	isSet := func(name string) bool { return r.wrote(name) && !isZero(keysByName[name].in(&r.spec)) }
 	return isSet(k.excludes) || slices.ContainsFunc(k.unless, isSet)
 }
 
-// saved returns the key's value in the checkpoint of a resumed job. It is not valid if there is none.
+// saved returns the key's value in the checkpoint of a resumed job, or the zero Value if there is none.
 func (r *resolver) saved(k *key) reflect.Value {
 	if r.facts.Saved == nil {
 		return reflect.Value{}
@@ -164,7 +165,7 @@ func (r *resolver) saved(k *key) reflect.Value {
 	return k.in(r.facts.Saved)
 }
 
-// inherited returns the key's value in the adapter of init_from. It is not valid if the key does not describe that adapter.
+// inherited returns the value that the key inherits from the init_from adapter, or the zero Value if there is none.
 func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 	adapter := r.facts.Adapter
 	if r.spec.InitFrom == "" || r.isDecided(k) {
@@ -188,7 +189,9 @@ func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 	case adapter.Tuning != nil:
 		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
 	}
-	return r.saved(k), FromCheckpoint // a resumed job does not need the adapter's files
+
+	// A resumed job does not need the adapter's files.
+	return r.saved(k), FromCheckpoint
 }
 
 // turnOffInheritedDropout lets a task that refuses dropout continue an adapter that was trained with it. The key's own row
@@ -200,10 +203,14 @@ func (r *resolver) turnOffInheritedDropout() {
 	}
 
 	k.set(&r.spec, 0.0)
-	r.origins[k] = Setting{Source: FromDefault, Reason: "unlike in init_from, because the task needs exact log-probabilities", Chosen: true}
+	r.origins[k] = Setting{
+		Source: FromDefault,
+		Reason: "unlike in init_from, because the task needs exact log-probabilities",
+		Chosen: true,
+	}
 }
 
-// ifTrained returns the reason for a choice that matters only if the job runs steps.
+// ifTrained returns reason if the job runs training steps. For a fitted job it returns "", which hides the choice.
 func (r *resolver) ifTrained(reason string) string {
 	if r.spec.IsFitted() {
 		return ""
@@ -252,7 +259,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
 
-	// Further pairs may lack the highest score, which does not change what a score means.
+	// A similarity model keeps its score scale if the new pairs merely lack the highest scores.
 	learned := r.facts.Learned.Unit
 	isSameScale := learned.Mean == 0 && learned.Std > f.Unit.Std && learned.Near(f.Unit)
 	if s.TaskType == tasks.Similarity && isSameScale {
@@ -302,25 +309,29 @@ func (r *resolver) settings() []Setting {
 		if !ok {
 			continue
 		}
-		if v := k.in(&r.spec); !r.wrote(k.name) && (isEmpty(v) || (k.optional && isZero(v))) {
+
+		v := k.in(&r.spec)
+		isUnset := isEmpty(v) || (k.optional && isZero(v))
+		if isUnset && !r.wrote(k.name) {
 			continue
 		}
 
 		setting.Key = k.name
-		setting.Value = job.Canonical(k.in(&r.spec).Interface())
+		setting.Value = job.Canonical(v.Interface())
 		all = append(all, setting)
 	}
 	return all
 }
 
-// ForTask returns an objective for a task. Each key that is zero gets the task's default. It serves to evaluate a model
-// that has no recipe.
+// ForTask returns the objective with its task set, and with that task's defaults for the keys that are zero. Use it
+// to evaluate a model that has no recipe.
 func ForTask(objective job.Objective, task tasks.Task) job.Objective {
 	r := &resolver{spec: job.Spec{Objective: objective}, origins: map[*key]Setting{}}
 	r.spec.TaskType = task
 
 	for _, k := range keys {
-		if k.tasks != nil && k.choose == nil && r.applies(k) && isZero(k.in(&r.spec)) {
+		hasTaskDefault := k.tasks != nil && k.choose == nil
+		if hasTaskDefault && r.applies(k) && isZero(k.in(&r.spec)) {
 			r.setDefault(k)
 		}
 	}

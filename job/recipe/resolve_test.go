@@ -27,6 +27,7 @@ func TestChoose(t *testing.T) {
 	for n := range 20 {
 		mails = append(mails, slices.Repeat([]int{20 + n}, 20-n)...)
 	}
+
 	type settings struct {
 		rate, warmup, epochs float64
 		batch, evalSteps     int
@@ -53,13 +54,12 @@ func TestChoose(t *testing.T) {
 	} {
 		for _, machines := range []string{"", "\nnodes: 2\nmax_nodes: 16"} {
 			s := resolved(t, recipeOf(t, recipe+tt.recipe+machines), tt.facts)
-			if got := (settings{
-				s.LearningRate, s.WarmupRatio, s.NumEpochs, s.Lanes * s.MicroBatchSize, s.EvalSteps, s.LengthBuckets,
-			}); !reflect.DeepEqual(got, tt.want) {
+			got := settings{s.LearningRate, s.WarmupRatio, s.NumEpochs, s.Lanes * s.MicroBatchSize, s.EvalSteps, s.LengthBuckets}
+			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("%q, %d examples, width %d: %+v, want %+v", tt.recipe+machines, tt.facts.Tokens.Examples,
 					tt.facts.Base.Width, got, tt.want)
 			}
-			if err := Check(s); err != nil {
+			if err := checkSpec(s); err != nil {
 				t.Errorf("%s: %v", tt.recipe, err)
 			}
 		}
@@ -114,6 +114,7 @@ func TestChooseForAHead(t *testing.T) {
 		f := facts(384, 400, []int{20}, 100)
 		f.Base.NewEncoderHead = tt.newHead
 		f.Data.Pairs = tt.pairs
+
 		recipe := recipeOf(t, strings.Replace(small, "lora", tt.keys+"\ntask_type: seq_cls", 1))
 		for _, s := range []job.Spec{resolved(t, recipe, f), resumed(t, recipe, f)} {
 			if got := (settings{s.LearningRate, s.HeadLearningRate, s.NumEpochs, s.MaxLossIncrease}); got != tt.want {
@@ -175,8 +176,8 @@ func TestOnlyChoicesThatMatterAreShown(t *testing.T) {
 
 func TestBestModelNeedsAChosenSplit(t *testing.T) {
 	r := recipeOf(t, small+"load_best_model_at_end: true")
-	if _, _, err := Resolve(r, facts(384, 10, nil, 0)); err == nil {
-		t.Error("there is no validation set, and no error")
+	if _, _, err := Resolve(r, facts(384, 10, nil, 0)); err == nil || !strings.Contains(err.Error(), "needs validation data") {
+		t.Errorf("error %v; want one about the missing validation set", err)
 	}
 	if _, _, err := Resolve(r, facts(384, 80, nil, 20)); err != nil {
 		t.Error(err)
@@ -223,7 +224,7 @@ func TestPaddedLengthsComeFromOneList(t *testing.T) {
 	}
 }
 
-// A chosen max_target_length comes back on resuming, and is no key of the saved recipe.
+// A chosen max_target_length is restored on resuming, but is left out of the saved recipe.
 func TestChosenTargetLengthIsKept(t *testing.T) {
 	r := recipeOf(t, small)
 	f := factsFor(tasks.Seq2SeqLM)

@@ -21,9 +21,9 @@ import (
 // text or list, unless the default is not empty.
 // datasets.output changes all datasets that are not replayed, and datasets.0.output the first.
 //
-// A change replaces the keys of the recipe that it excludes, as max_steps does with num_epochs, and a method with the
-// sections of others; Notes lists them. If the changes of one call exclude each other, Resolve refuses them. So their
-// order matters only if they set the same key. The error is a *job.InputError.
+// A change removes the keys that it excludes: max_steps removes num_epochs, and a method removes the sections of
+// other methods. Notes lists the removed keys. If the changes of one call exclude each other, Resolve refuses them,
+// so their order matters only if they set the same key. The error is a *job.InputError.
 func (r Recipe) With(changes ...string) (Recipe, error) {
 	next := r.clone()
 	changed := map[*key]bool{}
@@ -51,7 +51,7 @@ func (r Recipe) With(changes ...string) (Recipe, error) {
 			next.removeExcluded(k, changed)
 		}
 	}
-	next.makeRoomInBatch(changed)
+	next.reconcileBatchKeys(changed)
 	next.noteKeptRate(r, changed)
 	return next, nil
 }
@@ -65,8 +65,8 @@ func (r Recipe) Without(names ...string) Recipe {
 	return r
 }
 
-// WithReplay returns the recipe with a dataset that is only replayed, with a weight. If it replays that file already,
-// only the weight changes.
+// WithReplay returns the recipe with an additional replayed dataset. If the recipe already replays that file, only
+// its weight changes.
 func (r Recipe) WithReplay(path string, weight float64) Recipe {
 	k := keysByName["datasets"]
 	datasets := r.datasets(k)
@@ -100,8 +100,8 @@ func (r Recipe) clone() Recipe {
 	return r
 }
 
-// store sets a key. nil removes it, and so does an empty value that only says that the key is unset. An empty list in a
-// method's section stays, because it may take the place of the adapter's.
+// store sets a key. A nil value removes the key, and for most keys so does an empty value. An empty list in a
+// method's section is kept, because it may override the list of the init_from adapter.
 func (r Recipe) store(k *key, value any, source Source) {
 	hasDefault := k.value != nil || k.derive != nil
 	isSectionList := k.section != "" && k.typ().Kind() != reflect.String
@@ -119,7 +119,7 @@ func (r Recipe) remove(k *key) {
 	r.forgetLines(k)
 }
 
-// forgetLines keeps errors from pointing to a value in the file that no longer counts.
+// forgetLines drops a key's line numbers, so that errors do not point to a value that was overridden.
 func (r Recipe) forgetLines(k *key) {
 	maps.DeleteFunc(r.lines, func(name string, _ int) bool {
 		return k != nil && (name == k.name || strings.HasPrefix(name, k.name+"["))
@@ -136,9 +136,10 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	var removed []string
 	for _, other := range keys {
 		ofOtherMethod := k.name == "method" && other.method != "" && other.method != w.value
+		isExcluded := other.name == k.excludes || ofOtherMethod
 
 		theirs, isSet := r.values[other]
-		if !isSet || changed[other] || (other.name != k.excludes && !ofOtherMethod) {
+		if !isSet || !isExcluded || changed[other] {
 			continue
 		}
 
@@ -153,22 +154,24 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	}
 }
 
-// noteKeptRate points out a learning rate that was written for another method. The usual rates differ thirtyfold, and
-// the recipe that a run saves always has one.
+// noteKeptRate adds a note if the method changes while an explicit learning rate stays. The methods' default rates
+// differ thirtyfold, and the recipe that a run saves always sets learning_rate.
 func (r *Recipe) noteKeptRate(before Recipe, changed map[*key]bool) {
 	method := keysByName["method"]
 	rate := keysByName["learning_rate"]
 
 	old := before.values[method].value
-	if old != nil && old != r.values[method].value && r.Has(rate.name) && !changed[rate] {
+	methodChanged := old != nil && old != r.values[method].value
+	keepsRate := r.Has(rate.name) && !changed[rate]
+	if methodChanged && keepsRate {
 		r.notes = append(r.notes, fmt.Sprintf("learning_rate: %v stays, although the recipe has it for method %v; "+
 			"learning_rate=null gives the new method's default", r.values[rate].value, old))
 	}
 }
 
-// makeRoomInBatch removes a key that was not changed, if the changes have left batch_size, lanes and micro_batch_size at
-// odds. It keeps batch_size if it can, because that matters most to the result.
-func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
+// reconcileBatchKeys removes an unchanged key if the changes have made batch_size differ from lanes times
+// micro_batch_size. It prefers to keep batch_size, which matters most to the result.
+func (r *Recipe) reconcileBatchKeys(changed map[*key]bool) {
 	micro := keysByName["micro_batch_size"]
 	lanes := keysByName["lanes"]
 	batch := keysByName["batch_size"]
@@ -179,7 +182,8 @@ func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
 
 	isChanged := changed[micro] || changed[lanes] || changed[batch]
 	product := value(lanes) * value(micro)
-	if !isChanged || product == 0 || value(batch) == 0 || value(batch) == product {
+	isInconsistent := product != 0 && value(batch) != 0 && value(batch) != product
+	if !isChanged || !isInconsistent {
 		return
 	}
 
@@ -196,11 +200,12 @@ func (r *Recipe) makeRoomInBatch(changed map[*key]bool) {
 // datasetKey matches datasets.KEY, datasets.0.KEY and datasets[0].KEY, and the same for test_datasets.
 var datasetKey = regexp.MustCompile(`^((?:test_)?datasets)(?:\.(\d+)|\[(\d+)\])?\.(.+)$`)
 
-// parseChange returns the values that a change sets. They are several if it sets a whole section.
+// parseChange returns the values that a change sets. A change of a whole section sets several.
 func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
 	if m := datasetKey.FindStringSubmatch(name); m != nil {
 		list := keysByName[m[1]]
-		datasets, err := r.changeDatasets(list, m[2]+m[3], m[4], text)
+		index := m[2] + m[3] // at most one of the two forms has matched
+		datasets, err := r.changeDatasets(list, index, m[4], text)
 		return map[*key]any{list: datasets}, err
 	}
 	if variable, ok := strings.CutPrefix(name, "chat_template_kwargs."); ok {
@@ -225,7 +230,8 @@ func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
 		return removed, nil
 	}
 
-	typ := reflect.TypeFor[struct{}]() // of a section
+	// A section has no row in the table, and is parsed like a struct.
+	typ := reflect.TypeFor[struct{}]()
 	if k := keysByName[full]; k != nil {
 		typ = k.typ()
 	}
@@ -245,7 +251,8 @@ func (r Recipe) datasets(list *key) []job.Dataset {
 	return slices.Clone(datasets)
 }
 
-// changeDatasets changes a key of the dataset with an index, or without an index of all in the list. null or "" unsets it.
+// changeDatasets returns the list with one key of the dataset at index changed. An empty index selects all datasets
+// that are not replayed. The text "null" or "" unsets the key.
 func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Dataset, error) {
 	datasets := r.datasets(list)
 
@@ -257,7 +264,7 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 		return datasets, nil
 	}
 
-	first, _ := strconv.Atoi(index) // 0 for ""
+	first, _ := strconv.Atoi(index) // an empty index gives 0
 	if first >= len(datasets) {
 		return nil, fmt.Errorf("%s has %d datasets, which count from 0", list.name, len(datasets))
 	}
@@ -278,7 +285,11 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 	}
 
 	for i := range datasets {
-		if (index == "" && !datasets[i].Replay) || (index != "" && i == first) {
+		isSelected := i == first
+		if index == "" {
+			isSelected = !datasets[i].Replay
+		}
+		if isSelected {
 			reflect.ValueOf(&datasets[i]).Elem().FieldByIndex(k.field.Index).Set(value)
 		}
 	}
@@ -313,4 +324,30 @@ func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
 		list.Content = append(list.Content, n)
 	}
 	return list, nil
+}
+
+// ChangesForMethod returns the changes that switch a job's recipe to another method. They also reset the keys
+// that suit only the job's current method.
+func ChangesForMethod(s job.Spec, method string) []string {
+	changes := []string{"method=" + method}
+	if s.InitFrom != "" {
+		changes = append(changes, "init_from=", "init_sha256=")
+	}
+	if s.SaveDtype != "" && s.SaveDtype != "float32" {
+		changes = append(changes, "save_dtype=float32")
+	}
+
+	keepsPooling := job.MethodNamed(method).KeepsArchitecture() && !s.IsFitted()
+	if s.Pooling != "" && !keepsPooling {
+		changes = append(changes, "pooling=null")
+	}
+
+	isFitted := job.IsFitted(method, s.TaskType)
+	if isFitted && s.LabelSmoothingFactor > 0 {
+		changes = append(changes, "label_smoothing_factor=null")
+	}
+	if isFitted && s.Balance == "sampling" {
+		changes = append(changes, "balance=weights")
+	}
+	return changes
 }

@@ -86,8 +86,9 @@ func TestAChangeReplacesTheKeysThatItExcludes(t *testing.T) {
 func TestChangesThatExcludeEachOtherAreRefused(t *testing.T) {
 	for _, pair := range [][2]string{{"max_steps=30", "num_epochs=2"}, {"lora.r=4", "method=full"}} {
 		for _, changes := range [][]string{{pair[0], pair[1]}, {pair[1], pair[0]}} {
-			if err := with(t, recipeOf(t, small), changes...).Validate(); err == nil {
-				t.Errorf("%q are accepted", changes)
+			err := with(t, recipeOf(t, small), changes...).Validate()
+			if err == nil || !strings.Contains(err.Error(), "one of the two") {
+				t.Errorf("%q: error %v; want a conflict", changes, err)
 			}
 		}
 	}
@@ -134,8 +135,8 @@ func TestBadChanges(t *testing.T) {
 // An error must not point to a line whose value was changed.
 func TestErrorsOfChangedKeysHaveNoLine(t *testing.T) {
 	err := with(t, recipeOf(t, small+"lanes: 2\nmin_nodes: 3\nmax_nodes: 3"), "lanes=0", "min_nodes=4").Validate()
-	if text := fmt.Sprint(err); !strings.HasPrefix(text, "r.yaml: lanes: 0;") || !strings.Contains(text,
-		"\nr.yaml:6: max_nodes: 3 is below") {
+	text := fmt.Sprint(err)
+	if !strings.HasPrefix(text, "r.yaml: lanes: 0;") || !strings.Contains(text, "\nr.yaml:6: max_nodes: 3 is below") {
 		t.Error(err)
 	}
 }
@@ -143,13 +144,16 @@ func TestErrorsOfChangedKeysHaveNoLine(t *testing.T) {
 func TestAChangeReachesIntoDatasets(t *testing.T) {
 	before := with(t, New("b", job.Dataset{}), "datasets=[{path: a.csv, limit: 3}, {path: b.csv}]")
 	got := with(t, before, "datasets.input=x,y", "datasets.1.output=z", "datasets[0].limit=").Spec().Datasets
-	if a, b := got[0], got[1]; !slices.Equal(a.Input, []string{"x", "y"}) || len(b.Input) != 2 || a.Output != "" || b.Output != "z" ||
-		a.Limit != 0 {
+	a, b := got[0], got[1]
+	bothHaveInput := slices.Equal(a.Input, []string{"x", "y"}) && len(b.Input) == 2
+	if !bothHaveInput || a.Output != "" || b.Output != "z" || a.Limit != 0 {
 		t.Errorf("got %q and %q", a.Lines(), b.Lines())
 	}
+
 	if old := before.Spec().Datasets[0]; old.Input != nil || old.Limit != 3 {
 		t.Errorf("the first recipe has changed: %q", old.Lines())
 	}
+
 	for change, want := range map[string]string{
 		"datasets.2.output=z":       "datasets has 2 datasets",
 		"test_datasets.output=z":    "test_datasets has 0 datasets",
@@ -171,8 +175,8 @@ func TestAChangeReachesIntoDatasets(t *testing.T) {
 // The command line applies its other flags in a second call.
 func TestALaterChangeDoesNotSettleAConflict(t *testing.T) {
 	r := with(t, with(t, recipeOf(t, small), "batch_size=16", "lanes=2", "micro_batch_size=2"), "output_dir=out")
-	if err := r.Validate(); err == nil {
-		t.Errorf("it is accepted, after %q", r.Notes())
+	if err := r.Validate(); err == nil || !strings.Contains(err.Error(), "leave one of the three out") {
+		t.Errorf("error %v after the notes %q; want a conflict", err, r.Notes())
 	}
 }
 

@@ -21,6 +21,7 @@ func TestBadSettingsAreRefused(t *testing.T) {
 	}
 	prompt := func(p job.Prompt) job.Spec { return job.Spec{Tuning: job.Tuning{Method: "prompt", Prompt: &p}} }
 	prefix := func(p job.Prefix) job.Spec { return job.Spec{Tuning: job.Tuning{Method: "prefix", Prefix: &p}} }
+
 	for _, tt := range []struct {
 		spec job.Spec
 		want string // the beginning of the error; "" for none
@@ -54,7 +55,11 @@ func TestBadSettingsAreRefused(t *testing.T) {
 		{bottleneck(job.Bottleneck{InitWeights: "zero"}), "bottleneck.init_weights: "},
 	} {
 		err := CheckMethod(tt.spec.Tuning)
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.HasPrefix(err.Error(), tt.want)) {
+		isExpected := err == nil
+		if tt.want != "" {
+			isExpected = err != nil && strings.HasPrefix(err.Error(), tt.want)
+		}
+		if !isExpected {
 			t.Errorf("%+v: error %v, want one that begins with %q", tt.spec, err, tt.want)
 		}
 	}
@@ -76,6 +81,7 @@ func TestFormatPageDescribesEveryAdapter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range job.Methods {
 		if !m.FullModel && !strings.Contains(string(page), "| "+m.Name+" |") && !strings.Contains(string(page), "`"+m.Name+"`") {
 			t.Errorf("run/FORMAT.md does not say what method %s saves", m.Name)

@@ -6,27 +6,29 @@ import (
 	"fmt"
 	"math"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 
-	"carillon/job"
-
 	"go.yaml.in/yaml/v4"
+
+	"carillon/job"
 )
 
 // setScalar stores a YAML scalar in a string, bool, integer or float. It converts nothing: a
 // number in quotes is text, and text where a number belongs is an error.
 func setScalar(v reflect.Value, n *yaml.Node) error {
-	if k, ok := v.Addr().Interface().(*job.Kwargs); ok { // a mapping that is stored as a string
+	// Kwargs are written as a mapping, but stored as a string.
+	if k, ok := v.Addr().Interface().(*job.Kwargs); ok {
 		return setKwargs(k, n)
 	}
 	if n.Kind != yaml.ScalarNode {
 		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
+
 	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	isText := n.ShortTag() == "!!str"
 	plain := !isText || n.Style&quoted == 0
+
 	ok := false
 	switch v.Kind() {
 	case reflect.String:
@@ -49,6 +51,7 @@ func setScalar(v reflect.Value, n *yaml.Node) error {
 		v.SetFloat(x)
 		ok = plain && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
 	}
+
 	if !ok {
 		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
@@ -80,6 +83,7 @@ func describeNode(n *yaml.Node) string {
 	case yaml.SequenceNode:
 		return "found a list"
 	}
+
 	value := n.Value
 	if len(value) > 60 {
 		value = value[:60] + "..."
@@ -103,19 +107,33 @@ func setKwargs(k *job.Kwargs, n *yaml.Node) error {
 	if !plainValues(n) {
 		return errors.New("found an alias; expected the value itself")
 	}
+
 	var values map[string]any
-	errDecode := n.Decode(&values)
+	if err := n.Decode(&values); err != nil {
+		return job.ErrNotKwargs
+	}
+
 	text, err := json.Marshal(values)
-	if errDecode != nil || err != nil {
+	if err != nil {
 		return job.ErrNotKwargs
 	}
 	return k.UnmarshalJSON(text)
 }
 
-// plainValues makes the dates in a node text. It returns false for an alias, with which a small recipe could fill the memory.
+// plainValues retags the dates in a YAML tree as strings. It returns false if the tree contains an alias, because
+// expanding the aliases of a small recipe could exhaust the memory.
 func plainValues(n *yaml.Node) bool {
 	if n.ShortTag() == "!!timestamp" {
 		n.Tag = "!!str"
 	}
-	return n.Kind != yaml.AliasNode && !slices.ContainsFunc(n.Content, func(child *yaml.Node) bool { return !plainValues(child) })
+	if n.Kind == yaml.AliasNode {
+		return false
+	}
+
+	for _, child := range n.Content {
+		if !plainValues(child) {
+			return false
+		}
+	}
+	return true
 }

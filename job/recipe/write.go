@@ -31,26 +31,32 @@ func (r Recipe) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// UnmarshalJSON is Parse. It keeps the recipe's Name.
+// UnmarshalJSON parses and checks a recipe, and marks it as untrusted. It keeps the recipe's Name.
 func (r *Recipe) UnmarshalJSON(text []byte) (err error) {
 	*r, err = Parse(string(cmp.Or(r.Name, "job"))+".json", text)
 	r.Untrusted = true
 	return err
 }
 
-// Complete returns a recipe that has all settings of a spec which was resolved from r. With the same facts it resolves to
-// that spec, even if a default changes. It leaves a few chosen values out, and lists them instead: a written sequence_len,
-// for example, would also truncate the texts that the result gets later.
+// Complete returns a recipe that explicitly sets the values of s, which must have been resolved from r. With the
+// same facts it resolves to s, even if a default changes. A few chosen values are returned in leftOut instead,
+// because setting them has further effects: an explicit sequence_len also truncates inputs at inference.
 func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 	all = Recipe{Name: r.Name, Untrusted: r.Untrusted, file: r.file, stem: r.stem, values: map[*key]written{}}
 
 	for _, k := range keysInFieldOrder {
 		v := k.in(&s)
+		if !v.IsValid() || !k.accepts(s.TaskType) {
+			continue
+		}
 
+		isWritten := r.Has(k.name)
 		switch {
-		case !v.IsValid(), !k.accepts(s.TaskType), k.optional && isZero(v), isEmpty(v) && !r.Has(k.name):
-		case k.choose != nil && isZero(v) && !r.Has(k.name): // nothing was chosen, but with other keys something may be
-		case !k.unsaved || r.Has(k.name):
+		case k.optional && isZero(v), isEmpty(v) && !isWritten:
+		// The key is unset.
+		case k.choose != nil && isZero(v) && !isWritten:
+		// No value was chosen. The key stays unset, so that one can be chosen if other keys change.
+		case !k.unsaved || isWritten:
 			all.store(k, v.Interface(), FromFile)
 		case !isZero(v):
 			leftOut = append(leftOut, Setting{Key: k.name, Value: job.Canonical(v.Interface()), Source: FromDefault, Chosen: true})
@@ -83,7 +89,7 @@ func (r Recipe) YAML() ([]byte, error) {
 	return yaml.Marshal(root)
 }
 
-// sectionNode returns the mapping of a section, and adds it to root if it is new. For "" that is root.
+// sectionNode returns the mapping of a section, and adds it to root if it is new. The section "" is root itself.
 func sectionNode(root *yaml.Node, section string) *yaml.Node {
 	if section == "" {
 		return root
@@ -104,7 +110,7 @@ func sectionNode(root *yaml.Node, section string) *yaml.Node {
 func useBlockStyle(n *yaml.Node) {
 	n.Style = 0
 
-	// Readers of YAML 1.1, such as PyYAML, take 1e-8 for text.
+	// YAML 1.1 parsers, such as PyYAML, read 1e-8 as a string, so write 1.0e-8.
 	if n.ShortTag() == "!!float" && !strings.Contains(n.Value, ".") {
 		n.Value = strings.Replace(n.Value, "e", ".0e", 1)
 	}

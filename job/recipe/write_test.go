@@ -44,7 +44,7 @@ func savedText(r Recipe, s job.Spec) []byte {
 	return must(all.YAML())
 }
 
-// What was chosen for one job must not be mistaken for the user's wish in the next.
+// A value that was chosen automatically must not become an explicit setting of the next job.
 func TestASavedRecipeFollowsChanges(t *testing.T) {
 	f := factsFor(tasks.SeqCls)
 	r := recipeOf(t, small+"max_steps: 2")
@@ -58,8 +58,8 @@ func TestASavedRecipeFollowsChanges(t *testing.T) {
 		}
 	}
 
-	if notes := fmt.Sprint(with(t, saved, "method=full").Notes()); !strings.Contains(notes,
-		"stays, although the recipe has it for method lora") {
+	notes := fmt.Sprint(with(t, saved, "method=full").Notes())
+	if !strings.Contains(notes, "stays, although the recipe has it for method lora") {
 		t.Errorf("another method keeps the learning rate, with the notes %s", notes)
 	}
 }

@@ -13,36 +13,32 @@ type Key [2]uint32
 // Purpose separates the random numbers of different uses.
 type Purpose uint32
 
-// The purposes, with the further arguments of NewKey in parentheses. Never renumber
-// them: the results of all jobs would change.
+// The purposes. The parentheses list the further arguments of NewKey. Never renumber a purpose, because the
+// results of all jobs would change.
 const (
-	ForExamples    Purpose = 1 // the permutation of an epoch: (epoch)
-	ForDropout     Purpose = 2 // dropout masks: (step, lane)
-	ForRounding    Purpose = 3 // stochastic rounding of a lane's gradient: (step, lane, part)
-	ForRequantize  Purpose = 4 // rounding of the finished sum: (step, part)
-	ForInit        Purpose = 5 // a parameter's initial values: (HashName(name))
-	ForFingerprint Purpose = 6 // the test batch and its parameters
-	ForSplit       Purpose = 7 // the validation split
+	ForExamples          Purpose = 1  // the permutation of an epoch (epoch)
+	ForDropout           Purpose = 2  // dropout masks (step, lane)
+	ForRounding          Purpose = 3  // stochastic rounding of a lane's gradient (step, lane, bucket)
+	ForRequantize        Purpose = 4  // requantization of the all-reduced gradient (step, bucket)
+	ForInit              Purpose = 5  // a parameter's initial values (HashName(name))
+	ForFingerprint       Purpose = 6  // the test batch and its parameters
+	ForSplit             Purpose = 7  // the validation split
+	ForTokenDropout      Purpose = 8  // the input tokens that are blanked (position)
+	ForBalance           Purpose = 9  // the class and the example in class-balanced sampling (position)
+	ForSampling          Purpose = 10 // the next token in text generation (index of the prompt)
+	ForMasking           Purpose = 11 // the masked tokens and their replacements (position)
+	ForValidationMasking Purpose = 12 // the masked tokens of a validation example, with seed 0 (hash of its tokens)
+	ForPools             Purpose = 13 // the permutation of a pass over a pool of examples (pool, pass)
 
-	ForTokenDropout Purpose = 8 // which input tokens are blanked: (position)
-	ForBalance      Purpose = 9 // balance: sampling, which class and which example: (position)
+	// ForGeneralTexts generates the texts of the KL penalty (index of the text). With a lane's dropout key as
+	// the seed and no further argument, it selects the text that the lane reads.
+	ForGeneralTexts Purpose = 15
 
-	ForSampling Purpose = 10 // text generation, which token comes next: (prompt)
+	ForSweep       Purpose = 18 // the settings that a sweep tries (hash of the recipe key, round)
+	ForLimit       Purpose = 21 // the records that a dataset's limit keeps, with seed 0
+	ForBuckets     Purpose = 22 // the sample of batches from which length_buckets are chosen, with seed 0
+	ForCompletions Purpose = 23 // the tokens of an answer that a lane samples (position, index of the answer)
 
-	ForMasking           Purpose = 11 // which tokens are masked, and what replaces them: (position)
-	ForValidationMasking Purpose = 12 // the same for a validation example: (its tokens); seed 0
-
-	ForLimit Purpose = 21 // the records that a dataset's limit keeps; seed 0
-
-	ForBuckets Purpose = 22 // the sample of batches from which length_buckets are chosen; seed 0
-
-	ForCompletions Purpose = 23 // the tokens of an answer that a lane samples: (position, number of the answer)
-
-	ForSweep Purpose = 18 // the settings that a sweep tries: (key)
-
-	ForPools Purpose = 13 // the permutation of a pass over a pool of examples: (pool, pass)
-
-	ForGeneralTexts Purpose = 15 // the texts of the KL term: (their number); which one a lane reads: (), with its dropout key as the seed
 )
 
 // NewKey returns the key for a seed, a purpose and the place of use, such as step and

@@ -12,6 +12,7 @@ func TestKeyGoldens(t *testing.T) {
 	if weights != 0x1784db15dc261b4e {
 		t.Errorf("HashName = %#x", weights)
 	}
+
 	for _, tt := range []struct {
 		seed    uint64
 		purpose Purpose
@@ -38,6 +39,7 @@ func TestKeyGoldens(t *testing.T) {
 		if k != tt.key {
 			t.Errorf("NewKey(%d, %d, %v) = %#x, want %#x", tt.seed, tt.purpose, tt.where, k, tt.key)
 		}
+
 		for i, index := range []uint64{0, 1, math.MaxUint32, 1 << 32} {
 			if got := k.Uint32(index); got != tt.at[i] {
 				t.Errorf("%#x.Uint32(%d) = %#08x, want %#08x", k, index, got, tt.at[i])
@@ -50,6 +52,7 @@ func TestKeyGoldens(t *testing.T) {
 func TestUniformIsUniform(t *testing.T) {
 	const n, bins = 1 << 16, 16
 	k := NewKey(1, ForRounding, 2, 3)
+
 	var sum float64
 	var counts [bins]int
 	for i := range uint64(n) {
@@ -60,9 +63,11 @@ func TestUniformIsUniform(t *testing.T) {
 		sum += float64(u)
 		counts[int(u*bins)]++
 	}
+
 	if off := math.Abs(sum/n - 0.5); off > 5/math.Sqrt(12*n) {
 		t.Errorf("mean is off by %v", off)
 	}
+
 	for bin, c := range counts { // sigma is 62
 		if c < n/bins-310 || c > n/bins+310 {
 			t.Errorf("bin %d of %d holds %d of %d", bin, bins, c, n)
@@ -70,7 +75,7 @@ func TestUniformIsUniform(t *testing.T) {
 	}
 }
 
-// All places of a job have different keys, and all seeds of one purpose. (Small seeds s and t
+// Keys differ between all uses within a job, and between all seeds for one purpose. (Small seeds s and t
 // share keys for purposes p and q if s^p == t^q, but no job has two seeds.)
 func TestKeysDiffer(t *testing.T) {
 	places := func(seeds uint64, purposes ...Purpose) map[Key]bool {
@@ -86,6 +91,7 @@ func TestKeysDiffer(t *testing.T) {
 		}
 		return seen
 	}
+
 	if n := len(places(1, ForExamples, ForDropout, ForRounding, ForRequantize, ForInit, ForFingerprint, ForSplit)); n != 7*64*8 {
 		t.Errorf("one seed: %d different keys of %d places", n, 7*64*8)
 	}

@@ -1,12 +1,12 @@
 package tasks
 
-// Base is what a base model can do, which limits the tasks that it can learn.
+// Base is a kind of base model. It limits the tasks that the model can learn.
 type Base int
 
 // The kinds of base models.
 const (
-	Decoder        Base = iota // generates text, or gets a head
+	Decoder        Base = iota // a decoder-only model, which generates text or gets a head
 	ChatModel                  // a decoder with a chat template
-	Encoder                    // only gets a head
-	EncoderDecoder             // only generates text
+	Encoder                    // an encoder-only model, which cannot generate text
+	EncoderDecoder             // a sequence-to-sequence model, which only generates text
 )

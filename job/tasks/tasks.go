@@ -1,8 +1,8 @@
 // Package tasks is the table of what a model can learn: one row for each value of a recipe's task_type.
 //
-// A task also has one file each for its encoding (package data), its loss (package objectives) and its scores (package
-// eval). Other code names a task where it means that one, and asks for a property, such as [Task.Output], where several
-// tasks share it.
+// A task also has one file each for its encoding (package data), its loss (package objectives) and its scores
+// (package eval). Code that applies to a single task compares with its constant. Code that applies to several
+// asks for a property, such as [Task.Output].
 package tasks
 
 import (
@@ -33,12 +33,6 @@ const (
 	SimPO      Task = "simpo"
 	ORPO       Task = "orpo"
 	GRPO       Task = "grpo"
-)
-
-// The loss of sampled answers is minus their reward, which is shown instead.
-const (
-	AsLoss   LossName = "loss"
-	AsReward LossName = "reward"
 )
 
 // Output is the form of a task's labels and predictions. Several tasks may have the same. A switch on an Output must
@@ -73,35 +67,35 @@ const CosineTemperature = 0.05
 
 // Defaults are the defaults of a recipe that differ between tasks. Package recipe applies them.
 type Defaults struct {
-	// ExcessLength is excess_length_strategy. The start of a long text is enough to predict its class, but half an
-	// answer would teach the model to stop half way. It is "" if a long text is split into several examples.
+	// ExcessLength is the default of excess_length_strategy, or "" if a long text is split into several examples.
+	// A truncated text is enough to predict a class, but a truncated answer would teach the model to stop early.
 	ExcessLength string
-	// MinSteps is how many steps the model needs to learn the task. A head needs more to predict anything but a class,
-	// because less of that is in the base model's features.
+	// MinSteps is the number of steps that the model needs to learn the task. It is higher for heads that predict
+	// anything but a single class, because the base model's features contain less of that information.
 	MinSteps int
 	// MinEpochs and MaxEpochs limit the epochs that are chosen to reach MinSteps. They are usually 3, as in
-	// transformers.Trainer, and 10. A step on a model's answers takes long, and a second epoch already overfits.
+	// transformers.Trainer, and 10. Preference tuning and GRPO get fewer: their steps are slow, and they soon overfit.
 	MinEpochs, MaxEpochs float64
 	// RateFactor multiplies the method's learning rate. It is usually 1.
 	RateFactor float64
-	// Beta and Temperature are the keys of these names.
+	// Beta and Temperature are the defaults of the keys beta and temperature.
 	Beta, Temperature float64
 }
 
 // HFNames are the names that Hugging Face's libraries have for a task.
 type HFNames struct {
-	PEFT        string // task_type in adapter_config.json; "": PEFT has none
+	PEFT        string // task_type in adapter_config.json, if PEFT has one
 	Class       string // the end of the name of transformers' auto class, such as ForCausalLM
-	ProblemType string // problem_type in config.json; "": the class has only one loss
+	ProblemType string // problem_type in config.json, if the class has several losses
 	Pipeline    string // pipeline_tag on the Hub
 }
 
-// Wording has the words in which the reports on tasks differ.
+// Wording holds the task-specific terms that reports use.
 type Wording struct {
 	Name     string // the task in words, such as "text classification"
-	LossPer  string // what the loss is a mean over; "" if it is not shown in nats
-	Label    string // what one of the labels is called
-	Accuracy string // the name of that metric, if the word alone would mislead
+	LossPer  string // the unit that the loss is averaged over; "" if the loss is not shown in nats
+	Label    string // the term for a label, such as "class"
+	Accuracy string // a more precise name for the accuracy, if one is needed
 }
 
 // LinearModel is a kind of linear model that can be fitted to a frozen model's embeddings.
@@ -116,15 +110,15 @@ const (
 // taskRow describes a task.
 type taskRow struct {
 	name     Task
-	code     uint32   // identifies it in a shard, so it never changes
-	aliases  []string // its names in other trainers: an error then says how it is spelled here
+	code     uint32   // the task's number in shards, which must never change
+	aliases  []string // names in other trainers, for suggestions in error messages
 	output   Output
 	example  Example
 	defaults Defaults
-	// metrics are the keys of its scores in package metrics. Models are usually compared by the first.
+	// metrics are the keys of the task's scores in package metrics. The first is the default for comparing models.
 	metrics []string
 	hf      HFNames
-	// linear is the linear model that minimizes its loss, which method feature fits. "": there is none.
+	// linear is the linear model that method feature fits for the task, if there is one.
 	linear LinearModel
 	// groups is nil if an example is one row with a loss of its own.
 	groups  *Groups
@@ -135,8 +129,8 @@ type taskRow struct {
 // host, between the forward and the backward pass (docs/internals/design.md#losses-that-compare-rows).
 type Groups struct {
 	InBatch   bool // the loss compares the rows of all lanes
-	Reference bool // it needs the log-probabilities of the model at step 0
-	// Metrics name the means over a step's groups that the loss reports, as TRL does.
+	Reference bool // the loss needs the log-probabilities of the model at step 0
+	// Metrics are the names of the loss's additional metrics, as in TRL. Each is averaged over a step's groups.
 	Metrics []string
 }
 
@@ -144,10 +138,12 @@ var textMetrics = []string{"exact_match", "token_f1", "rouge1", "rouge2", "rouge
 
 var rankingMetrics = []string{"ndcg_at_10", "mrr_at_10", "accuracy_at_1", "accuracy_at_10", "recall_at_1", "recall_at_10", "loss"}
 
-// table is the only list of tasks. Of the tasks that accept some records, the first is inferred.
+// table is the only list of tasks. Its order matters: if several tasks fit a dataset, the first is inferred.
 var table = []taskRow{
 	{
-		name: CausalLM, code: 0, aliases: []string{"CAUSAL_LM", "text-generation"},
+		name:     CausalLM,
+		code:     0,
+		aliases:  []string{"CAUSAL_LM", "text-generation"},
 		output:   NextTokens,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
@@ -156,7 +152,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text generation", LossPer: "token"},
 	},
 	{
-		name: MaskedLM, code: 4, aliases: []string{"MASKED_LM", "mlm", "fill-mask"},
+		name:     MaskedLM,
+		code:     4,
+		aliases:  []string{"MASKED_LM", "mlm", "fill-mask"},
 		output:   MaskedTokens,
 		example:  Single,
 		defaults: Defaults{MinSteps: 100},
@@ -165,7 +163,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "masked language modeling", LossPer: "token"},
 	},
 	{
-		name: Seq2SeqLM, code: 3, aliases: []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
+		name:     Seq2SeqLM,
+		code:     3,
+		aliases:  []string{"SEQ_2_SEQ_LM", "seq_2_seq_lm", "seq2seq"},
 		output:   TargetTokens,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 100},
@@ -174,7 +174,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text-to-text generation", LossPer: "token"},
 	},
 	{
-		name: SeqCls, code: 1, aliases: []string{"SEQ_CLS", "classification", "text-classification"},
+		name:     SeqCls,
+		code:     1,
+		aliases:  []string{"SEQ_CLS", "classification", "text-classification"},
 		output:   OneClass,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
@@ -184,7 +186,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text classification", LossPer: "example", Label: "class"},
 	},
 	{
-		name: MultiLabel, code: 5, aliases: []string{"multi_label_classification"},
+		name:     MultiLabel,
+		code:     5,
+		aliases:  []string{"multi_label_classification"},
 		output:   ClassSet,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200},
@@ -192,12 +196,16 @@ var table = []taskRow{
 		hf:       sequenceClassification("multi_label_classification"),
 		linear:   Logistic,
 		wording: Wording{
-			Name: "multi-label classification", LossPer: "label", Label: "label",
+			Name:     "multi-label classification",
+			LossPer:  "label",
+			Label:    "label",
 			Accuracy: "fraction of texts with exactly the right labels",
 		},
 	},
 	{
-		name: TokenCls, code: 6, aliases: []string{"TOKEN_CLS", "token-classification", "ner"},
+		name:     TokenCls,
+		code:     6,
+		aliases:  []string{"TOKEN_CLS", "token-classification", "ner"},
 		output:   TokenClasses,
 		example:  Single,
 		defaults: Defaults{MinSteps: 200},
@@ -207,7 +215,8 @@ var table = []taskRow{
 		wording:  Wording{Name: "token classification", LossPer: "word", Label: "label", Accuracy: "word accuracy"},
 	},
 	{
-		name: Regression, code: 2,
+		name:     Regression,
+		code:     2,
 		output:   Number,
 		example:  Single,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 200},
@@ -217,7 +226,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text regression"},
 	},
 	{
-		name: Embedding, code: 7, aliases: []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
+		name:     Embedding,
+		code:     7,
+		aliases:  []string{"FEATURE_EXTRACTION", "feature_extraction", "sentence-similarity"},
 		output:   Vector,
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100, Temperature: CosineTemperature},
@@ -227,7 +238,8 @@ var table = []taskRow{
 		wording:  Wording{Name: "text embedding"},
 	},
 	{
-		name: Similarity, code: 8,
+		name:     Similarity,
+		code:     8,
 		output:   Vector,
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
@@ -237,7 +249,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text embedding"},
 	},
 	{
-		name: Reranker, code: 9, aliases: []string{"text-ranking", "cross_encoder"},
+		name:     Reranker,
+		code:     9,
+		aliases:  []string{"text-ranking", "cross_encoder"},
 		output:   Number,
 		example:  Candidates,
 		defaults: Defaults{ExcessLength: "truncate", MinSteps: 100},
@@ -250,7 +264,9 @@ var table = []taskRow{
 	preferences(SimPO, 12, 2.5, Groups{}),
 	preferences(ORPO, 13, 0.1, Groups{}),
 	{
-		name: Reward, code: 10, aliases: []string{"rm", "reward_model"},
+		name:     Reward,
+		code:     10,
+		aliases:  []string{"rm", "reward_model"},
 		output:   Number,
 		example:  Pair,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 200},
@@ -260,7 +276,9 @@ var table = []taskRow{
 		wording:  Wording{Name: "text ranking"},
 	},
 	{
-		name: GRPO, code: 14, aliases: []string{"reinforcement"},
+		name:     GRPO,
+		code:     14,
+		aliases:  []string{"reinforcement"},
 		output:   NextTokens,
 		example:  Prompt,
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Temperature: 1},
@@ -280,10 +298,13 @@ var (
 
 // preferences returns the row of a task that learns from a chosen and a rejected answer.
 func preferences(name Task, code uint32, beta float64, groups Groups) taskRow {
-	groups.Metrics = []string{"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen",
-		"logps/rejected"}
+	groups.Metrics = []string{
+		"rewards/accuracies", "rewards/margins", "rewards/chosen", "rewards/rejected", "logps/chosen", "logps/rejected",
+	}
+
 	return taskRow{
-		name: name, code: code,
+		name:    name,
+		code:    code,
 		output:  NextTokens,
 		example: Pair,
 		// At the full learning rate both answers of a pair soon become unlikely.
@@ -302,7 +323,7 @@ func sequenceClassification(problemType string) HFNames {
 // All returns all tasks.
 func All() []Task { return Where(func(Task) bool { return true }) }
 
-// Where returns the tasks that are wanted, in the order of the table.
+// Where returns the tasks that satisfy wanted, in the order of the table.
 func Where(wanted func(Task) bool) (found []Task) {
 	for _, row := range table {
 		if wanted(row.name) {
@@ -312,7 +333,7 @@ func Where(wanted func(Task) bool) (found []Task) {
 	return found
 }
 
-// Find returns the first task that is wanted, or "".
+// Find returns the first task that satisfies wanted, or "".
 func Find(wanted func(Task) bool) Task {
 	if found := Where(wanted); len(found) > 0 {
 		return found[0]
@@ -362,11 +383,12 @@ func (t Task) Code() uint32 { return t.row().code }
 // SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.
 func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.Defaults().ExcessLength == "" }
 
-// Metrics returns the keys of the scores that the task can have, the usual one first.
+// Metrics returns the keys of the task's metrics. The default metric comes first.
 func (t Task) Metrics() []string { return slices.Clone(t.row().metrics) }
 
-// IsJudgedByLoss reports whether the task's usual metric is its loss, perhaps on another scale. A classifier's is not: its validation
-// loss rises as it grows confident, while its accuracy still improves (Guo et al., 2017, https://arxiv.org/abs/1706.04599, section 3).
+// IsJudgedByLoss reports whether the task's default metric is its loss, possibly rescaled. This is false for a
+// classifier, whose validation loss rises as it grows confident, while its accuracy still improves (Guo et al.,
+// 2017, https://arxiv.org/abs/1706.04599, section 3).
 func (t Task) IsJudgedByLoss() bool {
 	metrics := t.row().metrics
 	return len(metrics) == 0 || IsLoss(metrics[0])
@@ -380,7 +402,7 @@ func IsLoss(metric string) bool {
 // HF returns the task's names in transformers, in PEFT and on the Hub.
 func (t Task) HF() HFNames { return t.row().hf }
 
-// Wording returns the task's words. The name of an unknown task is its task_type.
+// Wording returns the terms that reports use for the task. The name of an unknown task is its task_type.
 func (t Task) Wording() Wording {
 	w := t.row().wording
 	w.Name = cmp.Or(w.Name, string(t))
@@ -394,12 +416,17 @@ func (t Task) LinearModel() LinearModel { return t.row().linear }
 func (t Task) HasGroups() bool { return t.row().groups != nil }
 
 // Groups describes the task's groups. It is the zero value if there are none.
-func (t Task) Groups() Groups { return *cmp.Or(t.row().groups, &Groups{}) }
+func (t Task) Groups() Groups {
+	if groups := t.row().groups; groups != nil {
+		return *groups
+	}
+	return Groups{}
+}
 
 // ComparesAnswers reports whether a language model learns which of its answers to a prompt are better.
 func (t Task) ComparesAnswers() bool { return t.HasGroups() && t.Generates() }
 
-// traits are what several outputs have in common.
+// traits are the properties that several outputs share.
 type traits struct {
 	generates, hasHead, hasClasses, hasLabelLists, perText bool
 }
@@ -440,11 +467,11 @@ func (t Task) HasLabelLists() bool { return t.Output().traits().hasLabelLists }
 // Otherwise it is a mean over tokens.
 func (t Task) PerText() bool { return t.Output().traits().perText }
 
-// HasLabels reports whether a head predicts each example's own classes or number. The score of a reranker or a reward model only
-// orders the rows of a group.
+// HasLabels reports whether a head predicts a label of each example: classes or a number. This is false for
+// rerankers and reward models, whose scores only rank the rows of a group.
 func (t Task) HasLabels() bool { return t.HasHead() && !t.HasGroups() }
 
-// LabelsTexts reports whether a head predicts the classes or the number of a whole text, which it can do from an embedding.
+// LabelsTexts reports whether a head predicts a label for a whole text. Such a head can work on an embedding.
 func (t Task) LabelsTexts() bool { return t.HasLabels() && t.PerText() }
 
 // PredictsTokens reports whether the task uses the language modeling head.
@@ -459,6 +486,12 @@ func (t Task) HasThreshold(labels []string) bool {
 // LossName is the name under which users see a task's loss.
 type LossName string
 
+// The names of losses. GRPO's loss is the negated reward, so users see the reward instead.
+const (
+	AsLoss   LossName = "loss"
+	AsReward LossName = "reward"
+)
+
 // LossName returns how the task's loss is shown.
 func (t Task) LossName() LossName {
 	if t == GRPO {
@@ -470,7 +503,7 @@ func (t Task) LossName() LossName {
 // Of returns the number that is shown for a loss.
 func (n LossName) Of(loss float64) float64 {
 	if n == AsReward {
-		return 0 - loss // never -0
+		return 0 - loss // unlike -loss, this never gives -0
 	}
 	return loss
 }

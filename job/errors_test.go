@@ -25,6 +25,7 @@ func TestBadInputMarksOnlyTheInputsFaults(t *testing.T) {
 			t.Errorf("%v is marked twice", err)
 		}
 	}
+
 	if err := BadInput(nil); err != nil {
 		t.Errorf("nil becomes %v", err)
 	}

@@ -10,6 +10,19 @@ import (
 	"slices"
 )
 
+// Roles maps the role names in datasets and in roles_to_train to those of chat templates. A tool call counts as
+// an answer of the assistant, so it contributes to the loss.
+var Roles = map[string]string{
+	"system": "system", "developer": "system",
+	"user": "user", "human": "user", "prompter": "user",
+	"assistant": "assistant", "gpt": "assistant", "bot": "assistant", "model": "assistant", "chatgpt": "assistant",
+	"function_call": "assistant", "tool_call": "assistant",
+	"tool": "tool", "function": "tool", "observation": "tool", "ipython": "tool", "function_response": "tool", "tool_response": "tool",
+}
+
+// IsCallRole reports whether the content of a message with this role is a tool call, as in the files of LLaMA-Factory and ms-swift.
+func IsCallRole(name string) bool { return name == "function_call" || name == "tool_call" }
+
 // Kwargs are the extra variables of a chat template: a JSON object, or "" for none. Decoding sorts the keys, so that equal
 // variables compare equal.
 type Kwargs string
@@ -25,14 +38,18 @@ func (k *Kwargs) UnmarshalJSON(text []byte) error {
 	if d.Decode(&values) != nil {
 		return ErrNotKwargs
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		switch _, isText := values[name].(string); {
+		_, isText := values[name].(string)
+		switch {
 		case name == "messages" || name == "tools" || name == "add_generation_prompt":
 			return fmt.Errorf("%s comes from the conversation; expected other variables", name)
-		case name == "enable_thinking" && isText: // a template takes "no" and "false" for true
+		case name == "enable_thinking" && isText:
+			// Jinja would treat the strings "no" and "false" as true.
 			return fmt.Errorf("%s is the text %.40q; expected true or false", name, values[name])
 		}
 	}
+
 	*k = ""
 	if len(values) > 0 {
 		*k = Kwargs(Canonical(values))

@@ -1,0 +1,90 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// InputError says that a recipe, data or a model is wrong or missing. The same call will fail again until the user
+// changes them. Its message names the file, the position and what was expected.
+type InputError struct{ Err error }
+
+func (e *InputError) Error() string { return e.Err.Error() }
+func (e *InputError) Unwrap() error { return e.Err }
+
+// BadInput wraps an error from reading the user's input in an *InputError. It returns err unchanged if err is
+// nil, is already wrapped, or is not the input's fault.
+func BadInput(err error) error {
+	if err == nil {
+		return nil
+	}
+
+	_, isMarked := errors.AsType[*InputError](err)
+	if isMarked || isEnvironmentError(err) {
+		return err
+	}
+	return &InputError{Err: err}
+}
+
+// isEnvironmentError reports whether err was caused by the network, a context that ended, or the disk.
+func isEnvironmentError(err error) bool {
+	if _, isNetwork := errors.AsType[*url.Error](err); isNetwork {
+		return true
+	}
+
+	causes := []error{context.Canceled, context.DeadlineExceeded, syscall.ENOSPC, syscall.EIO}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+
+}
+
+// Fixable is an error that a change of the recipe fixes.
+type Fixable struct {
+	Err     error
+	Changes []string // alternative fixes, in the syntax of Recipe.With: "on_bad_row=skip"
+}
+
+func (e *Fixable) Error() string { return e.Err.Error() }
+func (e *Fixable) Unwrap() error { return e.Err }
+
+// firstDataset is the placeholder prefix of a dataset's changes. InDataset replaces it.
+const firstDataset = "datasets.0."
+
+// FixableInDataset returns a *Fixable that suggests setting a dataset's key to one of the values.
+func FixableInDataset(err error, key string, values ...string) error {
+	const maxChanges = 12
+
+	e := &Fixable{Err: err}
+	for _, value := range values[:min(len(values), maxChanges)] {
+		e.Changes = append(e.Changes, firstDataset+key+"="+value)
+	}
+	return e
+}
+
+// InDataset makes the changes of a *Fixable in err's chain apply to a dataset, such as test_datasets[1]. It returns err.
+func InDataset(dataset string, err error) error {
+	e, ok := errors.AsType[*Fixable](err)
+	if !ok {
+		return err
+	}
+
+	prefix := strings.NewReplacer("[", ".", "]", ".").Replace(dataset)
+	for i, change := range e.Changes {
+		if rest, ok := strings.CutPrefix(change, firstDataset); ok {
+			e.Changes[i] = prefix + rest
+		}
+	}
+	return err
+}
+
+// NotFixable removes the changes of a *Fixable in err's chain, and returns err. Use it for errors in a file
+// that is not one of the recipe's datasets.
+func NotFixable(err error) error {
+	if e, ok := errors.AsType[*Fixable](err); ok {
+		e.Changes = nil
+	}
+	return err
+}

@@ -1,0 +1,53 @@
+package job
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// AcceptsDeviceKind reports whether wanted, a value of device_kind, matches a kind of machine, such as
+// "cuda NVIDIA A100-SXM4-80GB". Every word of wanted must occur in kind, ignoring case.
+func AcceptsDeviceKind(wanted, kind string) bool {
+	kindWords := wordsOfKind(kind)
+	for _, word := range wordsOfKind(wanted) {
+		if !slices.Contains(kindWords, word) {
+			return false
+		}
+	}
+	return true
+}
+
+func wordsOfKind(text string) []string {
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+	return strings.FieldsFunc(strings.ToLower(text), isSeparator)
+}
+
+// CheckNodes returns an error if Nodes is not between MinNodes and MaxNodes. Package recipe does not check
+// this, because a cluster ignores Nodes.
+func (s Placement) CheckNodes() error {
+	switch {
+	case s.MinNodes > s.Nodes:
+		return fmt.Errorf("min_nodes: %d is above nodes %d; expected at most as many", s.MinNodes, s.Nodes)
+	case s.MaxNodes > 0 && s.MaxNodes < s.Nodes:
+		return fmt.Errorf("max_nodes: %d is below nodes %d; expected at least as many, or 0 for no limit", s.MaxNodes, s.Nodes)
+	}
+	return nil
+}
+
+// Scheduling says when and where a cluster runs a job. It does not change the result.
+type Scheduling struct {
+	Priority  int           `json:"priority,omitempty"`   // a job takes machines from jobs with a lower priority
+	Held      bool          `json:"held,omitempty"`       // a held job gets no machines until it is released
+	TimeLimit time.Duration `json:"time_limit,omitempty"` // running time after which the job is stopped; 0 for no limit
+	Memory    NodeMemory    `json:"memory,omitzero"`
+}
+
+// NodeMemory is the estimated memory per node, in bytes, if the job runs on min_nodes nodes. 0 means unknown.
+type NodeMemory struct {
+	CPU    int64 `json:"cpu,omitempty"`    // main memory when training on the CPU
+	Host   int64 `json:"host,omitempty"`   // main memory when training on GPUs or TPUs
+	Device int64 `json:"device,omitempty"` // memory per GPU or TPU chip, with maximum offloading
+}
