@@ -15,7 +15,7 @@ import (
 	"carillon/methods"
 )
 
-// The names that AdapterHub gives an adapter's files. It loads ours with
+// These are the names that AdapterHub gives an adapter's files. It loads an exported adapter with
 // load_adapter(dir, use_safetensors=True).
 const (
 	hubWeightsFile    = "adapter.safetensors"
@@ -24,9 +24,12 @@ const (
 	hubVersion        = "adapters.1.3.0" // the version that has this format
 )
 
-var _ = addFormat("adapter", "", writeHub, reader{}) // its directories have no peft_type; openHub reads them
+func init() {
+	// AdapterHub's directories have no peft_type, so openAs calls openHub directly.
+	addFormat("adapter", "", writeHub, reader{})
+}
 
-// hubConfig is adapter_config.json. head_config.json has the same keys and more.
+// hubConfig is the contents of AdapterHub's adapter_config.json.
 type hubConfig struct {
 	Config     *bottleneckConfig `json:"config"`
 	HiddenSize int               `json:"hidden_size"`
@@ -37,6 +40,7 @@ type hubConfig struct {
 	Version    string            `json:"version"`
 }
 
+// hubHeadConfig is the contents of AdapterHub's head_config.json.
 type hubHeadConfig struct {
 	hubConfig
 	Labels    map[string]int `json:"label2id"`
@@ -70,7 +74,7 @@ type bottleneckConfig struct {
 	Architecture     *string `json:"architecture,omitempty"` // null for a bottleneck
 }
 
-// phmDefaults are the keys of layers that are not supported.
+// phmDefaults are AdapterHub's defaults for PHM (Compacter) layers, which Carillon does not support.
 var phmDefaults = map[string]any{
 	"factorized_phm_W": true, "factorized_phm_rule": false, "hypercomplex_nonlinearity": "glorot-uniform", "learn_phm": true,
 	"phm_bias": true, "phm_c_init": "normal", "phm_dim": 4, "phm_init_range": 0.0001, "phm_rank": 1, "shared_W_phm": false,
@@ -80,7 +84,7 @@ var phmDefaults = map[string]any{
 // MarshalJSON adds phmDefaults.
 func (c bottleneckConfig) MarshalJSON() ([]byte, error) {
 	type plain bottleneckConfig
-	return sorted(plain(c), phmDefaults)
+	return encodeSorted(plain(c), phmDefaults)
 }
 
 // decimal is a number with a decimal point: AdapterHub distinguishes 1.0 from 1.
@@ -95,13 +99,13 @@ func (d decimal) MarshalJSON() ([]byte, error) {
 	return []byte(text), nil
 }
 
-// scaling is a number, or how it is trained: learned or channel.
+// scaling is the factor of a bottleneck's output: either a fixed number, or "learned" or "channel" if it is trained.
 type scaling struct {
 	number  decimal
 	learned string
 }
 
-// MarshalJSON writes one of the two.
+// MarshalJSON writes a string for a learned scaling, and a number otherwise.
 func (s scaling) MarshalJSON() ([]byte, error) {
 	if s.learned != "" {
 		return json.Marshal(s.learned)
@@ -109,7 +113,7 @@ func (s scaling) MarshalJSON() ([]byte, error) {
 	return s.number.MarshalJSON()
 }
 
-// UnmarshalJSON reads one of the two.
+// UnmarshalJSON reads a string or a number.
 func (s *scaling) UnmarshalJSON(b []byte) error {
 	if len(b) > 0 && b[0] == '"' {
 		return json.Unmarshal(b, &s.learned)
@@ -117,7 +121,7 @@ func (s *scaling) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*float64)(&s.number))
 }
 
-// factors are one number for all layers, or numbers for some layers and a default.
+// factors holds the reduction factors: a default for all layers, and exceptions for single layers.
 type factors struct {
 	all  float64
 	each map[string]float64
@@ -129,6 +133,7 @@ const otherLayers = "default"
 func (f factors) MarshalJSON() ([]byte, error) {
 	if len(f.each) == 0 {
 		return json.Marshal(f.all)
+
 	}
 	keys := map[string]float64{otherLayers: f.all}
 	maps.Copy(keys, f.each)
@@ -140,6 +145,7 @@ func (f *factors) UnmarshalJSON(b []byte) error {
 	if len(b) == 0 || b[0] != '{' {
 		return json.Unmarshal(b, &f.all)
 	}
+
 	if err := json.Unmarshal(b, &f.each); err != nil {
 		return err
 	}
@@ -148,17 +154,19 @@ func (f *factors) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// writeHub makes dir an AdapterHub directory of bottlenecks, with a classifier's head in
-// files of its own. A head that was not trained is the base's, and is not written.
+// writeHub writes bottleneck adapters to dir in AdapterHub's format. A classifier's head gets separate files. A
+// head that was not trained belongs to the base model, and is not written.
 func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	head, bottlenecks := splitHead(tensors)
 	if err := checkHead(a.TaskType, head); err != nil {
 		return "", err
 	}
+
 	c, err := a.hub(bottlenecks)
 	if err != nil {
 		return "", err
 	}
+
 	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
 		if sum, err = writeWeights(filepath.Join(tmp, hubWeightsFile), bottlenecks); err != nil {
 			return err
@@ -166,16 +174,20 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		if err := writeConfig(filepath.Join(tmp, adapterConfigFile), c); err != nil {
 			return err
 		}
-		if err := a.writeMetadata(tmp); err != nil || len(head) == 0 {
+		if err := a.writeMetadata(tmp); err != nil {
 			return err
 		}
+		if len(head) == 0 {
+			return nil
+		}
+
 		sum, err = a.writeHead(tmp, c, head)
 		return err
 	})
 	return sum, err
 }
 
-// writeHead adds a classifier's head to dir, and returns the hash of both files.
+// writeHead adds a classifier's head to dir, and returns the hash of the adapter's and the head's weights.
 func (a AdapterInfo) writeHead(dir string, c hubConfig, head []safetensors.Tensor) (sum string, err error) {
 	if _, err := writeWeights(filepath.Join(dir, hubHeadFile), head); err != nil {
 		return "", err
@@ -187,7 +199,7 @@ func (a AdapterInfo) writeHead(dir string, c hubConfig, head []safetensors.Tenso
 }
 
 func writeConfig(path string, config any) error {
-	text, err := sorted(config, nil)
+	text, err := encodeSorted(config, nil)
 	if err != nil {
 		return err
 	}
@@ -204,18 +216,24 @@ func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) 
 			return c, fmt.Errorf("tensor %q is not part of a bottleneck", t.Name)
 		}
 	}
+
 	name := methods.AdapterName
-	c = hubConfig{ModelName: a.Base, Name: &name, Version: hubVersion}
-	c.HiddenSize = a.traits.Width
-	c.ModelType = a.modelType
+	c = hubConfig{
+		HiddenSize: a.traits.Width,
+		ModelName:  a.Base,
+		ModelType:  a.modelType,
+		Name:       &name,
+		Version:    hubVersion,
+	}
 	if c.ModelClass, err = className(c.ModelType, a.classSuffix(c.ModelType)); err != nil {
 		return c, err
 	}
+
 	c.Config = bottleneckOf(*a.Bottleneck, c.HiddenSize)
 	return c, nil
 }
 
-// classSuffix returns the end of the name of the model's class.
+// classSuffix returns the suffix of the model's class in transformers, such as ForCausalLM.
 func (a AdapterInfo) classSuffix(modelType string) string {
 	if f, ok := families.ByModelType[modelType]; ok && !a.TaskType.HasHead() {
 		return f.Heads[0]
@@ -238,53 +256,78 @@ func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
 	return h
 }
 
-// bottleneckOf converts a recipe's section to AdapterHub's configuration, for a model's
-// width.
+// bottleneckOf converts a recipe's bottleneck section to AdapterHub's configuration. width is the model's hidden size.
 func bottleneckOf(b job.Bottleneck, width int) *bottleneckConfig {
 	a := methods.NewAdapter(b)
 	c := &bottleneckConfig{
-		AfterFeedForward: true, AfterAttention: a.Architecture == "double_seq_bn", Parallel: a.Architecture == "par_bn",
-		ReductionFactor: factors{all: a.ReductionFactor, each: a.ReductionFactors}, LeaveOut: append([]int{}, a.LeaveOut...),
-		NonLinearity: a.NonLinearity, InitWeights: a.InitWeights, Scaling: scaling{number: decimal(a.Scaling), learned: a.LearnScaling},
-		LNBefore: a.LNBefore, LNAfter: a.LNAfter, CrossAdapter: a.CrossAdapter,
-		OriginalLNBefore: a.OriginalLNBefore, OriginalLNAfter: true, ResidualBeforeLN: a.ResidualBeforeLN,
+		AfterFeedForward: true,
+		AfterAttention:   a.Architecture == "double_seq_bn",
+		Parallel:         a.Architecture == "par_bn",
+		ReductionFactor:  factors{all: a.ReductionFactor, each: a.ReductionFactors},
+		LeaveOut:         append([]int{}, a.LeaveOut...),
+		NonLinearity:     a.NonLinearity,
+		InitWeights:      a.InitWeights,
+		Scaling:          scaling{number: decimal(a.Scaling), learned: a.LearnScaling},
+		LNBefore:         a.LNBefore,
+		LNAfter:          a.LNAfter,
+		CrossAdapter:     a.CrossAdapter,
+		OriginalLNBefore: a.OriginalLNBefore,
+		OriginalLNAfter:  true,
+		ResidualBeforeLN: a.ResidualBeforeLN,
 	}
+
 	if a.Size > 0 {
-		c.ReductionFactor = factors{all: narrowing(width, a.Size)}
+		c.ReductionFactor = factors{all: reductionFactorFor(width, a.Size)}
 	}
 	return c
 }
 
-// narrowing returns a factor for which AdapterHub computes size, as width // factor.
-func narrowing(width, size int) float64 {
+// reductionFactorFor returns the reduction factor that gives a bottleneck this size. AdapterHub computes width // factor.
+func reductionFactorFor(width, size int) float64 {
 	if width%size == 0 {
 		return float64(width / size)
 	}
 	return float64(width) / (float64(size) + 0.5)
 }
 
-// recipe converts a bottleneck to a recipe's section. What is not supported is an error.
+// recipe converts the configuration to a recipe's bottleneck section. It returns an error for unsupported options.
 func (c bottleneckConfig) recipe() (*job.Bottleneck, error) {
-	for _, option := range []struct {
+	unsupported := []struct {
 		key string
 		set bool
 	}{
-		{"architecture", c.Architecture != nil}, {"adapter_residual_before_ln", c.ResidualInNorm}, {"dropout", c.Dropout != 0},
-		{"inv_adapter", c.Invertible != nil}, {"phm_layer", c.PHM}, {"stochastic_depth", c.StochasticDepth != 0}, {"use_gating", c.Gating},
+		{"architecture", c.Architecture != nil},
+		{"adapter_residual_before_ln", c.ResidualInNorm},
+		{"dropout", c.Dropout != 0},
+		{"inv_adapter", c.Invertible != nil},
+		{"phm_layer", c.PHM},
+		{"stochastic_depth", c.StochasticDepth != 0},
+		{"use_gating", c.Gating},
 		{"mh_adapter together with is_parallel", c.AfterAttention && c.Parallel},
-	} {
+	}
+	for _, option := range unsupported {
 		if option.set {
 			return nil, fmt.Errorf("%s is set, which is not supported", option.key)
 		}
 	}
+
 	if !c.AfterFeedForward || !c.OriginalLNAfter {
 		return nil, fmt.Errorf("output_adapter is %v and original_ln_after %v; only true is supported",
 			c.AfterFeedForward, c.OriginalLNAfter)
 	}
+
 	b := &job.Bottleneck{
-		Architecture: "seq_bn", ReductionFactor: c.ReductionFactor.all, ReductionFactors: c.ReductionFactor.each, LeaveOut: c.LeaveOut,
-		NonLinearity: c.NonLinearity, LearnScaling: c.Scaling.learned, LNBefore: c.LNBefore, LNAfter: c.LNAfter,
-		OriginalLNBefore: &c.OriginalLNBefore, ResidualBeforeLN: &c.ResidualBeforeLN, CrossAdapter: c.CrossAdapter,
+		Architecture:     "seq_bn",
+		ReductionFactor:  c.ReductionFactor.all,
+		ReductionFactors: c.ReductionFactor.each,
+		LeaveOut:         c.LeaveOut,
+		NonLinearity:     c.NonLinearity,
+		LearnScaling:     c.Scaling.learned,
+		LNBefore:         c.LNBefore,
+		LNAfter:          c.LNAfter,
+		OriginalLNBefore: &c.OriginalLNBefore,
+		ResidualBeforeLN: &c.ResidualBeforeLN,
+		CrossAdapter:     c.CrossAdapter,
 	}
 	switch {
 	case c.Parallel:
@@ -292,10 +335,14 @@ func (c bottleneckConfig) recipe() (*job.Bottleneck, error) {
 	case c.AfterAttention:
 		b.Architecture = "double_seq_bn"
 	}
+
 	if b.LearnScaling == "" {
 		b.Scaling = float64(c.Scaling.number)
 	}
-	if !(b.ReductionFactor > 0) || b.LearnScaling == "" && !(b.Scaling > 0) {
+
+	validFactor := b.ReductionFactor > 0
+	validScaling := b.LearnScaling != "" || b.Scaling > 0
+	if !validFactor || !validScaling {
 		return nil, fmt.Errorf("reduction_factor is %v and scaling %v; both must be above 0", b.ReductionFactor, b.Scaling)
 	}
 	return b, nil

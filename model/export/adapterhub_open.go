@@ -18,21 +18,22 @@ import (
 	"carillon/methods"
 )
 
-// openHub reads an AdapterHub directory of bottlenecks, with a classifier's head if there
-// is one. A language model's head is not read: it is the base's own, which nothing
-// trains.
+// openHub reads an AdapterHub directory of bottlenecks, with a classifier's head if there is one. A language
+// model's head is not read, because it is the base model's frozen head.
 func openHub(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error) {
 	c, info, err := parseHub(config)
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
+
 	tensors, err := readWeights(dir, hubWeightsFile, "pytorch_adapter.bin", "save_adapter(dir, name, use_safetensors=True)")
 	if err != nil {
 		return AdapterInfo{}, nil, err
 	}
-	if tensors, err = renamed(tensors, c); err != nil {
+	if tensors, err = renameHubTensors(tensors, c); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", hubWeightsFile, err)
 	}
+
 	head, err := openHubHead(dir, &info.Settings)
 	if err != nil {
 		return AdapterInfo{}, nil, err
@@ -42,20 +43,23 @@ func openHub(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, erro
 
 // parseHub reads AdapterHub's adapter_config.json.
 func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
-	c.Config = &bottleneckConfig{OriginalLNAfter: true, ResidualBeforeLN: true, Scaling: scaling{number: 1}} // the library's defaults
+	c.Config = &bottleneckConfig{OriginalLNAfter: true, ResidualBeforeLN: true, Scaling: scaling{number: 1}} // AdapterHub's defaults
 	if err := json.Unmarshal(data, &c); err != nil {
 		return c, info, err
 	}
+
 	if c.Config == nil || c.Name == nil || *c.Name == "" {
 		return c, info, fmt.Errorf("config or name is missing")
 	}
-	if err := knownBottleneck(data); err != nil {
+	if err := checkBottleneckKeys(data); err != nil {
 		return c, info, err
 	}
+
 	b, err := c.Config.recipe()
 	if err != nil {
 		return c, info, fmt.Errorf("config: %w", err)
 	}
+
 	settings := Settings{
 		TaskType: taskFromClass(c.ModelType, c.ModelClass),
 		Tuning:   job.Tuning{Method: "adapter", Bottleneck: b},
@@ -63,14 +67,15 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	return c, AdapterInfo{Settings: settings, Base: c.ModelName}, nil
 }
 
-// knownBottleneck returns an error for an unknown key, unless its value is empty.
-func knownBottleneck(data []byte) error {
+// checkBottleneckKeys returns an error for an unknown key, unless its value is empty.
+func checkBottleneckKeys(data []byte) error {
 	var c struct{ Config map[string]json.RawMessage }
 	var known map[string]any
 	ours, err := json.Marshal(bottleneckConfig{})
 	if err = errors.Join(err, json.Unmarshal(ours, &known), json.Unmarshal(data, &c)); err != nil {
 		return err
 	}
+
 	for key, value := range c.Config {
 		if _, ok := known[key]; !ok && !emptyValues[string(value)] && key != "architecture" {
 			return fmt.Errorf("config: %s is %s; the key is unknown", key, value)
@@ -79,10 +84,11 @@ func knownBottleneck(data []byte) error {
 	return nil
 }
 
-// taskFromClass returns the task of a class in transformers, or "" for a classifier of texts,
-// whose head says it.
+// taskFromClass returns the task of a class in transformers. It returns "" for a sequence classifier, whose task
+// depends on the shape of its head.
 func taskFromClass(modelType, class string) tasks.Task {
-	generation := "ForCausalLM" // a decoder with a vision tower
+	// ForConditionalGeneration names both encoder-decoder models and decoders with a vision tower.
+	generation := "ForCausalLM"
 	if families.ByModelType[modelType].IsEncoderDecoder() {
 		generation = "ForSeq2SeqLM"
 	}
@@ -97,13 +103,14 @@ func taskFromClass(modelType, class string) tasks.Task {
 	return ""
 }
 
-// renamed gives bottlenecks the names that we train. In AdapterHub's files the norm
-// before a bottleneck has two names, of which we use one.
-func renamed(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tensor, err error) {
+// renameHubTensors gives AdapterHub's tensors the names that Carillon trains. AdapterHub stores the norm before a bottleneck
+// under two names, and the copy in adapter_down is dropped.
+func renameHubTensors(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tensor, err error) {
 	family, ok := families.ByModelType[c.ModelType]
 	if !ok {
 		return nil, fmt.Errorf("model_type is %q; expected one of %q", c.ModelType, slices.Sorted(maps.Keys(families.ByModelType)))
 	}
+
 	infix := ".adapters." + *c.Name + "."
 	for _, t := range tensors {
 		place, rest, ok := strings.Cut(t.Name, infix)
@@ -113,7 +120,9 @@ func renamed(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tenso
 		if c.Config.LNBefore && strings.HasPrefix(rest, "adapter_down.0.") {
 			continue
 		}
-		if family.Root == "" { // T5: AdapterHub's own classes add a prefix
+
+		// AdapterHub's own classes add a prefix to T5, whose names have no root.
+		if family.Root == "" {
 			place = strings.TrimPrefix(place, "transformer.")
 		}
 		t.Name = family.Root + strings.TrimPrefix(place, family.Root) + ".adapters." + methods.AdapterName + "." + rest
@@ -131,10 +140,12 @@ func openHubHead(dir string, settings *Settings) ([]safetensors.Tensor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	numbers, err := parseHubHead(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", hubHeadConfigFile, err)
 	}
+
 	tensors, err := readWeights(dir, hubHeadFile, "pytorch_model_head.bin", "save_adapter(dir, name, use_safetensors=True)")
 	if err != nil {
 		return nil, err
@@ -143,6 +154,7 @@ func openHubHead(dir string, settings *Settings) ([]safetensors.Tensor, error) {
 	if len(head) == 0 {
 		return nil, nil
 	}
+
 	if settings.TaskType, settings.Labels, err = headTask(settings.TaskType, head); err != nil {
 		return nil, fmt.Errorf("%s: %w", hubHeadFile, err)
 	}
@@ -150,7 +162,7 @@ func openHubHead(dir string, settings *Settings) ([]safetensors.Tensor, error) {
 	return head, nil
 }
 
-// parseHubHead returns the numbers of the labels in head_config.json.
+// parseHubHead returns the label2id of head_config.json.
 func parseHubHead(data []byte) (map[string]int, error) {
 	var c struct {
 		Config json.RawMessage `json:"config"`
@@ -165,11 +177,12 @@ func parseHubHead(data []byte) (map[string]int, error) {
 	return c.Labels, nil
 }
 
-// nameLabels gives labels their names from label2id, if it has one for each.
+// nameLabels overwrites labels with the names in numbers (label2id), if both have the same length.
 func nameLabels(labels []string, numbers map[string]int) {
 	if len(numbers) != len(labels) {
 		return
 	}
+
 	for name, i := range numbers {
 		if i >= 0 && i < len(labels) {
 			labels[i] = name

@@ -44,10 +44,12 @@ func TestBottlenecksAreWhatAdapterHubWrites(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			info := hubOf(t, dir)
 			if _, err := Adapter(out, info, tensors); err != nil {
 				t.Fatal(err)
 			}
+
 			again, back, err := Open(out)
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
@@ -68,6 +70,7 @@ func checkHub(t *testing.T, ours, theirs string) {
 	if strings.HasSuffix(theirs, "-cls") {
 		files = append(files, hubHeadFile)
 	}
+
 	for _, file := range files {
 		want := keysIn(t, filepath.Join(theirs, file))
 		for i := range want {
@@ -76,7 +79,11 @@ func checkHub(t *testing.T, ours, theirs string) {
 		if got := keysIn(t, filepath.Join(ours, file)); !slices.Equal(got, want) {
 			t.Errorf("%s has\n%q, want\n%q", file, got, want)
 		}
-		config := map[string]string{hubWeightsFile: adapterConfigFile, hubHeadFile: hubHeadConfigFile}[file]
+
+		config := adapterConfigFile
+		if file == hubHeadFile {
+			config = hubHeadConfigFile
+		}
 		mine := keysOf(t, filepath.Join(ours, config))
 		hub := keysOf(t, filepath.Join(theirs, config))
 		if file == hubWeightsFile {
@@ -86,6 +93,7 @@ func checkHub(t *testing.T, ours, theirs string) {
 			t.Errorf("%s is\n%v, want\n%v", config, mine, hub)
 		}
 	}
+
 	if got := testtool.NamesIn(t, ours); len(got) != 2*len(files) {
 		t.Errorf("files %q", got)
 	}
@@ -110,6 +118,7 @@ func TestScalingsAreWrittenWithAPoint(t *testing.T) {
 	if _, err := Adapter(out, hubOf(t, "seq_bn-gpt2"), tensorsIn(t, "testdata/seq_bn-gpt2")); err != nil {
 		t.Fatal(err)
 	}
+
 	data, err := os.ReadFile(filepath.Join(out, adapterConfigFile))
 	if err != nil || !strings.Contains(string(data), `"scaling": 1.0,`) {
 		t.Errorf("%s (%v) has no scaling of 1.0", data, err)
@@ -134,10 +143,11 @@ func TestBottlenecksAreReadAsTheyWereWritten(t *testing.T) {
 			LeaveOut: []int{},
 		},
 	} {
-		text, err := sorted(hubConfig{Config: bottleneckOf(b, 32), Name: new(string)}, nil)
+		text, err := encodeSorted(hubConfig{Config: bottleneckOf(b, 32), Name: new(string)}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text = []byte(strings.Replace(string(text), `"name": ""`, `"name": "x"`, 1))
 		if _, info, err := parseHub(text); err != nil || !reflect.DeepEqual(*info.Bottleneck, b) {
 			t.Errorf("read %+v (%v), want %+v", info.Bottleneck, err, b)
@@ -148,7 +158,7 @@ func TestBottlenecksAreReadAsTheyWereWritten(t *testing.T) {
 func TestEverySizeHasAFactor(t *testing.T) {
 	for _, width := range []int{32, 384, 768} {
 		for size := 1; size <= width; size++ {
-			if got := int(float64(width) / narrowing(width, size)); got != size {
+			if got := int(float64(width) / reductionFactorFor(width, size)); got != size {
 				t.Fatalf("width %d by the factor for %d is %d", width, size, got)
 			}
 		}
@@ -167,7 +177,7 @@ func TestKeysAreFoundWithAnyPrefix(t *testing.T) {
 	} {
 		name := "demo"
 		c := hubConfig{ModelType: tt.kind, Name: &name, Config: &bottleneckConfig{LNBefore: true}}
-		got, err := renamed([]safetensors.Tensor{
+		got, err := renameHubTensors([]safetensors.Tensor{
 			{Name: tt.key + ".adapters.demo.adapter_norm_before.weight"}, {Name: tt.key + ".adapters.demo.adapter_down.0.weight"},
 		}, c)
 		if err != nil || len(got) != 1 || got[0].Name != tt.want+".adapters."+methods.AdapterName+".adapter_norm_before.weight" {
@@ -203,6 +213,7 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 	tensors := tensorsIn(t, "testdata/seq_bn-gpt2")
 	other := slices.Clone(tensors)
 	other[0].Name = "transformer.wte.weight"
+
 	for _, tt := range []struct {
 		info    AdapterInfo
 		tensors []safetensors.Tensor
@@ -213,8 +224,8 @@ func TestBottlenecksThatDoNotFitAreRefused(t *testing.T) {
 		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter"}}}, tensors, "section bottleneck"},
 		{AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "adapter", Bottleneck: &job.Bottleneck{}}}}, tensors, "model_type"},
 	} {
-		if _, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+		_, err := Adapter(filepath.Join(t.TempDir(), "adapter"), tt.info, tt.tensors)
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v, want %q", err, tt.want)
 		}
 	}

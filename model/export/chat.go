@@ -25,9 +25,13 @@ const (
 // writeChatTemplate writes the recipe's chat template, if it has one, so that other tools prompt the model as in training.
 func writeChatTemplate(dir string, settings Settings) error {
 	text, err := chat.TemplateText(settings.Input.ChatTemplate)
-	if text == "" || err != nil {
+	if err != nil {
 		return err
 	}
+	if text == "" {
+		return nil
+	}
+
 	return os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
 }
 
@@ -43,34 +47,46 @@ func readChatTemplate(dir string) (string, error) {
 	return string(text), err
 }
 
-// withoutChatTemplate returns the part of a format that metadataFile holds. The template has its own file, where transformers finds it.
+// withoutChatTemplate returns the part of an input format that metadataFile stores. The chat template has its own
+// file, where transformers finds it.
 func withoutChatTemplate(format job.InputFormat) job.InputFormat {
 	format.ChatTemplate = ""
 	return format
 }
 
-// writeModelTemplate is writeChatTemplate for a model, whose tokenizer files are in dir. chat_template_kwargs become the
-// template's defaults. A processor's chat_template.json is converted, because tokenizers and GGUF do not read it, and
-// processors prefer it to the trained template.
+// writeModelTemplate writes the chat template of the full model in dir, which must already have its tokenizer files.
+// chat_template_kwargs become the template's defaults. A processor's chat_template.json is converted and removed,
+// because tokenizers and GGUF do not read that file, and processors prefer it to the trained template.
 func writeModelTemplate(dir string, settings Settings) error {
 	processorFile := filepath.Join(dir, "chat_template.json")
 	kwargs := settings.Input.ChatTemplateKwargs
-	_, errProcessor := os.Stat(processorFile)
-	if err := writeChatTemplate(dir, settings); err != nil || kwargs == "" && errProcessor != nil {
+	_, err := os.Stat(processorFile)
+	hasProcessorFile := err == nil
+
+	if err := writeChatTemplate(dir, settings); err != nil {
 		return err
 	}
+	if kwargs == "" && !hasProcessorFile {
+		return nil
+	}
+
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
 		return err
 	}
+
+	// A template that cannot be opened was not used by the job, and stays as it is.
 	text := tok.ChatTemplate()
-	if t, err := chat.Open("", tok); err == nil { // otherwise the job did not use it
+	if t, err := chat.Open("", tok); err == nil {
 		text = t.TextWithDefaults(kwargs)
 	}
-	return errors.Join(os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644), os.RemoveAll(processorFile))
+
+	err = os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
+	return errors.Join(err, os.RemoveAll(processorFile))
 }
 
-// copyNamedTemplates copies the base's other chat templates, such as that for tools, unless the model has learned the recipe's.
+// copyNamedTemplates copies the base model's additional chat templates, such as the one for tools. It copies none if
+// the model was trained with the recipe's own template.
 func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 	from := filepath.Join(baseDir, hub.TemplatesDir)
 	to := filepath.Join(dir, hub.TemplatesDir)
@@ -81,10 +97,12 @@ func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if !isTemplateFile(e.Name()) {
 			continue
 		}
+
 		text, err := bounded.ReadFile(filepath.Join(from, e.Name()), bounded.Config)
 		if err != nil {
 			return err
@@ -101,43 +119,65 @@ func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 
 func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
 
-// writeStopTokens adds the end of an answer to the tokens at which a language model in dir stops. Otherwise
-// transformers and vLLM keep generating after it, because a base model's end of text is another token.
+// writeStopTokens adds the end-of-turn token to the stop tokens of the language model in dir. Without it, transformers
+// and vLLM keep generating after the answer, because a base model's end-of-text token is a different one.
 func writeStopTokens(dir string) error {
 	tok, err := model.OpenTokenizer(dir)
-	if err != nil || tok.ChatTemplate() == "" {
-		return nil // a base without a tokenizer, or without conversations
+	if err != nil {
+		return nil // The base model may have no tokenizer.
 	}
+	if tok.ChatTemplate() == "" {
+		return nil
+	}
+
 	turns, err := chat.Open("", tok)
 	if err != nil {
-		return nil // the base's own template, which the job did not use
+		return nil // This is the base model's own template, which the job did not use.
 	}
-	end, ok := turns.EndOfTurn()
+
 	config, err := readConfig(dir)
-	if err != nil || !ok {
+	if err != nil {
 		return err
 	}
+	end, ok := turns.EndOfTurn()
+	if !ok {
+		return nil
+	}
+
 	path := filepath.Join(dir, generationFile)
 	generation := map[string]json.RawMessage{}
-	old := config[endOfTextKey]
-	if text, err := bounded.ReadFile(path, bounded.Config); err == nil {
+	var stops []int32
+
+	text, err := bounded.ReadFile(path, bounded.Config)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		stops = parseTokenIDs(config[endOfTextKey])
+	case err != nil:
+		return err
+	default:
 		if err := json.Unmarshal(text, &generation); err != nil {
 			return err
 		}
-		old = generation[endOfTextKey]
-	} else if !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	var stops []int32
-	if json.Unmarshal(old, &stops) != nil {
-		var one *int32
-		if json.Unmarshal(old, &one) == nil && one != nil {
-			stops = []int32{*one}
-		}
+		stops = parseTokenIDs(generation[endOfTextKey])
 	}
 	if slices.Contains(stops, end) {
 		return nil
 	}
+
 	generation[endOfTextKey], _ = json.Marshal(append(stops, end))
 	return writeConfig(path, generation)
+}
+
+// parseTokenIDs decodes a value that is either a list of token IDs or a single one.
+func parseTokenIDs(value json.RawMessage) []int32 {
+	var ids []int32
+	if json.Unmarshal(value, &ids) == nil {
+		return ids
+	}
+
+	var one *int32
+	if json.Unmarshal(value, &one) == nil && one != nil {
+		return []int32{*one}
+	}
+	return ids
 }

@@ -26,6 +26,7 @@ func TestStopTokens(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS("../../internal/tokenizer/testdata/qwen2")); err != nil {
 			t.Fatal(err)
 		}
+
 		files := map[string]string{
 			"config.json": tt.config,
 			chatTemplateFile: "{% for m in messages %}<|im_start|>{{ m.role }}\n{{ m.content }}<|im_end|>\n" +
@@ -39,9 +40,11 @@ func TestStopTokens(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := writeStopTokens(dir); err != nil {
 			t.Fatal(err)
 		}
+
 		text, err := os.ReadFile(filepath.Join(dir, generationFile))
 		var got bytes.Buffer
 		if err != nil || json.Compact(&got, text) != nil || got.String() != tt.want {
@@ -50,7 +53,7 @@ func TestStopTokens(t *testing.T) {
 	}
 }
 
-// Llama 3.1 has no padding token, and several ends of text.
+// Llama 3.1 has no padding token, and several end-of-text tokens.
 func TestThePadTokenIsOneToken(t *testing.T) {
 	dir := t.TempDir()
 	if err := tokenizertest.Write(dir, "", 258, "<a>", "<b>"); err != nil {

@@ -16,7 +16,7 @@ import (
 	"carillon/nn"
 )
 
-// checkHead returns an error if tensors are not the head of a model for a task.
+// checkHead returns an error if the head is missing, malformed, or present although the task has none.
 func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 	switch {
 	case task.HasHead() && len(head) == 0:
@@ -24,6 +24,7 @@ func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 	case !task.HasHead() && len(head) > 0:
 		return fmt.Errorf("tensor %q belongs to a classifier's head, but the adapter is for another task", head[0].Name)
 	}
+
 	for _, t := range head {
 		if len(t.Shape) == 0 || t.Shape[0] < 1 {
 			return fmt.Errorf("tensor %q has shape %v; expected one row for each label", t.Name, t.Shape)
@@ -32,17 +33,18 @@ func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 	return nil
 }
 
-// headTask returns the task and the labels of a head from PEFT. As in transformers, a
-// head with one output is a regression's, and labels without names are numbered. named is the
-// task that the adapter's configuration names.
+// headTask infers the task and the labels from the shape of a head. As in transformers, one output means regression,
+// and the labels are LABEL_0, LABEL_1 and so on. named is the task in the adapter's configuration.
 func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, labels []string, err error) {
 	if err := checkHead(tasks.SeqCls, head); err != nil {
 		return "", nil, err
 	}
+
 	n := lastLayer(head).Shape[0]
 	if n == 1 && named != tasks.TokenCls {
 		return tasks.Regression, nil, nil
 	}
+
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
@@ -52,18 +54,27 @@ func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, lab
 	return tasks.SeqCls, labels, nil
 }
 
-// settingsOn returns the adapter's settings on the base model in dir. PEFT's format has no names of labels, and does not
-// say whether a text has one label or several. So without our metadata a base with a head of the same kind and size
-// decides, as in transformers.
+// settingsOn returns the adapter's settings on the base model in dir. PEFT's format stores neither the names of the
+// labels nor whether the task is multi-label. If the adapter has no metadata file, both come from the base model, as in
+// transformers, provided that its head has the same kind and size.
 func (a AdapterInfo) settingsOn(dir string) Settings {
+	// An unreadable configuration is reported when the model is loaded.
 	var base nn.Head
-	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config) // whoever loads the model reports an error
-	if json.Unmarshal(config, &base) != nil || a.BaseSHA256 != "" || !a.TaskType.HasClasses() {
+	config, _ := bounded.ReadFile(filepath.Join(dir, configFile), bounded.Config)
+	if json.Unmarshal(config, &base) != nil {
 		return a.Settings
 	}
-	if task := base.HeadTask(); task.HF().Class == a.TaskType.HF().Class && base.Outputs() == len(a.Labels) &&
-		sameLabels(a.Labels, base.Classes()) {
-		a.TaskType, a.Labels = task, base.Classes()
+
+	hasMetadata := a.BaseSHA256 != ""
+	if hasMetadata || !a.TaskType.HasClasses() {
+		return a.Settings
+	}
+
+	task := base.HeadTask()
+	sameHead := task.HF().Class == a.TaskType.HF().Class && base.Outputs() == len(a.Labels)
+	if sameHead && sameLabels(a.Labels, base.Classes()) {
+		a.TaskType = task
+		a.Labels = base.Classes()
 	}
 	return a.Settings
 }
@@ -94,7 +105,7 @@ func lastLayer(head []safetensors.Tensor) safetensors.Tensor {
 	return head[0]
 }
 
-// className returns transformers' class for a model_type and a purpose.
+// className returns transformers' class for a model_type. purpose is the suffix of the class, such as ForMaskedLM.
 func className(modelType, purpose string) (string, error) {
 	family, ok := families.ByModelType[modelType]
 	if !ok {
@@ -103,22 +114,27 @@ func className(modelType, purpose string) (string, error) {
 	return family.ClassFor(purpose)
 }
 
-// setTask adapts a base model's configuration to a task, as transformers reads it: the class
-// and, for a classifier, labels by number, numbers by label, and the kind of loss.
+// setTask adapts a base model's configuration to a task. It sets architectures and, for a classifier, id2label,
+// label2id and problem_type.
 func setTask(config map[string]json.RawMessage, settings Settings) error {
 	var modelType string
-	_ = json.Unmarshal(config["model_type"], &modelType) // className returns the error
+	_ = json.Unmarshal(config["model_type"], &modelType) // className reports an invalid type.
+
 	purpose := "ForMaskedLM"
-	values := map[string]any{}
 	if family, ok := families.ByModelType[modelType]; ok {
 		purpose = family.Heads[0]
-	}
-	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} { // of the base model's head
-		delete(config, key)
 	}
 	if !settings.TaskType.PredictsTokens() {
 		purpose = settings.TaskType.HF().Class
 	}
+
+	// These keys describe the base model's head.
+	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} {
+		delete(config, key)
+	}
+
+	values := map[string]any{}
+
 	if labels := writerFor(settings.TaskType).labels; labels != nil {
 		names := map[string]string{}
 		numbers := map[string]int{}
@@ -126,36 +142,44 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 			names[strconv.Itoa(i)] = label
 			numbers[label] = i
 		}
-		values["id2label"], values["label2id"] = names, numbers
+
+		values["id2label"] = names
+		values["label2id"] = numbers
 		if problem := settings.TaskType.HF().ProblemType; problem != "" {
 			values["problem_type"] = problem
 		}
 	}
+
 	architecture, err := className(modelType, purpose)
 	if err != nil {
 		return err
 	}
 	values["architectures"] = []string{architecture}
+
 	for key, value := range values {
-		config[key], _ = json.Marshal(value) // names and numbers are always valid
+		config[key], _ = json.Marshal(value) // Strings and integers always encode.
 	}
 	return nil
 }
 
-// setPadToken sets the token that pads rows in a classifier's configuration, if the base
-// has none: transformers looks for the last token before it. It is the tokenizer's, or
-// else the end of text, with which users of such models pad.
+// setPadToken sets pad_token_id in a classifier's configuration if the base model has none, because transformers
+// classifies the last token before the padding. It uses the tokenizer's pad token, or else the end-of-text token, with
+// which such models are usually padded.
 func setPadToken(config map[string]json.RawMessage, baseDir string) {
 	if pad := string(config["pad_token_id"]); pad != "" && pad != "null" {
 		return
 	}
-	if tok, err := model.OpenTokenizer(baseDir); err == nil { // the base may have no tokenizer
+
+	// The base model may have no tokenizer.
+	if tok, err := model.OpenTokenizer(baseDir); err == nil {
 		if id, ok := tok.Padding(); ok {
 			config["pad_token_id"] = json.RawMessage(strconv.Itoa(int(id)))
 			return
 		}
 	}
-	if eos, ok := config["eos_token_id"]; ok && eos[0] != '[' { // transformers refuses a list
+
+	// transformers rejects a list of tokens as pad_token_id.
+	if eos, ok := config["eos_token_id"]; ok && eos[0] != '[' {
 		config["pad_token_id"] = eos
 	}
 }

@@ -52,9 +52,8 @@ func TestAnEncodersClassFollowsItsTask(t *testing.T) {
 		{"distilbert", tasks.Regression, `["DistilBertForSequenceClassification"]`},
 	} {
 		config := map[string]json.RawMessage{"model_type": json.RawMessage(`"` + tt.family + `"`)}
-		if err := setTask(config, Settings{
-			TaskType: tt.task,
-		}); err != nil || string(config["architectures"]) != tt.want {
+		err := setTask(config, Settings{TaskType: tt.task})
+		if err != nil || string(config["architectures"]) != tt.want {
 			t.Errorf("%s for %s is %s, want %s; %v", tt.family, tt.task, config["architectures"], tt.want, err)
 		}
 	}
@@ -77,9 +76,9 @@ func TestTheBaseNamesTheLabelsOfAForeignAdapter(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, configFile), []byte(tt.config), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		spec := AdapterInfo{BaseSHA256: tt.hash, Settings: Settings{
-			TaskType: tasks.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"},
-		}}.settingsOn(dir)
+
+		info := AdapterInfo{BaseSHA256: tt.hash, Settings: Settings{TaskType: tasks.SeqCls, Labels: []string{"LABEL_0", "LABEL_1"}}}
+		spec := info.settingsOn(dir)
 		if got := fmt.Sprint(spec.TaskType, " ", spec.Labels); got != tt.want {
 			t.Errorf("%s: %s, want %s", tt.config, got, tt.want)
 		}

@@ -10,17 +10,21 @@ import (
 	"carillon/model"
 )
 
-// takeCopies removes the frozen weights that PEFT saves with an adapter: with a
-// target among the token embeddings or the head, and after tokens were added to the base model.
+// takeCopies moves the copies of frozen base weights from tensors to a.copies. PEFT saves such copies if the adapter
+// targets the token embeddings or the head, or if tokens were added to the base model.
 func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Tensor {
 	return slices.DeleteFunc(tensors, func(t safetensors.Tensor) bool {
-		name, isLayer := strings.CutSuffix(strings.TrimPrefix(t.Name, peftPrefix), ".base_layer.weight")
-		if !isLayer {
+		key := strings.TrimPrefix(t.Name, peftPrefix)
+		name, isBaseLayer := strings.CutSuffix(key, ".base_layer.weight")
+		if !isBaseLayer {
 			name = strings.TrimSuffix(name, ".weight")
 		}
+
 		module := name[strings.LastIndex(name, ".")+1:]
-		isEmbedding := name+".weight" == strings.TrimPrefix(t.Name, peftPrefix) && slices.Contains(embeddingLayers, module)
-		isCopy := isLayer || isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
+		isEmbedding := key == name+".weight" && slices.Contains(embeddingLayers, module)
+		isFrozenEmbedding := isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
+
+		isCopy := isBaseLayer || isFrozenEmbedding
 		if isCopy {
 			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
 		}
@@ -36,30 +40,36 @@ func (a AdapterInfo) checkCopies(dir string) (err error) {
 	if len(a.copies) == 0 {
 		return nil
 	}
-	names, err := model.ReadTraits(dir)
+
+	traits, err := model.ReadTraits(dir)
 	if err != nil {
 		return err
 	}
+
 	base, err := safetensors.OpenDir(dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, base.Close()) }()
+
 	for _, c := range a.copies {
 		want := c.Name
-		if names.Tied && c.Name == names.LMHead+".weight" {
-			want = names.Table + ".weight"
+		if traits.Tied && c.Name == traits.LMHead+".weight" {
+			want = traits.Table + ".weight"
 		}
-		i := slices.IndexFunc(base.Tensors(), func(t safetensors.Info) bool { return names.ParamName(t.Name) == want })
+		i := slices.IndexFunc(base.Tensors(), func(t safetensors.Info) bool { return traits.ParamName(t.Name) == want })
 		if i < 0 {
 			return fmt.Errorf("tensor %s belongs to no parameter of the base model", c.Name)
 		}
+
 		t := base.Tensors()[i]
-		if len(t.Shape) == 2 && len(c.Shape) == 2 && t.Shape[1] == c.Shape[1] && t.Shape[0] != c.Shape[0] {
+		sameWidth := len(t.Shape) == 2 && len(c.Shape) == 2 && t.Shape[1] == c.Shape[1]
+		if sameWidth && t.Shape[0] != c.Shape[0] {
 			return fmt.Errorf("its %s has a row for each of %d tokens, and the base model has %d tokens: "+
 				"use the base model to which the tokens were added before training, saved with its tokenizer", c.Name, c.Shape[0],
 				t.Shape[0])
 		}
+
 		values := make([]float32, t.Size())
 		if err := base.Float32(t.Name, values); err != nil {
 			return err

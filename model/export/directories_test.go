@@ -20,27 +20,46 @@ import (
 // Directories that PEFT and adapters wrote give the same logits here as there.
 func TestDirectoriesOfOtherLibrariesGiveTheSameLogits(t *testing.T) {
 	for dir, name := range map[string]string{
-		"lora-gpt2": "gpt2/lora", "lora-gpt2-cls": "gpt2-cls/lora", "dora-gpt2": "gpt2/dora", "lora-bias-gpt2": "gpt2/lora-bias",
-		"ia3-gpt2":      "gpt2/ia3",
-		"lora-bert-cls": "bert-cls/lora", "lora-roberta-cls": "roberta-cls/lora", "lora-t5": "t5/lora", "ia3-t5": "t5/ia3",
-		"lora-llama": "llama/lora", "dora-llama": "llama/dora", "lora-all-linear-llama": "llama/lora-all-linear",
-		"lora-embed-llama":   "llama/lora-embed",
-		"lora-pattern-llama": "llama/lora-pattern", "lora-rslora-llama": "llama/lora-rslora",
-		"lora-save-head-llama": "llama/lora-save-head",
-		"prompt-gpt2":          "gpt2/prompt", "prompt-bert-cls": "bert-cls/prompt", "prompt-t5": "t5/prompt",
-		"prefix-gpt2": "gpt2/prefix", "prefix-bert-cls": "bert-cls/prefix", "prefix-llama": "llama/prefix", "prefix-t5": "t5/prefix",
+		"lora-gpt2":              "gpt2/lora",
+		"lora-gpt2-cls":          "gpt2-cls/lora",
+		"dora-gpt2":              "gpt2/dora",
+		"lora-bias-gpt2":         "gpt2/lora-bias",
+		"ia3-gpt2":               "gpt2/ia3",
+		"lora-bert-cls":          "bert-cls/lora",
+		"lora-roberta-cls":       "roberta-cls/lora",
+		"lora-t5":                "t5/lora",
+		"ia3-t5":                 "t5/ia3",
+		"lora-llama":             "llama/lora",
+		"dora-llama":             "llama/dora",
+		"lora-all-linear-llama":  "llama/lora-all-linear",
+		"lora-embed-llama":       "llama/lora-embed",
+		"lora-pattern-llama":     "llama/lora-pattern",
+		"lora-rslora-llama":      "llama/lora-rslora",
+		"lora-save-head-llama":   "llama/lora-save-head",
+		"prompt-gpt2":            "gpt2/prompt",
+		"prompt-bert-cls":        "bert-cls/prompt",
+		"prompt-t5":              "t5/prompt",
+		"prefix-gpt2":            "gpt2/prefix",
+		"prefix-bert-cls":        "bert-cls/prefix",
+		"prefix-llama":           "llama/prefix",
+		"prefix-t5":              "t5/prefix",
 		"prefix-projection-gpt2": "gpt2/prefix-projection",
-		"seq_bn-gpt2":            "gpt2/adapter-seq_bn", "seq_bn-llama": "llama/adapter-seq_bn",
-		"seq_bn-bert-cls":    "bert-cls/adapter-seq_bn",
-		"double_seq_bn-gpt2": "gpt2/adapter-double_seq_bn", "double_seq_bn-bert-cls": "bert-cls/adapter-double_seq_bn",
-		"double_seq_bn-t5": "t5/adapter-double_seq_bn",
-		"par_bn-gpt2":      "gpt2/adapter-par_bn", "par_bn-bert-cls": "bert-cls/adapter-par_bn", "cross-t5": "t5/adapter-cross",
+		"seq_bn-gpt2":            "gpt2/adapter-seq_bn",
+		"seq_bn-llama":           "llama/adapter-seq_bn",
+		"seq_bn-bert-cls":        "bert-cls/adapter-seq_bn",
+		"double_seq_bn-gpt2":     "gpt2/adapter-double_seq_bn",
+		"double_seq_bn-bert-cls": "bert-cls/adapter-double_seq_bn",
+		"double_seq_bn-t5":       "t5/adapter-double_seq_bn",
+		"par_bn-gpt2":            "gpt2/adapter-par_bn",
+		"par_bn-bert-cls":        "bert-cls/adapter-par_bn",
+		"cross-t5":               "t5/adapter-cross",
 	} {
 		t.Run(dir, func(t *testing.T) {
 			info, tensors, err := export.Open("testdata/" + dir)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			base, _, _ := strings.Cut(name, "/")
 			s := adapted(t, base, info.Settings, tensors)
 			got, err := outputs(s, batchOf(t, base))
@@ -52,8 +71,7 @@ func TestDirectoriesOfOtherLibrariesGiveTheSameLogits(t *testing.T) {
 	}
 }
 
-// adapted returns a base of the model tests with an adapter's tensors, which must be all
-// that is trained.
+// adapted returns a session on a test model with an adapter's tensors, which must be exactly its trainable parameters.
 func adapted(t *testing.T, base string, spec export.Settings, tensors []safetensors.Tensor) *model.Session {
 	t.Helper()
 	m, err := model.Load(backendtest.Go(t), "../testdata/"+base, model.Options{})
@@ -61,23 +79,28 @@ func adapted(t *testing.T, base string, spec export.Settings, tensors []safetens
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { m.Close() })
+
 	s, err := m.NewSession(spec.ForSession())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
+
 	flat := make([]float32, s.Size())
 	left := len(tensors)
 	for _, p := range s.Params() {
 		for _, tensor := range tensors {
 			if tensor.Name == p.Name {
-				left -= copy(flat[p.Offset:], tensor.Data) / len(tensor.Data)
+				if n := copy(flat[p.Offset:], tensor.Data); n == len(tensor.Data) {
+					left--
+				}
 			}
 		}
 	}
 	if left != 0 || len(tensors) != len(s.Params()) {
 		t.Fatalf("%d tensors of %d are not among the %d trainables", left, len(tensors), len(s.Params()))
 	}
+
 	if err := s.Upload(flat); err != nil {
 		t.Fatal(err)
 	}
@@ -99,6 +122,7 @@ func readCase(t *testing.T, name string) map[string][]int32 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := binary.LittleEndian.Uint64(data)
 	var header map[string]struct {
 		Offsets [2]int `json:"data_offsets"`
@@ -106,6 +130,7 @@ func readCase(t *testing.T, name string) map[string][]int32 {
 	if err := json.Unmarshal(data[8:8+n], &header); err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[string][]int32{}
 	for key, h := range header {
 		values := make([]int32, (h.Offsets[1]-h.Offsets[0])/4)
@@ -127,7 +152,8 @@ func batchOf(t *testing.T, base string) shard.Batch {
 		in.Mask[i] *= kind + 1
 	}
 	if ids := c["input/decoder_input_ids"]; ids != nil {
-		in.DecoderTokens, in.TargetLen = ids, len(ids)/in.Rows
+		in.DecoderTokens = ids
+		in.TargetLen = len(ids) / in.Rows
 	}
 	return in
 }
@@ -138,11 +164,13 @@ func compare(t *testing.T, got []float32, want []int32) {
 	if len(got) != len(want) {
 		t.Fatalf("%d logits, want %d", len(got), len(want))
 	}
+
 	off := 0.0
 	top := 0.0
 	for i, bits := range want {
 		if x := float64(math.Float32frombits(uint32(bits))); x != 0 {
-			off, top = max(off, math.Abs(x-float64(got[i]))), max(top, math.Abs(x))
+			off = max(off, math.Abs(x-float64(got[i])))
+			top = max(top, math.Abs(x))
 		}
 	}
 	if off > 2e-5*top {

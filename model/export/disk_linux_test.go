@@ -21,6 +21,7 @@ func TestAFullDiskKeepsTheEarlierExport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		big := []safetensors.Tensor{
 			{Name: "base_model.model.x.lora_A.weight", Shape: []int{4, 1 << 14}, Data: make([]float32, 1<<16)},
 			{Name: "base_model.model.x.lora_B.weight", Shape: []int{1, 4}, Data: make([]float32, 4)},

@@ -84,14 +84,16 @@ func TestAnAdapterIsWhatPEFTWrites(t *testing.T) {
 func checkAdapter(t *testing.T, theirs string, info AdapterInfo, tensors []safetensors.Tensor) {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "runs", "adapter")
-	slices.Reverse(tensors) // the order they come in does not matter
+	slices.Reverse(tensors) // The order of the tensors must not matter.
 	sum, err := Adapter(out, info, tensors)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got, want := testtool.NamesIn(t, out), testtool.NamesIn(t, theirs); !slices.Equal(got, want) {
 		t.Errorf("files %q, want %q", got, want)
 	}
+
 	got, err := os.ReadFile(filepath.Join(out, adapterWeightsFile))
 	if err != nil {
 		t.Fatal(err)
@@ -106,10 +108,11 @@ func checkAdapter(t *testing.T, theirs string, info AdapterInfo, tensors []safet
 	if sum != sumOf(want) {
 		t.Errorf("the hash is %s, want that of the file, %s", sum, sumOf(want))
 	}
+
 	ours := keysOf(t, filepath.Join(out, adapterConfigFile))
 	peft := keysOf(t, filepath.Join(theirs, adapterConfigFile))
 	delete(peft, "peft_version")
-	if saved, ok := peft["modules_to_save"].([]any); ok { // PEFT may name one twice
+	if saved, ok := peft["modules_to_save"].([]any); ok { // PEFT may list a module twice.
 		peft["modules_to_save"] = slices.Compact(saved)
 	}
 	if !reflect.DeepEqual(ours, peft) {
@@ -125,9 +128,10 @@ func TestAllLinearNamesEachModule(t *testing.T) {
 	if _, err := Adapter(out, adapterOf("all-linear"), tensors); err != nil {
 		t.Fatal(err)
 	}
+
 	info, again, err := Open(out)
-	if want := []string{"transformer.h.0.attn.c_attn", "transformer.h.1.attn.c_attn"}; err != nil ||
-		!slices.Equal(info.LoRA.TargetModules, want) {
+	want := []string{"transformer.h.0.attn.c_attn", "transformer.h.1.attn.c_attn"}
+	if err != nil || !slices.Equal(info.LoRA.TargetModules, want) {
 		t.Errorf("target_modules is %q (%v), want %q", info.LoRA.TargetModules, err, want)
 	}
 	if !reflect.DeepEqual(again, tensors) {
@@ -140,6 +144,7 @@ func TestAnAdaptersConfigurationIsReadBack(t *testing.T) {
 	classifier := classifierOf()
 	language.TaskType = tasks.CausalLM
 	classifier.Labels = []string{"LABEL_0", "LABEL_1", "LABEL_2"}
+
 	for _, tt := range []struct {
 		dir  string
 		want AdapterInfo
@@ -175,6 +180,7 @@ func TestUnsupportedKeysAreRefusedByName(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS("testdata/lora-gpt2")); err != nil {
 			t.Fatal(err)
 		}
+
 		path := filepath.Join(dir, adapterConfigFile)
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -184,6 +190,7 @@ func TestUnsupportedKeysAreRefusedByName(t *testing.T) {
 		if err := os.WriteFile(path, []byte(strings.Replace(string(data), from, to, 1)), 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		if _, _, err := Open(dir); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), dir) {
 			t.Errorf("%s: %v, want an error that names the directory and %s", to, err, want)
 		}
@@ -221,6 +228,7 @@ func TestWhatCannotBeExportedLeavesNothing(t *testing.T) {
 	full := adapterOf("c_attn")
 	full.Method = "full"
 	headed := tensorsIn(t, "testdata/lora-gpt2-cls")
+
 	for _, tt := range []struct {
 		name    string
 		info    AdapterInfo
@@ -252,9 +260,10 @@ func TestOnlyAnEarlierExportIsReplaced(t *testing.T) {
 		_, err := Adapter(out, adapterOf("c_attn"), tensors)
 		return err
 	}
+
 	parent := t.TempDir()
 	out := filepath.Join(parent, "adapter")
-	if err := os.Mkdir(out, 0o755); err != nil { // empty: nothing is lost
+	if err := os.Mkdir(out, 0o755); err != nil { // An empty directory may be replaced.
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -269,12 +278,14 @@ func TestOnlyAnEarlierExportIsReplaced(t *testing.T) {
 			t.Errorf("%q is there, want the export alone", names)
 		}
 	}
+
 	if err := os.WriteFile(filepath.Join(out, "notes.txt"), []byte("mine"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if err := export(out); err == nil || !strings.Contains(err.Error(), "notes.txt") {
 		t.Errorf("over a directory with notes: %v, want a refusal that names them", err)
 	}
+
 	theirs := filepath.Join(t.TempDir(), "theirs")
 	if err := os.CopyFS(theirs, os.DirFS("testdata/lora-gpt2")); err != nil {
 		t.Fatal(err)
@@ -282,6 +293,7 @@ func TestOnlyAnEarlierExportIsReplaced(t *testing.T) {
 	if err := export(theirs); err == nil || !strings.Contains(err.Error(), theirs) {
 		t.Errorf("over an adapter of PEFT's: %v, want a refusal", err)
 	}
+
 	if err := export(filepath.Join(out, "notes.txt")); err == nil || !strings.Contains(err.Error(), "is a file") {
 		t.Errorf("over a file: %v, want a refusal", err)
 	}

@@ -73,6 +73,7 @@ func TestEachFamilyIsExported(t *testing.T) {
 			if len(dirs) == 0 {
 				t.Fatal("model/testdata has no such model: add a small one")
 			}
+
 			specs := familyMethods[:2]
 			if testtool.WithLongTests() {
 				specs = familyMethods
@@ -84,12 +85,13 @@ func TestEachFamilyIsExported(t *testing.T) {
 	}
 }
 
-// transformers and PEFT give our logits with our adapters and models, and we give theirs.
+// transformers and PEFT compute the same logits as Carillon, both with Carillon's exports and with their own.
 func TestTheLibrariesOpenEachFamily(t *testing.T) {
 	python := os.Getenv(pythonEnv)
 	if python == "" {
 		t.Skipf("set %s to a Python with torch, transformers and peft", pythonEnv)
 	}
+
 	var ours, theirs []result
 	inPEFT := slices.DeleteFunc(slices.Clone(familyMethods), func(s job.Spec) bool { return s.Bottleneck != nil })
 	for modelType, family := range families.ByModelType {
@@ -97,6 +99,7 @@ func TestTheLibrariesOpenEachFamily(t *testing.T) {
 			ours = append(ours, exportAll(t, family, dir, inPEFT)...)
 		}
 	}
+
 	path := filepath.Join(t.TempDir(), "results.json")
 	text, err := json.Marshal(ours)
 	require(t, err, os.WriteFile(path, text, 0o644))
@@ -105,6 +108,7 @@ func TestTheLibrariesOpenEachFamily(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+
 	text, err = os.ReadFile(path)
 	require(t, err, json.Unmarshal(text, &theirs))
 	for _, r := range theirs {
@@ -118,6 +122,7 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 	if python == "" {
 		t.Skipf("set %s to a Python with torch and transformers", pythonEnv)
 	}
+
 	for _, name := range []string{"answerdotai/ModernBERT-base", "FacebookAI/roberta-base"} {
 		var want struct {
 			Dir    string
@@ -126,13 +131,15 @@ func TestTheLibrariesGiveTheLogitsOfPublishedEncoders(t *testing.T) {
 		}
 		output, err := testtool.Command(t, python, "testdata/published.py", name).Output()
 		require(t, err, json.Unmarshal(output, &want))
+
 		m, err := model.Load(backendtest.CPU(t), want.Dir, model.Options{})
 		require(t, err)
-		s, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // it starts as the identity
+		s, err := m.NewSession(model.Settings{Tuning: job.Tuning{Method: "ia3", IA3: &job.IA3{}}}) // IA3 starts as the identity.
 		require(t, err)
 		require(t, s.Upload(s.Initial()))
 		got, err := s.Logits(shard.PadInputs([]shard.Example{{Tokens: want.Tokens}}, 1, len(want.Tokens)))
 		require(t, err, s.Close(), m.Close())
+
 		var difference, largest float32
 		for i, row := range want.Logits {
 			for k, logit := range row {
@@ -164,6 +171,7 @@ func exportAll(t *testing.T, family families.Family, base string, specs []job.Sp
 		} else if err != nil || task.Generates() {
 			continue
 		}
+
 		for _, spec := range specs {
 			spec.TaskType = task
 			spec.BaseModel = base
@@ -188,6 +196,7 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 		return nil
 	}
 	require(t, err)
+
 	flat := s.Initial()
 	manifest := checkpoint.Manifest{}
 	for i := range flat {
@@ -197,12 +206,14 @@ func (r result) export(t *testing.T, spec job.Spec) []result {
 		manifest.Params = append(manifest.Params, checkpoint.Param{Name: p.Name, Shape: p.Shape})
 	}
 	r.Logits = logitsWith(t, s, flat)
+
 	manifest.Spec, _ = json.Marshal(spec)
 	_, err = fromWeights(manifest, flat, r.Dir, r.Base)
 	require(t, err)
 	if spec.LoRA == nil && spec.IA3 == nil {
 		return []result{r}
 	}
+
 	merged := r
 	merged.Dir += "-merged"
 	_, err = mergeFully(merged.Dir, r.Base, r.Dir)
@@ -224,6 +235,7 @@ func logitsWith(t *testing.T, s *model.Session, flat []float32) (logits []float3
 	in.TargetLen = 2
 	err := s.Upload(flat)
 	require(t, err)
+
 	if s.Task().HasHead() {
 		_, logits, err = s.Evaluate(in)
 	} else {
@@ -243,6 +255,7 @@ func (r result) check(t *testing.T) {
 		err = nil
 	}
 	require(t, err)
+
 	s, err := sessionOn(t, dir, info.ForSession())
 	require(t, err)
 	flat := s.Initial()
@@ -253,6 +266,7 @@ func (r result) check(t *testing.T) {
 		}
 		copy(flat[s.Params()[i].Offset:], x.Data)
 	}
+
 	limit := 1e-4 * max(slices.Max(r.Logits), -slices.Min(r.Logits))
 	if got := logitsWith(t, s, flat); !slices.EqualFunc(got, r.Logits, func(a, b float32) bool { return max(a-b, b-a) < limit }) {
 		t.Errorf("%s: logits %v…, want %v…", r.Dir, got[:3], r.Logits[:3])
@@ -260,28 +274,32 @@ func (r result) check(t *testing.T) {
 }
 
 // The adapter of a multimodal model names only modules of the text model, as transformers and vLLM call them. Full models keep
-// the towers, also tensors that are infinite, and say to transformers 4 what the rotary embeddings are.
+// the towers, even tensors with infinite values, and describe the rotary embeddings in the keys of transformers 4.
 func TestMultimodalExports(t *testing.T) {
 	const base = "../testdata/families/models/gemma"
 	export := func(name string, spec job.Spec) []result {
 		spec.TaskType = tasks.CausalLM
 		return result{Dir: filepath.Join(t.TempDir(), "result"), Base: base + name}.export(t, spec)
 	}
+
 	tuned := export("3-wrapped", job.Spec{Tuning: adapterOf("q_proj").Tuning})
 	info, _, err := Open(tuned[0].Dir)
 	require(t, err)
 	if got := info.LoRA.TargetModules; len(got) != 3 || got[0] != "model.language_model.layers.0.self_attn.q_proj" {
 		t.Errorf("target_modules %q, want the three of the text model", got)
 	}
+
 	text := keysOf(t, filepath.Join(tuned[1].Dir, configFile))["text_config"].(map[string]any)
 	got := fmt.Sprint(text["rope_theta"], text["rope_local_base_freq"], text["rope_scaling"])
 	if got != "10000 100 map[factor:8 rope_type:linear]" {
 		t.Errorf("the keys for transformers 4 are %s", got)
 	}
+
 	for _, r := range []result{tuned[1], export("4-wrapped", familyMethods[0])[0]} {
 		got := tensorsOfDir(t, r.Dir)
 		for name, want := range tensorsOfDir(t, r.Base) {
-			if got[name].Data == nil || !strings.Contains(name, "language_model") && !slices.Equal(got[name].Data, want.Data) {
+			inTower := !strings.Contains(name, "language_model")
+			if got[name].Data == nil || (inTower && !slices.Equal(got[name].Data, want.Data)) {
 				t.Errorf("%s: tensor %s is missing, or has changed", r.Base, name)
 			}
 		}
@@ -294,19 +312,22 @@ func TestForeignAdaptersOnAMultimodalModel(t *testing.T) {
 	for _, inTower := range []float32{0, 1} {
 		var tensors []safetensors.Tensor
 		for module, b := range map[string]float32{text: 1, tower: inTower} {
-			tensors = append(tensors, safetensors.Tensor{Name: peftPrefix + module + ".lora_A.weight", Shape: []int{1, 1},
-				Data: []float32{1}},
+			tensors = append(tensors,
+				safetensors.Tensor{Name: peftPrefix + module + ".lora_A.weight", Shape: []int{1, 1}, Data: []float32{1}},
 				safetensors.Tensor{Name: peftPrefix + module + ".lora_B.weight", Shape: []int{1, 1}, Data: []float32{b}})
 		}
+
 		dir := filepath.Join(t.TempDir(), "adapter")
 		theirs := adapterOf("q_proj")
 		theirs.LoRA.R = 1
 		theirs.LoRA.AlphaPattern = map[string]float64{text: 3}
 		_, err := Adapter(dir, theirs, tensors)
 		require(t, err)
+
 		info, _, err := OpenOn(dir, "../testdata/families/models/gemma3-wrapped")
 		const renamed = "model.language_model.layers.0.self_attn.q_proj"
-		if (err != nil) != (inTower != 0) || err == nil && info.LoRA.AlphaPattern[renamed] != 3 {
+		wantErr := inTower != 0
+		if (err != nil) != wantErr || (err == nil && info.LoRA.AlphaPattern[renamed] != 3) {
 			t.Errorf("with B = %v in the tower: %+v, %v", inTower, info.LoRA, err)
 		}
 	}

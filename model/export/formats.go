@@ -25,22 +25,26 @@ type AdapterInfo struct {
 	Settings
 
 	Base        string // where the base model is: base_model_name_or_path
-	BaseSHA256  string // its base hash in hex; "" if unknown
+	BaseSHA256  string // the base model's hash in hex, or "" if unknown
 	FanInFanOut bool   // the targeted layers store W as [in, out], as GPT-2's do
 
-	modelType string // of the base model, like baseDir and traits; empty after reading
+	// These fields describe the base model. NewAdapterInfo sets them, and Open leaves them empty.
+	modelType string
 	baseDir   string
 	traits    nn.Traits
-	copies    []safetensors.Tensor // weights of the base that PEFT has written, too, with its names
+
+	// copies are the frozen base weights that PEFT saved with the adapter, under their names in the base model.
+	copies []safetensors.Tensor
 }
 
 type (
 	// writer writes an adapter to a directory.
 	writer func(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error)
+
 	// reader reads one of PEFT's formats.
 	reader struct {
 		parse func(config []byte) (AdapterInfo, error)
-		check func(a AdapterInfo, tensors []safetensors.Tensor) error // returns an error if they do not fit
+		check func(a AdapterInfo, tensors []safetensors.Tensor) error // checks the tensors against the configuration
 	}
 )
 
@@ -49,14 +53,13 @@ var (
 	readers = map[string]reader{} // by peft_type
 )
 
-// addFormat sets how a method's adapters are written and read. peftType is "" if PEFT does not have the method.
-// Each format's file calls it, so there is no list of formats. It returns a value so that a variable can call it.
-func addFormat(method, peftType string, write writer, read reader) struct{} {
+// addFormat registers how a method's adapters are written and read. peftType is "" if PEFT does not have the method.
+// Each format's file calls it from init.
+func addFormat(method, peftType string, write writer, read reader) {
 	writers[method] = write
 	if peftType != "" {
 		readers[peftType] = read
 	}
-	return struct{}{}
 }
 
 // Adapter writes an adapter to dir, in the format of the library that has the method:
@@ -68,51 +71,63 @@ func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum strin
 	if !ok {
 		return "", fmt.Errorf("method %q has no adapter; %q have one", a.Method, slices.Sorted(maps.Keys(writers)))
 	}
+
 	if writerFor(a.TaskType).bare {
 		if a, tensors, err = a.withoutRoot(tensors); err != nil {
 			return "", fmt.Errorf("export adapter: %w", err)
 		}
 	}
+
 	if sum, err = write(dir, a, tensors); err != nil {
 		return "", fmt.Errorf("export adapter: %w", err)
 	}
 	return hashWithHead(dir, sum)
 }
 
-// NewAdapterInfo describes a job's adapter. base is the job's base_model, and baseDir the directory where that is now.
+// NewAdapterInfo describes a job's adapter. base is the job's base_model, and baseDir is that model's current directory.
 func NewAdapterInfo(settings Settings, base, baseDir string) (AdapterInfo, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
 		return AdapterInfo{}, fmt.Errorf("base model: %w", err)
 	}
+
 	traits, err := model.ReadTraits(baseDir)
-	info := AdapterInfo{Settings: settings, Base: hub.Portable(base), FanInFanOut: traits.Conv1D, traits: traits, baseDir: baseDir}
-	_ = json.Unmarshal(config["model_type"], &info.modelType) // ReadTraits has checked it
+	info := AdapterInfo{
+		Settings:    settings,
+		Base:        hub.Portable(base),
+		FanInFanOut: traits.Conv1D,
+		traits:      traits,
+		baseDir:     baseDir,
+	}
+	_ = json.Unmarshal(config["model_type"], &info.modelType) // ReadTraits has checked the model type.
 	return info, err
 }
 
-// Open reads an adapter's directory in PEFT's or AdapterHub's format: its configuration,
-// and its tensors as float32, with the names that we train. If the adapter has something
-// that is not supported, the error names the key.
+// Open reads an adapter's directory in PEFT's or AdapterHub's format. It returns the configuration, and the tensors as
+// float32 under the names that Carillon trains. If the adapter uses an unsupported option, the error names the key.
 func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)
 	if err != nil {
 		return AdapterInfo{}, nil, err
 	}
+
 	info, tensors, err := openAs(dir, data)
-	if err == nil {
-		err = info.readMetadata(dir)
+	if err != nil {
+		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
 	}
-	if err == nil {
-		tensors, err = info.readModules(dir, tensors)
+	if err := info.readMetadata(dir); err != nil {
+		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
 	}
+
+	tensors, err = info.readModules(dir, tensors)
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", dir, err)
 	}
 	return info, tensors, nil
 }
 
-// readModules reads the pooling of an embedding model's adapter. If that is a classifier, it adds the head to its tensors.
+// readModules reads the pooling of an embedding model's adapter. For a classifier on an embedding model, it also
+// appends the head to tensors.
 func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	switch {
 	case a.Input.Embeddings > 0:
@@ -132,14 +147,16 @@ func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]s
 	return tensors, err
 }
 
-// maxEntries limits the values in an adapter's configuration. Each name of a module is compared
+// maxEntries limits the number of values in an adapter's configuration, because every module name in it is compared
 // with the model's module names.
 const maxEntries = 50_000
 
+// openAs reads the adapter in dir in the format that its configuration names.
 func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error) {
 	if n := bytes.Count(config, []byte(",")); n > maxEntries {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: about %d values; the limit is %d", adapterConfigFile, n, maxEntries)
 	}
+
 	var keys struct {
 		PEFTType string          `json:"peft_type"`
 		Config   json.RawMessage `json:"config"`
@@ -147,9 +164,11 @@ func openAs(dir string, config []byte) (AdapterInfo, []safetensors.Tensor, error
 	if err := json.Unmarshal(config, &keys); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
+
 	if keys.PEFTType == "" && keys.Config != nil {
 		return openHub(dir, config)
 	}
+
 	read, ok := readers[keys.PEFTType]
 	if !ok {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: peft_type is %q; expected one of %q",
@@ -164,45 +183,53 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 	if err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
+
 	var base struct {
 		Revision string `json:"revision"`
 	}
-	_ = json.Unmarshal(config, &base) // parse has checked the JSON
+	_ = json.Unmarshal(config, &base) // parse has checked the JSON.
 	if base.Revision != "" && info.Base != "" {
 		info.Base += "@" + base.Revision
 	}
+
 	tensors, err := readWeights(dir, adapterWeightsFile, "adapter_model.bin", "save_pretrained(dir, safe_serialization=True)")
 	if err != nil {
 		return AdapterInfo{}, nil, err
 	}
-	for i := range tensors { // state_dict() adds the adapter's name, save_pretrained does not
+
+	// PEFT's state_dict() puts the adapter's name into the keys, whereas save_pretrained does not.
+	for i := range tensors {
 		tensors[i].Name = strings.Replace(tensors[i].Name, ".default", "", 1)
 	}
 	if info.Method == "lora" {
 		tensors = info.takeCopies(tensors)
 	}
+
 	if head, _ := splitHead(tensors); len(head) > 0 && info.TaskType.HasHead() {
 		info.TaskType, info.Labels, err = headTask(info.TaskType, head)
+		if err != nil {
+			return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterWeightsFile, err)
+		}
 	}
-	if err == nil {
-		err = r.check(info, tensors)
-	}
-	if err != nil {
+
+	if err := r.check(info, tensors); err != nil {
 		return AdapterInfo{}, nil, fmt.Errorf("%s: %w", adapterWeightsFile, err)
 	}
 	return info, tensors, nil
 }
 
-// writePEFT makes dir an adapter's directory in PEFT's format.
+// writePEFT writes an adapter to dir in PEFT's format.
 func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Tensor) (sum string, err error) {
-	text, err := sorted(config, nil)
+	text, err := encodeSorted(config, nil)
 	if err != nil {
 		return "", err
 	}
+
 	if name, commit := hub.SplitRevision(a.Base); commit != "" {
 		text = bytes.Replace(text, []byte(a.Base), []byte(name), 1)
 		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
 	}
+
 	err = publish(dir, checkEarlierAdapter, func(tmp string) error {
 		if sum, err = writeWeights(filepath.Join(tmp, adapterWeightsFile), tensors); err != nil {
 			return err
@@ -210,7 +237,7 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		if err := os.WriteFile(filepath.Join(tmp, adapterConfigFile), text, 0o644); err != nil {
 			return err
 		}
-		if err := a.writeForSentences(tmp); err != nil {
+		if err := a.writeSentenceFiles(tmp); err != nil {
 			return err
 		}
 		return a.writeMetadata(tmp)
@@ -218,17 +245,18 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 	return sum, err
 }
 
-// sorted encodes a configuration as the libraries do: keys in order, indented by two.
-// others are further keys.
-func sorted(config any, others map[string]any) ([]byte, error) {
+// encodeSorted encodes a configuration with sorted keys, as PEFT and AdapterHub do. others holds additional keys.
+func encodeSorted(config any, others map[string]any) ([]byte, error) {
 	known, err := json.Marshal(config)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
+
 	keys := map[string]any{}
 	maps.Copy(keys, others)
+
 	d := json.NewDecoder(bytes.NewReader(known))
-	d.UseNumber() // keeps 1.0, which some readers distinguish from 1
+	d.UseNumber() // This keeps 1.0, which some readers distinguish from 1.
 	if err := d.Decode(&keys); err != nil {
 		return nil, fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
@@ -252,10 +280,12 @@ func checkEarlierAdapter(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, metadataFile)); err == nil {
 		files = slices.Concat(files, copiedFiles, sentenceFiles)
 	}
+
 	known := func(name string) bool { return slices.Contains(files, name) || name == hub.ReferenceFile }
 	if err := checkOnlyFiles(dir, known); err != nil {
 		return err
 	}
+
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)
 	if err != nil {
 		return err
@@ -264,7 +294,10 @@ func checkEarlierAdapter(dir string) error {
 	if err := json.Unmarshal(data, &keys); err != nil {
 		return fmt.Errorf("%s: %w", adapterConfigFile, err)
 	}
-	if again, err := sorted(keys, nil); err != nil || !bytes.Equal(again, data) || keys["peft_version"] != nil {
+
+	again, err := encodeSorted(keys, nil)
+	sameFormatting := err == nil && bytes.Equal(again, data)
+	if !sameFormatting || keys["peft_version"] != nil {
 		return fmt.Errorf("%s was not written by an export", adapterConfigFile)
 	}
 	return nil
@@ -280,7 +313,7 @@ var adapterFiles = []string{
 func readWeights(dir, name, pickle, how string) ([]safetensors.Tensor, error) {
 	tensors, err := readTensors(filepath.Join(dir, name))
 	if errors.Is(err, os.ErrNotExist) {
-		if _, there := os.Stat(filepath.Join(dir, pickle)); there == nil {
+		if _, err := os.Stat(filepath.Join(dir, pickle)); err == nil {
 			return nil, fmt.Errorf(
 				"there is no %s, and %s is a pickle, which can execute arbitrary code and is not loaded; save the adapter again with %s",
 				name, pickle, how)

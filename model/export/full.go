@@ -29,14 +29,16 @@ const configFile = "config.json"
 // copiedFiles are the files of a base model that an export copies, if they exist.
 var copiedFiles = slices.Concat(model.TokenizerFiles, hub.ProcessorFiles, []string{generationFile})
 
-// exportedBy marks a config.json as ours. When Hugging Face saves such a model, it keeps
-// the mark and adds its own version; then the directory is no longer ours.
-const exportedBy, us = "exported_by", "carillon"
+// An export marks its config.json with the key exportedBy. When transformers saves such a model again, it keeps the
+// mark and adds its own version, and the directory no longer counts as an export.
+const (
+	exportedBy   = "exported_by"
+	exporterName = "carillon"
+)
 
-// FullModel makes dir a Hugging Face model directory: the base's configuration and
-// tokenizer, changed for the task, and the tensors, stored as SaveDtype
-// (float32, float16 or bfloat16; "" is float32) in files of at most 5 GB. It returns the
-// SHA-256 of the weights in hex.
+// FullModel writes a Hugging Face model to dir: the base model's configuration and tokenizer, adapted to the task, and
+// the tensors in files of at most 5 GB. Their type is settings.SaveDtype: float32 (the default), float16 or bfloat16.
+// It returns the SHA-256 of the weights in hex.
 func FullModel(dir, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
 	return writeFullModel(dir, baseDir, settings, tensors, shardSize)
 }
@@ -46,10 +48,12 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 	if !ok {
 		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
 	}
+
 	config, err := fullConfig(baseDir, settings, false)
 	if err != nil {
 		return "", err
 	}
+
 	data := map[string][]float32{}
 	var infos []safetensors.Info
 	for _, t := range tensors {
@@ -57,24 +61,28 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: storedType(settings, t.Name, stored)})
 	}
 	slices.SortFunc(infos, func(a, b safetensors.Info) int { return cmp.Compare(a.Name, b.Name) })
+
+	fill := func(t safetensors.Info, dst []float32) error {
+		if len(dst) != len(data[t.Name]) {
+			return fmt.Errorf("tensor %q has %d elements for shape %v", t.Name, len(data[t.Name]), t.Shape)
+		}
+		copy(dst, data[t.Name])
+		return nil
+	}
 	return publishModel(dir, baseDir, config, settings, func(tmp string) (string, error) {
-		return writeModel(tmp, infos, maxSize, func(t safetensors.Info, dst []float32) error {
-			if copy(dst, data[t.Name]) != len(data[t.Name]) || len(dst) != len(data[t.Name]) {
-				return fmt.Errorf("tensor %q has %d elements for shape %v", t.Name, len(data[t.Name]), t.Shape)
-			}
-			return nil
-		})
+		return writeModel(tmp, infos, maxSize, fill)
 	})
 }
 
-// publishModel makes a model directory: the weights, which write makes, its configuration, and the
-// base's other files.
+// publishModel creates a model directory. It calls write for the weights, and adds the configuration and the base
+// model's other files.
 func publishModel(
 	dir, baseDir string, config []byte, settings Settings, write func(tmp string) (sum string, err error),
 ) (sum string, err error) {
 	if sameDir(dir, baseDir) {
 		return "", fmt.Errorf("%s is the base model's directory; name another one for the export", dir)
 	}
+
 	err = publish(dir, checkEarlierModel, func(tmp string) error {
 		if sum, err = write(tmp); err != nil {
 			return err
@@ -82,6 +90,7 @@ func publishModel(
 		if err := os.WriteFile(filepath.Join(tmp, configFile), config, 0o644); err != nil {
 			return err
 		}
+
 		if err := copyFiles(tmp, baseDir); err != nil {
 			return err
 		}
@@ -94,6 +103,7 @@ func publishModel(
 		if err := writeModules(tmp, baseDir, settings); err != nil {
 			return err
 		}
+
 		if err := writeModelTemplate(tmp, settings); err != nil {
 			return err
 		}
@@ -109,30 +119,35 @@ func publishModel(
 	if err != nil {
 		return "", err
 	}
+
 	return hashWithHead(dir, sum)
 }
 
-// writeModel writes the weights of a model: one file, or several of at most maxSize bytes each and an
-// index. value fills dst with the numbers of a tensor. The result identifies the export.
+// writeModel writes the weights of a model to one file, or to several of at most maxSize bytes with an index. value
+// fills dst with a tensor's values. writeModel returns the SHA-256 of the weights files in hex.
 func writeModel(
 	dir string, infos []safetensors.Info, maxSize int64, value func(t safetensors.Info, dst []float32) error,
 ) (sum string, err error) {
 	shards, total := splitShards(infos, maxSize)
 	fileOf := map[string]string{}
 	h := sha256.New()
+
 	for i, shard := range shards {
 		name := safetensors.SingleFile
 		if len(shards) > 1 {
 			name = shardFile(i, len(shards))
 		}
+
 		err := writeFile(filepath.Join(dir, name), h, func(w io.Writer) error { return safetensors.WriteEach(w, shard, value) })
 		if err != nil {
 			return "", err
 		}
+
 		for _, t := range shard {
 			fileOf[t.Name] = name
 		}
 	}
+
 	if len(shards) > 1 {
 		err = writeIndex(dir, fileOf, total)
 	}
@@ -142,7 +157,7 @@ func writeModel(
 // shardFile returns Hugging Face's name for the i-th of n weights files.
 func shardFile(i, n int) string { return fmt.Sprintf("model-%05d-of-%05d.safetensors", i+1, n) }
 
-// writeIndex writes the file of each tensor, and the total size of the tensors in bytes.
+// writeIndex writes the index of a sharded model, which has each tensor's file name and the total size in bytes.
 func writeIndex(dir string, fileOf map[string]string, total int64) error {
 	index, err := json.MarshalIndent(map[string]any{"metadata": map[string]any{"total_size": total}, "weight_map": fileOf}, "", "  ")
 	if err != nil {
@@ -165,15 +180,17 @@ func readConfig(dir string) (map[string]json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var config map[string]json.RawMessage
-	if err := json.Unmarshal(data, &config); err != nil || config == nil {
+	err = json.Unmarshal(data, &config)
+	if isObject := err == nil && config != nil; !isObject {
 		return nil, errors.Join(fmt.Errorf("%s is not a JSON object", path), err)
 	}
 	return config, nil
 }
 
-// fullConfig returns the base's configuration with the type of the weights, and with what the task's head needs.
-// untied: a language model's head has a weight of its own now.
+// fullConfig returns the base model's config.json, updated for the type of the weights and for the task's head. untied
+// says that the language model's head no longer shares its weight with the token embeddings.
 func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
@@ -186,12 +203,16 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 			return nil, err
 		}
 	}
+
+	// Only a decoder gets a pad token. In RoBERTa, a different one would shift the positions.
 	traits := model.Traits(baseDir)
-	readsLastToken := settings.TaskType.HasHead() && traits.Causal // for RoBERTa, another pad token would shift the positions
+	readsLastToken := settings.TaskType.HasHead() && traits.Causal
 	if readsLastToken {
 		setPadToken(config, baseDir)
 	}
-	setWeightKeys(config, settings, untied || traits.MayUntie && !traits.Tied && traits.HeadScale == 0)
+
+	baseIsUntied := traits.MayUntie && !traits.Tied && traits.HeadScale == 0
+	setWeightKeys(config, settings, untied || baseIsUntied)
 	if text := nn.FieldsOf(config["text_config"]); text != nil {
 		setWeightKeys(text, settings, untied || !traits.Tied)
 		maps.Copy(text, traits.Version4)
@@ -202,26 +223,30 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 	} else {
 		maps.Copy(config, traits.Version4)
 	}
-	config[exportedBy] = json.RawMessage(`"` + us + `"`)
-	delete(config, "transformers_version") // it names the version that saved the base model
+
+	config[exportedBy] = json.RawMessage(`"` + exporterName + `"`)
+	delete(config, "transformers_version") // This is the version that saved the base model.
 	return encode(config)
 }
 
 // setWeightKeys sets the keys that say how the weights are stored.
 func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
-	set := func(key, newerKey, value string) { // the newer key has precedence, if it is there
+	// The newer key takes precedence, so it is updated too if the configuration has it.
+	set := func(key, newerKey, value string) {
 		config[key] = json.RawMessage(value)
 		if config[newerKey] != nil {
 			config[newerKey] = config[key]
 		}
 	}
+
 	set("torch_dtype", "dtype", strconv.Quote(cmp.Or(settings.SaveDtype, "float32")))
 	if untied {
-		set("tie_word_embeddings", "scale_decoder_outputs", "false") // the head's weight includes T5's scale
-		delete(config, "tie_embedding")                              // LFM2's name for it
+		set("tie_word_embeddings", "scale_decoder_outputs", "false") // The head's weight includes T5's scale.
+		delete(config, "tie_embedding")                              // This is LFM2's name for tie_word_embeddings.
 	}
 }
 
+// copyFiles copies those of copiedFiles that exist from baseDir to dir.
 func copyFiles(dir, baseDir string) error {
 	for _, name := range copiedFiles {
 		var text bytes.Buffer
@@ -241,21 +266,30 @@ func copyFiles(dir, baseDir string) error {
 
 var shardName = regexp.MustCompile(`^model-\d{5}-of-\d{5}\.safetensors$`)
 
-// checkEarlierModel returns an error if no export wrote the model in dir.
-func checkEarlierModel(dir string) error {
-	known := func(name string) bool {
-		return name == configFile || name == metadataFile || name == safetensors.SingleFile || name == safetensors.IndexFile ||
-			shardName.MatchString(name) || slices.Contains(copiedFiles, name) || slices.Contains(sentenceFiles, name) ||
-			name == hub.TemplatesDir || name == Modelfile || name == hub.ReferenceFile || filepath.Ext(name) == ".gguf"
+// isModelFile reports whether the export of a full model may contain an entry of this name.
+func isModelFile(name string) bool {
+	switch name {
+	case configFile, metadataFile, safetensors.SingleFile, safetensors.IndexFile, hub.TemplatesDir, hub.ReferenceFile, Modelfile:
+		return true
 	}
-	if err := checkOnlyFiles(dir, known); err != nil {
+
+	isWeights := shardName.MatchString(name) || filepath.Ext(name) == ".gguf"
+	return isWeights || slices.Contains(copiedFiles, name) || slices.Contains(sentenceFiles, name)
+}
+
+// checkEarlierModel returns an error if the model in dir was not written by an export.
+func checkEarlierModel(dir string) error {
+	if err := checkOnlyFiles(dir, isModelFile); err != nil {
 		return err
 	}
+
 	config, err := readConfig(dir)
 	if err != nil {
 		return err
 	}
-	if _, theirs := config["transformers_version"]; theirs || string(config[exportedBy]) != `"`+us+`"` {
+
+	_, savedByTransformers := config["transformers_version"]
+	if savedByTransformers || string(config[exportedBy]) != `"`+exporterName+`"` {
 		return fmt.Errorf("%s was not written by an export", configFile)
 	}
 	return nil

@@ -47,7 +47,8 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 	dir := base(t)
 	tensors := weightsOf(t, dir)
 	out := filepath.Join(t.TempDir(), "model")
-	for dtype, stored := range dtypes { // one replaces the other
+
+	for dtype, stored := range dtypes { // Each export replaces the previous one.
 		sum, err := FullModel(out, dir, Settings{SaveDtype: dtype}, tensors)
 		if err != nil {
 			t.Fatal(err)
@@ -56,6 +57,7 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 		if err != nil || sumOf(data) != sum {
 			t.Errorf("%q: the hash is %s (%v), want that of the file", dtype, sum, err)
 		}
+
 		f, err := safetensors.OpenDir(out)
 		if err != nil {
 			t.Fatal(err)
@@ -66,12 +68,14 @@ func TestAFullModelIsADirectoryOfItsOwn(t *testing.T) {
 		if err := f.Close(); err != nil {
 			t.Error(err)
 		}
-		if got, want := strings.Join(testtool.NamesIn(t, out), " "),
-			"config.json generation_config.json model.safetensors tokenizer.json"; got != want {
+
+		const want = "config.json generation_config.json model.safetensors tokenizer.json"
+		if got := strings.Join(testtool.NamesIn(t, out), " "); got != want {
 			t.Errorf("%q: files %s, want %s", dtype, got, want)
 		}
 		checkConfig(t, out, dir, dtype)
 	}
+
 	if _, err := FullModel(out, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
@@ -85,9 +89,12 @@ func checkConfig(t *testing.T, out, base, dtype string) {
 	if dtype == "" {
 		dtype = "float32"
 	}
+
 	got := keysOf(t, filepath.Join(out, configFile))
 	want := keysOf(t, filepath.Join(base, configFile))
-	want["torch_dtype"], want["dtype"], want[exportedBy] = dtype, dtype, us
+	want["torch_dtype"] = dtype
+	want["dtype"] = dtype
+	want[exportedBy] = exporterName
 	delete(want, "transformers_version")
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("config.json says %v, want %v", got, want)
@@ -117,11 +124,10 @@ func TestAClassifierIsReadAsTransformersReadsIt(t *testing.T) {
 	} {
 		dir := base(t)
 		out := filepath.Join(t.TempDir(), "model")
-		if _, err := FullModel(out, dir, Settings{
-			TaskType: tt.task, Labels: tt.labels,
-		}, weightsOf(t, dir)); err != nil {
+		if _, err := FullModel(out, dir, Settings{TaskType: tt.task, Labels: tt.labels}, weightsOf(t, dir)); err != nil {
 			t.Fatal(err)
 		}
+
 		got := keysOf(t, filepath.Join(out, configFile))
 		for key, want := range tt.want {
 			if !reflect.DeepEqual(got[key], want) {
@@ -137,9 +143,7 @@ func TestAnUnknownFamilyBecomesNoClassifier(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, Settings{
-		TaskType: tasks.Regression,
-	}, weightsOf(t, dir))
+	_, err := FullModel(filepath.Join(t.TempDir(), "model"), dir, Settings{TaskType: tasks.Regression}, weightsOf(t, dir))
 	if err == nil || !strings.Contains(err.Error(), "gpt9") {
 		t.Errorf("%v, want an error that names gpt9", err)
 	}
@@ -152,18 +156,20 @@ func TestTheBaseIsNeverReplaced(t *testing.T) {
 	if _, err := FullModel(out, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
+
 	theirs := filepath.Join(t.TempDir(), "theirs")
 	if err := os.CopyFS(theirs, os.DirFS("testdata/gpt2")); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct{ out, base, dtype, want string }{
-		{out, out, "", "the base model's directory"}, // although it is an export
+		{out, out, "", "the base model's directory"}, // The base is protected even if it is an export.
 		{theirs, dir, "", "not written by an export"},
 		{out, dir, "float8", "save_dtype"},
 		{out, filepath.Join(dir, "none"), "", "config.json"},
 	} {
-		if _, err := FullModel(tt.out, tt.base, Settings{SaveDtype: tt.dtype}, tensors); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+		_, err := FullModel(tt.out, tt.base, Settings{SaveDtype: tt.dtype}, tensors)
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
@@ -174,10 +180,9 @@ func TestNumbersThatFloat16CannotHold(t *testing.T) {
 	parent := t.TempDir()
 	tensors := weightsOf(t, dir)
 	tensors[0].Data[0] = 1e6
-	if _, err := FullModel(filepath.Join(parent, "model"), dir, Settings{
-		SaveDtype: "float16",
-	}, tensors); err == nil ||
-		!strings.Contains(err.Error(), "F16") {
+
+	_, err := FullModel(filepath.Join(parent, "model"), dir, Settings{SaveDtype: "float16"}, tensors)
+	if err == nil || !strings.Contains(err.Error(), "F16") {
 		t.Errorf("1e6 as float16: %v, want an error that names the type", err)
 	}
 	if left := testtool.NamesIn(t, parent); len(left) > 0 {
@@ -204,10 +209,12 @@ func saved(t *testing.T, spec job.Spec, tensors []safetensors.Tensor) objstore.S
 		m.Params = append(m.Params, checkpoint.Param{Name: x.Name, Shape: x.Shape})
 		w = append(w, x.Data...)
 	}
+
 	moments := make([]float32, len(w))
 	state := checkpoint.EncodeState(nil, w, moments, moments, 7)
 	m.Hashes = checkpoint.HashesOf(w, moments, moments)
 	m.Size = int64(len(state))
+
 	sum, err := checkpoint.PutChunk(t.Context(), store, m.Job, m.Generation, m.Step, state)
 	if err != nil {
 		t.Fatal(err)
@@ -245,6 +252,7 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want, err := tt.direct(direct)
 		if err != nil || got.SHA256 != want || got.Step != 7 {
 			t.Errorf("%s: exported %+v, want step 7 and %s (%v)", tt.spec.Method, got, want, err)
@@ -257,8 +265,9 @@ func TestWhatIsSavedIsExported(t *testing.T) {
 			}
 		}
 	}
-	if _, err := FromStore(t.Context(), &objstore.Mem{}, Job{ID: "j1"}, filepath.Join(t.TempDir(), "out"), dir); !errors.Is(err,
-		objstore.ErrNotExist) {
+
+	_, err := FromStore(t.Context(), &objstore.Mem{}, Job{ID: "j1"}, filepath.Join(t.TempDir(), "out"), dir)
+	if !errors.Is(err, objstore.ErrNotExist) {
 		t.Errorf("an empty store: %v, want ErrNotExist", err)
 	}
 }
@@ -271,6 +280,7 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	if err := tokenizertest.Write(tokenizerDir, "the bell rings", 258, "<|end|>", "<pad>"); err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -281,9 +291,8 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(`{"pad_token": "<pad>"}`), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := FullModel(out, dir, Settings{
-		TaskType: tasks.Regression,
-	}, weightsOf(t, dir)); err != nil {
+
+	if _, err := FullModel(out, dir, Settings{TaskType: tasks.Regression}, weightsOf(t, dir)); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := tok.ID("<pad>")
@@ -292,8 +301,7 @@ func TestRowsArePaddedAsTheTokenizerDoes(t *testing.T) {
 	}
 }
 
-// Weights that are too many for one file are in several, with an index, and have the
-// same numbers.
+// Weights that exceed the size of one file are split into several with an index, and keep their values.
 func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	dir := modelDir("gpt2")
 	out := filepath.Join(t.TempDir(), "out")
@@ -303,10 +311,12 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := writeFullModel(out, dir, Settings{}, tensors, 40_000)
 	if err != nil || again != sum {
 		t.Errorf("written again: %s, %v; want %s", again, err, sum)
 	}
+
 	if _, err := FullModel(whole, dir, Settings{}, tensors); err != nil {
 		t.Fatal(err)
 	}
@@ -316,6 +326,7 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	if files := testtool.NamesIn(t, out); !slices.Contains(files, safetensors.IndexFile) || slices.Contains(files, safetensors.SingleFile) {
 		t.Errorf("files %q", files)
 	}
+
 	want := tensorsOfDir(t, whole)
 	got := tensorsOfDir(t, out)
 	if len(got) != len(want) {
@@ -328,7 +339,7 @@ func TestALargeModelIsInSeveralFiles(t *testing.T) {
 	}
 }
 
-// Names are used again, and HEAD can move. Only the wanted job's checkpoint is exported.
+// Job names can be reused, and HEAD can move. Only the requested job's checkpoint is exported.
 func TestCheckpointOfAnotherJobIsNotExported(t *testing.T) {
 	store := saved(t, jobOf(adapterOf("c_attn")), fixture(t))
 	out := filepath.Join(t.TempDir(), "out")

@@ -29,6 +29,7 @@ func TestModelfile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		tok, err := tokenizer.Open(dir, "")
 		if err != nil {
 			t.Fatal(err)
@@ -37,16 +38,19 @@ func TestModelfile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, text, _ := strings.Cut(file, `TEMPLATE """`)
 		text, _, _ = strings.Cut(text, `"""`)
 		ollama, err := template.New("").Parse(text)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		own, err := chat.Open("", tok)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, talk := range [][]turn{
 			{{"user", "Q1"}}, {{"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}},
 			{{"system", "S"}, {"user", "Q1"}, {"assistant", "A1"}, {"user", "Q2"}},
@@ -60,6 +64,7 @@ func TestModelfile(t *testing.T) {
 					system = m.Content
 				}
 			}
+
 			if err := ollama.Execute(&got, map[string]any{"System": system, "Messages": talk}); err != nil {
 				t.Fatal(err)
 			}
@@ -79,11 +84,11 @@ func TestExportsKeepNamedChatTemplates(t *testing.T) {
 	if err := os.CopyFS(base, fstest.MapFS{"config.json": {Data: []byte("{}")}, named: {Data: []byte("T")}}); err != nil {
 		t.Fatal(err)
 	}
-	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // the second export replaces the first
-		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), Settings{
-			Input: job.InputFormat{ChatTemplate: tt.learned},
-		},
-			func(string) (string, error) { return "", nil })
+
+	for _, tt := range []struct{ learned, want string }{{"", "T"}, {"chatml", ""}} { // The second export replaces the first.
+		settings := Settings{Input: job.InputFormat{ChatTemplate: tt.learned}}
+		noWeights := func(string) (string, error) { return "", nil }
+		_, err := publishModel(out, base, []byte(`{"exported_by": "carillon"}`), settings, noWeights)
 		if text, _ := os.ReadFile(filepath.Join(out, named)); err != nil || string(text) != tt.want {
 			t.Errorf("chat_template %q: %q, %v; want %q", tt.learned, text, err, tt.want)
 		}

@@ -27,43 +27,58 @@ type ia3Config struct {
 	TaskType       *string  `json:"task_type"`
 }
 
-var _ = addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: func(a AdapterInfo, tensors []safetensors.Tensor) error {
-	_, _, err := a.scaled(tensors)
+func init() {
+	addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: checkIA3})
+}
+
+// checkIA3 returns an error if the tensors are not those of an IA3 adapter.
+func checkIA3(a AdapterInfo, tensors []safetensors.Tensor) error {
+	_, _, err := a.ia3Targets(tensors)
 	return err
-}})
+}
 
 const ia3Suffix = ".ia3_l"
 
-// writeIA3 makes dir a PEFT directory of an IA3 adapter. Each target has a tensor
+// writeIA3 writes an IA3 adapter to dir in PEFT's format. Each target has a tensor
 // <path>.ia3_l with a factor for each output, [out, 1], or for each input, [1, in]. A
 // classifier also has its head.
 func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
-	outputs, inputs, err := a.scaled(tensors)
+	outputs, inputs, err := a.ia3Targets(tensors)
 	if err != nil {
 		return "", err
 	}
+
 	c := ia3Config{
-		Base: a.Base, FanInFanOut: a.FanInFanOut, InferenceMode: true, Init: true, PEFTType: "IA3",
-		ModulesToSave: a.modulesToSave(nil, tensors), TaskType: peftTask(a.TaskType),
+		Base:          a.Base,
+		FanInFanOut:   a.FanInFanOut,
+		InferenceMode: true,
+		Init:          true,
+		PEFTType:      "IA3",
+		ModulesToSave: a.modulesToSave(nil, tensors),
+		TaskType:      peftTask(a.TaskType),
 	}
-	if s := a.IA3; s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear) &&
-		!a.traits.Multimodal {
+
+	s := a.IA3
+	namesTargets := s != nil && len(s.TargetModules) > 0 && !slices.Contains(s.TargetModules, methods.AllLinear)
+	if namesTargets && !a.traits.Multimodal {
 		c.TargetModules = s.TargetModules
 		c.FeedForward = s.FeedforwardModules
 	} else {
 		c.TargetModules = slices.Concat(outputs, inputs)
 		c.FeedForward = inputs
 	}
+
 	return a.writePEFT(dir, c, tensors)
 }
 
-// scaled returns the paths of the modules whose outputs, and whose inputs, the tensors
-// scale. Any other tensor is an error, except a head's tensors.
-func (a AdapterInfo) scaled(tensors []safetensors.Tensor) (outputs, inputs []string, err error) {
+// ia3Targets returns the paths of the modules whose outputs IA3 scales, and of those whose inputs it scales. A tensor that
+// belongs neither to IA3 nor to a head is an error.
+func (a AdapterInfo) ia3Targets(tensors []safetensors.Tensor) (outputs, inputs []string, err error) {
 	head, rest := splitHead(tensors)
 	if err := checkHead(a.TaskType, head); err != nil {
 		return nil, nil, err
 	}
+
 	for _, t := range rest {
 		path, ok := strings.CutSuffix(strings.TrimPrefix(t.Name, peftPrefix), ia3Suffix)
 		switch {
@@ -86,6 +101,7 @@ func parseIA3(data []byte) (info AdapterInfo, err error) {
 	if err := json.Unmarshal(data, &c); err != nil {
 		return info, err
 	}
+
 	task, err := taskFromPEFT(c.TaskType)
 	if err != nil {
 		return info, err
@@ -93,12 +109,14 @@ func parseIA3(data []byte) (info AdapterInfo, err error) {
 	if extra := extraModulesToSave(c.ModulesToSave, task.HasHead()); len(c.ExcludeModules) > 0 || len(extra) > 0 {
 		return info, fmt.Errorf("exclude_modules is %q and modules_to_save %q, which are not supported for IA3", c.ExcludeModules, extra)
 	}
+
 	s := &job.IA3{TargetModules: c.TargetModules, FeedforwardModules: c.FeedForward}
 	info = AdapterInfo{
 		Settings:    Settings{Tuning: job.Tuning{Method: "ia3", IA3: s}, TaskType: task},
 		Base:        c.Base,
 		FanInFanOut: c.FanInFanOut,
 	}
+
 	_, err = methods.New(info.forMethod())
 	return info, err
 }

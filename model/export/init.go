@@ -17,13 +17,18 @@ import (
 	"carillon/model"
 )
 
-// InitWeights are what a job with init_from starts from: an adapter's trainables in one
-// file, which is the same whichever library wrote the adapter.
+// InitWeights are the initial weights of a job with init_from: an adapter's trainable parameters in one file, which is
+// the same whichever library wrote the adapter.
 type InitWeights struct {
-	File     string // safetensors, float32, with the names that the job trains; "": the job starts from its method's initial values
-	SHA256   string // File's hash, in hex: init_sha256
-	BaseBits int    // of the run that trained the adapter, see job.Model.BaseBits
-	Note     string // for the user: what is newly initialized; "" if nothing does
+	// File is the contents of a float32 safetensors file, with the names that the job trains. If it is empty, the job
+	// starts from its method's initial values.
+	File string
+	// SHA256 is the hash of File in hex, which the recipe calls init_sha256.
+	SHA256 string
+	// BaseBits is the base model's quantization in the run that trained the adapter. See job.Model.BaseBits.
+	BaseBits int
+	// Note tells the user why the job does not start from the adapter's head. It may be empty.
+	Note string
 }
 
 // InheritSection returns tuning with the section that configures its method. If the recipe leaves it out, the section comes
@@ -54,63 +59,67 @@ func OpenInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors
 	return info, tensors, nil
 }
 
-// LoadInitWeights returns what a job starts from, made from its init_from adapter. The
-// adapter must have all of the job's trainables, in their shapes, and compute what the
-// job's section says. base is the base hash of the job. If a classifier's head is
-// missing, or for other classes or another unit, the job starts with a new one.
+// LoadInitWeights returns a job's initial weights, from its init_from adapter. The adapter must have all of the job's
+// trainable parameters in the same shapes, and its configuration must agree with the recipe's. base is the hash of the
+// job's base model. If a classifier's head is missing, or is for other classes or another unit, the job gets a new one.
 func LoadInitWeights(settings model.Settings, base [sha256.Size]byte, trainables []checkpoint.Param) (InitWeights, error) {
 	if settings.InitFrom == "" {
 		return InitWeights{}, nil
 	}
+
 	info, tensors, err := OpenInitFrom(settings.Tuning, settings.BaseModel)
 	if err != nil {
 		return InitWeights{}, err
 	}
-	var b InitWeights
-	if err = info.CheckBase(settings.BaseModel, base); err == nil {
-		b, err = newInitWeights(settings, info, tensors, trainables)
+	if err := info.CheckBase(settings.BaseModel, base); err != nil {
+		return InitWeights{}, fmt.Errorf("init_from: %s: %w", settings.InitFrom, err)
 	}
+
+	weights, err := newInitWeights(settings, info, tensors, trainables)
 	if err != nil {
 		return InitWeights{}, fmt.Errorf("init_from: %s: %w", settings.InitFrom, err)
 	}
-	b.BaseBits = info.BaseBits
-	return b, nil
+	weights.BaseBits = info.BaseBits
+	return weights, nil
 }
 
 func newInitWeights(
 	settings model.Settings, info AdapterInfo, tensors []safetensors.Tensor, trainables []checkpoint.Param,
-) (b InitWeights, err error) {
+) (w InitWeights, err error) {
 	if settings.Prefix != nil && settings.Prefix.PrefixProjection {
-		return b, fmt.Errorf("it holds a prefix without its projection network; remove prefix.prefix_projection")
+		return w, fmt.Errorf("it holds a prefix without its projection network; remove prefix.prefix_projection")
 	}
-	tensors, trainables, b.Note = matchHead(settings, info.Settings, tensors, trainables)
+
+	tensors, trainables, w.Note = matchHead(settings, info.Settings, tensors, trainables)
 	if err := CheckFit(tensors, trainables); err != nil {
-		return b, fmt.Errorf("it does not fit base_model %s (it names %q as its base): %w", settings.BaseModel, info.Base, err)
+		return w, fmt.Errorf("it does not fit base_model %s (it names %q as its base): %w", settings.BaseModel, info.Base, err)
 	}
 	if err := checkSameSection(settings.Tuning, info.Tuning, tensors); err != nil {
-		return b, err
+		return w, err
 	}
-	if b.File, b.SHA256, err = EncodeInitFile(tensors); err != nil {
-		return b, err
+
+	if w.File, w.SHA256, err = EncodeInitFile(tensors); err != nil {
+		return w, err
 	}
-	if settings.InitSHA256 != "" && settings.InitSHA256 != b.SHA256 {
-		return b, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; remove the key to use this adapter", b.SHA256, settings.InitSHA256)
+	if settings.InitSHA256 != "" && settings.InitSHA256 != w.SHA256 {
+		return w, fmt.Errorf("it has SHA-256 %s, and init_sha256 is %s; remove the key to use this adapter", w.SHA256, settings.InitSHA256)
 	}
-	return b, nil
+	return w, nil
 }
 
-// EncodeInitFile makes the file that a job starts from of an adapter's tensors, and
-// returns it with its SHA-256 in hex.
+// EncodeInitFile encodes an adapter's tensors as InitWeights.File, and also returns that file's SHA-256 in hex.
 func EncodeInitFile(tensors []safetensors.Tensor) (file, sum string, err error) {
 	var b strings.Builder
 	if err := safetensors.Write(&b, safetensors.F32, tensors); err != nil {
 		return "", "", err
 	}
+
 	h := sha256.Sum256([]byte(b.String()))
 	return b.String(), hex.EncodeToString(h[:]), nil
 }
 
-// matchHead leaves both heads out if the adapter's does not fit the job.
+// matchHead removes the head from both tensors and trainables if the adapter's head does not fit the job. It then also
+// returns a note for the user.
 func matchHead(
 	settings model.Settings, from Settings, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) ([]safetensors.Tensor, []checkpoint.Param, string) {
@@ -118,10 +127,13 @@ func matchHead(
 	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
 	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
 	ours := slices.DeleteFunc(slices.Clone(trainables), func(p checkpoint.Param) bool { return !inHead(p) })
-	sameInput := from.Input.Embeddings == settings.Input.Embeddings && (from.Input.Embeddings == 0 || from.Pooling == settings.Pooling)
+
+	samePooling := from.Input.Embeddings == 0 || from.Pooling == settings.Pooling
+	sameInput := from.Input.Embeddings == settings.Input.Embeddings && samePooling
 	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && sameInput && !settings.NewHead {
 		return tensors, trainables, ""
 	}
+
 	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
 		settings.InitFrom, from.Labels, settings.Labels)
 	switch {
@@ -137,11 +149,14 @@ func matchHead(
 	return adapter, others, note
 }
 
-// sameLabels reports whether a head's outputs can stand for a job's labels. Numbered
-// labels can stand for any.
+// sameLabels reports whether a head with the labels theirs can predict the labels ours. A placeholder such as LABEL_0
+// matches any name.
 func sameLabels(theirs, ours []string) bool {
 	for i := range theirs {
-		if len(theirs) != len(ours) || theirs[i] != ours[i] && theirs[i] != fmt.Sprintf("LABEL_%d", i) {
+		if len(theirs) != len(ours) {
+			return false
+		}
+		if theirs[i] != ours[i] && theirs[i] != fmt.Sprintf("LABEL_%d", i) {
 			return false
 		}
 	}
@@ -154,6 +169,7 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 	for _, t := range tensors {
 		given[t.Name] = t
 	}
+
 	var wrong []string
 	for _, p := range trainables {
 		t, ok := given[p.Name]
@@ -167,6 +183,7 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		wrong = append(wrong, name+" is not trained")
 	}
+
 	const maxListed = 3
 	if more := len(wrong) - maxListed; more > 0 {
 		wrong = append(wrong[:maxListed], fmt.Sprintf("and %d more", more))
@@ -177,8 +194,8 @@ func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error
 	return fmt.Errorf("%s", strings.Join(wrong, "; "))
 }
 
-// checkSameSection returns an error if the job's section computes something else with the
-// same tensors than the adapter's.
+// checkSameSection returns an error if the same tensors would compute different results under the job's configuration
+// (ours) and the adapter's (theirs).
 func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
 	switch {
 	case ours.LoRA != nil && theirs.LoRA != nil:
@@ -186,7 +203,7 @@ func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) err
 	case ours.Bottleneck != nil && theirs.Bottleneck != nil:
 		return checkSameBottleneck(*ours.Bottleneck, *theirs.Bottleneck)
 	}
-	return nil // the tensors determine everything
+	return nil // For the other methods, the tensors determine the result.
 }
 
 func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
@@ -198,30 +215,36 @@ func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error
 	if err != nil {
 		return err
 	}
+
 	for _, t := range tensors {
 		path, _, ok := splitLoRAKey(t.Name)
-		if a, b := ourMethod.(methods.LoRA).Scale(path), theirMethod.(methods.LoRA).Scale(path); ok && a != b {
+		ourScale := ourMethod.(methods.LoRA).Scale(path)
+		theirScale := theirMethod.(methods.LoRA).Scale(path)
+		if ok && ourScale != theirScale {
 			return fmt.Errorf("it scales the update of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
-				"alpha_pattern) by %v; remove the section to use the adapter's", path, b, a)
+				"alpha_pattern) by %v; remove the section to use the adapter's", path, theirScale, ourScale)
 		}
 	}
 	return nil
 }
 
-// checkSameBottleneck compares what the tensors' names and shapes do not determine.
+// checkSameBottleneck compares the options that do not show in the tensors' names and shapes.
 func checkSameBottleneck(ours, theirs job.Bottleneck) error {
-	a, err := bottleneckKeys(ours)
+	ourKeys, err := bottleneckKeys(ours)
 	if err != nil {
 		return err
 	}
-	b, err := bottleneckKeys(theirs)
+	theirKeys, err := bottleneckKeys(theirs)
 	if err != nil {
 		return err
 	}
-	for _, key := range slices.Sorted(maps.Keys(a)) {
-		if x, y := string(a[key]), string(b[key]); x != y {
+
+	for _, key := range slices.Sorted(maps.Keys(ourKeys)) {
+		ourValue := string(ourKeys[key])
+		theirValue := string(theirKeys[key])
+		if ourValue != theirValue {
 			return fmt.Errorf("%s is %s in it, and %s by the recipe's section bottleneck; remove the section to use the adapter's",
-				key, y, x)
+				key, theirValue, ourValue)
 		}
 	}
 	return nil
@@ -234,9 +257,11 @@ func bottleneckKeys(b job.Bottleneck) (keys map[string]json.RawMessage, err erro
 	c.ReductionFactor = factors{}
 	c.LeaveOut = nil
 	c.InitWeights = ""
+
 	text, err := json.Marshal(c)
-	if err == nil {
-		err = json.Unmarshal(text, &keys)
+	if err != nil {
+		return nil, err
 	}
+	err = json.Unmarshal(text, &keys)
 	return keys, err
 }

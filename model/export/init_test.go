@@ -27,6 +27,7 @@ func initFrom(t *testing.T, dir string) (spec model.Settings, trainables []check
 	for _, x := range tensors {
 		trainables = append(trainables, checkpoint.Param{Name: x.Name, Shape: x.Shape})
 	}
+
 	spec = info.ForSession()
 	spec.BaseModel = info.Base
 	spec.InitFrom = "testdata/" + dir
@@ -46,6 +47,7 @@ func TestAJobStartsFromAnAdapter(t *testing.T) {
 			if err != nil || b.Note != "" {
 				t.Fatal(err, b.Note)
 			}
+
 			file, err := safetensors.Decode([]byte(b.File))
 			if err != nil {
 				t.Fatal(err)
@@ -57,6 +59,7 @@ func TestAJobStartsFromAnAdapter(t *testing.T) {
 					t.Errorf("tensor %s is not that of the file", x.Name)
 				}
 			}
+
 			sum, err := writeWeights(t.TempDir()+"/w", tensors)
 			if err != nil || sum != b.SHA256 {
 				t.Errorf("SHA-256 %s, of an export %s, %v", b.SHA256, sum, err)
@@ -89,6 +92,7 @@ func TestAHeadForOtherClassesIsReplaced(t *testing.T) {
 	if len(head) != 4 {
 		t.Fatalf("the head has %d tensors", len(head))
 	}
+
 	for name, change := range map[string]func() []checkpoint.Param{
 		"other labels": func() []checkpoint.Param {
 			spec.Labels = append(slices.Clone(spec.Labels), "one more")
@@ -107,6 +111,7 @@ func TestAHeadForOtherClassesIsReplaced(t *testing.T) {
 			t.Errorf("%s: %v, note %q", name, err, b.Note)
 			continue
 		}
+
 		file, err := safetensors.Decode([]byte(b.File))
 		if err != nil || len(file) != len(rest) {
 			t.Errorf("%s: %d tensors, %v; want %d without the head", name, len(file), err, len(rest))
@@ -119,7 +124,7 @@ func TestLabelsOfAHead(t *testing.T) {
 		theirs, ours []string
 		want         bool
 	}{
-		{nil, nil, true}, // a regression's
+		{nil, nil, true}, // A regression has no labels.
 		{[]string{"LABEL_0", "LABEL_1"}, []string{"no", "yes"}, true},
 		{[]string{"no", "yes"}, []string{"no", "yes"}, true},
 		{[]string{"yes", "no"}, []string{"no", "yes"}, false},
@@ -194,6 +199,7 @@ func TestWeightsThatAreNotFiniteAreRefused(t *testing.T) {
 	if isNotFinite(math.MaxFloat32) || isNotFinite(0) {
 		t.Error("a number is refused")
 	}
+
 	config, err := os.ReadFile("testdata/lora-gpt2-cls/" + adapterConfigFile)
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 	"carillon/model"
 )
 
-// writeInputNames keeps the tokenizer of the decoder in dir from returning token_type_ids. transformers' class for
-// tokenizers of no family returns them by default, and GPT-2 adds their embeddings, which training has not done.
+// writeInputNames keeps the tokenizer of the decoder in dir from returning token_type_ids. transformers' generic
+// tokenizer class returns them by default, and GPT-2 would then add their embeddings, unlike in training.
 func writeInputNames(dir, baseDir string) error {
 	const key = "model_input_names"
 	path := filepath.Join(dir, "tokenizer_config.json")
@@ -20,14 +20,26 @@ func writeInputNames(dir, baseDir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	var config map[string]json.RawMessage
-	if err != nil || json.Unmarshal(text, &config) != nil || config[key] != nil ||
-		string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
-		return err // whoever opens the tokenizer reports a bad file
-	}
-	if names, err := model.ReadTraits(baseDir); err != nil || !names.Causal {
+	if err != nil {
 		return err
 	}
+
+	var config map[string]json.RawMessage
+	if json.Unmarshal(text, &config) != nil {
+		return nil // An invalid file is reported when the tokenizer is opened.
+	}
+	if config[key] != nil || string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
+		return nil
+	}
+
+	traits, err := model.ReadTraits(baseDir)
+	if err != nil {
+		return err
+	}
+	if !traits.Causal {
+		return nil
+	}
+
 	config[key] = json.RawMessage(`["input_ids", "attention_mask"]`)
 	if text, err = encode(config); err != nil {
 		return err

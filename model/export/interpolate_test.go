@@ -12,7 +12,7 @@ import (
 	"carillon/methods"
 )
 
-// A quarter of the way is compared with the two ends, which other tests compare with PEFT's.
+// The model at scale 0.25 is checked against the base and the fully merged model, which other tests compare with PEFT's.
 func TestScaledIsBetweenBaseAndResult(t *testing.T) {
 	adapters, _ := filepath.Glob("testdata/*/adapter_config.json")
 	tried := 0
@@ -22,9 +22,10 @@ func TestScaledIsBetweenBaseAndResult(t *testing.T) {
 		name := filepath.Base(adapter)
 		base := modelDir(name[strings.LastIndex(name, "-")+1:])
 		if _, err := mergeFully(dir+"/result", base, adapter); err != nil {
-			continue // it is for another base, or cannot be merged
+			continue // The adapter is for another base, or cannot be merged.
 		}
 		tried++
+
 		if _, err := MergeScaled(dir+"/scaled", base, adapter, 0.25, MergeOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -63,16 +64,17 @@ func TestAFullModelIsScaledButNotItsNewHead(t *testing.T) {
 		x.Data[0]++
 		trained = append(trained, x)
 	}
-	if _, err := FullModel(dir+"/result", base, Settings{
-		TaskType: tasks.SeqCls, Labels: []string{"a", "b"},
-	}, trained); err != nil {
+
+	if _, err := FullModel(dir+"/result", base, Settings{TaskType: tasks.SeqCls, Labels: []string{"a", "b"}}, trained); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := ScaleModel(dir+"/scaled", base, dir+"/result", 0.25)
 	if err != nil || !slices.Equal(got.Unscaled, []string{"score.weight"}) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	checkBetween(t, "full", tensorsOfDir(t, base), tensorsOfDir(t, dir+"/result"), tensorsOfDir(t, dir+"/scaled"))
+
 	if _, err := ScaleModel(dir+"/other", modelDir("gpt2"), dir+"/result", 0.25); err == nil ||
 		!strings.Contains(err.Error(), "has no parameter") {
 		t.Errorf("another base: %v", err)

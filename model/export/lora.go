@@ -12,7 +12,7 @@ import (
 	"carillon/methods"
 )
 
-// The names that PEFT gives an adapter's files.
+// These are the names that PEFT gives an adapter's files.
 const (
 	adapterConfigFile  = "adapter_config.json"
 	adapterWeightsFile = "adapter_model.safetensors"
@@ -21,10 +21,15 @@ const (
 // peftPrefix starts the keys of an adapter's tensors, because PEFT wraps the model.
 const peftPrefix = "base_model.model."
 
-var _ = addFormat("lora", "LORA", writeLoRA, reader{parse: parseLoRA, check: func(a AdapterInfo, tensors []safetensors.Tensor) error {
+func init() {
+	addFormat("lora", "LORA", writeLoRA, reader{parse: parseLoRA, check: checkLoRA})
+}
+
+// checkLoRA returns an error if the tensors do not match the LoRA configuration.
+func checkLoRA(a AdapterInfo, tensors []safetensors.Tensor) error {
 	_, err := a.loraTensors(tensors)
 	return err
-}})
+}
 
 // loraConfig is the adapter_config.json of a LoRA adapter.
 type loraConfig struct {
@@ -51,8 +56,8 @@ type loraConfig struct {
 	UseRSLoRA         bool               `json:"use_rslora"`
 }
 
-// peftDefaults are the other keys that PEFT 0.21 writes, so that our directories are like
-// its own. peft_version is left out, because PEFT did not write them.
+// peftDefaults are the other keys that PEFT 0.21 writes, so that an exported configuration looks like PEFT's own.
+// peft_version is left out, because PEFT is not the writer.
 var peftDefaults = map[string]any{
 	"alora_invocation_tokens": nil, "arrow_config": nil, "corda_config": nil, "ensure_weight_tying": false,
 	"eva_config": nil, "kasa_config": nil, "layer_replication": nil,
@@ -65,13 +70,13 @@ var peftDefaults = map[string]any{
 // MarshalJSON adds the other keys that PEFT writes.
 func (c loraConfig) MarshalJSON() ([]byte, error) {
 	type plain loraConfig
-	return sorted(plain(c), peftDefaults)
+	return encodeSorted(plain(c), peftDefaults)
 }
 
-// modules is a list of names, or one regular expression, which PEFT writes as text.
+// modules is a list of module names, or one regular expression, which PEFT writes as a string.
 type modules []string
 
-// MarshalJSON writes an expression as text, and names in order.
+// MarshalJSON writes a regular expression as a string, and names as a sorted list.
 func (m modules) MarshalJSON() ([]byte, error) {
 	switch {
 	case len(m) == 1 && methods.IsExpression(m[0]):
@@ -82,12 +87,13 @@ func (m modules) MarshalJSON() ([]byte, error) {
 	return json.Marshal(slices.Compact(slices.Sorted(slices.Values(m))))
 }
 
-// UnmarshalJSON reads either. A text is an expression even if it looks like a name.
+// UnmarshalJSON reads a list or a string. A string is a regular expression, even if it looks like a name.
 func (m *modules) UnmarshalJSON(data []byte) error {
 	var text string
 	if json.Unmarshal(data, &text) != nil || string(data) == "null" {
 		return json.Unmarshal(data, (*[]string)(m))
 	}
+
 	if text != methods.AllLinear && !methods.IsExpression(text) {
 		text = "(?:" + text + ")"
 	}
@@ -95,10 +101,10 @@ func (m *modules) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// layers are numbers of layers. PEFT may write a single one without a list.
+// layers is a list of layer indices. PEFT may write a single index without a list.
 type layers []int
 
-// UnmarshalJSON reads one or several.
+// UnmarshalJSON reads a number or a list.
 func (l *layers) UnmarshalJSON(data []byte) error {
 	var one int
 	if json.Unmarshal(data, &one) != nil || string(data) == "null" {
@@ -108,7 +114,7 @@ func (l *layers) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// writeLoRA makes dir a PEFT directory of a LoRA adapter. The tensors have PEFT's keys
+// writeLoRA writes a LoRA adapter to dir in PEFT's format. The tensors have PEFT's keys
 // and shapes. They hold each adapted module's weights, the biases and modules that are trained
 // beside them, and a classifier's head.
 func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
@@ -116,30 +122,47 @@ func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum str
 	if err != nil {
 		return "", err
 	}
+
 	c := a.lora(slices.Sorted(maps.Keys(byModule)))
 	c.ModulesToSave = a.modulesToSave(a.LoRA.ModulesToSave, tensors)
 	return a.writePEFT(dir, c, tensors)
 }
 
-// lora returns the configuration. Instead of all-linear it lists each linear layer, as
-// PEFT does, because another model has others.
+// lora returns the contents of adapter_config.json. As in PEFT, all-linear is replaced by the adapted modules, because
+// its meaning depends on the model.
 func (a AdapterInfo) lora(adapted []string) loraConfig {
 	l := a.LoRA
 	c := loraConfig{
-		AlphaPattern: l.AlphaPattern, RankPattern: l.RankPattern,
-		Base: a.Base, Bias: cmp.Or(l.Bias, "none"), FanInFanOut: a.FanInFanOut, InferenceMode: true, InitLoRAWeights: true,
-		ExcludeModules: l.ExcludeModules, LayersToTransform: l.LayersToTransform,
-		LoRAAlpha: l.LoraAlpha, LoRADropout: l.LoraDropout, PEFTType: "LORA", R: l.R,
-		TargetModules: l.TargetModules, TaskType: peftTask(a.TaskType), UseDoRA: l.UseDoRA, UseRSLoRA: l.UseRSLoRA,
+		AlphaPattern:      l.AlphaPattern,
+		RankPattern:       l.RankPattern,
+		Base:              a.Base,
+		Bias:              cmp.Or(l.Bias, "none"),
+		FanInFanOut:       a.FanInFanOut,
+		InferenceMode:     true,
+		InitLoRAWeights:   true,
+		ExcludeModules:    l.ExcludeModules,
+		LayersToTransform: l.LayersToTransform,
+		LoRAAlpha:         l.LoraAlpha,
+		LoRADropout:       l.LoraDropout,
+		PEFTType:          "LORA",
+		R:                 l.R,
+		TargetModules:     l.TargetModules,
+		TaskType:          peftTask(a.TaskType),
+		UseDoRA:           l.UseDoRA,
+		UseRSLoRA:         l.UseRSLoRA,
 	}
-	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal { // a tower has modules of the same names
+
+	// A multimodal model needs full paths too, because its towers have modules of the same names.
+	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal {
 		c.TargetModules = adapted
 		c.ExcludeModules = nil
 		c.LayersToTransform = nil
 	}
+
 	if l.InitLoraWeights == "gaussian" {
 		c.InitLoRAWeights = l.InitLoraWeights
 	}
+
 	if c.AlphaPattern == nil {
 		c.AlphaPattern = map[string]float64{}
 	}
@@ -149,12 +172,13 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 	return c
 }
 
-// modulesToSave returns the modules that are saved in full. For a classifier, PEFT adds its
-// heads, and modules whose names end as theirs do.
+// modulesToSave returns the modules that are saved in full. For a classifier, PEFT adds methods.HeadModules, and the
+// modules whose names end in one of those, such as pre_classifier.
 func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tensor) []string {
 	if !a.TaskType.HasHead() {
 		return modules
 	}
+
 	list := slices.DeleteFunc(slices.Clone(modules), func(m string) bool { return slices.Contains(methods.HeadModules, m) })
 	head, _ := splitHead(tensors)
 	for _, t := range head {
@@ -166,9 +190,8 @@ func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tenso
 	return append(list, methods.HeadModules...)
 }
 
-// loraTensors returns the LoRA tensors of each module, by the module's path and the end
-// of the key. It is an error if one is missing or does not fit the others, or if there is
-// a tensor that method lora would not train.
+// loraTensors returns the LoRA tensors by module path and key suffix. It returns an error if a tensor is missing, has
+// the wrong shape, or would not be trained by LoRA.
 func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[string]safetensors.Tensor, error) {
 	method, err := methods.New(a.forMethod())
 	if err != nil {
@@ -178,10 +201,12 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 	if !ok {
 		return nil, fmt.Errorf("method %q has no LoRA adapter", a.Method)
 	}
+
 	head, _ := splitHead(tensors)
 	if err := checkHead(a.TaskType, head); err != nil {
 		return nil, err
 	}
+
 	byModule := map[string]map[string]safetensors.Tensor{}
 	for _, t := range tensors {
 		path, end, ok := splitLoRAKey(t.Name)
@@ -195,6 +220,7 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 				t.Name, l.Bias, l.ModulesToSave)
 		}
 	}
+
 	for path, have := range byModule {
 		if err := checkLoRATensors(l, path, have); err != nil {
 			return nil, err
@@ -203,15 +229,16 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 	return byModule, nil
 }
 
-// loraSuffixes are the ends of the keys of LoRA tensors.
+// loraSuffixes are the suffixes of the keys of LoRA tensors.
 var loraSuffixes = []string{"lora_A.weight", "lora_B.weight", "lora_embedding_A", "lora_embedding_B", "lora_magnitude_vector"}
 
-// splitLoRAKey splits a key into a module's path and the end.
+// splitLoRAKey splits a tensor's key into the module's path and one of loraSuffixes.
 func splitLoRAKey(key string) (path, end string, ok bool) {
 	path, ok = strings.CutPrefix(key, peftPrefix)
 	if !ok {
 		return "", "", false
 	}
+
 	for _, end := range loraSuffixes {
 		if path, ok := strings.CutSuffix(path, "."+end); ok {
 			return path, end, true
@@ -222,36 +249,45 @@ func splitLoRAKey(key string) (path, end string, ok bool) {
 
 // isTrained reports whether a method trains the model's own parameter with this key.
 func isTrained(l methods.LoRA, key string) bool {
-	name, ours := strings.CutPrefix(key, peftPrefix)
+	name, hasPrefix := strings.CutPrefix(key, peftPrefix)
 	if path, ok := strings.CutSuffix(name, ".base_layer.bias"); ok {
-		again, ok := l.TrainsBias(path)
-		return ours && ok && again == key
+		trainedKey, ok := l.TrainsBias(path)
+		return hasPrefix && ok && trainedKey == key
 	}
-	again, ok := l.Trains(name)
-	return ours && ok && again == key
+
+	trainedKey, ok := l.Trains(name)
+	return hasPrefix && ok && trainedKey == key
+
 }
 
-// checkLoRATensors returns an error if the tensors of a module are incomplete or do not
-// fit.
+// checkLoRATensors returns an error if the tensors of a module are incomplete or have the wrong shapes.
 func checkLoRATensors(l methods.LoRA, path string, have map[string]safetensors.Tensor) error {
 	a := have["lora_A.weight"]
 	b := have["lora_B.weight"]
-	want := 2
-	if have["lora_embedding_A"].Name != "" || have["lora_embedding_B"].Name != "" {
+	isEmbedding := have["lora_embedding_A"].Name != "" || have["lora_embedding_B"].Name != ""
+	if isEmbedding {
 		a = have["lora_embedding_A"]
 		b = have["lora_embedding_B"]
-	} else if l.UseDoRA {
+	}
+
+	m := have["lora_magnitude_vector"]
+	needsMagnitude := l.UseDoRA && !isEmbedding
+	want := 2
+	if needsMagnitude {
 		want = 3
 	}
-	if a.Name == "" || b.Name == "" || len(have) != want || want == 3 && have["lora_magnitude_vector"].Name == "" {
+
+	missing := a.Name == "" || b.Name == "" || (needsMagnitude && m.Name == "")
+	if missing || len(have) != want {
 		return fmt.Errorf("module %q has the tensors %q; expected %d of %q", path, slices.Sorted(maps.Keys(have)), want, loraSuffixes)
 	}
+
 	r := l.Rank(path)
 	if len(a.Shape) != 2 || len(b.Shape) != 2 || a.Shape[0] != r || b.Shape[1] != r {
 		return fmt.Errorf("tensors %q and %q have shapes %v and %v; expected [r, in] and [out, r], with r = %d",
 			a.Name, b.Name, a.Shape, b.Shape, r)
 	}
-	if m := have["lora_magnitude_vector"]; want == 3 && (len(m.Shape) != 1 || m.Shape[0] != b.Shape[0]) {
+	if needsMagnitude && (len(m.Shape) != 1 || m.Shape[0] != b.Shape[0]) {
 		return fmt.Errorf("tensor %q has shape %v; expected [%d]", m.Name, m.Shape, b.Shape[0])
 	}
 	return nil

@@ -21,8 +21,8 @@ var unsupportedKeys = []string{
 // emptyValues are the values that mean the same as no key.
 var emptyValues = map[string]bool{"": true, "null": true, "false": true, "{}": true, "[]": true, `""`: true}
 
-// plainInit are the initial values that leave the base's weights alone. The others
-// (pissa, olora, corda, …) change them, so the adapter is for another base.
+// plainInit lists the values of init_lora_weights that leave the base model's weights unchanged. The others (pissa,
+// olora, corda, …) change them, so that the adapter belongs to a different base model.
 var plainInit = []string{"", "null", "true", "false", `"gaussian"`, `"orthogonal"`, `"eva"`}
 
 // parseLoRA reads adapter_config.json of a LoRA adapter.
@@ -31,6 +31,7 @@ func parseLoRA(data []byte) (AdapterInfo, error) {
 	if err := json.Unmarshal(data, &keys); err != nil {
 		return AdapterInfo{}, err
 	}
+
 	for _, key := range unsupportedKeys {
 		if v := string(keys[key]); !emptyValues[v] {
 			return AdapterInfo{}, fmt.Errorf("%s is %s, which is not supported", key, v)
@@ -40,6 +41,7 @@ func parseLoRA(data []byte) (AdapterInfo, error) {
 		return AdapterInfo{}, fmt.Errorf("init_lora_weights is %s, which changes the base model; "+
 			"convert the adapter with PEFT's path_initial_model_for_weight_conversion", v)
 	}
+
 	c := loraConfig{R: 8, LoRAAlpha: 8, Bias: "none"} // PEFT's defaults
 	if err := json.Unmarshal(data, &c); err != nil {
 		return AdapterInfo{}, err
@@ -56,11 +58,20 @@ func (c loraConfig) info() (AdapterInfo, error) {
 	if len(c.TargetModules) == 0 {
 		return AdapterInfo{}, fmt.Errorf("target_modules is empty; expected names of modules")
 	}
+
 	l := &job.LoRA{
-		R: c.R, LoraAlpha: c.LoRAAlpha, LoraDropout: c.LoRADropout, Bias: c.Bias,
-		TargetModules: c.TargetModules, ExcludeModules: c.ExcludeModules, LayersToTransform: c.LayersToTransform,
-		RankPattern: c.RankPattern, AlphaPattern: c.AlphaPattern, UseDoRA: c.UseDoRA, UseRSLoRA: c.UseRSLoRA,
-		ModulesToSave: extraModulesToSave(c.ModulesToSave, task.HasHead()),
+		R:                 c.R,
+		LoraAlpha:         c.LoRAAlpha,
+		LoraDropout:       c.LoRADropout,
+		Bias:              c.Bias,
+		TargetModules:     c.TargetModules,
+		ExcludeModules:    c.ExcludeModules,
+		LayersToTransform: c.LayersToTransform,
+		RankPattern:       c.RankPattern,
+		AlphaPattern:      c.AlphaPattern,
+		UseDoRA:           c.UseDoRA,
+		UseRSLoRA:         c.UseRSLoRA,
+		ModulesToSave:     extraModulesToSave(c.ModulesToSave, task.HasHead()),
 	}
 	return AdapterInfo{
 		Settings:    Settings{Tuning: job.Tuning{Method: "lora", LoRA: l}, TaskType: task},
@@ -69,9 +80,8 @@ func (c loraConfig) info() (AdapterInfo, error) {
 	}, nil
 }
 
-// extraModulesToSave returns the modules to save that PEFT does not add by itself. For
-// classifiers it adds the heads, sometimes twice, and modules whose names end as theirs
-// do.
+// extraModulesToSave returns modules without duplicates, and without those that PEFT adds by itself. For a classifier,
+// PEFT adds every module whose name ends in one of methods.HeadModules.
 func extraModulesToSave(modules []string, classifier bool) (list []string) {
 	for _, m := range modules {
 		head := classifier && slices.ContainsFunc(methods.HeadModules, func(end string) bool { return strings.HasSuffix(m, end) })

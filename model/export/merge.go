@@ -28,8 +28,8 @@ type MergeOptions struct {
 	Dtype string
 }
 
-// MergeScaled makes dir a Hugging Face model directory that computes the same as the base model in baseDir with the adapter in
-// adapterDir. The adapter becomes part of the weights, which are rounded once. scale is in [0, 1]: see Scaled.
+// MergeScaled merges the adapter in adapterDir into the base model in baseDir, and writes a Hugging Face model to dir.
+// The merged weights are rounded once. scale is in [0, 1]: see Scaled.
 //
 // Adapters that change more than weights (prompts, prefixes, bottlenecks) cannot be merged. An adapter that was trained on a
 // quantized base is merged into the quantized values.
@@ -47,10 +47,12 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 	if o.Unquantized {
 		settings.BaseBits = 0
 	}
+
 	s, err := newScaler(scale, baseDir, settings.TaskType, settings.Labels, settings.Input.Unit)
 	if err != nil {
 		return out, err
 	}
+
 	hash, err := model.HashDir(baseDir, model.Options{})
 	if err == nil {
 		err = info.CheckBase(baseDir, hash)
@@ -61,36 +63,45 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 	if err != nil {
 		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
 	}
+
 	out.Unscaled = s.unscaledIn(dir)
 	return out, nil
 }
 
 // merger merges trained tensors into the weights of a base model.
 type merger struct {
-	base      *safetensors.Dir
-	tensors   map[string]string    // their names in base, by the parameters' names
-	method    methods.Merger       // nil: trained tensors replace the base model's tensors
-	traits    nn.Traits            // of the base model
-	pooler    []safetensors.Tensor // see model.NewPooler
-	trained   map[string]safetensors.Tensor
-	used      map[string]bool // keys of trained that were merged
-	untied    string          // the weight of a head that the base ties to its token embeddings, but the adapter changed apart from them
-	task      tasks.Task      // the job's task_type; "": unknown
-	scaler    *scaler
-	quantized []string // the parameters that were quantized to format during training
+	base   *safetensors.Dir
+	traits nn.Traits  // the base model's traits
+	task   tasks.Task // the job's task_type, or "" if unknown
+	scaler *scaler
+
+	// method merges the trained tensors. If it is nil, they replace the base model's tensors.
+	method  methods.Merger
+	trained map[string]safetensors.Tensor
+	used    map[string]bool // the keys of trained that were merged
+
+	// tensors maps a parameter's name to the name of its tensor in base.
+	tensors map[string]string
+	// pooler holds the tensors from model.NewPooler.
+	pooler []safetensors.Tensor
+	// untied names the head's weight if the base model ties it to the token embeddings, and training has separated the two.
+	untied string
+
+	// quantized lists the parameters that were quantized to format during training.
+	quantized []string
 	format    precision.Format
 }
 
-// mergeWeights merges what a job trained into its base model's weights: by the method's
-// formula, or in place of the base's own. If the settings have no SaveDtype, the weights are
-// stored as in the base. s may be nil.
+// mergeWeights merges the trained tensors into the base model's weights, either by the method's formula or by replacing
+// them. If the settings have no SaveDtype, the weights keep the base model's types. s may be nil.
 func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, base.Close()) }()
-	m, infos, err := newMerging(base, baseDir, settings, trained)
+
+	m, infos, err := newMerger(base, baseDir, settings, trained)
 	if err != nil {
 		return "", err
 	}
@@ -99,6 +110,7 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 	if s != nil {
 		s.adjust = m.quantize
 	}
+
 	config, err := fullConfig(baseDir, settings, m.untied != "")
 	if err != nil {
 		return "", err
@@ -112,49 +124,69 @@ func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.
 	})
 }
 
-// newMerging prepares a merge, and lists the tensors to write: the base's parameters, and
-// a head that it lacks.
-func newMerging(
+// newMerger prepares a merge, and lists the tensors to write: the base model's parameters, and a new head if any.
+func newMerger(
 	base *safetensors.Dir, baseDir string, settings Settings, trained []safetensors.Tensor,
 ) (*merger, []safetensors.Info, error) {
 	method, err := methods.New(settings.forMethod())
 	if err != nil {
 		return nil, nil, err
 	}
-	m := &merger{base: base, tensors: map[string]string{}, trained: map[string]safetensors.Tensor{}, used: map[string]bool{}}
-	var ok bool
-	if m.method, ok = method.(methods.Merger); !ok && !job.ExportsFullModel(settings.Method, settings.TaskType) {
+
+	m := &merger{
+		base:    base,
+		tensors: map[string]string{},
+		trained: map[string]safetensors.Tensor{},
+		used:    map[string]bool{},
+	}
+
+	var mergeable bool
+	m.method, mergeable = method.(methods.Merger)
+	if !mergeable && !job.ExportsFullModel(settings.Method, settings.TaskType) {
 		return nil, nil, fmt.Errorf("method %s changes more than weights, so it cannot be merged; use the adapter with the base model",
 			settings.Method)
 	}
+
 	if err := m.readBase(baseDir, settings); err != nil {
 		return nil, nil, err
 	}
 	for _, t := range trained {
 		m.trained[t.Name] = t
 	}
+
 	infos, err := m.list(baseDir, settings)
+	if err != nil {
+		return nil, nil, err
+	}
 	for i, t := range infos {
 		if settings.SaveDtype != "" {
 			t.DType = dtypes[settings.SaveDtype]
 		}
 		infos[i].DType = storedType(settings, t.Name, t.DType)
-		if m.traits.Multimodal && t.Name != m.untied { // named in the same way as the towers beside it
+
+		// A multimodal model keeps the names in the base model's files, to match the towers that are copied.
+		if m.traits.Multimodal && t.Name != m.untied {
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
 	}
+
 	if writerFor(settings.TaskType).bare {
 		infos = withoutHead(infos, m.traits.Root)
 	}
-	return m, append(infos, keptTensors(base, m.traits)...), err
+	return m, append(infos, keptTensors(base, m.traits)...), nil
 }
 
 // readBase reads the traits of the base model, and which of its parameters the job quantized.
 func (m *merger) readBase(baseDir string, settings Settings) (err error) {
-	m.task, m.format = settings.TaskType, precision.Quantized(settings.BaseBits)
-	if m.traits, err = model.ReadTraits(baseDir); err != nil || m.format == nil {
+	m.task = settings.TaskType
+	m.format = precision.Quantized(settings.BaseBits)
+	if m.traits, err = model.ReadTraits(baseDir); err != nil {
 		return err
 	}
+	if m.format == nil {
+		return nil
+	}
+
 	params, err := model.ParamsIn(baseDir, model.Options{})
 	for _, d := range params {
 		if d.InBlock {
@@ -174,37 +206,50 @@ func keptTensors(files *safetensors.Dir, traits nn.Traits) (kept []safetensors.I
 	return kept
 }
 
-// list returns the parameters to write, with the base's types.
+// list returns the parameters to write, with their types in the base model.
 func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.Info, err error) {
-	names := m.traits
-	if names.OtherHead != "" && m.task == "" {
-		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", names.OtherHead)
+	traits := m.traits
+	if traits.OtherHead != "" && m.task == "" {
+		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", traits.OtherHead)
 	}
+
 	holds := func(name string) bool {
-		return slices.ContainsFunc(m.base.Tensors(), func(t safetensors.Info) bool { return names.ParamName(t.Name) == name })
+		return slices.ContainsFunc(m.base.Tensors(), func(t safetensors.Info) bool { return traits.ParamName(t.Name) == name })
 	}
+
 	for _, t := range m.base.Tensors() {
-		name := names.ParamName(t.Name)
-		original := names.TiedTo(t.Name)
-		if !t.DType.Float() || names.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) ||
-			original != "" && (holds(original) || m.tensors[original] != "") {
+		name := traits.ParamName(t.Name)
+		if !t.DType.Float() || traits.UnusedReason(t.Name) != "" || m.inOldHead(name, t.Shape) {
 			continue
 		}
-		name = cmp.Or(original, name) // files may hold only a copy
+
+		// A tied copy is skipped, unless the files hold the parameter only under the copy's name.
+		if original := traits.TiedTo(t.Name); original != "" {
+			if holds(original) || m.tensors[original] != "" {
+				continue
+			}
+			name = original
+		}
+
 		m.tensors[name] = t.Name
 		infos = append(infos, safetensors.Info{Name: name, Shape: t.Shape, DType: t.DType})
 	}
 	if len(infos) == 0 {
 		return nil, fmt.Errorf("%s has no parameters", baseDir)
 	}
-	_, ownHead := m.trained[names.LMHead+".weight"]
-	unties := names.Tied && (ownHead || !names.Bare && m.changes(names.Table, names.LMHead))
-	if i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == names.Table+".weight" }); i >= 0 && unties {
-		m.untied = names.LMHead + ".weight"
+
+	// A tied head gets its own weight if training has changed it or the token embeddings separately.
+	_, ownHead := m.trained[traits.LMHead+".weight"]
+	adapted := !traits.Bare && m.changes(traits.Table, traits.LMHead)
+	unties := traits.Tied && (ownHead || adapted)
+	i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == traits.Table+".weight" })
+	if unties && i >= 0 {
+		m.untied = traits.LMHead + ".weight"
 		m.tensors[m.untied] = m.tensors[infos[i].Name]
 		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
 	}
-	if names.Pooler != "" && m.task.HasHead() {
+
+	if traits.Pooler != "" && m.task.HasHead() {
 		if m.pooler, err = model.NewPooler(baseDir, settings.TaskType, settings.Labels); err != nil {
 			return nil, err
 		}
@@ -212,6 +257,8 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 	for _, t := range m.pooler {
 		infos = append(infos, safetensors.Info{Name: t.Name, Shape: t.Shape, DType: infos[0].DType})
 	}
+
+	// Add the trained head if the base model lacks it.
 	for _, key := range slices.Sorted(maps.Keys(m.trained)) {
 		name := strings.TrimPrefix(key, peftPrefix)
 		if m.tensors[name] == "" && methods.InHead(name) {
@@ -225,22 +272,29 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 // another shape, or has not used.
 func (m *merger) inOldHead(name string, shape []int) bool {
 	trained, ok := m.replacement(name)
-	return m.task != "" && methods.InHead(name) && !(ok && slices.Equal(trained.Shape, shape))
+	sameShape := ok && slices.Equal(trained.Shape, shape)
+	return m.task != "" && methods.InHead(name) && !sameShape
 }
 
 // changes reports whether the adapter changes one of these modules.
 func (m *merger) changes(modules ...string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(m.trained)), func(key string) bool {
-		return slices.ContainsFunc(modules, func(path string) bool { return strings.HasPrefix(key, peftPrefix+path+".") })
-	})
+	for key := range m.trained {
+		for _, path := range modules {
+			if strings.HasPrefix(key, peftPrefix+path+".") {
+				return true
+			}
+		}
+	}
+	return false
 }
 
-// dtypeName returns a recipe's name for the type that most numbers have.
+// dtypeName returns the most common type among the tensors' elements, as a value of save_dtype.
 func dtypeName(infos []safetensors.Info) string {
 	sizes := map[safetensors.DType]int{}
 	for _, t := range infos {
 		sizes[t.DType] += t.Size()
 	}
+
 	most := "float32"
 	for name, t := range dtypes {
 		if name != "" && sizes[t] > sizes[dtypes[most]] {
@@ -253,19 +307,10 @@ func dtypeName(infos []safetensors.Info) string {
 // value fills dst with a parameter's merged values.
 func (m *merger) value(t safetensors.Info, dst []float32) error {
 	t.Name = m.traits.ParamName(t.Name)
-	if trained, ok := m.replacement(t.Name); ok {
-		if !slices.Equal(trained.Shape, t.Shape) {
-			return fmt.Errorf("tensor %s has shape %v, but the base model's %s has %v", trained.Name, trained.Shape, t.Name, t.Shape)
-		}
-		m.used[trained.Name] = true
-		copy(dst, trained.Data)
-	} else if i := slices.IndexFunc(m.pooler, func(p safetensors.Tensor) bool { return p.Name == t.Name }); i >= 0 {
-		copy(dst, m.pooler[i].Data)
-	} else if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
+	if err := m.load(t, dst); err != nil {
 		return err
-	} else {
-		m.quantize(t.Name, dst)
 	}
+
 	if err := m.applyMethod(t, dst); err != nil {
 		return err
 	}
@@ -275,7 +320,33 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 	return nil
 }
 
-// foldTiedScale multiplies an untied head's weight by what the tied head's input was multiplied by. 0 is no scale.
+// load fills dst with a parameter's values before the method's formula is applied.
+func (m *merger) load(t safetensors.Info, dst []float32) error {
+	if trained, ok := m.replacement(t.Name); ok {
+		if !slices.Equal(trained.Shape, t.Shape) {
+			return fmt.Errorf("tensor %s has shape %v, but the base model's %s has %v", trained.Name, trained.Shape, t.Name, t.Shape)
+		}
+		m.used[trained.Name] = true
+		copy(dst, trained.Data)
+		return nil
+	}
+
+	for _, p := range m.pooler {
+		if p.Name == t.Name {
+			copy(dst, p.Data)
+			return nil
+		}
+	}
+
+	if err := m.base.Float32(m.tensors[t.Name], dst); err != nil {
+		return err
+	}
+	m.quantize(t.Name, dst)
+	return nil
+}
+
+// foldTiedScale multiplies an untied head's weight by the factor that the model applied to the input of the tied head.
+// A scale of 0 means that there is no such factor.
 func foldTiedScale(weight []float32, scale float64) {
 	if scale == 0 {
 		return
@@ -290,11 +361,13 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	if m.method == nil {
 		return nil
 	}
+
 	inOut := m.traits.Conv1D && !strings.HasPrefix(t.Name, m.traits.LMHead+".")
 	used, err := m.method.Merge(safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: dst}, inOut, m.trained)
 	if err != nil {
 		return err
 	}
+
 	for _, key := range used {
 		m.used[key] = true
 	}
@@ -314,6 +387,7 @@ func (m *merger) replacement(name string) (safetensors.Tensor, bool) {
 	if path, ok := strings.CutSuffix(name, ".bias"); ok {
 		keys = append(keys, peftPrefix+path+".base_layer.bias")
 	}
+
 	for _, key := range keys {
 		if t, ok := m.trained[key]; ok {
 			return t, true
@@ -332,8 +406,7 @@ func (m *merger) checkUsed() error {
 	return nil
 }
 
-// splitShards splits tensors into files of at most maxSize bytes each. A larger tensor
-// has its own.
+// splitShards splits tensors into files of at most maxSize bytes each. A larger tensor gets its own file.
 func splitShards(infos []safetensors.Info, maxSize int64) (shards [][]safetensors.Info, total int64) {
 	var size int64
 	for _, t := range infos {
@@ -343,6 +416,7 @@ func splitShards(infos []safetensors.Info, maxSize int64) (shards [][]safetensor
 			shards = append(shards, nil)
 			size = 0
 		}
+
 		size += bytes
 		shards[len(shards)-1] = append(shards[len(shards)-1], t)
 	}

@@ -25,6 +25,7 @@ func tensorsOfDir(t *testing.T, dir string) map[string]safetensors.Tensor {
 		t.Fatal(err)
 	}
 	defer d.Close()
+
 	all := map[string]safetensors.Tensor{}
 	for _, info := range d.Tensors() {
 		x := safetensors.Tensor{Name: info.Name, Shape: info.Shape, Data: make([]float32, info.Size())}
@@ -43,6 +44,7 @@ func checkMerged(t *testing.T, got, want map[string]safetensors.Tensor, within f
 	if len(got) != len(want) {
 		t.Errorf("%d tensors, want %d", len(got), len(want))
 	}
+
 	for name, x := range want {
 		y := got[name]
 		top := 0.0
@@ -50,6 +52,7 @@ func checkMerged(t *testing.T, got, want map[string]safetensors.Tensor, within f
 			t.Errorf("%s has shape %v, want %v", name, y.Shape, x.Shape)
 			continue
 		}
+
 		for _, v := range x.Data {
 			top = max(top, math.Abs(float64(v)))
 		}
@@ -74,11 +77,13 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := tensorsOfDir(t, one)
 		checkMerged(t, got, tensorsOfDir(t, "testdata/merged/"+name), 1e-7)
 		if again, err := mergeFully(one, base, "testdata/"+name); err != nil || again != sum {
 			t.Errorf("%s: merged again %s (%v), want %s", name, again, err, sum)
 		}
+
 		info, tensors, err := Open("testdata/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -86,8 +91,9 @@ func TestMergedWeightsAreThoseOfPEFT(t *testing.T) {
 		if _, err := mergeWeights(several, base, info.Settings, tensors, 40_000, nil); err != nil {
 			t.Fatal(err)
 		}
-		if names := testtool.NamesIn(t, several); !slices.Contains(names, safetensors.IndexFile) ||
-			!slices.Contains(names, fmt.Sprintf("model-00001-of-%05d.safetensors", len(names)-countOthers(names))) {
+		names := testtool.NamesIn(t, several)
+		firstShard := fmt.Sprintf("model-00001-of-%05d.safetensors", len(names)-countOthers(names))
+		if !slices.Contains(names, safetensors.IndexFile) || !slices.Contains(names, firstShard) {
 			t.Errorf("%s: files %q", name, names)
 		}
 		checkMerged(t, tensorsOfDir(t, several), got, 0)
@@ -113,6 +119,7 @@ func TestAHalfBaseIsMergedInFull(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	checkMerged(t, tensorsOfDir(t, half), tensorsOfDir(t, full), 1.0/128)
 	d, err := safetensors.OpenDir(half)
 	if err != nil {
@@ -136,6 +143,7 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 	base := tensorsOfDir(t, modelDir("gpt2"))
 	trained := safetensors.Tensor{Name: bias, Shape: []int{32}, Data: slices.Repeat([]float32{3}, 32)}
 	score := safetensors.Tensor{Name: head, Shape: []int{2, 32}, Data: slices.Repeat([]float32{5}, 64)}
+
 	for _, tt := range []struct {
 		spec    Settings
 		trained []safetensors.Tensor
@@ -157,6 +165,7 @@ func TestWhatIsTrainedWholeReplacesTheBase(t *testing.T) {
 		if _, err := mergeWeights(out, modelDir("gpt2"), tt.spec, tt.trained, shardSize, nil); err != nil {
 			t.Fatal(err)
 		}
+
 		var changed []string
 		for name, x := range tensorsOfDir(t, out) {
 			if !slices.Equal(x.Data, base[name].Data) {
@@ -181,9 +190,10 @@ func TestWhatCannotBeMergedIsRefused(t *testing.T) {
 		if _, err := os.Stat("testdata/" + tt.adapter); err != nil {
 			t.Fatal(err)
 		}
+
 		parent := t.TempDir()
-		if _, err := mergeFully(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+		_, err := mergeFully(filepath.Join(parent, "out"), modelDir(tt.base), "testdata/"+tt.adapter)
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s into %s: %v, want %q", tt.adapter, tt.base, err, tt.want)
 		}
 		if left := testtool.NamesIn(t, parent); len(left) > 0 {
@@ -200,6 +210,7 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 	if err := os.CopyFS(base, os.DirFS(modelDir("t5"))); err != nil {
 		t.Fatal(err)
 	}
+
 	var tensors []safetensors.Tensor
 	for name, x := range tensorsOfDir(t, base) {
 		x.Name = strings.Replace(name, "shared.", "decoder.embed_tokens.", 1)
@@ -212,6 +223,7 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 	if err := errors.Join(safetensors.Write(f, safetensors.F32, tensors), f.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	info, trained, err := Open("testdata/lora-t5")
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +236,7 @@ func TestABaseWithACopyOfItsEmbeddingsIsMerged(t *testing.T) {
 	checkMerged(t, tensorsOfDir(t, out), tensorsOfDir(t, want), 0)
 }
 
-// The part that the adapter adds is the same on either base.
+// The adapter adds the same update to a quantized base model as to an unquantized one.
 func TestMergeIntoAQuantizedBase(t *testing.T) {
 	info, trained, err := Open("testdata/lora-embed-llama")
 	if err != nil {
@@ -238,6 +250,7 @@ func TestMergeIntoAQuantizedBase(t *testing.T) {
 		}
 		return tensorsOfDir(t, dir)
 	}
+
 	want := merged(0)
 	for name, base := range tensorsOfDir(t, modelDir("llama")) {
 		rounded := slices.Clone(base.Data)

@@ -19,8 +19,7 @@ import (
 	"carillon/model"
 )
 
-// metadataFile has what the format of an adapter or a model has no place for. Other libraries
-// ignore it.
+// metadataFile stores the settings that the formats of PEFT and transformers cannot. Other libraries ignore it.
 const metadataFile = "carillon.json"
 
 // metadataVersion is the version of the file's format.
@@ -28,11 +27,11 @@ const metadataVersion = 1
 
 type metadata struct {
 	Version    int      `json:"version"`
-	Base       string   `json:"base_sha256,omitempty"` // the base hash; a full model has none
+	Base       string   `json:"base_sha256,omitempty"` // the base model's hash, only for an adapter
 	BaseName   string   `json:"base_model,omitempty"`  // the model that a full model was trained from
 	BaseBits   int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	Labels     []string `json:"labels,omitempty"`
-	MultiLabel bool     `json:"multi_label,omitempty"` // a text has any number of an adapter's labels
+	MultiLabel bool     `json:"multi_label,omitempty"` // whether an adapter is a multi-label classifier
 	Threshold  float64  `json:"threshold,omitempty"`   // see job.Objective
 	// Task is set only if the head and MultiLabel suggest another task with the same output.
 	Task tasks.Task `json:"task_type,omitempty"`
@@ -40,15 +39,21 @@ type metadata struct {
 	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
 }
 
-// writeModelMetadata writes the metadata of a full model, if there is anything to say.
+// writeModelMetadata writes the metadata of a full model, unless all settings have their defaults.
 func writeModelMetadata(dir, baseDir string, settings Settings) error {
 	m := metadata{
-		Version: metadataVersion, BaseBits: settings.BaseBits, Task: taskToRecord(settings), Threshold: settings.Threshold,
-		InputFormat: withoutChatTemplate(settings.Input), Mixed: settings.Mixed,
+		Version:     metadataVersion,
+		BaseBits:    settings.BaseBits,
+		Task:        taskToRecord(settings),
+		Threshold:   settings.Threshold,
+		InputFormat: withoutChatTemplate(settings.Input),
+		Mixed:       settings.Mixed,
 	}
-	if m.InputFormat == (job.InputFormat{}) && !settings.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0 {
+	allDefaults := m.InputFormat == (job.InputFormat{}) && !m.Mixed && m.BaseBits == 0 && m.Task == "" && m.Threshold == 0
+	if allDefaults {
 		return nil
 	}
+
 	if settings.head.layer != nil { // Other classifiers have their labels in config.json.
 		m.Labels = settings.Labels
 	}
@@ -68,7 +73,7 @@ func taskToRecord(settings Settings) tasks.Task {
 	return cmp.Or(settings.head.task, settings.TaskType)
 }
 
-// ReadTask returns the task that the full model in dir was trained for, or "" if its config.json says enough.
+// ReadTask returns the task that the full model in dir was trained for, or "" if the task follows from config.json.
 func ReadTask(dir string) (tasks.Task, error) {
 	m, err := metadataIn(dir)
 	return m.Task, err
@@ -76,20 +81,22 @@ func ReadTask(dir string) (tasks.Task, error) {
 
 // Labels returns the names of the classes of the full model in dir, by number, or nil if it is not a classifier.
 func Labels(dir string) []string {
-	if m, _ := metadataIn(dir); m.Embeddings > 0 { // Whoever loads the model reports an error.
+	// Invalid metadata is reported when the model is loaded.
+	if m, _ := metadataIn(dir); m.Embeddings > 0 {
 		return m.Labels
 	}
 	return model.Classes(dir)
 }
 
-// ReadInputFormat returns how the model or adapter in dir got its input in training. It is empty for the results of
-// other programs.
+// ReadInputFormat returns the input format with which the model or adapter in dir was trained. It is empty for the
+// results of other programs.
 func ReadInputFormat(dir string) (job.InputFormat, error) {
 	m, err := metadataIn(dir)
 	return m.InputFormat, err
 }
 
-// ReadLearnedFormat returns the input format that a base model has learned, together with the adapter in adapterDir unless that is "".
+// ReadLearnedFormat returns the input format with which the adapter in adapterDir was trained, or that of the model in
+// baseDir if adapterDir is "".
 func ReadLearnedFormat(baseDir, adapterDir string) (job.InputFormat, error) {
 	if adapterDir == "" {
 		format, err := ReadInputFormat(baseDir)
@@ -125,15 +132,18 @@ func WriteThreshold(dir string, threshold float64) error {
 	if err != nil {
 		return err
 	}
+
 	m.Version = metadataVersion
 	m.Threshold = threshold
-	text, err := sorted(m, nil)
+
+	text, err := encodeSorted(m, nil)
 	if err != nil {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(dir, metadataFile), text, 0o644)
 }
 
+// metadataIn reads the metadata in dir. A missing file gives the zero value.
 func metadataIn(dir string) (m metadata, err error) {
 	path := filepath.Join(dir, metadataFile)
 	text, err := bounded.ReadFile(path, bounded.Config)
@@ -143,21 +153,32 @@ func metadataIn(dir string) (m metadata, err error) {
 	if err != nil {
 		return m, err
 	}
+
 	if m, err = decodeMetadata(text); err != nil {
 		return m, fmt.Errorf("%s: %w", path, err)
 	}
 	return m, nil
 }
 
-// writeMetadata writes the metadata of an adapter if the hash of its base is known.
+// writeMetadata writes an adapter's chat template, and its metadata if the base model's hash is known.
 func (a AdapterInfo) writeMetadata(dir string) error {
-	if err := writeChatTemplate(dir, a.Settings); err != nil || a.BaseSHA256 == "" {
+	if err := writeChatTemplate(dir, a.Settings); err != nil {
 		return err
 	}
+	if a.BaseSHA256 == "" {
+		return nil
+	}
+
 	return writeConfig(filepath.Join(dir, metadataFile), metadata{
-		Version: metadataVersion, Base: a.BaseSHA256, BaseBits: a.BaseBits,
-		Labels: a.Labels, MultiLabel: a.TaskType == tasks.MultiLabel, Task: taskToRecord(a.Settings),
-		Threshold: a.Threshold, InputFormat: withoutChatTemplate(a.Input), Mixed: a.Mixed,
+		Version:     metadataVersion,
+		Base:        a.BaseSHA256,
+		BaseBits:    a.BaseBits,
+		Labels:      a.Labels,
+		MultiLabel:  a.TaskType == tasks.MultiLabel,
+		Task:        taskToRecord(a.Settings),
+		Threshold:   a.Threshold,
+		InputFormat: withoutChatTemplate(a.Input),
+		Mixed:       a.Mixed,
 	})
 }
 
@@ -176,70 +197,80 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	if err != nil {
 		return err
 	}
-	n, err := parseMetadata(data)
-	if err == nil && len(n.Labels) > 0 && a.TaskType.HasClasses() && len(n.Labels) != len(a.Labels) {
-		err = fmt.Errorf("%d labels for a head of %d", len(n.Labels), len(a.Labels))
+
+	m, err := parseMetadata(data)
+	if err == nil && len(m.Labels) > 0 && a.TaskType.HasClasses() && len(m.Labels) != len(a.Labels) {
+		err = fmt.Errorf("%d labels for a head of %d", len(m.Labels), len(a.Labels))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
 	}
-	a.BaseBits = n.BaseBits
-	a.Threshold = n.Threshold
-	a.BaseSHA256 = n.Base
-	a.Input = n.InputFormat
-	a.Mixed = n.Mixed
+
+	a.BaseBits = m.BaseBits
+	a.Threshold = m.Threshold
+	a.BaseSHA256 = m.Base
+	a.Input = m.InputFormat
+	a.Mixed = m.Mixed
 	a.Input.ChatTemplate = template
-	if a.TaskType == tasks.SeqCls && n.MultiLabel {
+
+	if a.TaskType == tasks.SeqCls && m.MultiLabel {
 		a.TaskType = tasks.MultiLabel
 	}
-	a.TaskType = cmp.Or(n.Task, a.TaskType)
-	if a.TaskType.HasClasses() && len(n.Labels) > 0 {
-		a.Labels = n.Labels
+	a.TaskType = cmp.Or(m.Task, a.TaskType)
+	if a.TaskType.HasClasses() && len(m.Labels) > 0 {
+		a.Labels = m.Labels
 	}
 	return nil
 }
 
 // decodeMetadata reads the metadata of an adapter or a model.
-func decodeMetadata(data []byte) (n metadata, err error) {
-	if err := json.Unmarshal(data, &n); err != nil {
-		return n, err
+func decodeMetadata(data []byte) (m metadata, err error) {
+	if err := json.Unmarshal(data, &m); err != nil {
+		return m, err
 	}
-	n.InputFormat = withoutChatTemplate(n.InputFormat) // A downloaded model must not name a file of this machine.
-	if n.Version != metadataVersion {
-		return n, fmt.Errorf("version %d; this program reads %d", n.Version, metadataVersion)
+	m.InputFormat = withoutChatTemplate(m.InputFormat) // A downloaded model must not name a file of this machine.
+
+	if m.Version != metadataVersion {
+		return m, fmt.Errorf("version %d; this program reads %d", m.Version, metadataVersion)
 	}
-	if t := n.Template; t != "" && t != job.AlpacaPrompt && !n.IsChat() {
-		return n, fmt.Errorf("template is %q; expected %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
+	if t := m.Template; t != "" && t != job.AlpacaPrompt && !m.IsChat() {
+		return m, fmt.Errorf("template is %q; expected %s, %s or %s", t, job.ChatPrompt, job.AlpacaPrompt, job.InstructionPrompt)
 	}
-	if side := n.TruncationSide; side != "" && !slices.Contains(job.TruncationSides, string(side)) {
-		return n, fmt.Errorf("truncation_side is %q; expected one of %q", side, job.TruncationSides)
+	if side := m.TruncationSide; side != "" && !slices.Contains(job.TruncationSides, string(side)) {
+		return m, fmt.Errorf("truncation_side is %q; expected one of %q", side, job.TruncationSides)
 	}
-	if n.Task != "" && n.Task.Check() != nil {
-		return n, n.Task.Check()
+
+	if m.Task != "" && m.Task.Check() != nil {
+		return m, m.Task.Check()
 	}
-	if n.Embeddings != 0 && !n.Task.LabelsTexts() {
-		return n, fmt.Errorf("embeddings is %d with task_type %q; expected the task of a classifier", n.Embeddings, n.Task)
+	if m.Embeddings != 0 && !m.Task.LabelsTexts() {
+		return m, fmt.Errorf("embeddings is %d with task_type %q; expected the task of a classifier", m.Embeddings, m.Task)
 	}
-	if err := n.CheckEmbeddings(); err != nil {
-		return n, err
+	if err := m.CheckEmbeddings(); err != nil {
+		return m, err
 	}
-	return n, cmp.Or(job.CheckBaseBits(n.BaseBits), job.CheckStoredThreshold(n.Threshold))
+	if err := job.CheckBaseBits(m.BaseBits); err != nil {
+		return m, err
+	}
+	return m, job.CheckStoredThreshold(m.Threshold)
 }
 
 // parseMetadata reads the metadata of an adapter.
 func parseMetadata(data []byte) (metadata, error) {
-	n, err := decodeMetadata(data)
+	m, err := decodeMetadata(data)
 	if err != nil {
-		return n, err
+		return m, err
 	}
-	if sum, err := hex.DecodeString(n.Base); err != nil || len(sum) != sha256.Size {
-		return n, fmt.Errorf("base_sha256 is %q; expected a SHA-256 in hex", n.Base)
+
+	sum, err := hex.DecodeString(m.Base)
+	if valid := err == nil && len(sum) == sha256.Size; !valid {
+		return m, fmt.Errorf("base_sha256 is %q; expected a SHA-256 in hex", m.Base)
 	}
-	return n, nil
+	return m, nil
 }
 
-// CheckBase returns an error if the base model in dir, with this base hash, is not the
-// one that the adapter was trained on, as far as that is known.
+// CheckBase returns an error if the adapter is known to have been trained on another base model than the one in dir.
+// hash is the hash of the model in dir.
 func (a AdapterInfo) CheckBase(dir string, hash [sha256.Size]byte) error {
 	if got := hex.EncodeToString(hash[:]); a.BaseSHA256 != "" && a.BaseSHA256 != got {
 		return fmt.Errorf("it was trained on the base model %s with hash %.12s…, and %s has %.12s…; "+

@@ -19,11 +19,13 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, dir := range []string{"lora-bert-cls", "prompt-bert-cls", "seq_bn-bert-cls"} {
 		info, tensors, err := Open("testdata/" + dir)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		plain := filepath.Join(t.TempDir(), "plain")
 		noted := filepath.Join(t.TempDir(), "noted")
 		again, err := NewAdapterInfo(info.Settings, info.Base, "../testdata/bert-cls")
@@ -35,6 +37,7 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		again.BaseSHA256 = hex.EncodeToString(base[:])
 		second, err := Adapter(noted, again, tensors)
 		if err != nil || first != second {
@@ -43,10 +46,12 @@ func TestAdaptersKnowTheirBaseAndLabels(t *testing.T) {
 		if again, err := Adapter(noted, again, tensors); err != nil || again != first {
 			t.Errorf("%s: not written a second time: %v", dir, err)
 		}
+
 		back, _, err := Open(noted)
 		if err != nil || !slices.Equal(back.Labels, again.Labels) || back.CheckBase("there", base) != nil {
 			t.Errorf("%s: labels %q, %v, %v", dir, back.Labels, err, back.CheckBase("there", base))
 		}
+
 		other := base
 		other[0]++
 		want := "and there has"
@@ -70,11 +75,13 @@ func TestAnotherBaseIsRefusedByItsHash(t *testing.T) {
 	if _, err := Adapter(dir, info, tensors); err != nil {
 		t.Fatal(err)
 	}
+
 	const want = "it was trained on the base model models/gpt2 with hash 000000000000…, and "
 	if _, err := mergeFully(filepath.Join(t.TempDir(), "merged"), "testdata/gpt2", dir); err == nil ||
 		!strings.Contains(err.Error(), want) {
 		t.Errorf("merge: %v", err)
 	}
+
 	spec := info.ForSession()
 	spec.BaseModel = info.Base
 	spec.InitFrom = dir

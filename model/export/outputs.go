@@ -15,13 +15,13 @@ type outputWriter struct {
 	// float32Output keeps the head's output layer in float32, whatever the type of the other weights is.
 	float32Output bool
 
-	// modules writes the files of sentence-transformers to dir, for a result of the model in from. It may be nil.
+	// modules writes the files of sentence-transformers to dir. from is the base model's directory. It may be nil.
 	modules func(dir, from string, settings Settings) error
 	// generation completes generation_config.json of the model in dir, after its chat template was written. It may be nil.
 	generation func(dir string) error
 }
 
-// writerFor returns the writer for a task's output. That of an unknown task adds nothing.
+// writerFor returns the writer for a task's output, or the zero value for an unknown task.
 func writerFor(task tasks.Task) outputWriter {
 	switch task.Output() {
 	case tasks.NextTokens:
@@ -36,7 +36,7 @@ func writerFor(task tasks.Task) outputWriter {
 		w := outputWriter{
 			ownClass:      true,
 			labels:        func(Settings) []string { return []string{"LABEL_0"} },
-			float32Output: true, // it has the targets' unit, and float16 ends at 65,504
+			float32Output: true, // The layer is scaled to the targets' unit, and float16 ends at 65,504.
 		}
 		if task == tasks.Reranker {
 			w.modules = writeCrossEncoder

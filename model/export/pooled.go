@@ -10,17 +10,16 @@ import (
 	"carillon/job/tasks"
 )
 
-// A classifier on an embedding model is stored as an embedding model, with its head as a sentence.Classifier beside it. No class
-// of transformers pools in its way, so neither config.json nor adapter_config.json may call it a classifier.
-
-// pooledHead is the head of such a classifier.
+// pooledHead is the head of a classifier on an embedding model. Such a classifier is stored as an embedding model, with
+// its head as a sentence.Classifier beside it. No class of transformers pools in the same way, so neither config.json
+// nor adapter_config.json may call it a classifier.
 type pooledHead struct {
 	task  tasks.Task
 	layer *sentence.Classifier
 }
 
-// withoutPooledHead returns the settings and the trained tensors of the embedding model below a classifier. The settings keep
-// the head. Other results are returned as they are.
+// withoutPooledHead converts a classifier on an embedding model to that embedding model, by moving the head from the
+// trained tensors into the settings. Other results are returned as they are.
 func (s Settings) withoutPooledHead(trained []safetensors.Tensor) (Settings, []safetensors.Tensor) {
 	if s.Input.Embeddings == 0 {
 		return s, trained
@@ -79,7 +78,8 @@ func ReadPooledClassifier(dir string) (Settings, error) {
 	return Settings{TaskType: m.Task, Labels: m.Labels, Pooling: modules.Pooling, Input: m.InputFormat, head: head}, err
 }
 
-// hashWithHead returns the hash that identifies the export in dir. sum is that of its transformer's weights.
+// hashWithHead returns the hash that identifies the export in dir, including a pooled head if there is one. sum is the
+// hash of the other weights.
 func hashWithHead(dir, sum string) (string, error) {
 	if !sentence.HasClassifier(dir) {
 		return sum, nil

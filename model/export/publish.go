@@ -32,10 +32,15 @@ func checkReplaceable(out string, ours func(dir string) error) error {
 	if !info.IsDir() {
 		return fmt.Errorf("%s is a file; name a directory for the export", out)
 	}
+
 	entries, err := os.ReadDir(out)
-	if err != nil || len(entries) == 0 {
+	if err != nil {
 		return err
 	}
+	if len(entries) == 0 {
+		return nil
+	}
+
 	if err := ours(out); err != nil {
 		return fmt.Errorf("%s contains something other than an earlier export (%w); name another directory", out, err)
 	}
@@ -48,15 +53,20 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
-		if e.IsDir() && e.Name() == hub.TemplatesDir && known(e.Name()) &&
-			checkOnlyFiles(filepath.Join(dir, e.Name()), isTemplateFile) == nil {
+		subdir := filepath.Join(dir, e.Name())
+		isTemplatesDir := e.IsDir() && e.Name() == hub.TemplatesDir && known(e.Name())
+		if isTemplatesDir && checkOnlyFiles(subdir, isTemplateFile) == nil {
 			continue
 		}
+
 		inModule := func(name string) bool { return hub.IsModuleFile(e.Name() + "/" + name) }
-		if e.IsDir() && inModule(configFile) && checkOnlyFiles(filepath.Join(dir, e.Name()), inModule) == nil {
+		isModuleDir := e.IsDir() && inModule(configFile)
+		if isModuleDir && checkOnlyFiles(subdir, inModule) == nil {
 			continue
 		}
+
 		if !e.Type().IsRegular() || !known(e.Name()) {
 			return fmt.Errorf("%s is not part of an export", e.Name())
 		}

@@ -22,10 +22,12 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 	if python == "" {
 		t.Skipf("set %s to a Python with torch, transformers, peft and adapters", pythonEnv)
 	}
+
 	configs, err := filepath.Glob("testdata/*/adapter_config.json")
 	if err != nil || len(configs) == 0 {
 		t.Fatalf("%d adapters, %v", len(configs), err)
 	}
+
 	var list []map[string]string
 	for _, config := range configs {
 		name := filepath.Base(filepath.Dir(config))
@@ -37,6 +39,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			t.Error(err)
 			continue
 		}
+
 		again, err := NewAdapterInfo(info.Settings, info.Base, export)
 		if err != nil {
 			t.Fatal(err)
@@ -45,11 +48,13 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
+
 		cases := models + "/cases/" + base
 		list = append(list, map[string]string{
 			"dir": out, "model": export, "case": cases + "/" + reference + ".safetensors", "batch": cases + "/base.safetensors",
 		})
 	}
+
 	text, err := json.Marshal(list)
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +63,7 @@ func TestTheLibrariesOpenOurDirectories(t *testing.T) {
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	output, err := testtool.Command(t, python, "testdata/open.py", path).CombinedOutput()
 	t.Logf("%s", output)
 	if err != nil {

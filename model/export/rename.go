@@ -11,24 +11,28 @@ import (
 	"carillon/nn"
 )
 
-// OpenOn is Open for the base model in baseDir: the names and the task are those that the adapter has on that model.
+// OpenOn reads the adapter in dir, and adapts its tensor names and its task to the base model in baseDir.
 func OpenOn(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := openRenamed(dir, baseDir)
 	info.Settings = info.settingsOn(baseDir)
 	return info, tensors, err
 }
 
-// openRenamed opens an adapter, and gives its modules the paths that they have here. PEFT takes them from the class that it has
-// wrapped, which may be the model without its head, or only the text model of a multimodal checkpoint.
+// openRenamed opens an adapter, and converts its module paths to Carillon's. PEFT takes the paths from the class that
+// it has wrapped, which may be the model without its head, or only the text model of a multimodal checkpoint.
 func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := Open(dir)
-	if err != nil || info.LoRA == nil && info.IA3 == nil {
+	if err != nil {
 		return info, tensors, err
+	}
+	if info.LoRA == nil && info.IA3 == nil {
+		return info, tensors, nil
 	}
 	if err := info.checkModules(dir, baseDir); err != nil {
 		return info, nil, err
 	}
-	traits := model.Traits(baseDir) // whoever loads the model reports an error
+
+	traits := model.Traits(baseDir) // An invalid base model is reported when it is loaded.
 	var renamed []safetensors.Tensor
 	for _, t := range tensors {
 		name := strings.TrimPrefix(t.Name, peftPrefix)
@@ -44,7 +48,9 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	for i, t := range info.copies {
 		info.copies[i].Name = traits.ParamName(t.Name)
 	}
-	if !slices.EqualFunc(tensors, renamed, func(a, b safetensors.Tensor) bool { return a.Name == b.Name }) {
+
+	sameNames := slices.EqualFunc(tensors, renamed, func(a, b safetensors.Tensor) bool { return a.Name == b.Name })
+	if !sameNames {
 		err = info.targetOnly(renamed)
 		info.renamePatterns(traits)
 	}
@@ -57,13 +63,15 @@ func (a AdapterInfo) renamePatterns(traits nn.Traits) {
 	if l == nil {
 		return
 	}
+
 	rename := func(module string) string {
 		if path := traits.ParamName(strings.TrimPrefix(module, "^")); slices.Contains(l.TargetModules, path) {
 			return path
 		}
 		return module
 	}
-	l.RankPattern, l.AlphaPattern = withKeys(l.RankPattern, rename), withKeys(l.AlphaPattern, rename)
+	l.RankPattern = withKeys(l.RankPattern, rename)
+	l.AlphaPattern = withKeys(l.AlphaPattern, rename)
 }
 
 func withKeys[V any](m map[string]V, rename func(string) string) map[string]V {
@@ -78,15 +86,18 @@ func withKeys[V any](m map[string]V, rename func(string) string) map[string]V {
 // changesNothing reports whether a tensor still has its neutral initial value, as it has in a vision tower after training on
 // texts. If LoRA's B is zero, the module was not trained, so A and DoRA's magnitudes do not count.
 func changesNothing(t safetensors.Tensor) bool {
+	if strings.HasSuffix(t.Name, ".lora_A.weight") || strings.Contains(t.Name, ".lora_magnitude_vector") {
+		return true
+	}
+
 	var neutral float32
 	if strings.HasSuffix(t.Name, ia3Suffix) {
 		neutral = 1
 	}
-	return strings.HasSuffix(t.Name, ".lora_A.weight") || strings.Contains(t.Name, ".lora_magnitude_vector") ||
-		!slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
+	return !slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
 }
 
-// targetOnly makes the modules that have tensors the adapter's targets.
+// targetOnly sets the adapter's target modules to exactly those that have tensors.
 func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
 	if l := a.LoRA; l != nil {
 		byModule, err := a.loraTensors(tensors)
@@ -95,7 +106,8 @@ func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
 		l.LayersToTransform = nil
 		return err
 	}
-	outputs, inputs, err := a.scaled(tensors)
+
+	outputs, inputs, err := a.ia3Targets(tensors)
 	a.IA3.TargetModules = slices.Concat(outputs, inputs)
 	a.IA3.FeedforwardModules = inputs
 	return err

@@ -24,10 +24,10 @@ import (
 	"carillon/nn"
 )
 
-// sentenceFiles are the files of sentence-transformers beside the folders of its modules.
+// sentenceFiles are the files of sentence-transformers beside the directories of its modules.
 var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
 
-// writeModules adds the files of sentence-transformers to a result of the model in from, if its task has any.
+// writeModules adds the files of sentence-transformers to dir, if the task has any. from is the base model's directory.
 func writeModules(dir, from string, settings Settings) error {
 	write := writerFor(settings.TaskType).modules
 	if write == nil {
@@ -74,39 +74,45 @@ func writeEmbeddingModules(dir, from string, settings Settings) error {
 	return modules.WithPrompts(settings.Input.Prompts).Write(dir, from, traits.Width, maxLength, settings.head.layer)
 }
 
-// writeForSentences adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
-func (a AdapterInfo) writeForSentences(dir string) error {
+// writeSentenceFiles adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
+func (a AdapterInfo) writeSentenceFiles(dir string) error {
 	if writerFor(a.TaskType).modules == nil {
 		return nil
 	}
+
 	if err := copyFiles(dir, a.baseDir); err != nil {
 		return err
 	}
 	return errors.Join(writeTokenizerClass(dir, a.modelType), writeInputNames(dir, a.baseDir), writeModules(dir, a.baseDir, a.Settings))
 }
 
-// writeTokenizerClass names the class of the tokenizer in dir, unless its files do. An adapter has no config.json that would.
+// writeTokenizerClass sets tokenizer_class for the tokenizer in dir, if the key is missing. An adapter has no
+// config.json from which the class could be inferred.
 func writeTokenizerClass(dir, modelType string) error {
 	const key = "tokenizer_class"
 	path := filepath.Join(dir, "tokenizer_config.json")
 	config := nn.Fields{}
-	text, _ := bounded.ReadFile(path, bounded.Config) // a base model may have none
+	text, _ := bounded.ReadFile(path, bounded.Config) // The file may be missing.
 	maps.Copy(config, nn.FieldsOf(json.RawMessage(text)))
 	if config[key] != nil {
 		return nil
 	}
-	config[key] = json.RawMessage(strconv.Quote(cmp.Or(families.TokenizerClass(modelType), "PreTrainedTokenizerFast")))
+
+	class := cmp.Or(families.TokenizerClass(modelType), "PreTrainedTokenizerFast")
+	config[key] = json.RawMessage(strconv.Quote(class))
 	return writeConfig(path, config)
 }
 
-// withoutRoot names an embedding model's adapter as PEFT does for a model without a head. With the names that are trained,
-// sentence-transformers would ignore it. openRenamed is the inverse.
+// withoutRoot names the tensors of an embedding model's adapter as PEFT does for a model without a head.
+// sentence-transformers would ignore them under their names in training. openRenamed is the inverse.
 func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []safetensors.Tensor, error) {
 	tensors = slices.Clone(tensors)
 	for i, t := range tensors {
 		tensors[i].Name = strings.Replace(t.Name, peftPrefix+a.traits.Root+".", peftPrefix, 1)
 	}
-	if a.LoRA != nil { // the caller keeps its section
+
+	// targetOnly modifies the method's section, which must not be the caller's.
+	if a.LoRA != nil {
 		a.LoRA = new(*a.LoRA)
 	} else {
 		a.IA3 = &job.IA3{}
@@ -114,7 +120,7 @@ func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []s
 	return a, tensors, a.targetOnly(tensors)
 }
 
-// withoutHead returns the tensors of the model without its head, with the names that they have there.
+// withoutHead returns the tensors below the module root, and removes root from their names.
 func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info) {
 	for _, t := range infos {
 		if name, ok := strings.CutPrefix(t.Name, root+"."); ok {
@@ -128,10 +134,11 @@ func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info
 // checkModules returns an error if an embedding model's adapter in dir has other Dense layers or prompts than its base model,
 // whose modules Carillon runs.
 func (a AdapterInfo) checkModules(dir, baseDir string) error {
-	if a.Pooling == "" { // it has no modules
+	if hasModules := a.Pooling != ""; !hasModules {
 		return nil
 	}
-	var both [2][]any
+
+	var roles, dense [2]any
 	for i, from := range []string{dir, baseDir} {
 		m, err := sentence.Read(from)
 		if err := errors.Join(err, m.LoadDense(from, model.Traits(baseDir).Width)); err != nil {
@@ -140,9 +147,11 @@ func (a AdapterInfo) checkModules(dir, baseDir string) error {
 		if from == baseDir {
 			m = m.WithPrompts(a.Input.Prompts)
 		}
-		both[i] = []any{m.Roles(), m.Dense}
+		roles[i] = m.Roles()
+		dense[i] = m.Dense
 	}
-	if !reflect.DeepEqual(both[0], both[1]) {
+
+	if !reflect.DeepEqual(roles[0], roles[1]) || !reflect.DeepEqual(dense[0], dense[1]) {
 		return fmt.Errorf("%s has other Dense layers or prompts than its base model; merge it with sentence-transformers", dir)
 	}
 	return nil

@@ -7,26 +7,26 @@ import (
 	"carillon/model"
 )
 
-// Settings say how a result was trained, as far as its files depend on that.
+// Settings are the training settings that affect the exported files.
 type Settings struct {
 	job.Tuning
 
-	TaskType  tasks.Task // "": unknown
+	TaskType  tasks.Task // "" if unknown
 	Labels    []string   // the names of the classes, by number
 	Threshold float64    // see job.Objective
-	Pooling   string     // of an embedding model or its classifier; "": that of the base model
+	Pooling   string     // an embedding model's pooling, or "" for the base model's
 
 	Input job.InputFormat
 
 	BaseBits      int    // the base model's quantization during training, see job.Model.BaseBits
 	ReinitWeights bool   // the training started from random weights
 	SaveDtype     string // the type of a full model's weights
-	Mixed         bool   // different hardware has trained it, so it is not reproducible
+	Mixed         bool   // trained on mixed hardware, and so not reproducible
 
 	head pooledHead // see withoutPooledHead
 }
 
-// SettingsOf returns the settings of a job's result. Mixed is false: only a checkpoint's manifest knows what happened.
+// SettingsOf returns the settings of a job's result. It leaves Mixed false, which only a checkpoint's manifest records.
 func SettingsOf(spec job.Spec) Settings {
 	return Settings{
 		Tuning:        spec.Tuning,
@@ -50,7 +50,7 @@ func (s Settings) ForSession() model.Settings {
 	}
 }
 
-// forMethod returns what the result's method is made from.
+// forMethod returns the settings for methods.New.
 func (s Settings) forMethod() methods.Settings {
 	return s.ForSession().ForMethod()
 }

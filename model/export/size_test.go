@@ -10,8 +10,8 @@ import (
 	"carillon/job"
 )
 
-// PEFT's own results have the sizes of the files that it wrote for Llama 3.2 3B. With the
-// same names, shapes and type, ours have the same sizes.
+// The expected sizes are those of the files that PEFT wrote for Llama 3.2 3B. With the same names, shapes and type, an
+// export has the same size.
 func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a file of 37 MB")
@@ -21,6 +21,7 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 		"self_attn.q_proj": {hidden, hidden}, "self_attn.v_proj": {hidden, keys}, "mlp.gate_proj": {hidden, inner},
 		"mlp.up_proj": {hidden, inner}, "mlp.down_proj": {inner, hidden},
 	}
+
 	for _, tt := range []struct {
 		modules []string
 		r       int
@@ -37,6 +38,7 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 				Name: name, Shape: shape, Data: make([]float32, safetensors.Info{Shape: shape}.Size()),
 			})
 		}
+
 		for i := range layers {
 			for _, module := range tt.modules {
 				path := fmt.Sprintf("base_model.model.model.layers.%d.%s", i, module)
@@ -49,11 +51,13 @@ func TestFilesAreAsLargeAsPEFTsForLlama3B(t *testing.T) {
 				}
 			}
 		}
+
 		dir := filepath.Join(t.TempDir(), "adapter")
 		l := &job.LoRA{R: tt.r, LoraAlpha: 64, TargetModules: tt.modules, UseDoRA: tt.dora}
 		if _, err := Adapter(dir, AdapterInfo{Settings: Settings{Tuning: job.Tuning{Method: "lora", LoRA: l}}}, tensors); err != nil {
 			t.Fatal(err)
 		}
+
 		info, err := os.Stat(filepath.Join(dir, adapterWeightsFile))
 		if err != nil {
 			t.Fatal(err)

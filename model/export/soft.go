@@ -16,10 +16,10 @@ import (
 
 const promptKey = "prompt_embeddings"
 
-var (
-	_ = addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
-	_ = addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
-)
+func init() {
+	addFormat("prefix", "PREFIX_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
+	addFormat("prompt", "PROMPT_TUNING", writeSoftPrompt, reader{parse: parseSoftPrompt, check: checkSoftPrompt})
+}
 
 // softConfig is the part of adapter_config.json that prompts and prefixes share.
 type softConfig struct {
@@ -54,19 +54,20 @@ type prefixConfig struct {
 	Projection  bool    `json:"prefix_projection"`
 }
 
-// writeSoftPrompt makes dir a PEFT directory of a prompt, prompt_embeddings [N, d] ([2N,
-// d] for an encoder-decoder model), or of a prefix, [N, 2·layers·H·hd], with a
-// classifier's head. If a network computes the prefix, only the result is written, as
-// PEFT does; the network is in the job's checkpoints.
+// writeSoftPrompt writes a prompt or a prefix, and a classifier's head, to dir in PEFT's format. The tensor
+// prompt_embeddings is [N, d] for a prompt ([2N, d] in an encoder-decoder model), and [N, 2·layers·H·hd] for a prefix.
+// If a network computes the prefix, only its output is written, as in PEFT. The network stays in the job's checkpoints.
 func writeSoftPrompt(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	soft, head, err := a.splitSoftPrompt(tensors)
 	if err != nil {
 		return "", err
 	}
+
 	c, err := a.soft(soft)
 	if err != nil {
 		return "", err
 	}
+
 	if a.Method == "prefix" {
 		return a.writePEFT(dir, a.prefix(c), append(head, soft))
 	}
@@ -79,18 +80,20 @@ func (a AdapterInfo) splitSoftPrompt(tensors []safetensors.Tensor) (soft safeten
 	if err := checkHead(a.TaskType, head); err != nil {
 		return soft, nil, err
 	}
+
 	if p := a.Prefix; p != nil && p.PrefixProjection {
 		if rest, err = projectPrefix(rest); err != nil {
 			return soft, nil, err
 		}
 	}
+
 	if len(rest) != 1 || rest[0].Name != promptKey || len(rest[0].Shape) != 2 {
-		return soft, nil, fmt.Errorf("tensors %v; expected %s alone, with two axes", names(rest), promptKey)
+		return soft, nil, fmt.Errorf("tensors %v; expected %s alone, with two axes", tensorNames(rest), promptKey)
 	}
 	return rest[0], head, nil
 }
 
-func names(tensors []safetensors.Tensor) (names []string) {
+func tensorNames(tensors []safetensors.Tensor) (names []string) {
 	for _, t := range tensors {
 		names = append(names, t.Name)
 	}
@@ -100,10 +103,17 @@ func names(tensors []safetensors.Tensor) (names []string) {
 // soft returns the configuration common to prompts and prefixes. For a prefix, the heads are
 // the key and value heads.
 func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
-	c = softConfig{Base: a.Base, InferenceMode: true, Submodules: 1, TokenDim: t.Shape[1], TaskType: peftTask(a.TaskType)}
+	c = softConfig{
+		Base:          a.Base,
+		InferenceMode: true,
+		Submodules:    1,
+		TokenDim:      t.Shape[1],
+		TaskType:      peftTask(a.TaskType),
+	}
 	if a.TaskType.HasHead() {
 		c.ModulesToSave = methods.HeadModules
 	}
+
 	if a.traits.Depth == 0 {
 		return c, errors.New("the base model is not known")
 	}
@@ -113,9 +123,12 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 		c.Layers = a.traits.EncoderDepth
 		c.Submodules = 2
 	}
+
 	rows := 0
 	if p := a.Prompt; a.Method == "prompt" && p != nil {
-		c.PEFTType, c.Tokens, rows = "PROMPT_TUNING", p.NumVirtualTokens, p.NumVirtualTokens*c.Submodules
+		c.PEFTType = "PROMPT_TUNING"
+		c.Tokens = p.NumVirtualTokens
+		rows = p.NumVirtualTokens * c.Submodules
 	}
 	if p := a.Prefix; a.Method == "prefix" && p != nil {
 		c.PEFTType = "PREFIX_TUNING"
@@ -124,11 +137,16 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 		c.TokenDim = t.Shape[1] / (2 * c.Layers)
 		c.Heads = cmp.Or(a.traits.KVHeads, c.Heads)
 	}
-	if rows == 0 || t.Shape[0] != rows || a.Method == "prefix" && t.Shape[1]%(2*c.Layers*c.Heads) != 0 {
-		err = fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
+
+	fits := rows != 0 && t.Shape[0] == rows
+	if fits && a.Method == "prefix" {
+		fits = t.Shape[1]%(2*c.Layers*c.Heads) == 0
+	}
+	if !fits {
+		return c, fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
 			t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
 	}
-	return c, err
+	return c, nil
 }
 
 // peftTask returns PEFT's name for a task, or nil if it has none.
@@ -140,8 +158,7 @@ func peftTask(task tasks.Task) *string {
 	return &name
 }
 
-// prompt returns a prompt's configuration. PEFT cannot start from class labels: they
-// become RANDOM.
+// prompt returns a prompt's configuration. PEFT has no initialization from class labels, so that is written as RANDOM.
 func (a AdapterInfo) prompt(c softConfig) promptConfig {
 	p := promptConfig{softConfig: c, Init: "RANDOM"}
 	switch a.Prompt.PromptTuningInit {
@@ -159,8 +176,8 @@ func (a AdapterInfo) prompt(c softConfig) promptConfig {
 func (a AdapterInfo) prefix(c softConfig) prefixConfig {
 	s := a.Prefix
 	p := prefixConfig{softConfig: c, Hidden: cmp.Or(s.EncoderHiddenSize, c.TokenDim), Projection: s.PrefixProjection}
-	if zero := "zero"; s.PrefixInit == zero {
-		p.InitWeights = &zero
+	if s.PrefixInit == "zero" {
+		p.InitWeights = new("zero")
 	}
 	return p
 }
@@ -171,15 +188,20 @@ func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	for _, t := range tensors {
 		by[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
 	}
+
 	x := by["embedding.weight"]
 	w0 := by["transform.0.weight"]
 	b0 := by["transform.0.bias"]
 	w2 := by["transform.2.weight"]
 	b2 := by["transform.2.bias"]
-	if len(tensors) != 5 || len(x.Shape) != 2 || len(w0.Shape) != 2 || len(w2.Shape) != 2 || w0.Shape[1] != x.Shape[1] ||
-		w2.Shape[1] != w0.Shape[0] || len(b0.Data) != w0.Shape[0] || len(b2.Data) != w2.Shape[0] {
-		return nil, fmt.Errorf("tensors %v are not the five tensors of a prefix's projection network", names(tensors))
+
+	complete := len(tensors) == 5 && len(x.Shape) == 2 && len(w0.Shape) == 2 && len(w2.Shape) == 2
+	weightsFit := complete && w0.Shape[1] == x.Shape[1] && w2.Shape[1] == w0.Shape[0]
+	biasesFit := complete && len(b0.Data) == w0.Shape[0] && len(b2.Data) == w2.Shape[0]
+	if !weightsFit || !biasesFit {
+		return nil, fmt.Errorf("tensors %v are not the five tensors of a prefix's projection network", tensorNames(tensors))
 	}
+
 	h := affine(x.Data, w0, b0)
 	for i := range h {
 		h[i] = float32(strictmath.Tanh(float64(h[i])))
@@ -195,7 +217,8 @@ func affine(x []float32, w, b safetensors.Tensor) (y []float32) {
 		for o := range out {
 			sum := float64(b.Data[o])
 			for i, v := range w.Data[o*in:][:in] {
-				sum += float64(float64(v) * float64(x[i])) // rounded before the sum: the same on all machines
+				// The conversion prevents a fused multiply-add, so that all machines give the same bits.
+				sum += float64(float64(v) * float64(x[i]))
 			}
 			y = append(y, float32(sum))
 		}
@@ -209,16 +232,18 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	if err != nil {
 		return err
 	}
+
 	rows := soft.Shape[0]
 	want := 0
 	if p := a.Prefix; p != nil {
 		want = p.NumVirtualTokens
 	} else {
 		want = a.Prompt.NumVirtualTokens
-		if rows == 2*want { // for a model with an encoder
+		if rows == 2*want { // An encoder-decoder model has two prompts.
 			return nil
 		}
 	}
+
 	if rows != want {
 		return fmt.Errorf("tensor %q has %d rows; the configuration says %d", soft.Name, rows, want)
 	}
@@ -226,30 +251,34 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 }
 
 // parseSoftPrompt reads the adapter_config.json of a prompt or a prefix. It ignores the
-// initialization, which does not matter once there are weights. A prefix that a network computed is
-// a plain one.
+// initialization, which does not matter once there are weights. A projected prefix is read as a plain prefix.
 func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	var c softConfig
 	if err := json.Unmarshal(data, &c); err != nil {
 		return info, err
 	}
+
 	c.Submodules = cmp.Or(c.Submodules, 1)
+	hasHead := c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead()
 	switch {
 	case c.Tokens < 1 || c.Submodules < 1 || c.Submodules > 2:
 		return info, fmt.Errorf("num_virtual_tokens is %d and num_transformer_submodules %d; expected at least 1, and 1 or 2",
 			c.Tokens, c.Submodules)
-	case len(extraModulesToSave(c.ModulesToSave, c.TaskType != nil && taskNamedInPEFT(*c.TaskType).HasHead())) > 0:
+	case len(extraModulesToSave(c.ModulesToSave, hasHead)) > 0:
 		return info, fmt.Errorf("modules_to_save is %q; only a classifier's head is supported", c.ModulesToSave)
 	}
+
 	info = AdapterInfo{Base: c.Base}
 	if info.TaskType, err = taskFromPEFT(c.TaskType); err != nil {
 		return info, err
 	}
+
 	if c.PEFTType == "PREFIX_TUNING" {
 		info.Method = "prefix"
 		info.Prefix = &job.Prefix{NumVirtualTokens: c.Tokens, PrefixInit: "zero"}
 		return info, nil
 	}
+
 	info.Method = "prompt"
 	info.Prompt = &job.Prompt{NumVirtualTokens: c.Tokens, PromptTuningInit: "random"}
 	return info, nil
@@ -263,6 +292,7 @@ func taskFromPEFT(name *string) (tasks.Task, error) {
 	if task := taskNamedInPEFT(*name); task != "" {
 		return task, nil
 	}
+
 	var known []string
 	for _, task := range peftTasks {
 		known = append(known, task.HF().PEFT)

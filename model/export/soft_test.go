@@ -23,6 +23,7 @@ func modelOf(t *testing.T, name string) AdapterInfo {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	switch name {
 	case "bert-cls":
 		info.TaskType = tasks.SeqCls
@@ -66,11 +67,13 @@ func TestPromptsAndPrefixesAreWhatPEFTWrites(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			info := softOf(t, dir)
 			if _, err := Adapter(out, info, tensors); err != nil {
 				t.Fatal(err)
 			}
 			checkSameFiles(t, out, theirs)
+
 			again, back, err := Open(out)
 			if err != nil || !reflect.DeepEqual(back, tensors) || !reflect.DeepEqual(again, read) {
 				t.Errorf("what is read back is not what was written (%v)", err)
@@ -89,6 +92,7 @@ func checkSameFiles(t *testing.T, ours, theirs string) {
 	if got, want := testtool.NamesIn(t, ours), testtool.NamesIn(t, theirs); !slices.Equal(got, want) {
 		t.Errorf("files %q, want %q", got, want)
 	}
+
 	got, err := os.ReadFile(filepath.Join(ours, adapterWeightsFile))
 	if err != nil {
 		t.Fatal(err)
@@ -124,6 +128,7 @@ func TestANetworksPrefixIsExportedFlat(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	var network []safetensors.Tensor
 	for _, info := range f.Tensors() {
 		if name, ok := strings.CutPrefix(info.Name, "init/prompt_encoder."); ok {
@@ -134,11 +139,13 @@ func TestANetworksPrefixIsExportedFlat(t *testing.T) {
 			network = append(network, safetensors.Tensor{Name: "prompt_encoder." + name, Shape: info.Shape, Data: data})
 		}
 	}
+
 	out := filepath.Join(t.TempDir(), "adapter")
 	if _, err := Adapter(out, softOf(t, filepath.Base(theirs)), network); err != nil {
 		t.Fatal(err)
 	}
 	checkSameConfig(t, out, theirs)
+
 	info, got, err := Open(out)
 	if err != nil || info.Prefix.PrefixProjection {
 		t.Fatalf("read as %+v (%v), want a prefix without its network", info.Prefix, err)
@@ -149,6 +156,7 @@ func TestANetworksPrefixIsExportedFlat(t *testing.T) {
 			t.Fatalf("number %d is off by %v", i, d)
 		}
 	}
+
 	if _, err := Adapter(out, softOf(t, filepath.Base(theirs)), network[:4]); err == nil || !strings.Contains(err.Error(), "five") {
 		t.Errorf("four tensors of a network: %v", err)
 	}
@@ -174,6 +182,7 @@ func TestPromptInitHasPEFTsNames(t *testing.T) {
 		if _, err := Adapter(out, info, tensorsIn(t, "testdata/prompt-gpt2")); err != nil {
 			t.Fatal(err)
 		}
+
 		got := keysOf(t, filepath.Join(out, adapterConfigFile))
 		for key, want := range tt.want {
 			if got[key] != want {
@@ -190,6 +199,7 @@ func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 	six.Prompt.NumVirtualTokens = 6
 	bare := softOf(t, "prompt-gpt2")
 	bare.traits.Depth = 0
+
 	for _, tt := range []struct {
 		info    AdapterInfo
 		tensors []safetensors.Tensor
@@ -215,13 +225,14 @@ func TestSoftAdaptersThatDoNotFitAreRefused(t *testing.T) {
 	}
 }
 
-// change copies a fixture's directory with something else in its configuration.
+// change copies a fixture's directory, and replaces old with new in its configuration.
 func change(t *testing.T, dir, old, new string) string {
 	t.Helper()
 	out := filepath.Join(t.TempDir(), "changed")
 	if err := os.CopyFS(out, os.DirFS(filepath.Join("testdata", dir))); err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(out, adapterConfigFile)
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -254,9 +265,10 @@ func TestUnsupportedSoftAdaptersAreRefusedByKey(t *testing.T) {
 }
 
 func TestPicklesAreNotRun(t *testing.T) {
+	pickles := map[string]string{adapterWeightsFile: "adapter_model.bin", hubWeightsFile: "pytorch_adapter.bin"}
 	for dir, file := range map[string]string{"prompt-gpt2": adapterWeightsFile, "seq_bn-gpt2": hubWeightsFile} {
 		out := change(t, dir, "{", "{")
-		pickle := map[string]string{adapterWeightsFile: "adapter_model.bin", hubWeightsFile: "pytorch_adapter.bin"}[file]
+		pickle := pickles[file]
 		if err := os.Rename(filepath.Join(out, file), filepath.Join(out, pickle)); err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"carillon/checkpoint"
 	"carillon/internal/safetensors"
 	"carillon/job"
+	"carillon/methods"
 	"carillon/model"
 	"carillon/objstore"
 )
@@ -25,28 +26,34 @@ type Result struct {
 	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
 }
 
-// ErrBaseMoved is in the chain of FromStore's error if it needs another baseDir.
+// ErrBaseMoved is wrapped by FromStore's error if the base model is no longer where the spec says. Pass baseDir then.
 var ErrBaseMoved = errors.New("the job's base model has moved")
 
-// Job selects the checkpoint to export. Job names can be reused, and HEAD can move.
+// Job selects the checkpoint to export. The ID alone is not enough, because job names can be reused and HEAD can move.
 type Job struct {
-	ID       job.ID
-	Identity string // hex; "": any
-	Step     uint64 // the newest checkpoint is of this step or a later one
-	// the name of the checkpoint to export; "": the job's result (see checkpoint.Manifest.ExportsBest)
+	ID job.ID
+	// Identity is the identity in hex that the checkpoint must have. If it is empty, any is accepted.
+	Identity string
+	// Step is the step that the newest checkpoint must have reached.
+	Step uint64
+	// State names the checkpoint to export. If it is empty, the job's result is exported: see
+	// checkpoint.Manifest.ExportsBest.
 	State string
 
-	Progress func(what string, done, total int) // may be nil; one goroutine calls it at a time
+	// Progress is called by one goroutine at a time. It may be nil.
+	Progress func(what string, done, total int)
 }
 
-// counting returns a store that reports how much of the parameters of a checkpoint was read from it.
-func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Store {
+// withProgress wraps store so that reading the checkpoint's parameters is reported to j.Progress, in megabytes.
+func (j Job) withProgress(store objstore.Store, m checkpoint.Manifest) objstore.Store {
 	var mu sync.Mutex // guards read
 	read := 0
-	total := int(m.Size / 3e6)
+	total := int(m.Size / 3e6) // The parameters are one of the checkpoint's three vectors.
+
 	return objstore.Counted(store, func(n int) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		read += n
 		if read/1e6 != (read-n)/1e6 {
 			j.Progress("export: reading the checkpoint, MB", min(read/1e6, total), total)
@@ -54,7 +61,7 @@ func (j Job) counting(store objstore.Store, m checkpoint.Manifest) objstore.Stor
 	})
 }
 
-// check returns an error if a manifest is not the wanted job's
+// check returns an error if a manifest belongs to another job, or is too old
 // (cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job).
 func (j Job) check(m checkpoint.Manifest) error {
 	if err := m.CheckIdentity(cmp.Or(j.Identity, m.Identity)); err != nil {
@@ -75,32 +82,37 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	if want.Progress == nil {
 		want.Progress = func(string, int, int) {}
 	}
+
 	var m checkpoint.Manifest
 	var weights []float32
 	newest, err := checkpoint.Load(ctx, store, want.ID, func(newest checkpoint.Manifest) (err error) {
-		if err = want.check(newest); err == nil {
-			m, err = exported(ctx, store, newest, want.State)
+		if err := want.check(newest); err != nil {
+			return err
 		}
-		if err == nil {
-			weights, err = readTrained(ctx, want.counting(store, m), m)
+		if m, err = selectCheckpoint(ctx, store, newest, want.State); err != nil {
+			return err
 		}
+		weights, err = readTrained(ctx, want.withProgress(store, m), m)
 		return err
 	})
 	if err != nil {
 		return Result{}, err
 	}
+
 	want.Progress("export: writing "+out, 0, 0)
 	sum, err := fromWeights(m, weights, out, baseDir)
 	if err != nil {
 		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)
 	}
-	// Callers load the result next. Without a collection now, the weights would stay, and as much garbage could follow.
+
+	// Callers load the result next. Free the weights now, or the heap could grow to twice their size before the next
+	// garbage collection.
 	debug.FreeOSMemory()
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
-// exported returns the checkpoint to export: the named one, else the best one if that is the job's result, else the newest.
-func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manifest, name string) (checkpoint.Manifest, error) {
+// selectCheckpoint returns the checkpoint to export: the named one, else the best one if that is the job's result, else the newest.
+func selectCheckpoint(ctx context.Context, store objstore.Store, newest checkpoint.Manifest, name string) (checkpoint.Manifest, error) {
 	exportsBest, err := newest.ExportsBest()
 	if err != nil {
 		return newest, err
@@ -111,6 +123,7 @@ func exported(ctx context.Context, store objstore.Store, newest checkpoint.Manif
 	if name == "" || name == newest.Name() {
 		return newest, nil
 	}
+
 	m, err := checkpoint.Find(ctx, store, newest.Job, name)
 	if err != nil {
 		return m, err
@@ -123,10 +136,12 @@ func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifes
 	if len(m.Params) == 0 {
 		return nil, fmt.Errorf("manifest: it lists no tensors")
 	}
+
 	total := 0
 	for _, p := range m.Params {
 		total += safetensors.Info{Shape: p.Shape}.Size()
 	}
+
 	weights := make([]float32, total)
 	_, err := checkpoint.ReadVectors(ctx, store, m, weights, nil, nil)
 	return weights, err
@@ -150,12 +165,12 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	settings, tensors := SettingsOf(spec).withoutPooledHead(tensors)
 	settings.Mixed = m.Mixed
 	if settings.Method != "full" {
-		settings.SaveDtype = "" // stored as the base is
+		settings.SaveDtype = "" // The weights keep the base model's types.
 	}
 
 	switch {
 	case settings.Method == "full" && settings.UnfrozenParameters == nil:
-		return fullyTrained(out, baseDir, settings, tensors)
+		return exportFullyTrained(out, baseDir, settings, tensors)
 	case job.ExportsFullModel(settings.Method, settings.TaskType):
 		return mergeWeights(out, baseDir, settings, tensors, shardSize, nil)
 	}
@@ -169,8 +184,8 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	return Adapter(out, info, tensors)
 }
 
-// fullyTrained exports a model whose parameters were all trained. Buffers, towers and an unused pooler come from the base model.
-func fullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
+// exportFullyTrained exports a model whose parameters were all trained. Buffers, towers and an unused pooler come from the base model.
+func exportFullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
 	buffers, err := model.NewBuffers(baseDir)
 	if err != nil {
 		return "", err
@@ -184,11 +199,12 @@ func fullyTrained(out, baseDir string, settings Settings, tensors []safetensors.
 	return FullModel(out, baseDir, settings, append(tensors, buffers...))
 }
 
+// hasKeptTensors reports whether the model in dir has tensors that an export must copy. See keptTensors.
 func hasKeptTensors(dir string) bool {
 	traits := model.Traits(dir)
 	files, err := safetensors.OpenDir(dir)
 	if err != nil {
-		return traits.Multimodal // other exports need no weights of the base model
+		return traits.Multimodal // Only a multimodal model cannot be exported without the base model's weights.
 	}
 	defer files.Close()
 	return keptTensors(files, traits) != nil
@@ -202,4 +218,12 @@ func tensorsOf(m checkpoint.Manifest, weights []float32) (tensors []safetensors.
 		weights = weights[n:]
 	}
 	return tensors
+}
+
+// foldScale makes the trained tensors of a regression predict in the unit of its targets, so that whoever loads them
+// does not need to know the scale.
+func foldScale(scale job.Scale, tensors []safetensors.Tensor) {
+	for _, t := range tensors {
+		methods.FoldScale(t.Name, t.Data, scale)
+	}
 }

@@ -2,6 +2,7 @@ package export
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -24,6 +25,7 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 	if err != nil || len(dirs) < 7 {
 		t.Fatal(dirs, err)
 	}
+
 	for _, dir := range dirs {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			var want struct {
@@ -37,6 +39,7 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			if err := json.Unmarshal(text, &want); err != nil {
 				t.Fatal(err)
 			}
+
 			base := filepath.Join("..", "testdata", want.Base)
 			info, tensors, err := Open(dir)
 			if err != nil {
@@ -50,13 +53,13 @@ func TestAdaptersOfTiedEmbeddings(t *testing.T) {
 			merged := filepath.Join(t.TempDir(), "merged")
 			_, err = mergeFully(merged, base, dir)
 			if want.Base == "t5" && info.LoRA.ModulesToSave != nil {
-				if err == nil ||
-					!strings.Contains(err.Error(), "encoder.embed_tokens.weight") &&
-						!strings.Contains(err.Error(), "decoder.embed_tokens.weight") {
+				message := fmt.Sprint(err)
+				if !strings.Contains(message, "encoder.embed_tokens.weight") && !strings.Contains(message, "decoder.embed_tokens.weight") {
 					t.Errorf("T5 has one table for encoder and decoder, so this cannot be merged; error %v", err)
 				}
 				return
-			} else if err != nil {
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
 			checkLogits(t, "merged", merged, Settings{}, nil, want.Logits)
@@ -84,17 +87,20 @@ func TestExportOfAnOutputLayer(t *testing.T) {
 			if err != nil || len(facts.Trainables) != 1 {
 				t.Fatalf("%v are trained, %v", facts.Trainables, err)
 			}
+
 			head := safetensors.Tensor{
 				Name: "lm_head.weight", Shape: facts.Trainables[0].Shape, Data: make([]float32, facts.Vocab*facts.Width),
 			}
 			for i := range head.Data {
 				head.Data[i] = float32(i%7-3) / 10
 			}
+
 			trained := []safetensors.Tensor{head}
 			if _, err := mergeWeights(out, base, spec, trained, shardSize, nil); err != nil {
 				t.Fatal(err)
 			}
 			checkLogits(t, "exported", out, Settings{}, nil, logitsOf(t, base, spec, trained))
+
 			if _, err := ScaleModel(back, base, out, 0); err != nil {
 				t.Fatal(err)
 			}
@@ -109,6 +115,7 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 	if err != nil || len(info.copies) == 0 {
 		t.Fatalf("%d copies, %v", len(info.copies), err)
 	}
+
 	c := &info.copies[0]
 	for _, tt := range []struct {
 		change func()
@@ -125,7 +132,8 @@ func TestUntrainedWeightsInAnAdapter(t *testing.T) {
 	} {
 		tt.change()
 		err := info.CheckBase("../testdata/gpt2", [32]byte{})
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		wantErr := tt.want != ""
+		if (err != nil) != wantErr || (wantErr && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("error %v; want %q", err, tt.want)
 		}
 	}
@@ -153,8 +161,9 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 		t.Fatal(err)
 	}
 	defer m.Close()
+
 	if spec.Method == "" {
-		// changes nothing
+		// An untrained LoRA leaves the model unchanged.
 		spec.Method = "lora"
 		spec.LoRA = &job.LoRA{R: 1, LoraAlpha: 1, TargetModules: []string{"all-linear"}, Bias: "none"}
 	}
@@ -163,6 +172,7 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	if tensors != nil {
 		var flat []float32
 		for _, p := range s.Params() {
@@ -176,6 +186,7 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 			t.Fatal(err)
 		}
 	}
+
 	in := shard.Batch{Rows: 1, Len: 8, Tokens: []int32{5, 6, 7, 8, 9, 10, 11, 12}, Mask: slices.Repeat([]int32{1}, 8)}
 	if s.Task() == tasks.Seq2SeqLM {
 		in.TargetLen = 3
@@ -185,6 +196,7 @@ func logitsOf(t *testing.T, dir string, spec Settings, tensors []safetensors.Ten
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	row := make([]float64, len(got))
 	for i, x := range got {
 		row[i] = float64(x)

@@ -14,9 +14,10 @@ import (
 
 	"carillon/internal/model/sentence"
 	"carillon/internal/safetensors"
+	"carillon/methods"
 )
 
-// dtypes are the values of save_dtype; none is float32.
+// dtypes maps the values of save_dtype to tensor types. The default is float32.
 var dtypes = map[string]safetensors.DType{
 	"": safetensors.F32, "float32": safetensors.F32, "float16": safetensors.F16, "bfloat16": safetensors.BF16,
 }
@@ -27,22 +28,25 @@ func writeWeights(path string, tensors []safetensors.Tensor) (sum string, err er
 	if len(tensors) == 0 {
 		return "", fmt.Errorf("%s: there is no tensor to export", path)
 	}
+
 	h := sha256.New()
 	err = writeFile(path, h, func(w io.Writer) error { return safetensors.Write(w, safetensors.F32, tensors) })
 	return hex.EncodeToString(h.Sum(nil)), err
 }
 
-// writeFile writes a weights file, whose bytes h gets, too.
+// writeFile writes a weights file, and adds its bytes to the hash h.
 func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
 	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
+
 	w := bufio.NewWriter(io.MultiWriter(f, h))
 	err = write(w)
 	if err == nil {
 		err = w.Flush()
 	}
+
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
@@ -65,12 +69,13 @@ func WeightsFiles(dir string) ([]string, error) {
 // WeightsFiles.
 func WeightsSHA256(dir string) (string, error) {
 	files, err := WeightsFiles(dir)
-	if err == nil && len(files) == 0 {
-		err = fmt.Errorf("%s: there is no weights file", dir)
-	}
 	if err != nil {
 		return "", err
 	}
+	if len(files) == 0 {
+		return "", fmt.Errorf("%s: there is no weights file", dir)
+	}
+
 	h := sha256.New()
 	for _, path := range files {
 		if err := copyFileTo(h, path); err != nil {
@@ -100,11 +105,13 @@ func readTensors(path string) ([]safetensors.Tensor, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	var tensors []safetensors.Tensor
 	for _, t := range f.Tensors() {
 		if t.Size() == 0 {
 			return nil, fmt.Errorf("%s: tensor %q has shape %v, which has no elements", path, t.Name, t.Shape)
 		}
+
 		data := make([]float32, t.Size())
 		if err := f.Float32(t.Name, data); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
@@ -112,7 +119,16 @@ func readTensors(path string) ([]safetensors.Tensor, error) {
 		if i := slices.IndexFunc(data, isNotFinite); i >= 0 {
 			return nil, fmt.Errorf("%s: tensor %q: element %d is %v; expected a finite number", path, t.Name, i, data[i])
 		}
+
 		tensors = append(tensors, safetensors.Tensor{Name: t.Name, Shape: t.Shape, Data: data})
 	}
 	return tensors, nil
+}
+
+// storedType returns the type in which a parameter is stored. usual is the type of the model's other parameters.
+func storedType(settings Settings, name string, usual safetensors.DType) safetensors.DType {
+	if writerFor(settings.TaskType).float32Output && methods.InOutputLayer(name) {
+		return safetensors.F32
+	}
+	return usual
 }
