@@ -8,7 +8,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// kind is the type of a tensor's numbers, as ggml numbers them.
+// kind is a tensor's element type. The values are those of ggml_type.
 type kind uint32
 
 const (
@@ -21,15 +21,18 @@ const (
 // in llama.cpp.
 var blocks = map[kind]struct{ numbers, bytes int }{f32: {1, 4}, f16: {1, 2}, q8_0: {32, 34}}
 
+// encode converts x to the bytes of a tensor of the given type.
 func encode(to kind, x []float32) (data []byte, err error) {
 	if to == q8_0 {
 		return appendQ8(nil, x), nil
 	}
+
 	for _, v := range x {
 		if to == f32 {
 			data = binary.LittleEndian.AppendUint32(data, math.Float32bits(v))
 			continue
 		}
+
 		if v > 65504 || v < -65504 {
 			return nil, fmt.Errorf("the value %v is too large for f16; use q8_0", v)
 		}
@@ -38,13 +41,14 @@ func encode(to kind, x []float32) (data []byte, err error) {
 	return data, nil
 }
 
-// appendQ8 quantizes numbers to Q8_0: groups of 32 with a scale.
+// appendQ8 quantizes x to Q8_0, in which each block of 32 values has a float16 scale.
 func appendQ8(dst []byte, x []float32) []byte {
 	for ; len(x) > 0; x = x[32:] {
 		largest := float32(0)
 		for _, v := range x[:32] {
 			largest = max(largest, v, -v)
 		}
+
 		d := largest / 127
 		dst = binary.LittleEndian.AppendUint16(dst, safetensors.ToFloat16(d))
 		for _, v := range x[:32] {

@@ -12,10 +12,11 @@ import (
 	"carillon/nn"
 )
 
-// architecture is a graph of llama.cpp, with the settings that it can compute.
+// architecture is a model architecture of llama.cpp, with the settings that it supports.
 type architecture struct {
-	name                   string
-	activations, ropeTypes string // separated by spaces
+	name        string
+	activations string // values of hidden_act, separated by spaces
+	ropeTypes   string // values of rope_type, separated by spaces
 }
 
 var (
@@ -24,19 +25,27 @@ var (
 
 	// architectures lists the supported values of model_type.
 	architectures = map[string]architecture{
-		"llama": llama, "mistral": llama, "ministral": llama, "gemma3": gemma3, "gemma3_text": gemma3,
-		"qwen2": {"qwen2", "silu swish", "default linear yarn"},
-		"qwen3": {"qwen3", "silu swish", "default linear yarn"},
-		"phi3":  {"phi3", "silu swish", "default longrope su"},
+		"llama":       llama,
+		"mistral":     llama,
+		"ministral":   llama,
+		"gemma3":      gemma3,
+		"gemma3_text": gemma3,
+		"qwen2":       {name: "qwen2", activations: "silu swish", ropeTypes: "default linear yarn"},
+		"qwen3":       {name: "qwen3", activations: "silu swish", ropeTypes: "default linear yarn"},
+		"phi3":        {name: "phi3", activations: "silu swish", ropeTypes: "default longrope su"},
 	}
 )
 
-// config is a model as llama.cpp sees it: every period-th layer has the attention full, and the others are like the first.
+// config describes a model in llama.cpp's terms.
 type config struct {
 	decoder.Model
-	arch        architecture
-	first, full decoder.Attention
-	period      int
+	arch architecture
+
+	// llama.cpp knows two kinds of layers. Every period-th layer has the attention settings in full, and all others have
+	// those in first.
+	period int
+	first  decoder.Attention
+	full   decoder.Attention
 }
 
 // readConfig reads the configuration of the model in dir, and refuses what llama.cpp would compute differently.
@@ -45,34 +54,41 @@ func readConfig(dir string) (c config, err error) {
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", dir, err)
 	}
+
 	c.Model, _ = parsed.(decoder.Model)
 	c.arch = architectures[c.ModelType]
 	if outer, ok := architectures[modelType]; !ok || outer != c.arch {
 		return c, fmt.Errorf("%s: GGUF export does not support model_type %s; expected one of %s",
 			dir, modelType, strings.Join(slices.Sorted(maps.Keys(architectures)), ", "))
 	}
+
 	layers := c.Attention()
 	c.period = 1
 	for c.arch == gemma3 && c.period < len(layers) && layers[c.period-1].Window > 0 {
 		c.period++
 	}
-	c.first, c.full = layers[0], layers[c.period-1]
+	c.first = layers[0]
+	c.full = layers[c.period-1]
+
 	if err := c.check(); err != nil {
 		return c, fmt.Errorf("%s cannot be exported to GGUF: config.json: %w", dir, err)
 	}
 	return c, nil
 }
 
+// check returns an error for the settings that llama.cpp would ignore.
 func (c config) check() error {
 	var wrong nn.ConfigCheck
 	oneOf := func(key, value string, allowed []string) {
 		wrong.Refuse(!slices.Contains(allowed, value), "%s is %q; expected one of %q", key, value, allowed)
 	}
+
 	oneOf("hidden_act", c.HiddenAct, strings.Fields(c.arch.activations))
 	oneOf("rope_type", c.full.Rope.RopeType, strings.Fields(c.arch.ropeTypes))
 	wrong.Refuse(!c.Causal, "is_causal or use_bidirectional_attention makes attention bidirectional; expected a causal model")
 	wrong.Refuse(c.AttentionBias && c.arch != llama, "attention_bias is true; expected false")
 	wrong.Refuse(c.period > 1 && c.first.Rope.RopeType != "default", "rope_parameters scales sliding_attention; expected rope_type default")
+
 	for i, l := range c.Attention() {
 		switch full := (i+1)%c.period == 0; {
 		case c.arch == gemma3 && full != (l.Window == 0):
@@ -81,6 +97,7 @@ func (c config) check() error {
 			return fmt.Errorf("rope_parameters differs between layers 0 and %d; expected the same for all", i)
 		}
 	}
+
 	switch r := c.full.Rope; r.RopeType {
 	case "yarn":
 		wrong.Refuse(!reflect.DeepEqual(c.full.Rotary, c.plainRotary("yarn")),
@@ -94,16 +111,22 @@ func (c config) check() error {
 // plainRotary returns the model's rotary embedding with a rope_type whose options have their defaults.
 func (c config) plainRotary(ropeType string) nn.Rotary {
 	r := c.full.Rope
-	rotary, _ := nn.RopeConfig{
-		RopeType: ropeType, RopeTheta: r.RopeTheta, PartialRotaryFactor: r.PartialRotaryFactor, Factor: r.Factor,
+	plain := nn.RopeConfig{
+		RopeType:                      ropeType,
+		RopeTheta:                     r.RopeTheta,
+		PartialRotaryFactor:           r.PartialRotaryFactor,
+		Factor:                        r.Factor,
 		OriginalMaxPositionEmbeddings: r.OriginalMaxPositionEmbeddings,
-	}.Rotary(c.full.HeadDim, c.MaxPositionEmbeddings) // the decoder has checked these values
+	}
+
+	rotary, _ := plain.Rotary(c.full.HeadDim, c.MaxPositionEmbeddings) // The decoder has checked these values.
 	return rotary
 }
 
 // describe adds the model's sizes.
 func (c config) describe(m *metadata) {
 	add := func(key string, value any) { m.add(c.arch.name+"."+key, value) }
+
 	context := c.Context
 	for _, l := range c.Attention() {
 		if c.arch != gemma3 && l.Window > 0 && l.Window < context {
@@ -111,6 +134,7 @@ func (c config) describe(m *metadata) {
 			m.note("llama.cpp has no sliding window for this family, so the GGUF file's context is one window of %d tokens", context)
 		}
 	}
+
 	add("context_length", context)
 	add("embedding_length", c.Width)
 	add("block_count", c.Depth)
@@ -123,6 +147,7 @@ func (c config) describe(m *metadata) {
 	add("rope.freq_base", c.full.Rope.RopeTheta)
 	add("rope.dimension_count", 2*len(c.full.Rotary.Frequencies))
 	add("vocab_size", c.Vocab)
+
 	if c.period > 1 {
 		add("attention.sliding_window", c.first.Window)
 		add("attention.sliding_window_pattern", c.period)
@@ -136,9 +161,11 @@ func (c config) describe(m *metadata) {
 	}
 }
 
-// describeRopeScaling adds the scaling of the rotary embeddings, and returns its tensors: what each frequency is divided by.
-func (c config) describeRopeScaling(m *metadata) []outgoing {
+// describeRopeScaling adds the scaling of the rotary embeddings. For the types that need them, it returns tensors with a
+// divisor for each frequency.
+func (c config) describeRopeScaling(m *metadata) []tensor {
 	add := func(key string, value any) { m.add(c.arch.name+".rope.scaling."+key, value) }
+
 	switch r := c.full.Rope; r.RopeType {
 	case "linear", "yarn":
 		add("type", r.RopeType)
@@ -149,13 +176,13 @@ func (c config) describeRopeScaling(m *metadata) []outgoing {
 		for i, scaled := range c.full.Rotary.Frequencies {
 			factors[i] /= scaled
 		}
-		return []outgoing{vector("rope_freqs.weight", factors)}
+		return []tensor{vector("rope_freqs.weight", factors)}
 	case "longrope", "su":
 		add("original_context_length", c.Context)
 		add("attn_factor", c.full.Rotary.Factor)
 		m.note("the GGUF file's context is the original %d tokens, because with a longer one llama.cpp uses LongRoPE's long_factor "+
 			"for short texts too", c.Context)
-		return []outgoing{vector("rope_factors_short.weight", r.ShortFactor), vector("rope_factors_long.weight", r.LongFactor)}
+		return []tensor{vector("rope_factors_short.weight", r.ShortFactor), vector("rope_factors_long.weight", r.LongFactor)}
 	}
 	return nil
 }

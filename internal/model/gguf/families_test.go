@@ -71,6 +71,7 @@ func TestGemmaNormsHoldTheirWholeGain(t *testing.T) {
 	f, _ := exported(dir)
 	weights := must(safetensors.OpenDir(dir))
 	defer weights.Close()
+
 	for _, tt := range []struct {
 		name, from string
 		scale      float64
@@ -111,7 +112,8 @@ func TestWhatLlamaCppWouldIgnoreIsRefused(t *testing.T) {
 func TestOtherFamiliesAreRefused(t *testing.T) {
 	const others = "gemma2 gemma4 granite granite4 lfm2 ministral3 mistral3-wrapped modernbert-cls olmo3 qwen3_5 smollm3"
 	for name := range strings.FieldsSeq(others) {
-		if err := Check("../../../model/testdata/" + newer + name); err == nil || !strings.Contains(err.Error(), "does not support model_type") {
+		err := Check("../../../model/testdata/" + newer + name)
+		if err == nil || !strings.Contains(err.Error(), "does not support model_type") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -129,6 +131,7 @@ func TestAddedTokens(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "phi3")
 		must(0, os.Rename(makeModel(t, "llama", "llama3", nil), dir))
 		writeSentencePiece(dir, tt.added)
+
 		f, notes := exported(dir)
 		name := f.values["general.name"]
 		spaces := f.values["tokenizer.ggml.token_type"].([]any)[7]

@@ -49,12 +49,14 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("../../../model/testdata", model))); err != nil {
 		t.Fatal(err)
 	}
+
 	var config map[string]any
 	fromJSON(t, filepath.Join(dir, "config.json"), &config)
 	if change != nil {
 		change(config)
 	}
-	// The tiny models know 256 tokens: keep as many of the tokenizer.
+
+	// The tiny models have 256 tokens, so the tokenizer is cut down to that size.
 	var f map[string]any
 	fromJSON(t, filepath.Join("../../tokenizer/testdata", tokenizer, "tokenizer.json"), &f)
 	m := f["model"].(map[string]any)
@@ -64,9 +66,11 @@ func makeModel(t *testing.T, model, tokenizer string, change func(config map[str
 			vocab[text] = id
 		}
 	}
-	m["vocab"], m["merges"] = vocab, []string{}
+	m["vocab"] = vocab
+	m["merges"] = []string{}
 	f["added_tokens"] = []object{{"id": 254, "content": "<s>", "special": true}, {"id": 255, "content": " </s>\n", "special": true}}
 	f["post_processor"] = nil
+
 	for name, value := range map[string]any{
 		"config.json": config, "tokenizer.json": f,
 		"tokenizer_config.json": object{
@@ -89,6 +93,7 @@ func TestWrite(t *testing.T) {
 		}
 		c["rope_theta"] = 500000
 	}
+
 	for _, tt := range []struct {
 		name, model, tokenizer, weights string
 		change                          func(map[string]any)
@@ -101,11 +106,13 @@ func TestWrite(t *testing.T) {
 			dir := makeModel(t, tt.model, tt.tokenizer, tt.change)
 			path := filepath.Join(t.TempDir(), "model.gguf")
 			must(Write(dir, path, Options{Weights: tt.weights}))
+
 			f := open(path)
 			arch := strings.Replace(tt.model, "mistral", "llama", 1)
 			if f.values["general.architecture"] != arch {
 				t.Fatalf("architecture %v", f.values["general.architecture"])
 			}
+
 			var config map[string]any
 			fromJSON(t, filepath.Join(dir, "config.json"), &config)
 			for key, name := range map[string]string{
@@ -117,10 +124,12 @@ func TestWrite(t *testing.T) {
 					t.Errorf("%s is %v; want %v", key, got, want)
 				}
 			}
+
 			compareWeights(t, dir, f, tt.within)
 			if _, scaled := f.tensors[ropeFactors]; scaled != (tt.change != nil) {
 				t.Errorf("the file has %s: %t", ropeFactors, scaled)
 			}
+
 			tokens := f.values["tokenizer.ggml.tokens"].([]any)
 			if tokens[255] != " </s>\n" || f.values["tokenizer.ggml.eos_token_id"] != 255.0 {
 				t.Errorf("added tokens %q", tokens[254:])
@@ -142,6 +151,7 @@ func compareWeights(t *testing.T, dir string, f file, within float64) {
 	t.Helper()
 	weights := must(safetensors.OpenDir(dir))
 	defer weights.Close()
+
 	for _, info := range weights.Tensors() {
 		want := make([]float32, info.Size())
 		got := f.tensors[llamaNames.Replace(info.Name)]
@@ -152,6 +162,7 @@ func compareWeights(t *testing.T, dir string, f file, within float64) {
 		if f.values["general.architecture"] == "llama" && (strings.Contains(info.Name, "q_proj") || strings.Contains(info.Name, "k_proj")) {
 			want = swapHalves(want, info.Shape[0], info.Shape[0]/int(f.values["llama.attention.key_length"].(float64)))
 		}
+
 		largest := float64(max(slices.Max(want), -slices.Min(want)))
 		for i := range want {
 			if math.Abs(float64(want[i]-got.Data[i])) > within*largest {
@@ -169,7 +180,7 @@ func TestHalvesOfAHeadBecomePairs(t *testing.T) {
 	}
 }
 
-// transformers 5 has rope_theta and rope_scaling in one.
+// transformers 5 combines rope_theta and rope_scaling in rope_parameters.
 func TestRopeParameters(t *testing.T) {
 	dir := makeModel(t, "llama", "llama3", func(c map[string]any) {
 		delete(c, "rope_theta")
@@ -178,6 +189,7 @@ func TestRopeParameters(t *testing.T) {
 			"original_max_position_embeddings": 8192,
 		}
 	})
+
 	path := filepath.Join(t.TempDir(), "model.gguf")
 	if _, err := Write(dir, path, Options{Weights: "f16"}); err != nil {
 		t.Fatal(err)
@@ -201,8 +213,8 @@ func TestHostileConfigurationsAreNotWritten(t *testing.T) {
 		{"max_position_embeddings", 1 << 32, "max_position_embeddings is"},
 	} {
 		dir := makeModel(t, "llama", "llama3", func(c map[string]any) { c[tt.key] = tt.value })
-		if _, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"}); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+		_, err := Write(dir, filepath.Join(t.TempDir(), "model.gguf"), Options{Weights: "f16"})
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %d: error %v; want %q", tt.key, tt.value, err, tt.want)
 		}
 	}
@@ -230,6 +242,7 @@ func TestEveryFormOfChatTemplate(t *testing.T) {
 			must(0, os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
 			must(0, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644))
 		}
+
 		must(Write(dir, path, Options{Weights: "f16"}))
 		if got := fmt.Sprint(templatesIn(path)); got != tt.want {
 			t.Errorf("%s: the file has %s; want %s", name, got, tt.want)
@@ -263,6 +276,7 @@ func TestSpaceBeforeTheFirstWordOnly(t *testing.T) {
 			"pre_tokenizer": object{"type": "Metaspace", "prepend_scheme": tt.scheme},
 			"model":         object{"type": "BPE", "byte_fallback": true},
 		}))
+
 		note := must(Write(dir, path, Options{Weights: "f16", Chat: tt.chat}))
 		f := open(path)
 		if space := f.values["tokenizer.ggml.add_space_prefix"]; space != tt.space || (note != nil) != tt.noted {

@@ -22,6 +22,7 @@ func runLlamaCpp(t *testing.T, dir, text string) (tokens []int32, logits []float
 	if completion == "" {
 		t.Skip("CARILLON_LLAMA_CPP is not set: see docs/internals/testing.md")
 	}
+
 	path := filepath.Join(dir, "m.gguf")
 	must(Write(dir, path, Options{Weights: "f16"}))
 	out, err := testtool.Command(t, filepath.Join(filepath.Dir(completion), "llama-debug"),
@@ -62,6 +63,7 @@ func TestLogitsOfLlamaCpp(t *testing.T) {
 			dir := makeModel(t, tt.model, "llama3", setKeys(tt.keys))
 			tokens, got := runLlamaCpp(t, dir, tt.text)
 			want := lastLogits(t, dir, tokens)
+
 			worst := 0.0
 			for i := range want {
 				worst = max(worst, math.Abs(float64(got[i]-want[i]))/float64(slices.Max(want)-slices.Min(want)))
@@ -81,6 +83,7 @@ func lastLogits(t *testing.T, dir string, tokens []int32) (last []float32) {
 	defer m.Close()
 	s := must(m.NewSession(model.Settings{Tuning: job.Tuning{Method: "full"}}))
 	defer s.Close()
+
 	must(0, s.EachLogits(append(tokens, 0), nil, func(position int, logits []float32) {
 		if position == len(tokens)-1 {
 			last = slices.Clone(logits)
@@ -95,7 +98,8 @@ func lastLogits(t *testing.T, dir string, tokens []int32) (last []float32) {
 func TestLlamaCppStripsWhitespaceAsPhi3Does(t *testing.T) {
 	const text = "<|user|>\na<|user|>\n b\nb"
 	dir := makeModel(t, newer+"phi3", "llama3", nil)
-	writeSentencePiece(dir, strings.ReplaceAll(phi3Tokens, `"special": true`, `"special": false`)) // llama-debug finds no others
+	// llama-debug does not look for special tokens in a text.
+	writeSentencePiece(dir, strings.ReplaceAll(phi3Tokens, `"special": true`, `"special": false`))
 	got, _ := runLlamaCpp(t, dir, text)
 	if want := must(model.OpenTokenizer(dir)).Encode(text, nil); !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)

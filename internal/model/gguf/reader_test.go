@@ -28,16 +28,20 @@ type file struct {
 func open(path string) file {
 	data := must(os.ReadFile(path))
 	r := bytes.NewReader(data)
-	if start, version := next[[4]byte](r), next[uint32](r); string(start[:]) != "GGUF" || version != 3 {
-		panic(fmt.Sprintf("the file starts with %q and version %d", start, version))
+	signature := next[[4]byte](r)
+	version := next[uint32](r)
+	if string(signature[:]) != "GGUF" || version != 3 {
+		panic(fmt.Sprintf("the file starts with %q and version %d", signature, version))
 	}
-	f := file{map[string]any{}, map[string]safetensors.Tensor{}}
+
+	f := file{values: map[string]any{}, tensors: map[string]safetensors.Tensor{}}
 	tensors := next[uint64](r)
 	values := next[uint64](r)
 	for range values {
 		key := nextString(r)
 		f.values[key] = nextValue(r, next[uint32](r))
 	}
+
 	kinds := map[string]kind{}
 	offsets := map[string]uint64{}
 	for range tensors {
@@ -48,8 +52,11 @@ func open(path string) file {
 			size *= t.Shape[0]
 		}
 		t.Data = make([]float32, size)
-		f.tensors[t.Name], kinds[t.Name], offsets[t.Name] = t, next[kind](r), next[uint64](r)
+		f.tensors[t.Name] = t
+		kinds[t.Name] = next[kind](r)
+		offsets[t.Name] = next[uint64](r)
 	}
+
 	start := (len(data) - r.Len() + 31) / 32 * 32
 	for name, t := range f.tensors {
 		decode(t.Data, kinds[name], bytes.NewReader(data[start:][offsets[name]:]))

@@ -18,7 +18,7 @@ import (
 
 const (
 	templateFile    = "chat_template.jinja"
-	templateKey     = "tokenizer.chat_template" // the default; the others have a dot and their name after it
+	templateKey     = "tokenizer.chat_template" // the default template's key; other templates append ".NAME"
 	defaultTemplate = "default"
 )
 
@@ -32,13 +32,19 @@ type namedTemplate struct {
 // tokenizer_config.json.
 func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, error) {
 	all, err := readTemplateFiles(dir)
-	if len(all) > 0 || len(inConfig) == 0 || err != nil {
-		return all, err
+	if err != nil {
+		return nil, err
 	}
+	if len(all) > 0 || len(inConfig) == 0 {
+		return all, nil
+	}
+
+	// The value is either the text of the default template or a list.
 	list := []namedTemplate{{Name: defaultTemplate}}
 	if json.Unmarshal(inConfig, &list[0].Template) != nil && json.Unmarshal(inConfig, &list) != nil {
 		return nil, errors.New("tokenizer_config.json: chat_template: expected a string, or a list of names and templates")
 	}
+
 	for _, t := range list {
 		all[t.Name] = t.Template
 	}
@@ -56,13 +62,17 @@ func readTemplateFiles(dir string) (map[string]string, error) {
 			files[name] = filepath.Join(hub.TemplatesDir, e.Name())
 		}
 	}
+
 	all := map[string]string{}
 	for name, file := range files {
-		if text, err := bounded.ReadFile(filepath.Join(dir, file), bounded.Config); err == nil {
-			all[name] = string(text)
-		} else if !errors.Is(err, fs.ErrNotExist) {
+		text, err := bounded.ReadFile(filepath.Join(dir, file), bounded.Config)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		all[name] = string(text)
 	}
 	return all, nil
 }
@@ -84,6 +94,7 @@ func describeTemplates(m *metadata, all map[string]string) error {
 			others = append(others, inKey)
 		}
 	}
+
 	if len(others) > 0 {
 		m.add(templateKey+"s", others)
 	}

@@ -12,31 +12,50 @@ import (
 
 // moduleNames are the names of modules in GGUF files.
 var moduleNames = map[nn.Role]string{
-	nn.TokenEmbeddings: "token_embd", nn.FinalNorm: "output_norm", nn.LMHead: "output",
-	nn.Query: "attn_q", nn.Key: "attn_k", nn.Value: "attn_v", nn.Query | nn.Key | nn.Value: "attn_qkv", nn.AttentionOutput: "attn_output",
-	nn.Gate: "ffn_gate", nn.Up: "ffn_up", nn.Gate | nn.Up: "ffn_up", nn.Down: "ffn_down",
-	nn.AttentionNorm: "attn_norm", nn.PostAttentionNorm: "post_attention_norm", nn.QueryNorm: "attn_q_norm", nn.KeyNorm: "attn_k_norm",
-	nn.FeedForwardNorm: "ffn_norm", nn.PostFeedForwardNorm: "post_ffw_norm",
+	nn.TokenEmbeddings: "token_embd",
+	nn.FinalNorm:       "output_norm",
+	nn.LMHead:          "output",
+
+	nn.Query:                     "attn_q",
+	nn.Key:                       "attn_k",
+	nn.Value:                     "attn_v",
+	nn.Query | nn.Key | nn.Value: "attn_qkv",
+	nn.AttentionOutput:           "attn_output",
+
+	nn.Gate:         "ffn_gate",
+	nn.Up:           "ffn_up",
+	nn.Gate | nn.Up: "ffn_up",
+	nn.Down:         "ffn_down",
+
+	nn.AttentionNorm:       "attn_norm",
+	nn.PostAttentionNorm:   "post_attention_norm",
+	nn.QueryNorm:           "attn_q_norm",
+	nn.KeyNorm:             "attn_k_norm",
+	nn.FeedForwardNorm:     "ffn_norm",
+	nn.PostFeedForwardNorm: "post_ffw_norm",
 }
 
 const norms = nn.AttentionNorm | nn.PostAttentionNorm | nn.QueryNorm | nn.KeyNorm | nn.FeedForwardNorm | nn.PostFeedForwardNorm |
 	nn.FinalNorm
 
 // tensors lists the parameters of the model in dir, whose weights are in files.
-func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []outgoing, err error) {
+func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []tensor, err error) {
 	params, err := model.ParamsIn(dir, model.Options{})
 	if err != nil {
 		return nil, err
 	}
+
 	inFiles := map[string]string{}
 	for _, t := range files.Tensors() {
 		inFiles[c.ParamName(t.Name)] = t.Name
 	}
+
 	for _, d := range params {
 		if moduleNames[d.Role] == "" {
 			return nil, fmt.Errorf("GGUF has no name for the tensor %s; expected a language model", d.Name)
 		}
-		o := outgoing{name: moduleNames[d.Role] + path.Ext(d.Name), shape: d.Shape, kind: f32}
+
+		o := tensor{name: moduleNames[d.Role] + path.Ext(d.Name), shape: d.Shape, kind: f32}
 		if d.Unit.Layer != nn.Between {
 			o.name = fmt.Sprintf("blk.%d.%s", d.Unit.Layer, o.name)
 		}
@@ -46,6 +65,7 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 				o.kind = f16
 			}
 		}
+
 		o.values = func() ([]float32, error) {
 			x := make([]float32, d.Size())
 			err := files.Float32(inFiles[d.Name], x)
@@ -57,12 +77,12 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 }
 
 // vector returns a tensor that is not a parameter.
-func vector(name string, values []float64) outgoing {
+func vector(name string, values []float64) tensor {
 	x := make([]float32, len(values))
 	for i, v := range values {
 		x[i] = float32(v)
 	}
-	return outgoing{
+	return tensor{
 		name:   name,
 		shape:  []int{len(x)},
 		kind:   f32,
@@ -97,18 +117,21 @@ func (c config) queryScale() float32 {
 	return float32(c.full.Scale * math.Sqrt(float64(guess)))
 }
 
-// swapHalves reorders the rows of a query or key weight [heads·d, columns]: llama.cpp rotates neighbouring rows of a Llama
-// model, transformers the first half with the second.
+// swapHalves reorders the rows of a query or key weight [heads·d, columns]. In a Llama model, llama.cpp's rotary
+// embedding pairs neighbouring rows, whereas transformers pairs the first half of a head with the second.
 func swapHalves(x []float32, rows, heads int) []float32 {
 	columns := len(x) / rows
 	d := rows / heads
 	out := make([]float32, len(x))
+
 	for row := range rows {
 		head := row / d
 		at := row % d
-		half, pair := at/(d/2), at%(d/2) // its place in transformers
-		there := head*d + 2*pair + half
-		copy(out[there*columns:][:columns], x[row*columns:][:columns])
+		half := at / (d / 2)
+		pair := at % (d / 2)
+
+		target := head*d + 2*pair + half
+		copy(out[target*columns:][:columns], x[row*columns:][:columns])
 	}
 	return out
 }

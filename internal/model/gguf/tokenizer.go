@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// The types of tokens.
+// These are the values of tokenizer.ggml.token_type.
 const (
 	normalToken  = 1
 	unknownToken = 2
@@ -21,7 +21,7 @@ const (
 	byteToken    = 6 // such as <0x0A>
 )
 
-// Splits of byte-level tokenizers, as Python's expressions.
+// Byte-level tokenizers split their input by these regular expressions, as written in tokenizer.json.
 const (
 	llama3Split = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
 	qwen2Split  = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
@@ -36,7 +36,7 @@ const (
 
 type object = map[string]any
 
-// byteLevel is the pre-tokenizer that converts to GPT-2's alphabet, after its own split or none.
+// byteLevel returns the pre-tokenizer that maps bytes to GPT-2's alphabet. With split, it first splits as GPT-2 does.
 func byteLevel(split bool) object {
 	return object{"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": split}
 }
@@ -44,8 +44,8 @@ func byteLevel(split bool) object {
 func sequence(parts ...object) object { return object{"type": "Sequence", "pretokenizers": parts} }
 
 func splitBy(expression string) object {
-	return sequence(object{"type": "Split", "pattern": object{"Regex": expression}, "behavior": "Isolated", "invert": false},
-		byteLevel(false))
+	split := object{"type": "Split", "pattern": object{"Regex": expression}, "behavior": "Isolated", "invert": false}
+	return sequence(split, byteLevel(false))
 }
 
 // preTokenizers are the values of tokenizer.ggml.pre, and what they mean in a tokenizer.json.
@@ -79,7 +79,8 @@ type tokenizerFile struct {
 	} `json:"model"`
 }
 
-// describeTokenizer adds the tokenizer and the chat template. size is the model's vocab_size, which may be larger.
+// describeTokenizer adds the tokenizer and the chat templates. size is the model's vocab_size, which may exceed the
+// number of the tokenizer's tokens.
 func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
 	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
@@ -88,6 +89,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	if f.Model.Type != "BPE" {
 		return fmt.Errorf("tokenizer.json has a model of type %s; GGUF export supports only BPE", f.Model.Type)
 	}
+
 	tokens := make([]string, size)
 	types := slices.Repeat([]int32{unusedToken}, size)
 	set := func(id int, text string, kind int32) error {
@@ -98,6 +100,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		types[id] = kind
 		return nil
 	}
+
 	var errs []error
 	isUnknown := func(text string) bool { return f.Model.Unknown != nil && *f.Model.Unknown == text }
 	for text, id := range f.Model.Vocab {
@@ -110,26 +113,31 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		}
 		errs = append(errs, set(id, text, kind))
 	}
+
 	for _, a := range f.Added {
 		kind := int32(userToken)
 		switch {
-		case a.ID >= size: // the text-only Gemma 3 has no embedding for its image token
+		case a.ID >= size:
+			// The text-only Gemma 3 has no embedding for its image token.
 			m.note("the token %q is left out, because the model has no embedding for it", a.Content)
 			continue
 		case isUnknown(a.Content):
 			kind = unknownToken
 		case a.Special:
 			kind = controlToken
-		case f.Model.ByteFallback && strings.Trim(a.Content, "▁") == "": // Gemma's indentation: a userToken is printed as it is
+		case f.Model.ByteFallback && strings.Trim(a.Content, "▁") == "":
+			// These tokens are Gemma's indentation. llama.cpp would print a userToken literally, instead of as spaces.
 			kind = normalToken
 		}
 		errs = append(errs, set(a.ID, a.Content, kind))
 	}
+
 	for id := range tokens {
 		if tokens[id] == "" {
 			tokens[id] = fmt.Sprintf("[PAD%d]", id)
 		}
 	}
+
 	f.describeName(m, filepath.Base(filepath.Clean(dir)), tokens)
 	merges := f.merges()
 	if f.Model.ByteFallback {
@@ -143,6 +151,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		m.add("tokenizer.ggml.pre", pre)
 		m.add("tokenizer.ggml.merges", merges)
 	}
+
 	m.add("tokenizer.ggml.tokens", tokens)
 	m.add("tokenizer.ggml.token_type", types)
 	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
@@ -154,13 +163,16 @@ var phi3Name = regexp.MustCompile(`(?i)(phi)-?3`)
 // if the name matches phi3Name, and then fails unless the vocabulary has Phi-3's tokens.
 func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
 	name = phi3Name.ReplaceAllString(name, "$1 3")
+
 	var left, right bool
 	for _, a := range f.Added {
 		left = left || a.LStrip
 		right = right || a.RStrip
 	}
+
 	missing := func(token string) bool { return !slices.Contains(tokens, token) }
-	if right && !left && !slices.ContainsFunc([]string{"<unk>", "<s>", "</s>", "<|endoftext|>"}, missing) {
+	hasPhi3Tokens := !slices.ContainsFunc([]string{"<unk>", "<s>", "</s>", "<|endoftext|>"}, missing)
+	if right && !left && hasPhi3Tokens {
 		name += " (Phi-3)"
 	} else if left || right {
 		m.note("llama.cpp keeps the whitespace next to special tokens, which this tokenizer strips")
@@ -168,12 +180,16 @@ func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
 	m.add("general.name", name)
 }
 
-// describeSpace says whether SentencePiece's space comes before a text. llama.cpp then adds one after each special token
-// too, and so cannot follow a tokenizer that adds only the first (transformers' legacy: false).
+// describeSpace records whether SentencePiece prepends a space to a text. If so, llama.cpp also adds one after each
+// special token, so it cannot match a tokenizer that adds only the first (legacy: false in transformers).
 func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	has := func(word string) bool { return strings.Contains(string(f.PreTokenizer), `"`+word+`"`) }
-	space := strings.Contains(string(f.Normalizer), `"Prepend"`) || has("Metaspace") && !has("never")
-	switch onlyFirst := has("Metaspace") && has("first"); {
+	normalizerPrepends := strings.Contains(string(f.Normalizer), `"Prepend"`)
+	metaspacePrepends := has("Metaspace") && !has("never")
+	space := normalizerPrepends || metaspacePrepends
+
+	onlyFirst := has("Metaspace") && has("first")
+	switch {
 	case onlyFirst && chat:
 		space = false
 		m.note("llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
@@ -182,6 +198,7 @@ func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 		m.note("llama.cpp cannot add a space only before a text's first word, as this tokenizer does; " +
 			"it also adds one after each special token in a text")
 	}
+
 	m.add("tokenizer.ggml.add_space_prefix", space)
 }
 
@@ -197,7 +214,7 @@ func (f tokenizerFile) merges() []string {
 	return all
 }
 
-// scoresOf returns the scores of SentencePiece's tokens: the earlier a merge makes one, the higher.
+// scoresOf returns the scores of SentencePiece's tokens. A token that an earlier merge produces has a higher score.
 func scoresOf(tokens, merges []string) []float32 {
 	first := map[string]int{}
 	for i, merge := range merges {
@@ -205,6 +222,7 @@ func scoresOf(tokens, merges []string) []float32 {
 			first[text] = i + 1
 		}
 	}
+
 	scores := make([]float32, len(tokens))
 	for id, token := range tokens {
 		scores[id] = -float32(first[token])
@@ -214,7 +232,8 @@ func scoresOf(tokens, merges []string) []float32 {
 
 // preTokenizerName returns the value of tokenizer.ggml.pre for a pre-tokenizer.
 func preTokenizerName(raw json.RawMessage) (string, error) {
-	for name, known := range preTokenizers { // their signatures differ
+	// The signatures are distinct, so the order of the map does not matter.
+	for name, known := range preTokenizers {
 		want, err := json.Marshal(known)
 		if err == nil && signature(want) == signature(raw) {
 			return name, nil
@@ -223,7 +242,7 @@ func preTokenizerName(raw json.RawMessage) (string, error) {
 	return "", fmt.Errorf("llama.cpp has no name for the pre_tokenizer %.200s", raw)
 }
 
-// signature returns what a pre-tokenizer does, without options that change no token.
+// signature returns a string by which pre-tokenizers are compared. It omits the options that do not affect the tokens.
 func signature(raw json.RawMessage) string {
 	var p struct {
 		Type    string            `json:"type"`
@@ -233,10 +252,13 @@ func signature(raw json.RawMessage) string {
 		Prefix  bool  `json:"add_prefix_space"`
 		Regex   *bool `json:"use_regex"`
 	}
-	_ = json.Unmarshal(raw, &p) // anything else has another signature
+	_ = json.Unmarshal(raw, &p) // Invalid JSON matches no known signature.
+
 	if p.Type != "Sequence" {
-		return fmt.Sprint(p.Type, p.Pattern.Regex, p.Digits, p.Prefix, p.Type == "ByteLevel" && (p.Regex == nil || *p.Regex), ";")
+		splits := p.Type == "ByteLevel" && (p.Regex == nil || *p.Regex)
+		return fmt.Sprint(p.Type, p.Pattern.Regex, p.Digits, p.Prefix, splits, ";")
 	}
+
 	text := ""
 	for _, part := range p.Parts {
 		text += signature(part)
@@ -250,6 +272,7 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 	if err := readJSON(dir, "tokenizer_config.json", &config); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	text := func(key string) string {
 		var s string
 		var token struct{ Content string }
@@ -258,14 +281,23 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 		}
 		return s
 	}
-	for _, role := range [][2]string{{"bos_token", "bos"}, {"eos_token", "eos"}, {"unk_token", "unknown"}, {"pad_token", "padding"}} {
-		if id := slices.Index(tokens, text(role[0])); id >= 0 && text(role[0]) != "" {
-			m.add("tokenizer.ggml."+role[1]+"_token_id", id)
+
+	roles := []struct{ key, name string }{{"bos_token", "bos"}, {"eos_token", "eos"}, {"unk_token", "unknown"}, {"pad_token", "padding"}}
+	for _, role := range roles {
+		token := text(role.key)
+		if id := slices.Index(tokens, token); id >= 0 && token != "" {
+			m.add("tokenizer.ggml."+role.name+"_token_id", id)
 		}
 	}
+
+	// Without add_bos_token, the post-processor shows whether the token is added.
 	bos := text("bos_token")
-	inTemplate := bos != "" && strings.Contains(string(f.Post), `"`+bos+`"`)
-	m.add("tokenizer.ggml.add_bos_token", string(config["add_bos_token"]) == "true" || config["add_bos_token"] == nil && inTemplate)
+	addBOS := string(config["add_bos_token"]) == "true"
+	if config["add_bos_token"] == nil {
+		addBOS = bos != "" && strings.Contains(string(f.Post), `"`+bos+`"`)
+	}
+	m.add("tokenizer.ggml.add_bos_token", addBOS)
+
 	templates, err := readTemplates(dir, config["chat_template"])
 	return errors.Join(err, describeTemplates(m, templates))
 }

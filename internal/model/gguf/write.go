@@ -25,10 +25,22 @@ import (
 // Types are the types of weights that Write makes.
 var Types = []string{"f16", "q8_0"}
 
-// magic is the start of every file.
-const magic = "GGUF"
+// weightTypes maps each of Types to the type of the matrices, and to the value of general.file_type.
+var weightTypes = map[string]struct {
+	matrices kind
+	fileType int
+}{
+	"f16":  {matrices: f16, fileType: 1},
+	"q8_0": {matrices: q8_0, fileType: 7},
+}
 
-// The types of metadata, by their numbers in files.
+// Every file starts with the magic string and the version of the format.
+const (
+	magic         = "GGUF"
+	formatVersion = 3
+)
+
+// These are the type codes of metadata values.
 const (
 	uint32Value  = 4
 	int32Value   = 5
@@ -59,7 +71,13 @@ func (m *metadata) key(name string, t uint32) {
 }
 
 func (m *metadata) text(s string) {
-	m.data = append(binary.LittleEndian.AppendUint64(m.data, uint64(len(s))), s...)
+	m.data = appendString(m.data, s)
+}
+
+// appendString appends a string, preceded by its length.
+func appendString(b []byte, s string) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(len(s)))
+	return append(b, s...)
 }
 
 // add adds a value: a string, bool, int, float64, or a list of strings, int32 or float32.
@@ -70,7 +88,7 @@ func (m *metadata) add(name string, value any) {
 		m.text(v)
 	case bool:
 		m.key(name, boolValue)
-		m.data, _ = binary.Append(m.data, binary.LittleEndian, v) // cannot fail for a bool
+		m.data, _ = binary.Append(m.data, binary.LittleEndian, v) // This cannot fail for a bool.
 	case int:
 		m.key(name, uint32Value)
 		m.data = binary.LittleEndian.AppendUint32(m.data, uint32(v))
@@ -93,22 +111,24 @@ func (m *metadata) add(name string, value any) {
 
 func (m *metadata) list(name string, t uint32, n int) {
 	m.key(name, arrayValue)
-	m.data = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(m.data, t), uint64(n))
+	m.data = binary.LittleEndian.AppendUint32(m.data, t)
+	m.data = binary.LittleEndian.AppendUint64(m.data, uint64(n))
 }
 
-// outgoing is a tensor to write.
-type outgoing struct {
+// tensor is a tensor to write.
+type tensor struct {
 	name   string
 	shape  []int
 	kind   kind
 	values func() ([]float32, error)
 }
 
-func (t outgoing) bytes() int {
+func (t tensor) bytes() int {
 	n := 1
 	for _, d := range t.shape {
 		n *= d
 	}
+
 	k := blocks[t.kind]
 	return n / k.numbers * k.bytes
 }
@@ -121,8 +141,11 @@ func Check(dir string) error {
 
 // Options say how a file is written.
 type Options struct {
-	Weights string // the type of the matrices, one of Types; all else is float32
-	Chat    bool   // the model is for conversations: their tokens matter more than those of plain texts
+	// Weights is the type of the matrices, one of Types. All other tensors are float32.
+	Weights string
+	// Chat says that the model is for conversations. If llama.cpp cannot tokenize both conversations and plain texts
+	// correctly, conversations then take priority.
+	Chat bool
 }
 
 // Write converts a Hugging Face directory to a GGUF file at path. It returns notes for the user about how the model will differ
@@ -138,29 +161,34 @@ func write(m *metadata, dir, path string, o Options) error {
 	if err != nil {
 		return err
 	}
+
 	base, err := safetensors.OpenDir(dir)
 	if err != nil {
 		return err
 	}
 	defer base.Close()
-	tensors, err := c.tensors(dir, base, map[string]kind{"f16": f16, "q8_0": q8_0}[o.Weights])
+
+	tensors, err := c.tensors(dir, base, weightTypes[o.Weights].matrices)
 	if err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
+
 	m.add("general.architecture", c.arch.name)
-	m.add("general.file_type", map[string]int{"f16": 1, "q8_0": 7}[o.Weights])
+	m.add("general.file_type", weightTypes[o.Weights].fileType)
 	m.add("general.quantization_version", 2)
 	c.describe(m)
 	tensors = append(tensors, c.describeRopeScaling(m)...)
-	slices.SortFunc(tensors, func(a, b outgoing) int { return strings.Compare(a.name, b.name) })
+	slices.SortFunc(tensors, func(a, b tensor) int { return strings.Compare(a.name, b.name) })
 	if err := describeTokenizer(m, dir, c.Vocab, o.Chat); err != nil {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
+
 	out, err := durable.Create(path, 0o644)
 	if err != nil {
 		return err
 	}
 	defer out.Cleanup()
+
 	w := bufio.NewWriterSize(out, 1<<20)
 	err = writeFile(w, *m, tensors)
 	if err := errors.Join(err, w.Flush()); err != nil {
@@ -181,25 +209,29 @@ func readJSON(dir, name string, into any) error {
 	return nil
 }
 
-// writeFile writes a whole file.
-func writeFile(w io.Writer, m metadata, tensors []outgoing) error {
+// writeFile writes the header, the metadata, the descriptions of the tensors, and their data.
+func writeFile(w io.Writer, m metadata, tensors []tensor) error {
 	head := []byte(magic)
-	head = binary.LittleEndian.AppendUint32(head, 3) // the version
+	head = binary.LittleEndian.AppendUint32(head, formatVersion)
 	head = binary.LittleEndian.AppendUint64(head, uint64(len(tensors)))
-	head = append(binary.LittleEndian.AppendUint64(head, m.count), m.data...)
-	at := 0
+	head = binary.LittleEndian.AppendUint64(head, m.count)
+	head = append(head, m.data...)
+
+	offset := 0
 	for _, t := range tensors {
-		head = append(binary.LittleEndian.AppendUint64(head, uint64(len(t.name))), t.name...)
+		head = appendString(head, t.name)
 		head = binary.LittleEndian.AppendUint32(head, uint32(len(t.shape)))
 		for _, d := range slices.Backward(t.shape) {
 			head = binary.LittleEndian.AppendUint64(head, uint64(d))
 		}
-		head = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32(head, uint32(t.kind)), uint64(at))
-		at += aligned(t.bytes())
+		head = binary.LittleEndian.AppendUint32(head, uint32(t.kind))
+		head = binary.LittleEndian.AppendUint64(head, uint64(offset))
+		offset += aligned(t.bytes())
 	}
-	if _, err := w.Write(append(head, make([]byte, aligned(len(head))-len(head))...)); err != nil {
+	if _, err := w.Write(padded(head)); err != nil {
 		return err
 	}
+
 	for _, t := range tensors {
 		x, err := t.values()
 		if err != nil {
@@ -209,11 +241,17 @@ func writeFile(w io.Writer, m metadata, tensors []outgoing) error {
 		if err != nil {
 			return fmt.Errorf("tensor %s: %w", t.name, err)
 		}
-		if _, err := w.Write(append(data, make([]byte, aligned(len(data))-len(data))...)); err != nil {
+		if _, err := w.Write(padded(data)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// padded appends zeros to b up to the next multiple of alignment.
+func padded(b []byte) []byte {
+	return append(b, make([]byte, aligned(len(b))-len(b))...)
+}
+
+// aligned rounds n up to a multiple of alignment.
 func aligned(n int) int { return (n + alignment - 1) / alignment * alignment }
