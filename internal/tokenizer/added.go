@@ -12,19 +12,20 @@ type addedToken struct {
 	id          int32
 	text        string // normalized, if it is searched in normalized text
 	left, right bool   // lstrip, rstrip: also matches the white space on that side
-	ownWord     bool   // single_word: matches only if no letter or digit is next to it
+	singleWord  bool   // single_word: matches only if no letter or digit is next to it
 }
 
 // matcher finds added tokens in text: the leftmost match, and of those the longest.
 type matcher struct {
-	tokens []addedToken
-	trie   *trie // finds the indexes of tokens
-	only   int   // the first byte of all tokens, -1 if they differ
+	tokens    []addedToken
+	trie      *trie // maps the text of a token to its index
+	firstByte int   // the first byte of all tokens, -1 if they differ
 }
 
 // newMatcher returns a matcher. If several tokens have the same text, the first one is used.
 func newMatcher(tokens []addedToken) matcher {
-	m := matcher{tokens: tokens, only: -1}
+	m := matcher{tokens: tokens, firstByte: -1}
+
 	indexes := map[string]int{}
 	for i, a := range tokens {
 		if _, ok := indexes[a.text]; !ok {
@@ -32,16 +33,19 @@ func newMatcher(tokens []addedToken) matcher {
 		}
 	}
 	m.trie = newTrie(indexes)
-	if len(tokens) > 0 && !slices.ContainsFunc(tokens, func(a addedToken) bool { return a.text[0] != tokens[0].text[0] }) {
-		m.only = int(tokens[0].text[0])
+
+	differsInFirstByte := func(a addedToken) bool { return a.text[0] != tokens[0].text[0] }
+	if len(tokens) > 0 && !slices.ContainsFunc(tokens, differsInFirstByte) {
+		m.firstByte = int(tokens[0].text[0])
 	}
+
 	return m
 }
 
 // found is a match of an added token.
 type found struct {
 	id       int32
-	from, to int // with stripped white space
+	from, to int // range of the match, including stripped white space
 	next     int // where the search continues
 }
 
@@ -54,26 +58,30 @@ func (m *matcher) find(text string, done, at int) (found, bool) {
 			break
 		}
 		at += n
+
 		a, ok := m.at(text[at:])
 		switch {
 		case !ok:
 			at++
-		case a.ownWord && touched(text, at, at+len(a.text)): // a shorter token is not tried either
+		case a.singleWord && touchesWord(text, at, at+len(a.text)):
+			// The search skips the whole match, and does not try a shorter token.
 			at += len(a.text)
 		default:
 			f := found{id: a.id, next: at + len(a.text)}
-			f.from, f.to = a.reach(text, done, at)
+			f.from, f.to = a.strippedRange(text, done, at)
 			return f, true
 		}
 	}
+
 	return found{}, false
 }
 
 // skip returns the offset of the next byte that can start an added token, -1 if there is none.
 func (m *matcher) skip(text string) int {
-	if m.only >= 0 {
-		return strings.IndexByte(text, byte(m.only))
+	if m.firstByte >= 0 {
+		return strings.IndexByte(text, byte(m.firstByte))
 	}
+
 	for i := range len(text) {
 		if m.trie.roots[text[i]] >= 0 {
 			return i
@@ -91,22 +99,24 @@ func (m *matcher) at(text string) (addedToken, bool) {
 	return m.tokens[i], true
 }
 
-// reach returns the range of a match at text[at:] with its white space, but nothing before
-// done.
-func (a *addedToken) reach(text string, done, at int) (from, to int) {
+// strippedRange returns the range of a match at text[at:], including the white space that the token strips. The range
+// does not extend into text[:done].
+func (a *addedToken) strippedRange(text string, done, at int) (from, to int) {
 	from = at
 	to = at + len(a.text)
+
 	if a.left {
 		from = max(done, len(strings.TrimRightFunc(text[:at], unicode.IsSpace)))
 	}
 	if a.right {
 		to = len(text) - len(strings.TrimLeftFunc(text[to:], unicode.IsSpace))
 	}
+
 	return from, to
 }
 
-// touched reports whether a letter, digit or underscore is next to text[from:to].
-func touched(text string, from, to int) bool {
+// touchesWord reports whether a letter, digit or underscore is next to text[from:to].
+func touchesWord(text string, from, to int) bool {
 	before, _ := utf8.DecodeLastRuneInString(text[:from])
 	after, _ := utf8.DecodeRuneInString(text[to:])
 	return inWord(before) || inWord(after)

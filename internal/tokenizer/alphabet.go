@@ -17,8 +17,9 @@ var (
 
 func init() {
 	visible := func(c int) bool {
-		return '!' <= c && c <= '~' || 0xA1 <= c && c <= 0xAC || 0xAE <= c
+		return ('!' <= c && c <= '~') || (0xA1 <= c && c <= 0xAC) || 0xAE <= c
 	}
+
 	next := rune(0x100)
 	for c := range 256 {
 		r := rune(c)
@@ -29,6 +30,7 @@ func init() {
 		runeOfByte[c] = r
 		byteOfRune[r] = byte(c)
 	}
+
 	for r := rune(0); len(byteOrder) < 256; r++ {
 		if c, ok := byteOfRune[r]; ok {
 			byteOrder = append(byteOrder, c)
@@ -54,6 +56,7 @@ func fromAlphabet(s string) (string, error) {
 			return "", fmt.Errorf("%q contains %q, which is not in GPT-2's byte alphabet (a space is written %q)", s, r, "Ġ")
 		}
 		b = append(b, c)
+
 	}
 	return string(b), nil
 }

@@ -23,6 +23,7 @@ func newBertNormalizer(p *component) (normalizer, error) {
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
+
 	lower := valueOr(o.Lowercase, true)
 	b := bertNormalizer{
 		clean:   valueOr(o.CleanText, true),
@@ -38,25 +39,28 @@ func (b bertNormalizer) normalize(text string) string {
 	if n == len(text) {
 		return text
 	}
+
 	out := make([]byte, n, len(text)+len(text)/8)
 	copy(out, text)
-	accents := false // whether there are characters that NFD can decompose
+	nonASCII := false
 	for i := n; i < len(text); {
 		if c := text[i]; c < utf8.RuneSelf {
 			out = b.appendASCII(out, c)
 			i++
 			continue
 		}
+
 		r, size := utf8.DecodeRuneInString(text[i:])
 		i += size
 		out = b.appendRune(out, r)
-		accents = true
+		nonASCII = true
 	}
+
 	text = string(out)
-	if accents && b.accents {
+	if nonASCII && b.accents {
 		text = stripNonspacing(plainNormalizers["NFD"](text))
 	}
-	if accents && b.lower {
+	if nonASCII && b.lower {
 		text = lowercase(text)
 	}
 	return text
@@ -66,7 +70,9 @@ func (b bertNormalizer) normalize(text string) string {
 func (b bertNormalizer) unchanged(text string) int {
 	for i := range len(text) {
 		c := text[i]
-		if c >= utf8.RuneSelf || b.clean && (c < ' ' || c == 0x7f) || b.lower && 'A' <= c && c <= 'Z' {
+		cleaned := b.clean && (c < ' ' || c == 0x7f)
+		lowered := b.lower && 'A' <= c && c <= 'Z'
+		if c >= utf8.RuneSelf || cleaned || lowered {
 			return i
 		}
 	}
@@ -78,7 +84,7 @@ func (b bertNormalizer) appendASCII(out []byte, c byte) []byte {
 	case b.lower && 'A' <= c && c <= 'Z':
 		c += 'a' - 'A'
 	case !b.clean:
-	case '\t' <= c && c <= '\r' && c != '\v' && c != '\f':
+	case c == '\t', c == '\n', c == '\r':
 		c = ' '
 	case c < ' ', c == 0x7f:
 		return out
@@ -95,6 +101,7 @@ func (b bertNormalizer) appendRune(out []byte, r rune) []byte {
 			return append(out, ' ')
 		}
 	}
+
 	if b.chinese && isChinese(r) {
 		out = append(out, ' ')
 		return append(utf8.AppendRune(out, r), ' ')
@@ -105,9 +112,14 @@ func (b bertNormalizer) appendRune(out []byte, r rune) []byte {
 // isChinese reports whether r is in one of the blocks that BERT counts as Chinese: CJK
 // ideographs, but neither Kana nor Hangul.
 func isChinese(r rune) bool {
-	return 0x4e00 <= r && r <= 0x9fff || 0x3400 <= r && r <= 0x4dbf || 0x20000 <= r && r <= 0x2a6df ||
-		0x2a700 <= r && r <= 0x2b73f || 0x2b740 <= r && r <= 0x2b81f || 0x2b920 <= r && r <= 0x2ceaf ||
-		0xf900 <= r && r <= 0xfaff || 0x2f800 <= r && r <= 0x2fa1f
+	return (0x4e00 <= r && r <= 0x9fff) ||
+		(0x3400 <= r && r <= 0x4dbf) ||
+		(0x20000 <= r && r <= 0x2a6df) ||
+		(0x2a700 <= r && r <= 0x2b73f) ||
+		(0x2b740 <= r && r <= 0x2b81f) ||
+		(0x2b920 <= r && r <= 0x2ceaf) ||
+		(0xf900 <= r && r <= 0xfaff) ||
+		(0x2f800 <= r && r <= 0x2fa1f)
 }
 
 // stripNonspacing removes nonspacing marks.

@@ -9,19 +9,19 @@ import (
 
 // byteBPE is byte-level BPE: it starts with one token for each byte of a word, and merges
 // the adjacent pair that is first in the list of merges until no pair is in the list. A byte
-// without a token (SmolLM lacks 21) becomes the unknown token; with fuse_unk, adjacent ones are
-// one. Without an unknown token they are dropped.
+// without a token (SmolLM has 21 of them) becomes the unknown token, or is dropped if the model has none.
+// With fuse_unk, adjacent unknown bytes become a single unknown token.
 type byteBPE struct {
-	ids          map[string]int32 // by the token's bytes
+	ids          map[string]int32 // token ids, keyed by the token's bytes
 	bytes        [256]int32       // the id of each single byte, or none
-	unknown      int32            // id, or none
+	unknown      int32            // id of the unknown token, or none
 	fuse         bool
 	merges       *mergeTable
 	ignoreMerges bool // a word that is a token is not merged (ignore_merges)
 }
 
 // newByteBPE reads the vocabulary and the merges. It skips tokens that are not written in
-// GPT-2's alphabet: only added tokens are.
+// GPT-2's alphabet, which can only be added tokens.
 func newByteBPE(f *fileModel) (*byteBPE, error) {
 	switch {
 	case valueOr(f.ContinuingSubwordPrefix, "") != "":
@@ -29,6 +29,7 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 	case valueOr(f.EndOfWordSuffix, "") != "":
 		return nil, fmt.Errorf(`model option "end_of_word_suffix" %q is not supported with ByteLevel`, *f.EndOfWordSuffix)
 	}
+
 	m := &byteBPE{
 		ids:          make(map[string]int32, len(f.Vocab.ids)),
 		ignoreMerges: f.IgnoreMerges,
@@ -40,12 +41,14 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 			m.ids[text] = int32(id)
 		}
 	}
+
 	for c := range 256 {
 		m.bytes[c] = none
 		if id, ok := m.ids[string([]byte{byte(c)})]; ok {
 			m.bytes[c] = id
 		}
 	}
+
 	if name := valueOr(f.UnkToken, ""); name != "" && slices.Contains(m.bytes[:], none) {
 		id, ok := f.Vocab.ids[name]
 		if !ok {
@@ -53,6 +56,7 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 		}
 		m.unknown = int32(id)
 	}
+
 	var err error
 	m.merges, err = f.mergeTable()
 	return m, err
@@ -67,6 +71,7 @@ func (f *fileModel) mergeTable() (*mergeTable, error) {
 		if !ok {
 			return nil, fmt.Errorf("model.merges: merge %d: %q does not start with continuing_subword_prefix %q", rank, names[1], prefix)
 		}
+
 		var ids [3]int32
 		for i, name := range []string{names[0], names[1], names[0] + second} {
 			id, ok := f.Vocab.ids[name]
@@ -75,8 +80,10 @@ func (f *fileModel) mergeTable() (*mergeTable, error) {
 			}
 			ids[i] = int32(id)
 		}
+
 		table.put(pair{left: ids[0], right: ids[1]}, merge{rank: int32(rank), id: ids[2]})
 	}
+
 	return table, nil
 }
 
@@ -85,16 +92,21 @@ func (m *byteBPE) encode(word string, dst []int32) []int32 {
 	if id, ok := m.ids[word]; ok && m.ignoreMerges {
 		return append(dst, id)
 	}
+
 	w := newChain(m.merges)
 	for i := range len(word) {
-		switch id := m.bytes[word[i]]; {
-		case id != none:
+		if id := m.bytes[word[i]]; id != none {
 			w.add(id)
-		case m.unknown != none && !(m.fuse && i > 0 && m.bytes[word[i-1]] == none):
+			continue
+		}
+
+		fused := m.fuse && i > 0 && m.bytes[word[i-1]] == none
+		if m.unknown != none && !fused {
 			w.add(m.unknown)
 		}
 	}
-	return w.joined(dst)
+
+	return w.mergeAll(dst)
 }
 
 // chain is a word during merging: a doubly linked list of tokens.
@@ -123,12 +135,13 @@ func (w *chain) add(id int32) {
 	w.links = append(w.links, link{id: id, left: n - 1, right: n + 1})
 }
 
-// joined applies all merges and appends the ids of the tokens to dst. The chain must not be used
+// mergeAll applies all merges and appends the ids of the tokens to dst. The chain must not be used
 // after that.
-func (w *chain) joined(dst []int32) []int32 {
+func (w *chain) mergeAll(dst []int32) []int32 {
 	if len(w.links) == 0 {
 		return dst
 	}
+
 	w.links[len(w.links)-1].right = -1
 	for i := range w.links {
 		w.offer(int32(i))
@@ -136,20 +149,22 @@ func (w *chain) joined(dst []int32) []int32 {
 	for len(w.waiting) > 0 {
 		w.join(w.waiting.pop())
 	}
+
 	for i := int32(0); i >= 0; i = w.links[i].right {
 		dst = append(dst, w.links[i].id)
 	}
+
 	if len(w.links) <= maxPooled {
 		chains.Put(w)
 	}
 	return dst
 }
 
-// maxPooled limits the memory that is kept for later words: the length of the longest word
-// whose memory is reused.
+// maxPooled is the length of the longest word whose buffers are kept for reuse.
 const maxPooled = 1 << 16
 
-type link struct{ id, left, right int32 } // left and right: -1 at the ends
+// link is a token in a chain. left and right are the places of its neighbours, or -1 at the ends.
+type link struct{ id, left, right int32 }
 
 // candidate is a pair that can be merged into id: the token at place and its right neighbour.
 type candidate struct {
@@ -165,6 +180,7 @@ func (w *chain) offer(place int32) {
 	if place < 0 || w.links[place].right < 0 {
 		return
 	}
+
 	p := pair{left: w.links[place].id, right: w.links[w.links[place].right].id}
 	if m, ok := w.merges.get(p); ok {
 		w.waiting.push(candidate{priority: int64(m.rank)<<32 | int64(place), pair: p, id: m.id})
@@ -178,13 +194,17 @@ func (w *chain) join(c candidate) {
 	if l.id != c.pair.left || l.right < 0 || w.links[l.right].id != c.pair.right {
 		return
 	}
+
 	right := &w.links[l.right]
 	l.id = c.id
 	l.right = right.right
-	right.id = -1 // so that join skips candidates that start here
+
+	// The invalid id makes join skip the candidates that start at the removed token.
+	right.id = -1
 	if l.right >= 0 {
 		w.links[l.right].left = place
 	}
+
 	w.offer(l.left)
 	w.offer(place)
 }
@@ -199,7 +219,9 @@ func (h *candidates) push(c candidate) {
 		list[i] = list[(i-1)/2]
 		i = (i - 1) / 2
 	}
-	list[i], *h = c, list
+
+	list[i] = c
+	*h = list
 }
 
 func (h *candidates) pop() candidate {
@@ -207,6 +229,7 @@ func (h *candidates) pop() candidate {
 	first := list[0]
 	last := list[len(list)-1]
 	list = list[:len(list)-1]
+
 	for i := 0; len(list) > 0; {
 		child := 2*i + 1
 		if child+1 < len(list) && list[child+1].priority < list[child].priority {
@@ -216,9 +239,11 @@ func (h *candidates) pop() candidate {
 			list[i] = last
 			break
 		}
+
 		list[i] = list[child]
 		i = child
 	}
+
 	*h = list
 	return first
 }

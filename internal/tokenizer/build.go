@@ -13,10 +13,12 @@ func (f *file) build() (*Tokenizer, error) {
 	if f.Model == nil {
 		return nil, errors.New(`no "model"; expected BPE, WordPiece or Unigram`)
 	}
+
 	size, err := f.size()
 	if err != nil {
 		return nil, err
 	}
+
 	t := &Tokenizer{
 		tokens:    make([]token, size),
 		ids:       map[string]int32{},
@@ -24,32 +26,38 @@ func (f *file) build() (*Tokenizer, error) {
 		special:   map[string]int32{},
 		wordCache: map[string][]int32{},
 	}
+
 	bytes, err := t.setComponents(f)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := t.setTokens(f, bytes); err != nil {
 		return nil, err
 	}
 	if err := t.Err(); err != nil {
 		return nil, err
 	}
+
 	if t.model, err = newModel(f.Model, bytes); err != nil {
 		return nil, err
 	}
 	t.chunker, _ = t.model.(chunker)
+
 	return t, t.template.check(size)
 }
 
 // size returns the number of ids.
 func (f *file) size() (int, error) {
-	last := -1
 	if err := f.Model.Vocab.check(f.Model.Type == "BPE"); err != nil {
 		return 0, err
 	}
+
+	last := -1
 	for _, id := range f.Model.Vocab.ids {
 		last = max(last, id)
 	}
+
 	for _, a := range f.AddedTokens {
 		if a.ID < 0 || a.ID >= maxVocab || a.Content == "" {
 			return 0, fmt.Errorf("added_tokens: %q with id %d; expected a text that is not empty and an id from 0 to %d",
@@ -60,6 +68,7 @@ func (f *file) size() (int, error) {
 		}
 		last = max(last, a.ID)
 	}
+
 	return last + 1, nil
 }
 
@@ -78,11 +87,14 @@ func (t *Tokenizer) setComponents(f *file) (bytes bool, err error) {
 	if t.startDecoder, err = newDecoder(f.Decoder.withRole("decoder")); err != nil {
 		return false, err
 	}
+
 	t.keepInvalidUTF8 = bytes || f.Normalizer.mentions(byteLevel) || f.PreTokenizer.mentions(byteLevel)
-	if m := f.Model; m.Type == "BPE" && !t.keepInvalidUTF8 && m.UnkToken == nil && !m.ByteFallback {
+	handlesUnknown := t.keepInvalidUTF8 || f.Model.UnkToken != nil || f.Model.ByteFallback
+	if f.Model.Type == "BPE" && !handlesUnknown {
 		return false, unsupportedError("pre_tokenizer", f.PreTokenizer.name(),
 			byteLevel+`, or a model with "unk_token" or "byte_fallback" (characters without a token would be lost)`)
 	}
+
 	return bytes, nil
 }
 
@@ -95,9 +107,11 @@ func (t *Tokenizer) setTokens(f *file, bytes bool) error {
 		if id, ok := f.Model.Vocab.ids[a.Content]; ok && id != a.ID {
 			return fmt.Errorf("added_tokens: %q has id %d here and %d in model.vocab", a.Content, a.ID, id)
 		}
+
 		t.tokens[a.ID] = token{name: a.Content, text: a.Content, special: a.Special, added: true}
 		t.ids[a.Content] = int32(a.ID)
 	}
+
 	alphabet := f.Decoder != nil && f.Decoder.Type == byteLevel
 	if err := t.setVocab(f.Model.Vocab.ids, bytes, alphabet); err != nil {
 		return err
@@ -105,37 +119,42 @@ func (t *Tokenizer) setTokens(f *file, bytes bool) error {
 	return t.setAdded(f.AddedTokens)
 }
 
-// setVocab sets the names and texts of the vocabulary's tokens. With bytes, all names must be
-// in GPT-2's alphabet. With alphabet, names in that alphabet are converted to their bytes.
+// setVocab sets the names and texts of the vocabulary's tokens. If bytes is set, all names must be in GPT-2's
+// alphabet. If alphabet is set, the text of such a name is the bytes that it stands for.
 func (t *Tokenizer) setVocab(vocab map[string]int, bytes, alphabet bool) error {
-	// Sorted, so that the same one of several errors is returned each time.
+	// The names are sorted, so that a file with several errors always reports the same one.
 	for _, name := range slices.Sorted(maps.Keys(vocab)) {
 		id := vocab[name]
 		tok := &t.tokens[id]
 		text, err := fromAlphabet(name)
+		inAlphabet := err == nil
+
 		switch {
 		case tok.name != "" && tok.name != name:
 			return fmt.Errorf("model.vocab: %q and %q share id %d", tok.name, name, id)
-		case tok.added: // not written in GPT-2's alphabet
+		case tok.added:
+			// Added tokens are not written in GPT-2's alphabet.
 			continue
-		case err != nil && bytes:
+		case !inAlphabet && bytes:
 			return fmt.Errorf("model.vocab: token %w", err)
-		case err != nil || !alphabet:
+		case !inAlphabet || !alphabet:
 			text = name
 		default:
 			t.ids[text] = int32(id)
 		}
+
 		tok.name = name
 		tok.text = text
 	}
+
 	return nil
 }
 
 // setAdded creates the matchers of the added tokens. "normalized" tokens are normalized
 // themselves and searched in normalized text. If two have the same text, a special one is used.
 func (t *Tokenizer) setAdded(list []fileAdded) error {
-	defer t.catch()
-	var found [2][]addedToken
+	defer t.recoverLimit()
+
 	var special, others []fileAdded
 	for _, a := range list {
 		if a.Special {
@@ -144,6 +163,8 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 			others = append(others, a)
 		}
 	}
+
+	var found [2][]addedToken
 	for _, a := range append(special, others...) {
 		pass := raw
 		text := a.Content
@@ -151,19 +172,21 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 			pass = normalized
 			for _, n := range t.normalizers {
 				text = n(text, front)
-				grown(len(a.Content), len(text))
+				checkGrowth(len(a.Content), len(text))
 			}
 		}
+
 		if text != "" {
 			found[pass] = append(found[pass], addedToken{
-				id:      int32(a.ID),
-				text:    text,
-				left:    a.LStrip,
-				right:   a.RStrip,
-				ownWord: a.SingleWord,
+				id:         int32(a.ID),
+				text:       text,
+				left:       a.LStrip,
+				right:      a.RStrip,
+				singleWord: a.SingleWord,
 			})
 		}
 	}
+
 	t.added = [2]matcher{newMatcher(found[raw]), newMatcher(found[normalized])}
 	return nil
 }

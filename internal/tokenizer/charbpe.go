@@ -15,11 +15,11 @@ type charBPE struct {
 	ids              map[string]int
 	merges           *mergeTable
 	bytes            []int32 // ids by byte, or none; nil without byte_fallback
-	unknown          int32   // id, or none
+	unknown          int32   // id of the unknown token, or none
 	fuse             bool
 	ignoreMerges     bool   // a word that is a token is not merged (ignore_merges)
-	continuingPrefix string // before each character except the word's first (continuing_subword_prefix)
-	wordSuffix       string // after the word's last character (end_of_word_suffix)
+	continuingPrefix string // prefix of each character except the word's first (continuing_subword_prefix)
+	wordSuffix       string // suffix of the word's last character (end_of_word_suffix)
 	splittable       bool   // words can be split before a space mark: see isSplittable
 }
 
@@ -37,13 +37,16 @@ func newCharBPE(f *fileModel) (model, error) {
 	if f.ByteFallback {
 		m.bytes = f.byteTokens()
 	}
+
 	if err := m.setUnknown(f.UnkToken); err != nil {
 		return nil, err
 	}
+
 	var err error
 	if m.merges, err = f.mergeTable(); err != nil {
 		return nil, err
 	}
+
 	m.splittable = m.isSplittable(f)
 	return m, nil
 }
@@ -54,6 +57,7 @@ func (m *charBPE) setUnknown(name *string) error {
 	if name == nil {
 		return nil
 	}
+
 	id, ok := m.ids[*name]
 	switch {
 	case ok:
@@ -68,26 +72,31 @@ func (m *charBPE) setUnknown(name *string) error {
 // character gives the same ids: no merge may cross such a place, and no option may depend on
 // the whole word.
 func (m *charBPE) isSplittable(f *fileModel) bool {
-	if _, ok := m.ids[spaceMark]; !ok || m.ignoreMerges || m.continuingPrefix != "" || m.wordSuffix != "" ||
-		strings.HasSuffix(valueOr(f.UnkToken, ""), spaceMark) {
+	_, hasMark := m.ids[spaceMark]
+	needsWholeWord := m.ignoreMerges || m.continuingPrefix != "" || m.wordSuffix != ""
+	unknownEndsInMark := strings.HasSuffix(valueOr(f.UnkToken, ""), spaceMark)
+	if !hasMark || needsWholeWord || unknownEndsInMark {
 		return false
 	}
+
 	return !slices.ContainsFunc(f.Merges, func(names fileMerge) bool {
 		return !strings.HasSuffix(names[0], spaceMark) && strings.HasPrefix(names[1], spaceMark)
 	})
 }
 
 // firstChunk returns the length of the first part of the word that can be encoded alone.
-// Llama 2 does not split text into words; such parts are repeated, so that their ids can be
-// cached.
+// Llama 2 does not split text into words, so a whole text arrives as one word. Its chunks recur in other
+// texts, which makes their ids worth caching.
 func (m *charBPE) firstChunk(word string) int {
 	if !m.splittable {
 		return len(word)
 	}
+
 	marks := 0
 	for strings.HasPrefix(word[marks:], spaceMark) {
 		marks += len(spaceMark)
 	}
+
 	if n := strings.Index(word[marks:], spaceMark); n >= 0 {
 		return marks + n
 	}
@@ -98,9 +107,10 @@ func (m *charBPE) encode(word string, dst []int32) []int32 {
 	if id, ok := m.ids[word]; ok && m.ignoreMerges {
 		return append(dst, int32(id))
 	}
+
 	w := newChain(m.merges)
 	m.split(word, w)
-	return w.joined(dst)
+	return w.mergeAll(dst)
 }
 
 // split adds the tokens of the word's characters to a chain.
@@ -110,6 +120,7 @@ func (m *charBPE) split(word string, w *chain) {
 		_, size := utf8.DecodeRuneInString(word[at:])
 		name := m.name(word, at, at+size)
 		at += size
+
 		if id, ok := m.ids[name]; ok {
 			if unknown {
 				w.add(m.unknown)
@@ -118,20 +129,23 @@ func (m *charBPE) split(word string, w *chain) {
 			w.add(int32(id))
 			continue
 		}
+
 		if m.fallBack(name, w) || m.unknown < 0 {
 			continue
 		}
+
 		if unknown && !m.fuse {
 			w.add(m.unknown)
 		}
 		unknown = true
 	}
+
 	if unknown {
 		w.add(m.unknown)
 	}
 }
 
-// name returns the first token for the character word[from:to], with prefix and suffix.
+// name returns the name of the unmerged token for the character word[from:to], with prefix and suffix.
 func (m *charBPE) name(word string, from, to int) string {
 	name := word[from:to]
 	if from > 0 && m.continuingPrefix != "" {
@@ -153,6 +167,7 @@ func (m *charBPE) fallBack(name string, w *chain) bool {
 			return false
 		}
 	}
+
 	for i := range len(name) {
 		w.add(m.bytes[name[i]])
 	}

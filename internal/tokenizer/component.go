@@ -25,7 +25,9 @@ func (p *component) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &kind); err != nil || kind.Type == nil {
 		return fmt.Errorf("%.80s: expected an object with a \"type\"", data)
 	}
-	p.Type, p.options = *kind.Type, bytes.Clone(data)
+
+	p.Type = *kind.Type
+	p.options = bytes.Clone(data)
 	return nil
 }
 
@@ -47,11 +49,13 @@ func (p *component) read(into any) error {
 	if err := json.Unmarshal(p.options, &options); err != nil {
 		return err
 	}
+
 	delete(options, "type")
 	data, err := json.Marshal(options)
 	if err != nil {
 		return err
 	}
+
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
@@ -64,7 +68,7 @@ func (p *component) read(into any) error {
 func optionError(err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("option %q is a JSON %s, expected %s", kind.Field, kind.Value, describeJSONType(kind.Type))
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 		return fmt.Errorf("option %s is not supported", name)
@@ -74,17 +78,22 @@ func optionError(err error) error {
 
 // set changes the value of an option.
 func (p *component) set(option string, value any) {
+	// The options are a valid object, which UnmarshalJSON has checked.
 	var options map[string]any
-	json.Unmarshal(p.options, &options) // cannot fail: UnmarshalJSON has checked it
+	json.Unmarshal(p.options, &options)
 	options[option] = value
 	p.options, _ = json.Marshal(options)
 }
 
 // wrapError adds the component's role and type to an error.
-func (p *component) wrapError(err error) error { return fmt.Errorf("%s %q: %w", p.role, p.Type, err) }
+func (p *component) wrapError(err error) error {
+	return fmt.Errorf("%s %q: %w", p.role, p.Type, err)
+}
 
 // unsupported returns an error about the component's type. want lists the supported ones.
-func (p *component) unsupported(want string) error { return unsupportedError(p.role, p.Type, want) }
+func (p *component) unsupported(want string) error {
+	return unsupportedError(p.role, p.Type, want)
+}
 
 // flatten returns the component, or the components of a Sequence, including nested Sequences.
 // field is the option that lists them.
@@ -95,35 +104,43 @@ func (p *component) flatten(field string) ([]*component, error) {
 	if p.Type != "Sequence" {
 		return []*component{p}, nil
 	}
+
 	if p.depth == maxSequences {
 		return nil, p.wrapError(fmt.Errorf("nested more than %d deep", maxSequences))
 	}
+
 	var options map[string]json.RawMessage
 	if err := p.read(&options); err != nil {
 		return nil, err
 	}
+
 	var list []*component
 	if err := json.Unmarshal(options[field], &list); err != nil || len(options) != 1 {
 		return nil, p.wrapError(fmt.Errorf("expected a list %q and no other option", field))
 	}
+
 	var all []*component
 	for _, item := range list {
 		if item == nil {
 			return nil, p.wrapError(errors.New("the list contains null; expected objects with a type"))
 		}
+
 		item.depth = p.depth + 1
 		more, err := item.withRole(p.role).flatten(field)
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, more...); len(all) > maxSteps {
+
+		all = append(all, more...)
+		if len(all) > maxSteps {
 			return nil, p.wrapError(fmt.Errorf("more than %d components", maxSteps))
 		}
 	}
+
 	return all, nil
 }
 
-// valueOr returns an option's value, def if it is missing.
+// valueOr returns an option's value, or def if the option is missing.
 func valueOr[T any](option *T, def T) T {
 	if option == nil {
 		return def
@@ -131,7 +148,7 @@ func valueOr[T any](option *T, def T) T {
 	return *option
 }
 
-// name returns the type, "null" if there is no component.
+// name returns the component's type, or "null" if p is nil.
 func (p *component) name() string {
 	if p == nil {
 		return "null"
@@ -162,8 +179,8 @@ type metaspaceOptions struct {
 	Replacement    string `json:"replacement"`
 	PrependScheme  string `json:"prepend_scheme"` // always, first, never
 	Split          *bool  `json:"split"`
-	AddPrefixSpace *bool  `json:"add_prefix_space"` // old: false is "never"
-	StrRep         string `json:"str_rep"`          // old: the same as replacement
+	AddPrefixSpace *bool  `json:"add_prefix_space"` // in old files, false stands for the scheme "never"
+	StrRep         string `json:"str_rep"`          // copy of Replacement in old files
 }
 
 // metaspace reads the options of Metaspace.
@@ -172,9 +189,11 @@ func (p *component) metaspace() (o metaspaceOptions, err error) {
 	if err := p.read(&o); err != nil {
 		return o, err
 	}
+
 	if o.AddPrefixSpace != nil && !*o.AddPrefixSpace {
 		o.PrependScheme = "never"
 	}
+
 	if utf8.RuneCountInString(o.Replacement) != 1 {
 		return o, p.wrapError(fmt.Errorf("option \"replacement\" is %q: expected one character", o.Replacement))
 	}

@@ -34,6 +34,7 @@ func TestComponentsMatchTheLibrary(t *testing.T) {
 		PreTokenizer *component `json:"pre_tokenizer"`
 		Want         [][]string `json:"want"`
 	}](t, "testdata/parts.jsonl")
+
 	for _, row := range rows[1:] {
 		normalizers, err := newNormalizers(row.Normalizer.withRole("normalizer"))
 		if err != nil {
@@ -45,6 +46,7 @@ func TestComponentsMatchTheLibrary(t *testing.T) {
 			t.Error(err)
 			continue
 		}
+
 		for i, text := range rows[0].Texts {
 			var got []string
 			if row.Normalizer != nil {
@@ -60,6 +62,7 @@ func TestComponentsMatchTheLibrary(t *testing.T) {
 					got[i] = toAlphabet(got[i])
 				}
 			}
+
 			if !slices.Equal(got, row.Want[i]) {
 				t.Errorf("%s%s: %q: %q, want %q", optionsOf(row.Normalizer), optionsOf(row.PreTokenizer), text, got, row.Want[i])
 			}

@@ -23,8 +23,8 @@ type config struct {
 	class   string // tokenizer class, such as "LlamaTokenizer"; "" if unknown
 	tokens  tokenizerConfig
 	named   []specialTokensFile        // files with special tokens; the first has priority
-	model   map[string]string          // special tokens of the SentencePiece model, after those
-	ids     map[string]json.RawMessage // config.json
+	model   map[string]string          // special tokens of the SentencePiece model, by role
+	ids     map[string]json.RawMessage // fields of config.json
 	idsPath string                     // path of config.json
 	chat    string                     // chat template
 	added   map[string]int             // added_tokens.json, which older versions of transformers write
@@ -40,7 +40,7 @@ type tokenizerConfig struct {
 	Lowercase    *bool                `json:"do_lower_case"`
 	StripAccents *bool                `json:"strip_accents"`
 	Chinese      *bool                `json:"tokenize_chinese_chars"`
-	Added        map[string]fileAdded `json:"added_tokens_decoder"` // by id
+	Added        map[string]fileAdded `json:"added_tokens_decoder"` // keyed by token id
 	Chat         json.RawMessage      `json:"chat_template"`
 }
 
@@ -57,9 +57,11 @@ func readConfig(dir, class string) (*config, error) {
 	c := &config{file: filepath.Join(dir, "tokenizer_config.json"), idsPath: filepath.Join(dir, "config.json")}
 	_, err := os.Stat(c.file)
 	c.exists = err == nil
+
 	if err := readJSON(c.file, &c.tokens); err != nil {
 		return nil, err
 	}
+
 	for _, path := range []string{c.file, filepath.Join(dir, "special_tokens_map.json")} {
 		n := specialTokensFile{path: path}
 		if err := readJSON(path, &n.roles); err != nil {
@@ -67,6 +69,7 @@ func readConfig(dir, class string) (*config, error) {
 		}
 		c.named = append(c.named, n)
 	}
+
 	if err := readJSON(c.idsPath, &c.ids); err != nil {
 		return nil, err
 	}
@@ -75,21 +78,25 @@ func readConfig(dir, class string) (*config, error) {
 			return nil, err
 		}
 	}
+
 	c.class = c.findClass(class)
 	for _, n := range c.named {
 		if err := n.check(); err != nil {
 			return nil, err
 		}
 	}
+
 	c.chat, err = c.tokens.template(dir)
 	return c, err
 }
 
-// findClass returns the tokenizer's class: from the files, else the given one.
-func (c *config) findClass(other string) string {
+// findClass returns the tokenizer class that the files name, or else fallback.
+func (c *config) findClass(fallback string) string {
+	// A value that is not a string is ignored.
 	var class string
-	json.Unmarshal(c.ids["tokenizer_class"], &class) // ignored if it is not a string
-	return strings.TrimSuffix(cmp.Or(c.tokens.Class, class, other), "Fast")
+	json.Unmarshal(c.ids["tokenizer_class"], &class)
+
+	return strings.TrimSuffix(cmp.Or(c.tokens.Class, class, fallback), "Fast")
 }
 
 // template returns the chat template: the content of chat_template.jinja, else the string in
@@ -97,9 +104,10 @@ func (c *config) findClass(other string) string {
 // chat_template.json.
 func (c *tokenizerConfig) template(dir string) (string, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "chat_template.jinja"), bounded.Config)
-	if err == nil || !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, fs.ErrNotExist) {
 		return string(data), err
 	}
+
 	if len(c.Chat) == 0 || string(c.Chat) == "null" {
 		var processor struct {
 			Chat string `json:"chat_template"`
@@ -107,15 +115,18 @@ func (c *tokenizerConfig) template(dir string) (string, error) {
 		err := readJSON(filepath.Join(dir, "chat_template.json"), &processor)
 		return processor.Chat, err
 	}
+
 	var text string
 	if json.Unmarshal(c.Chat, &text) == nil {
 		return text, nil
 	}
+
 	var list []struct{ Name, Template string }
 	if json.Unmarshal(c.Chat, &list) != nil {
 		return "", fmt.Errorf("%s: chat_template: expected a string, or a list of {\"name\": …, \"template\": …}",
 			filepath.Join(dir, "tokenizer_config.json"))
 	}
+
 	for _, entry := range list {
 		if entry.Name == "default" {
 			text = entry.Template
@@ -129,18 +140,23 @@ func (c *config) applyTo(f *file) error {
 	if f.Model == nil {
 		return nil
 	}
+
 	if err := c.addTokens(f); err != nil {
 		return err
 	}
 	c.addNamed(f)
-	if c.exists && c.class != "TokenizersBackend" && f.PreTokenizer.name() == byteLevel && string(c.tokens.PrefixSpace) != "null" {
+
+	overridesPrefixSpace := c.exists && c.class != "TokenizersBackend" && string(c.tokens.PrefixSpace) != "null"
+	if overridesPrefixSpace && f.PreTokenizer.name() == byteLevel {
 		f.PreTokenizer.set("add_prefix_space", string(c.tokens.PrefixSpace) == "true")
 	}
+
 	if families[c.class].bert && f.Normalizer.name() == "BertNormalizer" {
 		f.Normalizer.set("lowercase", valueOr(c.tokens.Lowercase, true))
 		f.Normalizer.set("strip_accents", c.tokens.StripAccents)
 		f.Normalizer.set("handle_chinese_chars", valueOr(c.tokens.Chinese, true))
 	}
+
 	if families[c.class].template && string(c.tokens.PrefixSpace) == "false" && f.addsPrefixSpace() {
 		return fmt.Errorf(
 			"%s: add_prefix_space: false is not supported, because %s adds a space before a text; expected a %s that does not",
@@ -149,7 +165,8 @@ func (c *config) applyTo(f *file) error {
 	return nil
 }
 
-// addsPrefixSpace reports whether SentencePiece's space is put before a text. build reports invalid components.
+// addsPrefixSpace reports whether the tokenizer puts SentencePiece's space mark before a text. It ignores
+// invalid components, which build reports.
 func (f *file) addsPrefixSpace() bool {
 	steps, _ := f.PreTokenizer.flatten("pretokenizers")
 	return f.Normalizer.mentions("Prepend") || slices.ContainsFunc(steps, func(p *component) bool {
@@ -158,18 +175,20 @@ func (f *file) addsPrefixSpace() bool {
 	})
 }
 
-// addTokens adds the tokens in added_tokens_decoder, or else those in added_tokens.json. They may be missing in tokenizer.json, or
-// have other options there.
+// addTokens adds the tokens in added_tokens_decoder, or else those in added_tokens.json. They may be missing
+// from tokenizer.json, or have other options there.
 func (c *config) addTokens(f *file) error {
-	known := map[string][]int{} // by text: indexes in f.AddedTokens
+	known := map[string][]int{} // indexes in f.AddedTokens, by text
 	for i, a := range f.AddedTokens {
 		known[a.Content] = append(known[a.Content], i)
 	}
+
 	for key, a := range c.tokens.Added {
 		id, err := strconv.Atoi(key)
 		if err != nil {
 			return fmt.Errorf("%s: added_tokens_decoder: %q is not an id", c.file, key)
 		}
+
 		a.ID = id
 		if err := f.add(a, known[a.Content]); err != nil {
 			return fmt.Errorf("%s: added_tokens_decoder: %w", c.file, err)
@@ -178,10 +197,12 @@ func (c *config) addTokens(f *file) error {
 			known[a.Content] = []int{len(f.AddedTokens) - 1}
 		}
 	}
+
 	for text, id := range c.added {
 		if len(known[text]) > 0 {
 			continue
 		}
+
 		special := slices.ContainsFunc(c.named, func(n specialTokensFile) bool {
 			return slices.ContainsFunc(n.tokens(), func(a fileAdded) bool { return a.Content == text })
 		})
@@ -189,11 +210,13 @@ func (c *config) addTokens(f *file) error {
 			return fmt.Errorf("added_tokens.json: %w", err)
 		}
 	}
+
 	slices.SortFunc(f.AddedTokens, func(a, b fileAdded) int { return cmp.Compare(a.ID, b.ID) })
 	return nil
 }
 
-// add adds an added token, or replaces those with the same text, whose indexes are known.
+// add appends a to the added tokens. If known lists the indexes of added tokens with the same text, a replaces
+// them instead.
 func (f *file) add(a fileAdded, known []int) error {
 	id, ok := f.Model.Vocab.ids[a.Content]
 	for _, i := range known {
@@ -204,19 +227,21 @@ func (f *file) add(a fileAdded, known []int) error {
 	if ok && id != a.ID {
 		return fmt.Errorf("%q has id %d here, but in %s id %d", a.Content, a.ID, FileName, id)
 	}
+
 	if len(known) == 0 {
 		f.AddedTokens = append(f.AddedTokens, a)
 	}
 	return nil
 }
 
-// addNamed makes the special tokens in the files added tokens, so that they are found in text,
-// if they are only in the vocabulary so far.
+// addNamed turns the special tokens that the files name into added tokens, so that they are found in text. It
+// skips tokens that are already added, or are not in the vocabulary.
 func (c *config) addNamed(f *file) {
 	known := map[string]bool{}
 	for _, a := range f.AddedTokens {
 		known[a.Content] = true
 	}
+
 	for _, n := range c.named {
 		for _, a := range n.tokens() {
 			if id, ok := f.Model.Vocab.ids[a.Content]; ok && !known[a.Content] {
@@ -232,7 +257,9 @@ func (c *config) addNamed(f *file) {
 // check returns an error for a special token that is neither a string nor {"content": …}.
 func (n specialTokensFile) check() error {
 	for _, role := range roles {
-		if raw := n.roles[role]; len(raw) > 0 && string(raw) != "null" && string(raw) != `""` && tokenText(raw) == "" {
+		raw := n.roles[role]
+		unset := len(raw) == 0 || string(raw) == "null" || string(raw) == `""`
+		if !unset && tokenText(raw) == "" {
 			return fmt.Errorf("%s: %s %.80s: expected a string, null or {\"content\": …}", n.path, role, raw)
 		}
 	}
@@ -241,14 +268,17 @@ func (n specialTokensFile) check() error {
 
 // tokens returns the special tokens in a file.
 func (n specialTokensFile) tokens() (all []fileAdded) {
+	// A value that is not a list is ignored.
 	list := []json.RawMessage{}
-	json.Unmarshal(n.roles["additional_special_tokens"], &list) // ignored if it is not a list
+	json.Unmarshal(n.roles["additional_special_tokens"], &list)
 	for _, role := range roles {
 		list = append(list, n.roles[role])
 	}
+
 	for _, raw := range list {
+		// A token that is written as a string has no options, and Unmarshal leaves a unchanged.
 		a := fileAdded{Content: tokenText(raw)}
-		json.Unmarshal(raw, &a) // for a string this fails: it has no options
+		json.Unmarshal(raw, &a)
 		if a.Content != "" {
 			all = append(all, a)
 		}
@@ -263,6 +293,7 @@ func tokenText(raw json.RawMessage) string {
 	if json.Unmarshal(raw, &text) == nil {
 		return text
 	}
+
 	var object struct {
 		Content string `json:"content"`
 	}

@@ -19,6 +19,7 @@ func openChanged(t *testing.T, fixture, old, new string, files map[string]string
 	if !strings.Contains(string(data), old) {
 		t.Fatalf("%s has no %s", fixture, old)
 	}
+
 	dir := t.TempDir()
 	os.WriteFile(filepath.Join(dir, FileName), []byte(strings.Replace(string(data), old, new, 1)), 0o644)
 	for name, content := range files {
@@ -31,7 +32,7 @@ func TestTheConfigurationOverridesTokenizerJSON(t *testing.T) {
 	for _, tt := range []struct {
 		name, fixture, old, new string
 		files                   map[string]string
-		text, tokens            string // with special tokens
+		text, tokens            string // tokens includes the special tokens
 	}{
 		{
 			"Llama adds bos_token", "qwen2", "", "",
@@ -128,6 +129,7 @@ func TestTheConfigurationOverridesTokenizerJSON(t *testing.T) {
 			t.Errorf("%s: %v", tt.name, err)
 			continue
 		}
+
 		var names []string
 		for _, id := range tok.AddSpecialTokens(tok.Encode(tt.text, nil), nil) {
 			names = append(names, tok.Token(id))
@@ -167,8 +169,8 @@ func TestInvalidConfigurationsAreRefused(t *testing.T) {
 		},
 		{"qwen2", "config.json", `{"bos_token_id":9999}`, "config.json: bos_token_id 9999: expected an id of the vocabulary, 0 to 2004"},
 	} {
-		if _, err := openChanged(t, tt.fixture, "", "", map[string]string{tt.name: tt.content}); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+		_, err := openChanged(t, tt.fixture, "", "", map[string]string{tt.name: tt.content})
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: err = %v; want %q", tt.content, err, tt.want)
 		}
 	}
@@ -192,15 +194,18 @@ func TestSpecialTokensByRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for role, want := range map[string]string{
 		"cls_token": "[CLS]", "sep_token": "[SEP]", "mask_token": "[MASK]", "pad_token": "[PAD]", "unk_token": "[UNK]", "bos_token": "",
 		"eos_token": "",
 	} {
 		id, ok := tok.role(role)
-		if ok != (want != "") || ok && tok.Token(id) != want || tok.SpecialText(role) != want || ok && !tok.IsSpecial(id) {
+		wrongToken := ok && (tok.Token(id) != want || !tok.IsSpecial(id))
+		if ok != (want != "") || wrongToken || tok.SpecialText(role) != want {
 			t.Errorf("%s is %d, %v, %q; want %q", role, id, ok, tok.SpecialText(role), want)
 		}
 	}
+
 	if tok.Token(-1) != "" || tok.Token(1<<20) != "" || tok.IsSpecial(-1) {
 		t.Error("an invalid id has a token")
 	}
@@ -229,8 +234,10 @@ func TestEncodeAfterContinuesAText(t *testing.T) {
 		if !slices.Equal(whole, parts) {
 			t.Errorf("in parts %v, want %v", parts, whole)
 		}
+
 		if _, words := tok.model.(*wordPiece); words {
-			return // it cannot continue a word: "go ing"
+			// WordPiece cannot continue a word, and would give "go ing".
+			return
 		}
 		if got := tok.Decode(append(tok.Encode("go", nil), tok.EncodeAfter("ing", nil)...)); got != "going" {
 			t.Errorf("%q, want going", got)

@@ -12,7 +12,7 @@ import (
 // was started with. Decode and Stream use the same steps, so that they give the same text.
 type decodeStep interface {
 	push(piece string)
-	end() // after the last piece
+	end() // called after the last piece
 }
 
 // startDecoder starts a decoder for one text.
@@ -27,10 +27,12 @@ func newDecoder(p *component) (startDecoder, error) {
 	if p.Type == byteLevel {
 		return newIdentityStep, p.read(&byteLevelOptions{})
 	}
+
 	list, err := p.flatten("decoders")
 	if err != nil {
 		return nil, err
 	}
+
 	starts := []startDecoder{newIdentityStep}
 	inParts := false
 	for i, p := range list {
@@ -39,12 +41,15 @@ func newDecoder(p *component) (startDecoder, error) {
 			return nil, err
 		}
 		starts = append(starts, start)
+
 		if p.Type != "Fuse" && p.Type != byteLevel {
 			continue
 		}
-		if inParts = canWorkOnParts(list[i+1:]); !inParts {
+		inParts = canWorkOnParts(list[i+1:])
+		if !inParts {
 			starts = append(starts, func(emit func(string)) decodeStep { return &fuseStep{emit: emit} })
 		}
+
 	}
 	return newDecodeSequence(starts), nil
 }
@@ -65,7 +70,9 @@ func (s *fuseStep) push(piece string) { s.all.WriteString(piece) }
 func (s *fuseStep) end()              { s.emit(s.all.String()) }
 
 // newIdentityStep returns a step that changes nothing.
-func newIdentityStep(emit func(string)) decodeStep { return mapStep{emit: emit, change: unchanged} }
+func newIdentityStep(emit func(string)) decodeStep {
+	return mapStep{emit: emit, change: unchanged}
+}
 
 // newDecodeSequence connects steps: the output of each goes to the next.
 func newDecodeSequence(starts []startDecoder) startDecoder {
@@ -76,7 +83,8 @@ func newDecodeSequence(starts []startDecoder) startDecoder {
 			steps[i] = step
 			emit = func(piece string) {
 				if len(piece) > maxPiece {
-					panic(tooMuch{error: fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)})
+					err := fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)
+					panic(limitError{error: err})
 				}
 				step.push(piece)
 			}
@@ -95,7 +103,8 @@ func (r decodeSequence) end() {
 	}
 }
 
-// newDecodeStep creates one step. With inParts its pieces are parts of one that a Fuse would have joined.
+// newDecodeStep creates one step. inParts means that an earlier Fuse was skipped, so that the step must treat
+// its pieces as parts of a single piece.
 func newDecodeStep(p *component, inParts bool) (startDecoder, error) {
 	switch p.Type {
 	case "Strip":
@@ -176,6 +185,7 @@ func (s *byteFallbackStep) push(piece string) {
 		s.run = append(s.run, c)
 		return
 	}
+
 	s.end()
 	s.emit(piece)
 }

@@ -15,6 +15,7 @@ func decoderOf(text string) (startDecoder, error) {
 	if text == "" {
 		return newDecoder(nil)
 	}
+
 	p := &component{role: "decoder"}
 	if err := json.Unmarshal([]byte(text), p); err != nil {
 		return nil, err
@@ -27,6 +28,7 @@ func TestDecoders(t *testing.T) {
 	fused := func(start, stop string) string {
 		return `{"type":"Sequence","decoders":[{"type":"Fuse"},{"type":"Strip","content":" ","start":` + start + `,"stop":` + stop + `}]}`
 	}
+
 	for _, tt := range []struct{ decoder, pieces, want string }{
 		{"", "a|b|c", "a b c"},
 		{"", "", ""},
@@ -54,7 +56,9 @@ func TestDecoders(t *testing.T) {
 			t.Errorf("%s: %v", tt.decoder, err)
 			continue
 		}
-		for range 2 { // start resets the decoder
+
+		// The second round checks that start resets the decoder.
+		for range 2 {
 			var got strings.Builder
 			d := start(func(text string) { got.WriteString(text) })
 			for piece := range strings.SplitSeq(tt.pieces, "|") {
@@ -63,6 +67,7 @@ func TestDecoders(t *testing.T) {
 				}
 			}
 			d.end()
+
 			if got.String() != tt.want {
 				t.Errorf("%s: %q is %q, want %q", tt.decoder, tt.pieces, got.String(), tt.want)
 			}

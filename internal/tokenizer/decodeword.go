@@ -11,7 +11,7 @@ import (
 type metaspaceStep struct {
 	emit  func(string)
 	mark  string
-	space string // replaces a mark: " ", or "" in the first piece
+	space string // replacement for a mark: " ", or "" in the first piece
 }
 
 func newMetaspaceStep(p *component) (startDecoder, error) {
@@ -19,10 +19,12 @@ func newMetaspaceStep(p *component) (startDecoder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	first := ""
 	if o.PrependScheme == "never" {
 		first = " "
 	}
+
 	return func(emit func(string)) decodeStep {
 		return &metaspaceStep{emit: emit, mark: o.Replacement, space: first}
 	}, nil
@@ -52,6 +54,7 @@ func newWordPieceStep(p *component) (startDecoder, error) {
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
+
 	return func(emit func(string)) decodeStep {
 		return &wordPieceStep{emit: emit, prefix: o.Prefix, cleanup: o.Cleanup}
 	}, nil
@@ -66,6 +69,7 @@ func (s *wordPieceStep) push(piece string) {
 		}
 	}
 	s.started = true
+
 	if s.cleanup {
 		piece = tidyEnglish(piece)
 	}
@@ -104,6 +108,7 @@ func newSuffixStep(p *component) (startDecoder, error) {
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
+
 	return func(emit func(string)) decodeStep { return &suffixStep{emit: emit, suffix: o.Suffix} }, nil
 }
 
@@ -131,8 +136,8 @@ type stripStep struct {
 	start, stop int
 	fused       bool
 
-	front int // how many to remove at the start
-	held  int // how many are held back
+	front int // number of characters still to remove at the start
+	held  int // number of characters held back
 }
 
 func newStrip(p *component, fused bool) (startDecoder, error) {
@@ -148,6 +153,7 @@ func newStrip(p *component, fused bool) (startDecoder, error) {
 		return nil, fmt.Errorf(`decoder "Strip": content %q, start %d, stop %d: expected one character and numbers of at least 0`,
 			o.Content, o.Start, o.Stop)
 	}
+
 	return func(emit func(string)) decodeStep {
 		return &stripStep{emit: emit, content: o.Content, start: o.Start, stop: o.Stop, fused: fused, front: o.Start}
 	}, nil
@@ -162,11 +168,13 @@ func (s *stripStep) push(piece string) {
 		}
 		piece = rest
 	}
+
 	piece = strings.Repeat(s.content, s.held) + piece
 	for s.held = 0; s.held < s.stop && strings.HasSuffix(piece, s.content); s.held++ {
 		piece = piece[:len(piece)-len(s.content)]
 	}
 	s.emit(piece)
+
 	if !s.fused {
 		s.front = s.start
 		s.held = 0

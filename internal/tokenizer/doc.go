@@ -2,15 +2,15 @@
 // Hugging Face directory, or a SentencePiece model, and gives the same ids and texts as the
 // Hugging Face tokenizers library.
 //
-// # How
+// # Encoding and decoding
 //
 // Encode (encode.go) finds added tokens such as <|endoftext|> in the text (added.go). It
 // normalizes the text between them (normalize.go), finds the added tokens of normalized text,
 // and splits the rest into words (pretokenize.go). The model turns each word into ids:
 // byte-level BPE (bpe.go), BPE over characters with byte fallback (charbpe.go), WordPiece or
-// Unigram. The ids of words are cached. AddSpecialTokens and
-// AddSpecialTokensToPair add the special tokens around one text or two (template.go). Decode and
-// Stream use the same decoder; Stream returns text while the ids are generated.
+// Unigram. The ids of words are cached. Encode adds no special tokens around a text: AddSpecialTokens and
+// AddSpecialTokensToPair do that (template.go). Decode and Stream use the same decoder; Stream returns text
+// while the ids are generated.
 //
 // Encoding takes time linear in the length of a text, and O(n log n) in the length of a word.
 // The regular expressions of GPT-2, Llama 3 and Qwen2 are implemented by hand; for others the
@@ -33,9 +33,4 @@
 // Open returns an error that names any unsupported component or option, because wrong ids
 // would train a wrong model without a warning. For a damaged file it names the file and the
 // place. Encoding fails only if a text exceeds a limit on time or memory: see Err.
-//
-// # Who decides
-//
-// The files decide the ids. Package data decides which special tokens an example gets, so
-// Encode adds none.
 package tokenizer

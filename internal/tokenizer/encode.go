@@ -23,17 +23,22 @@ func (e edge) from(i int) edge {
 
 // Encode appends the ids of text to dst. It finds added tokens in the text, but does not add
 // special tokens around it: see AddSpecialTokens.
-func (t *Tokenizer) Encode(text string, dst []int32) []int32 { return t.encode(text, front, dst) }
+func (t *Tokenizer) Encode(text string, dst []int32) []int32 {
+	return t.encode(text, front, dst)
+}
 
-// EncodeAfter is Encode for text that continues another one: it adds no space before it.
+// EncodeAfter appends to dst the ids of a text that continues another one. Unlike Encode, it never adds a
+// prefix space.
 func (t *Tokenizer) EncodeAfter(text string, dst []int32) []int32 {
 	return t.encode(text, joined, dst)
 }
 
 func (t *Tokenizer) encode(text string, at edge, dst []int32) []int32 {
-	defer t.catch()
+	defer t.recoverLimit()
+
 	if !t.keepInvalidUTF8 && !utf8.ValidString(text) {
-		text = string([]rune(text)) // one U+FFFD for each invalid byte
+		// The conversion replaces each invalid byte with U+FFFD.
+		text = string([]rune(text))
 	}
 	return t.encodePass(raw, text, at, dst)
 }
@@ -54,11 +59,12 @@ func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []in
 		before := len(text)
 		for _, n := range t.normalizers {
 			text = n(text, at)
-			grown(before, len(text))
+			checkGrowth(before, len(text))
 		}
 	case plain:
 		return t.preTokenize(t.preTokenizers, text, at, dst)
 	}
+
 	m := &t.added[pass]
 	done := 0
 	for f, ok := m.find(text, 0, 0); ok; f, ok = m.find(text, done, f.next) {
@@ -68,6 +74,7 @@ func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []in
 		dst = append(dst, f.id)
 		done = f.to
 	}
+
 	if done < len(text) {
 		dst = t.encodePass(pass+1, text[done:], at.from(done), dst)
 	}
@@ -80,20 +87,24 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 	if len(steps) == 0 {
 		return t.encodeWord(text, dst)
 	}
+
 	s := steps[0]
 	if s.before != nil {
 		text = s.before(text, at)
 	}
+
 	if s.all != nil {
 		for _, w := range s.all(text) {
 			dst = t.preTokenize(steps[1:], text[w[0]:w[1]], at.from(w[0]), dst)
 		}
 		return dst
 	}
+
 	for from := 0; from < len(text); {
 		n := s.next(text[from:])
 		switch {
-		case n < 0: // skipped text
+		case n < 0:
+			// The next -n bytes belong to no word.
 			from -= n
 			continue
 		case len(steps) == 1:

@@ -11,16 +11,18 @@ import (
 // expression returns a finder for a regular expression in the syntax of Oniguruma, which the
 // tokenizers library uses. If Go's regexp gives the same result, expression uses it, because
 // it takes linear time. Other expressions are matched with backtracking, which may take
-// exponential time: then the finder panics with tooMuch.
+// exponential time: then the finder panics with limitError.
 func expression(expr string) (finder, error) {
 	if len(expr) > maxExpression {
 		return nil, fmt.Errorf("option \"pattern\": an expression of %d bytes; the limit is %d", len(expr), maxExpression)
 	}
-	if linear(expr) {
+
+	if sameInGoRegexp(expr) {
 		if re, err := regexp.Compile(expr); err == nil {
 			return func(text string) [][]int { return re.FindAllStringIndex(text, -1) }, nil
 		}
 	}
+
 	translated, err := translate(expr)
 	if err != nil {
 		return nil, fmt.Errorf("option \"pattern\": expression %q: %w", expr, err)
@@ -30,21 +32,23 @@ func expression(expr string) (finder, error) {
 		return nil, fmt.Errorf("option \"pattern\": expression %q: %w", expr, err)
 	}
 	re.MatchTimeout = maxMatchTime
+
 	return func(text string) [][]int {
 		found, err := re.FindAllStringIndex(text, -1)
 		if err != nil {
 			err = fmt.Errorf("the tokenizer's expression %.80q takes more than %v to find a word in %.80q", expr, maxMatchTime, text)
-			panic(tooMuch{error: err})
+			panic(limitError{error: err})
 		}
 		return found
 	}, nil
 }
 
-// linear reports whether an expression means the same in Go's regexp as in Oniguruma: it has
+// sameInGoRegexp reports whether an expression means the same in Go's regexp as in Oniguruma: it has
 // only literal characters, repetitions and escaped punctuation.
-func linear(expr string) bool {
+func sameInGoRegexp(expr string) bool {
 	for i := 0; i < len(expr); i++ {
-		if expr[i] == '\\' && i+1 < len(expr) && ascii[expr[i+1]&0x7f] == sign {
+		escapedPunctuation := expr[i] == '\\' && i+1 < len(expr) && ascii[expr[i+1]&0x7f] == sign
+		if escapedPunctuation {
 			i++
 		} else if strings.IndexByte(`\^$[?.`, expr[i]) >= 0 {
 			return false
@@ -84,7 +88,10 @@ func (t *translation) next() error {
 		return t.inClass(rest)
 	case rest[0] == '[':
 		t.depth++
-		n := 1 + strings.Count(rest[1:min(2, len(rest))], "^")
+		n := len("[")
+		if strings.HasPrefix(rest, "[^") {
+			n = len("[^")
+		}
 		if strings.HasPrefix(rest[n:], "]") {
 			return fmt.Errorf("a class that starts with ] is not supported")
 		}
@@ -95,10 +102,12 @@ func (t *translation) next() error {
 	case strings.HasPrefix(rest, "{,"):
 		return fmt.Errorf("{, is not supported; expected {0,")
 	}
+
 	t.take(1)
 	return nil
 }
 
+// take copies the next n bytes unchanged.
 func (t *translation) take(n int) {
 	t.out.WriteString(t.expr[t.at : t.at+n])
 	t.at += n
@@ -109,11 +118,17 @@ func (t *translation) take(n int) {
 // numbers of Latin-1.
 const wordClass = `\p{L}\p{M}\p{Nd}\p{Nl}\p{Pc}Ⓐ-ⓩ🄰-🅉🅐-🅩🅰-🆉²³¹¼-¾`
 
+// escape translates the escape sequence at the start of rest.
 func (t *translation) escape(rest string) error {
 	if len(rest) < 2 {
 		return fmt.Errorf("the expression ends with a backslash")
 	}
+
 	c := rest[1]
+	isLiteral := ascii[c&0x7f] != letter && ascii[c&0x7f] != number
+	isShared := strings.IndexByte("dDsSpPrntfvaeux", c) >= 0
+	isAnchor := strings.IndexByte("bBAz", c) >= 0 && t.depth == 0
+
 	switch {
 	case c == 'w' && t.depth > 0:
 		t.out.WriteString(wordClass)
@@ -121,13 +136,13 @@ func (t *translation) escape(rest string) error {
 		t.out.WriteString("[" + wordClass + "]")
 	case c == 'W' && t.depth == 0:
 		t.out.WriteString("[^" + wordClass + "]")
-	case ascii[c&0x7f] != letter && ascii[c&0x7f] != number, strings.IndexByte("dDsSpPrntfvaeux", c) >= 0,
-		strings.IndexByte("bBAz", c) >= 0 && t.depth == 0:
+	case isLiteral, isShared, isAnchor:
 		t.take(2)
 		return nil
 	default:
 		return fmt.Errorf("\\%c is not supported", c)
 	}
+
 	t.at += 2
 	return nil
 }
@@ -151,6 +166,7 @@ func (t *translation) inClass(rest string) error {
 			return nil
 		}
 	}
+
 	t.take(1)
 	return nil
 }

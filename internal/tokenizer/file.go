@@ -22,55 +22,63 @@ const FileName = "tokenizer.json"
 // model tokenizer.model or spiece.model, else the files of a slow tokenizer. It also reads tokenizer_config.json,
 // special_tokens_map.json, config.json and the chat template, if they exist: see config.
 //
-// Old files do not name the tokenizer's class, on which the special tokens depend. Then it is
-// class, such as "BertTokenizer", or unknown if that is "". model.OpenTokenizer knows it.
+// The special tokens depend on the tokenizer's class, which old files do not name. class is the default for
+// such files, for example "BertTokenizer", or "" if it is unknown. model.OpenTokenizer supplies it.
 func Open(dir, class string) (*Tokenizer, error) {
-	path, data, names, err := find(dir, class)
+	path, data, names, err := findFile(dir, class)
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := readConfig(dir, class)
 	if err != nil {
 		return nil, err
 	}
+
 	f, err := parseFile(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	c.model = names
 	if err := c.applyTo(f); err != nil {
 		return nil, err
 	}
+
 	t, err := f.build()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	t.source = data
 	t.chatTemplate = c.chat
-	return t, c.name(t)
+	return t, c.setSpecialTokens(t)
 }
 
-// VocabularyFiles returns the names of the files of which a tokenizer needs one.
+// VocabularyFiles returns the names of the files that can hold a vocabulary. A tokenizer needs one of them.
 func VocabularyFiles() []string {
 	return append([]string{FileName, bertVocab, bpeMerges}, sentencePieceNames...)
 }
 
-// find returns the content of a directory's tokenizer.json. If there is none, it converts the
-// SentencePiece model and also returns the model's special tokens by role.
-func find(dir, class string) (path string, data []byte, names map[string]string, err error) {
+// findFile returns the content of a directory's tokenizer.json. If there is none, it converts the SentencePiece
+// model or the files of a slow tokenizer. names holds the special tokens of a SentencePiece model, by role.
+func findFile(dir, class string) (path string, data []byte, names map[string]string, err error) {
 	path = filepath.Join(dir, FileName)
 	data, err = bounded.ReadFile(path, maxFile)
 	if err == nil {
 		return path, data, nil, nil
 	}
+	missing := errors.Is(err, fs.ErrNotExist)
+
 	for _, name := range sentencePieceNames {
 		other := filepath.Join(dir, name)
-		if _, missing := os.Stat(other); errors.Is(err, fs.ErrNotExist) && missing == nil {
+		if _, statErr := os.Stat(other); missing && statErr == nil {
 			data, names, err = sentencePieceFile(other, class)
 			return other, data, names, err
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) && hasSlowFiles(dir) {
+
+	if missing && hasSlowFiles(dir) {
 		var c tokenizerConfig
 		if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
 			return path, nil, nil, err
@@ -78,9 +86,10 @@ func find(dir, class string) (path string, data []byte, names map[string]string,
 		data, err := slowFile(dir, cmp.Or(c.Class, class))
 		return path, data, nil, err
 	}
-	if _, missing := os.Stat(dir); missing != nil {
-		err = missing
-	} else if errors.Is(err, fs.ErrNotExist) {
+
+	if _, statErr := os.Stat(dir); statErr != nil {
+		err = statErr
+	} else if missing {
 		err = fmt.Errorf("%s has no %s, %s", dir, FileName, strings.Join(sentencePieceNames, " or "))
 	}
 	return path, nil, nil, fmt.Errorf("open tokenizer: %w", err)
@@ -88,9 +97,10 @@ func find(dir, class string) (path string, data []byte, names map[string]string,
 
 func parseFile(data []byte) (*file, error) {
 	f := new(file)
-	if err := unmarshalAll(data, f); err != nil {
+	if err := unmarshalStrict(data, f); err != nil {
 		return nil, err
 	}
+
 	if m := f.Model; m != nil {
 		m.Type = cmp.Or(m.Type, m.olderType())
 	}
@@ -134,6 +144,7 @@ func (m *fileMerge) UnmarshalJSON(data []byte) error {
 	} else if err := json.Unmarshal(data, &list); err != nil {
 		return err
 	}
+
 	if len(list) != 2 {
 		return fmt.Errorf("merge %s: expected two tokens, %q or [%q, %q]", data, "a b", "a", "b")
 	}
@@ -141,23 +152,27 @@ func (m *fileMerge) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// unmarshalAll is unmarshal, but returns an error for a key without a field in v.
-func unmarshalAll(data []byte, v any) error {
+// unmarshalStrict decodes JSON into v, and rejects keys for which v has no field.
+func unmarshalStrict(data []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
-	err := d.Decode(v)
-	if err != nil {
+	if err := d.Decode(v); err != nil {
 		if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 			return fmt.Errorf("option %s is not supported", name)
 		}
+		// Decoding again gives an error with the position.
+		return unmarshal(data, v)
 	}
-	if err != nil || len(bytes.TrimSpace(data[d.InputOffset():])) > 0 {
-		return unmarshal(data, v) // its error has the position
+
+	// The decoder ignores trailing data, but unmarshal reports it.
+	if len(bytes.TrimSpace(data[d.InputOffset():])) > 0 {
+		return unmarshal(data, v)
 	}
+
 	return nil
 }
 
-// unmarshal is json.Unmarshal with errors that contain the position.
+// unmarshal decodes JSON into v. Its errors give the position in data.
 func unmarshal(data []byte, v any) error {
 	err := json.Unmarshal(data, v)
 	var syntax *json.SyntaxError
@@ -171,13 +186,13 @@ func unmarshal(data []byte, v any) error {
 	case errors.As(err, &kind) && kind.Field == "":
 		return fmt.Errorf("a JSON %s, expected an object", kind.Value)
 	case errors.As(err, &kind):
-		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("byte %d: field %q is a JSON %s, expected %s", kind.Offset, kind.Field, kind.Value, describeJSONType(kind.Type))
 	}
 	return err
 }
 
-// inWords describes the JSON value for a Go type.
-func inWords(t reflect.Type) string {
+// describeJSONType describes the JSON value for a Go type.
+func describeJSONType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Bool:
 		return "true or false"

@@ -17,6 +17,7 @@ func changed(t testing.TB, change func(f map[string]any)) []byte {
 	if err := json.Unmarshal(small(t).source, &f); err != nil {
 		t.Fatal(err)
 	}
+
 	change(f)
 	data, err := json.Marshal(f)
 	if err != nil {
@@ -27,6 +28,7 @@ func changed(t testing.TB, change func(f map[string]any)) []byte {
 
 func TestParseRefusesUnsupportedFiles(t *testing.T) {
 	object := func(v any) map[string]any { return v.(map[string]any) }
+	vocab := func(f map[string]any) map[string]any { return object(object(f["model"])["vocab"]) }
 	model := func(key string, v any) func(map[string]any) {
 		return func(f map[string]any) { object(f["model"])[key] = v }
 	}
@@ -45,6 +47,7 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 	added := func(id int, text string) func(map[string]any) {
 		return top("added_tokens", []any{map[string]any{"id": id, "content": text}})
 	}
+
 	for _, tt := range []struct {
 		want   string
 		change func(map[string]any)
@@ -118,20 +121,20 @@ func TestParseRefusesUnsupportedFiles(t *testing.T) {
 		{`post_processor "BertProcessing" is not supported: expected only one component that adds tokens, and BertProcessing already does`,
 			top("post_processor", sequence("processors", bertProcessing(1), kind(byteLevel), bertProcessing(1)))},
 		{`decoder "CTC" is not supported`, top("decoder", kind("CTC"))},
-		{`token "!" has id -1, expected 0 to`, func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = -1 }},
-		{`has id 1000000000`, func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = 1000000000 }},
-		{`share id 1`, func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = 1 }},
+		{`token "!" has id -1, expected 0 to`, func(f map[string]any) { vocab(f)["!"] = -1 }},
+		{`has id 1000000000`, func(f map[string]any) { vocab(f)["!"] = 1000000000 }},
+		{`share id 1`, func(f map[string]any) { vocab(f)["!"] = 1 }},
 		{`model.unk_token: "?!" is not in model.vocab, which lacks`, func(f map[string]any) {
 			object(f["model"])["unk_token"] = "?!"
-			delete(object(object(f["model"])["vocab"]), "!")
+			delete(vocab(f), "!")
 		}},
 		{`which is not in GPT-2's byte alphabet`, func(f map[string]any) {
-			object(object(f["model"])["vocab"])["a b"] = 0
-			delete(object(object(f["model"])["vocab"]), "!")
+			vocab(f)["a b"] = 0
+			delete(vocab(f), "!")
 		}},
 		{
 			`field "model.vocab" is a JSON string, expected an integer`,
-			func(f map[string]any) { object(object(f["model"])["vocab"])["!"] = "0" },
+			func(f map[string]any) { vocab(f)["!"] = "0" },
 		},
 		{`merge 0 needs token "nosuch"`, model("merges", []any{"nosuch e"})},
 		{`merge 0 needs token "!!"`, model("merges", []any{[]any{"!", "!"}})},
@@ -150,7 +153,9 @@ func TestParseReadsOlderFiles(t *testing.T) {
 	tok := small(t)
 	old, err := Parse(changed(t, func(f map[string]any) {
 		m := f["model"].(map[string]any)
-		delete(m, "type") // GPT-2's original file has none
+
+		// GPT-2's original file has no type, and writes each merge as one string.
+		delete(m, "type")
 		var merges []any
 		for _, pair := range m["merges"].([]any) {
 			merges = append(merges, pair.([]any)[0].(string)+" "+pair.([]any)[1].(string))
@@ -160,9 +165,10 @@ func TestParseReadsOlderFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	text := strings.Join(hardTexts, " ")
-	if got, want := old.Decode(old.Encode(text, nil)), tok.Decode(tok.Encode(text, nil)); got != want {
-		t.Errorf("%q, want %q", got, want)
+	if got, want := old.Encode(text, nil), tok.Encode(text, nil); !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
 	}
 }
 
@@ -174,8 +180,12 @@ func TestParseFindsTheTypeOfOlderFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := Parse([]byte(old)); err != nil || old == file ||
-			!slices.Equal(got.Encode("a ab 日", nil), want.Encode("a ab 日", nil)) {
+
+		got, err := Parse([]byte(old))
+		if err != nil {
+			t.Fatalf("%s: %v", old, err)
+		}
+		if old == file || !slices.Equal(got.Encode("a ab 日", nil), want.Encode("a ab 日", nil)) {
 			t.Errorf("%s: %v", old, err)
 		}
 	}
@@ -185,6 +195,7 @@ func TestOptionsOfTheFile(t *testing.T) {
 	pre := func(key string, v bool) func(map[string]any) {
 		return func(f map[string]any) { f["pre_tokenizer"].(map[string]any)[key] = v }
 	}
+
 	tok, err := Parse(changed(t, pre("add_prefix_space", true)))
 	if err != nil {
 		t.Fatal(err)
@@ -192,6 +203,7 @@ func TestOptionsOfTheFile(t *testing.T) {
 	if got := tok.Decode(tok.Encode("the", nil)); got != " the" {
 		t.Errorf("add_prefix_space: %q", got)
 	}
+
 	if tok, err = Parse(changed(t, pre("use_regex", false))); err != nil || len(tok.preTokenizers) != 0 {
 		t.Errorf("use_regex false: err %v", err)
 	}
@@ -206,10 +218,12 @@ func TestACutFileIsRefused(t *testing.T) {
 			t.Fatalf("the first %d of %d bytes: err = %v; want one that says truncated", n, len(data), err)
 		}
 	}
+
 	os.WriteFile(path, data[:500], 0o644)
 	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("err = %v; want one that names %s", err, path)
 	}
+
 	os.WriteFile(path, []byte(`{"model": ?}`), 0o644)
 	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), "byte 11") {
 		t.Errorf("err = %v; want one that names byte 11", err)
@@ -251,6 +265,7 @@ func TestEOSIsFound(t *testing.T) {
 			for name, content := range tt.files {
 				os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644)
 			}
+
 			got, err := Open(dir, "")
 			switch {
 			case tt.err != "" && (err == nil || !strings.Contains(err.Error(), tt.err)):
@@ -258,7 +273,7 @@ func TestEOSIsFound(t *testing.T) {
 			case tt.err == "" && err != nil:
 				t.Error(err)
 			case tt.err == "":
-				if id, ok := got.EOS(); ok != (tt.want >= 0) || ok && id != tt.want {
+				if id, ok := got.EOS(); ok != (tt.want >= 0) || (ok && id != tt.want) {
 					t.Errorf("EOS %d, %v; want %d", id, ok, tt.want)
 				}
 			}

@@ -30,6 +30,7 @@ func checkText(t *testing.T, tok *Tokenizer, text string) {
 	if !slices.Equal(tok.Encode(text, []int32{7})[1:], ids) {
 		t.Errorf("%q: encoding it again gives other ids", text)
 	}
+
 	both := tok.AddSpecialTokensToPair(ids, tok.EncodeAfter(text, nil))
 	for _, id := range slices.Concat(tok.AddSpecialTokens(ids, nil), both) {
 		if id < 0 || int(id) >= tok.VocabSize() {
@@ -44,6 +45,7 @@ func FuzzParse(f *testing.F) {
 	for _, file := range tinyFiles {
 		f.Add(file, " ab  x a日. \xff")
 	}
+
 	f.Fuzz(func(t *testing.T, file, text string) {
 		if tok, err := Parse([]byte(file)); err == nil {
 			checkText(t, tok, text)
@@ -61,6 +63,7 @@ func FuzzEncode(f *testing.F) {
 	} {
 		f.Add(text)
 	}
+
 	var others []*Tokenizer
 	for _, name := range fixtureNames {
 		other, err := openOnce(fixtureDir(name))
@@ -69,6 +72,7 @@ func FuzzEncode(f *testing.F) {
 		}
 		others = append(others, other)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		if got := tok.Decode(tok.Encode(text, nil)); got != text {
 			t.Errorf("%q is decoded as %q", text, got)

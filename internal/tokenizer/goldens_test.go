@@ -60,6 +60,7 @@ func readLines[T any](t testing.TB, path string) (all []T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	lines := bufio.NewScanner(f)
 	lines.Buffer(nil, 1<<24)
 	for lines.Scan() {
@@ -69,6 +70,7 @@ func readLines[T any](t testing.TB, path string) (all []T) {
 		}
 		all = append(all, row)
 	}
+
 	if err := lines.Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -83,10 +85,12 @@ func TestGoldens(t *testing.T) {
 				t.Errorf("%q: ids %v, want %v", g.Text, ids, g.IDs)
 			}
 			checkTokens(t, tok, g)
+
 			special := tok.AddSpecialTokens(ids, nil)
 			if !slices.Equal(special, g.IDsSpecial) {
 				t.Errorf("%q: with special tokens %v, want %v", g.Text, special, g.IDsSpecial)
 			}
+
 			if got := tok.Decode(g.IDsSpecial); got != g.Decoded {
 				t.Errorf("%q: decoded %q, want %q", g.Text, got, g.Decoded)
 			}
@@ -105,6 +109,7 @@ func checkTokens(t *testing.T, tok *Tokenizer, g golden) {
 	if m, ok := tok.model.(*unigram); ok {
 		unknown = m.unknown
 	}
+
 	for i, id := range g.IDs {
 		_, known := tok.ID(g.Tokens[i])
 		if name := tok.Token(id); name != g.Tokens[i] && (id != unknown || known) {
@@ -120,10 +125,12 @@ func TestPairGoldens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, g := range readLines[struct {
+
+		rows := readLines[struct {
 			A, B, Strategy string
 			IDs            []int32
-		}](t, filepath.Join(fixtureDir(name), "pairs.jsonl")) {
+		}](t, filepath.Join(fixtureDir(name), "pairs.jsonl"))
+		for _, g := range rows {
 			ids := tok.AddSpecialTokensToPair(tok.Encode(g.A, nil), tok.Encode(g.B, nil))
 			if g.Strategy == "" && !slices.Equal(ids, g.IDs) {
 				t.Errorf("%s: %q and %q: %v, want %v", name, g.A, g.B, ids, g.IDs)

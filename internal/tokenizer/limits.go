@@ -7,35 +7,36 @@ import (
 	"carillon/internal/bounded"
 )
 
-// A tokenizer's files are untrusted. They must not be able to hang the program or to
-// use up the memory: neither when they are read, nor with what they do to a text.
+// A tokenizer's files are untrusted. These limits keep them from hanging the program or exhausting its memory,
+// both while they are read and while a text is processed.
 const (
 	maxFile       = bounded.Tokenizer // bytes of a file
-	maxVocab      = 1 << 22           // ids
+	maxVocab      = 1 << 22           // number of token ids
 	maxVocabText  = 32 << 20          // bytes of all tokens together
 	maxToken      = 1024              // bytes of a token
 	maxSteps      = 100               // components in a Sequence
-	maxSequences  = 4                 // a Sequence in a Sequence, and so on
+	maxSequences  = 4                 // nesting depth of Sequences
 	maxSpecial    = 1000              // special tokens around a text
 	maxExtra      = 10_000            // extra_ids of T5, which has 100
 	maxExpression = 16 << 10          // bytes of a regular expression
-	maxGrowth     = 64                // how many times longer a section of text may become; see grown
+	maxGrowth     = 64                // how many times longer a section of text may become; see checkGrowth
 )
 
-// Only tests change these.
+// These limits are variables so that tests can lower them.
 var (
-	maxMatchTime = 10 * time.Second // to find the next word with a regular expression
+	maxMatchTime = 10 * time.Second // time for one match of a regular expression
 	maxPiece     = 64 << 20         // bytes of a decoded piece
 )
 
-// tooMuch is the panic of a step that takes too much time or memory. Encoding and decoding
+// limitError is the panic of a step that takes too much time or memory. Encoding and decoding
 // recover from it; see Err.
-type tooMuch struct{ error }
+type limitError struct{ error }
 
-// grown panics if a step makes a text too long: a few steps that double it would fill the memory.
-func grown(from, to int) {
+// checkGrowth panics if a step makes a text too long: a few steps that double it would fill the memory.
+func checkGrowth(from, to int) {
 	if to > 256+maxGrowth*from {
-		panic(tooMuch{error: fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)})
+		err := fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)
+		panic(limitError{error: err})
 	}
 }
 
@@ -48,16 +49,18 @@ func (t *Tokenizer) Err() error {
 	return nil
 }
 
-// catch keeps the error of a step that took too much. It must be deferred.
-func (t *Tokenizer) catch() {
+// recoverLimit recovers from the panic of a step that exceeded a limit, and records it for Err. It must be deferred.
+func (t *Tokenizer) recoverLimit() {
 	p := recover()
 	if p == nil {
 		return
 	}
-	e, ok := p.(tooMuch)
+
+	e, ok := p.(limitError)
 	if !ok {
 		panic(p)
 	}
+
 	err := e.error
 	t.err.CompareAndSwap(nil, &err)
 }

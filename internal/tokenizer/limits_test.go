@@ -26,6 +26,7 @@ func TestFilesThatWouldTakeTooMuchAreRefused(t *testing.T) {
 	for range 10 {
 		nested = repeated("normalizers", 1, nested)
 	}
+
 	for name, tt := range map[string]struct{ parts, want string }{
 		"long added token": {fmt.Sprintf(`"added_tokens":[{"id":3,"content":%s}]`, long), "2000 bytes; the limit is 1024"},
 		"long replacement": {
@@ -60,9 +61,11 @@ func TestTextsThatWouldTakeTooMuch(t *testing.T) {
 	defer func(d time.Duration, n int) { maxMatchTime, maxPiece = d, n }(maxMatchTime, maxPiece)
 	maxMatchTime = 10 * time.Millisecond
 	maxPiece = 1 << 20
+
 	double := `{"type":"Replace","pattern":{"String":"a"},"content":"aa"}`
 	matched := `{"type":"Replace","pattern":{"Regex":"a"},"content":"aa"}`
 	slow := `"pattern":{"Regex":"(?:a|aa|aaa)+(?=!)"}`
+
 	for name, parts := range map[string]string{
 		"doubled text":          `"normalizer":` + repeated("normalizers", 60, double),
 		"doubled by expression": `"normalizer":` + repeated("normalizers", 60, matched),
@@ -79,10 +82,12 @@ func TestTextsThatWouldTakeTooMuch(t *testing.T) {
 		if err := tok.Err(); err != nil {
 			t.Errorf("%s: an error before there is a text: %v", name, err)
 		}
+
 		tok.Decode(tok.Encode(strings.Repeat("a", 100), nil))
 		if tok.Err() == nil {
 			t.Errorf("%s: no error", name)
 		}
+
 		s := tok.Stream()
 		s.Push(1)
 		s.Flush()
@@ -98,10 +103,12 @@ func TestSentencePieceModelWithTooManyMerges(t *testing.T) {
 		piece = protowire.AppendVarint(protowire.AppendTag(piece, 3, protowire.VarintType), kind)
 		model = protowire.AppendBytes(protowire.AppendTag(model, 1, protowire.BytesType), piece)
 	}
+
 	add("<unk>", spUnknown)
 	for n := range maxToken {
 		add(strings.Repeat("a", n+1), spNormal)
 	}
+
 	m, err := parseSP(model)
 	if err != nil {
 		t.Fatal(err)

@@ -12,8 +12,8 @@ type merge struct{ rank, id int32 }
 // lookups, and most pairs have no merge. So at most half of the slots are used, and a lookup
 // usually reads a single cache line.
 type mergeTable struct {
-	slots []mergeSlot // their number is a power of two
-	shift int         // from a 64-bit hash to the index of a slot
+	slots []mergeSlot // the length is a power of two
+	shift int         // right shift that turns a 64-bit hash into a slot index
 }
 
 // mergeSlot is free if pair.left is none.
@@ -34,7 +34,8 @@ func newMergeTable(n int) *mergeTable {
 
 // slot returns the pair's slot, or the free slot for it.
 func (t *mergeTable) slot(p pair) *mergeSlot {
-	hash := (uint64(uint32(p.left))<<32 | uint64(uint32(p.right))) * 0x9E3779B97F4A7C15 // 2⁶⁴ divided by the golden ratio
+	// The multiplier is 2⁶⁴ divided by the golden ratio (Fibonacci hashing).
+	hash := (uint64(uint32(p.left))<<32 | uint64(uint32(p.right))) * 0x9E3779B97F4A7C15
 	for i := int(hash >> t.shift); ; i++ {
 		if s := &t.slots[i&(len(t.slots)-1)]; s.pair == p || s.pair.left < 0 {
 			return s

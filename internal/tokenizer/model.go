@@ -48,8 +48,8 @@ type fileModel struct {
 	UnkID                   *int        `json:"unk_id"`                    // Unigram
 }
 
-// olderType returns the type of a model whose file does not name it, as with BERT, RoBERTa, GPT-2 and T5
-// on the hub. The tokenizers library then takes the first type that the fields fit.
+// olderType infers the type of a model whose file does not name it, as with BERT, RoBERTa, GPT-2 and T5 on
+// the hub. Like the tokenizers library, it takes the first type that the fields fit.
 func (f *fileModel) olderType() string {
 	switch {
 	case f.Vocab.pieces != nil:
@@ -74,11 +74,13 @@ type filePiece struct {
 
 func (v *fileVocab) UnmarshalJSON(data []byte) error {
 	if data[0] != '[' {
-		return within("model.vocab", json.Unmarshal(data, &v.ids))
+		return withFieldName("model.vocab", json.Unmarshal(data, &v.ids))
 	}
+
 	if err := json.Unmarshal(data, &v.pieces); err != nil {
 		return err
 	}
+
 	v.ids = make(map[string]int, len(v.pieces))
 	for id, p := range v.pieces {
 		if first, ok := v.ids[p.name]; ok {
@@ -95,32 +97,35 @@ func (p *filePiece) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &list); err != nil || len(list) != 2 {
 		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
+
 	score, ok := parseScore(list[1])
 	if !ok || json.Unmarshal(list[0], &p.name) != nil {
 		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
+
 	p.score = score
 	return nil
 }
 
-// within adds the field's name to a type error of encoding/json.
-func within(field string, err error) error {
+// withFieldName adds the field's name to a type error of encoding/json.
+func withFieldName(field string, err error) error {
 	var kind *json.UnmarshalTypeError
 	if errors.As(err, &kind) {
-		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, inWords(kind.Type))
+		return fmt.Errorf("field %q is a JSON %s, expected %s", field, kind.Value, describeJSONType(kind.Type))
 	}
 	return err
 }
 
 // check returns an error for an id outside 0 to maxVocab-1, and for tokens that are too long.
-// merged says that the model is BPE.
-func (v *fileVocab) check(merged bool) error {
+// BPE tokens may have any length, because the time for merging does not depend on it.
+func (v *fileVocab) check(isBPE bool) error {
 	size := 0
 	for name, id := range v.ids {
-		if size += len(name); size > maxVocabText {
+		size += len(name)
+		if size > maxVocabText {
 			return fmt.Errorf("model.vocab: the tokens have more than %d MiB together, the limit", maxVocabText>>20)
 		}
-		if err := checkToken(name); err != nil && !merged { // the time for merging does not depend on it
+		if err := checkToken(name); err != nil && !isBPE {
 			return fmt.Errorf("model.vocab: %w", err)
 		}
 		if id < 0 || id >= maxVocab {

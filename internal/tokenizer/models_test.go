@@ -37,6 +37,7 @@ func modelCases(t testing.TB, file string) []modelCase {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all []modelCase
 	lines := bufio.NewScanner(bytes.NewReader(data))
 	lines.Buffer(nil, 1<<20)
@@ -64,6 +65,7 @@ func checkModels(t *testing.T, file string, byteLevel bool) {
 			t.Errorf("line %d: %v", i+1, err)
 			continue
 		}
+
 		for _, w := range c.Cases {
 			if got := m.encode(w.word, nil); !slices.Equal(got, w.ids) {
 				t.Errorf("line %d, %s: %q is %v, want %v", i+1, c.Model.Type, w.word, got, w.ids)
@@ -89,11 +91,13 @@ func TestAWordInChunksHasTheSameIDs(t *testing.T) {
 		if c.Model.Type != "BPE" {
 			continue
 		}
+
 		// Without merges across a space mark, words can be split there.
 		safe := c.Model
 		safe.Merges = slices.DeleteFunc(slices.Clone(safe.Merges), func(m fileMerge) bool {
 			return !strings.HasSuffix(m[0], spaceMark) && strings.HasPrefix(m[1], spaceMark)
 		})
+
 		for _, f := range []*fileModel{&c.Model, &safe} {
 			m, err := newCharBPE(f)
 			if err != nil {
@@ -108,6 +112,7 @@ func TestAWordInChunksHasTheSameIDs(t *testing.T) {
 			}
 		}
 	}
+
 	if splits < 20 {
 		t.Errorf("%d splits, want at least 20", splits)
 	}
@@ -223,9 +228,11 @@ func FuzzModels(f *testing.F) {
 	for c := range 256 {
 		texts[int32(last.ids[byteToken(c)])] = string([]byte{byte(c)})
 	}
+
 	for _, word := range []string{"ab", "aabab▁abé", "\xff\xfe", "é\xc3", "cc日", "▁▁a▁"} {
 		f.Add(word)
 	}
+
 	f.Fuzz(func(t *testing.T, word string) {
 		if word == "" {
 			return
@@ -237,6 +244,7 @@ func FuzzModels(f *testing.F) {
 				}
 			}
 		}
+
 		var back strings.Builder
 		ids, _ := encodeInChunks(last, word)
 		for _, id := range ids {
@@ -256,13 +264,14 @@ func TestTrieMatchesAMap(t *testing.T) {
 		ids := rapid.MapOf(rapid.StringOf(rapid.SampledFrom([]rune("abé日"))), rapid.IntRange(0, 99)).Draw(t, "tokens")
 		text := rapid.StringOf(rapid.SampledFrom([]rune("abé日c"))).Draw(t, "text")
 		id, size := newTrie(ids).longest(text)
+
 		want := len(text)
 		for ; want > 0; want-- {
 			if _, ok := ids[text[:want]]; ok {
 				break
 			}
 		}
-		if size != want || size > 0 && int(id) != ids[text[:size]] {
+		if size != want || (size > 0 && int(id) != ids[text[:size]]) {
 			t.Fatalf("%q starts with %q, id %d; want %q", text, text[:size], id, text[:want])
 		}
 	})
@@ -273,6 +282,7 @@ func TestMergeTableMatchesAMap(t *testing.T) {
 		id := rapid.Int32Range(0, 30)
 		return pair{id.Draw(t, "left"), id.Draw(t, "right")}
 	})
+
 	rapid.Check(t, func(t *rapid.T) {
 		pairs := rapid.SliceOf(ids).Draw(t, "pairs")
 		table := newMergeTable(len(pairs))
@@ -281,9 +291,10 @@ func TestMergeTableMatchesAMap(t *testing.T) {
 			want[p] = merge{int32(i), int32(i + 1)}
 			table.put(p, want[p])
 		}
+
 		for _, p := range append(pairs, ids.Draw(t, "another")) {
 			got, ok := table.get(p)
-			if w, have := want[p]; ok != have || ok && got != w {
+			if w, have := want[p]; ok != have || (ok && got != w) {
 				t.Fatalf("%v is %v, %v; want %v, %v", p, got, ok, w, have)
 			}
 		}
@@ -307,6 +318,7 @@ func TestScoresAreRoundedAsInTheLibrary(t *testing.T) {
 			t.Errorf("%s is %v, %v; want %v", tt.text, got, ok, tt.want)
 		}
 	}
+
 	for _, text := range []string{"null", `"1"`, "1e309", "true", "[1]", "1e99999999999999999999"} {
 		if got, ok := parseScore([]byte(text)); ok {
 			t.Errorf("%s is accepted as %v", text, got)

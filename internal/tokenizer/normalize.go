@@ -18,6 +18,7 @@ func newNormalizers(p *component) ([]normalizer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []normalizer
 	for _, p := range parts {
 		n, err := newNormalizer(p)
@@ -33,6 +34,7 @@ func newNormalizer(p *component) (normalizer, error) {
 	if change, ok := plainNormalizers[p.Type]; ok {
 		return anywhere(change), p.read(&struct{}{})
 	}
+
 	switch p.Type {
 	case "Replace":
 		var o replaceOptions
@@ -85,7 +87,8 @@ func isASCII(text string) bool {
 
 // lowercase converts each character separately, so a final sigma gets no special form.
 func lowercase(text string) string {
-	text = strings.ReplaceAll(text, "İ", "i\u0307") // the one character that becomes two
+	// İ is the only character whose lower case has two code points.
+	text = strings.ReplaceAll(text, "İ", "i\u0307")
 	return strings.ToLower(text)
 }
 
@@ -94,6 +97,7 @@ func stripAccents(text string) string {
 	if isASCII(text) {
 		return text
 	}
+
 	return strings.Map(func(r rune) rune {
 		if isMark9(r) {
 			return -1
@@ -127,6 +131,7 @@ func newPrepend(p *component) (normalizer, error) {
 	if err := checkToken(o.Prepend); err != nil {
 		return nil, p.wrapError(err)
 	}
+
 	return func(text string, at edge) string {
 		if text == "" || at == joined {
 			return text
@@ -147,6 +152,7 @@ func newStripSpace(p *component) (normalizer, error) {
 	if o.Left == nil || o.Right == nil {
 		return nil, p.wrapError(errors.New("expected the options \"strip_left\" and \"strip_right\""))
 	}
+
 	return anywhere(func(text string) string {
 		if *o.Left {
 			text = strings.TrimLeftFunc(text, unicode.IsSpace)

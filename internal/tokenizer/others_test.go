@@ -16,6 +16,7 @@ func copyTokenizer(t *testing.T, name string, change map[string]any) (dir string
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var keys map[string]any
 	if err := json.Unmarshal(data, &keys); err != nil {
 		t.Fatal(err)
@@ -23,6 +24,7 @@ func copyTokenizer(t *testing.T, name string, change map[string]any) (dir string
 	for key, value := range change {
 		keys[key] = value
 	}
+
 	writeJSON(t, filepath.Join(dir, FileName), keys)
 	return dir
 }
@@ -59,6 +61,7 @@ func TestAddedTokensFile(t *testing.T) {
 		for name, value := range tt.files {
 			writeJSON(t, filepath.Join(dir, name), value)
 		}
+
 		tok, err := Open(dir, "")
 		if err != nil {
 			t.Fatal(err)
@@ -79,6 +82,7 @@ func TestDecodersAfterFuse(t *testing.T) {
 		return step{"type": "Replace", "pattern": map[string]string{"String": from}, "content": to}
 	}
 	level := step{"type": "ByteLevel", "add_prefix_space": true, "trim_offsets": true, "use_regex": true}
+
 	for _, tt := range []struct {
 		name  string
 		steps []step

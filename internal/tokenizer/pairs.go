@@ -8,7 +8,7 @@ import (
 
 // JoinsPairs reports whether no token comes between the two texts of a pair, as with the tokenizers of many decoders.
 func (t *Tokenizer) JoinsPairs() bool {
-	const first, second = -1, -2 // no vocabulary has these
+	const first, second = -1, -2 // placeholder ids that no vocabulary has
 	ids := t.AddSpecialTokensToPair([]int32{first}, []int32{second})
 	return slices.Index(ids, second) == slices.Index(ids, first)+1
 }
@@ -47,7 +47,7 @@ func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// templateItems returns slots as a file has them, and adds their special tokens to tokens.
+// templateItems converts slots to the format of tokenizer.json, and adds their special tokens to tokens.
 func (t *Tokenizer) templateItems(slots []slot, tokens object) (items []object) {
 	for _, s := range slots {
 		if s.text != specialIDs {

@@ -35,6 +35,7 @@ func newPrecompiled(p *component) (normalizer, error) {
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
+
 	data, err := base64.StdEncoding.DecodeString(o.Charsmap)
 	if err != nil {
 		return nil, p.wrapError(fmt.Errorf("option \"precompiled_charsmap\": %w", err))
@@ -42,6 +43,7 @@ func newPrecompiled(p *component) (normalizer, error) {
 	if len(data) == 0 {
 		return anywhere(func(text string) string { return text }), nil
 	}
+
 	m, err := newCharsmap(data)
 	if err != nil {
 		return nil, p.wrapError(fmt.Errorf("option \"precompiled_charsmap\": %w", err))
@@ -54,11 +56,13 @@ func newCharsmap(data []byte) (*charsmap, error) {
 	if len(data) < 4 {
 		return nil, fmt.Errorf("%d bytes: truncated", len(data))
 	}
+
 	size := int64(binary.LittleEndian.Uint32(data))
 	data = data[4:]
 	if size%4 != 0 || size == 0 || size > int64(len(data)) {
 		return nil, fmt.Errorf("damaged: a trie of %d bytes in %d bytes", size, len(data))
 	}
+
 	m := &charsmap{units: make([]uint32, size/4), texts: data[size:]}
 	for i := range m.units {
 		m.units[i] = binary.LittleEndian.Uint32(data[4*i:])
@@ -66,6 +70,7 @@ func newCharsmap(data []byte) (*charsmap, error) {
 	if !bytes.HasSuffix(m.texts, []byte{0}) || !utf8.Valid(m.texts) {
 		return nil, errors.New("damaged: the replacements are not valid UTF-8 with a zero byte at the end")
 	}
+
 	for c := range m.ascii {
 		m.ascii[c] = string(rune(c))
 		if to, ok := m.find(m.ascii[c]); ok {
@@ -73,6 +78,7 @@ func newCharsmap(data []byte) (*charsmap, error) {
 			m.ascii[c] = to
 		}
 	}
+
 	return m, nil
 }
 
@@ -84,30 +90,39 @@ func (m *charsmap) find(text string) (string, bool) {
 		if int(at) >= len(m.units) {
 			return "", false
 		}
+
 		u := m.units[at]
-		if u&(1<<31|0xff) != uint32(text[i]) { // a leaf, or a node of another byte
+		if u&(1<<31|0xff) != uint32(text[i]) {
+			// The unit is a leaf, or belongs to another byte.
 			return "", false
 		}
+
 		at = m.children(at, u)
 		if u>>8&1 == 1 {
 			return m.text(at)
 		}
 	}
+
 	return "", false
 }
 
 // children returns the offset of a node's children.
-func (m *charsmap) children(at, unit uint32) uint32 { return at ^ unit>>10<<(unit&(1<<9)>>6) }
+func (m *charsmap) children(at, unit uint32) uint32 {
+	shift := (unit & (1 << 9)) >> 6 // 8 if bit 9 is set, else 0
+	return at ^ ((unit >> 10) << shift)
+}
 
 // text returns the replacement for the leaf at offset at.
 func (m *charsmap) text(at uint32) (string, bool) {
 	if int(at) >= len(m.units) {
 		return "", false
 	}
+
 	place := int(m.units[at] &^ (1 << 31))
 	if place >= len(m.texts) || !utf8.RuneStart(m.texts[place]) {
 		return "", false
 	}
+
 	text := m.texts[place:]
 	return string(text[:bytes.IndexByte(text, 0)]), true
 }
@@ -117,6 +132,7 @@ func (m *charsmap) normalize(text string) string {
 	if n == len(text) {
 		return text
 	}
+
 	out := make([]byte, n, len(text)+len(text)/8)
 	copy(out, text)
 	for state := -1; n < len(text); {
@@ -126,12 +142,14 @@ func (m *charsmap) normalize(text string) string {
 			state = -1
 			continue
 		}
+
 		var cluster string
 		cluster, _, _, state = uniseg.FirstGraphemeClusterInString(text[n:], state)
 		n += len(cluster)
 		out = m.appendCluster(out, cluster)
-		grown(len(text), len(out))
+		checkGrowth(len(text), len(out))
 	}
+
 	return string(out)
 }
 
@@ -161,6 +179,7 @@ func (m *charsmap) appendCluster(out []byte, cluster string) []byte {
 			return append(out, to...)
 		}
 	}
+
 	for i, r := range cluster {
 		c := cluster[i : i+utf8.RuneLen(r)]
 		if to, ok := m.find(c); ok {

@@ -18,6 +18,7 @@ func charsmapOfT5(t testing.TB) []byte {
 			} `json:"normalizers"`
 		} `json:"normalizer"`
 	}
+
 	data, err := os.ReadFile("testdata/t5/" + FileName)
 	if err == nil {
 		err = json.Unmarshal(data, &f)
@@ -35,6 +36,7 @@ func TestCharsmapReplacesGraphemeClusters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for text, want := range map[string]string{
 		"":              "",
 		"plain":         "plain",
@@ -56,6 +58,7 @@ func FuzzCharsmap(f *testing.F) {
 	small, _ := base64.StdEncoding.DecodeString("CAAAAAAEAAAAAAAAYQA=")
 	f.Add(small, "some text")
 	f.Add([]byte("\x04\x00\x00\x00\xff\xff\xff\xffa\x00"), "é①")
+
 	f.Fuzz(func(t *testing.T, data []byte, text string) {
 		m, err := newCharsmap(data)
 		if err != nil || !utf8.ValidString(text) {

@@ -19,14 +19,15 @@ type preTokenizer struct {
 // negative result -n means that the first n bytes belong to no word.
 type splitter func(text string) int
 
-// newPreTokenizers creates the pre-tokenizers in a file for a type of model. If the model is BPE
-// and the last step is ByteLevel, the words are bytes and not in GPT-2's alphabet; then it
-// returns bytes as true.
+// newPreTokenizers creates the pre-tokenizers of a file, given the type of its model. bytes reports that the
+// words reach the model as raw bytes instead of in GPT-2's alphabet, which is the case if the model is BPE
+// and the last step is ByteLevel.
 func newPreTokenizers(p *component, model string) (steps []preTokenizer, bytes bool, err error) {
 	list, err := p.flatten("pretokenizers")
 	if err != nil {
 		return nil, false, err
 	}
+
 	for i, p := range list {
 		last := i == len(list)-1 && model == "BPE"
 		if p.Type == byteLevel {
@@ -38,12 +39,14 @@ func newPreTokenizers(p *component, model string) (steps []preTokenizer, bytes b
 			bytes = last
 			continue
 		}
+
 		s, err := newPreTokenizer(p)
 		if err != nil {
 			return nil, false, err
 		}
 		steps = append(steps, s)
 	}
+
 	return steps, bytes, nil
 }
 
@@ -78,21 +81,28 @@ func newByteLevel(p *component, last bool) ([]preTokenizer, error) {
 	if err := p.read(&o); err != nil {
 		return nil, err
 	}
-	var s preTokenizer
-	if o.AddPrefixSpace {
-		s.before = prefixSpace
-	}
-	s.next = whole
-	if valueOr(o.UseRegex, true) {
-		s.next = gpt2
-	}
-	steps := []preTokenizer{s}
-	if !last {
-		steps = append(steps, preTokenizer{next: whole, before: func(text string, _ edge) string { return toAlphabet(text) }})
-	} else if !o.AddPrefixSpace && !valueOr(o.UseRegex, true) {
+
+	useRegex := valueOr(o.UseRegex, true)
+	if last && !o.AddPrefixSpace && !useRegex {
 		return nil, nil
 	}
-	return steps, nil
+
+	split := preTokenizer{next: whole}
+	if o.AddPrefixSpace {
+		split.before = prefixSpace
+	}
+	if useRegex {
+		split.next = gpt2
+	}
+	if last {
+		return []preTokenizer{split}, nil
+	}
+
+	convert := preTokenizer{
+		before: func(text string, _ edge) string { return toAlphabet(text) },
+		next:   whole,
+	}
+	return []preTokenizer{split, convert}, nil
 }
 
 // prefixSpace adds a space before text, unless there is one.
@@ -110,15 +120,19 @@ func newMetaspace(p *component) (preTokenizer, error) {
 	if err != nil {
 		return preTokenizer{}, err
 	}
+
 	mark := o.Replacement
 	scheme := o.PrependScheme
-	s := preTokenizer{next: whole, before: func(text string, at edge) string {
+	s := preTokenizer{next: whole}
+	s.before = func(text string, at edge) string {
 		text = strings.ReplaceAll(text, " ", mark)
-		if at == joined || scheme == "never" || scheme == "first" && at != front || strings.HasPrefix(text, mark) {
+		noPrefix := at == joined || scheme == "never" || (scheme == "first" && at != front)
+		if noPrefix || strings.HasPrefix(text, mark) {
 			return text
 		}
 		return mark + text
-	}}
+	}
+
 	if valueOr(o.Split, true) {
 		s.next = func(text string) int {
 			skip := 0
@@ -134,7 +148,7 @@ func newMetaspace(p *component) (preTokenizer, error) {
 	return s, nil
 }
 
-// newDigits splits numbers from other text, or each digit.
+// newDigits splits numbers from other text. With individual_digits, each digit is a word.
 func newDigits(p *component) (preTokenizer, error) {
 	var o struct {
 		Individual bool `json:"individual_digits"`
@@ -142,6 +156,7 @@ func newDigits(p *component) (preTokenizer, error) {
 	if err := p.read(&o); err != nil {
 		return preTokenizer{}, err
 	}
+
 	if o.Individual {
 		return preTokenizer{next: func(text string) int { return splitIsolated(text, isNumber) }}, nil
 	}
@@ -156,14 +171,21 @@ func newPunctuation(p *component) (preTokenizer, error) {
 	if err := p.read(&o); err != nil {
 		return preTokenizer{}, err
 	}
+
 	if o.Behavior == isolated {
 		return preTokenizer{next: func(text string) int { return splitIsolated(text, isPunctuation) }}, nil
 	}
+
 	join, ok := behaviors[o.Behavior]
 	if !ok {
 		return preTokenizer{}, p.wrapError(fmt.Errorf("option \"behavior\" %q is not supported", o.Behavior))
 	}
-	return preTokenizer{all: func(text string) [][]int { return join(pieces(text, each(text, isPunctuation), false)) }}, nil
+
+	split := func(text string) [][]int {
+		marks := runeMatches(text, isPunctuation)
+		return join(pieces(text, marks, false))
+	}
+	return preTokenizer{all: split}, nil
 }
 
 // isPunctuation reports whether r is punctuation in Unicode 8, or an ASCII symbol.
@@ -174,35 +196,34 @@ func isPunctuation(r rune) bool {
 	return isPunct8(r)
 }
 
-// each returns the position of each rune for which is returns true.
-func each(text string, is func(rune) bool) (found [][]int) {
+// runeMatches returns the range of runeMatches rune that matches.
+func runeMatches(text string, matches func(rune) bool) (found [][]int) {
 	for i, r := range text {
-		if is(r) {
+		if matches(r) {
 			found = append(found, []int{i, i + utf8.RuneLen(r)})
 		}
 	}
 	return found
 }
 
-// splitIsolated returns the length of the first rune if is returns true for it, else the length
-// of the text before the next such rune.
-func splitIsolated(text string, is func(rune) bool) int {
-	if r, n := utf8.DecodeRuneInString(text); is(r) {
+// splitIsolated returns the length of the first rune if it matches, and otherwise the length of the text
+// before the first match.
+func splitIsolated(text string, matches func(rune) bool) int {
+	if r, n := utf8.DecodeRuneInString(text); matches(r) {
 		return n
 	}
-	if n := strings.IndexFunc(text, is); n >= 0 {
+	if n := strings.IndexFunc(text, matches); n >= 0 {
 		return n
 	}
 	return len(text)
 }
 
-// splitContiguous returns the length of the runes at the start for which is returns the same
-// result.
-func splitContiguous(text string, is func(rune) bool) int {
-	if r, _ := utf8.DecodeRuneInString(text); !is(r) {
-		return splitIsolated(text, is)
+// splitContiguous returns the length of the longest prefix of text in which either all runes match or none does.
+func splitContiguous(text string, matches func(rune) bool) int {
+	if r, _ := utf8.DecodeRuneInString(text); !matches(r) {
+		return splitIsolated(text, matches)
 	}
-	if n := strings.IndexFunc(text, func(r rune) bool { return !is(r) }); n >= 0 {
+	if n := strings.IndexFunc(text, func(r rune) bool { return !matches(r) }); n >= 0 {
 		return n
 	}
 	return len(text)
@@ -225,6 +246,7 @@ func bertWord(text string) int {
 		if r >= utf8.RuneSelf {
 			r, size = utf8.DecodeRuneInString(text[i:])
 		}
+
 		switch {
 		case unicode.IsSpace(r) && i == 0:
 			return -size

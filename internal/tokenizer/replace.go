@@ -35,23 +35,26 @@ func (p filePattern) finder() (finder, error) {
 // newReplacer returns a function that replaces each match by content, without expanding $.
 func newReplacer(pattern filePattern, content string) (func(string) string, error) {
 	find, err := pattern.finder()
-	if err == nil {
-		err = checkToken(content)
-	}
 	if err != nil {
 		return nil, err
 	}
+	if err := checkToken(content); err != nil {
+		return nil, err
+	}
+
 	if pattern.String != nil {
 		return func(text string) string {
-			grown(len(text), strings.Count(text, *pattern.String)*len(content))
+			checkGrowth(len(text), strings.Count(text, *pattern.String)*len(content))
 			return strings.ReplaceAll(text, *pattern.String, content)
 		}, nil
 	}
+
 	return func(text string) string {
+		matches := find(text)
+		checkGrowth(len(text), len(matches)*len(content))
+
 		var b strings.Builder
 		done := 0
-		matches := find(text)
-		grown(len(text), len(matches)*len(content))
 		for _, m := range matches {
 			b.WriteString(text[done:m[0]])
 			b.WriteString(content)

@@ -16,17 +16,20 @@ func parseScore(text []byte) (float64, bool) {
 	if json.Unmarshal(text, &number) != nil || number == "" || text[0] == '"' {
 		return 0, false
 	}
-	digits, exponent, rest := wholeNumber(string(number))
-	if rest != "" { // the exponent
+
+	digits, exponent, rest := splitNumber(string(number))
+	if rest != "" {
 		e, err := strconv.Atoi(rest)
 		if err != nil {
-			e = math.MaxInt32 // too long for an int
+			// The exponent is too large for an int.
+			e = math.MaxInt32
 			if rest[0] == '-' {
 				e = -e
 			}
 		}
 		exponent += e
 	}
+
 	f := scaled(float64(digits), exponent)
 	if number[0] == '-' {
 		f = -f
@@ -34,9 +37,9 @@ func parseScore(text []byte) (float64, bool) {
 	return f, !math.IsInf(f, 0)
 }
 
-// wholeNumber returns the digits of a JSON number as an integer (as many as fit into a
+// splitNumber returns the digits of a JSON number as an integer (as many as fit into a
 // uint64), the power of ten to multiply it by, and the text after the e.
-func wholeNumber(number string) (digits uint64, exponent int, rest string) {
+func splitNumber(number string) (digits uint64, exponent int, rest string) {
 	full := false
 	fraction := 0
 	for i := range len(number) {
@@ -48,7 +51,8 @@ func wholeNumber(number string) (digits uint64, exponent int, rest string) {
 		case c == '-':
 		default:
 			d := uint64(c - '0')
-			full = full || digits > math.MaxUint64/10 || digits == math.MaxUint64/10 && d > math.MaxUint64%10
+			overflows := digits > math.MaxUint64/10 || (digits == math.MaxUint64/10 && d > math.MaxUint64%10)
+			full = full || overflows
 			if !full {
 				digits = digits*10 + d
 				exponent -= fraction
@@ -57,6 +61,7 @@ func wholeNumber(number string) (digits uint64, exponent int, rest string) {
 			}
 		}
 	}
+
 	return digits, exponent, ""
 }
 
@@ -66,6 +71,7 @@ func scaled(f float64, exponent int) float64 {
 		f /= 1e308
 		exponent += 308
 	}
+
 	switch {
 	case f == 0:
 		return f

@@ -22,9 +22,9 @@ var sentencePieceNames = []string{"tokenizer.model", "spiece.model"}
 // special tokens by role ("eos_token").
 //
 // The model does not contain everything: the tokens before and after a text and the extra
-// tokens depend on the tokenizer's class. The class is in tokenizer_config.json, else it is the
-// given one. Without both, a BPE model is treated as Llama, and a unigram model without a BOS
-// token as T5. Other classes are not supported, because each changes the ids in its own way.
+// tokens depend on the tokenizer's class, which comes from tokenizer_config.json, or else from the argument.
+// If neither names one, a BPE model is treated as Llama, and a unigram model without a BOS token as T5.
+// Other classes are not supported, because each changes the ids in its own way.
 func sentencePieceFile(path, class string) ([]byte, map[string]string, error) {
 	data, err := bounded.ReadFile(path, bounded.SentencePiece)
 	if err != nil {
@@ -34,11 +34,13 @@ func sentencePieceFile(path, class string) ([]byte, map[string]string, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	c, err := readSPConfig(filepath.Dir(path))
 	if err != nil {
 		return nil, nil, err
 	}
-	c.other = class
+	c.fallbackClass = class
+
 	f, err := m.file(c)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
@@ -49,17 +51,17 @@ func sentencePieceFile(path, class string) ([]byte, map[string]string, error) {
 // spConfig holds the settings in the files beside a model. Missing and null settings have the
 // default of the class.
 type spConfig struct {
-	Class       string               `json:"tokenizer_class"`
-	Legacy      *bool                `json:"legacy"`
-	AddBOS      *bool                `json:"add_bos_token"`
-	AddEOS      *bool                `json:"add_eos_token"`
-	PrefixSpace *bool                `json:"add_prefix_space"`
-	ExtraIDs    *int                 `json:"extra_ids"`
-	BOS         json.RawMessage      `json:"bos_token"`
-	EOS         json.RawMessage      `json:"eos_token"`
-	Added       map[string]fileAdded `json:"added_tokens_decoder"` // by id
-	modelType   string               // from config.json
-	other       string               // the class, if Class does not name it
+	Class         string               `json:"tokenizer_class"`
+	Legacy        *bool                `json:"legacy"`
+	AddBOS        *bool                `json:"add_bos_token"`
+	AddEOS        *bool                `json:"add_eos_token"`
+	PrefixSpace   *bool                `json:"add_prefix_space"`
+	ExtraIDs      *int                 `json:"extra_ids"`
+	BOS           json.RawMessage      `json:"bos_token"`
+	EOS           json.RawMessage      `json:"eos_token"`
+	Added         map[string]fileAdded `json:"added_tokens_decoder"` // keyed by token id
+	modelType     string               // model_type of config.json
+	fallbackClass string               // class to use if Class is empty
 }
 
 func readSPConfig(dir string) (spConfig, error) {
@@ -67,6 +69,7 @@ func readSPConfig(dir string) (spConfig, error) {
 	if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
 		return c, err
 	}
+
 	var model struct {
 		Type string `json:"model_type"`
 	}
@@ -74,7 +77,8 @@ func readSPConfig(dir string) (spConfig, error) {
 		return c, err
 	}
 	c.modelType = model.Type
-	// An old format without the tokens' options, so their ids in a text are not defined.
+
+	// The old format added_tokens.json lacks the tokens' options, so it does not define how they match a text.
 	old := filepath.Join(dir, "added_tokens.json")
 	if _, err := os.Stat(old); err == nil && c.Added == nil {
 		return c, fmt.Errorf("%s is not supported without a tokenizer.json; expected added_tokens_decoder in tokenizer_config.json", old)
@@ -82,16 +86,17 @@ func readSPConfig(dir string) (spConfig, error) {
 	return c, nil
 }
 
-// readJSON reads a file if it exists.
+// readJSON decodes a JSON file. A missing file is not an error, and leaves into unchanged.
 func readJSON(path string, into any) error {
 	data, err := bounded.ReadFile(path, bounded.Config)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err == nil {
-		err = unmarshal(data, into)
-	}
 	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+
+	if err := unmarshal(data, into); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
@@ -122,8 +127,8 @@ func (m *spModel) class(c spConfig) (string, error) {
 		return class, nil
 	case class != "" && class != "PreTrainedTokenizer":
 		return "", unsupportedError("tokenizer_class", c.Class, "LlamaTokenizer or T5Tokenizer, or a tokenizer.json")
-	case c.other == classLlama || c.other == classT5:
-		return c.other, nil
+	case c.fallbackClass == classLlama || c.fallbackClass == classT5:
+		return c.fallbackClass, nil
 	case c.modelType != "":
 		return "", unsupportedError("a SentencePiece model for model_type", c.modelType,
 			"llama, mistral, mixtral, t5 or mt5, or a tokenizer.json")
@@ -138,11 +143,17 @@ func (m *spModel) class(c spConfig) (string, error) {
 
 // specials returns the model's special tokens by role.
 func (m *spModel) specials() map[string]string {
+	ids := map[string]int32{
+		"unk_token": m.trainer.unk,
+		"bos_token": m.trainer.bos,
+		"eos_token": m.trainer.eos,
+		"pad_token": m.trainer.pad,
+	}
+
 	names := map[string]string{}
-	for name, id := range map[string]int32{
-		"unk_token": m.trainer.unk, "bos_token": m.trainer.bos, "eos_token": m.trainer.eos, "pad_token": m.trainer.pad,
-	} {
-		if id >= 0 && int(id) < len(m.pieces) && (m.pieces[id].kind == spControl || id == m.trainer.unk) {
+	for name, id := range ids {
+		exists := id >= 0 && int(id) < len(m.pieces)
+		if exists && (m.pieces[id].kind == spControl || id == m.trainer.unk) {
 			names[name] = m.pieces[id].text
 		}
 	}
@@ -171,11 +182,13 @@ func (f *spFile) json() []byte {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
-	e.Encode(f) // cannot fail: it has only strings and numbers
+
+	// Encoding cannot fail, because the file holds only strings and finite numbers.
+	e.Encode(f)
 	return b.Bytes()
 }
 
-// orName returns the text of a token in a configuration, def if there is none.
-func orName(raw json.RawMessage, def string) string {
+// tokenTextOr returns the text of a token in a configuration, or def if there is none.
+func tokenTextOr(raw json.RawMessage, def string) string {
 	return cmp.Or(tokenText(raw), def)
 }

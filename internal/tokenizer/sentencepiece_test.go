@@ -2,6 +2,7 @@ package tokenizer
 
 import (
 	"encoding/json"
+	"errors"
 	"maps"
 	"math"
 	"os"
@@ -14,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// spDir creates a folder with a model file and other files, and returns the model's path.
+// spDir creates a directory with a model file and other files, and returns the model's path.
 func spDir(t testing.TB, model []byte, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -23,6 +24,7 @@ func spDir(t testing.TB, model []byte, files map[string]string) string {
 		files = map[string]string{}
 	}
 	files["tokenizer.model"] = string(model)
+
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
@@ -38,6 +40,7 @@ func asMaps(t testing.TB, data []byte) map[string]any {
 	if err := json.Unmarshal(data, &f); err != nil {
 		t.Fatal(err)
 	}
+
 	model := f["model"].(map[string]any)
 	if _, ok := model["vocab"].([]any); ok {
 		var scores struct{ Model fileModel }
@@ -75,6 +78,7 @@ func TestSentencePieceConversionMatchesTransformers(t *testing.T) {
 				}
 				files["tokenizer_config.json"] = string(config)
 			}
+
 			data, _, err := sentencePieceFile(spDir(t, model, files), "")
 			if err != nil {
 				t.Fatal(err)
@@ -83,6 +87,7 @@ func TestSentencePieceConversionMatchesTransformers(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := asMaps(t, data)
 			for key, want := range asMaps(t, want) {
 				if !reflect.DeepEqual(got[key], want) {
@@ -108,6 +113,7 @@ func TestGoldensOfASentencePieceModelAlone(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, tt.as), model, 0o644); err != nil {
 				t.Fatal(err)
 			}
+
 			tok, err := Open(dir, "")
 			if err != nil {
 				t.Fatal(err)
@@ -115,6 +121,7 @@ func TestGoldensOfASentencePieceModelAlone(t *testing.T) {
 			if eos, ok := tok.EOS(); !ok || tok.Token(eos) != tt.eos {
 				t.Errorf("EOS is %d, %v; want the id of %s", eos, ok, tt.eos)
 			}
+
 			for _, g := range readLines[golden](t, filepath.Join(fixtureDir(tt.name), "goldens.jsonl")) {
 				ids := tok.Encode(g.Text, nil)
 				if special := tok.AddSpecialTokens(ids, nil); !slices.Equal(ids, g.IDs) || !slices.Equal(special, g.IDsSpecial) {
@@ -124,11 +131,13 @@ func TestGoldensOfASentencePieceModelAlone(t *testing.T) {
 					t.Errorf("%q: decoded %q and %q, want %q and %q", g.Text, got, skip, g.Decoded, g.DecodedSkip)
 				}
 			}
-			for _, row := range readLines[struct {
+
+			rows := readLines[struct {
 				Text  string  `json:"text"`
 				IDs   []int32 `json:"ids"`
 				Equal bool    `json:"equal"` // whether the tokenizers library gives the same ids
-			}](t, filepath.Join(fixtureDir(tt.name), "sentencepiece.jsonl")) {
+			}](t, filepath.Join(fixtureDir(tt.name), "sentencepiece.jsonl"))
+			for _, row := range rows {
 				if got := tok.Encode(row.Text, nil); row.Equal && !slices.Equal(got, row.IDs) {
 					t.Errorf("%q: ids %v, SentencePiece's own %v", row.Text, got, row.IDs)
 				}
@@ -170,6 +179,7 @@ func (b spBuild) bytes() []byte {
 		}
 		return out
 	}
+
 	var out []byte
 	for _, p := range b.pieces {
 		piece := message(nil, 1, []byte(p.text))
@@ -177,6 +187,7 @@ func (b spBuild) bytes() []byte {
 		piece = append(piece, numbers(map[protowire.Number]int64{3: int64(p.kind)})...)
 		out = message(out, 1, piece)
 	}
+
 	out = message(out, 2, numbers(b.trainer))
 	normalizer := numbers(b.normalizer)
 	if b.charsmap != "" {
@@ -190,7 +201,8 @@ func TestMergesAreDerivedFromScores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Sorted by the score of the merged piece; for the same piece the longer left side first.
+
+	// Merges are sorted by the score of the merged piece, and then by the length of the left side, longest first.
 	want := [][2]string{{"▁", "a"}, {"a", "b"}, {"▁a", "b"}, {"▁", "ab"}, {"a", "ab"}}
 	if got, err := m.merges(); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("merges %q, %v; want %q", got, err, want)
@@ -198,11 +210,16 @@ func TestMergesAreDerivedFromScores(t *testing.T) {
 }
 
 func TestTheConversionUsesTheConfiguration(t *testing.T) {
+	noPrefix := bpeBuild()
+	noPrefix.normalizer[3] = 0
+	withCharsmap := unigramBuild()
+	withCharsmap.charsmap = "\x01\x02\x03"
+
 	for _, tt := range []struct {
 		name  string
 		model spBuild
 		files map[string]string
-		want  []string // in the tokenizer.json
+		want  []string // substrings of the tokenizer.json
 	}{
 		{
 			"a user-defined piece is an added token, but not special", bpeBuild(), nil,
@@ -231,7 +248,7 @@ func TestTheConversionUsesTheConfiguration(t *testing.T) {
 			},
 		},
 		{
-			"no prefix", func() spBuild { b := bpeBuild(); b.normalizer[3] = 0; return b }(),
+			"no prefix", noPrefix,
 			map[string]string{"tokenizer_config.json": `{"add_prefix_space":false}`},
 			[]string{
 				`"normalizers":[{"content":"▁","pattern":{"String":" "},"type":"Replace"}]`,
@@ -263,7 +280,7 @@ func TestTheConversionUsesTheConfiguration(t *testing.T) {
 		{"T5 without extra ids, legacy false", unigramBuild(), map[string]string{"tokenizer_config.json": `{"extra_ids":0,"legacy":false}`},
 			[]string{`["▁a",-1.5]]`, `"prepend_scheme":"first"`}},
 		{
-			"a normalizer", func() spBuild { b := unigramBuild(); b.charsmap = "\x01\x02\x03"; return b }(), nil,
+			"a normalizer", withCharsmap, nil,
 			[]string{`{"precompiled_charsmap":"AQID","type":"Precompiled"}`},
 		},
 	} {
@@ -276,6 +293,7 @@ func TestTheConversionUsesTheConfiguration(t *testing.T) {
 			if err := json.Unmarshal(data, &f); err != nil {
 				t.Fatal(err)
 			}
+
 			plain := strings.NewReplacer(`\u003c`, "<", `\u003e`, ">").Replace(string(mustJSON(f)))
 			for _, want := range tt.want {
 				if !strings.Contains(plain, want) {
@@ -302,6 +320,7 @@ func TestUnsupportedSentencePieceModelsAreRefused(t *testing.T) {
 		return func(b *spBuild) { b.normalizer = map[protowire.Number]int64{4: 0, n: v} }
 	}
 	same := func(*spBuild) {}
+
 	for _, tt := range []struct {
 		want   string
 		base   func() spBuild
@@ -351,6 +370,7 @@ func TestUnsupportedSentencePieceModelsAreRefused(t *testing.T) {
 		b := tt.base()
 		tt.change(&b)
 		path := spDir(t, b.bytes(), tt.files)
+
 		_, _, err := sentencePieceFile(path, "")
 		if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), filepath.Dir(path)) {
 			t.Errorf("err = %v; want %q and the file", err, tt.want)
@@ -367,8 +387,9 @@ func TestACutModelIsRefused(t *testing.T) {
 			}
 		}
 	}
-	if _, _, err := sentencePieceFile(filepath.Join(t.TempDir(), "tokenizer.model"), ""); err == nil {
-		t.Error("a missing file gives no error")
+
+	if _, _, err := sentencePieceFile(filepath.Join(t.TempDir(), "tokenizer.model"), ""); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a missing file gives the error %v", err)
 	}
 }
 
@@ -384,6 +405,7 @@ func FuzzSentencePiece(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		var written struct{ Model fileModel }
 		if err := json.Unmarshal(file.json(), &written); err != nil {
 			t.Fatal(err)

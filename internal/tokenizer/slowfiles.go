@@ -21,8 +21,8 @@ const (
 	bpeMerges = "merges.txt"
 )
 
-// slowClasses are the classes whose files these are. Others have files of the same names that mean something else, such as
-// BertJapaneseTokenizer and CLIPTokenizer.
+// slowClasses lists, for each vocabulary file, the tokenizer classes that are supported. Other classes, such as
+// BertJapaneseTokenizer and CLIPTokenizer, use the same file names with a different meaning.
 var slowClasses = map[string][]string{
 	bertVocab: {"", "BertTokenizer", "DistilBertTokenizer", "ElectraTokenizer", "MobileBertTokenizer"},
 	bpeVocab:  {"", "GPT2Tokenizer", "RobertaTokenizer", "BartTokenizer"},
@@ -36,7 +36,7 @@ func checkSlowClass(dir, file, class string) error {
 		"AutoTokenizer.from_pretrained(DIR).save_pretrained(DIR) writes it", dir, file, class)
 }
 
-// hasSlowFiles reports whether a directory has one of these.
+// hasSlowFiles reports whether a directory has the files of a slow tokenizer.
 func hasSlowFiles(dir string) bool {
 	for _, name := range []string{bertVocab, bpeMerges} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
@@ -58,6 +58,7 @@ func slowFile(dir, class string) (data []byte, err error) {
 	if err := checkSlowClass(dir, bertVocab, class); err != nil {
 		return nil, err
 	}
+
 	vocab := map[string]int{}
 	for id, line := range strings.Split(strings.TrimSuffix(string(text), "\n"), "\n") {
 		vocab[strings.TrimSuffix(line, "\r")] = id
@@ -67,6 +68,7 @@ func slowFile(dir, class string) (data []byte, err error) {
 			return nil, fmt.Errorf("%s has no token %s", filepath.Join(dir, bertVocab), token)
 		}
 	}
+
 	return json.Marshal(map[string]any{
 		"version":      "1.0",
 		"added_tokens": specialEntries(vocab, "[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"),
@@ -90,14 +92,20 @@ func specialEntries(vocab map[string]int, tokens ...string) []map[string]any {
 	for _, token := range tokens {
 		if id, ok := vocab[token]; ok {
 			all = append(all, map[string]any{
-				"id": id, "content": token, "special": true, "single_word": false, "lstrip": token == "<mask>", "rstrip": false,
-				"normalized": false,
+				"id":          id,
+				"content":     token,
+				"special":     true,
+				"single_word": false,
+				"lstrip":      token == "<mask>",
+				"rstrip":      false,
+				"normalized":  false,
 			})
 		}
 	}
 	return all
 }
 
+// slowBPE builds a tokenizer.json from vocab.json and merges.txt.
 func slowBPE(dir, class string) (data []byte, err error) {
 	text, err := bounded.ReadFile(filepath.Join(dir, bpeMerges), maxFile)
 	if err != nil {
@@ -106,29 +114,49 @@ func slowBPE(dir, class string) (data []byte, err error) {
 	if err := checkSlowClass(dir, bpeVocab, class); err != nil {
 		return nil, err
 	}
+
 	vocab := map[string]int{}
 	if err := readJSON(filepath.Join(dir, bpeVocab), &vocab); err != nil {
 		return nil, err
 	}
+
 	merges := []string{}
 	for _, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSuffix(line, "\r"); line != "" && !strings.HasPrefix(line, "#version") {
+		line = strings.TrimSuffix(line, "\r")
+		if line != "" && !strings.HasPrefix(line, "#version") {
 			merges = append(merges, line)
 		}
 	}
+
 	level := map[string]any{"type": byteLevel, "add_prefix_space": false, "trim_offsets": true, "use_regex": true}
-	post, special := level, specialEntries(vocab, "<|endoftext|>")
-	cls, ok := vocab["<s>"]
-	if sep, hasSep := vocab["</s>"]; ok && hasSep && strings.HasPrefix(class, "Roberta") {
+	post := level
+	special := specialEntries(vocab, "<|endoftext|>")
+
+	cls, hasCLS := vocab["<s>"]
+	sep, hasSEP := vocab["</s>"]
+	if hasCLS && hasSEP && strings.HasPrefix(class, "Roberta") {
 		special = specialEntries(vocab, "<s>", "<pad>", "</s>", "<unk>", "<mask>")
 		post = map[string]any{
-			"type": "RobertaProcessing", "sep": []any{"</s>", sep}, "cls": []any{"<s>", cls}, "trim_offsets": true,
+			"type":             "RobertaProcessing",
+			"sep":              []any{"</s>", sep},
+			"cls":              []any{"<s>", cls},
+			"trim_offsets":     true,
 			"add_prefix_space": false,
 		}
 	}
+
 	return json.Marshal(map[string]any{
-		"version": "1.0", "added_tokens": special,
-		"pre_tokenizer": level, "post_processor": post, "decoder": level,
-		"model": map[string]any{"type": "BPE", "vocab": vocab, "merges": merges, "continuing_subword_prefix": "", "end_of_word_suffix": ""},
+		"version":        "1.0",
+		"added_tokens":   special,
+		"pre_tokenizer":  level,
+		"post_processor": post,
+		"decoder":        level,
+		"model": map[string]any{
+			"type":                      "BPE",
+			"vocab":                     vocab,
+			"merges":                    merges,
+			"continuing_subword_prefix": "",
+			"end_of_word_suffix":        "",
+		},
 	})
 }

@@ -37,6 +37,7 @@ func TestVocabTxt(t *testing.T) {
 		for token, id := range vocab {
 			lines[id] = token
 		}
+
 		dir := t.TempDir()
 		config, err := os.ReadFile(filepath.Join("testdata", name, "tokenizer_config.json"))
 		if err != nil {
@@ -44,6 +45,7 @@ func TestVocabTxt(t *testing.T) {
 		}
 		writeText(t, filepath.Join(dir, "tokenizer_config.json"), string(config))
 		writeText(t, filepath.Join(dir, bertVocab), strings.Join(lines, "\n")+"\n")
+
 		tok, err := Open(dir, "")
 		if err != nil {
 			t.Fatal(err)
@@ -77,6 +79,7 @@ func TestVocabJSONAndMerges(t *testing.T) {
 		for _, token := range tt.special {
 			model.Vocab[token] = len(model.Vocab)
 		}
+
 		var merges [][]string
 		if err := json.Unmarshal(model.Merges, &merges); err != nil {
 			t.Fatal(err)
@@ -85,10 +88,12 @@ func TestVocabJSONAndMerges(t *testing.T) {
 		for _, pair := range merges {
 			text += strings.Join(pair, " ") + "\n"
 		}
+
 		dir := t.TempDir()
 		writeJSON(t, filepath.Join(dir, bpeVocab), model.Vocab)
 		writeText(t, filepath.Join(dir, bpeMerges), text)
 		writeJSON(t, filepath.Join(dir, "tokenizer_config.json"), map[string]string{"tokenizer_class": tt.class})
+
 		tok, err := Open(dir, "")
 		if err != nil {
 			t.Fatal(err)

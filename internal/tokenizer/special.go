@@ -48,10 +48,10 @@ func (t *Tokenizer) SpecialText(name string) string {
 // ChatTemplate returns the directory's chat template, "" if there is none.
 func (t *Tokenizer) ChatTemplate() string { return t.chatTemplate }
 
-// name sets the special tokens by role. The first of these that has one decides:
+// setSpecialTokens sets the special token of each role, from the first source that defines it:
 // tokenizer_config.json, special_tokens_map.json, the SentencePiece model, config.json (by
 // id), the tokenizer's class. Some classes also replace the template.
-func (c *config) name(t *Tokenizer) error {
+func (c *config) setSpecialTokens(t *Tokenizer) error {
 	for _, role := range roles {
 		id, ok, err := c.role(t, role)
 		if err != nil {
@@ -74,7 +74,7 @@ func (c *config) name(t *Tokenizer) error {
 	return nil
 }
 
-// setStopTokens finds the result of StopTokens. An id outside the vocabulary, such as -1, stands for no token.
+// setStopTokens collects the stop tokens. An id outside the vocabulary, such as -1, stands for no token.
 func (c *config) setStopTokens(t *Tokenizer) error {
 	const key = "eos_token_id"
 
@@ -131,9 +131,11 @@ func (c *config) role(t *Tokenizer, role string) (int32, bool, error) {
 			return id, true, nil
 		}
 	}
+
 	if id, ok := t.ID(c.model[role]); ok {
 		return id, true, nil
 	}
+
 	id, ok, err := roleID(role+"_id", c.ids[role+"_id"], t.VocabSize())
 	if err != nil {
 		return 0, false, fmt.Errorf("%s: %w", c.idsPath, err)
@@ -141,6 +143,7 @@ func (c *config) role(t *Tokenizer, role string) (int32, bool, error) {
 	if ok {
 		return id, true, nil
 	}
+
 	id, ok = t.ID(families[c.class].tokens[role])
 	return id, ok, nil
 }
@@ -150,10 +153,12 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return 0, false, nil
 	}
+
 	ids, ok := parseIDs(raw)
 	if !ok || len(ids) == 0 {
 		return 0, false, fmt.Errorf("%s %s: expected an id or a list of ids", field, raw)
 	}
+
 	if ids[0] == -1 {
 		return 0, false, nil
 	}
@@ -166,27 +171,30 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 // setTemplate replaces the template of tokenizer.json, for classes that use add_bos_token and
 // add_eos_token instead.
 func (c *config) setTemplate(t *Tokenizer, f family) error {
-	var before, after []int32
-	for _, x := range []struct {
-		flag string
-		set  bool
-		role string
-		ids  *[]int32
-	}{
-		{flag: "add_bos_token", set: valueOr(c.tokens.AddBOS, f.bos), role: "bos_token", ids: &before},
-		{flag: "add_eos_token", set: valueOr(c.tokens.AddEOS, false), role: "eos_token", ids: &after},
-	} {
-		id, ok := t.special[x.role]
-		if x.set && !ok {
-			return fmt.Errorf("%s: %s is true, but no file has a %s", c.file, x.flag, x.role)
+	// flagged returns the special token of a role if its flag is set.
+	flagged := func(role, flag string, set bool) ([]int32, error) {
+		if !set {
+			return nil, nil
 		}
-		if x.set {
-			*x.ids = []int32{id}
+		id, ok := t.special[role]
+		if !ok {
+			return nil, fmt.Errorf("%s: %s is true, but no file has a %s", c.file, flag, role)
 		}
+		return []int32{id}, nil
 	}
+
+	before, err := flagged("bos_token", "add_bos_token", valueOr(c.tokens.AddBOS, f.bos))
+	if err != nil {
+		return err
+	}
+	after, err := flagged("eos_token", "add_eos_token", valueOr(c.tokens.AddEOS, false))
+	if err != nil {
+		return err
+	}
+
 	single := []slot{{text: specialIDs, ids: before}, {text: 0}, {text: specialIDs, ids: after}}
-	pair := append(single[:3:3], slot{text: specialIDs, ids: before}, slot{text: 1}, slot{text: specialIDs, ids: after})
-	t.template = template{single: single, pair: pair}
+	second := []slot{{text: specialIDs, ids: before}, {text: 1}, {text: specialIDs, ids: after}}
+	t.template = template{single: single, pair: slices.Concat(single, second)}
 	return nil
 }
 
@@ -210,7 +218,8 @@ var (
 		"unk_token": "<|endoftext|>", "eos_token": "<|endoftext|>", "pad_token": "<|endoftext|>"}}
 )
 
-// families are the tokenizer classes of transformers that have defaults. Others, such as TokenizersBackend, follow their files.
+// families are the tokenizer classes of transformers that have defaults. Other classes, such as
+// TokenizersBackend, take everything from their files.
 var families = map[string]family{
 	"BertTokenizer":        bertFamily,
 	"ConvBertTokenizer":    bertFamily,

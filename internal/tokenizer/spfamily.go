@@ -12,13 +12,15 @@ import (
 // tokens; without it, only before the first.
 func (m *spModel) llama(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
-	if err := m.fits(classLlama, spBPE, spNormalizer{prefix: prefix, extra: false, escape: true}); err != nil {
+	if err := m.checkSettings(classLlama, spBPE, spNormalizer{prefix: prefix, extra: false, escape: true}); err != nil {
 		return nil, err
 	}
+
 	bpe, err := m.bpe()
 	if err != nil {
 		return nil, err
 	}
+
 	f := &spFile{Model: bpe, Decoder: llamaDecoder(prefix)}
 	if valueOr(c.Legacy, true) {
 		f.Normalizer = llamaNormalizer(prefix)
@@ -26,11 +28,11 @@ func (m *spModel) llama(c spConfig) (*spFile, error) {
 		f.PreTokenizer = spMetaspace(prefix, false)
 		f.PreTokenizer["split"] = false
 	}
-	err = f.add(m, c, nil)
-	if err == nil {
-		err = f.llamaTemplate(c)
+
+	if err := f.add(m, c, nil); err != nil {
+		return nil, err
 	}
-	return f, err
+	return f, f.llamaTemplate(c)
 }
 
 func llamaNormalizer(prefix bool) object {
@@ -59,10 +61,10 @@ func llamaDecoder(prefix bool) object {
 func (f *spFile) llamaTemplate(c spConfig) error {
 	var bos, eos []string
 	if valueOr(c.AddBOS, true) {
-		bos = []string{orName(c.BOS, "<s>")}
+		bos = []string{tokenTextOr(c.BOS, "<s>")}
 	}
 	if valueOr(c.AddEOS, false) {
-		eos = []string{orName(c.EOS, "</s>")}
+		eos = []string{tokenTextOr(c.EOS, "</s>")}
 	}
 	return f.template(slices.Concat(bos, []string{"$A"}, eos), slices.Concat(bos, []string{"$B"}, eos), 1)
 }
@@ -72,12 +74,13 @@ func (f *spFile) llamaTemplate(c spConfig) error {
 func (m *spModel) t5(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
 	want := spNormalizer{charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true}
-	if err := m.fits(classT5, spUnigram, want); err != nil {
+	if err := m.checkSettings(classT5, spUnigram, want); err != nil {
 		return nil, err
 	}
 	if m.trainer.byteFallback {
 		return nil, unsupportedError("trainer_spec.byte_fallback of", classT5, "false, or a tokenizer.json")
 	}
+
 	extra := valueOr(c.ExtraIDs, 100)
 	if extra < 0 || extra > maxExtra {
 		return nil, fmt.Errorf("tokenizer_config.json: extra_ids %d: expected 0 to %d", extra, maxExtra)
@@ -86,21 +89,23 @@ func (m *spModel) t5(c spConfig) (*spFile, error) {
 	for i := extra - 1; i >= 0; i-- {
 		names = append(names, fmt.Sprintf("<extra_id_%d>", i))
 	}
+
 	f := &spFile{Model: m.unigram(names), Normalizer: m.t5Normalizer()}
 	f.PreTokenizer = spMetaspace(prefix, valueOr(c.Legacy, true))
 	f.Decoder = f.PreTokenizer
-	err := f.add(m, c, names)
-	if err == nil {
-		eos := orName(c.EOS, "</s>")
-		err = f.template([]string{"$A", eos}, []string{"$B", eos}, 0)
+	if err := f.add(m, c, names); err != nil {
+		return nil, err
 	}
-	return f, err
+
+	eos := tokenTextOr(c.EOS, "</s>")
+	return f, f.template([]string{"$A", eos}, []string{"$B", eos}, 0)
 }
 
 func (m *spModel) t5Normalizer() object {
 	var steps []object
 	if len(m.normalizer.charsmap) > 0 {
-		steps = append(steps, object{"type": "Precompiled", "precompiled_charsmap": m.normalizer.charsmap}) // []byte is written as base64
+		// encoding/json writes the bytes as base64.
+		steps = append(steps, object{"type": "Precompiled", "precompiled_charsmap": m.normalizer.charsmap})
 	}
 	steps = append(steps,
 		object{"type": "Strip", "strip_left": false, "strip_right": true},
@@ -108,8 +113,8 @@ func (m *spModel) t5Normalizer() object {
 	return object{"type": "Sequence", "normalizers": steps}
 }
 
-// spMetaspace returns a Metaspace component. It adds a space mark before each section of text
-// (always), only before the first, or (without prefix) before none.
+// spMetaspace returns a Metaspace component. If prefix is set, it adds a space mark before the first section
+// of a text. If always is set too, it adds one before every section.
 func spMetaspace(prefix, always bool) object {
 	scheme := "first"
 	switch {
@@ -121,9 +126,9 @@ func spMetaspace(prefix, always bool) object {
 	return object{"type": "Metaspace", "replacement": spaceMark, "prepend_scheme": scheme, "split": true}
 }
 
-// fits returns an error if the model has a setting that the class ignores: the ids would differ
+// checkSettings returns an error if the model has a setting that the class ignores: the ids would differ
 // from those in the model's training.
-func (m *spModel) fits(class string, model uint64, want spNormalizer) error {
+func (m *spModel) checkSettings(class string, model uint64, want spNormalizer) error {
 	have := m.normalizer
 	switch {
 	case m.trainer.model != model:
@@ -156,9 +161,11 @@ func (f *spFile) add(m *spModel, c spConfig, further []string) error {
 		id := len(m.pieces) + i
 		added[id] = fileAdded{ID: id, Content: name, Special: true}
 	}
+
 	if err := c.addTo(added, m, len(m.pieces)+len(further)); err != nil {
 		return fmt.Errorf("tokenizer_config.json: added_tokens_decoder: %w", err)
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(added)) {
 		f.Added = append(f.Added, added[id])
 	}
@@ -177,6 +184,7 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
+
 	for _, id := range ids {
 		a := c.Added[strconv.Itoa(id)]
 		a.ID = id
@@ -189,6 +197,7 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 		case id > size:
 			return fmt.Errorf("%q has id %d; expected %d, the next free id", a.Content, id, size)
 		}
+
 		added[id] = a
 		size = max(size, id+1)
 	}
@@ -203,8 +212,14 @@ func (f *spFile) template(first, second []string, secondType int) error {
 	if err != nil {
 		return err
 	}
+
 	more, err := f.items(second, secondType, tokens)
-	f.PostProcessor = object{"type": "TemplateProcessing", "single": single, "pair": slices.Concat(single, more), "special_tokens": tokens}
+	f.PostProcessor = object{
+		"type":           "TemplateProcessing",
+		"single":         single,
+		"pair":           slices.Concat(single, more),
+		"special_tokens": tokens,
+	}
 	return err
 }
 
@@ -215,10 +230,12 @@ func (f *spFile) items(names []string, kind int, tokens object) ([]object, error
 			items = append(items, object{"Sequence": object{"id": name[1:], "type_id": kind}})
 			continue
 		}
+
 		i := slices.IndexFunc(f.Added, func(a fileAdded) bool { return a.Content == name })
 		if i < 0 {
 			return nil, fmt.Errorf("%q is not a special token of the model", name)
 		}
+
 		items = append(items, object{"SpecialToken": object{"id": name, "type_id": kind}})
 		tokens[name] = object{"id": name, "ids": []int{f.Added[i].ID}, "tokens": []string{name}}
 	}

@@ -17,6 +17,7 @@ func gpt2(text string) int {
 	if n := contraction(text); n > 0 {
 		return n
 	}
+
 	kind, n := kindAt(text)
 	if kind == space {
 		return spaces(text, n)
@@ -73,10 +74,12 @@ func contraction(text string) int {
 	if text[0] != '\'' || len(text) < 2 {
 		return 0
 	}
+
 	switch text[1] {
 	case 's', 't', 'm', 'd':
 		return 2
 	}
+
 	if len(text) > 2 {
 		switch text[1:3] {
 		case "re", "ve", "ll":
@@ -102,15 +105,17 @@ func run(text string, n int, k kind) int {
 // bytes. The last of several spaces belongs to the next word, or is a word itself if it is not
 // an ordinary space.
 func spaces(text string, n int) int {
-	end, last := n, 0 // last: the start of the run's last space
+	end := n
+	last := 0 // start of the run's last space
 	for end < len(text) {
 		k, size := kindAt(text[end:])
 		if k != space {
 			break
 		}
 		last = end
-		end = end + size
+		end += size
 	}
+
 	switch {
 	case end == len(text): // \s+(?!\S)
 		return end

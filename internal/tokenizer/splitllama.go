@@ -1,18 +1,20 @@
 package tokenizer
 
-// llama splits like Llama 3's regular expression (llamaStart, llamaEnd). A word has at most this
-// many digits.
+// llama splits like Llama 3's regular expression (llamaStart, llamaEnd). digits is the maximum number of
+// digits in a word.
 func llama(text string, digits int) int {
-	if n := ending(text); n > 0 {
+	if n := contractionAnyCase(text); n > 0 {
 		return n
 	}
+
 	k, n := kindAt(text)
 	switch k {
 	case letter:
 		return run(text, n, letter)
 	case number:
-		return someDigits(text, n, digits)
+		return digitRun(text, n, digits)
 	}
+
 	newline := text[0] == '\r' || text[0] == '\n'
 	if n < len(text) && !newline {
 		next, size := kindAt(text[n:])
@@ -23,22 +25,25 @@ func llama(text string, digits int) int {
 			return newlines(text, run(text, n+size, sign))
 		}
 	}
+
 	if k == sign {
 		return newlines(text, run(text, n, sign))
 	}
 	return lines(text)
 }
 
-// ending returns the length of an English contraction such as 're or 'RE at the start of text,
+// contractionAnyCase returns the length of an English contraction such as 're or 'RE at the start of text,
 // or 0.
-func ending(text string) int {
+func contractionAnyCase(text string) int {
 	if text[0] != '\'' || len(text) < 2 {
 		return 0
 	}
+
 	switch text[1] | 0x20 {
 	case 's', 't', 'm', 'd':
 		return 2
 	}
+
 	if len(text) < 3 {
 		return 0
 	}
@@ -46,15 +51,16 @@ func ending(text string) int {
 	case [2]byte{'r', 'e'}, [2]byte{'v', 'e'}, [2]byte{'l', 'l'}:
 		return 3
 	}
-	if text[1:3] == "ſ" { // its upper case is S
+
+	// The long s matches too, because its upper case is S.
+	if text[1:3] == "ſ" {
 		return 3
 	}
 	return 0
 }
 
-// someDigits returns the end of a run of numbers. The first one ends at n, and the run has at
-// most limit of them.
-func someDigits(text string, n, limit int) int {
+// digitRun returns the end of a run of at most limit digits, whose first digit ends at n.
+func digitRun(text string, n, limit int) int {
 	for i := 1; i < limit && n < len(text); i++ {
 		k, size := kindAt(text[n:])
 		if k != number {
@@ -76,18 +82,21 @@ func newlines(text string, n int) int {
 // lines returns the length of a word that starts with white space: up to and including the last
 // line end, or, without a line end, the same as in GPT-2's expression.
 func lines(text string) int {
-	end, last, line := 0, 0, 0 // line: after the last line end
+	end := 0
+	last := 0 // start of the run's last space
+	line := 0 // offset after the last line end
 	for end < len(text) {
 		k, size := kindAt(text[end:])
 		if k != space {
 			break
 		}
 		last = end
-		end = end + size
+		end += size
 		if text[last] == '\r' || text[last] == '\n' {
 			line = end
 		}
 	}
+
 	switch {
 	case line > 0: // \s*[\r\n]+
 		return line

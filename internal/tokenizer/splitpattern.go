@@ -12,7 +12,8 @@ var expressions = map[string]splitter{
 	llamaStart + `\p{N}` + llamaEnd:                                              func(text string) int { return llama(text, 1) },
 }
 
-// Llama 3's expression without the number of digits in a word: Llama 3 allows three, Qwen2 one.
+// llamaStart and llamaEnd are the parts of Llama 3's expression before and after the pattern for digits. Llama 3
+// allows three digits in a word, and Qwen2 one.
 const (
 	llamaStart = `(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|`
 	llamaEnd   = `| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+`
@@ -28,20 +29,28 @@ func newSplit(p *component) (preTokenizer, error) {
 	if err := p.read(&o); err != nil {
 		return preTokenizer{}, err
 	}
+
 	join, ok := behaviors[o.Behavior]
 	if !ok {
 		return preTokenizer{}, p.wrapError(fmt.Errorf("option \"behavior\" %q is not supported", o.Behavior))
 	}
-	if o.Pattern.Regex != nil && (o.Behavior == isolated || o.Behavior == "Removed" && o.Invert) {
+
+	matchesAreWords := o.Behavior == isolated || (o.Behavior == "Removed" && o.Invert)
+	if o.Pattern.Regex != nil && matchesAreWords {
 		if next, ok := expressions[*o.Pattern.Regex]; ok {
 			return preTokenizer{next: next}, nil
 		}
 	}
+
 	find, err := o.Pattern.finder()
 	if err != nil {
 		return preTokenizer{}, p.wrapError(err)
 	}
-	return preTokenizer{all: func(text string) [][]int { return join(pieces(text, find(text), o.Invert)) }}, nil
+
+	split := func(text string) [][]int {
+		return join(pieces(text, find(text), o.Invert))
+	}
+	return preTokenizer{all: split}, nil
 }
 
 // piece is a part of a text: a match, or the text between two matches.
@@ -60,6 +69,7 @@ func pieces(text string, matches [][]int, invert bool) []piece {
 		}
 		done = to
 	}
+
 	for _, m := range matches {
 		add(m[0], false)
 		add(m[1], true)

@@ -12,7 +12,7 @@ import (
 // The file is a protobuf message of type ModelProto; the field numbers come from
 // sentencepiece_model.proto.
 type spModel struct {
-	pieces     []spPiece // by id
+	pieces     []spPiece // indexed by id
 	trainer    spTrainer
 	normalizer spNormalizer
 }
@@ -63,6 +63,7 @@ func parseSP(data []byte) (*spModel, error) {
 		trainer:    spTrainer{model: spUnigram, bos: 1, eos: 2, pad: none},
 		normalizer: spNormalizer{prefix: true, extra: true, escape: true},
 	}
+
 	err := spFields(data, func(f spField) error {
 		switch f.number {
 		case 1:
@@ -74,10 +75,11 @@ func parseSP(data []byte) (*spModel, error) {
 		}
 		return nil
 	})
-	if err == nil {
-		err = m.check()
+	if err != nil {
+		return m, err
 	}
-	return m, err
+
+	return m, m.check()
 }
 
 func (m *spModel) addPiece(f spField) error {
@@ -93,6 +95,7 @@ func (m *spModel) addPiece(f spField) error {
 		}
 		return nil
 	})
+
 	m.pieces = append(m.pieces, p)
 	return err
 }
@@ -140,6 +143,7 @@ func (m *spModel) check() error {
 	if len(m.pieces) == 0 || len(m.pieces) > maxVocab {
 		return fmt.Errorf("%d pieces; expected 1 to %d: is this a SentencePiece model?", len(m.pieces), maxVocab)
 	}
+
 	seen := make(map[string]int, len(m.pieces))
 	for id, p := range m.pieces {
 		if err := p.check(); err != nil {
@@ -150,8 +154,10 @@ func (m *spModel) check() error {
 		}
 		seen[p.text] = id
 	}
-	if u := m.trainer.unk; u < 0 || int(u) >= len(m.pieces) || m.pieces[u].kind != spUnknown {
-		return fmt.Errorf("trainer_spec.unk_id %d: expected the id of a piece of type unknown", u)
+
+	unk := m.trainer.unk
+	if unk < 0 || int(unk) >= len(m.pieces) || m.pieces[unk].kind != spUnknown {
+		return fmt.Errorf("trainer_spec.unk_id %d: expected the id of a piece of type unknown", unk)
 	}
 	return nil
 }
@@ -162,7 +168,7 @@ func (p spPiece) check() error {
 		return fmt.Errorf("piece %.40q: expected 1 to %d bytes of UTF-8", p.text, maxToken)
 	case math.IsNaN(float64(p.score)) || math.IsInf(float64(p.score), 0):
 		return fmt.Errorf("%q has score %v, expected a number", p.text, p.score)
-	case p.kind < spNormal || p.kind > spUser && p.kind != spByte:
+	case p.kind < spNormal || (p.kind > spUser && p.kind != spByte):
 		return fmt.Errorf("%q: type %d is not supported: expected normal, unknown, control, user-defined or byte", p.text, p.kind)
 	}
 	return nil
@@ -191,14 +197,16 @@ func spFields(data []byte, do func(spField) error) error {
 	for at := 0; at < len(data); {
 		number, kind, n := protowire.ConsumeTag(data[at:])
 		if n < 0 {
-			return broken(at, n)
+			return protoError(at, n)
 		}
 		at += n
+
 		f, n := spValue(number, kind, data[at:])
 		if n < 0 {
-			return broken(at, n)
+			return protoError(at, n)
 		}
 		at += n
+
 		if err := do(f); err != nil {
 			return err
 		}
@@ -219,12 +227,13 @@ func spValue(number protowire.Number, kind protowire.Type, data []byte) (f spFie
 		f.value = uint64(bits)
 	case protowire.BytesType:
 		f.bytes, n = protowire.ConsumeBytes(data)
-	default: // not used by this package
+	default:
+		// Fields of other wire types are skipped.
 		n = protowire.ConsumeFieldValue(number, kind, data)
 	}
 	return f, n
 }
 
-func broken(at, n int) error {
+func protoError(at, n int) error {
 	return fmt.Errorf("byte %d: %w: truncated, or not a SentencePiece model", at, protowire.ParseError(n))
 }

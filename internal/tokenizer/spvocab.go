@@ -25,12 +25,22 @@ func (m *spModel) unigram(further []string) object {
 // bpe returns the pieces as a BPE model.
 func (m *spModel) bpe() (object, error) {
 	merges, err := m.merges()
+	if err != nil {
+		return nil, err
+	}
+
 	return object{
-		"type": "BPE", "dropout": nil, "unk_token": m.pieces[m.trainer.unk].text,
-		"continuing_subword_prefix": nil, "end_of_word_suffix": nil,
-		"fuse_unk": true, "byte_fallback": true, "ignore_merges": false,
-		"vocab": m.vocab(), "merges": merges,
-	}, err
+		"type":                      "BPE",
+		"dropout":                   nil,
+		"unk_token":                 m.pieces[m.trainer.unk].text,
+		"continuing_subword_prefix": nil,
+		"end_of_word_suffix":        nil,
+		"fuse_unk":                  true,
+		"byte_fallback":             true,
+		"ignore_merges":             false,
+		"vocab":                     m.vocab(),
+		"merges":                    merges,
+	}, nil
 }
 
 // vocab returns the pieces as JSON in the order of their ids. (A map would lose the order.)
@@ -60,18 +70,22 @@ func (m *spModel) merges() ([][2]string, error) {
 	for id, p := range m.pieces {
 		ids[p.text] = id
 	}
+
 	var all []spMerge
 	size := 0
 	for _, p := range m.pieces {
 		merges := p.merges(ids)
-		if size += len(merges) * len(p.text); size > maxFile {
+		size += len(merges) * len(p.text)
+		if size > maxFile {
 			return nil, fmt.Errorf("its pieces can be merged in too many ways: the list has more than %d MiB, the limit", maxFile>>20)
 		}
 		all = append(all, merges...)
 	}
+
 	slices.SortStableFunc(all, func(a, b spMerge) int {
 		return cmp.Or(cmp.Compare(b.score, a.score), cmp.Compare(b.leftRunes, a.leftRunes), cmp.Compare(b.rightRunes, a.rightRunes))
 	})
+
 	names := make([][2]string, len(all))
 	for i, m := range all {
 		names[i] = [2]string{m.left, m.right}
@@ -89,10 +103,17 @@ func (p spPiece) merges(ids map[string]int) []spMerge {
 		rightID, rok := ids[right]
 		if lok && rok {
 			pairs = append(pairs, spMerge{
-				left: left, right: right, leftID: leftID, rightID: rightID, score: p.score, leftRunes: utf8.RuneCountInString(left), rightRunes: utf8.RuneCountInString(right),
+				left:       left,
+				right:      right,
+				leftID:     leftID,
+				rightID:    rightID,
+				score:      p.score,
+				leftRunes:  utf8.RuneCountInString(left),
+				rightRunes: utf8.RuneCountInString(right),
 			})
 		}
 	}
+
 	slices.SortFunc(pairs, func(a, b spMerge) int {
 		return cmp.Or(cmp.Compare(a.leftID, b.leftID), cmp.Compare(a.rightID, b.rightID))
 	})
@@ -109,4 +130,9 @@ func quote(s string) string {
 }
 
 // comma returns the separator before element i of a JSON list.
-func comma(i int) string { return ","[:min(i, 1)] }
+func comma(i int) string {
+	if i == 0 {
+		return ""
+	}
+	return ","
+}

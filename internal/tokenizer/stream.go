@@ -2,9 +2,9 @@ package tokenizer
 
 import "unicode/utf8"
 
-// Stream turns ids into text while they are generated. All returned text together is DecodeText
-// of all ids. It holds back incomplete characters and text that a later id can still change,
-// so an id may give no text and the next one more. A Stream is not safe for concurrent use.
+// Stream turns ids into text while they are generated. The texts that it returns add up to the result of
+// DecodeText. It holds back incomplete characters and text that a later id can still change, so Push may
+// return nothing. A Stream is not safe for concurrent use.
 type Stream struct {
 	t       *Tokenizer
 	decoder decodeStep
@@ -25,17 +25,19 @@ func (s *Stream) begin() {
 // Push adds the next id and returns the text that is complete now. It ignores special tokens and
 // ids outside the vocabulary.
 func (s *Stream) Push(id int32) string {
-	defer s.t.catch()
+	defer s.t.recoverLimit()
+
 	if piece, ok := s.t.piece(id, true); ok {
 		s.decoder.push(piece)
 	}
-	return s.take(len(s.text) - halfCharacter(s.text))
+	return s.take(len(s.text) - incompleteRuneLen(s.text))
 }
 
 // Flush ends the text and returns the rest of it, which may end with an incomplete character.
 // After that the Stream can be used for a new text.
 func (s *Stream) Flush() string {
-	defer s.t.catch()
+	defer s.t.recoverLimit()
+
 	s.decoder.end()
 	text := s.take(len(s.text))
 	s.begin()
@@ -49,8 +51,8 @@ func (s *Stream) take(n int) string {
 	return text
 }
 
-// halfCharacter returns the length of an incomplete character at the end of text: 0 to 3 bytes.
-func halfCharacter(text []byte) int {
+// incompleteRuneLen returns the length of an incomplete character at the end of text: 0 to 3 bytes.
+func incompleteRuneLen(text []byte) int {
 	for n := 1; n < utf8.UTFMax && n <= len(text); n++ {
 		if end := text[len(text)-n:]; utf8.RuneStart(end[0]) {
 			if utf8.FullRune(end) {

@@ -26,6 +26,7 @@ func checkStream(t testing.TB, tok *Tokenizer, ids []int32) {
 		t.Errorf("%v: streamed %q, want %q", ids, got, want)
 		return
 	}
+
 	start := map[int]bool{len(want): true}
 	for at := range want {
 		start[at] = true
@@ -43,12 +44,15 @@ func TestStreamMatchesDecodeText(t *testing.T) {
 			checkStream(t, tok, row.IDs)
 			checkStream(t, tok, row.IDsSpecial)
 		}
-		// Random ids; half of them from the first 300, which have bytes and special tokens.
+
+		// Half of the random ids come from the first 300, which include bytes and special tokens.
 		r := rand.New(rand.NewPCG(1, 2))
+		limits := []int{300, tok.VocabSize() + 2}
 		for range 2000 {
 			ids := make([]int32, r.IntN(12))
 			for i := range ids {
-				ids[i] = int32(r.IntN([]int{300, tok.VocabSize() + 2}[r.IntN(2)])) - 1
+				limit := limits[r.IntN(2)]
+				ids[i] = int32(r.IntN(limit)) - 1
 			}
 			checkStream(t, tok, ids)
 		}
@@ -59,12 +63,15 @@ func TestStreamReturnsCharactersWhenComplete(t *testing.T) {
 	tok := small(t)
 	id := func(c byte) int32 { return tok.ids[string([]byte{c})] }
 	s := tok.Stream()
+
+	texts := []string{"a", "", "", "日", "\xff", "", "é"}
 	for i, c := range []byte("a日\xffé") {
-		want := map[int]string{0: "a", 3: "日", 4: "\xff", 6: "é"}[i]
+		want := texts[i]
 		if got := s.Push(id(c)); got != want {
 			t.Errorf("byte %d gives %q, want %q", i, got, want)
 		}
 	}
+
 	if got := s.Push(id(0xe6)); got != "" {
 		t.Errorf("the first of three bytes gives %q", got)
 	}
@@ -82,6 +89,7 @@ func TestALongStream(t *testing.T) {
 	ids := tok.Encode(strings.Repeat("the text 日本\n", 1<<14), nil)
 	s := tok.Stream()
 	n := 0
+
 	for _, id := range ids {
 		n += len(s.Push(id))
 		if held := len(s.text); held >= utf8.UTFMax {

@@ -3,6 +3,7 @@ package tokenizer
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 )
 
 // template says where the special tokens are for one text and for two.
@@ -54,7 +55,9 @@ func newTemplate(p *component) (template, error) {
 	if err != nil {
 		return template{}, err
 	}
-	result, adding := plainTemplate, "" // adding: the component that adds tokens
+
+	result := plainTemplate
+	adding := "" // type of the component that adds tokens
 	for _, p := range parts {
 		t, err := newProcessor(p)
 		if err != nil {
@@ -63,12 +66,14 @@ func newTemplate(p *component) (template, error) {
 		if p.Type == byteLevel {
 			continue
 		}
+
 		if adding != "" {
 			return template{}, p.unsupported("only one component that adds tokens, and " + adding + " already does")
 		}
 		result = t
 		adding = p.Type
 	}
+
 	return result, nil
 }
 
@@ -113,6 +118,7 @@ func newTemplateProcessing(p *component) (template, error) {
 	if err := p.read(&o); err != nil {
 		return template{}, err
 	}
+
 	single, err := o.Special.slots(o.Single, 1)
 	if err != nil {
 		return template{}, p.wrapError(fmt.Errorf("option \"single\": %w", err))
@@ -121,6 +127,7 @@ func newTemplateProcessing(p *component) (template, error) {
 	if err != nil {
 		return template{}, p.wrapError(fmt.Errorf("option \"pair\": %w", err))
 	}
+
 	return template{single: single, pair: pair}, nil
 }
 
@@ -144,6 +151,7 @@ func (t templateTokens) slots(list []templateSlot, texts int) ([]slot, error) {
 			return nil, fmt.Errorf("place %d: expected \"Sequence\" A or B, or a \"SpecialToken\"", i)
 		}
 	}
+
 	if seen != [2]int{1, texts - 1} {
 		return nil, fmt.Errorf("text A occurs %d times and text B %d times; expected %d and %d", seen[0], seen[1], 1, texts-1)
 	}
@@ -173,8 +181,10 @@ func newBertProcessing(p *component) (template, error) {
 	if err := p.read(&o); err != nil {
 		return template{}, err
 	}
+
 	single := surround(o.Cls.id, o.Sep.id)
-	return template{single: single, pair: append(single[:3:3], slot{text: 1}, specialSlot(o.Sep.id))}, nil
+	pair := slices.Concat(single, []slot{{text: 1}, specialSlot(o.Sep.id)})
+	return template{single: single, pair: pair}, nil
 }
 
 // newRobertaProcessing returns the templates <s> A </s> and <s> A </s> </s> B </s>.
@@ -188,9 +198,11 @@ func newRobertaProcessing(p *component) (template, error) {
 	if err := p.read(&o); err != nil {
 		return template{}, err
 	}
+
 	sep := specialSlot(o.Sep.id)
 	single := surround(o.Cls.id, o.Sep.id)
-	return template{single: single, pair: append(single[:3:3], sep, slot{text: 1}, sep)}, nil
+	pair := slices.Concat(single, []slot{sep, {text: 1}, sep})
+	return template{single: single, pair: pair}, nil
 }
 
 func specialSlot(id int32) slot { return slot{text: specialIDs, ids: []int32{id}} }
@@ -200,13 +212,15 @@ func surround(before, after int32) []slot {
 	return []slot{specialSlot(before), {text: 0}, specialSlot(after)}
 }
 
-// check returns an error if an id is outside of the vocabulary.
+// check returns an error if there are too many special tokens, or if an id is outside the vocabulary.
 func (t template) check(vocab int) error {
 	special := 0
-	for _, s := range append(t.single[:len(t.single):len(t.single)], t.pair...) {
-		if special += len(s.ids); special > maxSpecial {
+	for _, s := range slices.Concat(t.single, t.pair) {
+		special += len(s.ids)
+		if special > maxSpecial {
 			return fmt.Errorf("post_processor: more than %d special tokens around a text", maxSpecial)
 		}
+
 		for _, id := range s.ids {
 			if id < 0 || int(id) >= vocab {
 				return fmt.Errorf("post_processor: special token with id %d; expected 0 to %d", id, vocab-1)

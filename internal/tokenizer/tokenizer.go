@@ -8,8 +8,8 @@ import (
 
 // Tokenizer turns text into ids and back. It is safe for concurrent use.
 type Tokenizer struct {
-	tokens []token          // by id; an unused id has a token without a name
-	ids    map[string]int32 // by text: of added tokens, and of others by their bytes
+	tokens []token          // indexed by id; an unused id has a token without a name
+	ids    map[string]int32 // ids of added and byte-level tokens, by decoded text
 	names  map[string]int   // ids of the vocabulary, by name in the file
 
 	keepInvalidUTF8 bool // invalid UTF-8 is encoded unchanged (ByteLevel)
@@ -21,10 +21,10 @@ type Tokenizer struct {
 	template        template // special tokens for one text and for two
 	startDecoder    startDecoder
 
-	special      map[string]int32 // by role: "eos_token"
+	special      map[string]int32 // ids by role, such as "eos_token"
 	stopTokens   []int32
 	chatTemplate string
-	source       []byte // the tokenizer.json
+	source       []byte // content of tokenizer.json
 
 	err       atomic.Pointer[error] // see Err
 	mu        sync.RWMutex          // guards wordCache
@@ -32,8 +32,8 @@ type Tokenizer struct {
 }
 
 type token struct {
-	name    string // in the file
-	text    string // what the decoder gets; with a ByteLevel decoder, its bytes
+	name    string // spelling in the file
+	text    string // input of the decoder: raw bytes for a ByteLevel decoder
 	special bool
 	added   bool
 }
@@ -100,6 +100,7 @@ func (t *Tokenizer) encodeCached(word string, dst []int32) []int32 {
 	if ok {
 		return append(dst, ids...)
 	}
+
 	from := len(dst)
 	dst = t.model.encode(word, dst)
 	t.cacheWord(word, dst[from:])
@@ -110,8 +111,10 @@ func (t *Tokenizer) cacheWord(word string, ids []int32) {
 	if len(word) > longWord {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if len(t.wordCache) >= maxWords {
 		clear(t.wordCache)
 	}
@@ -123,25 +126,30 @@ func (t *Tokenizer) cacheWord(word string, ids []int32) {
 // vocabulary. With byte-level tokens the text can be invalid UTF-8.
 func (t *Tokenizer) Decode(ids []int32) string { return t.decode(ids, false) }
 
-// DecodeText is Decode without the special tokens.
+// DecodeText returns the text of ids without the special tokens.
 func (t *Tokenizer) DecodeText(ids []int32) string { return t.decode(ids, true) }
 
-func (t *Tokenizer) decode(ids []int32, skip bool) string {
-	defer t.catch()
+func (t *Tokenizer) decode(ids []int32, skipSpecial bool) string {
+	defer t.recoverLimit()
+
 	var b strings.Builder
 	step := t.startDecoder(func(text string) { b.WriteString(text) })
 	for _, id := range ids {
-		if piece, ok := t.piece(id, skip); ok {
+		if piece, ok := t.piece(id, skipSpecial); ok {
 			step.push(piece)
 		}
 	}
 	step.end()
+
 	return b.String()
 }
 
 // piece returns the decoder's input for an id, and false if the id is ignored.
-func (t *Tokenizer) piece(id int32, skip bool) (string, bool) {
-	if !t.has(id) || t.tokens[id].name == "" || skip && t.tokens[id].special {
+func (t *Tokenizer) piece(id int32, skipSpecial bool) (string, bool) {
+	if !t.has(id) || t.tokens[id].name == "" {
+		return "", false
+	}
+	if skipSpecial && t.tokens[id].special {
 		return "", false
 	}
 	return t.tokens[id].text, true

@@ -30,6 +30,7 @@ func small(t testing.TB) *Tokenizer {
 	if err := tokenizertest.Write(dir, text, 400, "<|endoftext|>", "<|pad|>"); err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := Open(dir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +41,7 @@ func small(t testing.TB) *Tokenizer {
 // letters generates texts of characters that the expressions treat differently.
 var letters = rapid.StringOf(rapid.SampledFrom([]rune("aZ'stremvld09½ \t\n\r\u00a0\u0085\u2028_-=(é日ǅ\u0301\u200b٣Ⅷ👍ſK")))
 
-// Compares the expressions that are implemented by hand with the regular expressions.
+// The hand-written splitters give the same words as their regular expressions.
 func TestSplitMatchesTheExpressions(t *testing.T) {
 	for expr, next := range expressions {
 		re := regexp2.MustCompile(expr, regexp2.None)
@@ -54,6 +55,7 @@ func TestSplitMatchesTheExpressions(t *testing.T) {
 				t.Errorf("%s: %q: %q, want %q, err %v", expr, text, got, want, err)
 			}
 		}
+
 		for _, text := range hardTexts {
 			same(t, text)
 		}
@@ -67,6 +69,7 @@ func textbook(t *byteBPE, word string) []int32 {
 	for i := range len(word) {
 		ids = append(ids, t.bytes[word[i]])
 	}
+
 	for {
 		at := -1
 		best := merge{}
@@ -90,6 +93,7 @@ func TestMergingMatchesTheDefinition(t *testing.T) {
 			t.Errorf("%q: %v, want %v", word, got, want)
 		}
 	}
+
 	for _, word := range hardTexts[1:] {
 		check(t, word)
 	}
@@ -111,6 +115,7 @@ func TestEncodeAppendsAndDecodeSkips(t *testing.T) {
 	if !ok || tok.Decode([]int32{eos}) != "<|endoftext|>" {
 		t.Fatalf("EOS is %d, %v", eos, ok)
 	}
+
 	ids := tok.Encode("the<|endoftext|> text", []int32{7})
 	at := slices.Index(ids, eos)
 	if ids[0] != 7 || at < 0 || tok.Decode(ids[1:at]) != "the" || tok.Decode(ids[at+1:]) != " text" {
@@ -119,6 +124,7 @@ func TestEncodeAppendsAndDecodeSkips(t *testing.T) {
 	if got := tok.DecodeText(append(ids[1:], -1, 1<<30)); got != "the text" {
 		t.Errorf("without special tokens and invalid ids: %q", got)
 	}
+
 	if id, ok := tok.ID("<|pad|>"); !ok || id != 399 {
 		t.Errorf("<|pad|> is %d, %v; want 399", id, ok)
 	}
@@ -136,17 +142,20 @@ func TestLongLines(t *testing.T) {
 	testtool.Long(t)
 	eachFixture(t, func(t *testing.T, tok *Tokenizer, _ []golden) {
 		for _, unit := range []string{" ", "\n ", "a", "'", "1", "<", "▁", "é", "e\u0301", "\u0301", "字", "👍🏽"} {
-			roundTrip := func(n int) string { // Go's NFC inserts U+034F after every 30 combining marks
+			roundTrip := func(n int) string {
+				// Go's NFC inserts U+034F after every 30 combining marks.
 				return strings.ReplaceAll(tok.Decode(tok.Encode(strings.Repeat(unit, n), nil)), "\u034f", "")
 			}
+
 			// Decoded lengths grow evenly with n. WordPiece has one token for any word above 100 characters.
 			const short = 128
 			n := 1 << 16 / len(unit)
 			first := roundTrip(short)
 			second := roundTrip(2 * short)
 			long := roundTrip(n)
-			if want := len(first) + (len(second)-len(first))*(n-short)/short; len(long) != want || strings.Trim(long, first) != "" ||
-				tok.Err() != nil {
+
+			want := len(first) + (len(second)-len(first))*(n-short)/short
+			if len(long) != want || strings.Trim(long, first) != "" || tok.Err() != nil {
 				t.Errorf("%d times %q: %d bytes, %.20q (%v); want %d bytes like %.20q", n, unit, len(long), long, tok.Err(), want, first)
 			}
 		}
@@ -165,6 +174,7 @@ func TestALongWord(t *testing.T) {
 func TestConcurrentEncode(t *testing.T) {
 	tok := small(t)
 	want := tok.Encode(strings.Join(hardTexts, " "), nil)
+
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -194,6 +204,7 @@ func TestWriteAndOpen(t *testing.T) {
 	if err := tok.Write(dir); err != nil {
 		t.Fatal(err)
 	}
+
 	reopened, err := Open(dir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -203,6 +214,7 @@ func TestWriteAndOpen(t *testing.T) {
 			t.Errorf("%q: %v, want %v", text, got, want)
 		}
 	}
+
 	a, _ := tok.EOS()
 	if b, ok := reopened.EOS(); !ok || a != b {
 		t.Errorf("EOS %d, want %d", b, a)

@@ -8,7 +8,7 @@ import (
 // trie finds the tokens at the start of a text, byte by byte and without allocations. Its nodes
 // are in breadth-first order, so a node's children are adjacent and sorted by their bytes.
 type trie struct {
-	first []int32    // a node's first child; the children end at first of the next node
+	first []int32    // the children of node n are first[n] to first[n+1]-1
 	label []byte     // the byte from a node's parent to the node
 	id    []int32    // the token that ends at a node, or none
 	roots [256]int32 // the root's child for each byte, or none
@@ -21,14 +21,17 @@ const none = -1
 func newTrie(ids map[string]int) *trie {
 	names := slices.Sorted(maps.Keys(ids))
 	t := &trie{label: []byte{0}, id: []int32{none}}
-	under := []span{{0, len(names), 0}} // the names below each node
+
+	under := []span{{to: len(names)}} // the names below each node
 	for n := 0; n < len(under); n++ {
 		t.first = append(t.first, int32(len(t.label)))
+
 		s := under[n]
 		if s.from < s.to && len(names[s.from]) == s.depth {
 			t.id[n] = int32(ids[names[s.from]])
 			s.from++
 		}
+
 		for s.from < s.to {
 			child := s.child(names)
 			t.label = append(t.label, names[s.from][s.depth])
@@ -38,6 +41,7 @@ func newTrie(ids map[string]int) *trie {
 		}
 	}
 	t.first = append(t.first, int32(len(t.label)))
+
 	for c := range t.roots {
 		t.roots[c] = t.search(0, byte(c))
 	}
@@ -47,8 +51,8 @@ func newTrie(ids map[string]int) *trie {
 // span is a range of sorted names with the same first depth bytes.
 type span struct{ from, to, depth int }
 
-// child returns the names that have one more byte in common with the first name of s. All are
-// longer than depth.
+// child returns the names that have one more byte in common with the first name of s. All names of s must be
+// longer than s.depth.
 func (s span) child(names []string) span {
 	n, _ := slices.BinarySearchFunc(names[s.from:s.to], names[s.from][s.depth], func(name string, c byte) int {
 		if name[s.depth] <= c {
@@ -77,6 +81,7 @@ func (t *trie) search(n int32, c byte) int32 {
 			to = mid
 		}
 	}
+
 	for ; from < to; from++ {
 		if t.label[from] == c {
 			return from
@@ -90,7 +95,8 @@ func (t *trie) longest(text string) (id int32, size int) {
 	id = none
 	n := int32(0)
 	for i := range len(text) {
-		if n = t.step(n, text[i]); n < 0 {
+		n = t.step(n, text[i])
+		if n < 0 {
 			break
 		}
 		if t.id[n] >= 0 {

@@ -21,14 +21,14 @@ const (
 	hanunooPamu  = 0x1734  // was a nonspacing mark, now a spacing one
 	sharadaSandi = 0x111C9 // was punctuation, now a nonspacing mark
 
-	aliGaliBaluda      = 0x1885 // were letters, now nonspacing marks
-	aliGaliThreeBaluda = 0x1886
+	aliGaliBaluda      = 0x1885 // was a letter, now a nonspacing mark
+	aliGaliThreeBaluda = 0x1886 // was a letter, now a nonspacing mark
 	javaneseKeret      = 0xA9BD // was a spacing mark, now a nonspacing one
 )
 
 // isPunct8 reports whether r was punctuation in Unicode 8.
 func isPunct8(r rune) bool {
-	return unicode.IsPunct(r) && unicode.Is(assigned8, r) || r == syllabicsChi || r == sharadaSandi
+	return (unicode.IsPunct(r) && unicode.Is(assigned8, r)) || r == syllabicsChi || r == sharadaSandi
 }
 
 // isNonspacing8 reports whether r was a nonspacing mark in Unicode 8.
@@ -36,7 +36,7 @@ func isNonspacing8(r rune) bool {
 	switch r {
 	case hanunooPamu:
 		return true
-	case sharadaSandi, aliGaliBaluda, aliGaliThreeBaluda, javaneseKeret: // became nonspacing marks later
+	case sharadaSandi, aliGaliBaluda, aliGaliThreeBaluda, javaneseKeret:
 		return false
 	}
 	return unicode.Is(unicode.Mn, r) && unicode.Is(assigned8, r)
@@ -60,16 +60,20 @@ func form(f norm.Form) func(string) string {
 		if isASCII(text) || f.IsNormalString(text) {
 			return text
 		}
+
 		n := strings.IndexFunc(text, isNewer9)
 		if n < 0 {
 			return f.String(text)
 		}
+
+		// Runs of old characters, which are normalized, alternate with runs of newer ones, which are copied.
 		var b strings.Builder
-		for len(text) > 0 { // alternating runs of old and new characters
+		for len(text) > 0 {
 			if n > 0 {
 				b.WriteString(f.String(text[:n]))
 			}
 			text = text[n:]
+
 			n = splitContiguous(text, isNewer9)
 			b.WriteString(text[:n])
 			text = text[n:]
@@ -82,9 +86,10 @@ func form(f norm.Form) func(string) string {
 // isMark9 reports whether r was a mark in Unicode 9.
 func isMark9(r rune) bool {
 	switch r {
-	case sharadaSandi: // was punctuation
+	case sharadaSandi:
 		return false
-	case 0x1cf2, 0x1cf3: // Vedic ardhavisarga: are letters now
+	case 0x1cf2, 0x1cf3:
+		// The Vedic ardhavisarga signs have since become letters.
 		return true
 	}
 	return unicode.Is(unicode.M, r) && unicode.Is(assigned9, r)
@@ -116,4 +121,6 @@ func ranges32(ends ...uint32) (list []unicode.Range32) {
 }
 
 // isNumber reports whether r is a number in Unicode 16.
-func isNumber(r rune) bool { return unicode.IsNumber(r) || r >= 0x10d40 && unicode.Is(numbers16, r) }
+func isNumber(r rune) bool {
+	return unicode.IsNumber(r) || (r >= 0x10d40 && unicode.Is(numbers16, r))
+}

@@ -38,12 +38,14 @@ func newUnigram(f *fileModel) (model, error) {
 	if id := *f.UnkID; id < 0 || id >= len(f.Vocab.pieces) {
 		return nil, fmt.Errorf("model.unk_id %d: expected the index of a piece, 0 to %d", id, len(f.Vocab.pieces)-1)
 	}
+
 	m.unknown = int32(*f.UnkID)
 	for _, p := range f.Vocab.pieces {
 		m.scores = append(m.scores, p.score)
 		m.unknownScore = min(m.unknownScore, p.score)
 	}
 	m.unknownScore -= unknownPenalty
+
 	if f.ByteFallback {
 		m.bytes = f.byteTokens()
 	}
@@ -78,9 +80,11 @@ func (m *unigram) encode(word string, dst []int32) []int32 {
 	if path == nil {
 		path = new([]latticeNode)
 	}
+
 	*path = slices.Grow((*path)[:0], len(word)+1)[:len(word)+1]
 	m.search(word, *path)
 	dst = m.backtrack(word, *path, dst)
+
 	if len(*path) <= maxPooled {
 		m.paths.Put(path)
 	}
@@ -93,12 +97,14 @@ func (m *unigram) search(word string, path []latticeNode) {
 		path[i].from = none
 	}
 	path[0].score = 0
+
 	for at := 0; at < len(word); {
 		_, size := utf8.DecodeRuneInString(word[at:])
 		known := false // whether the next character alone is a piece
 		node := int32(0)
 		for end := at; end < len(word); {
-			if node = m.pieces.step(node, word[end]); node < 0 {
+			node = m.pieces.step(node, word[end])
+			if node < 0 {
 				break
 			}
 			end++
@@ -107,6 +113,7 @@ func (m *unigram) search(word string, path []latticeNode) {
 				path[end].offer(path[at].score+m.scores[id], at, id)
 			}
 		}
+
 		if !known {
 			path[at+size].offer(path[at].score+m.unknownScore, at, m.unknown)
 		}
@@ -128,6 +135,7 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 	for at := int32(len(word)); at > 0; at = path[at].from {
 		path[path[at].from].to = at
 	}
+
 	for at := int32(0); int(at) < len(word); {
 		end := path[at].to
 		if path[end].id != m.unknown {
@@ -135,6 +143,7 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 			at = end
 			continue
 		}
+
 		for int(end) < len(word) && path[path[end].to].id == m.unknown {
 			end = path[end].to
 		}
@@ -153,6 +162,7 @@ func (m *unigram) unknowns(text string, dst []int32) []int32 {
 	if m.bytes == nil {
 		return append(dst, m.unknown)
 	}
+
 	from := len(dst)
 	for i := range len(text) {
 		id := m.bytes[text[i]]

@@ -25,12 +25,14 @@ func newWordPiece(f *fileModel) (model, error) {
 	if !ok {
 		return nil, fmt.Errorf("model.unk_token: %q is not in model.vocab", *f.UnkToken)
 	}
+
 	continuing := map[string]int{}
 	for name, id := range f.Vocab.ids {
 		if rest, ok := strings.CutPrefix(name, *f.ContinuingSubwordPrefix); ok {
 			continuing[rest] = id
 		}
 	}
+
 	return &wordPiece{
 		starts:     newTrie(f.Vocab.ids),
 		continuing: newTrie(continuing),
@@ -44,6 +46,7 @@ func (m *wordPiece) encode(word string, dst []int32) []int32 {
 	if utf8.RuneCountInString(word) > m.maxChars {
 		return append(dst, m.unknown)
 	}
+
 	tokens := m.starts
 	for len(word) > 0 {
 		id, n := tokens.longest(word)

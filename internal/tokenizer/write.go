@@ -9,7 +9,7 @@ import (
 	"carillon/internal/durable"
 )
 
-// Write writes tokenizer.json to a folder, which it creates: the same bytes that were
+// Write writes tokenizer.json to a directory, which it creates: the same bytes that were
 // read. If there is an EOS token, it also writes a tokenizer_config.json with it.
 func (t *Tokenizer) Write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -18,10 +18,12 @@ func (t *Tokenizer) Write(dir string) error {
 	if err := durable.WriteFile(filepath.Join(dir, FileName), t.source, 0o644); err != nil {
 		return fmt.Errorf("write tokenizer: %w", err)
 	}
+
 	eos, ok := t.EOS()
 	if !ok {
 		return nil
 	}
+
 	text, _ := json.Marshal(t.Token(eos))
 	config := fmt.Sprintf("{\n  \"eos_token\": %s,\n  \"tokenizer_class\": \"PreTrainedTokenizerFast\"\n}\n", text)
 	if err := durable.WriteFile(filepath.Join(dir, "tokenizer_config.json"), []byte(config), 0o644); err != nil {
