@@ -8,16 +8,18 @@ import "context"
 type Turn interface {
 	// IsOver reports whether the time slice has ended.
 	IsOver() bool
-	// Release lets others compute.
+	// Release lets other computations run.
 	Release()
-	// Acquire waits until they have had their time slices.
+	// Acquire waits until the other computations have had their time slices.
 	Acquire()
 }
 
 type key struct{}
 
 // With returns a context for a computation that has a turn.
-func With(ctx context.Context, t Turn) context.Context { return context.WithValue(ctx, key{}, t) }
+func With(ctx context.Context, t Turn) context.Context {
+	return context.WithValue(ctx, key{}, t)
+}
 
 // Yield lets other computations run if the time slice has ended, and returns the context's error.
 func Yield(ctx context.Context) error {
