@@ -14,9 +14,9 @@ import (
 
 // Span is an operation, and when it ran.
 type Span struct {
-	Process    string        // such as "device 0"
+	Process    string        // what ran the operation, such as "device 0"
 	Name       string        // Spans of one process and name share a track.
-	Begin, End time.Duration // since the Recorder was made
+	Begin, End time.Duration // time since the Recorder was created
 }
 
 // maxSpans bounds the memory of a Recorder, at about 50 MB.
@@ -53,7 +53,8 @@ func (r *Recorder) Begin(process, name string) (end func()) {
 	}
 }
 
-// Spans returns the spans in the order in which they ended, and the number of later ones for which there was no room.
+// Spans returns the spans in the order in which they ended, and the number of spans that were dropped because
+// the Recorder was full.
 func (r *Recorder) Spans() (spans []Span, dropped int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -88,7 +89,7 @@ func WriteTrace(path string, spans []Span) error {
 func encode(spans []Span) ([]byte, error) {
 	type track struct {
 		process, name string
-		end           time.Duration // of its last span
+		end           time.Duration // end of the track's last span
 	}
 	var tracks []track
 	processes := map[string]int{}
@@ -103,18 +104,30 @@ func encode(spans []Span) ([]byte, error) {
 		}
 
 		// The events of a thread must not overlap, so concurrent spans get further threads.
-		tid := 1 + slices.IndexFunc(tracks, func(t track) bool { return t.process == s.Process && t.name == s.Name && t.end <= s.Begin })
+		isFree := func(t track) bool { return t.process == s.Process && t.name == s.Name && t.end <= s.Begin }
+		tid := 1 + slices.IndexFunc(tracks, isFree)
 		if tid == 0 {
 			tracks = append(tracks, track{process: s.Process, name: s.Name})
 			tid = len(tracks)
-			events = append(events,
-				event{Name: "thread_name", Phase: "M", Process: pid, Thread: tid, Args: map[string]string{"name": s.Name}})
+			events = append(events, event{
+				Name:    "thread_name",
+				Phase:   "M",
+				Process: pid,
+				Thread:  tid,
+				Args:    map[string]string{"name": s.Name},
+			})
 		}
 		tracks[tid-1].end = s.End
 
 		begin := s.Begin.Microseconds()
-		events = append(events,
-			event{Name: s.Name, Phase: "X", Process: pid, Thread: tid, Time: begin, Duration: s.End.Microseconds() - begin})
+		events = append(events, event{
+			Name:     s.Name,
+			Phase:    "X",
+			Process:  pid,
+			Thread:   tid,
+			Time:     begin,
+			Duration: s.End.Microseconds() - begin,
+		})
 	}
 
 	return json.Marshal(map[string][]event{"traceEvents": events})
