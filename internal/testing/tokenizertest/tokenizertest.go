@@ -28,31 +28,44 @@ func Write(dir, text string, size int, special ...string) error {
 		words = merge(words, best, len(names))
 		names = append(names, names[best[0]]+names[best[1]])
 	}
+
 	config := map[string]any{"tokenizer_class": "PreTrainedTokenizerFast"}
 	if len(special) > 0 {
 		config["eos_token"] = special[0]
 	}
-	return errors.Join(os.MkdirAll(dir, 0o755), writeJSON(dir, "tokenizer.json", file(names, merges, special)),
-		writeJSON(dir, "tokenizer_config.json", config))
+
+	return errors.Join(
+		os.MkdirAll(dir, 0o755),
+		writeJSON(dir, "tokenizer.json", file(names, merges, special)),
+		writeJSON(dir, "tokenizer_config.json", config),
+	)
 }
 
 var word = regexp.MustCompile(` ?\pL+| ?\pN+| ?[^\s\pL\pN]+|\s+`)
 
 // alphabet returns GPT-2's names of the bytes, and the words of a text as indexes into them.
 func alphabet(text string) (names []string, words [][]int) {
+	printable := func(b int) bool { return (b > 32 && b < 127) || (b > 160 && b != 173) }
+
+	// Printable bytes come first, and stand for themselves.
 	var ids [256]int
-	for _, printable := range []bool{true, false} {
-		for b, next := 0, 256; b < 256; b++ {
-			if is := b > 32 && b < 127 || b > 160 && b != 173; is && printable {
-				ids[b] = len(names)
-				names = append(names, string(rune(b)))
-			} else if !is && !printable {
-				ids[b] = len(names)
-				names = append(names, string(rune(next)))
-				next++
-			}
+	for b := range 256 {
+		if printable(b) {
+			ids[b] = len(names)
+			names = append(names, string(rune(b)))
 		}
 	}
+
+	// The other bytes are written as U+0100 and up.
+	next := rune(256)
+	for b := range 256 {
+		if !printable(b) {
+			ids[b] = len(names)
+			names = append(names, string(next))
+			next++
+		}
+	}
+
 	for i, w := range word.FindAllString(text, -1) {
 		words = append(words, nil)
 		for _, b := range []byte(w) {
@@ -69,8 +82,14 @@ func mostFrequentPair(words [][]int) ([2]int, bool) {
 			counts[[2]int(w[i-1:])]++
 		}
 	}
-	pairs := slices.SortedFunc(maps.Keys(counts), func(a, b [2]int) int { return cmp.Or(counts[b]-counts[a], slices.Compare(a[:], b[:])) })
-	return append(pairs, [2]int{})[0], len(pairs) > 0
+	if len(counts) == 0 {
+		return [2]int{}, false
+	}
+
+	pairs := slices.SortedFunc(maps.Keys(counts), func(a, b [2]int) int {
+		return cmp.Or(counts[b]-counts[a], slices.Compare(a[:], b[:]))
+	})
+	return pairs[0], true
 }
 
 func merge(words [][]int, pair [2]int, id int) [][]int {
@@ -86,20 +105,30 @@ func merge(words [][]int, pair [2]int, id int) [][]int {
 
 func file(names []string, merges [][2]string, special []string) map[string]any {
 	vocab := map[string]int{}
-	added := []any{}
 	for id, name := range names {
 		vocab[name] = id
 	}
+
+	added := []any{}
 	for i, text := range special {
 		added = append(added, map[string]any{
-			"id": len(names) + i, "content": text, "special": true, "normalized": false, "single_word": false, "lstrip": false,
-			"rstrip": false,
+			"id":          len(names) + i,
+			"content":     text,
+			"special":     true,
+			"normalized":  false,
+			"single_word": false,
+			"lstrip":      false,
+			"rstrip":      false,
 		})
 	}
+
 	bytes := map[string]any{"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": true}
 	return map[string]any{
-		"version": "1.0", "added_tokens": added, "pre_tokenizer": bytes, "decoder": bytes,
-		"model": map[string]any{"type": "BPE", "vocab": vocab, "merges": merges},
+		"version":       "1.0",
+		"added_tokens":  added,
+		"pre_tokenizer": bytes,
+		"decoder":       bytes,
+		"model":         map[string]any{"type": "BPE", "vocab": vocab, "merges": merges},
 	}
 }
 
