@@ -7,13 +7,14 @@ import (
 	"testing/synctest"
 )
 
-// Bubble is synctest.Test: it runs a test in virtual time.
+// Bubble runs a test in virtual time, with synctest.Test.
 //
-// Under the race detector the program has one thread meanwhile. All timers of a bubble share one context of the
-// detector, which crashes if two threads fire timers at once (https://go.dev/issue/78156). It finds races on one thread,
-// too, because it looks for accesses that nothing orders.
+// Under the race detector, it sets GOMAXPROCS to 1 while the test runs. All timers of a bubble share one context
+// of the detector, which crashes if two threads fire timers at once (https://go.dev/issue/78156). The detector
+// still finds races on one thread, because it looks for unsynchronized accesses.
 func Bubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
+
 	if Raced {
 		bubbles.add(1)
 		defer bubbles.add(-1)
@@ -27,16 +28,18 @@ var bubbles bubbleCount
 type bubbleCount struct {
 	mu      sync.Mutex
 	n       int
-	threads int // before the first
+	threads int // GOMAXPROCS before the first bubble began
 }
 
 func (c *bubbleCount) add(delta int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.n == 0 {
 		c.threads = runtime.GOMAXPROCS(1)
 	}
-	if c.n += delta; c.n == 0 {
+	c.n += delta
+	if c.n == 0 {
 		runtime.GOMAXPROCS(c.threads)
 	}
 }

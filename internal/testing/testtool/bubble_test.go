@@ -22,6 +22,7 @@ func TestBubbleFiresTimersFromManyGoroutines(t *testing.T) {
 		}
 		wg.Wait()
 	})
+
 	if now := runtime.GOMAXPROCS(0); now != threads {
 		t.Errorf("%d threads after the bubble, want %d", now, threads)
 	}

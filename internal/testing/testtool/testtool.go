@@ -1,5 +1,5 @@
-// Package testtool builds the real servers that tests run against. They are built from
-// the module in test/tools, so that their dependencies stay out of Carillon's.
+// Package testtool has helpers for tests: bounded waits, virtual time, and builds of the real servers that tests
+// run against. The servers come from the module in test/tools, so that Carillon does not depend on them.
 package testtool
 
 import (
@@ -19,18 +19,19 @@ import (
 	"github.com/gofrs/flock"
 )
 
-// RequiredEnv is an environment variable. If it is set, a test whose server is not
+// requiredEnv is an environment variable. If it is set, a test whose server is not
 // available fails instead of being skipped.
-const RequiredEnv = "CARILLON_REQUIRE_TOOLS"
+const requiredEnv = "CARILLON_REQUIRE_TOOLS"
 
 // Build builds a package of a module and returns the program's path. Each version is
 // built only once, and stays in the user's cache.
 func Build(t testing.TB, module, pkg string) string {
 	t.Helper()
+
 	program, err := build(module, pkg)
 	switch {
 	case err == nil:
-	case os.Getenv(RequiredEnv) != "":
+	case os.Getenv(requiredEnv) != "":
 		t.Fatalf("build %s for the tests: %v", path.Base(pkg), err)
 	default:
 		t.Skipf("%s is not available: %v", path.Base(pkg), err)
@@ -48,6 +49,7 @@ func build(module, pkg string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
@@ -57,11 +59,13 @@ func build(module, pkg string) (string, error) {
 		return "", err
 	}
 	program := filepath.Join(dir, path.Base(pkg)+"-"+version)
+
 	lock := flock.New(program + ".lock")
 	if err := lock.Lock(); err != nil {
 		return "", err
 	}
 	defer lock.Close()
+
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}
@@ -74,8 +78,10 @@ func build(module, pkg string) (string, error) {
 // runCommand runs a command with cgo disabled, and returns its output.
 func runCommand(dir, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.Output()
+
 	var exit *exec.ExitError
 	if errors.As(err, &exit) {
 		err = fmt.Errorf("%w: %s", err, exit.Stderr)
@@ -83,11 +89,11 @@ func runCommand(dir, name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// SkipWithout skips a test because something is not available, or fails it if RequiredEnv
+// SkipWithout skips a test because something is not available, or fails it if requiredEnv
 // is set.
 func SkipWithout(t testing.TB, what, why string) {
 	t.Helper()
-	if os.Getenv(RequiredEnv) != "" {
+	if os.Getenv(requiredEnv) != "" {
 		t.Fatalf("%s: %s", what, why)
 	}
 	t.Skipf("%s is not available: %s", what, why)
@@ -128,13 +134,14 @@ func Overlap(tests int) {
 	}
 }
 
-// NamesIn returns the names of the files in a folder, sorted.
+// NamesIn returns the names of the files in a directory, sorted.
 func NamesIn(t testing.TB, dir string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}

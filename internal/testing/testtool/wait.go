@@ -22,10 +22,14 @@ const cleanupTime = 15 * time.Second
 // or an hour if there is no timeout. It is less if the timeout is near.
 func Limit(t testing.TB) time.Duration {
 	timeout := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
-	if _, isTest := t.(*testing.T); !isTest || timeout <= 0 { // benchmarks have no timeout
+
+	// Benchmarks have no timeout.
+	if _, isTest := t.(*testing.T); !isTest || timeout <= 0 {
 		return time.Hour
 	}
-	return min(timeout/2, max(timeout-time.Since(started)-cleanupTime, time.Second))
+
+	remaining := timeout - time.Since(started) - cleanupTime
+	return min(timeout/2, max(remaining, time.Second))
 }
 
 // Until calls ok until it returns true. It fails the test after two minutes, and then says what it waited for.
@@ -34,9 +38,10 @@ func Until(t testing.TB, what string, ok func() bool) {
 	Poll(t, 5*time.Millisecond, 2*time.Minute, what, ok)
 }
 
-// Poll is Until with another interval and timeout. Limit applies, too.
+// Poll calls ok at an interval until it returns true. It fails the test after timeout, or after Limit if that is less.
 func Poll(t testing.TB, interval, timeout time.Duration, what string, ok func() bool) {
 	t.Helper()
+
 	timeout = min(timeout, Limit(t))
 	tick := time.Tick(interval)
 	over := time.After(timeout)
@@ -52,6 +57,7 @@ func Poll(t testing.TB, interval, timeout time.Duration, what string, ok func() 
 // Receive returns the next value of a channel, or fails the test after Limit. Call it from the test's goroutine.
 func Receive[T any](t testing.TB, c <-chan T) (value T) {
 	t.Helper()
+
 	limit := Limit(t)
 	select {
 	case value = <-c:
@@ -61,22 +67,26 @@ func Receive[T any](t testing.TB, c <-chan T) (value T) {
 	return value
 }
 
-// Context is t.Context, but also ends after Limit.
+// Context returns a context that ends with the test, or after Limit.
 func Context(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), Limit(t))
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Command is exec.Command for a process that is killed after Limit, and at the end of the test. That also ends Wait, and
-// the reading of its output. A cleanup function may call it.
+// Command returns a command whose process is killed after Limit, or at the end of the test. That also ends Wait
+// and the reading of its output. Command may be called from a cleanup function.
 func Command(t testing.TB, name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), Limit(t))
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.WaitDelay = 10 * time.Second // its children may keep its output open
+
+	// The children of the process may keep its output open.
+	cmd.WaitDelay = 10 * time.Second
+
 	t.Cleanup(func() {
+		// cancel kills the process only in the background, and the test binary may exit first.
 		if cmd.Process != nil {
-			_ = cmd.Process.Kill() // now, because the test program may exit next; it fails if the process has ended
+			_ = cmd.Process.Kill()
 		}
 		cancel()
 	})

@@ -37,6 +37,7 @@ func TestCommandIsKilled(t *testing.T) {
 	if err := left.Wait(); err == nil {
 		t.Error("it has outlived its test")
 	}
+
 	timeout := flag.Lookup("test.timeout").Value
 	defer timeout.Set(timeout.String())
 	if err := timeout.Set((100 * time.Millisecond).String()); err != nil {
