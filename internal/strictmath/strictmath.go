@@ -47,7 +47,9 @@ func Exp(x float64) float64 {
 	if math.IsNaN(x) {
 		return x
 	}
-	k, r := reduce(min(max(x, -800), 800), ln2, ln2Rest) // beyond, the result is 0 or +Inf anyway
+
+	// Beyond ±800, the result is 0 or +Inf anyway.
+	k, r := reduce(min(max(x, -800), 800), ln2, ln2Rest)
 	return math.Ldexp(series(r, 0, 1, 14), k)
 }
 
@@ -61,24 +63,34 @@ func Log(x float64) float64 {
 	case math.IsNaN(x) || math.IsInf(x, 1):
 		return x
 	}
+
 	m, k := math.Frexp(x)
 	if m < math.Sqrt2/2 {
 		m = math.Ldexp(m, 1)
-		k = k - 1
+		k--
 	}
-	s, sum := (m-1)/(m+1), 0.0 // log m = 2·artanh s
+
+	// The loop sums the series of log m = 2·artanh s.
+	s := (m - 1) / (m + 1)
+	sum := 0.0
 	for n := 23.0; n > 0; n -= 2 {
 		sum = math.FMA(sum, float64(s*s), 2/n)
 	}
+
 	return math.FMA(float64(k), ln2, math.FMA(float64(k), ln2Rest, float64(s*sum)))
 }
 
 // Pow returns xʸ. The error grows with |log x|, and with a large |y|.
 func Pow(x, y float64) float64 {
 	whole, fraction := math.Modf(y)
-	if fraction == 0 || math.Abs(y) == 0.5 || !(x > 0) || x == 1 || math.IsInf(x, 0) || math.IsInf(y, 0) {
-		return math.Pow(x, y) // in these cases it only multiplies, or takes a square root
+
+	// In these cases math.Pow only multiplies, takes a square root or returns a special value.
+	simpleExponent := fraction == 0 || math.Abs(y) == 0.5
+	specialCase := !(x > 0) || x == 1 || math.IsInf(x, 0) || math.IsInf(y, 0)
+	if simpleExponent || specialCase {
+		return math.Pow(x, y)
 	}
+
 	return float64(math.Pow(x, whole) * Exp(float64(fraction*Log(x))))
 }
 
@@ -87,7 +99,9 @@ func Tanh(x float64) float64 {
 	if math.Abs(x) >= 0.25 {
 		return math.Copysign(1-2/(Exp(float64(2*math.Abs(x)))+1), x)
 	}
-	square := float64(x * x) // near 0, the difference above would lose digits
+
+	// Near 0, the difference above would lose digits, so this divides the series of sinh by that of cosh.
+	square := float64(x * x)
 	return float64(x*series(square, 1, 2, 8)) / series(square, 0, 2, 8)
 }
 
@@ -96,10 +110,14 @@ func Sincos(x float64) (sin, cos float64) {
 	if !(math.Abs(x) <= 1e15) {
 		return math.NaN(), math.NaN()
 	}
+
 	k, r := reduce(x, halfPi, halfPiRest)
 	square := float64(-r * r)
-	sin, cos = float64(r*series(square, 1, 2, 10)), series(square, 0, 2, 10)
-	for range k & 3 { // a quarter turn each
+	sin = float64(r * series(square, 1, 2, 10))
+	cos = series(square, 0, 2, 10)
+
+	// Each iteration rotates by a quarter turn.
+	for range k & 3 {
 		sin, cos = cos, -sin
 	}
 	return sin, cos

@@ -54,7 +54,7 @@ func TestResultsAreCloseToThoseOfPackageMath(t *testing.T) {
 }
 
 func TestSpecialCasesAreThoseOfPackageMath(t *testing.T) {
-	same := func(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
+	same := func(a, b float64) bool { return a == b || (math.IsNaN(a) && math.IsNaN(b)) }
 	special := []float64{math.NaN(), math.Inf(1), math.Inf(-1), 0}
 	for _, f := range functions {
 		for _, x := range special {
@@ -63,6 +63,7 @@ func TestSpecialCasesAreThoseOfPackageMath(t *testing.T) {
 			}
 		}
 	}
+
 	for _, x := range append(special, 1, -2, 4) {
 		for _, y := range append(special, 0.5, -0.5, 3, -3) {
 			if got, want := Pow(x, y), math.Pow(x, y); !same(got, want) {
@@ -70,7 +71,10 @@ func TestSpecialCasesAreThoseOfPackageMath(t *testing.T) {
 			}
 		}
 	}
-	if Exp(-746) != 0 || Exp(-745) == 0 || !math.IsInf(Exp(710), 1) || Log(1) != 0 || !math.IsNaN(Log(-1)) || !math.IsNaN(Pow(-2, 0.3)) {
+
+	expOK := Exp(-746) == 0 && Exp(-745) != 0 && math.IsInf(Exp(710), 1)
+	logOK := Log(1) == 0 && math.IsNaN(Log(-1))
+	if !expOK || !logOK || !math.IsNaN(Pow(-2, 0.3)) {
 		t.Error("Exp, Log or Pow is wrong at the end of its domain")
 	}
 }
