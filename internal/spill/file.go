@@ -21,25 +21,25 @@ import (
 // regionSize is how many bytes of the file are mapped at a time. It is a multiple of any page size.
 const regionSize = 256 << 20
 
-// file is the file of all Keepers.
+// file is the memory-mapped file that all Keepers share.
 type file struct {
 	mu      sync.Mutex // guards the fields below
 	f       *os.File   // nil before the first value
-	size    int64      // of the file: the end of the last region
+	size    int64      // file size in bytes, which is where the last region ends
 	regions [][]byte
 	free    []byte            // the rest of the last region
-	values  map[uint64][]byte // by hash
+	values  map[uint64][]byte // stored values, by hash
 }
 
 var shared = file{values: map[uint64][]byte{}}
 
-// written is the result of Written.
+// written counts the bytes that this process has moved to disk.
 var written atomic.Int64
 
 // Written returns how many bytes this process has moved to disk.
 func Written() int64 { return written.Load() }
 
-// counter counts bytes as written.
+// counter is a writer that only adds the length of its input to written.
 type counter struct{}
 
 func (counter) Write(b []byte) (int, error) {
@@ -47,10 +47,11 @@ func (counter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// put returns the file's copy of b, which begins at a multiple of 4.
+// put stores b in the file, and returns the mapped copy, which is aligned to 4 bytes.
 func (f *file) put(b []byte) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.contains(b) {
 		return b, nil
 	}
@@ -58,14 +59,17 @@ func (f *file) put(b []byte) ([]byte, error) {
 	if old := f.values[hash]; bytes.Equal(old, b) {
 		return old, nil
 	}
+
 	room := (len(b) + 3) &^ 3
 	if err := f.reserve(room); err != nil {
 		return nil, err
 	}
-	// A write reports a full disk. A copy into the region would end the process.
+
+	// WriteAt returns an error if the disk is full, whereas a write through the mapping would crash the process.
 	if _, err := f.f.WriteAt(b, f.size-int64(len(f.free))); err != nil {
 		return nil, err
 	}
+
 	written.Add(int64(room))
 	f.values[hash] = f.free[:len(b):len(b)]
 	f.free = f.free[room:]
@@ -83,12 +87,14 @@ func (f *file) reserve(n int) (err error) {
 	if n <= len(f.free) {
 		return nil
 	}
+
 	if f.f == nil {
 		if f.f, err = createNameless(); err != nil {
 			return err
 		}
 		limitHeap()
 	}
+
 	n = (n + regionSize - 1) / regionSize * regionSize
 	if err := f.f.Truncate(f.size + int64(n)); err != nil {
 		return err
@@ -97,33 +103,38 @@ func (f *file) reserve(n int) (err error) {
 	if err != nil {
 		return err
 	}
+
 	f.regions = append(f.regions, region)
 	f.free = region
 	f.size += int64(n)
 	return nil
 }
 
-// limitHeap makes the garbage collector run before the heap takes two thirds of the memory. What describes large data stays on
-// the heap, and the collector would otherwise let garbage double it. GOMEMLIMIT overrides this.
+// limitHeap makes the garbage collector run before the heap takes two thirds of the memory. The structures
+// that refer to spilled values stay on the heap, and the collector would otherwise let it grow to twice their
+// size. GOMEMLIMIT overrides this.
 func limitHeap() {
 	if total := hostmemory.Total(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(min(total/3*2, debug.SetMemoryLimit(-1)))
 	}
 }
 
-// folder prefers the cache to the folder for temporary files, which is often in memory.
-func folder() string {
+// directory returns where the file is created. It prefers the cache to the temporary directory, which is often
+// in memory.
+func directory() string {
 	if cache, err := diskcache.Root(); err == nil {
 		return cache
 	}
 	return os.TempDir()
 }
 
+// createNameless creates a file and unlinks it, so that it disappears with the process.
 func createNameless() (*os.File, error) {
-	if err := os.MkdirAll(folder(), 0o755); err != nil {
+	if err := os.MkdirAll(directory(), 0o755); err != nil {
 		return nil, err
 	}
-	f, err := os.CreateTemp(folder(), "spill-")
+
+	f, err := os.CreateTemp(directory(), "spill-")
 	if err != nil {
 		return nil, err
 	}
@@ -133,22 +144,33 @@ func createNameless() (*os.File, error) {
 	return f, nil
 }
 
-// ReadAll is io.ReadAll, but more than OnHeap bytes are read into a file of their own. data must not be changed, nor used after free.
+// ReadAll reads r to its end. If there are more than OnHeap bytes, it keeps them in a mapped file of their own.
+// data must not be changed, nor used after free is called.
 func ReadAll(r io.Reader) (data []byte, free func() error, err error) {
-	if data, err = io.ReadAll(io.LimitReader(r, int64(OnHeap)+1)); err != nil || len(data) <= OnHeap {
-		return data, func() error { return nil }, err
+	freeNothing := func() error { return nil }
+
+	data, err = io.ReadAll(io.LimitReader(r, int64(OnHeap)+1))
+	if err != nil {
+		return data, freeNothing, err
 	}
+	if len(data) <= OnHeap {
+		return data, freeNothing, nil
+	}
+
 	f, err := createNameless()
 	if err != nil {
 		return nil, nil, explain(err)
 	}
 	defer f.Close()
-	if _, err = io.Copy(io.MultiWriter(f, counter{}), io.MultiReader(bytes.NewReader(data), r)); err != nil {
+
+	whole := io.MultiReader(bytes.NewReader(data), r)
+	if _, err = io.Copy(io.MultiWriter(f, counter{}), whole); err != nil {
 		if failed, ok := errors.AsType[*os.PathError](err); ok && failed.Path == f.Name() {
 			err = explain(err)
 		}
 		return nil, nil, err
 	}
+
 	mapped, err := mmap.Map(f, mmap.RDONLY, 0)
 	return mapped, mapped.Unmap, err
 }

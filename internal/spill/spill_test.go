@@ -13,7 +13,7 @@ import (
 	"carillon/internal/testing/storetest"
 )
 
-// newFile lets a test begin without a file, in a folder.
+// newFile resets the shared file, so that it is created again under dir, and lowers OnHeap.
 func newFile(t *testing.T, dir string) {
 	t.Setenv("XDG_CACHE_HOME", dir)
 	t.Setenv("HOME", dir)
@@ -29,20 +29,24 @@ func TestValuesBeyondTheLimitAreInTheFileOnce(t *testing.T) {
 	if k.String(text) != text || shared.f != nil || k.Ints(nil) != nil || k.Ints([]int32{}) == nil {
 		t.Fatal("a small value has changed, or is in a file")
 	}
+
 	gotText := k.String(text)
 	gotIDs := k.Ints(ids)
 	if gotText != text || !slices.Equal(gotIDs, ids) || !shared.contains(floatbytes.Of(gotIDs)) || k.Err() != nil {
 		t.Fatalf("the values differ or are on the heap: %v", k.Err())
 	}
+
 	k.String(text)
 	k.String(gotText[1:])
 	if used := regionSize - len(shared.free); used != 1000+400 {
 		t.Errorf("the file has %d bytes, want 1400: each value once", used)
 	}
-	if left, _ := os.ReadDir(folder()); len(left) > 0 {
+	if left, _ := os.ReadDir(directory()); len(left) > 0 {
 		t.Errorf("%v would be left behind", left)
 	}
-	shared.free = shared.free[len(shared.free)-8:] // as if the region were full
+
+	// The next value finds the region almost full.
+	shared.free = shared.free[len(shared.free)-8:]
 	if other := text + "other"; k.String(other) != other || len(shared.regions) != 2 || gotText != text {
 		t.Errorf("a value of one of %d regions differs", len(shared.regions))
 	}
@@ -67,6 +71,7 @@ func TestAFullDiskIsAnError(t *testing.T) {
 		if k.String(text) != text {
 			t.Error("the text is lost")
 		}
+
 		_, _, err := ReadAll(strings.NewReader(text))
 		for _, err := range []error{k.Err(), err} {
 			if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "free space in "+dir) {
