@@ -21,6 +21,7 @@ func put(t *testing.T, files map[string]any) string {
 				t.Fatal(err)
 			}
 		}
+
 		if err := os.WriteFile(filepath.Join(dir, name), b.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -59,6 +60,7 @@ func TestDirectoriesThatCannotBeOpenedSayWhy(t *testing.T) {
 			}
 		}
 	}
+
 	// PyTorch's file does not matter if there are safetensors.
 	d, err := OpenDir(put(t, map[string]any{"pytorch_model.bin": "PK", SingleFile: []Tensor{one("a", 1)}}))
 	if err != nil {
@@ -75,12 +77,14 @@ func TestCopiesAreCompared(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
+
 	for name, want := range map[string]bool{"same": true, "other": false, "shape": false} {
 		if got, err := d.Same("a", name); err != nil || got != want {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
-	if _, err := d.Same("a", "none"); err == nil {
-		t.Error("a tensor was compared with none")
+
+	if _, err := d.Same("a", "none"); err == nil || !strings.Contains(err.Error(), `no tensor "none"`) {
+		t.Errorf("comparing with a missing tensor: %v", err)
 	}
 }

@@ -48,6 +48,7 @@ func OpenDir(dir string) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := &Dir{}
 	found := map[string]string{} // the file of each tensor
 	for _, name := range names {
@@ -59,6 +60,7 @@ func OpenDir(dir string) (*Dir, error) {
 			found[t.Name] = name
 		}
 	}
+
 	err = d.index()
 	if err == nil {
 		err = checkIndex(fileOf, found)
@@ -89,8 +91,8 @@ func weightFiles(dir string) (names []string, fileOf map[string]string, err erro
 	return names, fileOf, err
 }
 
-// Files returns the names of the files that OpenDir reads, if the index is or would be at this
-// path: the index and the files that it names, or else SingleFile. They need not exist.
+// Files returns the names of the files that OpenDir reads, given the path of the index: the index and the files
+// that it names, or SingleFile if there is no index. It does not check that the weights exist.
 func Files(index string) ([]string, error) {
 	names, _, err := readIndex(index)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -105,12 +107,14 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var index struct {
 		WeightMap map[string]string `json:"weight_map"`
 	}
 	if err := json.Unmarshal(data, &index); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	for tensor, name := range index.WeightMap {
 		if name != filepath.Base(name) || !strings.HasSuffix(name, ".safetensors") {
 			return nil, nil, fmt.Errorf("%s: tensor %q is in %q: expected the name of a .safetensors file in the same directory",
@@ -118,6 +122,7 @@ func readIndex(path string) (names []string, fileOf map[string]string, err error
 		}
 		names = append(names, name)
 	}
+
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(names) == 0 {
@@ -154,14 +159,17 @@ func (d *Dir) add(path string) error {
 		return err
 	}
 	defer f.Close()
+
 	if info, err := f.Stat(); err != nil || info.Size() == 0 {
 		return errors.Join(fmt.Errorf("%s: an empty file is not a safetensors file", path), err)
 	}
+
 	m, err := mmap.Map(f, mmap.RDONLY, 0)
 	if err != nil {
 		return fmt.Errorf("map %s: %w", path, err)
 	}
 	d.maps = append(d.maps, m)
+
 	tensors, err := parse(m)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -173,6 +181,7 @@ func (d *Dir) add(path string) error {
 // index sorts the tensors of all files by name, which must be unique.
 func (d *Dir) index() error {
 	slices.SortFunc(d.tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
+
 	d.byName = make(map[string]int, len(d.tensors))
 	for i, t := range d.tensors {
 		if _, twice := d.byName[t.Name]; twice {
@@ -183,7 +192,7 @@ func (d *Dir) index() error {
 	return nil
 }
 
-// Tensors returns the tensors by name. Do not change the slice.
+// Tensors returns the tensors, sorted by name. Do not change the slice.
 func (d *Dir) Tensors() []Info { return d.tensors }
 
 // Close unmaps the files.
@@ -192,6 +201,7 @@ func (d *Dir) Close() error {
 	for _, m := range d.maps {
 		errs = append(errs, m.Unmap())
 	}
+
 	d.maps = nil
 	d.tensors = nil
 	d.byName = nil
@@ -209,12 +219,14 @@ func (d *Dir) Same(a, b string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	if !slices.Equal(x.Shape, y.Shape) {
 		return false, nil
 	}
 	if x.DType == y.DType {
 		return bytes.Equal(x.data, y.data), nil
 	}
+
 	p := make([]float32, x.Size())
 	q := make([]float32, y.Size())
 	if err := errors.Join(x.float32s(p), y.float32s(q)); err != nil {
@@ -237,6 +249,7 @@ func Decode(file []byte) ([]Tensor, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	tensors := make([]Tensor, len(infos))
 	for i, t := range infos {
 		tensors[i] = Tensor{Name: t.Name, Shape: t.Shape, Data: make([]float32, t.Size())}
@@ -265,9 +278,12 @@ func (d *Dir) Row(name string, row int, dst []float32) error {
 	if err != nil {
 		return err
 	}
-	if len(t.Shape) != 2 || row < 0 || row >= t.Shape[0] || len(dst) != t.Shape[1] {
+
+	hasRow := len(t.Shape) == 2 && row >= 0 && row < t.Shape[0]
+	if !hasRow || len(dst) != t.Shape[1] {
 		return fmt.Errorf("tensor %q has shape %v, and no row %d of %d elements", name, t.Shape, row, len(dst))
 	}
+
 	size := len(t.data) / t.Shape[0]
 	t.data = t.data[row*size:][:size]
 	return t.float32s(dst)

@@ -38,11 +38,11 @@ type Info struct {
 	DType DType
 	Shape []int
 
-	data     []byte // its bytes in the mapped file
+	data     []byte // the tensor's bytes in the mapped file
 	verbatim bool
 }
 
-// Verbatim returns a tensor of an open file as one whose bytes WriteEach copies, whatever its type and values.
+// Verbatim marks a tensor of an open file, so that WriteEach copies its bytes, whatever its type and values.
 func (t Info) Verbatim() Info {
 	t.verbatim = true
 	return t
@@ -57,7 +57,7 @@ func (t Info) Size() int {
 	return n
 }
 
-// Bytes returns how many bytes it takes in a file.
+// Bytes returns the size of the tensor's data in a file.
 func (t Info) Bytes() int64 { return int64(t.Size()) * sizes[t.DType] }
 
 // A header has at most maxHeader bytes, so that parsing an untrusted one takes little memory. The
@@ -74,11 +74,12 @@ type entry struct {
 	Offsets [2]int64 `json:"data_offsets"`
 }
 
-// parse checks a file's bytes and returns its tensors by name. They point into b.
+// parse checks a file's bytes and returns its tensors, sorted by name. Their data points into b.
 func parse(b []byte) ([]Info, error) {
 	if len(b) < 8 {
 		return nil, fmt.Errorf("%d bytes are too few for a safetensors file", len(b))
 	}
+
 	n := binary.LittleEndian.Uint64(b)
 	if n > maxHeader && n <= uint64(len(b)-8) {
 		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
@@ -87,10 +88,12 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is truncated or not a safetensors file",
 			n, len(b)-8)
 	}
+
 	entries, err := parseHeader(b[8 : 8+n])
 	if err != nil {
 		return nil, fmt.Errorf("header: %w", err)
 	}
+
 	data := b[8+n:]
 	tensors := make([]Info, 0, len(entries))
 	for name, e := range entries {
@@ -100,9 +103,11 @@ func parse(b []byte) ([]Info, error) {
 		}
 		tensors = append(tensors, t)
 	}
+
 	if err := checkCoverage(entries, int64(len(data))); err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
 	return tensors, nil
 }
@@ -114,20 +119,25 @@ func parseHeader(b []byte) (map[string]entry, error) {
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
 		return nil, errors.Join(errors.New("expected a JSON object"), err)
 	}
+
 	entries := map[string]entry{}
 	for d.More() {
 		key, err := d.Token()
 		if err != nil {
 			return nil, err
 		}
-		name := key.(string) // an object's keys are strings, or Token errs
+
+		// Token returns an error for a key that is not a string.
+		name := key.(string)
 		if name == "__metadata__" {
-			var meta struct{} // not used, so it takes no memory
+			// The metadata is not used, and an empty struct keeps none of it in memory.
+			var meta struct{}
 			if err := d.Decode(&meta); err != nil {
 				return nil, fmt.Errorf("__metadata__: %w", err)
 			}
 			continue
 		}
+
 		var e entry
 		if err := d.Decode(&e); err != nil {
 			return nil, fmt.Errorf("tensor %q: %w", name, err)
@@ -137,6 +147,7 @@ func parseHeader(b []byte) (map[string]entry, error) {
 		}
 		entries[name] = e
 	}
+
 	if _, err := d.Token(); err != nil {
 		return nil, err
 	}
@@ -148,21 +159,25 @@ func parseHeader(b []byte) (map[string]entry, error) {
 
 // locate checks a tensor's type, shape and offsets, and finds its bytes in data.
 func (e entry) locate(name string, data []byte) (Info, error) {
-	size, ok := sizes[e.DType]
 	if len(e.Shape) > maxDimensions {
 		return Info{}, fmt.Errorf("%d dimensions; the limit is %d", len(e.Shape), maxDimensions)
 	}
+	size, ok := sizes[e.DType]
 	if !ok {
 		return Info{}, fmt.Errorf("dtype %q is not known", e.DType)
 	}
+
 	t := Info{Name: name, DType: e.DType, Shape: make([]int, len(e.Shape))}
 	for i, d := range e.Shape {
-		if d < 0 || d > int64(len(data))+1<<20 || (d > 0 && size > math.MaxInt64/d/2) {
+		implausible := d < 0 || d > int64(len(data))+1<<20
+		overflows := d > 0 && size > math.MaxInt64/d/2
+		if implausible || overflows {
 			return Info{}, fmt.Errorf("shape %v is not valid", e.Shape)
 		}
 		t.Shape[i] = int(d)
 		size *= d
 	}
+
 	from := e.Offsets[0]
 	to := e.Offsets[1]
 	if from < 0 || to < from || to > int64(len(data)) {
@@ -172,6 +187,7 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 	if to-from != size {
 		return Info{}, fmt.Errorf("data_offsets [%d, %d] hold %d bytes, but %s%v needs %d", from, to, to-from, e.DType, e.Shape, size)
 	}
+
 	t.data = data[from:to:to]
 	return t, nil
 }
@@ -182,6 +198,7 @@ func checkCoverage(entries map[string]entry, size int64) error {
 		name     string
 		from, to int64
 	}
+
 	var spans []span
 	for name, e := range entries {
 		spans = append(spans, span{name: name, from: e.Offsets[0], to: e.Offsets[1]})
@@ -189,6 +206,7 @@ func checkCoverage(entries map[string]entry, size int64) error {
 	slices.SortFunc(spans, func(a, b span) int {
 		return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.to, b.to), cmp.Compare(a.name, b.name))
 	})
+
 	var at int64
 	for _, s := range spans {
 		if s.from != at {

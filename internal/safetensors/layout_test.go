@@ -18,6 +18,7 @@ func TestOurLayoutIsThatOfTheLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
+
 	var tensors []Tensor
 	for _, info := range slices.Backward(d.Tensors()) {
 		x := Tensor{info.Name, info.Shape, make([]float32, info.Size())}
@@ -26,6 +27,7 @@ func TestOurLayoutIsThatOfTheLibrary(t *testing.T) {
 		}
 		tensors = append(tensors, x)
 	}
+
 	var b bytes.Buffer
 	if err := Write(&b, F32, tensors); err != nil {
 		t.Fatal(err)
@@ -44,12 +46,13 @@ func TestAdaptersHaveTheSizesThatPEFTPublished(t *testing.T) {
 		for layer := range 28 {
 			for proj, out := range map[string]int{"q": 3072, "v": 1024} {
 				key := fmt.Sprintf("base_model.model.model.layers.%d.self_attn.%s_proj.lora_", layer, proj)
-				tensors = append(tensors, Info{Name: key + "A.weight", DType: F32, Shape: []int{r, 3072}}, Info{
-					Name: key + "B.weight", DType: F32, Shape: []int{out, r},
-				})
+				tensors = append(tensors,
+					Info{Name: key + "A.weight", DType: F32, Shape: []int{r, 3072}},
+					Info{Name: key + "B.weight", DType: F32, Shape: []int{out, r}})
 			}
 		}
-		// as Write does: the header's size depends on the order
+
+		// The tensors are sorted as in Write, because the header's size depends on their order.
 		slices.SortFunc(tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
 		head, err := headerOf(tensors)
 		size := len(head)

@@ -32,6 +32,7 @@ func FromFloat16(h uint16) float32 {
 	sign := uint32(h>>15) << 31
 	exp := uint32(h>>10) & 0x1f
 	frac := uint32(h) & 0x3ff
+
 	switch exp {
 	case 0: // zero and denormals: frac * 2^-24
 		f := float32(frac) * (1.0 / (1 << 24))
@@ -47,7 +48,8 @@ func FromFloat16(h uint16) float32 {
 func ToFloat16(f float32) uint16 {
 	b := math.Float32bits(f)
 	sign := uint16(b>>16) & 0x8000
-	b = b & 0x7fffffff
+	b &= 0x7fffffff
+
 	switch {
 	case b > 0xff<<23: // NaN
 		return sign | 0x7e00
@@ -56,8 +58,10 @@ func ToFloat16(f float32) uint16 {
 	case b < 0x38800000: // below 2^-14: a multiple of 2^-24
 		return sign | uint16(math.RoundToEven(float64(math.Float32frombits(b))*(1<<24)))
 	}
-	b += 0xfff + b>>13&1 // round to even at bit 13
-	return sign | uint16(b>>13-112<<10)
+
+	// Round to even at bit 13, and change the exponent's bias from 127 to 15.
+	b += 0xfff + ((b >> 13) & 1)
+	return sign | uint16((b>>13)-(112<<10))
 }
 
 // toBFloat16 rounds to the nearest bfloat16 number, ties to even.
@@ -75,7 +79,9 @@ func checkFloats(t DType, values []float32) error {
 		if math.IsNaN(float64(f)) || math.IsInf(float64(f), 0) {
 			return fmt.Errorf("element %d is %v: only finite numbers are written", i, f)
 		}
-		if (t == F16 && ToFloat16(f)&0x7fff == 0x7c00) || (t == BF16 && toBFloat16(f)&0x7fff == 0x7f80) {
+
+		overflows := (t == F16 && ToFloat16(f)&0x7fff == 0x7c00) || (t == BF16 && toBFloat16(f)&0x7fff == 0x7f80)
+		if overflows {
 			return fmt.Errorf("element %d is %v, more than %s holds; save it as another type", i, f, t)
 		}
 	}

@@ -28,6 +28,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		if err := Write(&two, dtype, []Tensor{b, a}); err != nil || !bytes.Equal(one.Bytes(), two.Bytes()) {
 			t.Errorf("%s: another order of the same tensors gives other bytes (%v)", dtype, err)
 		}
+
 		path := filepath.Join(t.TempDir(), "x.safetensors")
 		if err := os.WriteFile(path, one.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
@@ -36,6 +37,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := make([]float32, 4)
 		if err := d.Float32("b.weight", got); err != nil {
 			t.Fatal(err)
@@ -47,6 +49,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got %v, want %v", dtype, got, want)
 		}
+
 		if err := d.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -69,6 +72,7 @@ func TestHalfThereAndBack(t *testing.T) {
 			t.Fatalf("bfloat16 %#04x becomes %#04x", h, b)
 		}
 	}
+
 	for _, tt := range []struct {
 		f    float32
 		want uint16
@@ -119,6 +123,7 @@ func TestDamagedFilesAreNamed(t *testing.T) {
 		if err := os.WriteFile(path, tt.data, 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		_, err := Open(path)
 		if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: error %v, want one that names the file and says %q", tt.name, err, tt.want)
@@ -157,10 +162,12 @@ func TestManyFilesAreOneDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	index := `{"metadata":{},"weight_map":{"a":"model-00001-of-00002.safetensors","b":"model-00002-of-00002.safetensors"}}`
 	if err := os.WriteFile(filepath.Join(dir, IndexFile), []byte(index), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	d, err := OpenDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -179,6 +186,7 @@ func TestManyTensorsInAnIndex(t *testing.T) {
 		header = append(header, fmt.Sprintf(`"%d":{"dtype":"U8","shape":[0],"data_offsets":[0,0]}`, i))
 		index = append(index, fmt.Sprintf(`"%d":"model-1.safetensors"`, i))
 	}
+
 	dir := t.TempDir()
 	for name, data := range map[string][]byte{
 		"model-1.safetensors": file("{"+strings.Join(header, ",")+"}", ""),
@@ -188,6 +196,7 @@ func TestManyTensorsInAnIndex(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	d, err := OpenDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -206,6 +215,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		for _, x := range tensors {
 			if x.DType == F32 || x.DType == F16 || x.DType == BF16 {
 				if err := x.float32s(make([]float32, x.Size())); err != nil {

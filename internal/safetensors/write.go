@@ -1,7 +1,10 @@
 package safetensors
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -18,20 +21,23 @@ type Tensor struct {
 // whatever order they come. Numbers that are not finite, or too large for t, are errors
 // before anything is written.
 func Write(w io.Writer, t DType, tensors []Tensor) error {
-	tensors = slices.SortedFunc(slices.Values(tensors), func(a, b Tensor) int { return cmp.Compare(a.Name, b.Name) })
 	if !t.Float() {
 		return fmt.Errorf("type %q: expected F32, F16 or BF16", t)
 	}
+
+	tensors = slices.SortedFunc(slices.Values(tensors), func(a, b Tensor) int { return cmp.Compare(a.Name, b.Name) })
 	infos := make([]Info, len(tensors))
 	for i, x := range tensors {
 		infos[i] = Info{Name: x.Name, DType: t, Shape: x.Shape}
-		if n := infos[i].Size(); n != len(x.Data) || (i > 0 && tensors[i-1].Name == x.Name) || x.Name == "__metadata__" {
+		nameTaken := x.Name == "__metadata__" || (i > 0 && tensors[i-1].Name == x.Name)
+		if n := infos[i].Size(); n != len(x.Data) || nameTaken {
 			return fmt.Errorf("tensor %q has %d elements for shape %v; expected %d, and a unique name", x.Name, len(x.Data), x.Shape, n)
 		}
 		if err := checkFloats(t, x.Data); err != nil {
 			return fmt.Errorf("tensor %q: %w", x.Name, err)
 		}
 	}
+
 	header, err := headerOf(infos)
 	if err != nil {
 		return err
@@ -39,10 +45,99 @@ func Write(w io.Writer, t DType, tensors []Tensor) error {
 	if _, err := w.Write(header); err != nil {
 		return err
 	}
+
 	for _, x := range tensors {
 		if err := writeFloats(w, t, x.Data); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// WriteEach writes tensors with the names, shapes and types of infos as one file. value
+// fills dst with the numbers of one tensor at a time, so that only one is in memory.
+// Numbers that are not finite, or too large for the type, are errors.
+func WriteEach(w io.Writer, infos []Info, value func(t Info, dst []float32) error) error {
+	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int {
+		return cmp.Or(cmp.Compare(sizes[b.DType], sizes[a.DType]), cmp.Compare(a.Name, b.Name))
+	})
+
+	header, err := headerOf(infos)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(header); err != nil {
+		return err
+	}
+
+	var data []float32
+	for _, t := range infos {
+		if t.verbatim {
+			if _, err := w.Write(t.data); err != nil {
+				return err
+			}
+			continue
+		}
+
+		data = slices.Grow(data[:0], t.Size())[:t.Size()]
+		if err := value(t, data); err != nil {
+			return err
+		}
+		if err := checkFloats(t.DType, data); err != nil {
+			return fmt.Errorf("tensor %q: %w", t.Name, err)
+		}
+		if err := writeFloats(w, t.DType, data); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// writeFloats writes the numbers of a tensor in chunks, which bounds the memory for a model of
+// any size.
+func writeFloats(w io.Writer, t DType, data []float32) error {
+	const chunkSize = 64 << 10
+	buf := make([]byte, 0, min(len(data), chunkSize)*int(sizes[t]))
+	for chunk := range slices.Chunk(data, chunkSize) {
+		if _, err := w.Write(appendFloats(buf, t, chunk)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// headerOf returns the start of a file: the header's length, its JSON and its padding. infos must be in the
+// order of their data.
+func headerOf(infos []Info) ([]byte, error) {
+	var b bytes.Buffer
+	b.WriteString(`{"__metadata__":{"format":"pt"}`)
+
+	var at int64
+	for _, t := range infos {
+		if !t.DType.Float() && !t.verbatim {
+			return nil, fmt.Errorf("tensor %q: type %q; expected F32, F16 or BF16", t.Name, t.DType)
+		}
+
+		name, err := json.Marshal(t.Name)
+		if err != nil {
+			return nil, err
+		}
+		shape, err := json.Marshal(append([]int{}, t.Shape...))
+		if err != nil {
+			return nil, err
+		}
+
+		size := int64(t.Size()) * sizes[t.DType]
+		fmt.Fprintf(&b, `,%s:{"dtype":"%s","shape":%s,"data_offsets":[%d,%d]}`, name, t.DType, shape, at, at+size)
+		at += size
+	}
+	b.WriteByte('}')
+
+	for b.Len()%8 != 0 {
+		b.WriteByte(' ')
+	}
+
+	length := binary.LittleEndian.AppendUint64(nil, uint64(b.Len()))
+	return append(length, b.Bytes()...), nil
 }
