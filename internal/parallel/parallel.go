@@ -13,8 +13,14 @@ import (
 // finished one, so chunks may take different times.
 func Chunks(n, size int, do func(from, to int)) {
 	var next atomic.Int64
-	onWorkers(min(runtime.GOMAXPROCS(0), (n+size-1)/size), func() {
-		for to := int(next.Add(int64(size))); to < n+size; to = int(next.Add(int64(size))) {
+	workers := min(runtime.GOMAXPROCS(0), (n+size-1)/size)
+
+	onWorkers(workers, func() {
+		for {
+			to := int(next.Add(int64(size)))
+			if to >= n+size {
+				return
+			}
 			do(to-size, min(to, n))
 		}
 	})
@@ -26,17 +32,21 @@ func Each(n, workers int, do func(i int) error) error {
 	errs := make([]error, n)
 	var failed atomic.Bool
 	var next atomic.Int64
+
 	onWorkers(min(workers, n), func() {
 		for !failed.Load() {
 			i := int(next.Add(1)) - 1
 			if i >= n {
 				return
 			}
-			if errs[i] = do(i); errs[i] != nil {
+
+			errs[i] = do(i)
+			if errs[i] != nil {
 				failed.Store(true)
 			}
 		}
 	})
+
 	return cmp.Or(errs...)
 }
 

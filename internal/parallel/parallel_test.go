@@ -22,6 +22,7 @@ func TestChunks(t *testing.T) {
 						seen[i].Add(1)
 					}
 				})
+
 				for i := range seen {
 					if got := seen[i].Load(); got != 1 {
 						t.Errorf("element %d of %d is in %d chunks", i, n, got)
