@@ -19,7 +19,7 @@ import (
 	"carillon/objstore"
 )
 
-// fetch makes dir, complete or not at all.
+// fetch downloads the model into dir, which appears only when it is complete.
 func (m manifest) fetch(ctx context.Context, store objstore.Store, dir string, progress Progress) error {
 	partial := dir + ".part"
 	if err := errors.Join(os.RemoveAll(dir), os.RemoveAll(partial)); err != nil {
@@ -39,7 +39,7 @@ func (m manifest) fetch(ctx context.Context, store objstore.Store, dir string, p
 	return durable.Rename(partial, dir)
 }
 
-// createFiles creates dir, with an empty file for each of the model's.
+// createFiles creates dir and the model's files, which are still empty.
 func (m manifest) createFiles(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
@@ -109,7 +109,8 @@ func (p piece) fetch(ctx context.Context, store objstore.Store, path string, off
 		return err
 	}
 
-	// The report is a request, too. It follows the download, because a store limits the number of open requests.
+	// Reporting damage takes another request. It must wait until the download is closed, because a store limits
+	// the number of open requests.
 	if damage != "" {
 		return damaged(ctx, store, checkpoint.ModelPieceKey(p.SHA256), damage)
 	}

@@ -35,6 +35,7 @@ func Read(dir string, names []string) (m Model, err error) {
 		}
 		m.manifest.Files = append(m.manifest.Files, f)
 	}
+
 	m.text, err = json.Marshal(m.manifest)
 	return m, err
 }
@@ -66,15 +67,21 @@ func (m Model) Put(ctx context.Context, store objstore.Store, progress Progress)
 			progress(done, total)
 		}
 	}
+
 	return inputs.Put(ctx, store, checkpoint.ModelKey(m.Hash()), bytes.NewReader(m.text), int64(len(m.text)))
 }
 
 // put stores the piece at an offset of a file. It reads the piece only if the store needs it.
 func (p piece) put(ctx context.Context, store objstore.Store, path string, offset int64) error {
 	key := checkpoint.ModelPieceKey(p.SHA256)
-	if stored, err := inputs.Stored(ctx, store, key, p.Size); stored || err != nil {
+	stored, err := inputs.Stored(ctx, store, key, p.Size)
+	if err != nil {
 		return err
 	}
+	if stored {
+		return nil
+	}
+
 	data, err := p.read(path, offset)
 	if err != nil {
 		return err
@@ -89,10 +96,12 @@ func (p piece) read(path string, offset int64) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	data := make([]byte, p.Size)
 	if _, err := f.ReadAt(data, offset); err != nil && err != io.EOF {
 		return nil, err
 	}
+
 	if objstore.SHA256(data) != p.SHA256 {
 		return nil, fmt.Errorf("%s has changed during the upload; submit the job again", path)
 	}

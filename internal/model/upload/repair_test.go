@@ -38,11 +38,13 @@ func TestADamagedObjectIsReplacedByTheNextPut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		spoil(t, store, prefix)
-		if _, err := Get(t.Context(), nodeStore{store}, hash, t.TempDir(), nothing); err == nil ||
-			!strings.Contains(err.Error(), "submit the job again, which replaces") {
+		_, err = Get(t.Context(), nodeStore{store}, hash, t.TempDir(), nothing)
+		if err == nil || !strings.Contains(err.Error(), "submit the job again, which replaces") {
 			t.Errorf("%s: %v; want advice", prefix, err)
 		}
+
 		counted := objstore.Instrument(store, func(call, _ string, _ time.Duration, bytes int64) {
 			if call == "get" && bytes > 0 {
 				gets++
@@ -51,6 +53,7 @@ func TestADamagedObjectIsReplacedByTheNextPut(t *testing.T) {
 		if _, err := put(t.Context(), counted, dir, names, nothing); err != nil || gets != 1 {
 			t.Errorf("%s: %v, after downloading %d objects; want one", prefix, err, gets)
 		}
+
 		if _, err := Get(t.Context(), nodeStore{store}, hash, t.TempDir(), nothing); err != nil {
 			t.Errorf("%s, after the next Put: %v", prefix, err)
 		}

@@ -1,7 +1,6 @@
 // Package upload copies the model that a job starts from to the object store, and from
-// there to the nodes of a cluster, which do not see the user's folder.
-//
-// # How
+// there to the nodes of a cluster, which do not see the user's directory. The caller lists the
+// model's files, which model.Files returns.
 //
 // Files are split into pieces of 64 MiB. Each is an object named by its hash, so a piece
 // that is there already, from this job or another, is not sent again. The manifest, which
@@ -10,20 +9,16 @@
 //
 // # Failure
 //
-// Every piece is verified when it is fetched. The folder, named by the model's hash,
+// Every piece is verified when it is fetched. The directory, named by the model's hash,
 // appears complete or not at all, also after a power failure. If two processes of a machine
 // get the same model at once, one fetches it and the other waits. A model that does not fit on
 // the disk is not fetched. Get reports an object that is damaged in the store, and the next Put
 // replaces it (package inputs).
 //
 // Get only looks at the sizes of the files that are there already, because reading a large
-// model takes minutes. That is enough: they were synced before the folder got its name, and
-// whoever loads the model computes its hash. If that is wrong, Recheck reads the files, and
+// model takes minutes. That is enough: they were synced before the directory got its name, and
+// whoever loads the model computes its hash. If the hash is wrong, Recheck reads the files, and
 // removes a damaged copy.
-//
-// # Who decides
-//
-// The caller says which files make up a model (model.Files).
 package upload
 
 import (
@@ -58,7 +53,7 @@ const lockRetryInterval = 100 * time.Millisecond
 
 // manifest lists the files of a model.
 type manifest struct {
-	Version int    `json:"version"` // 1
+	Version int    `json:"version"` // always 1
 	Files   []file `json:"files"`
 }
 
@@ -82,6 +77,7 @@ func eachPiece(path string, fn func([]byte) error) error {
 		return err
 	}
 	defer f.Close()
+
 	buf := make([]byte, pieceSize)
 	for {
 		n, err := io.ReadFull(f, buf)
@@ -117,8 +113,9 @@ func Recheck(ctx context.Context, store objstore.Store, hash, cache string) erro
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return errors.Join(fmt.Errorf("the copy in %s is damaged (%w), and is removed: the next start fetches it again", dir, err),
-			os.RemoveAll(dir))
+
+		err = fmt.Errorf("the copy in %s is damaged (%w), and is removed: the next start fetches it again", dir, err)
+		return errors.Join(err, os.RemoveAll(dir))
 	})
 	return err
 }
@@ -131,6 +128,7 @@ func withCopy(
 	if raw, err := hex.DecodeString(hash); err != nil || len(raw) != sha256.Size {
 		return "", fmt.Errorf("base model %q: expected a SHA-256 in hexadecimal", hash)
 	}
+
 	dir = filepath.Join(cache, hash)
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", err
@@ -140,6 +138,7 @@ func withCopy(
 		return "", fmt.Errorf("wait for another process to fetch the base model: %w", err)
 	}
 	defer lock.Unlock()
+
 	m, err := readManifest(ctx, store, hash)
 	if err == nil {
 		err = do(m, dir)
@@ -150,7 +149,7 @@ func withCopy(
 	return dir, nil
 }
 
-// hasSizes reports whether dir has all files in their sizes.
+// hasSizes reports whether all files exist in dir and have the expected sizes.
 func (m manifest) hasSizes(dir string) bool {
 	return !slices.ContainsFunc(m.Files, func(f file) bool {
 		info, err := os.Stat(filepath.Join(dir, f.Name))
@@ -169,11 +168,12 @@ func (m manifest) verify(dir string) error {
 			left = left[1:]
 			return nil
 		})
-		if err == nil && len(left) > 0 {
-			err = fmt.Errorf("%s is truncated", f.Name)
-		}
 		if err != nil {
 			return err
+		}
+
+		if len(left) > 0 {
+			return fmt.Errorf("%s is truncated", f.Name)
 		}
 	}
 	return nil
@@ -201,11 +201,15 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 	if got := objstore.SHA256(text); got != hash {
 		return m, damaged(ctx, store, checkpoint.ModelKey(hash), "its SHA-256 is "+got)
 	}
+
 	if err := json.Unmarshal(text, &m); err != nil {
 		return m, fmt.Errorf("%s: %w", checkpoint.ModelKey(hash), err)
 	}
+
 	for _, f := range m.Files {
-		if f.Name != filepath.Base(f.Name) && !hub.IsModuleFile(f.Name) || f.Name == "." || f.Name == ".." || m.Version != 1 {
+		plainName := f.Name == filepath.Base(f.Name) || hub.IsModuleFile(f.Name)
+		isDirectory := f.Name == "." || f.Name == ".."
+		if !plainName || isDirectory || m.Version != 1 {
 			return m, fmt.Errorf("%s: file %q in a manifest of version %d: expected plain names and version 1",
 				checkpoint.ModelKey(hash), f.Name, m.Version)
 		}

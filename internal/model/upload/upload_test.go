@@ -17,7 +17,7 @@ import (
 	"carillon/objstore"
 )
 
-// aModel writes files and returns their folder and names.
+// aModel writes files and returns their directory and names.
 func aModel(t *testing.T) (dir string, names []string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -25,6 +25,7 @@ func aModel(t *testing.T) (dir string, names []string) {
 	for i := 0; i < len(weights); i += 997 {
 		weights[i] = byte(i * 31)
 	}
+
 	for name, data := range map[string][]byte{"config.json": []byte("{}"), "model.safetensors": weights, "empty.txt": nil} {
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o644); err != nil {
 			t.Fatal(err)
@@ -48,6 +49,7 @@ func TestAModelGoesThroughTheStore(t *testing.T) {
 	dir, names := aModel(t)
 	store := &objstore.Mem{}
 	cache := t.TempDir()
+
 	var last, total int64
 	hash, err := put(t.Context(), store, dir, names, func(d, n int64) { last, total = d, n })
 	if err != nil || last != total || total != pieceSize+12345+2 {
@@ -56,14 +58,17 @@ func TestAModelGoesThroughTheStore(t *testing.T) {
 	if again, err := put(t.Context(), store, dir, names, nothing); err != nil || again != hash {
 		t.Errorf("once more: %s, %v; want %s", again, err, hash)
 	}
+
+	// The goroutines stand for several processes of one machine.
 	var wg sync.WaitGroup
-	for range 3 { // several processes of a machine
+	for range 3 {
 		wg.Go(func() {
 			got, err := Get(context.Background(), store, hash, cache, nothing)
 			if err != nil {
 				t.Error(err)
 				return
 			}
+
 			for _, name := range names {
 				want, _ := os.ReadFile(filepath.Join(dir, name))
 				have, err := os.ReadFile(filepath.Join(got, name))
@@ -86,6 +91,7 @@ func TestADamagedModelIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		spoil(t, store, tt.prefix)
 		if got, err := Get(t.Context(), store, hash, cache, nothing); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %s, %v; want %q", tt.prefix, got, err, tt.want)
@@ -94,8 +100,10 @@ func TestADamagedModelIsRefused(t *testing.T) {
 			t.Errorf("%s: the folder is there", tt.prefix)
 		}
 	}
-	if _, err := Get(t.Context(), &objstore.Mem{}, "../../etc", t.TempDir(), nothing); err == nil {
-		t.Error("an invalid hash is accepted")
+
+	_, err := Get(t.Context(), &objstore.Mem{}, "../../etc", t.TempDir(), nothing)
+	if err == nil || !strings.Contains(err.Error(), "expected a SHA-256") {
+		t.Errorf("an invalid hash gives the error %v", err)
 	}
 }
 
@@ -113,6 +121,7 @@ func spoil(t *testing.T, store objstore.Store, prefix string) {
 	if err != nil || rerr != nil {
 		t.Fatal(err, rerr)
 	}
+
 	data = append(bytes.Clone(data[:len(data)-1]), data[len(data)-1]^1)
 	if err := store.Remove(t.Context(), victim); err != nil {
 		t.Fatal(err)
@@ -136,6 +145,7 @@ func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	weights := filepath.Join(copyOf, "model.safetensors")
 	get := func(why string) {
 		t.Helper()
@@ -145,6 +155,7 @@ func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 			t.Errorf("%s: the file has %d of %d bytes, or others: %v, %v", why, len(have), len(want), err, rerr)
 		}
 	}
+
 	if err := os.Truncate(weights, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -152,6 +163,7 @@ func TestADamagedCopyIsFetchedAgain(t *testing.T) {
 	if err := Recheck(t.Context(), store, hash, cache); err != nil {
 		t.Errorf("a good copy is refused: %v", err)
 	}
+
 	if err := os.WriteFile(weights, make([]byte, pieceSize+12345), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -168,6 +180,7 @@ func TestNamesThatLeaveTheFolder(t *testing.T) {
 	if err := objstore.PutOnce(t.Context(), store, checkpoint.ModelKey(hash), text); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := Get(t.Context(), store, hash, t.TempDir(), nothing); err == nil || !strings.Contains(err.Error(), "plain names") {
 		t.Errorf("%v, want a refusal", err)
 	}
@@ -180,6 +193,7 @@ func TestAModelThatDoesNotFitIsNotFetched(t *testing.T) {
 	if err := objstore.PutOnce(t.Context(), store, checkpoint.ModelKey(hash), text); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := Get(t.Context(), store, hash, t.TempDir(), nothing); !errors.Is(err, diskspace.ErrNoRoom) {
 		t.Errorf("%v; want %v", err, diskspace.ErrNoRoom)
 	}
@@ -191,6 +205,7 @@ func TestAFileThatChangesIsNotStored(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "config.json"), []byte("[]"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := m.Put(t.Context(), &objstore.Mem{}, nothing); err == nil || !strings.Contains(err.Error(), "has changed") {
 		t.Errorf("%v; want that the file has changed", err)
 	}
@@ -207,6 +222,7 @@ func TestGetMarksTheCopyAsUsed(t *testing.T) {
 	if err := errors.Join(putErr, err, os.Chtimes(copyOf, old, old)); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = Get(t.Context(), store, hash, cache, nothing)
 	if info, statErr := os.Stat(copyOf); err != nil || statErr != nil || info.ModTime().Equal(old) {
 		t.Errorf("the copy has its old time: %v, %v", err, statErr)
