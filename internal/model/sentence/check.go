@@ -13,8 +13,8 @@ import (
 // knownClasses are the modules that this package can run.
 var knownClasses = []string{"Transformer", "Pooling", "Dense", "Normalize"}
 
-// CheckClasses returns an error if the model in dir lists an unknown module, such as the LogitScore of a reranker that answers
-// yes or no. A model without the files of sentence-transformers has none.
+// CheckClasses returns an error if the model in dir lists an unknown module, such as the LogitScore of a reranker
+// that answers yes or no. A model without the files of sentence-transformers passes.
 func CheckClasses(dir string) error {
 	var list []module
 	if err := readJSON(dir, hub.ModulesFile, &list); err != nil && !errors.Is(err, fs.ErrNotExist) {

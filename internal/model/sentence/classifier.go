@@ -38,9 +38,9 @@ func ReadClassifier(dir string) (*Classifier, error) {
 		return nil, err
 	}
 	if !d.Bias || d.Activation != identity {
-		return nil, fmt.Errorf("%s/config.json: expected a bias, and the activation_function %s", d.folder, identity)
+		return nil, fmt.Errorf("%s/config.json: expected a bias, and the activation_function %s", d.subdir, identity)
 	}
-	if err := d.load(filepath.Join(dir, d.folder), d.In); err != nil {
+	if err := d.load(filepath.Join(dir, d.subdir), d.In); err != nil {
 		return nil, fmt.Errorf("%s: %w", ClassifierWeights, err)
 	}
 
@@ -73,24 +73,30 @@ func (c *Classifier) write(dir string) error {
 	return writeJSON(dir, map[string]any{hub.ClassifierDir + "/config.json": config})
 }
 
-// PairWidth returns the length of the features of two embeddings of a width.
+// PairWidth returns the number of features of a pair, given the width of one embedding.
 func PairWidth(width int) int { return 3*width + 1 }
 
-// PairFeaturesInPython is pairFeatures in PyTorch, for normalized embeddings u and v.
+// PairFeaturesInPython is the PyTorch expression for the features of a pair of normalized embeddings u and v.
 const PairFeaturesInPython = "torch.cat([u, v, (u - v).abs(), 20 * (u * v).sum(-1, keepdim=True) - 15], -1)"
 
-// pairFeatures returns what a classifier reads of two embeddings [B, d], as [B, PairWidth(d)]. After normalizing, they are u, v and
-// |u - v| (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3), and the cosine. That is what the model was
-// trained for, so it is scaled as in that training, and centered on the cosine of related texts: a head learns it first.
+// pairFeatures returns a classifier's input [B, PairWidth(d)] for two embeddings [B, d]. It consists of the
+// normalized u and v, |u - v| (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3), and their
+// cosine. Embedding models are trained on the cosine, so it is scaled as in that training, and centered on a
+// typical value for related texts. This makes the head learn from the cosine first.
 func pairFeatures(u, v *Node) *Node {
 	u = normalize(u)
 	v = normalize(v)
 
 	cosine := ReduceAndKeep(Mul(u, v), ReduceSum, -1)
-	return Concatenate([]*Node{u, v, Abs(Sub(u, v)), AddScalar(MulScalar(cosine, 20.0), -15.0)}, -1)
+	distance := Abs(Sub(u, v))
+	similarity := AddScalar(MulScalar(cosine, 20.0), -15.0)
+	return Concatenate([]*Node{u, v, distance, similarity}, -1)
 }
 
 func normalize(x *Node) *Node {
-	const epsilon = 1e-12 // A row of padding has no tokens.
-	return Div(x, Sqrt(AddScalar(ReduceAndKeep(Square(x), ReduceSum, -1), epsilon)))
+	// epsilon avoids a division by zero for a row of padding, which has no tokens.
+	const epsilon = 1e-12
+
+	squaredNorm := ReduceAndKeep(Square(x), ReduceSum, -1)
+	return Div(x, Sqrt(AddScalar(squaredNorm, epsilon)))
 }

@@ -1,7 +1,6 @@
 package sentence
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -23,40 +22,45 @@ type Dense struct {
 	Bias       bool   `json:"bias"`
 	Activation string `json:"activation_function"` // a class of PyTorch
 
-	folder  string
+	subdir  string
 	tensors map[string][]float32
 }
 
-// activations are the names in package nn of PyTorch's activations.
+// activations maps PyTorch's activation classes to their names in package nn.
 var activations = map[string]string{".Identity": "", ".Tanh": "tanh", ".ReLU": "relu", ".GELU": "gelu", ".SiLU": "silu"}
 
-func readDense(dir, folder string) (Dense, error) {
-	d := Dense{Bias: true, Activation: "torch.nn.Tanh", folder: folder}
-	file := folder + "/config.json"
+func readDense(dir, subdir string) (Dense, error) {
+	d := Dense{Bias: true, Activation: "torch.nn.Tanh", subdir: subdir}
+	file := subdir + "/config.json"
+
 	var fields nn.Fields
 	if err := readJSON(dir, file, &fields); err != nil {
 		return d, err
 	}
-	err := fields.Decode(&d)
-	_, known := activations[path.Ext(d.Activation)]
+	if err := fields.Decode(&d); err != nil {
+		return d, fmt.Errorf("%s: %w", file, err)
+	}
+
 	var wrong nn.ConfigCheck
+	_, known := activations[path.Ext(d.Activation)]
 	wrong.Refuse(!known, "activation_function is %.80q; expected Identity, Tanh, ReLU, GELU or SiLU of torch.nn", d.Activation)
 	wrong.Size("out_features", d.Out, 1, 1<<16)
 	wrong.Keys(fields, nn.FieldsOf(d), nn.Keys{
 		Neutral: `module_input_name="sentence_embedding" module_output_name="sentence_embedding" use_residual=false`,
 	})
-	if err := cmp.Or(err, wrong.Err()); err != nil {
+	if err := wrong.Err(); err != nil {
 		return d, fmt.Errorf("%s: %w", file, err)
 	}
+
 	return d, nil
 }
 
-// LoadDense reads the weights of the Dense layers of the model in dir, whose transformer has a width.
+// LoadDense reads the weights of the Dense layers of the model in dir. width is the transformer's hidden size.
 func (m *Modules) LoadDense(dir string, width int) error {
 	for i := range m.Dense {
 		d := &m.Dense[i]
-		if err := d.load(filepath.Join(dir, d.folder), width); err != nil {
-			return fmt.Errorf("embedding model %s: %s: %w", hub.Portable(dir), d.folder, err)
+		if err := d.load(filepath.Join(dir, d.subdir), width); err != nil {
+			return fmt.Errorf("embedding model %s: %s: %w", hub.Portable(dir), d.subdir, err)
 		}
 		width = d.Out
 	}
@@ -69,25 +73,29 @@ func (d *Dense) load(dir string, width int) error {
 		return err
 	}
 	defer files.Close()
+
 	want := map[string][]int{"linear.weight": {d.Out, width}}
-	got := map[string][]int{}
 	if d.Bias {
 		want["linear.bias"] = []int{d.Out}
 	}
+
 	d.tensors = map[string][]float32{}
+	got := map[string][]int{}
 	for _, t := range files.Tensors() {
-		got[t.Name], d.tensors[t.Name] = t.Shape, make([]float32, t.Size())
+		got[t.Name] = t.Shape
+		d.tensors[t.Name] = make([]float32, t.Size())
 		if err := files.Float32(t.Name, d.tensors[t.Name]); err != nil {
 			return err
 		}
 	}
+
 	if !maps.EqualFunc(got, want, slices.Equal) {
 		return fmt.Errorf("its tensors have the shapes %v; expected %v", got, want)
 	}
 	return nil
 }
 
-// Width returns the length of the vectors, for a transformer of a width.
+// Width returns the length of the embeddings, given the transformer's hidden size.
 func (m Modules) Width(transformer int) int {
 	if len(m.Dense) == 0 {
 		return transformer
@@ -95,8 +103,8 @@ func (m Modules) Width(transformer int) int {
 	return m.Dense[len(m.Dense)-1].Out
 }
 
-// Apply returns the vectors [B, Width] for the hidden states x [B, T, d] of a sequence, without normalizing them. If its rows
-// are packed pairs, it returns their pairFeatures. It needs LoadDense.
+// Apply returns the embeddings [B, Width] for the hidden states x [B, T, d], without normalizing them. If the rows
+// of s are packed pairs, it returns their pairFeatures. LoadDense must have been called.
 func (m Modules) Apply(p nn.Params, x *Node, s nn.Sequence) *Node {
 	if !s.Packed {
 		return m.project(p, nn.Poolings[m.Pooling](x, s.Mask))
@@ -111,8 +119,10 @@ func (m Modules) Apply(p nn.Params, x *Node, s nn.Sequence) *Node {
 func (m Modules) project(p nn.Params, x *Node) *Node {
 	for _, d := range m.Dense {
 		tensor := func(name string, shape ...int) *Node {
-			return p.In(d.folder).Buffer(name, func(_ rng.Key, dst []float32) { copy(dst, d.tensors[name]) }, shape...)
+			fill := func(_ rng.Key, dst []float32) { copy(dst, d.tensors[name]) }
+			return p.In(d.subdir).Buffer(name, fill, shape...)
 		}
+
 		x = nn.MatT(x, tensor("linear.weight", d.Out, x.Shape().Dim(1)))
 		if d.Bias {
 			x = nn.AddVector(x, tensor("linear.bias", d.Out))
@@ -125,7 +135,7 @@ func (m Modules) project(p nn.Params, x *Node) *Node {
 }
 
 func (d Dense) files() []string {
-	return []string{d.folder + "/config.json", d.folder + "/" + safetensors.SingleFile}
+	return []string{d.subdir + "/config.json", d.subdir + "/" + safetensors.SingleFile}
 }
 
 // DenseFiles lists the files that the Dense layers are read from, with slashes. It is empty if there are none.
@@ -134,8 +144,9 @@ func (m Modules) DenseFiles() (files []string) {
 		files = append(files, d.files()...)
 	}
 	if m.HasClassifier {
-		files = append(files, Dense{folder: hub.ClassifierDir}.files()...)
+		files = append(files, Dense{subdir: hub.ClassifierDir}.files()...)
 	}
+
 	if files == nil {
 		return nil
 	}

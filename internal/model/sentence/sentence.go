@@ -36,7 +36,7 @@ type Modules struct {
 // module is an entry of modules.json.
 type module struct {
 	Path string `json:"path"`
-	Type string `json:"type"` // its class, with the Python package
+	Type string `json:"type"` // class name, qualified with its Python package
 }
 
 func (m module) class() string {
@@ -56,20 +56,25 @@ func Read(dir string) (m Modules, err error) {
 	return m, nil
 }
 
-// ReadWith is Read for a model that is tuned with a pooling. "" is its own, or else the mean.
+// ReadWith reads the modules of the model in dir, and replaces their pooling. If pooling is "", the model keeps
+// its own pooling, or gets mean pooling if it has none.
 func ReadWith(dir, pooling string) (Modules, error) {
 	m, err := Read(dir)
-	pooling = cmp.Or(pooling, m.Pooling, "mean")
-	switch {
-	case err != nil:
-	case modeKeys[pooling] == "":
-		err = fmt.Errorf("pooling: %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(modeKeys)))
-	case m.Dense != nil && pooling != m.Pooling:
-		err = fmt.Errorf("pooling: %s; the model's Dense layers expect %s", pooling, m.Pooling)
-	default:
-		_, err = m.Prepare("", "") // the default prompt must exist
+	ownPooling := m.Pooling
+	m.Pooling = cmp.Or(pooling, ownPooling, "mean")
+	if err != nil {
+		return m, err
 	}
-	m.Pooling = pooling
+
+	if modeKeys[m.Pooling] == "" {
+		return m, fmt.Errorf("pooling: %q is unknown; expected one of %q", m.Pooling, slices.Sorted(maps.Keys(modeKeys)))
+	}
+	if m.Dense != nil && m.Pooling != ownPooling {
+		return m, fmt.Errorf("pooling: %s; the model's Dense layers expect %s", m.Pooling, ownPooling)
+	}
+
+	// Prepare fails if the default prompt does not exist.
+	_, err = m.Prepare("", "")
 	return m, err
 }
 
@@ -77,6 +82,7 @@ func (m *Modules) read(dir string) error {
 	if err := checkOptions(dir); err != nil {
 		return err
 	}
+
 	var list []module
 	for file, into := range map[string]any{hub.ModulesFile: &list, hub.PromptsFile: m, hub.TransformerFile: m} {
 		if err := readJSON(dir, file, into); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -84,12 +90,14 @@ func (m *Modules) read(dir string) error {
 		}
 	}
 	m.HasClassifier = HasClassifier(dir)
+
 	if list == nil {
 		if err := m.readPooling(dir, hub.PoolingFile); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
+
 	var classes []string
 	for _, entry := range list {
 		classes = append(classes, entry.class())
@@ -97,6 +105,7 @@ func (m *Modules) read(dir string) error {
 	if order := strings.Join(classes, ", "); !supportedOrder.MatchString(order) {
 		return fmt.Errorf("%s lists %.200s; expected Transformer, Pooling, and optionally Dense and Normalize", hub.ModulesFile, order)
 	}
+
 	for _, entry := range list[1:] {
 		if err := m.readModule(dir, entry); err != nil {
 			return err
@@ -105,7 +114,8 @@ func (m *Modules) read(dir string) error {
 	return nil
 }
 
-// otherOptions may be in the two files with options. A modality "message" would apply the chat template to each text.
+// otherOptions lists the keys that hub.PromptsFile and hub.TransformerFile may have besides the fields of Modules.
+// The modality "message" is not allowed, because it would apply the chat template to each text.
 var otherOptions = nn.Keys{
 	Harmless: "max_seq_length similarity_fn_name unpad_inputs",
 	Neutral: `transformer_task="feature-extraction" module_output_name="token_embeddings" truncate_dim=null processing_kwargs={}|null
@@ -114,9 +124,11 @@ var otherOptions = nn.Keys{
 
 func checkOptions(dir string) error {
 	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
+		// Modules.read reports a file that cannot be read.
 		var options nn.Fields
+		_ = readJSON(dir, file, &options)
+
 		var wrong nn.ConfigCheck
-		_ = readJSON(dir, file, &options) // read reports the error
 		wrong.Keys(options, nn.FieldsOf(Modules{}), otherOptions)
 		if err := wrong.Err(); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
@@ -127,8 +139,9 @@ func checkOptions(dir string) error {
 
 // HasHead reports whether the model in dir has modules with weights after its transformer, whether they are supported or not.
 func HasHead(dir string) bool {
+	// The error is ignored, because most models have no such file.
 	var list []module
-	_ = readJSON(dir, hub.ModulesFile, &list) // most models have no such file
+	_ = readJSON(dir, hub.ModulesFile, &list)
 	return slices.ContainsFunc(list, func(m module) bool { return m.class() == "Dense" })
 }
 
@@ -142,6 +155,7 @@ func (m *Modules) readModule(dir string, entry module) error {
 	case entry.class() == "Pooling":
 		return m.readPooling(dir, file)
 	}
+
 	d, err := readDense(dir, entry.Path)
 	m.Dense = append(m.Dense, d)
 	return err
@@ -163,9 +177,12 @@ func (m *Modules) readPooling(dir, file string) (err error) {
 	if err := readJSON(dir, file, &keys); err != nil {
 		return err
 	}
-	if keys["include_prompt"] == false && cmp.Or(slices.Collect(maps.Values(m.Prompts))...) != "" {
+
+	hasPrompt := slices.ContainsFunc(slices.Collect(maps.Values(m.Prompts)), func(p string) bool { return p != "" })
+	if keys["include_prompt"] == false && hasPrompt {
 		return fmt.Errorf("%s: include_prompt is false, which is not supported", file)
 	}
+
 	if m.Pooling, err = poolingOf(keys); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
@@ -183,9 +200,11 @@ func poolingOf(keys map[string]any) (string, error) {
 			modes = append(modes, mode)
 		}
 	}
-	if named := keys["pooling_mode"]; named != nil { // a name, or a list of them
+	if named := keys["pooling_mode"]; named != nil {
+		// The value is a name or a list of names.
 		modes = strings.Fields(strings.Trim(fmt.Sprint(named), "[]"))
 	}
+
 	pooling := modeNames.Replace(strings.Join(modes, " "))
 	if _, ok := nn.Poolings[pooling]; !ok || pooling == nn.NoPooling {
 		return "", fmt.Errorf("the pooling modes are %q; expected one of %q", modes, slices.Sorted(maps.Keys(nn.Poolings)))
@@ -193,7 +212,8 @@ func poolingOf(keys map[string]any) (string, error) {
 	return pooling, nil
 }
 
-// Prepare returns a text as the model reads it, after the prompt with a name. "" names the default prompt, if there is one.
+// Prepare returns a text as the model reads it, with the named prompt before it. An empty name selects the default
+// prompt, if there is one.
 func (m Modules) Prepare(promptName, text string) (string, error) {
 	promptName = cmp.Or(promptName, m.DefaultPrompt)
 	prompt, ok := m.Prompts[promptName]
@@ -207,7 +227,10 @@ func (m Modules) Prepare(promptName, text string) (string, error) {
 func (m Modules) Roles() job.Prompts {
 	p := m.Prompts
 	return job.Prompts{
-		Query: p["query"], Document: cmp.Or(p["document"], p["passage"], p["corpus"]), Default: p[m.DefaultPrompt], LowerCase: m.LowerCase,
+		Query:     p["query"],
+		Document:  cmp.Or(p["document"], p["passage"], p["corpus"]),
+		Default:   p[m.DefaultPrompt],
+		LowerCase: m.LowerCase,
 	}
 }
 

@@ -76,6 +76,7 @@ func TestPrompts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, want := range map[string]string{"": "Q: bell", "document": "D: bell", "title": ""} {
 		if got, err := m.Prepare(name, "bell"); got != want || (err == nil) != (want != "") {
 			t.Errorf("prompt %q: %q, %v; want %q", name, got, err, want)
@@ -88,7 +89,12 @@ func FuzzRead(f *testing.F) {
 	f.Add(`[{"type": "sentence_transformers.models/Transformer"}]`, "", "")
 	f.Fuzz(func(t *testing.T, modules, pooling, dense string) {
 		m, err := readFiles(t, filesOf(modules, pooling, dense))
-		if err == nil && (m.Pooling != "" && nn.Poolings[m.Pooling] == nil || m.Width(1) < 1) {
+		if err != nil {
+			return
+		}
+
+		unknownPooling := m.Pooling != "" && nn.Poolings[m.Pooling] == nil
+		if unknownPooling || m.Width(1) < 1 {
 			t.Errorf("read as %+v", m)
 		}
 	})

@@ -14,34 +14,44 @@ import (
 	"carillon/internal/hub"
 )
 
-// modeKeys are the ends of the keys by which all versions of sentence-transformers select a pooling.
+// modeKeys maps each pooling to the suffix of its key pooling_mode_*, which all versions of sentence-transformers read.
 var modeKeys = map[string]string{
-	"cls": "cls_token", "mean": "mean_tokens", "max": "max_tokens", "mean_sqrt_len": "mean_sqrt_len_tokens",
-	"weightedmean": "weightedmean_tokens", "last": "lasttoken",
+	"cls":           "cls_token",
+	"mean":          "mean_tokens",
+	"max":           "max_tokens",
+	"mean_sqrt_len": "mean_sqrt_len_tokens",
+	"weightedmean":  "weightedmean_tokens",
+	"last":          "lasttoken",
 }
 
-// Write describes the modules in dir, followed by Normalize, for a transformer of a width that reads up to maxLength tokens. It
-// copies the Dense layers of the model in from. A classifier, which may be nil, takes the place of Normalize; that of pairs is
-// stored without being a module.
+// Write writes the files of sentence-transformers to dir, and copies the Dense layers from the directory from.
+// The transformer has the hidden size width, and reads up to maxLength tokens.
+//
+// The last module is Normalize, or the classifier if it is not nil. A classifier of pairs is stored too, but is not
+// listed as a module.
 func (m Modules) Write(dir, from string, width, maxLength int, classifier *Classifier) (err error) {
 	roles := m.Roles()
 	prompts := map[string]string{}
 	maps.Copy(prompts, m.Prompts)
-	prompts["query"], prompts["document"] = roles.Query, roles.Document
+	prompts["query"] = roles.Query
+	prompts["document"] = roles.Document
+
 	settings := map[string]any{"prompts": prompts, "similarity_fn_name": "cosine", "model_type": "SentenceTransformer"}
 	if m.DefaultPrompt != "" {
 		settings["default_prompt_name"] = m.DefaultPrompt
 	}
+
 	pooling := map[string]any{"word_embedding_dimension": width}
 	for name, key := range modeKeys {
 		pooling["pooling_mode_"+key] = name == m.Pooling
 	}
+
 	var list []map[string]any
-	add := func(class, folder string) { list = append(list, entry(len(list), class, folder)) }
+	add := func(class, subdir string) { list = append(list, entry(len(list), class, subdir)) }
 	add("Transformer", "")
 	add("Pooling", path.Dir(hub.PoolingFile))
 	for _, d := range m.Dense {
-		add("Dense", d.folder)
+		add("Dense", d.subdir)
 		for _, file := range d.files() {
 			content, errRead := bounded.ReadFile(filepath.Join(from, file), bounded.Config+4*int64(width*d.Out))
 			err = errors.Join(err, errRead, writeFile(dir, file, content))
@@ -59,12 +69,15 @@ func (m Modules) Write(dir, from string, width, maxLength int, classifier *Class
 	}
 
 	return errors.Join(err, writeJSON(dir, map[string]any{
-		hub.ModulesFile: list, hub.PromptsFile: settings, hub.PoolingFile: pooling,
+		hub.ModulesFile:     list,
+		hub.PromptsFile:     settings,
+		hub.PoolingFile:     pooling,
 		hub.TransformerFile: map[string]any{"max_seq_length": maxLength, "do_lower_case": m.LowerCase},
 	}))
 }
 
-// WriteCrossEncoder describes a reranker in dir that reads up to maxLength tokens. Without this, CrossEncoder opens no adapter.
+// WriteCrossEncoder writes the files of sentence-transformers to dir for a reranker that reads up to maxLength
+// tokens. CrossEncoder cannot open an adapter without them.
 func WriteCrossEncoder(dir string, maxLength int) error {
 	return writeJSON(dir, map[string]any{
 		hub.ModulesFile:     []any{entry(0, "Transformer", "")},
@@ -74,13 +87,14 @@ func WriteCrossEncoder(dir string, maxLength int) error {
 }
 
 // entry returns a module for modules.json.
-func entry(i int, class, folder string) map[string]any {
-	return map[string]any{"idx": i, "name": fmt.Sprint(i), "path": folder, "type": "sentence_transformers.models." + class}
+func entry(i int, class, subdir string) map[string]any {
+	return map[string]any{"idx": i, "name": fmt.Sprint(i), "path": subdir, "type": "sentence_transformers.models." + class}
 }
 
 func writeJSON(dir string, files map[string]any) (err error) {
 	for file, value := range files {
-		text, _ := json.MarshalIndent(value, "", "  ") // names and numbers are always valid
+		// Encoding cannot fail, because the values hold only strings, integers and booleans.
+		text, _ := json.MarshalIndent(value, "", "  ")
 		err = errors.Join(err, writeFile(dir, file, append(text, '\n')))
 	}
 	return err
