@@ -17,35 +17,43 @@ import (
 func describeAdapter(r *Report) error {
 	r.Kind = Adapter
 	r.setProblem(r.readWeights())
+
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "adapter_config.json"), bounded.Config)
 	if err != nil {
 		return err
 	}
+
 	var keys struct {
 		PEFT string `json:"peft_type"`
 		Base string `json:"base_model_name_or_path"`
 		Hub  string `json:"model_name"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
+
 	r.Format = "PEFT"
 	r.Base = keys.Base
 	if keys.PEFT == "" {
 		r.Format = "AdapterHub"
 		r.Base = keys.Hub
 	}
+
 	info, tensors, err := export.Open(r.Dir)
 	if err != nil {
 		r.Method = keys.PEFT
 		r.setProblem(err)
 		return nil
 	}
+
 	r.Method = info.Method
 	r.Task = info.TaskType
 	r.Labels = info.Labels
 	r.Threshold = info.Threshold
-	r.Multimodal = slices.ContainsFunc(tensors, func(t safetensors.Tensor) bool { return strings.Contains(t.Name, decoder.TextRoot) })
+	r.Multimodal = slices.ContainsFunc(tensors, func(t safetensors.Tensor) bool {
+		return strings.Contains(t.Name, decoder.TextRoot)
+	})
 	r.BaseSHA256 = info.BaseSHA256
 	r.BaseBits = info.BaseBits
+
 	if _, r.InitSHA256, err = export.EncodeInitFile(tensors); err != nil {
 		return err
 	}
@@ -58,10 +66,12 @@ func describeClassifier(r *Report) error {
 	r.Kind = Classifier
 	r.Method = "feature"
 	r.setProblem(r.readWeights())
+
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "feature.json"), bounded.Config)
 	if err != nil {
 		return err
 	}
+
 	var keys struct {
 		Base      string   `json:"base_model"`
 		BaseHash  string   `json:"base_sha256"`
@@ -70,6 +80,7 @@ func describeClassifier(r *Report) error {
 		Threshold float64  `json:"threshold"`
 	}
 	r.setProblem(json.Unmarshal(data, &keys))
+
 	r.Base = keys.Base
 	r.BaseSHA256 = keys.BaseHash
 	r.BaseBits = keys.BaseBits

@@ -1,20 +1,12 @@
 // Package inspect describes a directory: an adapter, a base model, a classifier of method
 // feature, or the output of a run.
 //
-// # How
-//
 // Open recognises each kind by a file that it must have, and reports what its files say:
 // the method, the base model, the tensors, and the hashes that identify them in jobs and
 // exports. It computes nothing with the model and writes nothing.
 //
-// # Failure
-//
-// Any other directory is an error. A directory that is of a known kind but cannot be used
-// here is described as far as possible, with the reason in Problem.
-//
-// # Who decides
-//
-// The packages that use such directories: what they refuse is a Problem here.
+// Any other directory is an error. A directory of a known kind that Carillon cannot load is described as far as
+// possible, with the loader's error in Report.Problem.
 package inspect
 
 import (
@@ -34,12 +26,12 @@ import (
 const (
 	Adapter    = "adapter"
 	Model      = "model"
-	Classifier = "classifier"   // trained by method feature
-	Words      = "bag of words" // a classifier without a language model; a Report has it as a Classifier's Method
+	Classifier = "classifier"   // a classifier that method feature has trained
+	Words      = "bag of words" // a classifier without a language model; reported as a Classifier with this Method
 	Run        = "run"
 )
 
-// kinds is the only list of the kinds of directories. Each is known by a file, and the first that matches counts.
+// kinds lists the file that identifies each kind of directory. The first match counts.
 var kinds = []struct{ file, kind string }{
 	{"words.json", Words},
 	{"feature.json", Classifier},
@@ -58,19 +50,19 @@ func KindOf(dir string) string {
 	return ""
 }
 
-// Report describes a directory. What does not apply is empty.
+// Report describes a directory. Fields that do not apply to its kind are empty.
 type Report struct {
 	Dir  string `json:"dir"`
 	Kind string `json:"kind"`
 
-	// Of an adapter.
+	// These fields describe an adapter.
 	Format string `json:"format,omitempty"` // the file layout: PEFT or AdapterHub
 	Method string `json:"method,omitempty"`
-	Base   string `json:"base_model,omitempty"` // as the adapter names it
+	Base   string `json:"base_model,omitempty"` // the base model, as the adapter names it
 	// Task and Labels describe a model or an adapter, as in a recipe.
 	Task   tasks.Task `json:"task_type,omitempty"`
 	Labels []string   `json:"labels,omitempty"`
-	// Threshold is the one that a classifier stores.
+	// Threshold is the decision threshold that is stored with a classifier.
 	Threshold float64 `json:"threshold,omitempty"`
 	// Section is the section of the adapter's method in a recipe, or a classifier's
 	// feature.json.
@@ -78,10 +70,10 @@ type Report struct {
 	// InitSHA256 is the init_sha256 of a job that starts from the adapter.
 	InitSHA256 string `json:"init_sha256,omitempty"`
 
-	// Of a model.
+	// These fields describe a model.
 	Family        string   `json:"model_type,omitempty"`
 	Architectures []string `json:"architectures,omitempty"`
-	Multimodal    bool     `json:"multimodal,omitempty"` // it, or its base, has a vision tower
+	Multimodal    bool     `json:"multimodal,omitempty"` // whether the model, or an adapter's base, has a vision tower
 	Width         int      `json:"width,omitempty"`
 	Depth         int      `json:"layers,omitempty"`
 	Heads         int      `json:"heads,omitempty"`
@@ -92,8 +84,8 @@ type Report struct {
 	BaseBits      int      `json:"base_bits,omitempty"`   // the base model's quantization during training
 	BaseSHA256    string   `json:"base_sha256,omitempty"` // identifies the base model in jobs
 
-	// Of all that have weights.
-	Parameters int      `json:"parameters,omitempty"` // numbers; shared tensors count once
+	// These fields describe the weights, if the directory has any.
+	Parameters int      `json:"parameters,omitempty"` // number of parameters; shared tensors count once
 	Bytes      int64    `json:"bytes,omitempty"`
 	SHA256     string   `json:"sha256,omitempty"` // the weights files' hash: adapter_sha256 of an export
 	Tensors    []Tensor `json:"tensors,omitempty"`
@@ -114,12 +106,13 @@ type Tensor struct {
 // Open describes a directory.
 func Open(ctx context.Context, dir string) (Report, error) {
 	info, err := os.Stat(dir)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Report{}, err
-	case !info.IsDir():
+	}
+	if !info.IsDir() {
 		return Report{}, fmt.Errorf("%s is a file; expected a directory", dir)
 	}
+
 	r := Report{Dir: dir}
 	switch KindOf(dir) {
 	case Words:
@@ -149,11 +142,13 @@ func (r *Report) readWeights() error {
 	if err != nil {
 		return err
 	}
+
 	for _, file := range files {
 		if err := r.addWeights(file); err != nil {
 			return err
 		}
 	}
+
 	if len(files) > 0 {
 		r.SHA256, err = export.WeightsSHA256(r.Dir)
 	}
@@ -166,6 +161,7 @@ func (r *Report) addWeights(path string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	for _, t := range f.Tensors() {
 		r.Tensors = append(r.Tensors, Tensor{Name: t.Name, Type: string(t.DType), Shape: t.Shape})
 		r.Parameters += t.Size()

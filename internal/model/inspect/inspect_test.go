@@ -40,12 +40,14 @@ func TestAdaptersAreDescribed(t *testing.T) {
 		{"double_seq_bn-bert-cls", "AdapterHub", "adapter", "seq_cls", `"architecture":"double_seq_bn"`, 2307, 18},
 	} {
 		r := open(t, adapters+tt.dir)
-		if r.Kind != Adapter || r.Format != tt.format || r.Method != tt.method || r.Task != tt.task || r.Problem != "" ||
-			!strings.Contains(string(r.Section), tt.section) {
+		identified := r.Kind == Adapter && r.Format == tt.format && r.Method == tt.method && r.Task == tt.task
+		if !identified || r.Problem != "" || !strings.Contains(string(r.Section), tt.section) {
 			t.Errorf("%s: %+v", tt.dir, r)
 		}
-		if tt.numbers > 0 && r.Parameters != tt.numbers || tt.tensors > 0 && len(r.Tensors) != tt.tensors ||
-			r.Bytes != int64(4*r.Parameters) {
+
+		wrongParameters := tt.numbers > 0 && r.Parameters != tt.numbers
+		wrongTensors := tt.tensors > 0 && len(r.Tensors) != tt.tensors
+		if wrongParameters || wrongTensors || r.Bytes != int64(4*r.Parameters) {
 			t.Errorf("%s: %d numbers, %d bytes in %d tensors; want %d in %d",
 				tt.dir, r.Parameters, r.Bytes, len(r.Tensors), tt.numbers, tt.tensors)
 		}
@@ -62,7 +64,9 @@ func TestAnAdaptersHashIsThatOfItsExport(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		info, _ = export.NewAdapterInfo(info.Settings, info.Base, "../../../model/testdata/bert-cls") // writing the adapter fails without it
+
+		// Writing an adapter needs the directory of a base model.
+		info, _ = export.NewAdapterInfo(info.Settings, info.Base, "../../../model/testdata/bert-cls")
 		out := filepath.Join(t.TempDir(), "out")
 		sum, err := export.Adapter(out, info, tensors)
 		if err != nil {
@@ -84,10 +88,11 @@ func TestModelsAreDescribed(t *testing.T) {
 		{"bert-cls", "bert", "BertForSequenceClassification", "F32", 2, 0},
 	} {
 		r := open(t, models+tt.dir)
-		if r.Kind != Model || r.Family != tt.family || r.Architectures[0] != tt.architecture || r.Tensors[0].Type != tt.types ||
-			r.Depth != tt.layers || r.Problem != "" {
+		identified := r.Kind == Model && r.Family == tt.family && r.Architectures[0] == tt.architecture
+		if !identified || r.Tensors[0].Type != tt.types || r.Depth != tt.layers || r.Problem != "" {
 			t.Errorf("%s: %+v", tt.dir, r)
 		}
+
 		sum, err := model.HashDir(models+tt.dir, model.Options{})
 		if err != nil || r.BaseSHA256 != hex.EncodeToString(sum[:]) {
 			t.Errorf("%s: base hash %s, want %x, %v", tt.dir, r.BaseSHA256, sum, err)
@@ -104,6 +109,7 @@ func TestProblemsAreReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, tt := range map[string]struct {
 		files map[string]string
 		want  string
@@ -127,6 +133,7 @@ func TestProblemsAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if r := open(t, dir); !strings.Contains(r.Problem, tt.want) {
 			t.Errorf("%s: problem %q; want %s", name, r.Problem, tt.want)
 		}

@@ -19,10 +19,12 @@ import (
 func describeModel(r *Report) error {
 	r.Kind = Model
 	r.setProblem(r.readWeights())
+
 	data, err := bounded.ReadFile(filepath.Join(r.Dir, "config.json"), bounded.Config)
 	if err != nil {
 		return err
 	}
+
 	var keys struct {
 		Type          string   `json:"model_type"`
 		Architectures []string `json:"architectures"`
@@ -32,6 +34,7 @@ func describeModel(r *Report) error {
 	r.Family = keys.Type
 	r.Architectures = keys.Architectures
 	r.Vocab = keys.Vocab
+
 	r.readModel()
 	r.readTokenizer()
 	r.Threshold, err = export.ReadThreshold(r.Dir)
@@ -42,24 +45,31 @@ func describeModel(r *Report) error {
 // readModel adds what package model finds in the configuration and the tensors. A
 // directory without weights is assumed to be for training from scratch.
 func (r *Report) readModel() {
-	settings := model.Settings{Model: job.Model{BaseModel: r.Dir, ReinitWeights: r.SHA256 == "" && r.Problem == "" && !r.pickled()}}
+	fromScratch := r.SHA256 == "" && r.Problem == "" && !r.pickled()
+	settings := model.Settings{Model: job.Model{BaseModel: r.Dir, ReinitWeights: fromScratch}}
 	f, err := model.Inspect(settings)
 	if err != nil {
 		r.setProblem(err)
 		return
 	}
+
 	r.Width = f.Width
 	r.Depth = f.Depth
 	r.Heads = f.Heads
 	r.Context = f.Context
 	r.Vocab = f.Vocab
-	r.Parameters, r.Multimodal = f.Parameters, model.Traits(r.Dir).Multimodal
-	if r.Labels = export.Labels(r.Dir); r.Labels != nil {
+	r.Parameters = f.Parameters
+	r.Multimodal = model.Traits(r.Dir).Multimodal
+
+	r.Labels = export.Labels(r.Dir)
+	if r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)
 	}
-	if task, _ := export.ReadTask(r.Dir); task != "" { // describeModel reports the error
+	// The error is ignored here, because describeModel reports it.
+	if task, _ := export.ReadTask(r.Dir); task != "" {
 		r.Task = task
 	}
+
 	if !settings.ReinitWeights {
 		r.BaseSHA256 = hex.EncodeToString(f.Hash[:])
 	}
@@ -76,12 +86,15 @@ func (r *Report) readTokenizer() {
 	if !slices.ContainsFunc(tokenizer.VocabularyFiles(), r.has) {
 		return
 	}
+
 	tok, err := model.OpenTokenizer(r.Dir)
 	if err != nil {
 		r.setProblem(err)
 		return
 	}
-	r.Tokens, r.ChatTemplate = tok.VocabSize(), tok.ChatTemplate() != ""
+
+	r.Tokens = tok.VocabSize()
+	r.ChatTemplate = tok.ChatTemplate() != ""
 }
 
 // has reports whether the directory has a file of that name.

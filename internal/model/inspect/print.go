@@ -14,13 +14,16 @@ import (
 // Print writes the report as text, one line for each known fact.
 func (r Report) Print(out io.Writer) error {
 	var b strings.Builder
-	line := func(name, format string, a ...any) { fmt.Fprintf(&b, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
-	fmt.Fprintf(&b, "%s\t%s\n", r.Kind, r.Dir)
+	line := func(name, format string, a ...any) {
+		fmt.Fprintf(&b, "%s\t%s\n", name, fmt.Sprintf(format, a...))
+	}
 	known := func(name, value string) {
 		if value != "" {
 			line(name, "%s", value)
 		}
 	}
+
+	fmt.Fprintf(&b, "%s\t%s\n", r.Kind, r.Dir)
 	known("format", r.Format)
 	known("method", r.Method)
 	known("base", r.Base)
@@ -32,6 +35,7 @@ func (r Report) Print(out io.Writer) error {
 	if r.Threshold > 0 {
 		line("threshold", "%g", r.Threshold)
 	}
+
 	known("section", compact(r.Section))
 	known("family", r.Family)
 	known("architecture", strings.Join(r.Architectures, ", "))
@@ -44,9 +48,11 @@ func (r Report) Print(out io.Writer) error {
 	if r.Parameters > 0 {
 		line("parameters", "%d (%d tensors, %s, %.1f MB)", r.Parameters, len(r.Tensors), tensorTypes(r.Tensors), float64(r.Bytes)/1e6)
 	}
+
 	known("sha256", r.SHA256)
 	known("base sha256", r.BaseSHA256)
 	known("init_sha256", r.InitSHA256)
+
 	for _, j := range r.Jobs {
 		line("job "+string(j.Job), "method %s on %s, %d parameters, step %d, digest %.16s, identity %.16s",
 			j.Method, j.Base, j.Parameters, j.Step, j.Digest, j.Identity)
@@ -63,17 +69,19 @@ func (r Report) Print(out io.Writer) error {
 // maxItems is how many items of a list are printed.
 const maxItems = 8
 
-// compact returns JSON without spaces, with short lists, and "" if it is not an object.
+// compact returns a JSON object without spaces, and with its lists cut to maxItems. It returns "" for other text.
 func compact(text json.RawMessage) string {
 	var keys map[string]any
 	if json.Unmarshal(text, &keys) != nil {
 		return ""
 	}
+
 	for key, value := range keys {
 		if list, ok := value.([]any); ok && len(list) > maxItems {
 			keys[key] = append(list[:maxItems:maxItems], fmt.Sprintf("and %d more", len(list)-maxItems))
 		}
 	}
+
 	short, err := json.Marshal(keys)
 	if err != nil {
 		return ""
@@ -117,6 +125,7 @@ func groupTensors(tensors []Tensor) (lines []string) {
 			first = append(first, line)
 		}
 	}
+
 	for _, line := range first {
 		if n := count[line]; n > 1 {
 			line = fmt.Sprintf("%s, %d times", line, n)

@@ -20,7 +20,7 @@ type Job struct {
 	Step       uint64 `json:"step"` // steps done in the newest checkpoint; 0 if there is none
 	Method     string `json:"method,omitempty"`
 	Base       string `json:"base_model,omitempty"`
-	Parameters int    `json:"parameters,omitempty"` // trained
+	Parameters int    `json:"parameters,omitempty"` // number of trainable parameters
 	Identity   string `json:"identity,omitempty"`
 	BaseSHA256 string `json:"base_sha256,omitempty"`
 	DataSHA256 string `json:"data_sha256,omitempty"`
@@ -34,11 +34,13 @@ func describeRun(ctx context.Context, r *Report) error {
 	if err != nil {
 		return err
 	}
+
 	return store.List(ctx, "", func(key string) error {
 		id, rest, _ := strings.Cut(key, "/")
 		if rest != "HEAD" {
 			return nil
 		}
+
 		j, err := latestJob(ctx, store, job.ID(id))
 		r.Jobs = append(r.Jobs, j)
 		return err
@@ -53,10 +55,19 @@ func latestJob(ctx context.Context, store objstore.Store, id job.ID) (Job, error
 	if err != nil {
 		return Job{Job: id}, err
 	}
-	j := Job{Job: id, Step: m.Step, Identity: m.Identity, BaseSHA256: m.BaseHash, DataSHA256: m.DataHash, Digest: m.Digest}
+
+	j := Job{
+		Job:        id,
+		Step:       m.Step,
+		Identity:   m.Identity,
+		BaseSHA256: m.BaseHash,
+		DataSHA256: m.DataHash,
+		Digest:     m.Digest,
+	}
 	for _, p := range m.Params {
 		j.Parameters += safetensors.Info{Shape: p.Shape}.Size()
 	}
+
 	spec, err := recipe.DecodeSpec(m.Spec)
 	j.Method = spec.Method
 	j.Base = spec.BaseModel
