@@ -25,22 +25,23 @@ type vocabulary struct {
 
 // fitVocabulary returns the vocabulary of texts.
 func fitVocabulary(texts []string) *vocabulary {
-	with := map[string]int{}
+	frequency := map[string]int{}
 	for _, text := range texts {
 		for w := range ngramCounts(text) {
-			with[w]++
+			frequency[w]++
 		}
 	}
-	v := &vocabulary{Words: slices.Sorted(maps.Keys(with))}
+
+	v := &vocabulary{Words: slices.Sorted(maps.Keys(frequency))}
 	for _, w := range v.Words {
-		v.IDF = append(v.IDF, math.Log(float64(1+len(texts))/float64(1+with[w]))+1)
+		v.IDF = append(v.IDF, math.Log(float64(1+len(texts))/float64(1+frequency[w]))+1)
 	}
-	v.number()
+	v.buildIndex()
 	return v
 }
 
-// number fills in index.
-func (v *vocabulary) number() {
+// buildIndex maps each word to its column.
+func (v *vocabulary) buildIndex() {
 	v.index = map[string]int{}
 	for i, w := range v.Words {
 		v.index[w] = i
@@ -86,7 +87,9 @@ func (v *vocabulary) rows(texts []string) sparse {
 				row = append(row, entry{column: at, value: (1 + math.Log(float64(n))) * v.IDF[at]})
 			}
 		}
-		slices.SortFunc(row, func(a, b entry) int { return cmp.Compare(a.column, b.column) }) // so that sums always have the same order
+
+		// Sorting gives the sums over the row a fixed order.
+		slices.SortFunc(row, func(a, b entry) int { return cmp.Compare(a.column, b.column) })
 		s.rows = append(s.rows, normalize(row))
 	}
 	return s
@@ -98,6 +101,7 @@ func normalize(row []entry) []entry {
 	for _, e := range row {
 		square += e.value * e.value
 	}
+
 	for i := range row {
 		row[i].value /= math.Sqrt(square)
 	}
@@ -124,7 +128,7 @@ func (s sparse) Add(i int, x float64, w []float64) {
 type Index struct {
 	vocabulary *vocabulary
 	documents  sparse
-	query      []float64 // zeros between calls
+	query      []float64 // buffer for the query's vector; all zeros between calls
 }
 
 // NewIndex returns the index of documents, from which it takes the words and their frequencies.
@@ -133,7 +137,7 @@ func NewIndex(documents []string) Index {
 	return Index{vocabulary: v, documents: v.rows(documents), query: make([]float64, len(v.IDF))}
 }
 
-// Cosines compares a text with the documents that have these numbers.
+// Cosines returns the cosine similarity of a text to the documents with the given indexes.
 func (x Index) Cosines(text string, documents []int) (cosines []float64) {
 	query := x.vocabulary.rows([]string{text})
 	query.Add(0, 1, x.query)

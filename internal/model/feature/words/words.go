@@ -1,17 +1,11 @@
 // Package words is the classifier that needs no language model: a logistic regression on the words of a text.
 //
-// # How
-//
 // A text is a sparse row of its words and pairs of neighbouring words, weighted by TF-IDF as in scikit-learn.
 // Package internal/model/feature/linear fits the regression, whose regularization strength is chosen by cross-validation.
 //
-// # Failure
-//
 // A damaged file is an error that names it. Words that were not in the training texts are ignored.
 //
-// # Who decides
-//
-// Package compare trains it beside the other methods, and recommends it if none is better.
+// Package compare trains this classifier beside the other methods, and recommends it if none is better.
 package words
 
 import (
@@ -52,6 +46,7 @@ func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, 
 			classes = append(classes, slices.Index(labels, x.Label))
 		}
 	}
+
 	features := NewFeatures(inputs)
 	m, _, _, err := linear.Choose(features.Rows(inputs), classes, len(labels), nil, linear.Search{Seed: seed})
 	if err != nil {
@@ -76,8 +71,8 @@ func (c *Classifier) Scores(inputs []schema.Input) [][]float64 {
 	return all
 }
 
-// File is the file of a classifier's directory.
-const File = "words.json"
+// fileName is the only file in a classifier's directory.
+const fileName = "words.json"
 
 // Save writes the classifier to a directory.
 func (c *Classifier) Save(dir string) error {
@@ -85,19 +80,21 @@ func (c *Classifier) Save(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, File), text, 0o644)
+	return durable.WriteFile(filepath.Join(dir, fileName), text, 0o644)
 }
 
 // Open reads what Save has written.
 func Open(dir string) (*Classifier, error) {
-	path := filepath.Join(dir, File)
+	path := filepath.Join(dir, fileName)
 	text, err := bounded.ReadFile(path, bounded.Words)
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -110,6 +107,7 @@ func parse(text []byte) (*Classifier, error) {
 	if err := json.Unmarshal(text, c); err != nil {
 		return nil, err
 	}
+
 	switch n := len(c.Words); {
 	case c.Format != format:
 		return nil, fmt.Errorf("format %d; this program reads %d", c.Format, format)
@@ -119,6 +117,7 @@ func parse(text []byte) (*Classifier, error) {
 	case slices.ContainsFunc(c.Weights, func(w []float64) bool { return len(w) != c.width()+1 }):
 		return nil, fmt.Errorf("a row of weights has the wrong length; expected %d words and an intercept", n)
 	}
-	c.number()
+
+	c.buildIndex()
 	return c, nil
 }

@@ -20,6 +20,7 @@ func TestTFIDF(t *testing.T) {
 	if len(v.Words) != 9 || v.index["cat"] != 0 || v.index["the dog"] != 8 {
 		t.Fatalf("words %v, want nine from cat to the dog", v.index)
 	}
+
 	rare := math.Log(1.5) + 1
 	twice := math.Log(2) + 1
 	length := math.Sqrt(4*rare*rare + 1 + twice*twice) // cat, cat sat, sat the, the cat; sat; the
@@ -43,6 +44,7 @@ func TestBagOfWordsSeparatesClasses(t *testing.T) {
 	for i, text := range texts {
 		examples = append(examples, schema.Example{Text: text, Label: []string{"fine", "poor"}[i/4]})
 	}
+
 	inputs := schema.Texts("fine work", "a poor thing")
 	dir := t.TempDir()
 	for _, names := range [][]string{{"poor", "fine"}, {"poor", "fine", "none"}} {
@@ -50,10 +52,12 @@ func TestBagOfWordsSeparatesClasses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want := c.Scores(inputs)
 		if floats.MaxIdx(want[0]) != 1 || floats.MaxIdx(want[1]) != 0 || slices.Contains(c.Words, "unseen") {
 			t.Errorf("scores %v from the words %q; want fine and poor, and no word that is held out", want, c.Words)
 		}
+
 		if err := c.Save(dir); err != nil {
 			t.Fatal(err)
 		}
