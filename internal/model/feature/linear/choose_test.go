@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"carillon/job/rng"
@@ -26,6 +27,7 @@ func TestRowsNeedNotBeAMatrix(t *testing.T) {
 		if err != nil || err2 != nil || c != c2 || math.Abs(a-a2) > 0.02 {
 			t.Fatalf("%d classes: C %v with %v (%v), and row by row %v with %v (%v)", n, c, a, err, c2, a2, err2)
 		}
+
 		for k, w := range want.W {
 			for j, x := range got.W[k][:6] {
 				if math.Abs(x-w[j]) > 1e-3*max(1, math.Abs(w[j])) {
@@ -46,6 +48,7 @@ func TestThreadsDoNotChangeBits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if first == nil {
 			first = m
 		} else if !slices.EqualFunc(first.W, m.W, slices.Equal[[]float64]) {
@@ -71,6 +74,7 @@ func TestRidgeFindsThePlane(t *testing.T) {
 	if err != nil || c != 1000 || squared > 1e-4 {
 		t.Fatalf("C %v, squared error %v (%v), want the weakest penalty and none", c, squared, err)
 	}
+
 	for j, want := range []float64{1, -2, 0, 3, 5} {
 		if math.Abs(w[j]-want) > 1e-3 {
 			t.Errorf("weight %d is %v, want %v", j, w[j], want)
@@ -85,6 +89,7 @@ func TestRidgeStopsAtTheMinimum(t *testing.T) {
 	if err != nil || c >= 1 {
 		t.Fatalf("C %v (%v), want a strong penalty", c, err)
 	}
+
 	grad := make([]float64, len(w))
 	fitOf(rows, numbers(y), c).loss(w, grad)
 	for i, g := range grad {
@@ -92,7 +97,9 @@ func TestRidgeStopsAtTheMinimum(t *testing.T) {
 			t.Errorf("gradient %d is %v", i, g)
 		}
 	}
-	if _, _, _, err := ChooseRidge(rows, append(slices.Clone(y[:11]), math.NaN()), Search{Seed: 1}); err == nil {
-		t.Error("NaN: no error")
+
+	_, _, _, err = ChooseRidge(rows, append(slices.Clone(y[:11]), math.NaN()), Search{Seed: 1})
+	if err == nil || !strings.Contains(err.Error(), "target 11 is NaN") {
+		t.Errorf("NaN: error %v", err)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"gonum.org/v1/gonum/blas/blas64"
 )
 
-// design is the rows of a problem, each followed by a 1 for the intercept. It multiplies
+// design is a design matrix X: the rows of a problem, each followed by a 1 for the intercept. It multiplies
 // them by weights w [outputs, width+1].
 type design interface {
 	// scores fills s [rows, outputs] with X·wᵀ.
@@ -14,10 +14,10 @@ type design interface {
 	gradient(d, g []float64)
 }
 
-// sparse are rows that are multiplied one by one.
+// sparse is a design matrix whose rows are multiplied one by one, without a copy.
 type sparse struct {
 	rows Rows
-	at   []int // their numbers
+	at   []int // indexes into rows
 }
 
 func (x sparse) scores(w, s []float64) {
@@ -44,10 +44,10 @@ func (x sparse) gradient(d, g []float64) {
 	}
 }
 
-// dense are rows in several matrices, one after the other.
+// dense is a design matrix that consists of several dense matrices, stacked vertically.
 type dense []blas64.General
 
-// matrixOf returns a matrix of some rows, by their numbers, each followed by a 1.
+// matrixOf copies the rows with the indexes at into a matrix, each followed by a 1.
 func matrixOf(rows Rows, at []int) blas64.General {
 	n := rows.Width() + 1
 	x := blas64.General{Rows: len(at), Cols: n, Stride: n, Data: make([]float64, len(at)*n)}
@@ -85,7 +85,9 @@ func (x dense) gradient(d, g []float64) {
 	}
 }
 
-func vector(x []float64) blas64.Vector { return blas64.Vector{N: len(x), Inc: 1, Data: x} }
+func vector(x []float64) blas64.Vector {
+	return blas64.Vector{N: len(x), Inc: 1, Data: x}
+}
 
 func matrix(x []float64, rows, cols int) blas64.General {
 	return blas64.General{Rows: rows, Cols: cols, Stride: cols, Data: x}

@@ -6,13 +6,13 @@ import (
 	"gonum.org/v1/gonum/optimize"
 )
 
-// fit is a problem being solved: c times the loss of the targets, summed, plus half the
+// fit is the state of one optimization. It minimises c times the summed loss of the targets, plus half the
 // squared weights without the intercepts.
 type fit struct {
 	x     design
 	y     targets
 	width int
-	w     []float64 // [outputs, width+1], an intercept after each
+	w     []float64 // [outputs, width+1]; the last column holds the intercepts
 
 	c    float64
 	work []float64 // [rows, outputs]: scores, then the loss's gradient with respect to them
@@ -20,7 +20,13 @@ type fit struct {
 
 func newFit(x design, y targets, width int) *fit {
 	n := y.outputs()
-	return &fit{x: x, y: y, width: width, w: make([]float64, n*(width+1)), work: make([]float64, n*y.len())}
+	return &fit{
+		x:     x,
+		y:     y,
+		width: width,
+		w:     make([]float64, n*(width+1)),
+		work:  make([]float64, n*y.len()),
+	}
 }
 
 // tolerance says when a fit ends: if the loss changes by less than a fraction of itself for a
@@ -34,7 +40,9 @@ type tolerance struct {
 
 var (
 	converged = tolerance{fraction: 1e-9, steps: 5, maxSteps: 1000}
-	loose     = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000} // enough to compare
+
+	// loose is accurate enough to compare regularization strengths.
+	loose = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000}
 )
 
 // solve minimises the loss for c, starting from the current weights.
@@ -42,6 +50,7 @@ func (f *fit) solve(c float64, white whitening, end tolerance) error {
 	f.c = c
 	x := make([]float64, len(f.w))
 	white.into(f.w)
+
 	loss := func(z, grad []float64) float64 {
 		copy(x, z)
 		white.back(x)
@@ -49,14 +58,17 @@ func (f *fit) solve(c float64, white whitening, end tolerance) error {
 		white.gradient(grad)
 		return sum
 	}
+
 	settings := &optimize.Settings{
-		GradientThreshold: 1e-6, MajorIterations: end.maxSteps,
-		Converger: &optimize.FunctionConverge{Relative: end.fraction, Iterations: end.steps},
+		GradientThreshold: 1e-6,
+		MajorIterations:   end.maxSteps,
+		Converger:         &optimize.FunctionConverge{Relative: end.fraction, Iterations: end.steps},
 	}
-	result, err := optimize.Minimize(Problem(loss), f.w, settings, &optimize.LBFGS{Store: end.history})
+	result, err := optimize.Minimize(newProblem(loss), f.w, settings, &optimize.LBFGS{Store: end.history})
 	if result == nil {
 		return fmt.Errorf("fit a linear model: %w", err)
 	}
+
 	f.w = result.X
 	white.back(f.w)
 	return nil
@@ -70,6 +82,7 @@ func (f *fit) loss(w, grad []float64) float64 {
 	for i := range f.y.len() {
 		sum += f.y.loss(i, f.work[i*n:][:n])
 	}
+
 	for i := range f.work {
 		f.work[i] *= f.c
 	}
@@ -89,7 +102,7 @@ func (f *fit) penalty(w, grad []float64) (sum float64) {
 	return sum
 }
 
-// totalLoss returns the losses of w on other rows, summed.
+// totalLoss returns the summed loss of the weights w on the rows x, without the penalty.
 func totalLoss(w []float64, x design, y targets) (sum float64) {
 	n := y.outputs()
 	s := make([]float64, n*y.len())

@@ -13,8 +13,8 @@ import (
 // Folds is the number of folds in a cross-validation.
 const Folds = 5
 
-// FoldKey returns the key with which a seed draws folds.
-func FoldKey(seed uint64) rng.Key {
+// foldKey returns the key of the random numbers that assign rows to folds.
+func foldKey(seed uint64) rng.Key {
 	return rng.NewKey(seed, rng.ForSplit, rng.HashName("folds"))
 }
 
@@ -27,7 +27,7 @@ type validation struct {
 }
 
 func newValidation(rows Rows, y targets, seed uint64) *validation {
-	t := newTable(rows, foldsOf(rows.Len(), FoldKey(seed)))
+	t := newTable(rows, foldsOf(rows.Len(), foldKey(seed)))
 	v := &validation{table: t, y: y, gram: t.gram()}
 	for fold := range t.folds {
 		x, at := t.without(fold)
@@ -37,9 +37,10 @@ func newValidation(rows Rows, y targets, seed uint64) *validation {
 }
 
 // totalLoss returns the losses on all rows with c, summed. Each row is predicted by the
-// fit that was not trained on it. Each fit starts from its weights for the c before.
+// fit that was not trained on it. Each fit starts from the weights that it had for the previous c.
 func (v *validation) totalLoss(c float64) (sum float64, err error) {
 	white := whiten(v.gram, c*v.y.curvature())
+
 	each := make([]float64, len(v.fits))
 	err = eachFold(len(v.fits), func(fold int) error {
 		if err := v.fits[fold].solve(c, white, loose); err != nil {
@@ -48,6 +49,7 @@ func (v *validation) totalLoss(c float64) (sum float64, err error) {
 		each[fold] = totalLoss(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
 		return nil
 	})
+
 	for _, m := range each {
 		sum += m
 	}

@@ -1,13 +1,9 @@
 // Package linear fits linear models with an L2 penalty to convergence: multinomial
 // logistic regression and ridge regression.
 //
-// # How
-//
 // The loss is convex and each step computes all of it, so L-BFGS finds its minimum. Equal
 // inputs give equal results: no order is random, and no sum depends on the number of
 // threads. Cross-validation chooses the strength of the penalty.
-//
-// # Failure
 //
 // Degenerate input is an error: too few rows, one class, a label out of range. It is
 // not an error if the minimum is not quite reached.
@@ -33,8 +29,7 @@ type Rows interface {
 // Model is a fitted classifier.
 type Model struct {
 	Classes int
-	// W has, for each class (for two classes: for the second alone), Width weights
-	// and an intercept.
+	// W holds Width weights and an intercept for each class. With two classes, it holds only those of the second.
 	W [][]float64
 }
 
@@ -43,9 +38,9 @@ func modelOf(w []float64, width, n int) *Model {
 	return &Model{Classes: n, W: slices.Collect(slices.Chunk(w, width+1))}
 }
 
-// Problem makes a problem for gonum from a function that returns the loss and fills grad.
-// It is called once for each x, even if gonum asks for both.
-func Problem(loss func(x, grad []float64) float64) optimize.Problem {
+// newProblem adapts a function that returns the loss and fills grad to gonum. The function is called once for
+// each x, although gonum asks for the loss and the gradient separately.
+func newProblem(loss func(x, grad []float64) float64) optimize.Problem {
 	var at, last []float64
 	var value float64
 	both := func(x []float64) {
@@ -55,6 +50,7 @@ func Problem(loss func(x, grad []float64) float64) optimize.Problem {
 			at = append(at[:0], x...)
 		}
 	}
+
 	return optimize.Problem{
 		Func: func(x []float64) float64 {
 			both(x)
@@ -74,6 +70,7 @@ func check(rows Rows, labels []int, classes int) error {
 	case classes < 2:
 		return fmt.Errorf("%d classes; expected two or more", classes)
 	}
+
 	for i, label := range labels {
 		if label < 0 || label >= classes {
 			return fmt.Errorf("label %d of row %d; expected 0 to %d", label, i, classes-1)
@@ -92,8 +89,9 @@ func Outputs(classes int) int {
 
 // Scores returns a score for each class of row i; their softmax has the probabilities.
 func (m *Model) Scores(rows Rows, i int) []float64 {
+	// With two classes, the first one has no weights and keeps the score 0.
 	p := make([]float64, m.Classes)
-	for k, v := range m.W { // with two classes, the first has the score 0
+	for k, v := range m.W {
 		n := len(v) - 1
 		p[len(p)-len(m.W)+k] = rows.Dot(i, v[:n]) + v[n]
 	}

@@ -3,6 +3,7 @@ package linear
 import (
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"carillon/job/rng"
@@ -63,6 +64,7 @@ func TestChooseTellsCloudsApart(t *testing.T) {
 		if a := m.Accuracy(rows, labels); a < 0.95 {
 			t.Errorf("%d classes: accuracy %v", classes, a)
 		}
+
 		again, _, _, err := Choose(rows, labels, classes, nil, Search{Seed: 1})
 		if err != nil || !slices.EqualFunc(m.W, again.W, slices.Equal[[]float64]) {
 			t.Errorf("%d classes: the same rows give other weights (%v)", classes, err)
@@ -95,6 +97,7 @@ func TestChooseStopsAtTheMinimum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		f := fitOf(rows, classes{labels, n, nil}, c)
 		grad := make([]float64, len(f.w))
 		f.loss(slices.Concat(m.W...), grad)
@@ -114,9 +117,11 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 		for i := range x {
 			x[i] = math.Sin(float64(i))
 		}
+
 		grad := make([]float64, len(x))
 		unused := make([]float64, len(x))
 		f.loss(x, grad)
+
 		for i := range x {
 			up := slices.Clone(x)
 			down := slices.Clone(x)
@@ -130,7 +135,8 @@ func TestGradientIsThatOfTheLoss(t *testing.T) {
 }
 
 func TestChooseTakesTheStrengthThatGeneralises(t *testing.T) {
-	rows, labels := cloud(200, 40, 2, 4) // few rows, much noise: a weak penalty overfits
+	// With few rows and much noise, a weak penalty overfits.
+	rows, labels := cloud(200, 40, 2, 4)
 	_, c, loss, err := Choose(rows, labels, 2, nil, Search{Seed: 7})
 	if err != nil || c >= 1 || loss > 0.4 {
 		t.Errorf("C %v with loss %v (%v), want a strong penalty", c, loss, err)
@@ -138,7 +144,8 @@ func TestChooseTakesTheStrengthThatGeneralises(t *testing.T) {
 }
 
 func TestEasyClassesGetSureProbabilities(t *testing.T) {
-	rows, labels := cloud(120, 8, 4, 0.05) // every strength tells them apart
+	// The classes are so far apart that every strength separates them.
+	rows, labels := cloud(120, 8, 4, 0.05)
 	_, c, loss, err := Choose(rows, labels, 4, nil, Search{Seed: 7})
 	if err != nil || c < 100 || loss > 0.01 {
 		t.Errorf("C %v with loss %v (%v), want a weak penalty", c, loss, err)
@@ -151,14 +158,16 @@ func TestChooseRefuses(t *testing.T) {
 		rows    Rows
 		labels  []int
 		classes int
+		want    string
 	}{
-		"one class": {rows, labels, 1},
-		"labels":    {rows, labels[:5], 2},
-		"label":     {rows, append(slices.Clone(labels[:9]), 2), 2},
-		"few rows":  {newDense(make([]float32, 8), 4), []int{0, 1}, 2},
+		"one class": {rows, labels, 1, "1 classes"},
+		"labels":    {rows, labels[:5], 2, "10 rows with 5 labels"},
+		"label":     {rows, append(slices.Clone(labels[:9]), 2), 2, "label 2 of row 9"},
+		"few rows":  {newDense(make([]float32, 8), 4), []int{0, 1}, 2, "2 rows; expected at least 5"},
 	} {
-		if _, _, _, err := Choose(tt.rows, tt.labels, tt.classes, nil, Search{Seed: 1}); err == nil {
-			t.Errorf("%s: no error", name)
+		_, _, _, err := Choose(tt.rows, tt.labels, tt.classes, nil, Search{Seed: 1})
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%s: error %v, want %q", name, err, tt.want)
 		}
 	}
 }

@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// fewWeights are fitted to convergence in about a second.
+// fewWeights is the number of weights that can be fitted to convergence in about a second.
 const fewWeights = 256
 
 // rough is enough for a model's predictions to settle, because each fit starts from the one before.
 var rough = tolerance{fraction: 1e-3, steps: 2, maxSteps: 20, history: 5}
 
-// chooseQuickly is choose with one validation fold instead of five, and a few steps for each strength.
+// chooseQuickly approximates choose. It validates on one fold instead of five, and takes few steps for each strength.
 func chooseQuickly(rows Rows, y targets, seed uint64) (w []float64, c, least float64, err error) {
-	folds := foldsOf(rows.Len(), FoldKey(seed))
+	folds := foldsOf(rows.Len(), foldKey(seed))
 
 	// With fewer rows than columns, whitening takes longer than the steps that it saves.
 	t := &table{rows: rows, folds: folds}
@@ -23,23 +23,23 @@ func chooseQuickly(rows Rows, y targets, seed uint64) (w []float64, c, least flo
 	gram := t.gram()
 
 	x, at := t.without(0)
-	trial := newFit(x, y.subset(at), rows.Width())
+	probe := newFit(x, y.subset(at), rows.Width())
 
 	x, at = t.without(noFold)
 	final := newFit(x, y.subset(at), rows.Width())
 
 	// All strengths are tried. On one fold the loss may rise before it falls, while only the intercepts are learned.
 	least = math.Inf(1)
-	for _, strength := range Strengths {
-		if err := trial.solve(strength, whiten(gram, strength*y.curvature()), rough); err != nil {
+	for _, strength := range strengths {
+		if err := probe.solve(strength, whiten(gram, strength*y.curvature()), rough); err != nil {
 			return nil, 0, 0, err
 		}
 
-		loss := totalLoss(trial.w, t.fold(0), y.subset(folds[0]))
+		loss := totalLoss(probe.w, t.fold(0), y.subset(folds[0]))
 		if loss < least {
 			least = loss
 			c = strength
-			final.w = slices.Clone(trial.w)
+			final.w = slices.Clone(probe.w)
 		}
 	}
 

@@ -6,8 +6,8 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Rows become matrices if each has at most maxWidth numbers, because gram is width x
-// width, and if all have at most maxNumbers (1 GiB).
+// Rows are copied into dense matrices only within two limits. maxWidth bounds the Gram matrix, which has
+// width × width elements, and maxNumbers bounds the copy at 1 GiB.
 const (
 	maxWidth   = 1024
 	maxNumbers = 1 << 27
@@ -22,11 +22,11 @@ func CopyBytes(rows, width int) int64 {
 	return 8 * int64(numbers)
 }
 
-// table is all rows, fold by fold.
+// table holds all rows, divided into folds.
 type table struct {
 	rows     Rows
-	folds    [][]int // numbers of the rows
-	matrices dense   // one for each fold; nil: the rows are too wide or too many
+	folds    [][]int // row indexes of each fold
+	matrices dense   // one matrix for each fold; nil if the rows are too wide or too many
 }
 
 func newTable(rows Rows, folds [][]int) *table {
@@ -39,10 +39,10 @@ func newTable(rows Rows, folds [][]int) *table {
 	return t
 }
 
-// noFold makes without return all rows.
+// noFold is the argument of table.without that leaves no fold out.
 const noFold = -1
 
-// without returns all rows outside a fold, and their numbers.
+// without returns all rows outside a fold, and their indexes.
 func (t *table) without(fold int) (design, []int) {
 	var at []int
 	var matrices dense
@@ -55,6 +55,7 @@ func (t *table) without(fold int) (design, []int) {
 			matrices = append(matrices, t.matrices[k])
 		}
 	}
+
 	if t.matrices == nil {
 		return sparse{rows: t.rows, at: at}, at
 	}
@@ -75,6 +76,7 @@ func (t *table) gram() *mat.SymDense {
 	if t.matrices == nil {
 		return nil
 	}
+
 	n := t.rows.Width() + 1
 	g := blas64.Symmetric{N: n, Stride: n, Uplo: blas.Upper, Data: make([]float64, n*n)}
 	for _, m := range t.matrices {

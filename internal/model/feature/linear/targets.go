@@ -22,8 +22,8 @@ type targets interface {
 // Weights say how much a row of each class counts, as scikit-learn's class_weight; nil: all count 1.
 type Weights []float64
 
-// Of returns the summed weight of rows with these labels.
-func (w Weights) Of(labels ...int) (sum float64) {
+// total returns the summed weight of rows with these labels.
+func (w Weights) total(labels ...int) (sum float64) {
 	if len(w) == 0 {
 		return float64(len(labels))
 	}
@@ -50,7 +50,7 @@ func (y classes) subset(at []int) targets {
 // loss is the negative log-likelihood of the label, times the weight of its class.
 func (y classes) loss(i int, s []float64) float64 {
 	loss := labelLoss(y.labels[i], s)
-	weight := y.weights.Of(y.labels[i])
+	weight := y.weights.total(y.labels[i])
 	floats.Scale(weight, s)
 	return weight * loss
 }
@@ -60,6 +60,7 @@ func labelLoss(label int, s []float64) float64 {
 	if len(s) == 1 {
 		return binaryLoss(label, s)
 	}
+
 	norm := floats.LogSumExp(s)
 	loss := norm - s[label]
 	for k, v := range s {
@@ -76,11 +77,13 @@ func binaryLoss(label int, s []float64) float64 {
 	if label == 0 {
 		margin = -margin
 	}
+
 	e := math.Exp(-math.Abs(margin))
 	other := 1 / (1 + e) // the probability of the class that is not the label
 	if margin > 0 {
 		other = e / (1 + e)
 	}
+
 	s[0] = other
 	if label == 1 {
 		s[0] = -other
