@@ -1,7 +1,6 @@
 package feature
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -31,19 +30,20 @@ type Cache struct {
 // Encoder is a frozen model, with all that its vectors depend on.
 type Encoder struct {
 	model.Config
-	BaseHash string // hexadecimal
+	BaseHash string // hash of the base model, in hexadecimal
 	BaseBits int
 	Pooling  string
-	Backend  string // its kind
-	// Features is that of a model.Encoder.
+	Backend  string // kind of the backend
+
+	// Features computes the vectors of a batch, as model.Encoder.Features does.
 	Features func(shard.Batch) ([]float32, error)
 }
 
 // batchTokens is about the number of tokens in a batch. It is small because the last batch of each length is filled with padding.
 const batchTokens = 512
 
-// BatchRows returns the number of rows in a batch of a length. The Go backend rounds the last rows of a matrix
-// product differently, so it gets one text at a time.
+// BatchRows returns the number of rows in a batch whose rows have length tokens. The Go backend rounds the last
+// rows of a matmul differently, so it gets one text at a time.
 func (e Encoder) BatchRows(length int) int {
 	if e.Backend == backend.Go {
 		return 1
@@ -55,10 +55,11 @@ func (e Encoder) BatchRows(length int) int {
 type textID = [sha256.Size]byte
 
 func idOf(x shard.Example) textID {
-	return sha256.Sum256(floatbytes.Of(slices.Concat([]int32{int32(len(x.Tokens))}, x.Tokens, x.Starts)))
+	numbers := slices.Concat([]int32{int32(len(x.Tokens))}, x.Tokens, x.Starts)
+	return sha256.Sum256(floatbytes.Of(numbers))
 }
 
-// Encoded is the vectors of some texts, in mapped files.
+// Encoded holds the vectors of some texts, in memory-mapped files.
 type Encoded struct {
 	// Texts has a vector for each text, or with nn.NoPooling one for each of its tokens, [tokens, width]. It is read-only.
 	Texts    [][]float32
@@ -82,20 +83,23 @@ func (c Cache) Encode(ctx context.Context, examples []shard.Example) (*Encoded, 
 	for _, x := range examples {
 		e.ids = append(e.ids, idOf(x))
 	}
-	entries, _ := os.ReadDir(c.folder()) // a new cache has no folder
+
+	// Errors are ignored: a new cache has no directory yet, and the texts of a damaged file are encoded again.
+	entries, _ := os.ReadDir(c.encoderDir())
 	for _, entry := range entries {
 		if filepath.Ext(entry.Name()) == extension {
-			_ = e.read(filepath.Join(c.folder(), entry.Name())) // the texts of a damaged file are encoded again
+			_ = e.read(filepath.Join(c.encoderDir(), entry.Name()))
 		}
 	}
+
 	if err := c.complete(ctx, e, examples); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
 	return e, nil
 }
 
-// folder returns the folder with the files of the encoder.
-func (c Cache) folder() string {
+// encoderDir returns the directory with the cached vectors of c.Encoder.
+func (c Cache) encoderDir() string {
 	e := c.Encoder
 	key := sha256.Sum256(fmt.Appendf(nil, "carillon features 5\nbase %s\npooling %s\nbackend %s\nflags %s\nbits %d\nwidth %d\n",
 		e.BaseHash, e.Pooling, e.Backend, backend.UserFlags(), e.BaseBits, e.Width))
@@ -117,8 +121,9 @@ func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Exampl
 	if missing == nil {
 		return nil
 	}
+
 	e.Computed = len(missing)
-	path := filepath.Join(c.folder(), fmt.Sprintf("%.16x%s", name.Sum(nil), extension))
+	path := filepath.Join(c.encoderDir(), fmt.Sprintf("%.16x%s", name.Sum(nil), extension))
 	if err := writeFile(path, func(add addText) error { return c.compute(ctx, missing, add) }); err != nil {
 		return err
 	}
@@ -129,31 +134,39 @@ func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Exampl
 // of its batch. Its vectors then have the same bits whichever texts are encoded with it.
 func (c Cache) compute(ctx context.Context, examples []shard.Example, add addText) error {
 	byLength := map[int][]shard.Example{}
-	done := 0
 	for _, x := range examples {
 		length := min(job.PaddedLength(len(x.Tokens)), c.Encoder.Context)
 		byLength[length] = append(byLength[length], x)
 	}
+
+	done := 0
 	for _, length := range slices.Backward(slices.Sorted(maps.Keys(byLength))) {
 		rows := c.Encoder.BatchRows(length)
 		for batch := range slices.Chunk(byLength[length], rows) {
 			c.Progress("encoding", done, len(examples))
 			flat, err := c.Encoder.Features(shard.PadInputs(batch, rows, length))
-			if err = cmp.Or(ctx.Err(), err); err != nil {
+			if err := ctx.Err(); err != nil {
 				return err
 			}
+			if err != nil {
+				return err
+			}
+
 			for r, x := range batch {
-				if err := add(idOf(x), flat[r*len(flat)/rows:][:c.Encoder.Numbers(1, len(x.Tokens))]); err != nil {
+				start := r * len(flat) / rows
+				size := c.Encoder.Numbers(1, len(x.Tokens))
+				if err := add(idOf(x), flat[start:][:size]); err != nil {
 					return err
 				}
 			}
 			done += len(batch)
 		}
 	}
+
 	return nil
 }
 
-// Numbers returns the size of the vectors of some texts, which have that many tokens together.
+// Numbers returns how many float32 values encode the given number of texts. tokens is their total length.
 func (e Encoder) Numbers(texts, tokens int) int {
 	if e.Pooling == nn.NoPooling {
 		return tokens * e.Width

@@ -21,9 +21,11 @@ func newCache(t *testing.T, m *model.Model, kind, pooling string) (_ Cache, read
 		*read += in.Real
 		return encoder.Features(in)
 	}
+
 	return Cache{
-		Dir: t.TempDir(), Progress: func(string, int, int) {},
-		Encoder: Encoder{Config: m.Config(), Pooling: pooling, Backend: kind, Features: features},
+		Dir:      t.TempDir(),
+		Progress: func(string, int, int) {},
+		Encoder:  Encoder{Config: m.Config(), Pooling: pooling, Backend: kind, Features: features},
 	}, read
 }
 
@@ -42,12 +44,14 @@ func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch(t *testing.T) {
 		}
 		examples = append(examples, x)
 	}
+
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		m := must(model.Load(be, tinyBase(t, backendtest.Go(t)), model.Options{}))
 		t.Cleanup(func() { m.Close() })
 		for _, pooling := range []string{"mean", nn.NoPooling} {
 			together, _ := newCache(t, m, be.Kind(), pooling)
 			want := encode(t, together, examples)
+
 			inParts, read := newCache(t, m, be.Kind(), pooling)
 			encode(t, inParts, examples[43:44])
 			encode(t, inParts, slices.Concat(examples[61:], examples[25:70]))
@@ -56,6 +60,7 @@ func TestATextIsEncodedOnceAndWithTheSameBitsInAnyBatch(t *testing.T) {
 					t.Fatalf("pooling %s, text %d: %v, and in another batch %v", pooling, i, got, want[i])
 				}
 			}
+
 			if *read != len(examples) {
 				t.Errorf("pooling %s: the model has read %d texts; want %d", pooling, *read, len(examples))
 			}

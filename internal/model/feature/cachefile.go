@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,15 +32,17 @@ func writeFile(path string, fill func(addText) error) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
+
 	f, err := durable.Create(path, 0o644)
 	if err != nil {
 		return err
 	}
 	defer f.Cleanup()
+
 	hash := sha256.New()
 	w := bufio.NewWriter(io.MultiWriter(f, hash))
 	err = fill(func(id textID, vectors []float32) error {
-		if i := slices.IndexFunc(vectors, func(x float32) bool { return x-x != 0 }); i >= 0 {
+		if i := slices.IndexFunc(vectors, isNotFinite); i >= 0 {
 			return fmt.Errorf("the base model gives a vector with %v; expected finite numbers", vectors[i])
 		}
 		header := binary.LittleEndian.AppendUint32(id[:], uint32(len(vectors)))
@@ -49,6 +52,7 @@ func writeFile(path string, fill func(addText) error) error {
 	if err != nil {
 		return err
 	}
+
 	if err := w.Flush(); err != nil {
 		return err
 	}
@@ -58,17 +62,24 @@ func writeFile(path string, fill func(addText) error) error {
 	return f.Replace()
 }
 
-// read takes the texts that e lacks from a file. It hashes only a file that has some, and removes one that is damaged.
+func isNotFinite(x float32) bool {
+	return math.IsNaN(float64(x)) || math.IsInf(float64(x), 0)
+}
+
+// read takes the vectors that e lacks from a file. It verifies the file's hash only if the file has such vectors,
+// and removes the file if it is damaged.
 func (e *Encoded) read(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	file, err := mmap.Map(f, mmap.RDONLY, 0)
 	if err != nil {
 		return fmt.Errorf("map %s into memory: %w", path, err)
 	}
+
 	end := max(0, len(file)-sha256.Size)
 	texts, ok := parseTexts(file[:end])
 	var found []int
@@ -77,12 +88,15 @@ func (e *Encoded) read(path string) error {
 			found = append(found, i)
 		}
 	}
-	switch {
-	case !ok || found != nil && sha256.Sum256(file[:end]) != [sha256.Size]byte(file[end:]):
+
+	damaged := !ok || (found != nil && sha256.Sum256(file[:end]) != [sha256.Size]byte(file[end:]))
+	if damaged {
 		return errors.Join(fmt.Errorf("%s is damaged", path), file.Unmap(), os.Remove(path))
-	case found == nil:
+	}
+	if found == nil {
 		return file.Unmap()
 	}
+
 	for _, i := range found {
 		e.Texts[i] = texts[e.ids[i]]
 	}
@@ -90,7 +104,7 @@ func (e *Encoded) read(path string) error {
 	return nil
 }
 
-// parseTexts returns the vectors in a file without its hash. ok is false if the file ends within a text.
+// parseTexts parses the content of a file before its hash. ok is false if a text is empty or truncated.
 func parseTexts(data []byte) (texts map[textID][]float32, ok bool) {
 	texts = map[textID][]float32{}
 	for len(data) >= headerSize {
@@ -100,6 +114,7 @@ func parseTexts(data []byte) (texts map[textID][]float32, ok bool) {
 		if size == 0 || size > len(data) {
 			return nil, false
 		}
+
 		texts[id] = floatbytes.Numbers[float32](data[:size])
 		data = data[size:]
 	}

@@ -27,8 +27,8 @@ import (
 	"carillon/shard"
 )
 
-// Classifier predicts a text's class, its labels or a number from its vector, or a word's class from that of its first
-// token.
+// Classifier predicts a class, a set of labels or a number from the vector of a text. For token classification,
+// it predicts a word's class from the vector of the word's first token.
 type Classifier struct {
 	Format    int               `json:"format"`
 	Task      tasks.Task        `json:"task_type"`
@@ -43,37 +43,47 @@ type Classifier struct {
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
-	// output, the score of the second; the first has 0.
+	// output, the score of the second class. The score of the first class is then 0.
 	weights, bias []float32
 }
 
 // The files of a classifier's directory, and their version.
 const (
-	InfoFile    = "feature.json"
+	infoFile    = "feature.json"
 	weightsFile = "feature.safetensors"
 	format      = 1
 )
 
 // trainClassifier fits a classifier or a regression, and writes it.
 func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
-	s, pooling := t.Settings, PoolingOf(t.Settings)
 	examples := make([]shard.Example, t.Data.Len())
 	for i := range examples {
 		examples[i] = t.Data.Example(i)
 	}
+
 	encoded, err := t.encode(ctx, examples)
 	if err != nil {
 		return r, err
 	}
 	defer encoded.Close()
+
 	vectors, targets := t.labeled(examples, encoded.Texts)
+	settings := t.Settings
 	c := &Classifier{
-		Format: format, Task: s.TaskType, Base: hub.Portable(s.BaseModel), BaseHash: hex.EncodeToString(t.Base.Hash[:]),
-		BaseBits: s.BaseBits(), Pooling: pooling, Labels: s.Labels, InputFormat: s.Input,
+		Format:      format,
+		Task:        settings.TaskType,
+		Base:        hub.Portable(settings.BaseModel),
+		BaseHash:    hex.EncodeToString(t.Base.Hash[:]),
+		BaseBits:    settings.BaseBits(),
+		Pooling:     PoolingOf(settings),
+		Labels:      settings.Labels,
+		InputFormat: settings.Input,
 	}
-	if r.Summary, err = c.fit(vectors, targets, s, linear.Search{Seed: s.Seed}); err != nil {
+	r.Summary, err = c.fit(vectors, targets, settings, linear.Search{Seed: settings.Seed})
+	if err != nil {
 		return r, fmt.Errorf("fit a classifier: %w", err)
 	}
+
 	r.Trainable = len(c.weights) + len(c.bias)
 	r.Loss = c.meanLoss(vectors, targets)
 	r.Speed = t.speed
@@ -81,7 +91,8 @@ func (t *training) trainClassifier(ctx context.Context) (r Result, err error) {
 	return r, err
 }
 
-// labeled returns the vectors that have labels, and those labels: each text's only vector, or that of each word's first token.
+// labeled returns the vectors to fit and their labels. There is one vector for each text, or in token
+// classification one for the first token of each word.
 func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors Vectors, labels [][]int32) {
 	for i, x := range examples {
 		if t.Settings.TaskType.PerText() {
@@ -89,6 +100,7 @@ func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors
 			labels = append(labels, x.Labels)
 			continue
 		}
+
 		for at, label := range x.Labels {
 			if label >= 0 {
 				vectors = append(vectors, texts[i][at*t.Base.Width:][:t.Base.Width])
@@ -96,6 +108,7 @@ func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors
 			}
 		}
 	}
+
 	return vectors, labels
 }
 
@@ -107,7 +120,7 @@ func (c *Classifier) target(labels []int32) float64 {
 	return float64(labels[0])
 }
 
-// labelSet returns for each of the classifier's labels whether it is among those of a vector.
+// labelSet converts a list of label indexes to a multi-hot vector.
 func (c *Classifier) labelSet(labels []int32) []bool {
 	has := make([]bool, len(c.Labels))
 	for _, label := range labels {
@@ -116,29 +129,33 @@ func (c *Classifier) labelSet(labels []int32) []bool {
 	return has
 }
 
-// fitLabelSets is fit for texts with any number of labels.
+// fitLabelSets fits one logistic regression for each label, and returns a summary of the cross-validation.
 func (c *Classifier) fitLabelSets(vectors linear.Rows, labels [][]int32, search linear.Search) (string, error) {
 	sets := make([][]bool, len(labels))
 	for i := range sets {
 		sets[i] = c.labelSet(labels[i])
 	}
+
 	w, strength, loss, err := linear.ChooseEach(vectors, sets, search)
 	if err != nil {
 		return "", err
 	}
+
 	c.set(strength, w)
 	return fmt.Sprintf("a logistic regression for each label with C %g, loss %.4f in cross-validation", strength, loss), nil
 }
 
-// fit fits the weights, and says what cross-validation has found.
+// fit fits the weights, and returns a summary of the cross-validation.
 func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.Settings, search linear.Search) (string, error) {
 	if c.Task == tasks.MultiLabel {
 		return c.fitLabelSets(vectors, labels, search)
 	}
+
 	targets := make([]float64, len(labels))
 	for i := range targets {
 		targets[i] = c.target(labels[i])
 	}
+
 	if c.Task.LinearModel() == tasks.Ridge {
 		w, strength, squared, err := chooseRidge(vectors, targets, settings.TargetScale, search)
 		if err != nil {
@@ -147,6 +164,7 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 		c.set(strength, [][]float64{w})
 		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
 	}
+
 	classes := make([]int, len(targets))
 	for i, target := range targets {
 		classes[i] = int(target)
@@ -156,6 +174,7 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 		return "", err
 	}
 	c.set(strength, m.W)
+
 	measured := "loss"
 	if len(settings.ClassWeights) > 0 {
 		measured = "class-weighted loss"
@@ -163,8 +182,8 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
 }
 
-// chooseRidge is linear.ChooseRidge on standardized targets, because the fit ends at a gradient of a fixed size. The
-// weights and the error have the targets' unit again.
+// chooseRidge fits a ridge regression. It standardizes the targets, because the solver stops at a fixed size of
+// the gradient, and converts the weights and the mean squared error back to the targets' unit.
 func chooseRidge(
 	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
 ) (w []float64, strength, squared float64, err error) {
@@ -172,19 +191,23 @@ func chooseRidge(
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
 	}
-	if w, strength, squared, err = linear.ChooseRidge(vectors, standardized, search); err != nil {
+
+	w, strength, squared, err = linear.ChooseRidge(vectors, standardized, search)
+	if err != nil {
 		return nil, 0, 0, err
 	}
+
 	intercept := len(w) - 1
 	floats.Scale(scale.Factor(), w[:intercept])
 	w[intercept] = scale.InUnit(w[intercept])
 	return w, strength, squared * scale.Factor() * scale.Factor(), nil
 }
 
-// set takes rows of weights, each followed by its bias.
+// set stores the result of a fit. Each row holds the weights of one output, followed by its bias.
 func (c *Classifier) set(strength float64, rows [][]float64) {
 	c.Kind = c.Task.LinearModel()
 	c.C = strength
+
 	for _, row := range rows {
 		for _, w := range row[:len(row)-1] {
 			c.weights = append(c.weights, float32(w))
@@ -201,6 +224,7 @@ func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 	if len(c.Labels) > len(c.bias) {
 		outputs = []float64{0}
 	}
+
 	for o, bias := range c.bias {
 		sum := float64(bias)
 		for i, w := range c.weights[o*len(vector):][:len(vector)] {
@@ -233,12 +257,15 @@ func (c *Classifier) save(dir string) (string, error) {
 	if err := safetensors.Write(&weights, safetensors.F32, tensors); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%x", sha256.Sum256(weights.Bytes())), durable.ReplaceDir(dir, func(tmp string) error {
+	hash := fmt.Sprintf("%x", sha256.Sum256(weights.Bytes()))
+
+	err := durable.ReplaceDir(dir, func(tmp string) error {
 		if err := durable.WriteFile(filepath.Join(tmp, weightsFile), weights.Bytes(), 0o644); err != nil {
 			return err
 		}
 		return c.writeInfo(tmp)
 	})
+	return hash, err
 }
 
 func (c *Classifier) writeInfo(dir string) error {
@@ -246,7 +273,7 @@ func (c *Classifier) writeInfo(dir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(dir, InfoFile), append(info, '\n'), 0o644)
+	return durable.WriteFile(filepath.Join(dir, infoFile), append(info, '\n'), 0o644)
 }
 
 // WriteThreshold changes the threshold of the classifier in dir.
@@ -255,32 +282,37 @@ func WriteThreshold(dir string, threshold float64) error {
 	if err != nil {
 		return err
 	}
+
 	c.Threshold = threshold
 	return c.writeInfo(dir)
 }
 
 // Load reads a classifier's directory.
 func Load(dir string) (*Classifier, error) {
-	text, err := bounded.ReadFile(filepath.Join(dir, InfoFile), bounded.Config)
+	text, err := bounded.ReadFile(filepath.Join(dir, infoFile), bounded.Config)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Classifier{}
-	err = json.Unmarshal(text, c)
-	if err == nil {
-		err = errors.Join(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold), c.CheckEmbeddings())
+	if err := json.Unmarshal(text, c); err != nil {
+		return nil, fmt.Errorf("%s: %w", infoFile, err)
 	}
+	err = errors.Join(job.CheckBaseBits(c.BaseBits), job.CheckStoredThreshold(c.Threshold), c.CheckEmbeddings())
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", infoFile, err)
+	}
+
 	switch {
-	case err != nil:
-		return nil, fmt.Errorf("%s: %w", InfoFile, err)
 	case c.Format != format:
-		return nil, fmt.Errorf("%s: unknown format %d; expected %d", InfoFile, c.Format, format)
+		return nil, fmt.Errorf("%s: unknown format %d; expected %d", infoFile, c.Format, format)
 	case c.Kind == "" || c.Kind != c.Task.LinearModel():
-		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", InfoFile, c.Kind, c.Task)
+		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", infoFile, c.Kind, c.Task)
 	case c.Task.PerText() == (c.Pooling == nn.NoPooling):
 		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s if words have classes, and only then",
-			InfoFile, c.Pooling, c.Task, nn.NoPooling)
+			infoFile, c.Pooling, c.Task, nn.NoPooling)
 	}
+
 	files, err := safetensors.Open(filepath.Join(dir, weightsFile))
 	if err != nil {
 		return nil, err
@@ -288,12 +320,13 @@ func Load(dir string) (*Classifier, error) {
 	return c, errors.Join(c.read(files), files.Close())
 }
 
-// read reads the weights.
+// read reads the weights, after checking their shapes against the task and the labels.
 func (c *Classifier) read(files *safetensors.Dir) error {
 	shapes := map[string][]int{}
 	for _, t := range files.Tensors() {
 		shapes[t.Name] = t.Shape
 	}
+
 	outputs := 0
 	switch c.Task.Output() {
 	case tasks.Number:
@@ -305,18 +338,22 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
 		return fmt.Errorf("task %s has no linear classifier", c.Task)
 	}
+
 	shape := shapes["output.weight"]
-	if len(shape) != 2 || shape[0] != outputs || outputs < 1 || !slices.Equal(shapes["output.bias"], shape[:1]) {
+	weightFits := len(shape) == 2 && shape[0] == outputs && outputs >= 1
+	if !weightFits || !slices.Equal(shapes["output.bias"], shape[:1]) {
 		return fmt.Errorf("%s: output.weight is %v and its bias %v; expected [%d, width] and [%[4]d] for %d labels",
 			weightsFile, shape, shapes["output.bias"], outputs, len(c.Labels))
 	}
+
 	c.weights = make([]float32, shape[0]*shape[1])
 	c.bias = make([]float32, shape[0])
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
 }
 
-// Fit fits the linear model of a task to any rows, as method feature does to a model's vectors, but with a quick search.
-// labels are those of each row in a shard. The result only has Scores.
+// Fit fits the linear model of a task to arbitrary rows, with a quick search for the regularization strength.
+// labels holds the labels of each row, encoded as in a shard. The result has no base model, and is only meant
+// for calling Scores.
 func Fit(rows linear.Rows, labels [][]int32, settings model.Settings) (*Classifier, error) {
 	c := &Classifier{Task: settings.TaskType, Labels: settings.Labels}
 	_, err := c.fit(rows, labels, settings, linear.Search{Seed: settings.Seed, Quick: true})

@@ -2,24 +2,16 @@
 // text once, and a linear model is fitted to the vectors that it returns. (For a language model, method
 // feature is an ordinary job that trains the output layer: see package methods.)
 //
-// # How
+// The base model computes one vector for each training example, with the pooling that the recipe's section
+// feature names, or one for each token if words have classes. A Cache stores the vectors by the text's tokens, so
+// that another run on some of the same texts, such as a fold, does not encode them again.
 //
-// The base model computes one vector for each training example, or for each token if words have classes. A Cache
-// stores them by the text's tokens. So another run on some of the same texts, such as a fold, does not encode them again.
+// Classification uses a logistic regression, multi-label classification one for each label, and regression a ridge
+// regression. All are fitted to convergence, and cross-validation chooses the regularization strength. The
+// validation set is never read, so its score is not optimistic. The same shard, base model, backend and seed give
+// the same bits.
 //
-// Classes get a logistic regression, several labels one each, numbers a ridge regression. All are fitted to convergence,
-// and cross-validation chooses the regularization strength. The validation examples are never read, so their score is not
-// optimistic.
-//
-// The same shard, base, backend and seed give the same bits.
-//
-// # Failure
-//
-// A damaged file of vectors is computed again. A task whose loss no linear model here has is refused.
-//
-// # Who decides
-//
-// The recipe's section feature names the pooling.
+// A damaged file of vectors is computed again. A task with any other loss is refused.
 package feature
 
 import (
@@ -34,12 +26,12 @@ import (
 	"carillon/shard"
 )
 
-// Job is what Train needs.
+// Job holds the inputs of Train.
 type Job struct {
 	Settings model.Settings
-	Base     model.Facts // with the job's method
+	Base     model.Facts // facts about the base model under the job's method
 	Data     *shard.Set
-	Cache    string // folder for the vectors
+	Cache    string // directory for the vectors
 	Out      string // directory for the result
 	Progress func(what string, done, total int)
 }
@@ -48,21 +40,23 @@ type Job struct {
 type Result struct {
 	SHA256    string  // the weights file's hash
 	Trainable int     // number of parameters
-	Loss      float64 // on the training examples: nats per example or word, or the mean squared error
+	Loss      float64 // training loss: nats per example or word, or the mean squared error
 	Speed     float64 // texts encoded in a second; 0 if all were in the cache
-	Summary   string  // for the user
+	Summary   string  // result of the cross-validation, for the user
 }
 
-// Train fits what the job's task needs, and writes it.
+// Train fits the linear model of the job's task, and writes it to j.Out.
 func Train(ctx context.Context, be *backend.Backend, j Job) (Result, error) {
 	if j.Settings.TaskType.LinearModel() == "" {
 		return Result{}, fmt.Errorf("method feature has no linear model with the loss of task_type %s", j.Settings.TaskType)
 	}
+
 	m, err := model.Load(be, j.Settings.BaseModel, j.Settings.Options())
 	if err != nil {
 		return Result{}, err
 	}
 	defer m.Close()
+
 	t := &training{Job: j, model: m, backend: be.Kind()}
 	return t.trainClassifier(ctx)
 }
@@ -90,12 +84,21 @@ func (t *training) encode(ctx context.Context, examples []shard.Example) (*Encod
 		return nil, err
 	}
 	defer encoder.Close()
-	cache := Cache{Dir: t.Cache, Progress: t.Progress, Encoder: Encoder{
-		Config: t.Base.Config, BaseHash: hex.EncodeToString(t.Base.Hash[:]), BaseBits: t.Settings.BaseBits(),
-		Pooling: PoolingOf(t.Settings),
-		Backend: t.backend, Features: encoder.Features,
-	}}
+
+	cache := Cache{
+		Dir:      t.Cache,
+		Progress: t.Progress,
+		Encoder: Encoder{
+			Config:   t.Base.Config,
+			BaseHash: hex.EncodeToString(t.Base.Hash[:]),
+			BaseBits: t.Settings.BaseBits(),
+			Pooling:  PoolingOf(t.Settings),
+			Backend:  t.backend,
+			Features: encoder.Features,
+		},
+	}
 	cache.Encoder.Width = encoder.Width()
+
 	began := time.Now()
 	encoded, err := cache.Encode(ctx, examples)
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 	"carillon/shard"
 )
 
-// must returns a value, and is for steps of a test's setup that do not fail.
+// must returns value, or panics if a step of the test's setup has failed.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -44,30 +44,38 @@ func tinyBase(t *testing.T, be *backend.Backend) string {
 	return dir
 }
 
-// newJob returns a job on n records, of which 12 are held out. keys are more keys of its recipe.
+// newJob returns a job on n records, of which 12 form the validation set. keys is appended to its recipe.
 func newJob(t *testing.T, base string, n int, record func(i int) string, keys string) Job {
 	t.Helper()
 	var lines strings.Builder
 	for i := range n {
 		fmt.Fprintln(&lines, record(i))
 	}
+
 	dir := t.TempDir()
 	path := filepath.Join(dir, "data.jsonl")
 	if err := os.WriteFile(path, []byte(lines.String()), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	r := must(recipe.Parse("tiny.yaml",
 		fmt.Appendf(nil, "base_model: %s\nmethod: feature\ndatasets: [{path: %s}]\nval_set_size: 12\nsequence_len: 48\n%s\n",
 			base, path, keys)))
 	facts := &recipe.Facts{Base: recipe.Base{Dir: base}}
 	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
 	spec := must(corpus.Resolve(r, facts, must(model.KindOf(base)) == tasks.EncoderDecoder))
-	tokenized := must(corpus.Tokenize(t.Context(), spec, data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab},
-		nil))
+
+	vocabulary := data.Model{Tokenizer: must(tokenizer.Open(base, "")), VocabSize: infertest.Vocab}
+	tokenized := must(corpus.Tokenize(t.Context(), spec, vocabulary, nil))
 	must(tokenized.Write(path + ".shard"))
+
 	return Job{
-		Settings: model.SettingsOf(spec), Base: must(model.Inspect(model.SettingsOf(spec))), Data: openSet(t, path+".shard"),
-		Cache: filepath.Join(dir, "cache"), Out: filepath.Join(dir, "out"), Progress: func(string, int, int) {},
+		Settings: model.SettingsOf(spec),
+		Base:     must(model.Inspect(model.SettingsOf(spec))),
+		Data:     openSet(t, path+".shard"),
+		Cache:    filepath.Join(dir, "cache"),
+		Out:      filepath.Join(dir, "out"),
+		Progress: func(string, int, int) {},
 	}
 }
 
@@ -91,6 +99,7 @@ func train(t *testing.T, be *backend.Backend, j Job) (r Result, batches int) {
 			batches++
 		}
 	}
+
 	r, err := Train(t.Context(), be, j)
 	if err != nil {
 		t.Fatal(err)
@@ -116,6 +125,7 @@ func score(be *backend.Backend, j Job, examples []shard.Example) (loss, accuracy
 	defer m.Close()
 	encoder := must(m.Encoder(c.Pooling, job.InputFormat{}))
 	defer encoder.Close()
+
 	for batch, in := range shard.Batches(examples, j.Base.Context, math.MaxInt) {
 		vectors := must(encoder.Features(in))
 		for r, i := range batch {
@@ -145,13 +155,16 @@ func TestASecondRunReadsNothing(t *testing.T) {
 	if accuracy := validationAccuracy(be, j); batches == 0 || first.Speed == 0 || accuracy < 0.9 {
 		t.Fatalf("%d batches, accuracy %v, %+v; want the examples read, and most told right", batches, accuracy, first)
 	}
+
 	if again, batches := train(t, be, j); batches != 0 || again.Speed != 0 || again.SHA256 != first.SHA256 {
 		t.Errorf("again: %d batches, %+v; want none, and the same weights", batches, again)
 	}
+
 	j.Settings.Seed++
 	if _, batches := train(t, be, j); batches != 0 {
 		t.Errorf("with another seed: %d batches; want none", batches)
 	}
+
 	j.Settings.Pooling = "last"
 	if _, batches := train(t, be, j); batches == 0 {
 		t.Error("another pooling took the vectors of the first")
@@ -162,6 +175,7 @@ func TestDamagedVectorsAreComputedAgain(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, class, "")
 	first, _ := train(t, be, j)
+
 	path := must(filepath.Glob(filepath.Join(j.Cache, "*", "*.features")))[0]
 	flipped := must(os.ReadFile(path))
 	flipped[5] ^= 1
@@ -181,10 +195,14 @@ func TestOnlyTheTrainingExamplesDecideTheBits(t *testing.T) {
 	base := tinyBase(t, be)
 	for _, j := range []Job{newJob(t, base, 72, class, ""), newJob(t, base, 72, number, "task_type: regression")} {
 		first, _ := train(t, be, j)
+
 		training, validation := examplesOf(j.Data)
 		dir := t.TempDir()
 		must(shard.Build(filepath.Join(dir, "shard"), j.Data.Info(), training))
-		j.Data, j.Cache, j.Out = openSet(t, filepath.Join(dir, "shard")), filepath.Join(dir, "cache"), filepath.Join(dir, "out")
+		j.Data = openSet(t, filepath.Join(dir, "shard"))
+		j.Cache = filepath.Join(dir, "cache")
+		j.Out = filepath.Join(dir, "out")
+
 		if r, _ := train(t, be, j); len(validation) == 0 || r.SHA256 != first.SHA256 || r.Summary != first.Summary {
 			t.Errorf("%s: %+v with %d validation examples, %+v without", j.Settings.TaskType, first, len(validation), r)
 		}
@@ -196,10 +214,13 @@ func TestAClassifierIsReadBack(t *testing.T) {
 	be := backendtest.Go(t)
 	j := newJob(t, tinyBase(t, be), 72, class, "pooling: cls")
 	r, _ := train(t, be, j)
+
+	// The losses may differ slightly, because score uses batches of other shapes.
 	training, _ := examplesOf(j.Data)
-	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) { // its batches have other shapes
+	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) {
 		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
 	}
+
 	c := must(Load(j.Out))
 	if r.Trainable != 3*(c.Width()+1) || c.BaseHash != fmt.Sprintf("%x", j.Base.Hash) ||
 		!slices.Equal(c.Labels, []string{"bell", "morning", "ring"}) {
@@ -213,7 +234,7 @@ func TestLoadRefuses(t *testing.T) {
 		`{"format": 1, "classifier": "ridge", "task_type": "seq_cls"}`: "does not fit task_type",
 	} {
 		dir := t.TempDir()
-		if err := os.WriteFile(filepath.Join(dir, InfoFile), []byte(info), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, infoFile), []byte(info), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := Load(dir); err == nil || !strings.Contains(err.Error(), want) {

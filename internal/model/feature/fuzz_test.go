@@ -20,16 +20,19 @@ func FuzzLoad(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	f.Add([]byte(`{"format":1,"classifier":"logistic","task_type":"seq_cls","labels":["a","b","c"],"pooling":"mean"}`),
 		[]byte(weights.String()))
 	f.Add([]byte(`{"format":1,"classifier":"ridge","task_type":"regression","labels":null}`), []byte(weights.String()))
+
 	f.Fuzz(func(t *testing.T, facts, weights []byte) {
 		dir := t.TempDir()
-		for name, data := range map[string][]byte{InfoFile: facts, weightsFile: weights} {
+		for name, data := range map[string][]byte{infoFile: facts, weightsFile: weights} {
 			if err := os.WriteFile(filepath.Join(dir, name), data, 0o644); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		c, err := Load(dir)
 		if err != nil {
 			return

@@ -25,6 +25,7 @@ func TestARidgeRegressionIsFittedAndReadBack(t *testing.T) {
 	if loss, _ := score(be, j, validation); batches == 0 || c.Kind != "ridge" || c.Task != tasks.Regression || !(loss < 1) {
 		t.Fatalf("%+v with a loss of %v; want a ridge regression with a squared error well below the numbers' variance, 4", c, loss)
 	}
+
 	if loss, _ := score(be, j, training); !(math.Abs(loss-r.Loss) < 1e-6) {
 		t.Errorf("the loss is %v, reported was %v", loss, r.Loss)
 	}

@@ -25,6 +25,7 @@ func (r Vectors) Dot(i int, w []float64) float64 {
 		s[2] += v[2] * float64(x[2])
 		s[3] += v[3] * float64(x[3])
 	}
+
 	for ; j < len(w); j++ {
 		s[0] += w[j] * float64(r[i][j])
 	}
