@@ -3,7 +3,7 @@ package malloc
 
 import "time"
 
-// slow is the duration beside which trimming, and the page faults after it, do not matter.
+// slow is how long a computation must take for trimming, and the page faults after it, to be negligible.
 const slow = 500 * time.Millisecond
 
 // TrimIfSlow returns free memory to the system after a long computation. glibc otherwise keeps freed buffers of up to 32 MiB, so
