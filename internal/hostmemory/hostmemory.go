@@ -27,7 +27,9 @@ func Available() int64 {
 	if err != nil {
 		return 0
 	}
-	own, err := (&process.Process{Pid: int32(os.Getpid())}).MemoryInfo()
+
+	self := &process.Process{Pid: int32(os.Getpid())}
+	own, err := self.MemoryInfo()
 	if err != nil {
 		return 0
 	}
@@ -41,7 +43,8 @@ func HeldByGo() int64 {
 	return int64(stats.Sys - stats.HeapReleased)
 }
 
-// withinLimit returns size, or what is left of the cgroup's limit if that is less. Containers, Slurm and systemd set one.
+// withinLimit returns size, or what is left of the cgroup's memory limit if that is less. Containers, Slurm and
+// systemd set such a limit.
 func withinLimit(size, used int64) int64 {
 	if limit, err := memlimit.FromCgroup(); err == nil && limit < math.MaxInt64 {
 		return min(size, max(0, int64(limit)-used))
