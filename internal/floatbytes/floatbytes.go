@@ -12,19 +12,22 @@ type Number interface{ ~int32 | ~float32 }
 
 const size = 4
 
-// Of returns the bytes of values. They share its memory, so do not change them.
+// Of returns the bytes of values without copying them. The caller should not change the result.
 func Of[T Number](values []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(values))), size*len(values))
 }
 
 // Put writes the bytes of values to the start of dst.
-func Put[T Number](dst []byte, values []T) { copy(dst[:size*len(values)], Of(values)) }
+func Put[T Number](dst []byte, values []T) {
+	copy(dst[:size*len(values)], Of(values))
+}
 
 // Get fills dst from the bytes at the start of src.
-func Get[T Number](dst []T, src []byte) { copy(Of(dst), src[:size*len(dst)]) }
+func Get[T Number](dst []T, src []byte) {
+	copy(Of(dst), src[:size*len(dst)])
+}
 
-// Numbers returns the numbers whose bytes are b. They share its memory, which must start at
-// a multiple of 4.
+// Numbers interprets b as numbers without copying it. b must be aligned to 4 bytes.
 func Numbers[T Number](b []byte) []T {
 	return unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/size)
 }

@@ -13,6 +13,7 @@ func TestNumbersAreLittleEndian(t *testing.T) {
 	for _, f := range floats {
 		want = binary.LittleEndian.AppendUint32(want, math.Float32bits(f))
 	}
+
 	buf := make([]byte, len(want)+3)
 	Put(buf, floats)
 	if !bytes.Equal(buf[:len(want)], want) || !bytes.Equal(buf[len(want):], make([]byte, 3)) {
@@ -21,6 +22,7 @@ func TestNumbersAreLittleEndian(t *testing.T) {
 	if got := Of(floats); !bytes.Equal(got, want) {
 		t.Errorf("Of returned %x, want %x", got, want)
 	}
+
 	back := make([]float32, len(floats))
 	Get(back, want)
 	if !bytes.Equal(Of(back), want) || !bytes.Equal(Of(Numbers[float32](want)), want) {
