@@ -1,18 +1,12 @@
 // Package errcode lets errors.Is work for an error of another process.
 //
-// # How
+// A sentinel error that other processes must recognize is made by New, with a code of this package. The sender
+// of an error sends the code and the text that Split returns. The receiver passes both to New, and gets an
+// error that matches the sentinel. Heartbeats, the ledger, replies to requests and the last line of a child
+// process all carry errors in this form.
 //
-// A sentinel error that others must recognize is made by New, with a code of this package. The sender of an error sends
-// the results of Split. The receiver passes both to New, and gets an error that matches the sentinel. Heartbeats, the
-// ledger, replies to requests and the last line of a child process all carry the two.
-//
-// # Failure
-//
-// An error without a code, or with one that the receiver does not know, keeps its text and matches no sentinel.
-//
-// # Who decides
-//
-// The package in which an error arises. If a chain has several codes, only the first is sent.
+// If a chain of errors has several codes, only the first is sent. An error without a code, or with one that
+// the receiver does not know, keeps its text and matches no sentinel.
 package errcode
 
 import "errors"

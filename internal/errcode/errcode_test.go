@@ -13,6 +13,7 @@ func TestOnlyTheSameCodeMatches(t *testing.T) {
 	if !errors.Is(got, full) || errors.Is(got, New(Offline, "offline")) || got.Error() != "step 3: the store is full" {
 		t.Errorf("got %#v, want the same code and text", got)
 	}
+
 	if got := New(Split(plain)); errors.Is(got, full) || errors.Is(got, plain) {
 		t.Errorf("%#v matches by its text", got)
 	}
