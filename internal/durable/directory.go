@@ -7,20 +7,23 @@ import (
 	"path/filepath"
 )
 
-// ReplaceDir makes the directory path: fill gets an empty one beside it, which is then renamed. What had
-// the name is replaced at once, and is still there if fill returns an error.
+// ReplaceDir creates or replaces the directory path. fill writes into an empty directory beside it, which is
+// then renamed. If fill returns an error, the old directory stays.
 func ReplaceDir(path string, fill func(dir string) error) error {
 	path = filepath.Clean(path)
 	parent := filepath.Dir(path)
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return err
 	}
+
 	tmp, err := os.MkdirTemp(parent, "."+filepath.Base(path)+"-*")
 	if err != nil {
 		return err
 	}
+
 	err = fillAndRename(tmp, path, fill)
-	// tmp now has what could not be finished, or what was replaced.
+
+	// If tmp still exists, it holds either the unfinished directory or the replaced one.
 	return errors.Join(err, os.RemoveAll(tmp), Sync(parent))
 }
 
@@ -35,6 +38,7 @@ func fillAndRename(tmp, path string, fill func(dir string) error) error {
 	if err := SyncAll(tmp); err != nil {
 		return err
 	}
+
 	err := os.Rename(tmp, path)
 	if errors.Is(err, fs.ErrExist) {
 		return exchange(tmp, path)
@@ -42,9 +46,9 @@ func fillAndRename(tmp, path string, fill func(dir string) error) error {
 	return err
 }
 
-// exchangeSlowly swaps the names of two directories by a third name. If the second rename
+// exchangeByRenames swaps the names of two directories by a third name. If the second rename
 // fails, it undoes the first.
-func exchangeSlowly(a, b string) error {
+func exchangeByRenames(a, b string) error {
 	aside := a + ".old"
 	if err := os.Rename(b, aside); err != nil {
 		return err

@@ -16,16 +16,18 @@ func TestReplaceDir(t *testing.T) {
 		return func(dir string) error { return errors.Join(os.WriteFile(filepath.Join(dir, name), nil, 0o644), err) }
 	}
 	failed := errors.New("the disk is full")
+
 	for _, tt := range []struct {
 		name string
 		err  error
 		want string
 	}{{"first", nil, "first"}, {"second", nil, "second"}, {"third", failed, "second"}} {
-		if err := ReplaceDir(out+"/", fill(tt.name, tt.err)); !errors.Is(err, tt.err) ||
-			!slices.Equal(testtool.NamesIn(t, out), []string{tt.want}) {
+		err := ReplaceDir(out+"/", fill(tt.name, tt.err))
+		if !errors.Is(err, tt.err) || !slices.Equal(testtool.NamesIn(t, out), []string{tt.want}) {
 			t.Errorf("%s: %v; there is %q, want %q", tt.name, err, testtool.NamesIn(t, out), tt.want)
 		}
 	}
+
 	if got := testtool.NamesIn(t, filepath.Dir(out)); !slices.Equal(got, []string{"out"}) {
 		t.Errorf("left is %q", got)
 	}
@@ -40,14 +42,16 @@ func TestExchangeByAThirdName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := exchangeSlowly(a, b); err != nil {
+
+	if err := exchangeByRenames(a, b); err != nil {
 		t.Fatal(err)
 	}
 	if got := append(testtool.NamesIn(t, a), testtool.NamesIn(t, b)...); !slices.Equal(got, []string{"was-b", "was-a"}) {
 		t.Errorf("a and b hold %q", got)
 	}
-	if err := exchangeSlowly(filepath.Join(dir, "none"), b); !errors.Is(err, os.ErrNotExist) ||
-		!slices.Equal(testtool.NamesIn(t, b), []string{"was-a"}) {
+
+	err := exchangeByRenames(filepath.Join(dir, "none"), b)
+	if !errors.Is(err, os.ErrNotExist) || !slices.Equal(testtool.NamesIn(t, b), []string{"was-a"}) {
 		t.Errorf("an exchange with nothing: %v; b holds %q, want it as it was", err, testtool.NamesIn(t, b))
 	}
 }

@@ -1,9 +1,8 @@
 // Package durable writes files that survive a power failure.
 //
-// A file that is renamed before its bytes are on the disk can be empty after a power failure,
-// under its final name, and a name that is only in memory can be gone. So everything here syncs
-// first the files, then renames, then syncs the folder. A test in the project's root checks that
-// state is written with this package.
+// A file that is renamed before its bytes are on the disk can be empty after a power failure, and a rename
+// that is not synced can be lost. This package therefore syncs the files, renames them, and then syncs the
+// directory. A test in test/rules checks that state is written with this package.
 package durable
 
 import (
@@ -24,6 +23,7 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 		return err
 	}
 	defer f.Cleanup()
+
 	if _, err := f.Write(data); err != nil {
 		return err
 	}
@@ -45,8 +45,8 @@ func Create(path string, mode os.FileMode) (*File, error) {
 	return &File{PendingFile: f, path: path}, nil
 }
 
-// CreateShared is Create for a folder of several users. As with os.Create, the umask and the folder decide the file's
-// permissions and group.
+// CreateShared opens a new file like Create, in a directory that several users share. As with os.Create, the
+// umask and the directory decide the file's permissions and group.
 func CreateShared(path string) (*File, error) {
 	f, err := renameio.NewPendingFile(path, renameio.WithPermissions(0o666), renameio.WithTempDir(filepath.Dir(path)))
 	if err != nil {
@@ -63,7 +63,7 @@ func (f *File) Replace() error {
 	return Sync(filepath.Dir(f.path))
 }
 
-// Rename renames a file, or a folder with all that is in it.
+// Rename syncs a file or a directory tree, renames it, and syncs the new name.
 func Rename(from, to string) error {
 	if err := SyncAll(from); err != nil {
 		return err
@@ -74,40 +74,46 @@ func Rename(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// MkdirAll is os.MkdirAll, and makes the names of the new folders durable.
+// MkdirAll creates a directory and its missing parents, and syncs their names.
 func MkdirAll(path string, mode os.FileMode) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return nil
 	}
+
 	parent := filepath.Dir(path)
 	if parent != path {
 		if err := MkdirAll(parent, mode); err != nil {
 			return err
 		}
 	}
+
 	if err := os.Mkdir(path, mode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return Sync(parent)
 }
 
-// SyncAll makes a file durable, or a folder with all that is in it.
+// SyncAll makes a file or a directory tree durable.
 func SyncAll(path string) error {
 	return filepath.WalkDir(path, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.IsDir() && !d.Type().IsRegular() {
+		if err != nil {
 			return err
+		}
+		if !d.IsDir() && !d.Type().IsRegular() {
+			return nil
 		}
 		return Sync(path)
 	})
 }
 
-// Sync makes a file's content durable, or the names in a folder. File systems that cannot sync
-// a folder are accepted.
+// Sync makes a file's content durable, or the names in a directory. File systems that cannot sync
+// a directory are accepted.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
+
 	err = f.Sync()
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOTSUP) {
 		err = nil
@@ -115,7 +121,7 @@ func Sync(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// WriteJSON is WriteFile for a value, as indented JSON.
+// WriteJSON replaces a file durably with a value as indented JSON.
 func WriteJSON(path string, value any, mode os.FileMode) error {
 	text, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {

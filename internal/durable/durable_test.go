@@ -14,6 +14,7 @@ func TestWriteFileReplacesAndKeepsSecrets(t *testing.T) {
 	if err := MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(dir, "key")
 	for _, want := range []string{"a long first content", "second"} {
 		if err := WriteFile(path, []byte(want), 0o600); err != nil {
@@ -24,6 +25,7 @@ func TestWriteFileReplacesAndKeepsSecrets(t *testing.T) {
 			t.Errorf("%q with mode %v, %v, %v; want %q that only the owner can read", got, info.Mode(), err, rerr, want)
 		}
 	}
+
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 		t.Errorf("files %v, %v; want only the one that was written", left, err)
 	}
@@ -39,14 +41,16 @@ func TestRenameMovesAFolder(t *testing.T) {
 	if err := WriteFile(filepath.Join(from, "sub", "x"), []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := Rename(from, to); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(to, "sub", "x")); string(got) != "x" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if err := Rename(from, to); err == nil {
-		t.Error("renaming a folder that is gone is no error")
+
+	if err := Rename(from, to); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("renaming a directory that is gone: %v, want %v", err, os.ErrNotExist)
 	}
 }
 
@@ -62,6 +66,7 @@ func TestWhatIsNotSyncedGetsNoName(t *testing.T) {
 	if err := root.MkdirAll(strings.Repeat(strings.Repeat("x", 200)+"/", 25), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := Rename(from, to); !errors.Is(err, syscall.ENAMETOOLONG) {
 		t.Errorf("Rename: %.100v, want the error of the sync", err)
 	}

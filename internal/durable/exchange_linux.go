@@ -12,7 +12,7 @@ import (
 func exchange(a, b string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {
-		return exchangeSlowly(a, b)
+		return exchangeByRenames(a, b)
 	}
 	if err != nil {
 		return fmt.Errorf("rename %s to %s: %w", a, b, err)

@@ -3,4 +3,4 @@
 package durable
 
 // exchange swaps the names of two directories. The second name is missing for a moment.
-func exchange(a, b string) error { return exchangeSlowly(a, b) }
+func exchange(a, b string) error { return exchangeByRenames(a, b) }
