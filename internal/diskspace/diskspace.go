@@ -18,8 +18,8 @@ import (
 // ErrNoRoom is wrapped by the error for files that do not fit.
 var ErrNoRoom = errors.New("not enough disk space")
 
-// Check returns ErrNoRoom if files of these sizes, in bytes, do not fit into a folder together.
-// The folder need not exist.
+// Check returns ErrNoRoom if files of these sizes, in bytes, do not fit into a directory together.
+// The directory need not exist.
 func Check(dir string, sizes ...int64) error {
 	need := uint64(Sum(sizes...))
 	d := usage(dir)
@@ -29,8 +29,10 @@ func Check(dir string, sizes ...int64) error {
 	return fmt.Errorf("%w: %s has %s free, but %s are needed", ErrNoRoom, dir, humanize.Bytes(d.Free), humanize.Bytes(need))
 }
 
-// Total returns the size of the disk that holds a folder, in bytes; 0 if it is not known.
-func Total(dir string) int64 { return int64(min(usage(dir).Total, math.MaxInt64)) }
+// Total returns the size of the disk that holds a directory, in bytes; 0 if it is not known.
+func Total(dir string) int64 {
+	return int64(min(usage(dir).Total, math.MaxInt64))
+}
 
 // Sum adds untrusted sizes. It ignores negative ones, and stops at the
 // largest int64.
@@ -41,7 +43,7 @@ func Sum(sizes ...int64) (sum int64) {
 	return sum
 }
 
-// usage describes the disk of a folder, or of its nearest parent that exists. It returns zeros
+// usage describes the disk of a directory, or of its nearest parent that exists. It returns zeros
 // if the system does not say.
 func usage(dir string) disk.UsageStat {
 	d, err := disk.Usage(dir)
