@@ -1,16 +1,12 @@
 // Package diskcache keeps a cache on disk within a limit, by removing the entries that were least
 // recently used.
 //
-// # How
-//
-// An entry is a file or a folder. Its modification time says when it was last used; Touch sets it.
+// An entry is a file or a directory. Its modification time says when it was last used; Touch sets it.
 // A process holds a shared file lock on the whole cache while it uses entries (Use), and Trim
-// removes nothing unless it gets that lock for itself. So Trim may also remove what a killed process
-// has left.
+// removes nothing unless it gets that lock exclusively. Trim can therefore also remove the partial entries of
+// a killed process.
 //
-// # Failure
-//
-// The kernel releases the lock of a process that dies. An interrupted Trim may leave a folder with
+// The kernel releases the lock of a process that dies. An interrupted Trim may leave a directory with
 // some of its files, so readers must check an entry before they use it.
 package diskcache
 
@@ -29,10 +25,10 @@ import (
 	"github.com/gofrs/flock"
 )
 
-// Cache is the entries of one or more folders, which share a limit.
+// Cache is the entries of one or more directories, which share a limit.
 type Cache struct {
-	Dir  string   // has entries, and the lock
-	More []string // further folders with entries, inside Dir or not; they need not exist
+	Dir  string   // directory that holds the lock file and entries
+	More []string // further directories with entries, inside Dir or not; they need not exist
 }
 
 // lockFile is the file in Dir that processes lock.
@@ -48,6 +44,7 @@ func (c Cache) Use(ctx context.Context) (release func(), err error) {
 	if err := os.MkdirAll(c.Dir, 0o755); err != nil {
 		return nil, err
 	}
+
 	lock := c.lock()
 	_, err = lock.TryRLockContext(ctx, lockRetryInterval)
 	if filesystem.LacksLocks(err) {
@@ -56,6 +53,7 @@ func (c Cache) Use(ctx context.Context) (release func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock the cache %s: %w", c.Dir, err)
 	}
+
 	return func() { _ = lock.Close() }, nil
 }
 
@@ -67,9 +65,15 @@ func Touch(path string) { _ = os.Chtimes(path, time.Time{}, time.Now()) }
 func (c Cache) Trim(limit Limit, keep ...string) error {
 	lock := c.lock()
 	defer lock.Close()
-	if alone, err := lock.TryLock(); !alone {
+
+	alone, err := lock.TryLock()
+	if err != nil {
 		return ignoreMissing(err)
 	}
+	if !alone {
+		return nil
+	}
+
 	all, err := c.entries()
 	for _, e := range limit.excess(all, keep, time.Now()) {
 		err = errors.Join(err, os.RemoveAll(e.path))
@@ -77,10 +81,10 @@ func (c Cache) Trim(limit Limit, keep ...string) error {
 	return err
 }
 
-// entry is a file or folder of a cache.
+// entry is a file or directory of a cache.
 type entry struct {
 	path string
-	size int64 // in bytes, with all that is in it
+	size int64 // size in bytes, including a directory's contents
 	used time.Time
 }
 
@@ -89,9 +93,13 @@ func (c Cache) entries() (all []entry, err error) {
 	for _, dir := range append([]string{c.Dir}, c.More...) {
 		files, dirErr := os.ReadDir(dir)
 		err = errors.Join(err, ignoreMissing(dirErr))
+
 		for _, f := range files {
 			path := filepath.Join(dir, f.Name())
-			if info, err := f.Info(); err == nil && f.Name() != lockFile && !slices.Contains(c.More, path) {
+			if f.Name() == lockFile || slices.Contains(c.More, path) {
+				continue
+			}
+			if info, err := f.Info(); err == nil {
 				all = append(all, entry{path: path, size: sizeOf(path), used: info.ModTime()})
 			}
 		}
@@ -99,10 +107,10 @@ func (c Cache) entries() (all []entry, err error) {
 	return all, err
 }
 
-// blockSize is the least that a file counts, in bytes, so that empty files cannot pile up.
+// blockSize is the minimum size in bytes that is counted for a file, so that empty files cannot pile up.
 const blockSize = 4096
 
-// sizeOf returns the bytes of a file, or of a folder with all that can be read in it.
+// sizeOf returns the size in bytes of a file or a directory tree. It skips what it cannot read.
 func sizeOf(path string) (size int64) {
 	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil {

@@ -1,7 +1,6 @@
 package diskcache
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,25 +13,31 @@ import (
 const mb = 1 << 20
 
 // filled returns a cache with the entries a to d of one megabyte each. a was used an hour ago, b two
-// hours ago, and so on. b is a folder.
+// hours ago, and so on. b is a directory.
 func filled(t *testing.T) (c Cache, paths map[string]string) {
 	t.Helper()
 	root := t.TempDir()
 	c = Cache{
-		filepath.Join(root, "cache"),
-		[]string{filepath.Join(root, "cache", "models"), filepath.Join(root, "weights"), filepath.Join(root, "none")},
+		Dir:  filepath.Join(root, "cache"),
+		More: []string{filepath.Join(root, "cache", "models"), filepath.Join(root, "weights"), filepath.Join(root, "none")},
 	}
 	paths = map[string]string{
-		"a": filepath.Join(c.Dir, "a"), "b": filepath.Join(c.More[0], "b"), "c": filepath.Join(c.More[1], "c"),
+		"a": filepath.Join(c.Dir, "a"),
+		"b": filepath.Join(c.More[0], "b"),
+		"c": filepath.Join(c.More[1], "c"),
 		"d": filepath.Join(c.Dir, "d"),
 	}
+
 	for i, name := range []string{"a", "b", "c", "d"} {
-		file, used := paths[name], time.Now().Add(-time.Duration(i+1)*time.Hour)
+		file := paths[name]
 		if name == "b" {
 			file = filepath.Join(file, "weights")
 		}
-		must(t, errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, make([]byte, mb), 0o644),
-			os.Chtimes(paths[name], used, used)))
+		must(t, os.MkdirAll(filepath.Dir(file), 0o755))
+		must(t, os.WriteFile(file, make([]byte, mb), 0o644))
+
+		used := time.Now().Add(-time.Duration(i+1) * time.Hour)
+		must(t, os.Chtimes(paths[name], used, used))
 	}
 	return c, paths
 }
@@ -74,6 +79,7 @@ func TestTheLeastRecentlyUsedEntriesGo(t *testing.T) {
 		if tt.grow != "" {
 			must(t, os.Truncate(paths[tt.grow], 3*mb))
 		}
+
 		must(t, c.Trim(tt.limit, paths[tt.keep]))
 		if got := left(paths); got != tt.want {
 			t.Errorf("%s: %q are left; want %q", name, got, tt.want)
@@ -87,6 +93,7 @@ func TestNothingGoesWhileTheCacheIsUsed(t *testing.T) {
 	must(t, err)
 	second, err := c.Use(t.Context())
 	must(t, err)
+
 	for _, release := range []func(){first, second} {
 		must(t, c.Trim(Limit{}))
 		if left(paths) != "abcd" {
@@ -94,6 +101,7 @@ func TestNothingGoesWhileTheCacheIsUsed(t *testing.T) {
 		}
 		release()
 	}
+
 	must(t, c.Trim(Limit{}))
 	if left(paths) != "" {
 		t.Errorf("%q are left after the last use", left(paths))
@@ -111,6 +119,7 @@ func TestParseSize(t *testing.T) {
 			t.Errorf("%s: %d, %v; want %d", text, got, err, want)
 		}
 	}
+
 	for _, text := range []string{"", "-1", "much", "101%", "NaN%", "10EB"} {
 		if got, err := ParseSize(text, dir); err == nil {
 			t.Errorf("%q is %d bytes", text, got)

@@ -16,14 +16,14 @@ import (
 // Limit says how much a cache keeps.
 type Limit struct {
 	Size int64         // total size of all entries, in bytes; 0: nothing is kept
-	Age  time.Duration // since an entry was last used; 0: any
+	Age  time.Duration // maximum time since an entry's last use; 0: no limit
 }
 
 // excess returns the entries to remove. Those in keep stay, and count towards the size. An entry
 // that alone is too large does not push the others out.
 func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry) {
 	room := l.Size
-	others := []entry(nil)
+	var others []entry
 	for _, e := range all {
 		if slices.Contains(keep, e.path) {
 			room -= e.size
@@ -31,15 +31,20 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 			others = append(others, e)
 		}
 	}
+
 	slices.SortFunc(others, func(a, b entry) int { return b.used.Compare(a.used) })
 	for _, e := range others {
-		if e.size <= l.Size {
+		tooLarge := e.size > l.Size
+		if !tooLarge {
 			room -= e.size
 		}
-		if e.size > l.Size || room < 0 || l.Age > 0 && now.Sub(e.used) > l.Age {
+
+		expired := l.Age > 0 && now.Sub(e.used) > l.Age
+		if tooLarge || room < 0 || expired {
 			remove = append(remove, e)
 		}
 	}
+
 	return remove
 }
 
@@ -47,11 +52,16 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 // such as 20%.
 func ParseSize(text, dir string) (int64, error) {
 	if number, isPercent := strings.CutSuffix(text, "%"); isPercent {
-		if percent, err := strconv.ParseFloat(number, 64); err == nil && percent >= 0 && percent <= 100 {
+		percent, err := strconv.ParseFloat(number, 64)
+		if err == nil && percent >= 0 && percent <= 100 {
 			return int64(percent / 100 * float64(diskspace.Total(dir))), nil
 		}
-	} else if n, err := humanize.ParseBytes(text); err == nil && n <= math.MaxInt64 {
-		return int64(n), nil
+	} else {
+		n, err := humanize.ParseBytes(text)
+		if err == nil && n <= math.MaxInt64 {
+			return int64(n), nil
+		}
 	}
+
 	return 0, fmt.Errorf("%q is not a size; expected a size such as 50GB, a percentage of the disk such as 20%%, or 0", text)
 }

@@ -13,14 +13,18 @@ func TestRootIsTemporaryIfTheHomeIsReadOnly(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", "")
 	t.Setenv("TMPDIR", temporary)
 	t.Setenv("HOME", home)
+
 	if dir, err := Root(); err != nil || !strings.HasPrefix(dir, home) {
 		t.Errorf("with a home: %q, %v", dir, err)
 	}
-	t.Setenv("HOME", os.DevNull) // not even root can make a folder there
+
+	// Not even root can create a directory there.
+	t.Setenv("HOME", os.DevNull)
 	dir, err := Root()
 	if err != nil || filepath.Dir(dir) != temporary || !IsPrivate(dir) {
 		t.Fatalf("without: %q, %v; want a private folder in %s", dir, err, temporary)
 	}
+
 	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
