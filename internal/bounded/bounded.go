@@ -22,24 +22,27 @@ const (
 	Words = 1 << 30
 )
 
-// ReadFile is os.ReadFile for a file of at most limit bytes.
+// ReadFile returns the content of a file, or an error if it is longer than limit bytes.
 func ReadFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
+
+	// The size is only a hint, because a link can lead to an endless device.
 	b := bytes.NewBuffer(make([]byte, 0, min(info.Size(), limit)+bytes.MinRead))
-	// The size may be wrong: a link can lead to an endless device.
 	if _, err := b.ReadFrom(io.LimitReader(f, limit+1)); err != nil {
 		return nil, err
 	}
 	if int64(b.Len()) > limit {
 		return nil, fmt.Errorf("%s is longer than %s, the limit for such a file", path, humanize.IBytes(uint64(limit)))
 	}
+
 	return b.Bytes(), nil
 }

@@ -12,6 +12,7 @@ func TestReadFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("0123456789"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	if b, err := ReadFile(path, 10); err != nil || string(b) != "0123456789" {
 		t.Errorf("got %q, %v", b, err)
 	}
