@@ -37,13 +37,13 @@ func TextWithCalls(text string, calls []ToolCall) string {
 	return text
 }
 
-// ErrCallsNotJSON is in the chain of CallFormat's error if the template has a syntax of its own for calls.
+// ErrCallsNotJSON is wrapped by CallFormat if the template writes tool calls in a syntax other than JSON.
 var ErrCallsNotJSON = errors.New("it does not write tool calls as JSON, so they cannot be read from an answer")
 
 // CallFormat reads the tool calls of a template that writes each as a JSON object with a name and arguments, as those of
 // Qwen, Llama 3 and Mistral do.
 type CallFormat struct {
-	names       []string // of the tools
+	names       []string // names of the tools
 	open, close string   // the tags around a call, such as <tool_call>; may be ""
 }
 
@@ -56,18 +56,23 @@ var (
 // conversation's tools or calls, or writes calls in another form than JSON.
 func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 	f := CallFormat{names: FunctionNames(x.Tools)}
-	if err := c.checkTools(c.complete(x)); err != nil || f.names == nil {
+	if err := c.checkTools(c.complete(x)); err != nil {
 		return f, err
+	}
+	if f.names == nil {
+		return f, nil
 	}
 
 	text, err := c.render(withCallIDs(probeCall()), x.Tools, false)
 	if err != nil {
 		return f, err
 	}
+
 	before, _, after, found := CallFormat{names: []string{probeTool}}.cut(text)
 	if !found {
 		return f, fmt.Errorf("chat template %s: %w", c.name, ErrCallsNotJSON)
 	}
+
 	if tag := lastTag.FindStringSubmatch(before); tag != nil {
 		f.open = tag[1]
 	}
@@ -80,15 +85,16 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 // Parse returns the calls in an answer, and the rest of its text. A call that is malformed, or names no tool, stays text.
 func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
 	var rest []string
-	for found := true; found; {
-		var before string
-		var call ToolCall
-		if before, call, answer, found = f.cut(answer); found {
+	for {
+		before, call, after, found := f.cut(answer)
+		if found {
 			calls = append(calls, call)
 		}
 		if calls == nil {
 			return before, nil
 		}
+
+		// Keep the text between the calls, without their tags and list punctuation.
 		before = strings.TrimPrefix(strings.TrimSpace(before), f.close)
 		if found {
 			before = strings.TrimSuffix(strings.TrimRight(before, "[ \n"), f.open)
@@ -96,8 +102,12 @@ func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
 		if strings.Trim(before, "[],; \n") != "" {
 			rest = append(rest, strings.TrimSpace(before))
 		}
+
+		if !found {
+			return strings.Join(rest, "\n"), calls
+		}
+		answer = after
 	}
-	return strings.Join(rest, "\n"), calls
 }
 
 // cut splits a text around its first call.
@@ -106,6 +116,7 @@ func (f CallFormat) cut(text string) (before string, call ToolCall, after string
 		if r != '{' {
 			continue
 		}
+
 		var object struct {
 			Name                  string
 			Arguments, Parameters json.RawMessage
@@ -114,6 +125,7 @@ func (f CallFormat) cut(text string) (before string, call ToolCall, after string
 		if d.Decode(&object) != nil || !slices.Contains(f.names, object.Name) {
 			continue
 		}
+
 		for _, arguments := range []string{string(object.Arguments), string(object.Parameters)} {
 			if strings.HasPrefix(arguments, "{") {
 				return text[:at], ToolCall{Name: object.Name, Arguments: arguments}, text[at+int(d.InputOffset()):], true
@@ -127,7 +139,8 @@ const probeTool = "ring_bell"
 
 // probeCall returns a conversation that shows how a template writes a call.
 func probeCall() []Message {
-	function := ordered.Object{{Key: "name", Value: probeTool}, {Key: "arguments", Value: ordered.Object{{Key: "bell", Value: "tenor"}}}}
+	arguments := ordered.Object{{Key: "bell", Value: "tenor"}}
+	function := ordered.Object{{Key: "name", Value: probeTool}, {Key: "arguments", Value: arguments}}
 	call := ordered.Object{{Key: "type", Value: "function"}, {Key: "function", Value: function}}
 
 	return []Message{{Role: "user", Content: "ring"}, Message{Role: "assistant"}.WithCalls([]any{call})}
@@ -167,7 +180,7 @@ func withCallIDs(messages []Message) []Message {
 	return messages
 }
 
-// toJSON writes a value as other templates write arguments. Its text is valid.
+// toJSON formats a value as chat templates format tool arguments. Parsing this constant cannot fail.
 var toJSON, _ = jinja.Parse("{{ value if value is string else value | tojson }}")
 
 // withTextArguments returns the messages with the arguments of their calls as JSON text, which DeepSeek's templates expect.
@@ -180,8 +193,9 @@ func withTextArguments(messages []Message) []Message {
 			wrapper, _ := call.(ordered.Object)
 			function, _ := wrapper.Map()["function"].(ordered.Object)
 
-			// After an error the arguments stay as they are, and the template refuses them.
-			if text, err := toJSON.Render(map[string]any{"value": templateValue(function.Map()["arguments"])}); err == nil {
+			// On error, the arguments stay unchanged, and the chat template rejects them later.
+			values := map[string]any{"value": templateValue(function.Map()["arguments"])}
+			if text, err := toJSON.Render(values); err == nil {
 				calls[j] = withField(wrapper, "function", withField(function, "arguments", text))
 			}
 		}

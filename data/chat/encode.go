@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// Row is a conversation, or its beginning, as tokens. Trained says which have a loss.
+// Row holds the tokens of a conversation, or of its first messages.
 type Row struct {
 	Tokens   []int32
-	Trained  []bool
-	Excluded []bool // what the data excludes from the loss, also with train_on_inputs
-	Mismatch string // how the text before an answer differs from its generation prompt; "": it does not
+	Trained  []bool // whether each token has a loss
+	Excluded []bool // whether the data excludes each token from the loss, even with train_on_inputs
+	Mismatch string // how the text before an answer differs from its generation prompt, or ""
 
-	// EmptyReasoning means that the template has put an empty thought before an answer, and that it has a loss.
+	// EmptyReasoning is set if the template has put an empty reasoning block before an answer, and that block has a loss.
 	EmptyReasoning bool
 }
 
@@ -45,59 +45,69 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		if !m.HasLoss() {
 			continue
 		}
+
 		if len(rows) == 0 {
 			whole, err := e.text(len(e.Messages))
-			if err == nil {
-				err = c.checkTools(x)
-			}
 			if err != nil {
+				return nil, err
+			}
+			if err := c.checkTools(x); err != nil {
 				return nil, err
 			}
 			rows = append(rows, whole)
 		}
-		row, err := e.learnIn(rows[len(rows)-1], i)
+
+		row, err := e.markTrainedIn(rows[len(rows)-1], i)
 		if err != nil {
 			return nil, err
 		}
 		if row != rows[len(rows)-1] {
 			rows = append(rows, row)
 		}
+
 		if maskHistory {
 			break
 		}
 	}
-	return rowsToLearn(rows), e.exclude(rows)
+	return rowsWithLoss(rows), e.exclude(rows)
 }
 
-// learnIn marks message i in the row shared if possible, or else in a row that ends with it. It returns that row.
-func (e *chatEncoder) learnIn(shared *chatText, i int) (*chatText, error) {
+// markTrainedIn marks message i as trained in the shared row if possible, and otherwise in a new row that ends with the
+// message. It returns the row that it used.
+func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) {
 	prompt := ""
 	if i > 0 && e.Messages[i].Role == "assistant" {
-		prompt, _ = e.renderStart(i, true) // learn reports an error
+		prompt, _ = e.renderStart(i, true) // If rendering fails, markTrained reports the error.
 	}
-	if shared.mismatch(prompt) == "" && shared.learn(i) == nil {
+
+	if shared.mismatch(prompt) == "" && shared.markTrained(i) == nil {
 		return shared, nil
 	}
+
 	row, err := e.text(i + 1)
 	if err != nil {
 		return nil, err
 	}
-	if row.mismatch(prompt) != "" && shared.learn(i) == nil { // another row would not help
+
+	// A new row does not help if it differs from the generation prompt too.
+	if row.mismatch(prompt) != "" && shared.markTrained(i) == nil {
 		row = shared
-	} else if err := row.learn(i); err != nil {
+	} else if err := row.markTrained(i); err != nil {
 		return nil, err
 	}
+
 	row.Mismatch = cmp.Or(row.mismatch(prompt), row.Mismatch)
 	return row, nil
 }
 
-// exclude marks the messages that the data excludes from the loss, which matters only if all others have one.
+// exclude marks the tokens of messages that the data excludes from the loss. This matters only with train_on_inputs.
 func (e *chatEncoder) exclude(rows []*chatText) error {
 	for _, t := range rows {
 		for i, m := range e.Messages[:t.n] {
 			if !e.TrainOnInputs || m.Loss != LossOff {
 				continue
 			}
+
 			from, to, _, err := t.span(i)
 			if err != nil {
 				return err
@@ -110,8 +120,8 @@ func (e *chatEncoder) exclude(rows []*chatText) error {
 	return nil
 }
 
-// rowsToLearn returns the rows with a loss, in the order of the conversation.
-func rowsToLearn(texts []*chatText) (rows []Row) {
+// rowsWithLoss returns the rows with a loss, in the order of the conversation.
+func rowsWithLoss(texts []*chatText) (rows []Row) {
 	for _, t := range slices.Backward(texts) {
 		if slices.Contains(t.Trained, true) {
 			rows = append(rows, t.Row)
@@ -120,7 +130,7 @@ func rowsToLearn(texts []*chatText) (rows []Row) {
 	return rows
 }
 
-// chatEncoder has what is the same for all rows of a conversation.
+// chatEncoder holds the state that all rows of a conversation share.
 type chatEncoder struct {
 	*Template
 	Conversation
@@ -142,24 +152,29 @@ func (e *chatEncoder) text(n int) (*chatText, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := &chatText{chatEncoder: e, n: n, text: text}
 	if last := e.Messages[n-1]; last.Role == "assistant" && n > 1 {
 		t.followPrompt(last.Content)
 	}
+
 	t.Tokens = t.encode(t.text)
-	t.Trained, t.Excluded = make([]bool, len(t.Tokens)), make([]bool, len(t.Tokens))
+	t.Trained = make([]bool, len(t.Tokens))
+	t.Excluded = make([]bool, len(t.Tokens))
 	return t, nil
 }
 
-// learn marks the tokens of message i.
-func (t *chatText) learn(i int) error {
+// markTrained marks the tokens of message i as trained.
+func (t *chatText) markTrained(i int) error {
 	from, to, end, err := t.span(i)
-	if err == nil {
-		err = t.checkWritten(i, end)
-	}
 	if err != nil {
 		return err
 	}
+
+	if err := t.checkWritten(i, end); err != nil {
+		return err
+	}
+
 	if t.leavesCallOpen(t.Messages[i], t.Tokens[from:to]) {
 		return fmt.Errorf("chat template %s: no stop token ends the tool call of message %d, so the model would not wait for the result; "+
 			"use a chat_template that ends each turn with a special token", t.name, i+1)
@@ -176,8 +191,8 @@ func (t *chatText) learn(i int) error {
 	return t.leaveOut(i, end)
 }
 
-// checkWritten returns an error if the text up to the end of message i lacks a part of it: some templates remove the
-// reasoning from an answer, or do not know a field that has it. White space may differ.
+// checkWritten returns an error if a part of message i is missing from end, the text rendered up to that message's end.
+// Some templates strip the reasoning from an answer, or ignore the field that holds it. White space is ignored.
 func (t *chatText) checkWritten(i int, end string) error {
 	parts := map[string]any{"content": t.Messages[i].Content}
 	for _, f := range t.Messages[i].Fields {
@@ -185,6 +200,7 @@ func (t *chatText) checkWritten(i int, end string) error {
 			parts[f.Key] = f.Value
 		}
 	}
+
 	for name, value := range parts {
 		text, _ := value.(string)
 		text = strings.TrimSpace(text)
@@ -198,19 +214,24 @@ func (t *chatText) checkWritten(i int, end string) error {
 
 func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// span returns where the tokens are that message i learns, and the text up to its end.
+// span returns the range of tokens to train on for message i, and the rendered text up to the end of that message.
 func (t *chatText) span(i int) (from, to int, end string, err error) {
+	isLast := i >= t.n-1
+
 	end = t.text
+	if !isLast {
+		if end, err = t.startOfText(i+1, false); err != nil {
+			return 0, 0, "", err
+		}
+	}
+
 	prompt := t.prompt
-	if i < t.n-1 {
-		end, err = t.startOfText(i+1, false)
+	if !isLast || prompt == "" {
+		if prompt, err = t.promptOf(i, end); err != nil {
+			return 0, 0, "", err
+		}
 	}
-	if err == nil && (i < t.n-1 || prompt == "") {
-		prompt, err = t.promptOf(i, end)
-	}
-	if err != nil {
-		return 0, 0, "", err
-	}
+
 	from = t.commonTokens(prompt)
 	to = len(t.Tokens)
 	if len(end) < len(t.text) {
@@ -219,22 +240,24 @@ func (t *chatText) span(i int) (from, to int, end string, err error) {
 	return from, t.trimSpace(from, to), end, nil
 }
 
-// leaveOut takes the parts of message i out of the loss that the data excludes. end is the text up to its end.
+// leaveOut removes the NoLoss ranges of message i from the loss. end is the rendered text up to the end of that message.
 func (t *chatText) leaveOut(i int, end string) error {
 	m := t.Messages[i]
 	if len(m.NoLoss) == 0 {
 		return nil
 	}
+
 	at := strings.LastIndex(end, m.Content)
 	if at < 0 {
 		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found",
 			t.name, i+1)
 	}
+
 	for _, part := range m.NoLoss {
 		first, _ := t.tokensBefore(end[:at+part.From])
 		last, exact := t.tokensBefore(end[:at+part.To])
 		if !exact {
-			last++ // a token that is partly in the range has no loss either
+			last++ // A token that is partly in the range has no loss either.
 		}
 		for j := first; j < min(last, len(t.Tokens)); j++ {
 			t.Trained[j] = false
@@ -244,7 +267,7 @@ func (t *chatText) leaveOut(i int, end string) error {
 	return nil
 }
 
-// startOfText renders the first n messages. The text must start with the result.
+// startOfText renders the first n messages. It returns an error unless the result is a prefix of the row's text.
 func (t *chatText) startOfText(n int, generationPrompt bool) (string, error) {
 	text, err := t.renderStart(n, generationPrompt)
 	if err == nil && !strings.HasPrefix(t.text, text) {
@@ -269,6 +292,7 @@ func (t *chatText) promptOf(i int, withTurn string) (string, error) {
 	if i == 0 && t.Messages[i].Role == "assistant" {
 		return t.firstPrompt(withTurn)
 	}
+
 	before := ""
 	var err error
 	if i > 0 {
@@ -276,9 +300,11 @@ func (t *chatText) promptOf(i int, withTurn string) (string, error) {
 			return "", err
 		}
 	}
+
 	if t.Messages[i].Role != "assistant" {
 		return t.headerOf(i, t.Messages[i], before, withTurn)
 	}
+
 	prompt, err := t.renderStart(i, true)
 	if err == nil && !strings.HasPrefix(prompt, before) {
 		err = fmt.Errorf("chat template %s: its generation prompt changes the text before it", t.name)
@@ -286,29 +312,31 @@ func (t *chatText) promptOf(i int, withTurn string) (string, error) {
 	return prompt, err
 }
 
-// headerOf returns the text before the content of m as message i, which a template also writes before any other content.
+// headerOf returns the text that the template writes before the content of m, when m is message i. It finds that text
+// by rendering a placeholder as the content. The header must start with before, and be a prefix of withTurn.
 func (t *chatText) headerOf(i int, m Message, before, withTurn string) (string, error) {
-	const other = "CONTENT OF THE MESSAGE"
-	m.Content = other
+	const placeholder = "CONTENT OF THE MESSAGE"
+	m.Content = placeholder
 	text, err := t.render(append(t.Messages[:i:i], m), t.Tools, false)
 	if err != nil {
 		return "", err
 	}
-	header, _, ok := strings.Cut(text, other)
+
+	header, _, ok := strings.Cut(text, placeholder)
 	if !ok || !strings.HasPrefix(header, before) || !strings.HasPrefix(withTurn, header) {
 		return "", fmt.Errorf("chat template %s: the text of message %d cannot be found in its output", t.name, i+1)
 	}
 	return header, nil
 }
 
-// firstPrompt is promptOf for a conversation that starts with the assistant. Many templates
-// write nothing for no messages, so the generation prompt is taken from after the turn,
-// and searched for before it.
+// firstPrompt returns the text before an answer that opens the conversation. Many templates render nothing for an empty
+// conversation, so firstPrompt renders the generation prompt that follows this turn, and looks for it in withTurn.
 func (t *chatText) firstPrompt(withTurn string) (string, error) {
 	after, err := t.renderStart(1, true)
 	if err != nil {
 		return "", err
 	}
+
 	opening, ok := strings.CutPrefix(after, withTurn)
 	if at := strings.Index(withTurn, opening); ok && at >= 0 {
 		return withTurn[:at+len(opening)], nil
@@ -322,7 +350,7 @@ func (t *chatText) commonTokens(text string) int {
 	return n
 }
 
-// tokensBefore is commonTokens. exact reports whether these are all tokens of text.
+// tokensBefore returns the number of leading tokens that text and the row share, and whether they cover all of text.
 func (t *chatText) tokensBefore(text string) (n int, exact bool) {
 	ids := t.encode(text)
 	for n < min(len(ids), len(t.Tokens)) && t.Tokens[n] == ids[n] {
@@ -338,6 +366,7 @@ func (t *chatText) trimSpace(from, to int) int {
 	for end > from && !t.tok.IsSpecial(t.Tokens[end-1]) && strings.TrimSpace(t.tok.Decode(t.Tokens[end-1:end])) == "" {
 		end--
 	}
+
 	if end > from && t.tok.IsSpecial(t.Tokens[end-1]) {
 		return end
 	}

@@ -11,8 +11,8 @@ import (
 // Other closing tags, such as </answer>, are text.
 var mark = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
 
-// endAnswers goes before a template, and appends the end of text to each answer. Tool calls follow the content,
-// so their messages stay as they are.
+// endAnswers is a prefix for templates that appends the end-of-text token to each answer. It skips messages with tool
+// calls, because the calls are rendered after the content.
 const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- for m in messages -%}
 {%- set ended.all = ended.all + [dict(m, content=m.content + eos_token) if m.role == 'assistant' and not m.tool_calls else m] -%}
@@ -20,7 +20,7 @@ const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- set messages = ended.all -%}
 `
 
-// leavesCallOpen reports whether the tokens of a message lack an end because endAnswers has skipped its calls.
+// leavesCallOpen reports whether a message with tool calls lacks a stop token because endAnswers has skipped it.
 func (c *Template) leavesCallOpen(m Message, tokens []int32) bool {
 	if !strings.HasPrefix(c.text, endAnswers) || len(m.ToolCalls()) == 0 {
 		return false
@@ -28,16 +28,18 @@ func (c *Template) leavesCallOpen(m Message, tokens []int32) bool {
 	return !slices.ContainsFunc(c.StopTokens(), func(stop int32) bool { return slices.Contains(tokens, stop) })
 }
 
-// WithEnd fixes a template that does not end an answer with a special token of the tokenizer, so that a model would
-// never learn to stop. It returns the text of a template that uses the end of text instead, and a sentence that says so.
-// Both are "" if nothing is wrong. If nothing helps, there is only the sentence.
+// WithEnd repairs a template that does not end answers with one of the tokenizer's special tokens, so that a model would
+// never learn to stop. It returns the text of a template that uses the end-of-text token instead, and a warning. Both
+// are "" if nothing is wrong. If the template cannot be repaired, only the warning is set.
 func (c *Template) WithEnd() (text, warning string) {
 	after, ok := c.afterAnswer()
 	end := mark.FindString(strings.TrimSpace(after))
 	eos := c.tok.SpecialText("eos_token")
 	_, ends := c.EndOfTurn()
-	switch isLacking := end != "" && !c.isSpecial(end); {
-	case !ok || ends && !isLacking:
+	isLacking := end != "" && !c.isSpecial(end)
+
+	switch {
+	case !ok, ends && !isLacking:
 		return "", ""
 	case eos == "":
 		return "", fmt.Sprintf(
@@ -47,12 +49,14 @@ func (c *Template) WithEnd() (text, warning string) {
 			"its EOS token, %s, is used instead, also in the saved template", c.name, end, eos)
 		return strings.ReplaceAll(c.text, end, eos), warning
 	}
+
 	return endAnswers + c.text, fmt.Sprintf(
 		"chat template %s ends an answer with no special token: the base model's EOS token, %s, is appended, also in the saved template",
 		c.name, eos)
 }
 
-// WithoutUntrainedEnd is WithEnd for a model that cannot learn to generate the template's EndOfTurn.
+// WithoutUntrainedEnd returns the text of a template that ends answers with the end-of-text token instead of EndOfTurn,
+// and a warning. Use it for a model that cannot learn to generate EndOfTurn. If either token is missing, it calls WithEnd.
 func (c *Template) WithoutUntrainedEnd() (text, warning string) {
 	id, ends := c.EndOfTurn()
 	eos := c.tok.SpecialText("eos_token")

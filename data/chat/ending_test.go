@@ -15,6 +15,7 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 			{Role: "assistant", Content: "4"},
 		},
 	}
+
 	for _, tt := range []struct{ template, warning, want string }{
 		{"llama3", "", ""}, {"zephyr", "", ""}, {each + "</answer>{{ eos_token }}" + prompt, "", ""},
 		{"chatml", "ends a turn with <|im_end|>", "assistant\n【2</s>】\n<|im_start|>user\n3</s>\n"},
@@ -27,6 +28,7 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text, warning := c.WithEnd()
 		if (text == "") != (tt.want == "") || (warning == "") != (tt.want == "") || !strings.Contains(warning, tt.warning) {
 			t.Errorf("%s: %q, and the template %q", tt.template, warning, text)
@@ -34,6 +36,7 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 		if text == "" {
 			continue
 		}
+
 		if c, err = Open(text, tok); err != nil {
 			t.Fatal(err)
 		}
@@ -41,6 +44,7 @@ func TestAnswersEndWithASpecialToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		last := rows[len(rows)-1]
 		if got := markTrained(tok, last.Tokens, last.Trained); !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q; want %q in it", tt.template, got, tt.want)

@@ -7,12 +7,15 @@ import (
 	"strings"
 )
 
-// followPrompt puts the last answer after its generation prompt, if the template writes something else before the answer
-// once it is there. If they do not fit together, the text stays as it is.
+// followPrompt rewrites the row's text so that the last answer directly follows its generation prompt. Some templates
+// write a different text before a finished answer. The text is left unchanged if the two cannot be joined.
 func (t *chatText) followPrompt(answer string) {
-	before, errBefore := t.renderStart(t.n-1, false)
+	before, err := t.renderStart(t.n-1, false)
+	if err != nil {
+		return
+	}
 	prompt, err := t.renderStart(t.n-1, true)
-	if errBefore != nil || err != nil {
+	if err != nil {
 		return
 	}
 
@@ -32,14 +35,16 @@ func (t *chatText) followPrompt(answer string) {
 	default:
 		from = t.afterHeader(prompt)
 	}
+
 	if from > 0 {
 		t.text = prompt + t.text[from:]
 		t.prompt = prompt
 	}
 }
 
-// continueTurn is followPrompt for a template that removes the end of the previous turn once the assistant goes on, as
-// Gemma 4's does after a text with a tool call. before is the text of the earlier messages. It reports whether that is the case.
+// continueTurn handles templates that remove the end of the previous turn when the assistant continues, as Gemma 4's does
+// after a text with a tool call. For these, it puts the last answer after prompt and returns true. before is the rendered
+// text of the earlier messages.
 func (t *chatText) continueTurn(before, prompt string) bool {
 	opening, extends := strings.CutPrefix(prompt, before)
 	if !extends || strings.HasPrefix(t.text, before) {
@@ -69,11 +74,15 @@ func closingTag(tag string) string { return tag[:1] + "/" + tag[1:] }
 // openTag returns the tag at the end of a prompt if it opens a block that the model must close, such as <think>. Otherwise
 // it returns "".
 func (c *Template) openTag(prompt string) string {
-	tag := strings.TrimSpace(prompt[max(0, strings.LastIndexAny(prompt, "<[")):])
+	start := max(0, strings.LastIndexAny(prompt, "<["))
+	tag := strings.TrimSpace(prompt[start:])
 	if tag == "" || anyTag.FindString(tag) != tag {
 		return ""
 	}
-	if _, isToken := c.tok.ID(closingTag(tag)); isToken || tag == "<think>" || strings.Contains(c.text, closingTag(tag)) {
+
+	closing := closingTag(tag)
+	_, isToken := c.tok.ID(closing)
+	if isToken || tag == "<think>" || strings.Contains(c.text, closing) {
 		return tag
 	}
 	return ""
@@ -81,9 +90,15 @@ func (c *Template) openTag(prompt string) string {
 
 // insideBlock returns where the text continues the block that prompt opens with tag, or 0 if it never closes that block.
 func (t *chatText) insideBlock(prompt, tag string) int {
-	rest, ok := strings.CutPrefix(t.text, strings.TrimRight(prompt[:strings.LastIndex(prompt, tag)], " \n"))
+	beforeTag := strings.TrimRight(prompt[:strings.LastIndex(prompt, tag)], " \n")
+	rest, ok := strings.CutPrefix(t.text, beforeTag)
+	if !ok {
+		return 0
+	}
+
 	rest = strings.TrimPrefix(strings.TrimLeft(rest, " \n"), tag)
-	if block, _, isClosed := strings.Cut(rest, closingTag(tag)); !ok || !isClosed || strings.Contains(block, tag) {
+	block, _, isClosed := strings.Cut(rest, closingTag(tag))
+	if !isClosed || strings.Contains(block, tag) {
 		return 0
 	}
 	return len(t.text) - len(rest)
@@ -93,31 +108,43 @@ func (t *chatText) insideBlock(prompt, tag string) int {
 // an empty thought. Otherwise, or if the answer has such a block of its own, it returns 0.
 func (t *chatText) afterHeader(prompt string) int {
 	header, err := t.headerOf(t.n-1, Message{Role: "assistant"}, "", t.text)
-	added, ok := strings.CutPrefix(prompt, header)
-	if err != nil || !ok {
+	if err != nil {
 		return 0
 	}
+	added, ok := strings.CutPrefix(prompt, header)
+	if !ok {
+		return 0
+	}
+
 	added = strings.TrimSpace(added)
+	if added == "" {
+		return len(header)
+	}
+
 	tags := anyTag.FindAllString(added, -1)
 	inAnswer := func(tag string) bool { return strings.Contains(t.text[len(header):], tag) }
-	if added != "" && (tags == nil || !strings.HasSuffix(added, tags[len(tags)-1]) || slices.ContainsFunc(tags, inAnswer)) {
+	endsWithTag := tags != nil && strings.HasSuffix(added, tags[len(tags)-1])
+	if !endsWithTag || slices.ContainsFunc(tags, inAnswer) {
 		return 0
 	}
 	return len(header)
 }
 
-// encode tokenizes the start of the row's text. A prompt that opens a block keeps its own tokens: the newlines of an empty
-// thought would otherwise become one token, which the model cannot generate after the first newline.
+// encode tokenizes a prefix of the row's text. A prompt that opens a block is tokenized separately. Otherwise the newlines
+// of an empty reasoning block would merge into one token, which the model cannot generate after the prompt's newline.
 func (t *chatText) encode(text string) []int32 {
 	whole := t.tok.Encode(text, nil)
 	rest, ok := strings.CutPrefix(text, t.prompt)
 	if !ok || t.openTag(t.prompt) == "" {
 		return whole
 	}
-	if apart := t.tok.Encode(rest, t.tok.Encode(t.prompt, nil)); t.tok.Decode(apart) == t.tok.Decode(whole) {
-		return apart
+
+	// Separate encoding changes the text if the tokenizer puts a space before each piece.
+	apart := t.tok.Encode(rest, t.tok.Encode(t.prompt, nil))
+	if t.tok.Decode(apart) != t.tok.Decode(whole) {
+		return whole
 	}
-	return whole // the tokenizer puts a space before each text
+	return apart
 }
 
 // mismatch returns how the row differs from a generation prompt, or "" if it starts with it.
@@ -125,22 +152,29 @@ func (t *chatText) mismatch(prompt string) string {
 	if strings.HasPrefix(t.text, prompt) && t.openTag(prompt) == "" {
 		return ""
 	}
+
 	n, exact := t.tokensBefore(prompt)
 	if exact {
 		return ""
 	}
-	n = max(0, n-2) // for context
+
+	n = max(0, n-2) // Show two matching tokens for context.
 	return fmt.Sprintf("the generation prompt has %.40q where the example has %.40q",
 		t.tok.Decode(t.encode(prompt)[n:]), t.tok.Decode(t.Tokens[n:]))
 }
 
-// endOfCommon returns where the longest piece of text ends that also ends prompt. Between it and the
-// end of text are only a few bytes, such as the space before an answer.
+// endOfCommon finds the longest suffix of prompt that occurs near the end of text, and returns the index after it, or 0.
+// A few bytes may follow the match, such as the space before an answer.
 func endOfCommon(text, prompt string) int {
-	const near, enough = 64, 3
+	const (
+		maxDistance = 64
+		minLength   = 3
+	)
+
 	best := 0
-	longest := enough - 1
-	for end := len(text); end >= max(1, len(text)-near); end-- {
+	longest := minLength - 1
+	for end := len(text); end >= max(1, len(text)-maxDistance); end-- {
+
 		if n := commonSuffix(text[:end], prompt); n > longest {
 			best = end
 			longest = n

@@ -34,10 +34,12 @@ func TestAnAnswerFollowsItsPrompt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var x Conversation
 		for answer := range strings.SplitSeq(tt.answers, ",") {
 			x.Messages = append(x.Messages, Message{Role: "user", Content: "q"}, Message{Role: "assistant", Content: answer})
 		}
+
 		if got := encodeChat(t, c, tok, x, false); got != tt.want {
 			t.Fatalf("%s:\ngot  %q\nwant %q", tt.name, got, tt.want)
 		}
@@ -56,11 +58,13 @@ func TestAnOpenBlockKeepsTheTokensOfThePrompt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	talk := slices.Repeat([]Message{{Role: "user", Content: "q"}, {Role: "assistant", Content: "b"}}, 2)
 	rows, err := c.Encode(Conversation{Messages: talk}, false)
 	if err != nil || len(rows) != 2 {
 		t.Fatalf("%d rows, %v", len(rows), err)
 	}
+
 	for i, row := range rows {
 		want, _ := c.Prompt(Conversation{Messages: talk[:2*i+1]})
 		if got := row.Tokens[:slices.Index(row.Trained, true)]; !slices.Equal(got, want) {

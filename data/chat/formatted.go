@@ -38,8 +38,8 @@ func (c *Template) findFrame() frame {
 	return f
 }
 
-// encloses reports whether a message of the user starts with a tag from before a question, and goes on to one from after it.
-// A question that only mentions a tag does not.
+// encloses reports whether a user message is already formatted: it starts with one of the tags in f.before, and contains
+// one of f.after. A question that merely mentions a tag does not count.
 func (f frame) encloses(m Message) bool {
 	if m.Role != "user" {
 		return false
@@ -92,8 +92,8 @@ func (c *Template) CheckFormattedOnce(x Conversation) error {
 		"remove the format from the text, or remove those", i+1, x.Messages[i].Content, c.name)
 }
 
-// renderFormatted is render for the start of a conversation that isFormatted. The text gets the BOS token and the end of the turn
-// once, whether or not the messages have them.
+// renderFormatted renders an already formatted prompt and its optional answer, without applying the template. The result
+// has the BOS token and the end of the turn exactly once, whether or not the messages include them.
 func (c *Template) renderFormatted(messages []Message) string {
 	prompt := c.frame.bos + strings.TrimPrefix(strings.TrimLeftFunc(messages[0].Content, unicode.IsSpace), c.frame.bos)
 	if len(messages) == 1 {
@@ -103,7 +103,7 @@ func (c *Template) renderFormatted(messages []Message) string {
 	answer := messages[1].Content
 	ending, _ := c.afterAnswer()
 
-	// The answer may have the ending up to any of its tags.
+	// The answer may already include a part of the ending. Append only what follows that part's last tag.
 	trimmed := strings.TrimRightFunc(answer, unicode.IsSpace)
 	for _, tag := range slices.Backward(anyTag.FindAllStringIndex(ending, -1)) {
 		if strings.HasSuffix(trimmed, ending[tag[0]:tag[1]]) {

@@ -33,6 +33,7 @@ func (c *Template) CheckReads(kwargs job.Kwargs) error {
 	if kwargs != "" && !json.Valid([]byte(kwargs)) {
 		return fmt.Errorf("chat_template_kwargs: %.60q; expected a JSON object", kwargs)
 	}
+
 	for _, v := range variablesOf(kwargs) {
 		if _, isSet := c.values[v.Key]; !isSet && !c.template.Reads(v.Key) {
 			return fmt.Errorf("chat_template_kwargs: %.60q has no effect, because chat template %s never reads it", v.Key, c.name)
@@ -41,7 +42,8 @@ func (c *Template) CheckReads(kwargs job.Kwargs) error {
 	return nil
 }
 
-// setDefault writes the tag that gives a variable its default. The text of a list has its items as literals.
+// setDefault renders a Jinja statement that gives a variable a default value. It gets the value's literal by printing a
+// list of one item and cutting off the brackets.
 var setDefault, _ = jinja.Parse(
 	`{{ "{{% set {0} = {0} if {0} is defined and {0} is not none else {1} %}}\n".format(name, ([value] | string)[1:-1]) }}`)
 
@@ -50,7 +52,7 @@ func (c *Template) TextWithDefaults(kwargs job.Kwargs) (text string) {
 	for _, v := range variablesOf(kwargs) {
 		if c.template.Reads(v.Key) {
 			values := map[string]any{"name": v.Key, "value": templateValue(v.Value)}
-			tag, _ := setDefault.Render(values) // training has accepted the value
+			tag, _ := setDefault.Render(values) // Training has already accepted the value.
 			text += tag
 		}
 	}

@@ -13,6 +13,7 @@ func TestDefaultsRenderAsKwargsDo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const rest = ` [null, {"c": "null \"%}\\\né"}] [1]`
 	for template, want := range map[*Template]string{c.With(kwargs): " False", saved: " False", saved.With(`{"a":2}`): " 2"} {
 		if got, err := template.render(nil, nil, false); got != want+rest {

@@ -11,7 +11,7 @@ import (
 type Message struct {
 	Role    string // system, user, assistant or tool
 	Content string
-	Fields  ordered.Object // others, such as tool_calls, for the chat template
+	Fields  ordered.Object // further fields for the chat template, such as tool_calls
 	Loss    Loss           // whether to train on it
 	NoLoss  []TextRange    // parts of Content not to train on
 }
@@ -21,21 +21,21 @@ type Loss int
 
 // The values of Loss.
 const (
-	LossByRole Loss = iota // if the assistant says it
-	LossOn
-	LossOff
-	LossInput // none, unless train_on_inputs
+	LossByRole Loss = iota // trained if the role is assistant
+	LossOn                 // always trained
+	LossOff                // never trained
+	LossInput              // trained only with train_on_inputs
 )
 
 // HasLoss reports whether the model learns to generate a message.
 func (m Message) HasLoss() bool {
-	return m.Loss == LossOn || m.Loss == LossByRole && m.Role == "assistant"
+	return m.Loss == LossOn || (m.Loss == LossByRole && m.Role == "assistant")
 }
 
 // TextRange is a range of bytes of a text.
 type TextRange struct{ From, To int }
 
-// IsEmpty reports whether a message says nothing.
+// IsEmpty reports whether a message has neither content nor tool calls.
 func (m Message) IsEmpty() bool { return m.Content == "" && len(m.Calls()) == 0 }
 
 // Calls returns the names of the functions that a message calls.
@@ -47,13 +47,13 @@ func (m Message) ToolCalls() []any {
 	return calls
 }
 
-// WithCalls returns the message with other calls.
+// WithCalls returns a copy of the message with its tool calls replaced.
 func (m Message) WithCalls(calls []any) Message {
 	m.Fields = withField(m.Fields, CallsField, calls)
 	return m
 }
 
-// withField returns a copy of an object in which a key has a value.
+// withField returns a copy of object with key set to value. The key moves to the end.
 func withField(object ordered.Object, key string, value any) ordered.Object {
 	others := slices.DeleteFunc(slices.Clone(object), func(f ordered.Field) bool { return f.Key == key })
 	return append(others, ordered.Field{Key: key, Value: value})
@@ -66,7 +66,9 @@ func (m Message) Text() string {
 		wrapper, _ := call.(ordered.Object)
 		function, _ := wrapper.Map()["function"].(ordered.Object)
 		name, _ := function.Map()["name"].(string)
-		arguments, _ := json.Marshal(function.Map()["arguments"]) // Arguments without JSON, such as NaN, equal no answer's.
+
+		// Arguments that JSON cannot represent, such as NaN, become "", which matches no generated call.
+		arguments, _ := json.Marshal(function.Map()["arguments"])
 
 		calls = append(calls, ToolCall{Name: name, Arguments: string(arguments)})
 	}
@@ -82,6 +84,7 @@ func FunctionNames(tools []any) (names []string) {
 		if !ok {
 			function = tool
 		}
+
 		if name, ok := function.Map()["name"].(string); ok {
 			names = append(names, name)
 		}
@@ -91,7 +94,8 @@ func FunctionNames(tools []any) (names []string) {
 
 // WithSystem puts a system message before a conversation, unless it is "" or the conversation has its own.
 func WithSystem(system string, conversation []Message) []Message {
-	if system == "" || len(conversation) > 0 && conversation[0].Role == "system" {
+	hasSystem := len(conversation) > 0 && conversation[0].Role == "system"
+	if system == "" || hasSystem {
 		return conversation
 	}
 	return append([]Message{{Role: "system", Content: system}}, conversation...)

@@ -46,8 +46,12 @@ func (c *Template) EndOfTurn() (token int32, ok bool) {
 func (c *Template) afterAnswer() (after string, ok bool) {
 	const answer = "carillon"
 	text, err := c.render([]Message{{Role: "user", Content: "bells"}, {Role: "assistant", Content: answer}}, nil, false)
+	if err != nil {
+		return "", false
+	}
+
 	at := strings.LastIndex(text, answer)
-	if err != nil || at < 0 {
+	if at < 0 {
 		return "", false
 	}
 	return text[at+len(answer):], true

@@ -10,9 +10,10 @@ import (
 func TestChatPromptGoldens(t *testing.T) {
 	tried := 0
 	for _, g := range goldenChats(t) {
-		if !g.GenerationPrompt || g.Error != "" || g.Template != "qwen2" && g.Template != "chatml" {
+		if !g.GenerationPrompt || g.Error != "" || (g.Template != "qwen2" && g.Template != "chatml") {
 			continue
 		}
+
 		tok := openTokenizer(t, g.Tokenizer)
 		c, err := Open(g.Template, tok)
 		if err != nil {
@@ -23,6 +24,7 @@ func TestChatPromptGoldens(t *testing.T) {
 		}
 		tried++
 	}
+
 	if tried == 0 {
 		t.Error("no golden was tried")
 	}
@@ -41,8 +43,9 @@ func TestEndOfTurn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		id, ok := c.EndOfTurn()
-		if got := tok.Decode([]int32{id}); ok != (want != "") || ok && got != want {
+		if got := tok.Decode([]int32{id}); ok != (want != "") || (ok && got != want) {
 			t.Errorf("%q: %q, %v; want %q", template, got, ok, want)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 // ReasoningTags returns the tags of the reasoning that the template knows, or the zero value.
 func (c *Template) ReasoningTags() job.ReasoningTags { return job.ReasoningTagsIn(c.text) }
 
-// enoughForATag is a number of tokens that hold any tag, or an empty pair of them.
-const enoughForATag = 32
+// maxTagTokens is an upper bound on the number of tokens in a reasoning tag, or in an empty pair of tags.
+const maxTagTokens = 32
 
 func trimStart(text string) string { return strings.TrimLeftFunc(text, unicode.IsSpace) }
 
@@ -28,7 +28,8 @@ func (c *Template) insertsEmptyReasoning(m Message, tokens []int32) bool {
 		return false
 	}
 
-	inside := strings.TrimPrefix(trimStart(c.tok.Decode(tokens[:min(len(tokens), enoughForATag)])), tags.Open)
+	start := c.tok.Decode(tokens[:min(len(tokens), maxTagTokens)])
+	inside := strings.TrimPrefix(trimStart(start), tags.Open)
 	return strings.HasPrefix(trimStart(inside), tags.Close)
 }
 
@@ -40,10 +41,10 @@ type ReasoningParser struct {
 	tags   job.ReasoningTags
 
 	part    part
-	pending string // decoded, but it may still turn out to be a tag, or white space beside one
+	pending string // decoded text that may still turn out to be a tag, or white space next to one
 }
 
-// part is where a ReasoningParser is in the text.
+// part is the section of the text that a ReasoningParser is reading.
 type part int
 
 const (
@@ -61,13 +62,13 @@ func NewReasoningParser(tok *tokenizer.Tokenizer, tags job.ReasoningTags, prompt
 	switch {
 	case tags.Open == "":
 		d.part = inAnswer
-	case opensReasoning(tags, tok.Decode(prompt[max(0, len(prompt)-enoughForATag):])):
+	case opensReasoning(tags, tok.Decode(prompt[max(0, len(prompt)-maxTagTokens):])):
 		d.part = beforeReasoning
 	}
 	return d
 }
 
-// Decode returns the texts of all tokens at once.
+// Decode returns the reasoning and the answer in a complete sequence of tokens.
 func (d *ReasoningParser) Decode(tokens []int32) (reasoning, answer string) {
 	var text strings.Builder
 	for _, token := range tokens {

@@ -6,7 +6,7 @@ import (
 	"carillon/job"
 )
 
-// streamed is ReasoningParser.Decode with one token at a time.
+// streamed pushes the tokens one at a time, and joins the pieces that the parser returns.
 func streamed(d *ReasoningParser, tokens []int32) (reasoning, answer string) {
 	for _, token := range tokens {
 		r, a := d.Push(token)

@@ -43,11 +43,11 @@ type Template struct {
 	TrainOnInputs      bool // the recipe's train_on_inputs; set it before Encode
 }
 
-// Open returns the template that a recipe has: "" is the base model's own, a
-// name that ends in .jinja is a file, any other name is one of the embedded templates, and
-// anything else is the text of a template.
+// Open returns the template for a recipe's chat_template. That is "" for the base model's own template, the text of a
+// template, a file name that ends in .jinja, or the name of an embedded template.
 func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	c := &Template{name: template, tok: tok, values: map[string]any{}}
+
 	var err error
 	if c.text, err = c.source(tok); err != nil {
 		return nil, err
@@ -55,11 +55,14 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	if c.template, err = jinja.Parse(c.text); err != nil {
 		return nil, fmt.Errorf("chat template %s: %w", c.name, err)
 	}
+
 	for _, role := range []string{"bos", "eos", "unk", "sep", "pad", "cls", "mask"} {
 		if text := tok.SpecialText(role + "_token"); text != "" {
 			c.values[role+"_token"] = text
 		}
 	}
+
+	// Render test conversations to find out what the template accepts.
 	talk := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
 	_, errSystem := c.render(talk, nil, false)
 	_, err = c.render(talk[1:], nil, false)
@@ -92,7 +95,7 @@ func OpenFormat(format job.InputFormat, tok *tokenizer.Tokenizer) (*Template, er
 	return c, nil
 }
 
-// complete returns a conversation as the template gets it.
+// complete adds the default system message to a conversation, and adapts the messages to what the template accepts.
 func (c *Template) complete(x Conversation) Conversation {
 	x.Messages = c.frame.withoutEnds(x.Messages)
 	x.Messages = c.mergeSystem(WithSystem(c.system, x.Messages))
@@ -103,15 +106,17 @@ func (c *Template) complete(x Conversation) Conversation {
 }
 
 // mergeSystem puts a system message before the text of the first user message if the template refuses it,
-// as Gemma's does. The parts of both that have no loss still have none.
+// as Gemma's does. The NoLoss ranges of both messages are preserved.
 func (c *Template) mergeSystem(messages []Message) []Message {
 	if !c.refusesSystem || len(messages) < 2 || messages[0].Role != "system" || messages[1].Role != "user" {
 		return messages
 	}
+
 	merged := slices.Clone(messages[1:])
 	system := messages[0]
 	user := messages[1]
 	prefix := system.Content + "\n\n"
+
 	merged[0].Content = prefix + user.Content
 	merged[0].NoLoss = slices.Clone(system.NoLoss)
 	for _, part := range user.NoLoss {
@@ -120,7 +125,7 @@ func (c *Template) mergeSystem(messages []Message) []Message {
 	return merged
 }
 
-// checkTools returns an error if the template ignores the tools or the calls of a conversation: then its text is the same without them.
+// checkTools returns an error if the template ignores the tools or the tool calls of a conversation.
 func (c *Template) checkTools(x Conversation) error {
 	var calls []string
 	withoutCalls := slices.Clone(x.Messages)
@@ -128,10 +133,11 @@ func (c *Template) checkTools(x Conversation) error {
 		calls = append(calls, m.Calls()...)
 		withoutCalls[i].Fields = slices.DeleteFunc(slices.Clone(m.Fields), func(f ordered.Field) bool { return f.Key == CallsField })
 	}
-	if err := c.checkWrites(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)); err != nil {
+
+	if err := c.checkRendersTools(x, Conversation{Messages: x.Messages}, FunctionNames(x.Tools)); err != nil {
 		return err
 	}
-	if err := c.checkWrites(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls); err != nil {
+	if err := c.checkRendersTools(x, Conversation{Messages: withoutCalls, Tools: x.Tools}, calls); err != nil {
 		return err
 	}
 	return c.checkParallelCalls(x)
@@ -152,23 +158,28 @@ func (c *Template) checkParallelCalls(x Conversation) error {
 	fewer := slices.Clone(x.Messages)
 	fewer[i] = fewer[i].WithCalls(fewer[i].ToolCalls()[:1])
 
-	if other, _ := c.render(fewer, x.Tools, false); other == text { // A template that fails has missed the others.
+	// An error here means that the template uses the removed calls.
+	if other, _ := c.render(fewer, x.Tools, false); other == text {
 		return fmt.Errorf("chat template %s: it renders only the first tool call of message %d; "+
 			"give each call its own message and result, or use another chat_template", c.name, i+1)
 	}
 	return nil
 }
 
-// checkWrites returns an error if the text of x lacks one of the names, or is that of the conversation without them.
-func (c *Template) checkWrites(x, without Conversation, names []string) error {
+// checkRendersTools returns an error if the rendered text of x lacks one of the tool names, or equals the text of without,
+// which is x with its tools or calls removed.
+func (c *Template) checkRendersTools(x, without Conversation, names []string) error {
 	if names == nil {
 		return nil
 	}
+
 	text, err := c.render(x.Messages, x.Tools, false)
 	if err != nil {
 		return err
 	}
-	other, _ := c.render(without.Messages, without.Tools, false) // a template that fails has missed them
+
+	// An error here means that the template uses what was removed.
+	other, _ := c.render(without.Messages, without.Tools, false)
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
 			return fmt.Errorf("chat template %s: it does not render tools or tool calls, such as %q; "+
@@ -178,7 +189,7 @@ func (c *Template) checkWrites(x, without Conversation, names []string) error {
 	return nil
 }
 
-// source returns the text of the template.
+// source returns the text of the template. It gives an unnamed template a name for error messages.
 func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 	if c.name == "" {
 		c.name = "of the base model"
@@ -190,6 +201,7 @@ func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 		}
 		return source, nil
 	}
+
 	template := c.name
 	if isTemplateText(template) {
 		c.name = "of the recipe"
@@ -202,6 +214,7 @@ func TemplateText(template string) (string, error) {
 	if template == "" || isTemplateText(template) {
 		return template, nil
 	}
+
 	if strings.HasSuffix(template, ".jinja") {
 		source, err := bounded.ReadFile(template, bounded.Config)
 		if err != nil {
@@ -209,6 +222,7 @@ func TemplateText(template string) (string, error) {
 		}
 		return string(source), nil
 	}
+
 	source, err := templates.ReadFile("templates/" + template + ".jinja")
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) {
 		return "", fmt.Errorf("chat_template %q is unknown: expected one of %s, or a file that ends in .jinja",
@@ -222,7 +236,7 @@ func isTemplateText(template string) bool { return strings.Contains(template, "{
 
 // templateNames returns the names of the embedded templates.
 func templateNames() map[string]bool {
-	files, _ := templates.ReadDir("templates") // embedded, so it exists
+	files, _ := templates.ReadDir("templates") // The directory is embedded, so it exists.
 	names := map[string]bool{}
 	for _, f := range files {
 		names[strings.TrimSuffix(f.Name(), filepath.Ext(f.Name()))] = true
@@ -241,11 +255,13 @@ func (c *Template) render(messages []Message, tools []any, generationPrompt bool
 	for _, m := range messages {
 		turns = append(turns, m.forTemplate())
 	}
+
 	values := map[string]any{"messages": turns, "add_generation_prompt": generationPrompt, "tools": nil, "documents": nil}
 	if len(tools) > 0 {
 		values["tools"] = templateValue(tools)
 	}
 	maps.Copy(values, c.values)
+
 	text, err := c.template.Render(values)
 	if err != nil {
 		return "", fmt.Errorf("chat template %s: %w", c.name, err)

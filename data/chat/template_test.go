@@ -30,6 +30,7 @@ func goldenChats(t *testing.T) []goldenChat {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	var all []goldenChat
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		var g goldenChat
@@ -58,6 +59,7 @@ func goldenTemplate(t *testing.T, name string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all map[string]struct{ Template string }
 	if err := json.Unmarshal(data, &all); err != nil {
 		t.Fatal(err)
@@ -101,6 +103,7 @@ func checkGolden(t *testing.T, c *Template, tok *tokenizer.Tokenizer, g goldenCh
 	t.Helper()
 	text, err := c.render(g.Messages, nil, g.GenerationPrompt)
 	late := slices.ContainsFunc(g.Messages[1:], func(m Message) bool { return m.Role == "system" })
+
 	switch {
 	case c.name == "llama2" && late:
 		if err == nil || !strings.Contains(err.Error(), "a system message has a place only before all others") {
@@ -128,6 +131,7 @@ func chatTokenizer(t *testing.T, template string, special ...string) *tokenizer.
 	if err := tokenizertest.Write(dir, "", 256+len(special), special...); err != nil {
 		t.Fatal(err)
 	}
+
 	config, err := json.Marshal(map[string]string{"bos_token": "<s>", "eos_token": "</s>", "chat_template": template})
 	if err != nil {
 		t.Fatal(err)
@@ -135,6 +139,7 @@ func chatTokenizer(t *testing.T, template string, special ...string) *tokenizer.
 	if err := os.WriteFile(filepath.Join(dir, "tokenizer_config.json"), config, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := tokenizer.Open(dir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -150,6 +155,7 @@ func markTrained(tok *tokenizer.Tokenizer, tokens []int32, trained []bool) strin
 		for to < len(tokens) && trained[to] == trained[from] {
 			to++
 		}
+
 		text := tok.Decode(tokens[from:to])
 		if trained[from] {
 			text = "【" + text + "】"
@@ -167,6 +173,7 @@ func encodeChat(t *testing.T, c *Template, tok *tokenizer.Tokenizer, x Conversat
 	if err != nil {
 		t.Error(err)
 	}
+
 	var texts []string
 	for _, r := range rows {
 		texts = append(texts, markTrained(tok, r.Tokens, r.Trained))
@@ -174,13 +181,14 @@ func encodeChat(t *testing.T, c *Template, tok *tokenizer.Tokenizer, x Conversat
 	return strings.Join(texts, "|")
 }
 
-// Which tokens have a loss, for each embedded template.
+// Each embedded template puts the loss on the answers and their end tokens.
 func TestChatMasks(t *testing.T) {
 	talk := []Message{
 		{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b\n"}, {Role: "user", Content: "c"},
 		{Role: "assistant", Content: "d"},
 	}
 	const alpaca = "<s>S\n\n### Instruction:\na\n\n### Response:\n【b\n</s>】\n\n### Instruction:\nc\n\n### Response:\n【d</s>】\n\n"
+
 	for _, tt := range []struct{ name, want string }{
 		{
 			"chatml", "<|im_start|>system\nS<|im_end|>\n<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n【b\n<|im_end|>】\n" +
@@ -210,9 +218,11 @@ func TestChatMasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		last := tt.want[:strings.Index(tt.want, "【")] +
-			strings.NewReplacer("【", "", "】", "").Replace(tt.want[strings.Index(tt.want, "【"):strings.LastIndex(tt.want, "【")]) +
-			tt.want[strings.LastIndex(tt.want, "【"):]
+
+		// With mask_history, only the last answer is marked.
+		at := strings.LastIndex(tt.want, "【")
+		last := strings.NewReplacer("【", "", "】", "").Replace(tt.want[:at]) + tt.want[at:]
+
 		for maskHistory, want := range map[bool]string{false: tt.want, true: last} {
 			if got := encodeChat(t, c, tok, Conversation{Messages: talk}, maskHistory); got != want {
 				t.Errorf("%s, mask_history %v:\ngot  %q\nwant %q", tt.name, maskHistory, got, want)
@@ -274,6 +284,7 @@ func TestChatMasksOfUnusualConversations(t *testing.T) {
 		if strings.Contains(name, "{") {
 			name = "" // the base model's own
 		}
+
 		c, err := Open(name, tok)
 		if err != nil {
 			t.Fatalf("%s: %v", tt.name, err)
@@ -286,11 +297,15 @@ func TestChatMasksOfUnusualConversations(t *testing.T) {
 
 // Some templates change a message when others follow. Each turn must be learned as the model is asked for it.
 func TestTemplatesThatChangeEarlierMessages(t *testing.T) {
-	const open, end = "{% for m in messages %}", "{% endfor %}{% if add_generation_prompt %}<assistant>{% endif %}"
+	const (
+		open = "{% for m in messages %}"
+		end  = "{% endfor %}{% if add_generation_prompt %}<assistant>{% endif %}"
+	)
 	talk := []Message{
 		{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b"}, {Role: "user", Content: "c"},
 		{Role: "assistant", Content: "d"},
 	}
+
 	for _, tt := range []struct{ name, template, want, last string }{
 		{"Qwen3: only the last answer begins with <think>",
 			open + "<{{ m.role }}>{% if m.role == 'assistant' and loop.last %}<think></think>{% endif %}{{ m.content }}</s>" + end,
@@ -313,6 +328,7 @@ func TestTemplatesThatChangeEarlierMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if got := encodeChat(t, c, tok, Conversation{Messages: talk}, false); got != tt.want {
 			t.Errorf("%s:\ngot  %q\nwant %q", tt.name, got, tt.want)
 		}
@@ -331,6 +347,7 @@ func TestTemplateWithoutSystem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	talk := []Message{{Role: "system", Content: "S"}, {Role: "user", Content: "a"}, {Role: "assistant", Content: "b"}}
 	if got, want := encodeChat(t, c, tok, Conversation{Messages: talk}, false), "<user>S\n\na</s><assistant>【b</s>】"; got != want {
 		t.Errorf("got  %q\nwant %q", got, want)
@@ -365,12 +382,13 @@ func TestNewChatTemplateRefuses(t *testing.T) {
 			t.Errorf("%s: err = %v; want %q", tt.template, err, tt.want)
 		}
 	}
+
 	c, err := Open(file(t, "x.jinja", "\n{{ raise_exception('no') }}"), tok)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Encode(Conversation{Messages: []Message{{Role: "assistant", Content: "a"}}}, false); err == nil ||
-		!strings.Contains(err.Error(), "x.jinja: line 2: the template refuses: no") {
+	_, err = c.Encode(Conversation{Messages: []Message{{Role: "assistant", Content: "a"}}}, false)
+	if err == nil || !strings.Contains(err.Error(), "x.jinja: line 2: the template refuses: no") {
 		t.Errorf("err = %v; want what the template says, and where", err)
 	}
 }
