@@ -20,27 +20,27 @@ type Column struct {
 	Note string `json:"note,omitempty"`
 
 	hints       hint
-	nearlyEmpty bool // it has values, but too few to be chosen or offered as the output
+	nearlyEmpty bool // too few records have a value for the column to be chosen or offered as the output
 	complete    bool // every record has a value
 
 	present int            // records with the field
 	filled  int            // records with a value
 	strings int            // values that are strings
-	lists   int            // values that are lists, also in a string
-	counts  map[string]int // of each value that is a string, a number or a boolean
-	size    int            // of the keys of counts, in bytes
-	words   int            // in all these values
+	lists   int            // values that are lists, including lists written as strings
+	counts  map[string]int // occurrences of each string, number or boolean
+	size    int            // total size of the keys of counts, in bytes
+	words   int            // total number of words in the counted values
 
 	numbers int             // values that are numbers
 	values  map[float64]int // how often each number occurs
-	hasUnit bool            // they are amounts of money, or percentages
+	hasUnit bool            // the numbers are amounts of money, or percentages
 
-	minusOnes []int // the records with -1
+	minusOnes []int // indexes of the records with the value -1
 	unlabeled bool  // the column has 0 and 1, and -1 for the records without labels
 
-	items    map[string]int // of each item of the lists
-	lengths  []int          // of each record's list; 0 if it has none
-	whole    map[string]int // of each list, by its joined items
+	items    map[string]int // occurrences of each list item
+	lengths  []int          // length of each record's list, or 0
+	whole    map[string]int // occurrences of each whole list, by its joined items
 	spans    bool           // an item is a labeled part of a text
 	tagged   bool           // another column has a label for each word
 	nested   bool           // a value is binary, or a list of lists or objects
@@ -58,31 +58,40 @@ func profile(all []records.Record) (list columns) {
 			}
 			return
 		}
+
 		if byName[name] == nil {
 			byName[name] = &Column{
-				Name: name, hints: hintsOf(name), counts: map[string]int{}, values: map[float64]int{}, items: map[string]int{},
-				whole: map[string]int{},
+				Name:   name,
+				hints:  hintsOf(name),
+				counts: map[string]int{},
+				values: map[float64]int{},
+				items:  map[string]int{},
+				whole:  map[string]int{},
 			}
 			list = append(list, byName[name])
 		}
 		byName[name].add(value, all[row], row)
 	}
+
 	for row, r := range all {
 		for _, name := range r.Names() {
 			add(name, r.Fields[name], row)
 		}
 	}
+
 	for _, c := range list {
 		c.Kind = c.kind()
-		c.hints = c.speaker()
+		c.hints = c.refinedHints()
 	}
 	list.findTags()
 	list.findRepeatedTexts()
 	list.findTagsOfTexts(all)
 	list.findFlags(len(all))
+
 	for _, c := range list {
 		c.complete = c.filled == len(all)
-		if c.nearlyEmpty = c.filled > 0 && float64(c.filled) < (1-mostly)*float64(len(all)); c.nearlyEmpty {
+		c.nearlyEmpty = c.filled > 0 && float64(c.filled) < (1-mostly)*float64(len(all))
+		if c.nearlyEmpty {
 			c.Note = "nearly empty"
 		}
 	}
@@ -95,6 +104,7 @@ func (c *Column) add(value any, r records.Record, row int) {
 	if records.Missing(value) {
 		return
 	}
+
 	c.filled++
 	if items, ok := schema.ListIn(value); ok {
 		c.addList(items, row)
@@ -102,12 +112,14 @@ func (c *Column) add(value any, r records.Record, row int) {
 	if _, ok := value.(string); ok {
 		c.strings++
 	}
+
 	cell := strings.TrimSpace(records.Text(value))
 	if cell == "" {
 		return
 	}
 	c.count(cell)
 	c.words += countWords(cell)
+
 	if x, ok := r.Number(c.Name); ok {
 		c.numbers++
 		c.values[x]++
@@ -118,13 +130,17 @@ func (c *Column) add(value any, r records.Record, row int) {
 	}
 }
 
-// count counts a value. Of a column that may be larger than memory only the beginnings of texts are kept: a map reads its keys at
-// random, and these are then on disk.
+// count counts one occurrence of a value. Once the column is large, only a copied prefix of each text is used as the key.
+// The full texts may have been spilled to disk, where the map's random reads would be slow.
 func (c *Column) count(cell string) {
-	const large, beginning = 32 << 20, 64
-	if c.size > large && len(cell) > beginning {
-		cell = strings.Clone(cell[:beginning])
+	const (
+		large     = 32 << 20
+		prefixLen = 64
+	)
+	if c.size > large && len(cell) > prefixLen {
+		cell = strings.Clone(cell[:prefixLen])
 	}
+
 	c.counts[cell]++
 	if c.counts[cell] == 1 {
 		c.size += len(cell)
@@ -133,29 +149,42 @@ func (c *Column) count(cell string) {
 
 func (c *Column) addList(items []any, row int) {
 	c.lists++
-	c.lengths = append(append(c.lengths, make([]int, row-min(row, len(c.lengths)))...), len(items))
+	for len(c.lengths) < row {
+		c.lengths = append(c.lengths, 0)
+	}
+	c.lengths = append(c.lengths, len(items))
+
 	var cells []string
 	for _, item := range items {
 		cell := records.Text(item)
 		cells = append(cells, cell)
 		c.spans = c.spans || isSpan(item)
 		c.items[cell]++
-		c.nested = c.nested || cell == "" && item != "" && item != nil
+
+		isNested := cell == "" && item != "" && item != nil
+		c.nested = c.nested || isNested
 	}
 	c.whole[strings.Join(cells, "\n")]++
 }
 
-// countWords counts the words of a text. Scripts without spaces have one for every two characters.
+// unspaced lists the scripts without spaces between words. None of their characters is below firstUnspaced.
+var unspaced = []*unicode.RangeTable{
+	unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar,
+}
+
+const firstUnspaced = 0x0E00
+
+// countWords counts the words of a text. In scripts without spaces, two characters count as one word.
 func countWords(text string) int {
 	words := 0
 	dense := 0
 	inWord := false
 	for _, r := range text {
-		isSpace := unicode.IsSpace(r)
-		if r >= 0x0E00 &&
-			unicode.In(r, unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar) {
+		if r >= firstUnspaced && unicode.In(r, unspaced...) {
 			dense++
 		}
+
+		isSpace := unicode.IsSpace(r)
 		if !isSpace && !inWord {
 			words++
 		}
@@ -174,7 +203,10 @@ func (c *Column) meanWords() float64 { return float64(c.words) / float64(max(1, 
 
 // span returns the least and the greatest number, and whether all are whole.
 func (c *Column) span() (low, high float64, whole bool) {
-	low, high, whole = math.Inf(1), math.Inf(-1), true
+	low = math.Inf(1)
+	high = math.Inf(-1)
+	whole = true
+
 	for x := range c.values {
 		low = min(low, x)
 		high = max(high, x)
@@ -188,7 +220,7 @@ func (c *Column) isText() bool { return c.Kind == ShortText || c.Kind == LongTex
 // isTarget reports whether a head could predict the column.
 func (c *Column) isTarget() bool { return slices.Contains([]Kind{Class, Number, Labels, Tags}, c.Kind) }
 
-// suits reports whether the column could be the output of a type, or with "" of any type with a head.
+// suits reports whether the column could be the output for a record type. "" stands for any type that a head predicts.
 func (c *Column) suits(typ string) bool {
 	switch typ {
 	case "":
@@ -205,9 +237,14 @@ func (c *Column) suits(typ string) bool {
 
 // isFlag reports whether the column has only 0 and 1, or false and true.
 func (c *Column) isFlag() bool {
-	return c.unlabeled || c.Kind == Class && c.fraction(func(cell string) bool {
+	if c.unlabeled {
+		return true
+	}
+
+	isBinary := func(cell string) bool {
 		return slices.Contains([]string{"0", "1", "0.0", "1.0", "false", "true"}, strings.ToLower(cell))
-	}) == 1
+	}
+	return c.Kind == Class && c.fraction(isBinary) == 1
 }
 
 // fraction returns the fraction of the values that match.
@@ -229,11 +266,11 @@ func (c *Column) describe() string {
 	return string(c.Kind)
 }
 
-// isUnfilledLabel reports whether the column is called the label, but has at most one value. That is a mistake to report,
+// isUnfilledLabel reports whether the column is named like a label, but is empty or constant. That is a mistake to report,
 // not a reason to train for another task.
 func (c *Column) isUnfilledLabel() bool {
-	return (c.Kind == Empty || c.Kind == Constant) && c.says(label) && c.hasPlainName()
+	return (c.Kind == Empty || c.Kind == Constant) && c.hinted(label) && c.hasPlainName()
 }
 
-// isSparseLabel reports whether the column is called the label, but is nearly empty.
-func (c *Column) isSparseLabel() bool { return c.nearlyEmpty && c.says(label) }
+// isSparseLabel reports whether the column is named like a label, but is nearly empty.
+func (c *Column) isSparseLabel() bool { return c.nearlyEmpty && c.hinted(label) }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The layouts of dates. A time of day may follow those with a day.
+// These layouts are recognized as dates. One of timesOfDay may follow them.
 var (
 	plainLayouts = []string{
 		"2006-1-2", "2006/1/2", "2006-01", "2.1.2006", "2.1.06", "January 2, 2006", "Jan 2, 2006", "2 January 2006", "2 Jan 2006",
@@ -27,6 +27,7 @@ func (c *Column) findDates() bool {
 	if c.meanWords() > 6 {
 		return false
 	}
+
 	monthFirst := c.countOtherThanDates()
 	c.dayFirst = monthFirst > 0
 	if c.dayFirst {
@@ -35,7 +36,7 @@ func (c *Column) findDates() bool {
 	return float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
 }
 
-// countOtherThanDates counts the values that are not dates, but stops when they are too many for a column of dates.
+// countOtherThanDates counts the values that are not dates. It stops once there are too many for a date column.
 func (c *Column) countOtherThanDates() (others int) {
 	tooMany := int((1-mostly)*float64(c.filled)) + 1
 	for cell, n := range c.counts {
@@ -54,11 +55,13 @@ func (c *Column) Time(cell string) (time.Time, bool) {
 	cell = strings.TrimSpace(cell)
 	if x, err := strconv.ParseFloat(cell, 64); err == nil {
 		t, ok := timeOfNumber(x)
-		return t, ok && c.says(moment)
+		return t, ok && c.hinted(moment)
 	}
+
 	if len(cell) > 40 || !strings.ContainsAny(cell, "0123456789") {
 		return time.Time{}, false
 	}
+
 	ordered := monthFirstLayouts
 	if c.dayFirst {
 		ordered = dayFirstLayouts
@@ -76,6 +79,7 @@ func parseTime(cell string, layouts []string) (time.Time, bool) {
 	if strings.Contains(cell, ":") {
 		clocks = timesOfDay
 	}
+
 	for _, layout := range layouts {
 		for _, clock := range clocks {
 			if t, err := time.Parse(layout+clock, cell); err == nil {
@@ -96,6 +100,7 @@ func timeOfNumber(x float64) (time.Time, bool) {
 	case x >= 1e11 && x < 1e13:
 		return time.UnixMilli(int64(x)), true
 	}
+
 	t, err := time.Parse("20060102", strconv.FormatFloat(x, 'f', -1, 64))
 	return t, err == nil
 }

@@ -7,13 +7,14 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/job/tasks"
 )
 
-// doubts returns warnings where another reading may be meant. given is the dataset as the recipe has it, and read as it
-// is read.
+// doubts returns warnings for cases in which the user may have meant a different reading. given is the dataset as the
+// recipe has it, and read is the dataset with the guessed keys filled in.
 func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	inputs := t.columns.where(hasRole(Input))
 	outputs := t.columns.where(hasRole(Output))
@@ -21,42 +22,51 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		return nil
 	}
 	c := outputs[0]
-	typeIsGuessed := given.Type == "" && t.Task == ""
+
+	// Labels that end at 2 are not taken for scores, because entailment has the classes 0 to 2.
 	lowest, highest, _ := c.span()
-	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, said(heading)) &&
-		lowest >= 0 && highest >= 3 && highest <= 10 // Entailment has the classes 0 to 2.
-	mayBeAmounts := (c.says(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
+	isScoreRange := lowest >= 0 && highest >= 3 && highest <= 10
+	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, withHint(heading)) && isScoreRange
+	mayBeAmounts := (c.hinted(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
+	typeIsGuessed := given.Type == "" && t.Task == ""
 	if typeIsGuessed && read.Type == schema.TypeClassification && mayBeAmounts {
 		warnings = append(warnings,
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
 	}
-	if given.Output == "" && !c.says(label|target|answer) {
+
+	if given.Output == "" && !c.hinted(label|target|answer) {
 		for _, sparse := range t.free().where((*Column).isSparseLabel) {
 			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
 				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
 		}
 	}
-	for _, mark := range []string{"-", "?"} { // they are not missing values, because - may be the opposite of +
+
+	// These marks do not count as missing values, because "-" may be the opposite of "+".
+	for _, mark := range []string{"-", "?"} {
 		if read.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
 			warnings = append(warnings,
 				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
 		}
 	}
+
 	if read.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}
+
 	if i := slices.Index(read.Input, "system_prompt"); i >= 0 && len(read.Input) > 1 && read.Type == schema.TypeInstruction {
 		others := slices.Delete(slices.Clone(read.Input), i, i+1)
 		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
 			"set input: %s and field_system: %[1]s", read.Input[i], strings.Join(others, ",")))
 	}
+
 	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
 	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != read.Output {
 		warnings = append(warnings,
 			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
 	}
+
 	if given.InputColumns() == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
 			warnings = append(warnings,
@@ -67,10 +77,11 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	if texts := t.unusedTexts(inputs); len(texts) > 0 && read.Type == schema.TypeRetrieval && read.Input == nil {
 		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 	}
+
 	n := t.countConflicts(inputs, outputs)
 	hasOneAnswer := !generates(read.Type) && !schema.ComparesAnswers(read.Type)
 	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0
-	if hasOneAnswer && 5*n > len(t.records) || hasUnused && 2*n > len(t.records) {
+	if (hasOneAnswer && 5*n > len(t.records)) || (hasUnused && 2*n > len(t.records)) {
 		warnings = append(warnings,
 			fmt.Sprintf("%d of %d records have the same input as another, but a different output; the input %q may lack a column",
 				n, len(t.records), inputs.names()))
@@ -80,11 +91,13 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 
 func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { return c.Role == role } }
 
-// unusedTexts returns the texts that are not used, unless they only describe a record or are made from an input.
+// unusedTexts returns the unused text columns, except for metadata, sparse columns and those derived from an input.
 func (t *table) unusedTexts(inputs columns) columns {
 	return t.columns.where(func(c *Column) bool {
-		return c.Role == NotUsed && (c.isText() || c.Kind == List && !c.says(answer)) && (!c.says(aside) || c.meanWords() > classWords) &&
-			2*c.filled > len(t.records) && !slices.ContainsFunc(inputs, c.isNamedAfter)
+		hasTexts := c.isText() || (c.Kind == List && !c.hinted(answer))
+		isMetadata := c.hinted(metadata) && c.meanWords() <= classWords
+		isSparse := 2*c.filled <= len(t.records)
+		return c.Role == NotUsed && hasTexts && !isMetadata && !isSparse && !slices.ContainsFunc(inputs, c.isNamedAfter)
 	})
 }
 
@@ -94,21 +107,29 @@ func (t *table) countConflicts(inputs, outputs columns) (n int) {
 	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
 		return 0
 	}
-	counts, most := map[[2]uint64]int{}, map[uint64]int{} // by hash
+
+	counts := map[[2]uint64]int{} // records by the hashes of input and output
+	most := map[uint64]int{}      // records with the most common output, by the hash of the input
 	for _, r := range t.records {
-		var cells [2]strings.Builder
-		for i, side := range []columns{inputs, outputs} {
-			for _, c := range side {
-				cells[i].WriteString(c.cell(r) + "\x00")
-			}
-		}
-		pair := [2]uint64{xxh3.HashString(cells[0].String()), xxh3.HashString(cells[1].String())}
+		input := inputs.hash(r)
+		pair := [2]uint64{input, outputs.hash(r)}
 		counts[pair]++
-		most[pair[0]] = max(most[pair[0]], counts[pair])
+		most[input] = max(most[input], counts[pair])
+
 	}
+
 	n = len(t.records)
 	for _, right := range most {
 		n -= right
 	}
 	return n
+}
+
+// hash returns the hash of a record's values in the columns.
+func (all columns) hash(r records.Record) uint64 {
+	var cells strings.Builder
+	for _, c := range all {
+		cells.WriteString(c.cell(r) + "\x00")
+	}
+	return xxh3.HashString(cells.String())
 }

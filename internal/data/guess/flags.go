@@ -2,23 +2,27 @@ package guess
 
 import "slices"
 
-// findFlags finds columns of 0 and 1 that are written otherwise. It takes several that are alike to tell.
+// findFlags detects binary label columns that use a blank for 0, or -1 for unlabeled records. It requires at least two
+// columns with the same convention.
 func (all columns) findFlags(rows int) {
-	if ticked := all.where(func(c *Column) bool { return c.hasOnly(1) && c.filled < rows }); len(ticked) > 1 {
-		for _, c := range ticked { // an empty cell is a 0
+	ticked := all.where(func(c *Column) bool { return c.hasOnly(1) && c.filled < rows })
+	if len(ticked) > 1 {
+		for _, c := range ticked {
 			c.Kind = Class
 			c.counts["0"] = rows - c.filled
 			c.filled = rows
 		}
 	}
+
+	// An unlabeled record has -1 in all of the columns.
 	signed := all.where(func(c *Column) bool { return c.hasOnly(-1, 0, 1) && c.values[0] > 0 && c.minusOnes != nil })
 	for _, c := range signed {
-		c.unlabeled = len(signed) > 1 &&
-			!slices.ContainsFunc(signed, func(other *Column) bool { return !slices.Equal(c.minusOnes, other.minusOnes) })
+		disagrees := func(other *Column) bool { return !slices.Equal(c.minusOnes, other.minusOnes) }
+		c.unlabeled = len(signed) > 1 && !slices.ContainsFunc(signed, disagrees)
 	}
 }
 
-// hasOnly reports whether the column has values, and all are among some numbers.
+// hasOnly reports whether the column is not empty, and contains only the given numbers.
 func (c *Column) hasOnly(numbers ...float64) bool {
 	n := 0
 	for _, x := range numbers {

@@ -1,18 +1,11 @@
 // Package guess finds out what the columns of a dataset are, and which of them a model should read and predict.
 //
-// # How
-//
 // The contents of all records decide the Kind of each column. Formats such as Alpaca's or a chat's are known by their
 // fields. In any other table the output is a column of classes, labels or numbers, or a text if the base model can
 // generate one, and the texts are the input. Names only break ties. The order of the records does not matter.
 //
-// # Failure
-//
-// If neither contents nor names decide, the error is an *Undecided with each reading that works.
-//
-// # Who decides
-//
-// The keys that a dataset has. Only its unset type, input, output and template are filled in.
+// Keys that the dataset sets are kept. Only a missing type, input, output or template is filled in. If neither contents
+// nor names decide, the error is an *Undecided that lists the readings that work.
 package guess
 
 import (
@@ -30,61 +23,69 @@ import (
 	"carillon/job/tasks"
 )
 
-// Options are what the recipe says beside the dataset.
+// Options holds the settings outside the dataset that affect how it is read.
 type Options struct {
-	Base              tasks.Base
-	Task              tasks.Task // task_type, or ""
-	RecordType        string     // the only type that Task accepts; "": it accepts several
-	Retrieves         bool       // Task also accepts the type retrieval
-	SplitBy, Baseline string     // columns that are neither input nor output, unless the dataset says so
-	BalanceBy         string     // another one
-	Graders           []job.Grader
+	Base       tasks.Base
+	Task       tasks.Task // task_type, or ""
+	RecordType string     // the only type that Task accepts, or "" if it accepts several
+	Retrieves  bool       // Task also accepts the type retrieval
 
-	// Like is how a model's training data is read, or nil. Other records are read in the same way if they can be.
+	// These columns are neither input nor output, unless the dataset names them as such.
+	SplitBy, Baseline, BalanceBy string
+
+	Graders []job.Grader
+
+	// Like describes how a model's training data was read, or is nil. The records are read in the same way if possible.
 	Like *job.Dataset
 }
 
-// Reading is how a dataset is read.
+// Reading describes how a dataset is read.
 type Reading struct {
-	Dataset  job.Dataset // with a type, and all that this needs
-	Guessed  bool        // some of its keys are filled in
-	HadType  bool        // its type is not among them
+	Dataset  job.Dataset // the dataset with its type and all keys that the type needs
+	Guessed  bool        // some keys of Dataset were guessed
+	HadType  bool        // the type was given, not guessed
 	Schema   schema.Schema
-	Columns  []*Column // all that any record has, each with its role
+	Columns  []*Column // the columns of all records, each with its role
 	Warnings []string
 }
 
-// Read decides how records are read. There must be at least one.
+// Read decides how to read the records of a dataset. There must be at least one record.
 func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
 	t := &table{Options: o, records: all, columns: profile(all)}
-	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil { // a name with a comma
+
+	// A column name with a comma may have been split into several inputs.
+	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil {
 		d.Input = []string{whole}
 	}
 	if d.Template == job.NoTemplate {
 		t.noTemplate = true
 		d.Template = ""
 	}
+
 	if err := cmp.Or(t.checkNames(d), t.checkEntities(d)); err != nil {
 		return r, err
 	}
+
 	if r.Dataset, r.Guessed, err = t.completeLike(d); err != nil {
 		return r, t.withWorkingReadings(d, err)
 	}
 	if t.noTemplate {
 		r.Dataset.Template = job.NoTemplate
 	}
+
 	if r.Schema, err = schema.New(r.Dataset, all); err != nil {
 		return r, err
 	}
+
 	r.Schema.Graders = o.Graders
 	r.HadType = d.Type != ""
 	t.assignRoles(r.Schema)
 	r.Columns = t.columns
-	r.Warnings = slices.Concat(t.giveaways(), t.doubts(d, r.Dataset))
+	r.Warnings = slices.Concat(t.findLeaks(), t.doubts(d, r.Dataset))
 	return r, nil
 }
 
-// table is the records of a dataset, and what is known of their columns.
+// table holds the records of a dataset and the profiles of their columns.
 type table struct {
 	Options
 	records []records.Record
@@ -94,12 +95,7 @@ type table struct {
 }
 
 // column returns the column with a name, or nil.
-func (t *table) column(name string) *Column {
-	if i := slices.IndexFunc(t.columns, func(c *Column) bool { return c.Name == name }); i >= 0 {
-		return t.columns[i]
-	}
-	return nil
-}
+func (t *table) column(name string) *Column { return t.columns.named(name) }
 
 // checkNames returns an error for a name that is not a column.
 func (t *table) checkNames(d job.Dataset) error {
@@ -107,13 +103,17 @@ func (t *table) checkNames(d job.Dataset) error {
 	for _, c := range t.columns {
 		present[c.Name] = true
 	}
-	for _, key := range []struct {
+
+	keys := []struct {
 		name    string
 		columns []string
 	}{
-		{"input", d.Input}, {"output", schema.OutputColumns(d.Output, t.records)}, {"template", d.Template.Columns()},
-		{"split_by", []string{t.SplitBy}},
-	} {
+		{name: "input", columns: d.Input},
+		{name: "output", columns: schema.OutputColumns(d.Output, t.records)},
+		{name: "template", columns: d.Template.Columns()},
+		{name: "split_by", columns: []string{t.SplitBy}},
+	}
+	for _, key := range keys {
 		for _, name := range key.columns {
 			if name != "" && !present[name] && !schema.HasField(t.records, name) {
 				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, english.ListNames(present, name))
@@ -126,12 +126,14 @@ func (t *table) checkNames(d job.Dataset) error {
 // complete fills in the unset keys of a dataset, and reports whether there were any.
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if typ := cmp.Or(d.Type, t.RecordType); schema.ComparesAnswers(typ) {
-		guessed, d.Type = d.Type == "", cmp.Or(d.Type, t.forBase(typ))
+		guessed = d.Type == ""
+		d.Type = cmp.Or(d.Type, t.forBase(typ))
 		if len(d.Input) > 1 && d.Template == "" && !t.noTemplate {
 			d.Template = job.TemplateFor(d.Input)
 		}
 		return d, guessed, nil
 	}
+
 	if completed, ok, err := t.asRetrieval(d); ok {
 		return completed, !reflect.DeepEqual(completed, d), err
 	}
@@ -144,42 +146,53 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 	}
 
 	if d.Type == "" {
-		d.Type, err = t.usualType(d)
-		if err == nil && d.Type == "" {
-			d, err = t.byContents(d)
-		} else if err == nil {
-			d = t.completionsForBase(d)
+		if d.Type, err = t.usualType(d); err != nil {
+			return d, true, err
 		}
+		if d.Type != "" {
+			return t.completionsForBase(d), true, nil
+		}
+
+		d, err = t.byContents(d)
 		return d, true, err
 	}
+
+	// The type is given. The columns are guessed only if the records cannot be read as they are.
 	_, unfit := schema.New(d, t.records)
-	if unfit == nil && !t.needsTemplate(d) || !isForTables(d.Type) {
+	isComplete := unfit == nil && !t.needsTemplate(d)
+	if isComplete || !isForTables(d.Type) {
 		return d, false, unfit
 	}
-	if d, err = t.byContents(d); errors.Is(err, errNoOutput) {
+
+	d, err = t.byContents(d)
+	if errors.Is(err, errNoOutput) {
 		err = cmp.Or(unfit, err)
 	}
 	return d, true, err
 }
 
-// usualType returns the type of a known format, unless the dataset names columns, or the contents speak against it.
+// usualType returns the type of a known format. It returns "" if the dataset names its own columns, or if the format's
+// output is better predicted by a head.
 func (t *table) usualType(d job.Dataset) (string, error) {
 	if d.Input != nil || d.Output != "" || d.Template != "" {
 		return "", nil
 	}
+
 	typ, err := schema.Usual(d, t.records)
 	if typ == "" {
 		return "", err
 	}
+
 	typ = t.forBase(typ)
 	if schema.ComparesAnswers(typ) {
 		return typ, nil
 	}
+
 	d.Type = typ
-	s, _ := schema.New(d, t.records) // it fits
+	s, _ := schema.New(d, t.records) // schema.Usual has checked that the type fits.
 	output := t.column(s.Output())
-	if output != nil && output.isTarget() &&
-		(t.Base == tasks.Encoder || t.Task.HasHead() || typ == schema.TypeSeq2Seq && t.Base != tasks.EncoderDecoder) {
+	prefersHead := t.Base == tasks.Encoder || t.Task.HasHead() || (typ == schema.TypeSeq2Seq && t.Base != tasks.EncoderDecoder)
+	if output != nil && output.isTarget() && prefersHead {
 		return "", nil
 	}
 	return typ, t.checkNoLabel(d, s)
@@ -193,14 +206,14 @@ func (t *table) forBase(typ string) string {
 	return typ
 }
 
-// completionsForBase is forBase for prompts and completions that are texts: a chat model gets them as a question and its answer,
-// like the prompts of preferences. It returns any other dataset unchanged.
+// completionsForBase turns plain-text prompts and completions into instructions if the base model is a chat model, so that
+// they go through its chat template. It returns any other dataset unchanged.
 func (t *table) completionsForBase(d job.Dataset) job.Dataset {
 	if d.Type != schema.TypePromptCompletion || t.Base != tasks.ChatModel {
 		return d
 	}
 
-	s, _ := schema.New(d, t.records) // It fits.
+	s, _ := schema.New(d, t.records) // usualType has checked that the type fits.
 	named := s.Dataset(d)
 	if prompts := t.column(named.Input[0]); prompts == nil || prompts.strings == 0 || prompts.strings < prompts.filled {
 		return d
@@ -212,18 +225,21 @@ func (t *table) completionsForBase(d job.Dataset) job.Dataset {
 	return d
 }
 
-// checkNoLabel returns an error if a known format leaves out a label. That may mark the answers that are bad.
+// checkNoLabel returns an error if a known format would ignore a label column, which may be marking bad answers.
 func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	for _, c := range t.columns {
-		if c.isTarget() && c.says(label) && !c.nearlyEmpty && !t.isReserved(c) && c.Name != s.Output() {
-			why := fmt.Sprintf("the records are of type %s, which would ignore the column %q", d.Type, c.Name)
-			if c.isFlag() {
-				why += "; if it marks bad answers, as for KTO, remove those records, or pair them with good ones as chosen and rejected; " +
-					"if all answers are good, set the dataset's type"
-				return t.undecided(why, job.Dataset{Output: c.Name})
-			}
-			return t.undecided(why, job.Dataset{Type: d.Type}, job.Dataset{Output: c.Name})
+		isLabel := c.isTarget() && c.hinted(label) && !c.nearlyEmpty
+		if !isLabel || t.isReserved(c) || c.Name == s.Output() {
+			continue
 		}
+
+		why := fmt.Sprintf("the records are of type %s, which would ignore the column %q", d.Type, c.Name)
+		if c.isFlag() {
+			why += "; if it marks bad answers, as for KTO, remove those records, or pair them with good ones as chosen and rejected; " +
+				"if all answers are good, set the dataset's type"
+			return t.undecided(why, job.Dataset{Output: c.Name})
+		}
+		return t.undecided(why, job.Dataset{Type: d.Type}, job.Dataset{Output: c.Name})
 	}
 	return nil
 }
@@ -239,22 +255,35 @@ func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 		}
 		d.Output = output
 	}
+
 	typ, err := t.typeFor(d, output)
 	d.Type = typ
-	if err == nil && inputs == nil {
-		d.Input, err = t.findInputs(typ, output)
+	if err != nil {
+		return d, err
 	}
-	if err == nil && t.needsTemplate(d) {
-		d.Template = t.template(d, output)
-		err = checkPlaceable(append([]string{cmp.Or(output, "text")}, d.Input...))
+
+	if inputs == nil {
+		if d.Input, err = t.findInputs(typ, output); err != nil {
+			return d, err
+		}
 	}
-	return d, err
+	if !t.needsTemplate(d) {
+		return d, nil
+	}
+
+	d.Template = t.template(d, output)
+	names := append([]string{cmp.Or(output, "text")}, d.Input...)
+	return d, checkPlaceable(names)
 }
 
-// typeByKind is the type for the kind of the output, if the base model can have a head.
+// typeByKind maps the kind of the output column to a record type, for base models that can have a head.
 var typeByKind = map[Kind]string{
-	Class: schema.TypeClassification, Constant: schema.TypeClassification, Empty: schema.TypeClassification,
-	Number: schema.TypeRegression, Labels: schema.TypeMultiLabel, Tags: schema.TypeTokenCls,
+	Class:    schema.TypeClassification,
+	Constant: schema.TypeClassification,
+	Empty:    schema.TypeClassification,
+	Number:   schema.TypeRegression,
+	Labels:   schema.TypeMultiLabel,
+	Tags:     schema.TypeTokenCls,
 }
 
 // generativeType is the type with which a base model learns to generate an output.
@@ -268,24 +297,25 @@ var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, 
 	"which cannot generate text: name the output, use a generative model, or set task_type: %s (%s for queries and documents)",
 	tasks.MaskedLM, tasks.Embedding)
 
-// typeFor returns the type for an output, which may be "". A type that is given stays.
+// typeFor returns the record type for an output column, which may be "". A type that the dataset or task sets is kept.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {
-	c := t.column(output)
-	switch typ := cmp.Or(d.Type, t.RecordType); {
-	case typ != "":
+	if typ := cmp.Or(d.Type, t.RecordType); typ != "" {
 		return typ, nil
-	case output == "" && t.Base == tasks.Encoder && t.SplitBy != "" && t.column(t.SplitBy) != nil && t.column(t.SplitBy).isTarget():
-		return "", fmt.Errorf("split_by: %s; it is the only column to predict: expected a column of groups or dates", t.SplitBy)
-	case output == "" && t.Base == tasks.Encoder && len(t.columns) == 1:
-		return "", fmt.Errorf("%w; if the lines have labels, set delimiter or label_position", errNothingToPredict)
-	case output == "" && t.Base == tasks.Encoder:
-		return "", errNothingToPredict
-	case output == "":
-		return schema.TypeText, nil
-	case c == nil: // a column for each label
+	}
+	if output == "" {
+		return t.typeWithoutOutput()
+	}
+
+	c := t.column(output)
+	if c == nil {
+		// The output lists several columns, one for each label.
 		return schema.TypeMultiLabel, nil
-	case t.Base != tasks.EncoderDecoder && t.Task.Output() != tasks.NextTokens && typeByKind[c.Kind] != "" &&
-		!(c.Kind == Number && c.says(answer) && t.Base != tasks.Encoder):
+	}
+
+	canHaveHead := t.Base != tasks.EncoderDecoder && t.Task.Output() != tasks.NextTokens
+	generatesNumber := c.Kind == Number && c.hinted(answer) && t.Base != tasks.Encoder
+	switch {
+	case canHaveHead && typeByKind[c.Kind] != "" && !generatesNumber:
 		return typeByKind[c.Kind], nil
 	case t.Base != tasks.Encoder:
 		return generativeType[t.Base], nil
@@ -299,7 +329,22 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		output, c.Kind, len(c.counts), schema.TypeClassification)
 }
 
-// isForTables reports whether any columns can be of a type.
+// typeWithoutOutput returns the type for plain text. For an encoder, it returns an error that says what is missing.
+func (t *table) typeWithoutOutput() (string, error) {
+	if t.Base != tasks.Encoder {
+		return schema.TypeText, nil
+	}
+
+	if c := t.column(t.SplitBy); t.SplitBy != "" && c != nil && c.isTarget() {
+		return "", fmt.Errorf("split_by: %s; it is the only column to predict: expected a column of groups or dates", t.SplitBy)
+	}
+	if len(t.columns) == 1 {
+		return "", fmt.Errorf("%w; if the lines have labels, set delimiter or label_position", errNothingToPredict)
+	}
+	return "", errNothingToPredict
+}
+
+// isForTables reports whether a record type can be read from arbitrary columns. Conversations cannot.
 func isForTables(typ string) bool {
 	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT}, typ)
 }
@@ -314,16 +359,25 @@ func (t *table) needsTemplate(d job.Dataset) bool {
 	if d.Template != "" || t.noTemplate || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false
 	}
+
 	isPair := len(d.Input) == 2 && !generates(d.Type) && d.Type != schema.TypeText
 	for _, name := range d.Input {
-		if c := t.column(name); c == nil || c.strings < c.filled || isPair && (c.filled < len(t.records) || !c.isText()) {
+		c := t.column(name)
+		if c == nil || c.strings < c.filled {
+			return true
+		}
+
+		alwaysHasText := c.filled >= len(t.records) && c.isText()
+		if isPair && !alwaysHasText {
 			return true
 		}
 	}
-	return d.Type == schema.TypePromptCompletion || len(d.Input) > 1 && !isPair
+
+	return d.Type == schema.TypePromptCompletion || (len(d.Input) > 1 && !isPair)
 }
 
-// template returns the template for a dataset's input. A decoder must see where its prompt ends.
+// template returns the template for a dataset's input. A prompt ends with the name of the output, so that a decoder can
+// see where to start its answer.
 func (t *table) template(d job.Dataset, output string) job.Template {
 	template := job.TemplateFor(d.Input)
 	switch isPrompt := d.Type == schema.TypePromptCompletion; {

@@ -23,6 +23,19 @@ func csvOf(header string, n int, line func(i int) string) string {
 
 func TestKinds(t *testing.T) {
 	cycle := func(cells ...string) func(int) string { return func(i int) string { return cells[i%len(cells)] } }
+	mostlyLetters := func(i int) string {
+		if i%25 == 0 {
+			return "[1, 2, 3]"
+		}
+		return "[A, B, C]"
+	}
+	lastIsDecimal := func(i int) string {
+		if i == 1099 {
+			return "2.5"
+		}
+		return fmt.Sprint(i % 3)
+	}
+
 	for _, tt := range []struct {
 		name string
 		cell func(int) string
@@ -37,7 +50,7 @@ func TestKinds(t *testing.T) {
 		{"x", cycle("food drink", "food", "drink", "sports"), Labels},
 		{"x", cycle("very good", "good", "very bad", "bad"), Class},
 		{"x", cycle("['A', 'B']"), Constant},
-		{"choices_label", func(i int) string { return map[bool]string{true: "[1, 2, 3]", false: "[A, B, C]"}[i%25 == 0] }, List},
+		{"choices_label", mostlyLetters, List},
 		{"x", cycle("$5", "$7"), Number},
 		{"x", cycle("199000", "299000", "399000"), Number},
 		{"category", cycle("1000", "2000", "3000"), Class},
@@ -55,7 +68,7 @@ func TestKinds(t *testing.T) {
 		{"x", cycle("1", "2", "3", "4", "5", "3,5", "4,5"), Number},
 		{"x", cycle("1", "2", "3", "4", "5", "6", "1,2", "2,3", "3,3", "1,4", "1,5"), Number},
 		{"x", cycle("200", "300", "400", "500", "600", "1,200", "1,300", "2,400", "2,500"), Number},
-		{"x", func(i int) string { return map[bool]string{true: "2.5", false: fmt.Sprint(i % 3)}[i == 1099] }, Number},
+		{"x", lastIsDecimal, Number},
 		{"x", func(i int) string { return fmt.Sprint(i + 1) }, ID},
 		{"price", func(i int) string { return fmt.Sprint(i + 1) }, Number},
 		{"x", func(i int) string { return fmt.Sprintf("u%d@example.com", i) }, ID},
@@ -108,7 +121,7 @@ func TestTheRecipeDecides(t *testing.T) {
 		{job.Dataset{}, Options{SplitBy: "date"}, `split_by: no column "date"`, ""},
 	} {
 		r, err := Read(tt.d, all, tt.o)
-		if got := summary(r, err); !strings.HasPrefix(got, tt.want) || err == nil && r.Dataset.Template != tt.template {
+		if got := summary(r, err); !strings.HasPrefix(got, tt.want) || (err == nil && r.Dataset.Template != tt.template) {
 			t.Errorf("%+v %+v: %s with template %q; want %s with %q", Keys(tt.d), tt.o, got, r.Dataset.Template, tt.want, tt.template)
 		}
 	}
@@ -119,6 +132,7 @@ func TestColumnThatGivesTheAnswerAway(t *testing.T) {
 		label := []string{"billing", "delivery", "returns"}[i%3]
 		return fmt.Sprintf("mail number %d,Ticket %d: %s,%d,%d,%s", i, i, label, i%6, i%2, label)
 	}))
+
 	r, err := Read(job.Dataset{}, all, Options{})
 	want := `  "text"     short text        input
   "subject"  short text        input; gives the answer away
@@ -153,7 +167,7 @@ func TestDoubts(t *testing.T) {
 		"anchor:class14 text:prompts score:float":             "have the same input as another, but a different output",
 	} {
 		r, err := Read(job.Dataset{}, madeUp(t, layout, 100, 1), Options{Base: tasks.Encoder})
-		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+		if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%s: %v, warnings %q; want %q", layout, err, got, want)
 		}
 	}
@@ -165,17 +179,21 @@ func TestNearlyEmptyColumnIsNoOutput(t *testing.T) {
 			return fmt.Sprintf("this is what the guest number %d has said,%s,%s", i, className(i%3), map[int]string{0: "a", 1: "b"}[i%50])
 		}))
 	}
+
 	if got := summary(Read(job.Dataset{}, table("text,mood,mood_gold"), Options{})); got != "classification text -> mood" {
 		t.Errorf("%s, want the full column as the output", got)
 	}
+
 	all := table("text,author,label")
 	if got := summary(Read(job.Dataset{}, all, Options{})); !strings.Contains(got, `"label" has a value in only 8 of 200 records`) {
 		t.Errorf("%s, want an error about the label", got)
 	}
+
 	r, err := Read(job.Dataset{}, all, Options{Base: tasks.Encoder})
 	if got := strings.Join(r.Warnings, "; "); err != nil || !strings.Contains(got, "to train on these, set output: label") {
 		t.Errorf("%v, warnings %q; want one about the label", err, got)
 	}
+
 	if got := summary(Read(job.Dataset{Output: "label"}, all, Options{})); got != "classification text -> label" {
 		t.Errorf("%s, want the output that is named", got)
 	}
@@ -199,9 +217,11 @@ func TestSystemPromptInTheUsersMessageIsDoubted(t *testing.T) {
 	if err != nil || !strings.Contains(fmt.Sprint(r.Warnings), "set input: question and field_system: system_prompt") {
 		t.Errorf("%v, warnings %q; want the keys for a system message", err, r.Warnings)
 	}
+
 	if r, err = Read(job.Dataset{Input: []string{"question"}, FieldSystem: "system_prompt"}, all, o); err != nil || len(r.Warnings) > 0 {
 		t.Fatalf("with these keys: %v, warnings %q", err, r.Warnings)
 	}
+
 	f := job.InputFormat{Dataset: new(r.Schema.Dataset(r.Dataset)), Template: job.InstructionPrompt}
 	if _, messages := (schema.Input{Text: "why", Record: all[0]}).Prompt(f); messages[0].Role != "system" {
 		t.Errorf("a new record gives %v, want its system message first", messages)
@@ -230,11 +250,13 @@ func FuzzRead(f *testing.F) {
 			}
 			all = append(all, records.Record{Fields: fields})
 		}
+
 		r, err := Read(job.Dataset{}, all, Options{Base: tasks.Base(base % 4)})
 		if err != nil {
 			return
 		}
-		_, _ = r.Schema.Example(all[1]) // it may be a bad record
+
+		_, _ = r.Schema.Example(all[1]) // A bad record may give an error, but must not panic.
 		if !slices.ContainsFunc(r.Columns, hasRole(Input)) {
 			t.Errorf("no column is the input:\n%s", Table(r.Columns))
 		}

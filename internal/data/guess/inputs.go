@@ -11,51 +11,65 @@ import (
 // findInputs returns the columns that the model reads.
 func (t *table) findInputs(typ, output string) ([]string, error) {
 	free := t.free(schema.OutputColumns(output, t.records)...)
-	texts := free.texts().prefer(func(c *Column) bool { return 2*c.present > len(t.records) }) // a record without it would be bad
+
+	// Avoid fields that most records lack, because those records would be rejected.
+	texts := free.texts().prefer(func(c *Column) bool { return 2*c.present > len(t.records) })
 	if typ == schema.TypeTokenCls {
-		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(said(text))
+		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(withHint(text))
 	}
-	if output == "" || hintsOf(output)&digest != 0 { // a title is a summary itself
-		texts = texts.prefer(func(c *Column) bool { return !c.says(heading) })
+
+	// Leave out the title of a plain text, and that of a text to summarize, because a title is itself a summary.
+	if output == "" || hintsOf(output)&digest != 0 {
+		texts = texts.prefer(func(c *Column) bool { return !c.hinted(heading) })
 	}
-	if isPair := t.Task.Example() == tasks.Candidates && typ == schema.TypeRegression && len(texts) == 2; !isPair {
+
+	isScoredPair := t.Task.Example() == tasks.Candidates && typ == schema.TypeRegression && len(texts) == 2
+	if !isScoredPair {
 		texts = likeliest(texts)
 	}
-	if typ == schema.TypeInstruction { // it becomes the system message
+
+	// A column named system becomes the system message instead.
+	if typ == schema.TypeInstruction {
 		texts = texts.prefer(func(c *Column) bool { return c.Name != "system" })
 	}
 	if output != "" && typ != schema.TypeTokenCls {
 		texts = withChoices(texts, free)
 	}
-	most := 3
+
+	if len(texts) == 0 {
+		filled := free.where(func(c *Column) bool { return c.Kind != Empty })
+		return nil, t.undecided("no column has texts", inputs(filled, output)...)
+	}
+
+	maxInputs := 3
 	if output == "" || typ == schema.TypeTokenCls {
-		most = 1
+		maxInputs = 1
 	}
-	switch {
-	case len(texts) == 0:
-		return nil, t.undecided("no column has texts", inputs(free.where(func(c *Column) bool { return c.Kind != Empty }), output)...)
-	case len(texts) > most && !(output != "" && texts[0].says(text|question)):
-		return nil, t.undecided("several columns could be the input",
-			append(inputs(texts, output), job.Dataset{Input: texts.names(), Output: output})...)
+	namesDecide := output != "" && texts[0].hinted(text|question)
+	if len(texts) > maxInputs && !namesDecide {
+		readings := append(inputs(texts, output), job.Dataset{Input: texts.names(), Output: output})
+		return nil, t.undecided("several columns could be the input", readings...)
 	}
+
 	return schema.InUsualOrder(texts.names()), nil
 }
 
-// likeliest returns the texts that are called an input or a title; without such names, the long ones. A text that is
-// named after another, as sentence_parse is, is made from it.
+// likeliest returns the text columns that are named like an input or a title. Without such names, it prefers long texts.
+// It omits columns that seem derived from another one, as sentence_parse is from sentence.
 func likeliest(texts columns) columns {
-	if slices.ContainsFunc(texts, said(text|question)) {
-		texts = texts.where(func(c *Column) bool { return c.says(text|question|heading) || c.isNumbered(texts) })
+	if slices.ContainsFunc(texts, withHint(text|question)) {
+		texts = texts.where(func(c *Column) bool { return c.hinted(text|question|heading) || c.isNumbered(texts) })
 	} else if !slices.ContainsFunc(texts, func(c *Column) bool { return c.isNumbered(texts) }) {
-		texts = texts.prefer(func(c *Column) bool { return c.Kind == LongText || c.says(heading) })
+		texts = texts.prefer(func(c *Column) bool { return c.Kind == LongText || c.hinted(heading) })
 	}
 	return texts.where(func(c *Column) bool { return !slices.ContainsFunc(texts, c.isNamedAfter) })
 }
 
-// withChoices adds the answers that a question offers: without them it cannot be answered.
+// withChoices adds the columns with the options of a multiple-choice question, which cannot be answered without them.
 func withChoices(texts, free columns) columns {
 	return free.where(func(c *Column) bool {
-		return slices.Contains(texts, c) || c.says(choices) && (c.isText() || c.Kind == List || c.Kind == Words || c.Kind == Class)
+		canHoldChoices := c.isText() || c.Kind == List || c.Kind == Words || c.Kind == Class
+		return slices.Contains(texts, c) || (c.hinted(choices) && canHoldChoices)
 	})
 }
 

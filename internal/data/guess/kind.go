@@ -10,7 +10,7 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// Kind is what the values of a column are.
+// Kind classifies the values of a column.
 type Kind string
 
 // The kinds of columns.
@@ -32,10 +32,10 @@ const (
 
 const (
 	mostly      = 0.95 // fraction of the values that must be of a kind; the others are bad records
-	fewClasses  = 20   // up to this many distinct integers are always classes
+	fewClasses  = 20   // up to this many distinct values count as a small set of classes
 	manyClasses = 2000 // with more distinct values, a column is not a class
-	classWords  = 3    // mean length of the names of classes, at most, unless the column is called a label
-	longWords   = 8    // mean length of long texts, at least
+	classWords  = 3    // maximum mean number of words in a class name, unless the column is named like a label
+	longWords   = 8    // minimum mean number of words in a long text
 )
 
 // kind decides what a column's values are.
@@ -47,9 +47,9 @@ func (c *Column) kind() Kind {
 		return c.kindOfLists()
 	case len(c.counts) == 0:
 		return Other
-	case len(c.counts) == 1 && c.filled > 1 && !c.says(text|question|answer) && c.meanWords() < longWords:
+	case len(c.counts) == 1 && c.filled > 1 && !c.hinted(text|question|answer) && c.meanWords() < longWords:
 		return Constant
-	case c.says(text) && c.hasPlainName() && c.strings == c.filled && c.numbers > 0:
+	case c.hinted(text) && c.hasPlainName() && c.strings == c.filled && c.numbers > 0:
 		return c.kindOfStrings()
 	case c.findDates():
 		return Date
@@ -67,8 +67,10 @@ func (c *Column) kind() Kind {
 // another unit.
 func (c *Column) hasPlaceholders() bool {
 	const fewWords = 3
-	return 2*c.numbers >= c.filled && len(c.values) > fewWords && !c.says(text|question|answer) &&
-		(c.hasUnit || len(c.counts)-len(c.values) <= fewWords)
+
+	mostAreNumbers := 2*c.numbers >= c.filled && len(c.values) > fewWords
+	othersAreFew := len(c.counts)-len(c.values) <= fewWords
+	return mostAreNumbers && !c.hinted(text|question|answer) && (c.hasUnit || othersAreFew)
 }
 
 func (c *Column) kindOfLists() Kind {
@@ -80,23 +82,26 @@ func (c *Column) kindOfLists() Kind {
 		words += n * countWords(item)
 		letters = letters || strings.ContainsFunc(item, unicode.IsLetter)
 	}
+
+	hasFewDistinct := len(c.items) <= min(manyClasses, max(items/3, fewClasses))
+	looksLikeLabels := hasFewDistinct && words <= classWords*items && !c.hinted(choices|answer)
+
 	switch {
 	case c.nested:
 		return Other
 	case items == 0:
 		return Empty
-	case c.says(text) && words <= items:
+	case c.hinted(text) && words <= items:
 		return Words
-	case len(c.whole) == 1 && c.filled > 1 && !c.says(choices|answer):
+	case len(c.whole) == 1 && c.filled > 1 && !c.hinted(choices|answer):
 		return Constant
 	case letters && c.hasUsualList() && !c.hasPlainName():
 		return List
-	case len(c.items) <= min(manyClasses, max(items/3, fewClasses)) && words <= classWords*items && !c.says(choices|answer) ||
-		c.says(label|target):
+	case looksLikeLabels || c.hinted(label|target):
 		return Labels
 	case !letters:
 		return Other
-	case words <= items && !c.says(choices|answer):
+	case words <= items && !c.hinted(choices|answer):
 		return Words
 	}
 	return List
@@ -112,7 +117,7 @@ func (c *Column) hasUsualList() bool {
 	return false
 }
 
-// findTags marks the lists of labels that are in each record as long as a list of words.
+// findTags marks a column of label lists as Tags if its lists have the same lengths as those in a column of words.
 func (all columns) findTags() {
 	for _, words := range all.where(func(c *Column) bool { return c.Kind == Words }) {
 		for _, c := range all {
@@ -123,12 +128,12 @@ func (all columns) findTags() {
 	}
 }
 
-// findRepeatedTexts takes classes for texts if they are called so, and there are no others.
+// findRepeatedTexts reclassifies class columns that are named like texts, if the table has no other text column.
 func (all columns) findRepeatedTexts() {
 	if slices.ContainsFunc(all, (*Column).isText) {
 		return
 	}
-	for _, c := range all.where(func(c *Column) bool { return c.Kind == Class && c.says(text|question) }) {
+	for _, c := range all.where(func(c *Column) bool { return c.Kind == Class && c.hinted(text|question) }) {
 		c.Kind = ShortText
 	}
 }
@@ -147,41 +152,49 @@ func (c *Column) kindOfNumbers() Kind {
 	low, high, whole := c.span()
 	n := len(c.values)
 	isDense := high-low < 1.25*float64(len(c.values))
-	switch isTarget := c.says(label | target); {
+	isTarget := c.hinted(label | target)
+	isSmallTarget := isTarget && low >= -1 && high <= fewClasses
+	isEnumeration := isDense && low >= -1 && low <= 1
+
+	switch {
 	case !whole && c.hasSections():
 		return Class
 	case !whole || c.hasUnit:
 		return Number
-	case c.says(key):
+	case c.hinted(key):
 		return ID
 	case c.areFarApart():
 		return Number
-	case n <= fewClasses && (c.repeats(2) || isTarget && high <= fewClasses && low >= -1):
+	case n <= fewClasses && (c.repeats(2) || isSmallTarget):
 		return Class
 	case n == c.numbers && !isTarget && (isDense || low >= 1e6):
 		return ID
-	case isDense && low >= -1 && low <= 1 && n <= manyClasses && c.repeats(2) && !c.says(amount):
+	case isEnumeration && n <= manyClasses && c.repeats(2) && !c.hinted(amount):
 		return Class
 	}
 	return Number
 }
 
-// areFarApart reports whether integers are amounts, however few they are: they have wide gaps, and are called an
-// amount, or are large and round. The codes of categories may be so too.
+// areFarApart reports whether integers are amounts, even if there are few distinct ones. They must have wide gaps, and
+// either be named like an amount or be large and round. Category codes can be large and round too, so a name such as
+// "category" rules out the second case.
 func (c *Column) areFarApart() bool {
 	low, high, _ := c.span()
 	if n := float64(len(c.values)); n < 3 || high-low < 10*(n-1) {
 		return false
 	}
+
 	for x := range c.values {
 		if math.Mod(x, 100) != 0 {
-			return c.says(amount)
+			return c.hinted(amount)
 		}
 	}
-	return c.says(amount) || high >= 1000 && (c.says(label) || !c.says(target))
+
+	isNamedCategory := c.hinted(target) && !c.hinted(label)
+	return c.hinted(amount) || (high >= 1000 && !isNamedCategory)
 }
 
-// hasSections reports whether the numbers are those of sections: 1.1 and 1.10 are two of them.
+// hasSections reports whether the values are section numbers, which shows when both 1.1 and 1.10 occur.
 func (c *Column) hasSections() bool {
 	for cell := range c.counts {
 		if strings.Contains(cell, ".") && !strings.HasSuffix(cell, "0") && c.counts[cell+"0"] > 0 {
@@ -196,39 +209,53 @@ var code = regexp.MustCompile(`^\S*(\d|@|://|\w/\w)\S*$`)
 
 func (c *Column) kindOfStrings() Kind {
 	isShort := c.meanWords() <= classWords
-	isTarget := c.says(label | target)
+	hasFewValues := len(c.counts) <= fewClasses
+	fitsClasses := len(c.counts) <= manyClasses
+	repeatsOften := c.repeats(5) || (c.repeats(2) && hasFewValues)
+	isClearlyClass := isShort && c.repeats(5) && hasFewValues
+
+	isNamedText := c.hinted(text | question | heading)
+	isNamedTarget := c.hinted(label|target) && c.meanWords() < longWords
+	mayBeClassNames := c.repeats(2) || (isShort && !c.hinted(answer))
+
 	switch {
-	case c.says(key) && isShort:
+	case c.hinted(key) && isShort:
 		return ID
-	case !c.says(text|question|heading) && c.hasSeveralLabels():
+	case !isNamedText && c.hasSeveralLabels():
 		return Labels
-	case c.says(text|question|heading) && !(isShort && c.repeats(5) && len(c.counts) <= fewClasses):
-	case isTarget && c.meanWords() < longWords && (c.repeats(2) || isShort && !c.says(answer)) && len(c.counts) <= manyClasses:
+	case isNamedText && !isClearlyClass:
+	// The name decides that this is a text.
+	case isNamedTarget && mayBeClassNames && fitsClasses:
 		return Class
-	case isShort && (c.repeats(5) || c.repeats(2) && len(c.counts) <= fewClasses) && len(c.counts) <= manyClasses:
+	case isShort && repeatsOften && fitsClasses:
 		return Class
-	case !c.says(answer) && c.hasCodes():
+	case !c.hinted(answer) && c.hasCodes():
 		return ID
 	}
+
 	if c.meanWords() >= longWords {
 		return LongText
 	}
 	return ShortText
 }
 
-// hasCodes reports whether the values are codes. Random ones have a digit only now and then, but they never repeat.
+// hasCodes reports whether the values are codes. Random codes do not always contain a digit, but they never repeat.
 func (c *Column) hasCodes() bool {
 	codes := c.fraction(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) })
-	return codes >= mostly || codes >= 0.25 && c.words == c.filled && len(c.counts) == c.filled
+	areUniqueWords := c.words == c.filled && len(c.counts) == c.filled
+	return codes >= mostly || (codes >= 0.25 && areUniqueWords)
 }
 
-// hasSeveralLabels reports whether cells such as "a, b" have labels that also occur in other company. A class whose
-// name has a comma does not.
+// hasSeveralLabels reports whether cells such as "a, b" are lists of labels. Labels recur in different combinations,
+// unlike the parts of a class name that contains a comma.
 func (c *Column) hasSeveralLabels() bool {
 	if c.meanWords() > 4*classWords {
 		return false
 	}
-	cells, several, words := map[string]int{}, 0, 0 // cells: the different ones that a label is in
+
+	cells := map[string]int{} // number of distinct cells that contain each label
+	several := 0
+	words := 0
 	separator := schema.SeparatorOf(c.counts)
 	for cell, n := range c.counts {
 		labels, _ := separator.Labels(cell)
@@ -242,11 +269,14 @@ func (c *Column) hasSeveralLabels() bool {
 			several += n
 		}
 	}
+
 	shared := 0
 	for _, n := range cells {
 		if n > 1 {
 			shared++
 		}
 	}
-	return 50*several >= c.filled && 2*shared >= len(cells) && len(cells) <= manyClasses && words <= classWords*len(cells)
+
+	areCombined := 50*several >= c.filled && 2*shared >= len(cells)
+	return areCombined && len(cells) <= manyClasses && words <= classWords*len(cells)
 }

@@ -55,7 +55,13 @@ var values = map[string]func(m maker) any{
 	"long":  func(m maker) any { return m.text(12) },
 	"short": func(m maker) any { return m.text(4) },
 	"name":  func(m maker) any { return m.text(1) },
-	"rare":  func(m maker) any { return map[bool]string{true: m.text(4)}[m.row%4 == 0] },
+	"rare": func(m maker) any {
+		text := m.text(4)
+		if m.row%4 != 0 {
+			return ""
+		}
+		return text
+	},
 	"prompts": func(m maker) any {
 		return fmt.Sprint("You are a helpful assistant who always gives answer number ", m.IntN(5))
 	},
@@ -91,6 +97,7 @@ func (m maker) value(kind string) any {
 	if f := values[kind]; f != nil {
 		return f(m)
 	}
+
 	n, _ := strconv.Atoi(strings.TrimLeftFunc(kind, unicode.IsLetter))
 	if strings.HasPrefix(kind, "class") {
 		return className(m.IntN(n))
@@ -103,7 +110,7 @@ func madeUp(t testing.TB, columns string, n int, seed uint64) []records.Record {
 	var b strings.Builder
 	random := rand.New(rand.NewPCG(seed, 0))
 	for row := range n {
-		m := maker{random, row, 3 + random.IntN(12)}
+		m := maker{Rand: random, row: row, length: 3 + random.IntN(12)}
 		fields := []string{}
 		for _, column := range strings.Fields(columns) {
 			at := strings.LastIndex(column, ":")
@@ -120,6 +127,7 @@ func recordsOf(t testing.TB, name, text string) (all []records.Record) {
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	for r, err := range records.Read(t.Context(), hub.Client{}, job.Dataset{Path: path}) {
 		if err != nil {
 			t.Fatal(err)
@@ -133,9 +141,11 @@ func recordsOf(t testing.TB, name, text string) (all []records.Record) {
 func summary(r Reading, err error) string {
 	if errors.As(err, new(*Undecided)) {
 		return "ask"
-	} else if err != nil {
+	}
+	if err != nil {
 		return err.Error()
 	}
+
 	with := func(role Role) string {
 		return strings.Join(columns(r.Columns).where(func(c *Column) bool { return c.Role == role }).names(), ",")
 	}
@@ -149,11 +159,13 @@ func TestLayoutsOfPublicDataSets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(text)) {
 		row := strings.Split(strings.TrimSpace(line), " | ")
 		if strings.HasPrefix(line, "#") || row[0] == "" {
 			continue
 		}
+
 		all := madeUp(t, row[2], 400, 1)
 		r, err := Read(job.Dataset{}, all, Options{Base: bases[row[1]]})
 		if got := summary(r, err); got != row[3] {
@@ -164,13 +176,14 @@ func TestLayoutsOfPublicDataSets(t *testing.T) {
 	}
 }
 
-// Whatever the columns are, each has a role, and that is true. The order of the records changes nothing, and each
-// reading that is offered decides more.
+// In random tables, each column gets a role that matches how it is used. The order of the records changes nothing, and
+// the guessed keys give the same reading when they are set explicitly.
 func TestEveryColumnIsAccountedFor(t *testing.T) {
 	names := strings.Fields(
 		"text label id date title summary question answer score tags tokens a b c Author prompt completion input output")
 	kinds := strings.Fields(
 		"long long long short name rare one serial hex date bool stars price float labels intlist words tags class3 int2 texts")
+
 	read := 0
 	for seed := range uint64(250) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -178,9 +191,11 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		for _, i := range random.Perm(len(names))[:1+random.IntN(5)] {
 			layout += names[i] + ":" + kinds[random.IntN(len(kinds))] + " "
 		}
+
 		all := madeUp(t, layout, 40, seed)
 		o := Options{Base: tasks.Base(random.IntN(4))}
 		r, err := Read(job.Dataset{}, all, o)
+
 		first := all[0]
 		slices.Reverse(all)
 		if a, b := summary(r, err), summary(Read(job.Dataset{}, all, o)); a != b {
@@ -189,6 +204,7 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		if err != nil {
 			continue
 		}
+
 		read++
 		if len(r.Columns) != len(first.Fields) {
 			t.Errorf("%s: the table has %d columns", layout, len(r.Columns))
@@ -198,6 +214,7 @@ func TestEveryColumnIsAccountedFor(t *testing.T) {
 		}
 		checkAccounting(t, r, first)
 	}
+
 	if read < 60 {
 		t.Errorf("only %d layouts were read", read)
 	}
@@ -214,13 +231,16 @@ func checkAccounting(t *testing.T, r Reading, record records.Record) {
 				changed.Fields[name] = value
 			}
 		}
+
 		x, err := r.Schema.Example(changed)
 		x.Record = records.Record{}
 		return fmt.Sprint(x, err != nil)
 	}
+
 	if _, err := r.Schema.Example(record); err != nil {
-		return // a bad record is an error, and nothing is silent
+		return // A bad record is reported, so no column is silently ignored.
 	}
+
 	for _, c := range r.Columns {
 		if changes := example(c.Name) != example(""); changes != (c.Role != NotUsed) {
 			t.Errorf("%s: column %q is %s; without it the example changes: %t", summary(r, nil), c.Name, c.Role, changes)

@@ -8,8 +8,8 @@ import (
 	"carillon/job"
 )
 
-// completeLike is complete for records that a model must get as it got its training data, unless they have a type or a
-// template of their own.
+// completeLike fills in the unset keys of a dataset so that the model gets its records like its training data (t.Like).
+// It falls back to complete if there is no training data, or if the dataset has its own type or template.
 func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if t.Like == nil || d.Type != "" || d.Template != "" || t.noTemplate {
 		return t.complete(d)
@@ -17,22 +17,29 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 	if same, ok := t.same(d); ok {
 		return same, false, nil
 	}
+
 	trained := t.Like.InputColumns()
 	if d.Output == "" && t.column(t.Like.Output) != nil {
 		d.Output = t.Like.Output
 	}
+
 	own, _, err := t.complete(d)
-	if err != nil || own.Type != t.Like.Type || !isForTables(own.Type) {
+	if err != nil {
 		return own, true, err
 	}
+
 	inputs := own.InputColumns()
-	if same, ok := t.same(job.Dataset{Input: inputs, Output: own.Output}.InFileOf(d)); ok && inputs != nil {
+	if own.Type != t.Like.Type || !isForTables(own.Type) || inputs == nil {
+		return own, true, nil
+	}
+
+	// Try the guessed columns in place of those of the training data.
+	renamed := job.Dataset{Input: inputs, Output: own.Output}.InFileOf(d)
+	if same, ok := t.same(renamed); ok {
 		return same, true, nil
 	}
-	if inputs != nil {
-		err = fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
-	}
-	return own, true, err
+	return own, true, fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
+
 }
 
 // same returns the training data's keys with d's file, and with the columns that d names. ok is false if the records
@@ -48,13 +55,17 @@ func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
 		if len(inputs) != len(trained) {
 			return d, false
 		}
+
 		inputs = job.InPlaceOf(trained, inputs)
 		same = job.Dataset{
-			Type: t.Like.Type, Input: inputs, Output: cmp.Or(d.Output, t.Like.Output), Template: t.Like.Template.Renamed(inputs),
+			Type:     t.Like.Type,
+			Input:    inputs,
+			Output:   cmp.Or(d.Output, t.Like.Output),
+			Template: t.Like.Template.Renamed(inputs),
 		}.InFileOf(d)
 	}
 
-	// The saved keys must be read in the same way if a recipe has them.
+	// Record that there is no template, so that none is added when these keys are saved and read again.
 	hasTwoInputs := schema.HasInstructions(same) && len(same.Input) == 2
 	if same.Template == "" && (hasTwoInputs || t.needsTemplate(same)) {
 		same.Template = job.NoTemplate

@@ -11,20 +11,20 @@ import (
 type hint uint
 
 const (
-	label    hint = 1 << iota // this is what to predict
-	vague                     // with label: the word has other meanings, too
+	label    hint = 1 << iota // the column to predict
+	vague                     // qualifies label: the word also has other meanings
 	target                    // a thing that people often predict
-	amount                    // the same, and a number even if it is whole
+	amount                    // a target that is a quantity, even if it is an integer
 	answer                    // a text to generate
-	digest                    // with answer: it is the short form of another text
+	digest                    // qualifies answer: a summary of another text
 	text                      // a text to read
-	question                  // the same, and never an answer
+	question                  // a text to read that is never an answer
 	heading                   // a short text that belongs to a longer one
 	choices                   // the answers that a question offers
-	entities                  // the usual labels of words
-	key                       // identifies a record or a group
+	entities                  // named-entity tags
+	key                       // an identifier
 	moment                    // a date, even if it is a number
-	aside                     // describes the record, and is neither read nor predicted
+	metadata                  // metadata, which is neither read nor predicted
 )
 
 // hintWords has the words of each hint, in the singular.
@@ -43,7 +43,7 @@ var hintWords = map[hint]string{
 	entities: "ner entity",
 	key:      "id idx index uid uuid guid unnamed",
 	moment:   "date time timestamp datetime year created published",
-	aside: "url link path file author user username name annotator source split fold lang language location timezone license version " +
+	metadata: "url link path file author user username name annotator source split fold lang language location timezone license version " +
 		"count length confidence",
 }
 
@@ -59,27 +59,34 @@ func wordsOf(name string) []string {
 	return words
 }
 
-// hintsOf returns what a name says. Its last known word decides, as in English: a review_score is a score, and a
-// sentiment_confidence is not a sentiment. But label_text is a label, and so is is_duplicate.
+// hintsOf returns the hints of a column name. The last known word decides, as in English: a review_score is a score, and
+// a sentiment_confidence is not a sentiment. As exceptions, label_text is a label, and is_duplicate is a target.
 func hintsOf(name string) (last hint) {
 	words := wordsOf(name)
 	if len(words) == 0 {
 		return 0
 	}
+
 	for _, word := range words {
 		last = cmp.Or(hintsOfWord(word), last)
 	}
-	switch first, end := hintsOfWord(words[0]), words[len(words)-1]; {
+
+	first := hintsOfWord(words[0])
+	end := words[len(words)-1]
+	isTextOfOutput := first&(label|entities|answer) != 0 && last&(text|target|label) != 0
+	isIDOfLabel := first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name"))
+
+	switch {
 	case first&choices != 0:
 		return choices
 	case name == "y" || name == "Y":
 		return label
 	case len(words) > 1 && (words[0] == "is" || words[0] == "has"):
 		return target
-	case first&(label|entities|answer) != 0 && last&(text|target|label) != 0,
-		first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name")):
-		return first | last&(label|target)&^vague
-	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1: // target_audience may be anything
+	case isTextOfOutput, isIDOfLabel:
+		return first | (last & (label | target) &^ vague)
+	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1:
+		// An unknown last word, as in target_audience, weakens the hint.
 		return target
 	}
 	return last
@@ -92,26 +99,35 @@ func hintsOfWord(word string) (h hint) {
 			h |= one
 		}
 	}
+
 	if h&amount != 0 {
 		h |= target
 	}
 	return h
 }
 
-// says reports whether the column's name has one of some hints.
-func (c *Column) says(h hint) bool { return c.hints&h != 0 }
+// hinted reports whether the column's name has any of the hints in h.
+func (c *Column) hinted(h hint) bool { return c.hints&h != 0 }
 
-func said(h hint) func(*Column) bool { return func(c *Column) bool { return c.says(h) } }
+func withHint(h hint) func(*Column) bool { return func(c *Column) bool { return c.hinted(h) } }
 
 // hasPlainName reports whether the name is one known word: label is likelier than coarse_label.
 func (c *Column) hasPlainName() bool { return c.hints != 0 && len(wordsOf(c.Name)) == 1 }
 
-// isNamedAfter reports whether the name has all words of another's, and more.
+// isNamedAfter reports whether the column's name extends that of other, as sentence_parse extends sentence. A suffix of one
+// character, as in sentence2, does not count.
 func (c *Column) isNamedAfter(other *Column) bool {
 	own := wordsOf(c.Name)
 	others := wordsOf(other.Name)
-	return len(own) > len(others) && len(others) > 0 && !c.says(heading) && c.hints == other.hints &&
-		!slices.ContainsFunc(others, func(word string) bool { return !slices.Contains(own, word) }) && len(own[len(own)-1]) > 1
+	if len(others) == 0 || len(own) <= len(others) {
+		return false
+	}
+	if c.hinted(heading) || c.hints != other.hints {
+		return false
+	}
+
+	lacksWord := slices.ContainsFunc(others, func(word string) bool { return !slices.Contains(own, word) })
+	return !lacksWord && len(own[len(own)-1]) > 1
 }
 
 // isNumbered reports whether another column has the same name, but for a last digit or letter: s1 and s2, or A and B.
@@ -125,8 +141,9 @@ func (c *Column) isNumbered(all columns) bool {
 	return stem(c) != "" && slices.ContainsFunc(all, func(other *Column) bool { return other != c && stem(other) == stem(c) })
 }
 
-// speaker returns the hints of a column that is called user: those of a name, or of what a user says.
-func (c *Column) speaker() hint {
+// refinedHints returns the column's hints, corrected for a column named "user" that holds sentences. Such a column has the
+// user's messages rather than user names.
+func (c *Column) refinedHints() hint {
 	if strings.EqualFold(c.Name, "user") && c.isText() && c.meanWords() > classWords {
 		return question
 	}

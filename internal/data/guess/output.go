@@ -28,6 +28,14 @@ func (all columns) prefer(matches func(*Column) bool) columns {
 	return all
 }
 
+// named returns the column with a name, or nil.
+func (all columns) named(name string) *Column {
+	if i := slices.IndexFunc(all, func(c *Column) bool { return c.Name == name }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
 func (all columns) names() (names []string) {
 	for _, c := range all {
 		names = append(names, c.Name)
@@ -44,19 +52,23 @@ func (t *table) free(taken ...string) columns {
 	return t.columns.where(func(c *Column) bool { return !t.isReserved(c) && !slices.Contains(taken, c.Name) })
 }
 
-// texts returns the texts among some columns. Those that only describe a record, such as its author or a code, count
-// if there are no others.
+// texts returns the text columns. Metadata, such as an author or a repeated code, is included only if there is no other text.
 func (all columns) texts() columns {
-	return all.where((*Column).isText).prefer(func(c *Column) bool { return !c.says(aside) && !(c.meanWords() <= 1 && c.repeats(5)) })
+	return all.where((*Column).isText).prefer(func(c *Column) bool {
+		isRepeatedWord := c.meanWords() <= 1 && c.repeats(5)
+		return !c.hinted(metadata) && !isRepeatedWord
+	})
 }
 
 var errNoOutput = errors.New("no column suits the task as its output: name one")
 
-// findOutput returns the column to predict, or several with commas, or "" if the model is to continue a text.
+// findOutput returns the name of the column to predict, or a comma-separated list of binary label columns. It returns ""
+// if the model is to continue a text.
 func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if d.Type == schema.TypeText || d.Type == "completion" || t.RecordType == schema.TypeText {
 		return "", nil
 	}
+
 	free := t.free(inputs...).where(func(c *Column) bool { return !c.nearlyEmpty })
 	typ := cmp.Or(d.Type, t.RecordType)
 	targets := t.targets(free, typ)
@@ -64,30 +76,46 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if err := t.checkTemplate(d); err != nil {
 		return "", err
 	}
-	switch flags := targets.where((*Column).isFlag); {
-	case len(flags) >= minFlags && t.Task.Output() != tasks.NextTokens && t.Base != tasks.EncoderDecoder && !generates(typ):
+
+	mustGenerate := t.Task.Output() == tasks.NextTokens
+	canHaveHead := !mustGenerate && t.Base != tasks.EncoderDecoder && !generates(typ)
+	switch {
+	case canHaveHead && len(targets.where((*Column).isFlag)) >= minFlags:
 		return t.chooseTarget(targets)
-	case len(answers.where(said(answer))) > 0:
-		return t.only(slices.Concat(targets.where(said(label|answer)), answers).prefer((*Column).hasPlainName))
-	case len(targets) == 0 || t.Task.Output() == tasks.NextTokens:
-	case typ == "" && t.Base != tasks.Encoder && !t.isClear(targets[0], answers):
-		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
-	case typ == "" && t.Base == tasks.Encoder && !targets[0].says(label|target|answer|entities) && targets[0].Kind != Labels &&
-		slices.ContainsFunc(free.texts(), said(answer)):
-		return "", t.undecided("the records seem to have a text to generate, which an encoder cannot do; "+
-			"use a generative model, or predict another column", outputs(targets)...)
-	default:
+	case len(answers.where(withHint(answer))) > 0:
+		candidates := slices.Concat(targets.where(withHint(label|answer)), answers)
+		return t.only(candidates.prefer((*Column).hasPlainName))
+	case len(targets) == 0 || mustGenerate:
+		return t.chooseAnswer(answers, free, typ)
+	case typ != "":
 		return t.chooseTarget(targets)
 	}
-	answers = answers.prefer(func(c *Column) bool { return !c.says(question) })
+
+	// Without a type, the user may have meant the model to generate a text instead of predicting the target.
+	if t.Base != tasks.Encoder && !t.isClear(targets[0], answers) {
+		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
+	}
+
+	looksLikeTarget := targets[0].hinted(label|target|answer|entities) || targets[0].Kind == Labels
+	if t.Base == tasks.Encoder && !looksLikeTarget && slices.ContainsFunc(free.texts(), withHint(answer)) {
+		return "", t.undecided("the records seem to have a text to generate, which an encoder cannot do; "+
+			"use a generative model, or predict another column", outputs(targets)...)
+	}
+	return t.chooseTarget(targets)
+}
+
+// chooseAnswer returns the text column to generate, or "" if the model is to continue a text.
+func (t *table) chooseAnswer(answers, free columns, typ string) (string, error) {
+	answers = answers.prefer(func(c *Column) bool { return !c.hinted(question) })
+	needsHead := slices.Contains(slices.Collect(maps.Values(typeByKind)), typ)
 	switch {
 	case len(answers) == 1:
 		return answers[0].Name, nil
 	case len(answers) > 1:
 		return "", t.askWhatToLearn(answers, free)
-	case slices.Contains(slices.Collect(maps.Values(typeByKind)), typ) && len(free) > 1:
-		return "", t.undecided("no column has the values that type "+typ+" predicts",
-			outputs(free.where(func(c *Column) bool { return c.Kind != LongText && c.Kind != Empty }))...)
+	case needsHead && len(free) > 1:
+		candidates := free.where(func(c *Column) bool { return c.Kind != LongText && c.Kind != Empty })
+		return "", t.undecided("no column has the values that type "+typ+" predicts", outputs(candidates)...)
 	case typ != "":
 		return "", errNoOutput
 	case t.Base == tasks.EncoderDecoder:
@@ -96,7 +124,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	return "", t.checkNoSparseLabel()
 }
 
-// checkNoSparseLabel returns an error if a column is called the label, but is nearly empty. That is not a reason to train for
+// checkNoSparseLabel returns an error if a column is named like a label, but is nearly empty. That is no reason to train for
 // another task. For an encoder, which has no other task, any incomplete column of classes or numbers counts.
 func (t *table) checkNoSparseLabel() error {
 	for _, c := range t.free() {
@@ -112,7 +140,7 @@ func (t *table) checkNoSparseLabel() error {
 // checkTemplate returns an error for a template that has the answer, as those of other trainers do.
 func (t *table) checkTemplate(d job.Dataset) error {
 	names := d.Template.Columns()
-	if len(names) < 2 || slices.ContainsFunc(t.free(names...), said(label|answer)) {
+	if len(names) < 2 || slices.ContainsFunc(t.free(names...), withHint(label|answer)) {
 		return nil
 	}
 	if last := names[len(names)-1]; hintsOf(last)&(label|answer) != 0 {
@@ -121,16 +149,16 @@ func (t *table) checkTemplate(d job.Dataset) error {
 	return nil
 }
 
-// isClear reports whether a model that could also generate is to predict a target. Many corpora have numbers beside
-// their texts.
+// isClear reports whether c is clearly the column to predict, although the model could also learn to generate text. A
+// numeric column needs a telling name, because many text corpora have numeric metadata.
 func (t *table) isClear(c *Column, answers columns) bool {
 	if c.Kind == Number {
-		return c.says(label|answer) || c.hasPlainName()
+		return c.hinted(label|answer) || c.hasPlainName()
 	}
-	return len(answers) == 0 || c.says(label|target|answer|entities)
+	return len(answers) == 0 || c.hinted(label|target|answer|entities)
 }
 
-// askWhatToLearn offers each candidate as the output, and to continue the longest text.
+// askWhatToLearn returns an *Undecided that offers each candidate as the output, or language modeling on the longest text.
 func (t *table) askWhatToLearn(candidates, free columns) error {
 	readings := outputs(candidates)
 	if texts := free.texts(); t.Base != tasks.EncoderDecoder && len(texts) > 0 {
@@ -140,28 +168,36 @@ func (t *table) askWhatToLearn(candidates, free columns) error {
 	return t.undecided("neither contents nor names say what the model should learn", readings...)
 }
 
-// targets returns the columns that a head of a type could predict. Names break the tie: one that is called a label, else
-// a usual thing to predict, else any that does not only describe its record.
+// targets returns the columns that a head could predict for a record type. Names break ties: columns named like a label
+// come first, then those named like a common target, then any that are not metadata.
 func (t *table) targets(free columns, typ string) columns {
 	all := free.where(func(c *Column) bool {
-		return (c.suits(typ) || generates(typ) && c.isTarget() || c.isUnfilledLabel()) &&
-			(c.says(label|target) || 2*c.filled > len(t.records))
+		fits := c.suits(typ) || (generates(typ) && c.isTarget()) || c.isUnfilledLabel()
+		isMostlyFilled := 2*c.filled > len(t.records)
+		return fits && (c.hinted(label|target) || isMostlyFilled)
 	})
+
 	if words := all.where(func(c *Column) bool { return c.Kind == Tags }); len(words) > 0 {
-		return words.prefer(said(entities)).prefer(said(label))
+		return words.prefer(withHint(entities)).prefer(withHint(label))
 	}
-	if flags := all.where((*Column).isFlag); len(flags) >= minFlags && !slices.ContainsFunc(all, said(label)) {
-		return all.where(func(c *Column) bool { return c.isFlag() || c.says(target) })
+
+	if flags := all.where((*Column).isFlag); len(flags) >= minFlags && !slices.ContainsFunc(all, withHint(label)) {
+		return all.where(func(c *Column) bool { return c.isFlag() || c.hinted(target) })
 	}
-	if described := all.where(func(c *Column) bool { return !c.says(aside) }); len(described) > 0 || t.Base != tasks.Encoder && typ == "" {
-		all = described
+
+	// Metadata remains a candidate only if there is no other, and the model cannot train on plain text instead.
+	withoutMetadata := all.where(func(c *Column) bool { return !c.hinted(metadata) })
+	canTrainOnText := t.Base != tasks.Encoder && typ == ""
+	if len(withoutMetadata) > 0 || canTrainOnText {
+		all = withoutMetadata
 	}
-	all = all.prefer(said(label | target | answer))
-	all = all.prefer(func(c *Column) bool { return c.says(label) && !c.says(vague) })
+
+	all = all.prefer(withHint(label | target | answer))
+	all = all.prefer(func(c *Column) bool { return c.hinted(label) && !c.hinted(vague) })
 	return all.prefer((*Column).hasPlainName)
 }
 
-// minFlags is how many columns of 0 and 1 are taken for the labels of one task.
+// minFlags is the minimum number of binary columns that are read as the labels of a multi-label task.
 const minFlags = 3
 
 func (t *table) chooseTarget(targets columns) (string, error) {
@@ -179,16 +215,21 @@ func (t *table) chooseTarget(targets columns) (string, error) {
 
 // answers returns the texts that the model could learn to generate, given another text.
 func (t *table) answers(free columns, typ string, inputs []string) columns {
-	texts := free.where(func(c *Column) bool { return c.isText() && !c.says(aside) || c.Kind == List && c.says(answer) })
+	texts := free.where(func(c *Column) bool {
+		return (c.isText() && !c.hinted(metadata)) || (c.Kind == List && c.hinted(answer))
+	})
+	canGenerate := t.Base != tasks.Encoder && (typ == "" || generates(typ))
+	isTitledDocument := inputs == nil && len(texts.where(withHint(heading))) == len(texts)-1
+
 	switch {
-	case t.Base == tasks.Encoder || typ != "" && !generates(typ) || len(texts)+len(inputs) < 2:
+	case !canGenerate || len(texts)+len(inputs) < 2:
 		return nil
-	case slices.ContainsFunc(texts, said(answer)):
-		return texts.where(said(answer))
-	case t.Base != tasks.EncoderDecoder && typ == "" && inputs == nil && len(texts.where(said(heading))) == len(texts)-1:
-		return nil // a document with its title
+	case slices.ContainsFunc(texts, withHint(answer)):
+		return texts.where(withHint(answer))
+	case t.Base != tasks.EncoderDecoder && typ == "" && isTitledDocument:
+		return nil
 	case t.Base == tasks.EncoderDecoder && len(texts) == 2:
-		texts = texts.prefer(said(heading))
+		texts = texts.prefer(withHint(heading))
 	}
 	return texts
 }

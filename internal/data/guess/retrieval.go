@@ -9,16 +9,18 @@ import (
 	"carillon/job/tasks"
 )
 
-// asRetrieval completes a dataset of queries and their documents. ok is false if it is something else. Two texts could also be a
-// prompt and its completion, so the columns need usual names, such as anchor and positive, unless the type or the task says more.
+// asRetrieval completes a dataset of queries and their documents. ok is false for any other dataset. Two texts could also
+// be a prompt and its completion, so the columns must have conventional names, such as anchor and positive, unless the
+// type or the task asks for retrieval.
 func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 	inputs := d.InputColumns()
 	output := d.Output
-	isGiven := d.Type == schema.TypeRetrieval || d.Type == "" && d.FieldNegative != ""
-	isWanted := isGiven || d.Type == "" && t.Retrieves
+	isGiven := d.Type == schema.TypeRetrieval || (d.Type == "" && d.FieldNegative != "")
+	isWanted := isGiven || (d.Type == "" && t.Retrieves)
 	if !isWanted && (t.Task != "" || !d.IsBare()) {
 		return d, false, nil
 	}
+
 	d.Type = schema.TypeRetrieval
 	s, err := schema.New(d, t.records)
 	switch c := t.column(output); {
@@ -26,17 +28,24 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		return d, false, nil
 	case err == nil && isGiven:
 		return d, true, nil
-	case err == nil: // a column positive may hold votes
+	case err == nil:
+		// A column named "positive" may hold vote counts instead of documents.
 		c = t.column(s.Output())
-		return d, c == nil || 2*c.numbers <= c.filled, t.checkNoLabel(d, s)
-	case isWanted && !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
+		hasDocuments := c == nil || 2*c.numbers <= c.filled
+		return d, hasDocuments, t.checkNoLabel(d, s)
+	case !isWanted:
+		return d, false, nil
+	case !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
 		return d, true, fmt.Errorf("%q may score pairs of texts, which task_type %s would ignore: set task_type: %s, or set input "+
 			"and output to a query and its document, or to a text and its class", t.pairScore().Name, t.Task, tasks.Similarity)
-	case !isWanted || !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:
+	case !isGiven && output == "" && len(t.targets(t.free(inputs...), t.RecordType)) > 0:
 		return d, false, nil
 	}
-	texts := t.free(slices.Concat(inputs, []string{output, d.FieldNegative})...).texts()
-	slices.SortStableFunc(texts, func(a, b *Column) int { return a.words - b.words }) // queries are shorter than documents
+
+	// The names do not decide, so the shortest text is taken for the query, and the next for the document.
+	taken := slices.Concat(inputs, []string{output, d.FieldNegative})
+	texts := t.free(taken...).texts()
+	slices.SortStableFunc(texts, func(a, b *Column) int { return a.words - b.words })
 	if inputs == nil && len(texts) > 0 {
 		d.Input = texts[:1].names()
 		texts = texts[1:]
@@ -45,7 +54,9 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		d.Output = texts[0].Name
 		texts = texts[1:]
 	}
-	if len(texts) > 0 { // it is not clear which are meant
+
+	// If texts are left over, the choice was ambiguous, and the schema's error stands.
+	if len(texts) > 0 {
 		return d, true, err
 	}
 	return d, true, nil
@@ -53,7 +64,7 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 
 // pairScore returns a column of numeric labels or scores beside two texts, or nil.
 func (t *table) pairScore() *Column {
-	scores := t.free().where(func(c *Column) bool { return c.says(label|amount) && c.numbers > 0 })
+	scores := t.free().where(func(c *Column) bool { return c.hinted(label|amount) && c.numbers > 0 })
 	if len(scores) == 0 || len(t.free().texts()) != 2 {
 		return nil
 	}

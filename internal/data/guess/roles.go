@@ -27,20 +27,23 @@ const (
 	NotUsed   Role = "not used"
 )
 
-// assignRoles takes the roles from the schema that reads the records, so they cannot differ from what it does.
+// assignRoles derives the role of each column from the schema, so that the roles match how the records are really read.
 func (t *table) assignRoles(s schema.Schema) {
 	outputs := schema.OutputColumns(s.Output(), t.records)
 	inputs := s.Inputs()
+
 	for _, c := range t.columns {
 		isIn := func(field string) bool {
-			return c.Name == field || strings.HasPrefix(c.Name, field+".") && t.column(field) == nil
+			return c.Name == field || (strings.HasPrefix(c.Name, field+".") && t.column(field) == nil)
 		}
+		readsColumn := func(g job.Grader) bool { return g.Type == job.ProgramGrader || isIn(grader.Field(g)) }
+
 		switch {
 		case slices.ContainsFunc(outputs, isIn), s.Rejected() != "" && isIn(s.Rejected()):
 			c.Role = Output
 		case slices.ContainsFunc(inputs, isIn):
 			c.Role = Input
-		case slices.ContainsFunc(t.Graders, func(g job.Grader) bool { return g.Type == job.ProgramGrader || isIn(grader.Field(g)) }):
+		case slices.ContainsFunc(t.Graders, readsColumn):
 			c.Role = Graded
 		case c.Name == t.SplitBy:
 			c.Role = SplitBy
@@ -54,16 +57,19 @@ func (t *table) assignRoles(s schema.Schema) {
 	}
 }
 
-// giveaways notes the columns from which the output can be read off, and returns a warning for those that are inputs.
-func (t *table) giveaways() (warnings []string) {
+// findLeaks adds a note to each column that leaks the output, and returns a warning for those that are inputs.
+func (t *table) findLeaks() (warnings []string) {
 	outputs := t.columns.where(hasRole(Output))
 	if len(outputs) != 1 || len(outputs[0].counts) < 2 || outputs[0].filled < minEvidence {
 		return nil
 	}
+
 	for _, c := range t.columns {
-		if c.Role == Output || !t.determines(c, outputs[0]) && !t.spellsOut(c, outputs[0]) {
+		leaks := c.Role != Output && (t.determines(c, outputs[0]) || t.spellsOut(c, outputs[0]))
+		if !leaks {
 			continue
 		}
+
 		c.Note = "gives the answer away"
 		if c.Role == Input {
 			warnings = append(warnings,
@@ -74,36 +80,44 @@ func (t *table) giveaways() (warnings []string) {
 	return warnings
 }
 
-// minEvidence is how many records must agree before a column is said to give the output away.
+// minEvidence is the minimum number of records needed to conclude that a column leaks the output.
 const minEvidence = 20
 
 // determines reports whether records with the same class or number in c have the same output.
 func (t *table) determines(c, output *Column) bool {
-	if c.Kind != Class && c.Kind != Number || !c.repeats(5) || c.filled < minEvidence {
+	isClassOrNumber := c.Kind == Class || c.Kind == Number
+	if !isClassOrNumber || !c.repeats(5) || c.filled < minEvidence {
 		return false
 	}
+
 	first := map[string]string{}
 	seen := map[string]bool{}
-	return t.allPairs(c, output, func(cell, answer string) bool {
+	isConsistent := t.allPairs(c, output, func(cell, answer string) bool {
 		if _, ok := first[cell]; !ok {
 			first[cell] = answer
 			seen[answer] = true
 		}
 		return first[cell] == answer
-	}) && len(seen) > 1
+	})
+	return isConsistent && len(seen) > 1
 }
 
-// spellsOut reports whether the texts in c have the name of their class and of no other, or are the text to generate.
+// spellsOut reports whether the texts in c mention their own class and no other, or equal the text to generate.
 func (t *table) spellsOut(c, output *Column) bool {
 	if !c.isText() || output.numbers > 0 || c.filled < minEvidence {
 		return false
 	}
+
 	return t.allPairs(c, output, func(cell, answer string) bool {
 		if output.Kind != Class || len(output.counts) > fewClasses {
 			return cell == answer
 		}
+
 		for class := range output.counts {
-			if has := hasWords(cell, class); has != strings.EqualFold(class, answer) && !(has && hasWords(answer, class)) {
+			isMentioned := hasWords(cell, class)
+			isAnswer := strings.EqualFold(class, answer)
+			isPartOfAnswer := isMentioned && hasWords(answer, class)
+			if isMentioned != isAnswer && !isPartOfAnswer {
 				return false
 			}
 		}
@@ -121,7 +135,9 @@ func hasWords(text, phrase string) bool {
 func (t *table) allPairs(a, b *Column, agree func(x, y string) bool) bool {
 	allowed := min(a.filled, b.filled) / 50
 	for _, r := range t.records {
-		if x, y := a.cell(r), b.cell(r); x != "" && y != "" && !agree(x, y) {
+		x := a.cell(r)
+		y := b.cell(r)
+		if x != "" && y != "" && !agree(x, y) {
 			allowed--
 			if allowed < 0 {
 				return false
@@ -139,7 +155,7 @@ func (c *Column) cell(r records.Record) string {
 	return ""
 }
 
-// maxRows is how many columns that are not used get a row in a Table.
+// maxRows is the maximum number of unused columns that a Table lists.
 const maxRows = 40
 
 var trailingSpace = regexp.MustCompile(` +\n`)
@@ -166,4 +182,4 @@ func Table(all []*Column) string {
 }
 
 // Column returns the column with a name, or nil.
-func (r Reading) Column(name string) *Column { return (&table{columns: r.Columns}).column(name) }
+func (r Reading) Column(name string) *Column { return columns(r.Columns).named(name) }

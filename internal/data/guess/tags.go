@@ -13,19 +13,22 @@ import (
 )
 
 const (
-	manyTags = 200 // more different items in texts are words
-	minWords = 3   // mean length of texts with a label for each word, at least
+	manyTags = 200 // maximum number of distinct tags; more suggest ordinary words
+	minWords = 3   // minimum mean number of words in a tagged text
 )
 
-// findTagsOfTexts marks the columns that have as many labels as another has words, if either is a text and not a list.
+// findTagsOfTexts marks a column as Tags if it has one label for each word of another column. Unlike findTags, it handles
+// words and labels that are written as strings instead of lists.
 func (all columns) findTagsOfTexts(rows []records.Record) {
 	for _, c := range all {
 		tags := c.vocabulary(schema.SplitTags, manyTags)
 		if c.Kind == Tags || c.Kind == Words || c.nested || c.numbers == c.filled || tags > manyTags {
 			continue
 		}
+
 		for _, words := range all {
-			if (words.isText() || words.Kind == Words) && words.vocabulary(strings.Fields, 2*tags) > 2*tags && c.hasTagsFor(words, rows) {
+			holdsWords := words.isText() || words.Kind == Words
+			if holdsWords && words.vocabulary(strings.Fields, 2*tags) > 2*tags && c.hasTagsFor(words, rows) {
 				c.Kind = Tags
 				words.tagged = true
 			}
@@ -38,6 +41,7 @@ func (c *Column) vocabulary(split func(string) []string, limit int) int {
 	if 2*c.lists > c.filled {
 		return len(c.items)
 	}
+
 	seen := map[string]bool{}
 	for cell := range c.counts {
 		for _, item := range split(cell) {
@@ -53,6 +57,7 @@ func (c *Column) vocabulary(split func(string) []string, limit int) int {
 func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 	allowed := int((1 - mostly) * float64(c.filled))
 	tags := 0
+
 	for _, r := range rows {
 		n := c.length(r, schema.SplitTags)
 		tags += n
@@ -81,19 +86,27 @@ const expectedTaggedWords = `expected a record for each sentence, with its words
 // checkEntities returns an error for named entities in a form that would be taken for another task.
 func (t *table) checkEntities(d job.Dataset) error {
 	output := d.Output
-	if d.Type != "" && d.Type != schema.TypeTokenCls || t.Task != "" && t.Task != tasks.TokenCls {
+	isOtherType := d.Type != "" && d.Type != schema.TypeTokenCls
+	isOtherTask := t.Task != "" && t.Task != tasks.TokenCls
+	if isOtherType || isOtherTask {
 		return nil
 	}
-	hasOther := slices.ContainsFunc(t.columns, func(c *Column) bool {
-		return c.Kind == Tags || c.isTarget() && c.says(label|target) && !c.hasEntityTags()
+
+	hasOtherTarget := slices.ContainsFunc(t.columns, func(c *Column) bool {
+		return c.Kind == Tags || (c.isTarget() && c.hinted(label|target) && !c.hasEntityTags())
 	})
+
 	for _, c := range t.columns {
+		mayBeOutput := output == c.Name || (output == "" && !hasOtherTarget)
+		if !mayBeOutput {
+			continue
+		}
+
 		switch {
-		case output != c.Name && (output != "" || hasOther):
 		case c.hasEntityTags():
 			return fmt.Errorf("column %q has the labels of named entities, but each record has only one: %s (type: "+
 				"%s classifies each word without its sentence)", c.Name, expectedTaggedWords, schema.TypeClassification)
-		case c.spans && (c.says(label|entities) || c.Name == "spans" || c.Name == output):
+		case c.spans && (c.hinted(label|entities) || c.Name == "spans" || c.Name == output):
 			return fmt.Errorf("column %q has the starts and ends of named entities, as doccano and spaCy write them: "+
 				"%s (set type to learn something else)", c.Name, expectedTaggedWords)
 		}
@@ -106,16 +119,18 @@ func (c *Column) hasEntityTags() bool {
 	return c.counts["O"] > 0 && len(c.counts) > 1 && c.fraction(records.IsEntityTag) >= mostly
 }
 
-// isSpan reports whether an item is a labeled part of a text: [0, 6, "PER"], or an object with these.
+// isSpan reports whether an item is a labeled span of a text: a list such as [0, 6, "PER"], or an object with offsets.
 func isSpan(item any) bool {
 	if object, ok := item.(ordered.Object); ok {
 		fields := object.Map()
-		return fields["start"] != nil && fields["end"] != nil || fields["start_offset"] != nil
+		return (fields["start"] != nil && fields["end"] != nil) || fields["start_offset"] != nil
 	}
+
 	parts, _ := item.([]any)
 	if len(parts) != 3 {
 		return false
 	}
+
 	_, startIsText := parts[0].(string)
 	_, lastIsText := parts[2].(string)
 	return !startIsText && lastIsText

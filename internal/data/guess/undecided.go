@@ -12,11 +12,11 @@ import (
 	"carillon/job"
 )
 
-// Undecided says that records can be read in several ways.
+// Undecided is the error for records that can be read in several ways.
 type Undecided struct {
 	Why      string
 	Columns  []*Column
-	Readings []job.Dataset // each has only the keys that select it
+	Readings []job.Dataset // the possible readings, each with only the keys that select it
 }
 
 // maxReadings is how many readings are worth listing.
@@ -33,6 +33,7 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	if !ok {
 		return err
 	}
+
 	var working []job.Dataset
 	for _, reading := range u.Readings {
 		working = append(working, t.try(d, reading)...)
@@ -43,7 +44,8 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	return t.undecided(u.Why, working...)
 }
 
-// try returns a reading if it gives examples. If it leaves the input open, it returns one for each input that does.
+// try returns the reading if it yields an example. If the reading leaves the input undecided, try returns one reading for
+// each input that works.
 func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 	complete, _, err := t.completeLike(withKeys(d, reading))
 	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {
@@ -57,12 +59,17 @@ func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 	if err != nil {
 		return nil
 	}
+
 	s, err := schema.New(complete, t.records)
+	if err != nil {
+		return nil
+	}
+
 	givesExample := func(r records.Record) bool {
 		_, err := s.Example(r)
 		return err == nil
 	}
-	if err != nil || !slices.ContainsFunc(t.records, givesExample) {
+	if !slices.ContainsFunc(t.records, givesExample) {
 		return nil
 	}
 	return []job.Dataset{reading}
@@ -70,7 +77,8 @@ func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 
 // withKeys returns d with the keys that a reading sets.
 func withKeys(d, reading job.Dataset) job.Dataset {
-	d.Type, d.Output = cmp.Or(reading.Type, d.Type), cmp.Or(reading.Output, d.Output)
+	d.Type = cmp.Or(reading.Type, d.Type)
+	d.Output = cmp.Or(reading.Output, d.Output)
 	if reading.Input != nil {
 		d.Input = reading.Input
 	}
