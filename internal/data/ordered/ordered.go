@@ -58,7 +58,7 @@ func Parse(data []byte) any {
 }
 
 func nextValue(d *json.Decoder) any {
-	token, _ := d.Token() // there are no errors, because the text is valid
+	token, _ := d.Token() // Token cannot fail on valid JSON.
 	switch token {
 	case json.Delim('['):
 		list := []any{}

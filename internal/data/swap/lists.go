@@ -1,4 +1,4 @@
-// Package swap makes counterfactual copies of texts: it replaces words by the others of their list, and leaves the rest
+// Package swap makes counterfactual copies of texts. It replaces words by others from the same list, and leaves the rest
 // as it is (Lu et al., Gender Bias in Neural Natural Language Processing, 2018).
 //
 // Each line of the lists has words or phrases that can stand for each other, with commas between. A line that starts
@@ -30,28 +30,31 @@ type Lists struct {
 type node struct {
 	next  map[rune]*node
 	list  []string // nil: no word ends here
-	place int      // of the word in list
+	index int      // index of the word in list
 }
 
 // maxBytes limits the lists, which are stored with a job's settings.
 const maxBytes = 64 << 10
 
-// Open reads lists from a file. If source has a line break, it is the lists themselves.
+// Open reads word lists from the file named source. If source contains a line break, it is parsed as the lists instead.
 func Open(source string) (*Lists, error) {
 	if strings.Contains(source, "\n") {
-		return Parse("word lists", source)
+		return parse("word lists", source)
 	}
+
 	text, err := bounded.ReadFile(source, maxBytes)
 	if err != nil {
 		return nil, fmt.Errorf("word lists: %w", err)
 	}
-	return Parse(source, string(text))
+	return parse(source, string(text))
 }
 
-// Parse reads lists. An error has name and the line.
-func Parse(name, text string) (*Lists, error) {
+// parse parses word lists. Errors start with name and the line number.
+func parse(name, text string) (*Lists, error) {
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(text)
+
 	l := &Lists{}
-	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(text), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue
@@ -60,28 +63,31 @@ func Parse(name, text string) (*Lists, error) {
 			return nil, fmt.Errorf("%s:%d: %.60q: %w", name, i+1, line, err)
 		}
 	}
+
 	if len(l.lists) == 0 {
 		return nil, fmt.Errorf(`%s: no list; expected lines such as "he, she"`, name)
 	}
 	return l, nil
 }
 
-// add adds a list. A word that an earlier list has stays with that one.
+// add adds the list on a line. A word that occurs in several lists is replaced according to the first.
 func (l *Lists) add(line string) error {
 	list, err := wordsOf(line)
 	if err != nil {
 		return err
 	}
+
 	used := false
 	for i, word := range list {
 		for _, form := range []string{word, norm.NFD.String(word)} {
 			if n := l.root.insert(form); n.list == nil {
 				n.list = list
-				n.place = i
+				n.index = i
 				used = true
 			}
 		}
 	}
+
 	l.lists = append(l.lists, list)
 	if !used {
 		return errors.New("earlier lists have all its words; expected each group of words on one line")
@@ -93,16 +99,22 @@ func wordsOf(line string) (list []string, err error) {
 	if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
 		return nil, errors.New("expected text in UTF-8")
 	}
-	for word := range strings.SplitSeq(strings.NewReplacer("，", ",", "、", ",", "،", ",").Replace(norm.NFC.String(line)), ",") {
+
+	commas := strings.NewReplacer("，", ",", "、", ",", "،", ",")
+	line = commas.Replace(norm.NFC.String(line))
+
+	for word := range strings.SplitSeq(line, ",") {
 		word = strings.Join(strings.Fields(word), " ")
+		isSame := func(other string) bool { return strings.Map(fold, other) == strings.Map(fold, word) }
 		switch {
 		case word == "":
 			return nil, errors.New("a word is empty; expected one before and after each comma")
-		case slices.ContainsFunc(list, func(other string) bool { return strings.Map(fold, other) == strings.Map(fold, word) }):
+		case slices.ContainsFunc(list, isSame):
 			return nil, fmt.Errorf("it has %q twice; expected different words", word)
 		}
 		list = append(list, word)
 	}
+
 	if len(list) < 2 {
 		return nil, errors.New("expected two words or more, with commas between")
 	}

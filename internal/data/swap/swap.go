@@ -9,7 +9,7 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// Copy is an example with other words.
+// Copy is an example whose listed words have been swapped.
 type Copy struct {
 	schema.Example
 	Old, New string // the first word that was replaced, and what replaced it, as the lists spell them
@@ -23,9 +23,9 @@ func Check(x schema.Example) error {
 	return nil
 }
 
-// Copies returns the counterfactual copies of an example, or none if it has no listed word. In the k-th copy each listed
-// word is replaced by the k-th after it in its list, which starts again at its end. So there is one copy for each other
-// word of the longest list that occurs. Prompts and answers are swapped alike; labels and numbers stay.
+// Copies returns the counterfactual copies of an example, or nil if it has no listed word. The k-th copy replaces each
+// listed word by the word k places later in its list, wrapping around. If the longest matching list has n words, there
+// are n-1 copies. Prompts and answers are swapped alike; labels and numbers are unchanged.
 func (l *Lists) Copies(x schema.Example) (all []Copy) {
 	for shift := 1; ; shift++ {
 		s := swapper{Lists: l, shift: shift}
@@ -33,6 +33,7 @@ func (l *Lists) Copies(x schema.Example) (all []Copy) {
 		if shift >= s.longest {
 			return all
 		}
+
 		s.From = x.From + " (swapped)"
 		s.Continued = false
 		s.Copied = true
@@ -45,7 +46,7 @@ type swapper struct {
 	*Lists
 	Copy
 	shift   int
-	longest int // of the lists that have occurred
+	longest int // length of the longest list that has matched
 }
 
 func (s *swapper) text(text string) string {
@@ -66,12 +67,13 @@ func (s *swapper) text(text string) string {
 
 // replace returns the word that takes the place of found.
 func (s *swapper) replace(n *node, found, before string) string {
-	old := n.list[n.place]
-	word := n.list[(n.place+s.shift)%len(n.list)]
+	old := n.list[n.index]
+	word := n.list[(n.index+s.shift)%len(n.list)]
 	s.longest = max(s.longest, len(n.list))
 	if word == old {
 		return found
 	}
+
 	if s.Old == "" {
 		s.Old = old
 		s.New = word
@@ -79,15 +81,18 @@ func (s *swapper) replace(n *node, found, before string) string {
 	return inCaseOf(found, old, word, startsSentence(before))
 }
 
-// match returns the longest whole word or phrase that starts at a byte of a text, and its end.
+// match returns the longest listed word or phrase at byte offset start, and the offset of its end.
 func (l *Lists) match(text string, start int) (found *node, end int) {
 	if !isBoundary(text, start) {
 		return nil, 0
 	}
-	for n, at := &l.root, start; n != nil && at < len(text); {
+
+	n := &l.root
+	for at := start; n != nil && at < len(text); {
 		r, size := utf8.DecodeRuneInString(text[at:])
 		n = n.next[fold(r)]
 		at += size
+
 		if n != nil && unicode.IsSpace(r) {
 			at = len(text) - len(strings.TrimLeftFunc(text[at:], unicode.IsSpace))
 		}
@@ -99,7 +104,7 @@ func (l *Lists) match(text string, start int) (found *node, end int) {
 	return found, end
 }
 
-// fold returns one character for all cases of a letter, for all spaces, and for both apostrophes.
+// fold normalizes a character for matching. It unifies letter case, all kinds of white space, and both apostrophes.
 func fold(r rune) rune {
 	switch {
 	case unicode.IsSpace(r):
@@ -122,8 +127,12 @@ func isBoundary(text string, at int) bool {
 	return !unicode.IsMark(after) && (!joins(before) || !joins(after))
 }
 
+// joins reports whether r forms one word with neighboring word characters.
 func joins(r rune) bool {
-	return r == '_' || unicode.In(r, unicode.Letter, unicode.Number, unicode.Mark) && !unicode.In(r, unspaced...)
+	if r == '_' {
+		return true
+	}
+	return unicode.In(r, unicode.Letter, unicode.Number, unicode.Mark) && !unicode.In(r, unspaced...)
 }
 
 func startsSentence(before string) bool {
@@ -131,10 +140,11 @@ func startsSentence(before string) bool {
 	return size == 0 || strings.ContainsRune(".!?\n", last)
 }
 
-// inCaseOf gives word the case that found has, where that differs from how it is listed. A name's capital is passed on
-// only at the start of a sentence.
+// inCaseOf adapts the case of the replacement word to the text that was found, whose spelling in the list is listed. If
+// listed is capitalized, as names are, the capital carries over to word only at the start of a sentence.
 func inCaseOf(found, listed, word string, startsSentence bool) string {
 	isUpper := func(s string) bool { return s == strings.ToUpper(s) && s != strings.ToLower(s) }
+
 	switch {
 	case isUpper(found) && !isUpper(listed) && utf8.RuneCountInString(found) > 1:
 		return strings.ToUpper(word)

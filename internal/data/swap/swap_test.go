@@ -18,6 +18,7 @@ func TestCopies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for text, want := range map[string]string{
 		"He said she's here, then SHE left.": "She said he's here, then HE left.",
 		"the theme, he_1, shell":             "",
@@ -54,7 +55,7 @@ func TestBadLists(t *testing.T) {
 		"# only\n": "f: no list", "a, b\nc d": `f:2: "c d": expected two words`, "a,,b": "is empty", "a, A": `"A" twice`,
 		"a,b\nb,a": "earlier lists", "a,\xff": "UTF-8",
 	} {
-		if _, err := Parse("f", text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parse("f", text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %s", text, err, want)
 		}
 	}
@@ -63,16 +64,18 @@ func TestBadLists(t *testing.T) {
 func FuzzLists(f *testing.F) {
 	f.Add(lists, "He saw old people, 彼女 and José.")
 	f.Fuzz(func(t *testing.T, source, text string) {
-		l, err := Parse("f", source)
+		l, err := parse("f", source)
 		if err != nil {
 			return
 		}
+
 		again, err := Open(l.String())
 		if err != nil || again.String() != l.String() {
 			t.Fatalf("%q is not read as it was written: %v", l, err)
 		}
+
 		for _, c := range l.Copies(schema.Example{Text: text}) {
-			if c.Old == c.New || utf8.ValidString(text) && !utf8.ValidString(c.Text) {
+			if c.Old == c.New || (utf8.ValidString(text) && !utf8.ValidString(c.Text)) {
 				t.Errorf("%q has the copy %q, with %q for %q", text, c.Text, c.New, c.Old)
 			}
 		}
