@@ -9,11 +9,12 @@ import (
 	"carillon/shard"
 )
 
-// countAnswer counts an example with an answer that the model learns to generate.
+// countAnswer updates the report's longest answer and its count of empty answers.
 func countAnswer(r *Report, x schema.Example, tokenized tokenizedExample) {
 	for _, row := range tokenized.rows {
 		r.LongestAnswer = max(r.LongestAnswer, longestAnswer(row.Labels))
 	}
+
 	if !x.Validation && hasEmptyAnswer(x) {
 		r.EmptyCompletions++
 	}

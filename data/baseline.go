@@ -1,33 +1,43 @@
 package data
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
+	"sort"
+	"strconv"
 	"strings"
+	"time"
 
 	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/internal/english"
 )
 
-// CheckBaseline returns an error unless a column has predictions of the kind that the examples need: for the validation
-// ones, or for all. column may be "".
+// CheckBaseline returns an error unless column holds predictions of the same kind as the examples' outputs. It checks
+// the validation examples, or every example if all is set. An empty column name is accepted.
 func (c *Corpus) CheckBaseline(column string, all bool) error {
 	if column == "" {
 		return nil
 	}
+
 	examples, err := c.WithBaseline(column)
 	if err != nil {
 		return err
 	}
+
 	var scored []records.Record
 	classes := map[string]bool{}
 	for _, x := range examples {
-		classes[fold(x.Label)] = true
+		classes[normalize(x.Label)] = true
 		if all || x.Validation {
 			scored = append(scored, x.Record)
 		}
 	}
+
 	switch first := c.examples[0]; {
 	case len(scored) == 0:
 		return fmt.Errorf("baseline: %s; there is no validation set: set val_set_size or test_datasets, or leave it out", column)
@@ -38,10 +48,13 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	case first.Type == schema.TypeText:
 		return fmt.Errorf("baseline: %s; plain texts have no output to compare it with", column)
 	}
-	if !slices.ContainsFunc(examples, func(x schema.Example) bool {
-		other, ok := x.AnsweredBy(column)
-		return ok && (all || x.Validation) && classes[fold(other.Label)]
-	}) {
+
+	hasPrediction := func(x schema.Example) bool {
+		predicted, ok := x.AnsweredBy(column)
+		isScored := all || x.Validation
+		return ok && isScored && classes[normalize(predicted.Label)]
+	}
+	if !slices.ContainsFunc(examples, hasPrediction) {
 		value, _ := records.LookUp(scored[0].Fields, column)
 		return fmt.Errorf("baseline: column %q has values such as %q; expected predictions that look like the output",
 			column, records.Text(value))
@@ -49,4 +62,105 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	return nil
 }
 
-func fold(class string) string { return strings.ToLower(strings.TrimSpace(class)) }
+func normalize(class string) string { return strings.ToLower(strings.TrimSpace(class)) }
+
+// earlierForm matches a baseline such as "6 months earlier", which is the naive forecast of a time series.
+var earlierForm = regexp.MustCompile(`^([1-9]\d{0,3}) (day|week|month|year)s? earlier$`)
+
+// WithBaseline returns the examples. If baseline is not a column and has the form "6 months earlier", each record gets
+// a column of that name. It holds the output of the newest date that is at least that much older than the record, and
+// is absent if there is no such date. This requires a split by dates, and a single class or number for each date.
+func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
+	hasColumn := func(x schema.Example) bool {
+		_, ok := x.Record.Fields[baseline]
+		return ok
+	}
+	form := earlierForm.FindStringSubmatch(baseline)
+	if form == nil || slices.ContainsFunc(c.examples, hasColumn) {
+		return c.examples, nil
+	}
+
+	byDate, err := c.examples.firstOfEachDate()
+	if err != nil {
+		return nil, fmt.Errorf("baseline: %s; %w", baseline, err)
+	}
+
+	n, _ := strconv.Atoi(form[1]) // The pattern allows at most four digits.
+	dates := slices.Sorted(maps.Keys(byDate))
+	all := slices.Clone(c.examples)
+
+	for i, x := range all {
+		latest := before(dateOf(x.Group), n, form[2])
+		if k := sort.Search(len(dates), func(k int) bool { return dateOf(dates[k]).After(latest) }); k > 0 {
+			r := &all[i].Record
+			r.Columns = append(slices.Clone(r.Names()), baseline)
+			r.Fields = maps.Clone(r.Fields)
+			r.Fields[baseline] = outputOf(byDate[dates[k-1]])
+		}
+	}
+	return all, nil
+}
+
+// firstOfEachDate returns the first example of each date. All examples of a date must have the same output.
+func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
+	byDate := map[string]schema.Example{}
+	for _, x := range s {
+		first, known := byDate[x.Group]
+		switch {
+		case dateOf(x.Group).IsZero():
+			return nil, errNoDates
+		case outputOf(x) == nil:
+			return nil, fmt.Errorf("the records are of type %s; expected classes or numbers, or name a column", x.Type)
+		case !known:
+			byDate[x.Group] = x
+		case outputOf(first) != outputOf(x):
+			return nil, fmt.Errorf(
+				"%s and %s have the same date, but the outputs %v and %v; "+
+					"for several time series, add a column with each one's earlier output",
+				first.From, x.From, outputOf(first), outputOf(x))
+		}
+	}
+	return byDate, nil
+}
+
+var errNoDates = errors.New("it needs the validation examples of a recipe whose split_by has dates; otherwise name a column")
+
+// outputOf returns an example's class or number as a field, or nil.
+func outputOf(x schema.Example) any {
+	switch x.Type {
+	case schema.TypeClassification:
+		return x.Label
+	case schema.TypeRegression:
+		return json.Number(strconv.FormatFloat(x.Value, 'f', -1, 64))
+	}
+	return nil
+}
+
+// dateOf parses a split key that splitKeyOf has formatted as a date. It returns the zero time for any other key.
+func dateOf(key string) time.Time {
+	t, err := time.Parse(time.DateTime, key)
+	if err != nil {
+		t, _ = time.Parse(time.DateOnly, key)
+	}
+	return t
+}
+
+// before returns the time n units before t. For months and years, the last day of a month maps to the last day of the
+// earlier month.
+func before(t time.Time, n int, unit string) time.Time {
+	switch unit {
+	case "day":
+		return t.AddDate(0, 0, -n)
+	case "week":
+		return t.AddDate(0, 0, -n*7)
+	case "year":
+		n *= 12
+	}
+
+	endOfEarlierMonth := t.AddDate(0, 1-n, -t.Day())
+	isEndOfMonth := t.AddDate(0, 0, 1).Day() == 1
+	if isEndOfMonth || t.Day() > endOfEarlierMonth.Day() {
+		return endOfEarlierMonth
+	}
+	return t.AddDate(0, -n, 0)
+}

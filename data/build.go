@@ -22,11 +22,11 @@ type Model struct {
 type Tokenized struct {
 	Report   Report
 	settings rowSettings
-	seed     uint64 // of the job, for the masks that a preview shows
+	seed     uint64 // the job's seed, which decides the masks in a preview
 	tok      *tokenizer.Tokenizer
 	info     shard.Info
 	rows     []shardRow
-	pools    []shard.Pool // nil: an epoch has each row once
+	pools    []shard.Pool // nil if an epoch draws every row once
 }
 
 // Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
@@ -36,13 +36,19 @@ func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) 
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, t.settings, m.Tokenizer, m.ContextLength, env); err != nil {
 		return nil, err
 	}
+
 	t.info, err = shardInfo(spec.Objective, m)
-	if err != nil || spec.IsFitted() {
+	if err != nil {
 		return t, err
 	}
+	if spec.IsFitted() {
+		return t, nil
+	}
+
 	if err := t.mix(ctx, c, env); err != nil {
 		return nil, err
 	}
+
 	steps := spec.TotalSteps(t.Report.EpochRows())
 	t.Report.Padding, err = shard.CountPadding(t.info, examplesOf(t.rows), shard.Sampler(spec.SamplerConfig()), steps, t.pools...)
 	if err != nil {
@@ -57,7 +63,9 @@ func (t *Tokenized) Write(path string) (shard.Hash, error) {
 	if err != nil {
 		return hash, fmt.Errorf("tokenized data: %w", err)
 	}
-	debug.FreeOSMemory() // the nodes start next, and need what tokenizing took
+
+	// The nodes start next, and need the memory that tokenizing used.
+	debug.FreeOSMemory()
 	return hash, nil
 }
 
@@ -69,7 +77,7 @@ func examplesOf(rows []shardRow) []shard.Example {
 	return all
 }
 
-// shardInfo returns what all examples of the shard have in common.
+// shardInfo returns the header of the shard.
 func shardInfo(objective job.Objective, m Model) (info shard.Info, err error) {
 	info = shard.Info{Task: objective.TaskType, Vocab: m.VocabSize, Classes: len(objective.Labels), Blank: -1}
 	if objective.TokenDropout > 0 {
@@ -77,6 +85,7 @@ func shardInfo(objective job.Objective, m Model) (info shard.Info, err error) {
 			return info, err
 		}
 	}
+
 	if complete := encoders[objective.TaskType].completeInfo; complete != nil {
 		err = complete(&info, m.Tokenizer)
 	}

@@ -15,10 +15,10 @@ import (
 	"carillon/job/tasks"
 )
 
-// Env is what reading and tokenizing need from the program around them. A nil Env is the default Hub, without progress.
+// Env provides the Hub client and receives progress updates. A nil Env uses the default Hub and reports no progress.
 type Env interface {
 	Hub() hub.Client
-	// Progress is told how far a long task is; total is 0 if it is unknown. One goroutine calls it at a time.
+	// Progress reports the progress of a long operation. total is 0 if it is unknown. Calls are never concurrent.
 	Progress(what string, done, total int)
 }
 
@@ -41,6 +41,7 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 	if len(settings.Datasets) == 0 {
 		return nil, report, errors.New("datasets: missing; expected at least one")
 	}
+
 	var all []schema.Example
 	for _, set := range recipeDatasets(settings.Data) {
 		examples, source, err := set.read(ctx, settings, base, report.Sources, env)
@@ -48,7 +49,9 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 			return nil, report, set.wrap(err)
 		}
 		report.Sources = append(report.Sources, source)
-		if all != nil { // one dataset needs no copy
+
+		// The examples of the first dataset are used without a copy.
+		if all != nil {
 			examples = append(all, examples...)
 		}
 		all = examples
@@ -56,13 +59,14 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 	return all, report, nil
 }
 
-// read reads a dataset as its place in the recipe demands. before are the sources of the datasets before it.
+// read reads a training, test or replayed dataset. before describes the datasets that were read earlier.
 func (s recipeDataset) read(
 	ctx context.Context, settings ReadSettings, base tasks.Base, before []Source, env Env,
 ) ([]schema.Example, Source, error) {
 	o := guessOptions(settings.TaskType, settings, base)
 	o.SplitBy = settings.SplitBy
 	o.Like = settings.Like
+
 	switch {
 	case s.Replay && len(before) > 0:
 		return readReplayed(ctx, s, settings, base, before[0], env)
@@ -70,6 +74,7 @@ func (s recipeDataset) read(
 		o.Like = &before[0].Dataset
 		return readDataset(ctx, s, settings, o, env)
 	}
+
 	examples, source, err := readDataset(ctx, s, settings, o, env)
 	if err != nil {
 		return nil, source, err
@@ -77,12 +82,12 @@ func (s recipeDataset) read(
 	return examples, source, checkBalanceBy(source, settings.BalanceBy)
 }
 
-// recipeDataset is a dataset of a recipe, with its place there.
+// recipeDataset is a dataset together with its position in the recipe.
 type recipeDataset struct {
 	job.Dataset
 	key        string // such as datasets[0]
 	validation bool   // from test_datasets
-	set        int    // as in schema.Example
+	set        int    // value for schema.Example.Set
 }
 
 // recipeDatasets returns datasets, then test_datasets.
@@ -99,8 +104,7 @@ func recipeDatasets(keys job.Data) (sets []recipeDataset) {
 	return sets
 }
 
-// wrap adds the dataset to an error. An error in a single file already starts with its
-// name.
+// wrap adds the dataset's key and path to an error.
 func (s recipeDataset) wrap(err error) error {
 	return &DatasetError{Key: s.key, Err: records.InFile(s.Path, job.InDataset(s.key, err))}
 }
@@ -108,13 +112,13 @@ func (s recipeDataset) wrap(err error) error {
 // DatasetError says that one of a recipe's datasets cannot be read.
 type DatasetError struct {
 	Key string // such as datasets[0]
-	Err error  // it names the file
+	Err error  // the cause, including the file name
 }
 
 func (e *DatasetError) Error() string { return e.Key + " " + e.Err.Error() }
 func (e *DatasetError) Unwrap() error { return e.Err }
 
-// readDataset reads one dataset. It is an error if it has no examples.
+// readDataset reads one dataset. A dataset without examples is an error.
 func readDataset(
 	ctx context.Context, d recipeDataset, settings ReadSettings, o guess.Options, env Env,
 ) ([]schema.Example, Source, error) {
@@ -129,6 +133,7 @@ func readDataset(
 	case len(examples) == 0:
 		return nil, source, errors.New("no examples")
 	}
+
 	for i := range examples {
 		examples[i].Validation = examples[i].Validation || d.validation
 		examples[i].Set = d.set
@@ -137,8 +142,10 @@ func readDataset(
 		}
 		examples[i].Stratum = stratumOf(examples[i].Record, settings.BalanceBy)
 	}
+
 	source.Path = d.Path
 	source.Replay = d.Replay
-	source.Examples, source.Validation = len(examples), countValidation(examples)
+	source.Examples = len(examples)
+	source.Validation = countValidation(examples)
 	return examples, source, nil
 }

@@ -59,12 +59,14 @@ func TestReadJSONLines(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for i := range tt.want {
 				tt.want[i].Type = schema.TypeText
 				if tt.want[i].Completion != "" {
 					tt.want[i].Type = schema.TypePromptCompletion
 				}
 			}
+
 			if !equal(got, tt.want) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
@@ -122,11 +124,13 @@ func TestReadPathErrors(t *testing.T) {
 			t.Errorf("%v: err = %v; want %q", tt.sets, err, tt.want)
 		}
 	}
+
 	for _, name := range []string{"none.jsonl", "none.txt"} {
 		if _, _, err := read(t.Context(), job.Dataset{Path: name}); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: err = %v; want one that says the file does not exist", name, err)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, _, err := read(ctx, job.Dataset{Path: file(t, "x.jsonl", `{"text":"a"}`)}); err == nil {
@@ -141,6 +145,7 @@ func TestLongTextIsCutAtEmptyLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var all strings.Builder
 	for i, x := range got {
 		all.WriteString(x.Text)
@@ -148,12 +153,13 @@ func TestLongTextIsCutAtEmptyLines(t *testing.T) {
 			t.Errorf("chunk %d ends with %q, continued %v", i, x.Text[len(x.Text)-5:], x.Continued)
 		}
 	}
+
 	if len(got) != 3 || all.String() != text {
 		t.Errorf("%d chunks of %d bytes in all, want 3 of %d", len(got), all.Len(), len(text))
 	}
 }
 
-// groups returns examples in groups of the given sizes.
+// groups returns examples with the split keys a, b, c and so on. sizes gives the number of examples for each key.
 func groups(sizes ...int) []schema.Example {
 	var out []schema.Example
 	for g, n := range sizes {
@@ -173,9 +179,10 @@ func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 				Type: schema.TypePromptCompletion, Completion: strconv.Itoa((i * step) % 100 / 2), From: fmt.Sprintf("%s:%d", from, i+1),
 			})
 		}
-		if err := Split(examples, 0.2, 42); err != nil {
+		if err := splitAtRandom(examples, 0.2, 42); err != nil {
 			t.Fatal(err)
 		}
+
 		held := map[string]bool{}
 		for _, x := range examples {
 			if was, ok := held[x.Completion]; ok && was != x.Validation {
@@ -185,6 +192,7 @@ func TestSplitDoesNotDependOnFileOrOrder(t *testing.T) {
 		}
 		return held
 	}
+
 	if a, b := split("a.jsonl", 1), split("renamed.jsonl", 7); !maps.Equal(a, b) {
 		t.Error("another file name or order gives another split")
 	}
@@ -197,9 +205,10 @@ func TestSplitHoldsWholeGroupsOut(t *testing.T) {
 	}{{0, 0, 0}, {0.1, 2, 9}, {0.5, 10, 18}, {3, 3, 9}, {19, 10, 19}} {
 		for seed := range uint64(20) {
 			x := groups(3, 1, 7, 2, 5, 2)
-			if err := Split(x, tt.size, seed); err != nil {
+			if err := splitAtRandom(x, tt.size, seed); err != nil {
 				t.Fatal(err)
 			}
+
 			state := map[string]bool{}
 			for i, e := range x {
 				if was, ok := state[e.Group]; ok && was != e.Validation {
@@ -218,9 +227,10 @@ func TestSplitDoesNotDependOnGroupOrder(t *testing.T) {
 	a := groups(1, 1, 1, 1, 1, 1, 1, 1)
 	b := groups(1, 1, 1, 1, 1, 1, 1, 1)
 	slices.Reverse(b)
-	if err := errors.Join(Split(a, 0.5, 1), Split(b, 0.5, 1)); err != nil {
+	if err := errors.Join(splitAtRandom(a, 0.5, 1), splitAtRandom(b, 0.5, 1)); err != nil {
 		t.Fatal(err)
 	}
+
 	slices.Reverse(b)
 	if !equal(a, b) {
 		t.Error("the order of the data changes what is held out")
@@ -241,7 +251,7 @@ func TestSplitRefuses(t *testing.T) {
 		{groups(2, 2), 0.9999, "with some left to train on"},
 		{held, 0.1, "test_datasets already provide 1 example;"},
 	} {
-		if err := Split(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if err := splitAtRandom(tt.examples, tt.size, 1); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%v: err = %v; want %q", tt.size, err, tt.want)
 		}
 	}

@@ -14,8 +14,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// contentHash identifies a content. Different contents share one with a probability of
-// 2^-128.
+// contentHash is a truncated SHA-256 of an example, or of a part of it. Two hashes collide with a probability of 2^-128.
 type contentHash [16]byte
 
 func (f contentHash) String() string { return hex.EncodeToString(f[:]) }
@@ -29,12 +28,14 @@ func (s *exampleSet) dropDuplicates(drop bool) int {
 	}
 	seen := map[content]bool{}
 	inText := false // the previous example continues in this one
+
 	return s.countAndDrop(drop, func(x schema.Example) bool {
 		isChunk := inText || x.Continued
 		inText = x.Continued
 		if isChunk {
 			return false
 		}
+
 		key := content{contentHash: contentOf(x), validation: x.Validation}
 		duplicate := seen[key]
 		seen[key] = true
@@ -49,6 +50,7 @@ func (s *exampleSet) dropOverlap(drop bool) int {
 	if len(validation) == 0 {
 		return 0
 	}
+
 	return s.countAndDrop(drop, func(x schema.Example) bool { return !x.Validation && validation[inputOf(x)] })
 }
 
@@ -59,7 +61,7 @@ func (s exampleSet) validationInputs() map[contentHash]bool {
 			validation[inputOf(x)] = true
 		}
 
-		// The score of a pair in one order gives away that in the other.
+		// The score of a pair also leaks the score of the reversed pair.
 		if x.Validation && x.Type == schema.TypeRegression && x.Text2 != "" {
 			validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
 		}
@@ -70,11 +72,13 @@ func (s exampleSet) validationInputs() map[contentHash]bool {
 // contentOf returns the hash of everything that an example trains on.
 func contentOf(x schema.Example) contentHash {
 	x = asHashed(x)
+
 	h := sha256.New()
 	hashTexts(h, x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label)
 	for _, m := range x.Messages {
 		hashTexts(h, m.Role, m.Content)
 	}
+
 	binary.Write(h, binary.LittleEndian, math.Float64bits(x.Value))
 	h.Write(appendLists(chatDetails(&x), &x))
 	return contentHash(h.Sum(nil))
@@ -84,6 +88,7 @@ func contentOf(x schema.Example) contentHash {
 // spaces. If the input is empty, it hashes the completion.
 func inputOf(x schema.Example) contentHash {
 	x = asHashed(x)
+
 	texts := []string{x.Text, x.Text2, x.Prompt}
 	if n := len(x.Messages); n > 0 {
 		for _, m := range x.Messages[:n-1] {
@@ -93,6 +98,7 @@ func inputOf(x schema.Example) contentHash {
 	if strings.Join(texts, "") == "" {
 		texts = append(texts, x.Completion)
 	}
+
 	h := sha256.New()
 	for _, text := range texts {
 		hashTexts(h, strings.Join(strings.Fields(strings.ToLower(norm.NFKC.String(text))), " "))

@@ -21,6 +21,7 @@ func TestDropDuplicates(t *testing.T) {
 		{Type: schema.TypeRegression, Text: "a", Value: 1}, {Type: schema.TypeRegression, Text: "a", Value: 2},
 		text("t"), continued(text("t")), text("t"), text("t"), // the second and third are chunks of one text
 	}
+
 	for _, drop := range []bool{false, true} {
 		r := &Corpus{examples: examples}
 		n := r.examples.dropDuplicates(drop)
@@ -57,6 +58,7 @@ func TestDropOverlap(t *testing.T) {
 		for _, drop := range []bool{false, true} {
 			r := &Corpus{examples: []schema.Example{completion("other", "z"), tt.train, asValidation(tt.validation)}}
 			n := r.examples.dropOverlap(drop)
+
 			left := 3
 			if drop {
 				left -= tt.want
@@ -85,10 +87,12 @@ func TestLoadReportsDroppedExamples(t *testing.T) {
 		Tokenization: job.Tokenization{SequenceLen: 8},
 		Tuning:       job.Tuning{Method: "lora"},
 	}
+
 	out, report, err := prepare(t, byteTokenizer(t, end), spec)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if len(out) != 2 || report.Duplicates != 1 || report.Overlap != 1 {
 		t.Errorf("%d rows, %d duplicates, overlap %d; want 2, 1 and 1", len(out), report.Duplicates, report.Overlap)
 	}
@@ -109,9 +113,10 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 		for i := range examples {
 			examples[i].Group = string(rune('a' + i))
 		}
-		if err := Split(examples, 4, seed); err != nil {
+		if err := splitAtRandom(examples, 4, seed); err != nil {
 			t.Fatal(err)
 		}
+
 		left := map[string]int{}
 		for _, x := range examples {
 			if !x.Validation {
@@ -122,9 +127,10 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 			t.Errorf("seed %d: %v left, %d held out", seed, left, countValidation(examples))
 		}
 	}
+
 	examples := labeled("a", "b")
 	examples[1].Group = "other"
-	if err := Split(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
+	if err := splitAtRandom(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
 		t.Errorf("err = %v; want one about classes", err)
 	}
 }

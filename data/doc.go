@@ -1,11 +1,13 @@
 // Package data turns the user's data into tokenized examples.
 //
-// # How
+// Package internal/data/records reads the files, and internal/data/schema turns each record into an example. [Open]
+// and [Load] do that for the datasets of a recipe, count duplicates and hold out the validation set. [Corpus.Resolve]
+// finds the task and its classes, and [Corpus.Measure] the lengths that the automatic settings depend on.
+// [Corpus.Tokenize] produces rows of token ids, using data/chat for conversations. The rows are written as a shard, or
+// previewed as the model will see them.
 //
-// Package internal/data/records reads the files, and internal/data/schema turns each record into an example. Load does that for the
-// datasets of a recipe, counts duplicates and splits off the validation examples, group by group. Resolve finds the task,
-// the classes and their weights, and Choose the automatic settings. Tokenize makes rows of token ids, with data/chat for
-// conversations. They are written as a shard, or shown as the model will see them.
+// Examples keep the order of the data; package shard shuffles them. The same data, recipe and tokenizer give the same
+// examples on every machine.
 //
 // # Tasks
 //
@@ -19,11 +21,10 @@
 //
 // # Long examples
 //
-// For examples longer than sequence_len, excess_length_strategy chooses: drop, truncate or
-// error. The default is in the task's row in package job; some tasks split long texts into
-// several examples. If no token with a loss remains, the example is dropped too, and counted
-// as too long. With classes, numbers, sources and targets, a truncated example keeps the
-// special tokens that the tokenizer adds.
+// excess_length_strategy decides what happens to examples longer than sequence_len: drop, truncate or error. The
+// default depends on the task, and some tasks split long texts into several examples. If truncation leaves no token
+// with a loss, the example is dropped and counted as too long. In classification, regression and sequence-to-sequence
+// tasks, a truncated example keeps the special tokens that the tokenizer adds.
 //
 // # Failure
 //
@@ -32,9 +33,4 @@
 // errors are an example without any token to train on, and one that the chat template
 // refuses. With on_bad_row: skip the Report counts all these instead. It also counts what
 // is dropped on purpose (long examples, duplicates). Nothing is skipped silently.
-//
-// # Who decides
-//
-// The recipe. Examples keep the order of the data; package shard shuffles them. The same
-// data, recipe and tokenizer give the same examples on every machine.
 package data

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -13,28 +12,33 @@ import (
 	"carillon/shard"
 )
 
-// This file has what the tasks share that compare a text with documents: embedding models and rerankers.
+// This file holds the code shared by embedding models and rerankers, which compare a text with documents.
 
-// tokenizeDocuments returns the group with a row for each input and its target. It is too long if one of its rows is.
+// tokenizeDocuments returns a group with one row per input and target. The group is too long if any of its rows is.
 func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
 	var g shard.Group
-	if x.Label != "" { // two classes with one number would only lose each other as negatives
+	if x.Label != "" {
+		// A hash collision is harmless: the two classes merely do not serve as each other's negatives.
 		g.Class = 1 + int32(rng.HashName(x.Label)%math.MaxInt32)
 	}
+
 	for i, in := range inputs {
 		one, err := t.tokenizeLabeled(schema.Example{Text: in.Text, Text2: in.Text2, From: x.From}, nil)
 		if one.rows == nil {
 			return one, err
 		}
+
 		if one.fullLen > out.fullLen {
 			out = one
 		}
+
 		row := shard.Row{Tokens: one.rows[0].Tokens, Target: float32(targets[i])}
 		if starts := one.rows[0].Starts; starts != nil {
 			row.Start = starts[0]
 		}
 		g.Rows = append(g.Rows, row)
 	}
+
 	out.rows = []shard.Example{g.Example()}
 	return out, nil
 }
@@ -51,7 +55,7 @@ func CheckTexts(task tasks.Task, x schema.Example) error {
 	return nil
 }
 
-// CheckRankingBaseline returns an error for a recipe's baseline, unless it is "".
+// CheckRankingBaseline returns an error if a baseline column is set, because ranking tasks do not support one.
 func CheckRankingBaseline(column string) error {
 	if column == "" {
 		return nil
@@ -59,7 +63,8 @@ func CheckRankingBaseline(column string) error {
 	return fmt.Errorf("baseline: %s; a ranking is compared with TF-IDF and the untuned model, not with a column: remove the key", column)
 }
 
-// prepareScores checks the examples, and sets the unit in which the scores of pairs are at most 1. None may be below lowest.
+// prepareScores checks the number of texts in each example, and that no score is below lowest. If scores exceed 1, it
+// records the highest one as the unit by which all are divided.
 func prepareScores(c *Corpus, settings taskSettings, facts *recipe.Data, lowest float64) error {
 	for _, x := range slices.Concat(c.examples, c.replayed) {
 		if err := CheckTexts(settings.TaskType, x); err != nil {
@@ -84,9 +89,16 @@ func countDocuments(r *Report, x schema.Example, _ tokenizedExample) {
 
 func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
 	for _, row := range p.Group.Rows {
-		name := map[float32]string{0: "negative", 1: "positive"}[row.Target]
-		p.Headings = append(p.Headings, cmp.Or(name, fmt.Sprintf("score %g", row.Target)))
+		heading := fmt.Sprintf("score %g", row.Target)
+		switch row.Target {
+		case 0:
+			heading = "negative"
+		case 1:
+			heading = "positive"
+		}
+		p.Headings = append(p.Headings, heading)
 	}
+
 	if t.settings.TaskType.Output() == tasks.Vector {
 		p.Headings[0] = "anchor"
 	}

@@ -12,11 +12,11 @@ import (
 	"carillon/job/tasks"
 )
 
-// resolvedFor reads records for an encoder.
+// resolvedFor loads and resolves JSONL records for a task, with an encoder as the base model.
 func resolvedFor(t *testing.T, task tasks.Task, records string, validation float64) (*Corpus, job.Spec, error) {
 	d := job.Dataset{Path: file(t, "a.jsonl", records)}
 	spec := job.Spec{Data: job.Data{Datasets: []job.Dataset{d}, ValSetSize: validation}, Objective: job.Objective{TaskType: task}}
-	c, err := LoadFor(t.Context(), spec, tasks.Encoder, nil)
+	c, err := loadFor(t.Context(), spec, tasks.Encoder, nil)
 	if err == nil {
 		spec, err = resolve(c, spec, false)
 	}
@@ -45,6 +45,7 @@ func TestQueriesAndDocuments(t *testing.T) {
 		if err == nil {
 			got = fmt.Sprintln(spec.TaskType, c.examples[0].Text, c.examples[0].Positives, c.examples[0].Negatives)
 		}
+
 		if !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %s, want %s", tt.record, got, tt.want)
 		}
@@ -56,6 +57,7 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 	for i := range 30 {
 		lines = append(lines, fmt.Sprintf(`{"text": "text number %d", "label": "c%d"}`, i, i%3))
 	}
+
 	var orders [2]map[string]string
 	for i := range orders {
 		slices.Reverse(lines)
@@ -63,6 +65,7 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		orders[i] = map[string]string{}
 		for _, x := range c.examples {
 			other := c.examples.where(func(y schema.Example) bool { return y.Text == x.Positives[0] })[0]
@@ -72,6 +75,7 @@ func TestTextsArePairedWithinTheirClassAndSplit(t *testing.T) {
 			orders[i][other.Text] = x.Text
 		}
 	}
+
 	if len(orders[0]) != len(lines) || !maps.Equal(orders[0], orders[1]) {
 		t.Errorf("the pairs are %v and %v, want each text as a positive in any order of the file", orders[0], orders[1])
 	}
@@ -82,10 +86,12 @@ func TestTheCandidatesOfAQueryStayTogether(t *testing.T) {
 	for i := range 40 {
 		lines += fmt.Sprintf(`{"query": "where is bell %d", "answer": "in tower %d", "label": %d}`+"\n", i/4, i, i%4)
 	}
+
 	c, spec, err := resolvedFor(t, tasks.Reranker, lines, 8)
 	if err != nil || spec.Input.Unit.Std != 3 {
 		t.Fatalf("the unit is %v: %v", spec.Input.Unit, err)
 	}
+
 	for i, x := range c.examples {
 		if x.Validation != c.examples[i/4*4].Validation {
 			t.Errorf("%s is apart from the first record of its query", x.From)

@@ -13,23 +13,23 @@ import (
 	"carillon/shard"
 )
 
-// encoder is all that this package knows about a task. The fields are in the order of their use.
+// encoder holds the task-specific parts of this package. The fields are listed in the order in which they are used.
 // types, encode, preview and describe are required; the other functions may be nil.
 type encoder struct {
-	types          []string // the record types that it accepts
+	types          []string // accepted record types
 	encoderDecoder bool     // the task is for encoder-decoder models, and only for those
-	byQuery        bool     // the examples with one Text stay on one side of the validation split
+	byQuery        bool     // the query (Text) is the default split key
 
 	// prepare checks the examples, and adds the task's own facts, such as the labels. A second call must change nothing.
 	prepare func(c *Corpus, settings taskSettings, facts *recipe.Data) error
 	// check returns an error if the tokenizer lacks a token that examples of these types need.
 	check func(t *exampleTokenizer, types map[string]bool) error
-	// encode tokenizes an example. continues means that it is a text that continues the previous example.
+	// encode tokenizes an example. continues is set if x is a chunk of text that continues the previous example.
 	// It is called concurrently.
 	encode func(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error)
-	// count adds an example that is kept to the task's own counts. The report does not include its rows yet.
+	// count updates the task's own counts for an example that is kept. It is called before the rows are counted.
 	count func(r *Report, x schema.Example, tokenized tokenizedExample)
-	// warnings returns what is doubtful about the examples with these settings and this tokenizer.
+	// warnings returns the task's warnings about the examples, given the settings and the tokenizer.
 	warnings func(t *exampleTokenizer, examples []schema.Example) []string
 	// completeInfo sets the task's own fields of the shard's header.
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
@@ -55,11 +55,9 @@ func (d *description) warn(format string, args ...any) {
 
 var encoders = map[tasks.Task]encoder{}
 
-// addEncoder sets the encoder of a task. Each task's file calls it, so there is no list of encoders.
-// It returns a value so that a variable can call it.
-func addEncoder(task tasks.Task, e encoder) struct{} {
+// addEncoder registers the encoder of a task. Each task's file calls it from init.
+func addEncoder(task tasks.Task, e encoder) {
 	encoders[task] = e
-	return struct{}{}
 }
 
 // Accepts reports whether a task can use records of a type, with a base model that is an encoder-decoder or not.
@@ -81,9 +79,17 @@ func guessOptions(task tasks.Task, settings ReadSettings, base tasks.Base) guess
 	if task == "" && len(settings.Graders) > 0 {
 		task = tasks.GRPO
 	}
-	o := guess.Options{Base: base, Task: task, Baseline: settings.Baseline, BalanceBy: settings.BalanceBy, Graders: settings.Graders}
+
+	o := guess.Options{
+		Base:      base,
+		Task:      task,
+		Baseline:  settings.Baseline,
+		BalanceBy: settings.BalanceBy,
+		Graders:   settings.Graders,
+		Retrieves: slices.Contains(encoders[task].types, schema.TypeRetrieval),
+	}
+
 	types := slices.DeleteFunc(slices.Clone(encoders[task].types), func(typ string) bool { return typ == schema.TypeRetrieval })
-	o.Retrieves = len(types) < len(encoders[task].types)
 	if len(types) == 1 {
 		o.RecordType = types[0]
 	}

@@ -20,7 +20,8 @@ func TestEveryTaskHasAnEncoder(t *testing.T) {
 }
 
 func TestDefaultTask(t *testing.T) {
-	for recordType, want := range map[string][2]tasks.Task{ // for other models, and for an encoder-decoder
+	// The second task of each pair is the default for an encoder-decoder.
+	for recordType, want := range map[string][2]tasks.Task{
 		schema.TypeText:             {tasks.CausalLM, tasks.CausalLM},
 		schema.TypePromptCompletion: {tasks.CausalLM, tasks.Seq2SeqLM},
 		schema.TypeAlpaca:           {tasks.CausalLM, tasks.Seq2SeqLM},
@@ -45,6 +46,7 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 	const task tasks.Task = "another_regression"
 	addEncoder(task, numberEncoder)
 	defer delete(encoders, task)
+
 	spec := job.Spec{
 		Data: job.Data{Datasets: []job.Dataset{
 			{Path: file(t, "x.csv", "text,label\na,0\nb,1\nc,0\nd,1\n")}, // these look like classes
@@ -52,10 +54,12 @@ func TestARecipeMayNameAnyTaskThatAcceptsItsRecords(t *testing.T) {
 		}},
 		Objective: job.Objective{TaskType: task},
 	}
+
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := c.Describe(spec, false)
 	if err != nil || got.Task != task || got.Datasets[0].Type != schema.TypeRegression {
 		t.Errorf("task %s, datasets %+v, err %v", got.Task, got.Datasets, err)

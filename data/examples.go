@@ -6,8 +6,8 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// exampleSet is a list of examples in the order of the data: those of the task, or the replayed ones.
-// A method that removes or changes examples returns what it has done, for the Report.
+// exampleSet is a list of examples in the order of the data. Methods that remove or change examples return counts
+// for the Report.
 type exampleSet []schema.Example
 
 // countAndDrop counts the matching examples, and removes them if drop is set.

@@ -12,13 +12,14 @@ import (
 	"carillon/job/recipe"
 )
 
-// withRareClass returns n different examples, of which each tenth has the class rare.
+// withRareClass returns n distinct examples. Every tenth has the class "rare".
 func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 	for i := range n {
-		all = append(all, schema.Example{
-			Type: schema.TypeClassification,
-			Text: fmt.Sprint(i), Label: map[bool]string{true: "rare", false: "common"}[i%10 == 0], Group: group(i),
-		})
+		label := "common"
+		if i%10 == 0 {
+			label = "rare"
+		}
+		all = append(all, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label, Group: group(i)})
 	}
 	return all
 }
@@ -32,6 +33,7 @@ func foldOf(t *testing.T, all []schema.Example, fold, folds int, byDate bool) (t
 	if err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: folds, Fold: fold}, Seed: 1}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, x := range c.examples {
 		if x.Validation {
 			validation = append(validation, x)
@@ -56,6 +58,7 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 			if len(validation) != 40 || countRare(validation) != 4 {
 				t.Errorf("%s: fold %d has %d examples, %d of them rare; want 40 and 4", name, fold, len(validation), countRare(validation))
 			}
+
 			for _, x := range validation {
 				seen[x.Text]++
 				sameGroup := func(y schema.Example) bool { return cmp.Or(x.Group, x.Text) == cmp.Or(y.Group, y.Text) }
@@ -64,6 +67,7 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 				}
 			}
 		}
+
 		if len(seen) != 200 {
 			t.Errorf("%s: %d examples were held out, want 200", name, len(seen))
 		}
@@ -82,7 +86,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 			switch {
 			case len(train) == 0 || len(validation) == 0 || train[len(train)-1].Group >= validation[0].Group:
 				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, validation)
-			case len(train)+len(validation)+later != 120 || fold > 1 && len(train) != before || fold == 3 && later > 0:
+			case len(train)+len(validation)+later != 120, fold > 1 && len(train) != before, fold == 3 && later > 0:
 				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d",
 					name, fold, len(train), len(validation), later, before)
 			case name == "even" && len(validation) != 30:
@@ -96,8 +100,9 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 func TestFoldsNeedGroups(t *testing.T) {
 	c := &Corpus{examples: withRareClass(30, func(i int) string { return fmt.Sprint(i % 3) })}
 	v := ValidationSplit{byDate: true}
-	if err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: 3, Fold: 1}}); err == nil ||
-		!strings.Contains(err.Error(), "in 3 groups, but 4 are needed") {
+
+	err := v.holdOutFold(&c.examples, ReadSettings{Data: job.Data{NumFolds: 3, Fold: 1}})
+	if err == nil || !strings.Contains(err.Error(), "in 3 groups, but 4 are needed") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -110,10 +115,11 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 	}{{0.01, 3, 1}, {0.25, 50, 5}, {0.5, 100, 10}, {1, 200, 20}} {
 		c := &Corpus{examples: append(withRareClass(200, noGroup), schema.Example{Text: "held out", Validation: true})}
 		removed := c.examples.keepFraction(tt.share, 1)
-		if got := c.Len() - 1; got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 ||
-			removed != 200-got {
+		got := c.Len() - 1
+		if got != tt.train || countRare(c.examples) != tt.rare || countValidation(c.examples) != 1 || removed != 200-got {
 			t.Errorf("share %v: %d examples, %d of them rare; want %d and %d", tt.share, got, countRare(c.examples), tt.train, tt.rare)
 		}
+
 		for _, x := range smaller {
 			if !slices.ContainsFunc(c.examples, func(y schema.Example) bool { return y.Text == x.Text }) {
 				t.Errorf("share %v lacks example %s of the smaller one", tt.share, x.Text)
@@ -133,7 +139,7 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 		{"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true},
 	} {
 		c.report.Split.byDate = tt.byDate
-		if c.givesAway()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
+		if c.leaksValidation()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
 			t.Errorf("%+v", tt)
 		}
 	}
@@ -145,6 +151,7 @@ func TestFoldsKeepEqualInputsTogether(t *testing.T) {
 		x.Text += " "
 		all = append(all, x)
 	}
+
 	train, validation, _ := foldOf(t, all, 1, 4, false)
 	if n := (&Corpus{examples: train}).CountTrained(validation); n > 0 || len(validation) != 10 {
 		t.Errorf("%d of %d validation examples are trained on", n, len(validation))

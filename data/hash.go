@@ -38,28 +38,41 @@ func appendExample(b []byte, x *schema.Example) []byte {
 		b = appendText(b, s)
 	}
 	b = appendLists(b, x)
+
 	if x.GraderColumns != "" {
-		b = appendText(append(b, "\xffgraded"...), x.GraderColumns)
+		b = append(b, "\xffgraded"...)
+		b = appendText(b, x.GraderColumns)
 	}
 	if x.Set != 0 || x.Stratum != "" {
-		b = appendText(binary.AppendUvarint(append(b, "\xffdrawn"...), uint64(x.Set)), x.Stratum)
+		b = append(b, "\xffdrawn"...)
+		b = binary.AppendUvarint(b, uint64(x.Set))
+		b = appendText(b, x.Stratum)
 	}
+
 	b = binary.AppendUvarint(b, uint64(len(x.Messages)))
 	for _, m := range x.Messages {
-		b = appendText(appendText(b, m.Role), m.Content)
+		b = appendText(b, m.Role)
+		b = appendText(b, m.Content)
 	}
+
 	b = binary.LittleEndian.AppendUint64(b, math.Float64bits(x.Value))
-	return append(append(b, boolByte(x.Continued), boolByte(x.Validation)), chatDetails(x)...)
+	b = append(b, boolByte(x.Continued), boolByte(x.Validation))
+	return append(b, chatDetails(x)...)
 }
 
 // appendLists appends an example's lists of words, labels or documents, if it has any.
 func appendLists(b []byte, x *schema.Example) []byte {
-	lists := [][]string{x.Words, x.Labels, x.Absent}
-	if len(x.Positives)+len(x.Negatives) > 0 && x.Label == "" { // the positive of a text with a class follows from the other examples
-		lists = append(lists, x.Positives, x.Negatives)
-	} else if len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
+	// The positive of a labeled text is derived from the other examples (see pairByClass), so it is not hashed.
+	hasDocuments := len(x.Positives)+len(x.Negatives) > 0 && x.Label == ""
+	if !hasDocuments && len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
 		return b
 	}
+
+	lists := [][]string{x.Words, x.Labels, x.Absent}
+	if hasDocuments {
+		lists = append(lists, x.Positives, x.Negatives)
+	}
+
 	for _, list := range lists {
 		b = binary.AppendUvarint(b, uint64(len(list)))
 		for _, s := range list {
@@ -69,27 +82,31 @@ func appendLists(b []byte, x *schema.Example) []byte {
 	return b
 }
 
-// chatDetails returns what a conversation has besides roles and texts, and a rejected answer, as JSON; nothing if there is no more.
+// chatDetails encodes the tools, extra message fields, loss settings and rejected answer of an example as JSON. It
+// returns nil if the example has none of them.
 func chatDetails(x *schema.Example) []byte {
 	type details struct {
 		Fields ordered.Object
 		Loss   chat.Loss
 		NoLoss []chat.TextRange
 	}
+
 	all := make([]details, len(x.Messages))
-	some := len(x.Tools) > 0
+	hasDetails := len(x.Tools) > 0
 	for i, m := range x.Messages {
 		all[i] = details{Fields: m.Fields, Loss: m.Loss, NoLoss: m.NoLoss}
-		some = some || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
+		hasDetails = hasDetails || len(m.Fields)+len(m.NoLoss) > 0 || m.Loss != chat.LossByRole
 	}
+
+	// The values were read from JSON or Parquet, so their types can all be marshaled.
 	if x.Rejected != nil {
 		text, _ := json.Marshal([]any{x.Tools, all, x.Rejected})
 		return text
 	}
-	if !some {
+	if !hasDetails {
 		return nil
 	}
-	text, _ := json.Marshal([]any{x.Tools, all}) // these came from JSON or Parquet, and have no other values
+	text, _ := json.Marshal([]any{x.Tools, all})
 	return text
 }
 

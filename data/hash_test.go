@@ -17,9 +17,11 @@ func TestHashIncludesEveryField(t *testing.T) {
 	for i := range reflect.TypeFor[schema.Example]().NumField() {
 		var x schema.Example
 		name := reflect.TypeFor[schema.Example]().Field(i).Name
-		if name == "given" || name == "separator" { // a part of Prompt; how Record writes Labels
+		// These fields add no content: given is a part of Prompt, and separator says how the record wrote its labels.
+		if name == "given" || name == "separator" {
 			continue
 		}
+
 		change(t, reflect.ValueOf(&x).Elem().Field(i))
 		before, known := seen[hash(x)]
 		if name == "From" || name == "Record" || name == "Copied" {
@@ -28,22 +30,26 @@ func TestHashIncludesEveryField(t *testing.T) {
 			}
 			continue
 		}
+
 		if known {
 			t.Errorf("changing %s gives the same hash as changing %s", name, before)
 		}
 		seen[hash(x)] = name
 	}
+
 	for i := range reflect.TypeFor[chat.Message]().NumField() {
 		m := make([]chat.Message, 1)
 		field := reflect.ValueOf(&m[0]).Elem().Field(i)
 		name := reflect.TypeFor[chat.Message]().Field(i).Name
 		change(t, field)
+
 		x := schema.Example{Messages: m}
 		if known, ok := seen[hash(x)]; ok {
 			t.Errorf("changing %s of a message gives the same hash as changing %s", name, known)
 		}
 		seen[hash(x)] = name
 	}
+
 	if a, b := (schema.Example{Text: "ab"}), (schema.Example{Text: "a", Text2: "b"}); hash(a) == hash(b) {
 		t.Error("the same bytes in other fields give the same hash")
 	}

@@ -21,27 +21,32 @@ func (t *Tokenized) HeadBias() []float32 {
 	} else {
 		odds = relativeFrequencies(counts, t.settings.ClassWeights)
 	}
+
 	bias := make([]float32, len(odds))
 	for i, x := range odds {
-		bias[i] = float32(int(math.Round(1000*portableLog(x)))) / 1000 // so that balanced classes get exactly 0
+		// Rounding gives balanced classes a bias of exactly 0.
+		bias[i] = float32(int(math.Round(1000*portableLog(x)))) / 1000
 	}
+
 	if !slices.ContainsFunc(bias, func(b float32) bool { return b != 0 }) {
 		return nil
 	}
 	return bias
 }
 
-// labelCounts returns how often an epoch has each label, and how many rows it has.
+// labelCounts returns the expected count of each label in an epoch, and the number of rows in an epoch.
 func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
 	counts = make([]float64, len(t.settings.Labels))
 	for _, row := range t.rows {
 		if row.Validation {
 			continue
 		}
+
 		draws := 1.0
 		if t.pools != nil {
 			draws = float64(t.pools[row.Pool].Draws) / float64(t.pools[row.Pool].Examples)
 		}
+
 		rows += draws
 		for _, class := range row.Labels {
 			if class != shard.Ignore {
@@ -58,11 +63,13 @@ func relativeFrequencies(counts, weights []float64) []float64 {
 	for i, w := range weights {
 		weighted[i] = float64(counts[i] * w)
 	}
+
 	var n, total float64
 	for i := range counts {
 		n += counts[i]
 		total += weighted[i]
 	}
+
 	for i, k := range weighted {
 		if total > 0 {
 			k = k * n / total
@@ -77,6 +84,7 @@ func relativeFrequencies(counts, weights []float64) []float64 {
 func portableLog(x float64) float64 {
 	m, e := math.Frexp(x)
 	z := (m - 1) / (m + 1) // from -1/3 to 0
+
 	sum := 0.0
 	power := z
 	for k := 1.0; k < 36; k += 2 {

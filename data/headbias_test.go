@@ -27,9 +27,8 @@ func TestHeadBias(t *testing.T) {
 		{name: "words", task: tasks.TokenCls, labels: [][]int32{{shard.Ignore, 0, 0, 1}, {0, 0, 0}}, want: []float32{0.405, -0.693}},
 		{name: "label sets", task: tasks.MultiLabel, labels: [][]int32{{0}, {0}, {}}, want: []float32{0.405, -1.386}}, // ln 3/2, ln 1/4
 	} {
-		data := Tokenized{settings: rowSettingsOf(job.Spec{
-			Objective: job.Objective{TaskType: tt.task, Labels: []string{"a", "b"}, ClassWeights: tt.weights},
-		}), pools: tt.pools}
+		objective := job.Objective{TaskType: tt.task, Labels: []string{"a", "b"}, ClassWeights: tt.weights}
+		data := Tokenized{settings: rowSettingsOf(job.Spec{Objective: objective}), pools: tt.pools}
 		data.rows = []shardRow{{Example: shard.Example{Labels: []int32{1}, Validation: true}}}
 		for _, labels := range tt.labels {
 			row := shard.Example{Labels: labels}
@@ -38,6 +37,7 @@ func TestHeadBias(t *testing.T) {
 			}
 			data.rows = append(data.rows, shardRow{Example: row})
 		}
+
 		if got := data.HeadBias(); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: the bias is %v, want %v", tt.name, got, tt.want)
 		}

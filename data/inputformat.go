@@ -7,8 +7,8 @@ import (
 	"carillon/job"
 )
 
-// inputFormat returns how the examples become a model's input. The first dataset names the fields. Package recipe adds
-// the keys that apply at inference, too.
+// inputFormat returns how records become the model's input, with the field names of the first dataset. Package recipe
+// later adds the recipe keys that also apply at inference.
 func (c *Corpus) inputFormat() job.InputFormat {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
@@ -35,14 +35,15 @@ func (c *Corpus) inputFormat() job.InputFormat {
 	return f
 }
 
-// template returns job.InputFormat.Template. d is the first dataset. Examples of different types share no template,
-// but plain texts have no prompts, and so leave conversations theirs.
+// template returns the value of job.InputFormat.Template. d is the first dataset. A mix of example types has no
+// template, except that plain texts, which have no prompts, may be mixed with conversations.
 func (s exampleSet) template(d job.Dataset) string {
 	instructs := schema.ComparesAnswers(d.Type) && schema.HasInstructions(d)
+	fitsAlpaca := func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || (instructs && !isChat(x)) }
 	fitsChats := func(x schema.Example) bool { return isChat(x) || x.Type == schema.TypeText }
 
 	switch {
-	case s.all(func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || instructs && !isChat(x) }):
+	case s.all(fitsAlpaca):
 		return job.AlpacaPrompt
 	case !slices.ContainsFunc(s, isChat) || !s.all(fitsChats):
 		return ""

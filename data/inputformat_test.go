@@ -12,10 +12,13 @@ import (
 	"carillon/job/recipe"
 )
 
-// A record without its answer must reach a model as it did with the answer, in training.
+// A record must give the same prompt at inference as in training.
 func TestPromptIsThatOfTheTraining(t *testing.T) {
-	const pip, talk = `{"role":"system","content":"You are Pip."},`, `{"role":"user","content":"a"},{"role":"assistant",` +
-		`"content":"b"}]}` + "\n"
+	const (
+		pip  = `{"role":"system","content":"You are Pip."},`
+		talk = `{"role":"user","content":"a"},{"role":"assistant","content":"b"}]}` + "\n"
+	)
+
 	for _, tt := range []struct {
 		name, trained, asked string
 		dataset              job.Dataset
@@ -60,6 +63,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 				Data:         job.Data{Datasets: []job.Dataset{tt.dataset}},
 				Tokenization: job.Tokenization{SourcePrefix: tt.prefix},
 			})
+
 			asked := job.Dataset{Path: tt.dataset.Path}
 			if format.Text != "" {
 				asked.Input = format.Columns()
@@ -67,6 +71,7 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			if tt.asked != "" {
 				asked.Path = file(t, "asked.jsonl", tt.asked)
 			}
+
 			rows, err := schema.ReadRecords(t.Context(), hub.New(io.Discard), asked)
 			if err != nil {
 				t.Fatal(err)
@@ -75,13 +80,16 @@ func TestPromptIsThatOfTheTraining(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			inputs := parser.Inputs(rows)
 			text, conversation := inputs[0].Prompt(format)
 			if got, want := format.WithSourcePrefix(text), tt.prefix+x.Prompt; got != want {
 				t.Errorf("prompt %q, want %q", got, want)
 			}
-			if got, want := said(chat.WithSystem(format.System, conversation)),
-				said(x.Messages[:max(0, len(x.Messages)-1)]); !reflect.DeepEqual(got, want) {
+
+			got := said(chat.WithSystem(format.System, conversation))
+			want := said(x.Messages[:max(0, len(x.Messages)-1)])
+			if !reflect.DeepEqual(got, want) {
 				t.Errorf("conversation %q, want %q", got, want)
 			}
 		})

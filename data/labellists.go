@@ -10,8 +10,8 @@ import (
 	"carillon/job/recipe"
 )
 
-// prepareLabelLists finds the labels if each example has a list of them.
-// Those that only validation examples have count too, because a split cannot keep every rare label in the training set.
+// prepareLabelLists finds the labels of a task whose examples have lists of labels. It includes labels that occur only
+// in validation examples, because a split cannot keep every rare label in the training set.
 func prepareLabelLists(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	c.NameLabelLists(settings.Labels)
 	c.replayed.nameLabelLists(settings.Labels)
@@ -22,6 +22,7 @@ func prepareLabelLists(c *Corpus, settings taskSettings, facts *recipe.Data) err
 	if len(facts.Labels) == 0 {
 		facts.Labels = c.inFileOrder(sortedLabels(found))
 	}
+
 	for _, label := range sortedLabels(found) {
 		if !slices.Contains(facts.Labels, label) {
 			return fmt.Errorf("labels: %s; expected %q too, a label of %s", quoteNames(facts.Labels), label, found[label])
@@ -44,7 +45,8 @@ func (s exampleSet) listedLabels() map[string]string {
 	return found
 }
 
-// NameLabelLists is NameClasses for examples with lists of labels.
+// NameLabelLists replaces label numbers by names in the examples' label lists, provided that every label is an index
+// into names. It reports whether it replaced any.
 func (c *Corpus) NameLabelLists(names []string) bool { return c.examples.nameLabelLists(names) }
 
 func (s exampleSet) nameLabelLists(names []string) bool {
@@ -52,6 +54,7 @@ func (s exampleSet) nameLabelLists(names []string) bool {
 	if !areNumbered(found, len(names)) || slices.ContainsFunc(names, isNumber) {
 		return false
 	}
+
 	for _, x := range s {
 		for _, list := range [][]string{x.Labels, x.Absent} {
 			for i, label := range list {
@@ -71,6 +74,7 @@ func untrainedLabelWarnings(r Report) []string {
 			untrained = append(untrained, l.Name)
 		}
 	}
+
 	if untrained == nil {
 		return nil
 	}

@@ -29,6 +29,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 	if err != nil || fmt.Sprint(rows[0].Labels, rows[1].Labels, rows[2].Labels) != "[0 2] [] [0 1]" {
 		t.Fatalf("%v: %v", rows, err)
 	}
+
 	for _, want := range []string{
 		"a 1 (50.0 %), b 0 (0.0 %), c 1 (50.0 %), 1 example without any", `no training example has the labels ["b"]`,
 	} {
@@ -36,6 +37,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 			t.Errorf("the report lacks %q:\n%s", want, got)
 		}
 	}
+
 	spec.Labels = []string{"a", "c"}
 	c, _ := Load(t.Context(), spec, nil)
 	if _, err := resolve(c, spec, false); err == nil || !strings.Contains(err.Error(), `expected "b" too, a label of b.jsonl:1`) {
@@ -43,7 +45,7 @@ func TestALabelThatIsOnlyHeldOutGetsAWarning(t *testing.T) {
 	}
 }
 
-// Each word keeps its label, also in a text longer than sequence_len, and if the word itself is.
+// Each word keeps its label, even if the text or the word itself is longer than sequence_len.
 func TestWordsAreDividedIntoRows(t *testing.T) {
 	tok := byteTokenizer(t, end)
 	record := `{"tokens":["ab","c","de","fghijklm","n"],"ner_tags":[1,0,2,0,1]}`
@@ -51,14 +53,16 @@ func TestWordsAreDividedIntoRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got []string
 	for _, row := range rows[:report.Train] {
 		got = append(got, textOf(labeledWords(tok, row, []string{"O", "B", "I"})))
 	}
-	if want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}; !slices.Equal(got, want) || report.Divided != 2 ||
-		report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
+	want := []string{"ab/B c/O", "de/I", "fghij/O", "n/B"}
+	if !slices.Equal(got, want) || report.Divided != 2 || report.Labels[1] != (LabelCount{"B-X", 2, 2}) {
 		t.Errorf("%q, want %q; the report is %+v", got, want, report)
 	}
+
 	_, report, _ = prepare(t, tok, listSpec(t, schema.TypeTokenCls, record, record))
 	if !strings.Contains(withWarnings(report), "the labels are numbers") {
 		t.Errorf("no warning of numbers:\n%s", withWarnings(report))
@@ -71,10 +75,12 @@ func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
 			{Path: file(t, "a.csv", "text,z,a\nx,1,0\ny,0,1\n"), Type: schema.TypeMultiLabel, Output: "z,a"},
 		}},
 	}
+
 	c, err := Load(t.Context(), spec, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if spec, err = resolve(c, spec, false); err != nil || !slices.Equal(spec.Labels, []string{"z", "a"}) {
 		t.Errorf("labels %q, %v", spec.Labels, err)
 	}

@@ -16,14 +16,15 @@ import (
 // unlabeled is the number with which many datasets, such as SNLI, mark examples without a label.
 const unlabeled = "-1"
 
-// dropUnlabeled removes examples with the label -1, if that means that they have none: labels lacks it, or the others
-// are the numbers 0, 1, 2 and so on. With 0 and 1 alone, -1 may as well be a class, such as a negative opinion.
-// It returns how many it has removed, and whether -1 stays because of that doubt.
+// dropUnlabeled removes the examples with the label -1, if that marks a missing label. This is assumed if labels is set
+// and lacks -1, or if the other classes are 0, 1, 2 and so on. Next to only 0 and 1, -1 may well be a class, such as
+// negative sentiment: then the examples are kept, and inDoubt is true.
 func (s *exampleSet) dropUnlabeled(labels []string) (removed int, inDoubt bool) {
 	found := s.classes()
 	if !found[unlabeled] || slices.Contains(labels, unlabeled) {
 		return 0, false
 	}
+
 	delete(found, unlabeled)
 	switch numbered := areNumbered(found, len(found)); {
 	case len(labels) == 0 && numbered && len(found) == 2:
@@ -34,7 +35,7 @@ func (s *exampleSet) dropUnlabeled(labels []string) (removed int, inDoubt bool) 
 	return s.countAndDrop(true, func(x schema.Example) bool { return x.Label == unlabeled }), false
 }
 
-// classes returns the set of the examples' Label.
+// classes returns the distinct labels of the examples.
 func (s exampleSet) classes() map[string]bool {
 	found := map[string]bool{}
 	for _, x := range s {
@@ -43,9 +44,9 @@ func (s exampleSet) classes() map[string]bool {
 	return found
 }
 
-// NameClasses replaces the numbers of classes in the data by their names, if the recipe's labels are names and the data
-// has only numbers, from 0. Labels also replace a file's own names, by number, if they are as many and all differ.
-// It reports whether it has replaced any.
+// NameClasses replaces class numbers by the names in labels, if the data has only numbers that start at 0. If the file
+// has its own class names, as many as labels and none in common with it, they are replaced by position. NameClasses
+// reports whether it replaced anything.
 func (c *Corpus) NameClasses(labels []string) bool {
 	renamed := c.examples.renameClasses(c.fileClasses(), labels)
 	named := c.examples.nameClasses(labels)
@@ -59,6 +60,7 @@ func (s exampleSet) nameClasses(labels []string) bool {
 	if !found["0"] || !areNumbered(found, len(labels)) || slices.ContainsFunc(labels, isTakenOrNumber) {
 		return false
 	}
+
 	for i, x := range s {
 		number, _ := strconv.Atoi(x.Label)
 		s[i].Label = labels[number]
@@ -74,6 +76,7 @@ func (s exampleSet) renameClasses(own, labels []string) (renamed bool) {
 	if len(own) != len(labels) || slices.ContainsFunc(own, isShared) {
 		return false
 	}
+
 	for i, x := range s {
 		if number := slices.Index(own, x.Label); number >= 0 {
 			s[i].Label = labels[number]
@@ -91,7 +94,7 @@ func (c *Corpus) fileClasses() []string {
 	return c.report.Sources[0].Classes
 }
 
-// inFileOrder sorts labels by their numbers in the file, if it has a number for each.
+// inFileOrder sorts labels by their class numbers in the file. It returns them unchanged unless the file numbers them all.
 func (c *Corpus) inFileOrder(labels []string) []string {
 	ordered := slices.DeleteFunc(slices.Clone(c.fileClasses()), func(name string) bool { return !slices.Contains(labels, name) })
 	if !slices.Equal(slices.Sorted(slices.Values(ordered)), slices.Sorted(slices.Values(labels))) {
@@ -104,7 +107,10 @@ func (c *Corpus) inFileOrder(labels []string) []string {
 func areNumbered[V any](found map[string]V, n int) bool {
 	for label := range found {
 		number, err := strconv.Atoi(label)
-		if err != nil || number < 0 || number >= n || strconv.Itoa(number) != label {
+		if err != nil {
+			return false
+		}
+		if number < 0 || number >= n || strconv.Itoa(number) != label {
 			return false
 		}
 	}
@@ -127,11 +133,11 @@ func isNumber(s string) bool {
 }
 
 func parseNumber(s string) float64 {
-	f, _ := strconv.ParseFloat(s, 64) // isNumber has checked it
+	f, _ := strconv.ParseFloat(s, 64) // The caller has checked s with isNumber.
 	return f
 }
 
-// quoteNames lists names for an error, at most maxNames.
+// quoteNames formats names for an error message, and abbreviates a long list.
 func quoteNames(names []string) string {
 	const maxNames = 12
 	if n := len(names); n > maxNames {
@@ -146,6 +152,7 @@ func countClasses(r *Report, x schema.Example, tokenized tokenizedExample) {
 		if len(row.Labels) == 0 && !x.Validation {
 			r.WithoutLabels++
 		}
+
 		for _, class := range row.Labels {
 			switch {
 			case class == shard.Ignore:
@@ -164,6 +171,7 @@ func (r Report) labelsLine(all int) [2]string {
 	for _, l := range r.Labels {
 		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, all)))
 	}
+
 	const maxLabels = 12
 	if n := len(parts); n > maxLabels {
 		parts = append(parts[:maxLabels], fmt.Sprintf("and %d more", n-maxLabels))

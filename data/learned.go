@@ -14,8 +14,8 @@ import (
 
 // This file is about jobs that start from a fine-tuned model, which has learned an input format.
 
-// KindAtStart returns the kind of model that a job reads its records for. Whether a decoder gets its prompts in a chat template
-// follows from the recipe's chat_template, or else from the format that it has learned, or else from the base model's kind.
+// KindAtStart returns the kind of model for which a job reads its records. Whether a decoder counts as a chat model is
+// decided by the recipe's chat_template, then by the format that the model has learned, and last by base.
 func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) tasks.Base {
 	switch {
 	case base != tasks.Decoder && base != tasks.ChatModel:
@@ -30,14 +30,14 @@ func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) task
 	return base
 }
 
-// hasTextPrompts reports whether a format has prompts that no chat template has written. Plain texts have no prompts.
+// hasTextPrompts reports whether a format uses prompts without a chat template. Plain texts have no prompts.
 func hasTextPrompts(f job.InputFormat) bool {
 	types := []string{schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq, schema.TypePreference, schema.TypePrompt}
 	return !f.IsChat() && f.Dataset != nil && slices.Contains(types, f.Dataset.Type)
 }
 
-// FormatChanges returns a phrase for each way in which a job prompts a model differently than it has learned. baseTemplate is the
-// chat template of the base model.
+// FormatChanges returns a phrase for each difference between the prompt format that a model has learned and the one that
+// a job uses now. baseTemplate is the chat template of the base model.
 func FormatChanges(learned, now job.InputFormat, baseTemplate string) (changes []string) {
 	compare := func(name, was, is string) {
 		if was != is {
@@ -70,7 +70,7 @@ func FormatChanges(learned, now job.InputFormat, baseTemplate string) (changes [
 	return changes
 }
 
-// describePrompts returns "" for a format that is unknown, or has no prompts.
+// describePrompts names the style of a format's prompts. It returns "" if the format is unknown or has no prompts.
 func describePrompts(f job.InputFormat) string {
 	switch {
 	case f.IsChat():

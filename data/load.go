@@ -13,7 +13,7 @@ import (
 // removal of duplicates.
 type Corpus struct {
 	examples exampleSet
-	replayed exampleSet // they are not among the others; nil: nothing is replayed
+	replayed exampleSet // kept apart from examples; nil if nothing is replayed
 	report   Report
 }
 
@@ -37,31 +37,32 @@ func (c *Corpus) withReplayed(yield func(schema.Example) bool) {
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// GroupBy gives the examples of a corpus with one dataset their groups, as split_by does. The column is optional: an example
-// without a value in it stays on its own.
+// GroupBy takes the examples' split keys from a column, as split_by does. The corpus must have a single dataset. The
+// column is optional, and an example without a value in it gets no key.
 func (c *Corpus) GroupBy(name string) {
 	column := c.report.Sources[0].Reading.Column(name)
 	if column == nil {
 		return
 	}
+
 	for i, x := range c.examples {
-		c.examples[i].Group, _ = groupOf(x.Record, column) // "" with an error
+		c.examples[i].Group, _ = splitKeyOf(x.Record, column) // The key is "" on error.
 	}
 }
 
-// Load is LoadFor a decoder. The base model does not matter if the datasets have their types, as those of a resolved
-// spec do.
+// Load reads the data of a spec, and holds out the validation set. Missing column settings are inferred as for a decoder.
+// The datasets of a resolved spec have explicit types, so Load suits any base model then.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
-	return LoadFor(ctx, spec, tasks.Decoder, env)
+	return loadFor(ctx, spec, tasks.Decoder, env)
 }
 
-// LoadFor reads the data of a spec, and splits it. What the spec does not say about the columns is inferred, for a kind of
-// base model; if the spec has an Input, they are read like that.
-func LoadFor(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
+// loadFor reads and splits the data of a spec. Missing column settings are taken from the spec's Input if it has one,
+// and otherwise inferred for the given kind of base model.
+func loadFor(ctx context.Context, spec job.Spec, base tasks.Base, env Env) (*Corpus, error) {
 	return Read(ctx, ReadSettingsOf(spec), base, env)
 }
 
-// Read is LoadFor for data that belongs to no job, such as a file to evaluate on.
+// Read reads and splits data that need not belong to a job, such as a file to evaluate on.
 func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) (*Corpus, error) {
 	c, err := readExamples(ctx, settings, base, env)
 	if err != nil {
@@ -70,8 +71,8 @@ func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) 
 	return c, c.split(settings, env)
 }
 
-// Open is LoadFor with a recipe, which may leave the size of the validation set to its default. It adds what that depends
-// on to the facts.
+// Open reads and splits the data of a recipe. The default size of the validation set depends on the data, so Open fills
+// in facts.Split before it splits.
 func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.Base, env Env) (*Corpus, error) {
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"carillon/data/chat"
 	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
 	"carillon/job"
@@ -13,9 +14,9 @@ import (
 	"carillon/job/tasks"
 )
 
-// Measure adds the number and the lengths of the examples to the facts, which must have those of Resolve. It returns the
-// recipe's spec for them, with its learning rate, batch, steps and lengths. It also fixes a chat template whose answers
-// would not end (chat.Template.WithEnd).
+// Measure adds the number and the lengths of the examples to facts, which Resolve must have filled in first. It returns
+// the resulting spec, including learning rate, batch size, steps and lengths. It also repairs a chat template whose
+// answers have no end token (see chat.Template.WithEnd).
 func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
@@ -29,7 +30,7 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	facts.Files.ChatTemplate = cmp.Or(template, facts.Files.ChatTemplate)
 	facts.Base.MinLength = minSequenceLen(tok)
 
-	// Without the lengths, the spec has their limits.
+	// The lengths are not measured yet, so this spec holds their upper limits.
 	if spec, _, err = recipe.Resolve(r, *facts); err != nil {
 		return spec, err
 	}
@@ -66,8 +67,8 @@ func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
 	return facts
 }
 
-// measureLengths adds the lengths that the recipe's defaults depend on to the facts. spec has the limits that hold without them.
-// A sequence_len beyond the model's context is refused later.
+// measureLengths adds to facts the lengths that the recipe's defaults depend on. spec holds the limits that apply before
+// measuring. The model's context length is not checked here, but in Tokenize.
 func (c *Corpus) measureLengths(
 	ctx context.Context, r recipe.Recipe, spec job.Spec, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env,
 ) (err error) {
@@ -81,7 +82,7 @@ func (c *Corpus) measureLengths(
 			lenient.ExcessLengthStrategy = "drop"
 		}
 		rows, report, err = c.tokenizeRows(ctx, lenient, tok, 0, env)
-		if err != nil && !errors.Is(err, ErrEmpty) {
+		if err != nil && !errors.Is(err, errEmpty) {
 			return err
 		}
 
@@ -95,7 +96,7 @@ func (c *Corpus) measureLengths(
 		return nil
 	}
 
-	// Short records are tokenized only once.
+	// The rows from above are reused unless the limit has dropped or truncated some.
 	settings := rowSettingsOf(spec)
 	if rows == nil || report.Dropped+report.Truncated > 0 {
 		if rows, report, err = c.tokenizeRows(ctx, settings, tok, 0, env); err != nil {
@@ -125,4 +126,31 @@ func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.
 	// Even the shortest texts need a valid sequence_len.
 	longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
 	facts.Lengths[longest] = max(facts.Lengths[longest], minLength)
+}
+
+// endTurns repairs a chat template that does not end its answers with a usable special token. It returns the text of
+// the repaired template, or "" if no repair is made. It warns about the missing token, and about chat_template_kwargs
+// that the template ignores. For untrainedEnd, see recipe.Base.
+func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untrainedEnd bool) (string, error) {
+	if !slices.ContainsFunc(c.examples, isChat) {
+		return "", nil
+	}
+	template, err := chat.Open(spec.ChatTemplate, tok)
+	if err != nil {
+		return "", err
+	}
+
+	configured := template.With(spec.ChatTemplateKwargs)
+	text, warning := configured.WithEnd()
+	if untrainedEnd && text == "" {
+		text, warning = configured.WithoutUntrainedEnd()
+	}
+
+	if warning != "" {
+		c.report.ModelWarnings = []string{warning}
+	}
+	if err := template.CheckReads(spec.ChatTemplateKwargs); err != nil && !slices.Contains(c.report.ModelWarnings, err.Error()) {
+		c.report.ModelWarnings = append(c.report.ModelWarnings, err.Error())
+	}
+	return text, nil
 }

@@ -50,14 +50,17 @@ func TestChosenSplit(t *testing.T) {
 		if err := os.WriteFile(file, rows, 0o644); err != nil {
 			t.Fatal(err)
 		}
+
 		written, err := recipe.Parse("r.yaml", fmt.Appendf(nil, "base_model: b\nmethod: lora\ndatasets: [{path: %q}]\n%s", file, tt.keys))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c, spec, err := planned(t, written, Model{}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if got := countValidation(c.examples); got != tt.validation {
 			t.Errorf("%d examples, %q: %d are held out, want %d", tt.examples, tt.keys, got, tt.validation)
 		}
@@ -73,6 +76,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 		for i := range 100 {
 			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
 		}
+
 		var v ValidationSplit
 		if v.canHoldOut(c.examples, 0.2, ReadSettings{Seed: 42}) || countValidation(c.examples) > 0 {
 			t.Errorf("%d groups: a fifth of the examples may be held out", groups)
@@ -86,6 +90,7 @@ func TestChosenLengthIsValidForSingleWords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tok := fixture(t, "bert-uncased")
 	if _, spec, err := planned(t, written, Model{Tokenizer: tok}, false); err != nil || spec.SequenceLen < minSequenceLen(tok) {
 		t.Errorf("sequence_len %d, error %v; want at least %d", spec.SequenceLen, err, minSequenceLen(tok))
@@ -109,10 +114,12 @@ func TestTargetsGetALengthOfTheirOwn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c, spec, err := planned(t, written, model, true)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, r, err := rowsOf(t, c, spec, model.Tokenizer, 0)
 		if err != nil || spec.SequenceLen != want.source || spec.MaxTargetLength != want.target || r.Dropped+r.Truncated != want.tooLong {
 			t.Errorf("%q: lengths %d and %d, %d too long, error %v; want %+v",

@@ -14,27 +14,29 @@ import (
 	"carillon/shard"
 )
 
-// Part is what some data contributes to an epoch: a dataset with a weight, or all those without one.
+// Part describes the contribution to an epoch of one weighted dataset, or of all unweighted datasets together.
 type Part struct {
-	Name     string  `json:"name"` // the paths
+	Name     string  `json:"name"` // paths of the datasets
 	Replayed bool    `json:"replayed"`
-	Rows     int     `json:"rows"`              // its training rows
-	Draws    int     `json:"rows_per_epoch"`    // that an epoch takes from it
-	Trained  float64 `json:"trained_tokens"`    // with loss, in an epoch
-	Cut      int     `json:"truncated"`         // this and the following count replayed examples; the Report has the others
-	Dropped  int     `json:"dropped"`           // unusable, or too long even to be truncated
-	Overlap  int     `json:"validation_inputs"` // left out, because the validation set has the same input, group or date
+	Rows     int     `json:"rows"`           // training rows
+	Draws    int     `json:"rows_per_epoch"` // rows drawn per epoch
+	Trained  float64 `json:"trained_tokens"` // tokens with loss per epoch
+
+	// The remaining fields count only replayed examples. The Report counts all others.
+	Cut     int `json:"truncated"`
+	Dropped int `json:"dropped"`           // unusable, or too long even to be truncated
+	Overlap int `json:"validation_inputs"` // dropped for sharing an input, split key or date with the validation set
 }
 
-// cell names a pool of the shard. Its class and group are set only if they decide how often a row is drawn.
+// cell identifies a pool of the shard. The class and the stratum are set only if they affect how often a row is drawn.
 type cell struct {
-	set   int // as in schema.Example
-	class int32
-	group string
+	set     int // as in schema.Example
+	class   int32
+	stratum string
 }
 
 func (a cell) compare(b cell) int {
-	return cmp.Or(cmp.Compare(a.set, b.set), cmp.Compare(a.group, b.group), cmp.Compare(a.class, b.class))
+	return cmp.Or(cmp.Compare(a.set, b.set), cmp.Compare(a.stratum, b.stratum), cmp.Compare(a.class, b.class))
 }
 
 // setSizes counts the training examples by their Set.
@@ -48,8 +50,8 @@ func setSizes(keys job.Data, examples []schema.Example) []int {
 	return sizes
 }
 
-// drawsOfSets returns how many rows an epoch takes from sets of these sizes. An epoch is one pass over the datasets without a
-// weight. If there are none, the datasets that are not replayed give as many rows as they have together.
+// drawsOfSets returns how many rows an epoch draws from each set, given their sizes. An epoch is one pass over the
+// unweighted datasets (set 0). If all have weights, the draws from those that are not replayed add up to their total size.
 func drawsOfSets(keys job.Data, sizes []int) []float64 {
 	draws := keys.Fractions()
 	rows := sizes[0]
@@ -60,6 +62,7 @@ func drawsOfSets(keys job.Data, sizes []int) []float64 {
 			fraction += draws[i+1]
 		}
 	}
+
 	for i := range draws {
 		draws[i] = float64(rows) * (draws[i] / fraction)
 	}
@@ -82,32 +85,37 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 	if !t.settings.HasWeights() && t.settings.BalanceBy == "" {
 		return nil
 	}
+
 	parts := newParts(t.settings.Data)
 	for i, d := range t.settings.Datasets {
 		if !d.Replay {
 			continue
 		}
+
 		rows, r, err := c.replayRows(ctx, t.settings, i+1, t.tok, env)
 		if err != nil {
 			return err
 		}
+
 		t.Report.GroupRows = max(t.Report.GroupRows, r.GroupRows)
 		t.addReplayed(rows, r, &parts[i+1])
 	}
+
 	return t.makePools(parts)
 }
 
 // newParts returns a part for each set.
 func newParts(keys job.Data) []Part {
 	parts := make([]Part, 1)
-	var open []string
+	var unweighted []string
 	for _, d := range keys.Datasets {
 		parts = append(parts, Part{Name: d.Path, Replayed: d.Replay})
 		if d.Fraction() == 0 {
-			open = append(open, d.Path)
+			unweighted = append(unweighted, d.Path)
 		}
 	}
-	parts[0].Name = strings.Join(open, ", ")
+
+	parts[0].Name = strings.Join(unweighted, ", ")
 	return parts
 }
 
@@ -116,6 +124,7 @@ func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
 	part.Cut = r.Truncated
 	part.Dropped = r.Dropped + r.Unusable
 	part.Overlap = r.Overlap
+
 	for _, text := range r.ModelWarnings {
 		t.Report.ModelWarnings = append(t.Report.ModelWarnings, part.Name+": "+text)
 	}
@@ -128,20 +137,25 @@ func (t *Tokenized) makePools(parts []Part) error {
 	for c, rows := range members {
 		sizes[c.set] += len(rows)
 	}
+
 	for set, fraction := range t.settings.Fractions() {
 		if fraction > 0 && sizes[set] == 0 {
 			return fmt.Errorf("%s: %w to fill its fraction of %.4g: all are dropped or in the validation set",
-				parts[set].Name, ErrEmpty, fraction)
+				parts[set].Name, errEmpty, fraction)
 		}
 	}
+
 	weights, err := t.weigh(members)
 	if err != nil {
 		return err
 	}
+
 	draws := drawsOfSets(t.settings.Data, sizes)
 	for _, c := range slices.SortedFunc(maps.Keys(members), cell.compare) {
-		t.addPool(members[c], max(1, int(math.Round(draws[c.set]*weights[c]))), &parts[c.set])
+		n := max(1, int(math.Round(draws[c.set]*weights[c])))
+		t.addPool(members[c], n, &parts[c.set])
 	}
+
 	t.Report.Parts = slices.DeleteFunc(parts, func(p Part) bool { return p.Rows == 0 })
 	return nil
 }
@@ -154,7 +168,8 @@ func (t *Tokenized) cells() map[cell][]*shardRow {
 		if row.Validation {
 			continue
 		}
-		c := cell{set: row.set, group: row.group}
+
+		c := cell{set: row.set, stratum: row.stratum}
 		if t.settings.Balance == "sampling" || t.settings.BalanceBy != "" {
 			c.class = row.Labels[0]
 		}
@@ -169,13 +184,14 @@ func (t *Tokenized) addPool(rows []*shardRow, draws int, part *Part) {
 		row.Pool = len(t.pools)
 		trained += countTrained(row.Rows(t.settings.TaskType)...)
 	}
+
 	t.pools = append(t.pools, shard.Pool{Examples: len(rows), Draws: draws})
 	part.Rows += len(rows)
 	part.Draws += draws
 	part.Trained += float64(trained) * float64(draws) / float64(len(rows))
 }
 
-// EpochRows returns the number of rows of an epoch: Train, unless weights decide.
+// EpochRows returns the number of rows in an epoch. It equals Train unless rows are sampled by weight.
 func (r Report) EpochRows() (n int) {
 	for _, p := range r.Parts {
 		n += p.Draws
@@ -183,26 +199,33 @@ func (r Report) EpochRows() (n int) {
 	return cmp.Or(n, r.Train)
 }
 
-// mixLines returns the lines of the report about the Parts. The loss is a mean over tokens, so it names their fraction too.
+// mixLines returns the report's line for each of the Parts. The loss is a mean over tokens, so the lines also give each
+// part's fraction of the tokens.
 func (r Report) mixLines() (lines [][2]string) {
 	if len(r.Parts) < 2 {
 		return nil
 	}
+
 	trained := 0.0
 	for _, p := range r.Parts {
 		trained += p.Trained
 	}
+
 	for _, p := range r.Parts {
 		text := fmt.Sprintf("%s: %s drawn from %s, %s of all",
 			p.Name, plural(p.Draws, "row"), plural(p.Rows, "row"), percent(p.Draws, r.EpochRows()))
 		if !r.Task.HasHead() {
 			text += fmt.Sprintf(", %.1f %% of the tokens with loss", 100*p.Trained/trained)
 		}
+
 		facts := []string{
-			text, countedIfAny(p.Cut, "example", "truncated"), countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
+			text,
+			countedIfAny(p.Cut, "example", "truncated"),
+			countedIfAny(p.Dropped, "example", "too long or unusable, dropped"),
 			countedIfAny(p.Overlap, "example", "with an input, group or date of the validation set, dropped"),
 		}
-		lines = append(lines, [2]string{"each epoch", strings.Join(slices.DeleteFunc(facts, func(s string) bool { return s == "" }), "; ")})
+		facts = slices.DeleteFunc(facts, func(s string) bool { return s == "" })
+		lines = append(lines, [2]string{"each epoch", strings.Join(facts, "; ")})
 	}
 	return lines
 }

@@ -33,11 +33,13 @@ func mixed(t *testing.T, recipe recipe.Recipe, changes ...string) (*tokenizedJob
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := Model{Tokenizer: byteTokenizer(t, end), VocabSize: 1000, ContextLength: 512}
 	c, spec, err := planned(t, recipe, m, false)
 	if err != nil {
 		return nil, err
 	}
+
 	tokenized, err := c.Tokenize(t.Context(), spec, m, nil)
 	return &tokenizedJob{Tokenized: tokenized, spec: spec}, err
 }
@@ -63,13 +65,16 @@ func TestReplayLeavesTheTaskAsItIs(t *testing.T) {
 	pairs := lines("", `{"prompt":"q%d","completion":"a"}`, 100)
 	task := recipeFor(t, "task.jsonl", pairs)
 	alone := mustMix(t, task)
-	with := mustMix(t,
-		task.WithReplay(file(t, "general.txt", strings.Repeat("word ", 199)+"last"), 0.1).WithReplay(file(t, "old.jsonl", pairs), 0.1))
-	if !reflect.DeepEqual(validationRows(alone), validationRows(with)) || !reflect.DeepEqual(alone.spec.Input, with.spec.Input) ||
-		alone.Report.LongestAnswer != with.Report.LongestAnswer || alone.spec.NumEpochs != with.spec.NumEpochs ||
-		alone.spec.SequenceLen != with.spec.SequenceLen {
+	general := file(t, "general.txt", strings.Repeat("word ", 199)+"last")
+	with := mustMix(t, task.WithReplay(general, 0.1).WithReplay(file(t, "old.jsonl", pairs), 0.1))
+
+	sameRows := reflect.DeepEqual(validationRows(alone), validationRows(with))
+	sameFormat := reflect.DeepEqual(alone.spec.Input, with.spec.Input)
+	sameLengths := alone.Report.LongestAnswer == with.Report.LongestAnswer && alone.spec.SequenceLen == with.spec.SequenceLen
+	if !sameRows || !sameFormat || !sameLengths || alone.spec.NumEpochs != with.spec.NumEpochs {
 		t.Errorf("replay has changed the task:\n%+v\n%+v", alone.spec, with.spec)
 	}
+
 	want := []shard.Pool{{Examples: 80, Draws: 80}, {Examples: 1000 / with.spec.SequenceLen, Draws: 10}, {Examples: 80, Draws: 10}}
 	if !slices.Equal(with.pools, want) || with.Report.Parts[2].Overlap != 20 || with.Report.EpochRows() != 100 {
 		t.Errorf("pools %v, parts %+v; want %v, and the 20 validation records left out", with.pools, with.Report.Parts, want)
@@ -96,7 +101,8 @@ func TestARowBelongsToOneWeight(t *testing.T) {
 	}
 }
 
-// grouped returns a table with so many records of a/no, a/yes, b/no and b/yes, and without a group.
+// grouped returns a recipe for a table with the strata a and b. counts gives the number of records for a/no, a/yes, b/no
+// and b/yes, and the number without a stratum.
 func grouped(t *testing.T, counts ...int) recipe.Recipe {
 	text := "text,group,label\n"
 	for i, cell := range []string{"a,no", "a,yes", "B,no", "b,yes", ",no"} {
@@ -117,6 +123,7 @@ func TestBalanceByMakesClassAndGroupIndependent(t *testing.T) {
 		{[]int{1, 49, 49, 1, 0}, []int{14, 36, 36, 14}, "none", `["a/no" "b/yes"] (group/class) are too few`},
 	} {
 		got := mustMix(t, grouped(t, tt.counts...), "balance_by=group", "val_set_size=0", "balance="+tt.balance)
+
 		var draws []int
 		for _, p := range got.pools {
 			draws = append(draws, p.Draws)

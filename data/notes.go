@@ -12,8 +12,8 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// Notes returns what was decided while the data was read, one sentence each: about its files, records without a
-// value, and the spellings of classes.
+// Notes returns one sentence for each decision made while reading the data. The notes cover the files, records with
+// missing values, and merged spellings of classes.
 func (r Report) Notes() (notes []string) {
 	for _, s := range r.Sources {
 		notes = append(notes, s.Notes...)
@@ -27,7 +27,7 @@ func (r Report) Notes() (notes []string) {
 // Notes returns the Report's notes.
 func (c *Corpus) Notes() []string { return c.report.Notes() }
 
-// incomplete returns the number of records that are left out because a value is missing, and that of all records.
+// incomplete returns the number of records left out because of a missing value, and the total number of records.
 func (r Report) incomplete() (n, all int) {
 	for _, s := range r.Sources {
 		n += len(s.Incomplete)
@@ -36,13 +36,15 @@ func (r Report) incomplete() (n, all int) {
 	return n, all
 }
 
-// tally counts what a collector does with the cells of one dataset.
+// tally gathers the facts for the notes about one dataset.
 type tally struct {
-	files                      []records.Record // the first record of each file
-	firstIncomplete, firstForm string
-	unit                       string // of the first number in another form
-	withoutLabels              int    // records of multi_label that lack the field of the labels
-	otherForms                 int    // numbers with a decimal comma or thousands separators
+	files           []records.Record // the first record of each file
+	firstIncomplete string           // error of the first record with a missing value
+	withoutLabels   int              // multi-label records that lack the labels field
+
+	otherForms int    // numbers written with a unit, a decimal comma or thousands separators
+	firstForm  string // location, text and value of the first such number
+	unit       string // unit of the first such number
 }
 
 func (t *tally) seeFile(r records.Record) {
@@ -51,13 +53,16 @@ func (t *tally) seeFile(r records.Record) {
 	}
 }
 
-// seeNumber counts the target of a regression, if its cell is not the plain form of the number.
+// seeNumber counts a regression target that is not written as a plain number.
 func (t *tally) seeNumber(x schema.Example, field string) {
 	cell, _ := records.LookUp(x.Record.Fields, field)
 	text := strings.TrimSpace(records.Text(cell))
-	if plain, err := strconv.ParseFloat(text, 64); x.Type != schema.TypeRegression || err == nil && plain == x.Value {
+	plain, err := strconv.ParseFloat(text, 64)
+	isPlain := err == nil && plain == x.Value
+	if x.Type != schema.TypeRegression || isPlain {
 		return
 	}
+
 	t.otherForms++
 	if t.otherForms == 1 {
 		t.unit = x.Record.Unit(field)
@@ -65,18 +70,21 @@ func (t *tally) seeNumber(x schema.Example, field string) {
 	}
 }
 
-// seeLabels counts a record that has no labels because it lacks their field.
+// seeLabels counts a multi-label record that lacks the labels field.
 func (t *tally) seeLabels(x schema.Example, field string) {
-	if _, has := records.LookUp(x.Record.Fields, field); !has && x.Type == schema.TypeMultiLabel && len(x.Labels)+len(x.Absent) == 0 {
+	_, hasField := records.LookUp(x.Record.Fields, field)
+	hasLabels := len(x.Labels)+len(x.Absent) > 0
+	if x.Type == schema.TypeMultiLabel && !hasField && !hasLabels {
 		t.withoutLabels++
 	}
 }
 
-// leavesOut counts a record if err says that it lacks a value, and reports whether it has.
+// leavesOut reports whether err is about a missing value. If so, it adds r to the incomplete records.
 func (c *collector) leavesOut(r records.Record, err error) bool {
 	if !errors.Is(err, schema.ErrMissing) {
 		return false
 	}
+
 	c.source.Incomplete = append(c.source.Incomplete, r)
 	if len(c.source.Incomplete) == 1 {
 		c.firstIncomplete = err.Error()
@@ -89,6 +97,7 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	if c.source.Type != schema.TypeClassification || c.source.NotSelected == 0 {
 		return
 	}
+
 	inFile := map[string]bool{}
 	kept := map[string]bool{}
 	for i, r := range all {
@@ -96,33 +105,37 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 		if records.Missing(label) {
 			continue
 		}
-		class := fold(records.Text(label))
+
+		class := normalize(records.Text(label))
 		inFile[class] = true
 		if _, isSelected := slices.BinarySearch(selected, i); isSelected {
 			kept[class] = true
 		}
 	}
+
 	if len(kept) < len(inFile) {
 		c.source.Reading.Warnings = append(c.source.Reading.Warnings,
 			fmt.Sprintf("split or limit keeps only %d of the %d classes in %q", len(kept), len(inFile), c.schema.Label()))
 	}
 }
 
-// finish completes the source. It is an error if every record lacks a value.
+// finish writes the notes of the source. It returns an error if missing values have left no example.
 func (c *collector) finish() error {
 	s := &c.source
 	if len(c.examples) == 0 && len(s.Incomplete) > 0 {
 		return fmt.Errorf("no examples: %s with a missing value; the first: %s", plural(len(s.Incomplete), "record"), c.firstIncomplete)
 	}
+
 	form := "with a decimal comma or thousands separators"
 	if c.unit != "" {
 		form = "read without the unit " + c.unit
 	}
-	s.Notes = slices.DeleteFunc(append(records.Notes(c.files),
+	notes := append(records.Notes(c.files),
 		countedIfAny(len(s.Incomplete), "record", "with a missing value left out; the first: "+c.firstIncomplete),
 		countedIfAny(c.withoutLabels, "record", fmt.Sprintf("without the field %q read as having no labels", c.schema.Label())),
 		countedIfAny(c.otherForms, "number", form+"; the first: "+c.firstForm),
-	), func(note string) bool { return note == "" })
+	)
+	s.Notes = slices.DeleteFunc(notes, func(note string) bool { return note == "" })
 	return nil
 }
 

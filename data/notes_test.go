@@ -27,7 +27,11 @@ func loaded(t *testing.T, name, text string, spec job.Spec) (string, *Corpus) {
 func targetsOf(c *Corpus) string {
 	var all []string
 	for _, x := range c.examples {
-		all = append(all, map[bool]string{true: fmt.Sprint(x.Value), false: x.Label}[x.Label == ""])
+		if x.Label == "" {
+			all = append(all, fmt.Sprint(x.Value))
+		} else {
+			all = append(all, x.Label)
+		}
 	}
 	return strings.Join(all, "|")
 }
@@ -71,6 +75,7 @@ func TestEveryRecordOfATableIsAnExampleOrCounted(t *testing.T) {
 		_, c := loaded(outer, "x.csv", "text,label\n"+strings.Repeat("g,y\n", 2)+strings.Join(lines, "\n"), job.Spec{
 			Data: job.Data{OnBadRow: "skip"},
 		})
+
 		incomplete, all := c.report.incomplete()
 		warned := strings.Contains(strings.Join(c.report.Warnings(), "\n"), "a value is missing")
 		if c.Len()+c.report.Removed() != len(lines)+2 || all != len(lines)+2 || warned != (20*incomplete > all) {
@@ -81,8 +86,8 @@ func TestEveryRecordOfATableIsAnExampleOrCounted(t *testing.T) {
 
 func TestAFileWithoutAnyLabelIsRefused(t *testing.T) {
 	_, _, err := read(t.Context(), job.Dataset{Path: file(t, "x.csv", "text,label\na,\nb,NA\n")})
-	if want := `no examples: 2 records with a missing value; the first: x.csv:2: field "label" is empty`; err == nil ||
-		!strings.Contains(err.Error(), want) {
+	const want = `no examples: 2 records with a missing value; the first: x.csv:2: field "label" is empty`
+	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -97,6 +102,7 @@ func TestClassesKeepTheNumbersOfTheirFile(t *testing.T) {
 	if err := parquet.Write(&b, []record{{"a", 1}, {"b", 0}, {"c", -1}}, names); err != nil {
 		t.Fatal(err)
 	}
+
 	for labels, want := range map[string]string{
 		"": "N/A|yes [yes N/A]", "N/A YES": "N/A|YES [N/A YES]", "ja nein": "nein|ja [ja nein]", "0 1": "1|0 [0 1]",
 	} {

@@ -11,21 +11,23 @@ import (
 	"carillon/shard"
 )
 
-// FileHashes returns the SHA-256 in hex of the examples that each file gives, by its path. The validation split does not
-// count.
+// FileHashes maps the path of each file to the hex SHA-256 of its examples. The hashes do not depend on which examples
+// are marked for validation.
 func (c *Corpus) FileHashes() map[string]string {
 	hashes := map[string]hash.Hash{}
-	sums := map[string]string{}
 	var b []byte
 	for x := range c.withReplayed {
 		file := cmp.Or(x.Record.File, &records.File{}).Name
 		if hashes[file] == nil {
 			hashes[file] = sha256.New()
 		}
+
 		x.Validation = false
 		b = appendExample(b[:0], &x)
 		hashes[file].Write(b)
 	}
+
+	sums := map[string]string{}
 	for file, h := range hashes {
 		sums[file] = fmt.Sprintf("%x", h.Sum(nil))
 	}

@@ -10,18 +10,22 @@ import (
 	"carillon/job"
 )
 
-// Files as other programs write them. What is learned is in ⟦⟧.
+// Files that other programs write are read correctly. In the expected rows, ⟦⟧ marks the tokens with a loss.
 func TestFilesOfOtherPrograms(t *testing.T) {
-	const bos, header = "<|begin_of_text|>", "<|start_header_id|>assistant<|end_header_id|>\n\n"
-	const ask, answer, five = `{"role":"user","content":"2+2?"}`, `{"role":"assistant","content":"Four."}`, `{"role":"assistant",` +
-		`"content":"Five."`
-	const asked = "<|im_start|>user\n2+2?<|im_end|>\n<|im_start|>assistant\n"
+	const (
+		bos    = "<|begin_of_text|>"
+		ask    = `{"role":"user","content":"2+2?"}`
+		answer = `{"role":"assistant","content":"Four."}`
+		five   = `{"role":"assistant","content":"Five."`
+		asked  = "<|im_start|>user\n2+2?<|im_end|>\n<|im_start|>assistant\n"
+	)
 	talk := func(turns ...string) string { return `{"messages":[` + strings.Join(turns, ",") + `]}` }
 	right := asked + "Five.<|im_end|>\n" + asked + "⟦Four.<|im_end|>⟧\n"
+
 	for _, tt := range []struct {
 		name, tokenizer, file, text string
 		d                           job.Dataset
-		want                        string // of the first rows, with " | " between them, or of the error
+		want                        string // the first rows joined by " | ", or a part of the error
 	}{
 		{
 			"a text that a chat template has written", "llama3", "x.jsonl", `{"text":"` + bos + `Red?"}`, job.Dataset{},
@@ -119,15 +123,17 @@ func TestFilesOfOtherPrograms(t *testing.T) {
 			if strings.Contains(tt.text, "role") || strings.Contains(tt.text, "from") || tt.d.Type == schema.TypeInstruction {
 				spec.ChatTemplate = "chatml"
 			}
-			if got := previewed(t, spec, tt.tokenizer); got != tt.want &&
-				(!strings.HasPrefix(got, "error: ") || !strings.Contains(got, tt.want)) {
+
+			got := previewed(t, spec, tt.tokenizer)
+			isWantedError := strings.HasPrefix(got, "error: ") && strings.Contains(got, tt.want)
+			if got != tt.want && !isWantedError {
 				t.Errorf("got  %q\nwant %q", got, tt.want)
 			}
 		})
 	}
 }
 
-// Labels as other programs write them, and what becomes of them.
+// Labels in the spellings of other programs are mapped to the right classes.
 func TestLabelsOfOtherPrograms(t *testing.T) {
 	for _, tt := range []struct{ name, labels, file, want string }{
 		{"1 and 1.0", `[1, 1.0, "1", 0, "0.0"]`, "", "0 2, 1 3"},
@@ -160,10 +166,12 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 					spec.Labels = strings.Split(tt.file, ",")
 				}
 			}
+
 			c, err := Load(t.Context(), spec, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			spec, err = resolve(c, spec, false)
 			got := ""
 			if err != nil {
@@ -180,6 +188,7 @@ func TestLabelsOfOtherPrograms(t *testing.T) {
 				}
 				got = strings.Join(counts, ", ") + ";" + got
 			}
+
 			for _, want := range strings.Split(tt.want, "; ") {
 				if !strings.Contains(got, want) {
 					t.Errorf("got %s\nwant %s", got, want)
@@ -209,6 +218,7 @@ func TestToolCalls(t *testing.T) {
 			`},{"role":"tool","name":"now","content":"12:00"},{"role":"assistant","content":"Noon."}]}`
 	}
 	template := file(t, "tools.jinja", toolTemplate)
+
 	for _, tt := range []struct{ name, template, row, want string }{
 		{
 			"objects", template,
@@ -253,6 +263,7 @@ func TestToolCalls(t *testing.T) {
 			Tokenization: job.Tokenization{SequenceLen: 400, ChatTemplate: tt.template},
 			Tuning:       job.Tuning{Method: "lora"},
 		}
+
 		if got := previewed(t, spec, "qwen2"); !strings.HasPrefix(got, tt.want) {
 			t.Errorf("%s:\ngot  %q\nwant %q", tt.name, got, tt.want)
 		}
@@ -272,6 +283,7 @@ func TestTrainOnInputsKeepsMarks(t *testing.T) {
 		Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: "chatml", TrainOnInputs: true},
 		Tuning:       job.Tuning{Method: "lora"},
 	}
+
 	const want = "⟦<|im_start|>user\na<|im_end|>\n<|im_start|>assistant\n⟧b<|im_end|>⟦\n<|im_start|>user\nc<|im_end|>\n" +
 		"<|im_start|>assistant\nd<|im_end|>\n⟧"
 	if got := previewed(t, spec, "qwen2"); got != want {
@@ -296,6 +308,7 @@ func TestReasoningIsNotLost(t *testing.T) {
 			Tokenization: job.Tokenization{SequenceLen: 96, ChatTemplate: tt.template},
 			Tuning:       job.Tuning{Method: "lora"},
 		}
+
 		if got := previewed(t, spec, "qwen2"); strings.HasPrefix(got, "error: ") != (tt.want != "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q; want %q", tt.answer, got, tt.want)
 		}
@@ -313,12 +326,14 @@ func previewed(t *testing.T, spec job.Spec, tokenizer string) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
+
 	spec.Lanes = 1
 	spec.MicroBatchSize = 1
 	tokenized, err := c.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize()}, nil)
 	if err != nil {
 		return "error: " + err.Error()
 	}
+
 	var texts []string
 	for _, r := range tokenized.Preview(10) {
 		var b strings.Builder
@@ -344,13 +359,15 @@ func TestEachClassGivesItsShare(t *testing.T) {
 				examples = append(examples, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label})
 			}
 		}
-		err := Split(examples, 0.1, seed)
+
+		err := splitAtRandom(examples, 0.1, seed)
 		held := map[string]int{}
 		for _, x := range examples {
 			if x.Validation {
 				held[x.Label]++
 			}
 		}
+
 		if want := map[string]int{"common": 16, "some": 3, "rare": 1}; err != nil || !maps.Equal(held, want) {
 			t.Errorf("seed %d: %v, %v are held out; want %v", seed, err, held, want)
 		}

@@ -37,6 +37,7 @@ func (p *packer) add(row shardRow) {
 	if row.Validation {
 		key = math.MaxInt
 	}
+
 	p.windows[key] = append(p.windows[key], row)
 	if len(p.windows[key]) == packWindow {
 		p.packWindow(key)
@@ -61,15 +62,15 @@ func (p *packer) finish() (all []shardRow) {
 	return all
 }
 
-// bestFit distributes the rows: the longest first, each to the fullest pack that has
-// room. Returned are the row indexes of each pack, sorted, and the packs in the order of
-// their first rows.
+// bestFit packs rows by best-fit decreasing: each row, longest first, goes to the fullest pack that has room. It returns
+// the sorted row indexes of each pack. The packs are ordered by their first rows.
 func bestFit(rows []shardRow, maxLen int) [][]int {
 	order := make([]int, len(rows))
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(len(rows[b].Tokens), len(rows[a].Tokens)) })
+
 	var packs [][]int
 	var free []int
 	for _, i := range order {
@@ -80,14 +81,17 @@ func bestFit(rows []shardRow, maxLen int) [][]int {
 				best = p
 			}
 		}
+
 		if best < 0 {
 			best = len(packs)
 			packs = append(packs, nil)
 			free = append(free, maxLen)
 		}
+
 		packs[best] = append(packs[best], i)
 		free[best] -= n
 	}
+
 	for _, p := range packs {
 		slices.Sort(p)
 	}
@@ -101,16 +105,20 @@ func joinRows(rows []shardRow, members []int) shardRow {
 	if len(members) == 1 {
 		return rows[members[0]]
 	}
-	out := shardRow{Example: shard.Example{Validation: rows[members[0]].Validation}, set: rows[members[0]].set}
+
+	first := rows[members[0]]
+	out := shardRow{Example: shard.Example{Validation: first.Validation}, set: first.set}
 	for _, i := range members {
 		at := len(out.Tokens)
 		if at > 0 {
 			out.Starts = append(out.Starts, int32(at))
 		}
+
 		labels := rows[i].Labels
 		if labels == nil {
 			labels = rows[i].Tokens
 		}
+
 		out.Tokens = append(out.Tokens, rows[i].Tokens...)
 		out.Labels = append(out.Labels, labels...)
 		out.Labels[at] = shard.Ignore

@@ -28,12 +28,14 @@ func TestPacksContainWholeExamples(t *testing.T) {
 	const maxLen = 64
 	rows := randomRows(5000, maxLen)
 	packs := pack(rows, maxLen)
+
 	seen := map[int32]int{}
 	used := 0
 	for _, p := range packs {
 		if len(p.Tokens) > maxLen || len(p.from) != len(p.Starts)+1 {
 			t.Fatalf("pack of %d tokens, %d starts, from %q", len(p.Tokens), len(p.Starts), p.from)
 		}
+
 		used += len(p.Tokens)
 		for i, start := range append([]int32{0}, p.Starts...) {
 			row := p.Tokens[start]
@@ -46,6 +48,7 @@ func TestPacksContainWholeExamples(t *testing.T) {
 			}
 		}
 	}
+
 	for i, row := range rows {
 		if seen[int32(i)] != 1 {
 			t.Errorf("row %d is in %d packs", i, seen[int32(i)])
@@ -55,6 +58,7 @@ func TestPacksContainWholeExamples(t *testing.T) {
 	if used != 0 {
 		t.Errorf("the packs hold %d tokens too many", used)
 	}
+
 	if !reflect.DeepEqual(packs, pack(rows, maxLen)) {
 		t.Error("packing twice gives other packs")
 	}
@@ -64,12 +68,14 @@ func TestPacksContainWholeExamples(t *testing.T) {
 func TestPacksAreFullAndInOrder(t *testing.T) {
 	const maxLen = 64
 	rows := randomRows(4000, maxLen)
+
 	tokens := 0
 	slots := 0
 	last := [2]int{-1, -1}
 	for _, p := range pack(rows, maxLen) {
-		tokens = tokens + len(p.Tokens)
-		slots = slots + maxLen
+		tokens += len(p.Tokens)
+		slots += maxLen
+
 		split := 0
 		first := int(p.Tokens[0])
 		if p.Validation {
@@ -80,6 +86,7 @@ func TestPacksAreFullAndInOrder(t *testing.T) {
 		}
 		last[split] = first
 	}
+
 	if fill := float64(tokens) / float64(slots); fill < 0.97 {
 		t.Errorf("the packs are filled to %.3f, want 0.97 or more", fill)
 	}

@@ -16,8 +16,8 @@ type PreviewRow struct {
 	// Target is the decoder's target, the text without masks, or the words with their labels.
 	Target Segment
 	Label  string   // name of the class, for tasks.OneClass
-	Names  []string // of the labels, for tasks.ClassSet
-	Value  float64  // for tasks.Number
+	Names  []string // names of the labels, for tasks.ClassSet
+	Value  float64  // target value, for tasks.Number
 	// Headings name the Segments of a group, which are its rows.
 	Headings []string
 }
@@ -40,19 +40,22 @@ func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	if n > 1 && t.Report.Validation > 0 {
 		trainRows--
 	}
+
 	shown := t.firstRows(trainRows)
 	for i := 0; i < len(t.rows) && len(shown) < n; i++ {
 		if t.rows[i].Validation {
 			shown = append(shown, i)
 		}
 	}
+
 	for _, i := range shown {
 		out = append(out, t.previewRow(i))
 	}
 	return out
 }
 
-// firstRows returns the indexes of at most n training rows, ascending: the first of each set, and the first of the others.
+// firstRows returns the ascending indexes of at most n training rows. It prefers the first row of each set, and fills up
+// with the earliest other rows.
 func (t *Tokenized) firstRows(n int) []int {
 	var firsts, others []int
 	seen := map[int]bool{}
@@ -66,6 +69,7 @@ func (t *Tokenized) firstRows(n int) []int {
 			others = append(others, i)
 		}
 	}
+
 	all := append(firsts, others...)
 	return slices.Sorted(slices.Values(all[:min(n, len(all))]))
 }
@@ -78,11 +82,13 @@ func (t *Tokenized) previewRow(i int) PreviewRow {
 	p := PreviewRow{Example: t.rows[i].Example, From: t.rows[i].from}
 	if p.Group != nil {
 		for _, row := range p.Rows(t.settings.TaskType) {
-			p.Segments = append(p.Segments, spansOf(t.tok, row.Tokens, func(at int) bool { return row.Labels[at] != shard.Ignore }))
+			trained := func(at int) bool { return row.Labels[at] != shard.Ignore }
+			p.Segments = append(p.Segments, spansOf(t.tok, row.Tokens, trained))
 		}
 	} else {
 		p.Segments = segmentsOf(t.tok, p.Example, func(int) bool { return false })
 	}
+
 	encoders[t.settings.TaskType].preview(t, i, &p)
 	return p
 }
@@ -110,6 +116,7 @@ func spansOf(tok *tokenizer.Tokenizer, ids []int32, trained func(i int) bool) Se
 			segment = append(segment, Span{Text: text, Trained: trained, Special: special})
 		}
 	}
+
 	stream := tok.Stream()
 	for i, id := range ids {
 		if tok.IsSpecial(id) {

@@ -20,8 +20,8 @@ import (
 // maxBadRowErrors is the maximum number of bad records in a report. All are counted.
 const maxBadRowErrors = 3
 
-// readFiles reads the files of a dataset. What their columns mean follows from all records, also from those beyond the
-// limit.
+// readFiles reads the files of a dataset. The roles of the columns are inferred from all records, including those that
+// split or limit leave out.
 func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o guess.Options, env Env) ([]schema.Example, Source, error) {
 	c := &collector{skipBadRows: settings.OnBadRow == "skip"}
 	all, err := c.read(ctx, d, env)
@@ -29,17 +29,14 @@ func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o gues
 		env.Progress("looking at the columns of "+d.Path, 0, 0)
 		err = c.findSchema(d, all, settings.Labels, o)
 	}
+
 	selected := d.Select(len(all))
 	c.source.NotSelected = len(all) - len(selected)
 	c.examples = slices.Grow(c.examples, len(selected))
-	for k := 0; k < len(selected) && err == nil; k++ {
-		r := all[selected[k]]
-		r.Continued = r.Continued && k+1 < len(selected) && selected[k+1] == selected[k]+1
-		if r.err == nil {
-			r.err = c.addExample(r.Record)
-		}
-		err = c.handleRowError(r.Record, r.err)
+	if err == nil {
+		err = c.addSelected(all, selected)
 	}
+
 	c.warnOfLostClasses(all, selected)
 	badRow := c.checkBadRows(len(selected))
 	err = cmp.Or(err, c.texts.Err(), badRow)
@@ -61,17 +58,18 @@ type collector struct {
 	tally
 }
 
-// recordOrError is a record, or why it cannot be read.
+// recordOrError is a record together with the error from reading it, if any.
 type recordOrError struct {
 	records.Record
 	err error
 }
 
-// read returns all records. It stops soon after a bad one that ends the job anyway.
+// read returns all records. If a bad record will fail the job anyway, read stops soon after it.
 func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
 	const lookAhead = 1000 // enough records to tell whether most are bad
 	endsAtBadRow := d.Limit == 0 && d.Split == "" && !c.skipBadRows
 	end := math.MaxInt
+
 	for r, err := range records.Read(ctx, env.Hub(), d) {
 		if err != nil && endsAtBadRow {
 			end = min(end, len(all)+lookAhead)
@@ -81,14 +79,17 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 		} else if err != nil && !errors.As(err, new(*records.Error)) {
 			return nil, err
 		}
+
 		if len(all) == end {
 			break
 		}
+
 		c.seeFile(r)
 		spillValue(&c.texts, r.Fields)
 		if c.texts.Err() != nil {
 			return nil, c.texts.Err()
 		}
+
 		all = append(all, recordOrError{Record: r, err: err})
 		if len(all)%4096 == 0 {
 			env.Progress("reading "+d.Path, len(all), 0)
@@ -97,7 +98,7 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 	return all, c.checkBadRows(len(all))
 }
 
-// findSchema decides what the columns mean. labels are the recipe's.
+// findSchema infers the roles of the columns. labels holds the recipe's class names.
 func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []string, o guess.Options) error {
 	good := make([]records.Record, 0, len(all))
 	for _, r := range all {
@@ -105,13 +106,16 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 			good = append(good, r.Record)
 		}
 	}
+
 	if len(good) == 0 {
 		return nil
 	}
+
 	reading, err := guess.Read(d, good, o)
 	if err != nil {
 		return err
 	}
+
 	c.schema = reading.Schema
 	c.source.Reading = reading
 	c.source.Dataset = reading.Schema.Dataset(d)
@@ -120,9 +124,27 @@ func (c *collector) findSchema(d job.Dataset, all []recordOrError, labels []stri
 		c.source.Classes = columns
 	}
 	c.schema.Classes = slices.Concat(labels, c.source.Classes)
+
 	c.splitBy = reading.Column(o.SplitBy)
 	if o.SplitBy != "" && c.splitBy == nil {
 		return fmt.Errorf("split_by: %s; it is an object: expected a column of texts, numbers or dates", o.SplitBy)
+	}
+	return nil
+}
+
+// addSelected turns the records at the selected indexes into examples, and counts the bad ones.
+func (c *collector) addSelected(all []recordOrError, selected []int) error {
+	for k, i := range selected {
+		r := all[i]
+		nextIsSelected := k+1 < len(selected) && selected[k+1] == i+1
+		r.Continued = r.Continued && nextIsSelected
+
+		if r.err == nil {
+			r.err = c.addExample(r.Record)
+		}
+		if err := c.handleRowError(r.Record, r.err); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -133,12 +155,17 @@ func (c *collector) addExample(r records.Record) error {
 	if c.leavesOut(r, err) {
 		return nil
 	}
-	if err == nil && c.splitBy != nil {
-		x.Group, err = groupOf(r, c.splitBy)
-	}
+
 	if err != nil {
 		return err
 	}
+
+	if c.splitBy != nil {
+		if x.Group, err = splitKeyOf(r, c.splitBy); err != nil {
+			return err
+		}
+	}
+
 	c.seeNumber(x, c.schema.Label())
 	c.seeLabels(x, c.schema.Label())
 	c.examples = append(c.examples, spillExample(&c.texts, x))
@@ -151,6 +178,7 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 	if !errors.As(err, &rowErr) {
 		return err
 	}
+
 	c.firstBad = cmp.Or(c.firstBad, err)
 	r.From = rowErr.From
 	c.source.BadRows++
@@ -161,8 +189,8 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 	return nil
 }
 
-// checkBadRows returns the error of the first bad record among n, unless such records are skipped. It advises that only if at least
-// half would remain: otherwise the file is probably misread.
+// checkBadRows returns the error of the first bad record among n, unless bad records are skipped. The error suggests
+// skipping only if at least half of the records are good. Otherwise the file is probably being misread.
 func (c *collector) checkBadRows(n int) error {
 	switch {
 	case c.firstBad == nil || c.skipBadRows:
@@ -176,22 +204,25 @@ func (c *collector) checkBadRows(n int) error {
 	return fmt.Errorf("%w (%d of %d records are bad)", c.firstBad, c.source.BadRows, n)
 }
 
-// groupOf returns a record's value in the column of split_by, whatever its case. A date is written so that a later one sorts after it.
-func groupOf(r records.Record, by *guess.Column) (string, error) {
+// splitKeyOf returns a record's split key, which is its value in the split_by column in lower case. Dates are formatted so
+// that they sort chronologically.
+func splitKeyOf(r records.Record, by *guess.Column) (string, error) {
 	value, ok := records.LookUp(r.Fields, by.Name)
-	group := records.Text(value)
-	switch date, isDate := by.Time(group); {
+	key := records.Text(value)
+	date, isDate := by.Time(key)
+
+	switch {
 	case !ok:
 		return "", records.Errorf(r.From, "no field %q, which split_by names", by.Name)
 	case value == "":
 		return "", records.Errorf(r.From, "field %q, which split_by names, is empty: expected a string or a number", by.Name)
-	case group == "":
+	case key == "":
 		return "", records.Errorf(r.From, "field %q, which split_by names, is %s: expected a string or a number",
 			by.Name, records.Describe(value))
 	case by.Kind != guess.Date:
-		return fold(group), nil
+		return normalize(key), nil
 	case !isDate:
-		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: expected a date, as in the other records", by.Name, group)
+		return "", records.Errorf(r.From, "field %q, which split_by names, is %q: expected a date, as in the other records", by.Name, key)
 	default:
 		return strings.TrimSuffix(date.UTC().Format(time.DateTime), " 00:00:00"), nil
 	}

@@ -28,10 +28,12 @@ func TestOnBadRow(t *testing.T) {
 			OnBadRow: "skip",
 		},
 	}
+
 	examples, report, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var prompts []string
 	for _, x := range examples {
 		prompts = append(prompts, x.Prompt)
@@ -39,14 +41,16 @@ func TestOnBadRow(t *testing.T) {
 	if want := []string{"1", "3", "5", "7", "9"}; !slices.Equal(prompts, want) {
 		t.Errorf("prompts %q, want %q", prompts, want)
 	}
+
 	s := report.Sources[0]
 	if s.BadRows != 4 || s.Examples != 5 || len(s.BadRowErrors) != 3 || !strings.HasPrefix(s.BadRowErrors[0], "x.jsonl:2: broken JSON") {
 		t.Errorf("source %+v, want 4 bad rows, the first 3 of them shown", s)
 	}
+
 	for _, strategy := range []string{"", "error"} {
 		spec.OnBadRow = strategy
-		if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil ||
-			!strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
+		_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+		if err == nil || !strings.Contains(err.Error(), "x.jsonl:2: broken JSON") {
 			t.Errorf("on_bad_row %q: err = %v; want that of line 2", strategy, err)
 		}
 	}
@@ -70,8 +74,9 @@ func TestOnBadRowSkipsOnlyBadRows(t *testing.T) {
 		if strings.Contains(tt.want, "columns has") {
 			spec.Datasets[0].Columns = []string{"text"}
 		}
-		if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil ||
-			!strings.Contains(err.Error(), tt.want) {
+
+		_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s %q: err = %v; want %q", tt.name, tt.text, err, tt.want)
 		}
 	}
@@ -85,6 +90,7 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, x := range examples {
 		if x.Validation != (x.Text == "c") {
 			t.Errorf("%q: held out %v", x.Text, x.Validation)
@@ -93,6 +99,7 @@ func TestTestDatasetsAreHeldOut(t *testing.T) {
 	if len(examples) != 3 || len(report.Sources) != 2 || report.Sources[1].Validation != 1 || !report.Sources[0].Reading.Guessed {
 		t.Errorf("%d examples, sources %+v", len(examples), report.Sources)
 	}
+
 	spec.TestDatasets = []job.Dataset{{Path: "none.csv"}}
 	const want = "test_datasets[0] none.csv: no such file or directory"
 	if _, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil); err == nil || !strings.Contains(err.Error(), want) {
@@ -115,6 +122,7 @@ func TestSplitBy(t *testing.T) {
 			Data: job.Data{Datasets: []job.Dataset{{Path: file(t, "x.jsonl", tt.text)}}, SplitBy: "who", OnBadRow: tt.skip},
 		}
 		examples, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
+
 		var groups []string
 		for _, x := range examples {
 			groups = append(groups, x.Group)
@@ -137,12 +145,14 @@ func TestReadProgress(t *testing.T) {
 		fmt.Fprintf(&lines, "{\"text\":\"%d\"}\n", i)
 	}
 	path := file(t, "x.jsonl", lines.String())
+
 	var reported []string
 	_, err := Load(t.Context(), job.Spec{
 		Data: job.Data{Datasets: []job.Dataset{{Path: path}}},
 	}, progress(func(what string, done, total int) {
 		reported = append(reported, fmt.Sprint(strings.ReplaceAll(what, path, "FILE"), " ", done, "/", total))
 	}))
+
 	want := []string{"reading FILE 4096/0", "reading FILE 8192/0", "looking at the columns of FILE 0/0", "looking for duplicates 0/0",
 		"splitting off the validation set 0/0", "looking for overlap with the validation examples 0/0"}
 	if err != nil || !slices.Equal(reported, want) {
@@ -156,6 +166,7 @@ func TestLimitOfASortedFile(t *testing.T) {
 		fmt.Fprintf(&lines, "{\"text\":\"text %d\",\"label\":\"class %d\"}\n", i, i/100)
 	}
 	path := file(t, "x.jsonl", lines.String())
+
 	for want, d := range map[string]job.Dataset{
 		"": {Path: path, Limit: 40},
 		`split or limit keeps only 2 of the 4 classes in "label"`: {Path: path, Limit: 40, Split: "train[:200]"},
@@ -178,6 +189,7 @@ func TestAdviceNamesItsDataset(t *testing.T) {
 			TestDatasets: []job.Dataset{{Path: path}},
 		},
 	}
+
 	_, _, err := readAll(t.Context(), ReadSettingsOf(spec), tasks.Decoder, nil)
 	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
 	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {

@@ -15,49 +15,55 @@ import (
 	"carillon/job/tasks"
 )
 
-// readReplayed reads a replayed dataset: as the task's first one if it has those columns, else as what it is.
+// readReplayed reads a replayed dataset with the columns of the task's first dataset. If that fails, and the task has no
+// head, the columns are inferred instead.
 func readReplayed(
 	ctx context.Context, d recipeDataset, settings ReadSettings, base tasks.Base, first Source, env Env,
 ) ([]schema.Example, Source, error) {
 	task := cmp.Or(settings.TaskType, DefaultTask(first.Type, base == tasks.EncoderDecoder))
 	o := guessOptions(task, settings, base)
 	o.Like = &first.Dataset
+
 	examples, source, err := readDataset(ctx, d, settings, o, env)
 	if err != nil && !task.HasHead() {
 		o.Like = nil
 		examples, source, err = readDataset(ctx, d, settings, o, env)
 	}
+
 	if by := source.Reading.Column(settings.SplitBy); by != nil {
 		for i, x := range examples {
-			examples[i].Group, _ = groupOf(x.Record, by) // replayed records need none
+			examples[i].Group, _ = splitKeyOf(x.Record, by) // A replayed record may lack a split key.
 		}
 	}
 	return examples, source, err
 }
 
-// givesAway returns a function that reports whether an example has the input or the group of a validation example, or with
-// dates is as new as one.
-func (c *Corpus) givesAway() func(schema.Example) bool {
+// leaksValidation returns a function that reports whether an example shares its input or split key with a validation example.
+// In a split by dates, it also reports any example that is not older than the validation set.
+func (c *Corpus) leaksValidation() func(schema.Example) bool {
 	inputs := c.examples.validationInputs()
-	groups := map[string]bool{}
+	keys := map[string]bool{}
 	oldest := ""
 	for _, x := range c.examples {
 		if x.Validation && x.Group != "" {
-			groups[x.Group] = true
+			keys[x.Group] = true
 			oldest = min(x.Group, cmp.Or(oldest, x.Group))
 		}
 	}
+
 	return func(x schema.Example) bool {
-		return inputs[inputOf(x)] || groups[x.Group] || c.report.Split.byDate && oldest != "" && x.Group >= oldest
+		isTooNew := c.report.Split.byDate && oldest != "" && x.Group >= oldest
+		return inputs[inputOf(x)] || keys[x.Group] || isTooNew
 	}
 }
 
-// CountTrained returns how many of some examples have the input of a training or replayed example.
+// CountTrained returns how many of the given examples share their input with a training or replayed example.
 func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	trained := map[contentHash]bool{}
 	for x := range c.withReplayed {
 		trained[inputOf(x)] = trained[inputOf(x)] || !x.Validation
 	}
+
 	for _, x := range examples {
 		if trained[inputOf(x)] {
 			n++
@@ -69,23 +75,26 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 // setReplayedAside moves the replayed examples to a set of their own, so that they do not affect the split, the input
 // format and the automatic settings.
 func (c *Corpus) setReplayedAside(keys job.Data) {
-	isReplayed := func(x schema.Example) bool { return x.Set > 0 && keys.Datasets[x.Set-1].Replay }
 	if keys.ReplayFraction() == 0 {
 		return
 	}
+
+	isReplayed := func(x schema.Example) bool { return x.Set > 0 && keys.Datasets[x.Set-1].Replay }
 	c.replayed = c.examples.where(isReplayed)
 	c.examples = slices.DeleteFunc(c.examples, isReplayed)
 }
 
-// tidyReplayed spells the replayed classes as the task does, and treats duplicates as the recipe says.
+// tidyReplayed adapts the spelling of replayed classes to the task's data, and counts or drops duplicates.
 func (c *Corpus) tidyReplayed(settings ReadSettings) {
 	if c.replayed == nil {
 		return
 	}
+
 	known := c.examples.listedLabels()
 	for _, x := range c.examples {
 		known[x.Label] = x.From
 	}
+
 	merged := c.replayed.mergeSpellings(slices.Concat(settings.Labels, slices.Sorted(maps.Keys(known))))
 	c.report.Spellings = append(c.report.Spellings, merged...)
 	c.report.Duplicates += c.replayed.dropDuplicates(settings.DatasetExactDeduplication)
@@ -106,15 +115,17 @@ func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 // replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
 func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 	counts := map[string]int{}
-	drawn := map[string]float64{}
 	if c.replayed == nil {
 		return counts
 	}
+
 	sizes := setSizes(keys, slices.Concat(c.examples, c.replayed))
 	draws := drawsOfSets(keys, sizes)
+	drawn := map[string]float64{}
 	for _, x := range c.replayed {
 		drawn[x.Label] += draws[x.Set] / float64(sizes[x.Set])
 	}
+
 	for label, n := range drawn {
 		counts[label] = max(1, int(math.Round(n)))
 	}
@@ -126,14 +137,16 @@ func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 func (c *Corpus) replayRows(
 	ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer, env Env,
 ) ([]shardRow, Report, error) {
-	settings.Input.System = "" // It belongs to the task.
+	settings.Input.System = "" // The system message belongs to the task's own data.
 	settings.ExcessLengthStrategy = "truncate"
 	if settings.TaskType.SplitsLongTexts() {
 		settings.ExcessLengthStrategy = ""
 	}
+
 	own := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
-	own.report.Overlap = own.examples.countAndDrop(true, c.givesAway())
+	own.report.Overlap = own.examples.countAndDrop(true, c.leaksValidation())
 	own.report.OverlapDropped = true
+
 	rows, report, err := own.tokenizeRows(ctx, settings, tok, 0, env)
 	if err != nil {
 		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, settings.Datasets[set-1].Path, err)
@@ -141,7 +154,8 @@ func (c *Corpus) replayRows(
 	return rows, report, nil
 }
 
-// measureReplayed returns the longest example and target of each replayed dataset whose examples cannot be divided.
+// measureReplayed returns the longest example and target of each replayed dataset. It skips datasets of plain text, which
+// can be cut to any length.
 func (c *Corpus) measureReplayed(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
 	var all []recipe.Longest
 

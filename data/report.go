@@ -38,36 +38,39 @@ type Report struct {
 	ValidationExamples int
 	Tokens             int // tokens in the training examples
 	ValidationTokens   int
-	TrainedTokens      int    // training tokens with loss; all that may be masked, or those of the targets
-	P50, P95           int    // percentiles of the training examples' lengths, in tokens
-	Longest            int    // length of the longest training example
-	GroupRows          int    // the most rows of an example, for a task with groups
-	LongestTarget      int    // length of the longest target
-	LongestAnswer      int    // tokens with loss of the longest answer, validation examples included; 0 for plain texts
-	Dropped            int    // examples longer than sequence_len or max_target_length, and removed
-	Truncated          int    // the same, but truncated to that length
-	LongTargets        int    // of the dropped and truncated, those of which only the target is too long
-	LongestLeftOut     int    // length of the longest example that was dropped or truncated
-	Unusable           int    // examples without a token to train on, or refused by the chat template
-	FirstUnusable      string // error of the first of them
-	EmptyCompletions   int    // training examples with an empty completion or answer
-	SplitChats         int    // conversations that became several examples
-	Mismatched         int    // conversations with an answer that does not follow its generation prompt
-	FirstMismatch      string // where the first one is, and how it differs
-	EmptyReasonings    int    // conversations in which an empty thought of the chat template has a loss
-	Divided            int    // lists of words longer than sequence_len, which became several examples
-	WithoutLabels      int    // training examples that have none of the labels
-	Unlabeled          int    // examples with the label -1, dropped
-	MaybeUnlabeled     bool   // the labels are -1, 0 and 1
+	TrainedTokens      int // training tokens with loss; for masked_lm, all that may be masked
+	P50, P95           int // percentiles of the training examples' lengths, in tokens
+	Longest            int // length of the longest training example
+	GroupRows          int // rows in the largest group, for a task with groups
+	LongestTarget      int // length of the longest target
+	LongestAnswer      int // tokens with loss of the longest answer, validation examples included; 0 for plain texts
+
+	Dropped        int // examples longer than sequence_len or max_target_length, and removed
+	Truncated      int // examples truncated to sequence_len or max_target_length
+	LongTargets    int // dropped or truncated examples in which only the target is too long
+	LongestLeftOut int // length of the longest example that was dropped or truncated
+
+	Unusable         int    // examples without a token to train on, or refused by the chat template
+	FirstUnusable    string // error of the first unusable example
+	EmptyCompletions int    // training examples with an empty completion or answer
+	SplitChats       int    // conversations that became several examples
+	Mismatched       int    // conversations with an answer that does not follow its generation prompt
+	FirstMismatch    string // location and difference of the first mismatch
+	EmptyReasonings  int    // conversations in which an empty reasoning block has a loss
+	Divided          int    // lists of words longer than sequence_len, which became several examples
+	WithoutLabels    int    // training examples that have none of the labels
+	Unlabeled        int    // examples with the label -1, dropped
+	MaybeUnlabeled   bool   // the labels are -1, 0 and 1
 
 	Positives, Negatives int // the documents of the training examples
 
 	Swapped Swapped
 
-	Parts     []Part // of an epoch, if weights decide them. The counts above are without replayed examples
-	Reweighed string // what balance_by has done
+	// Parts describes an epoch whose rows are sampled by weight. The counts above exclude replayed examples.
+	Parts     []Part
+	Reweighed string // summary of the effect of balance_by
 
-	Padding shard.Padding // of the training batches; zero for a method that runs no steps
+	Padding shard.Padding // padding in the training batches; zero for a method that runs no steps
 
 	Split       ValidationSplit
 	NotInSubset int // training examples beyond train_share
@@ -77,13 +80,13 @@ type Report struct {
 	Overlap           int // training examples whose input is also in the validation set
 	OverlapDropped    bool
 	Labels            []LabelCount // in the order of class ids
-	Values            ValueRange   // of the training examples, for tasks.Number
-	Scale             job.Scale    // for tasks.Number
+	Values            ValueRange   // range of the training targets, for tasks.Number
+	Scale             job.Scale    // scale of the targets, for tasks.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
 
-	recordLengths recipe.LengthCounts // before any limit, and without plain text
+	recordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
 	splits        bool                // a text that is too long becomes several examples
 }
 
@@ -105,7 +108,8 @@ func (r Report) Overlapping() int {
 	return n
 }
 
-// RareClass returns the class with the fewest training examples, if each example has one class and this one is job.IsRare.
+// RareClass returns the class with the fewest training examples. ok is true if the task is single-label classification
+// and the class is rare according to job.IsRare.
 func (r Report) RareClass() (name string, ok bool) {
 	few, many := r.extremes()
 	return few.Name, r.Task == tasks.SeqCls && job.IsRare(few.Train, many.Train)
@@ -113,17 +117,17 @@ func (r Report) RareClass() (name string, ok bool) {
 
 // Source is one dataset of the recipe.
 type Source struct {
-	job.Dataset                   // with its type, and the fields that are used
-	Reading      guess.Reading    // its keys with those that are guessed, and its columns
+	job.Dataset                   // the dataset with its type and field names filled in
+	Reading      guess.Reading    // the columns, and the explicit and inferred keys
 	NotSelected  int              // records outside the slice of split, or beyond limit
 	Examples     int              // all examples read
 	Validation   int              // examples of test_datasets
-	BadRows      int              // skipped
+	BadRows      int              // number of skipped bad records
 	BadRowErrors []string         // the first few errors
 	Skipped      []records.Record // the bad records; those that could not be parsed have no fields
-	Incomplete   []records.Record // left out, because a value that an example needs is missing
-	Classes      []string         // the file's own names of its classes, by number, or its columns of 0 and 1
-	Notes        []string         // what was decided about its files and cells
+	Incomplete   []records.Record // records left out because of a missing value
+	Classes      []string         // the file's class names by number, or the names of its binary label columns
+	Notes        []string         // decisions made while reading the files
 }
 
 // Fill returns the fraction of the computed tokens that are not padding, and whether it is known.
@@ -137,7 +141,7 @@ func (r Report) String() string {
 	return r.format(slices.Concat(r.lines(), padding, r.mixLines()))
 }
 
-// Summary is String without the packing and the padding.
+// Summary returns the same text as String, without the line about packing and padding.
 func (r Report) Summary() string {
 	return r.format(slices.Concat(r.lines(), r.mixLines()))
 }
@@ -213,6 +217,7 @@ func (r Report) whyEmpty() string {
 			reasons = append(reasons, fmt.Sprintf("%d ", n)+fmt.Sprintf(format, args...))
 		}
 	}
+
 	if r.OverlapDropped {
 		add(r.Overlap, "removed by remove_overlap, because their input is also in the validation set")
 	}
@@ -252,7 +257,8 @@ func (r Report) rowsLine() string {
 	return strings.Join(parts, "; ")
 }
 
-// String returns one line; the table of columns, if they are guessed or some are not used; and the first bad records.
+// String returns a summary line, followed by the errors of the first bad records. It includes the table of columns if
+// their roles were guessed or some are unused.
 func (s Source) String() string {
 	text := fmt.Sprintf("%s: %s of type %s", s.Path, plural(s.Examples, "example"), s.Type)
 	if s.Reading.Guessed && !s.Reading.HadType {
@@ -270,13 +276,17 @@ func (s Source) String() string {
 	if s.NotSelected > 0 {
 		text += fmt.Sprintf("; split or limit leaves out %s", plural(s.NotSelected, "record"))
 	}
-	if columns := s.Reading.Columns; s.Reading.Guessed && s.Reading.Dataset.Output != "" ||
-		slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed }) {
+
+	columns := s.Reading.Columns
+	outputIsGuessed := s.Reading.Guessed && s.Reading.Dataset.Output != ""
+	hasUnused := slices.ContainsFunc(columns, func(c *guess.Column) bool { return c.Role == guess.NotUsed })
+	if outputIsGuessed || hasUnused {
 		text += "\n" + guess.Table(columns)
 	}
 	if s.Reading.Guessed && s.Template != "" {
 		text += fmt.Sprintf("\n  template: %q", s.Template)
 	}
+
 	return strings.Join(append([]string{text}, s.BadRowErrors...), "\n  skipped ")
 }
 
@@ -288,9 +298,12 @@ func (r *Report) setLengths(all []int) {
 	if len(all) == 0 {
 		return
 	}
+
 	slices.Sort(all)
 	percentile := func(p int) int { return all[(len(all)*p+99)/100-1] }
-	r.P50, r.P95, r.Longest = percentile(50), percentile(95), percentile(100)
+	r.P50 = percentile(50)
+	r.P95 = percentile(95)
+	r.Longest = percentile(100)
 }
 
 func andTokens(n int) string {
@@ -300,7 +313,7 @@ func andTokens(n int) string {
 	return ", " + plural(n, "token")
 }
 
-// countedIfAny returns "" if n is 0.
+// countedIfAny returns a phrase such as "3 examples dropped", or "" if n is 0.
 func countedIfAny(n int, what, more string) string {
 	if n == 0 {
 		return ""
@@ -328,6 +341,7 @@ func (r Report) Removed() int {
 	for _, p := range r.Parts {
 		n += p.Dropped + p.Overlap
 	}
+
 	if r.DuplicatesDropped {
 		n += r.Duplicates
 	}

@@ -32,6 +32,7 @@ func TestReport(t *testing.T) {
 		Truncated: 12, LongestLeftOut: 44, Padding: shard.Padding{Text: 400, Computed: 1600}, Duplicates: 4, Overlap: 1,
 		Labels: []LabelCount{{"bad", 46, 9}, {"good", 4, 1}},
 	}
+
 	want := `train.csv: 61 examples of type classification (guessed), 2 bad, skipped
   skipped train.csv:9: no field "label"
 test.jsonl: 1 example of type prompt_completion, 1 for validation
@@ -53,8 +54,8 @@ warning: more than half of the computed tokens are padding: consider length_buck
 
 func TestWhoTruncatesIsNotToldToTruncate(t *testing.T) {
 	r := Report{Examples: 50, Dropped: 50, SequenceLen: 64, Truncates: true}
-	if got := strings.Join(r.Warnings(), "\n"); strings.Contains(got, "excess_length_strategy") ||
-		!strings.Contains(got, "no room for the answer") {
+	got := strings.Join(r.Warnings(), "\n")
+	if strings.Contains(got, "excess_length_strategy") || !strings.Contains(got, "no room for the answer") {
 		t.Error(got)
 	}
 }
@@ -83,6 +84,7 @@ func TestReportOfTexts(t *testing.T) {
 		Task: tasks.CausalLM, Method: "full", SequenceLen: 8, Train: 2, Examples: 5, Tokens: 15, TrainedTokens: 9, P50: 3, P95: 4,
 		Longest: 4, Padding: shard.Padding{Text: 15, Computed: 16}, EmptyCompletions: 1, Unusable: 2, FirstUnusable: "x:1: why",
 	}
+
 	want := `training    5 examples, 15 tokens, 60.0 % of them with loss; lengths: median 3, 95 % up to 4, longest 4
 validation  none
 unusable    2 examples dropped; the first: x:1: why
@@ -94,6 +96,7 @@ warning: 28.6 % of the records are left out for reasons other than their length:
 	if got := withWarnings(r); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
+
 	r.Task = tasks.Seq2SeqLM
 	r.TrainedTokens = 7
 	r.LongestTarget = 3
@@ -105,6 +108,7 @@ warning: 28.6 % of the records are left out for reasons other than their length:
 		!strings.Contains(got, "are longer than sequence_len 8 or max_target_length 3, and are truncated: raise it") {
 		t.Errorf("got\n%s", got)
 	}
+
 	r.Task = tasks.Regression
 	r.Values = ValueRange{-1, 4, 10}
 	if got := withWarnings(r); !strings.Contains(got, "from -1 to 4, on average 2\n") {

@@ -14,15 +14,15 @@ import (
 	"carillon/job/tasks"
 )
 
-// Resolve adds what the examples say to the facts, such as the task and the labels, and returns the recipe's spec for
-// them. It checks that the data fits the recipe.
+// Resolve adds the task, the labels and other properties of the examples to facts, and returns the resulting spec. It
+// checks that the data fits the recipe.
 func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bool) (job.Spec, error) {
 	var err error
 	if facts.Data.Task, err = c.chooseTask(cmp.Or(r.Spec().TaskType, facts.Data.Task), encoderDecoder); err != nil {
 		return job.Spec{}, err
 	}
 
-	// The task decides which keys are valid, and what there is to find out.
+	// The task decides which keys are valid, and which facts Describe collects.
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
 		return spec, err
@@ -31,7 +31,8 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 		return spec, err
 	}
 
-	if strings.HasSuffix(spec.ChatTemplate, ".jinja") { // another machine may export the result
+	// Store the text of a template file, because another machine may export the result.
+	if strings.HasSuffix(spec.ChatTemplate, ".jinja") {
 		if facts.Files.ChatTemplate, err = chat.TemplateText(spec.ChatTemplate); err != nil {
 			return spec, err
 		}
@@ -41,8 +42,8 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 	return spec, err
 }
 
-// Describe prepares the examples for the task of a spec, and returns the facts about them. It checks that they fit the spec.
-// A second call changes nothing.
+// Describe prepares the examples for the task of a spec, checks that they fit the spec, and returns the facts about them.
+// It is idempotent.
 func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, error) {
 	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
@@ -66,7 +67,7 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 		return recipe.Data{}, err
 	}
 
-	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat(), Pairs: c.HasPairs()}
+	facts := recipe.Data{Task: spec.TaskType, Format: c.inputFormat(), Pairs: c.hasPairs()}
 	for i, source := range c.report.Sources {
 		if i < len(spec.Datasets) {
 			facts.Datasets = append(facts.Datasets, source.Reading.Dataset)
@@ -83,8 +84,8 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 	return facts, nil
 }
 
-// HasPairs reports whether an example has two texts.
-func (c *Corpus) HasPairs() bool {
+// hasPairs reports whether an example has two texts.
+func (c *Corpus) hasPairs() bool {
 	return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" })
 }
 
@@ -92,14 +93,16 @@ func (c *Corpus) HasPairs() bool {
 // It is an error unless the task accepts all examples.
 func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Task, error) {
 	if c.Len() == 0 {
-		return "", ErrEmpty
+		return "", errEmpty
 	}
+
 	first := c.examples[0]
 	task := cmp.Or(ofRecipe, DefaultTask(first.Type, encoderDecoder))
 	i := slices.IndexFunc(c.examples, func(x schema.Example) bool { return !Accepts(task, x.Type, encoderDecoder) })
 	if i < 0 {
 		return task, nil
 	}
+
 	x := c.examples[i]
 	suggested := DefaultTask(x.Type, encoderDecoder)
 	switch {
@@ -121,14 +124,15 @@ func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) err
 	}
 	hasChats := slices.ContainsFunc(c.examples, isChat) || slices.ContainsFunc(c.replayed, isChat)
 	hasSources := encoderDecoder || has(schema.TypeSeq2Seq)
+
+	isNotText := func(x schema.Example) bool { return x.Type != schema.TypeText }
 	switch {
 	case keys.ChatTemplate != "" && !hasChats:
 		return fmt.Errorf("chat_template: %s; only conversations (type messages or sharegpt) use it, and the data has none",
 			keys.ChatTemplate)
 	case keys.ChatTemplateKwargs != "" && !hasChats:
 		return errors.New("chat_template_kwargs: only conversations (type messages or sharegpt) use them, and the data has none")
-	case keys.PackingStrategy == job.Wrapped &&
-		slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Type != schema.TypeText }):
+	case keys.PackingStrategy == job.Wrapped && slices.ContainsFunc(c.examples, isNotText):
 		return fmt.Errorf("packing_strategy: %s; only texts (type completion) can be concatenated and split anywhere", job.Wrapped)
 	case keys.MaskHistory && !hasChats:
 		return errors.New("mask_history: true; only conversations (type messages or sharegpt) have a history, and the data has none")
@@ -138,7 +142,7 @@ func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) err
 	return nil
 }
 
-// checkUnusedSplitKeys is checkUnusedKeys for keys about the validation split.
+// checkUnusedSplitKeys returns an error for a key that has no effect without a validation split.
 func checkUnusedSplitKeys(keys job.Data) error {
 	switch {
 	case keys.ValSetSize > 0 || keys.NumFolds > 0:

@@ -117,10 +117,12 @@ func TestResolve(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			tt.want.Input.Dataset = &job.Dataset{} // the examples come from none
+
+			tt.want.Input.Dataset = &job.Dataset{} // The examples were not read from a dataset.
 			if !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
+
 			if second, err := resolve(r, got, tt.encoderDecoder); err != nil || !reflect.DeepEqual(second, got) {
 				t.Errorf("resolved again: %+v, %v; want the same", second, err)
 			}
@@ -218,8 +220,9 @@ func TestResolveOfAFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := resolve(r, job.Spec{}, false); err != nil || got.TaskType != tasks.SeqCls ||
-		!slices.Equal(got.Labels, []string{"no", "yes"}) {
+
+	got, err := resolve(r, job.Spec{}, false)
+	if err != nil || got.TaskType != tasks.SeqCls || !slices.Equal(got.Labels, []string{"no", "yes"}) {
 		t.Errorf("task %s, labels %q, err %v", got.TaskType, got.Labels, err)
 	}
 }
@@ -229,12 +232,15 @@ func TestClassesAndNumbers(t *testing.T) {
 	pair := func(a, b, label string) schema.Example {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: label, From: "x.csv:7"}
 	}
-	out, report, err := tokenize(t, tok, job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}},
+
+	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 6}}
+	out, report, err := tokenize(t, tok, spec,
 		pair("abc", "", "b"), pair("abcdefgh", "", "a"), pair("ab", "cd", "b"), pair("abcdefgh", "ij", "b"), pair("abcdef", "ghijkl", "b"),
 		asValidation(pair("x", "", "a")))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"abc 1", "abcdef 0", "ab|cd 1", "abcd|ij 1", "abc|ghi 1", "x held out 0"}
 	for i, x := range out {
 		label := x.Labels[0]
@@ -246,26 +252,24 @@ func TestClassesAndNumbers(t *testing.T) {
 	if l := report.Labels; report.Truncated != 3 || l[0] != (LabelCount{"a", 1, 1}) || l[1] != (LabelCount{"b", 4, 0}) {
 		t.Errorf("%d cut, labels %v", report.Truncated, l)
 	}
+
 	number := schema.Example{Type: schema.TypeRegression, Text: "abcdefgh", Value: -0.1, From: "x.csv:7"}
-	out, report, err = tokenize(t, tok, job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 6},
-	}, number, schema.Example{Type: schema.TypeRegression, Text: "a", Value: 3})
+	out, report, err = tokenize(t, tok, spec, number, schema.Example{Type: schema.TypeRegression, Text: "a", Value: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got := math.Float32frombits(uint32(out[0].Labels[0])); got != float32(-0.1) || report.Values != (ValueRange{-0.1, 3, 2.9}) {
 		t.Errorf("value %v, all values %+v", got, report.Values)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "error"},
-	}, number); err == nil ||
-		!strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
+
+	strict := job.Spec{Tokenization: job.Tokenization{SequenceLen: 6, ExcessLengthStrategy: "error"}}
+	_, _, err = tokenize(t, tok, strict, number)
+	if err == nil || !strings.Contains(err.Error(), "x.csv:7: 8 tokens") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 6},
-	}, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"}); err == nil ||
-		!strings.Contains(err.Error(), "x.csv:8: the text has no token") {
+
+	_, _, err = tokenize(t, tok, spec, schema.Example{Type: schema.TypeRegression, From: "x.csv:8"})
+	if err == nil || !strings.Contains(err.Error(), "x.csv:8: the text has no token") {
 		t.Errorf("err = %v; want one that says that the text has no token", err)
 	}
 }
@@ -280,10 +284,12 @@ func TestSourcesAndTargets(t *testing.T) {
 		Tokenization: job.Tokenization{SequenceLen: 5, MaxTargetLength: 3, SourcePrefix: "p:", ExcessLengthStrategy: "truncate"},
 		Objective:    job.Objective{TaskType: tasks.Seq2SeqLM},
 	}
+
 	out, report, err := tokenize(t, tok, spec, pair("a", "b"), pair("abcdef", "ghij"), asValidation(pair("x", "yz")))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{"p:a > b<end>", "p:abc > gh<end>", "p:x > yz<end>"}
 	for i, x := range out {
 		if got := tok.Decode(x.Tokens) + " > " + tok.Decode(x.Labels); got != want[i] {
@@ -294,20 +300,22 @@ func TestSourcesAndTargets(t *testing.T) {
 		report.ValidationTokens != 3 {
 		t.Errorf("report %+v", report)
 	}
+
 	spec.ExcessLengthStrategy = "error"
-	if _, _, err := tokenize(t, tok, spec, pair("a", "bcd")); err == nil ||
-		!strings.Contains(err.Error(), "x.jsonl:7: 4 tokens, more than max_target_length 3") {
+	_, _, err = tokenize(t, tok, spec, pair("a", "bcd"))
+	if err == nil || !strings.Contains(err.Error(), "x.jsonl:7: 4 tokens, more than max_target_length 3") {
 		t.Errorf("err = %v; want one that names max_target_length", err)
 	}
+
 	spec.ExcessLengthStrategy = "drop"
-	if out, report, err := tokenize(t, tok, spec, pair("a", "bcd"), pair("abcd", "b"), pair("a", "b")); err != nil || len(out) != 1 ||
-		report.Dropped != 2 {
+	out, report, err = tokenize(t, tok, spec, pair("a", "bcd"), pair("abcd", "b"), pair("a", "b"))
+	if err != nil || len(out) != 1 || report.Dropped != 2 {
 		t.Errorf("%d kept, %d dropped, err %v; want 1 and 2", len(out), report.Dropped, err)
 	}
 }
 
-// resolve is Corpus.Resolve for a spec in which a test has set only what matters to it. It returns that spec with the
-// settings that follow from the data.
+// resolve turns a partial spec into a recipe, and calls Corpus.Resolve. It returns the spec with the settings that follow
+// from the data filled in.
 func resolve(c *Corpus, spec job.Spec, encoderDecoder bool) (job.Spec, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(spec.Encode(), &fields); err != nil {

@@ -18,6 +18,7 @@ func checkBalanceBy(s Source, name string) error {
 	for _, c := range s.Reading.Columns {
 		present[c.Name] = true
 	}
+
 	switch c := s.Reading.Column(name); {
 	case name == "":
 		return nil
@@ -29,18 +30,20 @@ func checkBalanceBy(s Source, name string) error {
 	return nil
 }
 
-// GroupOf returns a record's value in a column of groups, whatever its case and however a number is written, or "" if
-// it has none.
+// GroupOf returns the subgroup to which a column assigns a record, or "" if the value is absent. Texts are lower-cased,
+// and decimal numbers are normalized.
 func GroupOf(r records.Record, column string) string {
 	value, _ := records.LookUp(r.Fields, column)
-	text := fold(records.Text(value))
-	if x, err := strconv.ParseFloat(text, 64); err == nil && strings.Contains(text, ".") { // 007 may be another id than 7
+	text := normalize(records.Text(value))
+
+	// Integers are left as they are, because 007 and 7 may be different ids.
+	if x, err := strconv.ParseFloat(text, 64); err == nil && strings.Contains(text, ".") {
 		return strconv.FormatFloat(x, 'f', -1, 64)
 	}
 	return text
 }
 
-// stratumOf is GroupOf for balance_by, where a mark such as NA means no group.
+// stratumOf returns a record's value in the balance_by column. It returns "" for a missing value, such as NA.
 func stratumOf(r records.Record, column string) string {
 	if value, _ := records.LookUp(r.Fields, column); column == "" || records.Missing(value) {
 		return ""
@@ -48,71 +51,88 @@ func stratumOf(r records.Record, column string) string {
 	return GroupOf(r, column)
 }
 
-// weigh returns each cell's fraction of the draws from its set, and tells the report what balance_by has done.
+// weigh returns each cell's fraction of the draws from its set, and records the effect of balance_by in the report.
 func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
 	fractions := map[cell]float64{}
-	done := reweighed{groups: map[string]bool{}}
+	done := reweighed{strata: map[string]bool{}}
 	for set := range len(t.settings.Datasets) + 1 {
 		table := newCrossTable(members, set)
 		maps.Copy(fractions, table.fractions(t.settings, &done))
 		done.noteEmpty(table, t.settings.Labels)
 	}
+
 	if t.settings.BalanceBy == "" {
 		return fractions, nil
 	}
-	if n := len(done.groups); n < 2 || 2*n > done.grouped {
+	if n := len(done.strata); n < 2 || 2*n > done.withStratum {
 		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
-			t.settings.BalanceBy, plural(n, "value"), plural(done.grouped, "training example"))
+			t.settings.BalanceBy, plural(n, "value"), plural(done.withStratum, "training example"))
 	}
+
 	t.Report.Reweighed = done.line(t.settings.BalanceBy)
 	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)
 	return fractions, nil
 }
 
-// crossTable counts the rows of one set by group and class.
+// crossTable counts the rows of one set by stratum and class.
 type crossTable struct {
-	set     int
-	cells   map[cell]float64
-	groups  map[string]float64 // these three count only rows that have a group
+	set   int
+	cells map[cell]float64
+
+	// The marginal totals include only rows that have a stratum.
+	strata  map[string]float64
 	classes map[int32]float64
-	grouped float64
+	total   float64
 }
 
 func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
-	t := crossTable{set: set, cells: map[cell]float64{}, groups: map[string]float64{}, classes: map[int32]float64{}}
+	t := crossTable{
+		set:     set,
+		cells:   map[cell]float64{},
+		strata:  map[string]float64{},
+		classes: map[int32]float64{},
+	}
+
 	for c, rows := range members {
-		n := float64(len(rows)) // integers, so the order of the sums does not matter
 		if c.set != set {
 			continue
 		}
+
+		// The counts are whole numbers, so the sums do not depend on the order of the map.
+		n := float64(len(rows))
 		t.cells[c] = n
-		if c.group != "" {
-			t.groups[c.group] += n
+		if c.stratum != "" {
+			t.strata[c.stratum] += n
 			t.classes[c.class] += n
-			t.grouped += n
+			t.total += n
 		}
 	}
 	return t
 }
 
-// fractions returns each cell's fraction of the set. A cell gets the rows that it would have if group and class were independent,
-// rows of the group x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing techniques for
-// classification without discrimination", algorithm 3). Then balance: sampling gives each class the same fraction.
+// fractions returns each cell's fraction of the set. A cell gets the rows that it would have if stratum and class were
+// independent: rows of the stratum x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing
+// techniques for classification without discrimination", algorithm 3). With balance: sampling, the classes are then
+// scaled to equal fractions.
 func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]float64 {
 	fractions := map[cell]float64{}
 	ofClass := map[int32]float64{}
 	all := 0.0
+
 	for _, c := range slices.SortedFunc(maps.Keys(t.cells), cell.compare) {
 		n := t.cells[c]
-		if c.group != "" {
-			n = done.limit(c, settings.Labels[c.class], n, t.groups[c.group]*t.classes[c.class]/t.grouped)
+		if c.stratum != "" {
+			expected := t.strata[c.stratum] * t.classes[c.class] / t.total
+			n = done.limit(c, settings.Labels[c.class], n, expected)
 		} else if c.set == 0 || !settings.Datasets[c.set-1].Replay {
 			done.missing += int(n)
 		}
+
 		fractions[c] = n
 		ofClass[c.class] += n
 		all += n
 	}
+
 	for c := range fractions {
 		if settings.Balance == "sampling" {
 			all = ofClass[c.class] * float64(len(ofClass))
@@ -122,32 +142,33 @@ func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]fl
 	return fractions
 }
 
-// reweighed is what balance_by has done.
+// reweighed records the effect of balance_by for the report.
 type reweighed struct {
-	groups           map[string]bool
-	grouped, missing int       // rows with a group, and without
-	weights          []float64 // of each cell's rows
-	empty, tiny      []string  // cells, as group/class
+	strata               map[string]bool
+	withStratum, missing int       // rows with and without a stratum
+	weights              []float64 // weight of a row in each cell
+	empty, tiny          []string  // cells with no rows and with too few, as "stratum/class"
 }
 
-// limit returns the rows that a cell of n rows gets instead of the wanted ones, and notes it.
+// limit caps the wanted draws from a cell of n rows at maxRepeats per row, and records the resulting weight.
 func (r *reweighed) limit(c cell, class string, n, wanted float64) float64 {
 	if wanted > maxRepeats*n {
 		wanted = maxRepeats * n
-		r.tiny = append(r.tiny, c.group+"/"+class)
+		r.tiny = append(r.tiny, c.stratum+"/"+class)
 	}
-	r.groups[c.group] = true
-	r.grouped += int(n)
+
+	r.strata[c.stratum] = true
+	r.withStratum += int(n)
 	r.weights = append(r.weights, wanted/n)
 	return wanted
 }
 
 func (r *reweighed) noteEmpty(t crossTable, labels []string) {
 	classes := slices.Sorted(maps.Keys(t.classes))
-	for _, group := range slices.Sorted(maps.Keys(t.groups)) {
+	for _, stratum := range slices.Sorted(maps.Keys(t.strata)) {
 		for _, class := range classes {
-			if t.cells[cell{set: t.set, class: class, group: group}] == 0 {
-				r.empty = append(r.empty, group+"/"+labels[class])
+			if t.cells[cell{set: t.set, class: class, stratum: stratum}] == 0 {
+				r.empty = append(r.empty, stratum+"/"+labels[class])
 			}
 		}
 	}
@@ -155,7 +176,7 @@ func (r *reweighed) noteEmpty(t crossTable, labels []string) {
 
 func (r reweighed) line(column string) string {
 	text := fmt.Sprintf("%s of %q; examples have weights from %.3g to %.3g",
-		plural(len(r.groups), "group"), column, slices.Min(r.weights), slices.Max(r.weights))
+		plural(len(r.strata), "group"), column, slices.Min(r.weights), slices.Max(r.weights))
 	if r.missing > 0 {
 		text += "; " + plural(r.missing, "example") + " without a group, with weight 1"
 	}

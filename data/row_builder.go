@@ -13,9 +13,9 @@ import (
 // shardRow is a row of the shard, with the file and line of its examples.
 type shardRow struct {
 	shard.Example
-	from  []string
-	set   int // Set and Stratum of its examples
-	group string
+	from    []string
+	set     int // as in schema.Example
+	stratum string
 }
 
 // rowBuilder makes the rows from the tokenized examples, in the order of the data, and
@@ -27,12 +27,12 @@ type rowBuilder struct {
 	streams  [2]stream // concatenated training texts, and validation texts
 	packer   *packer   // nil: a row has one example
 	tokens   spill.Keeper
-	lengths  []int // the training examples' lengths
-	set      int   // Set and Stratum of the current example
-	group    string
+	lengths  []int  // the training examples' lengths
+	set      int    // Set of the current example
+	stratum  string // Stratum of the current example
 }
 
-// stream is texts that follow each other, cut into rows.
+// stream holds concatenated texts, cut into rows.
 type stream struct {
 	full [][]int32 // rows of sequence_len
 	rest []int32
@@ -50,9 +50,11 @@ func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
 	report.CanSetSide = settings.TruncationSide == "" && recipe.Accepts(settings.TaskType, "truncation_side")
 	report.MaxTargetLength = settings.MaxTargetLength
 	report.MLMProbability = settings.MLMProbability
+
 	for _, name := range settings.Labels {
 		report.Labels = append(report.Labels, LabelCount{Name: name})
 	}
+
 	b := &rowBuilder{settings: settings.tokenSettings, report: report}
 	if settings.SamplePacking && settings.PackingStrategy != job.Wrapped {
 		b.packer = newPacker(settings.SequenceLen, &b.tokens)
@@ -62,13 +64,18 @@ func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
 
 // add adds a tokenized example, or counts why it is not used.
 func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
-	if x.Set != b.set { // a row belongs to one set
+	// A row must not mix texts from different sets.
+	if x.Set != b.set {
 		b.flushAll()
 	}
+
 	b.set = x.Set
-	b.group = x.Stratum
+	b.stratum = x.Stratum
+
 	r := &b.report
-	if tokenized.outcome == truncated || tokenized.outcome == dropped || tokenized.rowsDropped+tokenized.rowsTruncated > 0 {
+	isTooLong := tokenized.outcome == truncated || tokenized.outcome == dropped
+	hasLongRows := tokenized.rowsDropped+tokenized.rowsTruncated > 0
+	if isTooLong || hasLongRows {
 		r.LongestLeftOut = max(r.LongestLeftOut, tokenized.fullLen)
 	}
 	if tokenized.outcome != unusable && !tokenized.plainText {
@@ -77,24 +84,28 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	if tokenized.onlyTarget {
 		r.LongTargets++
 	}
-	switch {
-	case tokenized.outcome == dropped:
+
+	switch tokenized.outcome {
+	case kept:
+	case dropped:
 		r.Dropped++
 		return
-	case tokenized.outcome == unusable:
+	case unusable:
 		r.Unusable++
 		if r.Unusable == 1 {
 			r.FirstUnusable = tokenized.err.Error()
 		}
 		return
-	case tokenized.outcome == truncated:
+	case truncated:
 		r.Truncated++
 	}
+
 	r.Dropped += tokenized.rowsDropped
 	r.Truncated += tokenized.rowsTruncated
 	if count := encoders[b.settings.TaskType].count; count != nil {
 		count(r, x, tokenized)
 	}
+
 	for _, row := range tokenized.rows {
 		if tokenized.plainText {
 			b.addText(x, row.Tokens)
@@ -104,16 +115,18 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	}
 }
 
-// addText appends a text to the stream of its split. A complete text becomes an example at
-// once, unless packing_strategy joins all texts. So does the text before or after a validation piece.
+// addText appends a text to the training or validation stream. Unless packing_strategy concatenates all texts, a stream
+// is flushed when its text ends, or when the text continues in the other stream.
 func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	split := 0
 	if x.Validation {
 		split = 1
 	}
+
 	if b.settings.PackingStrategy != job.Wrapped {
 		b.flush(1-split, x.From)
 	}
+
 	s := &b.streams[split]
 	n := b.settings.SequenceLen
 	s.rest = append(s.rest, tokens...)
@@ -121,6 +134,7 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 		s.full = append(s.full, b.tokens.Ints(s.rest[:n:n]))
 		s.rest = s.rest[n:]
 	}
+
 	if b.settings.PackingStrategy != job.Wrapped && !x.Continued {
 		b.flush(split, x.From)
 	}
@@ -144,21 +158,14 @@ func (b *rowBuilder) flushAll() {
 
 // addRow adds an example and counts it.
 func (b *rowBuilder) addRow(x shard.Example, from string) {
+	added := shardRow{Example: x, from: []string{from}, set: b.set, stratum: b.stratum}
 	if b.packer != nil {
-		b.packer.add(shardRow{
-			Example: x,
-			from:    []string{from},
-			set:     b.set,
-			group:   b.group,
-		})
+		b.packer.add(added)
 	} else {
-		b.rows = append(b.rows, shardRow{
-			Example: spillRow(&b.tokens, x),
-			from:    []string{from},
-			set:     b.set,
-			group:   b.group,
-		})
+		added.Example = spillRow(&b.tokens, x)
+		b.rows = append(b.rows, added)
 	}
+
 	r := &b.report
 	rows := x.Rows(r.Task)
 	tokens := 0
@@ -168,11 +175,13 @@ func (b *rowBuilder) addRow(x shard.Example, from string) {
 	if x.Group != nil {
 		r.GroupRows = max(r.GroupRows, len(rows))
 	}
+
 	if x.Validation {
 		r.ValidationExamples++
 		r.ValidationTokens += tokens
 		return
 	}
+
 	r.Examples++
 	r.Tokens += tokens
 	r.TrainedTokens += countTrained(rows...)
@@ -185,17 +194,20 @@ func (b *rowBuilder) finish() ([]shardRow, Report) {
 	if b.packer != nil {
 		b.rows = b.packer.finish()
 	}
+
 	r := &b.report
 	for _, row := range b.rows {
 		if row.Validation {
 			r.Validation++
 		}
 	}
+
 	r.Train = len(b.rows) - r.Validation
 	r.setLengths(b.lengths)
 	return b.rows, b.report
 }
 
+// countTrained returns the number of tokens with loss. In a row without labels, all tokens count.
 func countTrained(rows ...shard.Example) (n int) {
 	for _, x := range rows {
 		if x.Labels == nil {

@@ -11,7 +11,7 @@ import (
 	"carillon/shard"
 )
 
-// The pieces of a long text may belong to both splits. What does not follow in the text is never joined.
+// The chunks of a long text may be in different splits. Only chunks that are adjacent in the text are joined.
 func TestTextsThatAreHeldOutInPart(t *testing.T) {
 	b := newRowBuilder(rowSettingsOf(job.Spec{Tokenization: job.Tokenization{SequenceLen: 8}}), Report{})
 	for i, x := range []schema.Example{
@@ -19,6 +19,7 @@ func TestTextsThatAreHeldOutInPart(t *testing.T) {
 	} {
 		b.addText(x, []int32{int32(i), int32(i)})
 	}
+
 	rows, _ := b.finish()
 	var got []string
 	for _, r := range rows {

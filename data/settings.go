@@ -8,11 +8,11 @@ import (
 // ReadSettings say which records are read, how they become examples, and how these are split.
 type ReadSettings struct {
 	job.Data
-	Seed uint64 // of the split; it takes the place of SplitSeed
+	Seed uint64 // seed of the split, used instead of SplitSeed
 
-	TaskType tasks.Task   // "": any that fits the records
+	TaskType tasks.Task   // "" for any task that fits the records
 	Labels   []string     // the classes, if they are known
-	Graders  []job.Grader // they may read further columns
+	Graders  []job.Grader // graders, whose columns are read too
 	Like     *job.Dataset // the columns to look for; nil: they are guessed
 }
 

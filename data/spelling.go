@@ -10,13 +10,13 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// spellingKey is what all spellings of a class share: they differ in case and white space.
+// spellingKey normalizes case and white space, so that all spellings of a class have the same key.
 func spellingKey(label string) string { return strings.ToLower(tidy(label)) }
 
 func tidy(label string) string { return strings.Join(strings.Fields(label), " ") }
 
-// mergeSpellings gives each class one spelling: that in labels, or else the most common. What labels has stays as it is,
-// so they can keep two classes apart.
+// mergeSpellings gives each class a single spelling: the one in labels, or else the most common one. A spelling that is
+// listed in labels is never changed, so listing two spellings keeps them as separate classes.
 func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 	counts := map[string]int{}
 	for _, x := range s {
@@ -29,6 +29,7 @@ func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 			}
 		}
 	}
+
 	chosen := chooseSpellings(counts, labels)
 	renamed := map[string]string{}
 	for _, label := range slices.Sorted(maps.Keys(counts)) {
@@ -37,16 +38,18 @@ func (s exampleSet) mergeSpellings(labels []string) (merged []Spelling) {
 			merged = append(merged, Spelling{Label: label, Class: to, Examples: counts[label]})
 		}
 	}
+
 	for i, x := range s {
 		s[i].Label = cmp.Or(renamed[x.Label], x.Label)
 		if x.Type == schema.TypeMultiLabel {
-			s[i].Labels, s[i].Absent = renameSet(x.Labels, renamed), renameSet(x.Absent, renamed)
+			s[i].Labels = renameSet(x.Labels, renamed)
+			s[i].Absent = renameSet(x.Absent, renamed)
 		}
 	}
 	return merged
 }
 
-// renameSet renames labels, and returns them sorted and each once.
+// renameSet renames labels in place, and returns them sorted and without duplicates.
 func renameSet(labels []string, renamed map[string]string) []string {
 	for i, label := range labels {
 		labels[i] = cmp.Or(renamed[label], label)
@@ -55,12 +58,13 @@ func renameSet(labels []string, renamed map[string]string) []string {
 	return slices.Compact(labels)
 }
 
-// chooseSpellings returns the name of each class by its spellingKey. counts has the examples of each spelling.
+// chooseSpellings maps each spellingKey to the name of its class. counts holds the number of examples per spelling.
 func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 	chosen := map[string]string{}
 	for _, label := range labels {
 		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], label)
 	}
+
 	mostCommonFirst := func(a, b string) int { return cmp.Or(counts[b]-counts[a], strings.Compare(a, b)) }
 	for _, label := range slices.SortedFunc(maps.Keys(counts), mostCommonFirst) {
 		chosen[spellingKey(label)] = cmp.Or(chosen[spellingKey(label)], tidy(label))
@@ -68,7 +72,7 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 	return chosen
 }
 
-// Spelling is a label that was taken for a class of another spelling.
+// Spelling records that Label was merged into Class, from which it differs only in case or white space.
 type Spelling struct {
 	Label, Class string
 	Examples     int
@@ -77,6 +81,7 @@ type Spelling struct {
 // spellingsNote returns one sentence about all Spellings, or "".
 func (r Report) spellingsNote() string {
 	const maxShown = 6
+
 	var parts []string
 	n := 0
 	for i, s := range r.Spellings {
@@ -85,6 +90,7 @@ func (r Report) spellingsNote() string {
 			parts = append(parts, fmt.Sprintf("%q as %q (%d)", s.Label, s.Class, s.Examples))
 		}
 	}
+
 	if more := len(r.Spellings) - maxShown; more > 0 {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}

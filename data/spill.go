@@ -33,7 +33,7 @@ func spillValue(k *spill.Keeper, value any) any {
 	return value
 }
 
-// spillExample spills the texts that a template has made of a record's fields.
+// spillExample spills the texts that may have been built from a record's fields, for example by a template.
 func spillExample(k *spill.Keeper, x schema.Example) schema.Example {
 	x.Text = k.String(x.Text)
 	x.Prompt = k.String(x.Prompt)

@@ -28,6 +28,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", t.TempDir())
 	defer func(usual int) { spill.OnHeap = usual }(spill.OnHeap)
 	tok := byteTokenizer(t, end)
+
 	for _, tt := range []struct {
 		name, record string
 		spec         job.Spec
@@ -44,10 +45,12 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 		for i := range 40 {
 			fmt.Fprintf(&text, tt.record, strings.Repeat(fmt.Sprintf("word %d. ", i), 3000))
 		}
+
 		spec := tt.spec
 		spec.Datasets = []job.Dataset{{Path: file(t, tt.name, text.String())}}
 		spec.SequenceLen = 1 << 15
 		spec.ValSetSize = 0.1
+
 		var hashes [2]shard.Hash
 		var held [2]int
 		for i, onHeap := range []int{1 << 30, 0} {
@@ -61,6 +64,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			rows, _, err := rowsOf(t, c, resolved, tok, 0)
 			held[i] = heapSize() - before
 			if err == nil {
@@ -72,6 +76,7 @@ func TestSpilledDataGivesTheSameShard(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if hashes[0] != hashes[1] || held[1] > text.Len()/4 {
 			t.Errorf("%s: hashes %v; the heap holds %d bytes of %d", tt.record, hashes, held, text.Len())
 		}

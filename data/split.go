@@ -11,70 +11,87 @@ import (
 	"carillon/job/rng"
 )
 
-// Split marks val_set_size of the examples for validation: a fraction if size is below 1, else
+// splitAtRandom marks val_set_size of the examples for validation: a fraction if size is below 1, else
 // a number of examples.
 //
-// It holds out whole groups until there are enough. Their order is drawn by a hash of
-// seed and group name, so adding a record moves few others. Each class contributes proportionally, as far as the groups allow.
-// A group is skipped if it has the last training examples of a class, or if it would dominate the validation set.
-// It is an error if examples are held out already, by test_datasets.
-func Split(examples []schema.Example, size float64, seed uint64) error {
+// Examples with the same split key are held out together, until there are enough. The keys are ordered by a hash of seed
+// and key, so adding a record moves few others. Each class contributes proportionally, as far as the keys allow. A key is
+// skipped if it has the last training examples of a class, or if it would dominate the validation set.
+// It is an error if test_datasets have already provided validation examples.
+func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
+	if size == 0 {
+		return nil
+	}
+
 	s, err := newSplitter(examples, size)
-	if s == nil {
+	if err != nil {
 		return err
 	}
 
-	groups := s.withoutLargeGroups(shuffledGroups(s.members, seed))
+	keys := s.withoutLargeKeys(shuffledKeys(s.members, seed))
 	quotas := s.quotas()
+
+	// The first pass respects the class quotas, and the second fills any remaining room.
 	for _, stratified := range []bool{true, false} {
-		for _, g := range groups {
-			members := s.members[g]
+		for _, key := range keys {
+			members := s.members[key]
 			first := examples[members[0]]
-			wanted := s.held < s.target && !first.Validation && (!stratified || quotas[first.Label] > 0)
+			fitsQuota := !stratified || quotas[first.Label] > 0
+			wanted := s.held < s.target && !first.Validation && fitsQuota
 			if wanted && !s.takesLastOfClass(members) {
 				s.holdOut(members, quotas)
 			}
 		}
 	}
+
 	if s.held == 0 {
 		return fmt.Errorf("val_set_size %v: each of the %d groups has the last examples of some class; add more examples",
-			size, len(groups))
+			size, len(keys))
 	}
 	return nil
 }
 
-// splitByDate is Split for groups that are dates: it holds out the newest, and never the oldest.
+// splitByDate holds out the examples with the newest dates as split keys. It never holds out the oldest date.
 func splitByDate(examples []schema.Example, size float64) error {
+	if size == 0 {
+		return nil
+	}
+
 	s, err := newSplitter(examples, size)
-	if s == nil {
+	if err != nil {
 		return err
 	}
-	for _, g := range slices.Backward(slices.Sorted(maps.Keys(s.members))[1:]) {
+
+	dates := slices.Sorted(maps.Keys(s.members))
+	for _, date := range slices.Backward(dates[1:]) {
 		if s.held < s.target {
-			s.holdOut(s.members[g], map[string]int{})
+			s.holdOut(s.members[date], map[string]int{})
 		}
 	}
 	return nil
 }
 
-// splitter holds out groups of examples.
+// splitter holds out examples, one split key at a time.
 type splitter struct {
 	examples     []schema.Example
-	members      map[string][]int // the examples of each group
+	members      map[string][]int // indexes of the examples, by split key
 	remaining    map[string]int   // training examples, by class
 	held, target int
 }
 
-// newSplitter returns nil if there is nothing to hold out.
+// newSplitter indexes the examples by split key. It returns an error if size of them cannot be held out.
 func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
-	if size == 0 {
-		return nil, nil
-	}
 	if n := countValidation(examples); n > 0 {
 		return nil, fmt.Errorf("val_set_size %v: test_datasets already provide %s; expected only one of these keys",
 			size, plural(n, "example"))
 	}
-	s := &splitter{examples: examples, members: map[string][]int{}, remaining: map[string]int{}, target: int(size)}
+
+	s := &splitter{
+		examples:  examples,
+		members:   map[string][]int{},
+		remaining: map[string]int{},
+		target:    int(size),
+	}
 	if size < 1 {
 		s.target = int(math.Ceil(size * float64(len(examples))))
 	}
@@ -82,12 +99,12 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 		return nil, fmt.Errorf("val_set_size %v of %s: expected a fraction below 1 or a number of examples, with some left to train on",
 			size, plural(len(examples), "example"))
 	}
-	names := groupNames(examples, contentOf)
-	for i, x := range examples {
-		group := names[i]
-		s.members[group] = append(s.members[group], i)
-		s.remaining[x.Label]++
+
+	for i, key := range splitKeys(examples, contentOf) {
+		s.members[key] = append(s.members[key], i)
+		s.remaining[examples[i].Label]++
 	}
+
 	if len(s.members) == 1 {
 		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split",
 			size, len(examples), cmp.Or(examples[0].Group, "that of their common input"))
@@ -95,33 +112,33 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 	return s, nil
 }
 
-// withoutLargeGroups removes the groups that are much larger than most, and would be over half of the validation set. It removes
-// none if the others cannot fill half of that set.
-func (s *splitter) withoutLargeGroups(groups []string) []string {
+// withoutLargeKeys removes the split keys that have far more examples than the median, and would make up over half of
+// the validation set. It removes none if the other keys cannot fill half of that set.
+func (s *splitter) withoutLargeKeys(keys []string) []string {
 	const timesTheMedian = 10
 
-	sizes := make([]int, len(groups))
-	for i, g := range groups {
-		sizes[i] = len(s.members[g])
+	sizes := make([]int, len(keys))
+	for i, key := range keys {
+		sizes[i] = len(s.members[key])
 	}
 	slices.Sort(sizes)
 	limit := max(s.target/2, timesTheMedian*sizes[len(sizes)/2])
 
 	if slices.Max(sizes) <= limit {
-		return groups
+		return keys
 	}
 
 	var small []string
 	available := 0
-	for _, g := range groups {
-		if members := s.members[g]; len(members) <= limit && !s.takesLastOfClass(members) {
-			small = append(small, g)
+	for _, key := range keys {
+		if members := s.members[key]; len(members) <= limit && !s.takesLastOfClass(members) {
+			small = append(small, key)
 			available += len(members)
 		}
 	}
 
 	if 2*available < s.target {
-		return groups
+		return keys
 	}
 	return small
 }
@@ -135,8 +152,10 @@ func (s *splitter) quotas() map[string]int {
 		quotas[class] = s.target * size / n
 		left -= quotas[class]
 	}
+
+	remainder := func(class string) int { return s.target * s.remaining[class] % n }
 	byRemainder := slices.SortedFunc(maps.Keys(quotas), func(a, b string) int {
-		return cmp.Or(s.target*s.remaining[b]%n-s.target*s.remaining[a]%n, cmp.Compare(a, b))
+		return cmp.Or(remainder(b)-remainder(a), cmp.Compare(a, b))
 	})
 	for _, class := range byRemainder[:left] {
 		quotas[class]++
@@ -168,22 +187,26 @@ func (s *splitter) takesLastOfClass(members []int) bool {
 	return false
 }
 
-// shuffledGroups returns the groups in random order.
-func shuffledGroups(members map[string][]int, seed uint64) []string {
+// shuffledKeys returns the split keys in a random order that depends only on the seed and the keys.
+func shuffledKeys(members map[string][]int, seed uint64) []string {
 	type draw struct {
 		value uint32
-		group string
+		key   string
 	}
+
 	var draws []draw
-	for g := range members {
-		draws = append(draws, draw{value: rng.NewKey(seed, rng.ForSplit, rng.HashName(g)).Uint32(0), group: g})
+	for key := range members {
+		value := rng.NewKey(seed, rng.ForSplit, rng.HashName(key)).Uint32(0)
+		draws = append(draws, draw{value: value, key: key})
 	}
+
 	slices.SortFunc(draws, func(a, b draw) int {
-		return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(a.group, b.group))
+		return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(a.key, b.key))
 	})
-	groups := make([]string, len(draws))
+
+	keys := make([]string, len(draws))
 	for i, d := range draws {
-		groups[i] = d.group
+		keys[i] = d.key
 	}
-	return groups
+	return keys
 }

@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// Swapped adds the copies that the recipe's swap asks for, and counts them.
+// Swapped counts the copies of training examples in which the recipe's swap lists have replaced words.
 type Swapped struct {
 	Copies     int // added to the training examples
 	Originals  int // training examples with a listed word
@@ -17,18 +17,20 @@ type Swapped struct {
 	Duplicates int // copies that dataset_exact_deduplication has dropped
 }
 
-// add appends the swapped copies of the training examples. It must follow the split.
+// add appends the swapped copies of the training examples. It must be called after the validation split.
 func (s *Swapped) add(examples *exampleSet, keys job.Data) error {
 	if keys.Swap == "" {
 		return nil
 	}
+
 	lists, err := swap.Open(keys.Swap)
-	if err == nil {
-		err = swap.Check((*examples)[0])
-	}
 	if err != nil {
 		return fmt.Errorf("swap: %w", err)
 	}
+	if err := swap.Check((*examples)[0]); err != nil {
+		return fmt.Errorf("swap: %w", err)
+	}
+
 	s.addCopies(examples, s.copies(*examples, lists), keys.DatasetExactDeduplication)
 	if s.Originals == 0 {
 		return errors.New("swap: no training example has a listed word; expected whole words of the texts")
@@ -51,18 +53,19 @@ func (s *Swapped) copies(examples exampleSet, lists *swap.Lists) (all []swap.Cop
 	return all
 }
 
-// addCopies leaves out the copies that would give away a validation example.
-func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, once bool) {
+// addCopies appends the copies, except for those that would leak a validation example and, with dedupe, duplicates.
+func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, dedupe bool) {
 	validation := examples.validationInputs()
 	trained := map[contentHash]bool{}
 	for _, x := range *examples {
 		trained[contentOf(x)] = true
 	}
+
 	for _, x := range copies {
 		switch {
 		case validation[inputOf(x.Example)]:
 			s.Validation++
-		case once && trained[contentOf(x.Example)]:
+		case dedupe && trained[contentOf(x.Example)]:
 			s.Duplicates++
 		default:
 			s.Copies++
@@ -72,11 +75,12 @@ func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, once bool)
 	}
 }
 
-// line is the report's line, or "".
+// line returns the report's line about the copies, or "" if no example has a listed word.
 func (s Swapped) line() string {
 	if s.Originals == 0 {
 		return ""
 	}
+
 	text := fmt.Sprintf("%s of %s added; %d without a listed word",
 		plural(s.Copies, "swapped example"), plural(s.Originals, "training example"), s.Without)
 	if s.Validation > 0 {

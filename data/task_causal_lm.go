@@ -12,7 +12,7 @@ import (
 	"carillon/shard"
 )
 
-// These tokens have a loss:
+// In causal language modeling, these tokens have a loss:
 //
 //   - Prompt and completion: the completion and one end of text after it; with train_on_inputs the prompt too.
 //     A source counts as a prompt, and its target as the completion.
@@ -20,21 +20,23 @@ import (
 //     With sample_packing each text is an example of its own.
 //   - Conversation: what the assistant says, up to and including the end of its turn; with mask_history only in its last turn.
 //
-// The first token of a row or of a packed example has none, because no token before it could predict it.
+// The first token of a row or of a packed example has no loss, because no earlier token could predict it.
 // A truncated example loses its end of text, so that the model does not learn to stop in the middle.
-var _ = addEncoder(tasks.CausalLM, encoder{
-	types: []string{
-		schema.TypeText, schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq,
-		schema.TypeInstruction, schema.TypeShareGPT, schema.TypeMessages,
-	},
-	check:    checkCausal,
-	encode:   encodeCausal,
-	count:    countCausal,
-	preview:  previewCausal,
-	describe: describeCausal,
-})
+func init() {
+	addEncoder(tasks.CausalLM, encoder{
+		types: []string{
+			schema.TypeText, schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq,
+			schema.TypeInstruction, schema.TypeShareGPT, schema.TypeMessages,
+		},
+		check:    checkCausal,
+		encode:   encodeCausal,
+		count:    countCausal,
+		preview:  previewCausal,
+		describe: describeCausal,
+	})
+}
 
-// checkCausal requires an end of text, except for conversations: their template writes it.
+// checkCausal requires an end-of-text token, except for conversations, in which the chat template ends the turns.
 func checkCausal(t *exampleTokenizer, types map[string]bool) error {
 	if types[schema.TypeText] || types[schema.TypePromptCompletion] || types[schema.TypeAlpaca] || types[schema.TypeSeq2Seq] {
 		return t.checkEOS()
@@ -54,8 +56,8 @@ func encodeCausal(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 	return t.tokenizePair(x, x.Prompt)
 }
 
-// tokenizeText tokenizes a text, or a chunk of one. All tokens have a loss. rowBuilder
-// cuts it, so it is never too long.
+// tokenizeText tokenizes a text, or a chunk of one. All tokens have a loss. The text is never too long, because
+// rowBuilder cuts it into rows.
 func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokenizedExample {
 	var tokens []int32
 	if continues {
@@ -63,6 +65,7 @@ func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokeni
 	} else {
 		tokens = t.encodeStart(x.Text)
 	}
+
 	if !x.Continued {
 		tokens = t.appendEOS(tokens, 0)
 	}
@@ -80,6 +83,7 @@ func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokeni
 		tokens = t.tok.EncodeAfter(x.Completion, tokens)
 	}
 	tokens = t.appendEOS(tokens, from)
+
 	labels := append([]int32(nil), tokens...)
 	if !t.settings.TrainOnInputs {
 		for i := range from {
@@ -89,8 +93,8 @@ func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokeni
 	return t.truncate(x, tokens, labels)
 }
 
-// encodeStart tokenizes the text at the start of an example, after the tokenizer's special tokens, such as <s>.
-// They are not doubled if the text has them, as one that a chat template has written.
+// encodeStart tokenizes the first text of an example, and prepends the tokenizer's special tokens, such as <s>. They are
+// not repeated if the text already starts with them, as the output of a chat template may.
 func (t *exampleTokenizer) encodeStart(text string) []int32 {
 	return t.single.start(t.tok.Encode(text, nil))
 }
@@ -106,14 +110,19 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	if len(rows) == 0 {
 		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s renders no assistant message", t.chat.Name()))
 	}
+
 	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
 		one.mismatch = row.Mismatch
-		one.emptyThought = row.EmptyReasoning
-		if err != nil || len(rows) == 1 {
+		one.emptyReasoning = row.EmptyReasoning
+		if err != nil {
 			return one, err
 		}
+		if len(rows) == 1 {
+			return one, nil
+		}
+
 		if one.outcome == unusable {
 			continue
 		}
@@ -127,10 +136,11 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 		if one.outcome == truncated {
 			all.rowsTruncated++
 		}
+
 		all.rows = append(all.rows, one.rows...)
 		all.outcome = kept
 		all.mismatch = cmp.Or(all.mismatch, one.mismatch)
-		all.emptyThought = all.emptyThought || one.emptyThought
+		all.emptyReasoning = all.emptyReasoning || one.emptyReasoning
 	}
 	return all, nil
 }
@@ -138,7 +148,8 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {
 	labels := slices.Clone(row.Tokens)
 	for i := range labels {
-		if !row.Trained[i] && (!t.settings.TrainOnInputs || row.Excluded[i]) {
+		isTrainedInput := t.settings.TrainOnInputs && !row.Excluded[i]
+		if !row.Trained[i] && !isTrainedInput {
 			labels[i] = shard.Ignore
 		}
 	}
@@ -155,6 +166,7 @@ func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (t
 	if out.outcome == dropped {
 		return out, err
 	}
+
 	tokens = tokens[:min(len(tokens), maxLen)]
 	labels = labels[:min(len(labels), maxLen)]
 	switch {
@@ -182,7 +194,8 @@ func countCausal(r *Report, x schema.Example, tokenized tokenizedExample) {
 		r.Mismatched++
 		r.FirstMismatch = cmp.Or(r.FirstMismatch, fmt.Sprintf("%s: %s", x.From, tokenized.mismatch))
 	}
-	if tokenized.emptyThought {
+
+	if tokenized.emptyReasoning {
 		r.EmptyReasonings++
 	}
 	if !tokenized.plainText {

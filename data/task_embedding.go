@@ -11,24 +11,29 @@ import (
 	"carillon/job/tasks"
 )
 
-// An anchor must find its positives among the documents of a step.
-var _ = addEncoder(tasks.Embedding, encoder{
-	types:    []string{schema.TypeRetrieval, schema.TypeClassification},
-	prepare:  prepareAnchors,
-	check:    checkNegatives,
-	encode:   encodeAnchor,
-	count:    countDocuments,
-	warnings: promptWarnings,
-	preview:  previewDocuments,
-	describe: describeDocuments,
-})
+// An embedding model learns to find each anchor's positives among all documents of a training step.
+func init() {
+	addEncoder(tasks.Embedding, encoder{
+		types:    []string{schema.TypeRetrieval, schema.TypeClassification},
+		prepare:  prepareAnchors,
+		check:    checkNegatives,
+		encode:   encodeAnchor,
+		count:    countDocuments,
+		warnings: promptWarnings,
+		preview:  previewDocuments,
+		describe: describeDocuments,
+	})
+}
 
 func prepareAnchors(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	removed, _ := c.examples.dropUnlabeled(nil)
 	c.report.Unlabeled += removed
-	if c.examples.all(func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }) {
+
+	hasFirstLabel := func(x schema.Example) bool { return x.Label != "" && x.Label == c.examples[0].Label }
+	if c.examples.all(hasFirstLabel) {
 		return fmt.Errorf("every example has the label %q: expected two classes or more%s", c.examples[0].Label, c.selectionHint())
 	}
+
 	c.examples.pairByClass()
 	c.replayed.pairByClass()
 	if err := CheckRankingBaseline(settings.Baseline); err != nil {
@@ -37,18 +42,21 @@ func prepareAnchors(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	return prepareScores(c, settings, facts, 0)
 }
 
-// pairByClass gives each text with a class the next other text of its class and split as its positive, if there is one. The texts
-// form a ring in the order of their hashes, so each is a positive once, and neither a seed nor the order of the file matters.
+// pairByClass gives each labeled text a positive: another text of the same class and split, if there is one. These texts
+// form a ring in the order of their hashes, and each gets its successor. Every text is thus a positive once, and neither
+// a seed nor the order of the file matters.
 func (s exampleSet) pairByClass() {
 	type ring struct {
 		label      string
 		validation bool
 	}
+
 	rings := map[ring]map[string][]int{} // the examples with each hash
 	for i, x := range s {
 		if x.Type != schema.TypeClassification {
 			continue
 		}
+
 		key := ring{label: x.Label, validation: x.Validation}
 		hash := contentOf(x).String()
 		if rings[key] == nil {
@@ -56,11 +64,17 @@ func (s exampleSet) pairByClass() {
 		}
 		rings[key][hash] = append(rings[key][hash], i)
 	}
+
 	for _, byHash := range rings {
 		hashes := slices.Sorted(maps.Keys(byHash))
-		for k := 0; k < len(hashes) && len(hashes) > 1; k++ {
-			next := byHash[hashes[(k+1)%len(hashes)]][0]
-			for _, i := range byHash[hashes[k]] {
+		if len(hashes) < 2 {
+			continue
+		}
+
+		for k, hash := range hashes {
+			nextHash := hashes[(k+1)%len(hashes)]
+			next := byHash[nextHash][0]
+			for _, i := range byHash[hash] {
 				s[i].Positives = []string{s[next].Text}
 			}
 		}
@@ -74,13 +88,14 @@ func checkNegatives(t *exampleTokenizer, _ map[string]bool) error {
 	return nil
 }
 
-// encodeAnchor makes a row of the example's text, and one of each document.
+// encodeAnchor returns a group with one row for the example's text, followed by one row per document.
 func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	documents, targets := x.Documents(t.settings.Input.Unit)
 	if len(documents) == 0 {
 		err := fmt.Errorf("%s: no other text on its side of the validation split has the class %q", x.From, x.Label)
 		return tokenizedExample{outcome: unusable, err: err}, nil
 	}
+
 	prompts := t.settings.Input.Prompts
 	forQuery, forDocument := x.Prompts(prompts)
 	inputs := []schema.Input{{Text: prompts.Apply(forQuery, x.Text)}}

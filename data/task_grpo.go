@@ -14,16 +14,18 @@ import (
 	"carillon/shard"
 )
 
-// An example is a prompt as generation gets it, and the columns that its graders read.
-var _ = addEncoder(tasks.GRPO, encoder{
-	types:    []string{schema.TypePrompt},
-	encode:   encodePrompt,
-	warnings: graderWarnings,
-	preview: func(_ *Tokenized, _ int, p *PreviewRow) {
-		p.Headings = []string{"prompt; the graders read " + p.Group.Record}
-	},
-	describe: func(Report) description { return description{trained: "without the sampled answers"} },
-})
+// A GRPO example consists of a prompt, tokenized as for generation, and the columns that the graders read.
+func init() {
+	addEncoder(tasks.GRPO, encoder{
+		types:    []string{schema.TypePrompt},
+		encode:   encodePrompt,
+		warnings: graderWarnings,
+		preview: func(_ *Tokenized, _ int, p *PreviewRow) {
+			p.Headings = []string{"prompt; the graders read " + p.Group.Record}
+		},
+		describe: func(Report) description { return description{trained: "without the sampled answers"} },
+	})
+}
 
 // graderWarnings grades each reference against itself.
 func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []string) {
@@ -33,7 +35,8 @@ func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []strin
 	}
 
 	for _, g := range t.settings.Graders {
-		warnings, _ := grader.SelfTest(g, graded) // the patterns and the references were checked when they were read
+		// The error is ignored, because patterns and references were validated when they were read.
+		warnings, _ := grader.SelfTest(g, graded)
 		all = append(all, warnings...)
 	}
 	return all
@@ -42,17 +45,18 @@ func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []strin
 func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExample, err error) {
 	prompt, conversation, _, _ := x.Question()
 	tokens := t.encodeStart(prompt)
+
 	if isChat(x) {
 		if err := t.chat.CheckFormattedOnce(conversation); err != nil {
 			return t.skipOrFail(x, err)
 		}
-		tokens, err = t.chat.Prompt(conversation)
+		if tokens, err = t.chat.Prompt(conversation); err != nil {
+			return t.skipOrFail(x, err)
+		}
 	}
-	if err == nil && len(tokens) == 0 {
-		err = errors.New("the prompt has no token")
-	}
-	if err != nil {
-		return t.skipOrFail(x, err)
+
+	if len(tokens) == 0 {
+		return t.skipOrFail(x, errors.New("the prompt has no token"))
 	}
 	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: x.GraderColumns}), nil
 }

@@ -12,17 +12,20 @@ import (
 	"carillon/shard"
 )
 
-// The masked tokens have a loss. Each text is an example of its own, between the tokenizer's special tokens, which are
-// never masked. Package shard draws the masks for each batch. A recipe must name this task: texts suggest causal_lm.
-var _ = addEncoder(tasks.MaskedLM, encoder{
-	types:         []string{schema.TypeText},
-	check:         checkMaskToken,
-	encode:        encodeMasked,
-	completeInfo:  setMaskToken,
-	forEvaluation: maskForEvaluation,
-	preview:       previewMasked,
-	describe:      describeMasked,
-})
+// In masked language modeling, only the masked tokens have a loss. Each text is an example of its own, between the
+// tokenizer's special tokens, which are never masked. Package shard draws the masks for each batch. A recipe must name this
+// task, because the default for plain texts is causal_lm.
+func init() {
+	addEncoder(tasks.MaskedLM, encoder{
+		types:         []string{schema.TypeText},
+		check:         checkMaskToken,
+		encode:        encodeMasked,
+		completeInfo:  setMaskToken,
+		forEvaluation: maskForEvaluation,
+		preview:       previewMasked,
+		describe:      describeMasked,
+	})
+}
 
 func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 	if t.tok.SpecialText("mask_token") == "" {
@@ -37,6 +40,7 @@ func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 	tokens := t.tok.Encode(x.Text, nil)
 	room := t.settings.SequenceLen - t.single.len()
 	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
+
 	if t.settings.ExcessLengthStrategy != "" {
 		var err error
 		out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
@@ -45,20 +49,23 @@ func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 		}
 		tokens = tokens[:min(len(tokens), room)]
 	}
+
 	for chunk := range slices.Chunk(tokens, room) {
 		// A last chunk of a single token has no context to predict it from.
-		if example, ok := t.maskableExample(chunk); ok && (len(chunk) > 1 || len(out.rows) == 0) {
+		isLoneToken := len(chunk) == 1 && len(out.rows) > 0
+		if example, ok := t.maskableExample(chunk); ok && !isLoneToken {
 			out.rows = append(out.rows, example)
 		}
 	}
+
 	if len(out.rows) == 0 && !continues && !x.Continued {
 		return t.skipOrFail(x, errors.New("no token to train on: none can be masked"))
 	}
 	return out, nil
 }
 
-// maskableExample adds special tokens to a text and labels all other tokens: package
-// shard may mask these. ok is false if there are none.
+// maskableExample adds the special tokens to a text, and labels the ordinary tokens, which package shard may mask. ok is
+// false if no token can be masked.
 func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bool) {
 	x.Tokens, _ = t.single.wrap(text, nil)
 	x.Labels = slices.Clone(x.Tokens)
@@ -75,15 +82,18 @@ func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bo
 
 // masked returns a copy of an example with some tokens masked, as in a batch.
 func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key rng.Key) shard.Example {
-	x.Tokens, x.Labels = slices.Clone(x.Tokens), slices.Clone(x.Labels)
-	id, _ := tok.MASK() // checkMaskToken has checked that there is one
-	shard.Masking{Probability: probability, Token: id, Vocab: tok.VocabSize()}.Apply(key, x.Tokens, x.Labels)
+	x.Tokens = slices.Clone(x.Tokens)
+	x.Labels = slices.Clone(x.Labels)
+
+	id, _ := tok.MASK() // checkMaskToken has verified that the token exists.
+	masking := shard.Masking{Probability: probability, Token: id, Vocab: tok.VocabSize()}
+	masking.Apply(key, x.Tokens, x.Labels)
 	return x
 }
 
 func setMaskToken(info *shard.Info, tok *tokenizer.Tokenizer) error {
-	info.Blank, _ = tok.MASK()   // checkMaskToken has checked that there is one
-	info.Vocab = tok.VocabSize() // random replacements must be real tokens
+	info.Blank, _ = tok.MASK()   // checkMaskToken has verified that the token exists.
+	info.Vocab = tok.VocabSize() // Random replacements must be real tokens.
 	return nil
 }
 
@@ -100,23 +110,24 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	p.Target = spansOf(t.tok, original, isMasked)
 }
 
-// maskKey returns the key for the masks of a row. For a training row it is the key of its first use.
+// maskKey returns the random key for the masks of row i. For a training row, this is the key of its first use.
 func (t *Tokenized) maskKey(i int) rng.Key {
 	row := t.rows[i]
-	seed := t.seed
-	before := 0
 	if row.Validation {
 		return shard.ValidationMaskKey(row.Tokens)
 	}
+
+	before := 0
 	for _, other := range t.rows[:i] {
 		if !other.Validation && other.Pool == row.Pool {
 			before++
 		}
 	}
+
 	if t.pools != nil {
-		return shard.MaskKey(seed, shard.FirstPositionIn(seed, t.pools, row.Pool, before))
+		return shard.MaskKey(t.seed, shard.FirstPositionIn(t.seed, t.pools, row.Pool, before))
 	}
-	return shard.MaskKey(seed, shard.FirstPosition(seed, uint64(before), uint64(t.Report.Train)))
+	return shard.MaskKey(t.seed, shard.FirstPosition(t.seed, uint64(before), uint64(t.Report.Train)))
 }
 
 func describeMasked(r Report) description {

@@ -7,16 +7,19 @@ import (
 	"carillon/job/tasks"
 )
 
-// Each label of the job has a loss, whether the text has it or not. A row stores the ascending ids of those that it has.
-var _ = addEncoder(tasks.MultiLabel, encoder{
-	types:    []string{schema.TypeMultiLabel},
-	prepare:  prepareLabelLists,
-	encode:   encodeLabelSet,
-	count:    countClasses,
-	warnings: pairWarnings,
-	preview:  previewLabelSet,
-	describe: describeLabelSets,
-})
+// In multi-label classification, every label has a loss, whether or not it applies to the text. A row stores the ids of
+// the labels that apply, in ascending order.
+func init() {
+	addEncoder(tasks.MultiLabel, encoder{
+		types:    []string{schema.TypeMultiLabel},
+		prepare:  prepareLabelLists,
+		encode:   encodeLabelSet,
+		count:    countClasses,
+		warnings: pairWarnings,
+		preview:  previewLabelSet,
+		describe: describeLabelSets,
+	})
+}
 
 func encodeLabelSet(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	ids, err := t.classIDs(x.From, x.Labels...)

@@ -13,16 +13,16 @@ import (
 	"carillon/shard"
 )
 
-// A pair has a row for each answer, which is tokenized as for supervised training. A pair is never truncated, because that could
-// remove the difference between its answers.
-var (
-	_ = addEncoder(tasks.DPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(tasks.SimPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(tasks.ORPO, pairEncoder(answerRow, nil))
-	_ = addEncoder(tasks.Reward, pairEncoder(scoredRow, prepareReward))
-)
+// A preference pair has one row per answer, tokenized as for supervised training. A pair is never truncated, because that
+// could remove the difference between its answers.
+func init() {
+	addEncoder(tasks.DPO, pairEncoder(answerRow, nil))
+	addEncoder(tasks.SimPO, pairEncoder(answerRow, nil))
+	addEncoder(tasks.ORPO, pairEncoder(answerRow, nil))
+	addEncoder(tasks.Reward, pairEncoder(scoredRow, prepareReward))
+}
 
-// rowEncoder returns the row of an example with one answer. turn has the tokens of a conversation.
+// rowEncoder returns the row of an example with one answer. If the example is a conversation, turn holds its tokens.
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
 func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.Data) error) encoder {
@@ -32,6 +32,7 @@ func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.D
 		encode:  rowOf.encodePair,
 		count: func(r *Report, x schema.Example, tokenized tokenizedExample) {
 			if r.Task != tasks.Reward {
+				// Only the chosen answer is counted.
 				tokenized.rows = tokenized.rows[0].Rows(r.Task)[:1]
 				countCausal(r, x, tokenized)
 			}
@@ -48,29 +49,35 @@ var errEqualAnswers = errors.New("the chosen and the rejected answer are equal")
 func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	var g shard.Group
 	mismatch := ""
-	emptyThought := false
+	emptyReasoning := false
+
 	for i, one := range x.Answers() {
 		turn, err := t.lastTurn(one)
 		if err != nil {
 			return t.skipOrFail(x, err)
 		}
+
 		mismatch = cmp.Or(mismatch, turn.Mismatch)
-		if i == 0 { // The model learns to avoid the other answer.
-			emptyThought = turn.EmptyReasoning
+		if i == 0 {
+			// Empty reasoning matters only in the chosen answer, because the model learns to avoid the rejected one.
+			emptyReasoning = turn.EmptyReasoning
 		}
+
 		row, err := rowOf(t, one, turn)
 		if err != nil {
 			return t.skipOrFail(x, err)
 		}
 		g.Rows = append(g.Rows, row)
 	}
+
 	if len(g.Rows) == 2 && slices.Equal(g.Rows[0].Tokens, g.Rows[1].Tokens) {
 		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: %w", x.From, errEqualAnswers)}, nil
 	}
+
 	g.Rows[0].Target = 1
 	out := t.wholeOrDropped(g)
 	out.mismatch = mismatch
-	out.emptyThought = emptyThought
+	out.emptyReasoning = emptyReasoning
 	return out, nil
 }
 
@@ -92,12 +99,19 @@ func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, 
 		tokens := t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt), len(prompt))
 		return shard.Row{Tokens: tokens, Start: int32(len(prompt))}, t.checkEOS()
 	}
+
 	start := slices.Index(row.Trained, true)
-	end := start + slices.Index(append(row.Trained[start:], false), false)
+	end := start
+	for _, trained := range row.Trained[start:] {
+		if !trained {
+			break
+		}
+		end++
+	}
 	return shard.Row{Tokens: row.Tokens[:end], Start: int32(start)}, nil
 }
 
-// lastTurn tokenizes a conversation, and marks its last message. The row of any other example is empty.
+// lastTurn tokenizes a conversation with a loss on only its last message. For other examples it returns an empty row.
 func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
 	if !isChat(x) {
 		return chat.Row{}, nil
@@ -105,14 +119,19 @@ func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
 	if last := x.Messages[len(x.Messages)-1]; !last.HasLoss() || last.NoLoss != nil {
 		return chat.Row{}, errors.New("an answer is excluded from the loss; expected whole answers to compare")
 	}
+
 	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, true)
-	if err != nil || len(rows) == 0 {
-		return chat.Row{}, cmp.Or(err, fmt.Errorf("chat template %s renders no assistant message", t.chat.Name()))
+	if err != nil {
+		return chat.Row{}, err
+	}
+	if len(rows) == 0 {
+		return chat.Row{}, fmt.Errorf("chat template %s renders no assistant message", t.chat.Name())
 	}
 	return rows[0], nil
 }
 
-// scoredRow returns what a reward model reads: a conversation in the chat template, or else a text or a pair, as a classifier does.
+// scoredRow returns the input of a reward model. A conversation is rendered with the chat template. Other examples are
+// encoded as one text or a pair of texts, as for a classifier.
 func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error) {
 	var texts encodedTexts
 	switch {
@@ -123,22 +142,32 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 	default:
 		texts = t.encodeTexts(x.Prompt, x.Completion)
 	}
+
 	tokens, starts := texts.wrap(texts.len(), "")
 	if len(tokens) == 0 {
 		return shard.Row{}, errors.New("the text has no token")
 	}
-	return shard.Row{Tokens: tokens, Start: append(starts, 0)[0]}, nil
+
+	row := shard.Row{Tokens: tokens}
+	if len(starts) > 0 {
+		row.Start = starts[0]
+	}
+	return row, nil
 }
 
-// prepareReward names the columns of new records. A language model's predictions have the same.
+// prepareReward names the columns that a reward model reads at inference. They match the columns of a language model's
+// predictions.
 func prepareReward(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	f := &facts.Format
 	if f.ColumnTemplate() != "" {
 		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), settings.TaskType)
 	}
-	if f.Text == "" && !f.IsChat() { // the answers are whole texts
+
+	// Without a prompt column, the answers are whole texts.
+	if f.Text == "" && !f.IsChat() {
 		return nil
 	}
+
 	if _, isText := c.examples[0].Record.Fields[f.Text].(string); !isText {
 		f.Text = "prompt"
 	}

@@ -10,7 +10,9 @@ import (
 	"carillon/job/tasks"
 )
 
-var _ = addEncoder(tasks.Regression, numberEncoder)
+func init() {
+	addEncoder(tasks.Regression, numberEncoder)
+}
 
 // numberEncoder is for tasks that predict a number for a text, or for two texts. A row stores the bits of the number as float32.
 var numberEncoder = encoder{
@@ -18,7 +20,7 @@ var numberEncoder = encoder{
 	encode:   encodeNumber,
 	count:    countNumber,
 	warnings: pairWarnings,
-	preview:  func(_ *Tokenized, _ int, p *PreviewRow) { p.Value = float64(math.Float32frombits(uint32(p.Labels[0]))) },
+	preview:  previewNumber,
 	describe: describeNumbers,
 }
 
@@ -30,6 +32,7 @@ func countNumber(r *Report, x schema.Example, _ tokenizedExample) {
 	if x.Validation {
 		return
 	}
+
 	if r.Examples == 0 {
 		r.Values.Min = x.Value
 		r.Values.Max = x.Value
@@ -39,15 +42,21 @@ func countNumber(r *Report, x schema.Example, _ tokenizedExample) {
 	r.Values.Sum += x.Value
 }
 
+func previewNumber(_ *Tokenized, _ int, p *PreviewRow) {
+	p.Value = float64(math.Float32frombits(uint32(p.Labels[0])))
+}
+
 func describeNumbers(r Report) (d description) {
 	if r.Examples == 0 {
 		return d
 	}
+
 	text := fmt.Sprintf("from %.6g to %.6g, on average %.6g", r.Values.Min, r.Values.Max, r.Values.Sum/float64(r.Examples))
 	if r.Scale.Std != 0 {
 		text += fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
 	}
 	d.lines = [][2]string{{"values", text}}
+
 	if r.needsBias() {
 		d.warn("the values vary little relative to their magnitude, and the head of a decoder has no bias that could add their mean: " +
 			"use an encoder such as BERT, or method feature, or subtract the mean yourself")
@@ -55,14 +64,15 @@ func describeNumbers(r Report) (d description) {
 	return d
 }
 
-// TargetScale returns the scale of a regression's training targets. A head without a bias cannot add their mean
-// later, so for such a head they are only divided, by their root mean square.
+// TargetScale returns the mean and standard deviation by which a regression's training targets are normalized. A head
+// without a bias cannot add the mean back, so its targets are only divided by their root mean square.
 func (c *Corpus) TargetScale(headHasBias bool) (s job.Scale) {
 	if headHasBias {
 		s.Mean = float32(c.examples.meanOfTargets(func(y float64) float64 { return y }))
 	}
+
 	variance := c.examples.meanOfTargets(func(y float64) float64 { return (y - float64(s.Mean)) * (y - float64(s.Mean)) })
-	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // all targets may be equal
+	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // The variance is 0 if all targets are equal.
 	return s
 }
 
@@ -71,7 +81,8 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 	sum := 0.0
 	for _, x := range s {
 		if !x.Validation {
-			sum += float64(f(float64(float32(x.Value)))) // the outer conversion keeps Go from fusing f's product with the sum
+			// The outer conversion keeps Go from fusing a multiplication in f with this addition.
+			sum += float64(f(float64(float32(x.Value))))
 		}
 	}
 	return sum / float64(max(1, len(s)-countValidation(s)))
@@ -80,6 +91,6 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 // needsBias reports whether the targets lie so close together, far from 0, that a head without a bias can hardly
 // tell them apart.
 func (r Report) needsBias() bool {
-	return r.Scale.Mean == 0 && !job.IsFitted(r.Method, r.Task) &&
-		5*(r.Values.Max-r.Values.Min) < math.Abs(r.Values.Sum)/float64(r.Examples)
+	isNarrow := 5*(r.Values.Max-r.Values.Min) < math.Abs(r.Values.Sum)/float64(r.Examples)
+	return r.Scale.Mean == 0 && !job.IsFitted(r.Method, r.Task) && isNarrow
 }

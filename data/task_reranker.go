@@ -10,33 +10,41 @@ import (
 	"carillon/job/tasks"
 )
 
-// A query is read together with each of its documents, which gets a score.
-var _ = addEncoder(tasks.Reranker, encoder{
-	types:    []string{schema.TypeRetrieval, schema.TypeRegression},
-	byQuery:  true,
-	prepare:  prepareCandidates,
-	encode:   encodeCandidates,
-	count:    countDocuments,
-	preview:  previewDocuments,
-	describe: describeDocuments,
-})
+// A reranker reads a query together with each of its documents, and scores each pair.
+func init() {
+	addEncoder(tasks.Reranker, encoder{
+		types:    []string{schema.TypeRetrieval, schema.TypeRegression},
+		byQuery:  true,
+		prepare:  prepareCandidates,
+		encode:   encodeCandidates,
+		count:    countDocuments,
+		preview:  previewDocuments,
+		describe: describeDocuments,
+	})
+}
 
 func prepareCandidates(c *Corpus, settings taskSettings, facts *recipe.Data) error {
-	if c.examples.all(func(x schema.Example) bool {
-		return x.Validation || x.Type == schema.TypeRetrieval && x.Negatives == nil
-	}) {
+	trainsNoNegative := func(x schema.Example) bool {
+		return x.Validation || (x.Type == schema.TypeRetrieval && x.Negatives == nil)
+	}
+	if c.examples.all(trainsNoNegative) {
 		return fmt.Errorf("task_type %s needs negatives, and no training record has one: add a column negative, or set "+
 			"field_negative; task_type %s learns from pairs alone", tasks.Reranker, tasks.Embedding)
 	}
-	facts.Format.Text2 = cmp.Or(facts.Format.Text2, "document") // a new record has one, which is neither positive nor negative
+
+	// At inference, a record has a single document, which is neither positive nor negative.
+	facts.Format.Text2 = cmp.Or(facts.Format.Text2, "document")
+
 	if err := CheckRankingBaseline(settings.Baseline); err != nil {
 		return err
 	}
-	err := prepareScores(c, settings, facts, 0)
-	if err == nil && facts.Format.ColumnTemplate() != "" {
-		err = fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", tasks.Reranker)
+	if err := prepareScores(c, settings, facts, 0); err != nil {
+		return err
 	}
-	return err
+	if facts.Format.ColumnTemplate() != "" {
+		return fmt.Errorf("template: task_type %s reads a query and a document as they are; remove the key", tasks.Reranker)
+	}
+	return nil
 }
 
 func encodeCandidates(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
@@ -44,6 +52,7 @@ func encodeCandidates(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedE
 		return t.skipOrFail(x, fmt.Errorf("loss_type %s expects a positive and a negative in each record; %s takes single pairs",
 			job.SoftmaxLoss, job.LogisticLoss))
 	}
+
 	documents, targets := x.Documents(t.settings.Input.Unit)
 	var inputs []schema.Input
 	for _, text := range documents {

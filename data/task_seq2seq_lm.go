@@ -12,30 +12,35 @@ import (
 	"carillon/shard"
 )
 
-// The encoder reads the source or prompt. The whole target or completion has a loss, with its end of text.
-// Both keep their closing special tokens when they are truncated.
-var _ = addEncoder(tasks.Seq2SeqLM, encoder{
-	types:          []string{schema.TypeSeq2Seq, schema.TypePromptCompletion, schema.TypeAlpaca},
-	encoderDecoder: true,
-	check:          func(t *exampleTokenizer, _ map[string]bool) error { return t.checkEOS() },
-	encode:         encodeSeq2Seq,
-	count:          countSeq2Seq,
-	completeInfo:   setDecoderStart,
-	preview:        previewSeq2Seq,
-	describe:       describeSeq2Seq,
-})
+// In a sequence-to-sequence model, the encoder reads the source or prompt. The whole target or completion has a loss,
+// including its end-of-text token. Source and target keep their closing special tokens when they are truncated.
+func init() {
+	addEncoder(tasks.Seq2SeqLM, encoder{
+		types:          []string{schema.TypeSeq2Seq, schema.TypePromptCompletion, schema.TypeAlpaca},
+		encoderDecoder: true,
+		check:          func(t *exampleTokenizer, _ map[string]bool) error { return t.checkEOS() },
+		encode:         encodeSeq2Seq,
+		count:          countSeq2Seq,
+		completeInfo:   setDecoderStart,
+		preview:        previewSeq2Seq,
+		describe:       describeSeq2Seq,
+	})
+}
 
 func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	source := t.tok.Encode(t.settings.SourcePrefix+x.Prompt, nil)
 	target := t.tok.Encode(x.Completion, nil)
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
+
 	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.settings.SequenceLen, "sequence_len", t.settings.TruncationSide)
 	if sourceOutcome == dropped {
 		out.outcome = dropped
 		return out, err
 	}
+
 	maxTarget := cmp.Or(t.settings.MaxTargetLength, t.settings.SequenceLen)
 	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length", job.TruncateRight)
+
 	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
 	out.outcome = max(sourceOutcome, targetOutcome)
 	if out.outcome != dropped {
@@ -62,6 +67,7 @@ func (t *exampleTokenizer) truncateText(
 	case truncated:
 		ids = side.Truncate(ids, maxLen-special.len())
 	}
+
 	tokens, _ := special.wrap(ids, nil)
 	return tokens, result, nil
 }
@@ -72,7 +78,7 @@ func countSeq2Seq(r *Report, x schema.Example, tokenized tokenizedExample) {
 }
 
 func setDecoderStart(info *shard.Info, tok *tokenizer.Tokenizer) error {
-	start, ok := tok.PAD() // T5's decoder starts with it
+	start, ok := tok.PAD() // T5's decoder starts with the padding token.
 	if !ok {
 		return errors.New("the base model has no pad_token, which its decoder starts with: add it to its tokenizer_config.json")
 	}

@@ -9,16 +9,18 @@ import (
 	"carillon/job/tasks"
 )
 
-// The class of a text, or of two texts, has a loss.
-var _ = addEncoder(tasks.SeqCls, encoder{
-	types:    []string{schema.TypeClassification},
-	prepare:  prepareClasses,
-	encode:   encodeClass,
-	count:    countClasses,
-	warnings: pairWarnings,
-	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.settings.Labels[p.Labels[0]] },
-	describe: describeClasses,
-})
+// Sequence classification predicts one class for a text, or for a pair of texts.
+func init() {
+	addEncoder(tasks.SeqCls, encoder{
+		types:    []string{schema.TypeClassification},
+		prepare:  prepareClasses,
+		encode:   encodeClass,
+		count:    countClasses,
+		warnings: pairWarnings,
+		preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Label = t.settings.Labels[p.Labels[0]] },
+		describe: describeClasses,
+	})
+}
 
 // prepareClasses finds the classes, and counts their examples.
 func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error {
@@ -26,8 +28,10 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	removedReplayed, _ := c.replayed.dropUnlabeled(settings.Labels)
 	c.report.Unlabeled += removed + removedReplayed
 	c.report.MaybeUnlabeled = c.report.MaybeUnlabeled || inDoubt
+
 	c.NameClasses(settings.Labels)
 	c.replayed.nameClasses(settings.Labels)
+
 	counts := c.replayedClasses(settings.Data)
 	validation := map[string]string{}
 	for _, x := range c.examples {
@@ -37,13 +41,18 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 			validation[x.Label] = x.From
 		}
 	}
+
 	for _, label := range sortedLabels(validation) {
-		if counts[label] == 0 && settings.NumFolds > 0 { // a fold may have all examples of a rare class, and the model then misses them
-			counts[label] = 0
-		} else if counts[label] == 0 {
+		if counts[label] != 0 {
+			continue
+		}
+		if settings.NumFolds <= 0 {
 			return fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
 				validation[label], label, quoteNames(sortedLabels(counts)))
 		}
+
+		// A fold may hold all examples of a rare class. The class is still listed, although the model cannot learn it.
+		counts[label] = 0
 	}
 
 	facts.Labels = settings.Labels

@@ -6,17 +6,19 @@ import (
 	"carillon/job/tasks"
 )
 
-// The cosine of two texts' embeddings must be their score.
-var _ = addEncoder(tasks.Similarity, encoder{
-	types: []string{schema.TypeRegression},
-	prepare: func(c *Corpus, s taskSettings, facts *recipe.Data) error {
-		return prepareScores(c, s, facts, lowestCosine)
-	},
-	encode:   encodeAnchor,
-	warnings: promptWarnings,
-	preview:  previewDocuments,
-	describe: describeDocuments,
-})
+// A similarity model learns embeddings whose cosine equals the score of a pair of texts.
+func init() {
+	addEncoder(tasks.Similarity, encoder{
+		types: []string{schema.TypeRegression},
+		prepare: func(c *Corpus, s taskSettings, facts *recipe.Data) error {
+			return prepareScores(c, s, facts, lowestCosine)
+		},
+		encode:   encodeAnchor,
+		warnings: promptWarnings,
+		preview:  previewDocuments,
+		describe: describeDocuments,
+	})
+}
 
 const lowestCosine = -1
 

@@ -11,15 +11,17 @@ import (
 	"carillon/shard"
 )
 
-// The first token of each word has a loss. A long text is split between words into several rows.
-var _ = addEncoder(tasks.TokenCls, encoder{
-	types:    []string{schema.TypeTokenCls},
-	prepare:  prepareLabelLists,
-	encode:   encodeWords,
-	count:    countWords,
-	preview:  func(t *Tokenized, _ int, p *PreviewRow) { p.Target = labeledWords(t.tok, p.Example, t.settings.Labels) },
-	describe: describeWords,
-})
+// In token classification, the first token of each word has a loss. A long text is split between words into several rows.
+func init() {
+	addEncoder(tasks.TokenCls, encoder{
+		types:    []string{schema.TypeTokenCls},
+		prepare:  prepareLabelLists,
+		encode:   encodeWords,
+		count:    countWords,
+		preview:  previewWords,
+		describe: describeWords,
+	})
+}
 
 func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
 	classes, err := t.classIDs(x.From, x.Labels...)
@@ -37,13 +39,16 @@ func (t *exampleTokenizer) wordRows(words []string, classes []int32, limit int) 
 	for i, word := range words {
 		ids := t.encodeWord(word, i == 0)
 		ids = ids[:min(len(ids), room)]
+
 		if len(tokens)+len(ids) > room {
 			rows = append(rows, t.wordRow(tokens, labels))
 			tokens = nil
 			labels = nil
 		}
+
 		tokens = append(tokens, ids...)
-		labels = append(append(labels, classes[i]), ignored(len(ids)-1)...)
+		labels = append(labels, classes[i])
+		labels = append(labels, ignored(len(ids)-1)...)
 	}
 	return append(rows, t.wordRow(tokens, labels))
 }
@@ -56,6 +61,7 @@ func (t *exampleTokenizer) encodeWord(word string, first bool) (ids []int32) {
 	} else {
 		ids = t.tok.EncodeAfter(" "+word, nil)
 	}
+
 	if len(ids) == 0 {
 		unknown, _ := t.tok.UNK()
 		return []int32{max(0, unknown)}
@@ -66,7 +72,8 @@ func (t *exampleTokenizer) encodeWord(word string, first bool) (ids []int32) {
 // wordRow adds the special tokens, which have no loss.
 func (t *exampleTokenizer) wordRow(tokens, labels []int32) shard.Example {
 	tokens, _ = t.single.wrap(tokens, nil)
-	return shard.Example{Tokens: tokens, Labels: slices.Concat(ignored(len(t.single.before)), labels, ignored(len(t.single.after)))}
+	labels = slices.Concat(ignored(len(t.single.before)), labels, ignored(len(t.single.after)))
+	return shard.Example{Tokens: tokens, Labels: labels}
 }
 
 func ignored(n int) []int32 { return slices.Repeat([]int32{shard.Ignore}, n) }
@@ -99,6 +106,10 @@ func countWords(r *Report, x schema.Example, tokenized tokenizedExample) {
 	countClasses(r, x, tokenized)
 }
 
+func previewWords(t *Tokenized, _ int, p *PreviewRow) {
+	p.Target = labeledWords(t.tok, p.Example, t.settings.Labels)
+}
+
 // labeledWords returns the words of a row for token_cls, each followed by a slash and its label.
 func labeledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (words Segment) {
 	starts := WordStarts(x)
@@ -107,6 +118,7 @@ func labeledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (wo
 		if i+1 < len(starts) {
 			to = starts[i+1]
 		}
+
 		word := strings.ToValidUTF8(strings.TrimSpace(tok.DecodeText(x.Tokens[from:to])), "\uFFFD")
 		word = cmp.Or(word, tok.Token(x.Tokens[from]))
 		if i > 0 {
@@ -123,7 +135,9 @@ func describeWords(r Report) description {
 		lines:    [][2]string{r.labelsLine(r.TrainedTokens)},
 		warnings: untrainedLabelWarnings(r),
 	}
-	if !slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) }) {
+
+	hasNames := slices.ContainsFunc(r.Labels, func(l LabelCount) bool { return !isNumber(l.Name) })
+	if !hasNames {
 		d.warn("the labels are numbers, so entities cannot be found or scored: name them in their order, as in labels: [O, B-PER, I-PER]")
 	}
 	return d

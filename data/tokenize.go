@@ -15,21 +15,22 @@ import (
 	"carillon/shard"
 )
 
-// ErrEmpty means that no training example is left.
-var ErrEmpty = errors.New("no training example is left")
+// errEmpty means that no training example is left.
+var errEmpty = errors.New("no training example is left")
 
 // tokenizeRows returns the rows of the shard and the completed report. limit is the base model's maximum number of
 // tokens, or 0 if unknown.
 func (c *Corpus) tokenizeRows(
 	ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, limit int, env Env,
 ) ([]shardRow, Report, error) {
-	m, err := newExampleTokenizer(settings.tokenSettings, tok, limit, c.examples)
+	t, err := newExampleTokenizer(settings.tokenSettings, tok, limit, c.examples)
 	if err != nil {
 		return nil, c.report, err
 	}
+
 	b := newRowBuilder(settings, c.report)
-	unknown := m.newUnknownTokens()
-	err = m.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
+	unknown := t.newUnknownTokens()
+	err = t.tokenizeAll(ctx, c.examples, env, func(x schema.Example, tokenized tokenizedExample) error {
 		b.add(x, tokenized)
 		unknown.add(x, tokenized)
 		return b.tokens.Err()
@@ -37,15 +38,22 @@ func (c *Corpus) tokenizeRows(
 	if err != nil {
 		return nil, c.report, err
 	}
+
 	rows, report := b.finish()
 	report.ContextLength = limit
-	report.ModelWarnings = slices.Concat(report.ModelWarnings, unknown.warnings(), m.layoutWarnings(c.examples), templateWarnings(report))
-	report.ModelWarnings = append(report.ModelWarnings, m.callWarnings(c.examples)...)
-	if m.encoder.warnings != nil {
-		report.ModelWarnings = append(report.ModelWarnings, m.encoder.warnings(m, c.examples)...)
+	report.ModelWarnings = slices.Concat(
+		report.ModelWarnings,
+		unknown.warnings(),
+		t.layoutWarnings(c.examples),
+		templateWarnings(report),
+		t.callWarnings(c.examples),
+	)
+	if t.encoder.warnings != nil {
+		report.ModelWarnings = append(report.ModelWarnings, t.encoder.warnings(t, c.examples)...)
 	}
+
 	if report.Train == 0 {
-		return nil, report, fmt.Errorf("%w: %s", ErrEmpty, report.whyEmpty())
+		return nil, report, fmt.Errorf("%w: %s", errEmpty, report.whyEmpty())
 	}
 	return rows, report, b.tokens.Err()
 }
@@ -57,24 +65,24 @@ type exampleTokenizer struct {
 	tok      *tokenizer.Tokenizer
 	single   specialTokens  // around one text
 	double   specialTokens  // around two texts
-	eos      int32          // -1: none
+	eos      int32          // -1 if the tokenizer has no end-of-text token
 	chat     *chat.Template // nil without conversations
 	classes  map[string]int32
 }
 
 // tokenizedExample is the result for one example.
 type tokenizedExample struct {
-	rows         []shard.Example // none if it is dropped or unusable
-	plainText    bool            // the only row has a whole text without labels, which is still to be cut into rows
-	outcome      outcome
-	err          error  // for unusable
-	fullLen      int    // length before truncation
-	mismatch     string // see chat.Row
-	emptyThought bool   // likewise
+	rows           []shard.Example // empty if the example is dropped or unusable
+	plainText      bool            // the only row has a whole text without labels, which is still to be cut into rows
+	outcome        outcome
+	err            error  // why the example is unusable
+	fullLen        int    // length before truncation
+	mismatch       string // see chat.Row.Mismatch
+	emptyReasoning bool   // see chat.Row.EmptyReasoning
 
 	onlyTarget                 bool // the target is too long, and the source is not
 	splitChat                  bool // the chat template has made several rows of a conversation
-	rowsDropped, rowsTruncated int  // of these rows
+	rowsDropped, rowsTruncated int  // rows of a split conversation that were too long
 }
 
 // neededLength returns the sequence_len that keeps all of the example.
@@ -102,16 +110,24 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 	if err := s.TaskType.Check(); err != nil {
 		return nil, err
 	}
+
 	t := &exampleTokenizer{
-		settings: s, encoder: encoders[s.TaskType], tok: tok, eos: -1, classes: map[string]int32{},
-		single: specialTokensOf(tok, false), double: specialTokensOf(tok, true),
+		settings: s,
+		encoder:  encoders[s.TaskType],
+		tok:      tok,
+		single:   specialTokensOf(tok, false),
+		double:   specialTokensOf(tok, true),
+		eos:      -1,
+		classes:  map[string]int32{},
 	}
+
 	if id, ok := tok.EOS(); ok {
 		t.eos = id
 	}
 	for i, name := range s.Labels {
 		t.classes[name] = int32(i)
 	}
+
 	types := map[string]bool{}
 	for _, x := range examples {
 		types[x.Type] = true
@@ -119,6 +135,7 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 	if err := t.check(types, limit); err != nil {
 		return nil, err
 	}
+
 	if slices.ContainsFunc(examples, isChat) {
 		var err error
 		if t.chat, err = chat.OpenFormat(s.Format(), tok); err != nil {
@@ -139,7 +156,9 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 			return err
 		}
 	}
-	n, minLen := t.settings.SequenceLen, minSequenceLen(t.tok)
+
+	n := t.settings.SequenceLen
+	minLen := minSequenceLen(t.tok)
 	switch {
 	case n < minLen:
 		return fmt.Errorf("sequence_len %d: expected at least %d", n, minLen)
@@ -149,45 +168,54 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	return nil
 }
 
-// tokenizeAll tokenizes the examples in parallel, some at a time, and passes them to use in order. If several fail, it returns
-// the error of the first in the order of the data.
+// tokenizeAll tokenizes the examples in parallel batches, and calls use for each in order. If several examples fail, it
+// returns the error of the first.
 func (t *exampleTokenizer) tokenizeAll(
 	ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error,
 ) error {
 	for from := 0; from < len(examples); {
 		orQuiet(env).Progress("tokenizing", from, len(examples))
+
 		out := make([]tokenizedExample, batchSize(examples[from:]))
 		err := parallel.Each(len(out), runtime.GOMAXPROCS(0), func(i int) (err error) {
-			out[i], err = t.tokenize(examples[from+i], from+i > 0 && examples[from+i-1].Continued)
+			continues := from+i > 0 && examples[from+i-1].Continued
+			out[i], err = t.tokenize(examples[from+i], continues)
 			return err
 		})
-		err = cmp.Or(ctx.Err(), t.tok.Err(), err)
-		for i := 0; i < len(out) && err == nil; i++ {
-			err = use(examples[from+i], out[i])
-		}
-		if err != nil {
+		if err := cmp.Or(ctx.Err(), t.tok.Err(), err); err != nil {
 			return err
+		}
+
+		for i, tokenized := range out {
+			if err := use(examples[from+i], tokenized); err != nil {
+				return err
+			}
 		}
 		from += len(out)
 	}
 	return nil
 }
 
-// batchSize returns how many of the first examples are tokenized at a time.
+// batchSize returns how many of the leading examples form the next batch of tokenizeAll.
 func batchSize(examples []schema.Example) (n int) {
-	const maxExamples, maxBytes = 512, 64 << 20
+	const (
+		maxExamples = 512
+		maxBytes    = 64 << 20
+	)
+
 	for size := 0; n < min(len(examples), maxExamples) && size < maxBytes; n++ {
 		size += len(examples[n].Text)
 	}
 	return n
 }
 
-// tokenize tokenizes one example. continues means that it is a text that continues the
-// previous example.
+// tokenize tokenizes one example. continues is set if x is a chunk of text that continues the previous example.
 func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
-	if !slices.Contains(t.encoder.types, x.Type) { // evaluation reads records without Resolve
+	// Evaluation reads records without Resolve, so their types may be unchecked.
+	if !slices.Contains(t.encoder.types, x.Type) {
 		return tokenizedExample{}, fmt.Errorf("%s: task_type %s cannot use a record of type %s", x.From, t.settings.TaskType, x.Type)
 	}
+
 	out, err := t.encoder.encode(t, x, continues)
 	for i := range out.rows {
 		out.rows[i].Validation = x.Validation
@@ -195,12 +223,13 @@ func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenized
 	return out, err
 }
 
-// checkLength returns kept for an example of n tokens if key allows as many. Otherwise
-// excess_length_strategy decides between truncated and dropped.
+// checkLength returns kept if an example of n tokens fits into maxLen. Otherwise excess_length_strategy decides the
+// outcome. key is the recipe key of maxLen, for the error message. An error always comes with the outcome dropped.
 func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key string) (outcome, error) {
 	if n <= maxLen {
 		return kept, nil
 	}
+
 	switch t.settings.ExcessLengthStrategy {
 	case "truncate":
 		return truncated, nil

@@ -41,6 +41,7 @@ func TestConversations(t *testing.T) {
 		}
 		return n
 	}
+
 	long := talk("a", "one", "b", "two")
 	for _, tt := range []struct {
 		name   string
@@ -87,12 +88,14 @@ func TestConversations(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := ""
 			for _, x := range out {
 				if x.Validation {
 					got = trainedText(tok, x)
 				}
 			}
+
 			if got != tt.want || report.Truncated != tt.report.Truncated || report.Dropped != tt.report.Dropped ||
 				report.Unusable != tt.report.Unusable {
 				t.Errorf("trained on %q, want %q; report %+v", got, tt.want, report)
@@ -102,10 +105,10 @@ func TestConversations(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := tokenize(t, tok, job.Spec{
-		Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: "chatml"},
-	}, talk("a")); err == nil ||
-		!strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
+
+	spec := job.Spec{Tokenization: job.Tokenization{SequenceLen: 200, ChatTemplate: "chatml"}}
+	_, _, err := tokenize(t, tok, spec, talk("a"))
+	if err == nil || !strings.Contains(err.Error(), "x.jsonl:7: no token to train on") {
 		t.Errorf("err = %v; want one that names the place", err)
 	}
 }

@@ -14,22 +14,22 @@ import (
 	"carillon/shard"
 )
 
-// Tokens is one example as a language model is evaluated on it.
+// Tokens holds one example, tokenized for the evaluation of a language model.
 type Tokens struct {
 	Rows    []shard.Example // several for a long plain text, and for some conversations
-	Cut     bool            // its end is missing
+	Cut     bool            // the example was truncated
 	LeftOut string          // why there are no rows
 }
 
 // textRowLength is the length of the rows of a plain text, unless the user has set one.
 const textRowLength = 512
 
-// Evaluated says how a model that is evaluated reads its examples.
+// Evaluated describes how a model under evaluation reads its examples.
 type Evaluated struct {
 	Task          tasks.Task
 	Input         job.InputFormat
 	Tokenizer     *tokenizer.Tokenizer
-	ContextLength int // the most tokens of a row
+	ContextLength int // maximum number of tokens in a row
 }
 
 // rowLength returns the length of the rows into which a plain text is divided.
@@ -37,7 +37,7 @@ func (m Evaluated) rowLength() int {
 	return min(m.ContextLength, cmp.Or(m.Input.MaxLength, textRowLength))
 }
 
-// settings returns the settings of the model's training, except that no example is dropped for its length or ends the evaluation.
+// settings returns the model's training settings, except that long examples are truncated and bad ones are skipped.
 func (m Evaluated) settings() tokenSettings {
 	f := m.Input
 	s := tokenSettings{
@@ -75,17 +75,20 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, m Evaluated) (
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]Tokens, 0, len(examples))
 	err = t.tokenizeAll(ctx, examples, nil, func(_ schema.Example, tokenized tokenizedExample) error {
 		x := tokenized.forEvaluation(m.rowLength(), settings.SequenceLen)
 		if m.Task.HasGroups() && tokenized.outcome == dropped {
 			x.LeftOut = fmt.Sprintf("longer than %d tokens", settings.SequenceLen)
 		}
+
 		if change := t.encoder.forEvaluation; change != nil {
 			for i, row := range x.Rows {
 				x.Rows[i] = change(t, row)
 			}
 		}
+
 		all = append(all, x)
 		return nil
 	})
@@ -107,6 +110,7 @@ func (x tokenizedExample) forEvaluation(rowLength, limit int) Tokens {
 	default:
 		t.Rows = x.rows
 	}
+
 	if len(t.Rows) == 0 {
 		t.LeftOut = "no token has a loss"
 	}

@@ -19,6 +19,7 @@ func TestTokenizeEachSplitsLongTexts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var rows []string
 		for _, row := range got[0].Rows {
 			rows = append(rows, show(tok, row))

@@ -18,6 +18,7 @@ func maskedRows(t *testing.T, spec job.Spec, examples ...schema.Example) ([]stri
 	tok := fixture(t, "bert-uncased")
 	spec.TaskType = tasks.MaskedLM
 	rows, report, err := tokenize(t, tok, spec, examples...)
+
 	var out []string
 	for _, x := range rows {
 		row := showTokens(tok, x)
@@ -88,15 +89,17 @@ func TestReportOfMaskedLM(t *testing.T) {
 		Tokenization: job.Tokenization{SequenceLen: 8},
 		Objective:    job.Objective{MLMProbability: 0.2},
 	}, text("the of a"), text("the"))
-	if want := "training    2 examples, 8 tokens, 20 % of 4 masked, resampled each time;"; err != nil ||
-		!strings.HasPrefix(report.String(), want) {
+	const want = "training    2 examples, 8 tokens, 20 % of 4 masked, resampled each time;"
+	if err != nil || !strings.HasPrefix(report.String(), want) {
 		t.Errorf("got %s, want %s, %v", report, want, err)
 	}
+
 	const short = "texts are very short: at least one token of each is masked, which is more than mlm_probability 0.2"
 	if !slices.Contains(report.Warnings(), short) {
 		t.Errorf("texts of two tokens: warnings %q, want %q", report.Warnings(), short)
 	}
-	report.TrainedTokens = 10 // of two texts
+
+	report.TrainedTokens = 10 // Each of the two texts now has five tokens.
 	if slices.Contains(report.Warnings(), short) {
 		t.Error("warns that texts of five tokens are too short")
 	}
@@ -127,6 +130,7 @@ func TestMaskedLMErrors(t *testing.T) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
+
 	_, _, err := tokenize(t, byteTokenizer(t, end), job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 8},
 		Objective:    job.Objective{TaskType: tasks.MaskedLM},
@@ -145,6 +149,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 		r.examples = append(r.examples, text(words))
 	}
 	r.examples[4].Validation = true
+
 	spec, err := resolve(r, job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 8},
 		Objective:    job.Objective{TaskType: tasks.MaskedLM},
@@ -153,6 +158,7 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(t.TempDir(), "x.shard")
 	tokenized, err := r.Tokenize(t.Context(), spec, Model{Tokenizer: tok, VocabSize: tok.VocabSize() + 100}, nil)
 	if err != nil {
@@ -161,25 +167,31 @@ func TestPreviewMasksLikeBatches(t *testing.T) {
 	if _, err := tokenized.Write(path); err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := shard.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	if mask, _ := tok.MASK(); s.Info().Blank != mask || s.Vocab() != tok.VocabSize() {
 		t.Errorf("the mask token is %d, random ones are below %d; want %d and %d", s.Info().Blank, s.Vocab(), mask, tok.VocabSize())
 	}
+
 	rows := tokenized.Preview(5)
 	if len(rows) != 5 {
 		t.Fatalf("%d rows", len(rows))
 	}
+
 	for i, row := range rows {
-		var b shard.Batch // of one row, so that the step is the position
+		// A batch has one row, so the step equals the row's position in the training order.
+		var b shard.Batch
 		if row.Validation {
 			s.EvalBatch(&b, shard.Sampler(spec.SamplerConfig()), 0)
 		} else {
 			s.Batch(&b, shard.Sampler(spec.SamplerConfig()), shard.FirstPosition(5, uint64(i), 4), 0)
 		}
+
 		if n := len(row.Tokens); !slices.Equal(row.Tokens, b.Tokens[:n]) || !slices.Equal(row.Labels, b.Labels[:n]) {
 			t.Errorf("row %d: tokens %v, labels %v; the batch has %v, %v", i, row.Tokens, row.Labels, b.Tokens[:n], b.Labels[:n])
 		}

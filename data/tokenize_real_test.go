@@ -43,7 +43,7 @@ func showTokens(tok *tokenizer.Tokenizer, x shard.Example) string {
 	return strings.Join(out, " ")
 }
 
-// Special tokens and the boundary between prompt and completion, for real tokenizers.
+// Real tokenizers give the right special tokens, and the right boundary between prompt and completion.
 func TestRowsOfRealTokenizers(t *testing.T) {
 	class := func(a, b string) schema.Example {
 		return schema.Example{Type: schema.TypeClassification, Text: a, Text2: b, Label: "x"}
@@ -70,6 +70,7 @@ func TestRowsOfRealTokenizers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		out, _, err := rowsOf(t, r, spec, tok, 0)
 		if err != nil {
 			t.Fatal(err)
@@ -109,6 +110,7 @@ func TestPairsAreTruncatedLikeHuggingFace(t *testing.T) {
 			if g.Strategy != "longest_first" || g.A == "" || g.B == "" {
 				continue
 			}
+
 			out, _, err := tokenize(t, tok, job.Spec{Tokenization: job.Tokenization{SequenceLen: g.MaxLength}}, schema.Example{
 				Type: schema.TypeRegression, Text: g.A, Text2: g.B,
 			})
@@ -144,6 +146,7 @@ func TestSourcesAndTargetsOfT5(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	eos, _ := tok.EOS()
 	source := out[0].Tokens
 	target := out[0].Labels

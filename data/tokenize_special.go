@@ -10,10 +10,11 @@ import (
 )
 
 // specialTokens are the tokens that a tokenizer adds around texts, such as <s>, [CLS],
-// [SEP] and </s>. between is for two texts.
+// [SEP] and </s>. between separates the two texts of a pair.
 type specialTokens struct{ before, between, after []int32 }
 
-// specialTokensOf finds them by tokenizing placeholders: ids that no vocabulary has.
+// specialTokensOf returns the special tokens around one text or two. It finds them by letting the tokenizer wrap
+// placeholder ids that no vocabulary has.
 func specialTokensOf(tok *tokenizer.Tokenizer, two bool) specialTokens {
 	const first, second = -1, -2
 	if two {
@@ -22,6 +23,7 @@ func specialTokensOf(tok *tokenizer.Tokenizer, two bool) specialTokens {
 		b := slices.Index(ids, second)
 		return specialTokens{before: ids[:a:a], between: ids[a+1 : b : b], after: ids[b+1:]}
 	}
+
 	ids := tok.AddSpecialTokens([]int32{first}, nil)
 	a := slices.Index(ids, first)
 	return specialTokens{before: ids[:a:a], after: ids[a+1:]}
@@ -42,13 +44,19 @@ func (s specialTokens) len() int { return len(s.before) + len(s.between) + len(s
 // text starts.
 func (s specialTokens) wrap(a, b []int32) (tokens []int32, second int) {
 	tokens = make([]int32, 0, s.len()+len(a)+len(b))
-	tokens = append(append(append(tokens, s.before...), a...), s.between...)
-	return append(append(tokens, b...), s.after...), len(tokens)
+	tokens = append(tokens, s.before...)
+	tokens = append(tokens, a...)
+	tokens = append(tokens, s.between...)
+
+	second = len(tokens)
+	tokens = append(tokens, b...)
+	tokens = append(tokens, s.after...)
+	return tokens, second
 }
 
-// appendEOS appends the tokenizer's closing special tokens, and an end of text unless
-// there is one. It removes white space after an end of text, which chat templates write. The answer begins at
-// tokens[from], and the prompt before it stays whole.
+// appendEOS appends the tokenizer's closing special tokens and an end-of-text token. If the answer already ends with that
+// token, appendEOS only removes the white space that chat templates write after it. The answer begins at tokens[from],
+// and the prompt before it is never changed.
 func (t *exampleTokenizer) appendEOS(tokens []int32, from int) []int32 {
 	for i := len(tokens) - 1; i >= from; i-- {
 		if tokens[i] == t.eos {

@@ -25,6 +25,7 @@ func byteTokenizer(t *testing.T, special ...string) *tokenizer.Tokenizer {
 	if err := tokenizertest.Write(tokenizerDir, "", 256+len(special), special...); err != nil {
 		t.Fatal(err)
 	}
+
 	tok, err := tokenizer.Open(tokenizerDir, "")
 	if err != nil {
 		t.Fatal(err)
@@ -183,6 +184,7 @@ func TestTokenize(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var got []string
 			for _, x := range out {
 				got = append(got, show(tok, x))
@@ -190,7 +192,9 @@ func TestTokenize(t *testing.T) {
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
-			tt.report.Task, tt.report.SequenceLen = tasks.CausalLM, tt.spec.SequenceLen
+
+			tt.report.Task = tasks.CausalLM
+			tt.report.SequenceLen = tt.spec.SequenceLen
 			tt.report.recordLengths = report.recordLengths // the tests of the default length check these
 			if !reflect.DeepEqual(report, tt.report) {
 				t.Errorf("report\n%#v, want\n%#v", report, tt.report)
@@ -242,20 +246,23 @@ func TestTokenizeRefuses(t *testing.T) {
 			t.Errorf("err = %v; want %q", err, tt.want)
 		}
 	}
+
 	r := &Corpus{examples: []schema.Example{asValidation(one)}, report: Report{Overlap: 3, OverlapDropped: true}}
-	if _, _, err := rowsOf(t, r, job.Spec{
+	spec := job.Spec{
 		Tokenization: job.Tokenization{SequenceLen: 16},
 		Objective:    job.Objective{TaskType: tasks.CausalLM},
-	}, byteTokenizer(t, end), 0); err == nil ||
-		!strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
+	}
+	_, _, err := rowsOf(t, r, spec, byteTokenizer(t, end), 0)
+	if err == nil || !strings.Contains(err.Error(), "1 example in the validation set, 3 removed by remove_overlap") {
 		t.Errorf("err = %v; want one that counts what was removed", err)
 	}
-	if _, err := resolve(new(Corpus), job.Spec{}, false); !errors.Is(err, ErrEmpty) {
-		t.Errorf("err = %v; want ErrEmpty", err)
+
+	if _, err := resolve(new(Corpus), job.Spec{}, false); !errors.Is(err, errEmpty) {
+		t.Errorf("err = %v; want errEmpty", err)
 	}
 }
 
-// From a recipe's data to a batch.
+// A recipe's data can be written as a shard, and read back as a batch.
 func TestBuildAndReadAShard(t *testing.T) {
 	var lines strings.Builder
 	for i := range 40 {
@@ -266,6 +273,7 @@ func TestBuildAndReadAShard(t *testing.T) {
 		Tokenization: job.Tokenization{SequenceLen: 16},
 		Batching:     job.Batching{Seed: 7},
 	}
+
 	tok := byteTokenizer(t, end)
 	examples, report, err := prepare(t, tok, spec)
 	if err != nil {
@@ -274,6 +282,7 @@ func TestBuildAndReadAShard(t *testing.T) {
 	if report.Train != 30 || report.Validation != 10 {
 		t.Errorf("%d to train on, %d held out; want 30 and 10", report.Train, report.Validation)
 	}
+
 	path := filepath.Join(t.TempDir(), "x.shard")
 	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: tok.VocabSize(), Blank: -1}, examples); err != nil {
 		t.Fatal(err)
@@ -283,11 +292,13 @@ func TestBuildAndReadAShard(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	var b shard.Batch
 	p := shard.Sampler{Seed: 7, Lanes: 2, MicroBatch: 2, Buckets: []int{8}}
 	if err := s.Check(p); err != nil {
 		t.Fatal(err)
 	}
+
 	s.Batch(&b, p, 3, 1)
 	if b.Real != 2 || b.Len != 8 || b.Predicted() < 2 {
 		t.Errorf("batch of %d rows, length %d, %d labels", b.Real, b.Len, b.Predicted())

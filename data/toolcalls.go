@@ -15,7 +15,7 @@ import (
 // callAsText matches a tool call in the text of an answer, as Hermes, Glaive and xLAM write it.
 var callAsText = regexp.MustCompile(`<(tool_call|functioncall)>\s*\{|^\s*\[?\s*\{\s*"name":\s*"[^"]*",\s*"arguments":`)
 
-// callWarnings warns of tool calls that the trained model cannot return to a client as calls.
+// callWarnings warns of tool calls in the data that a server could not parse from the trained model's output.
 func (t *exampleTokenizer) callWarnings(examples []schema.Example) (warnings []string) {
 	count := 0
 	first := ""
@@ -42,7 +42,7 @@ func (t *exampleTokenizer) callWarnings(examples []schema.Example) (warnings []s
 }
 
 func hasCallAsText(x schema.Example) bool {
-	// Few answers contain the word, which is much faster to find than the pattern.
+	// Few answers contain "arguments", and searching for it is much faster than matching the pattern.
 	isCall := func(text string) bool { return strings.Contains(text, "arguments") && callAsText.MatchString(text) }
 
 	return isCall(x.Completion) || slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && isCall(m.Content) })

@@ -7,8 +7,8 @@ import (
 	"carillon/job/recipe"
 )
 
-// CheckDropped returns an error if a length that the recipe does not set drops more than a tenth of the examples. The job would
-// learn only from the short ones, which its user must decide. room is the largest sequence_len that the job can have.
+// CheckDropped returns an error if a default length drops more than a tenth of the examples. Training on only the short
+// ones must be the user's choice. room is the largest sequence_len that the job can have.
 func (r Report) CheckDropped(written recipe.Recipe, room int) error {
 	if written.SetsLength() {
 		return nil
@@ -41,7 +41,8 @@ func (r Report) CheckDropped(written recipe.Recipe, room int) error {
 		percent(r.Dropped, all), r.Dropped, all, r.LongestLeftOut, toKeep, current)
 }
 
-// DescribeLength names another sequence_len, which must be a job.PaddedLength, and says what it would do to the records.
+// DescribeLength returns a phrase that says what share of the records a different sequence_len would drop, truncate or
+// split. length must be a result of job.PaddedLength.
 func (r Report) DescribeLength(length int) string {
 	tooLong := r.recordLengths.Above(length)
 	if tooLong == 0 {

@@ -30,10 +30,12 @@ func TestTruncationSide(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		trained, err := m.tokenizeLabeled(x, nil)
 		if err != nil || !slices.Equal(trained.rows[0].Tokens, want) {
 			t.Errorf("%q in training: %+v, %v; want %q", tt.side, trained.rows, err, tt.want)
 		}
+
 		asked, cut, err := TokenizeInputs("",
 			tok, 8, job.InputFormat{TruncationSide: tt.side}, []schema.Input{{Text: x.Text, Text2: x.Text2}})
 		if err != nil || !cut[0] || !slices.Equal(asked[0].Tokens, want) {
@@ -47,6 +49,7 @@ func TestTruncationSideLeavesTargetsAlone(t *testing.T) {
 	format := job.InputFormat{MaxLength: 4, TruncationSide: job.TruncateMiddle}
 	m := Evaluated{Task: tasks.Seq2SeqLM, Input: format, Tokenizer: tok, ContextLength: 64}
 	x := schema.Example{Type: schema.TypeSeq2Seq, Prompt: "abcdefgh", Completion: "ijklmnop"}
+
 	got, err := TokenizeEach(t.Context(), []schema.Example{x}, m)
 	if err != nil {
 		t.Fatal(err)

@@ -13,48 +13,56 @@ import (
 
 // unknownTokens counts the tokens that stand for text which the tokenizer cannot encode.
 type unknownTokens struct {
-	tok    *tokenizer.Tokenizer
-	id     int32
-	task   tasks.Task
-	counts bool
+	tok     *tokenizer.Tokenizer
+	id      int32
+	task    tasks.Task
+	enabled bool
 
-	examples, tokens int // all; tokens of the inputs
-	inInputs         int // unknown tokens
-	unreadable       int // examples whose input is half unknown, or more
-	targets          int // examples with an unknown token in what the model learns to generate
-	characters       []rune
-	tried            map[rune]bool
+	examples   int    // examples seen
+	tokens     int    // input tokens seen
+	inInputs   int    // unknown tokens in the inputs
+	unreadable int    // examples whose input is at least half unknown
+	targets    int    // examples with an unknown token in the target
+	characters []rune // the first unknown characters
+	tried      map[rune]bool
 }
 
 const (
 	// unknownFraction is the fraction of unknown tokens, or of unreadable examples, above which the inputs get a warning.
 	unknownFraction = 0.02
-	// shownCharacters is how many unknown characters a warning has.
+	// shownCharacters is the maximum number of unknown characters that a warning shows.
 	shownCharacters = 8
 )
 
-// newUnknownTokens returns a counter, which counts nothing if the tokenizer has no such token.
+// newUnknownTokens returns a counter. The counter is disabled if the tokenizer has no unknown token.
 func (t *exampleTokenizer) newUnknownTokens() *unknownTokens {
 	id, ok := t.tok.UNK()
-	counts := ok && id != t.eos // GPT-2 names its end of text, and can encode any text
-	return &unknownTokens{tok: t.tok, id: id, task: t.settings.TaskType, counts: counts, tried: map[rune]bool{}}
+
+	// GPT-2 declares its end-of-text token as the unknown token, but can encode any text.
+	enabled := ok && id != t.eos
+	return &unknownTokens{tok: t.tok, id: id, task: t.settings.TaskType, enabled: enabled, tried: map[rune]bool{}}
 }
 
 // add counts the rows of an example.
 func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
-	if !u.counts || tokenized.outcome != kept && tokenized.outcome != truncated {
+	isUsed := tokenized.outcome == kept || tokenized.outcome == truncated
+	if !u.enabled || !isUsed {
 		return
 	}
-	var tokens, inInput, inTarget int
+
 	var rows []shard.Example
 	for _, example := range tokenized.rows {
 		rows = append(rows, example.Rows(u.task)...)
 	}
+
+	var tokens, inInput, inTarget int
 	for _, row := range rows {
 		n, unknown := u.count(row.Tokens)
 		tokens += n
 		inInput += unknown
-		if tokenized.plainText { // a plain text is its own target
+
+		// A plain text is its own target.
+		if tokenized.plainText {
 			row.Labels = row.Tokens
 		}
 		if u.task.Generates() {
@@ -62,11 +70,13 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 			inTarget += unknown
 		}
 	}
+
 	u.examples++
 	u.tokens += tokens
 	if inInput+inTarget == 0 || !u.search(x) {
 		return
 	}
+
 	u.inInputs += inInput
 	u.targets += min(1, inTarget)
 	if inInput > 0 && 2*inInput >= tokens {
@@ -86,12 +96,14 @@ func (u *unknownTokens) count(ids []int32) (tokens, unknown int) {
 	return tokens + unknown, unknown
 }
 
-// search notes an example's unknown characters. It returns false if the text itself has the token, as WikiText does.
+// search records the unknown characters of an example. It returns false if the text spells out the unknown token itself,
+// as WikiText does.
 func (u *unknownTokens) search(x schema.Example) bool {
 	text := x.Completion + x.Prompt + x.Text + x.Text2
 	for _, m := range x.Messages {
 		text += m.Content
 	}
+
 	for _, c := range text {
 		if len(u.characters) < shownCharacters && !u.tried[c] && slices.Contains(u.tok.Encode(string(c), nil), u.id) {
 			u.characters = append(u.characters, c)
@@ -103,20 +115,25 @@ func (u *unknownTokens) search(x schema.Example) bool {
 
 // warnings warns of any unknown token in a target, and of many in the inputs.
 func (u *unknownTokens) warnings() (all []string) {
-	if !u.counts {
+	if !u.enabled {
 		return nil
 	}
+
 	advice := "use a base model whose tokenizer covers this text"
 	if len(u.characters) > 0 {
 		advice = fmt.Sprintf("the tokenizer lacks characters such as %q: replace them, or use another base model", string(u.characters))
 	}
+
 	name := u.tok.Token(u.id)
 	if u.targets > 0 {
 		all = append(all,
 			fmt.Sprintf("%d of %d targets have the unknown token %s, which the model would learn to generate; %s",
 				u.targets, u.examples, name, advice))
 	}
-	if float64(u.inInputs) > unknownFraction*float64(u.tokens) || float64(u.unreadable) > unknownFraction*float64(u.examples) {
+
+	manyTokens := float64(u.inInputs) > unknownFraction*float64(u.tokens)
+	manyExamples := float64(u.unreadable) > unknownFraction*float64(u.examples)
+	if manyTokens || manyExamples {
 		all = append(all,
 			fmt.Sprintf("%s of the input is the unknown token %s, and in %s half or more; %s",
 				percent(u.inInputs, u.tokens), name, plural(u.unreadable, "example"), advice))

@@ -19,7 +19,7 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 	for _, tt := range []struct {
 		tokenizer  string
 		task       tasks.Task
-		usual, odd schema.Example // 19 and 1
+		usual, odd schema.Example // the corpus has 19 copies of usual, and one of odd
 		want       string
 	}{
 		{
@@ -48,11 +48,13 @@ func TestUnknownTokensGetAWarning(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := &Corpus{examples: append(slices.Repeat([]schema.Example{tt.usual}, 19), tt.odd)}
 		spec := job.Spec{
 			Tokenization: job.Tokenization{SequenceLen: 128},
 			Objective:    job.Objective{TaskType: tt.task, Labels: []string{"a"}},
 		}
+
 		_, r, err := c.tokenizeRows(t.Context(), rowSettingsOf(spec), tok, 0, nil)
 		if got := strings.Join(r.ModelWarnings, "\n"); err != nil || (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s, %+v: %q, %v; want %q", tt.tokenizer, tt.odd, got, err, tt.want)

@@ -12,14 +12,14 @@ import (
 	"carillon/metrics"
 )
 
-// ValidationSplit holds out the validation examples, and records how.
+// ValidationSplit records how the validation set was held out.
 type ValidationSplit struct {
-	AtRandom bool   // val_set_size has drawn them without split_by
-	How      string // what split_by or num_folds has done
+	AtRandom bool   // the examples were drawn at random, without split_by
+	How      string // description of a split by split_by or num_folds
 	Later    int    // examples that are newer than the validation fold, and not used
 
-	byDate     bool  // split_by has dates
-	groupSizes []int // the examples of each group of split_by that val_set_size has held out
+	byDate   bool  // split_by has dates
+	keySizes []int // number of held-out examples for each value of split_by
 }
 
 // hasDates reports whether a column, which may be "", has dates in all datasets that are not replayed.
@@ -39,12 +39,12 @@ func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) (
 		v.describe(*examples, settings.SplitBy)
 	}
 	if settings.ValSetSize > 0 && settings.SplitBy != "" {
-		v.groupSizes = heldOutSizes(*examples)
+		v.keySizes = heldOutSizes(*examples)
 	}
 	return err
 }
 
-// heldOutSizes returns the number of examples in each group of the validation set, in ascending order.
+// heldOutSizes returns the number of validation examples per split key, in ascending order.
 func heldOutSizes(examples exampleSet) []int {
 	sizes := map[string]int{}
 	for _, x := range examples {
@@ -55,24 +55,24 @@ func heldOutSizes(examples exampleSet) []int {
 	return slices.Sorted(maps.Values(sizes))
 }
 
-// warnings says if the scores of the validation set will rest on too few groups.
+// warnings warns if the validation scores will rest on too few values of split_by.
 func (v ValidationSplit) warnings() []string {
 	const advice = "raise val_set_size, cross-validate, or split by a column with more values"
 
 	examples := 0
-	for _, size := range v.groupSizes {
+	for _, size := range v.keySizes {
 		examples += size
 	}
 
-	switch groups := len(v.groupSizes); {
+	switch groups := len(v.keySizes); {
 	case groups == 0:
 		return nil
 	case groups < metrics.MinGroups:
 		return []string{fmt.Sprintf("split_by holds out only %s, and a verdict needs %d: %s",
 			plural(groups, "group"), metrics.MinGroups, advice)}
-	case 2*slices.Max(v.groupSizes) > examples:
+	case 2*slices.Max(v.keySizes) > examples:
 		return []string{fmt.Sprintf("one group of split_by has %d of the %d validation examples, and decides the scores: %s",
-			slices.Max(v.groupSizes), examples, advice)}
+			slices.Max(v.keySizes), examples, advice)}
 	}
 	return nil
 }
@@ -81,17 +81,17 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 	if v.byDate {
 		return splitByDate(examples, size)
 	}
-	return Split(examples, size, seed)
+	return splitAtRandom(examples, size, seed)
 }
 
-// canHoldOut reports whether the examples can be split with a default size. Unless the recipe asks for groups, they also
-// cannot if equal examples are so many that more than a third would be missing from the training set.
+// canHoldOut reports whether a validation set of the default size can be held out. Without split_by, it also returns
+// false if keeping related examples together would hold out more than a third of the data.
 func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings ReadSettings) bool {
-	trial := slices.Clone(examples)
-	if v.split(trial, size, settings.Seed) != nil {
+	attempt := slices.Clone(examples)
+	if v.split(attempt, size, settings.Seed) != nil {
 		return false
 	}
-	return settings.SplitBy != "" || 3*countValidation(trial) <= len(trial)
+	return settings.SplitBy != "" || 3*countValidation(attempt) <= len(attempt)
 }
 
 func (v *ValidationSplit) describe(examples exampleSet, by string) {
@@ -102,6 +102,7 @@ func (v *ValidationSplit) describe(examples exampleSet, by string) {
 	if !v.byDate {
 		return
 	}
+
 	if validation := examples.where(func(x schema.Example) bool { return x.Validation }); len(validation) > 0 {
 		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
 		v.How = fmt.Sprintf("the newest by %q, from %s", by, first.Group)

@@ -18,36 +18,43 @@ func (r Report) Warnings() []string {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
+
 	if text := r.overfittingWarning(); text != "" {
 		out = append(out, text)
 	}
 	for _, s := range r.Sources {
 		out = append(out, s.Reading.Warnings...)
 	}
+
 	date := r.dateColumn()
 	warn(r.Split.AtRandom && date != "",
 		"the records have dates, but the validation set is drawn at random; if the model is for later records, set split_by: %s", date)
+
 	out = append(out, r.Split.warnings()...)
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
+
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records,
 		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
 		percent(incomplete, records))
+
 	tooLong := r.Dropped + r.Truncated
 	all := r.Examples + r.ValidationExamples + r.Dropped
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s%s",
 		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong(), r.howToKeepEnds())
+
 	others := r.Removed() - r.Dropped
 	warn(20*others > all+others, "%s of the records are left out for reasons other than their length: see the data report",
 		percent(others, all+others))
+
 	fill, known := r.Fill()
 	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
 	return out
 }
 
-// overfittingWarning says that there are few examples, that overfitting would go unnoticed, or both. Otherwise it returns "".
-// The remedy is a validation set, so a recipe that declines one gets a warning only if it has far too few examples.
+// overfittingWarning warns of too few examples, of a missing validation set, or of both. It returns "" if neither applies.
+// A recipe that sets val_set_size: 0 on purpose is warned only if it has far too few examples.
 func (r Report) overfittingWarning() string {
 	const unnoticed = "there is no validation set, so you will not notice overfitting: set val_set_size or test_datasets"
 
@@ -77,12 +84,13 @@ func (r Report) dateColumn() string {
 	return ""
 }
 
-// extremes returns the smallest and the largest class. A class that only the head knows does not count.
+// extremes returns the smallest and the largest class among those that have training examples.
 func (r Report) extremes() (few, many LabelCount) {
 	present := slices.DeleteFunc(slices.Clone(r.Labels), func(l LabelCount) bool { return l.Train == 0 })
 	if len(present) == 0 {
 		return few, many
 	}
+
 	bySize := func(a, b LabelCount) int { return cmp.Compare(a.Train, b.Train) }
 	return slices.MinFunc(present, bySize), slices.MaxFunc(present, bySize)
 }

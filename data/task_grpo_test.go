@@ -1,6 +1,7 @@
 package data
 
 import (
+	"strings"
 	"testing"
 
 	"carillon/job"
@@ -9,8 +10,9 @@ import (
 func TestAPatternCannotSeeTheReasoningTags(t *testing.T) {
 	graders := []job.Grader{{Type: "regex", Pattern: `<\/think>\s*\d+`}}
 
-	if err := checkPatterns(graders, job.ReasoningTags{Open: "<think>", Close: "</think>"}); err == nil {
-		t.Error("a pattern that can never match is accepted")
+	err := checkPatterns(graders, job.ReasoningTags{Open: "<think>", Close: "</think>"})
+	if err == nil || !strings.Contains(err.Error(), "a pattern sees only the answer after </think>") {
+		t.Errorf("a pattern that can never match: err = %v", err)
 	}
 	if err := checkPatterns(graders, job.ReasoningTags{}); err != nil {
 		t.Errorf("for a model without reasoning: %v", err)

@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"carillon/internal/data/schema"
 	"carillon/internal/tokenizer"
@@ -32,7 +33,7 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 // encodedInput is the row of one text or two.
 type encodedInput struct {
 	tokens, starts []int32
-	fullLen        int  // its length, or if it was truncated the limit that it would have needed
+	fullLen        int  // the row's length or, if it was truncated, the limit that would have avoided that
 	isBlank        bool // the tokenizer has removed all characters
 }
 
@@ -82,32 +83,23 @@ type encodedTexts struct {
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
-	if t.settings.TaskType.Output() == tasks.Vector { // a pooling reads all tokens
-		return encodedTexts{
-			specialTokens: t.single,
-			a:             t.tok.Encode(text, nil),
-			b:             nil,
-			padding:       -1,
-		}
+	texts := encodedTexts{specialTokens: t.single, a: t.tok.Encode(text, nil), padding: -1}
+
+	// An embedding is pooled over all tokens, so a trailing end-of-text token is kept.
+	if t.settings.TaskType.Output() == tasks.Vector {
+		return texts
 	}
-	if text2 == "" {
-		return encodedTexts{
-			specialTokens: t.single,
-			a:             t.tok.Encode(text, nil),
-			b:             nil,
-			padding:       paddingEOS(t.tok),
-		}
+
+	texts.padding = paddingEOS(t.tok)
+	if text2 != "" {
+		texts.specialTokens = t.aroundPair()
+		texts.b = t.tok.Encode(text2, nil)
 	}
-	return encodedTexts{
-		specialTokens: t.aroundPair(),
-		a:             t.tok.Encode(text, nil),
-		b:             t.tok.Encode(text2, nil),
-		padding:       paddingEOS(t.tok),
-	}
+	return texts
 }
 
-// paddingEOS returns the end of text if it is also the padding, else -1. Classifiers in transformers read the
-// last token that is not padding, so such a token at the end of a text must not count here either.
+// paddingEOS returns the end-of-text token if it is also the padding token, and otherwise -1. Classifiers in transformers
+// read the last token that is not padding, so such a token at the end of a text must not count here either.
 func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 	eos, ok := tok.EOS()
 	if pad, _ := tok.Padding(); !ok || pad != eos {
@@ -122,12 +114,15 @@ func (e encodedTexts) len() int { return e.specialTokens.len() + len(e.a) + len(
 func (e encodedTexts) wrap(limit int, side job.TruncationSide) (tokens, starts []int32) {
 	if e.len() > limit {
 		na, nb := longestFirst(len(e.a), len(e.b), limit-e.specialTokens.len())
-		e.a, e.b = side.Truncate(e.a, na), side.Truncate(e.b, nb)
+		e.a = side.Truncate(e.a, na)
+		e.b = side.Truncate(e.b, nb)
 	}
+
 	tokens, second := e.specialTokens.wrap(e.a, e.b)
 	for len(tokens) > 1 && tokens[len(tokens)-1] == e.padding {
 		tokens = tokens[:len(tokens)-1]
 	}
+
 	if len(e.b) > 0 && second > 0 {
 		starts = []int32{int32(second)}
 	}
@@ -155,14 +150,15 @@ func longestFirst(a, b, sum int) (int, int) {
 		shorter = sum / 2
 		longer = sum - sum/2
 	}
+
 	if a > b {
 		return longer, shorter
 	}
 	return shorter, longer
 }
 
-// TokenizeInputs tokenizes texts as in the training of a task with an output for each text. The model takes context tokens.
-// cut says which texts were truncated.
+// TokenizeInputs tokenizes inputs as in training, for a task with one output per input. context is the model's maximum
+// number of tokens. cut reports which inputs were truncated.
 func TokenizeInputs(
 	task tasks.Task, tok *tokenizer.Tokenizer, context int, format job.InputFormat, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
@@ -181,4 +177,30 @@ func TokenizeInputs(
 		cut = append(cut, input.fullLen > limit)
 	}
 	return examples, cut, tok.Err()
+}
+
+// aroundPair returns the special tokens of two texts that the model reads as one sequence.
+func (t *exampleTokenizer) aroundPair() specialTokens {
+	special := t.double
+
+	needsEOS := t.settings.Input.EOSBetweenTexts && len(special.between) == 0
+	if eos, ok := t.tok.EOS(); ok && needsEOS {
+		special.between = []int32{eos}
+	}
+	return special
+}
+
+// pairWarnings warns if a classifier cannot see where the first text of a pair ends. No separator is added automatically
+// as for a reranker, because a classifier's adapter includes no tokenizer that could tell other programs about it.
+func pairWarnings(t *exampleTokenizer, examples []schema.Example) []string {
+	isJoined := t.settings.Input.Embeddings == 0 && t.tok.JoinsPairs()
+	if !isJoined || !slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Text2 != "" }) {
+		return nil
+	}
+
+	warning := "the tokenizer puts no token between the two texts of a pair; to separate them, set the dataset's template"
+	if columns := t.settings.Input.Columns(); len(columns) == 2 {
+		warning += fmt.Sprintf(", such as %q", job.TemplateFor(columns))
+	}
+	return []string{warning}
 }

@@ -41,6 +41,7 @@ func TestBaselineFromEarlierOutputs(t *testing.T) {
 		if err != nil {
 			t.Fatal(tt.name, err)
 		}
+
 		var cells []string
 		examples, err := c.WithBaseline("2 months earlier")
 		for _, x := range examples {
@@ -50,7 +51,13 @@ func TestBaselineFromEarlierOutputs(t *testing.T) {
 				cells = append(cells, "")
 			}
 		}
-		if got := strings.Join(cells, "|"); err == nil && got != tt.want || err != nil && !strings.Contains(err.Error(), tt.want) {
+
+		got := strings.Join(cells, "|")
+		matches := got == tt.want
+		if err != nil {
+			matches = strings.Contains(err.Error(), tt.want)
+		}
+		if !matches {
 			t.Errorf("%s: %q, %v; want %q", tt.name, got, err, tt.want)
 		}
 	}

@@ -8,9 +8,11 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// layouts are kinds of white space, and what a tokenizer that loses them, such as T5's, reads instead.
+// layouts lists kinds of white space, each with the text that a tokenizer which loses it, such as T5's, reads instead.
 var layouts = []struct{ name, text, instead string }{
-	{"line breaks", "\n", " "}, {"indentation", "\n  ", "\n "}, {"tabs", "\t", " "},
+	{name: "line breaks", text: "\n", instead: " "},
+	{name: "indentation", text: "\n  ", instead: "\n "},
+	{name: "tabs", text: "\t", instead: " "},
 }
 
 // layoutWarnings warns of white space in the targets that the model cannot learn to generate.
@@ -18,12 +20,15 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 	if !t.settings.TaskType.Generates() {
 		return nil
 	}
+
 	var lost []string
 	affected := map[int]bool{}
 	for _, l := range layouts {
-		if !slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.instead+"a", nil)) {
+		isLost := slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.instead+"a", nil))
+		if !isLost {
 			continue
 		}
+
 		for i, x := range examples {
 			if _, _, answer, _ := x.Question(); strings.Contains(strings.TrimSpace(answer+x.Text), l.text) {
 				affected[i] = true
@@ -31,6 +36,7 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 			}
 		}
 	}
+
 	if lost == nil {
 		return nil
 	}

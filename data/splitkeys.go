@@ -15,7 +15,8 @@ const genericPromptExamples = 20
 
 func isGeneric(withPrompt, all int) bool { return withPrompt > max(genericPromptExamples, all/10) }
 
-// SharedFirstTexts returns the first texts that keep several pairs on one side of a split, with the number of those pairs.
+// SharedFirstTexts returns the first texts that several pairs share, each with its number of pairs. Such pairs stay on
+// one side of a split. Generic texts are omitted.
 func (c *Corpus) SharedFirstTexts() map[string]int {
 	counts := map[string]int{}
 	for _, x := range c.examples {
@@ -28,22 +29,22 @@ func (c *Corpus) SharedFirstTexts() map[string]int {
 	return counts
 }
 
-// groupNames returns the name of each example's group, which no split may divide.
+// splitKeys returns the split key of each example. Examples with the same key stay on one side of every split.
 //
-// An example with a Group is in that one. The others are in one group if they share one of their links, directly or through
-// further examples, or if hash gives the same for them. Such a group is named by its smallest hash, so the name does not depend
-// on the order of the records.
-func groupNames(examples []schema.Example, hash func(schema.Example) contentHash) []string {
-	names := make([]string, len(examples))
+// An example that already has a split key keeps it. The others share a key if they have the same hash, or a common link
+// (see linksOf), directly or through other examples. Their key is the smallest of their hashes, so it does not depend on
+// the order of the records.
+func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash) []string {
+	keys := make([]string, len(examples))
 	linked := map[contentHash][]int{}
 
 	for i, x := range examples {
 		if x.Group != "" {
-			names[i] = x.Group
+			keys[i] = x.Group
 			continue
 		}
 
-		names[i] = hash(x).String()
+		keys[i] = hash(x).String()
 		for _, link := range linksOf(x) {
 			if members := linked[link]; len(members) == 0 || members[len(members)-1] != i {
 				linked[link] = append(members, i)
@@ -51,34 +52,35 @@ func groupNames(examples []schema.Example, hash func(schema.Example) contentHash
 		}
 	}
 
-	groups := disjointSets{}
+	sets := disjointSets{}
 	for _, members := range linked {
 		if isGeneric(len(members), len(examples)) {
 			continue
 		}
 
 		for _, i := range members[1:] {
-			groups.join(names[members[0]], names[i])
+			sets.join(keys[members[0]], keys[i])
 		}
 	}
 
-	for i, name := range names {
-		names[i] = groups.smallest(name)
+	for i, key := range keys {
+		keys[i] = sets.smallest(key)
 	}
-	return names
+	return keys
 }
 
 // upToLastSpeaker matches a dialogue in plain text, as in HH-RLHF, up to the start of its last answer.
 var upToLastSpeaker = regexp.MustCompile(`(?is)^.*\b(?:assistant|answer|response):`)
 
-// linksOf returns the hashes of the parts of an example that would give away the answer to another example with the same part.
+// linksOf returns the hashes of those parts of an example through which it could leak the answer of another example.
 func linksOf(x schema.Example) []contentHash {
 	// The first text of a pair is a prompt, a question or a premise.
 	if x.Text2 != "" {
 		return []contentHash{inputOf(schema.Example{Text: x.Text})}
 	}
 
-	// A plain text has no prompt. A text with another class gives nothing away, and its group would upset the stratification.
+	// A plain text has no prompt. Equal texts with different classes leak nothing, and linking them would upset the
+	// stratification.
 	if x.Type == schema.TypeText || x.Label != "" {
 		return nil
 	}
@@ -96,7 +98,8 @@ func linksOf(x schema.Example) []contentHash {
 		links = append(links, contentOf(schema.Example{Messages: x.Messages[1 : first+1]}))
 	}
 
-	// The common start of two whole dialogues goes on into the answers, as far as they agree.
+	// The prompt of two whole dialogues is their common prefix, which may extend into the answers. Cut it off after the
+	// last speaker's name.
 	if x.Rejected != nil {
 		if turns := upToLastSpeaker.FindString(x.Prompt); turns != "" {
 			links = append(links, inputOf(schema.Example{Prompt: turns}))

@@ -62,7 +62,7 @@ func TestAGenericPromptIsDivided(t *testing.T) {
 		examples = append(examples, schema.Example{Prompt: "Write a poem.", Completion: strconv.Itoa(i)})
 	}
 
-	if err := Split(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
+	if err := splitAtRandom(examples, 0.1, 1); err != nil || countValidation(examples) != 10 {
 		t.Errorf("%d validation examples, want 10; %v", countValidation(examples), err)
 	}
 }
@@ -71,7 +71,7 @@ func TestALargeGroupDoesNotFillTheValidationSet(t *testing.T) {
 	for seed := range uint64(30) {
 		examples := groups(append(slices.Repeat([]int{2}, 25), 50)...)
 
-		if err := Split(examples, 0.2, seed); err != nil || countValidation(examples) != 20 {
+		if err := splitAtRandom(examples, 0.2, seed); err != nil || countValidation(examples) != 20 {
 			t.Errorf("seed %d: %d validation examples, want 20; %v", seed, countValidation(examples), err)
 		}
 	}
