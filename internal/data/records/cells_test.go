@@ -32,13 +32,21 @@ func TestNumbersFollowTheirColumn(t *testing.T) {
 		{",", "12 %/7.5%/0.5", "12 7.5 -"},
 		{";", "3,5/3.5/1,234/1.234", "3.5 3.5 - 1.234"},
 	} {
-		text := "n" + tt.delimiter + "b\n\"" + strings.ReplaceAll(tt.cells, "/", "\""+tt.delimiter+"x\n\"") + "\"" + tt.delimiter + "x\n"
+		text := "n" + tt.delimiter + "b\n"
+		for cell := range strings.SplitSeq(tt.cells, "/") {
+			text += `"` + cell + `"` + tt.delimiter + "x\n"
+		}
+
 		rows, errs := readRecords(t, job.Dataset{Path: file(t, "x.csv", text), Header: new(true)})
 		var got []string
 		for _, r := range rows {
-			x, ok := r.Number("n")
-			got = append(got, map[bool]string{true: fmt.Sprint(x), false: "-"}[ok])
+			if x, ok := r.Number("n"); ok {
+				got = append(got, fmt.Sprint(x))
+			} else {
+				got = append(got, "-")
+			}
 		}
+
 		if errs != nil || strings.Join(got, " ") != tt.want {
 			t.Errorf("%s between %q: %q, errors %v; want %s", tt.cells, tt.delimiter, got, errs, tt.want)
 		}

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// columnTally summarizes the cells of a table's column, without keeping them. The zero value has seen none.
+// columnTally summarizes the cells of a table's column, without keeping them. The zero value is ready to use.
 type columnTally struct {
-	hasValue    bool           // a cell is not blank
-	hasNonWhole bool           // a cell is not a whole number
-	units       map[string]int // how many numbers have each unit; "" is none
+	hasValue    bool           // at least one cell is not blank
+	hasNonWhole bool           // at least one cell is not a whole number
+	units       map[string]int // how many numbers have each unit; "" counts those without a unit
 
-	asWritten   neededMarks
-	withoutUnit neededMarks // of the cells that have a unit, after it is removed
+	asWritten   neededMarks // the decimal marks of the unchanged cells
+	withoutUnit neededMarks // the decimal marks of the amounts, after their unit is removed
 }
 
 // add counts a cell.
@@ -47,11 +47,12 @@ func (c *columnTally) unit() (common string) {
 	return common
 }
 
-// decimalMark returns the decimal mark that some cell needs, or else usual. It is 0 if some cells need the one and some the other.
+// decimalMark returns the column's decimal mark. It returns usual if no cell requires a particular mark, and 0 if
+// some cells require a point and others a comma.
 func (c *columnTally) decimalMark(usual byte) byte {
 	hasUnit := c.unit() != ""
-	point := c.asWritten.point || hasUnit && c.withoutUnit.point
-	comma := c.asWritten.comma || hasUnit && c.withoutUnit.comma
+	point := c.asWritten.point || (hasUnit && c.withoutUnit.point)
+	comma := c.asWritten.comma || (hasUnit && c.withoutUnit.comma)
 
 	switch {
 	case point && comma:
@@ -76,6 +77,10 @@ func (m *neededMarks) add(text string) {
 
 	_, isPoint := withPoint(text)
 	_, isComma := withComma(text)
-	m.point = m.point || isPoint && !isComma
-	m.comma = m.comma || isComma && !isPoint
+	switch {
+	case isPoint && !isComma:
+		m.point = true
+	case isComma && !isPoint:
+		m.comma = true
+	}
 }

@@ -12,55 +12,68 @@ import (
 
 var entityTag = regexp.MustCompile(`^(O|[BIESLU]-\S+)$`)
 
-// IsEntityTag reports whether a label is one that words get in the IOB scheme or a variant of it: O, B-PER, I-PER.
+// IsEntityTag reports whether a label is a tag of the IOB scheme or one of its variants, such as O, B-PER or I-PER.
 func IsEntityTag(label string) bool { return entityTag.MatchString(label) }
 
 // conllReader reads the format of the CoNLL-2003 task: a line for each word, with the word first and its tag last, and an
 // empty line after each sentence. A sentence is a record.
 type conllReader struct {
 	lineReader
-	width int // cells of a line
+	width int // number of cells per line
 }
 
 const documentMark = "-DOCSTART-"
 
-// orCoNLL reads a file as CoNLL if it looks so and the recipe does not say what else it is.
+// orCoNLL returns an opener that reads a file as CoNLL if it looks like CoNLL and the recipe allows that.
+// Otherwise the opener calls other.
 func orCoNLL(other textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		start, _ := r.Peek(bufferSize)
 		width := conllWidth(string(start))
-		if width == 0 || d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != "" ||
-			d.Type != "" && d.Type != "token_cls" {
+
+		setsFormat := d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != ""
+		setsOtherType := d.Type != "" && d.Type != "token_cls"
+		if width == 0 || setsFormat || setsOtherType {
 			return other(f, r, d)
 		}
+
 		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type " +
 			"sets another format)")
 		return &conllReader{lineReader: lineReader{name: f.Name, r: r}, width: width}, nil
 	}
 }
 
-// conllWidth returns the number of cells in the lines of a text that begins like CoNLL with entities, or else 0.
+// conllWidth returns the number of cells per line if start is the beginning of a CoNLL file with at least one
+// entity. Otherwise it returns 0.
 func conllWidth(start string) (width int) {
 	hasGap := false
 	hasEntity := false
-	for line := range strings.Lines(start[:strings.LastIndexByte(start, '\n')+1]) {
-		switch cells := conllCells(line); {
-		case len(cells) == 0:
+
+	wholeLines := start[:strings.LastIndexByte(start, '\n')+1]
+	for line := range strings.Lines(wholeLines) {
+		cells := conllCells(line)
+		if len(cells) == 0 {
 			hasGap = hasGap || width > 0
-		case len(cells) < 2 || width > 0 && len(cells) != width || !IsEntityTag(cells[len(cells)-1]):
-			return 0
-		default:
-			width = len(cells)
-			hasEntity = hasEntity || cells[len(cells)-1] != "O"
+			continue
 		}
+
+		tag := cells[len(cells)-1]
+		changesWidth := width > 0 && len(cells) != width
+		if len(cells) < 2 || changesWidth || !IsEntityTag(tag) {
+			return 0
+		}
+
+		width = len(cells)
+		hasEntity = hasEntity || tag != "O"
 	}
+
 	if !hasGap || !hasEntity {
 		return 0
 	}
 	return width
 }
 
-// conllCells returns the cells of a line; none for one between sentences or documents.
+// conllCells returns the cells of a line. A line that separates sentences or documents has no cells.
 func conllCells(line string) []string {
 	if strings.HasPrefix(line, documentMark) {
 		return nil
@@ -73,9 +86,12 @@ func (c *conllReader) next() (Record, error) {
 	var words, tags []any
 	var from string
 	var bad error
+
 	for {
 		line, err := c.lineReader.next()
-		switch cells := conllCells(string(line)); {
+		cells := conllCells(string(line))
+
+		switch {
 		case errors.As(err, new(*Error)):
 			bad = err
 		case err != nil && err != io.EOF:
@@ -92,7 +108,9 @@ func (c *conllReader) next() (Record, error) {
 			return Record{}, bad
 		case words != nil:
 			return Record{
-				Fields: map[string]any{"tokens": words, "ner_tags": tags}, Columns: []string{"tokens", "ner_tags"}, From: from,
+				Fields:  map[string]any{"tokens": words, "ner_tags": tags},
+				Columns: []string{"tokens", "ner_tags"},
+				From:    from,
 			}, nil
 		case err == io.EOF:
 			return Record{}, err

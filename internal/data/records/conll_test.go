@@ -18,8 +18,9 @@ func TestCoNLL(t *testing.T) {
 		for _, r := range rows {
 			got = append(got, r.From, r.Fields)
 		}
-		if want := fmt.Sprintf(`[%s:3 map[ner_tags:[O B-PER] tokens:[Ask Mira]] %[1]s:7 map[ner_tags:[O] tokens:["]]]`,
-			name); errs != nil || fmt.Sprint(got) != want {
+
+		want := fmt.Sprintf(`[%s:3 map[ner_tags:[O B-PER] tokens:[Ask Mira]] %[1]s:7 map[ner_tags:[O] tokens:["]]]`, name)
+		if errs != nil || fmt.Sprint(got) != want {
 			t.Errorf("%v, errors %v; want %s", got, errs, want)
 		}
 	}
@@ -28,8 +29,9 @@ func TestCoNLL(t *testing.T) {
 // Each line ends at most one sentence, and a sentence has a tag for each word.
 func FuzzCoNLL(f *testing.F) {
 	f.Add("a O\nb\n\n\xff O\n\nc B-X")
+
 	f.Fuzz(func(t *testing.T, text string) {
-		c := conllReader{lineReader{r: bufio.NewReader(strings.NewReader(text))}, max(2, conllWidth(text))}
+		c := conllReader{lineReader: lineReader{r: bufio.NewReader(strings.NewReader(text))}, width: max(2, conllWidth(text))}
 		for range strings.Count(text, "\n") + 2 {
 			r, err := c.next()
 			if err == io.EOF {

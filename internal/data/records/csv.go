@@ -18,16 +18,21 @@ func newCSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if first, rest, _ := strings.Cut(text, "\n"); len(first) == len("sep=;") && strings.HasPrefix(first, "sep=") { // for Excel
+
+	// A first line such as "sep=;" tells Excel the delimiter.
+	first, rest, _ := strings.Cut(text, "\n")
+	if len(first) == len("sep=;") && strings.HasPrefix(first, "sep=") {
 		text = "\n" + rest
 		d.Delimiter = cmp.Or(d.Delimiter, first[len("sep="):])
 	}
+
 	if d.Delimiter == "" {
 		d.Delimiter = csvDelimiter(text)
 		if d.Delimiter != "," {
 			f.note("the columns are separated by %s", delimiterName(d.Delimiter))
 		}
 	}
+
 	return newDelimited(f, text, d)
 }
 
@@ -36,6 +41,7 @@ func newTSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d.Delimiter = cmp.Or(d.Delimiter, "\t")
 	return newDelimited(f, text, d)
 }
@@ -47,8 +53,10 @@ func readText(r *bufio.Reader) (string, error) {
 	return withNewlines(b.String()), err
 }
 
+// withNewlines converts the line endings of a text to \n.
 func withNewlines(text string) string {
-	if !strings.Contains(text, "\n") { // Excel's "CSV (Macintosh)"
+	// Excel's "CSV (Macintosh)" ends its lines with \r alone.
+	if !strings.Contains(text, "\n") {
 		return strings.ReplaceAll(text, "\r", "\n")
 	}
 	return strings.ReplaceAll(text, "\r\n", "\n")
@@ -56,12 +64,13 @@ func withNewlines(text string) string {
 
 // newDelimited returns the table in a text whose cells are separated by d.Delimiter.
 func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
+	isLongDelimiter := utf8.RuneCountInString(d.Delimiter) > 1
 	var rows rowSource
 	var err error
 	switch {
-	case d.QuoteChar == job.NoQuotes, d.QuoteChar == "" && utf8.RuneCountInString(d.Delimiter) > 1:
+	case d.QuoteChar == job.NoQuotes, d.QuoteChar == "" && isLongDelimiter:
 		rows = splitRows(text, d.Delimiter)
-	case utf8.RuneCountInString(d.Delimiter) > 1 || d.QuoteChar == d.Delimiter:
+	case isLongDelimiter || d.QuoteChar == d.Delimiter:
 		err = fmt.Errorf("%s: quotechar %q with the delimiter %q: expected a delimiter of one other character",
 			f.Name, d.QuoteChar, d.Delimiter)
 	case d.QuoteChar == "" && d.Delimiter == "\t":
@@ -72,13 +81,16 @@ func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return newTable(f, rows, d)
 }
 
-// csvRows reads RFC 4180. Like pandas, it also takes quotes inside a cell that does not start with one. quote may be "".
+// csvRows reads CSV as specified in RFC 4180. Like pandas, it also accepts quotes inside an unquoted cell. If quote
+// is "", the quote character is detected.
 func csvRows(f *File, text, delimiter, quote string) (rowSource, error) {
 	if quote == "" {
-		if quote = detectQuote(text, delimiter); quote != doubleQuote {
+		quote = detectQuote(text, delimiter)
+		if quote != doubleQuote {
 			f.note("the quotes around cells are %s (quotechar sets another character, or none)", quote)
 		}
 	}
@@ -99,11 +111,13 @@ func csvRows(f *File, text, delimiter, quote string) (rowSource, error) {
 	return quotedRows(text, delimiter, quote), nil
 }
 
-// tsvRows reads tab-separated values. As IANA has registered them, quotes are text, but pandas and Excel quote cells
-// as in CSV. A file is of the second kind if all its quotes fit, unless they would join the cells of a regular table.
+// tsvRows reads tab-separated values. In IANA's definition quotes are ordinary text, but pandas and Excel quote
+// cells as in CSV. A file is read like CSV if all its quotes are valid there, unless that would join the cells of a
+// table whose lines are all equally wide.
 func tsvRows(f *File, text string) rowSource {
 	plain := splitRows(text, "\t")
-	if !strings.HasPrefix(text, `"`) && !strings.Contains(text, "\t\"") && !strings.Contains(text, "\n\"") {
+	hasQuotedCell := strings.HasPrefix(text, `"`) || strings.Contains(text, "\t\"") || strings.Contains(text, "\n\"")
+	if !hasQuotedCell {
 		return plain
 	}
 
@@ -114,6 +128,7 @@ func tsvRows(f *File, text string) rowSource {
 		f.note("quotes are read as text, because they do not enclose cells as in CSV")
 		return plain
 	}
+
 	f.note("the quotes around cells are removed, as pandas and Excel write them")
 	return quoted
 }
@@ -128,7 +143,8 @@ func splitRows(text, delimiter string) rowSource {
 	})
 }
 
-// quotedRows reads CSV with a delimiter and a quote of one character. It takes misplaced quotes as text; checkQuotes finds them.
+// quotedRows reads CSV whose delimiter and quote are single characters. It treats misplaced quotes as text, so use
+// checkQuotes to find them.
 func quotedRows(text, delimiter, quote string) rowSource {
 	swap := quoteSwapper(quote)
 	text = swap(text)
@@ -139,7 +155,8 @@ func quotedRows(text, delimiter, quote string) rowSource {
 
 		return func() (row, bool) {
 			cells, err := r.Read()
-			if err != nil { // the end, or an invalid delimiter, which checkQuotes reports
+			if err != nil {
+				// The text has ended, or the delimiter is invalid, which checkQuotes reports.
 				return row{}, false
 			}
 
@@ -152,13 +169,14 @@ func quotedRows(text, delimiter, quote string) rowSource {
 	}
 }
 
-// checkQuotes counts the records with a quote inside a cell that does not start with one. Any other violation of RFC 4180 is an error.
+// checkQuotes counts the records with a quote inside an unquoted cell. Any other violation of RFC 4180 is an error.
 func checkQuotes(text, delimiter, quote string) (bareQuotes int, err error) {
 	r := newCSVReader(quoteSwapper(quote)(text), delimiter)
 	r.ReuseRecord = true
 
 	for {
-		switch _, err := r.Read(); {
+		_, err := r.Read()
+		switch {
 		case err == io.EOF:
 			return bareQuotes, nil
 		case errors.Is(err, csv.ErrBareQuote):
@@ -178,7 +196,8 @@ func isStrictCSV(text, delimiter, quote string) bool {
 func newCSVReader(text, delimiter string) *csv.Reader {
 	r := csv.NewReader(strings.NewReader(text))
 	r.Comma, _ = utf8.DecodeRuneInString(delimiter)
-	r.FieldsPerRecord = -1 // table.next checks the length, so that only this record is bad
+	// table.check verifies the number of cells, so that a wrong number affects only one record.
+	r.FieldsPerRecord = -1
 	return r
 }
 
@@ -190,8 +209,8 @@ func quoteSwapper(quote string) func(string) string {
 	return strings.NewReplacer(quote, doubleQuote, doubleQuote, quote).Replace
 }
 
-// explainCSV says where a file is not CSV. Nothing of it can be used, because a misplaced quote may have joined or
-// cut the records after it.
+// explainCSV rewords an error of encoding/csv. The result rejects the whole file, because a misplaced quote may
+// have joined or cut the records after it.
 func explainCSV(name, delimiter string, err error) error {
 	var p *csv.ParseError
 	switch {

@@ -15,14 +15,14 @@ import (
 // the zstd program.
 const maxWindow = 128 << 20
 
-// A dataset is kept in memory, so a small file must not become a huge one: more than
-// alwaysExpanded bytes may be at most maxExpansion times as many as the file has. Text is
-// compressed to a tenth at best.
+// maxExpansion is the largest accepted compression ratio. A dataset is kept in memory, so a small file must not
+// expand to a huge one. Ordinary text compresses to a tenth at best.
 const maxExpansion = 200
 
-var alwaysExpanded int64 = 64 << 20 // only tests change it
+// alwaysExpanded is the decompressed size in bytes up to which any ratio is accepted. Only tests change it.
+var alwaysExpanded int64 = 64 << 20
 
-// tooExpanded reports whether a file of size bytes must not have this content.
+// tooExpanded reports whether a file of size bytes that expands to content bytes exceeds the limits above.
 func tooExpanded(content, size int64) bool {
 	return content > alwaysExpanded && content/maxExpansion > size
 }
@@ -45,7 +45,10 @@ type compression struct {
 	magic           string // the first bytes of a file
 }
 
-var compressions = []compression{{"gzip", ".gz", "\x1F\x8B"}, {"zstd", ".zst", "\x28\xB5\x2F\xFD"}}
+var compressions = []compression{
+	{name: "gzip", extension: ".gz", magic: "\x1F\x8B"},
+	{name: "zstd", extension: ".zst", magic: "\x28\xB5\x2F\xFD"},
+}
 
 // decompress returns a reader of the decompressed file. The compression follows from the
 // name's extension, and the first bytes must agree with it.
@@ -56,6 +59,7 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
 	_, expected := cutCompression(name)
 	var found compression
 	for _, c := range compressions {
@@ -63,6 +67,7 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 			found = c
 		}
 	}
+
 	switch {
 	case expected == "" && found.name == "":
 		return io.NopCloser(r), nil
@@ -73,6 +78,7 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 	case expected != found.name:
 		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, expected, start)
 	}
+
 	return newDecompressor(name, expected, r, size)
 }
 
@@ -81,11 +87,12 @@ type decompressor struct {
 	name, compression string
 	r                 io.ReadCloser
 	size              *countingReader // counts the bytes read from the compressed file
-	content           int64           // bytes so far
+	content           int64           // decompressed bytes so far
 }
 
 func newDecompressor(name, compression string, in io.Reader, size *countingReader) (io.ReadCloser, error) {
 	d := &decompressor{name: name, compression: compression, size: size}
+
 	var err error
 	if compression == "gzip" {
 		d.r, err = gzip.NewReader(in)
@@ -99,12 +106,14 @@ func newDecompressor(name, compression string, in io.Reader, size *countingReade
 	if err != nil {
 		return nil, d.explain(err)
 	}
+
 	return d, nil
 }
 
 func (d *decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
 	d.content += int64(n)
+
 	if tooExpanded(d.content, d.size.n) {
 		return 0, fmt.Errorf(
 			"%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first",

@@ -4,12 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"fmt"
-	"io"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"carillon/internal/spill"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
@@ -18,13 +15,16 @@ import (
 	"golang.org/x/text/encoding/korean"
 	"golang.org/x/text/encoding/simplifiedchinese"
 	"golang.org/x/text/encoding/traditionalchinese"
+
+	"carillon/internal/spill"
 )
 
 const byteOrderMark = "\xEF\xBB\xBF"
 
-// toUTF8 returns the text of a file in UTF-8, without a byte order mark. encoding is the recipe's. Without it the file
-// is UTF-16 if it starts like that. If legacy is set, it may also be Windows-1252, which only all of it can tell.
-// It adds what must be closed after the text was read to open.
+// toUTF8 returns the text of a file in UTF-8, without a byte order mark.
+//
+// If encoding is "", UTF-16 is detected from the first bytes. If legacy is set, Windows-1252 is detected too, which
+// requires reading the whole file. Buffers are added to open, which the caller closes after reading the text.
 func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool, open *closers) (*bufio.Reader, error) {
 	if encoding == "" {
 		var err error
@@ -32,20 +32,25 @@ func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool, open *closer
 			return nil, err
 		}
 	}
+
 	if encoding != "" || legacy {
 		data, free, err := spill.ReadAll(r)
-		if err == nil {
-			*open = append(*open, free)
-			data, err = decode(f, data, encoding)
+		if err != nil {
+			return nil, err
 		}
+		*open = append(*open, free)
+
+		data, err = decode(f, data, encoding)
 		if err != nil {
 			return nil, err
 		}
 		r = bufio.NewReaderSize(bytes.NewReader(data), bufferSize)
 	}
+
 	if startsWith(r, byteOrderMark) {
-		_, _ = r.Discard(len(byteOrderMark)) // it is in the buffer
+		_, _ = r.Discard(len(byteOrderMark)) // The bytes are buffered, so this cannot fail.
 	}
+
 	_, err := r.Peek(1)
 	return r, emptyAtEOF(f.Name, err)
 }
@@ -55,12 +60,17 @@ func startsWith(r *bufio.Reader, text string) bool {
 	return string(start) == text
 }
 
-// encodingOfStart returns the kind of UTF-16 that a file starts with, or "". It is an error if the file is empty or not text.
+// encodingOfStart detects UTF-16 from the first bytes of a file, and returns its name or "". It returns an error if
+// the file is empty or not text.
 func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	start, err := r.Peek(4)
+	if notEOF(err) != nil {
+		return "", err
+	}
+
 	isZero := func(i int) bool { return i < len(start) && start[i] == 0 }
 	switch {
-	case len(start) == 0 || err != nil && err != io.EOF:
+	case len(start) == 0:
 		return "", emptyAtEOF(f.Name, err)
 	case startsWith(r, "PAR1\x15"):
 		return "", fmt.Errorf("%s:1: a Parquet file: expected a name that ends in .parquet, or ds_type: parquet", f.Name)
@@ -75,6 +85,7 @@ func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	default:
 		return "", nil
 	}
+
 	f.note("read as UTF-16")
 	return encoding, nil
 }
@@ -88,77 +99,97 @@ func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	if isMostlyUTF8(data) {
 		return data, nil
 	}
+
 	at := indexInvalidUTF8(data)
 	if !isWestern(data) {
 		return nil, fmt.Errorf("%s:%d: neither UTF-8 nor Windows-1252: expected UTF-8, or the file's encoding, such as encoding: "+
 			"windows-1251, gbk or shift_jis", f.Name, lineAt(data, at))
 	}
+
 	text, err := decodeAs(f, data, "windows-1252")
-	if err == nil {
-		f.GuessedEncoding = true
-		word, _ := decodeAs(f, wordAt(data, at), "windows-1252") // a part of what was decoded
-		f.note("not UTF-8: read as Windows-1252, which gives %q in line %d (encoding sets another)", word, lineAt(data, at))
+	if err != nil {
+		return nil, err
 	}
-	return text, err
+
+	// The whole file could be decoded, so decoding one word of it cannot fail.
+	word, _ := decodeAs(f, wordAt(data, at), "windows-1252")
+	f.GuessedEncoding = true
+	f.note("not UTF-8: read as Windows-1252, which gives %q in line %d (encoding sets another)", word, lineAt(data, at))
+	return text, nil
 }
 
-// pythonEncodings are the encodings that Python names otherwise than browsers, by their names without - and _. Browsers take
-// Latin-1 for Windows-1252, which lacks five bytes.
+// pythonEncodings holds the encodings whose names in Python differ from those in browsers. The keys omit - and _.
+// Latin-1 is listed because browsers treat it as Windows-1252, which leaves five bytes undefined.
 var pythonEncodings = map[string]encoding.Encoding{
-	"latin1": charmap.ISO8859_1, "iso88591": charmap.ISO8859_1, "macroman": charmap.Macintosh, "cp437": charmap.CodePage437,
-	"cp850": charmap.CodePage850, "cp932": japanese.ShiftJIS, "cp936": simplifiedchinese.GBK, "cp949": korean.EUCKR,
-	"cp950": traditionalchinese.Big5, "utf8sig": encoding.Nop,
+	"latin1":   charmap.ISO8859_1,
+	"iso88591": charmap.ISO8859_1,
+	"macroman": charmap.Macintosh,
+	"cp437":    charmap.CodePage437,
+	"cp850":    charmap.CodePage850,
+	"cp932":    japanese.ShiftJIS,
+	"cp936":    simplifiedchinese.GBK,
+	"cp949":    korean.EUCKR,
+	"cp950":    traditionalchinese.Big5,
+	"utf8sig":  encoding.Nop,
 }
 
-// findEncoding returns the encoding with a name of Python or of https://encoding.spec.whatwg.org.
+// findEncoding looks up an encoding by its name in Python or in https://encoding.spec.whatwg.org.
 func findEncoding(name string) (encoding.Encoding, error) {
 	bare := without(strings.ToLower(name), "-_")
 	if e := pythonEncodings[bare]; e != nil {
 		return e, nil
 	}
+
 	for _, spelling := range []string{name, strings.ReplaceAll(name, "_", "-"), bare} {
 		if e, err := htmlindex.Get(spelling); err == nil {
 			return e, nil
 		}
 	}
+
 	return nil, fmt.Errorf("encoding %q is unknown: expected a name such as utf-8, latin-1, utf-16le, windows-1251, gbk or shift_jis", name)
 }
 
-// decodeAs converts from an encoding. Bytes that it lacks are an error.
+// decodeAs converts data from the named encoding to UTF-8. Bytes that are invalid in that encoding are an error.
 func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 	e, err := findEncoding(name)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.Name, err)
 	}
+
 	text, err := e.NewDecoder().Bytes(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: not %s: %w", f.Name, name, err)
 	}
-	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 { // what decoders put for bad bytes; the file may have it, too
+
+	// Decoders replace invalid bytes with U+FFFD. A round trip shows whether the file itself has that character.
+	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 {
 		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
 			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding",
 				f.Name, lineAt(text, at), name)
 		}
 	}
+
 	return text, nil
 }
 
-// isMostlyUTF8 reports whether data has at least as many characters of several bytes as bytes that are not UTF-8.
+// isMostlyUTF8 reports whether data has at least as many valid multi-byte characters as invalid bytes.
 func isMostlyUTF8(data []byte) bool {
 	if utf8.Valid(data) {
 		return true
 	}
-	lead := 0
+
+	var multiByte, invalid int
 	for len(data) > 0 {
 		r, n := utf8.DecodeRune(data)
 		if n > 1 {
-			lead++
+			multiByte++
 		} else if r == utf8.RuneError {
-			lead--
+			invalid++
 		}
 		data = data[n:]
 	}
-	return lead >= 0
+
+	return multiByte >= invalid
 }
 
 // isWestern reports whether data looks like text in the Latin alphabet: most bytes beyond ASCII stand alone or in
@@ -168,6 +199,7 @@ func isWestern(data []byte) bool {
 	run := 0
 	inShort := 0
 	inLong := 0
+
 	for i := 0; i <= len(data); i++ {
 		switch {
 		case i < len(data) && data[i] >= utf8.RuneSelf:
@@ -180,23 +212,25 @@ func isWestern(data []byte) bool {
 			run = 0
 		}
 	}
+
 	return inShort >= inLong && bytes.IndexByte(data, 0) < 0
 }
 
 func lineAt(data []byte, at int) int { return 1 + bytes.Count(data[:at], []byte("\n")) }
 
-// wordAt returns the letters around a byte.
+// wordAt returns the word that contains the byte data[at]. A long word is shortened.
 func wordAt(data []byte, at int) []byte {
 	const reach = 15
-	isLetter := func(i int) bool {
-		return i >= max(0, at-reach) && i < min(len(data), at+reach) && (data[i] >= utf8.RuneSelf || unicode.IsLetter(rune(data[i])))
-	}
+	start := max(0, at-reach)
+	end := min(len(data), at+reach)
+	isLetter := func(i int) bool { return data[i] >= utf8.RuneSelf || unicode.IsLetter(rune(data[i])) }
+
 	from := at
-	to := at
-	for isLetter(from - 1) {
+	for from > start && isLetter(from-1) {
 		from--
 	}
-	for isLetter(to) {
+	to := at
+	for to < end && isLetter(to) {
 		to++
 	}
 	return data[from:to]

@@ -25,9 +25,10 @@ func TestFileErrors(t *testing.T) {
 		data := compress(t, name, []byte(text))
 		return string(data[:len(data)-5])
 	}
+
 	for _, tt := range []struct {
 		name, text string
-		badRow     bool // a *rowError: the records after it are read
+		badRow     bool // the error is an *Error, and the reading continues
 		want       string
 	}{
 		{"x.jsonl", "", false, "x.jsonl: empty"},
@@ -167,6 +168,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.tar.gz", "\x1f\x8b", false, `x.tar.gz: .tar files are not supported`},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, tt.name, tt.text)})
+
 		var rowErr *Error
 		switch {
 		case len(errs) == 0 || !strings.HasPrefix(errs[0].Error(), tt.want):
@@ -185,11 +187,13 @@ func TestFileErrors(t *testing.T) {
 // maxRecord between before and after.
 func bigFile(t *testing.T, name, before, after string) string {
 	t.Helper()
+
 	var b bytes.Buffer
 	w, err := zstd.NewWriter(&b)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	block := bytes.Repeat([]byte("a"), 1<<20)
 	io.WriteString(w, before)
 	for range maxRecord/len(block) + 1 {
@@ -199,6 +203,7 @@ func bigFile(t *testing.T, name, before, after string) string {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	return file(t, name, b.String())
 }
 
@@ -206,6 +211,7 @@ func TestRecordsThatAreTooLong(t *testing.T) {
 	full := maxRecord
 	defer func() { maxRecord = full }()
 	maxRecord = 2 << 20
+
 	for _, tt := range []struct {
 		name, before, after, want string
 		records                   int
@@ -229,8 +235,10 @@ func TestFilesThatGrowTooMuch(t *testing.T) {
 	full := alwaysExpanded
 	defer func() { alwaysExpanded = full }()
 	alwaysExpanded = 1 << 20
+
 	row := `{"text":"` + strings.Repeat("a", 1<<12) + "\"}\n"
 	rows := strings.Repeat(row, 1000)
+
 	type record struct {
 		Text string `parquet:",dict"`
 	}
@@ -242,6 +250,7 @@ func TestFilesThatGrowTooMuch(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, data := range map[string]string{
 		"x.jsonl.zst": string(compress(t, "x.zst", []byte(rows))),
 		"x.jsonl.gz":  string(compress(t, "x.gz", []byte(rows))),
@@ -258,16 +267,18 @@ func TestReadRowsStopsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	path := file(t, "x.jsonl", strings.Repeat("{}\n", 10))
+
 	n := 0
 	for _, err := range Read(ctx, hub.New(io.Discard), job.Dataset{Path: path}) {
 		n++
 		if n == 3 {
 			cancel()
 		}
-		if n > 4 || n == 4 && !errors.Is(err, context.Canceled) {
+		if n > 4 || (n == 4 && !errors.Is(err, context.Canceled)) {
 			t.Fatalf("record %d after the context was canceled: err = %v", n, err)
 		}
 	}
+
 	if n != 4 {
 		t.Errorf("%d records, want 3 and the context's error", n)
 	}

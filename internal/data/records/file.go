@@ -7,28 +7,29 @@ import (
 	"github.com/dustin/go-humanize/english"
 )
 
-// File is what was found out about a file as a whole. All its records share it. Its Notes are complete after the last
-// of them is read, and all else before the first.
+// File holds the facts about a whole file, which all its records share. Notes is complete after the last record has
+// been read, and the other fields are complete before the first.
 type File struct {
 	Name    string
-	Notes   []string            // what was decided about it, for the user: its encoding, that it has no header, ...
-	Classes map[string][]string // Parquet only: for each field with named classes, their names by number
+	Notes   []string            // decisions to show to the user, such as the detected encoding
+	Classes map[string][]string // Parquet only: the class names of each label column, by class number
 
-	GuessedEncoding bool // it is not Unicode, and was taken for Windows-1252
+	GuessedEncoding bool // the file is not Unicode, and was assumed to be Windows-1252
 
 	textUnit     textUnit
-	decimalMarks map[string]byte   // tables only: '.' or ',' by column; missing if a column has both
+	decimalMarks map[string]byte   // tables only: '.' or ',' by column; 0 if a column has both
 	units        map[string]string // tables only: see Record.Unit
 }
 
-// note adds a note, unless the file has it.
+// note adds a note to the file, unless it is a duplicate.
 func (f *File) note(format string, args ...any) {
 	if note := fmt.Sprintf(format, args...); !slices.Contains(f.Notes, note) {
 		f.Notes = append(f.Notes, note)
 	}
 }
 
-// Notes returns what was decided about the files of some records, each note once, after the name of its first file.
+// Notes returns the notes of the files that the rows come from. Each note appears once, prefixed with the name of
+// the first file that has it.
 func Notes(rows []Record) (notes []string) {
 	names := map[string][]string{}
 	seen := map[*File]bool{nil: true}
@@ -37,6 +38,7 @@ func Notes(rows []Record) (notes []string) {
 			continue
 		}
 		seen[r.File] = true
+
 		for _, note := range r.File.Notes {
 			names[note] = append(names[note], r.File.Name)
 			if len(names[note]) == 1 {
@@ -44,6 +46,7 @@ func Notes(rows []Record) (notes []string) {
 			}
 		}
 	}
+
 	for i, note := range notes {
 		notes[i] = firstAndCount(names[note]) + ": " + note
 	}
@@ -59,8 +62,8 @@ func firstAndCount(files []string) string {
 
 func plural(n int, what string) string { return english.Plural(n, what, what+"s") }
 
-// Classes returns the names that the record's file has for the classes in a field, by number, or nil. The field has
-// these names, not the numbers.
+// Classes returns the class names that the record's file declares for a field, indexed by class number, or nil. The
+// field's values are these names, not the numbers.
 func (r Record) Classes(field string) []string {
 	if r.File == nil {
 		return nil

@@ -13,9 +13,9 @@ import (
 
 // fileFormat is a format of data files.
 type fileFormat struct {
-	name       string // as ds_type names it
+	name       string // the value of ds_type
 	extensions []string
-	keys       string // the recipe's keys about files that it takes, separated by spaces
+	keys       string // the recipe keys that apply to the format, separated by spaces
 	open       opener
 }
 
@@ -28,23 +28,35 @@ const (
 )
 
 // formats are all file formats. A file with another extension is read like a .txt, but in a
-// folder only files with these extensions are read.
+// directory only files with these extensions are read.
 var formats = []fileFormat{
-	{name: "json", extensions: []string{".json"}, keys: jsonKeys, open: opensText(newJSON, false)}, // an array of objects, also under a key, or JSON lines
+	{name: "json", extensions: []string{".json"}, keys: jsonKeys, open: opensText(newJSON, false)},
 	{name: "jsonl", extensions: []string{".jsonl", ".ndjson"}, keys: "encoding", open: opensText(newJSONLines, false)},
 	{name: "csv", extensions: []string{".csv"}, keys: tableKeys, open: opensText(newCSV, true)},
 	{name: "tsv", extensions: []string{".tsv"}, keys: tableKeys, open: opensText(orCoNLL(newTSV), true)},
 	{name: "xlsx", extensions: []string{".xlsx"}, keys: "columns header sheet", open: openXLSX},
 	{name: "parquet", extensions: []string{".parquet"}, keys: "", open: openParquet},
-	{name: "text", extensions: []string{".txt", ".text"}, keys: tableKeys + " label_position field", open: opensText(orJSON(orCoNLL(newTextOrTable)), true)},
+	{
+		name:       "text",
+		extensions: []string{".txt", ".text"},
+		keys:       tableKeys + " label_position field",
+		open:       opensText(orJSON(orCoNLL(newTextOrTable)), true),
+	},
 }
 
-// checkKeys returns an error if a dataset has a key about files that is not among these.
+// checkKeys returns an error if the dataset sets a file option that is not in keys, a space-separated list.
 func checkKeys(name, format, keys string, d job.Dataset) error {
 	set := map[string]bool{
-		"columns": len(d.Columns) > 0, "header": d.Header != nil, "delimiter": d.Delimiter != "", "encoding": d.Encoding != "",
-		"sheet": d.Sheet != "", "quotechar": d.QuoteChar != "", "label_position": d.LabelPosition != "", "field": d.Field != "",
+		"columns":        len(d.Columns) > 0,
+		"header":         d.Header != nil,
+		"delimiter":      d.Delimiter != "",
+		"encoding":       d.Encoding != "",
+		"sheet":          d.Sheet != "",
+		"quotechar":      d.QuoteChar != "",
+		"label_position": d.LabelPosition != "",
+		"field":          d.Field != "",
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(set)) {
 		if set[key] && !slices.Contains(strings.Fields(keys), key) {
 			return fmt.Errorf("%s: %s has no effect on a file of the format %s: leave it out, or set ds_type", name, key, format)
@@ -65,8 +77,7 @@ var unsupportedExtensions = []string{
 	".safetensors", ".npy", ".npz", ".pkl", ".pdf",
 }
 
-// cutCompression returns the name without the extension of its compression, and the
-// compression.
+// cutCompression removes a compression extension from a file name: a.csv.gz gives a.csv and gzip.
 func cutCompression(name string) (inner, compression string) {
 	ext := filepath.Ext(name)
 	for _, c := range compressions {
@@ -86,18 +97,20 @@ func Extension(name string) string {
 // IsFileName reports whether a name has a data file's extension.
 func IsFileName(name string) bool { return slices.Contains(extensions(""), Extension(name)) }
 
-// formatOf returns a file's format: ds_type, or what its extension says.
+// formatOf returns the format that dsType names. If dsType is "", the file's extension decides.
 func formatOf(name, dsType string) (fileFormat, error) {
 	ext := Extension(name)
 	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
 		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type",
 			name, ext, strings.Join(extensions(""), ", "))
 	}
+
 	for _, f := range formats {
-		if f.name == dsType || dsType == "" && slices.Contains(f.extensions, ext) {
+		if f.name == dsType || (dsType == "" && slices.Contains(f.extensions, ext)) {
 			return f, nil
 		}
 	}
+
 	if dsType == "" {
 		return formatOf(name, "text")
 	}
@@ -112,12 +125,14 @@ func extensions(dsType string) []string {
 			list = append(list, f.extensions...)
 		}
 	}
+
 	slices.Sort(list)
 	return list
 }
 
-// matches reports whether files of this format may be read as ds_type, if that is set:
-// json and jsonl are the same here.
+// matches reports whether files of this format may be read as dsType. An empty dsType matches all formats, and json
+// and jsonl match each other.
 func (f fileFormat) matches(dsType string) bool {
-	return dsType == "" || f.name == dsType || strings.HasPrefix(f.name, "json") && strings.HasPrefix(dsType, "json")
+	bothJSON := strings.HasPrefix(f.name, "json") && strings.HasPrefix(dsType, "json")
+	return dsType == "" || f.name == dsType || bothJSON
 }

@@ -7,37 +7,42 @@ import (
 )
 
 const (
-	maxTitle     = 5    // rows above the header
-	comparedRows = 1000 // a possible header, and the rows that it is compared with
+	maxTitle     = 5    // maximum number of title rows above the header
+	comparedRows = 1000 // number of rows that header detection looks at
 )
 
-// hasHeader reports whether the first row has the names of the columns. It has, unless its cells look more like those
-// below them than they differ.
+// hasHeader reports whether the first row holds the names of the columns. It assumes a header unless the row's
+// cells resemble the values below them.
 func hasHeader(rows []row) bool {
 	votes, body := firstRowVotes(rows)
-	return votes >= 0 || body > 0 && areCounted(rows[0].cells)
+	return votes >= 0 || (body > 0 && areColumnNumbers(rows[0].cells))
 }
 
-// titleRows returns the number of rows that are mostly empty, and stand above one that is clearly a header.
+// titleRows returns the number of mostly empty rows above a row that is clearly a header.
 func titleRows(rows []row) int {
 	const minBody = 2
+
 	widest := 0
 	for i, r := range rows[:min(len(rows), maxTitle+1)] {
 		filled := len(slices.DeleteFunc(slices.Clone(r.cells), isBlank))
-		if i > 0 && filled >= 2*widest && !slices.ContainsFunc(r.cells, startsLikeNumber) {
+		mayBeHeader := i > 0 && filled >= 2*widest && !slices.ContainsFunc(r.cells, startsLikeNumber)
+		if mayBeHeader {
 			if votes, body := firstRowVotes(rows[i:]); votes > 1 && body >= minBody {
 				return i
 			}
 		}
 		widest = max(widest, filled)
 	}
+
 	return 0
 }
 
 // firstRowVotes returns the sum of the headerVotes of the first row, and the number of rows that it is compared with.
 func firstRowVotes(rows []row) (votes, compared int) {
 	first := rows[0].cells
-	body := slices.DeleteFunc(slices.Clone(rows[1:min(len(rows), comparedRows)]), func(r row) bool { return slices.Equal(r.cells, first) })
+	body := slices.Clone(rows[1:min(len(rows), comparedRows)])
+	body = slices.DeleteFunc(body, func(r row) bool { return slices.Equal(r.cells, first) })
+
 	for i, cell := range first {
 		if !Missing(cell) {
 			votes += headerVotes(strings.TrimSpace(cell), valuesOf(body, i))
@@ -46,17 +51,21 @@ func firstRowVotes(rows []row) (votes, compared int) {
 	return votes, len(body)
 }
 
-// headerVotes says whether a cell is the name of the values below it (above 0), or one of them (below 0).
+// headerVotes returns a positive score if a cell looks like the name of the values below it, and a negative score
+// if it looks like another such value.
 func headerVotes(cell string, below []string) int {
 	const decisive = 1000
 	shape := shapeOf(cell)
 	sameShape := slices.ContainsFunc(below, func(v string) bool { return shapeOf(v) == shape })
+
 	switch {
 	case slices.Contains(below, cell):
 		return -1
 	case len(below) > 0 && shape != numeric && allHave(numeric, below):
 		return decisive
-	case len(below) > 0 && !sameShape, shape != numeric && allHave(words, below) && areClasses(below):
+	case len(below) > 0 && !sameShape:
+		return 1
+	case shape != numeric && allHave(words, below) && areClasses(below):
 		return 1
 	case shape != words:
 		return -1
@@ -68,10 +77,10 @@ func headerVotes(cell string, below []string) int {
 type shape int
 
 const (
-	words    shape = iota // up to three, as names have
+	words    shape = iota // up to three words, like most column names
 	numeric               // a number, a date or the like
-	sentence              // longer
-	question              // surveys have these as names
+	sentence              // more than three words
+	question              // a sentence with a question mark, like the column names of a survey
 )
 
 func shapeOf(cell string) shape {
@@ -100,27 +109,31 @@ func valuesOf(rows []row, i int) (values []string) {
 	return values
 }
 
-// areClasses reports whether a further value would very likely be one of these. The probability of a new one is about the
-// fraction of the values that occur once (Good, 1953).
+// areClasses reports whether values come from a small set, so that a further value would very likely be a repeat.
+// The probability of a new value is about the fraction of the values that occur once (Good, 1953).
 func areClasses(values []string) bool {
 	counts := map[string]int{}
-	once := 0
 	for _, v := range values {
 		counts[v]++
 	}
+
+	once := 0
 	for _, n := range counts {
 		if n == 1 {
 			once++
 		}
 	}
+
 	return 20*once < len(values)
 }
 
-// areCounted reports whether cells are 0, 1, 2 and so on, as pandas names columns, perhaps after its index.
-func areCounted(cells []string) bool {
+// areColumnNumbers reports whether cells are pandas' default column names 0, 1, 2 and so on. An unnamed index column may
+// come first.
+func areColumnNumbers(cells []string) bool {
 	if cells[0] == "" {
 		cells = cells[1:]
 	}
+
 	for i, cell := range cells {
 		if cell != strconv.Itoa(i) {
 			return false

@@ -16,7 +16,7 @@ import (
 // jsonLinesReader reads one object per line. It skips empty lines.
 type jsonLinesReader struct {
 	lineReader
-	expected string
+	expected string // a hint that is appended to parse errors
 	order    keyOrder
 }
 
@@ -27,10 +27,14 @@ func newJSONLines(f *File, r *bufio.Reader, _ job.Dataset) (rowReader, error) {
 func (j *jsonLinesReader) next() (Record, error) {
 	isFirst := j.order == nil
 	r, err := j.record()
-	if err == nil && isFirst && isDataFrame(r.Fields) && j.onlySpaceFollows() {
+	if err != nil {
+		return r, err
+	}
+
+	if isFirst && isDataFrame(r.Fields) && j.onlySpaceFollows() {
 		return Record{}, dataFrameError(j.name)
 	}
-	return r, err
+	return r, nil
 }
 
 // record reads the next line that is not empty.
@@ -43,11 +47,12 @@ func (j *jsonLinesReader) record() (Record, error) {
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
+
 		fields, err := ParseObject(line)
 		if err != nil {
 			return Record{}, Errorf(j.from(), "%w: %s", err, j.expected)
 		}
-		return Record{Fields: fields, Columns: j.order.of(fields, line), From: j.from()}, nil
+		return Record{Fields: fields, Columns: j.order.keys(fields, line), From: j.from()}, nil
 	}
 }
 
@@ -56,15 +61,17 @@ func (j *jsonLinesReader) onlySpaceFollows() bool {
 	return err == io.EOF && len(bytes.TrimSpace(rest)) == 0
 }
 
-// newJSON reads an array of objects if the file starts with a bracket, else objects.
+// newJSON reads an array of objects if the file starts with a bracket. Otherwise it reads JSON Lines or one object.
 func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	name := f.Name
 	line := 1
+
 	for {
 		b, err := r.ReadByte()
 		if err != nil {
 			return nil, emptyAtEOF(name, err)
 		}
+
 		switch b {
 		case '\n':
 			line++
@@ -72,7 +79,7 @@ func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		case '[':
 			return &jsonArrayReader{name: name, r: r, line: line}, checkNoField(name, d)
 		default:
-			_ = r.UnreadByte() // it follows ReadByte
+			_ = r.UnreadByte() // This cannot fail after ReadByte.
 			return newJSONObjects(f, lineReader{name: name, r: r, n: line - 1}, d)
 		}
 	}
@@ -81,12 +88,14 @@ func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 // startOfJSON matches the beginning of an object with a key, or of an array of them.
 var startOfJSON = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"\n]*"\s*:`)
 
-// orJSON reads a file as JSON if it begins so and the recipe does not say what else it is.
+// orJSON returns an opener that reads a file as JSON if it starts like JSON and ds_type is not set. Otherwise the
+// opener calls other.
 func orJSON(other textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		if start, _ := r.Peek(bufferSize); d.DsType != "" || !startOfJSON.Match(start) {
 			return other(f, r, d)
 		}
+
 		f.note("read as JSON (ds_type: text reads it as plain text)")
 		if err := checkKeys(f.Name, "json", jsonKeys, d); err != nil {
 			return nil, err
@@ -124,12 +133,15 @@ func indexLoneSurrogate(data []byte) int {
 			return -1
 		}
 		at += next
+
 		high := surrogate(data[at:])
 		low := surrogate(data[min(at+6, len(data)):])
 		switch {
 		case high == 0:
-			at++ // skip the escaped character, which may be a backslash
+			// Skip the escaped character, which may be a backslash.
+			at++
 		case high < 0xDC00 && low >= 0xDC00:
+			// Skip both escapes of a valid pair.
 			at += 11
 		default:
 			return at
@@ -138,13 +150,17 @@ func indexLoneSurrogate(data []byte) int {
 	return -1
 }
 
-// surrogate returns the surrogate that data starts with, as an escape, or 0.
+// surrogate returns the value of the \u escape at the start of data if it is a UTF-16 surrogate, and otherwise 0.
 func surrogate(data []byte) uint64 {
 	if len(data) < 6 || data[0] != '\\' || data[1] != 'u' {
 		return 0
 	}
+
 	u, err := strconv.ParseUint(string(data[2:6]), 16, 16)
-	if err != nil || u < 0xD800 || u > 0xDFFF {
+	if err != nil {
+		return 0
+	}
+	if u < 0xD800 || u > 0xDFFF {
 		return 0
 	}
 	return u

@@ -12,7 +12,7 @@ import (
 // have a line.
 type jsonArrayReader struct {
 	name  string
-	r     *bufio.Reader // after the opening bracket
+	r     *bufio.Reader // the input, positioned after the opening bracket
 	n     int           // elements so far
 	line  int           // line number of the last byte, from 1
 	began int           // first line of the element
@@ -30,6 +30,7 @@ func (a *jsonArrayReader) next() (Record, error) {
 	if a.done {
 		return Record{}, io.EOF
 	}
+
 	first, err := a.begin()
 	if err != nil {
 		return Record{}, err
@@ -38,6 +39,7 @@ func (a *jsonArrayReader) next() (Record, error) {
 		a.done = true
 		return Record{}, a.end()
 	}
+
 	a.n++
 	a.began = a.line
 	if err := a.element(); err != nil {
@@ -49,38 +51,45 @@ func (a *jsonArrayReader) next() (Record, error) {
 // begin returns the first byte of the next element, or the bracket that ends the array.
 func (a *jsonArrayReader) begin() (byte, error) {
 	b, err := a.skipSpace()
-	if err != nil || a.n == 0 || b == ']' {
-		return b, a.cut(err)
+	if err != nil {
+		return 0, a.explainEOF(err)
 	}
+	if a.n == 0 || b == ']' {
+		return b, nil
+	}
+
 	if b != ',' {
 		return 0, fmt.Errorf("%s:%d: broken JSON: %q after element %d: expected a comma or the end of the array", a.name, a.line, b, a.n)
 	}
 	b, err = a.skipSpace()
-	if err == nil && (b == ']' || b == ',') {
+	if err != nil {
+		return 0, a.explainEOF(err)
+	}
+	if b == ']' || b == ',' {
 		return 0, fmt.Errorf("%s:%d: broken JSON: %q after a comma: expected an object", a.name, a.line, b)
 	}
-	return b, a.cut(err)
+	return b, nil
 }
 
 // end returns io.EOF if nothing follows the array.
 func (a *jsonArrayReader) end() error {
 	b, err := a.skipSpace()
-	if err == nil {
-		return fmt.Errorf("%s:%d: %q after the end of the array", a.name, a.line, b)
+	if err != nil {
+		return err
 	}
-	return err
+	return fmt.Errorf("%s:%d: %q after the end of the array", a.name, a.line, b)
 }
 
-// cut explains an end of file between two elements.
-func (a *jsonArrayReader) cut(err error) error {
+// explainEOF explains an end of file between two elements.
+func (a *jsonArrayReader) explainEOF(err error) error {
 	if err == io.EOF {
 		return fmt.Errorf("%s:%d: incomplete: the file ends inside the array, after element %d", a.name, a.line, a.n)
 	}
 	return err
 }
 
-// cutWithin explains an end of file inside an element.
-func (a *jsonArrayReader) cutWithin(err error) error {
+// explainEOFInElement explains an end of file inside an element.
+func (a *jsonArrayReader) explainEOFInElement(err error) error {
 	if err == io.EOF {
 		return fmt.Errorf("%s:%d: incomplete: the file ends inside element %d, which starts on line %d", a.name, a.line, a.n, a.began)
 	}
@@ -89,14 +98,17 @@ func (a *jsonArrayReader) cutWithin(err error) error {
 
 func (a *jsonArrayReader) skipSpace() (byte, error) {
 	for {
-		b, err := a.byte()
-		if err != nil || b != ' ' && b != '\n' && b != '\t' && b != '\r' {
-			return b, err
+		b, err := a.readByte()
+		if err != nil {
+			return 0, err
+		}
+		if b != ' ' && b != '\n' && b != '\t' && b != '\r' {
+			return b, nil
 		}
 	}
 }
 
-func (a *jsonArrayReader) byte() (byte, error) {
+func (a *jsonArrayReader) readByte() (byte, error) {
 	b, err := a.r.ReadByte()
 	if b == '\n' && err == nil {
 		a.line++
@@ -109,19 +121,26 @@ func (a *jsonArrayReader) element() error {
 	if err := a.r.UnreadByte(); err != nil {
 		return err
 	}
+
 	a.text = a.text[:0]
-	for s := (elementScanner{}); ; {
+	var scanner elementScanner
+	for {
 		if _, err := a.r.Peek(1); err != nil {
-			return a.cutWithin(err)
+			return a.explainEOFInElement(err)
 		}
+
 		chunk, _ := a.r.Peek(a.r.Buffered())
-		n, ended := s.end(chunk)
+		n, ended := scanner.end(chunk)
 		if len(a.text) <= maxRecord {
 			a.text = append(a.text, chunk[:n]...)
 		}
 		a.line += bytes.Count(chunk[:n], []byte("\n"))
-		if _, err := a.r.Discard(n); err != nil || ended {
+
+		if _, err := a.r.Discard(n); err != nil {
 			return err
+		}
+		if ended {
+			return nil
 		}
 	}
 }
@@ -148,6 +167,7 @@ func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
 				return i + 1, true
 			}
 		case s.quoted:
+			// Brackets and spaces inside a string are text.
 		case b == '{' || b == '[':
 			s.depth++
 		case s.depth > 0 && (b == '}' || b == ']'):
@@ -159,6 +179,7 @@ func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
 			return i, true
 		}
 	}
+
 	return len(chunk), false
 }
 
@@ -169,9 +190,10 @@ func (a *jsonArrayReader) parse() (Record, error) {
 	if at := indexInvalidUTF8(a.text); at >= 0 {
 		return Record{}, Errorf(a.from(), "not UTF-8 on line %d: expected UTF-8", a.began+bytes.Count(a.text[:at], []byte("\n")))
 	}
+
 	fields, err := ParseObject(a.text)
 	if err != nil {
 		return Record{}, Errorf(a.from(), "%w: expected an array of objects", err)
 	}
-	return Record{Fields: fields, Columns: a.order.of(fields, a.text), From: a.from()}, nil
+	return Record{Fields: fields, Columns: a.order.keys(fields, a.text), From: a.from()}, nil
 }

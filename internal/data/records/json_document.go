@@ -24,12 +24,13 @@ func newJSONObjects(f *File, l lineReader, d job.Dataset) (rowReader, error) {
 		}
 		return recordsOfDocument(f, document, d.Field)
 	}
+
 	lines := &jsonLinesReader{lineReader: l, expected: "expected an array of objects, or one object per line; " + pandasHint}
 	first, err := lines.record()
 	if err == nil && lines.onlySpaceFollows() {
 		return recordsOfDocument(f, first, d.Field)
 	}
-	return &queue{waiting: []queued{{first, err}}, rest: lines}, checkNoField(f.Name, d)
+	return &queue{waiting: []queued{{record: first, err: err}}, rest: lines}, checkNoField(f.Name, d)
 }
 
 func checkNoField(name string, d job.Dataset) error {
@@ -45,6 +46,7 @@ func readDocument(l lineReader) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
+
 	l.n++
 	if len(text) > maxRecord {
 		return Record{}, fmt.Errorf("%s: the object is longer than %d MiB, the limit: convert it to JSON Lines", l.from(), maxRecord>>20)
@@ -52,11 +54,12 @@ func readDocument(l lineReader) (Record, error) {
 	if at := indexInvalidUTF8(text); at >= 0 {
 		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", l.name, l.n+bytes.Count(text[:at], []byte("\n")))
 	}
+
 	fields, err := ParseObject(text)
 	if err != nil {
 		return Record{}, fmt.Errorf("%s: %w: expected one object, an array of objects, or one object per line", l.from(), err)
 	}
-	return Record{Fields: fields, Columns: new(keyOrder).of(fields, text), From: l.from()}, nil
+	return Record{Fields: fields, Columns: new(keyOrder).keys(fields, text), From: l.from()}, nil
 }
 
 // recordsOfDocument returns the records in a field of a document, by default in its only list of objects. A document without
@@ -66,6 +69,7 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 	if lists == nil && hasOnlyRows(document.Fields) {
 		lists = document.Names()
 	}
+
 	if field == "" {
 		switch {
 		case isKeyedByID(document.Fields):
@@ -77,14 +81,17 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 		case len(lists) > 1:
 			return nil, chooseField(fmt.Errorf("%s: several keys have a list of records: set field", f.Name), lists)
 		}
+
 		field = lists[0]
 		f.note("the records are those under the key %q", field)
 	}
+
 	value, _ := LookUp(document.Fields, field)
 	items, isList := value.([]any)
 	if !isList {
 		return nil, chooseField(fmt.Errorf("%s: field: %s; expected the key of a list of records", f.Name, field), lists)
 	}
+
 	q := &queue{}
 	for i, item := range items {
 		from := fmt.Sprintf("%s, element %d of %q", f.Name, i+1, field)
@@ -94,10 +101,12 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 			q.waiting = append(q.waiting, queued{err: Errorf(from, "%s instead of an object: expected a list of objects", Describe(item))})
 		}
 	}
+
 	return q, nil
 }
 
-// hasOnlyRows reports whether each field is a list of lists, as in CLINC150. Beside other fields such a list is a part of one record.
+// hasOnlyRows reports whether every field is a list of lists, as in CLINC150. If there are other fields, such a
+// list is not a table, but a value of one record.
 func hasOnlyRows(fields map[string]any) bool {
 	for _, value := range fields {
 		rows, _ := value.([]any)
@@ -111,19 +120,21 @@ func hasOnlyRows(fields map[string]any) bool {
 	return true
 }
 
-// asObject returns an object, or a list as an object whose keys are those of a table without a header.
+// asObject returns an object unchanged, and converts a list to an object with the keys column1, column2 and so on.
 func asObject(item any) (object ordered.Object, ok bool) {
 	cells, isList := item.([]any)
 	if !isList {
 		object, ok = item.(ordered.Object)
+		return object, ok
 	}
+
 	for i, cell := range cells {
 		object = append(object, ordered.Field{Key: fmt.Sprint("column", i+1), Value: cell})
 	}
-	return object, ok || isList
+	return object, true
 }
 
-// chooseField adds the keys that have records to an error.
+// chooseField extends err with the keys in lists, which it suggests as values for the recipe key field.
 func chooseField(err error, lists []string) error {
 	present := map[string]bool{}
 	for _, key := range lists {
@@ -132,8 +143,8 @@ func chooseField(err error, lists []string) error {
 	return job.FixableInDataset(fmt.Errorf("%w; such keys are %s", err, english.ListNames(present, "")), "field", lists...)
 }
 
-// listsOfRecords returns the keys of an object's lists of objects, or if it has none those in the objects inside it, such as
-// result.items. The messages of a conversation are not records.
+// listsOfRecords returns the keys of an object whose values are lists of records. If there are none, it searches the
+// nested objects, and returns paths such as result.items.
 func listsOfRecords(object ordered.Object) []string {
 	var own, deeper []string
 	for _, pair := range object {
@@ -148,16 +159,20 @@ func listsOfRecords(object ordered.Object) []string {
 			}
 		}
 	}
+
 	if own == nil {
 		return deeper
 	}
 	return own
 }
 
+// isRecord reports whether a value is an object other than a chat message.
 func isRecord(value any) bool {
 	object, isObject := value.(ordered.Object)
 	fields := object.Map()
-	return isObject && (fields["role"] == nil || fields["content"] == nil) && (fields["from"] == nil || fields["value"] == nil)
+	isMessage := fields["role"] != nil && fields["content"] != nil
+	isShareGPTMessage := fields["from"] != nil && fields["value"] != nil
+	return isObject && !isMessage && !isShareGPTMessage
 }
 
 // object returns the fields in their order.
@@ -168,7 +183,7 @@ func (r Record) object() (object ordered.Object) {
 	return object
 }
 
-// recordOf returns an object as a record. Of equal keys the last one counts.
+// recordOf converts an object to a record. If a key is repeated, its last value wins.
 func recordOf(object ordered.Object, from string) Record {
 	r := Record{Fields: make(map[string]any, len(object)), From: from}
 	for _, pair := range object {
@@ -183,7 +198,7 @@ func recordOf(object ordered.Object, from string) Record {
 // queue returns records that were read ahead, and then those of rest.
 type queue struct {
 	waiting []queued
-	rest    rowReader // nil: there are no more
+	rest    rowReader // nil if no records follow the waiting ones
 }
 
 type queued struct {

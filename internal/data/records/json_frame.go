@@ -24,17 +24,25 @@ func isDataFrame(fields map[string]any) bool {
 	return areWhole(commonKeys(fields)) || isKeyedByID(fields)
 }
 
-// isKeyedByID reports whether an object has a record under each key, as PubMedQA and pandas' orient index do. Keys that
-// are not numbers must be too many to be the names of fields.
+// isKeyedByID reports whether an object has a record under each key, as in PubMedQA and pandas' orient "index". The
+// keys count as IDs if they are whole numbers, or if there are too many of them to be field names.
 func isKeyedByID(fields map[string]any) bool {
 	const manyFields = 20
+
 	inner := commonKeys(fields)
-	return inner != nil && !areWhole(inner) && (areWhole(slices.Collect(maps.Keys(fields))) || len(fields) > max(manyFields, len(inner)))
+	if inner == nil || areWhole(inner) {
+		return false
+	}
+
+	outer := slices.Collect(maps.Keys(fields))
+	return areWhole(outer) || len(outer) > max(manyFields, len(inner))
 }
 
-// recordsByID returns the records of a document that isKeyedByID. Each has its key in the field id, unless it has its own.
+// recordsByID returns the records of a document that is keyed by ID. The key becomes the record's field "id", unless
+// the record already has such a field.
 func recordsByID(f *File, document Record) rowReader {
 	f.note(`the value of each key is a record, with the key in the column "id"`)
+
 	q := &queue{}
 	for _, pair := range document.object() {
 		object := slices.Concat(ordered.Object{{Key: "id", Value: pair.Key}}, pair.Value.(ordered.Object))
@@ -43,12 +51,14 @@ func recordsByID(f *File, document Record) rowReader {
 	return q
 }
 
-// commonKeys returns the keys of the values, or nil unless all are objects with the same keys.
+// commonKeys returns the sorted keys that all values of fields share. It returns nil unless all values are objects
+// with the same keys.
 func commonKeys(fields map[string]any) (common []string) {
 	for _, value := range fields {
 		object, _ := value.(ordered.Object)
 		keys := slices.Sorted(maps.Keys(object.Map()))
-		if len(keys) == 0 || common != nil && !slices.Equal(keys, common) {
+		differs := common != nil && !slices.Equal(keys, common)
+		if len(keys) == 0 || differs {
 			return nil
 		}
 		common = keys

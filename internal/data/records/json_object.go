@@ -14,16 +14,20 @@ import (
 // an ordered.Object, because a chat template writes them in the order of their keys.
 func ParseObject(data []byte) (map[string]any, error) {
 	v, err := ParseJSON(data)
-	if plain, found := withoutNaN(data); err != nil && found {
-		if w, errPlain := ParseJSON(plain); errPlain == nil {
-			data = plain
-			v = w
-			err = nil
-		}
-	}
 	if err != nil {
-		return nil, err
+		// Retry without Python's NaN and Infinity. If that fails too, report the error in the original text.
+		plain, found := withoutNaN(data)
+		if !found {
+			return nil, err
+		}
+
+		var retryErr error
+		if v, retryErr = ParseJSON(plain); retryErr != nil {
+			return nil, err
+		}
+		data = plain
 	}
+
 	if at := indexLoneSurrogate(data); at >= 0 {
 		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", data[at:at+6], at+1)
 	}
@@ -31,6 +35,7 @@ func ParseObject(data []byte) (map[string]any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%s instead of an object", Describe(v))
 	}
+
 	for _, value := range fields {
 		if hasObject(value) {
 			return ordered.Parse(data).(ordered.Object).Map(), nil
@@ -39,15 +44,20 @@ func ParseObject(data []byte) (map[string]any, error) {
 	return fields, nil
 }
 
-// keyOrder is the keys of the last object of a file, in their order.
+// keyOrder caches the keys of the most recently read object, in their order in the file.
 type keyOrder []string
 
-// of returns the keys of an object that ParseObject has made of data. Objects that follow each other with the same
-// keys share the order of the first, so that few are parsed twice.
-func (o *keyOrder) of(fields map[string]any, data []byte) []string {
-	if len(*o) == len(fields) && !slices.ContainsFunc(*o, func(key string) bool { _, ok := fields[key]; return !ok }) {
+// keys returns the keys keys fields in the order in which they appear in data, the object's JSON text. Consecutive
+// objects with the same keys reuse the order keys the first, so that few objects are parsed twice.
+func (o *keyOrder) keys(fields map[string]any, data []byte) []string {
+	isMissing := func(key string) bool {
+		_, ok := fields[key]
+		return !ok
+	}
+	if len(*o) == len(fields) && !slices.ContainsFunc(*o, isMissing) {
 		return *o
 	}
+
 	plain, _ := withoutNaN(data)
 	seen := map[string]bool{}
 	*o = nil
@@ -67,6 +77,7 @@ func ParseJSON(data []byte) (v any, err error) {
 	if err := d.Decode(&v); err != nil {
 		return nil, explainJSON(err, data)
 	}
+
 	if rest := bytes.TrimSpace(data[d.InputOffset():]); len(rest) > 0 {
 		return nil, fmt.Errorf("%q after the end of the object, at byte %d", rest[0], len(data)-len(rest)+1)
 	}
@@ -94,8 +105,7 @@ func withoutNaN(data []byte) (plain []byte, found bool) {
 			at++
 		case b == '"':
 			quoted = !quoted
-		case quoted:
-		default:
+		case !quoted:
 			if n := lenNaN(data[at:]); n > 0 {
 				plain = append(plain, "null"...)
 				found = true
@@ -103,10 +113,12 @@ func withoutNaN(data []byte) (plain []byte, found bool) {
 				continue
 			}
 		}
+
 		if at < len(data) {
 			plain = append(plain, data[at])
 		}
 	}
+
 	return plain, found
 }
 
@@ -127,6 +139,7 @@ func ListOf(value any) (list []any, ok bool) {
 			value = ordered.Parse([]byte(text))
 		}
 	}
+
 	list, ok = value.([]any)
 	return list, ok
 }

@@ -13,58 +13,76 @@ import (
 // lineLayout says where the lines of a text have their labels. Unlike in a table, the text may contain the delimiter.
 type lineLayout struct {
 	position, delimiter string
-	label               *regexp.Regexp // what a label looks like; nil: anything
+	label               *regexp.Regexp // the pattern that labels must match; nil accepts any label
 }
 
 const fastTextPrefix = "__label__"
 
 var (
 	plainName = regexp.MustCompile(`^-?[\pL\d][\pL\d_:/+-]*$`)
-	// Any line starts and ends with a word, so beside a space a label must not look like one.
+
+	// Every line starts and ends with a word, so a label that is separated by a space needs a distinctive form.
 	fastTextLabel = regexp.MustCompile(`^` + fastTextPrefix + `\S+$`)
 	markedName    = regexp.MustCompile(`^([A-Z][A-Z_]+(:\w+)?|[-+]?\d)$`)
 )
 
 // lineLayouts are the layouts that are detected.
 var lineLayouts = []lineLayout{
-	{job.LabelAtStart, "\t", plainName}, {job.LabelAtEnd, "\t", plainName},
-	{job.LabelAtEnd, "@", plainName}, // Financial PhraseBank
-	{job.LabelAtStart, "|", plainName}, {job.LabelAtEnd, "|", plainName},
-	{job.LabelAtStart, ";", plainName}, {job.LabelAtEnd, ";", plainName},
-	{job.LabelAtEnd, ",", plainName},
-	{job.LabelAtStart, " ", markedName}, // TREC, SST
-	{job.LabelAtStart, " ", fastTextLabel}, {job.LabelAtEnd, " ", fastTextLabel},
+	{position: job.LabelAtStart, delimiter: "\t", label: plainName},
+	{position: job.LabelAtEnd, delimiter: "\t", label: plainName},
+	{position: job.LabelAtEnd, delimiter: "@", label: plainName}, // Financial PhraseBank
+	{position: job.LabelAtStart, delimiter: "|", label: plainName},
+	{position: job.LabelAtEnd, delimiter: "|", label: plainName},
+	{position: job.LabelAtStart, delimiter: ";", label: plainName},
+	{position: job.LabelAtEnd, delimiter: ";", label: plainName},
+	{position: job.LabelAtEnd, delimiter: ",", label: plainName},
+	{position: job.LabelAtStart, delimiter: " ", label: markedName}, // TREC, SST
+	{position: job.LabelAtStart, delimiter: " ", label: fastTextLabel},
+	{position: job.LabelAtEnd, delimiter: " ", label: fastTextLabel},
 }
 
-// findLineLayout returns the layout that a dataset names, or else the one that the start of its text clearly has.
+// findLineLayout returns the layout that the dataset specifies, or else detects one in the start of the text.
 func findLineLayout(start string, d job.Dataset) (_ lineLayout, ok bool) {
 	if d.LabelPosition != "" {
 		return lineLayout{position: d.LabelPosition, delimiter: cmp.Or(d.Delimiter, " ")}, true
 	}
+	if d.DsType != "" || d.Delimiter != "" {
+		return lineLayout{}, false
+	}
+
 	for _, l := range lineLayouts {
-		if d.DsType == "" && d.Delimiter == "" && l.fits(start) {
+		if l.fits(start) {
 			return l, true
 		}
 	}
 	return lineLayout{}, false
 }
 
-// fits reports whether nearly all lines have a label and several words, and the labels repeat or have fastText's prefix.
+// fits reports whether a text has this layout: nearly all lines have a label, most have several words, and the
+// labels repeat or have fastText's prefix.
 func (l lineLayout) fits(text string) bool {
 	const enoughLines = 10
+
 	rows := slices.Collect(l.rows(text).all)
 	labels := map[string]bool{}
 	labeled := 0
 	sentences := 0
 	for _, r := range rows {
-		if len(r.cells) == 2 {
-			labeled++
-			labels[r.cells[1]] = true
-			sentences += min(1, strings.Count(r.cells[0], " "))
+		if len(r.cells) != 2 {
+			continue
+		}
+
+		labeled++
+		labels[r.cells[1]] = true
+		if strings.Contains(r.cells[0], " ") {
+			sentences++
 		}
 	}
-	return labeled >= enoughLines && float64(labeled) >= nearlyAll*float64(len(rows)) && 2*sentences > labeled &&
-		len(labels) > 1 && (2*len(labels) <= labeled || l.label == fastTextLabel)
+
+	isLabeled := labeled >= enoughLines && float64(labeled) >= nearlyAll*float64(len(rows))
+	hasSentences := 2*sentences > labeled
+	hasClasses := len(labels) > 1 && (2*len(labels) <= labeled || l.label == fastTextLabel)
+	return isLabeled && hasSentences && hasClasses
 }
 
 // rows returns the text and the label of each line that is not blank. A line without a label has one cell.
@@ -77,12 +95,13 @@ func (l lineLayout) rows(text string) rowSource {
 	})
 }
 
-// cells splits a line. Several labels of fastText are joined by |.
+// cells splits a line into its text and its label. Several fastText labels are joined by |.
 func (l lineLayout) cells(line string) []string {
 	label, text := l.cut(line)
-	if label == "" || l.label != nil && !l.label.MatchString(label) {
+	if label == "" || (l.label != nil && !l.label.MatchString(label)) {
 		return []string{line}
 	}
+
 	for fastTextLabel.MatchString(label) {
 		next, rest := l.cut(text)
 		if !fastTextLabel.MatchString(next) {
@@ -91,14 +110,17 @@ func (l lineLayout) cells(line string) []string {
 		label = label + "|" + next
 		text = rest
 	}
+
 	return []string{text, strings.ReplaceAll(label, fastTextPrefix, "")}
 }
 
-// cut returns what is beyond the outermost delimiter of a line, and the rest. Without a delimiter there is no label.
+// cut splits a line at its first or last delimiter, depending on the label's position. A line without the delimiter
+// has no label.
 func (l lineLayout) cut(line string) (label, text string) {
 	line = strings.Trim(line, " ")
 	first := strings.Index(line, l.delimiter)
 	last := strings.LastIndex(line, l.delimiter)
+
 	switch {
 	case first < 0:
 		return "", line
@@ -114,10 +136,12 @@ func (l lineLayout) table(f *File, text string, d job.Dataset) (*table, error) {
 		return nil, fmt.Errorf("%s: columns and quotechar have no effect on lines with a label: leave them out, or set only delimiter",
 			f.Name)
 	}
+
 	if d.LabelPosition == "" {
 		f.note("each line is read as a text with a label at its %s, separated by %q (ds_type: text reads it as plain text)",
 			l.position, l.delimiter)
 	}
+
 	d.Columns = []string{"text", "label"}
 	return newTable(f, l.rows(text), d)
 }

@@ -27,6 +27,7 @@ func (l *lineReader) next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	line = bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
 	if len(line) > maxRecord {
 		return nil, Errorf(l.from(), "the line is longer than %d MiB, the limit", maxRecord>>20)
@@ -37,16 +38,18 @@ func (l *lineReader) next() ([]byte, error) {
 	return line, nil
 }
 
-// read returns the next line with its line break, but little more than maxRecord bytes.
+// read returns the next line with its line break. A long line is truncated to a little more than maxRecord bytes.
 func (l *lineReader) read() ([]byte, error) {
 	part, err := l.r.ReadSlice('\n')
 	if err == io.EOF && len(part) == 0 {
 		return nil, io.EOF
 	}
+
 	l.n++
 	if err != bufio.ErrBufferFull {
 		return part, notEOF(err)
 	}
+
 	l.long = append(l.long[:0], part...)
 	for err == bufio.ErrBufferFull {
 		part, err = l.r.ReadSlice('\n')
@@ -69,6 +72,7 @@ func indexInvalidUTF8(text []byte) int {
 	if utf8.Valid(text) {
 		return -1
 	}
+
 	at := 0
 	for {
 		r, n := utf8.DecodeRune(text[at:])

@@ -11,14 +11,14 @@ import (
 // the parts of one example.
 var nestings = []struct {
 	path []string // the keys of the lists that lead to an example
-	has  string   // a key of each example
+	has  string   // a key that every example has
 }{
-	{[]string{"paragraphs", "qas"}, "question"}, // SQuAD
-	{[]string{"qas"}, "question"},               // its paragraphs alone
-	{[]string{"instances"}, "output"},           // Self-Instruct
+	{path: []string{"paragraphs", "qas"}, has: "question"}, // SQuAD's articles
+	{path: []string{"qas"}, has: "question"},               // SQuAD's paragraphs
+	{path: []string{"instances"}, has: "output"},           // Self-Instruct
 }
 
-// unnester makes a record of each example in a record with one of the nestings.
+// unnester flattens the records that match one of the nestings, so that each example becomes a record.
 type unnester struct {
 	rowReader
 	waiting []Record
@@ -30,10 +30,13 @@ func (u *unnester) next() (Record, error) {
 		if err != nil {
 			return r, err
 		}
-		if u.waiting = unnest(r); u.waiting == nil {
+
+		u.waiting = unnest(r)
+		if u.waiting == nil {
 			return withAnswerColumn(r), nil
 		}
 	}
+
 	r := u.waiting[0]
 	u.waiting = u.waiting[1:]
 	return r, nil
@@ -45,30 +48,35 @@ func unnest(r Record) (all []Record) {
 		if r.Fields[n.path[0]] == nil {
 			continue
 		}
+
 		examples, ok := leaves(r.object(), n.path)
 		if !ok || len(examples) == 0 || examples[0].Map()[n.has] == nil {
 			continue
 		}
+
 		list := n.path[len(n.path)-1]
 		r.File.note("each item of %q is a record, with the fields of the objects around it", list)
 		for i, example := range examples {
-			one := recordOf(withFirstAnswer(r.File, example), fmt.Sprintf("%s, item %d of %q", r.From, i+1, list))
-			one.File = r.File
-			all = append(all, one)
+			from := fmt.Sprintf("%s, item %d of %q", r.From, i+1, list)
+			item := recordOf(withFirstAnswer(r.File, example), from)
+			item.File = r.File
+			all = append(all, item)
 		}
 		return all
 	}
 	return nil
 }
 
-// leaves returns the objects at the end of a path of lists, each after the other fields of the objects around it. ok is
-// false if the path leads through anything else.
+// leaves returns the objects at the end of a path of nested lists. Each result starts with the other fields of the
+// objects that enclose it. ok is false if a key of the path does not hold a list of objects.
 func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
 	if len(path) == 0 {
 		return []ordered.Object{object}, true
 	}
+
 	items, isList := object.Map()[path[0]].([]any)
 	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
+
 	for _, item := range items {
 		inner, isObject := item.(ordered.Object)
 		below, ok := leaves(slices.Concat(around, inner), path[1:])
@@ -77,18 +85,20 @@ func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool
 		}
 		all = append(all, below...)
 	}
+
 	return all, isList
 }
 
 const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
 
-// withAnswerColumn is withFirstAnswer for SQuAD as Hugging Face's datasets writes it: answers: {text: [...], answer_start: [...]}.
-// The lists stay, because a template may name them.
+// withAnswerColumn adds the field "answer", with the text of the first answer, to a SQuAD record in Hugging Face's
+// layout: answers: {text: [...], answer_start: [...]}. The field "answers" stays, because a template may use it.
 func withAnswerColumn(r Record) Record {
 	answers, _ := r.Fields["answers"].(ordered.Object)
 	if _, taken := r.Fields["answer"]; taken || answers == nil {
 		return r
 	}
+
 	if texts, isList := answers.Map()["text"].([]any); isList {
 		r.File.note(firstAnswerNote)
 		r.Columns = append(slices.Clip(r.Names()), "answer")
@@ -100,13 +110,15 @@ func withAnswerColumn(r Record) Record {
 	return r
 }
 
-// withFirstAnswer replaces SQuAD's answers, which are alternatives, by the text of the first. Without any it is null.
+// withFirstAnswer replaces SQuAD's list of acceptable "answers" with the field "answer", which holds the text of the
+// first one, or null if the list is empty.
 func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
 	for i, pair := range example {
 		answers, isList := pair.Value.([]any)
 		if pair.Key != "answers" || !isList {
 			continue
 		}
+
 		f.note(firstAnswerNote)
 		example[i] = ordered.Field{Key: "answer"}
 		if len(answers) > 0 {

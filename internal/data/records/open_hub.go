@@ -18,9 +18,9 @@ import (
 	"carillon/job"
 )
 
-// converted is the branch of a dataset in which the Hub keeps its own Parquet files of it, as
+// parquetBranch is the branch in which the Hub stores its conversion of a dataset to Parquet, as
 // CONFIGURATION/SPLIT/0000.parquet. It is used for datasets with a loading script.
-const converted = "refs/convert/parquet"
+const parquetBranch = "refs/convert/parquet"
 
 // hubFiles returns the files of a dataset of the Hugging Face Hub that belong to the recipe's name and split.
 func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
@@ -34,15 +34,16 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 	}
 
 	names, dir, err := selectFiles(ctx, client, repo, d)
-	if err == nil && len(names) == 0 {
-		repo.Revision = converted
-		names, dir, err = selectFiles(ctx, client, repo, d)
-		if errors.Is(err, hub.ErrNoRevision) {
-			err = nil
-		}
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	if len(names) == 0 {
+		repo.Revision = parquetBranch
+		names, dir, err = selectFiles(ctx, client, repo, d)
+		if err != nil && !errors.Is(err, hub.ErrNoRevision) {
+			return nil, err
+		}
 	}
 	if len(names) == 0 {
 		what := "split " + d.SplitName()
@@ -51,6 +52,7 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 		}
 		return nil, fmt.Errorf("the dataset has no files for %s: set split, or name (the configuration), to one that it has", what)
 	}
+
 	files := make([]dataFile, len(names))
 	for i, name := range names {
 		files[i] = localFile(dir, filepath.Join(dir, filepath.FromSlash(name)))
@@ -58,11 +60,12 @@ func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile
 	return files, nil
 }
 
-// selectFiles fetches the files of a split, and returns their names in the folder dir.
+// selectFiles downloads the files of a split, and returns their names relative to the directory dir.
 func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Dataset) (names []string, dir string, err error) {
 	isData := func(name string) bool {
-		return slices.Contains(extensions(d.DsType), Extension(name)) && !strings.HasPrefix(path.Base(name), ".") &&
-			Extension(name) != ".md" && path.Base(name) != "dataset_infos.json"
+		base := path.Base(name)
+		isMetadata := strings.HasPrefix(base, ".") || Extension(name) == ".md" || base == "dataset_infos.json"
+		return slices.Contains(extensions(d.DsType), Extension(name)) && !isMetadata
 	}
 
 	snapshot, err := client.Resolve(ctx, repo)
@@ -85,18 +88,21 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 	if len(names) == 0 {
 		return nil, "", nil
 	}
-	if repo.Revision == converted && d.Name == "" { // CONFIGURATION/SPLIT/0000.parquet
+
+	if repo.Revision == parquetBranch && d.Name == "" {
+		// The names are sorted, and have the form CONFIGURATION/SPLIT/0000.parquet.
 		var configs []string
 		for _, name := range names {
 			config, _, _ := strings.Cut(name, "/")
 			configs = append(configs, config)
 		}
+
 		configs = slices.Compact(configs)
-		if len(configs) > 1 { // names are sorted
+		if len(configs) > 1 {
 			return nil, "", fmt.Errorf("the dataset has several configurations: set name to one of %s", strings.Join(configs, ", "))
 		}
 	}
-	if repo.Revision == converted && strings.Contains(names[0], "/partial-") {
+	if repo.Revision == parquetBranch && strings.Contains(names[0], "/partial-") {
 		fmt.Fprintf(client.Progress, "%s: the Hub has converted only the first part of this dataset, which is used\n", repo.ID)
 	}
 
@@ -104,10 +110,12 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 	return names, snapshot.Dir, err
 }
 
-// splitOf returns the files of a split, sorted: as the dataset's card lists them, else by the words in their paths.
+// splitOf returns the sorted files of a split. It uses the patterns in the dataset card, or if there are none, the
+// words in the files' paths.
 func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 	slices.Sort(files)
 	split := d.SplitName()
+
 	if patterns, listed := cardPatterns(card, d.Name, split); listed {
 		for _, f := range files {
 			if slices.ContainsFunc(patterns, func(p string) bool { return matchesPath(p, f) }) {
@@ -116,6 +124,7 @@ func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 		}
 		return names
 	}
+
 	for _, f := range files {
 		words := strings.FieldsFunc(strings.ToLower(f), func(r rune) bool { return strings.ContainsRune("/-_.", r) })
 		inConfig := d.Name == "" || strings.HasPrefix(f, d.Name+"/") || slices.Contains(words, strings.ToLower(d.Name))
@@ -123,8 +132,12 @@ func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 			names = append(names, f)
 		}
 	}
-	if named, other := trainAndOther(baseNames(files)); len(names) == 0 && split == "train" && named == "" && other == "" && d.Name == "" {
-		return files // without splits
+
+	// If a dataset has no splits, all its files are training data.
+	train, other := trainAndOther(baseNames(files))
+	hasSplits := train != "" || other != ""
+	if len(names) == 0 && split == "train" && d.Name == "" && !hasSplits {
+		return files
 	}
 	return names
 }
@@ -136,38 +149,46 @@ func baseNames(files []string) (names []string) {
 	return names
 }
 
-// cardPatterns returns the patterns that a card has for the files of a split, as YAML at its start: for the
-// configuration name, else for the default or the first. listed is false if the card lists no files.
+// cardPatterns returns the file patterns of a split from the YAML front matter of a dataset card. name selects the
+// configuration. If name is "", the default configuration is used, or else the first. listed is false if the card
+// lists no files.
 func cardPatterns(card []byte, name, split string) (patterns []string, listed bool) {
-	var facts struct {
-		Configs []struct {
-			Name    string    `yaml:"config_name"`
-			Default bool      `yaml:"default"`
-			Files   yaml.Node `yaml:"data_files"`
-		} `yaml:"configs"`
+	type config struct {
+		Name    string    `yaml:"config_name"`
+		Default bool      `yaml:"default"`
+		Files   yaml.Node `yaml:"data_files"`
 	}
+	var facts struct {
+		Configs []config `yaml:"configs"`
+	}
+
 	text, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
 	if yaml.Unmarshal([]byte(text), &facts) != nil || len(facts.Configs) == 0 {
 		return nil, false
 	}
-	at := 0
-	for i, c := range facts.Configs {
-		if c.Name == name || name == "" && (c.Default || c.Name == "default") {
-			at = i
-			break
-		}
-		if i == len(facts.Configs)-1 && name != "" {
+
+	at := slices.IndexFunc(facts.Configs, func(c config) bool {
+		isDefault := c.Default || c.Name == "default"
+		return c.Name == name || (name == "" && isDefault)
+	})
+	if at < 0 {
+		if name != "" {
 			return nil, true
 		}
+		at = 0
 	}
+
 	files := facts.Configs[at].Files
 	var splits []struct {
 		Split string    `yaml:"split"`
 		Path  yaml.Node `yaml:"path"`
 	}
-	if files.Decode(&splits) != nil || len(splits) == 0 || splits[0].Split == "" {
-		return stringsOf(files), split == "train" && len(stringsOf(files)) > 0
+	hasSplits := files.Decode(&splits) == nil && len(splits) > 0 && splits[0].Split != ""
+	if !hasSplits {
+		patterns = stringsOf(files)
+		return patterns, split == "train" && len(patterns) > 0
 	}
+
 	for _, s := range splits {
 		if s.Split == split {
 			patterns = append(patterns, stringsOf(s.Path)...)
@@ -176,17 +197,17 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 	return patterns, true
 }
 
-// stringsOf returns a YAML text or list of texts.
+// stringsOf decodes a YAML string or list of strings. Other values are ignored.
 func stringsOf(n yaml.Node) (all []string) {
 	var one string
 	if n.Decode(&one) == nil {
 		return []string{one}
 	}
-	_ = n.Decode(&all) // anything else names no files
+	_ = n.Decode(&all)
 	return all
 }
 
-// matchesPath reports whether a pattern of a card matches a file. ** stands for any folders.
+// matchesPath reports whether a pattern from a dataset card matches a file. ** matches any number of directories.
 func matchesPath(pattern, file string) bool {
 	if before, after, ok := strings.Cut(pattern, "**"); ok {
 		after = strings.TrimPrefix(after, "/")
@@ -194,6 +215,7 @@ func matchesPath(pattern, file string) bool {
 		match, _ := path.Match(cmp.Or(after, "*"), path.Base(rest))
 		return found && match
 	}
+
 	match, _ := path.Match(pattern, file)
 	return match
 }

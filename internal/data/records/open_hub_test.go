@@ -11,11 +11,11 @@ import (
 	"carillon/job"
 )
 
-// Repositories say in their card which files belong to a split, or in the files' names, or have a program that makes them:
-// then the hub has files of its own in another branch.
+// The files of a split are found through the dataset card, or else by their names.
 func TestDataSetsOfTheHub(t *testing.T) {
 	s := hubtest.Start(t)
 	file := func(text string) []byte { return []byte(`{"text":"` + text + `"}`) }
+
 	s.Add("datasets/me/plain", map[string][]byte{"a.jsonl": file("a"), "b.jsonl": file("b"), "README.md": []byte("# Data")})
 	s.Add("datasets/me/named", map[string][]byte{
 		"data/train-00000-of-00002.jsonl": file("a"), "data/train-00001-of-00002.jsonl": file("b"),
@@ -34,6 +34,7 @@ configs:
   data_files: [{split: train, path: ["x/*.jsonl", "y/**"]}]
 ---
 # Data`)})
+
 	s.Add("datasets/me/busy", map[string][]byte{
 		"clean.jsonl": file("clean"), "raw-train.jsonl": file("raw"),
 		"README.md": []byte("---\nconfigs: [{config_name: default, data_files: [{split: train, path: clean.jsonl}]}]\n---\n"),
@@ -44,6 +45,7 @@ configs:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
+
 	for _, tt := range []struct{ path, name, split, want string }{
 		{"me/busy", "", "", "503"},
 		{"me/plain", "", "", "a b"},
@@ -64,6 +66,7 @@ configs:
 		for _, r := range rows {
 			texts = append(texts, r.Fields["text"].(string))
 		}
+
 		got := strings.Join(texts, " ")
 		if len(errs) > 0 {
 			got = errs[0].Error()
@@ -72,6 +75,7 @@ configs:
 			t.Errorf("%s, name %q, split %q: %s; want %s", tt.path, tt.name, tt.split, got, tt.want)
 		}
 	}
+
 	t.Setenv("HF_HUB_OFFLINE", "1")
 	if rows, errs := readRecords(t, job.Dataset{Path: "me/card", Name: "small"}); len(rows) != 1 || len(errs) > 0 {
 		t.Errorf("without a network: %d records, %v", len(rows), errs)

@@ -13,9 +13,10 @@ import (
 	"carillon/job/recipe"
 )
 
-// folder writes files with one record each, the file's name, and returns their folder.
+// folder writes files whose only record is the file's name, and returns their directory.
 func folder(t *testing.T, names ...string) string {
 	t.Helper()
+
 	root := t.TempDir()
 	for _, name := range names {
 		path := filepath.Join(root, name)
@@ -31,8 +32,8 @@ func folder(t *testing.T, names ...string) string {
 
 func TestRecipesAreCheckedForFileTypes(t *testing.T) {
 	_, err := recipe.Parse("r.yaml", []byte("base_model: b\nmethod: full\ndatasets: [{path: x, ds_type: xml}]\n"))
-	if want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`; err == nil ||
-		err.Error() != want {
+	want := `r.yaml:3: datasets[0].ds_type: "xml" is unknown; expected json, jsonl, csv, tsv, xlsx, parquet or text`
+	if err == nil || err.Error() != want {
 		t.Errorf("err = %v; want %s", err, want)
 	}
 }
@@ -78,6 +79,7 @@ func TestFindFiles(t *testing.T) {
 	} {
 		root := folder(t, tt.files...)
 		got, errs := readRecords(t, job.Dataset{Path: filepath.Join(root, tt.path), DsType: tt.dsType})
+
 		var names []string
 		for _, r := range got {
 			names = append(names, r.Fields["text"].(string))
@@ -85,7 +87,8 @@ func TestFindFiles(t *testing.T) {
 				t.Errorf("%v: the record %q is from %s", tt.files, r.Fields["text"], r.From)
 			}
 		}
-		if names := strings.Join(names, " "); names != tt.wantNames || tt.err == "" && errs != nil {
+
+		if names := strings.Join(names, " "); names != tt.wantNames || (tt.err == "" && errs != nil) {
 			t.Errorf("%v, path %q: files %s, errors %v; want %s", tt.files, tt.path, names, errs, tt.wantNames)
 		}
 		if tt.err != "" && (len(errs) != 1 || !strings.Contains(errs[0].Error(), tt.err)) {
@@ -126,6 +129,7 @@ func TestReadingStopsAtABrokenFile(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(root, "b.jsonl"), []byte("\xff\xfe"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	got, errs := readRecords(t, job.Dataset{Path: root})
 	if len(got) != 1 || len(errs) != 1 || errs[0].Error() != "b.jsonl: empty" {
 		t.Errorf("records %v, errors %v; want that of a.jsonl and the error of b.jsonl", got, errs)
@@ -140,6 +144,7 @@ func TestUnreadableFile(t *testing.T) {
 	if os.Geteuid() == 0 {
 		t.Skip("root may read every file")
 	}
+
 	if _, errs := readRecords(t, job.Dataset{Path: root}); len(errs) != 1 || !errors.Is(errs[0], fs.ErrPermission) {
 		t.Errorf("errors %v; want one about permission", errs)
 	}

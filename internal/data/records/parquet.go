@@ -22,16 +22,18 @@ type parquetReader struct {
 	name    string
 	file    *File
 	columns []string
-	index   string // the name of pandas' index; "": there is none
+	index   string // the name given to pandas' index column, or ""
 	root    *parquet.Column
-	groups  []parquet.RowGroup // not started
-	rows    parquet.Rows       // the current row group's rows; nil if none
-	batch   []parquet.Row      // read but not returned
-	buffer  []parquet.Row
-	unread  int64 // unread rows of the group
-	size    int64 // the file's size
-	content int64 // size of the rows returned
-	n       int   // rows returned
+
+	groups []parquet.RowGroup // the row groups after the current one
+	rows   parquet.Rows       // the current row group's rows, or nil
+	batch  []parquet.Row      // rows that were read but not yet returned
+	buffer []parquet.Row      // the storage of batch
+	unread int64              // number of unread rows in the current row group
+
+	size    int64 // file size in bytes
+	content int64 // size of the returned rows in bytes
+	n       int   // number of returned rows
 }
 
 // openParquet opens a Parquet file. It may be compressed as a whole, if its extension
@@ -45,6 +47,7 @@ func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Clo
 	if err := checkParquet(name, at, size); err != nil {
 		return nil, nil, err
 	}
+
 	defer recoverParquet(name, &err)
 	f, err := parquet.OpenFile(at, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
 	if err != nil {
@@ -53,7 +56,15 @@ func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Clo
 	if bad := firstBadName(f.Root()); bad != "" {
 		return nil, nil, fmt.Errorf("%s: broken Parquet: the name of the column %q is not UTF-8", name, bad)
 	}
-	p := &parquetReader{name: name, file: file, size: size, root: f.Root(), groups: f.RowGroups(), buffer: make([]parquet.Row, 64)}
+
+	p := &parquetReader{
+		name:   name,
+		file:   file,
+		size:   size,
+		root:   f.Root(),
+		groups: f.RowGroups(),
+		buffer: make([]parquet.Row, 64),
+	}
 	p.describeColumns(f)
 	return p, io.NopCloser(nil), nil
 }
@@ -78,18 +89,20 @@ func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
 		io.ReaderAt
 		Stat() (fs.FileInfo, error)
 	}
-	if _, compression := cutCompression(name); compression == "" {
-		if f, ok := in.(file); ok {
-			if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-				return f, info.Size(), nil
-			}
+
+	_, compression := cutCompression(name)
+	if f, ok := in.(file); ok && compression == "" {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			return f, info.Size(), nil
 		}
 	}
+
 	r, err := decompress(name, in)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer r.Close()
+
 	data, err := io.ReadAll(io.LimitReader(r, maxDecompressed+1))
 	if err != nil {
 		return nil, 0, err
@@ -99,15 +112,17 @@ func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
 			"%s: longer than %d MiB without its compression, the limit: decompress the file first (it is compressed inside)",
 			name, maxDecompressed>>20)
 	}
+
 	return bytes.NewReader(data), int64(len(data)), nil
 }
 
 // checkParquet checks the start and the end of the file.
 func checkParquet(name string, in io.ReaderAt, size int64) error {
-	var start, end [8]byte
 	if size == 0 {
 		return fmt.Errorf("%s: empty", name)
 	}
+
+	var start [8]byte
 	if _, err := in.ReadAt(start[:4], 0); err != nil && err != io.EOF {
 		return err
 	}
@@ -117,6 +132,9 @@ func checkParquet(name string, in io.ReaderAt, size int64) error {
 	if string(start[:4]) != "PAR1" {
 		return fmt.Errorf("%s: not a Parquet file: it starts with % x, expected PAR1", name, start[:4])
 	}
+
+	// The file ends with the length of its index in four bytes, and PAR1.
+	var end [8]byte
 	if _, err := in.ReadAt(end[:], max(size-8, 0)); err != nil && err != io.EOF {
 		return err
 	}
@@ -124,6 +142,7 @@ func checkParquet(name string, in io.ReaderAt, size int64) error {
 	if size < 12 || string(end[4:]) != "PAR1" || index > size-12 {
 		return fmt.Errorf("%s: incomplete: the file of %d bytes does not end with an index and PAR1", name, size)
 	}
+
 	return nil
 }
 
@@ -137,6 +156,7 @@ func recoverParquet(name string, err *error) {
 
 func (p *parquetReader) next() (r Record, err error) {
 	defer recoverParquet(p.name, &err)
+
 	for len(p.batch) == 0 {
 		if err := p.read(); err != nil {
 			return Record{}, err
@@ -145,6 +165,7 @@ func (p *parquetReader) next() (r Record, err error) {
 	values := p.batch[0]
 	p.batch = p.batch[1:]
 	p.n++
+
 	for _, v := range values {
 		p.content += 8
 		if kind := v.Kind(); kind == parquet.ByteArray || kind == parquet.FixedLenByteArray {
@@ -156,6 +177,7 @@ func (p *parquetReader) next() (r Record, err error) {
 			"%s: the rows have more than %d times the size of the file, the limit: if that is right, convert it to JSON Lines",
 			p.name, maxExpansion)
 	}
+
 	from := fmt.Sprintf("%s, row %d", p.name, p.n)
 	fields, err := assembleRow(p.root, values, from)
 	if err == nil {
@@ -171,12 +193,15 @@ func (p *parquetReader) read() error {
 		if len(p.groups) == 0 {
 			return io.EOF
 		}
-		p.rows, p.unread = p.groups[0].Rows(), p.groups[0].NumRows()
+		p.rows = p.groups[0].Rows()
+		p.unread = p.groups[0].NumRows()
 		p.groups = p.groups[1:]
 	}
+
 	n, err := p.rows.ReadRows(p.buffer)
 	p.batch = p.buffer[:n]
 	p.unread -= int64(n)
+
 	switch {
 	case err != nil && err != io.EOF:
 		return fmt.Errorf("%s: broken Parquet after row %d: %w", p.name, p.n+n, err)
@@ -185,6 +210,7 @@ func (p *parquetReader) read() error {
 	case p.unread != 0:
 		return fmt.Errorf("%s: broken Parquet: a row group ends after row %d, but should have %d more", p.name, p.n+n, p.unread)
 	}
+
 	err = p.rows.Close()
 	p.rows = nil
 	return err

@@ -14,7 +14,7 @@ const pandasIndex = "__index_level_0__"
 type feature struct {
 	Type    string   `json:"_type"`
 	Names   []string `json:"names"`
-	Feature *feature `json:"feature"` // of a list's elements
+	Feature *feature `json:"feature"` // the type of a list's elements
 }
 
 // describeColumns finds the names of the columns and of their classes.
@@ -26,11 +26,13 @@ func (p *parquetReader) describeColumns(f *parquet.File) {
 		p.index = p.file.nameIndex(p.columns)
 		p.columns[i] = p.index
 	}
+
 	var metadata struct {
 		Info struct{ Features map[string]json.RawMessage }
 	}
 	text, _ := f.Lookup("huggingface")
-	_ = json.Unmarshal([]byte(text), &metadata) // other metadata names no classes
+	_ = json.Unmarshal([]byte(text), &metadata) // Missing or unknown metadata means that there are no class names.
+
 	p.file.Classes = map[string][]string{}
 	for _, name := range p.columns {
 		if names := classesOf(metadata.Info.Features[name]); len(names) > 0 {
@@ -42,20 +44,22 @@ func (p *parquetReader) describeColumns(f *parquet.File) {
 
 // classesOf returns the names of a ClassLabel, or of a list of them.
 func classesOf(text json.RawMessage) []string {
-	var list []feature // older versions write a list so
+	// Older versions of Hugging Face's datasets describe a list as a JSON array with one feature.
+	var list []feature
 	var f feature
 	if json.Unmarshal(text, &list) == nil && len(list) == 1 {
 		f = list[0]
 	} else if json.Unmarshal(text, &f) == nil && f.Feature != nil {
 		f = *f.Feature
 	}
+
 	if f.Type != "ClassLabel" {
 		return nil
 	}
 	return f.Names
 }
 
-// rename gives the fields of a row their names, and classes theirs.
+// rename replaces the class numbers in a row with class names, and renames pandas' index column.
 func (p *parquetReader) rename(fields map[string]any) {
 	for name, names := range p.file.Classes {
 		fields[name] = withClassNames(fields[name], names)
@@ -74,7 +78,8 @@ func withClassNames(value any, names []string) any {
 			v[i] = withClassNames(v[i], names)
 		}
 	case json.Number:
-		switch n, err := v.Int64(); {
+		n, err := v.Int64()
+		switch {
 		case n == -1:
 			return nil
 		case err == nil && 0 <= n && n < int64(len(names)):

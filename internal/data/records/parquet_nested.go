@@ -18,7 +18,7 @@ import (
 // The library's Schema.Reconstruct rounds decimals, refuses the lists that Parquet's Java
 // library writes, and drops values in silence if the columns of a broken file do not match.
 type rowAssembler struct {
-	unread [][]parquet.Value // by column
+	unread [][]parquet.Value // the remaining values of each column
 	err    error             // the first unusable value's error
 }
 
@@ -26,6 +26,7 @@ type rowAssembler struct {
 // unusable. from names the row.
 func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields map[string]any, err error) {
 	defer recoverParquet(from, &err)
+
 	a := rowAssembler{unread: make([][]parquet.Value, values[len(values)-1].Column()+1)}
 	first := 0
 	for i, v := range values {
@@ -34,25 +35,27 @@ func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields 
 		}
 		a.unread[v.Column()] = values[first : i+1]
 	}
+
 	fields = a.group(root).Map()
 	for _, rest := range a.unread {
 		a.check(len(rest) == 0)
 	}
+
 	if a.err != nil {
 		return nil, &Error{From: from, Err: a.err}
 	}
 	return fields, nil
 }
 
-// check panics if a row is broken; assembleRow makes an error of it.
+// check panics unless ok is true. assembleRow recovers, and reports the row as broken.
 func (a *rowAssembler) check(ok bool) {
 	if !ok {
 		panic("the columns of the row do not match")
 	}
 }
 
-// value takes a column's value, which may be nil or a list. A wrapper is a group that
-// stands for its only child.
+// value consumes a column's value, which may be nil or a list. If wrapper is set, the column is a Parquet group that
+// only wraps the element of a list, and its single child provides the value.
 func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
 	exists := a.head(c).DefinitionLevel() >= c.MaxDefinitionLevel()
 	switch {
@@ -65,6 +68,7 @@ func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
 	case !c.Repeated():
 		return a.one(c, wrapper)
 	}
+
 	list := []any{a.one(c, wrapper)}
 	for rest := a.rest(c); len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel(); rest = a.rest(c) {
 		list = append(list, a.one(c, wrapper))
@@ -72,7 +76,7 @@ func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
 	return list
 }
 
-// one takes a value that exists, or one element of a list.
+// one consumes a value that is not null, or one element of a list.
 func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
 	if c.Leaf() {
 		v, err := scalar(c, a.head(c))
@@ -80,20 +84,26 @@ func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
 		a.skip(c)
 		return v
 	}
+
 	inner := c.Columns()[0]
 	if wrapper {
 		return a.value(inner, false)
 	}
-	if logical := c.Type().LogicalType(); logical != nil && len(c.Columns()) == 1 && inner.Repeated() {
+
+	logical := c.Type().LogicalType()
+	if logical != nil && len(c.Columns()) == 1 && inner.Repeated() {
 		switch logical.Value.(type) {
 		case *format.ListType:
-			return a.value(inner, len(inner.Columns()) == 1 && inner.Name() != "array" && inner.Name() != c.Name()+"_tuple")
+			// In the legacy layouts, the repeated column is itself the element.
+			isElement := len(inner.Columns()) != 1 || inner.Name() == "array" || inner.Name() == c.Name()+"_tuple"
+			return a.value(inner, !isElement)
 		case *format.MapType:
 			if len(inner.Columns()) == 2 {
 				return a.object(inner)
 			}
 		}
 	}
+
 	return a.group(c)
 }
 
@@ -105,7 +115,7 @@ func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
 	return fields
 }
 
-// object makes one object of a map's pairs of key and value.
+// object consumes the key-value pairs of a Parquet map, and returns them as one object.
 func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
 	fields := ordered.Object{}
 	for _, p := range a.value(pairs, false).([]any) {

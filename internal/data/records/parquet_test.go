@@ -19,10 +19,12 @@ import (
 // fromParquet writes rows to a Parquet file and reads them back.
 func fromParquet[T any](t *testing.T, schema []T, options ...parquet.WriterOption) ([]Record, []error) {
 	t.Helper()
+
 	var b bytes.Buffer
 	if err := parquet.Write(&b, schema, options...); err != nil {
 		t.Fatal(err)
 	}
+
 	return readRecords(t, job.Dataset{Path: file(t, "x.parquet", b.String())})
 }
 
@@ -66,12 +68,14 @@ func TestParquetConversations(t *testing.T) {
 		Source   *string           `parquet:"source,optional"`
 		More     map[string]string `parquet:"more"`
 	}
+
 	text := func(s string) *string { return &s }
 	got, errs := fromParquet(t, []conversation{
 		{[]message{{"user", text("hi")}, {"assistant", text("ho")}}, []string{"a", "b"}, text("web"), map[string]string{"k": "v"}},
 		{nil, nil, nil, nil},
 		{[]message{{"user", nil}}, []string{""}, text(""), nil},
 	})
+
 	want := []map[string]any{
 		{"messages": []any{map[string]any{"role": "user", "content": "hi"}, map[string]any{"role": "assistant", "content": "ho"}},
 			"tags": []any{"a", "b"}, "source": "web", "more": map[string]any{"k": "v"}},
@@ -90,6 +94,7 @@ func TestParquetNestedLists(t *testing.T) {
 	type pairs struct {
 		History [][]string `parquet:"history,list"`
 	}
+
 	got, errs := fromParquet(t, []pairs{{[][]string{{"q", "a"}, {}, {"r"}}}, {[][]string{}}})
 	want := []map[string]any{
 		{"history": []any{[]any{"q", "a"}, []any{}, []any{"r"}}},
@@ -108,6 +113,7 @@ func TestParquetNestedMaps(t *testing.T) {
 	type entries struct {
 		More map[string]entry `parquet:"more"`
 	}
+
 	got, errs := fromParquet(t, []entries{{map[string]entry{"a": {[]string{"x"}}, "b": {}}}})
 	want := map[string]any{"a": map[string]any{"tags": []any{"x"}}, "b": map[string]any{"tags": []any{}}}
 	if errs != nil || len(got) != 1 || !reflect.DeepEqual(withMaps(got[0].Fields["more"]), any(want)) {
@@ -129,6 +135,7 @@ func TestParquetListsWithoutWrapper(t *testing.T) {
 	value := func(s string, column, repetition int) parquet.Value {
 		return parquet.ValueOf(s).Level(repetition, 1, column)
 	}
+
 	var b bytes.Buffer
 	w := parquet.NewWriter(&b, schema)
 	_, err := w.WriteRows([]parquet.Row{
@@ -138,6 +145,7 @@ func TestParquetListsWithoutWrapper(t *testing.T) {
 	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	got, errs := readRecords(t, job.Dataset{Path: file(t, "x.parquet", b.String())})
 	want := map[string]any{"tags": []any{"a", "b"}, "turns": []any{map[string]any{"role": "user", "text": "hi"}}}
 	if len(got) != 1 || !reflect.DeepEqual(allFields(got)[0], want) {
@@ -166,9 +174,11 @@ func TestParquetValues(t *testing.T) {
 		ASCII  []byte   `parquet:"ascii"`
 		Often  string   `parquet:"often,dict"`
 	}
+
 	v := values{true, -3, -1 << 60, math.MaxUint32, math.MaxUint64, 0.1, 1e300, -12345, [4]byte{0xFF, 0xFF, 0xFF, 0xFE},
 		[16]byte{15: 1}, "one", `{"a":1}`, []byte{0xFF, 0xD8}, []byte("text"), "word"}
 	got, errs := fromParquet(t, []values{v})
+
 	want := map[string]any{
 		"bool": true, "small": json.Number("-3"), "int": json.Number("-1152921504606846976"), "uint": json.Number("4294967295"),
 		"large": json.Number("18446744073709551615"), "single": json.Number("0.1"), "double": json.Number("1e+300"),
@@ -188,6 +198,7 @@ func TestParquetTimes(t *testing.T) {
 		Time  int32            `parquet:"time,time(millisecond)"`
 		Spark deprecated.Int96 `parquet:"spark"`
 	}
+
 	got, errs := fromParquet(t, []times{{-1500, 1704164645000000, 1704164645000000001, 3723000, deprecated.Int96{1e9, 0, 2460312}}})
 	want := map[string]any{
 		"milli": "1969-12-31 23:59:58.5", "micro": "2024-01-02 03:04:05", "nano": "2024-01-02 03:04:05.000000001", "time": "01:02:03",
@@ -205,10 +216,12 @@ func TestParquetNamesOfClasses(t *testing.T) {
 		Old   []int `parquet:"old,list"`
 		Index int   `parquet:"__index_level_0__"`
 	}
+
 	const tags = `{"_type": "ClassLabel", "names": ["O", "B-PER"]}`
 	got, errs := fromParquet(t, []labeled{{1, []int{1, 0}, []int{1}, 7}, {-1, nil, nil, 9}}, parquet.KeyValueMetadata("huggingface",
 		`{"info": {"features": {"label": {"_type": "ClassLabel", "names": ["pos", "neg"]}, "tags": {"_type": "List", "feature": `+tags+
 			`}, "old": [`+tags+`]}}}`))
+
 	want := []map[string]any{
 		{"label": "neg", "tags": []any{"B-PER", "O"}, "old": []any{"B-PER"}, "index": json.Number("7")},
 		{"label": nil, "tags": []any{}, "old": []any{}, "index": json.Number("9")},
@@ -227,14 +240,16 @@ func TestParquetBadRows(t *testing.T) {
 		Text   string  `parquet:"text"`
 		Double float64 `parquet:"double"`
 	}
+
 	got, errs := fromParquet(t, []values{{"a\xff", 1}, {"b", math.NaN()}, {"c", math.Inf(-1)}, {"d", 1}})
 	want := []string{`x.parquet, row 1: field "text" is not UTF-8`, `x.parquet, row 3: field "double" is -Inf, expected a number`}
 	if len(got) != 2 || len(errs) != 2 || got[0].Fields["double"] != nil {
 		t.Fatalf("got %v, errors %v", got, errs)
 	}
+
 	for i, err := range errs {
 		if _, ok := err.(*Error); !ok || err.Error() != want[i] {
-			t.Errorf("err = %v; want the rowError %s", err, want[i])
+			t.Errorf("err = %v; want the *Error %s", err, want[i])
 		}
 	}
 }
@@ -243,6 +258,7 @@ func TestParquetBadRows(t *testing.T) {
 func TestParquetFromOtherPrograms(t *testing.T) {
 	number := func(s string) any { return json.Number(s) }
 	message := func(role, content string) any { return map[string]any{"role": role, "content": content} }
+
 	want := []map[string]any{
 		{"messages": []any{message("user", "hi, é 🙂"), message("assistant", "ho")}, "label": number("1"), "score": number("4.5"),
 			"tags": []any{"a", nil, "b"}, "meta": map[string]any{"lang": "de", "n": number("3")}, "when": "2024-01-02",
@@ -255,11 +271,12 @@ func TestParquetFromOtherPrograms(t *testing.T) {
 			"price": number("-3.00"), "big": "y", "cat": "p", "map": nil,
 		},
 	}
+
 	for _, name := range []string{"arrow", "arrow-old", "arrow-delta", "duckdb", "polars"} {
 		got, errs := readRecords(t, job.Dataset{Path: filepath.Join("testdata", "parquet", name+".parquet")})
-		if name == "polars" { // it has no maps
+		if name == "polars" { // Polars has no map type.
 			for i := range got {
-				got[i].Fields["map"] = want[i]["map"] // as a map
+				got[i].Fields["map"] = want[i]["map"]
 			}
 		}
 		if errs != nil || !reflect.DeepEqual(allFields(got), want) {
@@ -268,12 +285,13 @@ func TestParquetFromOtherPrograms(t *testing.T) {
 	}
 }
 
-// All codecs, both page versions, and several sizes of row groups.
+// The reader supports all codecs, both page versions, and row groups of any size.
 func TestParquetPages(t *testing.T) {
 	var records []record
 	for range 50 {
 		records = append(records, tenRecords...)
 	}
+
 	for _, options := range [][]parquet.WriterOption{
 		{parquet.Compression(&parquet.Snappy)}, {parquet.Compression(&parquet.Gzip)}, {parquet.Compression(&parquet.Zstd)},
 		{parquet.Compression(&parquet.Brotli)}, {parquet.Compression(&parquet.Lz4Raw)}, {parquet.Compression(&parquet.Uncompressed)},
@@ -284,6 +302,7 @@ func TestParquetPages(t *testing.T) {
 		if errs != nil || len(got) != len(records) {
 			t.Fatalf("%d records, errors %v; want %d", len(got), errs, len(records))
 		}
+
 		for i, r := range records {
 			if want := map[string]any{"text": r.Text, "label": r.Label}; !reflect.DeepEqual(got[i].Fields, want) {
 				t.Fatalf("row %d is %v, want %v", i, got[i].Fields, want)
@@ -295,6 +314,7 @@ func TestParquetPages(t *testing.T) {
 func TestBrokenParquet(t *testing.T) {
 	full := maxRecord
 	defer func() { maxRecord = full }()
+
 	whole := inFormat(t, ".parquet", tenRecords)
 	for at := range whole {
 		data := bytes.Clone(whole)

@@ -20,6 +20,7 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 	if v.IsNull() {
 		return nil, nil
 	}
+
 	logical := c.Type().LogicalType()
 	if logical != nil {
 		switch t := logical.Value.(type) {
@@ -39,6 +40,7 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 			return instant(v, t.Unit).Format(time.DateTime + fraction), nil
 		}
 	}
+
 	switch v.Kind() {
 	case parquet.Boolean:
 		return v.Boolean(), nil
@@ -46,10 +48,13 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 		return json.Number(strconv.Itoa(int(v.Int32()))), nil
 	case parquet.Int64:
 		return json.Number(strconv.FormatInt(v.Int64(), 10)), nil
-	case parquet.Int96: // Spark's timestamps: nanoseconds, and the Julian day
+	case parquet.Int96:
+		// Spark's timestamps consist of the nanoseconds of the day, and the Julian day.
 		const epoch = 2440588
 		x := v.Int96()
-		return time.Unix((int64(x[2])-epoch)*secondsPerDay, int64(x[1])<<32|int64(x[0])).UTC().Format(time.DateTime + fraction), nil
+		days := int64(x[2]) - epoch
+		nanoseconds := int64(x[1])<<32 | int64(x[0])
+		return time.Unix(days*secondsPerDay, nanoseconds).UTC().Format(time.DateTime + fraction), nil
 	case parquet.Float:
 		return jsonNumber(c, float64(v.Float()), 32)
 	case parquet.Double:
@@ -62,7 +67,7 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 
 const (
 	secondsPerDay = 24 * 60 * 60
-	fraction      = ".999999999" // of a second, if it is not 0
+	fraction      = ".999999999" // time layout for fractional seconds, which are omitted if zero
 )
 
 // instant returns the time that is v units after the start of 1970, in UTC.
@@ -73,7 +78,7 @@ func instant(v parquet.Value, unit format.TimeUnit) time.Time {
 	return time.Unix(n/perSecond, n%perSecond*int64(step)).UTC()
 }
 
-// jsonNumber returns a number, or nil for NaN, with which pandas marks a missing one.
+// jsonNumber converts x to a json.Number. NaN becomes nil, because pandas uses it for missing values.
 func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
 	if math.IsNaN(x) {
 		return nil, nil
@@ -84,7 +89,8 @@ func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
 	return json.Number(strconv.FormatFloat(x, 'g', -1, bits)), nil
 }
 
-// utf8Text returns a string. Bytes without a text annotation may be something else.
+// utf8Text converts data to a string. Invalid UTF-8 is an error if the column is annotated with a logical type, and
+// is otherwise returned as bytes.
 func utf8Text(c *parquet.Column, data []byte, annotated bool) (any, error) {
 	switch {
 	case utf8.Valid(data):
@@ -110,13 +116,15 @@ func decimal(v parquet.Value, scale int) json.Number {
 		x.SetInt64(int64(v.Int32()))
 	case parquet.Int64:
 		x.SetInt64(v.Int64())
-	default: // big-endian, in two's complement
+	default:
+		// The bytes are a big-endian integer in two's complement.
 		data := v.Bytes()
 		x.SetBytes(data)
 		if len(data) > 0 && data[0] >= 0x80 {
 			x.Sub(&x, new(big.Int).Lsh(big.NewInt(1), uint(len(data))*8))
 		}
 	}
+
 	digits := new(big.Int).Abs(&x).String()
 	if scale > 0 {
 		digits = strings.Repeat("0", max(scale+1-len(digits), 0)) + digits

@@ -1,10 +1,11 @@
-// Package records reads the records of data files: CSV, TSV, Excel, JSON, JSON lines, Parquet, CoNLL and text, also compressed, on
-// this machine or on the Hugging Face Hub, and directories with a folder of texts for each class. It does not know what fields mean.
+// Package records reads the records of data files, without interpreting their fields. It supports CSV, TSV, Excel,
+// JSON, JSON Lines, Parquet, CoNLL, plain text, and trees with a directory of texts for each class. Files may be
+// compressed, and may be local or on the Hugging Face Hub.
 //
-// A table's text is read whole. What the recipe does not say of tables and texts follows from their contents: the encoding, the
-// delimiter, what quotes mean, whether there is a header. Each such decision is a note of the File.
+// The text of a table is read into memory. Options that the recipe does not set are detected from the contents: the
+// encoding, the delimiter, the quoting and the header. File.Notes reports these decisions.
 //
-// A bad record is an *Error with its file and line, and reading can continue. Any other error ends it.
+// A bad record gives an *Error with its file and line, and reading can continue. Any other error ends the reading.
 package records
 
 import (
@@ -27,14 +28,17 @@ var maxRecord = 256 << 20
 // bufferSize is how many bytes of a file are read at once, and looked at to find its delimiter.
 const bufferSize = 1 << 16
 
-// Record is a record of a file.
+// Record is one entry of a data file, such as a row of a table or a JSON object.
 type Record struct {
 	Fields    map[string]any // nil, bool, string, json.Number, []any, ordered.Object; []byte for Parquet's binary values
 	Columns   []string       // the field names, in the order of the file; nil for plain text
-	File      *File          // nil for a record that is from no file
-	From      string         // for errors: "data.jsonl:48213", "data.parquet, row 7"
+	File      *File          // nil if the record was not read from a file
+	From      string         // the position, for errors: "data.jsonl:48213", "data.parquet, row 7"
 	Continued bool           // plain text only: the next row continues this one
-	AllFields bool           // objects have null for the fields that others in their column have
+
+	// AllFields is set if all objects in a column have the same keys, as in Parquet. A null inside an object may
+	// then stand for an absent key.
+	AllFields bool
 }
 
 // Error is the error of a single bad record: the records after it can still be read.
@@ -64,7 +68,7 @@ func Read(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Recor
 	return readDataset(ctx, client, d, textChunks)
 }
 
-// ReadLines is Read, except that each line of a plain text is a record, without the white space around it.
+// ReadLines is like Read, but yields each line of a plain text as a record, without surrounding white space.
 func ReadLines(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[Record, error] {
 	return readDataset(ctx, client, d, textLines)
 }
@@ -76,6 +80,7 @@ func readDataset(ctx context.Context, client hub.Client, d job.Dataset, unit tex
 			yield(Record{}, err)
 			return
 		}
+
 		for _, f := range files {
 			if !readFileRows(ctx, f, d, unit, yield) {
 				return
@@ -90,19 +95,23 @@ func readFileRows(ctx context.Context, f dataFile, d job.Dataset, unit textUnit,
 		yield(Record{}, err)
 		return false
 	}
+
 	if f.classes != nil {
 		return yieldRows(ctx, f.classes, yield)
 	}
+
 	in, err := f.open()
 	if err != nil {
 		return fail(err)
 	}
 	defer in.Close()
+
 	reader, closer, err := newRowReader(f.name, in, d, unit)
 	if err != nil {
 		return fail(err)
 	}
 	defer closer.Close()
+
 	return yieldRows(ctx, reader, yield)
 }
 
@@ -113,6 +122,7 @@ func yieldRows(ctx context.Context, reader rowReader, yield func(Record, error) 
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
+
 		var rowErr *Error
 		switch {
 		case err == io.EOF:
@@ -136,6 +146,7 @@ func newRowReader(name string, in io.Reader, d job.Dataset, unit textUnit) (rowR
 	if err := checkKeys(name, format.name, format.keys, d); err != nil {
 		return nil, nil, err
 	}
+
 	f := &File{Name: name, textUnit: unit}
 	reader, closer, err := format.open(f, in, d)
 	return &unnester{rowReader: fileReader{rowReader: reader, file: f}}, closer, err
@@ -153,21 +164,24 @@ func (f fileReader) next() (Record, error) {
 	return r, err
 }
 
-// textOpener opens a file of a format of text.
+// textOpener opens a file of a text-based format. r is already decompressed and converted to UTF-8.
 type textOpener func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error)
 
-// opensText returns the function that opens a format of text, which may be compressed. For legacy see toUTF8.
+// opensText returns an opener that decompresses a file, converts it to UTF-8 and passes it to newReader. If legacy
+// is set, Windows-1252 is detected as well as Unicode.
 func opensText(newReader textOpener, legacy bool) opener {
 	return func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
 		decompressed, err := decompress(f.Name, in)
 		if err != nil {
 			return nil, nil, err
 		}
+
 		open := closers{decompressed.Close}
 		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, legacy, &open)
 		if err != nil {
 			return nil, nil, errors.Join(err, open.Close())
 		}
+
 		reader, err := newReader(f, r, d)
 		if err != nil {
 			return nil, nil, errors.Join(err, open.Close())
@@ -176,7 +190,7 @@ func opensText(newReader textOpener, legacy bool) opener {
 	}
 }
 
-// closers closes several things.
+// closers combines several cleanup functions into one io.Closer.
 type closers []func() error
 
 // Close implements io.Closer.

@@ -20,6 +20,7 @@ func BenchmarkRead(b *testing.B) {
 	for size := 0; size < 8<<20; size += 400 {
 		records = append(records, record{strings.Repeat("some words, as they come ", 16), "label"})
 	}
+
 	for _, name := range []string{"x.jsonl", "x.jsonl.gz", "x.jsonl.zst", "x.json", "x.csv", "x.tsv", "x.parquet", "x.txt"} {
 		b.Run(name, func(b *testing.B) {
 			data := benchFile(b, Extension(name), records)
@@ -27,6 +28,7 @@ func BenchmarkRead(b *testing.B) {
 			if err := os.WriteFile(path, compress(b, name, data), 0o644); err != nil {
 				b.Fatal(err)
 			}
+
 			b.SetBytes(int64(len(data)))
 			b.ReportAllocs()
 			for b.Loop() {

@@ -21,8 +21,9 @@ func fuzzRecords(t *testing.T, name string, data []byte, d job.Dataset) []Record
 		return nil
 	}
 	defer closer.Close()
+
 	var list []Record
-	for range 2*len(data) + 1<<16 { // a compressed file may hold many more
+	for range 2*len(data) + 1<<16 { // A compressed file may have more records than bytes.
 		r, err := reader.next()
 		var rowErr *Error
 		switch {
@@ -41,7 +42,8 @@ func fuzzRecords(t *testing.T, name string, data []byte, d job.Dataset) []Record
 }
 
 func checkNamesFile(t *testing.T, name string, err error) {
-	if !strings.HasPrefix(err.Error(), name) || strings.Contains(err.Error(), "runtime error") && !strings.HasSuffix(name, "parquet") {
+	isUnexpectedPanic := strings.Contains(err.Error(), "runtime error") && !strings.HasSuffix(name, "parquet")
+	if !strings.HasPrefix(err.Error(), name) || isUnexpectedPanic {
 		t.Errorf("err = %v; want one that names %s", err, name)
 	}
 }
@@ -76,9 +78,11 @@ func FuzzLabeledLines(f *testing.F) {
 func fuzzFormat(f *testing.F, name string, seeds ...string) {
 	full := maxRecord
 	f.Cleanup(func() { maxRecord = full })
+
 	for _, s := range seeds {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, r := range fuzzRecords(t, name, data, job.Dataset{}) {
 			checkUTF8(t, r.Fields)
@@ -122,13 +126,16 @@ func FuzzXLSX(f *testing.F) {
 func FuzzText(f *testing.F) {
 	f.Add([]byte("one\n\ntwo"), uint16(20000))
 	f.Add([]byte("\n"), uint16(50000))
+
 	f.Fuzz(func(t *testing.T, data []byte, times uint16) {
 		data = bytes.Repeat(data, 1+int(times)/(1+len(data)))
 		var text []byte
 		for _, r := range fuzzRecords(t, "x.txt", data, job.Dataset{DsType: "text"}) {
 			text = append(text, r.Fields["text"].(string)...)
 		}
-		if text != nil && utf8.Valid(data) && !bytes.Contains(data, []byte{0}) && len(data) < 1<<16 && !bytes.HasSuffix(data, text) {
+
+		isPlainText := utf8.Valid(data) && !bytes.Contains(data, []byte{0}) && len(data) < 1<<16
+		if text != nil && isPlainText && !bytes.HasSuffix(data, text) {
 			t.Errorf("%d bytes of text from %d", len(text), len(data))
 		}
 	})
@@ -143,8 +150,10 @@ func FuzzDecompress(f *testing.F) {
 		f.Add(name == "x.jsonl.gz", compress(f, name, inFormat(f, ".jsonl", tenRecords)))
 		f.Add(name == "x.jsonl.gz", compress(f, name, nil))
 	}
+
 	full := maxRecord
 	f.Cleanup(func() { maxRecord = full })
+
 	f.Fuzz(func(t *testing.T, gz bool, data []byte) {
 		name := "x.jsonl.zst"
 		if gz {

@@ -35,6 +35,7 @@ var tenRecords = []record{
 // compress compresses data as the name's extension says.
 func compress(t testing.TB, name string, data []byte) []byte {
 	t.Helper()
+
 	var b bytes.Buffer
 	switch filepath.Ext(name) {
 	case ".gz":
@@ -59,12 +60,14 @@ func compress(t testing.TB, name string, data []byte) []byte {
 	default:
 		return data
 	}
+
 	return b.Bytes()
 }
 
 // inFormat writes records in the format of an extension.
 func inFormat(t testing.TB, ending string, records []record) []byte {
 	t.Helper()
+
 	var b bytes.Buffer
 	var err error
 	switch ending {
@@ -97,6 +100,7 @@ func inFormat(t testing.TB, ending string, records []record) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	return b.Bytes()
 }
 
@@ -138,10 +142,12 @@ func TestAllFormatsAndCompressions(t *testing.T) {
 					case variant == "mark":
 						data = append([]byte("\xEF\xBB\xBF"), data...)
 					}
+
 					got, errs := readRecords(t, job.Dataset{Path: file(t, name, string(compress(t, name, data)))})
 					if errs != nil || len(got) != len(tenRecords) {
 						t.Fatalf("%d records, errors %v; want %d", len(got), errs, len(tenRecords))
 					}
+
 					seen := map[string]bool{}
 					for i, r := range tenRecords {
 						if want := map[string]any{"text": r.Text, "label": r.Label}; !reflect.DeepEqual(got[i].Fields, want) {
@@ -181,6 +187,7 @@ func TestPlacesOfRecords(t *testing.T) {
 		{"x.tsv", "a\tb\n1\t2\n\n3\t4", "x.tsv:2 x.tsv:4"},
 	} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, tt.name, tt.text)})
+
 		var places []string
 		for _, r := range got {
 			places = append(places, r.From)
@@ -226,9 +233,13 @@ func TestValuesOfRecords(t *testing.T) {
 func TestTextChunks(t *testing.T) {
 	var b strings.Builder
 	for i := range 20000 {
-		fmt.Fprintf(&b, "line %d%s", i, strings.Repeat("\n", 1+i%7/6))
+		fmt.Fprintf(&b, "line %d\n", i)
+		if i%7 == 6 {
+			b.WriteString("\n")
+		}
 	}
 	text := b.String()
+
 	var want []string
 	for rest := text; rest != ""; {
 		n := len(rest)
@@ -240,11 +251,13 @@ func TestTextChunks(t *testing.T) {
 		want = append(want, rest[:n])
 		rest = rest[n:]
 	}
+
 	for _, name := range []string{"x.txt", "x.txt.gz", "x.zst"} {
 		got, errs := readRecords(t, job.Dataset{Path: file(t, name, string(compress(t, name, []byte(text))))})
 		if errs != nil || len(got) != len(want) {
 			t.Fatalf("%s: %d chunks, errors %v; want %d", name, len(got), errs, len(want))
 		}
+
 		for i, r := range got {
 			if r.Fields["text"] != want[i] || r.Continued != (i < len(want)-1) || r.From != fmt.Sprintf("%s, chunk %d", name, i+1) {
 				t.Errorf("%s: chunk %d is %d bytes long, continued %v, from %q; want %d bytes",

@@ -4,7 +4,7 @@ import "strings"
 
 // row is a line of a table, or several lines if a cell has line breaks.
 type row struct {
-	line  int // the first, from 1
+	line  int // number of the row's first line, from 1
 	cells []string
 }
 

@@ -14,14 +14,14 @@ import (
 // table turns the rows of a CSV, TSV or Excel file into records. It looks at all of them first, because the last row may
 // decide what a column is.
 type table struct {
-	file    *File
-	header  []string // the names as the file or the recipe has them; nil if neither has
-	columns []string // the names of the fields
-	places  []int    // for each of columns, the place of its cells in a row
-	width   int      // cells of a row, with those of empty columns
+	file      *File
+	header    []string // the column names in the file or the recipe, or nil
+	columns   []string // the names of the fields
+	cellIndex []int    // for each field, the index of its cell in a row
+	width     int      // number of cells per row, including omitted columns
 
 	bodyLine int       // the rows before this line are the title and the header
-	nextRow  rowCursor // of the pass that returns the records
+	nextRow  rowCursor // the cursor from which next reads the records
 }
 
 func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
@@ -74,7 +74,7 @@ func (t *table) withoutTitle(top []row) []row {
 	return top[n:]
 }
 
-// findHeader takes the names of the columns from the recipe or the first row, if it has them.
+// findHeader takes the column names from the recipe, or from the first row if that is a header.
 func (t *table) findHeader(top []row, d job.Dataset) error {
 	first := top[0]
 	named := d.Header != nil && *d.Header
@@ -99,16 +99,17 @@ func (t *table) findHeader(top []row, d job.Dataset) error {
 	if t.header == nil {
 		t.width = len(first.cells)
 	}
+
 	if i := slices.IndexFunc(t.header, notUTF8); i >= 0 {
 		return fmt.Errorf("%s:%d: header line: not UTF-8 in column %d: expected UTF-8", t.file.Name, first.line, i+1)
 	}
 	return nil
 }
 
-// isInBody reports whether a row is meant as a record.
+// isInBody reports whether a row is below the header and not empty.
 func (t *table) isInBody(r row) bool { return r.line >= t.bodyLine && !r.isEmpty() }
 
-// tallyColumns summarizes each column, by its place in a row.
+// tallyColumns summarizes each column. The result is indexed like the cells of a row.
 func (t *table) tallyColumns(rows rowSource) []columnTally {
 	tallies := make([]columnTally, t.width)
 	for r := range rows.all {
@@ -130,11 +131,14 @@ func (t *table) nameColumns(tallies []columnTally) error {
 			continue
 		}
 		if k := slices.Index(t.columns, name); k >= 0 {
-			return fmt.Errorf("%s:1: columns %d and %d are both named %q: expected different names", t.file.Name, t.places[k]+1, i+1, name)
+			return fmt.Errorf("%s:1: columns %d and %d are both named %q: expected different names",
+				t.file.Name, t.cellIndex[k]+1, i+1, name)
 		}
+
 		t.columns = append(t.columns, name)
-		t.places = append(t.places, i)
+		t.cellIndex = append(t.cellIndex, i)
 	}
+
 	if n := t.width - len(t.columns); n > 0 {
 		t.file.note("%s without a name left out", plural(n, "empty column"))
 	}
@@ -147,7 +151,10 @@ func (t *table) nameOf(i int, cells columnTally) string {
 	if t.header != nil {
 		name = strings.TrimSpace(t.header[i])
 	}
-	switch unnamed := name == "" || name == "Unnamed: "+strconv.Itoa(i); { // what pandas makes of an empty name
+
+	// pandas turns an empty name into "Unnamed: i".
+	unnamed := name == "" || name == "Unnamed: "+strconv.Itoa(i)
+	switch {
 	case !unnamed:
 		return name
 	case !cells.hasValue:
@@ -172,16 +179,18 @@ func (f *File) nameIndex(taken []string) string {
 	return name
 }
 
-// findDecimalMarks finds out how each column writes numbers. Excel separates by semicolons where commas are decimal.
+// findDecimalMarks records the decimal mark and the unit of each column. With semicolons as delimiters the default
+// is a decimal comma, because Excel writes semicolons in locales that use one.
 func (t *table) findDecimalMarks(tallies []columnTally, delimiter string) {
 	usual := byte('.')
 	if delimiter == ";" {
 		usual = ','
 	}
+
 	t.file.decimalMarks = map[string]byte{}
 	t.file.units = map[string]string{}
 	for k, name := range t.columns {
-		cells := tallies[t.places[k]]
+		cells := tallies[t.cellIndex[k]]
 		t.file.units[name] = cells.unit()
 		t.file.decimalMarks[name] = cells.decimalMark(usual)
 	}
@@ -204,17 +213,21 @@ func (t *table) record(r row) (Record, error) {
 	if err := t.check(r.cells); err != nil {
 		return Record{}, &Error{From: from, Err: err}
 	}
+
 	fields := make(map[string]any, len(t.columns))
 	for k, name := range t.columns {
-		fields[name] = r.cells[t.places[k]]
+		fields[name] = r.cells[t.cellIndex[k]]
 	}
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
 // check returns an error if the cells of a row are not a record. Only the cells of omitted columns may be missing.
 func (t *table) check(cells []string) error {
-	switch n := len(cells); {
-	case n > t.width, len(t.places) > 0 && n <= t.places[len(t.places)-1]:
+	n := len(cells)
+	isShort := len(t.cellIndex) > 0 && n <= t.cellIndex[len(t.cellIndex)-1]
+
+	switch {
+	case n > t.width || isShort:
 		return fmt.Errorf("%s, expected %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
 	case n > 1 && slices.Equal(cells, t.header):
 		return fmt.Errorf("the column names again; expected a record (set columns only for files without a header line)")

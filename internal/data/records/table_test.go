@@ -28,7 +28,7 @@ func shown(rows []Record) string {
 	return strings.Join(lines, " / ")
 }
 
-// checkRead checks the records of a dataset, and that it has exactly one note for each part of notes.
+// checkRead checks the records of a dataset, and that its notes contain the given substrings, one each and in order.
 func checkRead(t *testing.T, d job.Dataset, want string, notes ...string) {
 	t.Helper()
 	got, errs := readRecords(t, d)
@@ -185,15 +185,19 @@ func TestHasHeader(t *testing.T) {
 
 // However a program writes a table, every cell is read as it was.
 func TestEveryDialectGivesTheSameCells(t *testing.T) {
-	dir := t
+	outer := t
 	rapid.Check(t, func(t *rapid.T) {
 		var b bytes.Buffer
 		w := csv.NewWriter(&b)
 		want := "column1|column2"
 		chars := `a-z"\n `
-		w.Comma, w.UseCRLF = rapid.SampledFrom([]rune(",;\t|")).Draw(t, "delimiter"), rapid.Bool().Draw(t, "CRLF")
+		w.Comma = rapid.SampledFrom([]rune(",;\t|")).Draw(t, "delimiter")
+		w.UseCRLF = rapid.Bool().Draw(t, "CRLF")
+
 		if rapid.Bool().Draw(t, "header") {
-			want, chars = "label|text", chars+`,;|` // without a header, a second delimiter might fit as well
+			// Only with a header may the cells contain delimiters. Otherwise a second delimiter might fit as well.
+			chars += `,;|`
+			want = "label|text"
 			w.Write([]string{"label", "text"})
 		}
 		for i, text := range rapid.SliceOfN(rapid.StringMatching(`it was a day [`+chars+`]{0,12} é`), 3, 8).Draw(t, "texts") {
@@ -201,9 +205,10 @@ func TestEveryDialectGivesTheSameCells(t *testing.T) {
 			want += fmt.Sprintf(" / %d|%s", i, text)
 		}
 		w.Flush()
+
 		e, _ := htmlindex.Get(rapid.SampledFrom([]string{"utf-8", "utf-16le", "utf-16be", "windows-1252"}).Draw(t, "encoding"))
 		text, _ := e.NewEncoder().String(b.String())
-		got, errs := readRecords(dir, job.Dataset{Path: file(dir, "x.csv", text)})
+		got, errs := readRecords(outer, job.Dataset{Path: file(outer, "x.csv", text)})
 		if errs != nil || shown(got) != want {
 			t.Fatalf("%q: got %q, errors %v; want %q", b.String(), shown(got), errs, want)
 		}

@@ -34,37 +34,47 @@ type textReader struct {
 	r    *bufio.Reader
 	n    int    // chunks read
 	line int    // lines read
-	text []byte // read but not returned
+	text []byte // text that was read but not yet returned
 	seen int    // bytes of text already searched for an empty line
-	end  bool
+	end  bool   // r has reached the end of the file
 }
 
-// newTextOrTable reads a file whose name says little. It is a table if it looks like one or its lines have labels, unless the
-// recipe says that it is text, or wants plain texts from a field that the table lacks.
+// newTextOrTable reads a .txt file, or a file with an unknown extension. If the file looks like a table or has
+// labeled lines, it is read as a table. It is read as plain text otherwise, and also if the recipe asks for
+// completions and the table has no column for them.
 func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if err := checkNoField(f.Name, d); err != nil {
 		return nil, err
 	}
+
 	start, _ := r.Peek(bufferSize)
 	readTable := findTable(withNewlines(string(start)), d)
 	if readTable == nil {
 		return newText(f, r, d)
 	}
+
 	var text strings.Builder
 	if _, err := r.WriteTo(&text); err != nil {
 		return nil, err
 	}
-	before := len(f.Notes)
+	notesBefore := len(f.Notes)
 	t, err := readTable(f, withNewlines(text.String()), d)
-	isWanted := func(column string) bool { return column == textField || slices.Contains(d.Input, column) }
-	if isPlain(d.Type) && (err != nil || !slices.ContainsFunc(t.columns, isWanted)) {
-		f.Notes = f.Notes[:before]
-		return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
+	if !isPlain(d.Type) {
+		return t, err
 	}
-	return t, err
+
+	isWanted := func(column string) bool { return column == textField || slices.Contains(d.Input, column) }
+	if err == nil && slices.ContainsFunc(t.columns, isWanted) {
+		return t, nil
+	}
+
+	// Fall back to plain text, and drop the notes about the table.
+	f.Notes = f.Notes[:notesBefore]
+	return newText(f, bufio.NewReader(strings.NewReader(text.String())), d)
 }
 
-// findTable returns the function that reads a text with this start as a table, or nil if it is none.
+// findTable inspects the start of a text. It returns a function that reads the text as a table, or nil if the text
+// is not a table.
 func findTable(start string, d job.Dataset) func(*File, string, job.Dataset) (*table, error) {
 	delimiter := cmp.Or(d.Delimiter, tableDelimiter(start))
 	if d.LabelPosition == "" && d.DsType == "" && delimiter != "" {
@@ -74,6 +84,7 @@ func findTable(start string, d job.Dataset) func(*File, string, job.Dataset) (*t
 			return newDelimited(f, text, d)
 		}
 	}
+
 	if layout, ok := findLineLayout(start, d); ok {
 		return layout.table
 	}
@@ -116,13 +127,16 @@ func (t *textReader) next() (Record, error) {
 	if n == 0 {
 		return Record{}, io.EOF
 	}
+
 	chunk := t.text[:n]
 	if at := indexInvalidUTF8(chunk); at >= 0 {
 		return Record{}, fmt.Errorf("%s:%d: not UTF-8: expected UTF-8", t.name, t.line+1+bytes.Count(chunk[:at], []byte("\n")))
 	}
+
 	t.n++
 	t.line += bytes.Count(chunk, []byte("\n"))
 	r := Record{Fields: map[string]any{textField: string(chunk)}, From: fmt.Sprintf("%s, chunk %d", t.name, t.n)}
+
 	t.text = append(t.text[:0], t.text[n:]...)
 	t.seen = 0
 	r.Continued = len(t.text) > 0 || !t.atEnd()
@@ -132,12 +146,16 @@ func (t *textReader) next() (Record, error) {
 // fill reads until the next chunk is complete, and returns its length.
 func (t *textReader) fill() (int, error) {
 	for {
-		if n := t.findChunk(); n > 0 || t.end {
-			return cmp.Or(n, len(t.text)), nil
+		if n := t.findChunk(); n > 0 {
+			return n, nil
+		}
+		if t.end {
+			return len(t.text), nil
 		}
 		if len(t.text) > maxRecord {
 			return t.cutAtLine()
 		}
+
 		t.text = slices.Grow(t.text, 64<<10)
 		n, err := t.r.Read(t.text[len(t.text):cap(t.text)])
 		t.text = t.text[:len(t.text)+n]
@@ -155,6 +173,7 @@ func (t *textReader) findChunk() int {
 	if from >= len(t.text) {
 		return 0
 	}
+
 	t.seen = len(t.text)
 	if at := bytes.Index(t.text[from:], []byte("\n\n")); at >= 0 {
 		return from + at + 2

@@ -16,6 +16,7 @@ func LookUp(fields map[string]any, name string) (any, bool) {
 	if v, ok := fields[name]; ok {
 		return v, true
 	}
+
 	outer, inner, _ := strings.Cut(name, ".")
 	object, ok := fields[outer].(ordered.Object)
 	if !ok || inner == "" {
@@ -67,11 +68,12 @@ func Text(value any) string {
 	return ""
 }
 
-// InFile names the file in an error, unless the error does so itself.
+// InFile prefixes an error with a file's path. If the error already starts with the file's name, only the directory
+// is added.
 func InFile(path string, err error) error {
-	folder, name := filepath.Split(path)
+	dir, name := filepath.Split(path)
 	if text := err.Error(); strings.HasPrefix(text, name+":") || strings.HasPrefix(text, name+", ") {
-		return fmt.Errorf("%s%w", folder, err)
+		return fmt.Errorf("%s%w", dir, err)
 	}
 	return fmt.Errorf("%s: %w", path, err)
 }

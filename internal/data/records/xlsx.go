@@ -20,8 +20,8 @@ const zipMagic = "PK\x03\x04"
 // workbook is an Excel file.
 type workbook struct {
 	*excelize.File
-	size       int64        // of the file, in bytes
-	dateStyles map[int]bool // for each style that was seen, whether it is a date's
+	size       int64        // file size in bytes
+	dateStyles map[int]bool // cached results of isDateStyle, by style ID
 }
 
 // openXLSX reads one sheet of an Excel file as a table.
@@ -30,26 +30,31 @@ func openXLSX(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error
 	if err != nil {
 		return nil, nil, err
 	}
+
 	rows, err := readSheet(f, io.NewSectionReader(at, 0, size), d.Sheet)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", f.Name, err)
 	}
+
 	t, err := newTable(f, storedRows(rows), d)
 	return t, io.NopCloser(nil), err
 }
 
 func readSheet(f *File, in *io.SectionReader, sheet string) (rows []row, err error) {
+	// A broken file can make excelize panic.
 	defer func() {
-		if p := recover(); p != nil { // of the library
+		if p := recover(); p != nil {
 			err = fmt.Errorf("broken Excel file: %v", p)
 		}
 	}()
+
 	limit := max(alwaysExpanded, maxExpansion*in.Size())
 	file, err := excelize.OpenReader(in, excelize.Options{UnzipSizeLimit: limit, UnzipXMLSizeLimit: limit})
 	if err != nil {
 		return nil, fmt.Errorf("not an Excel file that can be read (%w): expected .xlsx without a password", err)
 	}
 	defer file.Close()
+
 	b := workbook{File: file, size: in.Size(), dateStyles: map[int]bool{}}
 	if sheet, err = b.choose(f, sheet); err != nil {
 		return nil, err
@@ -62,18 +67,19 @@ func (b workbook) choose(f *File, wanted string) (string, error) {
 	sheets := b.GetSheetList()
 	i := slices.IndexFunc(sheets, func(sheet string) bool {
 		visible, _ := b.GetSheetVisible(sheet)
-		return sheet == wanted || wanted == "" && visible
+		return sheet == wanted || (wanted == "" && visible)
 	})
 	if i < 0 {
 		return "", fmt.Errorf("no sheet %q: expected one of %q", wanted, sheets)
 	}
+
 	if wanted == "" && len(sheets) > 1 {
 		f.note("only the sheet %q of %q is read (sheet names another)", sheets[i], sheets)
 	}
 	return sheets[i], nil
 }
 
-// rows returns the rows of a sheet that have a cell, all of one width.
+// rows returns the non-empty rows of a sheet, padded to the same width.
 func (b workbook) rows(sheet string) ([]row, error) {
 	rows, err := b.cells(sheet, excelize.Options{RawCellValue: true})
 	if err != nil {
@@ -83,6 +89,7 @@ func (b workbook) rows(sheet string) ([]row, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for line, cells := range rows {
 		for i, text := range shown[line] {
 			if i < len(cells) && text != cells[i] {
@@ -93,15 +100,17 @@ func (b workbook) rows(sheet string) ([]row, error) {
 	return rectangle(rows), nil
 }
 
-// cells returns the cells of a sheet, by the number of their row. A sheet stores no empty cells, so a small file could
-// fill the memory with them.
+// cells returns the cells of a sheet by row number. It limits their number, because a sheet does not store empty
+// cells, so that a small file could expand to fill the memory.
 func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, error) {
 	const cellBytes = 16
+
 	it, err := b.Rows(sheet)
 	if err != nil {
 		return nil, err
 	}
 	defer it.Close()
+
 	rows := map[int][]string{}
 	width := 0
 	for line := 1; it.Next(); line++ {
@@ -111,6 +120,7 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV",
 				maxExpansion)
 		}
+
 		if err != nil {
 			return nil, fmt.Errorf("sheet %q, row %d: %w", sheet, line, err)
 		}
@@ -118,6 +128,7 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 			rows[line] = cells
 		}
 	}
+
 	return rows, it.Error()
 }
 
@@ -128,15 +139,17 @@ func rectangle(byLine map[int][]string) (rows []row) {
 		rows = append(rows, row{line: line, cells: cells})
 		width = max(width, len(cells))
 	}
+
 	for i, r := range rows {
 		rows[i].cells = append(r.cells, make([]string, width-len(r.cells))...)
 	}
+
 	slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.line, b.line) })
 	return rows
 }
 
-// value returns the text of a cell that Excel shows otherwise than it stores it. A number has all its digits and no
-// currency, and a date is written as in ISO 8601.
+// value returns the text of a cell whose formatted and raw values differ. A number keeps all its digits and loses
+// its currency, and a date is written in ISO 8601.
 func (b workbook) value(sheet string, line, i int, stored, shown string) string {
 	x, isNumber := plainNumber(stored)
 	switch {
@@ -147,9 +160,16 @@ func (b workbook) value(sheet string, line, i int, stored, shown string) string 
 	case !b.isDate(sheet, line, i):
 		return strconv.FormatFloat(x, 'f', -1, 64)
 	}
-	props, _ := b.GetWorkbookProps() // without them, days count from 1900
+
+	// A value below 1 is a time of day without a date.
+	if x < 1 {
+		return shown
+	}
+
+	// Days count from 1900, unless the workbook's properties can be read and say 1904.
+	props, _ := b.GetWorkbookProps()
 	t, err := excelize.ExcelDateToTime(x, props.Date1904 != nil && *props.Date1904)
-	if err != nil || x < 1 { // a time of day
+	if err != nil {
 		return shown
 	}
 	return strings.TrimSuffix(t.Round(time.Second).Format(time.DateTime), " 00:00:00")
@@ -158,25 +178,28 @@ func (b workbook) value(sheet string, line, i int, stored, shown string) string 
 // isDate reports whether a cell has the format of a date or a time.
 func (b workbook) isDate(sheet string, line, i int) bool {
 	cell, _ := excelize.CoordinatesToCellName(i+1, line)
-	id, _ := b.GetCellStyle(sheet, cell) // after an error it is 0, the general format
+	id, _ := b.GetCellStyle(sheet, cell) // An error gives 0, the general format.
 	if _, seen := b.dateStyles[id]; !seen {
 		b.dateStyles[id] = b.isDateStyle(id)
 	}
 	return b.dateStyles[id]
 }
 
-// isDateStyle knows the built-in formats by their numbers (ECMA-376, part 1, 18.8.30).
+// isDateStyle reports whether a style formats numbers as dates or times.
 func (b workbook) isDateStyle(id int) bool {
 	style, err := b.GetStyle(id)
 	if err != nil {
 		return false
 	}
+
 	if style.CustomNumFmt != nil {
 		return strings.ContainsAny(literals.ReplaceAllString(*style.CustomNumFmt, ""), "dDmMyYhH")
 	}
-	n := style.NumFmt
-	return 14 <= n && n <= 22 || 27 <= n && n <= 36 || 45 <= n && n <= 47 || 50 <= n && n <= 58
+
+	// ECMA-376, part 1, 18.8.30 lists the IDs of the built-in formats.
+	between := func(first, last int) bool { return first <= style.NumFmt && style.NumFmt <= last }
+	return between(14, 22) || between(27, 36) || between(45, 47) || between(50, 58)
 }
 
-// literals are the parts of a number format that stand for no digit.
+// literals matches the parts of a number format that are not placeholders: quoted text, brackets and escapes.
 var literals = regexp.MustCompile(`"[^"]*"|\[[^]]*]|[\\_*].`)

@@ -27,6 +27,7 @@ func testWorkbook(t *testing.T) []byte {
 		f.SetSheetRow("Sheet1", "B6", &[]any{"é"}),
 		f.SetCellStyle("Sheet1", "C3", "C3", money),
 		f.SetSheetCol("More", "A1", &[]any{"other", "x"}))
+
 	b, errWrite := f.WriteToBuffer()
 	if err := errors.Join(err, errWrite); err != nil {
 		t.Fatal(err)
@@ -39,11 +40,13 @@ func TestXLSX(t *testing.T) {
 	checkRead(t, job.Dataset{Path: path}, "text|price|sold|when / 007|1234.56|TRUE|2024-01-02 / a\nb|0.1|FALSE|2024-01-02 03:04:05 / é|||",
 		`only the sheet "Sheet1" of ["Sheet1" "More"]`, "1 empty column")
 	checkRead(t, job.Dataset{Path: path, Sheet: "More"}, "other / x")
+
 	if got, _ := readRecords(t, job.Dataset{Path: path}); got[1].From != "x.xlsx:5" {
 		t.Errorf("the second record is from %s; want row 5", got[1].From)
 	}
-	if _, errs := readRecords(t, job.Dataset{Path: path, Sheet: "Less"}); fmt.Sprint(errs) != `[x.xlsx: no sheet "Less": `+
-		`expected one of ["Sheet1" "More"]]` {
+
+	_, errs := readRecords(t, job.Dataset{Path: path, Sheet: "Less"})
+	if fmt.Sprint(errs) != `[x.xlsx: no sheet "Less": expected one of ["Sheet1" "More"]]` {
 		t.Errorf("errors %v", errs)
 	}
 }
@@ -55,6 +58,7 @@ func workbookWithXML(t *testing.T, rows string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
 	for _, f := range r.File {
@@ -68,6 +72,7 @@ func workbookWithXML(t *testing.T, rows string) []byte {
 	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	return b.Bytes()
 }
 

@@ -11,6 +11,7 @@ import (
 // tree writes files, and returns their directory.
 func tree(t *testing.T, files map[string]string) string {
 	t.Helper()
+
 	root := t.TempDir()
 	for name, text := range files {
 		path := filepath.Join(root, name)
@@ -29,6 +30,7 @@ func TestClassFolders(t *testing.T) {
 		"README.txt": "about", "bad/1.txt": "a\tb\r\nc\td\r\n", "bad/2.txt": "", "bad/.hidden": "x", "bad/scores.csv": "x",
 		"good/17": "caf\xe9", "unsup/1.txt": "so so",
 	})
+
 	checkRead(t, job.Dataset{Path: root},
 		"file|text|label / bad/1.txt|a\tb\nc\td|bad / bad/2.txt||bad / good/17|café|good / unsup/1.txt|so so|",
 		"the name of its folder is its label", "README.txt and 1 more file", "Windows-1252", "the texts in unsup have no label")

@@ -1,29 +1,36 @@
 package records
 
 import (
-	"cmp"
 	"iter"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// delimiters are what is looked for between the cells of a table. Of those that fit equally well the first is taken,
-// because the later ones are more common inside cells.
+// delimiters are the delimiters that can be detected. If several fit equally well, the first wins, because the
+// later ones are more common inside cells.
 var delimiters = []string{"\t", "||", ";", ",", "|"}
 
 func delimiterName(delimiter string) string {
-	return cmp.Or(map[string]string{"\t": "tabs", ";": "semicolons", ",": "commas"}[delimiter], strconv.Quote(delimiter))
+	switch delimiter {
+	case "\t":
+		return "tabs"
+	case ";":
+		return "semicolons"
+	case ",":
+		return "commas"
+	}
+	return strconv.Quote(delimiter)
 }
 
-// nearlyAll is the fraction of its lines that must fit a layout before a text is taken to have it.
+// nearlyAll is the fraction of a text's lines that must fit a layout for that layout to be detected.
 const nearlyAll = 0.95
 
 // sample is the start of a text, split at a delimiter.
 type sample struct {
 	text, delimiter string
 	rows            []row
-	fit             float64 // fraction of the rows with as many cells as the first; 0 if that has one
+	fit             float64 // the result of fitOf for the rows
 }
 
 // newSample splits the whole lines among the first bufferSize bytes of a text.
@@ -42,7 +49,8 @@ func newSample(text, delimiter string) sample {
 	return sample{text: text, delimiter: delimiter, rows: slices.Collect(rows.all), fit: fitOf(rows)}
 }
 
-// fitOf returns the fraction of the rows that have as many cells as the first, or 0 if that has only one.
+// fitOf returns the fraction of the rows that have as many cells as the first row, or 0 if the first row has fewer
+// than two cells.
 func fitOf(rows rowSource) float64 {
 	next := rows()
 	if first, _ := next(); len(first.cells) < 2 {
@@ -90,24 +98,58 @@ func tableDelimiter(text string) string {
 	return ""
 }
 
-// isTable reports whether nearly all lines have the same columns, of which two are filled. Code has tabs at the starts
-// of its lines and semicolons at their ends, and prose has a space after each comma.
+// isTable reports whether nearly all lines have the same number of columns, and at least two columns are filled.
+// The second condition excludes code, whose lines start with tabs and end with semicolons.
 func (s sample) isTable() bool {
 	const enoughRows = 5
 	if s.fit < nearlyAll || len(s.rows) < 2 || s.filledColumns() < 2 {
 		return false
 	}
+	if s.delimiter == "\t" {
+		return true
+	}
+
+	// Unlike a table, prose has a space after each comma.
 	unspaced := strings.Count(s.text, s.delimiter) - strings.Count(s.text, s.delimiter+" ")
 	asWide, _ := countAsWide(slices.Values(s.rows))
-	return s.delimiter == "\t" || len(s.rows) >= enoughRows && unspaced >= asWide
+	return len(s.rows) >= enoughRows && unspaced >= asWide
 }
 
 // filledColumns returns the number of columns that have a value in most rows.
 func (s sample) filledColumns() (n int) {
 	for i := range s.rows[0].cells {
-		if 2*len(slices.DeleteFunc(column(s.rows, i), isBlank)) > len(s.rows) {
+		values := slices.DeleteFunc(column(s.rows, i), isBlank)
+		if 2*len(values) > len(s.rows) {
 			n++
 		}
 	}
 	return n
+}
+
+const (
+	doubleQuote = `"`
+	singleQuote = "'"
+)
+
+// detectQuote returns the quote character of a table, by default the double quote. The single quote must give valid
+// CSV with equally wide rows, which rules out apostrophes. If the double quote does so too, there must also be at
+// least one single-quoted cell for every two rows.
+func detectQuote(text, delimiter string) string {
+	opened := strings.Count(text, "\n"+singleQuote) + strings.Count(text, delimiter+singleQuote)
+	if strings.HasPrefix(text, singleQuote) {
+		opened++
+	}
+
+	isRegularWith := func(quote string) bool {
+		return isStrictCSV(text, delimiter, quote) && fitOf(quotedRows(text, delimiter, quote)) == 1
+	}
+	if opened == 0 || !isRegularWith(singleQuote) {
+		return doubleQuote
+	}
+
+	_, rows := countAsWide(quotedRows(text, delimiter, singleQuote).all)
+	if 2*opened >= rows || !isRegularWith(doubleQuote) {
+		return singleQuote
+	}
+	return doubleQuote
 }

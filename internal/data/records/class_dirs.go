@@ -1,0 +1,140 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"carillon/internal/bounded"
+	"carillon/job"
+)
+
+// unlabeledDirs are the names of directories whose texts have no class, such as IMDB's unsup.
+var unlabeledDirs = []string{"unsup", "unlabeled", "unlabelled"}
+
+// classDirs reads a directory with a subdirectory for each class and a text file for each record, like
+// scikit-learn's load_files. Its records share one File.
+type classDirs struct {
+	file           *File
+	root, encoding string
+	texts          []string // the unread files, as CLASS/NAME
+}
+
+// openClassDirs returns a reader for the directory d.Path, or nil if the directory is not organized by class. At
+// least two subdirectories must contain text files. The top level must have no data files except for text files,
+// such as a README.txt, and fewer of those than the subdirectories have.
+func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
+	topTexts, subdirs, others := sortEntries(d.Path, entries)
+	if d.DsType != "" || slices.ContainsFunc(others, IsFileName) {
+		return nil, nil
+	}
+	if train, other := trainAndOther(subdirs); train != "" && other != "" {
+		return nil, splitsError("folders", train, other, filepath.Join(d.Path, train))
+	}
+
+	c := &classDirs{file: &File{Name: filepath.Base(d.Path)}, root: d.Path, encoding: d.Encoding}
+	classes := 0
+	unread := slices.Concat(topTexts, others)
+	for _, subdir := range subdirs {
+		inside, err := os.ReadDir(filepath.Join(d.Path, subdir))
+		if err != nil {
+			return nil, err
+		}
+
+		texts, deeper, rest := sortEntries(filepath.Join(d.Path, subdir), inside)
+		if len(texts) > 0 {
+			classes++
+		}
+		c.texts = append(c.texts, inDir(subdir, texts)...)
+		unread = append(unread, inDir(subdir, slices.Concat(deeper, rest))...)
+	}
+
+	if classes < 2 || len(c.texts) <= len(topTexts) {
+		return nil, nil
+	}
+	if _, err := findEncoding(cmp.Or(d.Encoding, "utf-8")); err != nil {
+		return nil, err
+	}
+
+	c.file.note("each file is a record, and the name of its folder is its label")
+	if len(unread) > 0 {
+		c.file.note("not read, because only the text files in the class folders are: %s", firstAndCount(unread))
+	}
+	return c, checkKeys(c.file.Name, "text", "encoding", d)
+}
+
+// sortEntries returns the names of a directory's text files, subdirectories and other files. It skips hidden ones.
+func sortEntries(dir string, entries []fs.DirEntry) (texts, subdirs, others []string) {
+	for _, e := range entries {
+		name := e.Name()
+		isDir := e.IsDir()
+		if e.Type() == fs.ModeSymlink {
+			info, err := os.Stat(filepath.Join(dir, name))
+			isDir = err == nil && info.IsDir()
+		}
+
+		_, compression := cutCompression(name)
+		format, _ := formatOf(name, "")
+		switch {
+		case strings.HasPrefix(name, "."):
+		case isDir:
+			subdirs = append(subdirs, name)
+		case format.name == "text" && compression == "":
+			texts = append(texts, name)
+		default:
+			others = append(others, name)
+		}
+	}
+
+	return texts, subdirs, others
+}
+
+func inDir(subdir string, names []string) (paths []string) {
+	for _, name := range names {
+		paths = append(paths, path.Join(subdir, name))
+	}
+	return paths
+}
+
+var classColumns = []string{"file", "text", "label"}
+
+func (c *classDirs) next() (Record, error) {
+	if len(c.texts) == 0 {
+		return Record{}, io.EOF
+	}
+	name := c.texts[0]
+	c.texts = c.texts[1:]
+
+	data, err := bounded.ReadFile(filepath.Join(c.root, name), int64(maxRecord))
+	if err != nil {
+		return Record{}, err
+	}
+
+	textFile := &File{Name: name}
+	data, err = decode(textFile, data, c.encoding)
+	isText := err == nil && indexInvalidUTF8(data) < 0
+	if !isText {
+		return Record{File: c.file}, Errorf(name, "not a text in %s: expected UTF-8, or the files' encoding in the key encoding",
+			cmp.Or(c.encoding, "UTF-8 or Windows-1252"))
+	}
+	if textFile.Notes != nil {
+		c.file.note("the files that are not UTF-8 are read as Windows-1252 (encoding sets another)")
+	}
+
+	data = bytes.TrimPrefix(data, []byte(byteOrderMark))
+	text := withNewlines(string(bytes.TrimSpace(data)))
+	class := path.Dir(name)
+	fields := map[string]any{"file": name, "text": text, "label": class}
+	if slices.Contains(unlabeledDirs, class) {
+		c.file.note("the texts in %s have no label", class)
+		fields["label"] = nil
+	}
+
+	return Record{Fields: fields, Columns: classColumns, File: c.file, From: name}, nil
+}

@@ -1,5 +1,0 @@
-//go:build race
-
-package records
-
-func init() { raceDetector = true }
