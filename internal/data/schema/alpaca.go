@@ -16,11 +16,12 @@ const (
 		"Write a response that appropriately completes the request."
 )
 
-// alpaca reads an instruction in Alpaca's prompt, and its output.
+// alpaca parses an instruction and its output, and wraps the instruction in Alpaca's prompt.
 func (p *rowParser) alpaca(x *Example) {
 	if turns, _ := p.row.Fields["history"].([]any); len(turns) > 0 {
 		p.fail("field %q has earlier turns, which the alpaca prompt cannot hold: expected type %s", "history", TypeInstruction)
 	}
+
 	instruction := p.text(keyInstruction)
 	input := p.optionalText(keyInput)
 	x.Prompt = alpacaPrompt(instruction, input, p.optionalText(keySystem))
@@ -38,6 +39,7 @@ func alpacaPrompt(instruction, input, system string) string {
 	default:
 		b.WriteString(alpacaPlain)
 	}
+
 	b.WriteString("\n\n### Instruction:\n" + instruction + "\n\n")
 	if input != "" {
 		b.WriteString("### Input:\n" + input + "\n\n")
@@ -50,12 +52,12 @@ func alpacaPrompt(instruction, input, system string) string {
 func (p *rowParser) instruction(x *Example) {
 	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
 	x.Type = TypeMessages
-	x.Messages = p.addSystem(append(p.afterHistory(question), p.outputMessage()))
+	x.Messages = p.addSystem(append(p.withHistory(question), p.outputMessage()))
 	p.finishConversation(x)
 }
 
-// afterHistory returns the turns in the field history, and then a question.
-func (p *rowParser) afterHistory(question string) (messages []chat.Message) {
+// withHistory returns the turns in the field "history", followed by question as a user message.
+func (p *rowParser) withHistory(question string) (messages []chat.Message) {
 	turns, _ := records.ListOf(p.row.Fields["history"])
 	for _, turn := range turns {
 		pair, _ := turn.([]any)
@@ -63,10 +65,12 @@ func (p *rowParser) afterHistory(question string) (messages []chat.Message) {
 			p.fail("field %q: expected a list of pairs of question and answer", "history")
 			return nil
 		}
+
 		messages = append(messages,
 			chat.Message{Role: "user", Content: pair[0].(string)},
 			chat.Message{Role: "assistant", Content: pair[1].(string)})
 	}
+
 	return append(messages, chat.Message{Role: "user", Content: question})
 }
 

@@ -1,6 +1,9 @@
 package schema
 
-const AlpacaPlain, AlpacaWithInput = alpacaPlain, alpacaWithInput
+const (
+	AlpacaPlain     = alpacaPlain
+	AlpacaWithInput = alpacaWithInput
+)
 
 var RowsFrom = rowsFrom
 

@@ -12,10 +12,11 @@ import (
 	"carillon/job"
 )
 
-// namedField is a field that the recipe names, and the key of its part.
+// namedField is a field that the recipe names explicitly. key says what the field holds, such as keySystem.
 type namedField struct{ key, field string }
 
-// fieldsOf returns the keys of a dataset that name the field of one part. input and output are not among them.
+// fieldsOf returns pointers to the dataset's settings that name a single field, by key. The settings input and
+// output are not included.
 func fieldsOf(d *job.Dataset) map[string]*string {
 	return map[string]*string{
 		keyNegative:       &d.FieldNegative,
@@ -30,7 +31,7 @@ func fieldsOf(d *job.Dataset) map[string]*string {
 	}
 }
 
-// namedFields returns the fields that those keys name, sorted by key.
+// namedFields returns the fields that the dataset names in the settings of fieldsOf, sorted by key.
 func namedFields(d job.Dataset) (named []namedField) {
 	fields := fieldsOf(&d)
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
@@ -63,7 +64,12 @@ func isMessageKey(key string) bool { return strings.HasPrefix(key, "message_") }
 
 // HasField reports whether any row has the field.
 func HasField(rows []records.Record, field string) bool {
-	return slices.ContainsFunc(rows, func(r records.Record) bool { _, ok := records.LookUp(r.Fields, field); return ok })
+	for _, r := range rows {
+		if _, ok := records.LookUp(r.Fields, field); ok {
+			return true
+		}
+	}
+	return false
 }
 
 // fieldNamesFor returns the field names of the first rows, or of their messages if key is
@@ -72,6 +78,7 @@ func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool
 	if !isMessageKey(key) {
 		return records.FieldNames(first)
 	}
+
 	present := map[string]bool{}
 	for _, r := range first {
 		value, _ := records.LookUp(r.Fields, s.fields[keyMessages])

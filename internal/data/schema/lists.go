@@ -9,12 +9,13 @@ import (
 	"carillon/internal/data/records"
 )
 
-// ListIn returns the items of a cell with a list. That is a list itself, or a text as JSON, Python or NumPy write one:
+// ListIn returns the items of a cell that holds a list, either directly or as a text written by JSON, Python or NumPy:
 // ["a", "b"], ['a', 'b'], ('a',), {'a', 'b'}, ['a' 'b'], [1 2], [a, b], [np.str_('a')] or set().
 func ListIn(cell any) (items []any, ok bool) {
 	if items, ok := records.ListOf(cell); ok {
 		return items, true
 	}
+
 	text, _ := cell.(string)
 	text = strings.TrimSpace(text)
 	if len(text) < 2 {
@@ -23,11 +24,14 @@ func ListIn(cell any) (items []any, ok bool) {
 	if text == "set()" {
 		return nil, true
 	}
+
 	inner := strings.TrimSpace(text[1 : len(text)-1])
 	if strings.Contains(inner, "np.") {
 		inner = numpyScalar.ReplaceAllString(inner, "$1")
 	}
-	switch brackets := text[:1] + text[len(text)-1:]; {
+
+	brackets := text[:1] + text[len(text)-1:]
+	switch {
 	case brackets != "[]" && brackets != "()" && brackets != "{}":
 		return nil, false
 	case inner == "" || isQuote(inner[0]):
@@ -38,7 +42,7 @@ func ListIn(cell any) (items []any, ok bool) {
 	return nil, false
 }
 
-// numpyScalar is an item of a list as NumPy 2 writes it: np.str_('a'), np.int64(3).
+// numpyScalar matches a list item as NumPy 2 prints it, such as np.str_('a') or np.int64(3).
 var numpyScalar = regexp.MustCompile(`\bnp\.(?:str_|u?int\d+|float\d+)\(('(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|[^()]*)\)`)
 
 func isQuote(b byte) bool { return b == '\'' || b == '"' }
@@ -59,11 +63,17 @@ func quotedItems(text string) (items []any, ok bool) {
 // cutQuoted reads the string literal that a text begins with.
 func cutQuoted(text string) (item, rest string, ok bool) {
 	quote := text[0]
+	if !isQuote(quote) {
+		return "", "", false
+	}
+
 	var b strings.Builder
-	for rest = text[1:]; isQuote(quote) && rest != ""; {
+	rest = text[1:]
+	for rest != "" {
 		if rest[0] == quote {
 			return b.String(), rest[1:], true
 		}
+
 		r, _, tail, err := strconv.UnquoteChar(rest, quote)
 		if err != nil {
 			break
@@ -71,15 +81,17 @@ func cutQuoted(text string) (item, rest string, ok bool) {
 		b.WriteRune(r)
 		rest = tail
 	}
+
 	return "", "", false
 }
 
-// bareItems reads items without quotes. Spaces separate them only if they are numbers, as NumPy writes them: [1. 0.].
+// bareItems splits unquoted items at commas. Numbers may also be separated by spaces, as in NumPy's [1. 0.].
 func bareItems(text string) (items []any) {
 	parts := strings.Split(text, ",")
 	if len(parts) == 1 && !strings.ContainsFunc(text, unicode.IsLetter) {
 		parts = strings.Fields(text)
 	}
+
 	for _, part := range parts {
 		part = strings.TrimSpace(part)
 		if _, err := strconv.ParseFloat(part, 64); err == nil {
@@ -90,12 +102,13 @@ func bareItems(text string) (items []any) {
 	return items
 }
 
-// labelsIn returns the items of a list as labels. ok is false if one is not a text, number or boolean.
+// labelsIn converts the items of a list to labels. ok is false if an item is not a string, number or boolean.
 func labelsIn(items []any) (labels []string, ok bool) {
 	for _, item := range items {
 		if text, isText := item.(string); isText {
 			item = strings.TrimSpace(text)
 		}
+
 		label, ok := className(item)
 		if !ok {
 			return nil, false

@@ -2,7 +2,6 @@ package schema
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -33,18 +32,24 @@ func TestSplitLabels(t *testing.T) {
 	} {
 		for _, cell := range cells {
 			labels, ok := splitAlone(cell)
-			if got := map[bool]string{true: strings.Join(labels, "+"), false: "refused"}[ok]; got != want {
+			got := strings.Join(labels, "+")
+			if !ok {
+				got = "refused"
+			}
+
+			if got != want {
 				t.Errorf("%#v: %q, want %q", cell, got, want)
 			}
 		}
 	}
 }
 
-// A list of the labels of a cell has the same labels.
+// Splitting is idempotent: the list of a cell's labels has the same labels as the cell.
 func FuzzSplitLabels(f *testing.F) {
 	for _, seed := range []string{"a, b", "['a' \"b\"]", "[1. 0.]", `{'\x41'}`, "("} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, cell string) {
 		labels, _ := splitAlone(cell)
 		if again, ok := splitAlone(anyOf(labels)); !ok || !slices.Equal(again, labels) {
@@ -53,55 +58,232 @@ func FuzzSplitLabels(f *testing.F) {
 	})
 }
 
+var (
+	labelLists   = job.Dataset{Type: TypeMultiLabel}
+	labelColumns = job.Dataset{Type: TypeMultiLabel, Output: "b, a"}
+	wordTags     = job.Dataset{Type: TypeTokenCls}
+)
+
+// lastExample finds the schema of some JSON objects, and parses the last of them with it.
+func lastExample(t *testing.T, d job.Dataset, objects ...string) (Example, error) {
+	t.Helper()
+
+	rows := rowsFrom(t, objects...)
+	s, err := New(d, rows)
+	if err != nil {
+		return Example{}, err
+	}
+	return s.Example(rows[len(rows)-1])
+}
+
 func TestRecordsWithListsOfLabels(t *testing.T) {
-	sets := job.Dataset{Type: TypeMultiLabel}
-	columns := job.Dataset{Type: TypeMultiLabel, Output: "b, a"}
-	words := job.Dataset{Type: TypeTokenCls}
-	for _, tt := range []struct {
-		d    job.Dataset
-		rows string // the last one is read
-		want string // words, labels and absent labels, or a part of the error
+	tests := []struct {
+		name    string
+		dataset job.Dataset
+		rows    []string
+
+		words, labels, absent []string
 	}{
-		{sets, `{"text":"x","labels":"b, a"}`, `[] ["a" "b"] []`},
-		{sets, `{"text":"x","labels":[0,1,1]} {"text":"x","labels":"[1.0,0.0,0.0]"}`, `[] ["0"] ["1" "2"]`},
-		{sets, `{"text":"x","labels":[1]} {"text":"x","labels":[0,1]}`, `[] ["0" "1"] []`},
-		{sets, `{"text":"x","labels":"a"} {"text":"x"}`, `[] [] []`},
-		{sets, `{"text":"x","labels":"NA"}`, `field "labels" is NA`},
-		{sets, `{"text":"x","labels":"a|b, c"} {"text":"x","labels":"b, c"}`, `[] ["b, c"] []`},
-		{sets, `{"text":"x","labels":"a"} {"text":"x","labels":"b"} {"text":"x","labels":"b a"}`, `[] ["a" "b"] []`},
-		{sets, `{"text":"x","labels":"a"} {"text":"x","labels":"b a"}`, `[] ["b a"] []`},
-		{columns, `{"text":"x","a":"","b":1}`, `[] ["b"] ["a"]`},
-		{columns, `{"text":"x","a":-1,"b":"-1.0"}`, `all labels are -1`},
-		{words, `{"tokens":"a b","tags":"B-X,O"}`, `["a" "b"] ["B-X" "O"] []`},
-		{words, `{"tokens":"a b","tags":"B-X, O"}`, `["a" "b"] ["B-X" "O"] []`},
-		{words, `{"tokens":"a ,","tags":"DT ,"}`, `["a" ","] ["DT" ","] []`},
-		{columns, `{"text":"x","a":"","b":0}`, `field "a" has no value`},
-		{sets, `{"text":"x","labels":{"a":1}}`, `field "labels" is an object, expected a list of labels`},
-		{columns, `{"text":"x","a":"1","b":false}`, `[] ["a"] ["b"]`},
-		{columns, `{"text":"x","a":-1,"b":0}`, `x.jsonl:1: field "a": -1; expected true or false, or 1 or 0`},
-		{columns, `{"text":"x","aa":1,"b":0}`, `output: no field "a"`},
-		{words, `{"tokens":["a",1.0],"ner_tags":[0,3]}`, `["a" "1.0"] ["0" "3"] []`},
-		{words, `{"tokens":"['a', \",\"]","tags":"B-X O"}`, `["a" ","] ["B-X" "O"] []`},
-		{words, `{"tokens":"[ a ]","tags":"O B-X O"}`, `["[" "a" "]"] ["O" "B-X" "O"] []`},
-		{words, `{"tokens":["a","b"],"ner_tags":["O"]}`, `x.jsonl:1: field "ner_tags" has 1 labels for the 2 words in "tokens"`},
-		{words, `{"tokens":["a"],"ner_tags":[-100]}`, `label 1 is -100, expected a name or a number from 0`},
-		{words, `{"tokens":[null],"ner_tags":[1]}`, `word 1 is null`},
-		{words, `{"tokens":[],"ner_tags":[]}`, `field "tokens" is empty`},
-	} {
-		rows := rowsFrom(t, strings.Split(strings.ReplaceAll(tt.rows, "} {", "}\n{"), "\n")...)
-		var x Example
-		s, err := New(tt.d, rows)
-		if err == nil {
-			x, err = s.Example(rows[len(rows)-1])
-		}
-		if got := fmt.Sprintf("%q %q %q %v", x.Words, x.Labels, x.Absent, err); !strings.Contains(got, tt.want) {
-			t.Errorf("%s: %s, want %s", tt.rows, got, tt.want)
-		}
+		{
+			name:    "labels between commas",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":"b, a"}`},
+			labels:  []string{"a", "b"},
+		},
+		{
+			name:    "multi-hot lists",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":[0,1,1]}`, `{"text":"x","labels":"[1.0,0.0,0.0]"}`},
+			labels:  []string{"0"},
+			absent:  []string{"1", "2"},
+		},
+		{
+			name:    "lists of different lengths are not multi-hot",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":[1]}`, `{"text":"x","labels":[0,1]}`},
+			labels:  []string{"0", "1"},
+		},
+		{
+			name:    "an absent field means no labels",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":"a"}`, `{"text":"x"}`},
+		},
+		{
+			name:    "a bar takes precedence over a comma",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":"a|b, c"}`, `{"text":"x","labels":"b, c"}`},
+			labels:  []string{"b, c"},
+		},
+		{
+			name:    "a space separates words that also occur alone",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":"a"}`, `{"text":"x","labels":"b"}`, `{"text":"x","labels":"b a"}`},
+			labels:  []string{"a", "b"},
+		},
+		{
+			name:    "a space inside a label",
+			dataset: labelLists,
+			rows:    []string{`{"text":"x","labels":"a"}`, `{"text":"x","labels":"b a"}`},
+			labels:  []string{"b a"},
+		},
+		{
+			name:    "a blank is 0 if no column has a 0",
+			dataset: labelColumns,
+			rows:    []string{`{"text":"x","a":"","b":1}`},
+			labels:  []string{"b"},
+			absent:  []string{"a"},
+		},
+		{
+			name:    "flags as a string and a boolean",
+			dataset: labelColumns,
+			rows:    []string{`{"text":"x","a":"1","b":false}`},
+			labels:  []string{"a"},
+			absent:  []string{"b"},
+		},
+		{
+			name:    "tags between commas",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":"a b","tags":"B-X,O"}`},
+			words:   []string{"a", "b"},
+			labels:  []string{"B-X", "O"},
+		},
+		{
+			name:    "tags between commas and spaces",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":"a b","tags":"B-X, O"}`},
+			words:   []string{"a", "b"},
+			labels:  []string{"B-X", "O"},
+		},
+		{
+			name:    "a comma as a tag",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":"a ,","tags":"DT ,"}`},
+			words:   []string{"a", ","},
+			labels:  []string{"DT", ","},
+		},
+		{
+			name:    "numbers as words and tags",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":["a",1.0],"ner_tags":[0,3]}`},
+			words:   []string{"a", "1.0"},
+			labels:  []string{"0", "3"},
+		},
+		{
+			name:    "words in a Python list",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":"['a', \",\"]","tags":"B-X O"}`},
+			words:   []string{"a", ","},
+			labels:  []string{"B-X", "O"},
+		},
+		{
+			name:    "brackets as words",
+			dataset: wordTags,
+			rows:    []string{`{"tokens":"[ a ]","tags":"O B-X O"}`},
+			words:   []string{"[", "a", "]"},
+			labels:  []string{"O", "B-X", "O"},
+		},
+	}
+
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			x, err := lastExample(t, tt.dataset, tt.rows...)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if !slices.Equal(x.Words, tt.words) {
+				t.Errorf("Words = %q, want %q", x.Words, tt.words)
+			}
+			if !slices.Equal(x.Labels, tt.labels) {
+				t.Errorf("Labels = %q, want %q", x.Labels, tt.labels)
+			}
+			if !slices.Equal(x.Absent, tt.absent) {
+				t.Errorf("Absent = %q, want %q", x.Absent, tt.absent)
+			}
+		})
+	}
+}
+
+func TestBadListsOfLabels(t *testing.T) {
+	tests := []struct {
+		name      string
+		dataset   job.Dataset
+		row, want string
+	}{
+		{
+			name:    "NA instead of labels",
+			dataset: labelLists,
+			row:     `{"text":"x","labels":"NA"}`,
+			want:    `x.jsonl:1: field "labels" is NA, expected the name or the number of a class`,
+		},
+		{
+			name:    "an object instead of labels",
+			dataset: labelLists,
+			row:     `{"text":"x","labels":{"a":1}}`,
+			want:    `x.jsonl:1: field "labels" is an object, expected a list of labels, or a text such as "a, b"`,
+		},
+		{
+			name:    "an unlabeled record",
+			dataset: labelColumns,
+			row:     `{"text":"x","a":-1,"b":"-1.0"}`,
+			want:    `x.jsonl:1: all labels are -1, expected 0 or 1`,
+		},
+		{
+			name:    "a blank beside a column with a 0",
+			dataset: labelColumns,
+			row:     `{"text":"x","a":"","b":0}`,
+			want:    `x.jsonl:1: field "a" has no value, expected 0 or 1`,
+		},
+		{
+			name:    "a single -1",
+			dataset: labelColumns,
+			row:     `{"text":"x","a":-1,"b":0}`,
+			want:    `x.jsonl:1: field "a": -1; expected true or false, or 1 or 0`,
+		},
+		{
+			name:    "an unknown output column",
+			dataset: labelColumns,
+			row:     `{"text":"x","aa":1,"b":0}`,
+			want:    `output: no field "a"; the fields are "aa", "b", "text"`,
+		},
+		{
+			name:    "fewer tags than words",
+			dataset: wordTags,
+			row:     `{"tokens":["a","b"],"ner_tags":["O"]}`,
+			want:    `x.jsonl:1: field "ner_tags" has 1 labels for the 2 words in "tokens"; expected one for each`,
+		},
+		{
+			name:    "a negative tag",
+			dataset: wordTags,
+			row:     `{"tokens":["a"],"ner_tags":[-100]}`,
+			want:    `x.jsonl:1: field "ner_tags": label 1 is -100, expected a name or a number from 0`,
+		},
+		{
+			name:    "null instead of a word",
+			dataset: wordTags,
+			row:     `{"tokens":[null],"ner_tags":[1]}`,
+			want:    `x.jsonl:1: field "tokens": word 1 is null, expected a string`,
+		},
+		{
+			name:    "no words",
+			dataset: wordTags,
+			row:     `{"tokens":[],"ner_tags":[]}`,
+			want:    `x.jsonl:1: field "tokens" is empty, expected a list with an item for each word`,
+		},
+	}
+
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			_, err := lastExample(t, tt.dataset, tt.row)
+			if err == nil || err.Error() != tt.want {
+				t.Errorf("err = %v, want %s", err, tt.want)
+			}
+		})
 	}
 }
 
 func TestSplitWords(t *testing.T) {
-	if got, want := strings.Join(SplitWords(" Zoë's $5\u00a0café—北京…ok\n"), " "), "Zoë ' s $ 5 café — 北 京 … ok"; got != want {
+	if got, want := strings.Join(splitWords(" Zoë's $5\u00a0café—北京…ok\n"), " "), "Zoë ' s $ 5 café — 北 京 … ok"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -15,14 +15,14 @@ import (
 	"carillon/internal/data/records"
 )
 
-// The usual names of a message's field that says whether it has a loss: OpenAI's, ms-swift's,
-// and Axolotl's, also for parts of the text.
+// lossFields are the names that OpenAI, ms-swift and Axolotl use for the field that says whether to train on a
+// message. detailFields are Axolotl's names for the field that says this for ranges of the message's text.
 var (
 	lossFields   = []string{"weight", "loss", "train", "training", "learn"}
 	detailFields = []string{"train_detail", "training_detail"}
 )
 
-// lossWords are words in the name of a field that may say so, too, such as loss_scale.
+// lossWords are words that suggest that an unknown field, such as loss_scale, controls the loss.
 var lossWords = append([]string{"mask", "masked", "label", "labels", "ignore", "ignored", "trainable", "trained"}, lossFields...)
 
 // mayMarkLoss reports whether one of lossWords is in a field's name.
@@ -31,15 +31,14 @@ func mayMarkLoss(name string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(lossWords, word) })
 }
 
-// marksLoss reports whether a message's field is about its loss, not for the chat template.
+// marksLoss reports whether a message's field controls the loss. Such a field is hidden from the chat template.
 func (p *rowParser) marksLoss(name string) bool {
-	return name == p.fields[keyTraining] || name == p.fields[keyTrainingDetail] || slices.Contains(lossFields, name) ||
-		slices.Contains(detailFields, name)
+	isNamedInRecipe := name == p.fields[keyTraining] || name == p.fields[keyTrainingDetail]
+	return isNamedInRecipe || slices.Contains(lossFields, name) || slices.Contains(detailFields, name)
 }
 
-// markLoss sets which part of a message has a loss, from roles_to_train and its own fields. A
-// field that may be about the loss, but is not known, is an error: ignoring it would teach
-// what somebody has marked as wrong.
+// markLoss sets which parts of a message are trained on, from roles_to_train and the message's fields. An unknown
+// field that may control the loss is an error, because ignoring it could train on text that is marked as wrong.
 func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 	if len(p.rolesToTrain) > 0 {
 		m.Loss = chat.LossInput
@@ -47,11 +46,15 @@ func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 			m.Loss = chat.LossOn
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		value := fields[name]
+		if value == nil {
+			continue
+		}
+
 		var err error
 		switch {
-		case value == nil:
 		case name == p.fields[keyTrainingDetail] || slices.Contains(detailFields, name):
 			m.NoLoss, err = untrainedParts(m.Content, value)
 		case p.marksLoss(name):
@@ -63,16 +66,19 @@ func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 			return fmt.Errorf("field %q: %w", name, err)
 		}
 	}
+
 	return nil
 }
 
-// switchLoss follows a field that is true or false, or 1 or 0. Only the field that the recipe names can
-// turn the loss of other roles on, because some programs write weight: 1 to every message.
+// switchLoss applies a boolean field to a message's loss. A true value turns the loss on only if the field is named
+// in the recipe, because some programs write weight: 1 to the messages of all roles.
 func switchLoss(m *chat.Message, value any, named bool) error {
 	on, err := isOn(value)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case !on:
 		m.Loss = chat.LossOff
 	case named:
@@ -87,6 +93,7 @@ func isOn(value any) (bool, error) {
 	if number, err := strconv.ParseFloat(text, 64); err == nil {
 		text = strconv.FormatFloat(number, 'f', -1, 64)
 	}
+
 	switch text {
 	case "true", "1":
 		return true, nil
@@ -96,14 +103,16 @@ func isOn(value any) (bool, error) {
 	return false, fmt.Errorf("%s; expected true or false, or 1 or 0", quoteValue(value))
 }
 
-// untrainedParts returns the parts of a text that Axolotl's train_detail leaves out of the loss: all
-// that no entry with train: true has. Offsets count characters, and end_offset is the last one.
+// untrainedParts returns the ranges of text that Axolotl's train_detail excludes from the loss, which is everything
+// outside of the entries with train: true. The entries' offsets count characters, and end_offset is inclusive.
 func untrainedParts(text string, value any) ([]chat.TextRange, error) {
 	const expected = "expected a list of objects with begin_offset, end_offset and train"
+
 	list, ok := records.ListOf(value)
 	if !ok {
 		return nil, errors.New(expected)
 	}
+
 	trained := make([]bool, utf8.RuneCountInString(text))
 	for i, item := range list {
 		object, _ := item.(ordered.Object)
@@ -111,23 +120,32 @@ func untrainedParts(text string, value any) ([]chat.TextRange, error) {
 		from, okFrom := wholeNumber(detail["begin_offset"])
 		to, okTo := wholeNumber(detail["end_offset"])
 		on, err := isOn(detail["train"])
-		if !okFrom || !okTo || err != nil || from < 0 || to < from {
+		isValid := err == nil && okFrom && okTo && 0 <= from && from <= to
+		if !isValid {
 			return nil, fmt.Errorf("entry %d: %s", i+1, expected)
 		}
-		for at := from; on && at <= min(to, len(trained)-1); at++ {
+		if !on {
+			continue
+		}
+
+		for at := from; at <= min(to, len(trained)-1); at++ {
 			trained[at] = true
 		}
 	}
-	return rangesOf(text, trained), nil
+
+	return untrainedRanges(text, trained), nil
 }
 
-// rangesOf returns the ranges of bytes whose characters are not trained.
-func rangesOf(text string, trained []bool) (out []chat.TextRange) {
+// untrainedRanges returns the byte ranges of the characters that are not trained on. trained has one entry per character.
+func untrainedRanges(text string, trained []bool) (out []chat.TextRange) {
 	n := 0
 	for at, r := range text {
 		size := utf8.RuneLen(r)
-		switch last := len(out) - 1; {
+		last := len(out) - 1
+
+		switch {
 		case trained[n]:
+			// The character belongs to no range.
 		case last >= 0 && out[last].To == at:
 			out[last].To += size
 		default:

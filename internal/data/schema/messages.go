@@ -20,26 +20,30 @@ func (p *rowParser) conversation(x *Example) {
 	if !ok {
 		p.fail("field %q is %s, expected %s", p.fields[keyMessages], records.Describe(value), p.expected(keyMessages))
 	}
+
 	x.Messages = p.addSystem(p.messages(keyMessages, turns))
 	p.finishConversation(x)
 }
 
-// promptAndCompletion reads two texts, or two lists of messages, as TRL has them. Of these
-// only the completion's answers have a loss.
+// promptAndCompletion parses two texts, or two lists of messages as in TRL. The messages of the prompt are never
+// trained on.
 func (p *rowParser) promptAndCompletion(x *Example) {
-	prompt, isList := p.value(keyPrompt).([]any)
-	completion, isAnswer := p.value(keyCompletion).([]any)
-	if !isList && !isAnswer {
-		x.Prompt, x.Completion = p.textOrEmpty(keyPrompt), p.text(keyCompletion)
+	prompt, promptIsList := p.value(keyPrompt).([]any)
+	completion, completionIsList := p.value(keyCompletion).([]any)
+	if !promptIsList && !completionIsList {
+		x.Prompt = p.textOrEmpty(keyPrompt)
+		x.Completion = p.text(keyCompletion)
 		x.Completion = p.afterTemplate(x.Prompt, x.Completion)
 		return
 	}
+
 	for _, key := range []string{keyPrompt, keyCompletion} {
 		if _, ok := p.value(key).([]any); !ok {
 			p.fail("field %q is %s, but the other one is a list: expected two strings or two lists of messages",
 				p.fields[key], records.Describe(p.value(key)))
 		}
 	}
+
 	x.Type = TypeMessages
 	x.Messages = p.messages(keyPrompt, prompt)
 	for i := range x.Messages {
@@ -52,19 +56,22 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 // finishConversation reads the tools, and checks that there is something to learn.
 func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
-	if p.err == nil && !slices.ContainsFunc(x.Messages, func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }) {
+
+	isTrained := func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }
+	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) {
 		p.fail("field %q: no assistant message to train on",
 			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}
 }
 
-// messages parses the messages in the field of a part. A call that has a message of its own joins the assistant's message
-// before it, because templates write a text and its parallel calls in one turn.
+// messages parses turns, the messages in the field for key. A tool call in a separate message is merged into the
+// preceding assistant message, because templates write a text and its parallel calls in one turn.
 func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	name := p.fields[key]
 	if len(turns) == 0 {
 		p.fail("field %q is empty: expected messages", name)
 	}
+
 	var messages []chat.Message
 	for i, turn := range turns {
 		m, err := p.message(turn)
@@ -91,6 +98,7 @@ func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
 	if system == "" {
 		return messages
 	}
+
 	if len(messages) > 0 && messages[0].Role == "system" {
 		p.fail("field %q: the first message is a system message too; expected one of the two", p.fields[keySystem])
 	}
@@ -103,6 +111,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	if !ok {
 		return chat.Message{}, fmt.Errorf("%s, expected an object", records.Describe(turn))
 	}
+
 	fields := object.Map()
 	roleField := p.messageField(keyRole)
 	value, ok := records.LookUp(fields, roleField)
@@ -116,6 +125,7 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 	case !known:
 		return chat.Message{}, fmt.Errorf("field %q is %s, expected one of %s", roleField, quoteValue(name), roleNames())
 	}
+
 	m := chat.Message{Role: role, Fields: p.otherFields(object)}
 	if err := p.convertCalls(&m); err != nil {
 		return m, err
@@ -143,8 +153,9 @@ func (p *rowParser) messageField(key string) string {
 func (p *rowParser) otherFields(message ordered.Object) ordered.Object {
 	var others ordered.Object
 	for _, f := range message {
-		isOwn := f.Key == p.messageField(keyRole) || f.Key == p.messageField(keyContent) || f.Key == "role" || f.Key == "content"
-		if !isOwn && !isEmpty(f.Value) && !p.marksLoss(f.Key) {
+		isRole := f.Key == p.messageField(keyRole) || f.Key == "role"
+		isContent := f.Key == p.messageField(keyContent) || f.Key == "content"
+		if !isRole && !isContent && !isEmpty(f.Value) && !p.marksLoss(f.Key) {
 			others = append(others, f)
 		}
 	}
@@ -170,6 +181,7 @@ func isEmpty(value any) bool {
 func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) {
 	name := p.messageField(keyContent)
 	value, ok := records.LookUp(fields, name)
+
 	switch v := value.(type) {
 	case string:
 		return v, nil
@@ -181,6 +193,7 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 	case []any:
 		return joinParts(name, v)
 	}
+
 	return "", fmt.Errorf("field %q is %s, expected a string, null or a list of parts", name, records.Describe(value))
 }
 
@@ -188,20 +201,24 @@ func (p *rowParser) content(fields map[string]any, isCall bool) (string, error) 
 func joinParts(name string, parts []any) (string, error) {
 	var b strings.Builder
 	for i, p := range parts {
+		if text, ok := p.(string); ok {
+			b.WriteString(text)
+			continue
+		}
+
 		object, _ := p.(ordered.Object)
 		part := object.Map()
-		text, isString := part["text"].(string)
-		if whole, ok := p.(string); ok {
-			text = whole
-			isString = true
-		} else if typ, _ := part["type"].(string); typ != "text" {
+		if part["type"] != "text" {
 			return "", fmt.Errorf("field %q, part %d is of type %s, expected text", name, i+1, quoteValue(part["type"]))
 		}
+
+		text, isString := part["text"].(string)
 		if !isString {
 			return "", fmt.Errorf(`field %q, part %d has no text; expected {"type": "text", "text": "…"}`, name, i+1)
 		}
 		b.WriteString(text)
 	}
+
 	return b.String(), nil
 }
 
@@ -210,14 +227,21 @@ func roleNames() string {
 	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
 }
 
-// ParseConversation reads a JSON object with messages and tools, in the same way as a training example. It needs no answer.
+// ParseConversation parses a JSON object with messages and tools like a training example, but does not require an
+// assistant message.
 func ParseConversation(text []byte) (chat.Conversation, error) {
 	fields, err := records.ParseObject(text)
 	if err != nil {
 		return chat.Conversation{}, err
 	}
-	p := rowParser{Schema: Schema{fields: map[string]string{keyMessages: "messages"}}, row: records.Record{Fields: fields}}
-	turns, _ := records.ListOf(fields["messages"]) // else there are none, which is an error
+
+	p := rowParser{
+		Schema: Schema{fields: map[string]string{keyMessages: "messages"}},
+		row:    records.Record{Fields: fields},
+	}
+
+	// A value that is not a list gives no turns, which p.messages reports as an error.
+	turns, _ := records.ListOf(fields["messages"])
 	c := chat.Conversation{Messages: p.messages(keyMessages, turns), Tools: p.tools()}
 	return c, p.err
 }

@@ -13,8 +13,10 @@ import (
 // a list of lists, or a truncated list of quoted labels.
 func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	items, isList := ListIn(cell)
-	switch text, isText := cell.(string); {
+	text, isText := cell.(string)
+	switch {
 	case isList || cell == nil:
+		// The items are already known.
 	case isText && beginsList(text):
 		return nil, false
 	case isText:
@@ -22,36 +24,44 @@ func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	default:
 		items = []any{cell}
 	}
+
 	labels, ok = labelsIn(items)
 	slices.Sort(labels)
-	return slices.DeleteFunc(slices.Compact(labels), func(label string) bool { return label == "" }), ok
+	labels = slices.Compact(labels)
+	labels = slices.DeleteFunc(labels, func(label string) bool { return label == "" })
+	return labels, ok
 }
 
 // beginsList reports whether a text begins like a list of quoted items, or of lists or objects.
 func beginsList(text string) bool {
 	text = strings.TrimSpace(text)
-	return len(text) > 1 && (text[0] == '[' || text[0] == '{') && (isQuote(text[1]) || text[1] == '[' || text[1] == '{')
+	opens := func(b byte) bool { return b == '[' || b == '{' }
+	return len(text) > 1 && opens(text[0]) && (isQuote(text[1]) || opens(text[1]))
 }
 
-// labelFlags says where records have a 0 or a 1 for each label. It is empty if they name their labels.
+// labelFlags describes multi-hot labels, where a record has a 0 or a 1 for each label. The zero value means that
+// records list their labels by name.
 type labelFlags struct {
-	names  []string // of the labels
-	inList bool     // the flags are the items of one field, and names their places; else names are fields
-	ticked []string // the fields in which an empty cell is a 0
+	names  []string // label names: the columns' names, or list indices if inList is set
+	inList bool     // the flags are the items of one field, not separate columns
+	ticked []string // the columns in which an empty cell means 0
 }
 
-// findFlags returns the flags of the first records: several fields, or lists of one length that have only 0 and 1.
+// findFlags detects multi-hot labels: several output columns, or equally long lists that contain only 0 and 1.
 func findFlags(field string, first []records.Record) labelFlags {
 	if columns := OutputColumns(field, first); len(columns) > 1 {
 		return labelFlags{names: columns, ticked: tickedColumns(columns, first)}
 	}
+
 	f := labelFlags{inList: true}
 	for _, r := range first {
 		cell, _ := records.LookUp(r.Fields, field)
 		items, _ := ListIn(cell)
-		if len(items) < 2 || f.names != nil && len(items) != len(f.names) || slices.ContainsFunc(items, isNotFlag) {
+		lengthDiffers := f.names != nil && len(items) != len(f.names)
+		if len(items) < 2 || lengthDiffers || slices.ContainsFunc(items, isNotFlag) {
 			return labelFlags{}
 		}
+
 		for i := len(f.names); i < len(items); i++ {
 			f.names = append(f.names, strconv.Itoa(i))
 		}
@@ -59,7 +69,8 @@ func findFlags(field string, first []records.Record) labelFlags {
 	return f
 }
 
-// tickedColumns returns the columns that have a 1 or nothing. One without any value counts if no other has a 0.
+// tickedColumns returns the label columns that use a blank for 0: they contain a 1, but never a 0. A completely
+// blank column is included only if no column contains a 0.
 func tickedColumns(columns []string, all []records.Record) []string {
 	has := func(column string, flag bool) bool {
 		return slices.ContainsFunc(all, func(r records.Record) bool {
@@ -68,6 +79,7 @@ func tickedColumns(columns []string, all []records.Record) []string {
 			return err == nil && on == flag
 		})
 	}
+
 	ticked := slices.DeleteFunc(slices.Clone(columns), func(column string) bool { return has(column, false) })
 	if len(ticked) == len(columns) {
 		return ticked
@@ -77,16 +89,25 @@ func tickedColumns(columns []string, all []records.Record) []string {
 
 // areUnlabeled reports whether all flags of a record are -1, as in the test data of Kaggle's toxic comments.
 func areUnlabeled(flags []any) bool {
-	return len(flags) > 0 && !slices.ContainsFunc(flags, func(value any) bool { name, _ := className(value); return name != "-1" })
+	for _, flag := range flags {
+		if name, _ := className(flag); name != "-1" {
+			return false
+		}
+	}
+	return len(flags) > 0
 }
 
-func isNotFlag(value any) bool { _, err := isOn(value); return err != nil }
+func isNotFlag(value any) bool {
+	_, err := isOn(value)
+	return err != nil
+}
 
-// OutputColumns returns the columns that an output names: several if it has commas and is not itself a column.
+// OutputColumns splits the recipe's output at commas into column names, unless a column has exactly that name.
 func OutputColumns(field string, first []records.Record) (columns []string) {
 	if HasField(first, field) {
 		return []string{field}
 	}
+
 	for name := range strings.SplitSeq(field, ",") {
 		name = strings.TrimSpace(name)
 		if !slices.Contains(columns, name) {
@@ -96,13 +117,14 @@ func OutputColumns(field string, first []records.Record) (columns []string) {
 	return columns
 }
 
-// withLabelColumns returns the named fields of a type, with each of multi_label's OutputColumns on its own.
+// withLabelColumns returns named with the comma-separated output of type multi_label expanded to one entry per column.
 func withLabelColumns(named []namedField, typ string, first []records.Record) (all []namedField) {
 	for _, n := range named {
 		if n.key != keyLabel || typ != TypeMultiLabel || !strings.Contains(n.field, ",") {
 			all = append(all, n)
 			continue
 		}
+
 		for _, column := range OutputColumns(n.field, first) {
 			all = append(all, namedField{key: keyLabel, field: column})
 		}
@@ -112,18 +134,23 @@ func withLabelColumns(named []namedField, typ string, first []records.Record) (a
 
 // multiLabel reads one or two texts and their labels.
 func (p *rowParser) multiLabel(x *Example) {
-	x.Text, x.Text2 = p.text(keyText), p.secondText()
+	x.Text = p.text(keyText)
+	x.Text2 = p.secondText()
 	if p.flags.names != nil {
 		x.Labels, x.Absent = p.flaggedLabels()
 		return
 	}
+
+	// An absent or empty field means that no label applies, but p.label rejects a mark such as NA as missing.
 	cell, _ := records.LookUp(p.row.Fields, p.fields[keyLabel])
-	if strings.TrimSpace(records.Text(cell)) != "" { // a missing or empty field has no label, but NA marks a gap
+	if strings.TrimSpace(records.Text(cell)) != "" {
 		cell = p.label()
 	}
+
 	var ok bool
 	x.separator = p.separator
-	if x.Labels, ok = p.separator.forKnown(p.Classes, cell).Labels(cell); !ok {
+	x.Labels, ok = p.separator.forKnown(p.Classes, cell).Labels(cell)
+	if !ok {
 		p.fail(`field %q is %s, expected a list of labels, or a text such as "a, b"`, p.fields[keyLabel], quoteValue(cell))
 	}
 }
@@ -141,17 +168,19 @@ func (p *rowParser) cell(name string) any {
 func (p *rowParser) flaggedLabels() (present, absent []string) {
 	values := p.flagValues()
 	if areUnlabeled(values) {
-		p.lack("all labels are -1, expected 0 or 1")
+		p.failMissing("all labels are -1, expected 0 or 1")
 	}
+
 	for i, value := range values {
 		name := p.flags.names[i]
-		switch on, err := isOn(value); {
+		on, err := isOn(value)
+		switch {
 		case err != nil && p.flags.inList:
 			p.fail("field %q, item %d: %w", p.fields[keyLabel], i+1, err)
 		case records.Missing(value) && slices.Contains(p.flags.ticked, name):
 			absent = append(absent, name)
 		case err != nil && records.Missing(value):
-			p.lack("field %q has no value, expected 0 or 1", name)
+			p.failMissing("field %q has no value, expected 0 or 1", name)
 		case err != nil:
 			p.fail("field %q: %w", name, err)
 		case on:
@@ -160,6 +189,7 @@ func (p *rowParser) flaggedLabels() (present, absent []string) {
 			absent = append(absent, name)
 		}
 	}
+
 	slices.Sort(present)
 	return present, absent
 }
@@ -172,6 +202,7 @@ func (p *rowParser) flagValues() (values []any) {
 		}
 		return values
 	}
+
 	field := p.fields[keyLabel]
 	values, _ = ListIn(p.cell(field))
 	if len(values) != len(p.flags.names) {

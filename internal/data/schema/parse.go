@@ -29,38 +29,39 @@ func (p *rowParser) fail(format string, args ...any) {
 	}
 }
 
-// ErrMissing is in the chain of the error for a record that has a field, but no value in it.
+// ErrMissing is wrapped by the error for a record whose field exists, but has no value.
 var ErrMissing = errors.New("a value is missing")
 
-// missingError is an ErrMissing with a text of its own.
+// missingError wraps ErrMissing with a more specific message.
 type missingError string
 
 func (e missingError) Error() string { return string(e) }
 func (missingError) Unwrap() error   { return ErrMissing }
 
-// lack is fail for a missing value.
-func (p *rowParser) lack(format string, args ...any) {
+// failMissing records an error that wraps ErrMissing, unless there is an error already.
+func (p *rowParser) failMissing(format string, args ...any) {
 	p.fail("%w", missingError(fmt.Sprintf(format, args...)))
 }
 
-// label returns the label field, which must not be missing. In a text NA is a word, but here it marks a gap.
+// label returns the value of the label field. A mark such as NA counts as missing, unless it is a known class.
 func (p *rowParser) label() any {
 	value := p.value(keyLabel)
 	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.Classes, text) {
-		p.lack("field %q is %s, expected %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
+		p.failMissing("field %q is %s, expected %s", p.fields[keyLabel], cmp.Or(strings.TrimSpace(text), "empty"), p.expected(keyLabel))
 	}
 	return value
 }
 
-// value returns the field of a part.
+// value returns the value of the part with this key, which must not be null.
 func (p *rowParser) value(key string) any {
 	if key == p.templated {
 		return p.filledTemplate()
 	}
+
 	name := p.fields[key]
 	value := p.cell(name)
 	if value == nil {
-		p.lack("field %q is null, expected %s", name, p.expected(key))
+		p.failMissing("field %q is null, expected %s", name, p.expected(key))
 	}
 	return value
 }
@@ -82,8 +83,8 @@ func (p *rowParser) expected(key string) string {
 func (p *rowParser) text(key string) string {
 	text := p.textOrEmpty(key)
 	isGenerated := p.typ == TypeText || slices.Contains(outputKeys, key)
-	if text == "" || !isGenerated && strings.TrimSpace(text) == "" {
-		p.lack("field %q is empty: expected text", p.fields[key])
+	if text == "" || (!isGenerated && strings.TrimSpace(text) == "") {
+		p.failMissing("field %q is empty: expected text", p.fields[key])
 	}
 	return text
 }
@@ -92,11 +93,14 @@ func (p *rowParser) text(key string) string {
 func (p *rowParser) textOrEmpty(key string) string {
 	value := p.value(key)
 	text, ok := value.(string)
-	if !ok && slices.Contains(outputKeys, key) { // a model can learn to generate a number, or the only item of a list
+
+	// An output may also be a number, a boolean, or a list with at most one item.
+	if !ok && slices.Contains(outputKeys, key) {
 		items, isList := value.([]any)
 		text, ok = templateText(value)
 		ok = ok && (!isList || len(items) <= 1)
 	}
+
 	if !ok {
 		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
 	}
@@ -116,9 +120,12 @@ func (p *rowParser) optionalText(key string) string {
 func (p *rowParser) class() string {
 	value := p.label()
 	label, ok := className(value)
+	if p.err != nil {
+		return label
+	}
+
 	number, isNumber := p.row.Number(p.fields[keyLabel])
 	switch {
-	case p.err != nil:
 	case !ok:
 		p.fail("field %q is %s, expected %s", p.fields[keyLabel], records.Describe(value), p.expected(keyLabel))
 	case label == "":
@@ -136,6 +143,7 @@ func (p *rowParser) number() float64 {
 	if ok && math.Abs(number) <= math.MaxFloat32 {
 		return number
 	}
+
 	p.fail("field %q is %s, expected a number", p.fields[keyLabel], quoteValue(value))
 	return 0
 }
@@ -157,9 +165,12 @@ func className(value any) (string, bool) {
 	return "", false
 }
 
-func isText(value any) bool { _, ok := value.(string); return ok }
+func isText(value any) bool {
+	_, ok := value.(string)
+	return ok
+}
 
-// quoteValue returns a short value itself, and the type of any other.
+// quoteValue formats a value for an error. It shortens long strings, and names only the type of a list or an object.
 func quoteValue(value any) string {
 	switch v := value.(type) {
 	case string:
@@ -170,7 +181,7 @@ func quoteValue(value any) string {
 	return records.Describe(value)
 }
 
-// plainLabel writes labels alike that differ only by the program that has written them: 1.0 and 1, True and true.
+// plainLabel normalizes spellings that depend on the program that wrote the file: 1.0 becomes 1, and True becomes true.
 func plainLabel(text string) string {
 	switch text {
 	case "True", "TRUE", "False", "FALSE":
@@ -179,5 +190,5 @@ func plainLabel(text string) string {
 	return wholeFloat.ReplaceAllString(text, "$1")
 }
 
-// wholeFloat is an integer as pandas writes a column with gaps.
+// wholeFloat matches an integer written as a float, as pandas does in a column with missing values.
 var wholeFloat = regexp.MustCompile(`^(-?\d+)\.0+$`)

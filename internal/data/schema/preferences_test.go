@@ -17,14 +17,17 @@ func describePair(row string, base tasks.Base) string {
 	if err != nil {
 		return err.Error()
 	}
+
 	r, err := guess.Read(job.Dataset{}, []records.Record{{Fields: fields}}, guess.Options{Base: base})
 	if err != nil {
 		return err.Error()
 	}
+
 	x, err := r.Schema.Example(records.Record{Fields: fields, From: "f:1"})
 	if err != nil || x.Rejected == nil {
 		return fmt.Sprint(x.Type, err)
 	}
+
 	prompt, conversation, chosen, _ := x.Question()
 	for _, m := range conversation.Messages {
 		prompt += m.Role + ":" + m.Content + " "
@@ -60,6 +63,7 @@ func TestFormatsOfPreferences(t *testing.T) {
 			t.Errorf("%s: %q, want %q", row, got, want)
 		}
 	}
+
 	if got := describePair(`{"instruction":"q","chosen":"a","rejected":"b"}`, tasks.Decoder); !strings.HasSuffix(got, "Response:\n|a|b") {
 		t.Errorf("without a chat template: %q, want Alpaca's prompt", got)
 	}

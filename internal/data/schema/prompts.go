@@ -15,24 +15,37 @@ import (
 
 func promptFields(optional bool) []typeField {
 	return []typeField{
-		{keyPrompt, []string{"prompt", "instruction", "messages", "conversations", "question", "query", "problem", "input"}, optional},
-		{keyInput, []string{"input"}, true},
-		{keySystem, []string{"system"}, true},
+		{
+			key:      keyPrompt,
+			names:    []string{"prompt", "instruction", "messages", "conversations", "question", "query", "problem", "input"},
+			optional: optional,
+		},
+		{key: keyInput, names: []string{"input"}, optional: true},
+		{key: keySystem, names: []string{"system"}, optional: true},
 	}
 }
 
-// ComparesAnswers reports whether the records of a type have a prompt, but not the one right answer.
+// ComparesAnswers reports whether a type trains by comparing several answers to a prompt, as preferences and graded
+// prompts do.
 func ComparesAnswers(typ string) bool {
 	return slices.Contains([]string{TypePreference, TypeChatPreference, TypePrompt, TypeChatPrompt}, typ)
 }
 
 // ForChatModel returns the type with which the same records reach a model through its chat template.
 func ForChatModel(typ string) string {
-	return cmp.Or(map[string]string{TypeAlpaca: TypeInstruction, TypePreference: TypeChatPreference, TypePrompt: TypeChatPrompt}[typ], typ)
+	switch typ {
+	case TypeAlpaca:
+		return TypeInstruction
+	case TypePreference:
+		return TypeChatPreference
+	case TypePrompt:
+		return TypeChatPrompt
+	}
+	return typ
 }
 
-// HasInstructions reports whether the prompts of a dataset from Schema.Dataset are in Alpaca's format: an instruction, and perhaps
-// its input.
+// HasInstructions reports whether a dataset's prompts are in Alpaca's format: an instruction with an optional input.
+// d must name its fields, as the result of Schema.Dataset does.
 func HasInstructions(d job.Dataset) bool {
 	if !ComparesAnswers(d.Type) {
 		return isInstructionType(d.Type)
@@ -43,10 +56,14 @@ func HasInstructions(d job.Dataset) bool {
 
 func isInstructionType(typ string) bool { return typ == TypeAlpaca || typ == TypeInstruction }
 
-// prompt reads a text, an instruction, or messages. asChat makes a conversation of any of them, as a chat type does.
+// prompt parses a prompt, which is a text, an instruction or a list of messages. With asChat or a chat type, the
+// result is always a conversation.
 func (p *rowParser) prompt(x *Example, asChat bool) {
-	x.Messages, x.Tools = p.turns(keyPrompt), p.tools()
-	if object, ok := p.value(keyPrompt).(ordered.Object); ok && x.Tools == nil { // OpenAI's input
+	x.Messages = p.turns(keyPrompt)
+	x.Tools = p.tools()
+
+	// In OpenAI's format, the tools are inside the object that holds the prompt.
+	if object, ok := p.value(keyPrompt).(ordered.Object); ok && x.Tools == nil {
 		inner := rowParser{row: records.Record{Fields: object.Map(), AllFields: p.row.AllFields}}
 		x.Tools = inner.tools()
 		p.err = cmp.Or(p.err, inner.err)
@@ -54,14 +71,16 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 	if x.Messages != nil {
 		return
 	}
+
 	text := p.text(keyPrompt)
 	input := p.optionalText(keyInput)
 	system := p.optionalText(keySystem)
 	switch {
 	case asChat || p.typ == TypeChatPreference || p.typ == TypeChatPrompt:
-		x.Messages = p.afterHistory(instructionMessage(text, input))
+		x.Messages = p.withHistory(instructionMessage(text, input))
 	case p.fields[keyPrompt] == "instruction" || p.fields[keyInput] != "":
-		x.Prompt, x.given = alpacaPrompt(text, input, system), instructionMessage(text, input)
+		x.Prompt = alpacaPrompt(text, input, system)
+		x.given = instructionMessage(text, input)
 	case system != "":
 		p.fail("field %q has a system message, which a plain text cannot hold: expected type %s", p.fields[keySystem], ForChatModel(p.typ))
 	default:
@@ -69,8 +88,8 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 	}
 }
 
-// turns reads a list of messages, an object with such a list, or one message. They may have ShareGPT's names. It returns nil for
-// any other value.
+// turns parses a list of messages, an object with such a list, or one message. Messages may use ShareGPT's field
+// names. It returns nil for any other value.
 func (p *rowParser) turns(key string) []chat.Message {
 	value := p.value(key)
 	list, _ := records.ListOf(value)
@@ -82,21 +101,26 @@ func (p *rowParser) turns(key string) []chat.Message {
 	if len(list) == 0 {
 		return nil
 	}
+
 	first, _ := list[0].(ordered.Object)
-	own := *p
-	switch fields := first.Map(); {
+	fields := first.Map()
+	parser := *p
+	switch {
 	case fields["from"] != nil && fields["value"] != nil:
-		own.fields = maps.Clone(p.fields)
-		own.fields[keyRole], own.fields[keyContent] = "from", "value"
-	case isText(value) && (fields["role"] == nil || fields["content"] == nil): // an answer may be any JSON
+		parser.fields = maps.Clone(p.fields)
+		parser.fields[keyRole] = "from"
+		parser.fields[keyContent] = "value"
+	case isText(value) && (fields["role"] == nil || fields["content"] == nil):
+		// The value is a plain text that happens to be JSON.
 		return nil
 	}
-	messages := own.messages(key, list)
-	p.err = own.err
+
+	messages := parser.messages(key, list)
+	p.err = parser.err
 	return messages
 }
 
-// WithAnswer returns an example that has only its prompt with an answer.
+// WithAnswer returns a copy of x, which must consist of only a prompt, with the answer added.
 func (x Example) WithAnswer(answer chat.Message) Example {
 	if x.Messages == nil {
 		x.Completion = answer.Content
@@ -106,7 +130,8 @@ func (x Example) WithAnswer(answer chat.Message) Example {
 	return x
 }
 
-// gradedPrompt reads a prompt that the model answers itself. A program gets all columns, and another grader only its own.
+// gradedPrompt parses a prompt that the model answers during training, and keeps the columns that the graders need.
+// A program grader gets all columns. Any other grader gets only the column that it compares with.
 func (p *rowParser) gradedPrompt(x *Example) {
 	x.Type = TypePrompt
 	p.prompt(x, false)
@@ -117,6 +142,7 @@ func (p *rowParser) gradedPrompt(x *Example) {
 		}
 		x.Messages = p.addSystem(x.Messages)
 	}
+
 	columns := map[string]any{}
 	for _, g := range p.Graders {
 		if g.Type == job.ProgramGrader {
@@ -125,10 +151,18 @@ func (p *rowParser) gradedPrompt(x *Example) {
 			columns[name] = p.cell(name)
 		}
 	}
+
 	record, err := json.Marshal(columns)
-	for i := 0; i < len(p.Graders) && err == nil; i++ {
-		_, err = grader.References(p.Graders[i], record)
+	if err != nil {
+		p.err = cmp.Or(p.err, err)
+		return
 	}
-	p.err = cmp.Or(p.err, err)
 	x.GraderColumns = string(record)
+
+	for _, g := range p.Graders {
+		if _, err := grader.References(g, record); err != nil {
+			p.err = cmp.Or(p.err, err)
+			return
+		}
+	}
 }

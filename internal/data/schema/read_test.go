@@ -13,7 +13,7 @@ import (
 	"carillon/job"
 )
 
-// read returns the schema that a job with a decoder takes.
+// read returns the schema that guess.Read chooses with the default options.
 func read(d job.Dataset, rows []records.Record) (Schema, error) {
 	r, err := guess.Read(d, rows, guess.Options{})
 	return r.Schema, err
@@ -106,9 +106,12 @@ func TestSchemas(t *testing.T) {
 				t.Errorf("%s as type %q: %v", tt.row, kind, err)
 				continue
 			}
+
 			got, err := s.Example(rows[0])
 			want := tt.want
-			want.From, want.Record, got = "x.jsonl:1", rows[0], got.Exported()
+			want.From = "x.jsonl:1"
+			want.Record = rows[0]
+			got = got.Exported()
 			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s as type %q:\ngot  %+v, %v\nwant %+v", tt.row, kind, got, err, want)
 			}
@@ -165,14 +168,18 @@ func TestSchemaWithNamedFields(t *testing.T) {
 		if tt.want.Type == TypeText {
 			tt.d.Type = TypeText
 		}
+
 		rows := RowsFrom(t, tt.row)
 		s, err := read(tt.d, rows)
 		if err != nil {
 			t.Errorf("%s: %v", tt.row, err)
 			continue
 		}
+
 		got, err := s.Example(rows[0])
-		tt.want.From, tt.want.Record, got = "x.jsonl:1", rows[0], got.Exported()
+		got = got.Exported()
+		tt.want.From = "x.jsonl:1"
+		tt.want.Record = rows[0]
 		if err != nil || !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: got %+v, %v; want %+v", tt.row, got, err, tt.want)
 		}
@@ -309,6 +316,7 @@ func TestBadRows(t *testing.T) {
 			t.Errorf("%s: %v", tt.good, err)
 			continue
 		}
+
 		_, err = s.Example(rows[1])
 		var bad *records.Error
 		if !errors.As(err, &bad) || !strings.Contains(err.Error(), tt.want) || !strings.HasPrefix(err.Error(), "x.jsonl:2: ") {
@@ -327,6 +335,7 @@ func FuzzSchema(f *testing.F) {
 		f.Add(text, text, "", "a.b.c")
 		f.Add(text, `{}`, "messages", "")
 	}
+
 	f.Fuzz(func(t *testing.T, first, second, kind, field string) {
 		var rows []records.Record
 		for _, text := range []string{first, second} {
@@ -336,6 +345,7 @@ func FuzzSchema(f *testing.F) {
 			}
 			rows = append(rows, records.Record{Fields: fields, From: "x"})
 		}
+
 		d := job.Dataset{Type: kind}
 		if field != "" {
 			d.Input = []string{field}
@@ -345,9 +355,11 @@ func FuzzSchema(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		for _, r := range rows {
 			x, err := s.Example(r)
-			if bad := (*records.Error)(nil); err != nil && !errors.As(err, &bad) {
+			var bad *records.Error
+			if err != nil && !errors.As(err, &bad) {
 				t.Errorf("%v is not a bad row", err)
 			}
 			if err == nil && x.Text == "" && x.Completion == "" && len(x.Messages) == 0 {

@@ -1,5 +1,8 @@
-// Package schema turns records into examples. A Schema says which fields hold the parts of an example: the recipe
-// names them, or they have usual names. Errors name the file, the line and the field.
+// Package schema turns records into examples.
+//
+// An example has parts, such as a prompt and a completion, which depend on the dataset's type. A Schema says which
+// field of a record holds each part. The recipe names these fields, or they are found by their usual names. Errors
+// name the file, the line and the field.
 package schema
 
 import (
@@ -17,7 +20,7 @@ const (
 	TypeText             = "text"              // text; alias completion
 	TypePromptCompletion = "prompt_completion" // a prompt and the completion to train on
 	TypeAlpaca           = "alpaca"            // instruction, input and output, as a text with Alpaca's prompt
-	TypeInstruction      = "instruction"       // the same as a conversation, for chat models; an example of it is of type messages
+	TypeInstruction      = "instruction"       // Alpaca's fields as a conversation; its examples have the type messages
 	TypeShareGPT         = "sharegpt"          // conversations with from and value
 	TypeMessages         = "messages"          // conversations with role and content; alias chat_template
 	TypeClassification   = "classification"    // one or two texts and a class
@@ -27,9 +30,9 @@ const (
 	TypeRegression       = "regression"        // one or two texts and a number
 	TypeSeq2Seq          = "seq2seq"           // a source and a target text
 	TypePreference       = "preference"        // a prompt, a chosen and a rejected answer: texts or messages
-	TypeChatPreference   = "chat_preference"   // the same, but texts become messages; an example of it is of type preference
+	TypeChatPreference   = "chat_preference"   // a preference whose texts become messages; its examples have the type preference
 	TypePrompt           = "prompt"            // a prompt, and the columns that graders read
-	TypeChatPrompt       = "chat_prompt"       // the same, but a text becomes a message; an example of it is of type prompt
+	TypeChatPrompt       = "chat_prompt"       // a prompt whose text becomes a message; its examples have the type prompt
 )
 
 // Example is an example before tokenization. Type says which of the fields are set.
@@ -42,30 +45,34 @@ type Example struct {
 	Label              string  // classification: the class name; numbers in their shortest form
 	Value              float64 // regression
 
-	Words  []string // token_cls; Text has them with spaces between
+	Words  []string // token_cls: the words, which Text joins with spaces
 	Labels []string // multi_label: the text's labels, sorted; token_cls: one for each of Words
 	Absent []string // multi_label: the labels that the record marks with 0
 
-	// Positives and Negatives are the documents for the query in Text, for retrieval. An embedding model's text with a class gets
-	// another text of that class as its positive.
+	// Positives and Negatives are the documents for the query in Text, for retrieval. If an embedding model trains
+	// on classes, the positive is another text of the same class.
 	Positives, Negatives []string
+
 	// Rejected is the worse answer of a preference. The chosen one is Completion, or the last of Messages.
 	Rejected *chat.Message
+
 	// GraderColumns is a JSON object with the columns that the graders read. Only an example of type prompt has it, and such an
 	// example has no answer.
 	GraderColumns string
 
-	Continued  bool   // the next example continues this Text, without an end of text
-	Group      string // the validation split never divides a group; "": the examples with its prompt
+	Continued bool // the next example continues this Text, without an end-of-text token
+	// Group is the split key: examples that share it stay on one side of the validation split. If it is "", the
+	// prompt is the key.
+	Group      string
 	From       string // file and line, for errors
-	Validation bool
-	Copied     bool   // it is a swapped copy of another example
-	Set        int    // the number of its dataset, from 1, if that has a weight; else 0
-	Stratum    string // its value in the column of balance_by; "": none
+	Validation bool   // the example belongs to the validation set
+	Copied     bool   // the example is an altered copy that package swap has added
+	Set        int    // the dataset's number, from 1, or 0 if the dataset has no weight
+	Stratum    string // the value in the balance_by column, or ""
 
 	Record    records.Record // the example's source record
 	given     string         // Alpaca's instruction and input, without the prompt around them
-	separator Separator      // of Labels in the record
+	separator Separator      // the separator between the Labels in the record
 }
 
 // Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
@@ -74,6 +81,7 @@ func (x Example) Question() (prompt string, conversation chat.Conversation, answ
 	if x.Type == TypePrompt && x.Messages != nil {
 		return "", chat.Conversation{Messages: x.Messages, Tools: x.Tools}, "", true
 	}
+
 	for i, m := range slices.Backward(x.Messages) {
 		if m.HasLoss() && m.Role == "assistant" {
 			return "", chat.Conversation{Messages: x.Messages[:i], Tools: x.Tools}, m.Text(), i > 0
@@ -93,15 +101,15 @@ func (x Example) Given() string {
 // Schema says which fields of a row hold the parts of an example.
 type Schema struct {
 	typ    string            // one of the Type constants
-	fields map[string]string // from the keys of parts to fields of the rows
+	fields map[string]string // the field name of each part, by the part's key
 
-	template  job.Template // makes the text of the field templated
-	templated string       // the key of a part; "": none
+	template  job.Template // the template that combines columns into the input, or ""
+	templated string       // the key of the part that the template fills, or ""
 
-	rolesToTrain []string   // roles of chat templates; none: the assistant
-	flags        labelFlags // multi_label
-	separator    Separator  // multi_label
-	negatives    []string   // retrieval: the fields that have them
+	rolesToTrain []string   // the chat roles to train on; if empty, only the assistant
+	flags        labelFlags // multi_label: the layout of multi-hot labels
+	separator    Separator  // multi_label: the separator between the labels in a cell
+	negatives    []string   // retrieval: the fields that hold negative documents
 
 	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
 	Classes []string
@@ -109,7 +117,8 @@ type Schema struct {
 	Graders []job.Grader
 }
 
-// New returns the schema of a dataset with a type. It finds the fields that d does not name by their usual names.
+// New returns the schema of a dataset, whose type must be set. Fields that d does not name are found by their usual
+// names.
 func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 	t, err := findType(d.Type)
 	if err != nil {
@@ -123,7 +132,13 @@ func New(d job.Dataset, all []records.Record) (s Schema, err error) {
 	return t.schema(d, all)
 }
 
-// withoutNoTemplate returns d with an empty template in place of job.NoTemplate. A schema never adds one, so both mean the same.
+// datasetType returns the description of the schema's type.
+func (s Schema) datasetType() datasetType {
+	t, _ := findType(s.typ) // New has checked the type.
+	return t
+}
+
+// withoutNoTemplate replaces job.NoTemplate with "". This package has no default template, so both mean the same.
 func withoutNoTemplate(d job.Dataset) job.Dataset {
 	if d.Template == job.NoTemplate {
 		d.Template = ""
@@ -133,10 +148,11 @@ func withoutNoTemplate(d job.Dataset) job.Dataset {
 
 func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err error) {
 	for _, name := range slices.Concat(d.Input, d.Template.Columns()) {
-		if err := checkNamedFields([]namedField{{"input", name}}, all); err != nil {
+		if err := checkNamedFields([]namedField{{key: "input", field: name}}, all); err != nil {
 			return s, err
 		}
 	}
+
 	named, err := t.allNamedFields(d)
 	if err != nil {
 		return s, err
@@ -144,38 +160,46 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 	if err := checkNamedFields(withLabelColumns(named, t.name, all), all); err != nil {
 		return s, err
 	}
+
 	if s, err = t.match(named, all); err != nil {
 		return s, err
 	}
+
+	// A prompt has a separate input only in Alpaca's format, or if the recipe names one.
 	namesInput := slices.ContainsFunc(named, func(n namedField) bool { return n.key == keyInput })
-	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && !namesInput { // only Alpaca's format has an input
+	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && !namesInput {
 		delete(s.fields, keyInput)
 	}
+
 	if d.Template != "" {
 		s.template = d.Template
 		s.templated = t.fields[0].key
 	}
+
 	if s.typ == TypeMultiLabel {
 		s.flags = findFlags(s.fields[keyLabel], all)
 		s.separator = findSeparator(s.fields[keyLabel], all)
 	}
 	s.negatives = numberedFields(s.fields[keyNegative], all)
+
 	s.rolesToTrain, err = s.chatRoles(d.RolesToTrain)
 	return s, err
 }
 
-// Dataset returns d with the schema's type and all its fields, and without the keys that only say where the data is.
+// Dataset returns dataset settings that name the schema's type and all its fields. Only RolesToTrain is copied from d.
 func (s Schema) Dataset(d job.Dataset) job.Dataset {
 	named := job.Dataset{Type: s.typ, Template: s.template, RolesToTrain: d.RolesToTrain}
 	for key, field := range fieldsOf(&named) {
 		*field = s.fields[key]
 	}
 
-	t, _ := findType(s.typ) // a schema's type exists
-	for _, part := range t.fields {
+	for _, part := range s.datasetType().fields {
 		field := s.fields[part.key]
+		if field == "" {
+			continue
+		}
+
 		switch key := recipeKey(part.key); {
-		case field == "":
 		case key == "output":
 			named.Output = field
 		case key == "input" && s.template == "":
@@ -194,6 +218,7 @@ func (s Schema) chatRoles(names []string) (all []string, err error) {
 		}
 		all = append(all, role)
 	}
+
 	if len(all) > 0 && !slices.Contains([]string{TypeMessages, TypeShareGPT}, s.typ) {
 		return nil, fmt.Errorf("roles_to_train: only conversations have roles, and these records are of type %s", s.typ)
 	}
@@ -205,8 +230,8 @@ func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}
 	p.row.AllFields = r.AllFields || hasNullProperty(r.Fields[fieldTools])
-	t, _ := findType(s.typ) // a schema's type exists
-	t.parse(&p, &x)
+
+	s.datasetType().parse(&p, &x)
 	if p.err != nil {
 		return Example{}, &records.Error{From: r.From, Err: p.err}
 	}

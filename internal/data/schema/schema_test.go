@@ -13,6 +13,7 @@ import (
 // rowsFrom makes rows of JSON objects.
 func rowsFrom(t testing.TB, objects ...string) []records.Record {
 	t.Helper()
+
 	var out []records.Record
 	for i, text := range objects {
 		fields, err := records.ParseObject([]byte(text))
@@ -31,6 +32,7 @@ func TestToolsInParquet(t *testing.T) {
 			{Key: "name", Value: "now"}, {Key: "arguments", Value: ordered.Object{{Key: "city", Value: city}, {Key: "zone", Value: nil}}},
 		}
 	}
+
 	for _, allFields := range []bool{true, false} {
 		p := rowParser{row: records.Record{AllFields: allFields}}
 		call := ordered.Object{{Key: "function", Value: object("Rome")}}

@@ -8,89 +8,110 @@ import (
 	"carillon/internal/data/records"
 )
 
-// Separator stands between the labels in the texts of a column. With "" a text is one label.
+// Separator is the string between the labels in a cell. If it is "", the whole cell is one label.
 type Separator string
 
-// signs are the usual separators. The later ones are more common inside labels.
-var signs = []Separator{"|", ";", ","}
+// commonSeparators are the usual separators. The later ones are more common inside labels.
+var commonSeparators = []Separator{"|", ";", ","}
 
 // angles is the Separator of Stack Overflow's tags: <a><b>.
 const angles Separator = "><"
 
 var inAngles = regexp.MustCompile(`^(<[^<>]+>)+$`)
 
-// SeparatorOf returns the separator of a column, given how often each cell occurs. It is the first of | ; , that is more
-// than a stray; else angle brackets; else a space, if the words also occur as cells of their own.
+// SeparatorOf detects the separator of a column, given how often each cell occurs. It returns the first of |, ;, the
+// comma and angle brackets that is more than a twentieth as frequent as the most frequent of them. If none occurs,
+// it returns a space if the words also occur as cells of their own, and otherwise "".
 func SeparatorOf(cells map[string]int) Separator {
 	texts := map[string]int{}
-	with := map[Separator]int{}
-	most := 0
 	for cell, n := range cells {
 		if _, isList := ListIn(cell); !isList && !records.Missing(cell) {
 			texts[cell] = n
 		}
 	}
+
+	candidates := append(slices.Clone(commonSeparators), angles)
+	counts := map[Separator]int{}
+	most := 0
 	for text, n := range texts {
-		for _, s := range append(signs, angles) {
-			if strings.Contains(text, string(s)) && s != angles || s == angles && inAngles.MatchString(text) {
-				with[s] += n
-				most = max(most, with[s])
+		for _, s := range candidates {
+			if s.occursIn(text) {
+				counts[s] += n
+				most = max(most, counts[s])
 			}
 		}
 	}
-	for _, s := range append(signs, angles) {
-		if 20*with[s] > most {
+
+	for _, s := range candidates {
+		if 20*counts[s] > most {
 			return s
 		}
 	}
+
 	if wordsStandAlone(texts) {
 		return " "
 	}
 	return ""
 }
 
-// wordsStandAlone reports whether the cells with several words are mostly made of other cells. "very good" is not.
+func (s Separator) occursIn(text string) bool {
+	if s == angles {
+		return inAngles.MatchString(text)
+	}
+	return strings.Contains(text, string(s))
+}
+
+// wordsStandAlone reports whether most words of the multi-word cells also occur as whole cells. This tells two
+// labels, such as "news sport", from one label, such as "very good".
 func wordsStandAlone(cells map[string]int) bool {
 	all := 0
 	alone := 0
 	for cell, n := range cells {
 		for word := range strings.FieldsSeq(cell) {
-			if word != cell {
-				all += n
-				alone += n * min(1, cells[word])
+			if word == cell {
+				continue
+			}
+
+			all += n
+			if cells[word] > 0 {
+				alone += n
 			}
 		}
 	}
+
 	return all > 0 && 4*alone >= 3*all
 }
 
-// findSeparator is SeparatorOf for a field that is known to have several labels. So spaces need less evidence: that
-// the cells are more than the words that they combine.
+// findSeparator detects the separator of a field that is known to hold several labels. It needs less evidence for a
+// space than SeparatorOf does: it is enough that there are more distinct cells than distinct words.
 func findSeparator(field string, all []records.Record) Separator {
 	cells := map[string]int{}
-	words := map[string]bool{}
 	for _, r := range all {
 		value, _ := records.LookUp(r.Fields, field)
 		if _, isList := ListIn(value); !isList && !records.Missing(value) {
 			cells[strings.TrimSpace(records.Text(value))]++
 		}
 	}
+
+	words := map[string]bool{}
 	for cell := range cells {
 		for word := range strings.FieldsSeq(cell) {
 			words[word] = true
 		}
 	}
+
 	if s := SeparatorOf(cells); s != "" || len(words) >= len(cells) {
 		return s
 	}
 	return " "
 }
 
-// forKnown returns the separator for a cell if some labels are known. A few records may not show how their column is
-// written.
+// forKnown corrects the separator for one cell with the help of known labels, because a few records may not be
+// enough to detect it. A known label is never split, and known labels between spaces are.
 func (s Separator) forKnown(labels []string, cell any) Separator {
 	text := strings.TrimSpace(records.Text(cell))
 	isUnknown := func(label string) bool { return !slices.Contains(labels, label) }
+
 	switch {
 	case !isUnknown(text):
 		return ""
@@ -117,8 +138,10 @@ func (s Separator) split(text string) []string {
 // label itself, as for parts of speech.
 func SplitTags(text string) []string {
 	tags := strings.Fields(text)
-	for _, s := range signs {
-		if n := strings.Count(text, string(s)); n > 0 && (len(tags) == 1 || n == len(tags)-1 && !slices.Contains(tags, string(s))) {
+	for _, s := range commonSeparators {
+		n := strings.Count(text, string(s))
+		isInEveryGap := n == len(tags)-1 && !slices.Contains(tags, string(s))
+		if n > 0 && (len(tags) == 1 || isInEveryGap) {
 			return strings.Fields(strings.ReplaceAll(text, string(s), " "))
 		}
 	}

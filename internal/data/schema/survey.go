@@ -11,16 +11,16 @@ import (
 	"carillon/job"
 )
 
-// Survey is what a first pass has found out about the records to predict for. They can then be used one at a time, with the
-// same result as if all were in memory.
+// Survey summarizes a first pass over the records to predict for. It allows processing the records one at a time,
+// with the same result as if all were in memory.
 type Survey struct {
 	// Records reads the records again, as ReadRecords returns them. It ends after its first error.
 	Records iter.Seq2[records.Record, error]
 
-	Count   int              // of the records before Err
-	Columns []string         // the names of their fields, in the order in which they first appear
+	Count   int              // number of records before the end or Err
+	Columns []string         // all field names, in the order of their first appearance
 	Samples []records.Record // the first record of each file, and the first with each field
-	Err     error            // why the record after these cannot be read; nil: there are no more
+	Err     error            // the error that ended the pass, or nil if all records were read
 }
 
 // SurveyRecords reads a dataset, and keeps only a few of its records. The samples also cover the wanted fields, which may be

@@ -12,12 +12,14 @@ func (x Example) WithTexts(change func(string) string) Example {
 	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.GraderColumns, &x.given} {
 		*text = change(*text)
 	}
+
 	for _, list := range []*[]string{&x.Positives, &x.Negatives} {
 		*list = slices.Clone(*list)
 		for i, text := range *list {
 			(*list)[i] = change(text)
 		}
 	}
+
 	x.Messages = slices.Clone(x.Messages)
 	for i, m := range x.Messages {
 		x.Messages[i] = withContent(m, change)
@@ -25,15 +27,18 @@ func (x Example) WithTexts(change func(string) string) Example {
 	if x.Rejected != nil {
 		x.Rejected = new(withContent(*x.Rejected, change))
 	}
+
 	return x
 }
 
-// withContent changes the parts of a message with and without loss one by one, so that they stay apart.
+// withContent applies change to a message's content. It changes the ranges with and without loss separately, so that
+// their boundaries are preserved.
 func withContent(m chat.Message, change func(string) string) chat.Message {
 	old := m
 	at := 0
 	m.Content = ""
 	m.NoLoss = nil
+
 	for _, r := range old.NoLoss {
 		m.Content += change(old.Content[at:r.From])
 		from := len(m.Content)
@@ -41,6 +46,7 @@ func withContent(m chat.Message, change func(string) string) chat.Message {
 		m.NoLoss = append(m.NoLoss, chat.TextRange{From: from, To: len(m.Content)})
 		at = r.To
 	}
+
 	m.Content += change(old.Content[at:])
 	return m
 }

@@ -12,8 +12,8 @@ import (
 	"carillon/job"
 )
 
-// The fields of rows and messages about tools, as OpenAI and transformers name them. The
-// second names are older.
+// These are the fields for tools, as OpenAI and transformers name them. functions and function_call are the legacy
+// names of tools and tool_calls.
 const (
 	fieldTools     = "tools"
 	fieldFunctions = "functions"
@@ -30,6 +30,7 @@ func (p *rowParser) tools() []any {
 		if isEmpty(value) {
 			continue
 		}
+
 		list, ok := records.ListOf(value)
 		if !ok {
 			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
@@ -57,7 +58,7 @@ func asTool(value any) any {
 	var function ordered.Object
 	for _, f := range object {
 		switch f.Key {
-		case "type": // The wrapper has it.
+		case "type": // The wrapper already has a type.
 		case "id":
 			tool = append(tool, f)
 		default:
@@ -70,7 +71,8 @@ func asTool(value any) any {
 
 // asCall returns a call in its wrapper, with the arguments as an object.
 func (p *rowParser) asCall(value any) any {
-	call := replaceValue(asTool(p.withoutNulls(objectOf(value))), "function", parseArguments)
+	call := asTool(p.withoutNulls(objectOf(value)))
+	call = replaceValue(call, "function", parseArguments)
 	p.checkIntegers(call)
 	return call
 }
@@ -156,15 +158,16 @@ func areCalls(list []any) bool {
 		fields := object.Map()
 
 		_, hasArguments := fields["arguments"]
-		if !isText(fields["name"]) || !hasArguments && fields["parameters"] == nil {
+		hasParameters := fields["parameters"] != nil
+		if !isText(fields["name"]) || (!hasArguments && !hasParameters) {
 			return false
 		}
 	}
 	return len(list) > 0
 }
 
-// AsXLAM returns the dataset with the keys for records that have a query, tools, and calls as their answers. ok is false for
-// other records.
+// AsXLAM returns d configured for the xLAM format, in which a record has a query, tools, and tool calls as its
+// answers. ok reports whether any record has that format.
 func AsXLAM(d job.Dataset, all []records.Record) (_ job.Dataset, ok bool) {
 	d.Type = TypeInstruction
 	d.Input = []string{"query"}
@@ -207,8 +210,8 @@ func (p *rowParser) convertCalls(m *chat.Message) error {
 	return nil
 }
 
-// parseArguments returns a function call whose arguments are parsed, if they were JSON text. Llama 3 names them parameters,
-// LangChain args and Anthropic input, and a call may have none.
+// parseArguments normalizes a function call so that it has the key "arguments", and parses them if they are JSON
+// text. Llama 3 names that key "parameters", LangChain "args" and Anthropic "input".
 func parseArguments(function any) any {
 	object, ok := function.(ordered.Object)
 	if !ok {
@@ -230,21 +233,25 @@ func parseArguments(function any) any {
 	return append(object, ordered.Field{Key: "arguments", Value: ordered.Object{}})
 }
 
-// objectOf returns the object that a JSON text has, and other values unchanged.
+// objectOf parses a string that contains a JSON object. It returns other values unchanged.
 func objectOf(value any) any {
 	text, _ := value.(string)
-	if _, err := records.ParseJSON([]byte(text)); err != nil || !strings.HasPrefix(strings.TrimSpace(text), "{") {
+	if !strings.HasPrefix(strings.TrimSpace(text), "{") {
+		return value
+	}
+	if _, err := records.ParseJSON([]byte(text)); err != nil {
 		return value
 	}
 	return ordered.Parse([]byte(text))
 }
 
-// withoutNulls removes the fields that are null from a Parquet file's objects: all objects of a column have the fields of
-// each.
+// withoutNulls removes null fields from objects if the record has AllFields. Parquet pads each object with a null
+// for every key that only other objects of its column have.
 func (p *rowParser) withoutNulls(value any) any {
 	if !p.row.AllFields {
 		return value
 	}
+
 	switch v := value.(type) {
 	case ordered.Object:
 		kept := ordered.Object{}

@@ -56,86 +56,103 @@ type datasetType struct {
 	fields      []typeField
 }
 
-// typeField is a part of an example.
+// typeField describes a part of an example, such as its prompt, and how to find the field that holds it.
 type typeField struct {
-	key      string   // identifies the part
+	key      string   // one of the key constants above
 	names    []string // default field names; the first that exists is used
 	optional bool
 }
 
 var instructionFields = []typeField{
-	{keyInstruction, []string{"instruction"}, false},
-	{keyInput, []string{"input", "context"}, true},
-	{keyOutput, []string{"output", "response"}, false},
-	{keySystem, []string{"system"}, true},
+	{key: keyInstruction, names: []string{"instruction"}},
+	{key: keyInput, names: []string{"input", "context"}, optional: true},
+	{key: keyOutput, names: []string{"output", "response"}},
+	{key: keySystem, names: []string{"system"}, optional: true},
 }
 
 var datasetTypes = []datasetType{
-	{name: TypeText, alias: "completion",
-		parse: func(p *rowParser, x *Example) { x.Text = p.text(keyText) }, fields: []typeField{{keyText, []string{"text", "content"}, false}}},
-	{name: TypePromptCompletion, alias: "",
-		parse: (*rowParser).promptAndCompletion, fields: []typeField{
-			{keyPrompt, []string{"prompt"}, false},
-			{keyCompletion, []string{"completion", "response"}, false},
-		}},
-	{name: TypeAlpaca, alias: "", parse: (*rowParser).alpaca, fields: instructionFields},
-	{name: TypeInstruction, alias: "", parse: (*rowParser).instruction, fields: instructionFields},
-	{name: TypePreference, alias: "", parse: (*rowParser).preference, fields: preferenceFields},
-	{name: TypeChatPreference, alias: "", parse: (*rowParser).preference, fields: preferenceFields},
-	{name: TypePrompt, alias: "", parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
-	{name: TypeChatPrompt, alias: "", parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
-	{name: TypeShareGPT, alias: "",
-		parse: (*rowParser).conversation, fields: []typeField{
-			{keyMessages, []string{"conversations", "messages"}, false},
-			{keyRole, []string{"from"}, false},
-			{keyContent, []string{"value"}, false},
-			{keyTraining, nil, true},
-			{keyTrainingDetail, nil, true},
-			{keySystem, []string{"system"}, true},
-		}},
-	{name: TypeMessages, alias: "chat_template",
-		parse: (*rowParser).conversation, fields: []typeField{
-			{keyMessages, []string{"messages", "conversations"}, false},
-			{keyRole, []string{"role"}, false},
-			{keyContent, []string{"content"}, false},
-			{keyTraining, nil, true},
-			{keyTrainingDetail, nil, true},
-			{keySystem, []string{"system"}, true},
-		}},
-	{name: TypeClassification, alias: "",
-		parse: func(p *rowParser, x *Example) { x.Text, x.Text2, x.Label = p.text(keyText), p.secondText(), p.class() }, fields: []typeField{
-			{keyText, []string{"text", "sentence", "content", "review"}, false},
-			{keyText2, nil, true},
-			{keyLabel, []string{"label", "labels", "target", "class", "category"}, false},
-		}},
-	{name: TypeMultiLabel, alias: "",
-		parse: (*rowParser).multiLabel, fields: []typeField{
-			{keyText, []string{"text", "sentence", "content", "review"}, false},
-			{keyText2, nil, true},
-			{keyLabel, []string{"labels", "label", "tags"}, false},
-		}},
-	{name: TypeTokenCls, alias: "",
-		parse: (*rowParser).taggedWords, fields: []typeField{
-			{keyText, []string{"tokens", "words"}, false},
-			{keyLabel, []string{"ner_tags", "tags"}, false},
-		}},
-	{name: TypeRetrieval, alias: "",
-		parse: (*rowParser).retrieval, fields: []typeField{
-			{keyText, []string{"anchor", "query", "question"}, false},
-			{keyPositive, []string{"positive", "pos", "positives"}, false},
-			{keyNegative, []string{"negative", "neg", "negatives", "hard_negative", "hard_negatives", "negative_0", "negative_1"}, true},
-		}},
-	{name: TypeRegression, alias: "",
-		parse: func(p *rowParser, x *Example) { x.Text, x.Text2, x.Value = p.text(keyText), p.secondText(), p.number() }, fields: []typeField{
-			{keyText, []string{"text", "sentence", "content", "review"}, false},
-			{keyText2, nil, true},
-			{keyLabel, []string{"label", "labels", "score", "target", "value"}, false},
-		}},
-	{name: TypeSeq2Seq, alias: "",
-		parse: func(p *rowParser, x *Example) { x.Prompt, x.Completion = p.text(keySource), p.text(keyTarget) }, fields: []typeField{
-			{keySource, []string{"source", "document", "article"}, false},
-			{keyTarget, []string{"target", "summary", "highlights"}, false},
-		}},
+	{name: TypeText, alias: "completion", parse: (*rowParser).plainText, fields: []typeField{
+		{key: keyText, names: []string{"text", "content"}},
+	}},
+	{name: TypePromptCompletion, parse: (*rowParser).promptAndCompletion, fields: []typeField{
+		{key: keyPrompt, names: []string{"prompt"}},
+		{key: keyCompletion, names: []string{"completion", "response"}},
+	}},
+	{name: TypeAlpaca, parse: (*rowParser).alpaca, fields: instructionFields},
+	{name: TypeInstruction, parse: (*rowParser).instruction, fields: instructionFields},
+	{name: TypePreference, parse: (*rowParser).preference, fields: preferenceFields},
+	{name: TypeChatPreference, parse: (*rowParser).preference, fields: preferenceFields},
+	{name: TypePrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
+	{name: TypeChatPrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
+	{name: TypeShareGPT, parse: (*rowParser).conversation, fields: []typeField{
+		{key: keyMessages, names: []string{"conversations", "messages"}},
+		{key: keyRole, names: []string{"from"}},
+		{key: keyContent, names: []string{"value"}},
+		{key: keyTraining, optional: true},
+		{key: keyTrainingDetail, optional: true},
+		{key: keySystem, names: []string{"system"}, optional: true},
+	}},
+	{name: TypeMessages, alias: "chat_template", parse: (*rowParser).conversation, fields: []typeField{
+		{key: keyMessages, names: []string{"messages", "conversations"}},
+		{key: keyRole, names: []string{"role"}},
+		{key: keyContent, names: []string{"content"}},
+		{key: keyTraining, optional: true},
+		{key: keyTrainingDetail, optional: true},
+		{key: keySystem, names: []string{"system"}, optional: true},
+	}},
+	{name: TypeClassification, parse: (*rowParser).classification, fields: []typeField{
+		{key: keyText, names: []string{"text", "sentence", "content", "review"}},
+		{key: keyText2, optional: true},
+		{key: keyLabel, names: []string{"label", "labels", "target", "class", "category"}},
+	}},
+	{name: TypeMultiLabel, parse: (*rowParser).multiLabel, fields: []typeField{
+		{key: keyText, names: []string{"text", "sentence", "content", "review"}},
+		{key: keyText2, optional: true},
+		{key: keyLabel, names: []string{"labels", "label", "tags"}},
+	}},
+	{name: TypeTokenCls, parse: (*rowParser).taggedWords, fields: []typeField{
+		{key: keyText, names: []string{"tokens", "words"}},
+		{key: keyLabel, names: []string{"ner_tags", "tags"}},
+	}},
+	{name: TypeRetrieval, parse: (*rowParser).retrieval, fields: []typeField{
+		{key: keyText, names: []string{"anchor", "query", "question"}},
+		{key: keyPositive, names: []string{"positive", "pos", "positives"}},
+		{
+			key:      keyNegative,
+			names:    []string{"negative", "neg", "negatives", "hard_negative", "hard_negatives", "negative_0", "negative_1"},
+			optional: true,
+		},
+	}},
+	{name: TypeRegression, parse: (*rowParser).regression, fields: []typeField{
+		{key: keyText, names: []string{"text", "sentence", "content", "review"}},
+		{key: keyText2, optional: true},
+		{key: keyLabel, names: []string{"label", "labels", "score", "target", "value"}},
+	}},
+	{name: TypeSeq2Seq, parse: (*rowParser).seq2seq, fields: []typeField{
+		{key: keySource, names: []string{"source", "document", "article"}},
+		{key: keyTarget, names: []string{"target", "summary", "highlights"}},
+	}},
+}
+
+func (p *rowParser) plainText(x *Example) {
+	x.Text = p.text(keyText)
+}
+
+func (p *rowParser) classification(x *Example) {
+	x.Text = p.text(keyText)
+	x.Text2 = p.secondText()
+	x.Label = p.class()
+}
+
+func (p *rowParser) regression(x *Example) {
+	x.Text = p.text(keyText)
+	x.Text2 = p.secondText()
+	x.Value = p.number()
+}
+
+func (p *rowParser) seq2seq(x *Example) {
+	x.Prompt = p.text(keySource)
+	x.Completion = p.text(keyTarget)
 }
 
 // textPairs are the usual names of two texts. They are tried before the names of a single
@@ -145,8 +162,8 @@ var textPairs = [][2]string{
 	{"question", "sentence"}, {"question1", "question2"}, {"text_a", "text_b"}, {"query", "document"}, {"query", "passage"},
 }
 
-// unsupportedTypes maps other trainers' types, and fields that give them away, to
-// descriptions.
+// unsupportedTypes explains, for errors, the unsupported types of other trainers. A key is the name of such a type,
+// or of a field that only its records have.
 var unsupportedTypes = map[string]string{
 	"input_output":    "segments with separate masks",
 	"segments":        "segments with separate masks",
@@ -162,10 +179,11 @@ var unsupportedTypes = map[string]string{
 // findType returns the type with that name or alias.
 func findType(name string) (datasetType, error) {
 	for _, t := range datasetTypes {
-		if name == t.name || name == t.alias && name != "" {
+		if name == t.name || (name == t.alias && name != "") {
 			return t, nil
 		}
 	}
+
 	if what, ok := unsupportedTypes[name]; ok {
 		return datasetType{}, fmt.Errorf("type %q is not supported (%s): expected one of %s", name, what, typeNames())
 	}
@@ -200,6 +218,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 		s.fields[n.key] = n.field
 	}
 	t.matchTextPair(s, first)
+
 	for _, p := range t.fields {
 		present := fieldNamesFor(p.key, s, first)
 		if name := s.fields[p.key]; name != "" {
@@ -208,6 +227,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 			}
 			continue
 		}
+
 		i := slices.IndexFunc(p.names, func(name string) bool { return present[name] })
 		switch {
 		case i >= 0:
@@ -217,6 +237,7 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 				p.names[0], t.name, english.ListNames(present, p.names[0]), recipeKey(p.key))
 		}
 	}
+
 	return s, nil
 }
 
@@ -226,10 +247,12 @@ func (t datasetType) matchTextPair(s Schema, first []records.Record) {
 	if !t.uses(keyText2) || s.fields[keyText] != "" || s.fields[keyText2] != "" {
 		return
 	}
+
 	present := records.FieldNames(first)
 	for _, p := range textPairs {
 		if present[p[0]] && present[p[1]] {
-			s.fields[keyText], s.fields[keyText2] = p[0], p[1]
+			s.fields[keyText] = p[0]
+			s.fields[keyText2] = p[1]
 			return
 		}
 	}

@@ -18,6 +18,7 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 	if arePreferences(d, all) {
 		return TypePreference, nil
 	}
+
 	var fits []Schema
 	for _, t := range datasetTypes {
 		isFormat := t.name != TypeText && t.name != TypeRetrieval && !t.uses(keyLabel) && !ComparesAnswers(t.name)
@@ -25,16 +26,23 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 			fits = append(fits, s)
 		}
 	}
-	fits = withoutType(fits, TypeInstruction) // alpaca has the same fields
-	if indexOfType(fits, TypeMessages) >= 0 { // both fit if the recipe names the fields of messages; they mean the same
+
+	// The types instruction and alpaca have the same fields.
+	fits = withoutType(fits, TypeInstruction)
+
+	// If the recipe names the fields of messages, messages and sharegpt both fit, and are equivalent.
+	if indexOfType(fits, TypeMessages) >= 0 {
 		fits = withoutType(fits, TypeShareGPT)
 	}
-	switch err := checkSupported(d, all); {
-	case err != nil:
+
+	if err := checkSupported(d, all); err != nil {
 		return "", err
-	case len(fits) == 0:
+	}
+
+	switch len(fits) {
+	case 0:
 		return "", checkNamedFields(namedFields(d), all)
-	case len(fits) == 1:
+	case 1:
 		return fits[0].typ, nil
 	}
 	return "", severalTypesError(fits, all)
@@ -45,6 +53,7 @@ func checkSupported(d job.Dataset, all []records.Record) error {
 	if namedFields(d) != nil {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(records.FieldNames(all))) {
 		if what, ok := unsupportedTypes[name]; ok {
 			return fmt.Errorf("records with the field %q are not supported (%s): name input and output to train on them as one of %s",
@@ -59,6 +68,7 @@ func severalTypesError(fits []Schema, all []records.Record) error {
 		return fmt.Errorf("records of several types: %s; expected one type per dataset: "+
 			"use separate files, or set type, and on_bad_row: skip to drop the others", at)
 	}
+
 	var types []string
 	for _, s := range fits {
 		types = append(types, s.typ)
@@ -79,27 +89,34 @@ func indexOfType(fits []Schema, typ string) int {
 	return slices.IndexFunc(fits, func(s Schema) bool { return s.typ == typ })
 }
 
-// severalTypes names the first record of each type, if each record fits only one of the
-// types. Otherwise it returns "".
+// severalTypes lists, for each schema, the first record that fits only that schema. It returns "" if some schema has
+// no such record.
 func severalTypes(fits []Schema, first []records.Record) string {
 	var at []string
 	for _, s := range fits {
 		i := slices.IndexFunc(first, func(r records.Record) bool {
-			return !slices.ContainsFunc(fits, func(other Schema) bool { return (other.typ == s.typ) != other.hasFields(r) })
+			fitsOther := func(other Schema) bool { return other.typ != s.typ && other.hasFields(r) }
+			return s.hasFields(r) && !slices.ContainsFunc(fits, fitsOther)
 		})
 		if i < 0 {
 			return ""
 		}
+
 		at = append(at, fmt.Sprintf("%s at %s", s.typ, first[i].From))
 	}
+
 	return strings.Join(at, ", ")
 }
 
 // hasFields reports whether a row has all fields that the schema requires.
 func (s Schema) hasFields(r records.Record) bool {
-	t, _ := findType(s.typ) // a schema's type exists
-	return !slices.ContainsFunc(t.fields, func(p typeField) bool {
-		_, ok := records.LookUp(r.Fields, s.fields[p.key])
-		return !ok && !p.optional && !isMessageKey(p.key)
-	})
+	for _, part := range s.datasetType().fields {
+		if part.optional || isMessageKey(part.key) {
+			continue
+		}
+		if _, ok := records.LookUp(r.Fields, s.fields[part.key]); !ok {
+			return false
+		}
+	}
+	return true
 }

@@ -10,8 +10,10 @@ import (
 
 // taggedWords reads words and a label for each.
 func (p *rowParser) taggedWords(x *Example) {
-	x.Words, x.Labels = p.words(), p.tags()
+	x.Words = p.words()
+	x.Labels = p.tags()
 	x.Text = strings.Join(x.Words, " ")
+
 	if len(x.Words) != len(x.Labels) {
 		p.fail("field %q has %d labels for the %d words in %q; expected one for each",
 			p.fields[keyLabel], len(x.Labels), len(x.Words), p.fields[keyText])
@@ -27,12 +29,15 @@ func (p *rowParser) list(key string) ([]any, bool) {
 	return ListIn(value)
 }
 
-// items returns the items of a part that is a list, or a text with white space between them; for labels see SplitTags.
+// items returns the items of a part that is a list. A text is split at white space, or by SplitTags if it holds labels.
 func (p *rowParser) items(key string) []any {
 	value := p.value(key)
 	items, isList := p.list(key)
-	switch text, isText := value.(string); {
+	text, isText := value.(string)
+
+	switch {
 	case isList:
+		// The items are already known.
 	case isText && !beginsList(text) && key == keyLabel:
 		items = anyOf(SplitTags(text))
 	case isText && !beginsList(text):
@@ -40,8 +45,9 @@ func (p *rowParser) items(key string) []any {
 	default:
 		p.fail("field %q is %s, expected a list", p.fields[key], quoteValue(value))
 	}
+
 	if len(items) == 0 {
-		p.lack("field %q is empty, expected a list with an item for each word", p.fields[key])
+		p.failMissing("field %q is empty, expected a list with an item for each word", p.fields[key])
 	}
 	return items
 }
@@ -73,20 +79,20 @@ func isNegative(tag string) bool {
 	return number < 0
 }
 
-// wordPattern matches a sign that is a word of its own, or a run of other characters without white space.
-var wordPattern = func() *regexp.Regexp {
-	const signs = `[:punct:]\p{P}\p{Han}`
-	return regexp.MustCompile(`[` + signs + `]|[^` + signs + `\s\v\x{85}\p{Z}]+`)
-}()
+// singleCharacterWords is the character class of punctuation marks and Chinese characters.
+const singleCharacterWords = `[:punct:]\p{P}\p{Han}`
 
-// SplitWords divides a text into words as BERT's tokenizer does: at white space, and around each punctuation mark and
+// wordPattern matches one such character, or a run of other characters without white space.
+var wordPattern = regexp.MustCompile(`[` + singleCharacterWords + `]|[^` + singleCharacterWords + `\s\v\x{85}\p{Z}]+`)
+
+// splitWords divides a text into words as BERT's tokenizer does: at white space, and around each punctuation mark and
 // each Chinese character.
-func SplitWords(text string) []string { return wordPattern.FindAllString(text, -1) }
+func splitWords(text string) []string { return wordPattern.FindAllString(text, -1) }
 
-// WordsOrSplit returns the input's words, or else those of its text.
+// WordsOrSplit returns in.Words if they are set, and otherwise splits in.Text into words.
 func (in Input) WordsOrSplit() []string {
 	if in.Words != nil {
 		return in.Words
 	}
-	return SplitWords(in.Text)
+	return splitWords(in.Text)
 }

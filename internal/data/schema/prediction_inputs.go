@@ -18,10 +18,10 @@ import (
 
 // Input is a record whose class, number or answer is to be predicted.
 type Input struct {
-	Text, Text2 string   // Text2 only for pairs
-	Words       []string // for token_cls: the words in Text, in order; nil: SplitWords finds them
+	Text, Text2 string   // Text2 is set only for pairs
+	Words       []string // for token_cls, the words of Text in order; if nil, splitWords finds them
 	System      string   // the system message, unless the record has one
-	Problem     string   // why the record has no usable text; "": it has
+	Problem     string   // why the record has no usable text, or ""
 	records.Record
 
 	// Conversation is what a chat model answers, if the record has messages. Text is then the last of them.
@@ -39,16 +39,16 @@ func Texts(texts ...string) []Input {
 	return inputs
 }
 
-// inputType has the usual names of fields with a text for which something is to be predicted.
+// inputType lists the usual names of the field that holds the text to predict for.
 var inputType = datasetType{name: "input", fields: []typeField{
-	{keyText, []string{
+	{key: keyText, names: []string{
 		"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens",
 		"messages", "conversations",
-	}, false},
-	{keyText2, nil, true},
+	}},
+	{key: keyText2, optional: true},
 }}
 
-// ErrNoText is in the chain of NewInputParser's error if it cannot find the field with the text.
+// ErrNoText is wrapped by the error of NewInputParser if the field with the text cannot be found.
 var ErrNoText = errors.New("which field has the text?")
 
 // ReadRecords reads the records of a dataset to predict for, in order. Each line of a plain text is a record.
@@ -77,14 +77,16 @@ type InputParser struct {
 	takesWords bool // a text may be a list of words
 }
 
-// NewInputParser returns the parser for records with the fields of rows. Of d's keys only input and template matter. Without these
-// the texts are in fields with a usual name, or in the only field. With type token_cls a text may be a list of words.
+// NewInputParser returns a parser for records that have the same fields as rows. d.Input and d.Template select the
+// text. If neither is set, the parser uses the only field, or a field with a usual name. With type token_cls, the
+// text may be a list of words.
 func NewInputParser(rows []records.Record, d job.Dataset) (*InputParser, error) {
 	d = withoutNoTemplate(d)
 	d.Input = d.InputColumns()
 	if present := records.FieldNames(rows); len(present) == 1 && d.Input == nil {
 		d.Input = slices.Collect(maps.Keys(present))
 	}
+
 	s, err := inputType.schema(job.Dataset{Input: d.Input, Template: d.Template}, rows)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w %w", d.Path, ErrNoText, err)
@@ -131,7 +133,8 @@ func isMessageList(value any) bool {
 	return isObject
 }
 
-// conversationToAnswer parses messages and their tools. A last message of the assistant is the answer that is to be predicted.
+// conversationToAnswer parses messages and their tools. It drops a final assistant message, because that is the
+// answer to be predicted.
 func (p *rowParser) conversationToAnswer(turns []any) chat.Conversation {
 	messages := p.messages(keyText, turns)
 	if n := len(messages); n > 0 && messages[n-1].Role == "assistant" {
@@ -151,8 +154,12 @@ func (p *InputParser) Inputs(rows []records.Record) []Input {
 
 // As returns the input in the form that a model was trained on: a bare text goes into the model's template.
 func (in Input) As(f job.InputFormat) Input {
-	switch columns := f.Columns(); {
-	case in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "":
+	if in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "" {
+		return in
+	}
+
+	columns := f.Columns()
+	switch {
 	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
 		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
 	case len(columns) == 0 && f.ReadsPairs() && in.Text2 == "":
@@ -169,19 +176,22 @@ func (in Input) As(f job.InputFormat) Input {
 // Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
-	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
 	system := in.field("system")
 	if f.Dataset != nil && f.Dataset.FieldSystem != "" {
 		system = cmp.Or(in.field(f.Dataset.FieldSystem), system)
 	}
 	system = cmp.Or(system, in.System)
+
 	if in.Conversation.Messages != nil {
 		return "", chat.WithSystem(system, in.Conversation.Messages)
 	}
 
-	if f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type) { // it was trained without one
+	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
+	trainedWithoutInput := f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type)
+	if trainedWithoutInput {
 		input = ""
 	}
+
 	text = in.Text
 	switch f.Template {
 	case "":

@@ -11,13 +11,14 @@ import (
 	"carillon/job"
 )
 
-// A type's first field is its input. These keys are those of a second input, and of an output.
+// These lists hold the keys of the parts that are second inputs or outputs. The main input is always a type's first
+// part.
 var (
 	secondInputKeys = []string{keyText2, keyInput}
 	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
 )
 
-// keyAmong returns the one of some keys that the type uses, or "".
+// keyAmong returns the first of keys that the type uses, or "".
 func (t datasetType) keyAmong(keys []string) string {
 	if i := slices.IndexFunc(keys, t.uses); i >= 0 {
 		return keys[i]
@@ -25,10 +26,11 @@ func (t datasetType) keyAmong(keys []string) string {
 	return ""
 }
 
-// allNamedFields returns all fields that d names. Its input and its output go to the parts that the type has for them.
+// allNamedFields returns all fields that d names, with d.Input and d.Output assigned to the type's matching parts.
 func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 	inputs := d.Input
-	if d.Template != "" { // it stands in for the first of its columns
+	if d.Template != "" {
+		// A template makes a single input, which its first column represents.
 		inputs = d.Template.Columns()[:1]
 	}
 
@@ -46,6 +48,7 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 			named = append(named, namedField{key: inputKeys[i], field: column})
 		}
 	}
+
 	if d.Output != "" {
 		key := t.keyAmong(outputKeys)
 		if key == "" {
@@ -60,6 +63,7 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 			named = append(named, own)
 			continue
 		}
+
 		isTemplated := i == 0 && d.Template != ""
 		if named[i].field != own.field && !isTemplated {
 			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys",
@@ -69,16 +73,16 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 	return named, nil
 }
 
-// WithUsualInput adds the column with an instruction's input to a dataset that names only the instruction, if the records have one
-// with a usual name. Alpaca's format may omit that column where no instruction has an input.
+// WithUsualInput adds the input column to an instruction dataset that names only its instruction column, if the
+// records have an input column with a usual name. Alpaca's format may omit that column if no instruction has an input.
 func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
 	if !HasInstructions(d) || len(d.Input) != 1 || d.Template != "" {
 		return d
 	}
 
-	t, _ := findType(d.Type) // types with instructions exist
-	part := t.fields[slices.IndexFunc(t.fields, func(f typeField) bool { return f.key == keyInput })]
-	for _, name := range part.names {
+	t, _ := findType(d.Type) // HasInstructions accepts only valid types.
+	i := slices.IndexFunc(t.fields, func(f typeField) bool { return f.key == keyInput })
+	for _, name := range t.fields[i].names {
 		if name != d.Input[0] && name != d.Output && HasField(all, name) {
 			d.Input = []string{d.Input[0], name}
 			break
@@ -87,11 +91,13 @@ func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
 	return d
 }
 
-// namedInputOnly returns the type without the usual names of a second input, and of what is among the named inputs.
+// namedInputOnly returns a copy of the type that does not look for a second input by its usual names. If the system
+// column is among inputs, the copy does not use it as the system message either.
 func (t datasetType) namedInputOnly(inputs []string) datasetType {
 	t.fields = slices.Clone(t.fields)
 	for i, f := range t.fields {
-		if slices.Contains(secondInputKeys, f.key) || f.key == keySystem && slices.Contains(inputs, f.names[0]) {
+		systemIsInput := f.key == keySystem && slices.Contains(inputs, f.names[0])
+		if slices.Contains(secondInputKeys, f.key) || systemIsInput {
 			t.fields[i].names = nil
 		}
 	}
@@ -100,14 +106,13 @@ func (t datasetType) namedInputOnly(inputs []string) datasetType {
 
 // Output returns the field that the model learns to predict or to generate, or "" if there is no separate one.
 func (s Schema) Output() string {
-	t, _ := findType(s.typ) // a schema's type exists
-	return s.fields[t.keyAmong(outputKeys)]
+	return s.fields[s.datasetType().keyAmong(outputKeys)]
 }
 
 // Label returns the field with the class, the labels or the number to predict, or "" if the type has none.
 func (s Schema) Label() string { return s.fields[keyLabel] }
 
-// Inputs returns the other fields of a record that an example is made of.
+// Inputs returns the fields that an example is made of, except for the output.
 func (s Schema) Inputs() []string {
 	names := append(s.template.Columns(), s.negatives...)
 	for _, key := range slices.Sorted(maps.Keys(s.fields)) {
@@ -134,6 +139,7 @@ func (p *rowParser) filledTemplate() string {
 		value, ok := records.LookUp(p.row.Fields, column)
 		text, isText := templateText(value)
 		filled = filled || strings.TrimSpace(text) != ""
+
 		if !ok {
 			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
 		} else if !isText {
@@ -141,17 +147,21 @@ func (p *rowParser) filledTemplate() string {
 		}
 		return text
 	})
+
 	if !filled {
-		p.lack("field %q is empty: expected text", p.template.Columns()[0])
+		p.failMissing("field %q is empty: expected text", p.template.Columns()[0])
 	}
 	return text
 }
 
+// templateText formats a string, number, boolean or null, or a list of these with one item per line. ok is false
+// for other values.
 func templateText(value any) (text string, ok bool) {
 	items, isList := value.([]any)
 	if !isList {
 		items = []any{value}
 	}
+
 	lines := make([]string, len(items))
 	for i, item := range items {
 		lines[i] = records.Text(item)
@@ -162,18 +172,24 @@ func templateText(value any) (text string, ok bool) {
 	return strings.Join(lines, "\n"), true
 }
 
-// afterTemplate returns a completion that does not run into the last word of its template: "A:" is followed by " Yes".
+// afterTemplate prefixes a completion with a space if it would otherwise touch the last word of a templated prompt:
+// "A:" is followed by " Yes".
 func (s Schema) afterTemplate(prompt, completion string) string {
-	if s.template == "" || strings.TrimRight(prompt, " \t\n") != prompt || strings.TrimLeft(completion, " \t\n") != completion {
+	isSeparated := strings.TrimRight(prompt, " \t\n") != prompt || strings.TrimLeft(completion, " \t\n") != completion
+	if s.template == "" || isSeparated {
 		return completion
 	}
 	return " " + completion
 }
 
-// AnsweredBy returns the example with another column of its record as the output. ok is false if that has no value of
-// the right kind.
+// AnsweredBy returns a copy of the example whose output comes from another column of its record. ok is false if that
+// column has no value of the right kind.
 func (x Example) AnsweredBy(column string) (other Example, ok bool) {
-	p := rowParser{Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}}, row: x.Record}
+	p := rowParser{
+		Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}},
+		row:    x.Record,
+	}
+
 	other = x
 	switch x.Type {
 	case TypeClassification:
@@ -182,8 +198,9 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 		other.Value = p.number()
 	case TypeMultiLabel:
 		cell := p.cell(column)
-		own := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
-		other.Labels, ok = cmp.Or(own, x.separator).forKnown(x.Labels, cell).Labels(cell)
+		detected := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
+		separator := cmp.Or(detected, x.separator).forKnown(x.Labels, cell)
+		other.Labels, ok = separator.Labels(cell)
 		return other, ok && p.err == nil
 	case TypeTokenCls:
 		other.Labels = p.tags()
@@ -191,6 +208,7 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	default:
 		other.Completion = p.text(keyCompletion)
 	}
+
 	return other, p.err == nil
 }
 
