@@ -13,14 +13,19 @@ type argument struct {
 
 // args are the evaluated arguments of a call.
 type args struct {
-	plain []any // positional
+	plain []any // positional arguments
 	named []Pair
 }
 
 // missing is the value of a parameter without an argument.
 type missing struct{}
 
-// call is function(a, name=b).
+func isMissing(v any) bool { return hasType[missing](v) }
+
+// isUnset reports whether an argument is missing or none.
+func isUnset(v any) bool { return v == nil || isMissing(v) }
+
+// call is the expression function(a, name=b).
 type call struct {
 	fn   expr
 	args []argument
@@ -32,6 +37,7 @@ func (x *call) eval(s *state, c *scope) any {
 	if s.err != nil {
 		return nil
 	}
+
 	fn, ok := f.(*function)
 	if !ok {
 		s.fail("%s cannot be called", kindOf(f))
@@ -52,12 +58,14 @@ func evalArgs(s *state, c *scope, list []argument) (a args) {
 	return a
 }
 
-// bind returns the value of each parameter. what names the function in errors.
+// bind matches the arguments with params, and returns a value for each parameter, which may be missing. what is the
+// function's name, for errors.
 func (a args) bind(s *state, what string, params ...string) []any {
 	values := make([]any, len(params))
 	for i := range values {
 		values[i] = missing{}
 	}
+
 	if len(a.plain) > len(params) {
 		s.fail("%s takes at most %d arguments, not %d", what, len(params), len(a.plain))
 		return values
@@ -65,22 +73,24 @@ func (a args) bind(s *state, what string, params ...string) []any {
 	if !s.spend(readWork * len(params) * len(a.named)) {
 		return values
 	}
+
 	copy(values, a.plain)
 	for _, n := range a.named {
 		i := slices.Index(params, n.Key)
 		switch {
 		case i < 0:
 			s.fail("%s has no parameter %s, only %s", what, n.Key, strings.Join(params, ", "))
-		case i < len(a.plain) || values[i] != missing{}:
+		case i < len(a.plain) || !isMissing(values[i]):
 			s.fail("%s got the parameter %s twice", what, n.Key)
 		default:
 			values[i] = n.Value
 		}
 	}
+
 	return values
 }
 
-// text returns the string value of a parameter, def if it is missing or none.
+// text returns the string value of a parameter, or def if it is missing or none.
 func (s *state) text(what string, v any, def string) string {
 	switch v := v.(type) {
 	case string:
@@ -92,7 +102,7 @@ func (s *state) text(what string, v any, def string) string {
 	return ""
 }
 
-// number returns the integer value of a parameter, def if it is missing or none.
+// number returns the integer value of a parameter, or def if it is missing or none.
 func (s *state) number(what string, v any, def int64) int64 {
 	switch v := v.(type) {
 	case int64:
@@ -104,7 +114,7 @@ func (s *state) number(what string, v any, def int64) int64 {
 	return 0
 }
 
-// filtered is value | filter(args).
+// filtered is the expression "value | filter(args)".
 type filtered struct {
 	value expr
 	name  string
@@ -131,7 +141,7 @@ func (s *state) filter(name string, v any, a args) any {
 	return f(s, v, a)
 }
 
-// tested is value is test(args).
+// tested is the expression "value is test(args)".
 type tested struct {
 	value expr
 	name  string
@@ -149,13 +159,21 @@ func (x *tested) eval(s *state, c *scope) any {
 
 func (s *state) test(name string, v any, a []any) bool {
 	t, ok := tests[name]
-	switch {
-	case !ok:
+	if !ok {
 		s.fail("test %q is not supported", name)
-	case len(a) != t.args:
-		s.fail("test %q takes %d arguments, not %d", name, t.args, len(a))
-	case s.read(name, v) && s.read(a...):
-		return t.is(s, v, append(a, nil)[0])
+		return false
 	}
-	return false
+	if len(a) != t.args {
+		s.fail("test %q takes %d arguments, not %d", name, t.args, len(a))
+		return false
+	}
+	if !s.read(name, v) || !s.read(a...) {
+		return false
+	}
+
+	var arg any
+	if len(a) > 0 {
+		arg = a[0]
+	}
+	return t.is(s, v, arg)
 }

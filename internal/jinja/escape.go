@@ -20,42 +20,52 @@ func unescape(text string) (string, error) {
 	if !strings.Contains(text, `\`) {
 		return text, nil
 	}
+
 	var b strings.Builder
 	for i := 0; i < len(text); i++ {
 		if text[i] != '\\' {
 			b.WriteByte(text[i])
 			continue
 		}
-		i++ // the lexer accepts no string that ends in a single backslash
+
+		// The lexer accepts no string that ends in a single backslash.
+		i++
 		c := text[i]
-		if s, ok := simpleEscapes[c]; ok {
-			b.WriteString(s)
-		} else if n := hexDigits[c]; n > 0 {
-			r, err := codePoint(text[i+1:], n, 16)
+		simple, isSimple := simpleEscapes[c]
+		hexLen := hexDigits[c]
+		octalLen := octalDigits(text[i:])
+
+		switch {
+		case isSimple:
+			b.WriteString(simple)
+		case hexLen > 0:
+			r, err := codePoint(text[i+1:], hexLen, 16)
 			if err != nil {
 				return "", err
 			}
 			b.WriteRune(r)
-			i += n
-		} else if n := octalDigits(text[i:]); n > 0 {
-			r, err := codePoint(text[i:], n, 8)
+			i += hexLen
+		case octalLen > 0:
+			r, err := codePoint(text[i:], octalLen, 8)
 			if err != nil {
 				return "", err
 			}
 			b.WriteRune(r)
-			i += n - 1
-		} else if c == 'N' {
+			i += octalLen - 1
+		case c == 'N':
 			return "", fmt.Errorf(`escape \N in a string: characters by name are not supported`)
-		} else {
+		default:
 			b.WriteString(text[i-1 : i+1])
 		}
 	}
+
 	return b.String(), nil
 }
 
 func codePoint(text string, digits, base int) (rune, error) {
 	n, err := strconv.ParseUint(text[:min(digits, len(text))], base, 32)
-	if err != nil || len(text) < digits || !utf8.ValidRune(rune(n)) {
+	isValid := err == nil && len(text) >= digits && utf8.ValidRune(rune(n))
+	if !isValid {
 		return 0, fmt.Errorf("%.8q in a string: expected a code point of %d digits", text, digits)
 	}
 	return rune(n), nil

@@ -14,7 +14,7 @@ type variable struct{ name string }
 
 func (x *variable) eval(_ *state, c *scope) any { return c.get(x.name) }
 
-// listOf is [a, b], or the tuple (a, b).
+// listOf is a list literal [a, b], or a tuple literal (a, b).
 type listOf struct {
 	items []expr
 	tuple bool
@@ -28,7 +28,7 @@ func (x *listOf) eval(s *state, c *scope) any {
 	return l
 }
 
-// dictOf is {a: b}.
+// dictOf is a mapping literal {a: b}.
 type dictOf struct{ keys, values []expr }
 
 func (x *dictOf) eval(s *state, c *scope) any {
@@ -51,7 +51,7 @@ func (s *state) isKey(v any) bool {
 	return false
 }
 
-// conditional is a if test else b.
+// conditional is the expression "yes if test else no".
 type conditional struct{ test, yes, no expr }
 
 func (x *conditional) eval(s *state, c *scope) any {
@@ -64,7 +64,7 @@ func (x *conditional) eval(s *state, c *scope) any {
 	return s.eval(x.no, c)
 }
 
-// logic is a and b, or a or b. As in Python, its value is a or b, not a boolean.
+// logic is the expression "a and b" or "a or b". As in Python, its value is one of the operands, not a boolean.
 type logic struct {
 	or   bool
 	a, b expr
@@ -81,7 +81,7 @@ type not struct{ x expr }
 
 func (x *not) eval(s *state, c *scope) any { return !truth(s.eval(x.x, c)) }
 
-// compare is a < b <= c.
+// compare is a chain of comparisons, such as a < b <= c.
 type compare struct {
 	first expr
 	rest  []operand
@@ -119,7 +119,7 @@ func (x *arithmetic) eval(s *state, c *scope) any {
 	return s.arithmetic(x.op, a, b)
 }
 
-// field is value.name: a method, else an item of a mapping.
+// field is the expression value.name. It looks for a method first, and then for an item.
 type field struct {
 	x    expr
 	name string
@@ -133,12 +133,13 @@ func (x *field) eval(s *state, c *scope) any {
 	return s.at(v, x.name)
 }
 
-// item is value[key]: an item of a mapping or a list, else a method.
+// item is the expression value[key]. It looks for an item first, and then for a method.
 type item struct{ x, key expr }
 
 func (x *item) eval(s *state, c *scope) any {
 	v := s.eval(x.x, c)
 	key := s.eval(x.key, c)
+
 	found := s.at(v, key)
 	if name, ok := key.(string); ok && found == any(undefined{what: name}) {
 		if f := s.method(v, name); f != nil {
@@ -148,11 +149,12 @@ func (x *item) eval(s *state, c *scope) any {
 	return found
 }
 
-// at returns the item of a value for a key, undefined if there is none.
+// at returns the item of a value for a key, or undefined if there is none.
 func (s *state) at(v, key any) any {
 	if !s.read(key) {
 		return nil
 	}
+
 	name, isName := key.(string)
 	i, isIndex := key.(int64)
 	switch v := v.(type) {
@@ -169,7 +171,8 @@ func (s *state) at(v, key any) any {
 	case *loop:
 		return v.field(name)
 	case *list:
-		if i = fromEnd(i, len(v.items)); isIndex && i >= 0 && i < int64(len(v.items)) {
+		i = fromEnd(i, len(v.items))
+		if isIndex && i >= 0 && i < int64(len(v.items)) {
 			return v.items[i]
 		}
 	case string:
@@ -177,6 +180,7 @@ func (s *state) at(v, key any) any {
 			return runeAt(v, i)
 		}
 	}
+
 	if isName {
 		return undefined{what: name}
 	}
@@ -202,7 +206,7 @@ func runeAt(text string, i int64) any {
 	return undefined{what: "a character after the end"}
 }
 
-// slice is value[from:to:step].
+// slice is the expression value[from:to:step].
 type slice struct {
 	x      expr
 	bounds [3]expr
@@ -218,6 +222,7 @@ func (x *slice) eval(s *state, c *scope) any {
 	if s.err != nil {
 		return nil
 	}
+
 	n := int64(len(items))
 	from := int64(0)
 	to := n
@@ -225,12 +230,15 @@ func (x *slice) eval(s *state, c *scope) any {
 		from = n - 1
 		to = -1
 	}
-	from, to = x.clamped(s, c, 0, from, n, step), x.clamped(s, c, 1, to, n, step)
+	from = x.clamped(s, c, 0, from, n, step)
+	to = x.clamped(s, c, 1, to, n, step)
+
 	var kept []any
-	for i := from; step > 0 && i < to || step < 0 && i > to; i += step {
+	for i := from; isBefore(i, to, step); i += step {
 		kept = append(kept, items[i])
 	}
 	s.countSteps(len(kept))
+
 	switch v := v.(type) {
 	case string:
 		return s.join(kept, "")
@@ -241,11 +249,17 @@ func (x *slice) eval(s *state, c *scope) any {
 	return nil
 }
 
-// bound returns one of a slice's three numbers (from, to, step), def if it is missing.
+// isBefore reports whether a counter i that advances by step has not yet reached end.
+func isBefore(i, end, step int64) bool {
+	return (step > 0 && i < end) || (step < 0 && i > end)
+}
+
+// bound evaluates the slice's start, end or step (which is 0, 1 or 2). It returns def if that bound is omitted.
 func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 	if x.bounds[which] == nil {
 		return def
 	}
+
 	switch v := s.eval(x.bounds[which], c).(type) {
 	case nil:
 		return def
@@ -257,13 +271,14 @@ func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 	}
 }
 
-// clamped returns from or to of a slice of n items, with Python's rules.
+// clamped evaluates the slice's start or end, and clamps it to a sequence of n items as Python does.
 func (x *slice) clamped(s *state, c *scope, which int, def, n, step int64) int64 {
 	const none = -maxText - 1
 	v := x.bound(s, c, which, none)
 	if v == none {
 		return def
 	}
+
 	low := int64(0)
 	high := n
 	if step < 0 {

@@ -26,12 +26,12 @@ func (c *scope) get(name string) any {
 // state is the state of one rendering. After the first error, err, nothing more is done.
 type state struct {
 	out    *strings.Builder
-	line   int // the current tag's line
-	work   int
-	limit  int // the maximum work
-	depth  int // nesting depth of macros and values
-	nested int // evaluations
-	jump   jump
+	line   int  // the current tag's line
+	work   int  // the work done so far; see limits.go
+	limit  int  // the maximum work
+	depth  int  // nesting depth of macros and values
+	nested int  // nesting depth of expressions
+	jump   jump // a pending break or continue
 	err    error
 }
 
@@ -62,7 +62,9 @@ func (s *state) write(text string) { s.writeTo(s.out, text) }
 func (s *state) writeTo(b *strings.Builder, text string) {
 	if b.Len()+len(text) > maxText {
 		s.fail("a text is longer than %d bytes", maxText)
-	} else if s.countBytes(len(text)) {
+		return
+	}
+	if s.countBytes(len(text)) {
 		b.WriteString(text)
 	}
 }
@@ -72,7 +74,7 @@ type text string
 
 func (n text) exec(s *state, _ *scope) { s.write(string(n)) }
 
-// output is {{ value }}.
+// output is the tag {{ value }}.
 type output struct {
 	line  int
 	value expr
@@ -98,12 +100,12 @@ func (n *ifElse) exec(s *state, c *scope) {
 	}
 }
 
-// jump is "break" or "continue". In the state it is set until the loop sees it.
+// jump is the tag "break" or "continue". It stays in state.jump until the enclosing loop handles it.
 type jump string
 
 func (n jump) exec(s *state, _ *scope) { s.jump = n }
 
-// set is {% set a, b = value %} and {% set namespace.field = value %}.
+// set is the tag {% set a, b = value %} or {% set namespace.field = value %}.
 type set struct {
 	line    int
 	targets []string
@@ -121,6 +123,7 @@ func (n *set) assign(s *state, c *scope, value any) {
 		s.assign(c, n.targets, value)
 		return
 	}
+
 	space, ok := c.get(n.targets[0]).(*namespace)
 	if !ok {
 		s.fail("%s.%s cannot be set; only fields of a namespace() can", n.targets[0], n.field)
@@ -135,10 +138,12 @@ func (s *state) assign(c *scope, targets []string, value any) {
 		c.names[targets[0]] = value
 		return
 	}
+
 	items := s.items(value)
 	if len(items) != len(targets) && s.err == nil {
 		s.fail("%d values for %d names", len(items), len(targets))
 	}
+
 	for i, name := range targets[:min(len(items), len(targets))] {
 		c.names[name] = items[i]
 	}
@@ -148,7 +153,7 @@ func (s *state) assign(c *scope, targets []string, value any) {
 // space prevents templates from using it.
 const body = " body"
 
-// captureSet is {% set name %}text{% endset %}.
+// captureSet is the block {% set name %}text{% endset %}.
 type captureSet struct {
 	set  *set
 	body []node
@@ -165,15 +170,18 @@ func (s *state) filterBody(filters expr, nodes []node, c *scope) any {
 	return s.eval(filters, &scope{names: map[string]any{body: text}, outer: c})
 }
 
-// filterTag is {% filter name %}text{% endfilter %}.
+// filterTag is the block {% filter name %}text{% endfilter %}.
 type filterTag struct {
 	value expr
 	body  []node
 }
 
-func (n *filterTag) exec(s *state, c *scope) { s.write(s.str(s.filterBody(n.value, n.body, c))) }
+func (n *filterTag) exec(s *state, c *scope) {
+	value := s.filterBody(n.value, n.body, c)
+	s.write(s.str(value))
+}
 
-// with is {% with a = 1 %}, and any other body with its own variables.
+// with is the block {% with a = 1 %}, or any other block with a scope of its own.
 type with struct {
 	line   int
 	names  []string

@@ -11,6 +11,7 @@ func (s *state) attribute(v, name any) any {
 	if !ok {
 		return s.at(v, name)
 	}
+
 	for key := range strings.SplitSeq(text, ".") {
 		if !s.spend(nodeWork) {
 			return nil
@@ -24,15 +25,16 @@ func (s *state) attribute(v, name any) any {
 	return v
 }
 
-// attributes returns the attribute of each item, def for items without it.
+// attributes returns the named attribute of each item, or def for an item that lacks it.
 func (s *state) attributes(items []any, name, def any) []any {
 	var values []any
 	for _, item := range items {
 		if !s.countSteps(1) {
 			return nil
 		}
+
 		v := s.attribute(item, name)
-		if _, nothing := v.(undefined); nothing && def != (missing{}) {
+		if isUndefined(v) && !isMissing(def) {
 			v = def
 		}
 		values = append(values, v)
@@ -40,17 +42,20 @@ func (s *state) attributes(items []any, name, def any) []any {
 	return values
 }
 
-// mapped is map(attribute="name") and map("filter", args).
+// mapped implements the filters map(attribute="name") and map("filter", args).
 func mapped(s *state, v any, a args) any {
 	items := s.items(v)
 	if len(a.plain) == 0 {
-		g := a.bind(s, "map", "attribute", "default")
-		if g[0] == (missing{}) {
+		given := a.bind(s, "map", "attribute", "default")
+		attribute := given[0]
+		def := given[1]
+		if isMissing(attribute) {
 			s.fail("map needs a filter or an attribute")
 			return nil
 		}
-		return &list{items: s.attributes(items, g[0], g[1])}
+		return &list{items: s.attributes(items, attribute, def)}
 	}
+
 	name := s.text("map", a.plain[0], "")
 	l := &list{}
 	for _, item := range items {
@@ -62,12 +67,12 @@ func mapped(s *state, v any, a args) any {
 	return l
 }
 
-// selected returns the items that pass a test, or, without keep, those that do not.
+// selected implements the filter select if keep is true, and otherwise reject.
 func (s *state) selected(v any, a args, keep bool) any {
 	return s.choose(v, a.plain, keep, func(item any) any { return item })
 }
 
-// selectedBy does the same with a test of an attribute.
+// selectedBy implements the filter selectattr if keep is true, and otherwise rejectattr.
 func (s *state) selectedBy(v any, a args, keep bool) any {
 	if len(a.plain) == 0 {
 		s.fail("selectattr needs the name of an attribute")
@@ -76,14 +81,15 @@ func (s *state) selectedBy(v any, a args, keep bool) any {
 	return s.choose(v, a.plain[1:], keep, func(item any) any { return s.attribute(item, a.plain[0]) })
 }
 
-// choose returns the items whose value passes a test, or does not (keep). test is the test's
-// name and arguments; without a test, the value itself must be true.
+// choose returns the items for which the result of a test on value(item) equals keep. test holds the test's name and
+// arguments. If it is empty, the value's truth is the result.
 func (s *state) choose(v any, test []any, keep bool, value func(any) any) any {
 	l := &list{}
 	for _, item := range s.items(v) {
 		if !s.countSteps(1) {
 			return nil
 		}
+
 		passes := false
 		if len(test) == 0 {
 			passes = truth(value(item))

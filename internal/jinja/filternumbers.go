@@ -9,7 +9,7 @@ import (
 )
 
 func toInt(s *state, v any, a args) any {
-	g := a.bind(s, "int", "default")
+	def := a.bind(s, "int", "default")[0]
 	switch v := v.(type) {
 	case string:
 		text := strings.TrimFunc(v, isSpace)
@@ -27,14 +27,15 @@ func toInt(s *state, v any, a args) any {
 			return int64(f)
 		}
 	}
-	if g[0] != (missing{}) {
-		return g[0]
+
+	if !isMissing(def) {
+		return def
 	}
 	return int64(0)
 }
 
 func toFloat(s *state, v any, a args) any {
-	g := a.bind(s, "float", "default")
+	def := a.bind(s, "float", "default")[0]
 	if f, ok := asFloat(v); ok {
 		return f
 	}
@@ -43,22 +44,24 @@ func toFloat(s *state, v any, a args) any {
 			return f
 		}
 	}
-	if g[0] != (missing{}) {
-		return g[0]
+
+	if !isMissing(def) {
+		return def
 	}
 	return 0.0
 }
 
-// round rounds to the nearest number, halves to even.
+// round implements the filter round. Its default method rounds halves to even, as Python does.
 func round(s *state, v any, a args) any {
-	g := a.bind(s, "round", "precision", "method")
-	digits := s.number("round", g[0], 0)
+	given := a.bind(s, "round", "precision", "method")
+	digits := s.number("round", given[0], 0)
 	if n, ok := v.(int64); ok && digits >= 0 {
 		return n
 	}
-	f := s.aNumber("round", v)
+
+	f := s.requiredNumber("round", v)
 	by := strictmath.Pow(10, float64(digits))
-	switch method := s.text("round", g[1], "common"); method {
+	switch method := s.text("round", given[1], "common"); method {
 	case "common":
 		text := strconv.FormatFloat(f, 'f', int(min(max(digits, 0), 100)), 64)
 		rounded, _ := strconv.ParseFloat(text, 64)

@@ -17,17 +17,18 @@ func init() {
 			if n, ok := v.(int64); ok {
 				return max(n, -n)
 			}
-			return math.Abs(s.aNumber("abs", v))
+			return math.Abs(s.requiredNumber("abs", v))
 		},
-		"capitalize": ofText("capitalize"),
-		"lower":      ofText("lower"),
-		"upper":      ofText("upper"),
+		"capitalize": methodFilter("capitalize"),
+		"lower":      methodFilter("lower"),
+		"upper":      methodFilter("upper"),
 		"title": func(s *state, v any, a args) any {
 			a.bind(s, "title")
-			return s.limitText(title(s.str(v), func(r rune) bool { return !isSpace(r) && !strings.ContainsRune("-([{<", r) }))
+			inWord := func(r rune) bool { return !isSpace(r) && !strings.ContainsRune("-([{<", r) }
+			return s.limitText(title(s.str(v), inWord))
 		},
-		"trim":    func(s *state, v any, a args) any { return callText(s, s.str(v), "strip", a) },
-		"replace": func(s *state, v any, a args) any { return callText(s, s.str(v), "replace", a) },
+		"trim":    methodFilter("strip"),
+		"replace": methodFilter("replace"),
 		"string":  func(s *state, v any, a args) any { return s.str(v) },
 		"safe":    func(s *state, v any, a args) any { return v },
 		"list":    func(s *state, v any, a args) any { return &list{items: s.items(v)} },
@@ -63,17 +64,15 @@ func init() {
 	}
 }
 
-// ofText returns a filter that converts its value to a string and calls a string method.
-func ofText(method string) func(*state, any, args) any {
-	return func(s *state, v any, a args) any { return callText(s, s.str(v), method, a) }
+// methodFilter returns a filter that converts its value to a string and calls a string method.
+func methodFilter(method string) func(*state, any, args) any {
+	return func(s *state, v any, a args) any {
+		return s.method(s.str(v), method).fn(s, a)
+	}
 }
 
-func callText(s *state, text, method string, a args) any {
-	return s.method(text, method).fn(s, a)
-}
-
-// aNumber returns the value as a number, and fails if it is not one.
-func (s *state) aNumber(what string, v any) float64 {
+// requiredNumber returns the value as a number, and fails if it is not one.
+func (s *state) requiredNumber(what string, v any) float64 {
 	n, ok := asFloat(v)
 	if !ok {
 		s.fail("%s: %s, expected a number", what, kindOf(v))
@@ -82,23 +81,25 @@ func (s *state) aNumber(what string, v any) float64 {
 }
 
 func itemsOf(s *state, v any, a args) any {
-	d, ok := v.(*dict)
-	if _, nothing := v.(undefined); !ok && !nothing {
+	if d, ok := v.(*dict); ok {
+		return s.pairs(d)
+	}
+
+	if !isUndefined(v) {
 		s.fail("items: %s, expected a mapping", kindOf(v))
 	}
-	if !ok {
-		return &list{}
-	}
-	return s.pairs(d)
+	return &list{}
 }
 
 func orDefault(s *state, v any, a args) any {
 	given := a.bind(s, "default", "default_value", "boolean")
 	def := given[0]
-	if def == (missing{}) {
+	if isMissing(def) {
 		def = ""
 	}
-	if _, nothing := v.(undefined); nothing || truth(given[1]) && !truth(v) {
+
+	replacesFalse := truth(given[1])
+	if isUndefined(v) || (replacesFalse && !truth(v)) {
 		return def
 	}
 	return v
@@ -114,27 +115,30 @@ func end(items []any, i int, what string) any {
 
 func joinItems(s *state, v any, a args) any {
 	given := a.bind(s, "join", "d", "attribute")
+	separator := given[0]
+	attribute := given[1]
+
 	items := s.items(v)
-	if given[1] != (missing{}) {
-		items = s.attributes(items, given[1], missing{})
+	if !isMissing(attribute) {
+		items = s.attributes(items, attribute, missing{})
 	}
-	return s.join(items, s.text("join", given[0], ""))
+	return s.join(items, s.text("join", separator, ""))
 }
 
 func reversed(s *state, v any, a args) any {
 	a.bind(s, "reverse")
+
 	items := slices.Clone(s.items(v))
 	slices.Reverse(items)
 	if !s.countSteps(len(items)) {
 		return nil
 	}
-	if isString(v) {
+
+	if hasType[string](v) {
 		return s.join(items, "")
 	}
 	return &list{items: items}
 }
-
-func isString(v any) bool { _, ok := v.(string); return ok }
 
 // foldCase converts a string to lower case, for comparisons that ignore case.
 func (s *state) foldCase(v any) any {
@@ -149,6 +153,7 @@ func (s *state) sortItems(items []any, reverse bool, key func(any) any) []any {
 	if !s.countSteps(len(items)) {
 		return nil
 	}
+
 	items = slices.Clone(items)
 	slices.SortStableFunc(items, func(a, b any) int {
 		if s.err != nil {
@@ -165,7 +170,7 @@ func (s *state) sortItems(items []any, reverse bool, key func(any) any) []any {
 // keyOf returns a function from an item to the key by which it is sorted and compared.
 func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
 	return func(v any) any {
-		if attribute != (missing{}) && attribute != nil {
+		if !isUnset(attribute) {
 			v = s.attribute(v, attribute)
 		}
 		if !truth(caseSensitive) {
@@ -176,27 +181,35 @@ func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
 }
 
 func sorted(s *state, v any, a args) any {
-	g := a.bind(s, "sort", "reverse", "case_sensitive", "attribute")
-	return &list{items: s.sortItems(s.items(v), truth(g[0]), s.keyOf(g[2], g[1]))}
+	given := a.bind(s, "sort", "reverse", "case_sensitive", "attribute")
+	reverse := truth(given[0])
+	key := s.keyOf(given[2], given[1])
+	return &list{items: s.sortItems(s.items(v), reverse, key)}
 }
 
 func dictSorted(s *state, v any, a args) any {
-	g := a.bind(s, "dictsort", "case_sensitive", "by", "reverse")
+	given := a.bind(s, "dictsort", "case_sensitive", "by", "reverse")
 	d, ok := v.(*dict)
-	by := s.text("dictsort", g[1], "key")
-	if !ok || by != "key" && by != "value" {
+	by := s.text("dictsort", given[1], "key")
+	if !ok || (by != "key" && by != "value") {
 		s.fail(`dictsort needs a mapping, and by must be "key" or "value"`)
 		return nil
 	}
-	which := map[string]int{"key": 0, "value": 1}[by]
-	key := s.keyOf(missing{}, g[0])
+
+	which := 0
+	if by == "value" {
+		which = 1
+	}
+	key := s.keyOf(missing{}, given[0])
 	pairKey := func(v any) any { return key(v.(*list).items[which]) }
-	return &list{items: s.sortItems(s.pairs(d).items, truth(g[2]), pairKey)}
+	reverse := truth(given[2])
+	return &list{items: s.sortItems(s.pairs(d).items, reverse, pairKey)}
 }
 
 func unique(s *state, v any, a args) any {
-	g := a.bind(s, "unique", "case_sensitive", "attribute")
-	key := s.keyOf(g[1], g[0])
+	given := a.bind(s, "unique", "case_sensitive", "attribute")
+	key := s.keyOf(given[1], given[0])
+
 	var kept, seen []any
 	for _, item := range s.items(v) {
 		k := key(item)
@@ -211,12 +224,14 @@ func unique(s *state, v any, a args) any {
 
 // extreme returns the smallest item (sign -1) or the largest (sign 1).
 func (s *state) extreme(v any, a args, sign int) any {
-	g := a.bind(s, "max", "case_sensitive", "attribute")
-	key := s.keyOf(g[1], g[0])
+	given := a.bind(s, "max", "case_sensitive", "attribute")
+	key := s.keyOf(given[1], given[0])
+
 	items := s.items(v)
 	if len(items) == 0 {
 		return undefined{what: "the minimum or maximum of an empty list"}
 	}
+
 	best := items[0]
 	for _, item := range items[1:] {
 		if s.countSteps(1) && cmp.Compare(s.order(key(item), key(best)), 0) == sign {
@@ -227,14 +242,16 @@ func (s *state) extreme(v any, a args, sign int) any {
 }
 
 func sum(s *state, v any, a args) any {
-	g := a.bind(s, "sum", "attribute", "start")
-	total := g[1]
-	if total == (missing{}) {
+	given := a.bind(s, "sum", "attribute", "start")
+	attribute := given[0]
+	total := given[1]
+	if isMissing(total) {
 		total = int64(0)
 	}
+
 	for _, item := range s.items(v) {
-		if g[0] != (missing{}) && g[0] != nil {
-			item = s.attribute(item, g[0])
+		if !isUnset(attribute) {
+			item = s.attribute(item, attribute)
 		}
 		total = s.arithmetic("+", total, item)
 		if !s.countSteps(1) {
@@ -245,18 +262,20 @@ func sum(s *state, v any, a args) any {
 }
 
 func indented(s *state, v any, a args) any {
-	g := a.bind(s, "indent", "width", "first", "blank")
-	indent := s.indentBy("indent", g[0], "    ")
+	given := a.bind(s, "indent", "width", "first", "blank")
+	indent := s.indentBy("indent", given[0], "    ")
+
 	text := s.str(v)
 	n := strings.Count(text, "\n") + 1
 	if !s.countSteps(n) || !s.countBytes(len(text)+len(indent)*n) {
 		return ""
 	}
+
 	lines := strings.Split(text, "\n")
-	first := truth(g[1])
-	blank := truth(g[2])
+	first := truth(given[1])
+	blank := truth(given[2])
 	for i := range lines {
-		if i == 0 && first || i > 0 && (blank || lines[i] != "") {
+		if (i == 0 && first) || (i > 0 && (blank || lines[i] != "")) {
 			lines[i] = indent + lines[i]
 		}
 	}

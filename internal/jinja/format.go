@@ -14,11 +14,13 @@ var directive = regexp.MustCompile(`%(?:(\.[0-9]{1,2})?([a-zA-Z])|%|.?)`)
 func (s *state) format(text string, values []any) string {
 	var b strings.Builder
 	s.read(text)
+
 	for text != "" && s.countSteps(1) {
 		at := directive.FindStringSubmatchIndex(text)
 		if at == nil {
 			break
 		}
+
 		b.WriteString(text[:at[0]])
 		verb := text[at[0]:at[1]]
 		text = text[at[1]:]
@@ -26,6 +28,7 @@ func (s *state) format(text string, values []any) string {
 			b.WriteByte('%')
 			continue
 		}
+
 		if len(values) == 0 {
 			s.fail("the format string has more placeholders than values")
 			return ""
@@ -34,6 +37,7 @@ func (s *state) format(text string, values []any) string {
 		values = values[1:]
 	}
 	b.WriteString(text)
+
 	if len(values) > 0 {
 		s.fail("the format string has fewer placeholders than values")
 	}
@@ -54,11 +58,12 @@ func (s *state) formatOne(verb string, v any) string {
 		}
 		return strconv.FormatFloat(number, 'f', digits, 64)
 	}
+
 	s.fail("%s for %s is not supported in a format string", verb, kindOf(v))
 	return ""
 }
 
-// formatFilter is format | format(a, b).
+// formatFilter implements the filter format, as in "%s: %d" | format(a, b).
 func formatFilter(s *state, v any, a args) any {
 	if len(a.named) > 0 {
 		s.fail("named arguments of format are not supported")
@@ -66,20 +71,22 @@ func formatFilter(s *state, v any, a args) any {
 	return s.format(s.str(v), a.plain)
 }
 
-// replacementField matches what is not plain text for str.format.
+// replacementField matches a placeholder of Python's str.format, a doubled brace, or a stray brace.
 var replacementField = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}|[{}]`)
 
-// formatFields is Python's str.format, for {}, {0} and {name}.
+// formatFields implements Python's str.format for the placeholders {}, {0} and {name}.
 func (s *state) formatFields(text string, a args) string {
 	if !s.read(text) || !s.countSteps(strings.Count(text, "{")+strings.Count(text, "}")) {
 		return ""
 	}
+
 	values := Dict(a.named).Map()
-	next := 0
 	for i, v := range a.plain {
 		values[strconv.Itoa(i)] = v
 	}
-	return s.limitText(replacementField.ReplaceAllStringFunc(text, func(part string) string {
+
+	next := 0
+	formatted := replacementField.ReplaceAllStringFunc(text, func(part string) string {
 		name := strings.Trim(part, "{}")
 		switch {
 		case part == "{{" || part == "}}" || s.err != nil:
@@ -88,10 +95,12 @@ func (s *state) formatFields(text string, a args) string {
 			name = strconv.Itoa(next)
 			next++
 		}
+
 		v, ok := values[name]
 		if !ok {
 			s.fail("format has no value for %s; expected {}, or the number or name of an argument in braces", part)
 		}
 		return s.limitText(s.str(v))
-	}))
+	})
+	return s.limitText(formatted)
 }

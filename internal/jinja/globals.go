@@ -31,10 +31,12 @@ func makeDict(s *state, a args) any {
 		if !s.countSteps(len(from.keys)) {
 			return d
 		}
+
 		for _, key := range from.keys {
 			d.set(key, from.values[key])
 		}
 	}
+
 	for _, n := range a.named {
 		d.set(n.Key, n.Value)
 	}
@@ -42,19 +44,21 @@ func makeDict(s *state, a args) any {
 }
 
 func makeRange(s *state, a args) any {
-	g := a.bind(s, "range", "start", "stop", "step")
+	given := a.bind(s, "range", "start", "stop", "step")
 	from := int64(0)
-	to := s.number("range", g[0], 0)
-	step := s.number("range", g[2], 1)
-	if g[1] != (missing{}) {
-		from, to = to, s.number("range", g[1], 0)
+	to := s.number("range", given[0], 0)
+	step := s.number("range", given[2], 1)
+	if !isMissing(given[1]) {
+		from = to
+		to = s.number("range", given[1], 0)
 	}
 	if step == 0 {
 		s.fail("range() with a step of 0")
 		return nil
 	}
+
 	l := &list{}
-	for i := from; (step > 0 && i < to || step < 0 && i > to) && s.countSteps(1); i += step {
+	for i := from; isBefore(i, to, step) && s.countSteps(1); i += step {
 		l.items = append(l.items, i)
 	}
 	return l
@@ -62,8 +66,8 @@ func makeRange(s *state, a args) any {
 
 // raise implements raise_exception, with which a template refuses a conversation.
 func raise(s *state, a args) any {
-	g := a.bind(s, "raise_exception", "message")
-	s.fail("the template refuses: %s", s.str(g[0]))
+	given := a.bind(s, "raise_exception", "message")
+	s.fail("the template refuses: %s", s.str(given[0]))
 	return nil
 }
 
@@ -74,13 +78,16 @@ var strftime = map[byte]string{
 }
 
 func strftimeNow(s *state, a args) any {
-	format := s.given("strftime_now", a.bind(s, "strftime_now", "format")[0])
+	given := a.bind(s, "strftime_now", "format")
+	format := s.requiredText("strftime_now", given[0])
+
 	var b strings.Builder
 	for i := 0; i < len(format) && s.spend(nodeWork); i++ {
 		if format[i] != '%' || i+1 == len(format) {
 			b.WriteByte(format[i])
 			continue
 		}
+
 		i++
 		layout, ok := strftime[format[i]]
 		switch {
@@ -92,5 +99,6 @@ func strftimeNow(s *state, a args) any {
 			s.fail("strftime_now: %%%c is not supported", format[i])
 		}
 	}
+
 	return s.limitText(b.String())
 }

@@ -13,7 +13,7 @@ type Template struct {
 	variables map[string]bool
 }
 
-// Reads reports whether an expression of the template has a variable of this name.
+// Reads reports whether any expression in the template refers to the named variable.
 func (t *Template) Reads(name string) bool { return t.variables[name] }
 
 // Parse parses a template. Its errors contain the line.
@@ -21,10 +21,12 @@ func Parse(source string) (*Template, error) {
 	if len(source) > maxSource {
 		return nil, fmt.Errorf("the template has %d bytes; the limit is %d", len(source), maxSource)
 	}
+
 	tokens, err := lex(source)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &parser{tokens: tokens, variables: map[string]bool{}}
 	body := p.body()
 	if p.err == nil && p.peek().kind != tokenEnd {
@@ -61,8 +63,9 @@ func (t *Template) render(values map[string]any, limit int) (string, error) {
 	s := &state{out: &strings.Builder{}, limit: limit}
 	top := &scope{names: maps.Clone(globals)}
 	for name, v := range values {
-		top.names[name] = s.from(v)
+		top.names[name] = s.fromGo(v)
 	}
+
 	s.run(t.body, &scope{names: map[string]any{}, outer: top})
 	if s.err != nil {
 		return "", s.err
@@ -70,8 +73,8 @@ func (t *Template) render(values map[string]any, limit int) (string, error) {
 	return s.out.String(), nil
 }
 
-// from converts a Go value to a value of the template.
-func (s *state) from(v any) any {
+// fromGo converts a Go value to a value of the template.
+func (s *state) fromGo(v any) any {
 	switch v := v.(type) {
 	case nil, bool, string:
 		return v
@@ -89,16 +92,17 @@ func (s *state) from(v any) any {
 	case []any:
 		l := &list{}
 		for _, item := range v {
-			l.items = append(l.items, s.from(item))
+			l.items = append(l.items, s.fromGo(item))
 		}
 		return l
 	case Dict:
 		d := newDict()
 		for _, p := range v {
-			d.set(p.Key, s.from(p.Value))
+			d.set(p.Key, s.fromGo(p.Value))
 		}
 		return d
 	}
+
 	s.fail("a template cannot use a value of the Go type %T", v)
 	return nil
 }

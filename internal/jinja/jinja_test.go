@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -39,11 +40,13 @@ func TestSameAsJinja2(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		var c struct{ Template, Text, Error string }
 		if err := json.Unmarshal(lines.Bytes(), &c); err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := render(c.Template, values())
 		if got != c.Text || (err != nil) != (c.Error != "") {
 			t.Errorf("%s\ngot  %q, %v\nwant %q, %s", c.Template, got, err, c.Text, c.Error)
@@ -102,6 +105,8 @@ func TestLimits(t *testing.T) {
 	const long = "{% set a = 'a' * 60000000 %}"
 	const forever = "{% for i in range(10000) %}"
 	deep := func(open, end string) string { return strings.Repeat(open, 10000) + "1" + strings.Repeat(end, 10000) }
+
+	limitError := regexp.MustCompile(`too many steps|nested more than|a text is longer than|the limit is`)
 	for name, template := range map[string]string{
 		"loops in loops":         "{% for a in range(100000) %}{% for b in range(100000) %}{% endfor %}{% endfor %}",
 		"a long range":           "{{ range(1000000000000) | length }}",
@@ -148,11 +153,12 @@ func TestLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			parsed, err := Parse(template)
-			if err != nil {
-				return
+			if err == nil {
+				_, err = parsed.render(nil, maxWork/16)
 			}
-			if got, err := parsed.render(nil, maxWork/16); err == nil {
-				t.Errorf("%d bytes of text and no error", len(got))
+
+			if err == nil || !limitError.MatchString(err.Error()) {
+				t.Errorf("err = %v; want one that names a limit", err)
 			}
 		})
 	}
@@ -174,17 +180,25 @@ func TestEachOperationCostsWhatItReads(t *testing.T) {
 		"x == y", "x != y", "x < y", "x in y", "x ~ ''", "x + y", "x * 1", "x % 1", "x[1:]", "{x: 1}", "d[x]", "d.get(x)",
 	}
 	for name, m := range stringMethods {
-		texts := slices.Repeat([]string{"y"}, (len(m.params)+1)/2) // the others are numbers
+		texts := slices.Repeat([]string{"y"}, (len(m.params)+1)/2) // The remaining parameters are optional numbers.
 		operations = append(operations, "x."+name+"("+strings.Join(texts, ", ")+")")
 	}
 	for name := range filters {
 		operations = append(operations, "x | "+name, "x | "+name+"('a')", "l | "+name, "l | "+name+"('string')")
 	}
 	for name, test := range tests {
-		if unicode.IsLetter(rune(name[0])) { // "==" and so on are operators above
-			operations = append(operations, "x is "+name+[]string{"", "(y)"}[test.args])
+		// Tests with names such as "==" are covered by the operators above.
+		if !unicode.IsLetter(rune(name[0])) {
+			continue
 		}
+
+		operation := "x is " + name
+		if test.args == 1 {
+			operation += "(y)"
+		}
+		operations = append(operations, operation)
 	}
+
 	text := strings.Repeat("a", 1<<18)
 	values := map[string]any{"x": text, "y": strings.Clone(text), "d": Dict{{text, 1}}, "l": slices.Repeat([]any{"a"}, 1<<14)}
 	for _, operation := range operations {
@@ -192,6 +206,7 @@ func TestEachOperationCostsWhatItReads(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", operation, err)
 		}
+
 		if _, err := template.render(values, maxWork/256); err == nil {
 			t.Errorf("%s costs too little", operation)
 		}
@@ -204,6 +219,7 @@ func TestConcurrentRender(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -221,12 +237,14 @@ func FuzzTemplate(f *testing.F) {
 		f.Fatal(err)
 	}
 	defer file.Close()
+
 	for lines := bufio.NewScanner(file); lines.Scan(); {
 		var c struct{ Template string }
 		if json.Unmarshal(lines.Bytes(), &c) == nil {
 			f.Add(c.Template)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, source string) {
 		if text, err := render(source, values()); err != nil && text != "" {
 			t.Errorf("%q: a text together with the error %v", source, err)

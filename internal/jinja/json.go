@@ -9,30 +9,33 @@ import (
 
 // jsonWriter writes values as Python's json.dumps does.
 type jsonWriter struct {
-	s          *state
-	b          strings.Builder
-	indent     string // "": all in one line
-	pretty     bool
-	comma, sep string
-	sortKeys   bool
-	ascii      bool
+	s            *state
+	b            strings.Builder
+	indent       string // one level of indentation
+	pretty       bool   // each item is on its own line
+	comma, colon string // the separators after an item and after a key
+	sortKeys     bool
+	ascii        bool
 }
 
 // toJSON implements tojson as chat templates use it: it does not escape HTML characters or
 // characters outside of ASCII.
 func toJSON(s *state, v any, a args) any {
-	g := a.bind(s, "tojson", "ensure_ascii", "indent", "separators", "sort_keys")
-	w := &jsonWriter{s: s, comma: ", ", sep: ": "}
-	w.ascii = truth(g[0])
-	w.sortKeys = truth(g[3])
-	if g[1] != nil && g[1] != (missing{}) {
-		w.indent = s.indentBy("tojson", g[1], "")
+	given := a.bind(s, "tojson", "ensure_ascii", "indent", "separators", "sort_keys")
+	indent := given[1]
+	separators := given[2]
+
+	w := &jsonWriter{s: s, comma: ", ", colon: ": ", ascii: truth(given[0]), sortKeys: truth(given[3])}
+	if !isUnset(indent) {
+		w.indent = s.indentBy("tojson", indent, "")
 		w.pretty = true
 		w.comma = ","
 	}
-	if l, ok := g[2].(*list); ok && len(l.items) == 2 {
-		w.comma, w.sep = s.given("tojson", l.items[0]), s.given("tojson", l.items[1])
+	if l, ok := separators.(*list); ok && len(l.items) == 2 {
+		w.comma = s.requiredText("tojson", l.items[0])
+		w.colon = s.requiredText("tojson", l.items[1])
 	}
+
 	w.write(v, 0)
 	return w.b.String()
 }
@@ -42,6 +45,7 @@ func (w *jsonWriter) write(v any, depth int) {
 	if !w.s.enter() || !w.s.countSteps(1) {
 		return
 	}
+
 	switch v := v.(type) {
 	case nil:
 		w.text("null")
@@ -52,7 +56,7 @@ func (w *jsonWriter) write(v any, depth int) {
 	case string:
 		w.string(v)
 	case *list:
-		w.group("[", "]", len(v.items), depth, func(i int) { w.write(v.items[i], depth+1) })
+		w.container("[", "]", len(v.items), depth, func(i int) { w.write(v.items[i], depth+1) })
 	case *dict:
 		w.dict(v, depth)
 	default:
@@ -60,7 +64,7 @@ func (w *jsonWriter) write(v any, depth int) {
 	}
 }
 
-// text writes a part of the output, unless that becomes too long.
+// text appends to the output, unless the output would become too long.
 func (w *jsonWriter) text(text string) { w.s.writeTo(&w.b, text) }
 
 func (w *jsonWriter) dict(d *dict, depth int) {
@@ -68,19 +72,21 @@ func (w *jsonWriter) dict(d *dict, depth int) {
 	if w.sortKeys {
 		keys = w.s.sortItems(keys, false, func(v any) any { return v })
 	}
-	w.group("{", "}", len(keys), depth, func(i int) {
+
+	w.container("{", "}", len(keys), depth, func(i int) {
 		name, ok := keys[i].(string)
 		if !ok {
 			w.s.fail("tojson: %s as the key of a mapping, expected a string", kindOf(keys[i]))
 		}
+
 		w.string(name)
-		w.text(w.sep)
+		w.text(w.colon)
 		w.write(d.values[keys[i]], depth+1)
 	})
 }
 
-// group writes n items between two brackets, each on its own line if there is an indentation.
-func (w *jsonWriter) group(open, end string, n, depth int, item func(int)) {
+// container writes n items between two brackets, each on its own line if there is an indentation.
+func (w *jsonWriter) container(open, end string, n, depth int, item func(int)) {
 	w.text(open)
 	for i := 0; i < n && w.s.err == nil; i++ {
 		if i > 0 {
@@ -89,6 +95,7 @@ func (w *jsonWriter) group(open, end string, n, depth int, item func(int)) {
 		w.line(depth + 1)
 		item(i)
 	}
+
 	if n > 0 {
 		w.line(depth)
 	}
@@ -99,6 +106,7 @@ func (w *jsonWriter) line(depth int) {
 	if !w.pretty {
 		return
 	}
+
 	w.text("\n")
 	for range depth {
 		w.text(w.indent)
@@ -109,6 +117,7 @@ func (w *jsonWriter) string(text string) {
 	if !w.s.read(text) {
 		return
 	}
+
 	var b strings.Builder
 	b.WriteByte('"')
 	for _, r := range text {
@@ -128,6 +137,7 @@ func (w *jsonWriter) string(text string) {
 		}
 	}
 	b.WriteByte('"')
+
 	w.text(b.String())
 }
 

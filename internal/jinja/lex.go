@@ -11,7 +11,7 @@ type tokenKind int
 
 const (
 	tokenEnd       tokenKind = iota // the end of the template
-	tokenText                       // outside of tags
+	tokenText                       // text outside of tags
 	tokenBlock                      // {%
 	tokenBlockEnd                   // %}
 	tokenOutput                     // {{
@@ -26,7 +26,7 @@ const (
 // token is a lexical token of a template.
 type token struct {
 	kind tokenKind
-	text string // for a string: decoded, without the quotes
+	text string // the token's text; a string is unquoted and unescaped
 	line int
 }
 
@@ -64,11 +64,13 @@ var (
 func lex(source string) ([]token, error) {
 	source = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(source)
 	l := &lexer{src: strings.TrimSuffix(source, "\n"), line: 1, lineStart: true}
+
 	for l.pos < len(l.src) {
 		if err := l.next(); err != nil {
 			return nil, fmt.Errorf("line %d: %w", l.line, err)
 		}
 	}
+
 	l.add(tokenEnd, "")
 	return l.tokens, nil
 }
@@ -98,20 +100,24 @@ func (l *lexer) next() error {
 		l.text(l.take(at))
 		return nil
 	}
+
 	kind := rest[at+1]
 	sign := byte(0)
 	if at+2 < len(rest) && (rest[at+2] == '-' || rest[at+2] == '+') {
 		sign = rest[at+2]
 	}
 	l.text(l.trimBefore(l.take(at), kind == '{', sign))
+
 	if m := rawBegin.FindStringSubmatch(rest[at:]); m != nil {
 		l.take(len(m[0]))
 		return l.raw(m[1] == "-")
 	}
+
 	l.take(2)
 	if sign != 0 {
 		l.take(1)
 	}
+
 	switch kind {
 	case '#':
 		return l.comment()
@@ -135,8 +141,14 @@ func (l *lexer) trimBefore(text string, output bool, sign byte) string {
 	if sign == '-' {
 		return strings.TrimRightFunc(text, isSpace)
 	}
+	if output || sign == '+' {
+		return text
+	}
+
 	begin := strings.LastIndexByte(text, '\n') + 1
-	if output || sign == '+' || begin == 0 && !l.lineStart || strings.TrimLeftFunc(text[begin:], isSpace) != "" {
+	startsLine := begin > 0 || l.lineStart
+	isIndentation := startsLine && strings.TrimLeftFunc(text[begin:], isSpace) == ""
+	if !isIndentation {
 		return text
 	}
 	return text[:begin]
@@ -152,6 +164,7 @@ func (l *lexer) trimAfter(output bool, sign string) {
 	case sign == "" && !output && strings.HasPrefix(rest, "\n"):
 		l.take(1)
 	}
+
 	l.lineStart = l.src[l.pos-1] == '\n'
 }
 
@@ -161,6 +174,7 @@ func (l *lexer) comment() error {
 	if n < 0 {
 		return fmt.Errorf("comment {# without #}")
 	}
+
 	text := l.take(n + 2)
 	sign := ""
 	if n > 0 && (text[n-1] == '-' || text[n-1] == '+') {
@@ -176,6 +190,7 @@ func (l *lexer) raw(trim bool) error {
 		l.trimAfter(true, "-")
 	}
 	l.lineStart = l.src[l.pos-1] == '\n'
+
 	m := rawEnd.FindStringSubmatchIndex(l.src[l.pos:])
 	if m == nil {
 		return fmt.Errorf("{%% raw %%} without {%% endraw %%}")
@@ -187,6 +202,7 @@ func (l *lexer) raw(trim bool) error {
 	if begin != "" {
 		sign = begin[0]
 	}
+
 	l.text(l.trimBefore(l.take(m[0]), false, sign))
 	l.take(m[1] - m[0])
 	l.trimAfter(false, end)
@@ -203,12 +219,14 @@ func (l *lexer) tag(end tokenKind, closer string) error {
 		if rest == "" {
 			return fmt.Errorf("a tag without %s", closer)
 		}
+
 		if sign, ok := endsTag(rest, closer); ok && open == 0 {
 			l.add(end, closer)
 			l.take(len(sign) + len(closer))
 			l.trimAfter(end == tokenOutputEnd, sign)
 			return nil
 		}
+
 		if err := l.inside(rest); err != nil {
 			return err
 		}
@@ -221,12 +239,13 @@ func (l *lexer) tag(end tokenKind, closer string) error {
 	}
 }
 
-// endsTag reports whether rest starts with the end of a tag, and its sign for white space.
+// endsTag reports whether rest starts with the end of a tag. sign is the white space control before closer: "-",
+// "+" or "".
 func endsTag(rest, closer string) (sign string, ok bool) {
 	if strings.HasPrefix(rest, closer) {
 		return "", true
 	}
-	if rest[0] == '-' || rest[0] == '+' && closer == "%}" {
+	if rest[0] == '-' || (rest[0] == '+' && closer == "%}") {
 		return rest[:1], strings.HasPrefix(rest[1:], closer)
 	}
 	return "", false
@@ -238,6 +257,7 @@ func (l *lexer) inside(rest string) error {
 		l.add(tokenName, l.take(len(m)))
 		return nil
 	}
+
 	if m := number.FindString(rest); m != "" {
 		kind := tokenInt
 		if strings.ContainsAny(m, ".eE") {
@@ -246,6 +266,7 @@ func (l *lexer) inside(rest string) error {
 		l.add(kind, strings.ReplaceAll(l.take(len(m)), "_", ""))
 		return nil
 	}
+
 	if m := quoted.FindStringSubmatch(rest); m != nil {
 		text, err := unescape(m[1] + m[2])
 		if err != nil {
@@ -255,12 +276,14 @@ func (l *lexer) inside(rest string) error {
 		l.take(len(m[0]))
 		return nil
 	}
+
 	if m := operator.FindString(rest); m != "" {
 		l.add(tokenOp, l.take(len(m)))
 		return nil
 	}
+
 	return fmt.Errorf("unexpected %.10q in a tag", rest)
 }
 
 // isSpace reports whether r is white space in Python.
-func isSpace(r rune) bool { return unicode.IsSpace(r) || r >= 0x1c && r <= 0x1f }
+func isSpace(r rune) bool { return unicode.IsSpace(r) || (r >= 0x1c && r <= 0x1f) }

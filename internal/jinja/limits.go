@@ -12,7 +12,7 @@ const (
 	maxDepth  = 100      // nested macros, values, tags and brackets
 	maxNested = 10_000   // nested evaluations: a chain of operators nests as deep as it is long
 	maxError  = 1000     // characters of an error, which can quote a text
-	maxWork   = 1 << 30
+	maxWork   = 1 << 30  // units of work in one rendering; see below
 )
 
 // The work of a rendering is counted in units of about a nanosecond. Each operation costs as
@@ -22,7 +22,7 @@ const (
 	nodeWork   = 64  // an evaluated expression
 	stepWork   = 256 // a tag, a loop iteration, or an item that is created
 	readWork   = 8   // a byte of a text or an item of a list that an operation reads
-	createWork = 4   // a byte of a text that is created: so all texts together have 256 MiB at most
+	createWork = 4   // a created byte, which limits all texts together to 256 MiB
 )
 
 // fail stores the first error, with the current line.
@@ -63,6 +63,7 @@ func (s *state) read(values ...any) bool {
 			size += len(v.keys)
 		}
 	}
+
 	return s.spend(readWork * size)
 }
 
@@ -74,7 +75,7 @@ func (s *state) countBytes(n int) bool {
 	return s.spend(createWork * n)
 }
 
-// limitText counts the work for a text. It returns the text, "" if a limit is exceeded.
+// limitText counts the work of creating a text. It returns the text, or "" if a limit is exceeded.
 func (s *state) limitText(text string) string {
 	if s.countBytes(len(text)) {
 		return text
@@ -93,12 +94,13 @@ func (s *state) enter() bool {
 
 func (s *state) leave() { s.depth-- }
 
-// eval returns the value of an expression, nil after an error.
+// eval returns the value of an expression, or nil after an error.
 func (s *state) eval(x expr, c *scope) (v any) {
 	s.nested++
 	if s.nested > maxNested {
 		s.fail("an expression is nested more than %d deep; it may be a long chain of operators", maxNested)
 	}
+
 	if s.spend(nodeWork) {
 		v = x.eval(s, c)
 	}

@@ -1,6 +1,6 @@
 package jinja
 
-// forLoop is {% for target in values if filter %}.
+// forLoop is the block {% for target in values if filter %}.
 type forLoop struct {
 	line    int
 	targets []string
@@ -17,14 +17,17 @@ func (n *forLoop) exec(s *state, c *scope) {
 		s.run(n.empty, c)
 		return
 	}
+
 	for i := range items {
 		if !s.countSteps(1) {
 			return
 		}
+
 		inner := c.newInner()
 		inner.names["loop"] = &loop{items: items, i: i}
 		s.assign(inner, n.targets, items[i])
 		s.run(n.body, inner)
+
 		jump := s.jump
 		s.jump = ""
 		if jump == "break" {
@@ -38,6 +41,7 @@ func (n *forLoop) chosen(s *state, c *scope, items []any) []any {
 	if n.filter == nil {
 		return items
 	}
+
 	var kept []any
 	for _, item := range items {
 		inner := c.newInner()
@@ -58,6 +62,7 @@ type loop struct {
 // field returns an attribute such as loop.index.
 func (l *loop) field(name string) any {
 	n := len(l.items)
+
 	switch name {
 	case "index":
 		return int64(l.i + 1)
@@ -90,6 +95,7 @@ func (l *loop) field(name string) any {
 			return a.plain[l.i%len(a.plain)]
 		}}
 	}
+
 	return undefined{what: "loop." + name}
 }
 

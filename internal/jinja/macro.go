@@ -1,6 +1,6 @@
 package jinja
 
-// macro is {% macro name(a, b=1) %}.
+// macro is the block {% macro name(a, b=1) %}.
 type macro struct {
 	line   int
 	name   string
@@ -10,13 +10,13 @@ type macro struct {
 
 type param struct {
 	name string
-	def  expr // default value; nil: undefined
+	def  expr // the default value, or nil if there is none
 }
 
 func (n *macro) exec(_ *state, c *scope) { c.names[n.name] = n.function(c, nil) }
 
 // function returns the macro as a function that returns the macro's text. caller is the body of
-// the call tag, nil without one.
+// the call tag, or nil if there is no such tag.
 func (n *macro) function(c *scope, caller any) *function {
 	f := &function{name: n.name, macro: func(caller any) *function { return n.function(c, caller) }}
 	f.fn = func(s *state, a args) any {
@@ -24,14 +24,16 @@ func (n *macro) function(c *scope, caller any) *function {
 		if !s.enter() || !s.countSteps(len(n.params)) {
 			return nil
 		}
+
 		inner := c.newInner()
 		if caller != nil {
 			inner.names["caller"] = caller
 		}
+
 		given := a.bind(s, n.name, n.names()...)
 		for i, p := range n.params {
 			switch {
-			case given[i] != missing{}:
+			case !isMissing(given[i]):
 				inner.names[p.name] = given[i]
 			case p.def != nil:
 				inner.names[p.name] = s.eval(p.def, inner)
@@ -39,11 +41,13 @@ func (n *macro) function(c *scope, caller any) *function {
 				inner.names[p.name] = undefined{what: p.name}
 			}
 		}
+
 		line := s.line
 		text := s.capture(func() { s.run(n.body, inner) })
 		s.line = line
 		return text
 	}
+
 	return f
 }
 
@@ -55,7 +59,7 @@ func (n *macro) names() []string {
 	return names
 }
 
-// callBlock is {% call macro() %}body{% endcall %}. Inside the macro, caller() returns the body.
+// callBlock is the block {% call macro() %}body{% endcall %}. Inside the macro, caller() returns the body.
 type callBlock struct {
 	line   int
 	call   *call
@@ -69,6 +73,8 @@ func (n *callBlock) exec(s *state, c *scope) {
 		s.fail("{%% call %%} needs the call of a macro")
 		return
 	}
+
 	caller := n.caller.function(c, nil)
-	s.write(s.str(f.macro(caller).fn(s, evalArgs(s, c, n.call.args))))
+	result := f.macro(caller).fn(s, evalArgs(s, c, n.call.args))
+	s.write(s.str(result))
 }

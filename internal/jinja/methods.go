@@ -6,58 +6,82 @@ import (
 	"unicode"
 )
 
-// stringMethod is a method of strings. a has one value for each parameter.
+// stringMethod is a method of Python's strings. The argument a of call has one value for each of params.
 type stringMethod struct {
 	params []string
 	call   func(s *state, text string, a []any) any
 }
 
 var stringMethods = map[string]stringMethod{
-	"strip":  {[]string{"chars"}, func(s *state, text string, a []any) any { return strings.TrimFunc(text, s.cutset(a[0])) }},
-	"lstrip": {[]string{"chars"}, func(s *state, text string, a []any) any { return strings.TrimLeftFunc(text, s.cutset(a[0])) }},
-	"rstrip": {[]string{"chars"}, func(s *state, text string, a []any) any { return strings.TrimRightFunc(text, s.cutset(a[0])) }},
-	"upper":  {nil, func(s *state, text string, _ []any) any { return upper(text) }},
-	"lower":  {nil, func(s *state, text string, _ []any) any { return lower(text) }},
-	"title":  {nil, func(s *state, text string, _ []any) any { return title(text, isCasedRune) }},
-	"capitalize": {nil, func(s *state, text string, _ []any) any {
+	"strip": {params: []string{"chars"}, call: func(s *state, text string, a []any) any {
+		return strings.TrimFunc(text, s.cutset(a[0]))
+	}},
+	"lstrip": {params: []string{"chars"}, call: func(s *state, text string, a []any) any {
+		return strings.TrimLeftFunc(text, s.cutset(a[0]))
+	}},
+	"rstrip": {params: []string{"chars"}, call: func(s *state, text string, a []any) any {
+		return strings.TrimRightFunc(text, s.cutset(a[0]))
+	}},
+	"upper": {call: func(s *state, text string, _ []any) any {
+		return upper(text)
+	}},
+	"lower": {call: func(s *state, text string, _ []any) any {
+		return lower(text)
+	}},
+	"title": {call: func(s *state, text string, _ []any) any {
+		return title(text, isCasedRune)
+	}},
+	"capitalize": {call: func(s *state, text string, _ []any) any {
 		return capitalize(text)
 	}},
-	"split": {[]string{"sep", "maxsplit"}, func(s *state, text string, a []any) any {
+	"split": {params: []string{"sep", "maxsplit"}, call: func(s *state, text string, a []any) any {
 		return s.split(text, a, strings.SplitN, fieldsN)
 	}},
-	"rsplit": {[]string{"sep", "maxsplit"}, func(s *state, text string, a []any) any {
+	"rsplit": {params: []string{"sep", "maxsplit"}, call: func(s *state, text string, a []any) any {
 		return s.split(text, a, rsplitN, rfieldsN)
 	}},
-	"splitlines": {nil, func(s *state, text string, _ []any) any { return listOfStrings(s.lines(text)) }},
-	"startswith": {[]string{"prefix"}, func(s *state, text string, a []any) any { return s.anyAffix(text, a[0], strings.HasPrefix) }},
-	"endswith":   {[]string{"suffix"}, func(s *state, text string, a []any) any { return s.anyAffix(text, a[0], strings.HasSuffix) }},
-	"removeprefix": {[]string{"prefix"}, func(s *state, text string, a []any) any {
-		return strings.TrimPrefix(text, s.given("removeprefix", a[0]))
+	"splitlines": {call: func(s *state, text string, _ []any) any {
+		return listOfStrings(s.lines(text))
 	}},
-	"removesuffix": {[]string{"suffix"}, func(s *state, text string, a []any) any {
-		return strings.TrimSuffix(text, s.given("removesuffix", a[0]))
+	"startswith": {params: []string{"prefix"}, call: func(s *state, text string, a []any) any {
+		return s.anyAffix(text, a[0], strings.HasPrefix)
 	}},
-	"replace": {[]string{"old", "new", "count"}, func(s *state, text string, a []any) any { return s.replace(text, a) }},
-	"find": {[]string{"sub"}, func(s *state, text string, a []any) any {
-		return runesBefore(text, strings.Index(text, s.given("find", a[0])))
+	"endswith": {params: []string{"suffix"}, call: func(s *state, text string, a []any) any {
+		return s.anyAffix(text, a[0], strings.HasSuffix)
 	}},
-	"rfind": {[]string{"sub"}, func(s *state, text string, a []any) any {
-		return runesBefore(text, strings.LastIndex(text, s.given("rfind", a[0])))
+	"removeprefix": {params: []string{"prefix"}, call: func(s *state, text string, a []any) any {
+		return strings.TrimPrefix(text, s.requiredText("removeprefix", a[0]))
 	}},
-	"count": {[]string{"sub"}, func(s *state, text string, a []any) any {
-		return int64(strings.Count(text, s.given("count", a[0])))
+	"removesuffix": {params: []string{"suffix"}, call: func(s *state, text string, a []any) any {
+		return strings.TrimSuffix(text, s.requiredText("removesuffix", a[0]))
 	}},
-	"join": {[]string{"iterable"}, func(s *state, text string, a []any) any { return s.join(s.items(a[0]), text) }},
-	"isdigit": {nil, func(s *state, text string, _ []any) any {
+	"replace": {params: []string{"old", "new", "count"}, call: func(s *state, text string, a []any) any {
+		return s.replace(text, a)
+	}},
+	"find": {params: []string{"sub"}, call: func(s *state, text string, a []any) any {
+		return runesBefore(text, strings.Index(text, s.requiredText("find", a[0])))
+	}},
+	"rfind": {params: []string{"sub"}, call: func(s *state, text string, a []any) any {
+		return runesBefore(text, strings.LastIndex(text, s.requiredText("rfind", a[0])))
+	}},
+	"count": {params: []string{"sub"}, call: func(s *state, text string, a []any) any {
+		return int64(strings.Count(text, s.requiredText("count", a[0])))
+	}},
+	"join": {params: []string{"iterable"}, call: func(s *state, text string, a []any) any {
+		return s.join(s.items(a[0]), text)
+	}},
+	"isdigit": {call: func(s *state, text string, _ []any) any {
 		return text != "" && strings.TrimFunc(text, unicode.IsDigit) == ""
 	}},
-	"isspace": {nil, func(s *state, text string, _ []any) any { return text != "" && strings.TrimFunc(text, isSpace) == "" }},
+	"isspace": {call: func(s *state, text string, _ []any) any {
+		return text != "" && strings.TrimFunc(text, isSpace) == ""
+	}},
 }
 
 // mutatingMethods are methods that would change a value, which templates must not do.
 var mutatingMethods = []string{"append", "extend", "insert", "pop", "remove", "clear", "update", "setdefault", "popitem", "sort", "reverse"}
 
-// method returns the method of a value, nil if there is none with this name.
+// method returns the named method of a value, or nil if there is none.
 func (s *state) method(v any, name string) *function {
 	var call func(s *state, a args) any
 	switch v := v.(type) {
@@ -70,12 +94,14 @@ func (s *state) method(v any, name string) *function {
 	default:
 		return nil
 	}
+
 	if call == nil && slices.Contains(mutatingMethods, name) {
 		call = func(s *state, _ args) any {
 			s.fail("%s() would change a value; templates can only set their own variables", name)
 			return nil
 		}
 	}
+
 	if call == nil {
 		return nil
 	}
@@ -86,15 +112,18 @@ func textMethod(text, name string) *function {
 	if name == "format" {
 		return &function{name: name, fn: func(s *state, a args) any { return s.formatFields(text, a) }}
 	}
+
 	m, ok := stringMethods[name]
 	if !ok {
 		return nil
 	}
+
 	return &function{name: name, fn: func(s *state, a args) any {
 		given := a.bind(s, name, m.params...)
 		if !s.read(text) || !s.read(given...) {
 			return ""
 		}
+
 		v := m.call(s, text, given)
 		if changed, ok := v.(string); ok {
 			return s.limitText(changed)
@@ -126,24 +155,30 @@ func dictMethod(d *dict, name string) func(*state, args) any {
 			if !s.read(given[0]) {
 				return nil
 			}
+
 			if v, ok := d.values[given[0]]; ok {
 				return v
 			}
-			if given[1] == (missing{}) {
+			if isMissing(given[1]) {
 				return nil
 			}
 			return given[1]
 		}
 	}
+
 	return nil
 }
 
 func listMethod(l *list, name string) func(*state, args) any {
-	equalTo := func(s *state, v any) func(any) bool { return func(item any) bool { return s.equal(item, v) } }
+	equalTo := func(s *state, v any) func(any) bool {
+		return func(item any) bool { return s.equal(item, v) }
+	}
+
 	switch name {
 	case "index":
 		return func(s *state, a args) any {
-			i := slices.IndexFunc(l.items, equalTo(s, a.bind(s, name, "value")[0]))
+			value := a.bind(s, name, "value")[0]
+			i := slices.IndexFunc(l.items, equalTo(s, value))
 			if i < 0 {
 				s.fail("index(): no such item in the list")
 			}
@@ -180,14 +215,15 @@ func (s *state) valuesOf(d *dict) (values []any) {
 	if !s.countSteps(len(d.keys)) {
 		return nil
 	}
+
 	for _, key := range d.keys {
 		values = append(values, d.values[key])
 	}
 	return values
 }
 
-// given returns a required string argument.
-func (s *state) given(what string, v any) string {
+// requiredText returns a required string argument.
+func (s *state) requiredText(what string, v any) string {
 	text, ok := v.(string)
 	if !ok {
 		s.fail("%s() needs a string", what)
@@ -198,25 +234,28 @@ func (s *state) given(what string, v any) string {
 // cutset returns a function that reports whether to strip a character: white space by default,
 // else the characters of the string v.
 func (s *state) cutset(v any) func(rune) bool {
-	if v == nil || v == (missing{}) {
+	if isUnset(v) {
 		return isSpace
 	}
-	chars := s.given("strip", v)
+	chars := s.requiredText("strip", v)
 	return func(r rune) bool { return s.spend(len(chars)) && strings.ContainsRune(chars, r) }
 }
 
 // anyAffix implements startswith and endswith. v is a string or a tuple of alternatives.
 func (s *state) anyAffix(text string, v any, has func(text, part string) bool) bool {
 	if l, ok := v.(*list); ok && l.tuple {
-		return slices.ContainsFunc(l.items, func(item any) bool { return s.read(item) && has(text, s.given("startswith", item)) })
+		return slices.ContainsFunc(l.items, func(item any) bool {
+			return s.read(item) && has(text, s.requiredText("startswith", item))
+		})
 	}
-	return has(text, s.given("startswith", v))
+	return has(text, s.requiredText("startswith", v))
 }
 
 func (s *state) replace(text string, a []any) any {
-	old := s.given("replace", a[0])
-	new := s.given("replace", a[1])
+	old := s.requiredText("replace", a[0])
+	new := s.requiredText("replace", a[1])
 	count := s.number("replace", a[2], -1)
+
 	n := strings.Count(text, old)
 	if !s.countBytes(len(text) + n*max(0, len(new)-len(old))) {
 		return ""
@@ -224,22 +263,30 @@ func (s *state) replace(text string, a []any) any {
 	return strings.Replace(text, old, new, int(min(count, maxText)))
 }
 
-// split splits a string at a separator, or at white space if there is none.
-func (s *state) split(text string, a []any, at func(text, sep string, n int) []string, space func(text string, n int) []string) any {
+// split implements split and rsplit. It calls atSep if a separator is given, and otherwise atSpace.
+func (s *state) split(text string, a []any, atSep func(text, sep string, n int) []string, atSpace func(text string, n int) []string) any {
 	n := s.number("split", a[1], -1)
 	left := s.remainingSteps()
 	if n < 0 || n > left {
 		n = left
 	}
+
 	var parts []string
-	if a[0] == nil || a[0] == (missing{}) {
-		parts = space(text, int(n)+1)
-	} else if sep := s.given("split", a[0]); sep == "" {
-		s.fail("split() with an empty separator")
+	if isUnset(a[0]) {
+		parts = atSpace(text, int(n)+1)
 	} else {
-		parts = at(text, sep, int(min(n, int64(strings.Count(text, sep))))+1)
+		sep := s.requiredText("split", a[0])
+		if sep == "" {
+			s.fail("split() with an empty separator")
+			return nil
+		}
+
+		n = min(n, int64(strings.Count(text, sep)))
+		parts = atSep(text, sep, int(n)+1)
 	}
-	if !s.countSteps(len(parts)) { // also if there was no room for all parts
+
+	// If the remaining steps cut the splitting short, there is one part too many, and this check fails.
+	if !s.countSteps(len(parts)) {
 		return nil
 	}
 	return listOfStrings(parts)
@@ -261,6 +308,7 @@ func (s *state) join(items []any, sep string) string {
 		parts = append(parts, s.str(item))
 		size += len(parts[len(parts)-1]) + len(sep)
 	}
+
 	if !s.countSteps(len(items)) || !s.countBytes(size) {
 		return ""
 	}

@@ -20,6 +20,7 @@ func (s *state) compare(op string, a, b any) bool {
 	case "not in":
 		return !s.contains(b, a)
 	}
+
 	order := s.order(a, b)
 	switch op {
 	case "<":
@@ -32,16 +33,18 @@ func (s *state) compare(op string, a, b any) bool {
 	return order >= 0
 }
 
-// equal reports whether two values are equal. As in Python, 1, 1.0 and true are.
+// equal reports whether two values are equal. As in Python, 1, 1.0 and true are all equal.
 func (s *state) equal(a, b any) bool {
 	defer s.leave()
 	if !s.enter() || !s.spend(nodeWork) {
 		return false
 	}
+
 	if x, ok := asFloat(a); ok {
 		y, ok := asFloat(b)
 		return ok && x == y
 	}
+
 	switch a := a.(type) {
 	case undefined:
 		_, ok := b.(undefined)
@@ -62,6 +65,7 @@ func (s *state) equal(a, b any) bool {
 			return !ok || !s.equal(a.values[key], other)
 		})
 	}
+
 	return a == b
 }
 
@@ -95,9 +99,10 @@ func (s *state) order(a, b any) int {
 	if !s.enter() || !s.spend(nodeWork) {
 		return 1
 	}
-	x, isNumber := asFloat(a)
-	y, both := asFloat(b)
-	if isNumber && both {
+
+	x, aIsNumber := asFloat(a)
+	y, bIsNumber := asFloat(b)
+	if aIsNumber && bIsNumber {
 		switch {
 		case x < y:
 			return -1
@@ -106,6 +111,7 @@ func (s *state) order(a, b any) int {
 		}
 		return 0
 	}
+
 	switch a := a.(type) {
 	case string:
 		if b, ok := b.(string); ok && s.read(a) {
@@ -116,11 +122,12 @@ func (s *state) order(a, b any) int {
 			return slices.CompareFunc(a.items, b.items, s.order)
 		}
 	}
+
 	s.fail("%s and %s cannot be compared", kindOf(a), kindOf(b))
 	return 1
 }
 
-// contains implements the operator in.
+// contains implements the operator "in".
 func (s *state) contains(v, wanted any) bool {
 	switch v := v.(type) {
 	case undefined:
@@ -134,12 +141,13 @@ func (s *state) contains(v, wanted any) bool {
 	case *list:
 		return slices.ContainsFunc(v.items, func(item any) bool { return s.equal(item, wanted) })
 	case *dict:
-		if _, isUndefined := wanted.(undefined); isUndefined || !s.isKey(wanted) {
+		if isUndefined(wanted) || !s.isKey(wanted) {
 			return false
 		}
 		_, ok := v.values[wanted]
 		return ok
 	}
+
 	s.fail("in: %s has no items", kindOf(v))
 	return false
 }
@@ -149,16 +157,18 @@ func (s *state) arithmetic(op string, a, b any) any {
 	if op == "~" {
 		return s.concat(s.str(a), s.str(b))
 	}
-	x, isNumber := asFloat(a)
-	y, both := asFloat(b)
-	if isNumber && both {
-		i, whole := asInt(a)
-		j, bothWhole := asInt(b)
-		if whole && bothWhole {
+
+	x, aIsNumber := asFloat(a)
+	y, bIsNumber := asFloat(b)
+	if aIsNumber && bIsNumber {
+		i, aIsInt := asInt(a)
+		j, bIsInt := asInt(b)
+		if aIsInt && bIsInt {
 			return s.intArithmetic(op, i, j)
 		}
 		return s.floatArithmetic(op, x, y)
 	}
+
 	switch op {
 	case "+":
 		if sum := s.add(a, b); sum != nil {
@@ -167,7 +177,8 @@ func (s *state) arithmetic(op string, a, b any) any {
 	case "*":
 		if n, ok := asInt(b); ok {
 			return s.repeat(a, n)
-		} else if n, ok := asInt(a); ok {
+		}
+		if n, ok := asInt(a); ok {
 			return s.repeat(b, n)
 		}
 	case "%":
@@ -178,6 +189,7 @@ func (s *state) arithmetic(op string, a, b any) any {
 			return s.format(format, []any{b})
 		}
 	}
+
 	s.fail("%s %s %s is not possible", kindOf(a), op, kindOf(b))
 	return nil
 }
@@ -220,6 +232,7 @@ func (s *state) repeat(v any, n int64) any {
 		}
 		return &list{items: slices.Repeat(v.items, int(n)), tuple: v.tuple}
 	}
+
 	s.fail("%s cannot be repeated", kindOf(v))
 	return nil
 }
@@ -228,8 +241,9 @@ func (s *state) repeat(v any, n int64) any {
 func (s *state) intArithmetic(op string, a, b int64) any {
 	x := float64(a)
 	y := float64(b)
+
 	switch {
-	case op == "/" || op == "**" && b < 0:
+	case op == "/" || (op == "**" && b < 0):
 		return s.floatArithmetic(op, x, y)
 	case (op == "//" || op == "%") && b == 0:
 		s.fail("%d %s 0: division by zero", a, op)
@@ -243,7 +257,9 @@ func (s *state) intArithmetic(op string, a, b int64) any {
 	case op == "%":
 		return ((a % b) + b) % b
 	}
-	result := s.floatArithmetic(op, x, y).(float64) // +, -, * or **, which cannot fail
+
+	// The remaining operators are +, -, * and **, for which floatArithmetic cannot fail.
+	result := s.floatArithmetic(op, x, y).(float64)
 	if math.Abs(result) > 1<<53 {
 		s.fail("%d %s %d: the result is too large", a, op, b)
 	}
@@ -256,6 +272,7 @@ func (s *state) floatArithmetic(op string, x, y float64) any {
 		s.fail("%v %s 0: division by zero", x, op)
 		return nil
 	}
+
 	switch op {
 	case "+":
 		return x + y
@@ -268,7 +285,7 @@ func (s *state) floatArithmetic(op string, x, y float64) any {
 	case "//":
 		return math.Floor(x / y)
 	case "%":
-		return x - float64(y*math.Floor(x/y)) // the conversion forbids a fused multiply-add
+		return x - float64(y*math.Floor(x/y)) // The conversion prevents a fused multiply-add.
 	}
 	return strictmath.Pow(x, y)
 }

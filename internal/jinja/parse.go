@@ -5,8 +5,7 @@ import (
 	"slices"
 )
 
-// parser builds the syntax tree. After the first error, err, every next token is tokenEnd, so
-// that parsing stops.
+// parser builds the syntax tree. After the first error, peek and next return only tokenEnd, so that parsing stops.
 type parser struct {
 	tokens    []token
 	pos       int
@@ -84,6 +83,7 @@ func (p *parser) shallower() { p.depth-- }
 func (p *parser) body(ends ...string) []node {
 	p.deeper()
 	defer p.shallower()
+
 	var nodes []node
 	for {
 		switch t := p.next(); t.kind {
@@ -137,7 +137,8 @@ func (p *parser) statement(line int) node {
 		return p.filterTag()
 	case "with":
 		return p.withTag(line)
-	case "generation": // marks the assistant's text; no effect on the output
+	case "generation":
+		// This tag marks the assistant's text, and has no effect on the output.
 		return &with{line: line, body: p.inner("endgeneration")}
 	case "break", "continue":
 		if p.loops == 0 {
@@ -155,6 +156,7 @@ func (p *parser) ifTag(line int) node {
 	n := &ifElse{line: line, test: p.expr()}
 	p.endBlock()
 	n.yes = p.body("elif", "else", "endif")
+
 	switch {
 	case p.accept("elif"):
 		p.deeper()
@@ -165,6 +167,7 @@ func (p *parser) ifTag(line int) node {
 		n.no = p.inner("endif")
 		return n
 	}
+
 	p.want("endif")
 	p.endBlock()
 	return n
@@ -184,13 +187,16 @@ func (p *parser) forTag(line int) node {
 		p.fail("recursive loops are not supported")
 	}
 	p.endBlock()
+
 	p.loops++
 	n.body = p.body("else", "endfor")
 	p.loops--
+
 	if p.accept("else") {
 		n.empty = p.inner("endfor")
 		return n
 	}
+
 	p.want("endfor")
 	p.endBlock()
 	return n
@@ -203,6 +209,7 @@ func (p *parser) targets() []string {
 		p.want(")")
 		return names
 	}
+
 	names := []string{p.target()}
 	for p.accept(",") {
 		names = append(names, p.target())
@@ -223,11 +230,13 @@ func (p *parser) setTag(line int) node {
 	if p.accept(".") {
 		n.field = p.name()
 	}
+
 	if p.accept("=") {
 		n.value = p.tuple()
 		p.endBlock()
 		return n
 	}
+
 	n.value = p.filters(&variable{name: body})
 	return &captureSet{set: n, body: p.inner("endset")}
 }
@@ -247,6 +256,7 @@ func (p *parser) params() []param {
 		if len(params) > 0 {
 			p.want(",")
 		}
+
 		x := param{name: p.target()}
 		if p.accept("=") {
 			x.def = p.expr()
@@ -261,17 +271,18 @@ func (p *parser) callTag(line int) node {
 	if p.is("(") {
 		n.caller.params = p.params()
 	}
+
 	x, ok := p.unary(true).(*call)
 	if !ok {
 		p.fail("{%% call %%} needs the call of a macro")
 	}
 	n.call = x
+
 	n.caller.body = p.macroBody("endcall")
 	return n
 }
 
-// macroBody parses a body that runs when the macro is called. So it cannot break an enclosing
-// loop.
+// macroBody parses the body of a macro. The body runs only when called, so it cannot break an enclosing loop.
 func (p *parser) macroBody(end string) []node {
 	loops := p.loops
 	p.loops = 0
@@ -294,6 +305,7 @@ func (p *parser) withTag(line int) node {
 			break
 		}
 	}
+
 	n.body = p.inner("endwith")
 	return n
 }

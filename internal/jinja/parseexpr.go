@@ -12,6 +12,7 @@ func (p *parser) tuple() expr {
 	if !p.is(",") {
 		return first
 	}
+
 	items := []expr{first}
 	for p.accept(",") {
 		if t := p.peek(); t.kind == tokenOutputEnd || t.kind == tokenBlockEnd || p.is(")") {
@@ -22,10 +23,11 @@ func (p *parser) tuple() expr {
 	return &listOf{items: items, tuple: true}
 }
 
-// expr parses a whole expression, such as a if test else b.
+// expr parses a whole expression, such as "a if test else b".
 func (p *parser) expr() expr {
 	p.deeper()
 	defer p.shallower()
+
 	x := p.orTest()
 	for p.accept("if") {
 		c := &conditional{test: p.orTest(), yes: x}
@@ -57,12 +59,13 @@ func (p *parser) notTest() expr {
 	if !p.accept("not") {
 		return p.comparison()
 	}
+
 	p.deeper()
 	defer p.shallower()
 	return &not{x: p.notTest()}
 }
 
-// comparison parses a < b < c, in and not in.
+// comparison parses a chain of comparisons, such as a < b < c, including the operators "in" and "not in".
 func (p *parser) comparison() expr {
 	first := p.sum()
 	c := &compare{first: first}
@@ -82,6 +85,7 @@ func (p *parser) comparison() expr {
 			}
 			return c
 		}
+
 		c.rest = append(c.rest, operand{op: op, x: p.sum()})
 	}
 }
@@ -94,6 +98,7 @@ func (p *parser) binary(operand func() expr, ops ...string) expr {
 		if t.kind != tokenOp || !slices.Contains(ops, t.text) {
 			return x
 		}
+
 		p.next()
 		x = &arithmetic{op: t.text, a: x, b: operand()}
 	}
@@ -110,6 +115,7 @@ func (p *parser) power() expr {
 func (p *parser) unary(filters bool) expr {
 	p.deeper()
 	defer p.shallower()
+
 	var x expr
 	switch {
 	case p.accept("-"):
@@ -119,6 +125,7 @@ func (p *parser) unary(filters bool) expr {
 	default:
 		x = p.postfix(p.primary())
 	}
+
 	if filters {
 		x = p.filters(x)
 	}
@@ -137,7 +144,9 @@ func (p *parser) primary() expr {
 		return constant{value: strings.Join(texts, "")}
 	case t.kind == tokenInt:
 		n, err := strconv.ParseInt(t.text, 10, 64)
-		if err != nil || len(t.text) > 1 && t.text[0] == '0' && strings.Trim(t.text, "0") != "" {
+		hasLeadingZero := len(t.text) > 1 && t.text[0] == '0' && strings.Trim(t.text, "0") != ""
+		isValid := err == nil && !hasLeadingZero
+		if !isValid {
 			p.fail("%q is not a 64-bit integer", t.text)
 		}
 		return constant{value: n}
@@ -150,7 +159,7 @@ func (p *parser) primary() expr {
 	case t.kind == tokenOp && t.text == "(":
 		return p.brackets()
 	case t.kind == tokenOp && t.text == "[":
-		return &listOf{items: p.items("]"), tuple: false}
+		return &listOf{items: p.items("]")}
 	case t.kind == tokenOp && t.text == "{":
 		return p.dict()
 	default:
@@ -171,6 +180,7 @@ func (p *parser) word(t token) expr {
 	case "not", "and", "or", "in", "is", "if", "else":
 		p.fail("unexpected %s, expected a value", t)
 	}
+
 	p.variables[t.text] = true
 	return &variable{name: t.text}
 }
@@ -178,7 +188,7 @@ func (p *parser) word(t token) expr {
 // brackets parses (a) and (a, b) after the opening bracket.
 func (p *parser) brackets() expr {
 	if p.accept(")") {
-		return &listOf{items: nil, tuple: true}
+		return &listOf{tuple: true}
 	}
 	x := p.tuple()
 	p.want(")")
@@ -219,12 +229,13 @@ func (p *parser) postfix(x expr) expr {
 	for {
 		switch {
 		case p.accept("."):
-			if t := p.next(); t.kind == tokenInt {
+			switch t := p.next(); t.kind {
+			case tokenInt:
 				n, _ := strconv.ParseInt(t.text, 10, 64)
 				x = &item{x: x, key: constant{value: n}}
-			} else if t.kind == tokenName {
+			case tokenName:
 				x = &field{x: x, name: t.text}
-			} else {
+			default:
 				p.fail("unexpected %s, expected the name of a field", t)
 			}
 		case p.accept("["):
@@ -252,6 +263,7 @@ func (p *parser) subscript(x expr) expr {
 		}
 	}
 	p.want("]")
+
 	if n == 0 {
 		if bounds[0] == nil {
 			p.fail("[] needs an index")
@@ -268,14 +280,18 @@ func (p *parser) arguments() []argument {
 		if p.is("*") || p.is("**") {
 			p.fail("arguments with * and ** are not supported")
 		}
+
 		var a argument
-		if t := p.peek(); t.kind == tokenName && p.tokens[p.pos+1].kind == tokenOp && p.tokens[p.pos+1].text == "=" {
+		t := p.peek()
+		isNamed := t.kind == tokenName && p.tokens[p.pos+1].kind == tokenOp && p.tokens[p.pos+1].text == "="
+		if isNamed {
 			p.next()
 			p.next()
 			a.name = t.text
 		} else if len(args) > 0 && args[len(args)-1].name != "" {
 			p.fail("positional argument after a named one")
 		}
+
 		a.value = p.expr()
 		args = append(args, a)
 	})
@@ -304,24 +320,27 @@ func (p *parser) filter(x expr) expr {
 	if p.err == nil && filters[f.name] == nil {
 		p.fail("filter %q is not supported", f.name)
 	}
+
 	if p.accept("(") {
 		f.args = p.arguments()
 	}
 	return f
 }
 
-// test parses a test after the operator is.
+// test parses the test that follows the operator "is".
 func (p *parser) test(x expr) expr {
 	negated := p.accept("not")
 	t := &tested{value: x, name: p.name()}
 	if p.err == nil && tests[t.name] == nil {
 		p.fail("test %q is not supported", t.name)
 	}
+
 	if p.accept("(") {
 		t.args = p.arguments()
 	} else if p.startsValue() {
 		t.args = []argument{{value: p.postfix(p.primary())}}
 	}
+
 	if negated {
 		return &not{x: t}
 	}

@@ -55,7 +55,7 @@ func fieldsN(text string, n int) []string {
 	return parts
 }
 
-// rfieldsN is fieldsN from the end.
+// rfieldsN splits at white space into at most n parts, starting at the end. The first part may contain white space.
 func rfieldsN(text string, n int) []string {
 	var parts []string
 	for text = strings.TrimRightFunc(text, isSpace); text != ""; text = strings.TrimRightFunc(text, isSpace) {
@@ -64,15 +64,17 @@ func rfieldsN(text string, n int) []string {
 			parts = append(parts, text)
 			break
 		}
+
 		_, size := utf8.DecodeRuneInString(text[begin:])
 		parts = append(parts, text[begin+size:])
 		text = text[:begin]
 	}
+
 	slices.Reverse(parts)
 	return parts
 }
 
-// rsplitN is strings.SplitN from the end.
+// rsplitN splits at sep into at most n parts, starting at the end, like Python's rsplit.
 func rsplitN(text, sep string, n int) []string {
 	var parts []string
 	for n < 0 || len(parts) < n-1 {
@@ -84,6 +86,7 @@ func rsplitN(text, sep string, n int) []string {
 		text = text[:at]
 	}
 	parts = append(parts, text)
+
 	slices.Reverse(parts)
 	return parts
 }
@@ -92,12 +95,14 @@ func rsplitN(text, sep string, n int) []string {
 func (s *state) lines(text string) []string {
 	const ends = "\n\r\v\f\x1c\x1d\x1e\u0085\u2028\u2029"
 	text = strings.ReplaceAll(text, "\r\n", "\n")
+
 	var parts []string
 	for text != "" && s.countSteps(1) {
 		at := strings.IndexAny(text, ends)
 		if at < 0 {
 			return append(parts, text)
 		}
+
 		_, size := utf8.DecodeRuneInString(text[at:])
 		parts = append(parts, text[:at])
 		text = text[at+size:]

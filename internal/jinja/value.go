@@ -8,29 +8,42 @@ import (
 	"unicode/utf8"
 )
 
-// A value is nil, bool, int64, float64, string or one of these.
+// A value in a template is nil, a bool, an int64, a float64, a string, or one of the following types.
 type (
 	// undefined is the value of a variable or field that was never set.
 	undefined struct{ what string }
+
 	// list is a list or a tuple.
 	list struct {
 		items []any
 		tuple bool
 	}
+
 	// dict is a mapping that keeps the order of its keys.
 	dict struct {
 		keys   []any
 		values map[any]any
 	}
+
 	// namespace is a mapping that a template can change.
 	namespace struct{ *dict }
+
 	// function is a function, method or macro.
 	function struct {
-		name  string
-		fn    func(*state, args) any
-		macro func(caller any) *function // for a macro: returns the macro with a caller
+		name string
+		fn   func(*state, args) any
+
+		// macro is set only for macros. It returns the same macro with the variable "caller" bound.
+		macro func(caller any) *function
 	}
 )
+
+func hasType[T any](v any) bool {
+	_, ok := v.(T)
+	return ok
+}
+
+func isUndefined(v any) bool { return hasType[undefined](v) }
 
 func newDict() *dict { return &dict{values: map[any]any{}} }
 
@@ -102,12 +115,14 @@ func (s *state) items(v any) []any {
 		if !s.countSteps(len(v)) {
 			return nil
 		}
+
 		var items []any
 		for _, r := range v {
 			items = append(items, string(r))
 		}
 		return items
 	}
+
 	s.fail("%s has no items for a loop", kindOf(v))
 	return nil
 }
@@ -141,6 +156,7 @@ func (s *state) repr(v any) string {
 	if !s.enter() || !s.countSteps(1) || !s.read(v) {
 		return ""
 	}
+
 	switch v := v.(type) {
 	case nil:
 		return "None"
@@ -166,6 +182,7 @@ func (s *state) repr(v any) string {
 		}
 		return s.limitText("{" + strings.Join(parts, ", ") + "}")
 	}
+
 	s.fail("%s cannot be converted to text", kindOf(v))
 	return ""
 }
@@ -176,6 +193,7 @@ func (s *state) reprList(l *list) string {
 		parts = append(parts, s.repr(item))
 	}
 	text := strings.Join(parts, ", ")
+
 	switch {
 	case !l.tuple:
 		return s.limitText("[" + text + "]")
@@ -198,6 +216,7 @@ func formatFloat(f float64) string {
 	case abs != 0 && (abs < 1e-4 || abs >= 1e16):
 		return strconv.FormatFloat(f, 'e', -1, 64)
 	}
+
 	text := strconv.FormatFloat(f, 'f', -1, 64)
 	if !strings.Contains(text, ".") {
 		text += ".0"
@@ -211,6 +230,7 @@ func quote(text string) string {
 	if strings.Contains(text, "'") && !strings.Contains(text, `"`) {
 		mark = '"'
 	}
+
 	var b strings.Builder
 	b.WriteByte(mark)
 	for _, r := range text {
@@ -235,6 +255,7 @@ func quote(text string) string {
 		}
 	}
 	b.WriteByte(mark)
+
 	return b.String()
 }
 
