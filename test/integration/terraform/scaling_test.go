@@ -14,6 +14,7 @@ func TestOnlyALeaderPublishesWantedMachines(t *testing.T) {
 	}
 	m := machine{dir: t.TempDir(), script: c.WriteFiles[2].Content}
 	m.write(t, "bin/aws", "#!/bin/sh\nfor last; do :; done; printf %s $last")
+
 	for metrics, want := range map[string]string{
 		"carillon_leads 0": "", `carillon_wanted_machines{kind="any"} 0`: "0",
 		`carillon_wanted_machines{kind="any"} 1` + "\n" + `carillon_wanted_machines{kind="cuda NVIDIA A10G"} 4`: "5",
@@ -32,6 +33,7 @@ func TestScalingStepsGoFromZeroToTheMaximum(t *testing.T) {
 		vars := map[string]cty.Value{"var": object("node_count", cty.NumberIntVal(most))}
 		sizes := value(t, topBlock(t, "aws", "locals aws/scaling.tf"), "node_sizes", vars)
 		vars["local"] = object("node_sizes", sizes)
+
 		upper := cty.Zero
 		for i, size := range sizes.AsValueSlice() {
 			vars["step_adjustment"] = cty.ObjectVal(map[string]cty.Value{"key": cty.NumberIntVal(int64(i)), "value": size})
@@ -40,6 +42,7 @@ func TestScalingStepsGoFromZeroToTheMaximum(t *testing.T) {
 			}
 			upper = value(t, step, "metric_interval_upper_bound", vars)
 		}
+
 		if !upper.IsNull() || sizes.LengthInt() != steps {
 			t.Errorf("node_count %d: the sizes are %#v, up to %#v", most, sizes, upper)
 		}

@@ -2,15 +2,16 @@ package terraform
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"carillon/internal/testing/testtool"
-
 	"go.yaml.in/yaml/v4"
+
+	"carillon/internal/testing/testtool"
 )
 
 // stubs stand in for programs of a cloud machine. The secret of a coordinator is an archive
@@ -32,7 +33,7 @@ esac`,
 	"chown":   `echo "$@" >> "$CHOWNED"`,
 }
 
-// machine runs a rendered install script in a temporary folder in place of /.
+// machine runs a rendered install script, with a temporary directory in place of /.
 type machine struct{ dir, script string }
 
 func newMachine(t *testing.T, dir, role, program string) machine {
@@ -41,14 +42,14 @@ func newMachine(t *testing.T, dir, role, program string) machine {
 	for name, text := range stubs {
 		m.write(t, "bin/"+name, "#!/bin/sh\n"+text+"\n")
 	}
+
 	m.write(t, "c1/tls.key", "key")
 	m.write(t, "usr/local/bin/.keep", "")
-	// the modes that carillon cluster ca issue sets
-	for _, err := range []error{os.Chmod(m.path("c1"), 0o700), os.Chmod(m.path("c1/tls.key"), 0o600)} {
-		if err != nil {
-			t.Fatal(err)
-		}
+	// carillon cluster ca issue sets these modes.
+	if err := errors.Join(os.Chmod(m.path("c1"), 0o700), os.Chmod(m.path("c1/tls.key"), 0o600)); err != nil {
+		t.Fatal(err)
 	}
+
 	secret := `printf token > "$1/secret"`
 	if role == "coordinator" {
 		secret = `tar -cz -C "$1/c1" . | base64 > "$1/secret"`
@@ -56,12 +57,16 @@ func newMachine(t *testing.T, dir, role, program string) machine {
 	if out, err := testtool.Command(t, "sh", "-c", secret, "sh", m.dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
+
 	var c cloudConfig
 	if err := yaml.Unmarshal([]byte(render(t, dir, role+".yaml.tftpl")), &c); err != nil {
 		t.Fatal(err)
 	}
-	m.script = strings.NewReplacer("/etc/carillon", m.path("etc/carillon"), "/usr/local/bin", m.path("usr/local/bin"),
-		"THE-SHA256", fmt.Sprintf("%x", sha256.Sum256([]byte(program)))).Replace(c.WriteFiles[0].Content)
+	m.script = strings.NewReplacer(
+		"/etc/carillon", m.path("etc/carillon"),
+		"/usr/local/bin", m.path("usr/local/bin"),
+		"THE-SHA256", fmt.Sprintf("%x", sha256.Sum256([]byte(program))),
+	).Replace(c.WriteFiles[0].Content)
 	return m
 }
 
@@ -90,15 +95,18 @@ func TestMachinesInstall(t *testing.T) {
 	for _, dir := range []string{"aws", "gcp"} {
 		for role, key := range map[string]string{"coordinator": "etc/carillon/tls/tls.key", "node": "etc/carillon/token"} {
 			m := newMachine(t, dir, role, "program\n")
-			for range 2 { // the script is repeated until it succeeds
+			// A machine repeats the script until it succeeds, so the script must be able to run twice.
+			for range 2 {
 				if out, err := m.install(t); err != nil {
 					t.Fatalf("%s/%s: %v\n%s", dir, role, err, out)
 				}
 			}
+
 			m.readable(t, dir+"/"+role, key)
 			if info, err := os.Stat(m.path("usr/local/bin/carillon")); err != nil || info.Mode().Perm() != 0o755 {
 				t.Errorf("%s/%s: the program is %v, %v", dir, role, info, err)
 			}
+
 			wrong := newMachine(t, dir, role, "another")
 			if out, err := wrong.install(t); err == nil {
 				t.Errorf("%s/%s: a program with another hash is installed\n%s", dir, role, out)
@@ -110,19 +118,21 @@ func TestMachinesInstall(t *testing.T) {
 	}
 }
 
-// readable checks that the user carillon can read a key: it owns the key, and owns each
-// folder above it or can open it.
+// readable checks that the user carillon can read a key, and that other users cannot. The user must own the key,
+// and must own or be able to open each directory above it.
 func (m machine) readable(t *testing.T, what, key string) {
 	t.Helper()
 	owned, err := os.ReadFile(m.path("chowned"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	own := false
 	for name := "etc"; name != key; {
 		rest, _, _ := strings.Cut(strings.TrimPrefix(key, name+"/"), "/")
 		name += "/" + rest
 		own = own || strings.Contains(string(owned), "carillon:carillon "+m.path(name)+"\n")
+
 		info, err := os.Stat(m.path(name))
 		if err != nil {
 			t.Fatalf("%s: %v", what, err)
@@ -131,6 +141,7 @@ func (m machine) readable(t *testing.T, what, key string) {
 			t.Errorf("%s: the user carillon cannot read %s: mode %v, another owner", what, name, info.Mode())
 		}
 	}
+
 	files, err := filepath.Glob(m.path("etc/carillon/*"))
 	if err != nil || len(files) == 0 {
 		t.Errorf("%s: %v, %v", what, files, err)

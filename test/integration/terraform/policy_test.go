@@ -33,9 +33,15 @@ const maxDevices = 16
 const metricsPort = 9464
 
 func checkPolicy(m module) []string {
-	p := &policy{ports: map[string]bool{}, seen: map[string]int{}, locals: &hcl.EvalContext{
-		Variables: map[string]cty.Value{}, Functions: map[string]function.Function{"tostring": stdlib.MakeToFunc(cty.String)},
-	}}
+	p := &policy{
+		ports: map[string]bool{},
+		seen:  map[string]int{},
+		locals: &hcl.EvalContext{
+			Variables: map[string]cty.Value{},
+			Functions: map[string]function.Function{"tostring": stdlib.MakeToFunc(cty.String)},
+		},
+	}
+
 	var blocks []*hclsyntax.Block
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		f, diags := hclsyntax.ParseConfig([]byte(m[name]), name, hcl.InitialPos)
@@ -44,6 +50,7 @@ func checkPolicy(m module) []string {
 		}
 		blocks = append(blocks, f.Body.(*hclsyntax.Body).Blocks...)
 	}
+
 	p.collectVariables(blocks)
 	for _, b := range blocks {
 		if b.Type == "resource" || b.Type == "data" {
@@ -55,6 +62,7 @@ func checkPolicy(m module) []string {
 				"%s may be the whole world", b.Labels[0])
 		}
 	}
+
 	p.checkModule()
 	return p.wrong
 }
@@ -81,12 +89,13 @@ func (p *policy) collectVariables(blocks []*hclsyntax.Block) {
 	p.locals.Variables["local"] = cty.ObjectVal(known)
 }
 
-// text returns an attribute's value as text, "" if it is no constant.
+// text returns an attribute's value as text, or "" if it is not a constant.
 func (p *policy) text(body *hclsyntax.Body, name string) string {
 	a := body.Attributes[name]
 	if a == nil {
 		return ""
 	}
+
 	v, diags := a.Expr.Value(p.locals)
 	if diags.HasErrors() || !v.IsWhollyKnown() {
 		return ""
@@ -94,6 +103,7 @@ func (p *policy) text(body *hclsyntax.Body, name string) string {
 	if s, err := convert.Convert(v, cty.String); err == nil && !s.IsNull() {
 		return s.AsString()
 	}
+
 	var all []string
 	if v.CanIterateElements() {
 		for it := v.ElementIterator(); it.Next(); {
@@ -124,6 +134,7 @@ func (p *policy) resource(b *hclsyntax.Block) {
 	if strings.HasPrefix(b.Labels[0], "google_") && body.Attributes["role"] != nil {
 		p.need(slices.Contains(roles, role), "%s gives the role %s", name, role)
 	}
+
 	switch b.Labels[0] {
 	case "aws_vpc_security_group_ingress_rule":
 		p.need(!strings.Contains(p.text(body, "cidr_ipv4")+p.text(body, "cidr_ipv6"), "/0"), "%s is open to the world", name)
@@ -161,9 +172,9 @@ func (p *policy) resource(b *hclsyntax.Block) {
 		p.bucket(name, body)
 	case "aws_autoscaling_group":
 		inside(body, "instances_distribution", func(d *hclsyntax.Body) {
-			p.need(p.text(d, "on_demand_percentage_above_base_capacity") == "0" &&
-				strings.Contains(p.text(d, "spot_allocation_strategy"), "capacity-optimized"),
-				"%s is not of spot machines, taken where there is room", name)
+			onlySpot := p.text(d, "on_demand_percentage_above_base_capacity") == "0"
+			byCapacity := strings.Contains(p.text(d, "spot_allocation_strategy"), "capacity-optimized")
+			p.need(onlySpot && byCapacity, "%s is not of spot machines, taken where there is room", name)
 		})
 	case "google_compute_region_instance_template":
 		inside(body, "scheduling", func(s *hclsyntax.Body) {
@@ -178,7 +189,7 @@ var inState = regexp.MustCompile(`_secret_version|^random_|^tls_`)
 // roles are the Google roles that the module may grant: to read, and to use one key.
 var roles = []string{"roles/storage.objectViewer", "roles/secretmanager.secretAccessor", "roles/cloudkms.cryptoKeyEncrypterDecrypter"}
 
-// coordinators checks that there are three, and that they are not spot machines.
+// coordinators checks that there are three coordinators, and that they are not spot machines.
 func (p *policy) coordinators(name string, body *hclsyntax.Body, spot string) {
 	p.need(p.text(body, "count") == "3", "%s are not three", name)
 	inside(body, spot, func(*hclsyntax.Body) { p.need(false, "%s may be spot machines", name) })
@@ -188,17 +199,20 @@ func (p *policy) coordinators(name string, body *hclsyntax.Body, spot string) {
 func (p *policy) machine(name string, body *hclsyntax.Body) {
 	tokens := 0
 	disks := 0
+
 	inside(body, "metadata_options", func(o *hclsyntax.Body) {
 		tokens++
 		p.need(p.text(o, "http_tokens") == "required" && p.text(o, "http_put_response_hop_limit") == "1",
 			"%s allows IMDSv1, or access from containers", name)
 	})
+
 	for _, kind := range []string{"root_block_device", "ebs"} {
 		inside(body, kind, func(d *hclsyntax.Body) {
 			disks++
 			p.need(p.text(d, "encrypted") == "true", "%s has a disk that is not encrypted", name)
 		})
 	}
+
 	p.need(tokens == 1 && disks == 1, "%s says nothing of metadata_options or its disk", name)
 }
 
@@ -210,8 +224,10 @@ func (p *policy) document(name string, body *hclsyntax.Body) {
 	inside(body, "statement", func(s *hclsyntax.Body) {
 		actions := p.text(s, "actions")
 		p.need(actions != "" && !strings.Contains(actions, "*"), "%s allows %q: expected actions by name", name, actions)
+
+		// PutMetricData takes no resources, so a condition must restrict it.
 		everything := slices.Contains(strings.Fields(p.text(s, "resources")), "*")
-		isOwnMetric := actions == "cloudwatch:PutMetricData" && countInside(s, "condition") == 1 // it has no resources either
+		isOwnMetric := actions == "cloudwatch:PutMetricData" && countInside(s, "condition") == 1
 		p.need(!everything || isOwnMetric || sessionActions.MatchString(actions), "%s is about every resource", name)
 		p.need(!strings.Contains(name, "node") || !strings.Contains(actions, "Delete"), "%s lets nodes delete", name)
 	})
@@ -224,6 +240,7 @@ func (p *policy) bucket(name string, body *hclsyntax.Body) {
 	inside(body, "encryption", func(e *hclsyntax.Body) { encrypted = e.Attributes["default_kms_key_name"] != nil })
 	inside(body, "versioning", func(v *hclsyntax.Body) { versions = p.text(v, "enabled") == "true" })
 	inside(body, "lifecycle_rule", func(*hclsyntax.Body) { cleans = true })
+
 	p.need(encrypted && versions && cleans, "%s: encrypted %t, versions %t, lifecycle %t", name, encrypted, versions, cleans)
 	p.need(p.text(body, "public_access_prevention") == "enforced", "%s can be made public", name)
 }
@@ -239,6 +256,7 @@ func (p *policy) checkModule() {
 			p.need(p.seen[kind] == p.seen["aws_s3_bucket"], "%d buckets, %d of %s", p.seen["aws_s3_bucket"], p.seen[kind], kind)
 		}
 	}
+
 	want := []string{
 		fmt.Sprintf("%d-%d", wire.HubPort, wire.HubPort), fmt.Sprintf("%d-%d", wire.RaftPort, wire.RaftPort),
 		fmt.Sprintf("%d-%d", wire.NodePort, wire.NodePort+maxDevices-1), fmt.Sprintf("%d-%d", metricsPort, metricsPort),
@@ -294,14 +312,8 @@ func TestPolicyFindsMistakes(t *testing.T) {
 		{"gcp", `public_access_prevention    = "enforced"`, `public_access_prevention = "inherited"`, "made public"},
 	} {
 		m := read(t, tt.dir)
-		replaced := false
-		for _, name := range slices.Sorted(maps.Keys(m)) {
-			if strings.Contains(m[name], tt.old) {
-				m[name] = strings.Replace(m[name], tt.old, tt.with, 1)
-				replaced = true
-				break
-			}
-		}
+		replaced := m.replaceFirst(tt.old, tt.with)
+
 		wrong := strings.Join(checkPolicy(m), "\n")
 		if !replaced || !strings.Contains(wrong, tt.want) {
 			t.Errorf("%s instead of %s (replaced: %t): found %q, want %q", tt.with, tt.old, replaced, wrong, tt.want)

@@ -32,12 +32,17 @@ func templateArgs(t *testing.T, dir, template string) (names []string) {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
+
 		_ = hclsyntax.VisitAll(f.Body.(*hclsyntax.Body), func(n hclsyntax.Node) hcl.Diagnostics {
 			call, ok := n.(*hclsyntax.FunctionCallExpr)
-			if !ok || call.Name != "templatefile" ||
-				!strings.Contains(text[call.Args[0].Range().Start.Byte:call.Args[0].Range().End.Byte], template) {
+			if !ok || call.Name != "templatefile" {
 				return nil
 			}
+			path := call.Args[0].Range()
+			if !strings.Contains(text[path.Start.Byte:path.End.Byte], template) {
+				return nil
+			}
+
 			for _, item := range call.Args[1].(*hclsyntax.ObjectConsExpr).Items {
 				if key, diags := item.KeyExpr.Value(nil); !diags.HasErrors() {
 					names = append(names, key.AsString())
@@ -46,6 +51,7 @@ func templateArgs(t *testing.T, dir, template string) (names []string) {
 			return nil
 		})
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -53,7 +59,7 @@ func templateArgs(t *testing.T, dir, template string) (names []string) {
 // render fills a template: variable x gets the value THE-X.
 func render(t *testing.T, dir, name string) (text string) {
 	t.Helper()
-	path := filepath.Join(dir, name)
+	path := filepath.Join(modulesDir, dir, name)
 	source, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +68,7 @@ func render(t *testing.T, dir, name string) (text string) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
+
 	var wants []string
 	vars := map[string]cty.Value{}
 	for _, v := range expr.Variables() {
@@ -70,10 +77,12 @@ func render(t *testing.T, dir, name string) (text string) {
 			vars[v.RootName()] = cty.StringVal("THE-" + strings.ToUpper(v.RootName()))
 		}
 	}
+
 	slices.Sort(wants)
 	if has := templateArgs(t, dir, name); !slices.Equal(has, wants) {
 		t.Errorf("%s: the module passes %v, the template uses %v", path, has, wants)
 	}
+
 	v, diags := expr.Value(&hcl.EvalContext{Variables: vars})
 	if diags.HasErrors() {
 		t.Fatal(diags)
@@ -98,6 +107,7 @@ func TestMachineConfigs(t *testing.T) {
 				t.Errorf("%s/%s: %v", dir, role, err)
 				continue
 			}
+
 			for _, want := range wants {
 				if !strings.Contains(text, want) {
 					t.Errorf("%s/%s does not say %q", dir, role, want)
@@ -111,8 +121,8 @@ func TestMachineConfigs(t *testing.T) {
 	}
 }
 
-// checkFiles checks a machine's files: scripts that a shell can parse, valid units, and
-// nothing is started that was not written.
+// checkFiles checks that a shell can parse a machine's scripts, that its units are valid, and that it starts only
+// files that it has written.
 func checkFiles(t *testing.T, what string, c cloudConfig) {
 	t.Helper()
 	var paths []string
@@ -124,13 +134,19 @@ func checkFiles(t *testing.T, what string, c cloudConfig) {
 		if !strings.HasPrefix(f.Content, "#!") {
 			continue
 		}
+
 		cmd := testtool.Command(t, "sh", "-n")
 		cmd.Stdin = strings.NewReader(f.Content)
-		isCareful := strings.Contains(f.Content, "sha256sum -c") && strings.Contains(f.Content, "umask 077")
-		if out, err := cmd.CombinedOutput(); err != nil || strings.HasSuffix(f.Path, "-install") && !isCareful {
+		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %s: %v %s", what, f.Path, err, out)
 		}
+
+		isCareful := strings.Contains(f.Content, "sha256sum -c") && strings.Contains(f.Content, "umask 077")
+		if strings.HasSuffix(f.Path, "-install") && !isCareful {
+			t.Errorf("%s: %s lacks sha256sum -c or umask 077", what, f.Path)
+		}
 	}
+
 	for _, cmd := range c.RunCmd {
 		last := cmd[len(cmd)-1]
 		if last != "daemon-reload" && !slices.ContainsFunc(paths, func(p string) bool { return strings.Contains(last, p) }) {
@@ -147,13 +163,15 @@ func checkUnit(t *testing.T, what, name, text string) {
 		t.Logf("%s: systemd-analyze is not installed", what)
 		return
 	}
+
 	path := filepath.Join(t.TempDir(), name)
-	installed := strings.ReplaceAll(text, "/usr/local/bin/carillon", "/bin/echo") // verify wants the program to exist
+	installed := strings.ReplaceAll(text, "/usr/local/bin/carillon", "/bin/echo") // systemd requires that the program exists.
 	if err := os.WriteFile(path, []byte(installed), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput(); err != nil ||
-		strings.Contains(string(out), path) {
+
+	out, err := testtool.Command(t, program, "verify", "--man=no", path).CombinedOutput()
+	if err != nil || strings.Contains(string(out), path) {
 		t.Errorf("%s: %v\n%s", what, err, out)
 	}
 }

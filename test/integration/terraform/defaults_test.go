@@ -32,6 +32,7 @@ func topBlocks(t *testing.T, dir string) map[string]*hclsyntax.Body {
 		if diags.HasErrors() {
 			t.Fatal(diags)
 		}
+
 		for _, b := range f.Body.(*hclsyntax.Body).Blocks {
 			key := strings.Join(append([]string{b.Type}, b.Labels...), " ")
 			if b.Type == "locals" {
@@ -43,7 +44,7 @@ func topBlocks(t *testing.T, dir string) map[string]*hclsyntax.Body {
 	return all
 }
 
-// topBlock returns one of topBlocks, which must exist.
+// topBlock returns the body of a top-level block, which must exist.
 func topBlock(t *testing.T, dir, name string) *hclsyntax.Body {
 	t.Helper()
 	body := topBlocks(t, dir)[name]
@@ -53,18 +54,30 @@ func topBlock(t *testing.T, dir, name string) *hclsyntax.Body {
 	return body
 }
 
+// functions are the Terraform functions that the evaluated attributes call.
+var functions = map[string]function.Function{
+	"ceil":       stdlib.CeilFunc,
+	"concat":     stdlib.ConcatFunc,
+	"distinct":   stdlib.DistinctFunc,
+	"formatlist": stdlib.FormatListFunc,
+	"join":       stdlib.JoinFunc,
+	"length":     stdlib.LengthFunc,
+	"max":        stdlib.MaxFunc,
+	"range":      stdlib.RangeFunc,
+	"regex":      stdlib.RegexFunc,
+	"try":        tryfunc.TryFunc,
+}
+
 // value evaluates an attribute, which must exist.
 func value(t *testing.T, body *hclsyntax.Body, name string, vars map[string]cty.Value) cty.Value {
 	t.Helper()
 	if body.Attributes[name] == nil {
 		t.Fatalf("%s: there is no %s", body.SrcRange, name)
 	}
-	v, diags := body.Attributes[name].Expr.Value(&hcl.EvalContext{Variables: vars, Functions: map[string]function.Function{
-		"concat": stdlib.ConcatFunc, "distinct": stdlib.DistinctFunc, "formatlist": stdlib.FormatListFunc, "join": stdlib.JoinFunc,
-		"length": stdlib.LengthFunc, "regex": stdlib.RegexFunc, "try": tryfunc.TryFunc,
-		"range": stdlib.RangeFunc, "max": stdlib.MaxFunc, "ceil": stdlib.CeilFunc,
-	}})
+
+	v, diags := body.Attributes[name].Expr.Value(&hcl.EvalContext{Variables: vars, Functions: functions})
 	if diags.HasErrors() {
+
 		t.Fatal(diags)
 	}
 	return v
@@ -107,6 +120,7 @@ func TestNodesHaveOneKindOfGPU(t *testing.T) {
 		accepts := func(types cty.Value) bool {
 			return value(t, variable.Blocks[0].Body, "condition", map[string]cty.Value{"var": object("node_types", types)}).True()
 		}
+
 		if !accepts(value(t, variable, "default", nil)) {
 			t.Errorf("%s: the default node_types are refused", dir)
 		}
@@ -124,6 +138,7 @@ func TestNodesShareAZone(t *testing.T) {
 	if subnets == nil || len(subnets.Exprs) != 1 {
 		t.Error("aws: want a list of one subnet for the nodes")
 	}
+
 	group := topBlock(t, "gcp", "resource google_compute_region_instance_group_manager nodes")
 	checkText(t, group, "distribution_policy_target_shape", "ANY_SINGLE_ZONE")
 }
@@ -134,6 +149,7 @@ func TestGoogleNodesCanUseTheirGPU(t *testing.T) {
 	if driver, err := strconv.Atoi(version); err != nil || driver < xlaplugin.MinCUDADriver {
 		t.Errorf("the image is %s, want one with driver %d or later", image, xlaplugin.MinCUDADriver)
 	}
+
 	inside(topBlock(t, "gcp", "resource google_compute_region_instance_template node"), "disk", func(disk *hclsyntax.Body) {
 		checkText(t, disk, "disk_type", "pd-balanced")
 	})
@@ -150,6 +166,7 @@ func TestCheckpointsCostNothingExtra(t *testing.T) {
 			}
 		}
 	}
+
 	checkText(t, topBlock(t, "aws", "resource aws_vpc_endpoint s3"), "vpc_endpoint_type", "Gateway")
 	for _, name := range []string{"google_compute_instance coordinator", "google_compute_region_instance_template node"} {
 		if countInside(topBlock(t, "gcp", "resource "+name), "access_config") != 1 {
@@ -158,7 +175,7 @@ func TestCheckpointsCostNothingExtra(t *testing.T) {
 	}
 }
 
-// Nobody rents GPUs without having said how many, and node_count = 0 ends their bill.
+// node_count has no default, so nobody rents GPUs by accident. Changes to it take effect, so 0 ends the bill.
 func TestNodeCountDecides(t *testing.T) {
 	for dir, group := range map[string]string{"aws": "aws_autoscaling_group", "gcp": "google_compute_region_instance_group_manager"} {
 		if topBlock(t, dir, "variable node_count").Attributes["default"] != nil {
@@ -187,6 +204,7 @@ func TestUselessMachinesAreReplaced(t *testing.T) {
 			t.Errorf("%s: a failing node is restarted on the same machine", dir)
 		}
 	}
+
 	checkText(t, topBlock(t, "aws", "resource aws_launch_template node"), "instance_initiated_shutdown_behavior", "terminate")
 }
 
@@ -200,6 +218,7 @@ func TestConnectOpensTunnels(t *testing.T) {
 		for _, name := range textList("c1 c2 c3").AsValueSlice() {
 			coordinators = append(coordinators, cty.ObjectVal(map[string]cty.Value{"id": name, "name": name}))
 		}
+
 		locals := topBlock(t, dir, "locals "+dir+"/network.tf")
 		script := value(t, topBlock(t, dir, "output connect"), "value", map[string]cty.Value{
 			"aws_instance":            object("coordinator", cty.TupleVal(coordinators)),
@@ -210,6 +229,7 @@ func TestConnectOpensTunnels(t *testing.T) {
 				"zones": textList("a b c"),
 			}),
 		}).AsString()
+
 		const stubs = `aws() { echo "$*"; }; gcloud() { echo "$*"; }; `
 		cmd := testtool.Command(t, "sh", "-c", stubs+script+"\nwait; printenv CARILLON_COORDINATORS")
 		cmd.Stderr = os.Stderr
@@ -219,6 +239,7 @@ func TestConnectOpensTunnels(t *testing.T) {
 		if err != nil || len(addresses) != len(coordinators) {
 			t.Fatalf("%s: %v\n%s", dir, err, out)
 		}
+
 		for i, address := range addresses {
 			want := regexp.MustCompile(fmt.Sprintf(tunnel, fmt.Sprint("c", i+1), wire.HubPort, strings.TrimPrefix(address, "127.0.0.1:")))
 			if !slices.ContainsFunc(lines, want.MatchString) {
@@ -228,7 +249,7 @@ func TestConnectOpensTunnels(t *testing.T) {
 	}
 }
 
-// The clouds let those tunnels through.
+// The permissions on AWS and the firewall on Google Cloud allow the tunnels to the coordinators.
 func TestTunnelsAreAllowed(t *testing.T) {
 	for _, role := range []string{"coordinator", "node"} {
 		policy := value(t, topBlock(t, "aws", "resource aws_iam_role_policy "+role+"_sessions"), "policy", map[string]cty.Value{
@@ -238,6 +259,7 @@ func TestTunnelsAreAllowed(t *testing.T) {
 			t.Errorf("aws: a %s cannot reach Session Manager", role)
 		}
 	}
+
 	const proxy = "35.235.240.0/20" // Identity-Aware Proxy
 	firewall := topBlock(t, "gcp", "resource google_compute_firewall tunnels")
 	if got := value(t, firewall, "source_ranges", nil); !got.RawEquals(textList(proxy)) {

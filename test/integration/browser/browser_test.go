@@ -1,4 +1,4 @@
-package system
+package browser
 
 import (
 	"archive/zip"
@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,14 +19,11 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"carillon/cluster/api"
 	"carillon/internal/testing/testtool"
 	"carillon/model/export"
 )
 
-const chromiumEnv = "CARILLON_CHROMIUM"
-
-var screenshots = flag.String("screenshots", "", "`folder` for pictures of the pages")
+var screenshots = flag.String("screenshots", "", "`directory` for pictures of the pages")
 
 type css = chromedp.CSS
 
@@ -35,14 +33,17 @@ type browser struct {
 	ctx context.Context
 }
 
-func openBrowser(t *testing.T) browser {
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program(t, chromiumEnv)),
-		chromedp.StartTimeout(time.Minute))
+func openBrowser(t *testing.T, chromium string) browser {
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(chromium), chromedp.StartTimeout(time.Minute))
+
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	ctx, end := chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(cancel)
+	ctx, quit := chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(quit)
 	ctx, closeTab := chromedp.NewContext(ctx)
-	t.Cleanup(func() { closeTab(); end(); cancel() })
-	return browser{t, ctx}
+	t.Cleanup(closeTab)
+
+	return browser{t: t, ctx: ctx}
 }
 
 func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
@@ -52,17 +53,19 @@ func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// sees waits until an element has a text.
-func (b browser) sees(selector, want string) {
+// waitForText waits until the text of the selected element contains want.
+func (b browser) waitForText(selector, want string) {
 	b.t.Helper()
+	script := fmt.Sprintf("document.readyState == 'complete' ? document.querySelector(%q).innerText : ''", selector)
+
 	testtool.Until(b.t, selector+" with "+want, func() bool {
-		text, _ := chromedp.Run(b.ctx,
-			chromedp.Evaluate[string](fmt.Sprintf("document.readyState == 'complete' ? document.querySelector(%q).innerText : ''",
-				selector))) // it fails while a page loads
+		// The script fails while a page loads.
+		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](script))
 		return strings.Contains(text, want)
 	})
 }
 
+// drop drags a file onto the page.
 func (b browser) drop(file string) {
 	for _, kind := range []input.DispatchDragEventType{
 		input.DispatchDragEventTypeDragEnter, input.DispatchDragEventTypeDragOver, input.DispatchDragEventTypeDrop,
@@ -72,21 +75,23 @@ func (b browser) drop(file string) {
 	}
 }
 
-// look checks that the page fits a phone and a desktop, and takes its pictures.
-func (b browser) look(name string) {
+// checkLayout checks that the page fits a phone and a desktop. With -screenshots, it also saves pictures of the page.
+func (b browser) checkLayout(name string) {
 	for _, width := range []int64{390, 1280} {
 		b.do(chromedp.EmulateViewport(width, 800))
 		if has := must(chromedp.Run(b.ctx, chromedp.Evaluate[int64]("document.documentElement.scrollWidth"))); has > width {
 			b.t.Errorf("%s is %d pixels wide in a window of %d", name, has, width)
 		}
+
+		if *screenshots == "" {
+			continue
+		}
 		for _, scheme := range []string{"dark", "light"} {
-			if *screenshots != "" {
-				must(chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-					Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
-				}))
-				must(0, os.WriteFile(filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)),
-					must(chromedp.Run(b.ctx, chromedp.FullScreenshot(100))), 0o644))
-			}
+			must(chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+				Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+			}))
+			file := filepath.Join(*screenshots, fmt.Sprintf("%s-%d-%s.png", name, width, scheme))
+			must(0, os.WriteFile(file, must(chromedp.Run(b.ctx, chromedp.FullScreenshot(100))), 0o644))
 		}
 	}
 }
@@ -94,86 +99,102 @@ func (b browser) look(name string) {
 // startJob drops a file, reads its preview, and starts a job.
 func (b browser) startJob(url, name, keys string) {
 	b.do(chromedp.Navigate(url + "/new"))
-	b.drop(spec(b.t).Datasets[0].Path)
-	b.sees(".preview", "rings")
+	b.drop(writeBells(b.t))
+	b.waitForText(".preview", "rings")
+
 	b.do(chromedp.Click(css("summary")), chromedp.SendKeys(css("[name=name]"), name), chromedp.SendKeys(css("[name=keys]"), keys))
 	b.do(chromedp.Click(css("button.main")))
-	b.sees("h1", name)
+	b.waitForText("h1", name)
 }
 
 func TestADayInTheBrowser(t *testing.T) {
-	b := openBrowser(t)
-	c := startCluster(t)
-	c.machine("m1", "go:2")
-	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
-	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
-	s := c.until("two nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 2 && s.Step > 20 })
-	b.sees("#curve", "tokens per second")
-	killed := time.Now()
-	killNode(t, s, "m1:1")
-	b.sees("#timeline", " is lost (")
-	t.Logf("the timeline showed the kill after %.1f s", time.Since(killed).Seconds())
-	b.look("running")
-	b.do(chromedp.Focus(css("[value=pause]")), chromedp.KeyEvent("\r"))
-	b.sees("#actions", "Resume")
+	chromium := programFromEnv(t, "CARILLON_CHROMIUM")
+	exe := buildCarillon(t)
+	b := openBrowser(t, chromium)
+	c := startCluster(t, exe)
+	url := startServer(t, exe, writeTinyModel(t), "--coordinators", c.address)
 
+	// A long job loses a node, and is paused with the keyboard.
+	b.startJob(url, "long", "{max_steps: 100000, lanes: 2, micro_batch_size: 1, eval_steps: 100, watch: none}")
+	victim := c.awaitTraining("m1:1", 20)
+	b.waitForText("#curve", "tokens per second")
+	killed := time.Now()
+	must(0, syscall.Kill(victim, syscall.SIGKILL))
+	b.waitForText("#timeline", " is lost (")
+	t.Logf("the timeline showed the kill after %.1f s", time.Since(killed).Seconds())
+	b.checkLayout("running")
+	b.do(chromedp.Focus(css("[value=pause]")), chromedp.KeyEvent("\r"))
+	b.waitForText("#actions", "Resume")
+
+	// A short job finishes, and the user chats with its model.
 	b.startJob(url, "short", "{max_steps: 20, watch: none}")
-	b.sees("#result", "SHA-256")
+	b.waitForText("#result", "SHA-256")
 	b.do(chromedp.Click(css("a[href*='/try?']")))
-	b.sees("h1", "Try")
+	b.waitForText("h1", "Try")
 	for _, answered := range []string{":nth-child(2)", ":nth-child(4)"} {
 		b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main")))
-		b.sees("#conversation > [data-done]:not(:has(.warning))"+answered, "length limit")
+		b.waitForText("#conversation > [data-done]:not(:has(.warning))"+answered, "length limit")
 	}
-	b.look("chat")
+	b.checkLayout("chat")
 	b.do(chromedp.SendKeys(css("[name=text]"), "the bell number 3 "), chromedp.Click(css("button.main + button")))
-	b.sees(".answers", "base model")
+	b.waitForText(".answers", "base model")
 
+	// The user searches, sorts and compares the runs.
 	b.startJob(url, "other", "{max_steps: 20, learning_rate: 0.01, watch: none}")
-	b.sees("#result", "SHA-256")
+	b.waitForText("#result", "SHA-256")
 	b.do(chromedp.Navigate(url), chromedp.SendKeys(css("[name=q]"), "SHORT\r"))
-	b.sees("#runs:not(:has([aria-label='compare other']))", "short")
+	b.waitForText("#runs:not(:has([aria-label='compare other']))", "short")
 	b.do(chromedp.Navigate(url), chromedp.Click(css("a[href$='sort=Score']")))
-	b.sees("#runs", "Score ▾")
-	b.sees("#runs tr:nth-child(2)", "other")
+	b.waitForText("#runs", "Score ▾")
+	b.waitForText("#runs tr:nth-child(2)", "other")
 	b.do(chromedp.Click(css("[aria-label='compare short']")), chromedp.Click(css("[aria-label='compare other']")))
-	b.look("runs")
+	b.checkLayout("runs")
 	b.do(chromedp.Click(css("#runs button")))
-	b.sees("main", "learning rate")
-	b.sees(".headline", "other is better")
-	b.look("compare")
+	b.waitForText("main", "learning rate")
+	b.waitForText(".headline", "other is better")
+	b.checkLayout("compare")
+
 	b.do(chromedp.Click(css("nav a[href$='/machines']")))
-	b.sees("#machines", "m1")
-	b.sees("#timeline", "short")
-	b.sees("#queue", "No job")
-	b.look("machines")
+	b.waitForText("#machines", "m1")
+	b.waitForText("#timeline", "short")
+	b.waitForText("#queue", "No job")
+	b.checkLayout("machines")
 }
 
 func TestFromAFileToAnAdapterInTheBrowser(t *testing.T) {
-	b := openBrowser(t)
+	chromium := programFromEnv(t, "CARILLON_CHROMIUM")
+	exe := buildCarillon(t)
+	b := openBrowser(t, chromium)
 	downloads := t.TempDir()
-	base := must(filepath.Abs("../../demo/base"))
-	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base})
-	b.do(chromedp.Navigate(url + "/new"))
-	mails := strings.SplitAfter(string(must(os.ReadFile("../../recipes/data/mails.csv"))), "\n")
+	base := must(filepath.Abs("../../../demo/base"))
+	url := startServer(t, exe, base)
+
+	// The file has only 40 mails, because the Go backend is slow.
+	mails := strings.SplitAfter(string(must(os.ReadFile("../../../recipes/data/mails.csv"))), "\n")
 	dropped := filepath.Join(t.TempDir(), "mails.csv")
-	must(0, os.WriteFile(dropped, []byte(strings.Join(mails[:41], "")), 0o644)) // the Go backend is slow
+	must(0, os.WriteFile(dropped, []byte(strings.Join(mails[:41], "")), 0o644))
+
+	b.do(chromedp.Navigate(url + "/new"))
 	b.drop(dropped)
-	b.sees("#plan", "memory needed")
-	b.look("new")
+	b.waitForText("#plan", "memory needed")
+	b.checkLayout("new")
+
+	// The form rejects a mistake, and the corrected job finishes.
 	b.do(chromedp.SendKeys(css("[name=epochs]"), "many"), chromedp.SendKeys(css("[name=name]"), "mails"))
 	b.do(chromedp.Click(css("button.main")))
-	b.sees("#error", "expected a number")
+	b.waitForText("#error", "expected a number")
 	b.do(chromedp.SendKeys(css("[name=epochs]"), kb.End+strings.Repeat(kb.Backspace, 4)+"1"), chromedp.Click(css("button.main")))
-	b.sees("#status .headline", "accuracy")
-	b.look("finished")
+	b.waitForText("#status .headline", "accuracy")
+	b.checkLayout("finished")
 
+	// The downloaded adapter can be loaded.
 	must(chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{
 		Behavior: "allow", DownloadPath: downloads,
 	}))
 	b.do(chromedp.Click(css("a[href$='/adapter']")))
 	file := filepath.Join(downloads, "mails-adapter.zip")
 	testtool.Until(t, "the download", func() bool { return slices.Equal(testtool.NamesIn(t, downloads), []string{filepath.Base(file)}) })
+
 	archive := must(zip.OpenReader(file))
 	adapter := filepath.Join(downloads, "adapter")
 	defer archive.Close()
@@ -181,11 +202,19 @@ func TestFromAFileToAnAdapterInTheBrowser(t *testing.T) {
 	if _, _, err := export.Open(adapter); err != nil {
 		t.Error(err)
 	}
-	t.Run("PEFT", func(t *testing.T) { runPython(t, "download.py", base, adapter) })
+
+	t.Run("PEFT", func(t *testing.T) {
+		python := programFromEnv(t, "CARILLON_PYTHON")
+		out, err := testtool.Command(t, python, "-W", "ignore", "download.py", exe, base, adapter).CombinedOutput()
+		t.Logf("%s", out)
+		if err != nil {
+			t.Error(err)
+		}
+	})
 
 	b.do(chromedp.Click(css("a[href*='/try?']")))
-	b.sees("h1", "Try")
+	b.waitForText("h1", "Try")
 	b.do(chromedp.SendKeys(css("[name=text]"), "Where is my parcel?"), chromedp.Click(css("button.main")))
-	b.sees("#conversation label:nth-of-type(3)", "%")
-	b.look("classes")
+	b.waitForText("#conversation label:nth-of-type(3)", "%")
+	b.checkLayout("classes")
 }

@@ -14,9 +14,12 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 )
 
-// blockSchema lists the attributes and blocks of a resource, or of a block in one.
+// modulesDir holds the modules and the providers' schemas.
+const modulesDir = "../../../deploy/terraform"
+
+// blockSchema lists the attributes and blocks of a resource, or of a nested block.
 type blockSchema struct {
-	Attributes map[string]bool // name -> required
+	Attributes map[string]bool // whether each attribute is required
 	Blocks     map[string]*blockSchema
 	Required   bool
 	Computed   []string // read-only attributes
@@ -31,10 +34,11 @@ type schema struct {
 func schemas(t *testing.T) (all []schema) {
 	t.Helper()
 	for _, name := range []string{"aws", "google", "google-beta"} {
-		text, err := os.ReadFile(filepath.Join("schema", name+".json"))
+		text, err := os.ReadFile(filepath.Join(modulesDir, "schema", name+".json"))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var s schema
 		if err := json.Unmarshal(text, &s); err != nil {
 			t.Fatal(err)
@@ -44,31 +48,43 @@ func schemas(t *testing.T) (all []schema) {
 	return all
 }
 
-// module is a folder of .tf files, as text.
+// module maps the names of a module's files, such as "aws/network.tf", to their text.
 type module map[string]string
 
 func read(t *testing.T, dir string) module {
 	t.Helper()
 	m := module{}
-	files, err := filepath.Glob(filepath.Join(dir, "*.tf"))
+	files, err := filepath.Glob(filepath.Join(modulesDir, dir, "*.tf"))
 	if err != nil || len(files) < 4 {
 		t.Fatalf("%s has %d files, %v", dir, len(files), err)
 	}
+
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m[f] = string(text)
+		m[filepath.Join(dir, filepath.Base(f))] = string(text)
 	}
 	return m
+}
+
+// replaceFirst replaces the first occurrence of old in the module, and reports whether there was one.
+func (m module) replaceFirst(old, replacement string) bool {
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		if strings.Contains(m[name], old) {
+			m[name] = strings.Replace(m[name], old, replacement, 1)
+			return true
+		}
+	}
+	return false
 }
 
 // checker finds what Terraform would reject, unused variables, and missing descriptions.
 type checker struct {
 	schemas  []schema
 	blocks   []*hclsyntax.Block
-	declared map[string]*blockSchema // by "var.x", "local.x", "aws_vpc.main", "data.aws_x.y"
+	declared map[string]*blockSchema // The keys are names such as "var.x", "aws_vpc.main" and "data.aws_x.y".
 	used     map[string]bool
 	wrong    []string
 }
@@ -82,12 +98,14 @@ func check(m module, all []schema) []string {
 		}
 		c.blocks = append(c.blocks, f.Body.(*hclsyntax.Body).Blocks...)
 	}
+
 	for _, b := range c.blocks {
 		c.declare(b)
 	}
 	for _, b := range c.blocks {
 		c.block(b)
 	}
+
 	for name := range c.declared {
 		if strings.HasPrefix(name, "var.") && !c.used[name] {
 			c.wrong = append(c.wrong, name+" is not used")
@@ -125,6 +143,7 @@ func (c *checker) declare(b *hclsyntax.Block) {
 			c.errorf(b.DefRange(), "%s %s is in no schema", b.Type, b.Labels[0])
 			s = &blockSchema{}
 		}
+
 		name := b.Labels[0] + "." + b.Labels[1]
 		if b.Type == "data" {
 			name = "data." + name
@@ -147,7 +166,7 @@ func (c *checker) schemaOf(b *hclsyntax.Block) *blockSchema {
 	return nil
 }
 
-// metaArguments are those that every resource has.
+// metaArguments are the arguments that every resource accepts.
 var metaArguments = []string{"count", "for_each", "depends_on", "provider"}
 
 func (c *checker) block(b *hclsyntax.Block) {
@@ -156,6 +175,7 @@ func (c *checker) block(b *hclsyntax.Block) {
 			c.checkBody(b.Body, s, true)
 		}
 	}
+
 	_ = hclsyntax.VisitAll(b.Body, func(n hclsyntax.Node) hcl.Diagnostics {
 		if e, ok := n.(*hclsyntax.ScopeTraversalExpr); ok {
 			c.reference(e)
@@ -164,20 +184,21 @@ func (c *checker) block(b *hclsyntax.Block) {
 	})
 }
 
-// checkBody compares a body with its schema. top: it is that of a resource.
+// checkBody compares a body with its schema. top is true for the body of a resource, and false for a nested block.
 func (c *checker) checkBody(body *hclsyntax.Body, s *blockSchema, top bool) {
 	present := map[string]bool{}
 	for name, a := range body.Attributes {
 		_, known := s.Attributes[name]
 		present[name] = true
 		switch {
-		case known || top && slices.Contains(metaArguments, name):
+		case known, top && slices.Contains(metaArguments, name):
 		case slices.Contains(s.Computed, name):
 			c.errorf(a.SrcRange, "%s can be read, not set", name)
 		default:
 			c.errorf(a.SrcRange, "there is no attribute %s", name)
 		}
 	}
+
 	for _, b := range body.Blocks {
 		name := b.Type
 		inner := b.Body
@@ -187,16 +208,18 @@ func (c *checker) checkBody(body *hclsyntax.Body, s *blockSchema, top bool) {
 				inner = content.Body
 			}
 		}
+
 		present[name] = true
 		_, asAttribute := s.Attributes[name]
 		switch next := s.Blocks[name]; {
 		case next != nil:
 			c.checkBody(inner, next, false)
-		case asAttribute || top && name == "lifecycle":
+		case asAttribute, top && name == "lifecycle":
 		default:
 			c.errorf(b.DefRange(), "there is no block %s", name)
 		}
 	}
+
 	c.checkRequired(body, s, present)
 }
 
@@ -213,29 +236,37 @@ func (c *checker) checkRequired(body *hclsyntax.Body, s *blockSchema, present ma
 	}
 }
 
-// reference checks that an expression refers to a declared name, and to an attribute that
-// exists.
-func (c *checker) reference(e *hclsyntax.ScopeTraversalExpr) {
-	var parts []string
-	for _, step := range e.Traversal {
+// namesOf returns the names in a reference such as aws_vpc.main.id, without any indices.
+func namesOf(reference hcl.Traversal) (names []string) {
+	for _, step := range reference {
 		switch s := step.(type) {
 		case hcl.TraverseRoot:
-			parts = append(parts, s.Name)
+			names = append(names, s.Name)
 		case hcl.TraverseAttr:
-			parts = append(parts, s.Name)
+			names = append(names, s.Name)
 		}
 	}
+	return names
+}
+
+// reference checks that an expression refers to a declared name, and to an attribute that exists.
+func (c *checker) reference(e *hclsyntax.ScopeTraversalExpr) {
+	parts := namesOf(e.Traversal)
+
+	// The first n parts are the declared name.
 	n := 2
 	switch root := parts[0]; {
 	case root == "data":
 		n = 3
 	case root == "var", root == "local", strings.HasPrefix(root, "aws_"), strings.HasPrefix(root, "google_"):
-	default: // each, count, path, and the variables of for and dynamic
+	default:
+		// The other roots are each, count, path, and the variables of for and dynamic.
 		return
 	}
 	if len(parts) < n {
 		return
 	}
+
 	name := strings.Join(parts[:n], ".")
 	c.used[name] = true
 	s, ok := c.declared[name]
@@ -279,14 +310,8 @@ func TestCheckFindsMistakes(t *testing.T) {
 		{`resource "aws_eip"`, `resource "aws_epi"`, "aws_epi is in no schema"},
 	} {
 		m := read(t, "aws")
-		replaced := false
-		for name, text := range m {
-			if strings.Contains(text, tt.old) {
-				m[name] = strings.Replace(text, tt.old, tt.with, 1)
-				replaced = true
-				break
-			}
-		}
+		replaced := m.replaceFirst(tt.old, tt.with)
+
 		wrong := strings.Join(check(m, all), "\n")
 		if !replaced || !strings.Contains(wrong, tt.want) {
 			t.Errorf("%s instead of %s (replaced: %t): found %q, want %q", tt.with, tt.old, replaced, wrong, tt.want)

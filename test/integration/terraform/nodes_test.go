@@ -16,13 +16,13 @@ import (
 	"carillon/objstore"
 )
 
-// statement is one of an IAM policy.
+// statement is a statement of an IAM policy.
 type statement struct {
 	deny               bool
 	actions, resources []string
 }
 
-// nodeStatements returns all that the role of AWS's nodes may do with the bucket and the secrets.
+// nodeStatements returns the statements that give the nodes on AWS access to the bucket and the secrets.
 func nodeStatements(t *testing.T) (all []statement) {
 	t.Helper()
 	name := filepath.Join("aws", "storage.tf")
@@ -30,31 +30,25 @@ func nodeStatements(t *testing.T) (all []statement) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
+
 	refersTo := func(a *hclsyntax.Attribute, name string) bool {
 		return slices.ContainsFunc(a.Expr.Variables(), func(v hcl.Traversal) bool {
-			var parts []string
-			for _, step := range v {
-				switch s := step.(type) {
-				case hcl.TraverseRoot:
-					parts = append(parts, s.Name)
-				case hcl.TraverseAttr:
-					parts = append(parts, s.Name)
-				}
-			}
-			return strings.HasPrefix(strings.Join(parts, ".")+".", name+".")
+			return strings.HasPrefix(strings.Join(namesOf(v), ".")+".", name+".")
 		})
 	}
+
 	blocks := f.Body.(*hclsyntax.Body).Blocks
 	for _, policy := range blocks {
-		if policy.Type != "resource" || policy.Labels[0] != "aws_iam_role_policy" ||
-			!refersTo(policy.Body.Attributes["role"], "aws_iam_role.node") {
+		isRolePolicy := policy.Type == "resource" && policy.Labels[0] == "aws_iam_role_policy"
+		if !isRolePolicy || !refersTo(policy.Body.Attributes["role"], "aws_iam_role.node") {
 			continue
 		}
+
 		for _, b := range blocks {
 			if b.Type == "data" && refersTo(policy.Body.Attributes["policy"], "data."+strings.Join(b.Labels, ".")) {
 				inside(b.Body, "statement", func(s *hclsyntax.Body) {
 					deny := s.Attributes["effect"] != nil && constants(t, s, "effect")[0] == "Deny"
-					all = append(all, statement{deny, constants(t, s, "actions"), constants(t, s, "resources")})
+					all = append(all, statement{deny: deny, actions: constants(t, s, "actions"), resources: constants(t, s, "resources")})
 				})
 			}
 		}
@@ -62,7 +56,7 @@ func nodeStatements(t *testing.T) (all []statement) {
 	return all
 }
 
-// constants evaluates an attribute that is a text, or a list of texts.
+// constants evaluates an attribute that is a string or a list of strings.
 func constants(t *testing.T, body *hclsyntax.Body, name string) (out []string) {
 	t.Helper()
 	arn := func(s string) cty.Value { return cty.ObjectVal(map[string]cty.Value{"arn": cty.StringVal(s)}) }
@@ -74,6 +68,7 @@ func constants(t *testing.T, body *hclsyntax.Body, name string) (out []string) {
 	if diags.HasErrors() {
 		t.Fatal(diags)
 	}
+
 	if v.Type() == cty.String {
 		return []string{v.AsString()}
 	}
@@ -98,20 +93,27 @@ func allows(all []statement, action, resource string) (allowed bool) {
 	return allowed
 }
 
-// A node's machine can store a checkpoint's chunks and report damage, but cannot delete anything, and
-// cannot say which checkpoint is the newest.
+// A node's machine can store a checkpoint's chunks and report damage. It can neither delete anything nor change which
+// checkpoint is the newest.
 func TestNodesOnlyReadAndStoreChunks(t *testing.T) {
 	store := &objstore.Mem{}
 	if _, err := checkpoint.PutChunk(t.Context(), store, "my-job", 0, 100, []byte("chunk")); err != nil {
 		t.Fatal(err)
 	}
+
 	var chunk string
-	if err := store.List(t.Context(), "", func(key string) error { chunk = key; return nil }); err != nil {
+	err := store.List(t.Context(), "", func(key string) error {
+		chunk = key
+		return nil
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
+
 	manifest := chunk[:strings.LastIndexByte(chunk, '/')] + "/manifest-00.json"
 	all := nodeStatements(t)
 	report := inputs.ReportKey(checkpoint.ModelPieceKey("00"))
+
 	for _, key := range []string{
 		chunk, report, manifest, "my-0000000100/holds/A", "_prune/A", checkpoint.HeadKey("my-job"), checkpoint.HeadKey("my-0000000100"),
 		checkpoint.ShardKey("00"), checkpoint.ModelPieceKey("00"),
