@@ -73,10 +73,12 @@ func TestPodsShareAZoneAndAKindOfGPU(t *testing.T) {
 			}
 		}
 	}
+
 	documents := strings.Split(readFile(t, "kubernetes/nodes.yaml"), "\n---\n")
 	if err := yaml.Unmarshal([]byte(documents[len(documents)-1]), &deployment); err != nil {
 		t.Fatal(err)
 	}
+
 	pod := deployment.Spec.Template
 	var shared []string
 	for _, term := range pod.Spec.Affinity.Pods.Required {
@@ -84,13 +86,14 @@ func TestPodsShareAZoneAndAKindOfGPU(t *testing.T) {
 			shared = append(shared, term.Key)
 		}
 	}
+
 	if want := []string{"topology.kubernetes.io/zone", "node.kubernetes.io/instance-type"}; !slices.Equal(shared, want) {
 		t.Errorf("the pods share %q, want %q", shared, want)
 	}
 }
 
-// runWithStubs runs a script with a new home directory, which has the programs in stubs and is first in PATH. The script's
-// $ROOT is that directory, too.
+// runWithStubs runs a script with a new home directory, which holds the stub programs and comes first in PATH. $ROOT
+// names the same directory.
 func runWithStubs(t *testing.T, script string, stubs map[string]string, env ...string) (home, output string, err error) {
 	t.Helper()
 	home = t.TempDir()
@@ -99,6 +102,7 @@ func runWithStubs(t *testing.T, script string, stubs map[string]string, env ...s
 			t.Fatal(err)
 		}
 	}
+
 	cmd := testtool.Command(t, "bash", "-c", script, "script", "recipe.yaml")
 	cmd.Dir = home
 	cmd.Env = append([]string{"HOME=" + home, "ROOT=" + home, "PATH=" + home + ":" + os.Getenv("PATH")}, env...)
@@ -110,6 +114,7 @@ func runWithStubs(t *testing.T, script string, stubs map[string]string, env ...s
 func TestSlurmPassesOnCoresAndPorts(t *testing.T) {
 	stubs := map[string]string{"carillon": `echo "$SRUN_CPUS_PER_TASK cores: $*"`}
 	want := regexp.MustCompile(`(?m)^12 cores: launch recipe.yaml .*--port (\d+)`)
+
 	ports := map[string]bool{}
 	for _, id := range []string{"41", "42"} {
 		_, out, err := runWithStubs(t, readFile(t, "slurm/carillon.sbatch"), stubs, "SLURM_CPUS_PER_TASK=12", "SLURM_JOB_ID="+id)
@@ -133,6 +138,7 @@ func TestSkyPilotKeepsTheResult(t *testing.T) {
 	if bucket, _ := task.Mounts["/bucket"].(map[string]any); bucket["mode"] != "MOUNT" {
 		t.Errorf("/bucket is %v, want a mounted bucket", bucket)
 	}
+
 	script := strings.ReplaceAll(task.Run, `"/bucket/`, `"$ROOT/bucket/`) + "\n"
 	const result = "bucket/results/task/adapter/weights"
 	stubs := map[string]string{
@@ -140,11 +146,33 @@ func TestSkyPilotKeepsTheResult(t *testing.T) {
 		"ssh":      `test -e "$ROOT/` + result + `"`,
 	}
 	env := []string{"SKYPILOT_NODE_RANK=0", "SKYPILOT_TASK_ID=task", "SKYPILOT_NODE_IPS=a\nb", "RECIPE=recipe.yaml", "BUCKET=b"}
+
 	home, out, err := runWithStubs(t, script, stubs, append(env, "STATUS=0")...)
 	if err != nil || readFile(t, filepath.Join(home, result)) != "trained\n" {
 		t.Errorf("%v\n%s", err, out)
 	}
+
 	if _, out, err := runWithStubs(t, script, stubs, append(env, "STATUS=3")...); fmt.Sprint(err) != "exit status 3" {
 		t.Errorf("a job that was stopped: %v, want exit status 3\n%s", err, out)
+	}
+}
+
+// launch saves the job both before the time limit and after scancel. The script requeues it only in the first case.
+func TestSlurmScriptDoesNotRequeueACancelledJob(t *testing.T) {
+	for state, want := range map[string]bool{"RUNNING": true, "COMPLETING": false} {
+		dir := t.TempDir()
+		for name, script := range map[string]string{"carillon": "exit 3", "squeue": "echo " + state, "scontrol": `echo "$@"`} {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		cmd := testtool.Command(t, "bash", "slurm/carillon.sbatch", "recipe.yaml")
+		cmd.Env = append(cmd.Environ(), "SLURM_JOB_ID=7", "PATH="+dir+":"+os.Getenv("PATH"))
+		out, err := cmd.CombinedOutput()
+		requeued := strings.Contains(string(out), "requeue 7")
+		if cmd.ProcessState.ExitCode() != 3 || requeued != want {
+			t.Errorf("%s: %v: %s", state, err, out)
+		}
 	}
 }

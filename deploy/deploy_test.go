@@ -20,10 +20,12 @@ import (
 func TestKubernetesManifests(t *testing.T) {
 	run := func(files ...string) (string, error) {
 		cmd := testtool.Command(t, "go", append([]string{"run", "./k8s"}, files...)...)
-		cmd.Dir, cmd.Env = "../test/tools", append(os.Environ(), "CGO_ENABLED=0")
+		cmd.Dir = "../test/tools"
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
+
 	var files []string
 	for _, name := range []string{"coordinators.yaml", "nodes.yaml"} {
 		path, err := filepath.Abs(filepath.Join("kubernetes", name))
@@ -32,10 +34,12 @@ func TestKubernetesManifests(t *testing.T) {
 		}
 		files = append(files, path)
 	}
+
 	out, err := run(files...)
 	if err != nil {
 		testtool.SkipWithout(t, "Kubernetes' types", out)
 	}
+
 	for _, want := range []string{
 		"StatefulSet carillon", "Deployment carillon-node", "Service carillon", "NetworkPolicy carillon-node", "7400 7401", "7402",
 	} {
@@ -43,12 +47,10 @@ func TestKubernetesManifests(t *testing.T) {
 			t.Errorf("the manifests have no %s:\n%s", want, out)
 		}
 	}
-	text, err := os.ReadFile(files[1])
-	if err != nil {
-		t.Fatal(err)
-	}
+
+	misspelled := strings.Replace(readFile(t, files[1]), "preStop:", "preStopp:", 1)
 	wrong := filepath.Join(t.TempDir(), "wrong.yaml")
-	if err := os.WriteFile(wrong, []byte(strings.Replace(string(text), "preStop:", "preStopp:", 1)), 0o644); err != nil {
+	if err := os.WriteFile(wrong, []byte(misspelled), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := run(wrong); err == nil || !strings.Contains(out, "preStopp") {
@@ -58,15 +60,11 @@ func TestKubernetesManifests(t *testing.T) {
 
 func TestShellScripts(t *testing.T) {
 	var sky struct{ Setup, Run string }
-	text, err := os.ReadFile("skypilot/carillon.yaml")
-	if err == nil {
-		err = yaml.Unmarshal(text, &sky)
+	if err := yaml.Unmarshal([]byte(readFile(t, "skypilot/carillon.yaml")), &sky); err != nil {
+		t.Fatal(err)
 	}
-	batch, err2 := os.ReadFile("slurm/carillon.sbatch")
-	if err != nil || err2 != nil {
-		t.Fatal(err, err2)
-	}
-	for _, script := range []string{string(batch), sky.Setup, sky.Run} {
+
+	for _, script := range []string{readFile(t, "slurm/carillon.sbatch"), sky.Setup, sky.Run} {
 		cmd := testtool.Command(t, "bash", "-n")
 		cmd.Stdin = strings.NewReader(script)
 		if out, err := cmd.CombinedOutput(); err != nil || script == "" {
@@ -87,21 +85,21 @@ func TestOpenPorts(t *testing.T) {
 	raft := fmt.Sprint(wire.RaftPort)
 	first := fmt.Sprint(wire.NodePort)
 	last := fmt.Sprint(wire.NodePort + maxDevices - 1)
+
 	for name, want := range map[string][]string{
 		"Containerfile":                {hub, raft, first, metricsPort},
 		"kubernetes/coordinators.yaml": {hub, raft, metricsPort},
 		"kubernetes/nodes.yaml":        {first, last},
 	} {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := readFile(t, name)
+
 		ports := map[string]bool{}
-		for _, m := range portList.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range portList.FindAllStringSubmatch(text, -1) {
 			for _, port := range strings.Fields(m[1]) {
 				ports[port] = true
 			}
 		}
+
 		if got := slices.Sorted(maps.Keys(ports)); !slices.Equal(got, want) {
 			t.Errorf("%s opens %v, the program listens on %v", name, got, want)
 		}
@@ -111,14 +109,12 @@ func TestOpenPorts(t *testing.T) {
 // tokenCommand finds the commands that create a join token.
 var tokenCommand = regexp.MustCompile(`carillon cluster ca token [^|>]*`)
 
-// A deployment starts machines for as long as it exists, so its join token must not end before.
+// A deployment starts machines for as long as it exists, so its join token must not expire.
 func TestTokensLastAsLongAsTheDeployment(t *testing.T) {
 	for _, name := range []string{"kubernetes", "terraform/aws", "terraform/gcp"} {
-		text, err := os.ReadFile(filepath.Join(name, "README.md"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		commands := tokenCommand.FindAllString(string(text), -1)
+		text := readFile(t, filepath.Join(name, "README.md"))
+
+		commands := tokenCommand.FindAllString(text, -1)
 		if len(commands) == 0 {
 			t.Errorf("%s creates no token", name)
 		}

@@ -3,9 +3,7 @@ package deploy
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"testing"
 
@@ -23,10 +21,12 @@ type schema struct {
 	Additional *schema `yaml:"additionalProperties"`
 }
 
+// check returns a message for each place where value violates the schema.
 func (s *schema) check(path string, value any) (wrong []string) {
 	if s == nil {
 		return []string{path + " is unknown"}
 	}
+
 	kind := fmt.Sprintf("%T", value)
 	switch v := value.(type) {
 	case int:
@@ -47,6 +47,7 @@ func (s *schema) check(path string, value any) (wrong []string) {
 			}
 		}
 	}
+
 	if kind != s.Type {
 		wrong = append(wrong, fmt.Sprintf("%s is %s, want %s", path, kind, s.Type))
 	}
@@ -55,30 +56,38 @@ func (s *schema) check(path string, value any) (wrong []string) {
 
 func TestScaledObjectMatchesKEDAsSchema(t *testing.T) {
 	testtool.Long(t)
+
 	cmd := testtool.Command(t, "go", "mod", "download", "-json", "github.com/kedacore/keda/v2@v2.17.2")
 	cmd.Dir = t.TempDir()
 	var module struct{ Dir string }
 	if out, err := cmd.Output(); err != nil || json.Unmarshal(out, &module) != nil {
 		testtool.SkipWithout(t, "KEDA's module", string(out))
 	}
-	definition, err1 := os.ReadFile(module.Dir + "/config/crd/bases/keda.sh_scaledobjects.yaml")
-	scaler, err2 := os.ReadFile(module.Dir + "/pkg/scalers/prometheus_scaler.go")
-	text, err3 := os.ReadFile("kubernetes/keda.yaml")
+
+	definition := readFile(t, module.Dir+"/config/crd/bases/keda.sh_scaledobjects.yaml")
 	var crd struct {
 		Spec struct {
 			Versions []struct{ Schema map[string]*schema }
 		}
 	}
-	var object struct{ Spec map[string]any }
-	if err := errors.Join(err1, err2, err3, yaml.Unmarshal(definition, &crd), yaml.Unmarshal(text, &object)); err != nil {
+	if err := yaml.Unmarshal([]byte(definition), &crd); err != nil {
 		t.Fatal(err)
 	}
+
+	var object struct{ Spec map[string]any }
+	if err := yaml.Unmarshal([]byte(readFile(t, "kubernetes/keda.yaml")), &object); err != nil {
+		t.Fatal(err)
+	}
+
+	// The definition allows any key in a trigger's metadata, so the valid keys come from the scaler's source.
+	scaler := readFile(t, module.Dir+"/pkg/scalers/prometheus_scaler.go")
 	spec := crd.Spec.Versions[0].Schema["openAPIV3Schema"].Properties["spec"]
 	metadata := &schema{Type: "object", Properties: map[string]*schema{}, Required: []string{"ignoreNullValues"}}
-	for _, m := range regexp.MustCompile(`keda:"name=(\w+)`).FindAllSubmatch(scaler, -1) { // the definition allows any key here
-		metadata.Properties[string(m[1])] = &schema{Type: "string"}
+	for _, m := range regexp.MustCompile(`keda:"name=(\w+)`).FindAllStringSubmatch(scaler, -1) {
+		metadata.Properties[m[1]] = &schema{Type: "string"}
 	}
 	spec.Properties["triggers"].Items.Properties["metadata"] = metadata
+
 	if wrong := spec.check("spec", object.Spec); wrong != nil {
 		t.Error(wrong)
 	}

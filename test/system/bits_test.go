@@ -17,16 +17,17 @@ import (
 	"carillon/job"
 )
 
-// The same bits with any number of nodes and any all-reduce algorithm.
+// The bits depend neither on the number of nodes nor on the all-reduce algorithm.
 func TestSameBitsOnAnyNumberOfNodes(t *testing.T) {
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
+
 	for _, tt := range firstUnlessLong([]struct {
 		nodes     int
 		algorithm string
 	}{{5, "ring"}, {5, "twoshot"}, {3, "twoshot"}, {2, "ring"}}) {
 		t.Run(fmt.Sprintf("%s of %d", tt.algorithm, tt.nodes), func(t *testing.T) {
-			start(t, spec(t, "algorithm="+tt.algorithm), tt.nodes, "").checkBits(t, want)
+			newRun(t, spec(t, "algorithm="+tt.algorithm), tt.nodes, "").checkBits(t, want)
 		})
 	}
 }
@@ -49,7 +50,7 @@ func TestSameBitsThroughDrills(t *testing.T) {
 		"kill=coordinator@6",
 	}) {
 		t.Run(drills, func(t *testing.T) {
-			start(t, spec(t), 3, drills).checkBits(t, want)
+			newRun(t, spec(t), 3, drills).checkBits(t, want)
 		})
 	}
 }
@@ -59,10 +60,12 @@ func TestSameBitsWhenAllNodesDie(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t))
-	r := start(t, spec(t), 2, "kill=n1@7,kill=n2@7")
+
+	r := newRun(t, spec(t), 2, "kill=n1@7,kill=n2@7")
 	if res, err := r.train(testtool.Context(t)); err == nil || !strings.Contains(err.Error(), "all nodes have ended") {
 		t.Fatalf("all nodes were killed: got %+v, %v, want an error", res, err)
 	}
+
 	r.resumed(t, 3).checkBits(t, want)
 }
 
@@ -74,35 +77,39 @@ func TestSameBitsWhenEverythingIsKilled(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
-	r := start(t, spec(t, long...), 3, "")
+
+	r := newRun(t, spec(t, long...), 3, "")
 	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 5 })
 	r.resumed(t, 2).checkBits(t, want)
 }
 
 // killEverything runs r in a separate process, and kills that process and all its children
 // as soon as ready returns true.
-func killEverything(t *testing.T, r *trial, ready func(progress) bool) {
+func killEverything(t *testing.T, r *testRun, ready func(progress) bool) {
 	t.Helper()
 	config, err := json.Marshal(r)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := testtool.Command(t, os.Args[0], "launch", string(config))
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+
 	killed := false
 	for lines := bufio.NewScanner(out); !killed && lines.Scan(); {
 		var s progress
 		if err := json.Unmarshal(lines.Bytes(), &s); err != nil {
 			t.Fatalf("%q: %v", lines.Text(), err)
 		}
+
 		if ready(s) {
 			for _, pid := range append(r.processes(t), cmd.Process.Pid) {
 				kill(t, pid)
@@ -114,34 +121,37 @@ func killEverything(t *testing.T, r *trial, ready func(progress) bool) {
 			}
 		}
 	}
-	_ = cmd.Wait() // killed
+
+	_ = cmd.Wait() // A killed process always ends with an error.
 	if !killed {
 		t.Fatalf("the run ended before it was killed: %s%s", stderr.String(), logs(r.Spec.OutputDir))
 	}
 }
 
-// The machine sleeps for longer than a node may be silent: all processes stop at once, and go on.
+// The machine sleeps for longer than a node may be silent: all processes are suspended at once, and continue later.
 func TestSameBitsAfterTheMachineSleeps(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
-	r := start(t, spec(t, long...), 2, "")
+
+	r := newRun(t, spec(t, long...), 2, "")
 	var slept sync.Once
 	r.status = func(s progress) {
 		if s.Step < 5 {
 			return
 		}
+
 		slept.Do(func() {
-			for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
-				for _, pid := range r.processes(t) {
-					send(t, pid, signal)
-				}
-				if signal == syscall.SIGSTOP {
-					time.Sleep(5 * time.Second)
-				}
+			for _, pid := range r.processes(t) {
+				send(t, pid, syscall.SIGSTOP)
+			}
+			time.Sleep(5 * time.Second)
+			for _, pid := range r.processes(t) {
+				send(t, pid, syscall.SIGCONT)
 			}
 		})
 	}
+
 	r.checkBits(t, want)
 }
 
@@ -162,26 +172,31 @@ func TestSameBitsAfterCtrlC(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
-	r := start(t, spec(t, long...), 2, "")
+
+	r := newRun(t, spec(t, long...), 2, "")
 	res, err := r.train(r.cancelAt(t, 3))
 	if !errors.Is(err, carillon.ErrStopped) || res.State != job.Stopped || res.Steps < 3 || res.Steps >= longSteps {
 		t.Fatalf("stopped: %+v, %v%s", res, err, logs(r.Spec.OutputDir))
 	}
 	t.Logf("stopped after step %d", res.Steps)
+
 	r.resumed(t, 3).checkBits(t, want)
 }
 
-// A run with a constant learning rate that has ended goes on with more steps, as if they had been
-// asked for at the start.
+// A finished run with a constant learning rate can be extended. It then has the bits of a run that was planned
+// with that many steps.
 func TestSameBitsAfterTrainingLonger(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	constant := []string{"lr_scheduler=constant", "warmup_steps=2"}
-	_, want := start(t, spec(t, append(constant, "max_steps=16")...), 1, "").runToEnd(t)
-	r := start(t, spec(t, append(constant, "max_steps=7")...), 2, "")
+	_, want := newRun(t, spec(t, append(constant, "max_steps=16")...), 1, "").runToEnd(t)
+
+	r := newRun(t, spec(t, append(constant, "max_steps=7")...), 2, "")
 	r.runToEnd(t)
 	r.Spec.MaxSteps = 16
 	r.resumed(t, 2).checkBits(t, want)
+
 	r.Spec.MaxSteps = 5
 	if _, err := r.resumed(t, 2).train(testtool.Context(t)); err == nil || !strings.Contains(err.Error(), "step 16") {
 		t.Errorf("with fewer steps: %v", err)

@@ -39,24 +39,29 @@ type cluster struct {
 
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
-	folder := t.TempDir()
-	storeDir := filepath.Join(folder, "store")
+	root := t.TempDir()
+	storeDir := filepath.Join(root, "store")
 	store, err := dir.Open(storeDir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	hub := testtool.FreePorts(t, 2)[0]
 	c := &cluster{t: t, hubs: []string{"nats://" + hub}, storeDir: storeDir}
 	ctx, cancel := context.WithCancel(context.Background())
 	co, err := coordinator.Open(ctx, coordinator.Config{
 		Cluster:   &coordinator.ClusterConfig{Name: "c1", Listen: hub, Join: c.hubs},
 		Permanent: true,
-		Dir:       folder, Store: store, StoreAddr: storeDir,
-		OutputDir: filepath.Join(folder, "jobs"), Log: slog.New(slog.DiscardHandler),
+		Dir:       root,
+		Store:     store,
+		StoreAddr: storeDir,
+		OutputDir: filepath.Join(root, "jobs"),
+		Log:       slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- co.Run(ctx) }()
 	t.Cleanup(func() {
@@ -65,6 +70,7 @@ func startCluster(t *testing.T) *cluster {
 			t.Error(err)
 		}
 	})
+
 	if c.user, err = client.Dial(hub, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +93,10 @@ func (c *cluster) own(name job.ID) job.ID { return name.OwnedBy(c.user.User()) }
 // until waits until ok accepts the status, and returns it.
 func (c *cluster) until(what string, ok func(api.Status) bool) (s api.Status) {
 	c.t.Helper()
-	testtool.Until(c.t, what, func() bool { s = c.status(); return ok(s) })
+	testtool.Until(c.t, what, func() bool {
+		s = c.status()
+		return ok(s)
+	})
 	return s
 }
 
@@ -95,7 +104,7 @@ func (c *cluster) until(what string, ok func(api.Status) bool) (s api.Status) {
 type machine struct {
 	leave chan string
 	done  chan struct{}
-	err   error // read after done
+	err   error // the agent's result, valid once done is closed
 	log   *syncBuffer
 }
 
@@ -106,20 +115,33 @@ func (c *cluster) machine(name, devices string, options ...func(*agent.Config)) 
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	exe, err := os.Executable()
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	m := &machine{leave: make(chan string, 1), done: make(chan struct{}), log: &syncBuffer{}}
 	ctx, cancel := context.WithCancel(context.Background())
 	cfg := agent.Config{
-		Name: name, Coordinators: c.hubs, Dir: c.t.TempDir(), Devices: ds, Command: []string{exe}, Cloud: spot.None,
-		Backend: backend.Options{Offline: true}, Output: m.log, Log: slog.New(slog.NewTextHandler(m.log, nil)),
+		Name:         name,
+		Coordinators: c.hubs,
+		Dir:          c.t.TempDir(),
+		Devices:      ds,
+		Command:      []string{exe},
+		Cloud:        spot.None,
+		Backend:      backend.Options{Offline: true},
+		Output:       m.log,
+		Log:          slog.New(slog.NewTextHandler(m.log, nil)),
 	}
 	for _, option := range options {
 		option(&cfg)
 	}
-	go func() { defer close(m.done); m.err = agent.Run(ctx, cfg, m.leave) }()
+
+	go func() {
+		defer close(m.done)
+		m.err = agent.Run(ctx, cfg, m.leave)
+	}()
 	c.t.Cleanup(func() {
 		cancel()
 		testtool.Receive(c.t, m.done)
@@ -143,18 +165,24 @@ func (s *syncBuffer) Write(p []byte) (int, error) {
 	defer s.mu.Unlock()
 	return s.b.Write(p)
 }
-func (s *syncBuffer) String() string { s.mu.Lock(); defer s.mu.Unlock(); return s.b.String() }
+
+func (s *syncBuffer) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.String()
+}
 
 // submit gives a job to the cluster. The channel gets its result when the job has ended. The
 // options change the submission.
-func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan *run.Run {
+func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*testRun)) <-chan *run.Run {
 	c.t.Helper()
-	r := start(c.t, s, 1, "")
+	r := newRun(c.t, s, 1, "")
 	r.Job = id
 	r.runner = carillon.Cluster{Client: c.user}
 	for _, option := range options {
 		option(r)
 	}
+
 	got := make(chan *run.Run, 1)
 	go func() {
 		res, err := r.train(context.Background())
@@ -166,7 +194,7 @@ func (c *cluster) submit(id job.ID, s job.Spec, options ...func(*trial)) <-chan 
 	return got
 }
 
-func resume(r *trial) { r.Resume = true }
+func resume(r *testRun) { r.Resume = true }
 
 // killNode kills the process of a node that trains.
 func killNode(t *testing.T, s api.Status, name string) api.NodeStatus {
@@ -184,14 +212,18 @@ func TestClusterRunsJobAfterJob(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
+
 	c := startCluster(t)
 	c.machine("m1", "go:3")
 	first := c.submit("one", spec(t, threeNodes...))
+
 	s := c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	second := c.submit("two", spec(t, threeNodes...))
 	victim := killNode(t, s, "m1:1")
+
 	want.check(t, testtool.Receive(t, first))
 	want.check(t, testtool.Receive(t, second))
+
 	if !slices.ContainsFunc(c.status().Nodes, func(m api.NodeStatus) bool { return m.Name == victim.Name && m.ID != victim.ID }) {
 		t.Error("the killed node did not come back with a new id")
 	}
@@ -205,16 +237,19 @@ func TestMachinesBehindTheHub(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
+
 	c := startCluster(t)
 	c.machine("away", "go:2", func(cfg *agent.Config) { cfg.ViaHub = true })
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, threeNodes...))
+
 	s := c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 1 })
 	for _, m := range s.Roster.Members {
 		if strings.HasPrefix(m.Addr, "hub://") != strings.HasPrefix(m.Name, "away") {
 			t.Errorf("%s has the address %s", m.Name, m.Addr)
 		}
 	}
+
 	killNode(t, s, "away:1")
 	want.check(t, testtool.Receive(t, got))
 }
@@ -222,15 +257,17 @@ func TestMachinesBehindTheHub(t *testing.T) {
 // oneNode changes the recipe to a long job that starts as soon as a node is ready.
 var oneNode = append([]string{"max_nodes=1"}, long...)
 
-// The only node dies, and the newest checkpoint is damaged. The job goes on from the one before,
-// to the same bits, and the queued job runs after it.
+// The only node dies, and the newest checkpoint is damaged. The job continues from the previous checkpoint and
+// ends with the same bits. The queued job runs afterwards.
 func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
+
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
+
 	s := c.until("two checkpoints", func(s api.Status) bool { return s.SavedStep >= 10 })
 	next := c.submit("next", spec(t, oneNode...))
 	killNode(t, s, "m1")
@@ -238,28 +275,32 @@ func TestJobGoesBackFromADamagedCheckpoint(t *testing.T) {
 		c.damageNewest("one")
 		return strings.Contains(strings.Join(s.Errors, " "), "STEPS ARE LOST")
 	})
+
 	want.check(t, testtool.Receive(t, got))
 	want.check(t, testtool.Receive(t, next))
 }
 
-// The newest checkpoint of a cancelled job is damaged. The nodes find that, and it resumes from the one before.
+// The newest checkpoint of a cancelled job is damaged. The nodes detect that, and resume from the previous checkpoint.
 func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	want := undisturbedOutcome(t, spec(t, long...))
+
 	c := startCluster(t)
 	c.machine("m1", "go")
 	got := c.submit("one", spec(t, oneNode...))
 	c.until("two checkpoints", func(s api.Status) bool { return s.SavedStep >= 10 })
+
 	if err := c.user.Stop(t.Context(), api.StopRequest{Job: c.own("one"), Reason: "a test"}); err != nil {
 		t.Fatal(err)
 	}
 	if res := testtool.Receive(t, got); res.State != job.Stopped || res.Steps >= longSteps {
 		t.Fatalf("cancelled: %+v", res)
 	}
+
 	c.damageNewest("one")
 	var notes syncBuffer
-	listen := func(r *trial) { r.note = func(text string) { fmt.Fprintln(&notes, text) } }
+	listen := func(r *testRun) { r.note = func(text string) { fmt.Fprintln(&notes, text) } }
 	want.check(t, testtool.Receive(t, c.submit("one", spec(t, oneNode...), resume, listen)))
 	if text := notes.String(); !strings.Contains(text, "WENT BACK") || strings.Contains(text, "ROLLING BACK") {
 		t.Errorf("the user was told:\n%s\nwant the leader's message: the user's machine must not read the checkpoint", text)
@@ -271,9 +312,11 @@ func TestCancelledJobResumesFromAnOlderCheckpoint(t *testing.T) {
 func TestFinishedJobResumesFromAnOlderCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	c := startCluster(t)
 	c.machine("m1", "go")
 	first := testtool.Receive(t, c.submit("one", spec(t, "max_nodes=1")))
+
 	c.damageNewest("one")
 	again := testtool.Receive(t, c.submit("one", spec(t, "max_nodes=1"), resume))
 	if again.State != job.Finished || again.AdapterSHA256 != first.AdapterSHA256 {
@@ -283,8 +326,10 @@ func TestFinishedJobResumesFromAnOlderCheckpoint(t *testing.T) {
 }
 
 func (c *cluster) checkWentBackOnce(id job.ID) {
-	t, id := c.t, c.own(id)
+	t := c.t
+	id = c.own(id)
 	t.Helper()
+
 	store, err := dir.Open(c.storeDir)
 	if err != nil {
 		t.Fatal(err)
@@ -294,7 +339,7 @@ func (c *cluster) checkWentBackOnce(id job.ID) {
 	}
 }
 
-// damageNewest replaces the chunks of a job's newest checkpoint, unless the job has gone back.
+// damageNewest overwrites the chunks of a job's newest checkpoint, unless the job has already been rolled back.
 func (c *cluster) damageNewest(id job.ID) {
 	c.t.Helper()
 	id = c.own(id)
@@ -302,10 +347,12 @@ func (c *cluster) damageNewest(id job.ID) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	head, _, err := checkpoint.ReadHead(c.t.Context(), store, id)
 	if err != nil || head.Generation > 0 {
 		return
 	}
+
 	m, err := checkpoint.Find(c.t.Context(), store, id, checkpoint.Name(0, head.Step))
 	if err != nil {
 		c.t.Fatal(err)
@@ -324,16 +371,20 @@ func (c *cluster) damageNewest(id job.ID) {
 func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
-	const steps = 4 * longSteps // the job must outlast both machines
+
+	const steps = 4 * longSteps // The job must outlast both machines.
 	longer := []string{fmt.Sprint("max_steps=", steps)}
 	want := undisturbedOutcome(t, spec(t, slices.Concat(long, longer)...))
+
 	c := startCluster(t)
 	machines := []*machine{c.machine("m1", "go:2"), c.machine("m2", "go")}
 	got := c.submit("one", spec(t, slices.Concat(threeNodes, longer)...))
 	c.until("three nodes train", func(s api.Status) bool { return len(s.Roster.Members) == 3 && s.Step > 0 })
+
 	machines[0].leave <- "a test"
 	testtool.Receive(t, machines[0].done)
 	s := c.until("one node is left", func(s api.Status) bool { return len(s.Roster.Members) == 1 })
+
 	if err := c.user.Drain(t.Context(), "m2"); err != nil {
 		t.Fatal(err)
 	}
@@ -342,6 +393,7 @@ func TestJobContinuesAfterMachinesLeave(t *testing.T) {
 	if s.SavedStep == 0 || s.SavedStep >= steps {
 		t.Errorf("the saved step is %d after all have left, want one between 0 and the last", s.SavedStep)
 	}
+
 	c.machine("m3", "go:3")
 	res := testtool.Receive(t, got)
 	want.check(t, res)
@@ -358,11 +410,11 @@ func checkNobodyLost(t *testing.T, res *run.Run) {
 	}
 }
 
-// A cluster replaces the recipe's nodes, so min_nodes may be above it.
+// A cluster ignores the recipe's key nodes, so min_nodes may be larger than nodes.
 func TestClusterTakesMinNodesWithoutNodes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	r := start(t, spec(t, "min_nodes=2"), 1, "")
+	r := newRun(t, spec(t, "min_nodes=2"), 1, "")
 	r.runner = carillon.Cluster{Client: c.user, NoWait: true}
 	if _, err := r.train(t.Context()); err != nil {
 		t.Fatal(err)
@@ -372,13 +424,14 @@ func TestClusterTakesMinNodesWithoutNodes(t *testing.T) {
 	}
 }
 
-// A job with a unique name has no owner in its id. It resumes in its folder, and an ordinary job of its name gets another.
+// A job with a unique name has no owner in its id, and resumes under that id. An ordinary job with the same name
+// gets another id.
 func TestJobWithAUniqueNameResumes(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	c := startCluster(t)
 	c.machine("m1", "go")
-	unique := func(r *trial) { r.runner = carillon.Cluster{Client: c.user, UniqueName: true} }
+	unique := func(r *testRun) { r.runner = carillon.Cluster{Client: c.user, UniqueName: true} }
 
 	first := testtool.Receive(t, c.submit("one", spec(t), unique))
 	again := testtool.Receive(t, c.submit("one", spec(t), unique, resume))
@@ -400,10 +453,12 @@ func TestRetriedJobCanBeAttachedTo(t *testing.T) {
 	c := startCluster(t)
 	m := c.machine("m1", "go")
 
-	testtool.Receive(t, c.submit("one", spec(t, oneNode...), func(r *trial) { r.runner = carillon.Cluster{Client: c.user, NoWait: true} }))
+	noWait := func(r *testRun) { r.runner = carillon.Cluster{Client: c.user, NoWait: true} }
+	testtool.Receive(t, c.submit("one", spec(t, oneNode...), noWait))
 	c.until("a step", func(s api.Status) bool { return s.Step > 0 })
 	m.leave <- "a test"
 	testtool.Receive(t, m.done)
+
 	if _, err := c.user.StopOwned(t.Context(), c.user.User(), false); err != nil {
 		t.Fatal(err)
 	}
@@ -413,7 +468,7 @@ func TestRetriedJobCanBeAttachedTo(t *testing.T) {
 	}
 
 	var notes syncBuffer
-	got := c.submit("one", spec(t, oneNode...), resume, func(r *trial) { r.note = func(text string) { fmt.Fprintln(&notes, text) } })
+	got := c.submit("one", spec(t, oneNode...), resume, func(r *testRun) { r.note = func(text string) { fmt.Fprintln(&notes, text) } })
 	testtool.Until(t, "it has attached", func() bool { return t.Failed() || strings.Contains(notes.String(), "the job is waiting") })
 	c.machine("m2", "go")
 	want.check(t, testtool.Receive(t, got))

@@ -11,19 +11,20 @@ import (
 	"carillon/job"
 )
 
-// TestBits is what make e2e SUITE=determinism runs: it checks the same bits for the demo's recipe and base model,
-// on the best available backend, and prints a table of hashes.
+// TestBits checks that the demo's recipe and base model give the same bits on the best available backend, and prints
+// a table of hashes. make e2e SUITE=determinism runs it.
 func TestBits(t *testing.T) {
 	if !*bits {
 		t.Skip("takes ten minutes; run make e2e SUITE=determinism")
 	}
+
 	be := backendtest.Open(t).Kind()
 	var table strings.Builder
 	defer func() { t.Logf("recipes/demo.yaml on %s:\n%s", be, texttable.Align(table.String())) }()
 	fmt.Fprintln(&table, "nodes\talgorithm\twhat happens\tadapter_sha256\tseconds")
 
 	var want string
-	row := func(r *trial, what string) {
+	row := func(r *testRun, what string) {
 		t.Helper()
 		res, got := r.runToEnd(t)
 		if want == "" {
@@ -35,29 +36,32 @@ func TestBits(t *testing.T) {
 		}
 		fmt.Fprintf(&table, "%d\t%s\t%s\t%s\t%.0f\n", r.Spec.Nodes, r.Spec.Algorithm, what, got.adapter, res.Seconds)
 	}
-	newTrial := func(nodes int, algorithm, drills string) *trial {
+	demoRun := func(nodes int, algorithm, drills string) *testRun {
 		t.Helper()
-		r := start(t, demo(t, algorithm), nodes, drills)
+		r := newRun(t, demo(t, algorithm), nodes, drills)
 		r.Backend = be
 		return r
 	}
+
 	for _, threads := range []int{1, 2, 4} {
-		r := newTrial(1, "ring", "")
+		r := demoRun(1, "ring", "")
 		r.Spec.CPUThreads = threads
 		row(r, fmt.Sprint("cpu_threads ", threads))
 	}
-	row(newTrial(2, "ring", ""), "nothing")
-	row(newTrial(3, "twoshot", ""), "nothing")
-	row(newTrial(5, "ring", ""), "nothing")
+	row(demoRun(2, "ring", ""), "nothing")
+	row(demoRun(3, "twoshot", ""), "nothing")
+	row(demoRun(5, "ring", ""), "nothing")
+
 	total := uint64(demo(t, "auto").MaxSteps)
 	for _, drills := range []string{
 		fmt.Sprintf("kill=n2@%d", total/4),
 		fmt.Sprintf("kill=coordinator@%d,kill=n1@%d", total/3, total/2),
 		fmt.Sprintf("kill=n3@%d,kill=coordinator@%d,join=n4@%d", total/2, total/2, 3*total/4),
 	} {
-		row(newTrial(3, "twoshot", drills), drills)
+		row(demoRun(3, "twoshot", drills), drills)
 	}
-	r := newTrial(3, "ring", "")
+
+	r := demoRun(3, "ring", "")
 	killEverything(t, r, func(s progress) bool { return s.Step >= total/2 && s.SavedStep > 0 })
 	resumed := r.resumed(t, 2)
 	resumed.Backend = be
@@ -75,10 +79,13 @@ func demo(t *testing.T, algorithm string) job.Spec {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.Algorithm = algorithm
-	s.BaseModel, s.Datasets[0].Path = filepath.Join(root, s.BaseModel), filepath.Join(root, s.Datasets[0].Path)
+	s.BaseModel = filepath.Join(root, s.BaseModel)
+	s.Datasets[0].Path = filepath.Join(root, s.Datasets[0].Path)
 	if *steps > 0 {
-		s.MaxSteps, s.SaveSteps = *steps, max(1, *steps/4)
+		s.MaxSteps = *steps
+		s.SaveSteps = max(1, *steps/4)
 	}
 	return s
 }

@@ -3,7 +3,6 @@ package system
 import (
 	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 	"carillon/run"
 )
 
-var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the stand-in for a device (make e2e SUITE=fakegpu)")
+var fakeGPU = flag.Bool("fakegpu", false, "run all tests on the fake GPU (make e2e SUITE=fakegpu)")
 
 // randomLlama returns a job that trains a Llama from random weights in bf16. Its tokens are bytes.
 func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spec {
@@ -26,38 +25,44 @@ func randomLlama(t *testing.T, width, hidden, layers int, set ...string) job.Spe
 	if err := tokenizertest.Write(dir, "", 257, "</s>"); err != nil {
 		t.Fatal(err)
 	}
-	write(t, filepath.Join(dir, "config.json"), fmt.Sprintf(`{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 257, "bos_token_id": 256,
-		"hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d, "num_attention_heads": %d, "max_position_embeddings": 64, "tie_word_embeddings": true}`,
-		width, hidden, layers, width/64))
-	return spec(t,
-		append([]string{"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
-			"length_buckets=64", "lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4"}, set...)...)
+
+	const config = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 257, "bos_token_id": 256,
+		"hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d, "num_attention_heads": %d,
+		"max_position_embeddings": 64, "tie_word_embeddings": true}`
+	write(t, filepath.Join(dir, "config.json"), fmt.Sprintf(config, width, hidden, layers, width/64))
+
+	keys := []string{
+		"base_model=" + dir, "method=full", "reinit_weights=true", "bf16=true", "flash_attention=true", "sequence_len=64",
+		"length_buckets=64", "lanes=3", "max_steps=3", "warmup_steps=0", "val_set_size=0", "learning_rate=1e-4",
+	}
+	return spec(t, append(keys, set...)...)
 }
 
-// traffic is what node n1 has logged of its device, in bytes.
+// traffic holds the peak memory, the uploads and the downloads of node n1's device, in bytes.
 type traffic struct{ peak, up, down int64 }
 
-// onFakeGPU trains on devices with so many bytes of memory. The fake GPU fails a node that uses more.
+// onFakeGPU trains on devices with the given memory in bytes. The fake GPU fails a node that uses more.
 func onFakeGPU(t *testing.T, s job.Spec, memory int64, nodes int, drills string) (*run.Run, outcome, traffic) {
 	t.Setenv(backend.MemoryEnv, fmt.Sprint(memory))
-	r := start(t, s, nodes, drills)
+	r := newRun(t, s, nodes, drills)
 	r.Backend = backend.FakeGPU
 	r.note = func(string) {}
 	res, got := r.runToEnd(t)
-	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+
 	var bytes traffic
-	if _, errScan := fmt.Sscanf(regexp.MustCompile(`peak=.*`).FindString(string(log)), "peak=%d up=%d down=%d",
-		&bytes.peak, &bytes.up, &bytes.down); err != nil || errScan != nil {
-		t.Fatal(err, errScan)
+	line := regexp.MustCompile(`peak=.*`).FindString(firstNodeLog(t, res))
+	if _, err := fmt.Sscanf(line, "peak=%d up=%d down=%d", &bytes.peak, &bytes.up, &bytes.down); err != nil {
+		t.Fatal(err)
 	}
+
 	t.Logf("%s, %d MB, %d nodes %s: sha256 %.16s, %+v", s.Method, memory/1e6, nodes, drills, got.adapter, bytes)
 	return res, got, bytes
 }
 
-// The model has 71 million parameters, so its gradient is made in parts, and rounded on the device.
+// The model has 71 million parameters, so its gradient has several buckets, and is quantized on the device.
 func TestOffloadingChangesNoBit(t *testing.T) {
 	testtool.Long(t)
-	const all, block = 1e9, 18e6 // bytes; there are eight blocks
+	const all, block = 1e9, 18e6 // These sizes are in bytes. The model has eight blocks.
 	base := checkSmallDevices(t, randomLlama(t, 1024, 1536, 8), all, 80e6, block)
 	if *fakeGPU {
 		lora := spec(t, "base_model="+base, "bf16=true", "flash_attention=true", "sequence_len=64", "lanes=3", "max_steps=3",
@@ -66,8 +71,8 @@ func TestOffloadingChangesNoBit(t *testing.T) {
 	}
 }
 
-// checkSmallDevices trains with room for all blocks, for half, and for two. work is the memory that a program needs
-// besides the weights. It returns the result's folder.
+// checkSmallDevices trains with memory for all blocks, for half of them, and for two. work is the memory that a program
+// needs besides the weights. It returns the directory of the exported model.
 func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string {
 	res, want, roomy := onFakeGPU(t, s, all, 1, "")
 	for i, tt := range []struct {
@@ -78,8 +83,10 @@ func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string 
 		if i > 0 && !*fakeGPU {
 			break
 		}
+
 		_, got, bytes := onFakeGPU(t, s, work+tt.blocks*block, tt.nodes, tt.drills)
-		if got != want || tt.blocks < 8 && bytes.up < 2*roomy.up {
+		offloadsTooLittle := tt.blocks < 8 && bytes.up < 2*roomy.up
+		if got != want || offloadsTooLittle {
 			t.Errorf("%+v: %v after %d bytes went up; want %v, and far more than %d bytes", tt, got, bytes.up, want, roomy.up)
 		}
 	}
@@ -88,13 +95,16 @@ func checkSmallDevices(t *testing.T, s job.Spec, all, work, block int64) string 
 
 func TestBytesForAParameter(t *testing.T) {
 	needFakeGPU(t)
+
+	// The difference between a job of two steps and a job of one step excludes the test batch.
 	var moved [2]int64
 	var parameters int
-	for i := range moved { // the difference leaves out the test batch
+	for i := range moved {
 		res, _, bytes := onFakeGPU(t, randomLlama(t, 1024, 1536, 8, "lanes=8", "max_steps="+strconv.Itoa(1+i)), 4e9, 1, "")
 		moved[i] = bytes.up + bytes.down
 		parameters = res.Trainable
 	}
+
 	each := float64(moved[1]-moved[0]) / float64(parameters)
 	t.Logf("%.2f bytes a parameter and step", each)
 	if each > 5 {
@@ -105,19 +115,21 @@ func TestBytesForAParameter(t *testing.T) {
 func TestAStepMakesNoGarbageOfTheModelsSize(t *testing.T) {
 	needFakeGPU(t)
 	for _, devices := range []int{1, 4} {
-		r := start(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
+		r := newRun(t, randomLlama(t, 1024, 1536, 8, "lanes=4", "save_steps=100", "max_steps=4"), 1, "")
 		r.Backend = fmt.Sprint(backend.FakeGPU, ":", devices)
 		r.note = func(string) {}
 		res, _ := r.runToEnd(t)
-		log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+
 		var allocated float64
-		line := regexp.MustCompile(`allocated=.*`).FindString(string(log))
-		if _, errScan := fmt.Sscanf(line, "allocated=%g", &allocated); errScan != nil {
-			t.Fatal(err, errScan)
+		line := regexp.MustCompile(`allocated=.*`).FindString(firstNodeLog(t, res))
+		if _, err := fmt.Sscanf(line, "allocated=%g", &allocated); err != nil {
+			t.Fatal(err)
 		}
+
 		each := allocated / float64(res.Trainable)
 		t.Logf("%d devices: %.3f bytes a parameter and step", devices, each)
-		if each >= 0.5 || each < 1e-3 { // the exponents alone are more
+		// The lower bound checks the measurement: the exponents alone take more than that.
+		if each >= 0.5 || each < 1e-3 {
 			t.Error("want between 0.001 and 0.5")
 		}
 	}

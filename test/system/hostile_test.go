@@ -27,16 +27,20 @@ import (
 
 var hostileFor = flag.Duration("hostile", 0, "how long hostile clients attack a server")
 
-// The limits of the attacked server, in bytes. It may use serverMemory itself.
-const jobMemory, jobDisk, serverMemory = 1 << 30, 200 << 20, 1 << 30
+// These are the limits of the attacked server, in bytes.
+const (
+	jobMemory    = 1 << 30
+	jobDisk      = 200 << 20
+	serverMemory = 1 << 30
+)
 
-// outcomes counts what has become of attacks.
+// outcomes counts the results of the attacks.
 type outcomes struct {
 	mu     sync.Mutex
 	counts map[string]int
 }
 
-// attacker is the hostile clients of one address.
+// attacker sends hostile requests from one IP address.
 type attacker struct {
 	t        *testing.T
 	ctx      context.Context
@@ -46,14 +50,14 @@ type attacker struct {
 	outcomes *outcomes
 }
 
-// from returns an attacker like a with the address 127.0.0.host.
+// from returns a copy of the attacker that uses the address 127.0.0.host.
 func (a attacker) from(host byte) *attacker {
 	a.dialer = &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, host)}}
 	a.client = &http.Client{Transport: &http.Transport{DialContext: a.dialer.DialContext}}
 	return &a
 }
 
-// send returns the text of a response, or "".
+// send sends a request, and counts its status. It returns the body of the response, or "" if the request has failed.
 func (a *attacker) send(attack, route, contentType string, body io.Reader) string {
 	method, path, _ := strings.Cut(route, " ")
 	request, err := http.NewRequestWithContext(a.ctx, method, a.url+path, body)
@@ -61,11 +65,13 @@ func (a *attacker) send(attack, route, contentType string, body io.Reader) strin
 		return ""
 	}
 	request.Header.Set("Content-Type", contentType)
+
 	r, err := a.client.Do(request)
 	if err != nil {
 		return ""
 	}
 	defer r.Body.Close()
+
 	text, _ := io.ReadAll(r.Body)
 	a.count(fmt.Sprint(attack, " ", r.StatusCode))
 	if r.StatusCode == http.StatusInternalServerError {
@@ -80,7 +86,7 @@ func (a *attacker) count(outcome string) {
 	a.outcomes.counts[outcome]++
 }
 
-// hold opens n connections, and writes a text to each. It then writes one byte a second if it trickles, and never reads.
+// hold opens n connections, and writes text to each. If trickles is set, it then writes one byte a second. It never reads.
 func (a *attacker) hold(n int, text string, trickles bool) {
 	var all []net.Conn
 	for range n {
@@ -92,7 +98,9 @@ func (a *attacker) hold(n int, text string, trickles bool) {
 			a.count("connection held")
 		}
 	}
-	for i, tick := 0, time.Tick(time.Second); i < 25 && a.ctx.Err() == nil; i++ {
+
+	tick := time.Tick(time.Second)
+	for i := 0; i < 25 && a.ctx.Err() == nil; i++ {
 		<-tick
 		for _, c := range all {
 			if trickles {
@@ -108,7 +116,14 @@ func rawPost(path string, length int, body string) string {
 
 var idPattern = regexp.MustCompile(`"id":"(.*?)"`)
 
-func idIn(text string) string { return append(idPattern.FindStringSubmatch(text), "", "none")[1] }
+// idIn returns the first id in a response, or "none".
+func idIn(text string) string {
+	match := idPattern.FindStringSubmatch(text)
+	if match == nil {
+		return "none"
+	}
+	return match[1]
+}
 
 func (a *attacker) upload(name string, content []byte) (id string) {
 	var body bytes.Buffer
@@ -119,13 +134,15 @@ func (a *attacker) upload(name string, content []byte) (id string) {
 	return idIn(a.send("upload", "POST /v1/files", form.FormDataContentType(), &body))
 }
 
-// detonate previews a file and trains on it, and deletes both when the job has ended.
-func (a *attacker) detonate(name string, content []byte) {
+// trainOnBomb uploads a file, previews it and trains on it. It deletes the file and the job when the job has ended.
+func (a *attacker) trainOnBomb(name string, content []byte) {
 	file := a.upload(name, content)
 	a.send(name, "GET /new?file="+file, "", nil)
 	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {"max_steps": 2}}`, file)
 	job := "/v1/fine_tuning/jobs/" + idIn(a.send(name, "POST /v1/fine_tuning/jobs", "", strings.NewReader(request)))
-	for i, tick := 0, time.Tick(time.Second); i < 60 && a.ctx.Err() == nil; i++ {
+
+	tick := time.Tick(time.Second)
+	for i := 0; i < 60 && a.ctx.Err() == nil; i++ {
 		<-tick
 		if _, message, failed := strings.Cut(a.send(name, "GET "+job, "", nil), `"error":{`); failed {
 			if !strings.Contains(message, `"invalid_input"`) {
@@ -135,6 +152,7 @@ func (a *attacker) detonate(name string, content []byte) {
 			break
 		}
 	}
+
 	a.send(name, "DELETE "+job, "", nil)
 	a.send(name, "DELETE /v1/files/"+file, "", nil)
 }
@@ -147,15 +165,20 @@ func bombs() map[string][]byte {
 			must(io.WriteString(w, part))
 		}
 	}
+
 	var zipped, sheet bytes.Buffer
 	gz := gzip.NewWriter(&zipped)
 	repeat(gz, "a", 100)
 	must(0, gz.Close())
+
 	archive := zip.NewWriter(&sheet)
 	repeat(must(archive.Create("xl/worksheets/sheet1.xml")), "<row><c><v>1</v></c></row>", 1000)
 	must(0, archive.Close())
+
 	return map[string][]byte{
-		"bomb.csv.gz": bytes.Repeat(zipped.Bytes(), 40), "bomb.xlsx": sheet.Bytes(), "columns.csv": bytes.Repeat([]byte(","), 30e6),
+		"bomb.csv.gz":  bytes.Repeat(zipped.Bytes(), 40),
+		"bomb.xlsx":    sheet.Bytes(),
+		"columns.csv":  bytes.Repeat([]byte(","), 30e6),
 		"bomb.parquet": must(os.ReadFile("testdata/bomb.parquet")),
 	}
 }
@@ -186,6 +209,7 @@ var fuzzedValue = regexp.MustCompile(`"[^"]*"|\d+|true|false|\[\]|=[^&]*`)
 func (a *attacker) fuzz(round uint64, file string) {
 	values := strings.Fields(`null -1 0 1e400 1e-320 99999999999 "" "\ud800" [] [[]] {} [null] true =%ff ` + "\x00")
 	jobID := "none"
+
 	for i, route := range fuzzedRoutes {
 		key := rng.NewKey(round, rng.ForSampling, uint64(i))
 		text := route[0] + "\n" + route[1]
@@ -194,9 +218,12 @@ func (a *attacker) fuzz(round uint64, file string) {
 			span := spans[int(key.Uint32(1))%len(spans)]
 			text = text[:span[0]] + values[int(key.Uint32(2))%len(values)] + text[span[1]:]
 		}
+
 		path, body, _ := strings.Cut(text, "\n")
 		response := a.send("fuzz", path, "application/x-www-form-urlencoded", strings.NewReader(body))
-		if path == "POST /v1/fine_tuning/jobs" { // a list also has the jobs of other attacks
+
+		// The id is taken only from this route, because a list also has the jobs of other attacks.
+		if path == "POST /v1/fine_tuning/jobs" {
 			jobID = idIn(response)
 		}
 	}
@@ -206,9 +233,11 @@ func TestHostileClients(t *testing.T) {
 	if *hostileFor == 0 {
 		t.Skip("run make e2e SUITE=hostile")
 	}
+
 	dir := t.TempDir()
 	files := bombs()
 	url, _ := startServer(t, serverConfig{Dir: dir, Base: must(filepath.Abs("../../demo/base")), Memory: jobMemory, Disk: jobDisk})
+
 	ask := func() (string, time.Duration) {
 		began := time.Now()
 		r := answerOf(http.Post(url+"/v1/completions", "", strings.NewReader(`{"model": "tiny", "prompt": "The bell", "max_tokens": 20}`)))
@@ -220,7 +249,8 @@ func TestHostileClients(t *testing.T) {
 	ctx, stop := context.WithTimeout(t.Context(), *hostileFor)
 	defer stop()
 	a := attacker{t: t, ctx: ctx, url: url, outcomes: &outcomes{counts: map[string]int{}}}.from(2)
-	fuzzer := a.from(3) // so that it does not wait behind the long requests
+	fuzzer := a.from(3) // With its own address, the fuzzer does not wait behind the long requests.
+
 	file := a.upload("good.jsonl", must(os.ReadFile(spec(t).Datasets[0].Path)))
 	long := `{"model": "tiny", "prompt": "a", "n": 256, "temperature": 2, "logprobs": 20, "stream": true}`
 	round := uint64(0)
@@ -238,10 +268,11 @@ func TestHostileClients(t *testing.T) {
 		},
 		func() {
 			for name, content := range files {
-				a.detonate(name, content)
+				a.trainOnBomb(name, content)
 			}
 		},
 	}
+
 	var all sync.WaitGroup
 	for _, attack := range attacks {
 		all.Go(func() {
@@ -250,6 +281,7 @@ func TestHostileClients(t *testing.T) {
 			}
 		})
 	}
+
 	var times []time.Duration
 	var memory, disk int64
 	for tick := time.Tick(200 * time.Millisecond); ctx.Err() == nil; <-tick {
@@ -258,7 +290,8 @@ func TestHostileClients(t *testing.T) {
 			t.Errorf("the honest client got %s, want %s", got, want)
 		}
 		times = append(times, took)
-		memory, disk = max(memory, residentBytes(url)), max(disk, sizeOf(dir))
+		memory = max(memory, residentBytes(url))
+		disk = max(disk, sizeOf(dir))
 	}
 	all.Wait()
 
@@ -266,12 +299,15 @@ func TestHostileClients(t *testing.T) {
 	slow := times[len(times)*95/100]
 	t.Logf("%d honest answers: median %v, 95 %% within %v, slowest %v", len(times), times[len(times)/2], slow, times[len(times)-1])
 	t.Logf("the server had at most %d MB of memory and %d MB of files; hostile requests: %v", memory>>20, disk>>20, a.outcomes.counts)
-	if slow > 5*time.Second || memory > serverMemory || disk > 3*jobDisk { // uploads, a job and a preview
+	// The uploads, a job and a preview may each take jobDisk.
+	if slow > 5*time.Second || memory > serverMemory || disk > 3*jobDisk {
 		t.Error("the server has exceeded a limit")
 	}
+
 	wanted := []string{"connection held", "huge 413", "fuzz 200", "fuzz 400"}
-	for name := range files {
-		if *hostileFor >= 5*time.Minute { // the fuzzer's jobs may be ahead in the queue
+	// In a short attack, the bombs may still be queued behind the fuzzer's jobs.
+	if *hostileFor >= 5*time.Minute {
+		for name := range files {
 			wanted = append(wanted, name+" has failed")
 		}
 	}

@@ -32,7 +32,7 @@ const layoutsDir = "testdata/layouts/"
 type chatLayout struct {
 	Name         string
 	Conversation string
-	Records      map[string]any `yaml:",inline"` // by task
+	Records      map[string]any `yaml:",inline"` // one record for each task
 }
 
 // templateIDs are the ids of a conversation in transformers: with the generation prompt, and with each answer.
@@ -129,7 +129,8 @@ func checkRows(t *testing.T, p *carillon.Plan, layouts []chatLayout, ids map[str
 
 	for _, l := range layouts {
 		c := ids[l.Conversation]
-		want := map[tasks.Task][][]int32{tasks.CausalLM: {c.Chosen}, tasks.DPO: {c.Chosen, c.Rejected}, tasks.GRPO: {c.Prompt}}[task]
+		byTask := map[tasks.Task][][]int32{tasks.CausalLM: {c.Chosen}, tasks.DPO: {c.Chosen, c.Rejected}, tasks.GRPO: {c.Prompt}}
+		want := byTask[task]
 
 		if !reflect.DeepEqual(rows[l.Name], want) {
 			t.Errorf("%s, layout %s:\ngot  %v\nwant %v", task, l.Name, rows[l.Name], want)

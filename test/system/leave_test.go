@@ -24,15 +24,18 @@ import (
 func TestLeavingAtAnyMoment(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	set := append(slices.Clone(long), "eval_steps=3", "save_steps=3")
 	want := undisturbedOutcome(t, spec(t, set...))
+
 	for i := range *leaves {
 		c := startCluster(t)
 		c.machine("stays", "go:2")
 		got := c.submit("one", spec(t, set...))
 		c.until("it trains", func(s api.Status) bool { return s.Step > 0 })
+
 		m := c.machine("leaves", "go:2")
-		seen := map[string]bool{} // different states of the machine's nodes
+		seen := map[string]bool{} // the distinct states in which the machine's nodes were seen
 		s := c.until("the moment to leave", func(s api.Status) bool {
 			for _, m := range s.Nodes {
 				if strings.HasPrefix(m.Name, "leaves") {
@@ -41,8 +44,10 @@ func TestLeavingAtAnyMoment(t *testing.T) {
 			}
 			return len(seen) > i || s.End != nil
 		})
+
 		m.leave <- "a test"
 		testtool.Receive(t, m.done)
+
 		res := testtool.Receive(t, got)
 		t.Logf("left after step %d, in observed state %d", s.Step, len(seen))
 		want.check(t, res)
@@ -55,16 +60,18 @@ func TestLeavingAtAnyMoment(t *testing.T) {
 func TestLeavingBeforeItTrains(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	known := wire.JobInfo{ID: "bells", Spec: spec(t).Encode()}
 	stuck := known
 	stuck.Model = strings.Repeat("ab", 32)
+
 	for state, info := range map[string]wire.JobInfo{
-		"":                {ID: "bells"}, // the node knows no spec yet
+		"":                {ID: "bells"}, // The node knows no spec yet.
 		"fetching":        stuck,
 		"opening backend": known,
 		"loading":         known,
 		"compiling":       known,
-		"compiled":        known, // and waits for the data
+		"compiled":        known, // The node waits for the data.
 	} {
 		t.Run("state "+state, func(t *testing.T) {
 			c := startCluster(t)
@@ -74,6 +81,7 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 			if err := c.user.Submit(t.Context(), info); err != nil {
 				t.Fatal(err)
 			}
+
 			cmd, waitFor := trainer(t, c.hubs[0])
 			if state == "" {
 				c.until("the node is listed", func(s api.Status) bool {
@@ -82,13 +90,15 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 			} else {
 				waitFor(state)
 			}
+
 			cmd.Process.Signal(syscall.SIGTERM)
-			// Nobody has to take over its lanes, so it must not wait for that (20 s).
+			// The node has no lanes to hand over, so it must not wait the 20 s that it allows for a handover.
 			kill := time.AfterFunc(15*time.Second, func() { cmd.Process.Kill() })
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("the node ended with %v", err)
 			}
 			kill.Stop()
+
 			if s := c.status(); s.End != nil || len(s.Errors) > 0 {
 				t.Errorf("the status reports an error after the node has left: %+v", s)
 			}
@@ -106,6 +116,7 @@ func trainer(t *testing.T, hub string) (cmd *exec.Cmd, waitFor func(state string
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { hold.Close() })
+
 	logReader, stderr, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -116,6 +127,7 @@ func trainer(t *testing.T, hub string) (cmd *exec.Cmd, waitFor func(state string
 	}
 	stderr.Close()
 	t.Cleanup(func() { logReader.Close() })
+
 	lines := bufio.NewScanner(logReader)
 	return cmd, func(state string) {
 		t.Helper()
@@ -129,7 +141,7 @@ func trainer(t *testing.T, hub string) (cmd *exec.Cmd, waitFor func(state string
 }
 
 // hang replaces an object of the store by a named pipe, so that reading it never returns, as
-// with a folder of a lost file server.
+// with a directory on a lost file server.
 func (c *cluster) hang(key string) {
 	c.t.Helper()
 	file := filepath.Join(c.storeDir, filepath.FromSlash(key))

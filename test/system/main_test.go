@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"carillon"
+	"carillon/internal/testing/backendtest"
 	"carillon/internal/testing/infertest"
 	"carillon/internal/testing/testtool"
 	"carillon/model"
-	"carillon/model/backend"
 )
 
 var (
@@ -31,9 +31,11 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && programs[os.Args[1]] != nil {
 		exit(programs[os.Args[1]](os.Args[2]))
 	}
+
 	testtool.Overlap(4)
 	flag.Parse()
 	testtool.NoRaceExitDelay()
+
 	code := m.Run()
 	if baseModel.dir != "" {
 		os.RemoveAll(baseModel.dir)
@@ -49,19 +51,20 @@ func exit(err error) {
 	os.Exit(0)
 }
 
-// programs are the tests' own processes, by their first argument.
+// programs maps the first argument of the test program to the process that it then runs.
 var programs = map[string]func(arg string) error{"launch": launcher, "serve": server, "tokenize": tokenize}
 
-// launcher trains a trial, given as JSON, and prints its progress as JSON.
+// launcher trains a testRun, given as JSON, and prints its progress as JSON.
 func launcher(text string) error {
-	r := &trial{note: func(string) {}, status: func(p progress) {
+	r := &testRun{note: func(string) {}, status: func(p progress) {
 		if err := json.NewEncoder(os.Stdout).Encode(p); err != nil {
-			os.Exit(1) // the test has ended
+			os.Exit(1) // The test has ended.
 		}
 	}}
 	if err := json.Unmarshal([]byte(text), r); err != nil {
 		return err
 	}
+
 	_, err := r.train(context.Background())
 	return err
 }
@@ -72,9 +75,11 @@ func tokenize(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
-		fmt.Println(strings.Trim(fmt.Sprint(tok.AddSpecialTokens(tok.Encode(lines.Text(), nil), nil)), "[]"))
+		ids := tok.AddSpecialTokens(tok.Encode(lines.Text(), nil), nil)
+		fmt.Println(strings.Trim(fmt.Sprint(ids), "[]"))
 	}
 	return lines.Err()
 }
@@ -91,19 +96,14 @@ var baseModel struct {
 	err error
 }
 
-// base returns the folder of the tiny base model.
+// base returns the directory of the tiny base model.
 func base(t *testing.T) string {
 	t.Helper()
 	baseModel.Do(func() {
 		if baseModel.dir, baseModel.err = os.MkdirTemp("", "carillon-base"); baseModel.err != nil {
 			return
 		}
-		be, err := backend.Open(context.Background(), backend.Options{Name: backend.Go})
-		baseModel.err = err
-		if err == nil {
-			baseModel.err = infertest.Make(be, baseModel.dir, tiny, 280, 1)
-			be.Close()
-		}
+		baseModel.err = infertest.Make(backendtest.Go(t), baseModel.dir, tiny, 280, 1)
 	})
 	if baseModel.err != nil {
 		t.Fatal(baseModel.err)

@@ -48,6 +48,7 @@ func spec(t *testing.T, set ...string) job.Spec {
 		fmt.Fprintf(&data, "{\"prompt\": \"the bell number %d \", \"completion\": \"rings %d times in the morning\"}\n", i, i*7%11)
 	}
 	write(t, filepath.Join(dir, "data.jsonl"), data.String())
+
 	file := filepath.Join(dir, "recipe.yaml")
 	write(t, file, fmt.Sprintf(bells, base(t), filepath.Join(dir, "data.jsonl")))
 	r, err := recipe.Load(file)
@@ -57,7 +58,7 @@ func spec(t *testing.T, set ...string) job.Spec {
 	return with(t, r, set...).Spec()
 }
 
-// with applies changes one after the other, so that each replaces what it excludes.
+// with applies the changes one at a time, so that a later key replaces an earlier key that it conflicts with.
 func with(t *testing.T, r recipe.Recipe, changes ...string) recipe.Recipe {
 	t.Helper()
 	for _, change := range changes {
@@ -85,7 +86,7 @@ func recipeOf(s job.Spec) recipe.Recipe {
 	if s.TaskType == "" { // Complete writes this key only for a task that has it.
 		all, _ = all.With(fmt.Sprint("max_loss_increase=", s.MaxLossIncrease))
 	}
-	return all.Without("batch_size") // a test may have changed the lanes
+	return all.Without("batch_size") // A test may have changed the lanes.
 }
 
 func write(t *testing.T, path, text string) {
@@ -95,39 +96,42 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// trial is one run of a job.
-type trial struct {
+// testRun is one run of a job. Its exported fields can be passed to a launcher process as JSON.
+type testRun struct {
 	Job     job.ID
 	Spec    job.Spec
 	Drills  []job.Drill
 	Backend string
 	Resume  bool
 
-	recipe *carillon.Recipe // instead of Spec
-	runner carillon.Runner  // nil: this machine
+	recipe *carillon.Recipe // If set, the recipe is used instead of Spec.
+	runner carillon.Runner  // If nil, the job runs on this machine.
 	note   func(string)
-	status func(progress) // called with each status, if set
+	status func(progress) // If set, the function is called with each status.
 }
 
-// progress is how far a job is.
+// progress holds a job's current step, its total steps, and the step of its last checkpoint.
 type progress struct{ Step, Steps, SavedStep uint64 }
 
-// start returns a run, which is not started yet: in a new folder, on the Go backend.
-func start(t *testing.T, s job.Spec, nodes int, drills string) *trial {
+// newRun prepares a run in a new directory, on the Go backend.
+func newRun(t *testing.T, s job.Spec, nodes int, drills string) *testRun {
 	t.Helper()
 	d, err := job.ParseDrills(drills)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Nodes, s.OutputDir = nodes, t.TempDir()
-	return &trial{Job: "bells", Spec: s, Drills: d, Backend: backend.Go, note: func(text string) { t.Log(text) }}
+
+	s.Nodes = nodes
+	s.OutputDir = t.TempDir()
+	return &testRun{Job: "bells", Spec: s, Drills: d, Backend: backend.Go, note: func(text string) { t.Log(text) }}
 }
 
 // train plans and trains through the API.
-func (r *trial) train(ctx context.Context) (*run.Run, error) {
+func (r *testRun) train(ctx context.Context) (*run.Run, error) {
 	if r.runner == nil {
 		r.runner = carillon.Local{Drills: r.Drills, Coordinators: r.coordinators()}
 	}
+
 	env := carillon.Env{Backend: r.Backend, Offline: true, OnEvent: r.listener()}
 	p, err := r.plan(ctx, env)
 	if err != nil {
@@ -136,15 +140,15 @@ func (r *trial) train(ctx context.Context) (*run.Run, error) {
 	return carillon.Train(ctx, env, p, carillon.TrainOptions{Runner: r.runner, Answers: -1})
 }
 
-// coordinators returns one, or three if the drills need them.
-func (r *trial) coordinators() int {
+// coordinators returns the number of coordinators: three if a drill kills one, and otherwise one.
+func (r *testRun) coordinators() int {
 	if slices.ContainsFunc(r.Drills, func(d job.Drill) bool { return d.Target == job.DrillCoordinator }) {
 		return 3
 	}
 	return 1
 }
 
-func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
+func (r *testRun) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, error) {
 	if r.recipe != nil {
 		return carillon.NewPlan(ctx, env, *r.recipe)
 	}
@@ -157,7 +161,7 @@ func (r *trial) plan(ctx context.Context, env carillon.Env) (*carillon.Plan, err
 	return carillon.NewPlan(ctx, env, all)
 }
 
-func (r *trial) listener() func(run.Event) {
+func (r *testRun) listener() func(run.Event) {
 	var p progress
 	return func(event run.Event) {
 		switch e := event.(type) {
@@ -178,14 +182,16 @@ func (r *trial) listener() func(run.Event) {
 }
 
 // processes returns the ids of the run's nodes and coordinators.
-func (r *trial) processes(t *testing.T) (pids []int) {
+func (r *testRun) processes(t *testing.T) (pids []int) {
 	t.Helper()
 	all, err := process.Processes()
 	for _, p := range all {
-		if line, _ := p.Cmdline(); strings.Contains(line, r.Spec.OutputDir+"/") { // it may have ended
+		// Cmdline fails for a process that has ended meanwhile.
+		if line, _ := p.Cmdline(); strings.Contains(line, r.Spec.OutputDir+"/") {
 			pids = append(pids, int(p.Pid))
 		}
 	}
+
 	if len(pids) != r.Spec.Nodes+r.coordinators() {
 		t.Errorf("the run has the processes %v (%v)", pids, err)
 	}
@@ -208,22 +214,23 @@ func (want outcome) check(t *testing.T, res *run.Run) {
 }
 
 // runToEnd runs the job to its end. An error fails the test.
-func (r *trial) runToEnd(t *testing.T) (*run.Run, outcome) {
+func (r *testRun) runToEnd(t *testing.T) (*run.Run, outcome) {
 	t.Helper()
 	res, err := r.train(testtool.Context(t))
 	if err != nil {
 		t.Fatalf("%d nodes: %v%s", r.Spec.Nodes, err, logs(r.Spec.OutputDir))
 	}
-	return res, outcome{res.Steps, res.AdapterSHA256, r.digests(t)}
+	return res, outcome{steps: res.Steps, adapter: res.AdapterSHA256, digests: r.digests(t)}
 }
 
 // digests returns the digests in metrics.jsonl, which must have each step once, in order.
-func (r *trial) digests(t *testing.T) string {
+func (r *testRun) digests(t *testing.T) string {
 	t.Helper()
 	metrics, err := train.ReadMetrics(filepath.Join(r.Spec.OutputDir, run.MetricsFile))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b strings.Builder
 	for i, m := range metrics {
 		if m.Step != uint64(i+1) {
@@ -236,7 +243,7 @@ func (r *trial) digests(t *testing.T) string {
 
 // checkBits runs the job to its end and compares its hashes with those of an undisturbed run.
 // (Train itself checks that the drills have fired.)
-func (r *trial) checkBits(t *testing.T, want outcome) {
+func (r *testRun) checkBits(t *testing.T, want outcome) {
 	t.Helper()
 	res, got := r.runToEnd(t)
 	if got != want {
@@ -248,12 +255,22 @@ func (r *trial) checkBits(t *testing.T, want outcome) {
 }
 
 // resumed returns a run that resumes r, without drills.
-func (r *trial) resumed(t *testing.T, nodes int) *trial {
+func (r *testRun) resumed(t *testing.T, nodes int) *testRun {
 	t.Helper()
-	next := start(t, r.Spec, nodes, "")
+	next := newRun(t, r.Spec, nodes, "")
 	next.Spec.OutputDir = r.Spec.OutputDir
 	next.Resume = true
 	return next
+}
+
+// firstNodeLog returns the log of node n1.
+func firstNodeLog(t *testing.T, res *run.Run) string {
+	t.Helper()
+	log, err := os.ReadFile(filepath.Join(res.Dir, run.LogDir, "n1.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(log)
 }
 
 // logs returns the last lines of the processes' logs.
@@ -279,10 +296,12 @@ func undisturbedOutcome(t *testing.T, s job.Spec) outcome {
 	t.Helper()
 	undisturbed.Lock()
 	defer undisturbed.Unlock()
+
 	if o, ok := undisturbed.known[s.MaxSteps]; ok {
 		return o
 	}
-	res, o := start(t, s, 1, "").runToEnd(t)
+
+	res, o := newRun(t, s, 1, "").runToEnd(t)
 	if res.Steps != uint64(s.MaxSteps) || len(o.adapter) != 64 {
 		t.Fatalf("one node: %+v", res)
 	}
@@ -290,8 +309,8 @@ func undisturbedOutcome(t *testing.T, s job.Spec) outcome {
 	return o
 }
 
-// cancelAt returns a context that ends as soon as the run has finished a step.
-func (r *trial) cancelAt(t *testing.T, step uint64) context.Context {
+// cancelAt returns a context that ends as soon as the run has finished the given step.
+func (r *testRun) cancelAt(t *testing.T, step uint64) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	r.status = func(s progress) {
 		if s.Step >= step {

@@ -12,15 +12,17 @@ import (
 	"carillon/objstore/open"
 )
 
-// All processes are killed and the machine is lost with its folders. Another machine resumes
+// All processes are killed, and the machine is lost with its files. Another machine resumes
 // from the bucket, with another number of nodes.
 func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 	testtool.Long(t)
 	server := s3test.Start(t, false)
 	want := undisturbedOutcome(t, spec(t, long...))
-	r := start(t, spec(t, long...), 3, "")
+
+	r := newRun(t, spec(t, long...), 3, "")
 	r.Spec.Store = server.Address("team")
 	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 5 })
+
 	next := r.resumed(t, 2)
 	next.Spec.OutputDir = t.TempDir()
 	res, err := next.train(testtool.Context(t))
@@ -28,6 +30,7 @@ func TestSameBitsFromABucketOnAnotherMachine(t *testing.T) {
 		t.Fatalf("%v%s", err, logs(next.Spec.OutputDir))
 	}
 	want.check(t, res)
+
 	next.Resume = false
 	next.refused(t, "holds a checkpoint of step", "resume the job", "another store")
 }
@@ -38,10 +41,12 @@ func TestSameBitsPastADamagedCheckpoint(t *testing.T) {
 	testtool.Long(t)
 	server := s3test.Start(t, false)
 	want := undisturbedOutcome(t, spec(t, long...))
-	r := start(t, spec(t, long...), 2, "")
+
+	r := newRun(t, spec(t, long...), 2, "")
 	r.Spec.Store = server.Address("team")
 	killEverything(t, r, func(s progress) bool { return s.SavedStep >= 10 })
 	corrupt(t, server)
+
 	next := r.resumed(t, 3)
 	notes := ""
 	next.note = func(text string) { notes += text + "\n" }
@@ -62,11 +67,13 @@ func corrupt(t *testing.T, server *s3test.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	newest := filepath.Join(server.Objects("team"), "bells", checkpoint.Name(0, head.Step))
 	chunks, err := filepath.Glob(filepath.Join(newest, "[0-9a-f]*"))
 	if err != nil || len(chunks) == 0 {
 		t.Fatal(chunks, err)
 	}
+
 	b, err := os.ReadFile(chunks[0])
 	if err != nil {
 		t.Fatal(err)

@@ -25,10 +25,10 @@ import (
 	"carillon/serve/keys"
 )
 
-// serverConfig is the argument of the process server.
+// serverConfig configures a server process.
 type serverConfig struct {
 	Dir, Base, Hub string
-	Memory, Disk   int64 // of a job
+	Memory, Disk   int64 // a job's limits in bytes
 }
 
 // server prints its address, and serves the model "tiny" until it is killed.
@@ -37,6 +37,7 @@ func server(text string) (err error) {
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
+
 	c := serve.Config{Listen: "127.0.0.1:0", Dir: s.Dir, Models: []carillon.NamedModel{{Name: "tiny", Path: s.Base}}}
 	c.JobMemory = s.Memory
 	c.JobDisk = s.Disk
@@ -46,6 +47,7 @@ func server(text string) (err error) {
 			return err
 		}
 	}
+
 	listening, err := serve.Listen(context.Background(), carillon.Env{Backend: backend.Go, Offline: true}, c)
 	if err != nil {
 		return err
@@ -61,13 +63,17 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// startServer starts the process server.
+// startServer runs server in a child process.
 func startServer(t *testing.T, c serverConfig) (url string, kill func()) {
 	cmd := testtool.Command(t, os.Args[0], "serve", string(must(json.Marshal(c))))
 	cmd.Stderr = t.Output()
 	out := must(cmd.StdoutPipe())
 	must(0, cmd.Start())
-	kill = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+
+	kill = sync.OnceFunc(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
 	t.Cleanup(kill)
 	return strings.TrimSpace(must(bufio.NewReader(out).ReadString('\n'))), kill
 }
@@ -83,7 +89,9 @@ type apiObject struct {
 }
 
 func answerOf(r *http.Response, err error) (o apiObject) {
-	defer must(r, err).Body.Close()
+	must(0, err)
+	defer r.Body.Close()
+
 	o.text = string(must(io.ReadAll(r.Body)))
 	must(0, json.Unmarshal([]byte(o.text), &o))
 	return o
@@ -101,14 +109,18 @@ func createJobWith(url, file, keys string) string {
 	must(0, form.WriteField("purpose", "fine-tune"))
 	must(0, form.Close())
 	id := answerOf(http.Post(url+"/v1/files", form.FormDataContentType(), &body)).ID
+
 	request := fmt.Sprintf(`{"model": "tiny", "training_file": %q, "carillon": {%s}}`, id, keys)
 	return "/v1/fine_tuning/jobs/" + answerOf(http.Post(url+"/v1/fine_tuning/jobs", "", strings.NewReader(request))).ID
 }
 
-// hashOfJob waits for the end of a job.
+// hashOfJob waits for the end of a job, and returns the hash of its adapter.
 func hashOfJob(t *testing.T, url string) string {
 	var j apiObject
-	testtool.Until(t, "the job's end", func() bool { j = answerOf(http.Get(url)); return j.Status == "succeeded" || j.Error != nil })
+	testtool.Until(t, "the job's end", func() bool {
+		j = answerOf(http.Get(url))
+		return j.Status == "succeeded" || j.Error != nil
+	})
 	if j.Error != nil {
 		t.Fatal(j.text)
 	}
@@ -118,9 +130,11 @@ func hashOfJob(t *testing.T, url string) string {
 func TestAJobSurvivesAKilledServer(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	file := spec(t).Datasets[0].Path
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t)})
 	want := hashOfJob(t, url+createJob(url, file))
+
 	for _, where := range []string{"here", "cluster"} {
 		t.Run(where, func(t *testing.T) {
 			config := serverConfig{Dir: t.TempDir(), Base: base(t)}
@@ -129,11 +143,13 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 				c.machine("m1", "go:2")
 				config.Hub = c.hubs[0]
 			}
+
 			url, kill := startServer(t, config)
 			path := createJob(url, file)
 			testtool.Until(t, "a checkpoint", func() bool {
 				return strings.Contains(answerOf(http.Get(url+path+"/events?limit=1000")).text, " saved")
 			})
+
 			kill()
 			url, _ = startServer(t, config)
 			if before := answerOf(http.Get(url + path)); before.Status == "succeeded" || hashOfJob(t, url+path) != want {
@@ -143,7 +159,7 @@ func TestAJobSurvivesAKilledServer(t *testing.T) {
 	}
 }
 
-// The program of docs/guides/serving.md tunes SmolLM2 with OpenAI's package, and gets the adapter of carillon train.
+// The program of docs/guides/serving.md tunes SmolLM2 with OpenAI's package, and gets the same adapter as carillon train.
 func TestPythonTunesWithOpenAIsPackage(t *testing.T) {
 	needModules(t, "openai")
 	runPython(t, "serving.py", "../..")
@@ -158,20 +174,27 @@ func TestPythonClientsWorkWithTheirDefaults(t *testing.T) {
 func TestADeletedJobLeavesTheCluster(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	c := startCluster(t)
 	c.machine("m1", "go:2")
 	url, _ := startServer(t, serverConfig{Dir: t.TempDir(), Base: base(t), Hub: c.hubs[0]})
 	job := url + createJob(url, spec(t).Datasets[0].Path)
 	testtool.Until(t, "a checkpoint", func() bool { return strings.Contains(answerOf(http.Get(job+"/events?limit=1000")).text, " saved") })
-	if deleted := answerOf(http.DefaultClient.Do(must(http.NewRequest(http.MethodDelete, job, nil)))); deleted.Error != nil {
+
+	request := must(http.NewRequest(http.MethodDelete, job, nil))
+	if deleted := answerOf(http.DefaultClient.Do(request)); deleted.Error != nil {
 		t.Fatal(deleted.text)
 	}
+
 	user := must(client.Dial(c.hubs[0], nil))
 	defer user.Close()
 	if jobs := must(user.Jobs(t.Context())); len(jobs) > 0 {
 		t.Errorf("the cluster still lists %v", jobs)
 	}
-	must(0, must(open.Interactive(t.Context(), must(user.Cluster(t.Context())).Store)).List(t.Context(), "", func(key string) error {
+
+	address := must(user.Cluster(t.Context())).Store
+	store := must(open.Interactive(t.Context(), address))
+	must(0, store.List(t.Context(), "", func(key string) error {
 		if strings.HasPrefix(key, "ftjob-") || strings.HasPrefix(key, "shards/") {
 			t.Errorf("the store still has %s", key)
 		}
@@ -179,24 +202,28 @@ func TestADeletedJobLeavesTheCluster(t *testing.T) {
 	}))
 }
 
-// The cluster has no machine at first, so its queue keeps what the server hands over.
+// The cluster has no machine at first, so the server's jobs stay in the cluster's queue.
 func TestTheServerUsesTheClustersQueue(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	c := startCluster(t)
 	dir := t.TempDir()
 	file := spec(t).Datasets[0].Path
 	url, _ := startServer(t, serverConfig{Dir: dir, Base: base(t), Hub: c.hubs[0]})
+
 	var jobs []string
 	for _, key := range []string{"ann", "bob", "cy"} {
 		url = "http://:" + must(keys.File{Dir: dir}.Create(key, keys.Admin)) + "@" + url[strings.Index(url, "127."):]
 		jobs = append(jobs, createJobWith(url, file, `"max_steps": 10, "lanes": 2, "watch": "none"`))
 	}
 	testtool.Until(t, "three jobs in the cluster", func() bool { return len(c.openJobs()) == 3 })
+
 	must(0, c.user.Update(t.Context(), c.openJobs()[0].ID, ledger.Update{Held: new(true)}))
 	testtool.Until(t, "the held job is paused", func() bool { return answerOf(http.Get(url+jobs[0])).Status == "paused" })
 	answerOf(http.Post(url+jobs[1]+"/cancel", "", nil))
 	testtool.Until(t, "the cancelled job has ended", func() bool { return len(c.openJobs()) == 2 })
+
 	var did []string
 	for _, a := range must(c.user.Audit(t.Context())) {
 		did = append(did, a.User+" "+a.What)
@@ -204,12 +231,15 @@ func TestTheServerUsesTheClustersQueue(t *testing.T) {
 	if want := []string{"ann submit", "bob submit", "cy submit", c.user.User() + " hold", "cy cancel"}; !slices.Equal(did, want) {
 		t.Errorf("the audit log has %q, want %q", did, want)
 	}
+
+	// A fitted classifier does not wait for the cluster.
 	classes := ""
 	for i := range 40 {
 		classes += fmt.Sprintf(`{"text": "bell number %d rings", "label": "%c"}`+"\n", i, 'a'+i%2)
 	}
 	write(t, file, classes)
 	hashOfJob(t, url+createJobWith(url, file, `"method": "feature"`))
+
 	for _, path := range []string{"/", "/machines"} {
 		r := must(http.Get(url + path))
 		if page := must(io.ReadAll(r.Body)); !bytes.Contains(page, []byte("the cluster has no machine")) {
@@ -217,6 +247,7 @@ func TestTheServerUsesTheClustersQueue(t *testing.T) {
 		}
 		r.Body.Close()
 	}
+
 	c.machine("m1", "go")
 	answerOf(http.Post(url+jobs[0]+"/resume", "", nil))
 	if a, b := hashOfJob(t, url+jobs[0]), hashOfJob(t, url+jobs[2]); a != b {

@@ -41,9 +41,9 @@ func TestPythonTrackersFollowARun(t *testing.T) {
 	startMLflow(t)
 	t.Setenv("MLFLOW_EXPERIMENT_NAME", "bells & whistles")
 
-	r := start(t, spec(t, trackedForever...), 1, "")
+	r := newRun(t, spec(t, trackedForever...), 1, "")
 	r.Spec.SaveSteps = 50
-	look := startTrackerReader(t, r.Spec.OutputDir)
+	read := startTrackerReader(t, r.Spec.OutputDir)
 
 	// Both trackers have steps after the checkpoint, so the resumed job repeats steps that they know.
 	killEverything(t, r, func(p progress) bool {
@@ -52,7 +52,7 @@ func TestPythonTrackersFollowARun(t *testing.T) {
 		}
 
 		testtool.Poll(t, 200*time.Millisecond, time.Minute, "both trackers show the running job", func() bool {
-			views := look()
+			views := read()
 			shown := min(len(views["MLflow"].Metrics["train/loss"]), len(views["TensorBoard"].Metrics["train/loss"]))
 			return uint64(shown) > p.SavedStep && views["MLflow"].Status == mlflow.Running
 		})
@@ -71,7 +71,7 @@ func TestPythonTrackersFollowARun(t *testing.T) {
 		}
 	}
 
-	views := look()
+	views := read()
 	for tracker, view := range views {
 		for name, values := range want {
 			if !slices.Equal(view.Metrics[name], values) {
@@ -118,7 +118,7 @@ func startMLflow(t *testing.T) {
 }
 
 // startTrackerReader returns a function that reads a run from each tracker.
-func startTrackerReader(t *testing.T, dir string) (look func() map[string]trackerView) {
+func startTrackerReader(t *testing.T, dir string) (read func() map[string]trackerView) {
 	cmd := testtool.Command(t, program(t, pythonEnv), "trackers.py", dir)
 	cmd.Stderr = t.Output()
 	requests := must(cmd.StdinPipe())
@@ -130,7 +130,7 @@ func startTrackerReader(t *testing.T, dir string) (look func() map[string]tracke
 		_ = cmd.Wait()
 	})
 
-	look = func() (views map[string]trackerView) {
+	read = func() (views map[string]trackerView) {
 		fmt.Fprintln(requests)
 		if err := responses.Decode(&views); err != nil {
 			t.Fatalf("trackers.py: %v", err)
@@ -138,8 +138,8 @@ func startTrackerReader(t *testing.T, dir string) (look func() map[string]tracke
 		return views
 	}
 
-	look() // This waits for Python's imports.
-	return look
+	read() // This waits for Python's imports.
+	return read
 }
 
 func checkOneFinishedRun(t *testing.T, server *mlflowtest.Server, steps uint64) {
@@ -160,7 +160,7 @@ func checkOneFinishedRun(t *testing.T, server *mlflowtest.Server, steps uint64) 
 
 func TestTrackerThatWasDownGetsTheRunLater(t *testing.T) {
 	testtool.Long(t)
-	r := start(t, spec(t, "report_to=mlflow"), 1, "")
+	r := newRun(t, spec(t, "report_to=mlflow"), 1, "")
 
 	mlflowtest.UseOnly(t, "")
 	if begun, err := r.train(t.Context()); begun != nil || !strings.Contains(fmt.Sprint(err), "MLFLOW_TRACKING_URI is not set") {
@@ -184,7 +184,7 @@ func TestTrackerHasARunForEachTrial(t *testing.T) {
 	server := mlflowtest.Start(t)
 
 	env := carillon.Env{Backend: backend.Go, Offline: true}
-	p := must(start(t, spec(t, "report_to=mlflow", "max_steps=6"), 1, "").plan(t.Context(), env))
+	p := must(newRun(t, spec(t, "report_to=mlflow", "max_steps=6"), 1, "").plan(t.Context(), env))
 
 	config := sweep.Config{Space: sweep.Space{{Key: "learning_rate", Values: []string{"1e-5", "1e-2"}}}}
 	config.Dir = t.TempDir()
@@ -209,7 +209,7 @@ func TestTrackerFollowsAClusterThroughItsUser(t *testing.T) {
 	c := startCluster(t)
 	c.machine("m1", "go")
 
-	r := start(t, spec(t, trackedForever...), 1, "")
+	r := newRun(t, spec(t, trackedForever...), 1, "")
 	r.runner = carillon.Cluster{Client: c.user, NoWait: true}
 	must(r.train(t.Context()))
 

@@ -12,9 +12,11 @@ import (
 func TestPredictedTraffic(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	const nodes = 3
-	r := start(t, spec(t, "method=full", "lanes=3", "max_steps=3"), nodes, "")
+	r := newRun(t, spec(t, "method=full", "lanes=3", "max_steps=3"), nodes, "")
 	r.Spec.MinNodes = nodes
+
 	ctx := testtool.Context(t)
 	p, err := r.plan(ctx, carillon.Env{Backend: r.Backend, Offline: true})
 	if err != nil {
@@ -24,6 +26,7 @@ func TestPredictedTraffic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	res, err := r.train(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -32,6 +35,7 @@ func TestPredictedTraffic(t *testing.T) {
 	if err != nil || len(steps) != 3 {
 		t.Fatalf("%d steps, %v", len(steps), err)
 	}
+
 	for _, step := range steps {
 		t.Logf("step %d: %d of %.0f bytes", step.Step, step.BytesSent, predicted.Bytes)
 		if sent := float64(step.BytesSent); sent > predicted.Bytes || sent < predicted.Bytes/2 {

@@ -15,23 +15,19 @@ import (
 	"carillon/study/verify"
 )
 
-// A real model, tuned for four steps and served by llama.cpp in 8 bits, passes. Its base fails, and so does the model
-// without its chat template.
+// A real model that was tuned for four steps passes verification when llama.cpp serves it in 8 bits. Its base model
+// fails, and so does the tuned model without its chat template.
 func TestVerifyWithLlamaCpp(t *testing.T) {
 	server := filepath.Join(filepath.Dir(program(t, llamaEnv)), "llama-server")
 	dir := t.TempDir()
 	merged := tuneAndMerge(t, dir)
+
 	baseFile := filepath.Join(dir, "base.gguf")
 	base, _, err := export.ReadBase(merged)
-	if err == nil {
-		err = run.Env{}.Locate(t.Context(), &base)
-	}
-	if err == nil {
-		_, err = gguf.Write(base, baseFile, gguf.Options{Weights: "q8_0", Chat: true})
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(0, err)
+	must(0, run.Env{}.Locate(t.Context(), &base))
+	must(gguf.Write(base, baseFile, gguf.Options{Weights: "q8_0", Chat: true}))
+
 	tuned := filepath.Join(merged, "model-q8_0.gguf")
 	for _, c := range []struct {
 		name, says string
@@ -53,6 +49,7 @@ func TestVerifyWithLlamaCpp(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			text := r.Document().String()
 			t.Log(text)
 			if r.Passed != c.passes || !strings.Contains(text, c.says) {
@@ -68,12 +65,13 @@ func tuneAndMerge(t *testing.T, dir string) string {
 	exe := buildCarillon(t)
 	out := filepath.Join(dir, "run")
 	merged := filepath.Join(dir, "merged")
+
 	for _, args := range [][]string{
 		{"train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out", out},
 		{"export", out, "--out", merged, "--format", "gguf"},
 	} {
 		cmd := testtool.Command(t, exe, args...)
-		cmd.Dir = "../.." // the recipe's paths are relative to the repository's root
+		cmd.Dir = "../.." // The recipe's paths are relative to the repository's root.
 		if text, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%q: %v\n%s", args, err, text)
 		}
@@ -87,15 +85,24 @@ func serveLlama(t *testing.T, program string, args []string) verify.Server {
 	address := testtool.FreePorts(t, 1)[0]
 	host, port, _ := net.SplitHostPort(address)
 	s := verify.Server{URL: "http://" + address, Key: "secret"}
+
 	cmd := testtool.Command(t, program,
 		append(args, "--jinja", "--host", host, "--port", port, "--api-key", s.Key, "-c", "512", "-t", "1")...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+
 	testtool.Until(t, program+" answers", func() bool {
 		r, err := http.Get(s.URL + "/health")
-		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
+		if err != nil {
+			return false
+		}
+		defer r.Body.Close()
+		return r.StatusCode == http.StatusOK
 	})
 	return s
 }

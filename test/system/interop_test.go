@@ -11,26 +11,26 @@ import (
 	"carillon/run/report"
 )
 
-// Environment variables of the tests beside other programs. docs/internals/testing.md says how to get these programs.
+// These environment variables name the programs that the tests compare with. test/README.md says how to get them.
 const (
 	pythonEnv = "CARILLON_PYTHON"    // a Python with torch, transformers, peft and adapters
 	llamaEnv  = "CARILLON_LLAMA_CPP" // llama.cpp's llama-completion
 )
 
-// What Carillon trains has the same loss in the Python libraries, what they train has the same loss here, and so have the
-// merged models: for 19 pairs of model and method.
+// A model that Carillon trains has the same loss in the Python libraries, and the other way around. The test covers
+// 19 pairs of model and method, and their merged models.
 func TestCirclesWithPython(t *testing.T) {
 	runPython(t, "circles.py", "../../model/testdata")
 }
 
-// dslim/bert-base-NER finds the entities that its pipeline finds, and the scores for entities and for several labels are
-// those of seqeval and scikit-learn.
+// With dslim/bert-base-NER, Carillon finds the same entities as the pipeline of transformers. The scores for entities
+// and for multiple labels equal those of seqeval and scikit-learn.
 func TestPythonHasTheSameLabels(t *testing.T) { runPython(t, "labels.py", "../../recipes/data") }
 
-// Published models have the tokens that they have in Python.
+// The tokenizers of published models give the same tokens as in Python.
 func TestPythonHasTheSameTokens(t *testing.T) { runPython(t, "tokens.py", os.Args[0]) }
 
-// Embedding models and rerankers have the losses and gradients of sentence-transformers, which loads them and gives their outputs.
+// Embedding models and rerankers have the same losses, gradients and outputs as in sentence-transformers.
 func TestPythonHasTheSameEmbeddingsAndScores(t *testing.T) {
 	needModules(t, "sentence_transformers")
 	runPython(t, "sentences.py", t.TempDir())
@@ -62,6 +62,7 @@ func TestPythonRunsTheCardsOfClassifiers(t *testing.T) {
 func needModules(t *testing.T, names ...string) {
 	t.Helper()
 	python := program(t, pythonEnv)
+
 	const code = "import importlib.util, sys; print(*(m for m in sys.argv[1:] if not importlib.util.find_spec(m)), end='')"
 	missing, err := testtool.Command(t, python, append([]string{"-c", code}, names...)...).Output()
 	if err != nil {
@@ -78,6 +79,7 @@ func TestPythonComparesAnswersAlike(t *testing.T) {
 	runPython(t, "answers.py", t.TempDir())
 }
 
+// runPython runs a script, whose first argument is the path of a newly built carillon.
 func runPython(t *testing.T, script string, args ...string) {
 	t.Helper()
 	python := program(t, pythonEnv)
@@ -88,30 +90,36 @@ func runPython(t *testing.T, script string, args ...string) {
 	}
 }
 
-// llama.cpp gives the answers that Carillon gives, with a real model, fetched from the Hugging Face Hub, that Carillon has tuned.
+// Carillon fine-tunes a real model from the Hugging Face Hub. llama.cpp then gives the same answers as Carillon.
 func TestAnswersOfLlamaCpp(t *testing.T) {
 	llama := program(t, llamaEnv)
 	dir := t.TempDir()
 	carillon := buildCarillon(t)
+
 	run := func(name string, args ...string) string {
 		t.Helper()
 		cmd := testtool.Command(t, name, args...)
 		var errs bytes.Buffer
-		cmd.Dir, cmd.Stderr = "../..", &errs // the recipe's paths are relative to the repository's root
+		cmd.Dir = "../.." // The recipe's paths are relative to the repository's root.
+		cmd.Stderr = &errs
+
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%s %q: %v\n%s", name, args, err, errs.String())
 		}
 		return string(out)
 	}
+
 	run(carillon, "train", "recipes/assistant.yaml", "--nodes", "1", "--set", "max_steps=4", "--out",
 		filepath.Join(dir, "run"))
 	adapter := filepath.Join(dir, "run", "adapter")
 	merged := filepath.Join(dir, "merged")
 	run(carillon, "export", adapter, "--out", merged, "--format", "gguf", "--dtype", "f16")
+
 	for _, prompt := range []string{"The capital of France is", "Water boils at", "def add(a, b):\n", "Zwölf Glocken läuten: 1, 2, 3,"} {
 		want := run(carillon, "predict", adapter, "--chat=false", "--max-new-tokens", "16", prompt)
 		want = strings.TrimSpace(strings.TrimSuffix(want, "[cut]\n"))
+
 		got := run(llama, "-m", filepath.Join(merged, "model-f16.gguf"), "-no-cnv", "--temp", "0", "-n", "16", "--no-display-prompt", "-p",
 			prompt)
 		got, _, _ = strings.Cut(got, "[end of text]")
@@ -126,7 +134,7 @@ func program(t *testing.T, env string) string {
 	t.Helper()
 	path := os.Getenv(env)
 	if path == "" {
-		t.Skipf("%s is not set: see docs/internals/testing.md", env)
+		t.Skipf("%s is not set: see test/README.md", env)
 	}
 	return path
 }
