@@ -14,31 +14,11 @@ func TestParseBenchmark(t *testing.T) {
 	if !ok || b.name != "GradientAgainstBare/lora" || b.values["ms/step"] != 41.5 || b.values["of-bare"] != 0.98 {
 		t.Errorf("read as %+v, %v", b, ok)
 	}
+
 	for _, line := range []string{"", "ok  \tcarillon/model\t1.0s", "BenchmarkX", "BenchmarkX-2 1 two ns/op", "goos: linux"} {
 		if b, ok := parseBenchmark(line); ok {
 			t.Errorf("%q is read as %+v", line, b)
 		}
-	}
-}
-
-func TestMerge(t *testing.T) {
-	const fresh = "## Mine\n\nnew\n\n"
-	for _, tt := range []struct{ page, want string }{
-		{"", "## Mine\n\nnew\n"},
-		{"# All\n\n## A\n\na\n", "# All\n\n## A\n\na\n\n## Mine\n\nnew\n"},
-		{"## A\n\na\n\n## Mine\n\nold\n\n## B\n\nb\n", "## A\n\na\n\n## Mine\n\nnew\n\n## B\n\nb\n"},
-	} {
-		if got := merge(tt.page, fresh); got != tt.want {
-			t.Errorf("%q becomes %q, want %q", tt.page, got, tt.want)
-		}
-	}
-}
-
-func TestDefaultJobsComeFirstAndStayThere(t *testing.T) {
-	const jobs = "## " + jobsTitle + "\n\njobs\n"
-	page := merge(merge("# All\n\n## A\n\nold\n", jobs), "# All\n\n## A\n\nnew\n")
-	if want := "# All\n\n" + jobs + "\n## A\n\nnew\n"; page != want {
-		t.Errorf("the page is %q, want %q", page, want)
 	}
 }
 
@@ -55,8 +35,12 @@ func TestWindowsLeaveOutEvaluationsAndCheckpoints(t *testing.T) {
 func TestTheSideThatBeginsChanges(t *testing.T) {
 	var order string
 	side := func(name string, wall float64) func(int) (usage, error) {
-		return func(int) (usage, error) { order += name; return usage{wall: wall}, nil }
+		return func(int) (usage, error) {
+			order += name
+			return usage{wall: wall}, nil
+		}
 	}
+
 	all, err := inTurns(3, side("o", 1), side("t", 4))
 	if share := all.cell("%.2f", pair.share); err != nil || order != "ottoot" || share != "0.25" {
 		t.Errorf("order %s, share %s, %v", order, share, err)
@@ -84,6 +68,7 @@ func TestShapeInput(t *testing.T) {
 		if len(in.Tokens) != s.rows*s.length || in.Tokens[0] != 14 || in.Tokens[4] != 1+(13+4*7919)%30000 {
 			t.Errorf("%s: tokens %v", s.name, in.Tokens[:5])
 		}
+
 		switch {
 		case s.name == "bert":
 			if !slices.Equal(in.Targets[:3], []int32{0, 1, 0}) {

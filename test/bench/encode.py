@@ -2,7 +2,7 @@
 """Compares the speed of Carillon's tokenizer with Hugging Face's tokenizers, on one thread each.
 
     pip install tokenizers==0.22.2
-    python3 test/bench/encode.py [--out docs/reference/benchmarks.md] [NAME...]
+    python3 test/bench/encode.py [NAME...]
 
 Both encode the same 10 MB (the texts of ../shared/data, repeated), once line by line and once
 in pieces of a megabyte. They run in turns, and the result is the median of the ratios. The
@@ -17,7 +17,6 @@ import csv
 import json
 import os
 import pathlib
-import re
 import statistics
 import struct
 import subprocess
@@ -42,7 +41,6 @@ def main():
     options = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     options.add_argument("names", nargs="*", default=list(KINDS), help=f"tokenizers to measure: {', '.join(KINDS)}; default: all")
     options.add_argument("--turns", type=int, default=7, help="pairs of runs (default 7)")
-    options.add_argument("--out", help="file whose section is replaced; default: standard output")
     o = options.parse_args()
     with tempfile.TemporaryDirectory() as work:
         encode = pathlib.Path(work) / "encode"
@@ -50,7 +48,7 @@ def main():
         lines = text_lines()
         rows = [measure(encode, work, name, how, texts, o.turns)
                 for name in o.names for how, texts in (("lines", lines), ("megabytes", pieces(lines)))]
-    write(o.out, section(rows, o.turns))
+    print(section(rows, o.turns))
 
 
 def text_lines():
@@ -131,29 +129,16 @@ def time_rust(rust, texts):
 def section(rows, turns):
     processor = next((line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name")), "unknown")
     go = subprocess.run(["go", "version"], capture_output=True, text=True, check=True).stdout.split()[2]
+    commit = subprocess.check_output(["git", "describe", "--always", "--dirty", "--exclude=*"], cwd=ROOT, text=True).strip()
     table = ["| tokenizer | model | texts | carillon, MB/s | Rust, MB/s | times as fast | with a cold cache |",
              "| --- | --- | --- | --- | --- | --- | --- |"]
     table += ["| " + " | ".join(row) + " |" for row in rows]
     return f"""{HEAD}
 
 One thread each, on 10 MB of text, line by line and in pieces of a megabyte. Both give the same ids. Medians over {turns} pairs of
-alternating runs. Measured on {time.strftime('%Y-%m-%d')}, on {processor}, {go}, tokenizers {tokenizers.__version__}. `python3 test/bench/encode.py`
+alternating runs. Measured at commit {commit} on {time.strftime('%Y-%m-%d')}, on {processor}, {go}, tokenizers {tokenizers.__version__}. `python3 test/bench/encode.py`
 
 """ + "\n".join(table) + "\n"
-
-
-def write(path, text):
-    """Replaces the section of the file, or adds it at its end."""
-    if not path:
-        print(text)
-        return
-    old = pathlib.Path(path).read_text() if os.path.exists(path) else ""
-    mine = re.compile(re.escape(HEAD) + r"\n.*?(?=^## |\Z)", re.S | re.M)
-    if mine.search(old):
-        new = mine.sub(lambda _: text + "\n", old).rstrip("\n") + "\n"
-    else:
-        new = old.rstrip("\n") + "\n\n" + text
-    pathlib.Path(path).write_text(new)
 
 
 if __name__ == "__main__":

@@ -9,15 +9,14 @@ import (
 	"strings"
 )
 
-// benchmark is a line of go test -bench: the name without Benchmark and -N, and the
-// values by unit.
+// benchmark is a result line of go test -bench. Its name lacks the prefix Benchmark and the suffix -N, and its
+// values are keyed by their unit.
 type benchmark struct {
 	name   string
 	values map[string]float64
 }
 
-// goBench runs benchmarks of a package of this module. skipped is the reason if they need
-// XLA and cannot run.
+// goBench runs benchmarks of a package of this module. If they need XLA and cannot run, skipped gives the reason.
 func goBench(ctx context.Context, pkg, pattern, benchtime string) (lines []benchmark, skipped string, err error) {
 	cmd := exec.CommandContext(ctx, "go", "test", "-run=^$", "-v", "-timeout=1h", "-bench="+pattern, "-benchtime="+benchtime, pkg)
 	var stderr bytes.Buffer
@@ -26,6 +25,7 @@ func goBench(ctx context.Context, pkg, pattern, benchtime string) (lines []bench
 	if err != nil {
 		return nil, "", fmt.Errorf("%v: %w\n%s%s", cmd.Args, err, out, stderr.Bytes())
 	}
+
 	for line := range strings.Lines(string(out)) {
 		if b, ok := parseBenchmark(line); ok {
 			lines = append(lines, b)
@@ -33,6 +33,7 @@ func goBench(ctx context.Context, pkg, pattern, benchtime string) (lines []bench
 			skipped = strings.TrimSpace(line)
 		}
 	}
+
 	if len(lines) == 0 && skipped == "" {
 		return nil, "", fmt.Errorf("%v: no benchmark ran", cmd.Args)
 	}
@@ -45,12 +46,14 @@ func parseBenchmark(line string) (benchmark, bool) {
 	if len(f) < 4 || len(f)%2 != 0 || !strings.HasPrefix(f[0], "Benchmark") {
 		return benchmark{}, false
 	}
+
 	b := benchmark{name: strings.TrimPrefix(f[0], "Benchmark"), values: map[string]float64{}}
 	if i := strings.LastIndexByte(b.name, '-'); i > 0 {
 		if _, err := strconv.Atoi(b.name[i+1:]); err == nil {
 			b.name = b.name[:i]
 		}
 	}
+
 	for i := 2; i < len(f); i += 2 {
 		v, err := strconv.ParseFloat(f[i], 64)
 		if err != nil {
@@ -61,10 +64,11 @@ func parseBenchmark(line string) (benchmark, bool) {
 	return b, true
 }
 
-// gradientSection compares Carillon's gradient with that of a bare GoMLX program. It
-// returns the milliseconds of LoRA's gradient.
+// gradientSection compares Carillon's gradient computation with that of a bare GoMLX program. It returns the
+// time of LoRA's gradient in milliseconds.
 func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 	r.section("Gradient computation vs. a bare GoMLX program")
+
 	lines, skipped, err := goBench(ctx, "./model", "GradientAgainstBare", "1x")
 	if err != nil {
 		return 0, err
@@ -73,9 +77,11 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 		r.printf("Not measured: %s\n", skipped)
 		return 0, nil
 	}
+
 	r.printf("GPT-2 with 4 layers of width 256, 4 heads and a vocabulary of 1,000, on 8 x 128 tokens with XLA on the CPU. A step uploads")
 	r.printf("the trainable parameters, runs, and fetches the gradients. 20 pairs.")
 	r.printf("`go test -run '^$' -bench GradientAgainstBare -benchtime 1x ./model`\n")
+
 	rows := [][]string{{"method", "carillon, ms", "bare, ms", "ratio"}}
 	for _, b := range lines {
 		_, method, _ := strings.Cut(b.name, "/")
@@ -83,7 +89,9 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 			lora = b.values["ms/step"]
 		}
 		rows = append(rows, []string{
-			method, fmt.Sprintf("%.1f", b.values["ms/step"]), fmt.Sprintf("%.1f", b.values["ms/bare"]),
+			method,
+			fmt.Sprintf("%.1f", b.values["ms/step"]),
+			fmt.Sprintf("%.1f", b.values["ms/bare"]),
 			fmt.Sprintf("%.2f", b.values["of-bare"]),
 		})
 	}
@@ -94,14 +102,17 @@ func gradientSection(ctx context.Context, r *report) (lora float64, err error) {
 // adamSection compares the optimizer with a plain loop on one core.
 func adamSection(ctx context.Context, r *report, quick bool) error {
 	r.section("AdamW vs. a plain loop on one core")
+
 	benchtime := "40x"
 	if quick {
 		benchtime = "3x"
 	}
+
 	lines, _, err := goBench(ctx, "./train/optim", "AdamWAgainstPlain", benchtime)
 	if err != nil {
 		return err
 	}
+
 	r.printf("Both give the same bits. `go test -run '^$' -bench AdamWAgainstPlain -benchtime 40x ./train/optim`\n")
 	rows := [][]string{{"parameters", "times as fast"}}
 	for _, b := range lines {

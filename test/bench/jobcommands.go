@@ -22,19 +22,23 @@ const (
 // command measures the README's first command. Its first run fills an empty cache of compiled
 // programs, which the later ones use.
 func (j *jobs) command(ctx context.Context) ([][]string, error) {
-	if _, err := timeOf(j.train(ctx, mails, "--dry-run", "--out", filepath.Join(j.dir, "dry"))); err != nil { // fetches the model and XLA
+	// The dry run downloads the model and XLA, so that no measurement includes a download.
+	if _, err := timeOf(j.train(ctx, mails, "--dry-run", "--out", filepath.Join(j.dir, "dry"))); err != nil {
 		return nil, err
 	}
+
 	cache, err := emptyCache(j.dir)
 	if err != nil {
 		return nil, err
 	}
+
 	out := func(side string, i int) string { return filepath.Join(j.dir, fmt.Sprint(side, i)) }
 	ours := func(i int) (usage, error) {
 		cmd := j.train(ctx, mails, "--out", out("ours", i))
 		cmd.Env = append(cmd.Environ(), cache)
 		return wallTime(cmd)
 	}
+
 	first, err := ours(j.pairs)
 	if err != nil {
 		return nil, err
@@ -43,6 +47,7 @@ func (j *jobs) command(ctx context.Context) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := inTurns(j.pairs, ours, func(i int) (usage, error) { return same.whole(ctx, out("theirs", i)) })
 	if err != nil {
 		return nil, err
@@ -50,12 +55,13 @@ func (j *jobs) command(ctx context.Context) ([][]string, error) {
 	return commandLines(all, first), nil
 }
 
-// whole measures Trainer's whole script.
+// whole measures Trainer's script from start to end.
 func (t *trainerJob) whole(ctx context.Context, out string) (usage, error) {
 	text, err := json.Marshal(t)
 	if err != nil {
 		return usage{}, err
 	}
+
 	cmd := trainerCommand(ctx, "whole", out)
 	cmd.Stdin = bytes.NewReader(text)
 	return wallTime(cmd)
@@ -77,29 +83,34 @@ func commandLines(all pairs, first usage) [][]string {
 	}
 }
 
-// question has an answer that ends by itself, after two dozen tokens.
+// question makes the model give an answer of about two dozen tokens, which ends before the length limit.
 const question = "Describe a church bell in one sentence."
 
 // chat measures decoding. Each side is started once, and its first answer is left out.
 func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
-	theirs, err := startStepper(ctx, nil, os.Getenv(python), jobsScript, "chat", smolLM, question)
+	theirs, err := startStepper(ctx, nil, os.Getenv(pythonEnv), jobsScript, "chat", smolLM, question)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, theirs.end()) }()
+
 	ours, err := startChild(exec.CommandContext(ctx, j.exe, "chat", smolLM))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, ours.end()) }()
+
 	pieces := theirs.first.Pieces
 	if _, err := ask(ours, pieces); err != nil {
 		return nil, err
 	}
-	all, err := inTurns(j.pairs, func(int) (usage, error) { return ask(ours, pieces) }, func(int) (usage, error) {
+
+	askOurs := func(int) (usage, error) { return ask(ours, pieces) }
+	askTheirs := func(int) (usage, error) {
 		err := theirs.step()
 		return usage{wall: theirs.last.Seconds}, err
-	})
+	}
+	all, err := inTurns(j.pairs, askOurs, askTheirs)
 	if err != nil {
 		return nil, err
 	}
@@ -107,31 +118,37 @@ func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
 }
 
 // ask asks the question in a new conversation.
-func ask(chat *childNode, pieces []string) (usage, error) {
+func ask(chat *child, pieces []string) (usage, error) {
 	if _, err := fmt.Fprintf(chat.in, "/new\n%s\n", question); err != nil {
 		return usage{}, err
 	}
 	return timeAnswer(chat.out, pieces)
 }
 
-// timeAnswer reads an answer that must have the given tokens, and returns the time from the first to the last.
+// timeAnswer reads an answer that must have the given tokens, and returns the time from its first token to its last.
 func timeAnswer(r io.Reader, pieces []string) (u usage, err error) {
 	want := strings.Join(pieces, "") + "\n"
 	got := ""
 	buf := make([]byte, 4096)
 	var start time.Time
+
 	for got != want {
 		n, err := r.Read(buf)
-		if got += string(buf[:n]); err != nil || !strings.HasPrefix(want, got) {
+		got += string(buf[:n])
+		if err != nil || !strings.HasPrefix(want, got) {
 			return u, errors.Join(fmt.Errorf("the answer begins with %q, but that of transformers is %q", got, want), err)
 		}
+
 		if start.IsZero() {
 			start = time.Now()
-			if got != pieces[0] { // else the clock would start late
+			// If several tokens came at once, the clock would start late.
+			if got != pieces[0] {
 				return u, fmt.Errorf("the answer begins with %q at once, not with its first token", got)
 			}
 		}
-		if len(got)-n < len(want)-1 { // more than the newline has come
+
+		onlyFinalNewline := len(got)-n >= len(want)-1
+		if !onlyFinalNewline {
 			u.wall = time.Since(start).Seconds()
 		}
 	}

@@ -11,30 +11,29 @@ import (
 	"strings"
 )
 
-// jobsTitle is the title of the page's first section.
-const jobsTitle = "Default jobs vs. Trainer and PEFT"
-
-// jobsScript is the other side of all rows of that section.
-const jobsScript = "test/bench/jobs.py"
-
-const trlScript = "test/bench/answers.py"
+// These scripts run the Python side of a comparison.
+const (
+	jobsScript      = "test/bench/jobs.py"
+	trlScript       = "test/bench/answers.py"
+	sentencesScript = "test/bench/sentences.py"
+)
 
 // jobs measures the commands that users run, with default settings.
 type jobs struct {
-	exe   string         // the carillon program; "": build it
-	sms   string         // the file of the SMS Spam Collection; "": there is none
-	only  *regexp.Regexp // matches the names of the rows to measure
+	exe   string         // path of the carillon program, or "" to build it
+	sms   string         // path of the SMS Spam Collection, if there is one
+	only  *regexp.Regexp // pattern for the names of the rows to measure
 	pairs int
-	dir   string // for the files of the row that is being measured
+	dir   string // temporary directory of the current row
 }
 
-// jobRow is a row of a table, or several that one measurement gives.
+// jobRow is one measurement, which fills one or more rows of a table.
 type jobRow struct {
 	name, title string
 	measure     func(context.Context) ([][]string, error)
 }
 
-// notMeasured says why a row cannot be measured here. The table shows it.
+// notMeasured is the reason why a row cannot be measured on this machine. The table shows it in place of figures.
 type notMeasured string
 
 func (why notMeasured) Error() string { return "not measured: " + string(why) }
@@ -49,9 +48,9 @@ var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 
 func (j *jobs) stepRows() (rows []jobRow) {
 	full := func(args ...string) []string { return append([]string{"--set", "method=full"}, args...) }
-	const sentencesScript = "test/bench/sentences.py"
 	search := []string{"recipes/data/helpdesk.jsonl", "--base", miniLM}
-	for _, t := range []training{
+
+	trainings := []training{
 		{name: "mails", title: "mails, MiniLM, LoRA", window: 5, args: mails},
 		{name: "sms", title: "SMS, DistilBERT, LoRA", window: 2, args: []string{j.sms, "--base", "distilbert/distilbert-base-uncased"}},
 		{name: "modernbert", title: "mails, ModernBERT, LoRA", window: 1,
@@ -67,38 +66,48 @@ func (j *jobs) stepRows() (rows []jobRow) {
 		{name: "search", title: "search, MiniLM, LoRA (sentence-transformers)", window: 2, args: search, script: sentencesScript},
 		{name: "search-full", title: "the same, `full`", window: 2, args: full(search...), script: sentencesScript},
 		{name: "mails-avx2", title: "mails, MiniLM, LoRA, AVX2 only on both sides", window: 5, args: mails, avx2: true},
-	} {
-		rows = append(rows, jobRow{name: t.name, title: t.title, measure: func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }})
+	}
+
+	for _, t := range trainings {
+		measure := func(ctx context.Context) ([][]string, error) { return j.steps(ctx, t) }
+		rows = append(rows, jobRow{name: t.name, title: t.title, measure: measure})
 	}
 	return rows
 }
 
 func (j *jobs) commandRows() []jobRow {
-	return []jobRow{{"command", commandTitle, j.command}, {"chat", chatTitle, j.chat}}
+	return []jobRow{
+		{name: "command", title: commandTitle, measure: j.command},
+		{name: "chat", title: chatTitle, measure: j.chat},
+	}
 }
 
 // section measures the rows, and writes the section.
 func (j *jobs) section(ctx context.Context, r *report) error {
-	r.section(jobsTitle)
+	r.section("Default jobs vs. Trainer and PEFT")
 	versions, err := j.check(ctx)
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "bench")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	if j.exe == "" {
 		if j.exe, err = buildCarillon(ctx, dir); err != nil {
 			return err
 		}
 	}
+
 	r.describeJobs(j.pairs, versions)
-	if err := j.table(ctx, r, j.stepRows(), "training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores",
-		"Trainer, cores"); err != nil {
+	head := []string{"training step", "carillon, s", "Trainer, s", "fraction of Trainer's time", "carillon, cores", "Trainer, cores"}
+	if err := j.table(ctx, r, j.stepRows(), head...); err != nil {
 		return err
 	}
+
 	r.describeCommands()
 	return j.table(ctx, r, j.commandRows(), "command", "carillon", "Python", "ratio")
 }
@@ -112,18 +121,20 @@ func (j *jobs) check(ctx context.Context) (versions string, err error) {
 	if !slices.ContainsFunc(names, j.only.MatchString) {
 		return "", fmt.Errorf("%q matches none of the rows %s", j.only, strings.Join(names, ", "))
 	}
-	out, err := exec.CommandContext(ctx, os.Getenv(python), jobsScript, "versions").CombinedOutput()
+
+	out, err := exec.CommandContext(ctx, os.Getenv(pythonEnv), jobsScript, "versions").CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%s does not name a Python with torch, transformers and peft: %w\n%s", python, err, out)
+		return "", fmt.Errorf("%s does not name a Python with torch, transformers and peft: %w\n%s", pythonEnv, err, out)
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
 func (r *report) describeJobs(pairs int, versions string) {
-	r.printf("Measured with `make bench SUITE=jobs SMS=FILE` on %s, on %s; %s.", today(), machine(), versions)
+	r.printf("Measured with `make bench SUITE=jobs SMS=FILE`; %s.", versions)
 	r.printf("FILE is the [SMS Spam Collection](https://archive.ics.uci.edu/dataset/228/sms+spam+collection): " +
 		"the file `SMSSpamCollection`, or a CSV file of it.")
 	r.printf("All figures are wall times, and medians over %d pairs of alternating runs.\n", pairs)
+
 	r.printf("`carillon train DATA --base MODEL` uses its default settings. " +
 		"Trainer gets the same examples in each step and trains the same")
 	r.printf("parameters, with all cores, dynamic padding and float32. One side is paused while the other runs a few steps; " +
@@ -141,21 +152,26 @@ func (r *report) describeCommands() {
 		"which must give the same text.\n")
 }
 
-// table measures rows. It shows each at once, because all of them take minutes.
+// table measures rows, and writes their table. It also prints each row to standard error, because a table takes minutes.
 func (j *jobs) table(ctx context.Context, r *report, rows []jobRow, head ...string) error {
 	all := [][]string{head}
 	for _, row := range rows {
 		lines, err := j.measure(ctx, row)
 		if why, ok := errors.AsType[notMeasured](err); ok {
-			lines = [][]string{append([]string{row.title, why.Error()}, make([]string, len(head)-2)...)}
+			line := make([]string, len(head))
+			line[0] = row.title
+			line[1] = why.Error()
+			lines = [][]string{line}
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
+
 		for _, line := range lines {
 			fmt.Fprintf(os.Stderr, "| %s |\n", strings.Join(line, " | "))
 		}
 		all = append(all, lines...)
 	}
+
 	r.table(all...)
 	return nil
 }
@@ -164,30 +180,34 @@ func (j *jobs) measure(ctx context.Context, row jobRow) (lines [][]string, err e
 	if !j.only.MatchString(row.name) {
 		return nil, notMeasured("not chosen")
 	}
+
 	if j.dir, err = os.MkdirTemp("", "bench"); err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(j.dir)
+
 	return row.measure(ctx)
 }
 
 // usage is the wall time and the processor time of a piece of work, in seconds.
 type usage struct{ wall, cpu float64 }
 
-// pair is the same work done by both sides.
+// pair holds the usage of Carillon and of Python for the same work.
 type pair struct{ ours, theirs usage }
 
 type pairs []pair
 
 // inTurns measures n pairs. The side that begins changes from pair to pair.
 func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err error) {
+	sides := [2]func(int) (usage, error){ours, theirs}
 	for i := range n {
 		var got [2]usage
 		for _, side := range []int{i % 2, 1 - i%2} {
-			if got[side], err = []func(int) (usage, error){ours, theirs}[side](i); err != nil {
+			if got[side], err = sides[side](i); err != nil {
 				return nil, err
 			}
 		}
+
 		fmt.Fprintf(os.Stderr, "bench: pair %d: %.3f s, Python %.3f s\n", i+1, got[0].wall, got[1].wall)
 		all = append(all, pair{ours: got[0], theirs: got[1]})
 	}
@@ -203,5 +223,5 @@ func (all pairs) cell(format string, figure func(pair) float64) string {
 	return fmt.Sprintf(format, median(values))
 }
 
-// share is our time as a share of theirs.
+// share returns Carillon's wall time as a fraction of Python's.
 func (p pair) share() float64 { return p.ours.wall / p.theirs.wall }

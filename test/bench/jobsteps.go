@@ -17,38 +17,42 @@ import (
 // training is a job whose steps are measured.
 type training struct {
 	name, title string
-	args        []string // of carillon train
-	window      uint64   // the steps of one turn
-	avx2        bool     // both sides use no newer instructions than AVX2
-	script      string   // the other side, which needs python5; "": jobsScript
+	args        []string // arguments of carillon train
+	window      uint64   // number of steps in one measurement
+	avx2        bool     // whether both sides are limited to AVX2
+
+	// script, if set, replaces jobsScript as the Python side. It runs with the interpreter that python5Env names.
+	script string
 }
 
-// warmUpSteps are left out at the start: they allocate memory, and fill caches.
+// warmUpSteps is the number of initial steps that are not measured, because they allocate memory and fill caches.
 const warmUpSteps = 2
 
-// python5 is the environment variable that names a Python with transformers 5, and the libraries that build on it.
-const python5 = "CARILLON_PYTHON5"
+// python5Env is the environment variable that names a Python with transformers 5, and the libraries that build on it.
+const python5Env = "CARILLON_PYTHON5"
 
-// maxISA is the environment variable that limits Carillon's instructions.
-const maxISA = "CARILLON_MAX_ISA"
+// maxISAEnv is the environment variable that limits Carillon's instruction set.
+const maxISAEnv = "CARILLON_MAX_ISA"
 
 // env returns the environment variables of both sides.
 func (t training) env() []string {
 	if !t.avx2 {
 		return nil
 	}
-	return []string{maxISA + "=avx2", "ATEN_CPU_CAPABILITY=avx2", "ONEDNN_MAX_CPU_ISA=AVX2", "MKL_ENABLE_INSTRUCTIONS=AVX2"}
+	return []string{maxISAEnv + "=avx2", "ATEN_CPU_CAPABILITY=avx2", "ONEDNN_MAX_CPU_ISA=AVX2", "MKL_ENABLE_INSTRUCTIONS=AVX2"}
 }
 
-// steps starts each side once, and lets them take turns.
+// steps measures the steps of a job. It starts each side once, and lets the two take turns.
 func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
 	if err := j.canMeasure(t); err != nil {
 		return nil, err
 	}
-	ours := &trainee{dir: filepath.Join(j.dir, "ours")}
-	theirs := &trainee{dir: filepath.Join(j.dir, "theirs")}
+
+	ours := &pausableRun{dir: filepath.Join(j.dir, "ours")}
+	theirs := &pausableRun{dir: filepath.Join(j.dir, "theirs")}
 	defer ours.end()
 	defer theirs.end()
+
 	same, err := j.warmUp(ctx, t, ours, theirs)
 	if err != nil {
 		return nil, err
@@ -57,6 +61,7 @@ func (j *jobs) steps(ctx context.Context, t training) ([][]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := inTurns(j.pairs,
 		func(i int) (usage, error) { return ours.measure(ctx, starts[i], t.window) },
 		func(i int) (usage, error) { return theirs.measure(ctx, starts[i], t.window) })
@@ -70,36 +75,45 @@ func (j *jobs) canMeasure(t training) error {
 	if slices.Contains(t.args, "") {
 		return notMeasured("no file with the data was named")
 	}
-	if t.script != "" && os.Getenv(python5) == "" {
-		return notMeasured(python5 + " is not set")
+	if t.script != "" && os.Getenv(python5Env) == "" {
+		return notMeasured(python5Env + " is not set")
 	}
+
 	if !t.avx2 {
 		return nil
 	}
+
+	// A program that ignores maxISAEnv would use all instructions, while Trainer would not.
 	program, err := os.ReadFile(j.exe)
-	if err == nil && !bytes.Contains(program, []byte(maxISA)) { // it would use all instructions, and Trainer would not
-		return notMeasured("this carillon does not know " + maxISA)
+	if err != nil {
+		return err
 	}
-	return err
+	if !bytes.Contains(program, []byte(maxISAEnv)) {
+		return notMeasured("this carillon does not know " + maxISAEnv)
+	}
+	return nil
 }
 
 // warmUp starts both sides, and pauses them after their first steps. Python loads its libraries while
 // Carillon starts, and then waits for the job that Carillon has chosen.
-func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *trainee) (*trainerJob, error) {
+func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *pausableRun) (*trainerJob, error) {
 	script := trainerCommand(ctx, "steps", theirs.dir)
 	if t.script != "" {
-		script = exec.CommandContext(ctx, os.Getenv(python5), t.script, theirs.dir)
+		script = exec.CommandContext(ctx, os.Getenv(python5Env), t.script, theirs.dir)
 	}
 	input, err := script.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(ours.start(j.train(ctx, t.args, "--out", ours.dir), t.env()), theirs.start(script, t.env())); err != nil {
+
+	command := j.train(ctx, t.args, "--out", ours.dir)
+	if err := errors.Join(ours.start(command, t.env()), theirs.start(script, t.env())); err != nil {
 		return nil, err
 	}
 	if err := ours.warmUp(ctx); err != nil {
 		return nil, err
 	}
+
 	same, err := trainerJobOf(ours.dir)
 	if err != nil {
 		return nil, err
@@ -112,10 +126,11 @@ func (j *jobs) train(ctx context.Context, args []string, more ...string) *exec.C
 	return exec.CommandContext(ctx, j.exe, slices.Concat([]string{"train"}, args, more)...)
 }
 
-// windows returns the steps after which n windows of size steps begin. No window has a step with an
-// evaluation or a checkpoint, such as the last of the job's total steps.
+// windows chooses n windows of size consecutive steps, and returns the step before each. No window includes an
+// evaluation or a checkpoint, so none includes the last of the job's total steps.
 func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err error) {
 	due := func(step uint64, every int) bool { return every > 0 && step%uint64(every) == 0 }
+
 	start := uint64(warmUpSteps)
 	for step := start + 1; step < total && len(starts) < n; step++ {
 		if due(step, spec.EvalSteps) || due(step, spec.SaveSteps) {
@@ -125,6 +140,7 @@ func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err err
 			start = step
 		}
 	}
+
 	if len(starts) < n {
 		return nil, fmt.Errorf("the job's %d steps are enough for %d pairs, not for %d", total, len(starts), n)
 	}

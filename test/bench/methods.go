@@ -16,18 +16,18 @@ import (
 	"carillon/model/backend"
 )
 
-// python is the environment variable that names a Python interpreter with PyTorch, PEFT and
+// pythonEnv is the environment variable that names a Python interpreter with PyTorch, PEFT and
 // adapters. Without it the methods are not measured.
-const python = "CARILLON_PYTHON"
+const pythonEnv = "CARILLON_PYTHON"
 
 // everyMethod matches every method.
 var everyMethod = regexp.MustCompile("")
 
 // measured is the result of a method on a shape: medians over pairs of steps.
 type measured struct {
-	trained         int
+	trained         int        // number of trainable parameters
 	ours, theirs    float64    // seconds per step
-	ratio, cpuRatio float64    // theirs divided by ours: wall time and processor time
+	ratio, cpuRatio float64    // PyTorch's wall time and processor time, divided by Carillon's
 	peaks           [2]float64 // peak memory in bytes, ours and theirs
 	versions        string
 }
@@ -40,13 +40,14 @@ func methodPairs(quick bool) int {
 	return 10
 }
 
-// methodsSection measures the methods whose "shape/method" matches only, in so many pairs of steps.
+// methodsSection measures each method whose "shape/method" matches the pattern only. turns is the number of pairs of steps.
 func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Regexp) error {
 	r.section("Each method vs. PyTorch")
-	if os.Getenv(python) == "" {
-		r.printf("Not measured: %s does not name a Python with torch, peft and adapters.\n", python)
+	if os.Getenv(pythonEnv) == "" {
+		r.printf("Not measured: %s does not name a Python with torch, peft and adapters.\n", pythonEnv)
 		return nil
 	}
+
 	rows := [][]string{
 		{
 			"model", "method", "trained", "carillon, tokens/s", "PyTorch, tokens/s", "times as fast", "by CPU time", "carillon, MiB",
@@ -66,6 +67,7 @@ func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Rege
 			}
 		}
 	}
+
 	r.describeMethods(turns, versions)
 	r.table(rows...)
 	return nil
@@ -76,15 +78,17 @@ func (r *report) describeMethods(turns int, versions string) {
 		"Carillon's time includes the copies of the trainable")
 	r.printf("parameters to XLA and of the gradients back. Both use the same random weights and tokens, " +
 		"and their results are compared first.")
+
 	var sizes []string
 	for _, s := range shapes {
 		sizes = append(sizes, fmt.Sprintf("%s %d x %d%s", s.title, s.rows, s.length, s.targets()))
 	}
 	r.printf("%s tokens; LoRA of rank 8 on %s, bottlenecks of a sixteenth of the width, 20 virtual tokens.",
 		strings.Join(sizes, ", "), "queries and values (GPT-2: c_attn)")
+
 	r.printf("Each runs in its own process, and they alternate step by step. Medians over %d pairs; "+
 		"memory is the process's peak, including loading.", turns)
-	r.printf("%s, PEFT and adapters. `%s=PYTHON go run ./test/bench -methods .`\n", versions, python)
+	r.printf("%s, PEFT and adapters. `%s=PYTHON go run ./test/bench -methods .`\n", versions, pythonEnv)
 }
 
 func (s shape) targets() string {
@@ -101,31 +105,41 @@ func (m measured) row(s shape, method string) []string {
 	if m.trained == 0 {
 		trained = "-"
 	}
+
 	return []string{
-		s.title, method, trained, fmt.Sprintf("%.0f", tokens/m.ours), fmt.Sprintf("%.0f", tokens/m.theirs),
-		fmt.Sprintf("%.2f", m.ratio), fmt.Sprintf("%.2f", m.cpuRatio), fmt.Sprintf("%.0f", m.peaks[0]/(1<<20)),
+		s.title,
+		method,
+		trained,
+		fmt.Sprintf("%.0f", tokens/m.ours),
+		fmt.Sprintf("%.0f", tokens/m.theirs),
+		fmt.Sprintf("%.2f", m.ratio),
+		fmt.Sprintf("%.2f", m.cpuRatio),
+		fmt.Sprintf("%.0f", m.peaks[0]/(1<<20)),
 		fmt.Sprintf("%.0f", m.peaks[1]/(1<<20)),
 	}
 }
 
-// measureShape measures the methods on a shape. Methods that only does not match are nil.
+// measureShape returns a result for each of methodNames. The result is nil for a method that the pattern does not match.
 func measureShape(ctx context.Context, s shape, turns int, only *regexp.Regexp) (all []*measured, err error) {
 	dir, err := os.MkdirTemp("", "bench")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+
 	for _, method := range methodNames {
 		if !only.MatchString(s.name + "/" + method) {
 			all = append(all, nil)
 			continue
 		}
+
 		if _, err := os.Stat(filepath.Join(dir, "config.json")); err != nil {
-			if out, err := exec.CommandContext(ctx, os.Getenv(python), "test/bench/methods.py", "write", s.name,
-				dir).CombinedOutput(); err != nil {
+			write := exec.CommandContext(ctx, os.Getenv(pythonEnv), "test/bench/methods.py", "write", s.name, dir)
+			if out, err := write.CombinedOutput(); err != nil {
 				return nil, fmt.Errorf("write the model: %w\n%s", err, out)
 			}
 		}
+
 		m, err := measurePair(ctx, s, method, dir, turns)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", method, err)
@@ -142,16 +156,19 @@ func measurePair(ctx context.Context, s shape, method, dir string, turns int) (m
 	if err != nil {
 		return nil, err
 	}
+
 	ours, err := startStepper(ctx, backend.MallocEnv(), exe, stepVerb, s.name, method, dir, strconv.Itoa(s.lanes))
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, ours.end()) }()
+
 	theirs, err := startPython(ctx, s, method, dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, theirs.end()) }()
+
 	if err := sameLoss(method, ours.first, theirs.first); err != nil {
 		return nil, err
 	}
@@ -161,7 +178,7 @@ func measurePair(ctx context.Context, s shape, method, dir string, turns int) (m
 
 // startPython starts the process that runs steps in PyTorch.
 func startPython(ctx context.Context, s shape, method, dir string) (*stepper, error) {
-	return startStepper(ctx, nil, os.Getenv(python), "test/bench/methods.py", "step", s.name, method, dir,
+	return startStepper(ctx, nil, os.Getenv(pythonEnv), "test/bench/methods.py", "step", s.name, method, dir,
 		strconv.Itoa(s.rows), strconv.Itoa(s.length), strconv.Itoa(s.target), strconv.Itoa(s.lanes))
 }
 
@@ -171,6 +188,7 @@ func sameLoss(method string, ours, theirs stepReport) error {
 	if ours.Trained != theirs.Trained {
 		return fmt.Errorf("%s: %d trainable parameters, PyTorch has %d", method, ours.Trained, theirs.Trained)
 	}
+
 	difference := math.Abs(ours.Loss-theirs.Loss) / theirs.Loss
 	if !job.MethodNamed(method).ChangesOutput && !(difference < 1e-4) {
 		return fmt.Errorf("%s: the loss is %v, with PyTorch %v", method, ours.Loss, theirs.Loss)
@@ -191,13 +209,18 @@ func (m *measured) take(ours, theirs *stepper, turns int) error {
 				return err
 			}
 		}
+
 		oursSeconds = append(oursSeconds, ours.last.Seconds)
 		theirsSeconds = append(theirsSeconds, theirs.last.Seconds)
 		ratio = append(ratio, theirs.last.Seconds/ours.last.Seconds)
 		cpuRatio = append(cpuRatio, theirs.last.CPU/ours.last.CPU)
 	}
-	m.ours, m.theirs = median(oursSeconds), median(theirsSeconds)
-	m.ratio, m.cpuRatio = median(ratio), median(cpuRatio)
+
+	m.ours = median(oursSeconds)
+	m.theirs = median(theirsSeconds)
+	m.ratio = median(ratio)
+	m.cpuRatio = median(cpuRatio)
+
 	for i, s := range []*stepper{ours, theirs} {
 		if err := s.finish(); err != nil {
 			return err

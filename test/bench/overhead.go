@@ -21,8 +21,8 @@ import (
 // overheadVerb is the argument that starts this program as a node of overheadSection.
 const overheadVerb = "around-node"
 
-// nodeRequest is a message to such a node: first the shard, whereupon the node opens its
-// links and replies with its address, then the roster.
+// nodeRequest is a message to an overheadNode. The first names the shard, and the node replies with its address.
+// The second has the roster.
 type nodeRequest struct {
 	Name   string        `json:"name"`
 	Shard  string        `json:"shard"`
@@ -30,11 +30,11 @@ type nodeRequest struct {
 	Roster roster.Roster `json:"roster"`
 }
 
-// nodeReply is the node's answer: first its address, then the time of each window.
+// nodeReply is a message from an overheadNode. The first has its address, and the second the times of its windows.
 type nodeReply struct {
 	ID   job.NodeID `json:"id"`
 	Addr string     `json:"addr"`
-	CPU  []float64  `json:"cpu"`  // milliseconds per step, all threads
+	CPU  []float64  `json:"cpu"`  // processor time of all threads, milliseconds per step
 	Wall []float64  `json:"wall"` // wall time, milliseconds per step
 }
 
@@ -45,23 +45,26 @@ const (
 	overheadWindow = 10 // steps of one measurement
 )
 
-// overheadSection measures everything in a step except the gradient.
+// overheadSection measures everything in a step except the gradient, whose time in milliseconds is given for comparison.
 func overheadSection(ctx context.Context, r *report, quick bool, gradient float64) error {
 	r.section("Per-step overhead")
 	windows := 40
 	if quick {
 		windows = 3
 	}
+
 	r.printf("A step without its gradient: batch, scales, quantization, sum over NATS, AdamW, digest and metrics. LoRA with %d",
 		overheadSize)
 	r.printf("parameters, q8, %d lanes. Each node is a process, and all its threads count. Medians over %d windows of %d steps.\n",
 		overheadLanes, windows, overheadWindow)
+
 	rows := [][]string{{"nodes", "CPU ms per step and node", "ms per step", "relative to the gradient above"}}
 	for _, n := range []int{1, 2, 3} {
 		cpu, wall, err := measureOverhead(ctx, n, windows)
 		if err != nil {
 			return fmt.Errorf("overhead of %d nodes: %w", n, err)
 		}
+
 		share := "not measured"
 		if gradient > 0 {
 			share = fmt.Sprintf("%.1f %%", 100*cpu/gradient)
@@ -80,16 +83,19 @@ func measureOverhead(ctx context.Context, n, windows int) (cpu, wall float64, er
 		return 0, 0, err
 	}
 	defer os.RemoveAll(dir)
+
 	path := filepath.Join(dir, "data.shard")
 	if _, err := shard.Build(path, shard.Info{Task: tasks.CausalLM, Vocab: 1000, Blank: -1}, overheadExamples()); err != nil {
 		return 0, 0, err
 	}
-	var nodes []*childNode
+
+	var nodes []*child
 	defer func() {
 		for _, c := range nodes {
 			err = errors.Join(err, c.end())
 		}
 	}()
+
 	r := roster.Roster{Number: job.RosterNumber{Incarnation: 1, Count: 1}, Kind: roster.Forced, Reason: "bench"}
 	lanes := roster.AssignLanes(overheadLanes, n)
 	for i := range n {
@@ -98,17 +104,21 @@ func measureOverhead(ctx context.Context, n, windows int) (cpu, wall float64, er
 			return 0, 0, err
 		}
 		nodes = append(nodes, c)
+
 		reply, err := c.request(nodeRequest{Name: fmt.Sprintf("n%d", i+1), Shard: path, Steps: (windows + 1) * overheadWindow})
 		if err != nil {
 			return 0, 0, err
 		}
 		r.Members = append(r.Members, roster.Member{ID: reply.ID, Name: reply.ID.Name(), Addr: reply.Addr, Lanes: lanes[i]})
 	}
-	for _, c := range nodes { // they start together, when each has the roster
+
+	// The nodes start together, once each of them has the roster.
+	for _, c := range nodes {
 		if err := c.send(nodeRequest{Roster: r}); err != nil {
 			return 0, 0, err
 		}
 	}
+
 	var cpus, walls []float64
 	for _, c := range nodes {
 		reply, err := c.receive()
@@ -133,14 +143,14 @@ func overheadExamples() []shard.Example {
 	return examples
 }
 
-// childNode is a child process that answers on its standard output.
-type childNode struct {
+// child is a child process that answers on its standard output.
+type child struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
 }
 
-func startNode(ctx context.Context) (*childNode, error) {
+func startNode(ctx context.Context) (*child, error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -148,7 +158,7 @@ func startNode(ctx context.Context) (*childNode, error) {
 	return startChild(exec.CommandContext(ctx, exe, overheadVerb))
 }
 
-func startChild(cmd *exec.Cmd) (*childNode, error) {
+func startChild(cmd *exec.Cmd) (*child, error) {
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -158,26 +168,28 @@ func startChild(cmd *exec.Cmd) (*childNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &childNode{cmd: cmd, in: in, out: bufio.NewReader(out)}, cmd.Start()
+
+	return &child{cmd: cmd, in: in, out: bufio.NewReader(out)}, cmd.Start()
 }
 
-func (c *childNode) send(r nodeRequest) error { return json.NewEncoder(c.in).Encode(r) }
+func (c *child) send(r nodeRequest) error { return json.NewEncoder(c.in).Encode(r) }
 
-func (c *childNode) receive() (a nodeReply, err error) {
+func (c *child) receive() (a nodeReply, err error) {
 	line, err := c.out.ReadBytes('\n')
 	if err != nil {
 		return a, fmt.Errorf("read from the benchmark's node: %w", err)
 	}
-	return a, json.Unmarshal(line, &a)
+	err = json.Unmarshal(line, &a)
+	return a, err
 }
 
-func (c *childNode) request(r nodeRequest) (nodeReply, error) {
+func (c *child) request(r nodeRequest) (nodeReply, error) {
 	if err := c.send(r); err != nil {
 		return nodeReply{}, err
 	}
 	return c.receive()
 }
 
-func (c *childNode) end() error {
+func (c *child) end() error {
 	return errors.Join(c.in.Close(), c.cmd.Wait())
 }

@@ -11,10 +11,12 @@ import (
 // A shape is a model and the batch of a step. test/bench/methods.py has a model with the same
 // name.
 type shape struct {
-	name, title          string
-	rows, length, target int // of all its lanes together; target is the length of the decoder's rows
-	lora                 []string
-	lanes                int // whose gradients are computed one after the other
+	name, title string
+	rows        int      // rows in all lanes together
+	length      int      // tokens in a row
+	target      int      // tokens in a decoder's row, or 0 unless the model is an encoder-decoder
+	lora        []string // LoRA's target modules
+	lanes       int      // number of lanes, which are computed one after the other
 }
 
 var shapes = []shape{
@@ -23,7 +25,7 @@ var shapes = []shape{
 	{name: "t5", title: "T5 small", rows: 8, length: 128, target: 32, lora: []string{"q", "v"}, lanes: 1},
 }
 
-// llama is measured on a real model (modelSection).
+// llama is the shape that modelSection measures on a real model.
 var llama = shape{
 	name:   "llama",
 	title:  "Llama",
@@ -52,7 +54,7 @@ func (s shape) spec(method string) job.Spec {
 	}
 }
 
-// lane returns the batch of each lane. All are equal, because only their time counts.
+// lane returns the batch of one lane. All lanes get the same batch, because only their time matters.
 func (s shape) lane() shard.Batch {
 	s.rows /= s.lanes
 	return s.input()
@@ -64,9 +66,11 @@ func (s shape) input() shard.Batch {
 	for i := range in.Mask {
 		in.Mask[i] = 1
 	}
+
 	switch {
 	case s.target > 0:
-		in.TargetLen, in.Targets = s.target, testTokens(s.rows*s.target, 17)
+		in.TargetLen = s.target
+		in.Targets = testTokens(s.rows*s.target, 17)
 		in.DecoderTokens = shiftRight(in.Targets, s.target)
 	case s.name == "bert":
 		for i := range s.rows {

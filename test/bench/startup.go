@@ -23,19 +23,23 @@ func startupSection(ctx context.Context, r *report, quick bool) error {
 		r.printf("Not measured: demo/base has no model.safetensors.\n")
 		return nil
 	}
+
 	dir, err := os.MkdirTemp("", "bench")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	exe, err := buildCarillon(ctx, dir)
 	if err != nil {
 		return err
 	}
+
 	runs := 5
 	if quick {
 		runs = 1
 	}
+
 	var first, compile, rest []float64
 	for i := range runs {
 		f, c, err := startup(ctx, exe, filepath.Join(dir, fmt.Sprint(i)))
@@ -46,6 +50,7 @@ func startupSection(ctx context.Context, r *report, quick bool) error {
 		compile = append(compile, c)
 		rest = append(rest, f-c)
 	}
+
 	r.printf("`carillon train recipes/demo.yaml --nodes 2`, medians of %d runs.\n", runs)
 	r.table([]string{"seconds to the end of the first step", "compilation", "everything else"},
 		[]string{fmt.Sprintf("%.1f", median(first)), fmt.Sprintf("%.1f", median(compile)), fmt.Sprintf("%.1f", median(rest))})
@@ -74,12 +79,14 @@ func startup(ctx context.Context, exe, out string) (first, compile float64, err 
 		}
 		return 0, 0, fmt.Errorf("%v: %w\n%s", cmd.Args, err, text)
 	}
+
 	var res carillon.Run
 	if err := json.Unmarshal(text, &res); err != nil {
 		return 0, 0, fmt.Errorf("%v: %w", cmd.Args, err)
 	}
+
 	for _, node := range []string{"n1", "n2"} {
-		took, err := between(filepath.Join(out, "logs", node+".log"), "msg=compiling", "msg=compiled")
+		took, err := secondsBetween(filepath.Join(out, "logs", node+".log"), "msg=compiling", "msg=compiled")
 		if err != nil {
 			return 0, 0, err
 		}
@@ -88,12 +95,13 @@ func startup(ctx context.Context, exe, out string) (first, compile float64, err 
 	return res.FirstStep, compile, nil
 }
 
-// between returns the seconds between the first log lines that contain a and b.
-func between(path, a, b string) (float64, error) {
+// secondsBetween returns the seconds secondsBetween the first log lines that contain a and b.
+func secondsBetween(path, a, b string) (float64, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
+
 	var at [2]time.Time
 	for line := range strings.Lines(string(text)) {
 		stamp, rest, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")
@@ -105,6 +113,7 @@ func between(path, a, b string) (float64, error) {
 			}
 		}
 	}
+
 	if at[0].IsZero() || at[1].IsZero() {
 		return 0, fmt.Errorf("%s: no lines with %s and %s", path, a, b)
 	}

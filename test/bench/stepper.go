@@ -11,9 +11,9 @@ import (
 	"os/exec"
 )
 
-// stepper is a child process that runs steps, ours or PyTorch's.
+// stepper is a child process that runs steps on request, in Carillon or in PyTorch.
 type stepper struct {
-	childNode
+	child
 	stderr      *bytes.Buffer
 	first, last stepReport
 }
@@ -23,6 +23,7 @@ func startStepper(ctx context.Context, env []string, name string, args ...string
 	cmd.Env = append(cmd.Environ(), env...)
 	s := &stepper{stderr: &bytes.Buffer{}}
 	cmd.Stderr = s.stderr
+
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -31,7 +32,8 @@ func startStepper(ctx context.Context, env []string, name string, args ...string
 	if err != nil {
 		return nil, err
 	}
-	s.childNode = childNode{cmd: cmd, in: in, out: bufio.NewReader(out)}
+	s.child = child{cmd: cmd, in: in, out: bufio.NewReader(out)}
+
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
@@ -39,6 +41,7 @@ func startStepper(ctx context.Context, env []string, name string, args ...string
 		return nil, errors.Join(err, s.end())
 	}
 	s.first = s.last
+
 	return s, nil
 }
 

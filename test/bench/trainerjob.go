@@ -18,7 +18,7 @@ import (
 // trainerJob is what test/bench/jobs.py needs to repeat a run with Trainer.
 type trainerJob struct {
 	Spec       job.Spec    `json:"spec"`
-	Trainable  int         `json:"trainable"` // parameters
+	Trainable  int         `json:"trainable"` // number of trainable parameters
 	Steps      [][]example `json:"steps"`
 	Validation []example   `json:"validation"`
 }
@@ -27,13 +27,13 @@ type trainerJob struct {
 type example struct {
 	Tokens []int32     `json:"input_ids"`
 	Labels any         `json:"labels"`         // a class, or the ids of tokens
-	Rows   []shard.Row `json:"rows,omitempty"` // of a group, instead of the others
+	Rows   []shard.Row `json:"rows,omitempty"` // A group has only this field.
 }
 
 // trainerCommand returns the command that reads a trainerJob from its input. Carillon has fetched the
 // model before, so Trainer need not wait for the hub.
 func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, os.Getenv(python), jobsScript, verb, out)
+	cmd := exec.CommandContext(ctx, os.Getenv(pythonEnv), jobsScript, verb, out)
 	cmd.Env = append(cmd.Environ(), "HF_HUB_OFFLINE=1")
 	return cmd
 }
@@ -48,6 +48,7 @@ func repeatWithTrainer(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	cmd := trainerCommand(ctx, "loss", filepath.Join(dir, "trainer"))
 	cmd.Stdin = bytes.NewReader(text)
 	cmd.Stdout = os.Stdout
@@ -65,11 +66,13 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	set, err := shard.Open(r.Path(runs.DataFile))
 	if err != nil {
 		return nil, err
 	}
 	defer set.Close()
+
 	t := &trainerJob{Spec: recipe.Spec(), Trainable: r.Trainable}
 	t.addExamples(set)
 	return t, nil
@@ -79,6 +82,7 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 	var b shard.Batch
 	sampler := shard.Sampler(t.Spec.SamplerConfig())
 	task := set.Info().Task
+
 	t.Steps = make([][]example, t.Spec.TotalSteps(set.EpochLen()))
 	for step := range t.Steps {
 		for lane := range sampler.Lanes {
@@ -86,6 +90,7 @@ func (t *trainerJob) addExamples(set *shard.Set) {
 			t.Steps[step] = append(t.Steps[step], examplesOf(&b, task)...)
 		}
 	}
+
 	for i := range set.EvalBatches(sampler) {
 		set.EvalBatch(&b, sampler, i)
 		t.Validation = append(t.Validation, examplesOf(&b, task)...)
@@ -100,22 +105,23 @@ func examplesOf(b *shard.Batch, task tasks.Task) (all []example) {
 		}
 		return all
 	}
+
 	for row := range b.Real {
-		n := len(before(b.Mask[row*b.Len:][:b.Len], 0))
+		n := len(trimPadding(b.Mask[row*b.Len:][:b.Len], 0))
 		e := example{Tokens: slices.Clone(b.Tokens[row*b.Len:][:n]), Labels: slices.Clone(b.Labels[row*b.Len:][:n])}
 		switch task.Output() {
 		case tasks.OneClass:
 			e.Labels = b.Targets[row]
 		case tasks.TargetTokens:
-			e.Labels = slices.Clone(before(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
+			e.Labels = slices.Clone(trimPadding(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
 		}
 		all = append(all, e)
 	}
 	return all
 }
 
-// before returns a row up to its padding.
-func before(row []int32, padding int32) []int32 {
+// trimPadding returns a row up to its padding.
+func trimPadding(row []int32, padding int32) []int32 {
 	if i := slices.Index(row, padding); i >= 0 {
 		return row[:i]
 	}

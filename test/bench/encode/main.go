@@ -1,15 +1,8 @@
 // Command encode times the tokenizer for test/bench/encode.py.
 //
-// # How
-//
-// encode DIR FILE reads the tokenizer in DIR and the JSON list of texts in FILE. For each
-// line on standard input it encodes all texts once, on one thread, and prints the
-// seconds, the number of ids and their checksum. So the caller can run something else in
-// between.
-//
-// # Failure
-//
-// If something cannot be read, the program ends with an error.
+// encode DIR FILE reads the tokenizer in DIR and the JSON list of texts in FILE. For each line on standard input,
+// it encodes all texts once on one thread, and prints the seconds, the number of ids and their checksum. The caller
+// can therefore run another tokenizer between two lines.
 package main
 
 import (
@@ -28,7 +21,8 @@ import (
 )
 
 func main() {
-	runtime.GOMAXPROCS(1) // the garbage collector must not use another core
+	// The garbage collector must not use another core.
+	runtime.GOMAXPROCS(1)
 	if err := run(os.Args[1:], os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "encode:", err)
 		os.Exit(1)
@@ -39,6 +33,7 @@ func run(args []string, in io.Reader, out io.Writer) error {
 	if len(args) != 2 {
 		return errors.New("want DIR and FILE")
 	}
+
 	tok, err := tokenizer.Open(args[0], "")
 	if err != nil {
 		return err
@@ -47,6 +42,7 @@ func run(args []string, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	ids := make([][]int32, len(texts))
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		start := time.Now()
@@ -54,6 +50,7 @@ func run(args []string, in io.Reader, out io.Writer) error {
 			ids[i] = tok.Encode(text, ids[i][:0])
 		}
 		took := time.Since(start)
+
 		n, sum := checksum(ids)
 		if _, err := fmt.Fprintln(out, took.Seconds(), n, sum); err != nil {
 			return err
@@ -67,7 +64,8 @@ func readTexts(path string) (texts []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return texts, json.Unmarshal(data, &texts)
+	err = json.Unmarshal(data, &texts)
+	return texts, err
 }
 
 // checksum returns the number of all ids, and their CRC-32 as little-endian 32-bit

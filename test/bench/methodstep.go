@@ -22,17 +22,17 @@ import (
 // method.
 const stepVerb = "method-step"
 
-// stepReport is an output line of such a process: first the loss and the number of trained
-// parameters, then the time of each step, and last the peak memory.
+// stepReport is a line that a stepper prints. The first has the loss and the number of trainable parameters, the
+// next ones have the time of a step, and the last has the peak memory.
 type stepReport struct {
 	Loss     float64 `json:"loss,omitempty"`
 	Trained  int     `json:"trained,omitempty"`
 	Versions string  `json:"versions,omitempty"`
 	Seconds  float64 `json:"seconds,omitempty"`
-	CPU      float64 `json:"cpu,omitempty"`  // seconds of all threads
-	Peak     float64 `json:"peak,omitempty"` // bytes
+	CPU      float64 `json:"cpu,omitempty"`  // processor time of all threads, in seconds
+	Peak     float64 `json:"peak,omitempty"` // peak memory in bytes
 
-	Pieces []string `json:"pieces,omitempty"` // of an answer in a chat: the text of each token
+	Pieces []string `json:"pieces,omitempty"` // the text of each token of a chat's answer
 }
 
 // methodStep runs a step of a method for each line of input: a forward and a backward
@@ -42,13 +42,16 @@ func methodStep(args []string, in io.Reader, out io.Writer) error {
 	if len(args) != 4 {
 		return fmt.Errorf("%s has %d arguments; want a shape, a method, a model's directory and a number of lanes", stepVerb, len(args))
 	}
+
 	s, err := shapeOf(args[0])
-	if err == nil {
-		s.lanes, err = strconv.Atoi(args[3])
-	}
 	if err != nil {
 		return err
 	}
+	s.lanes, err = strconv.Atoi(args[3])
+	if err != nil {
+		return err
+	}
+
 	be, err := backend.Open(context.Background(), backend.Options{Name: backend.CPU, Offline: true})
 	if err != nil {
 		return err
@@ -58,6 +61,7 @@ func methodStep(args []string, in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer m.Close()
+
 	step, first, err := stepOf(m, s, args[1])
 	if err != nil {
 		return err
@@ -73,6 +77,7 @@ func serve(in io.Reader, out *json.Encoder, step func() (float64, error), first 
 	if err := out.Encode(first); err != nil {
 		return err
 	}
+
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		start := time.Now()
 		used := processTime()
@@ -83,6 +88,7 @@ func serve(in io.Reader, out *json.Encoder, step func() (float64, error), first 
 			return err
 		}
 	}
+
 	return out.Encode(stepReport{Peak: peakMemory()})
 }
 
@@ -91,21 +97,29 @@ func stepOf(m *model.Model, s shape, method string) (func() (float64, error), st
 	in := s.lane()
 	if method == "feature" {
 		e, err := m.Encoder("mean", job.InputFormat{})
-		return func() (float64, error) {
+		if err != nil {
+			return nil, stepReport{}, err
+		}
+
+		step := func() (float64, error) {
 			x, err := e.Features(in)
 			return meanAbs(x), err
-		}, stepReport{}, err
+		}
+		return step, stepReport{}, nil
 	}
+
 	session, err := m.NewSession(model.SettingsOf(s.spec(method)))
 	if err != nil {
 		return nil, stepReport{}, err
 	}
+
 	flat := session.Memory()
 	grad := make([]float32, session.Size())
 	if flat == nil {
 		flat = session.Initial()
 	}
-	return func() (total float64, err error) {
+
+	step := func() (total float64, err error) {
 		if err := session.Upload(flat); err != nil {
 			return 0, err
 		}
@@ -117,7 +131,8 @@ func stepOf(m *model.Model, s shape, method string) (func() (float64, error), st
 			total += float64(loss) / s.lossTerms()
 		}
 		return total, nil
-	}, stepReport{Trained: session.Size()}, nil
+	}
+	return step, stepReport{Trained: session.Size()}, nil
 }
 
 func meanAbs(x []float32) (sum float64) {
@@ -129,7 +144,7 @@ func meanAbs(x []float32) (sum float64) {
 
 // peakMemory returns the peak memory of this process in bytes, or 0 if it is not known.
 func peakMemory() float64 {
-	status, _ := os.ReadFile("/proc/self/status") // without this file the result is 0
+	status, _ := os.ReadFile("/proc/self/status")
 	for line := range strings.Lines(string(status)) {
 		var kib float64
 		if n, _ := fmt.Sscanf(line, "VmHWM: %f kB", &kib); n == 1 {

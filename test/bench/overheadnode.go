@@ -24,15 +24,18 @@ import (
 func overheadNode(in io.Reader, out io.Writer) error {
 	requests := json.NewDecoder(in)
 	replies := json.NewEncoder(out)
+
 	var r nodeRequest
 	if err := requests.Decode(&r); err != nil {
 		return err
 	}
+
 	data, err := shard.Open(r.Shard)
 	if err != nil {
 		return err
 	}
 	defer data.Close()
+
 	log := slog.New(slog.DiscardHandler)
 	id := job.NewNodeID(r.Name)
 	l, err := wire.Open(wire.Config{Job: "bench", Self: id, Listen: "127.0.0.1:0", Log: log})
@@ -40,14 +43,17 @@ func overheadNode(in io.Reader, out io.Writer) error {
 		return err
 	}
 	defer l.Close()
+
 	if err := replies.Encode(nodeReply{ID: id, Addr: l.Addr()}); err != nil {
 		return err
 	}
+
 	n := &node{gradient: testGradient()}
 	n.trainer, err = train.New(n.config(id, r.Steps, data, wire.TrainLinks{Links: l}, log))
 	if err != nil {
 		return err
 	}
+
 	if err := requests.Decode(&r); err != nil {
 		return err
 	}
@@ -55,14 +61,17 @@ func overheadNode(in io.Reader, out io.Writer) error {
 	if err := n.trainer.Run(context.Background()); err != nil {
 		return err
 	}
+
 	if err := replies.Encode(nodeReply{CPU: n.cpu, Wall: n.wall}); err != nil {
 		return err
 	}
-	_, _ = io.Copy(io.Discard, in) // other nodes may still request the last sum
+
+	// The node stays until its input ends, because other nodes may still request the last sum.
+	_, _ = io.Copy(io.Discard, in)
 	return nil
 }
 
-// node is a device, a train.Reporter and a train.Saver that cost next to nothing.
+// node implements a device, a train.Reporter and a train.Saver, all of which take almost no time.
 type node struct {
 	enginetest.Device
 	trainer  *train.Trainer
@@ -97,12 +106,21 @@ func (n *node) config(id job.NodeID, steps int, data *shard.Set, l train.Links, 
 		},
 		AllReduce: job.AllReduce{Compression: "q8", Algorithm: "auto"},
 	}
+
 	return train.Config{
-		Job: "bench", Self: id, Spec: spec, Steps: uint64(steps), Identity: "bench",
-		Params: []train.Param{{Name: "all", Size: overheadSize}},
-		Start:  train.State{W: make([]float32, overheadSize), M: make([]float32, overheadSize), V: make([]float32, overheadSize)},
-		Model:  enginetest.Model(engine.Buckets{0, overheadSize}, n),
-		Data:   data, Sampler: shard.Sampler(spec.SamplerConfig()), Links: l, Reporter: n, Saver: n,
+		Job:      "bench",
+		Self:     id,
+		Spec:     spec,
+		Steps:    uint64(steps),
+		Identity: "bench",
+		Params:   []train.Param{{Name: "all", Size: overheadSize}},
+		Start:    train.State{W: make([]float32, overheadSize), M: make([]float32, overheadSize), V: make([]float32, overheadSize)},
+		Model:    enginetest.Model(engine.Buckets{0, overheadSize}, n),
+		Data:     data,
+		Sampler:  shard.Sampler(spec.SamplerConfig()),
+		Links:    l,
+		Reporter: n,
+		Saver:    n,
 		Restore: func(context.Context, train.State, func()) (train.State, error) {
 			return train.State{}, fmt.Errorf("there is no checkpoint")
 		},
@@ -114,7 +132,7 @@ func (n *node) Start(b *shard.Batch, _ rng.Key, _ func() error) (engine.Pass, er
 	return constantPass{batch: b, gradient: n.gradient}, nil
 }
 
-// constantPass has a gradient that is computed already.
+// constantPass is a pass that returns a precomputed gradient.
 type constantPass struct {
 	engine.Pass // The engine calls only the methods below.
 	batch       *shard.Batch
@@ -135,12 +153,14 @@ func (n *node) Stepped(r train.Record) {
 	if r.Step%overheadWindow != 0 {
 		return
 	}
+
 	usage := processTime()
 	now := time.Now()
 	if !n.began.IsZero() {
 		n.cpu = append(n.cpu, float64(usage-n.usage)/float64(time.Millisecond)/overheadWindow)
 		n.wall = append(n.wall, float64(now.Sub(n.began))/float64(time.Millisecond)/overheadWindow)
 	}
+
 	n.usage = usage
 	n.began = now
 }
