@@ -12,13 +12,14 @@ import (
 	"carillon/model/backend"
 )
 
-// absent is a device whose buffers have only shapes. Its programs are compiled for real, and a run adds up their costs.
+// absent is a device whose buffers have only shapes. Its programs are really compiled, but executing one only adds its
+// cost to a total.
 type absent struct {
 	compute.Backend
 	target   *target
-	programs map[*program]bool // those that it was asked for
-	cost     cost              // of all runs
-	donated  int64             // bytes, in all runs
+	programs map[*program]bool // the programs that were compiled for this device
+	cost     cost              // total cost of all executions
+	donated  int64             // bytes donated in all executions
 }
 
 func newAbsent(t *target) *absent {
@@ -51,10 +52,12 @@ func (b builder) Compile() (compute.Executable, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := b.device.target.program(text)
 	if err != nil {
 		return nil, err
 	}
+
 	b.device.programs[p] = true
 	return &executable{program: p, device: b.device, outputs: outputs}, nil
 }
@@ -71,12 +74,13 @@ type program struct {
 func (p *program) ProgramID() uintptr    { return p.id }
 func (p *program) TemporaryBytes() int64 { return p.temporary }
 
-// program compiles StableHLO, once.
+// program compiles StableHLO, or returns the program that it has already compiled from the same text.
 func (t *target) program(text []byte) (*program, error) {
 	name := fmt.Sprintf("%.8x", sha256.Sum256(text))
 	if p, ok := t.programs[name]; ok {
 		return p, nil
 	}
+
 	c, err := t.compileOrLoad(name, text)
 	if err != nil {
 		return nil, fmt.Errorf("the compiler refuses %s: %w", t.path(name+".mlir"), err)
@@ -85,6 +89,7 @@ func (t *target) program(text []byte) (*program, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t.programs[name] = &program{
 		id:        uintptr(len(t.programs) + 1),
 		temporary: c.Temporary,
@@ -114,8 +119,10 @@ func (x *executable) Execute(inputs []compute.Buffer, donate []bool, _ compute.D
 	if donated != x.aliased {
 		return nil, fmt.Errorf("%d bytes are donated, and the compiled program aliases %d", donated, x.aliased)
 	}
+
 	x.device.donated += donated
 	x.device.cost.add(x.cost)
+
 	for _, shape := range x.outputs {
 		outputs = append(outputs, &buffer{shape: shape})
 	}

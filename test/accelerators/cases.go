@@ -10,7 +10,7 @@ import (
 	"carillon/job/recipe"
 )
 
-// configs are the config.json of the models.
+// configs holds the config.json of each model.
 var configs = map[string]string{
 	"gpt2": `{"model_type":"gpt2","vocab_size":512,"n_positions":256,"n_embd":128,"n_layer":2,"n_head":2}`,
 	"bert": `{"model_type":"bert","architectures":["BertForMaskedLM"],"vocab_size":512,"hidden_size":128,"intermediate_size":256,
@@ -28,15 +28,15 @@ var configs = map[string]string{
 		"linear_num_value_heads":2`),
 	"modernbert": small("modernbert", 2, `"local_attention":32`),
 	"mpnet":      small("mpnet", 1, `"architectures":["MPNetForMaskedLM"]`),
-	// Its gradient is large enough for the device to round it.
+	// This model's gradient is large enough to be quantized on the device.
 	"llama35m":  llama(32768, 1024, 256, 1, 16, 4, true),
 	"llama1b":   llama(128256, 2048, 8192, 16, 32, 8, true),
 	"llama8b":   llama(128256, 4096, 14336, 32, 32, 8, false),
 	"gpt2-124m": `{"model_type":"gpt2","vocab_size":50257,"n_positions":1024,"n_embd":768,"n_layer":12,"n_head":12}`,
 	"bert-110m": `{"model_type":"bert","architectures":["BertForMaskedLM"],"vocab_size":30522,"hidden_size":768,"intermediate_size":3072,
 		"num_hidden_layers":12,"num_attention_heads":12,"max_position_embeddings":512,"type_vocab_size":2}`,
-	"t5-220m": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":32128,"d_model":768,"d_kv":64,"d_ff":3072,"num_layers":12,"num_heads":12,
-		"decoder_start_token_id":0,"pad_token_id":0}`,
+	"t5-220m": `{"model_type":"t5","is_encoder_decoder":true,"vocab_size":32128,"d_model":768,"d_kv":64,"d_ff":3072,"num_layers":12,
+		"num_heads":12,"decoder_start_token_id":0,"pad_token_id":0}`,
 }
 
 // small returns the config.json of a small model with further keys.
@@ -46,12 +46,13 @@ func small(modelType string, layers int, keys string) string {
 }
 
 func llama(vocab, width, hidden, layers, heads, kvHeads int, tied bool) string {
-	return fmt.Sprintf(`{"model_type":"llama","vocab_size":%d,"hidden_size":%d,"intermediate_size":%d,"num_hidden_layers":%d,"num_attention_heads":%d,
-		"num_key_value_heads":%d,"max_position_embeddings":131072,"tie_word_embeddings":%t}`, vocab, width, hidden, layers, heads, kvHeads, tied)
+	const config = `{"model_type":"llama","vocab_size":%d,"hidden_size":%d,"intermediate_size":%d,"num_hidden_layers":%d,
+		"num_attention_heads":%d,"num_key_value_heads":%d,"max_position_embeddings":131072,"tie_word_embeddings":%t}`
+	return fmt.Sprintf(config, vocab, width, hidden, layers, heads, kvHeads, tied)
 }
 
-// sets are lists of cases. A case is a model, a method, rows x tokens, and further words: those of options, eval and
-// generate. A TPU leaves flash out.
+// sets are named lists of cases. A case consists of a model, a method, rows x tokens, and any keys of the map options.
+// The option flash is ignored on a TPU.
 var sets = map[string][]string{
 	"short": {"llama lora 2x128 bf16 flash 4bit", "llama35m full 1x16 bf16"},
 	"tiny": {
@@ -95,7 +96,7 @@ var sets = map[string][]string{
 	},
 }
 
-// options are the words of a case, with the keys that they set in its recipe.
+// options maps the optional words of a case to the recipe keys that they set. runCase handles eval and generate.
 var options = map[string][]string{
 	"bf16":          {"bf16=true"},
 	"flash":         {"flash_attention=true"},
@@ -143,6 +144,7 @@ func specOf(words []string, base string) (job.Spec, error) {
 	}
 
 	spec, _, err := recipe.Resolve(r, recipe.Facts{})
-	spec.ReinitWeights = true // the models have no files of weights; a recipe may say that only with method full
+	// The models have no weight files. A recipe accepts reinit_weights only with method full, so it is set here.
+	spec.ReinitWeights = true
 	return spec, err
 }

@@ -31,7 +31,7 @@ import (
 	"unsafe"
 )
 
-// Places of functions in PJRT's API.
+// These are indices into PJRT's table of functions.
 const (
 	errorMessage      = 1
 	pluginInitialize  = 3
@@ -46,16 +46,16 @@ const (
 // executable.
 const compileOptions = "\x1a\x0f\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x20\x01\x28\x01\x20\x01"
 
-// compiler is a plugin with the description of a device. What it gives to C stays in memory until the process ends.
+// compiler is a PJRT plugin with the description of a device. It never frees the C memory that it allocates.
 type compiler struct {
 	api      *C.api
 	topology unsafe.Pointer
 }
 
-// compiled is what a compiler has made of a program.
+// compiled is the result of compiling a program.
 type compiled struct {
 	Temporary int64  // bytes of memory besides inputs and outputs
-	Aliased   int64  // bytes of inputs whose memory outputs take
+	Aliased   int64  // bytes of input memory that the outputs reuse
 	Optimized []byte // a HloModuleProtoWithConfig
 }
 
@@ -65,19 +65,23 @@ func openCompiler(plugin, topology string, options map[string]string) (*compiler
 	if library == nil {
 		return nil, errors.New(C.GoString(C.dlerror()))
 	}
+
 	c := &compiler{api: C.api_of(C.dlsym(library, C.CString("GetPjrtApi")))}
 	if err := call(c, pluginInitialize, &C.object_args{}); err != nil {
 		return nil, err
 	}
+
 	t := C.topology_args{options: (*C.named)(C.calloc(C.size_t(len(options)+1), C.sizeof_named))}
 	t.name, t.name_size = text(topology)
 	for name, value := range options {
-		n := &unsafe.Slice(t.options, len(options))[t.count] // its kind, 0, is a string
+		// The option's kind stays 0, which means a string.
+		n := &unsafe.Slice(t.options, len(options))[t.count]
 		n.name, n.name_size = text(name)
 		n.value, n.value_size = text(value)
 		n.size = C.sizeof_named
-		t.count = t.count + 1
+		t.count++
 	}
+
 	err := call(c, topologyCreate, &t)
 	c.topology = t.topology
 	return c, err
@@ -93,31 +97,36 @@ func (c *compiler) compile(program []byte) (compiled, error) {
 		return compiled{}, err
 	}
 	defer call(c, executableDestroy, &C.object_args{object: args.executable})
+
 	memory := C.memory_args{executable: args.executable}
 	if err := call(c, memoryStats, &memory); err != nil {
 		return compiled{}, err
 	}
+
 	optimized, err := c.optimized(args.executable)
 	return compiled{Temporary: int64(memory.temporary), Aliased: int64(memory.aliases), Optimized: optimized}, err
 }
 
 func (c *compiler) optimized(executable unsafe.Pointer) ([]byte, error) {
+	// The first call returns the program's size, and the second its content.
 	args := C.optimized_args{executable: executable, program: newProgram()}
-	if err := call(c, optimizedProgram, &args); err != nil { // the first call tells the size
+	if err := call(c, optimizedProgram, &args); err != nil {
 		return nil, err
 	}
+
 	args.program.code = (*C.char)(C.malloc(args.program.code_size))
 	err := call(c, optimizedProgram, &args)
 	return C.GoBytes(unsafe.Pointer(args.program.code), C.int(args.program.code_size)), err
 }
 
-// call calls a function whose arguments begin with their size.
+// call calls a PJRT function. It fills in the first field of args, which must be the struct's size.
 func call[Args any](c *compiler, function C.int, args *Args) error {
 	*(*C.size_t)(unsafe.Pointer(args)) = C.size_t(unsafe.Sizeof(*args))
 	failure := C.call(c.api, function, unsafe.Pointer(args))
 	if failure == nil {
 		return nil
 	}
+
 	m := C.message_args{size: C.sizeof_message_args, failure: failure}
 	C.call(c.api, errorMessage, unsafe.Pointer(&m))
 	return errors.New(C.GoStringN(m.text, C.int(m.text_size)))

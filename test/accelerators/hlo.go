@@ -33,7 +33,7 @@ type instruction struct {
 	BackendConfig    []byte // JSON
 
 	operands []*instruction
-	fused    []*instruction // of a fusion
+	fused    []*instruction // the instructions inside a fusion
 }
 
 type shape struct {
@@ -44,27 +44,33 @@ type shape struct {
 
 // parseModule reads a HloModuleProtoWithConfig. go-xla has registered that type, but does not export it.
 func parseModule(data []byte) (module, error) {
-	var parsed struct{ HloModule module }
 	t, err := protoregistry.GlobalTypes.FindMessageByName("xla.HloModuleProtoWithConfig")
 	if err != nil {
 		return module{}, err
 	}
+
 	message := t.New().Interface()
-	if err = proto.Unmarshal(data, message); err == nil {
-		data, err = protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(message)
+	if err := proto.Unmarshal(data, message); err != nil {
+		return module{}, err
 	}
-	if err == nil {
-		err = json.Unmarshal(data, &parsed)
+	data, err = protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(message)
+	if err != nil {
+		return module{}, err
+	}
+
+	var parsed struct{ HloModule module }
+	if err := json.Unmarshal(data, &parsed); err != nil {
+		return module{}, err
 	}
 	parsed.HloModule.link()
-	return parsed.HloModule, err
+	return parsed.HloModule, nil
 }
 
-// link replaces ids by pointers.
+// link resolves the ids of operands and fused computations. An operand always precedes the instructions that use it.
 func (m module) link() {
 	for _, c := range m.Computations {
 		byID := map[json.Number]*instruction{}
-		for _, in := range c.Instructions { // operands come first
+		for _, in := range c.Instructions {
 			byID[in.ID] = in
 			for _, id := range in.OperandIDs {
 				in.operands = append(in.operands, byID[id])
@@ -80,7 +86,7 @@ func (m module) computation(id json.Number) *computation {
 	return m.Computations[slices.IndexFunc(m.Computations, func(c *computation) bool { return c.ID == id })]
 }
 
-// first returns the shape itself, or a tuple's first.
+// first returns the first element of a tuple, and any other shape unchanged.
 func (s shape) first() shape {
 	if len(s.TupleShapes) > 0 {
 		return s.TupleShapes[0]

@@ -1,8 +1,8 @@
 //go:build cgo && linux && amd64
 
-// Command accelerators lets XLA's pinned plugins compile Carillon's programs for GPUs and a TPU v5e, which need not
-// be there. The real engine runs a step on a device whose buffers have only shapes. The command fails if a program is
-// refused, has a loop, or has a float32 product under bf16. It prints memory, bytes moved and the roofline time.
+// Command accelerators compiles Carillon's programs for GPUs and a TPU v5e with XLA's pinned plugins, without needing
+// the hardware. The real engine runs a step on a device whose buffers have only shapes. The command fails if a program
+// is refused, has a loop, or has a float32 matmul under bf16. It prints memory, bytes moved and the roofline time.
 //
 //	accelerators [-targets l4,a100,h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
 //
@@ -10,7 +10,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -38,6 +37,7 @@ var (
 func main() {
 	flag.Parse()
 	log.SetFlags(0)
+
 	var err error
 	if all := strings.Split(*names, ","); len(all) > 1 {
 		err = parallel.Each(len(all), runtime.NumCPU(), func(i int) error { return runProcess(all[i]) })
@@ -51,8 +51,8 @@ func main() {
 
 // runProcess runs a target in a process of its own, because each plugin needs its own environment.
 func runProcess(target string) error {
-	cmd := exec.Command(os.Args[0],
-		append([]string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}, flag.Args()...)...)
+	args := []string{"-targets", target, "-set", *set, "-out", *out, "-yardstick", *yardstick}
+	cmd := exec.Command(os.Args[0], append(args, flag.Args()...)...)
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
@@ -70,6 +70,7 @@ func runTarget(ctx context.Context, name string) error {
 	if i < 0 || len(cases) == 0 {
 		return fmt.Errorf("target %q, set %q: want l4, a100, h100 or v5e, and short, tiny or real", name, *set)
 	}
+
 	t := targets[i]
 	if err := t.open(ctx, *out); err != nil {
 		return err
@@ -77,6 +78,7 @@ func runTarget(ctx context.Context, name string) error {
 	if *yardstick != "" {
 		return t.measureYardsticks(*yardstick)
 	}
+
 	err := t.report("the device test", "accepted", backend.RunTestGraphs(newRun(t).backend))
 	for _, c := range cases {
 		words := slices.DeleteFunc(strings.Fields(c), func(word string) bool { return word == "flash" && t.kind == backend.TPU })
@@ -86,10 +88,11 @@ func runTarget(ctx context.Context, name string) error {
 	return err
 }
 
-// report prints a line for a case.
+// report prints the result of a case. It returns err, with the names of the target and the case added.
 func (t *target) report(name string, result any, err error) error {
 	if err != nil {
-		result, err = "FAILED", fmt.Errorf("%s, %s: %w", t.name, name, err)
+		result = "FAILED"
+		err = fmt.Errorf("%s, %s: %w", t.name, name, err)
 	}
 	fmt.Printf("%-4s  %-50s %v\n", t.name, name, result)
 	return err
@@ -100,10 +103,12 @@ func (c cost) String() string {
 }
 
 func (r result) String() string {
+	excess := float64(r.predicted - r.peak)
 	text := fmt.Sprintf("%v, %2d programs, %2d downloads, %5.1f bytes copied a parameter; memory %6.3f GB, of which weights %6.3f; "+
 		"predicted %+5.1f %%, without weights %+5.1f %%",
-		r.cost, r.programs, r.downloads, r.copiedParameter, float64(r.peak)/1e9, float64(r.weights)/1e9,
-		100*float64(r.predicted-r.peak)/float64(r.peak), 100*float64(r.predicted-r.peak)/float64(r.peak-r.weights))
+		r.cost, r.programs, r.downloads, r.copiedPerParam, float64(r.peak)/1e9, float64(r.weights)/1e9,
+		100*excess/float64(r.peak), 100*excess/float64(r.peak-r.weights))
+
 	if r.estimated > 0 {
 		text += fmt.Sprintf("; time from the graphs %+3.0f %%", 100*(r.estimated/r.seconds-1))
 	}
@@ -113,35 +118,48 @@ func (r result) String() string {
 	return text
 }
 
-// measureYardsticks prints the cost of each folder's programs. A file's name begins with how often it runs.
+// measureYardsticks prints the total cost of the programs in each subdirectory of dir.
 func (t *target) measureYardsticks(dir string) error {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.mlir"))
 	if err != nil || len(files) == 0 {
 		return fmt.Errorf("%s has no programs; want the output of yardstick.py", dir)
 	}
+
 	sums := map[string]*cost{}
 	for _, file := range files {
 		name := filepath.Base(filepath.Dir(file))
-		sums[name] = cmp.Or(sums[name], &cost{})
+		if sums[name] == nil {
+			sums[name] = &cost{}
+		}
 		if err := t.addRuns(sums[name], file); err != nil {
 			return err
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(sums)) {
 		_ = t.report("JAX: "+name, sums[name], nil)
 	}
 	return nil
 }
 
+// addRuns adds the cost of the program in a file to sum. The file's name begins with the number of executions.
 func (t *target) addRuns(sum *cost, file string) error {
 	var runs int
+	if _, err := fmt.Sscanf(filepath.Base(file), "%d-", &runs); err != nil {
+		return err
+	}
+
 	text, err := os.ReadFile(file)
-	if _, errName := fmt.Sscanf(filepath.Base(file), "%d-", &runs); err != nil || errName != nil {
-		return errors.Join(err, errName)
+	if err != nil {
+		return err
 	}
 	p, err := t.program(text)
-	for ; err == nil && runs > 0; runs-- {
+	if err != nil {
+		return err
+	}
+
+	for range runs {
 		sum.add(p.cost)
 	}
-	return err
+	return nil
 }

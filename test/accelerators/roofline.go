@@ -14,43 +14,47 @@ import (
 	"carillon/launch/steptime"
 )
 
-// cost is what running programs takes, without copies and waits.
+// cost is the estimated cost of running programs. It excludes transfers and waiting.
 type cost struct {
-	seconds, bytes, flops  float64
-	loops, float32Products int
+	seconds, bytes, flops float64
+	loops, float32Matmuls int
 }
 
 func (c *cost) add(other cost) {
-	c.seconds, c.bytes, c.flops = c.seconds+other.seconds, c.bytes+other.bytes, c.flops+other.flops
-	c.loops, c.float32Products = c.loops+other.loops, c.float32Products+other.float32Products
+	c.seconds += other.seconds
+	c.bytes += other.bytes
+	c.flops += other.flops
+	c.loops += other.loops
+	c.float32Matmuls += other.float32Matmuls
 }
 
-// cost adds up the costs of a module's kernels, and counts its loops and float32 products.
+// cost adds up the costs of a module's kernels, and counts its loops and float32 matmuls.
 func (m module) cost(ofKernel func(*instruction) cost) (sum cost) {
 	for _, in := range m.computation(m.Entry).Instructions {
 		if !slices.Contains([]string{"parameter", "constant", "bitcast", "get-tuple-element", "tuple"}, in.Opcode) {
 			sum.add(ofKernel(in))
 		}
 	}
+
 	for _, c := range m.Computations {
 		for _, in := range c.Instructions {
 			if in.Opcode == "while" {
 				sum.loops++
 			}
-			if in.isProduct() && (in.operands[0].Shape.ElementType == "F32" || in.operands[1].Shape.ElementType == "F32") {
-				sum.float32Products++
+			if in.isMatmul() && (in.operands[0].Shape.ElementType == "F32" || in.operands[1].Shape.ElementType == "F32") {
+				sum.float32Matmuls++
 			}
 		}
 	}
 	return sum
 }
 
-// isProduct reports whether the instruction multiplies matrices. A TPU's compiler makes convolutions of them.
-func (in *instruction) isProduct() bool {
+// isMatmul reports whether the instruction multiplies matrices. The TPU's compiler turns matmuls into convolutions.
+func (in *instruction) isMatmul() bool {
 	return in.Opcode == "dot" || in.Opcode == "convolution" || strings.HasPrefix(in.CustomCallTarget, "__cublas")
 }
 
-// gpuCost returns the roofline of a compiled kernel on a device.
+// gpuCost returns a function that estimates a compiled kernel's cost on a device, with the roofline model.
 func gpuCost(d steptime.Device) func(*instruction) cost {
 	return func(in *instruction) cost {
 		k := graphcost.Kernel{Bytes: in.bytesMoved()}
@@ -62,7 +66,7 @@ func gpuCost(d steptime.Device) func(*instruction) cost {
 	}
 }
 
-// libraryCall returns the kernel's custom call, or nil. XLA puts one into a fusion if it reads slices.
+// libraryCall returns the kernel's custom call, or nil. XLA wraps a custom call in a fusion if its operands are slices.
 func (in *instruction) libraryCall() *instruction {
 	for _, x := range append([]*instruction{in}, in.fused...) {
 		if x.Opcode == "custom-call" && len(x.operands) > 0 {
@@ -72,18 +76,22 @@ func (in *instruction) libraryCall() *instruction {
 	return nil
 }
 
-// flops counts the operations of a call of cuBLAS or cuDNN, which here make all products.
+// flops counts the floating-point operations of a call to cuBLAS or cuDNN. With Triton off, they do all matmuls.
 func (in *instruction) flops() float64 {
 	result := in.Shape.first()
-	if strings.Contains(in.CustomCallTarget, "fmha") { // causal, so half of the scores: two products, and five backward
+
+	// Fused attention has two matmuls forward and five backward. It is causal, so it computes half of the scores.
+	if strings.Contains(in.CustomCallTarget, "fmha") {
 		if strings.Contains(in.CustomCallTarget, "Backward") {
 			return 5 * result.elements() * result.dim(2)
 		}
 		return 2 * result.elements() * result.dim(2)
 	}
-	if !in.isProduct() {
+
+	if !in.isMatmul() {
 		return 0
 	}
+
 	var config struct {
 		Gemm struct {
 			Dims struct {
@@ -94,6 +102,7 @@ func (in *instruction) flops() float64 {
 	if err := json.Unmarshal(in.BackendConfig, &config); err != nil || len(config.Gemm.Dims.Summed) == 0 {
 		panic("the compiler describes a product in an unknown way: " + string(in.BackendConfig))
 	}
+
 	n := 2 * result.elements()
 	for _, axis := range config.Gemm.Dims.Summed {
 		i, _ := axis.Int64()
@@ -102,27 +111,32 @@ func (in *instruction) flops() float64 {
 	return n
 }
 
-// bytesMoved is the size of a kernel's results, and of what it reads of its operands.
+// bytesMoved returns the bytes that a kernel writes and reads.
 func (in *instruction) bytesMoved() float64 {
 	n := in.Shape.bytes()
 	if last := len(in.Shape.TupleShapes) - 1; in.libraryCall() != nil && last > 0 {
-		n -= in.Shape.TupleShapes[last].bytes() // a library's workspace
+		// The last result of a library call is its workspace.
+		n -= in.Shape.TupleShapes[last].bytes()
 	}
+
 	for i, operand := range in.operands {
 		n += min(operand.Shape.bytes(), in.bytesSliced(i))
 	}
 	return n
 }
 
-// bytesSliced returns how much a fusion reads of an operand that it only gathers or slices, and else infinity.
+// bytesSliced returns the bytes that a fusion reads from an operand, if it only gathers or slices that operand.
+// Otherwise it returns infinity.
 func (in *instruction) bytesSliced(operand int) (n float64) {
 	aliases := map[*instruction]bool{}
 	for _, x := range in.fused {
-		switch reads := slices.ContainsFunc(x.operands, func(o *instruction) bool { return aliases[o] }); {
+		reads := slices.ContainsFunc(x.operands, func(o *instruction) bool { return aliases[o] })
+		switch {
 		case x.Opcode == "parameter":
 			aliases[x] = x.ParameterNumber.String() == strconv.Itoa(operand)
 		case !reads:
-		case x.Opcode == "bitcast" || x.Opcode == "convert": // a fusion converts only the elements that it needs
+		case x.Opcode == "bitcast" || x.Opcode == "convert":
+			// A fusion converts only the elements that it needs.
 			aliases[x] = true
 		case x.Opcode == "gather" || x.Opcode == "slice" || x.Opcode == "dynamic-slice":
 			n += x.Shape.bytes()
@@ -130,6 +144,7 @@ func (in *instruction) bytesSliced(operand int) (n float64) {
 			return math.Inf(1)
 		}
 	}
+
 	if in.fused == nil {
 		return math.Inf(1)
 	}
@@ -140,7 +155,7 @@ const v5eClock = 1.5e9 // cycles/s
 
 var estimatedCycles = regexp.MustCompile(`"estimated_cycles":"(\d+)"`)
 
-// v5eCost is the compiler's own estimate.
+// v5eCost returns a kernel's cost on a TPU v5e, from the compiler's own estimate of its cycles.
 func v5eCost(in *instruction) cost {
 	c := cost{bytes: in.bytesMoved()}
 	if match := estimatedCycles.FindSubmatch(in.BackendConfig); match != nil {

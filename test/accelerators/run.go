@@ -23,16 +23,17 @@ import (
 	"carillon/shard"
 )
 
-// result is what one step of a case takes.
+// result holds the measurements of one step of a case.
 type result struct {
 	cost
-	programs        int     // distinct ones, with those for evaluation and generation
-	weights, peak   int64   // bytes on the device: between steps, and at most
-	predicted       int64   // of peak, by the memory table
-	estimated       float64 // seconds on a GPU, from the graphs alone, as train --dry-run has them
-	downloads       int64   // blocking copies from the device
-	aliasedCache    int64   // see generate
-	copiedParameter float64 // bytes up and down for a trained parameter
+	programs       int     // number of distinct programs, including those for evaluation and generation
+	weights        int64   // bytes on the device between steps
+	peak           int64   // peak bytes on the device
+	predicted      int64   // peak bytes according to the memory table
+	estimated      float64 // seconds on a GPU, as train --dry-run estimates them from the graphs
+	downloads      int64   // number of blocking copies from the device
+	aliasedCache   int64   // bytes of the KV cache that are updated in place
+	copiedPerParam float64 // bytes uploaded and downloaded per trainable parameter
 }
 
 // run is a case on an absent device.
@@ -48,57 +49,83 @@ func newRun(t *target) *run {
 	return &run{device: device, backend: backend.OnDevice(device, backend.Choice{Kind: t.kind}, slog.Default())}
 }
 
-// runCase makes a step with the real engine, and what else the case's words ask for.
+// runCase runs a training step with the real engine. It also evaluates and generates if the case's words ask for that.
 func runCase(t *target, words []string) (res result, err error) {
 	r := newRun(t)
 	if err := r.load(t, words); err != nil {
 		return res, err
 	}
-	if res, err = r.measureStep(); err == nil && slices.Contains(words, "eval") {
-		_, _, err = r.session.Evaluate(r.input())
-	}
-	if err == nil && slices.Contains(words, "generate") {
-		res.aliasedCache, err = r.generate()
-	}
+
+	res, err = r.measure(words)
 	res.programs = len(r.device.programs)
 	return res, errors.Join(err, r.check())
+}
+
+func (r *run) measure(words []string) (result, error) {
+	res, err := r.measureStep()
+	if err != nil {
+		return res, err
+	}
+
+	if slices.Contains(words, "eval") {
+		if _, _, err := r.session.Evaluate(r.input()); err != nil {
+			return res, err
+		}
+	}
+	if slices.Contains(words, "generate") {
+		res.aliasedCache, err = r.generate()
+	}
+	return res, err
 }
 
 // generate runs the prefill and one more token. It returns the bytes of the KV cache that are updated in place.
 func (r *run) generate() (aliased int64, err error) {
 	before := r.device.donated
 	_, err = r.session.Generate([][]int32{{1, 2}, {3}}, decoding.Config{MaxNewTokens: 2, StopToken: -1})
-	if aliased = r.device.donated - before; err == nil && aliased == 0 {
-		err = errors.New("the KV cache is copied for each token; want it aliased")
+	if err != nil {
+		return 0, err
 	}
-	return aliased, err
+
+	aliased = r.device.donated - before
+	if aliased == 0 {
+		return 0, errors.New("the KV cache is copied for each token; want it aliased")
+	}
+	return aliased, nil
 }
 
 func (r *run) load(t *target, words []string) (err error) {
 	if r.spec, err = specOf(words, t.path(words[0])); err != nil {
 		return err
 	}
-	if err := errors.Join(tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"),
-		os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644)); err != nil {
+
+	if err := tokenizertest.Write(r.spec.BaseModel, "", 257, "</s>"); err != nil {
 		return err
 	}
+	if err := os.WriteFile(filepath.Join(r.spec.BaseModel, "config.json"), []byte(configs[words[0]]), 0o644); err != nil {
+		return err
+	}
+
 	options := model.SettingsOf(r.spec).Options()
 	options.NoValues = true
 	m, err := model.Load(r.backend, r.spec.BaseModel, options)
-	if err == nil {
-		r.session, err = m.NewSession(model.SettingsOf(r.spec))
+	if err != nil {
+		return err
 	}
+	r.session, err = m.NewSession(model.SettingsOf(r.spec))
 	return err
 }
 
 // check returns an error if a program that has run would be slow.
 func (r *run) check() error {
+	// The delta rule of Qwen3.5 stays in float32.
+	wantsOnlyBF16 := r.spec.BF16 && filepath.Base(r.spec.BaseModel) != "qwen3_5"
+
 	switch c := r.device.cost; {
 	case c.loops > 0:
 		return fmt.Errorf("%d loops have run, for each of whose turns the device waits; want none", c.loops)
-	case r.spec.BF16 && c.float32Products > 0 && filepath.Base(r.spec.BaseModel) != "qwen3_5": // the delta rule stays in float32
-		return fmt.Errorf("%d products of float32 have run; want none with bf16", c.float32Products)
-	case !r.spec.BF16 && c.float32Products == 0:
+	case wantsOnlyBF16 && c.float32Matmuls > 0:
+		return fmt.Errorf("%d products of float32 have run; want none with bf16", c.float32Matmuls)
+	case !r.spec.BF16 && c.float32Matmuls == 0:
 		return errors.New("no product of float32 was found in a job without bf16; so the check for them is broken")
 	}
 	return nil
@@ -111,7 +138,8 @@ func (r *run) measureStep() (res result, err error) {
 	}
 	after := r.backend.Offload().Stats()
 	res = result{cost: r.device.cost, weights: after.Used, peak: after.Peak, downloads: after.Downloads - before.Downloads}
-	res.copiedParameter = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
+	res.copiedPerParam = float64(after.Up+after.Down-before.Up-before.Down) / float64(r.session.Size())
+
 	facts, err := model.Inspect(model.SettingsOf(r.spec))
 	if err != nil {
 		return res, err
@@ -119,13 +147,18 @@ func (r *run) measureStep() (res result, err error) {
 	plan := launch.NewMemoryPlan(r.spec, facts)
 	plan.Kind = r.backend.Kind()
 	plan, err = plan.OnBackend()
-	res.predicted = plan.Predict().Node.Device()
-	if err != nil || r.backend.Kind() != backend.CUDA {
+	if err != nil {
 		return res, err
 	}
+	res.predicted = plan.Predict().Node.Device()
+	if r.backend.Kind() != backend.CUDA {
+		return res, nil
+	}
+
 	if res.predicted < res.peak {
 		return res, fmt.Errorf("the memory table predicts %d bytes; want at least the compiler's %d", res.predicted, res.peak)
 	}
+
 	kernels, err := model.Kernels(backend.CUDA, model.SettingsOf(r.spec))
 	for _, k := range kernels {
 		res.estimated += float64(r.spec.Lanes) * r.device.target.device.Roofline(k)
@@ -142,6 +175,7 @@ func (r *run) step() (err error) {
 		}
 		defer lanes[i].Close()
 	}
+
 	buckets := r.session.Buckets()
 	for bucket := buckets.Count() - 1; bucket >= 0; bucket-- {
 		if err := r.bucket(lanes, buckets.Size(bucket)); err != nil {
@@ -151,18 +185,24 @@ func (r *run) step() (err error) {
 	return nil
 }
 
+// bucket runs each lane's backward pass for the next gradient bucket, which has size parameters.
 func (r *run) bucket(lanes []*model.Backward, size int) (err error) {
+	if !r.session.QuantizesOnDevice() {
+		for _, lane := range lanes {
+			if _, err := lane.Next(func(int, []float32) {}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
 	kept := make([]*devicequant.Lane, len(lanes))
-	for i := 0; err == nil && i < len(lanes); i++ {
-		if r.session.QuantizesOnDevice() {
-			kept[i], _, err = lanes[i].Keep()
-		} else {
-			_, err = lanes[i].Next(func(int, []float32) {})
+	for i, lane := range lanes {
+		if kept[i], _, err = lane.Keep(); err != nil {
+			return err
 		}
 	}
-	if err != nil || !r.session.QuantizesOnDevice() {
-		return err
-	}
+
 	q, err := allreduce.NewQuantizer(allreduce.Codec(r.spec.Compression), len(lanes))
 	if err != nil {
 		return err

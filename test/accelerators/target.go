@@ -6,7 +6,6 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
-	"errors"
 	"html/template"
 	"os"
 	"path/filepath"
@@ -22,13 +21,13 @@ type target struct {
 	name, kind string
 	bundle     xlaplugin.Bundle
 	topology   string
-	options    map[string]string // of the topology
-	moreFlags  string            // XLA's, beside those of a real device
+	options    map[string]string // options for creating the topology
+	moreFlags  string            // XLA flags in addition to those of a real device
 	env        map[string]string
-	device     steptime.Device // of a GPU
+	device     steptime.Device // a GPU's roofline parameters
 	kernelCost func(*instruction) cost
 
-	dir      string // gets each program, and what the compiler has made of it
+	dir      string // directory for the programs and their compiled forms
 	compiler *compiler
 	programs map[string]*program
 }
@@ -36,14 +35,16 @@ type target struct {
 //go:embed gpu.txtpb
 var gpuConfig string
 
-// gpu is what gpu.txtpb needs to know of a GPU, from NVIDIA's data sheets and the CUDA programming guide's table of
-// compute capabilities.
+// gpu holds the values for the template gpu.txtpb. They come from NVIDIA's data sheets, and from the table of compute
+// capabilities in the CUDA programming guide.
 type gpu struct {
-	Name, Capability         string
-	Cores, FPUs, Threads     int     // the last two are for a core
-	Clock                    float64 // GHz
-	Memory, Bandwidth, L2    int64
-	SharedBytes, TensorFlops int // for a core; multiply-adds of bfloat16 in a tensor core's cycle
+	Name, Capability      string
+	Cores                 int
+	FPUs, Threads         int     // numbers per core
+	Clock                 float64 // GHz
+	Memory, Bandwidth, L2 int64
+	SharedBytes           int // shared memory per core
+	TensorFlops           int // bfloat16 multiply-adds per tensor core and cycle
 }
 
 // SharedBytesOfBlock is the most shared memory that a block can ask for.
@@ -54,11 +55,17 @@ func gpuTarget(name string, g gpu) *target {
 	if err := template.Must(template.New("").Parse(gpuConfig)).Execute(&config, g); err != nil {
 		panic(err)
 	}
+
 	device, _ := steptime.DeviceOf(g.Name, g.Memory)
 	return &target{
-		name: name, kind: backend.CUDA, bundle: xlaplugin.CUDACompiler, device: device, kernelCost: gpuCost(device),
-		options: map[string]string{"target_config": config.String(), "topology": "1x1x1"},
-		// deterministic_ops turns Triton's products off anyway. But with them on, XLA asks the device for cuBLAS's algorithms.
+		name:       name,
+		kind:       backend.CUDA,
+		bundle:     xlaplugin.CUDACompiler,
+		device:     device,
+		kernelCost: gpuCost(device),
+		options:    map[string]string{"target_config": config.String(), "topology": "1x1x1"},
+		// deterministic_ops disables Triton's matmuls anyway. But without this flag, XLA asks the missing device for
+		// cuBLAS's algorithms.
 		moreFlags: " --xla_gpu_enable_triton_gemm=false",
 	}
 }
@@ -91,14 +98,31 @@ var targets = []*target{
 		TensorFlops: 256,
 	}),
 	gpuTarget("h100", gpu{
-		Name: "NVIDIA H100 80GB HBM3", Capability: "major: 9 feature_extension: ACCELERATED_FEATURES",
-		Cores: 132, FPUs: 128, Threads: 2048, Clock: 1.98, Memory: 84942979072, Bandwidth: 3352320000000, L2: 50 << 20, SharedBytes: 233472, TensorFlops: 512,
+		Name:        "NVIDIA H100 80GB HBM3",
+		Capability:  "major: 9 feature_extension: ACCELERATED_FEATURES",
+		Cores:       132,
+		FPUs:        128,
+		Threads:     2048,
+		Clock:       1.98,
+		Memory:      84942979072,
+		Bandwidth:   3352320000000,
+		L2:          50 << 20,
+		SharedBytes: 233472,
+		TensorFlops: 512,
 	}),
 	{
-		name: "v5e", kind: backend.TPU, bundle: xlaplugin.TPU, kernelCost: v5eCost, topology: "v5e:2x2",
-		env: map[string]string{ // or libtpu asks Google's metadata server, writes logs to /tmp, and locks the machine's chips
-			"TPU_SKIP_MDS_QUERY": "1", "TPU_ACCELERATOR_TYPE": "v5litepod-4", "TPU_WORKER_HOSTNAMES": "localhost",
-			"TPU_LOG_DIR": "disabled", "ALLOW_MULTIPLE_LIBTPU_LOAD": "1",
+		name:       "v5e",
+		kind:       backend.TPU,
+		bundle:     xlaplugin.TPU,
+		kernelCost: v5eCost,
+		topology:   "v5e:2x2",
+		// Without these variables, libtpu asks Google's metadata server, writes logs to /tmp, and locks the machine's chips.
+		env: map[string]string{
+			"TPU_SKIP_MDS_QUERY":         "1",
+			"TPU_ACCELERATOR_TYPE":       "v5litepod-4",
+			"TPU_WORKER_HOSTNAMES":       "localhost",
+			"TPU_LOG_DIR":                "disabled",
+			"ALLOW_MULTIPLE_LIBTPU_LOAD": "1",
 		},
 	},
 }
@@ -109,31 +133,44 @@ func (t *target) open(ctx context.Context, out string) error {
 	if err != nil {
 		return err
 	}
+
 	t.dir = filepath.Join(out, t.name+"-"+t.bundle.Name())
 	t.programs = map[string]*program{}
-	err = errors.Join(os.MkdirAll(t.dir, 0o755), os.Setenv("XLA_FLAGS", os.Getenv("XLA_FLAGS")+t.moreFlags))
+	if err := os.MkdirAll(t.dir, 0o755); err != nil {
+		return err
+	}
+
+	if err := os.Setenv("XLA_FLAGS", os.Getenv("XLA_FLAGS")+t.moreFlags); err != nil {
+		return err
+	}
 	for name, value := range t.env {
-		err = errors.Join(err, os.Setenv(name, value))
+		if err := os.Setenv(name, value); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		t.compiler, err = openCompiler(plugin, t.topology, t.options)
-	}
+
+	t.compiler, err = openCompiler(plugin, t.topology, t.options)
 	return err
 }
 
 func (t *target) path(file string) string { return filepath.Join(t.dir, file) }
 
-// compileOrLoad compiles a program, unless an earlier run has.
+// compileOrLoad compiles a program, or loads the result that an earlier run has saved.
 func (t *target) compileOrLoad(name string, text []byte) (c compiled, err error) {
 	if data, err := os.ReadFile(t.path(name + ".json")); err == nil && json.Unmarshal(data, &c) == nil {
 		return c, nil
 	}
+
 	if err := os.WriteFile(t.path(name+".mlir"), text, 0o644); err != nil {
 		return c, err
 	}
 	if c, err = t.compiler.compile(text); err != nil {
 		return c, err
 	}
+
 	data, err := json.Marshal(c)
-	return c, errors.Join(err, os.WriteFile(t.path(name+".json"), data, 0o644))
+	if err != nil {
+		return c, err
+	}
+	return c, os.WriteFile(t.path(name+".json"), data, 0o644)
 }

@@ -56,7 +56,7 @@ func TestOneHash(t *testing.T) {
 	t.Run("a failed device", func(t *testing.T) {
 		needEmulator(t)
 
-		// The device test runs 100 kernels, and the node about twice as many for its test batch and in each step.
+		// The device test runs 100 kernels. The node's test batch and each step run about twice as many.
 		got := newMachine(t, "l4,l4", cache, "CUDAEMU_FAIL_DEVICE=1", "CUDAEMU_FAIL_AFTER=600").train(j)
 		checkSameBits(t, got, want)
 

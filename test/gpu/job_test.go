@@ -26,7 +26,7 @@ func tiny(modelType string, keys ...string) string {
 	return fmt.Sprintf(`{"model_type": %q, %s}`, modelType, strings.Join(slices.Insert(keys, 0, common), ", "))
 }
 
-// writeBase writes a base model with random weights and a tokenizer of 260 tokens, and returns its folder.
+// writeBase writes a base model with random weights and a tokenizer of 260 tokens, and returns its directory.
 func writeBase(t *testing.T, config string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -59,7 +59,7 @@ const (
 	preference = `{"prompt": "# is", "chosen": " yes ?", "rejected": " no"}`
 )
 
-// writeRecords writes a file of 24 records from a pattern like those of records, and returns its path.
+// writeRecords writes a file of 24 records, in which it replaces the placeholders # and ?, and returns its path.
 func writeRecords(t *testing.T, record string) string {
 	t.Helper()
 	var text strings.Builder
@@ -74,12 +74,12 @@ func writeRecords(t *testing.T, record string) string {
 
 // tinyJob is a recipe, and changes to it.
 type tinyJob struct {
-	recipe string   // its file
-	set    []string // key=value
+	recipe string   // path of the recipe
+	set    []string // changes, as key=value
 }
 
-// newJob returns a job that trains LoRA for two steps of two lanes, on a new base model with a config.json. It has one length
-// of batch, and evaluates nothing, so that it compiles few programs.
+// newJob returns a job that trains LoRA for two steps of two lanes, on a new base model with the given config.json. The
+// job has one length bucket and evaluates nothing, so that it compiles few programs.
 func newJob(t *testing.T, config string, task tasks.Task, set ...string) tinyJob {
 	t.Helper()
 	base := writeBase(t, config)
@@ -117,7 +117,7 @@ func (j tinyJob) with(set ...string) tinyJob {
 	return j
 }
 
-// tryToTrain runs carillon train with further flags. It returns the run's folder, and the command's output and error.
+// tryToTrain runs carillon train with further flags. It returns the run's directory, and the command's output and error.
 func (m machine) tryToTrain(j tinyJob, flags ...string) (dir, output string, err error) {
 	dir = filepath.Join(m.t.TempDir(), "run")
 	args := []string{"train", j.recipe, "--backend", m.backend, "--out", dir, "--spot", "off"}
@@ -132,17 +132,17 @@ func (m machine) tryToTrain(j tinyJob, flags ...string) (dir, output string, err
 // outcome is a finished run. Its Digest is that of the last step.
 type outcome struct {
 	*run.Run
-	output string    // of carillon train
-	log    string    // of the node n1
-	losses []float64 // of each step, and then of the validation set if there is one
-	norms  []float64 // of each step's gradient
+	output string    // the output of carillon train
+	log    string    // the log of node n1
+	losses []float64 // the loss of each step, followed by the validation loss if there is one
+	norms  []float64 // the gradient norm of each step
 }
 
 // train trains a job, which must succeed.
 func (m machine) train(j tinyJob, flags ...string) outcome {
 	m.t.Helper()
 	dir, output, err := m.tryToTrain(j, flags...)
-	log, _ := os.ReadFile(filepath.Join(dir, run.LogDir, "n1.log")) // a fitted classifier has no node
+	log, _ := os.ReadFile(filepath.Join(dir, run.LogDir, "n1.log")) // A fitted classifier has no node, and so no log.
 	if err != nil {
 		m.t.Fatalf("train on %s: %v\n%s\nThe log of n1:\n%s", m.backend, err, output, log)
 	}
@@ -198,7 +198,8 @@ func checkNear(t *testing.T, what string, got, want []float64, tolerance float64
 		largest = max(largest, math.Abs(want[i]))
 	}
 
-	off := furthest / largest // NaN if all are 0, which would prove nothing
+	// If all numbers are 0, which would prove nothing, the quotient is NaN and the check fails.
+	off := furthest / largest
 	if !(off <= tolerance) {
 		t.Errorf("%s: %v, want %v; that is off by %.1e, and the tolerance is %.0e", what, got, want, off, tolerance)
 		return

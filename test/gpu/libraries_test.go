@@ -21,8 +21,8 @@ func nvidiaDir(t *testing.T) string {
 	return filepath.Join(filepath.Dir(plugin), "../../nvidia")
 }
 
-// otherCUDA returns the environment of a machine with another CUDA on its search paths (jax-ml/jax#17497, #25344). That has a file
-// for each installed library and program, and none of them works.
+// otherCUDA returns the environment of a machine with another CUDA installation on its search paths (jax-ml/jax#17497,
+// #25344). That installation has a broken file for each of Carillon's libraries and programs.
 func otherCUDA(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -40,7 +40,7 @@ func otherCUDA(t *testing.T) []string {
 	return []string{"LD_LIBRARY_PATH=" + dir, "CUDA_HOME=" + dir, "PATH=" + filepath.Join(dir, "bin") + ":" + os.Getenv("PATH")}
 }
 
-// runLoader runs testdata/loader, without the emulator: it has the real libraries.
+// runLoader runs testdata/loader without the emulator, so that it loads NVIDIA's real libraries.
 func runLoader(t *testing.T, loader, dir string, env []string) (string, error) {
 	cmd := testtool.Command(t, loader, dir)
 	cmd.Env = append(os.Environ(), env...)

@@ -20,14 +20,14 @@ type machine struct {
 	t       *testing.T
 	backend string
 	program string   // the path of carillon, if it is not the usual one
-	env     []string // NAME=VALUE; the last of a name counts
+	env     []string // NAME=VALUE entries, of which later ones override earlier ones
 	log     string   // the emulator's log file; "" if the machine does not use the emulator
 }
 
 // newMachine returns a machine with a GPU of each kind in a list such as "l4,l4", and with further environment variables,
-// such as those of test/cudaemu/README.md. With real GPUs only the number of kinds counts.
+// such as those of test/cudaemu/README.md. With real GPUs, only the length of the list matters.
 //
-// The test fails if the emulator lacks something, or if it skips work or ruins a device although no variable asks for that.
+// The test fails if the emulator lacks a feature, or if it skips work or fails a device although no variable asks for that.
 func newMachine(t *testing.T, kinds string, env ...string) machine {
 	t.Helper()
 	m := machine{t: t, backend: backend.CUDA}
@@ -57,6 +57,7 @@ func firstGPUs(t *testing.T, n int) string {
 	if n > len(realGPUs) {
 		t.Skipf("it needs %d GPUs, and this machine has %d", n, len(realGPUs))
 	}
+
 	var uuids []string
 	for _, g := range realGPUs[:n] {
 		uuids = append(uuids, g.uuid)
@@ -77,7 +78,7 @@ func (m machine) sets(name string) bool {
 	return slices.ContainsFunc(m.env, func(entry string) bool { return strings.HasPrefix(entry, name+"=") })
 }
 
-// command returns a command that sees the machine's GPUs. It runs in an empty folder.
+// command returns a command that sees the machine's GPUs. It runs in an empty directory.
 func (m machine) command(name string, args ...string) *exec.Cmd {
 	line := slices.Concat([]string{name}, args)
 	if m.log != "" {

@@ -3,6 +3,7 @@ package gpu
 import (
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,9 +20,9 @@ var (
 )
 
 var (
-	emulated bool      // this machine has no NVIDIA GPU
+	emulated bool      // whether this machine lacks an NVIDIA GPU
 	emulator string    // the script that runs a command on emulated GPUs
-	realGPUs []realGPU // none if they are emulated
+	realGPUs []realGPU // this machine's GPUs, if it has any
 )
 
 // realGPU is one of this machine's GPUs.
@@ -39,22 +40,21 @@ func TestMain(m *testing.M) {
 	}
 
 	dir, err := os.MkdirTemp("", "carillon-gpu-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		err = setUp(dir)
-	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		_ = os.RemoveAll(dir) // Exit runs no deferred call
-		os.Exit(1)
+		log.Fatal(err)
 	}
+	if err := setUp(dir); err != nil {
+		_ = os.RemoveAll(dir)
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
 
 	fmt.Println(whichGPUs())
 	m.Run()
 	fmt.Println(whichGPUs())
 }
 
-// setUp builds the program in dir unless there is one, installs the plugin, and finds the GPUs or builds the emulator.
+// setUp builds the program in dir unless -carillon names one. It installs the plugin, and finds the GPUs or builds the emulator.
 func setUp(dir string) (err error) {
 	if *program == "" {
 		*program = filepath.Join(dir, "carillon")
@@ -65,6 +65,7 @@ func setUp(dir string) (err error) {
 	if *program, err = filepath.Abs(*program); err != nil {
 		return err
 	}
+
 	if err := runAloud(*program, "backend", "install", backend.CUDA); err != nil {
 		return err
 	}
@@ -121,6 +122,7 @@ func whichGPUs() string {
 	if emulated {
 		return "EMULATED GPUs: this machine has no NVIDIA GPU, so the tests use test/cudaemu"
 	}
+
 	var names []string
 	for _, g := range realGPUs {
 		names = append(names, g.name)

@@ -14,7 +14,7 @@ import (
 // failedAllocation is in a node's log if XLA has refused an allocation, which it does only after ten seconds.
 const failedAllocation = "ran out of memory earlier than expected"
 
-// skipLargeKernels makes the emulator fast. The sizes stay real, and the numbers do not.
+// skipLargeKernels makes the emulator fast. Allocations keep their real sizes, but the computed values are wrong.
 const skipLargeKernels = "CUDAEMU_MAX_WORK=1e6"
 
 // offloadedJob returns a job with one step whose activations are several times what one of its programs needs.
@@ -24,7 +24,7 @@ func offloadedJob(t *testing.T, set ...string) tinyJob {
 	return newJob(t, config, tasks.CausalLM, "length_buckets=512", "max_steps=1", "lanes=1", "micro_batch_size=1").with(set...)
 }
 
-// predictMemory returns the least memory that a GPU must have for a job, and that with which nothing is offloaded, in bytes.
+// predictMemory returns the GPU memory in bytes that a job needs at least, and that it needs to avoid offloading.
 func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 	t.Helper()
 	recipe, err := carillon.LoadRecipe(j.recipe)
@@ -43,7 +43,7 @@ func predictMemory(t *testing.T, j tinyJob) (least, all int64) {
 	return prediction.DeviceLeast, prediction.Node.Device()
 }
 
-// Whatever the prediction accepts runs on XLA's allocator without a failed allocation, and gives the same bits.
+// With every pool size that the prediction accepts, a job has no failed allocation in XLA, and gives the same bits.
 func TestEveryAcceptedPoolSizeIsEnough(t *testing.T) {
 	begin(t)
 
@@ -78,8 +78,9 @@ func testPoolSizes(t *testing.T, j tinyJob) {
 		pool := least + (all-least)*int64(i)/int64(sizes-1)
 		m := newMachine(t, "l4", fmt.Sprint(backend.MemoryEnv, "=", pool))
 
-		// Real numbers take long on the emulator, so it computes them for the smallest and the largest pool.
-		computes := !emulated || (!testing.Short() && (i == 0 || i == sizes-1))
+		// Computing the true values takes long on the emulator, so it does that only for the smallest and the largest pool.
+		isExtreme := i == 0 || i == sizes-1
+		computes := !emulated || (isExtreme && !testing.Short())
 		if !computes {
 			m = newMachine(t, "l4", fmt.Sprint(backend.MemoryEnv, "=", pool), skipLargeKernels)
 		}
@@ -102,7 +103,8 @@ func testPoolSizes(t *testing.T, j tinyJob) {
 	}
 }
 
-// The prediction has margins. Below it, the pool is so tight that a program's inputs leave no block for the rest.
+// The prediction has a safety margin. In a pool below the prediction, a program's inputs leave no free block that is large
+// enough for its other buffers.
 func TestAFragmentedPoolIsCompacted(t *testing.T) {
 	begin(t)
 	config := tiny("llama", `"hidden_size": 256, "intermediate_size": 1024, "num_hidden_layers": 3, "initializer_range": 0.02`)
@@ -133,7 +135,7 @@ func TestAJobThatBarelyFitsIsEvaluated(t *testing.T) {
 	j := offloadedJob(t, "val_set_size=4", "micro_batch_size=4")
 	least, _ := predictMemory(t, j)
 
-	// Of a GPU this small, Carillon uses two thirds of what a context leaves.
+	// On a GPU this small, Carillon uses two thirds of the memory that CUDA's context leaves.
 	const contextMiB = 190
 	size := fmt.Sprint("CUDAEMU_MIB=", least*3/2>>20+contextMiB+1)
 

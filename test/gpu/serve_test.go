@@ -38,6 +38,7 @@ func TestServeIsNearTheCPU(t *testing.T) {
 		r.tuned = s.complete(s.fineTune("tiny", records))
 		return r
 	}
+
 	want := use(onHost(t, backend.CPU))
 	got := use(newMachine(t, "l4"))
 
@@ -52,7 +53,7 @@ func TestServeIsNearTheCPU(t *testing.T) {
 // server is a running carillon serve.
 type server struct {
 	t   *testing.T
-	api string // the URL
+	api string // base URL of the API
 }
 
 // serve serves a model with the name tiny until the test ends.
@@ -65,7 +66,7 @@ func (m machine) serve(model string) server {
 
 	check(m.t, cmd.Start())
 	m.t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // it fails if the server has ended
+		_ = cmd.Process.Signal(syscall.SIGTERM) // Signal fails if the server has ended.
 		_ = cmd.Wait()
 	})
 

@@ -10,7 +10,7 @@ import (
 )
 
 // setups are machines on which the first run has failed for users of JAX and other frameworks. The comments name
-// public reports; the other rows are their relatives.
+// public bug reports. Rows without one are variations of those cases.
 var setups = []struct {
 	name  string
 	gpus  string
@@ -18,8 +18,8 @@ var setups = []struct {
 	flags []string
 
 	trains bool
-	want   string // matches the output if the job trains, and otherwise the error in its last line
-	short  bool   // it is part of the short form
+	want   string // pattern for the output if the job trains, and otherwise for its last line
+	short  bool   // whether the case runs with -short
 }{
 	{
 		name: "a desktop", // jax-ml/jax#15361
@@ -148,7 +148,7 @@ var setups = []struct {
 	},
 }
 
-// On each of these machines a job trains, or ends with one error that has the fix.
+// On each of these machines, a job either trains or ends with one error that says how to fix it.
 func TestSetups(t *testing.T) {
 	begin(t)
 	needEmulator(t)

@@ -16,14 +16,14 @@ import (
 )
 
 // A GPU adds in another order than the CPU, and has its own exp and log. These are the fractions by which its losses, gradient
-// norms and log-probabilities may differ. TF32 would differ by 5e-4 in a single product.
+// norms and log-probabilities may differ. TF32 would differ by 5e-4 in a single matmul.
 const (
 	float32Tolerance = 1e-4
-	bf16Tolerance    = 5e-3 // from the fake GPU
+	bf16Tolerance    = 5e-3 // The reference for bf16 is the fake GPU.
 )
 
-// smooth keeps a small difference between two gradients small. q8 could turn one in the last bit into one in the eighth, and
-// with its usual epsilon AdamW takes a full step where the gradient is only a rounding error.
+// smooth has settings that keep a small difference between two gradients small. q8 could move a difference from the last
+// bit to the eighth, and with its usual epsilon AdamW takes a full step where the gradient is only a rounding error.
 var smooth = []string{"compression=q32", "adam_epsilon=1e-4"}
 
 // trainingCase is a job that trains on a kind of GPU, and on the host.
@@ -33,17 +33,17 @@ type trainingCase struct {
 	task   tasks.Task
 	method string
 	set    string // further changes to the recipe
-	record string // if not "", it replaces the task's row of records
+	record string // If set, this record replaces the task's usual one.
 
-	generate string // if not "", the result also generates text, with these flags
-	short    bool   // it is part of the short form
+	generate string // If set, the trained model also generates text with these flags.
+	short    bool   // whether the case runs with -short
 }
 
 const (
 	oneKeyHead = `"num_key_value_heads": 1, "head_dim": 8`
 	window     = `"sliding_window": 4`
 	twoLayers  = `"num_hidden_layers": 2`
-	wide       = `"hidden_size": 64, "intermediate_size": 64` // quantized rows have blocks of 64 weights
+	wide       = `"hidden_size": 64, "intermediate_size": 64` // Quantized rows have blocks of 64 weights.
 
 	gpt2 = `{"model_type": "gpt2", "vocab_size": 260, "n_embd": 16, "n_head": 2, "n_layer": 1, "n_positions": 64,
 		"initializer_range": 0.2, "eos_token_id": 259}`
@@ -60,7 +60,7 @@ var (
 	t5 = strings.Replace(infertest.T5, "{", `{"tie_word_embeddings": false, `, 1)
 )
 
-// encoder is tiny for a family of encoders, with the prefix of its class names.
+// encoder returns the config.json of a tiny encoder with a head for masked language modeling.
 func encoder(modelType string, keys ...string) string {
 	class := fmt.Sprintf(`"architectures": ["%sForMaskedLM"]`, families.ByModelType[modelType].Class)
 	return tiny(modelType, append(keys, class)...)
@@ -71,8 +71,8 @@ func multimodal(modelType, text string) string {
 	return fmt.Sprintf(`{"model_type": %q, "text_config": %s}`, modelType, text)
 }
 
-// trainingCases have each family, method and task at least once. The families in bf16 differ little from one in float32, whose
-// tolerance is far smaller.
+// trainingCases have each family, method and task at least once. The tolerance for bf16 is loose, so bf16 is used only for
+// families that closely resemble one that is tested in float32.
 var trainingCases = []trainingCase{
 	{gpu: "l4", config: llama, task: tasks.CausalLM, method: "lora", set: "lora.lora_dropout=0.1 neftune_noise_alpha=5", generate: greedy},
 	{gpu: "t4", config: gpt2, task: tasks.GRPO, method: "lora",
@@ -95,13 +95,14 @@ var trainingCases = []trainingCase{
 	{gpu: "t4", config: tiny("smollm3", oneKeyHead, wide), task: tasks.MultiLabel, method: "lora", set: "load_in_8bit=true"},
 	{gpu: "rtx5090", config: tiny("lfm2", `"layer_types": ["conv"], "num_key_value_heads": 1, "block_multiple_of": 8`),
 		task: tasks.CausalLM, method: "full", set: "sample_packing=true length_buckets=[32]", generate: greedy},
-	// Its rows get blockwise attention. The window keeps the work of an emulated GPU small.
+	// The rows of this case get blockwise attention. The window keeps the work of an emulated GPU small.
 	{gpu: "a100", config: tiny("mistral", oneKeyHead, window, `"max_position_embeddings": 2048`), task: tasks.CausalLM, method: "lora",
 		set:    "sample_packing=true length_buckets=[1040] lanes=1 micro_batch_size=1",
 		record: `{"prompt": "# is", "completion": "` + strings.Repeat(" no ?", 20) + `"}`},
 
 	{gpu: "l4", config: multimodal("mistral3", tiny("ministral3", oneKeyHead)), task: tasks.CausalLM, method: "feature"},
-	{gpu: "t4", config: multimodal("gemma3", tiny("gemma3_text", oneKeyHead, `"sliding_window": 8`)), // it reaches the prefix
+	// The window of this case is wide enough to reach the prefix.
+	{gpu: "t4", config: multimodal("gemma3", tiny("gemma3_text", oneKeyHead, `"sliding_window": 8`)),
 		task: tasks.CausalLM, method: "prefix", set: "prefix.num_virtual_tokens=4"},
 	{gpu: "h100", config: multimodal("gemma4", gemma4), task: tasks.CausalLM, method: "full", set: "gradient_checkpointing=true"},
 	{gpu: "a100", config: multimodal("qwen3_5", qwen35), task: tasks.CausalLM, method: "lora", generate: greedy},
@@ -190,6 +191,7 @@ func TestTrainingIsNearTheHosts(t *testing.T) {
 			if c.record != "" {
 				j = j.with(fmt.Sprintf(`datasets=[{"path": %q}]`, writeRecords(t, c.record)))
 			}
+
 			gpu := newMachine(t, c.gpu)
 			want := host.train(j)
 			got := gpu.train(j)
@@ -212,7 +214,9 @@ func probeOutputs(t *testing.T, o outcome) (outputs []float64) {
 	t.Helper()
 	reference, err := predict.ReadReference(o.Export)
 	check(t, err)
-	if why := o.NotEvaluated + reference.NoProbes; why != "" { // for carillon train it is only a warning
+
+	// carillon train only warns if it cannot run the result.
+	if why := o.NotEvaluated + reference.NoProbes; why != "" {
 		t.Fatalf("the result has not run: %s", why)
 	}
 

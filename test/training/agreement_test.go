@@ -32,7 +32,8 @@ import (
 // These tests check that training, evaluating and predicting agree, for each task and each kind of result.
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the models are tiny, so by default the garbage collector runs very often
+	// The models are tiny, so by default the garbage collector would run very often.
+	debug.SetGCPercent(400)
 	carillon.RunChild()
 	testtool.NoRaceExitDelay()
 	m.Run()
@@ -56,28 +57,30 @@ type task struct {
 }
 
 var (
-	classes = task{tasks.SeqCls, gpt2, func(i int, text string) map[string]any {
+	classes = task{name: tasks.SeqCls, config: gpt2, record: func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": []string{"up", "down"}[i%2]}
-	}, nil}
-	numbers = task{tasks.Regression, gpt2, func(i int, text string) map[string]any {
+	}}
+	numbers = task{name: tasks.Regression, config: gpt2, record: func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "label": float64(i%7) / 4.1}
-	}, nil}
-	labelSets = task{tasks.MultiLabel, gpt2, func(i int, text string) map[string]any {
+	}}
+	labelSets = task{name: tasks.MultiLabel, config: gpt2, record: func(i int, text string) map[string]any {
 		return map[string]any{"text": text, "labels": []string{"up", "down", "third"}[i%2 : 2+i%3/2]}
-	}, nil}
-	entities = task{tasks.TokenCls, bert, func(i int, text string) map[string]any {
+	}}
+	entities = task{name: tasks.TokenCls, config: bert, record: func(i int, text string) map[string]any {
 		words := strings.Fields(text)
 		return map[string]any{
 			"tokens": words, "ner_tags": append(slices.Repeat([]string{"O"}, len(words)-1), []string{"B-UP", "B-DOWN"}[i%2]),
 		}
-	}, nil}
-	answers = task{tasks.CausalLM, gpt2, func(i int, text string) map[string]any {
+	}}
+	answers = task{name: tasks.CausalLM, config: gpt2, record: func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "completion": fmt.Sprint(" no ", i%3)}
-	}, nil}
-	targets = task{tasks.Seq2SeqLM, infertest.T5, answers.record, nil}
+	}}
+	targets = task{name: tasks.Seq2SeqLM, config: infertest.T5, record: answers.record}
 	masked  = task{
-		tasks.MaskedLM, bert, func(_ int, text string) map[string]any { return map[string]any{"text": text} },
-		[]string{"task_type=masked_lm", "mlm_probability=0.5"},
+		name:   tasks.MaskedLM,
+		config: bert,
+		record: func(_ int, text string) map[string]any { return map[string]any{"text": text} },
+		set:    []string{"task_type=masked_lm", "mlm_probability=0.5"},
 	}
 )
 
@@ -88,7 +91,8 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// file writes n records from a number on. Each text begins with filler, and ends with the word that decides.
+// file writes n records, starting at the given number, and returns the path. Each text begins with filler, and ends with the word
+// that determines its class.
 func (k task) file(t *testing.T, from, n int, filler string) string {
 	var text bytes.Buffer
 	for i := from; i < from+n; i++ {
@@ -96,6 +100,7 @@ func (k task) file(t *testing.T, from, n int, filler string) string {
 		r["id"] = i
 		text.Write(append(must(json.Marshal(r)), '\n'))
 	}
+
 	path := filepath.Join(t.TempDir(), "data.jsonl")
 	must(0, os.WriteFile(path, text.Bytes(), 0o644))
 	return path
@@ -114,10 +119,22 @@ func (k task) base(t *testing.T) string {
 
 // recipe returns a recipe whose validation examples are those of the file test.
 func (k task) recipe(t *testing.T, test string, set ...string) carillon.Recipe {
-	base := k.base(t)
-	text := fmt.Sprintf("base_model: %q\ndatasets: [{path: %q, type: %q}]\ntest_datasets: [{path: %q, type: %[3]q}]\nmethod: lora\n"+
-		"watch: none\nlanes: 2\nmax_steps: 4\nlearning_rate: 0.02\noutput_dir: %[5]q\n",
-		base, k.file(t, 0, 40, ""), map[bool]tasks.Task{true: k.name}[k.name.HasLabelLists()], test, filepath.Join(t.TempDir(), "run"))
+	var recordType tasks.Task
+	if k.name.HasLabelLists() {
+		recordType = k.name
+	}
+
+	const format = `base_model: %q
+datasets: [{path: %q, type: %q}]
+test_datasets: [{path: %q, type: %q}]
+method: lora
+watch: none
+lanes: 2
+max_steps: 4
+learning_rate: 0.02
+output_dir: %q
+`
+	text := fmt.Sprintf(format, k.base(t), k.file(t, 0, 40, ""), recordType, test, recordType, filepath.Join(t.TempDir(), "run"))
 	return must(must(recipe.Parse("r.yaml", []byte(text))).With(append(set, k.set...)...))
 }
 
@@ -139,13 +156,14 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 				testtool.Long(t)
 			}
 			t.Parallel()
+
 			test := tt.file(t, 100, 12, "")
-			r := must(carillon.Train(testtool.Context(t), env,
-				must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...))),
-				carillon.TrainOptions{Answers: -1}))
+			p := must(carillon.NewPlan(t.Context(), env, tt.recipe(t, test, strings.Fields(tt.set)...)))
+			r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{Answers: -1}))
 			if r.Scores == nil || r.Task != tt.name || !reflect.DeepEqual(must(carillon.OpenRun(r.Dir)).Scores.Values, r.Scores.Values) {
 				t.Fatalf("the run is %+v", r)
 			}
+
 			checkNodesAgree(t, r)
 			for _, result := range formsOf(t, r) {
 				tt.checkModel(t, result, test, r.Scores.Values[metrics.Loss])
@@ -156,15 +174,18 @@ func TestTrainEvalAndPredictAgree(t *testing.T) {
 
 // checkNodesAgree compares the run's scores with the nodes' last evaluation.
 func checkNodesAgree(t *testing.T, r *carillon.Run) {
-	if !r.IsFitted() && r.Task != tasks.MaskedLM { // these have no nodes, or other masks
-		curve := must(r.Curve())
-		if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
-			t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
-		}
+	// A fitted classifier has no nodes, and the nodes of a masked language model use other masks.
+	if r.IsFitted() || r.Task == tasks.MaskedLM {
+		return
+	}
+
+	curve := must(r.Curve())
+	if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
+		t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
 	}
 }
 
-// formsOf returns a run, a copy of its result with nothing beside it, and the merged model if there can be one.
+// formsOf returns the directories of a run, of a standalone copy of its result, and for LoRA of the merged model.
 func formsOf(t *testing.T, r *carillon.Run) []string {
 	forms := []string{r.Dir, filepath.Join(t.TempDir(), "copy")}
 	must(0, os.CopyFS(forms[1], os.DirFS(r.Export)))
@@ -175,24 +196,32 @@ func formsOf(t *testing.T, r *carillon.Run) []string {
 	return forms
 }
 
-// checkModel checks a model on the run's validation file, and on texts longer than any in training and than the model takes.
+// checkModel checks a model on the run's validation file, on texts that are longer than any in training, and on texts that
+// exceed the model's context.
 func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 	m := must(predict.Open(t.Context(), env, name))
 	defer m.Close()
+
 	if s := k.checkFile(t, m, test, 12); math.Abs(s.Values[metrics.Loss]-loss) > 1e-4 || s.Examples != 12 {
 		t.Errorf("%s: %+v; the run has a loss of %v", name, s, loss)
 	}
-	if k.name == tasks.TokenCls { // it cuts nothing
+
+	// A token classifier truncates no text.
+	if k.name == tasks.TokenCls {
 		if s := k.checkFile(t, m, k.file(t, 300, 2, strings.Repeat("zq ", 40)), 2); s.Cut != 0 || s.Tokens != 2*42 {
 			t.Errorf("%s, texts beyond the context: %+v", name, s)
 		}
 		return
 	}
+
 	limit := m.Input.MaxLength
-	if s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6); limit == 0 && (s.Examples != 6 || s.Cut > 0) ||
-		limit > 0 && s.Cut != 6 {
+	s := k.checkFile(t, m, k.file(t, 200, 6, "zq xj vk wz qx "), 6)
+	keptAll := s.Examples == 6 && s.Cut == 0
+	cutAll := s.Cut == 6
+	if (limit == 0 && !keptAll) || (limit > 0 && !cutAll) {
 		t.Errorf("%s, longer texts with a limit of %d: %+v", name, limit, s)
 	}
+
 	if k.name.HasHead() && len(m.BaseName) > 0 {
 		if s := k.checkFile(t, m, k.file(t, 300, 4, strings.Repeat("zq ", 40)), 4); s.Cut != 4 {
 			t.Errorf("%s, texts beyond the context: %+v", name, s)
@@ -204,6 +233,7 @@ func (k task) checkModel(t *testing.T, name, test string, loss float64) {
 func (k task) checkFile(t *testing.T, m *predict.Model, file string, records int) metrics.Scores {
 	data := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}))
 	s := must(eval.EvaluateData(t.Context(), m, data, eval.Options{Answers: carillon.AllAnswers})).Scores()
+
 	left := 0
 	for _, n := range s.LeftOut {
 		left += n
@@ -211,12 +241,16 @@ func (k task) checkFile(t *testing.T, m *predict.Model, file string, records int
 	if s.Records != records || s.Examples+left != records {
 		t.Errorf("%d records went in: %+v", records, s)
 	}
+
+	// A masked language model makes no predictions.
 	if k.name == tasks.MaskedLM {
-		return s // it predicts nothing
+		return s
 	}
+
 	inputs := must(m.Reader().ReadInputs(t.Context(), carillon.Dataset{Path: file}))
 	var text bytes.Buffer
-	must(0, m.Table(inputs, must(m.PredictInputs(t.Context(), inputs, carillon.PredictOptions{}))).WriteJSON(&text))
+	predictions := must(m.PredictInputs(t.Context(), inputs, carillon.PredictOptions{}))
+	must(0, m.Table(inputs, predictions).WriteJSON(&text))
 	if name, want := k.scoreOf(text.String()); math.Abs(s.Values[name]-want) > 1e-9 {
 		t.Errorf("%s of %s is %v, and %v in the predictions:\n%s", name, m.Name, s.Values[name], want, &text)
 	}
@@ -234,22 +268,33 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 			Completion, Answer string
 		}
 		must(0, json.Unmarshal([]byte(line), &r))
+
 		switch k.name {
 		case tasks.SeqCls:
 			name = metrics.Accuracy
-			mean = mean + map[bool]float64{true: 1}[r.Label == r.Prediction]/n
+			if r.Label == r.Prediction {
+				mean += 1 / n
+			}
 		case tasks.MultiLabel:
+			name = metrics.Accuracy
 			slices.Sort(r.Labels)
-			name, mean = metrics.Accuracy, mean+map[bool]float64{true: 1}[fmt.Sprint(r.Labels) == fmt.Sprint(r.Prediction)]/n
-		case tasks.TokenCls: // the texts of a file have equally many words
+			if fmt.Sprint(r.Labels) == fmt.Sprint(r.Prediction) {
+				mean += 1 / n
+			}
+		case tasks.TokenCls:
+			// All texts of a file have the same number of words.
+			name = metrics.Accuracy
 			for i, tag := range r.Prediction.([]any) {
-				name = metrics.Accuracy
-				mean = mean + map[bool]float64{true: 1}[tag == r.Tags[i]]/n/float64(len(r.Tags))
+				if tag == r.Tags[i] {
+					mean += 1 / n / float64(len(r.Tags))
+				}
 			}
 		case tasks.Regression:
-			name, mean = metrics.MSE, mean+math.Pow(r.Label.(float64)-r.Prediction.(float64), 2)/n
+			name = metrics.MSE
+			mean += math.Pow(r.Label.(float64)-r.Prediction.(float64), 2) / n
 		default:
-			name, mean = metrics.TokenF1, mean+metrics.OfTexts([]string{r.Answer}, [][]string{{r.Completion}})[metrics.TokenF1]/n
+			name = metrics.TokenF1
+			mean += metrics.OfTexts([]string{r.Answer}, [][]string{{r.Completion}})[metrics.TokenF1] / n
 		}
 	}
 	return name, mean
@@ -258,8 +303,9 @@ func (k task) scoreOf(lines string) (name string, mean float64) {
 func TestBagOfWordsAgrees(t *testing.T) {
 	t.Parallel()
 	test := classes.file(t, 100, 12, "")
-	table := must(compare.Run(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test))),
-		compare.Config{Methods: []string{"feature"}}))
+	p := must(carillon.NewPlan(t.Context(), env, classes.recipe(t, test)))
+	table := must(compare.Run(testtool.Context(t), env, p, compare.Config{Methods: []string{"feature"}}))
+
 	for _, row := range table.Rows[1:] {
 		m := must(predict.Open(t.Context(), env, row.Saved))
 		defer m.Close()
@@ -269,6 +315,7 @@ func TestBagOfWordsAgrees(t *testing.T) {
 		}
 		classes.checkFile(t, m, classes.file(t, 200, 6, "zq xj vk wz qx "), 6)
 	}
+
 	if majority, words := table.Rows[0], table.Rows[1]; majority.Quality != 0.5 || words.Quality != 1 {
 		t.Errorf("the baselines are %+v and %+v", majority, words)
 	}
@@ -278,15 +325,19 @@ func TestRecordsThatCannotBeMeasuredAreCounted(t *testing.T) {
 	t.Parallel()
 	m := must(predict.Open(t.Context(), env, answers.recipe(t, "unused").Spec().BaseModel))
 	defer m.Close()
+
 	file := answers.file(t, 0, 3, "")
-	text := append(must(os.ReadFile(file)), must(os.ReadFile(answers.file(t, 3, 2, strings.Repeat("zq ", 40))))...)
+	tooLong := answers.file(t, 3, 2, strings.Repeat("zq ", 40))
+	text := append(must(os.ReadFile(file)), must(os.ReadFile(tooLong))...)
 	must(0, os.WriteFile(file, append(text, "{\"prompt\": 3}\n"...), 0o644))
+
 	if _, err := eval.Evaluate(t.Context(), m, file); !isInputError(err) || !strings.Contains(err.Error(), "data.jsonl:6") {
 		t.Errorf("a bad record: %v", err)
 	}
+
 	data := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}, "on_bad_row=skip"))
-	if s := must(eval.EvaluateData(t.Context(), m, data, eval.Options{})).Scores(); s.Records != 6 || s.Examples != 3 ||
-		len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
+	s := must(eval.EvaluateData(t.Context(), m, data, eval.Options{})).Scores()
+	if s.Records != 6 || s.Examples != 3 || len(s.LeftOut) != 2 || s.LeftOut["bad record"] != 1 {
 		t.Errorf("%+v; want 3 measured, 2 too long and 1 bad", s)
 	}
 }
@@ -299,6 +350,7 @@ func isInputError(err error) bool {
 func TestBadInputHasItsType(t *testing.T) {
 	t.Parallel()
 	recipe := classes.recipe(t, classes.file(t, 100, 4, ""))
+
 	_, zero := carillon.NewPlan(t.Context(), carillon.Env{}, carillon.Recipe{})
 	_, key := recipe.With("lanse=2")
 	_, long := carillon.NewPlan(t.Context(), env, must(recipe.With("sequence_len=65")))
@@ -309,9 +361,11 @@ func TestBadInputHasItsType(t *testing.T) {
 	_, noClient := carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)),
 		carillon.TrainOptions{Runner: carillon.Cluster{}})
 	_, noModel := new(carillon.Model).Generate(t.Context(), carillon.PredictOptions{}, "the bell")
+
 	m := must(predict.Open(t.Context(), env, recipe.Spec().BaseModel))
 	must(0, m.Close())
 	_, closed := m.Predict(t.Context(), "the bell")
+
 	for i, err := range []error{zero, key, long, file, model, noRun, noPlan, noClient, noModel, closed} {
 		if !isInputError(err) {
 			t.Errorf("%d: %v is no InputError", i, err)
@@ -328,6 +382,7 @@ func TestAPlanWithoutWeightsIsNotTrained(t *testing.T) {
 	if !reflect.DeepEqual(with.Spec, without.Spec) || !reflect.DeepEqual(with.Report(), without.Report()) {
 		t.Errorf("the plan is %+v, and without weights %+v", with.Spec, without.Spec)
 	}
+
 	_, planned := carillon.NewPlan(t.Context(), env, recipe)
 	_, trained := carillon.Train(testtool.Context(t), env, without, carillon.TrainOptions{})
 	if !isInputError(planned) || !isInputError(trained) || planned.Error() != trained.Error() {

@@ -21,18 +21,23 @@ import (
 )
 
 var (
-	preferences = task{tasks.DPO, gpt2, func(i int, text string) map[string]any {
+	preferences = task{name: tasks.DPO, config: gpt2, record: func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "chosen": fmt.Sprint(" yes ", i%3), "rejected": strings.Repeat(" no", 1+i%4)}
-	}, nil}
+	}}
 	graded = task{
-		tasks.GRPO, gpt2, func(i int, text string) map[string]any { return map[string]any{"prompt": text, "answer": i % 3} },
-		[]string{`graders=[{type: regex, pattern: "[a-z]"}, {type: contains, weight: 2}]`, "max_completion_length=5", "num_generations=4"},
+		name:   tasks.GRPO,
+		config: gpt2,
+		record: func(i int, text string) map[string]any { return map[string]any{"prompt": text, "answer": i % 3} },
+		set: []string{
+			`graders=[{type: regex, pattern: "[a-z]"}, {type: contains, weight: 2}]`, "max_completion_length=5", "num_generations=4",
+		},
 	}
 )
 
 // as returns the task with another task_type for the same records.
 func (k task) as(name tasks.Task) task {
-	k.name, k.set = name, []string{"task_type=" + string(name)}
+	k.name = name
+	k.set = []string{"task_type=" + string(name)}
 	return k
 }
 
@@ -42,12 +47,13 @@ func evaluated(t *testing.T, e carillon.Env, model, file string) (*carillon.Resu
 	return eval.Evaluate(t.Context(), m, file)
 }
 
-// checkAnswersAgree trains a recipe, and compares the nodes' evaluation with the run's and with that of its validation file.
+// checkAnswersAgree trains a recipe, and checks that the nodes, the run and an evaluation of its validation file agree.
 func checkAnswersAgree(t *testing.T, recipe carillon.Recipe) *carillon.Run {
 	r := trained(t, recipe)
 	if r.Scores == nil || r.Scores.Main().Baseline == "" {
 		t.Fatalf("the run has no scores with a baseline: %+v", r)
 	}
+
 	checkNodesAgree(t, r)
 	if got := must(evaluated(t, env, r.Dir, recipe.Spec().TestDatasets[0].Path)).Scores().Values; !maps.Equal(got, r.Scores.Values) {
 		t.Errorf("the file has the scores %v, and the run %v", got, r.Scores.Values)
@@ -77,9 +83,11 @@ func TestTrainAndEvalCompareAnswersAlike(t *testing.T) {
 func TestTheReferenceIsTheAdapterOfInitFrom(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	recipe := preferences.recipe(t, preferences.file(t, 100, 4, ""), "max_steps=2")
 	first := trained(t, must(recipe.With("output_dir="+filepath.Join(t.TempDir(), "first"))))
 	r := checkAnswersAgree(t, must(recipe.With("init_from="+first.Export)))
+
 	if loss := must(r.Curve())[0].Loss; math.Abs(loss-math.Ln2) > 1e-6 {
 		t.Errorf("the first loss is %v, want ln 2", loss)
 	}
@@ -97,14 +105,17 @@ func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 	trace := filepath.Join(t.TempDir(), "ran")
 	test := graded.file(t, 100, 2, "")
 	must(0, os.WriteFile(script, []byte("#!/bin/sh\ntouch "+trace+"\nsed 's/.*/-3/'\n"), 0o644))
+
 	r := trained(t, must(graded.recipe(t, test, "max_steps=1").With("graders=[{type: program, program: "+script+"}]")))
 	text := strings.Join(append(report.Summary(r), r.Warnings...), "\n")
 	if !strings.Contains(text, "validation reward -3.0000") || !strings.Contains(text, "no signal") || strings.Contains(text, "loss") {
 		t.Errorf("want the reward, a warning, and no loss:\n%s", text)
 	}
+
 	must(0, errors.Join(os.Remove(trace), os.Remove(script)))
 	m := must(predict.Open(t.Context(), env, r.Export))
 	defer m.Close()
+
 	_, ofFile := eval.Evaluate(t.Context(), m, test)
 	_, ofRun := eval.EvaluateData(t.Context(), m, must(eval.ReadValidation(t.Context(), m, must(r.Settings()), "")), eval.Options{})
 	_, again := carillon.NewPlan(t.Context(), env, must(r.Settings()))
@@ -114,6 +125,7 @@ func TestTheGraderProgramOfARunNeedsConsent(t *testing.T) {
 			t.Errorf("use %d: %v; want a refusal before the program runs", i, err)
 		}
 	}
+
 	allowed := env
 	allowed.AllowPrograms = true
 	if got := must(evaluated(t, allowed, r.Dir, test)).Scores().Values[metrics.MeanReward]; got != -3 {
@@ -126,8 +138,10 @@ func TestAPreviewWarnsWithoutASignal(t *testing.T) {
 	for pattern, warns := range map[string]bool{"[a-z]": false, "never": true} {
 		recipe := must(graded.recipe(t, graded.file(t, 100, 2, "")).With(fmt.Sprintf("graders=[{type: regex, pattern: %q}]", pattern)))
 		p := must(carillon.NewPlan(t.Context(), env, recipe))
+
 		var text strings.Builder
-		must(0, report.Preview{Report: p.Report(), Sampled: must(carillon.SampleAnswers(t.Context(), env, p, 3))}.WriteText(&text, false))
+		preview := report.Preview{Report: p.Report(), Sampled: must(carillon.SampleAnswers(t.Context(), env, p, 3))}
+		must(0, preview.WriteText(&text, false))
 		if strings.Contains(text.String(), "no signal") != warns || strings.Count(text.String(), "rewards of") != 3 {
 			t.Errorf("%s: want three prompts, and a warning: %v\n%s", pattern, warns, &text)
 		}
@@ -139,8 +153,10 @@ func TestLongAndEqualPairsAreDroppedAndCounted(t *testing.T) {
 	k.record = func(i int, text string) map[string]any {
 		return map[string]any{"prompt": text, "chosen": " a", "rejected": []string{" a", strings.Repeat(" b", 30), " c", " d"}[i%4]}
 	}
-	if r := must(carillon.NewPlan(t.Context(), env, k.recipe(t, k.file(t, 102, 3, ""), "sequence_len=32"))).Report(); r.Examples != 20 ||
-		r.Dropped != 10 || r.Unusable != 11 || r.GroupRows != 2 {
+
+	recipe := k.recipe(t, k.file(t, 102, 3, ""), "sequence_len=32")
+	r := must(carillon.NewPlan(t.Context(), env, recipe)).Report()
+	if r.Examples != 20 || r.Dropped != 10 || r.Unusable != 11 || r.GroupRows != 2 {
 		t.Errorf("want 20 pairs, 10 long and 11 equal ones:\n%s", r)
 	}
 }

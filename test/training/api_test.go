@@ -14,11 +14,13 @@ import (
 func TestProgramInAnotherModule(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
+
 	_, text, _ := strings.Cut(string(must(os.ReadFile("../../docs/reference/api.md"))), "```go\n")
 	text, _, _ = strings.Cut(text, "```")
 	dir := t.TempDir()
 	base := classes.recipe(t, "unused").Spec().BaseModel
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), []byte(text), 0o644))
+
 	for _, args := range [][]string{{"mod", "init", "mails"}, {"work", "init", ".", must(filepath.Abs("../.."))}, {"build"}} {
 		cmd := testtool.Command(t, "go", args...)
 		cmd.Dir = dir
@@ -26,12 +28,13 @@ func TestProgramInAnotherModule(t *testing.T) {
 			t.Fatalf("go %s: %v\n%s", args[0], err, out)
 		}
 	}
+
 	cmd := testtool.Command(t, filepath.Join(dir, "mails"), "base_model="+base, "max_steps=2", "output_dir="+filepath.Join(dir, "run"))
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "HF_HUB_OFFLINE=1")
 	out, err := cmd.CombinedOutput()
-	if want := `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\n\d+ of 300 mails right\nclass: \w+\n$`; !regexp.MustCompile(want).Match(
-		out) {
+	const want = `^sha256 [0-9a-f]{64}, validation accuracy 0\.\d+\n\d+ of 300 mails right\nclass: \w+\n$`
+	if !regexp.MustCompile(want).Match(out) {
 		t.Errorf("%v, it printed:\n%s\nwant only %s", err, out, want)
 	}
 }

@@ -1,6 +1,7 @@
 package training
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,7 +20,7 @@ import (
 	"carillon/run"
 )
 
-// These tests start from base models that were made for something else.
+// These tests start from base models that were made for another task.
 
 // planAndNotes returns a plan, and the notes and warnings that come with it.
 func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string) {
@@ -33,6 +34,7 @@ func planAndNotes(t *testing.T, recipe carillon.Recipe) (*carillon.Plan, string)
 			notes = append(notes, n.Text)
 		}
 	}
+
 	p := must(carillon.NewPlan(t.Context(), listening, recipe))
 	p.AnnounceSettings(listening)
 	return p, strings.Join(slices.Concat(notes, p.Report().Warnings()), "\n")
@@ -52,30 +54,35 @@ func TestResultsOfBasesWithOtherHeadsAgree(t *testing.T) {
 	} {
 		t.Run(tt.said, func(t *testing.T) {
 			t.Parallel()
+
 			tt.task.config = tt.config
 			test := tt.file(t, 100, 4, "")
 			p, said := planAndNotes(t, tt.recipe(t, test, "method="+tt.method, "max_steps=1", "length_buckets=[16]", "sequence_len=16"))
 			if !strings.Contains(said, tt.said) {
 				t.Errorf("the plan says:\n%s", said)
 			}
+
 			r := must(carillon.Train(testtool.Context(t), env, p, carillon.TrainOptions{Answers: -1}))
 			checkNodesAgree(t, r)
+
 			merged := filepath.Join(t.TempDir(), "merged")
 			must(export.MergeScaled(merged, p.Spec.BaseModel, r.Export, 1, export.MergeOptions{}))
 			m := must(carillon.Open(t.Context(), env, merged))
 			defer m.Close()
-			if got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]; m.Task != tt.name ||
-				!(max(got-*r.ValidationLoss, *r.ValidationLoss-got) < 1e-4) {
+
+			got := must(m.Evaluate(t.Context(), test)).Scores().Values[metrics.Loss]
+			sameLoss := math.Abs(got-*r.ValidationLoss) < 1e-4
+			if m.Task != tt.name || !sameLoss {
 				t.Errorf("the merged model is for %s and has a loss of %v; the run has %v", m.Task, got, *r.ValidationLoss)
 			}
 		})
 	}
 }
 
-// PEFT would make a random pooler, so LoRA trains and saves it.
+// If the base model has no pooler, PEFT would create a random one. LoRA therefore trains and saves the pooler.
 func TestLoRASavesAPoolerThatTheBaseLacks(t *testing.T) {
 	t.Parallel()
-	k := task{tasks.SeqCls, bert, classes.record, nil}
+	k := task{name: tasks.SeqCls, config: bert, record: classes.record}
 	p, said := planAndNotes(t, k.recipe(t, k.file(t, 100, 4, "")))
 	if !slices.Equal(p.Spec.LoRA.ModulesToSave, []string{"pooler"}) || strings.Contains(said, "pooler") {
 		t.Errorf("modules_to_save is %q, and the plan says:\n%s", p.Spec.LoRA.ModulesToSave, said)
@@ -87,8 +94,10 @@ func TestAnUnsupportedModelIsNotFetched(t *testing.T) {
 	s.Add("me/bart", map[string][]byte{"config.json": []byte(`{"model_type": "bart"}`), "model.safetensors": []byte("weights")})
 	recipe := must(classes.recipe(t, "unread.jsonl").With("base_model=me/bart"))
 	_, err := carillon.NewPlan(t.Context(), carillon.Env{}, recipe)
-	if asked := strings.Join(s.Requests(), " "); !isInputError(err) ||
-		!strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`) || strings.Contains(asked, "safetensors") {
+
+	asked := strings.Join(s.Requests(), " ")
+	refused := isInputError(err) && strings.Contains(err.Error(), `me/bart: config.json: model_type "bart"`)
+	if !refused || strings.Contains(asked, "safetensors") {
 		t.Errorf("%v, after %s", err, asked)
 	}
 }
@@ -101,6 +110,7 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 		files[name] = must(os.ReadFile(filepath.Join(recipe.Spec().BaseModel, name)))
 	}
 	s.Add("me/embedder", files)
+
 	for set, want := range map[string]string{
 		"seed=1": "mean", "base_model=me/embedder": "last", "base_model=me/embedder pooling=mean": "mean",
 	} {
@@ -113,9 +123,16 @@ func TestFeaturePoolsAsTheBaseModelSays(t *testing.T) {
 
 func TestAChatTemplateWithoutItsTokenIsFixedAlikeOnResume(t *testing.T) {
 	t.Parallel()
-	k := task{tasks.CausalLM, gpt2, func(_ int, text string) map[string]any {
-		return map[string]any{"messages": []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}}
-	}, []string{"chat_template=chatml"}}
+	k := task{
+		name:   tasks.CausalLM,
+		config: gpt2,
+		record: func(_ int, text string) map[string]any {
+			messages := []map[string]string{{"role": "user", "content": text[:1]}, {"role": "assistant", "content": "b"}}
+			return map[string]any{"messages": messages}
+		},
+		set: []string{"chat_template=chatml"},
+	}
+
 	r := k.recipe(t, k.file(t, 100, 4, ""))
 	p, said := planAndNotes(t, r)
 	if !strings.Contains(said, "its EOS token, <|endoftext|>, is used instead") ||

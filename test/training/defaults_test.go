@@ -35,9 +35,9 @@ func (c defaultsCase) name() string {
 }
 
 // rareClass has one example of the second class for nine of the first.
-var rareClass = task{tasks.SeqCls, bert, func(i int, text string) map[string]any {
+var rareClass = task{name: tasks.SeqCls, config: bert, record: func(i int, text string) map[string]any {
 	return map[string]any{"text": text, "label": []string{"common", "rare"}[i%10/9]}
-}, nil}
+}}
 
 func defaultsCases() (cases []defaultsCase) {
 	everyTask := []task{
@@ -82,8 +82,8 @@ func defaultsCases() (cases []defaultsCase) {
 	)
 }
 
-// settings returns the resolved settings of the case by their keys, or the error that refuses it. It fails the test if
-// the job would be resumed with other settings.
+// settings returns the resolved settings of the case by their keys, or only the key "refused" if planning fails. It fails
+// the test if the job would be resumed with other settings.
 func (c defaultsCase) settings(t *testing.T, base string) map[string]string {
 	data := c.task.file(t, 0, c.records, "")
 	files := strings.NewReplacer("$DATA", data, "$MORE", c.task.file(t, 500, 30, "some more words "))
@@ -122,7 +122,7 @@ func flatSettings(spec job.Spec) map[string]string {
 	}
 
 	input := spec.Input
-	input.Dataset = nil // it repeats the first of datasets
+	input.Dataset = nil // This field repeats the first of the datasets.
 	settings["input"] = string(must(json.Marshal(input)))
 	return settings
 }

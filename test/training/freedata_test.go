@@ -24,15 +24,15 @@ func TestTrainFreesTheRecordsAndEvaluatesWithoutTheirFile(t *testing.T) {
 	examples := weak.Make(&must(p.Corpus(t.Context(), env)).Examples()[0])
 
 	freed := false
-	watched := env
-	watched.OnEvent = func(event carillon.Event) {
+	listening := env
+	listening.OnEvent = func(event carillon.Event) {
 		if _, isStart := event.(run.Started); isStart {
 			runtime.GC()
 			freed = examples.Value() == nil
 			must(0, os.Remove(p.Spec.Datasets[0].Path))
 		}
 	}
-	got := must(carillon.Train(t.Context(), watched, p, carillon.TrainOptions{FreeData: true}))
+	got := must(carillon.Train(t.Context(), listening, p, carillon.TrainOptions{FreeData: true}))
 
 	if !freed {
 		t.Error("the examples are still in memory when the job starts")

@@ -136,7 +136,7 @@ func readPins() map[string]pin {
 	for line := range strings.Lines(string(must(os.ReadFile(pinsFile)))) {
 		f := strings.Split(strings.TrimSpace(line), "\t")
 		if !strings.HasPrefix(line, "#") {
-			pins[f[3]] = pin{f[0], f[1], f[2]}
+			pins[f[3]] = pin{identity: f[0], shard: f[1], adapter: f[2]}
 		}
 	}
 	return pins
@@ -156,17 +156,21 @@ func TestPinnedPlans(t *testing.T) {
 	if *update {
 		t.Skip("TestPinnedAdapters updates all hashes")
 	}
+
 	pins := readPins()
 	if len(pins) != len(pinnedJobs) {
 		t.Errorf("%s has %d jobs, want %d", pinsFile, len(pins), len(pinnedJobs))
 	}
+
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
 			p := j.plan(t, env)
 			want := pins[j.name]
 			shard := must(p.WriteShard(t.Context(), env, filepath.Join(t.TempDir(), "data.shard")))
-			got := pin{fmt.Sprintf("%x", recipe.Identity(p.Spec, p.Base.Hash, shard))[:16], shard.String()[:16], want.adapter}
+			identity := fmt.Sprintf("%x", recipe.Identity(p.Spec, p.Base.Hash, shard))
+
+			got := pin{identity: identity[:16], shard: shard.String()[:16], adapter: want.adapter}
 			if got != want {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
@@ -184,6 +188,7 @@ func pinnedEnv(t *testing.T) carillon.Env {
 
 func TestPinnedAdapters(t *testing.T) {
 	onCPU := pinnedEnv(t)
+
 	var mu sync.Mutex
 	pins := readPins()
 	t.Cleanup(func() {
@@ -191,6 +196,7 @@ func TestPinnedAdapters(t *testing.T) {
 			writePins(pins)
 		}
 	})
+
 	for _, j := range pinnedJobs {
 		t.Run(j.name, func(t *testing.T) {
 			t.Parallel()
@@ -199,7 +205,7 @@ func TestPinnedAdapters(t *testing.T) {
 				t.Skip("fitted classifiers are pinned for x86-64")
 			}
 			r := must(carillon.Train(testtool.Context(t), onCPU, p, carillon.TrainOptions{Answers: -1}))
-			got := pin{r.Identity[:16], r.DataSHA256[:16], r.AdapterSHA256[:16]}
+			got := pin{identity: r.Identity[:16], shard: r.DataSHA256[:16], adapter: r.AdapterSHA256[:16]}
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -226,6 +232,7 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 			if j.task.name.HasGroups() {
 				checkGroupsWithFaults(t, onCPU, j, pins[j.name].adapter)
 				return
+
 			}
 			j.set += " nodes=3"
 			runner := carillon.Local{Drills: must(job.ParseDrills("kill=n2@3")), Coordinators: 1}
@@ -240,15 +247,18 @@ func TestPinnedAdaptersWithFaults(t *testing.T) {
 // checkGroupsWithFaults kills a node in each phase of a step, lets others join, and resumes a paused job on three nodes.
 func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want string) {
 	train := func(p *carillon.Plan, drills string, pause uint64) *carillon.Run {
-		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1} // a drill that does not fire is an error
+		// Train fails if a drill does not fire.
+		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
 		return must(carillon.Train(testtool.Context(t), e, p, carillon.TrainOptions{Runner: runner, Answers: -1, PauseAfter: pause}))
 	}
+
 	p := j.plan(t, e)
 	train(p, "", 2)
 	resumed := must(carillon.Resume(t.Context(), e, must(p.Recipe.With("nodes=3")), nil))
 	if got := train(resumed, "", 0).AdapterSHA256[:16]; got != want {
 		t.Errorf("resumed: hash %s, want %s", got, want)
 	}
+
 	drills := "kill=n2@2:forward,join=n4@3,kill=n3@5:backward"
 	if p.Spec.TaskType.Groups().InBatch {
 		drills += ",kill=n1@6:gather"
@@ -259,7 +269,7 @@ func checkGroupsWithFaults(t *testing.T, e carillon.Env, j pinnedJob, want strin
 	}
 }
 
-// A joiner never has the state of step 0, and must still take that as the reference.
+// A node that joins later never holds the state of step 0, but must still use that state as DPO's reference.
 func TestPinnedReferenceWithInitFrom(t *testing.T) {
 	e := pinnedEnv(t)
 	train := func(recipe carillon.Recipe, drills string, changes ...string) *carillon.Run {
@@ -267,10 +277,12 @@ func TestPinnedReferenceWithInitFrom(t *testing.T) {
 		runner := carillon.Local{Drills: must(job.ParseDrills(drills)), Coordinators: 1}
 		return must(carillon.Train(testtool.Context(t), e, p, carillon.TrainOptions{Runner: runner, Answers: -1}))
 	}
+
 	recipe := pinnedJob{task: preferences, set: forThreeNodes}.plan(t, e).Recipe
 	from := "init_from=" + train(recipe, "").Path("adapter")
 	alone := train(recipe, "", from)
 	joined := train(recipe, "join=n2@2,kill=n1@5", from)
+
 	if first := must(alone.Curve())[0].Loss; joined.AdapterSHA256 != alone.AdapterSHA256 || math.Abs(first-math.Ln2) > 1e-6 {
 		t.Errorf("hashes %s and %s, first loss %v", alone.AdapterSHA256, joined.AdapterSHA256, first)
 	}

@@ -125,8 +125,7 @@ func TestPooledClassifiersAgree(t *testing.T) {
 			}
 
 			recipe := must(p.Recipe.With(start, "learning_rate=1e-9", "max_steps=1", "output_dir="+t.TempDir()))
-			next := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)),
-				carillon.TrainOptions{}))
+			next := trained(t, recipe)
 			checkLoss(t, next.Dir, test, r.Scores.Values[metrics.Loss])
 
 			if c := comparisonWith(t, next, baseline); math.Abs(c.Gain()) > 1e-4 {
@@ -165,7 +164,7 @@ func comparisonWith(t *testing.T, r *carillon.Run, alternative metrics.BaselineK
 	return r.Scores.Comparisons[i]
 }
 
-// The verdict's frozen model is the one that method feature gives.
+// The frozen baseline in a run's verdict equals the model that method feature trains.
 func TestTheFrozenBaselineIsMethodFeature(t *testing.T) {
 	for _, k := range []task{classifiedPairs, numbers, labelSets, entities} {
 		t.Run(string(k.name), func(t *testing.T) {

@@ -23,21 +23,31 @@ import (
 )
 
 var (
-	triplets = task{tasks.Embedding, bert, func(i int, text string) map[string]any {
+	triplets = task{name: tasks.Embedding, config: bert, record: func(i int, text string) map[string]any {
 		return map[string]any{"query": text, "pos": fmt.Sprint("is ", i), "neg": []string{fmt.Sprint("no ", i), "never"}[:1+i%2]}
-	}, nil}
-	sameClass   = task{tasks.Embedding, bert, classes.record, []string{"task_type=embedding"}}
-	candidates  = task{tasks.Reranker, bert, triplets.record, []string{"task_type=reranker"}}
-	scoredPairs = task{tasks.Similarity, gpt2, func(i int, text string) map[string]any {
-		return map[string]any{"sentence1": text, "sentence2": fmt.Sprint("it is ", i), "score": float64(i%7) / 2}
-	}, []string{"task_type=similarity", "pooling=last"}}
-	labeledPairs = task{tasks.Reranker, bert, func(i int, text string) map[string]any {
-		return map[string]any{"query": fmt.Sprint("is it ", i/2), "passage": text, "label": i % 2}
-	}, candidates.set}
+	}}
+	sameClass   = task{name: tasks.Embedding, config: bert, record: classes.record, set: []string{"task_type=embedding"}}
+	candidates  = task{name: tasks.Reranker, config: bert, record: triplets.record, set: []string{"task_type=reranker"}}
+	scoredPairs = task{
+		name:   tasks.Similarity,
+		config: gpt2,
+		record: func(i int, text string) map[string]any {
+			return map[string]any{"sentence1": text, "sentence2": fmt.Sprint("it is ", i), "score": float64(i%7) / 2}
+		},
+		set: []string{"task_type=similarity", "pooling=last"},
+	}
+	labeledPairs = task{
+		name:   tasks.Reranker,
+		config: bert,
+		record: func(i int, text string) map[string]any {
+			return map[string]any{"query": fmt.Sprint("is it ", i/2), "passage": text, "label": i % 2}
+		},
+		set: candidates.set,
+	}
 )
 
-// The nodes, the run and each form of its result measure the same, so they have the same prompts, pooling and tensors. The validation
-// set fits in one step, so that the nodes rank all of its documents too.
+// The nodes, the run and each form of its result measure the same loss, so they have the same prompts, pooling and tensors. The
+// validation set fits in one step, so that the nodes rank all of its documents too.
 func TestEmbeddersAndRerankersAgree(t *testing.T) {
 	const untuned, random = "the untuned base model", "a random order"
 	for _, tt := range []struct {
@@ -54,22 +64,27 @@ func TestEmbeddersAndRerankersAgree(t *testing.T) {
 				testtool.Long(t)
 			}
 			t.Parallel()
+
 			test := tt.file(t, 100, 2, "")
 			recipe := tt.recipe(t, test, strings.Fields(tt.set+" max_steps=2 sequence_len=24")...)
 			const prompts = `{"prompts": {"query": "q ", "passage": "p ", "any": "a "}, "default_prompt_name": "any"}`
 			must(0, os.WriteFile(filepath.Join(recipe.Spec().BaseModel, hub.PromptsFile), []byte(prompts), 0o644))
-			r := must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), carillon.TrainOptions{}))
+
+			r := trained(t, recipe)
 			if r.Task != tt.name || r.Scores == nil || r.Scores.Main().Baseline != tt.baseline || r.Scores.TFIDF == nil {
 				t.Fatalf("the run is %+v, with the scores %+v", r.Record, r.Scores)
 			}
 			checkNodesAgree(t, r)
+
 			forms := formsOf(t, r)[1:]
 			if r.Method == "full" {
 				forms[0] = t.TempDir()
-				for range 2 { // the second export replaces the first
+				// The second export replaces the first.
+				for range 2 {
 					must(export.ScaleModel(forms[0], recipe.Spec().BaseModel, r.Export, 1))
 				}
 			}
+
 			for _, form := range forms {
 				m := must(predict.Open(t.Context(), env, form))
 				defer m.Close()

@@ -34,10 +34,11 @@ func main() {
 	}
 }
 
-// write prints the records of all files below root, without tests.
+// write prints the records of the Go files below root, except for tests.
 func write(root string, read func(string) ([]record, error)) error {
 	out := json.NewEncoder(os.Stdout)
 	out.SetEscapeHTML(false)
+
 	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -47,6 +48,7 @@ func write(root string, read func(string) ([]record, error)) error {
 		case d.IsDir() || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
+
 		records, err := read(path)
 		for _, r := range records {
 			if err := out.Encode(r); err != nil {
@@ -67,6 +69,7 @@ func comments(path string) (all []record, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, d := range f.Decls {
 		if head, comment := declaration(d); head != "" && comment != nil {
 			all = append(all, record{"prompt": head + "\n//", "completion": " " + new(doc.Package).Synopsis(comment.Text())})
@@ -79,9 +82,11 @@ func comments(path string) (all []record, err error) {
 func declaration(d ast.Decl) (head string, comment *ast.CommentGroup) {
 	if f, ok := d.(*ast.FuncDecl); ok && f.Name.IsExported() {
 		var b strings.Builder
-		_ = printer.Fprint(&b, token.NewFileSet(), &ast.FuncDecl{Recv: f.Recv, Name: f.Name, Type: f.Type}) // a Builder cannot fail
+		// Writing to a Builder cannot fail.
+		_ = printer.Fprint(&b, token.NewFileSet(), &ast.FuncDecl{Recv: f.Recv, Name: f.Name, Type: f.Type})
 		return b.String(), f.Doc
 	}
+
 	if g, ok := d.(*ast.GenDecl); ok && g.Tok == token.TYPE && len(g.Specs) == 1 {
 		t := g.Specs[0].(*ast.TypeSpec)
 		if _, isStruct := t.Type.(*ast.StructType); isStruct && t.Name.IsExported() {

@@ -29,6 +29,7 @@ func check(path string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, doc := range bytes.Split(text, []byte("\n---\n")) {
 		if err := object(doc); err != nil {
 			return err
@@ -46,17 +47,22 @@ func object(doc []byte) error {
 	if err := yaml.Unmarshal(doc, &meta); err != nil {
 		return err
 	}
-	into := map[string]any{
-		"apps/v1 StatefulSet": &appsv1.StatefulSet{}, "apps/v1 Deployment": &appsv1.Deployment{}, "v1 Service": &corev1.Service{},
+
+	types := map[string]any{
+		"apps/v1 StatefulSet":                &appsv1.StatefulSet{},
+		"apps/v1 Deployment":                 &appsv1.Deployment{},
+		"v1 Service":                         &corev1.Service{},
 		"networking.k8s.io/v1 NetworkPolicy": &networkingv1.NetworkPolicy{},
 		"policy/v1 PodDisruptionBudget":      &policyv1.PodDisruptionBudget{},
-	}[meta.APIVersion+" "+meta.Kind]
+	}
+	into := types[meta.APIVersion+" "+meta.Kind]
 	if into == nil {
 		return fmt.Errorf("%s %s: this checker does not know the type", meta.APIVersion, meta.Kind)
 	}
 	if err := yaml.UnmarshalStrict(doc, into); err != nil {
 		return fmt.Errorf("%s %s: %w", meta.Kind, meta.Name, err)
 	}
+
 	fmt.Print(meta.Kind, " ", meta.Name, ":")
 	for _, c := range containers(into) {
 		for _, p := range c.Ports {

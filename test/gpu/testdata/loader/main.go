@@ -1,5 +1,5 @@
-// Command loader preloads NVIDIA's libraries from a directory as the cuda backend does. It then looks up every installed library
-// that a loaded one has the name of, and compiles a kernel with NVRTC. It needs no GPU.
+// Command loader preloads NVIDIA's libraries from a directory as the cuda backend does. It then checks that every installed
+// library that a loaded library mentions is loaded too, and compiles a kernel with NVRTC. It needs no GPU.
 package main
 
 // #cgo LDFLAGS: -ldl
@@ -55,7 +55,7 @@ func main() {
 	fmt.Println("NVRTC has compiled a kernel")
 }
 
-// namedByLoaded returns the installed libraries whose name is in a loaded one. cuDNN has such names without their version.
+// namedByLoaded returns the installed libraries that a loaded library mentions. cuDNN mentions them without their version.
 func namedByLoaded(dir string) map[string]bool {
 	installed, _ := filepath.Glob(filepath.Join(dir, "*/lib/lib*.so*"))
 	mapped := read("/proc/self/maps")

@@ -1,4 +1,4 @@
-// Command smallbuckets is carillon, but treats a tiny model like a large one.
+// Command smallbuckets is the carillon program with small gradient buckets, so that it treats a tiny model like a large one.
 package main
 
 import (

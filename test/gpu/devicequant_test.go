@@ -10,10 +10,10 @@ import (
 	"carillon/model/backend"
 )
 
-// A job rounds on the device only with more than 33 million trainable parameters. The tests of the packages that do it need no
-// such model, so these run on the GPU.
+// A job quantizes on the device only with more than 33 million trainable parameters. The unit tests of device quantization
+// need no such model, so this file runs them on the GPU.
 
-// The test has q8, q16 and q32, from float32 and from bfloat16, with numbers of every size.
+// The unit test covers q8, q16 and q32, from float32 and from bfloat16, with numbers of every magnitude.
 func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	begin(t)
 	binary := buildTests(t, "internal/model/devicequant")
@@ -27,7 +27,7 @@ func TestIntegersAreThoseOfTheHost(t *testing.T) {
 	}
 }
 
-// The test rounds a model's gradient, part by part.
+// The unit test quantizes a model's gradient, bucket by bucket.
 func TestADeviceSumsItsLanesAsTheHostWould(t *testing.T) {
 	notInShort(t)
 	begin(t)
