@@ -17,17 +17,20 @@ import (
 	"carillon/run"
 )
 
-// StoredJob says where a job's checkpoints are, if its run's directory does not, or there is none.
+// StoredJob locates a job's checkpoints. Its fields override what a run's directory says, or stand in for a run.
 type StoredJob struct {
-	Store string // a folder, or s3://BUCKET/PREFIX; "": the run's
-	Job   job.ID // "": the run's, or the only one in the store
-	User  string // owns Job, if the store has such a job and Job names no owner
+	// Store is a directory or s3://BUCKET/PREFIX. The default is the run's store.
+	Store string
+	// Job is the job's ID. The default is the run's job, or the only job in the store.
+	Job job.ID
+	// User is taken as the owner of a Job that names none, if the store has such a job.
+	User string
 
 	// Modifies says that checkpoints will be changed. A run may be a copy, so a store outside its directory must then be named.
 	Modifies bool
 }
 
-// Errors of StoredJob.Open.
+// StoredJob.Open wraps these errors.
 var (
 	ErrNoCheckpoints = errors.New("has no store of checkpoints")
 	ErrWhichJob      = errors.New("holds several jobs")
@@ -46,12 +49,13 @@ func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job
 	}
 
 	id := j.Job
-	if id == "" {
+	switch {
+	case id == "":
 		if id, err = onlyJob(ctx, store, j.Store); err != nil {
 			return nil, "", err
 		}
-	} else if own := id.OwnedBy(j.User); checkpoint.MayExist(ctx, store, own) {
-		id = own
+	case checkpoint.MayExist(ctx, store, id.OwnedBy(j.User)):
+		id = id.OwnedBy(j.User)
 	}
 
 	head, _, err := checkpoint.ReadHead(ctx, store, id)
@@ -61,7 +65,7 @@ func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job
 	return store, id, err
 }
 
-// completedBy fills in what a run's directory says.
+// completedBy fills in the empty fields from the run in runDir.
 func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
 	hasOnlyStore := inspect.KindOf(runDir) == inspect.Run && !run.Is(runDir)
 	if runDir != "" && !hasOnlyStore {
@@ -85,13 +89,15 @@ func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
 	}
 
 	j.Store = cmp.Or(j.Store, filepath.Join(runDir, run.StoreDir))
-	if _, err := os.Stat(j.Store); err != nil && open.IsLocal(j.Store) { // Opening would create it.
+
+	// A missing local store is detected here, because opening it would create it.
+	if _, err := os.Stat(j.Store); err != nil && open.IsLocal(j.Store) {
 		return j, job.BadInput(fmt.Errorf("%s %w: %w", cmp.Or(runDir, "this machine"), ErrNoCheckpoints, err))
 	}
 	return j, nil
 }
 
-// onlyJob returns the job of a store that has checkpoints of exactly one.
+// onlyJob returns the one job that has checkpoints in a store. It is an error if there are none or several.
 func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, error) {
 	var ids []string
 	err := store.List(ctx, "", func(key string) error {
@@ -100,6 +106,7 @@ func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, er
 		}
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return "", err

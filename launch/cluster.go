@@ -24,22 +24,23 @@ import (
 )
 
 // Cluster submits a job to a running cluster. This machine uploads the data and the base model to the cluster's store,
-// so it needs access to that, too.
+// so it needs access to that store, too.
 type Cluster struct {
 	Client *client.Client // required
 	// NoWait makes Train return when the job is submitted.
 	NoWait bool
 	// KeepRunning lets the job continue if the context ends. Train then returns ErrStillRunning.
 	KeepRunning bool
-	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted. A plan of Resume
-	// attaches to its job without this, if the job is open.
+	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted. A plan from
+	// Resume attaches even without this field, if its job has not ended.
 	Attach bool
-	// UniqueName makes the recipe's name the job's id. Otherwise that is NAME@OWNER.
+	// UniqueName uses the recipe's name as the job's ID. Otherwise the ID is NAME@OWNER.
 	UniqueName bool
 	// Scheduling has the job's priority, hold and time limit. Train predicts its Memory.
 	Scheduling job.Scheduling
 
-	lost func() error // says why the cluster is gone, or is nil; only Hosts sets it
+	// lost returns an error once the cluster is gone. Only Hosts sets this field.
+	lost func() error
 }
 
 // ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
@@ -52,38 +53,48 @@ func (c Cluster) store(ctx context.Context, spec job.Spec) (string, error) {
 	if c.Client == nil {
 		return "", job.BadInput(errors.New("the cluster has no Client"))
 	}
+
 	cluster, err := c.Client.Await(ctx)
-	if err == nil && spec.Store != "" && spec.Store != cluster.Store {
-		err = job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: omit the key", spec.Store, cluster.Store))
+	if err != nil {
+		return cluster.Store, err
 	}
-	return cluster.Store, err
+	if spec.Store != "" && spec.Store != cluster.Store {
+		return cluster.Store, job.BadInput(fmt.Errorf("store is %s, but the cluster's is %s: omit the key", spec.Store, cluster.Store))
+	}
+	return cluster.Store, nil
 }
 
 func (c Cluster) train(ctx context.Context, t *training) error {
-	if err := c.submit(ctx, t); err != nil || c.NoWait {
+	if err := c.submit(ctx, t); err != nil {
 		return err
+	}
+	if c.NoWait {
+		return nil
 	}
 	t.startReporting(ctx)
 
-	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
-	collected := collect(context.WithoutCancel(ctx), metricsInterval, w.fetchAndReport)
+	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
+	collected := collect(context.WithoutCancel(ctx), metricsInterval, mon.fetchAndReport)
 	defer collected.result()
-	err := w.watch(ctx)
-	t.inCluster = !w.status.State.HasEnded()
+
+	err := mon.follow(ctx)
+	t.inCluster = !mon.status.State.HasEnded()
 	if err != nil {
-		if w.status.State == job.Failed { // The steps just before a failure may explain it.
-			_, _ = w.fetchAndReport(ctx, 0)
+		if mon.status.State == job.Failed { // The steps just before a failure may explain it.
+			_, _ = mon.fetchAndReport(ctx, 0)
 		}
 		return err
 	}
-	if err := w.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
+
+	if err := mon.saveMetrics(context.WithoutCancel(ctx), collected); err != nil {
 		return err
 	}
+
 	if t.attached {
-		t.began = time.Now().Add(-time.Duration(w.status.RunTime * float64(time.Second)))
+		t.began = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
 		t.run.FirstStep = 0
 	}
-	return w.export(ctx)
+	return mon.export(ctx)
 }
 
 func (c Cluster) supervise(api.Status) error {
@@ -98,19 +109,25 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	if err := c.check(ctx, t); err != nil {
 		return err
 	}
-	switch s, err := c.Client.Status(ctx, t.run.Job); {
+
+	s, err := c.Client.Status(ctx, t.run.Job)
+	resumesAndWaits := t.plan.Resume && !c.NoWait
+	switch {
 	case errors.Is(err, api.ErrNoJob):
+		// The name is free.
 	case err != nil:
 		return err
-	case c.Attach, t.plan.Resume && !c.NoWait && !s.State.HasEnded():
+	case c.Attach, resumesAndWaits && !s.State.HasEnded():
 		return t.attach(ctx, s)
 	case !s.State.HasEnded():
 		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
 	}
+
 	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
+
 	info, err := t.putInputs(ctx)
 	if err != nil {
 		return err
@@ -118,11 +135,15 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	if info.Model, err = t.putModel(ctx); err != nil {
 		return err
 	}
+
+	// A job on Hosts states no memory requirement, because there are no larger machines to wait for.
 	info.Scheduling = c.Scheduling
-	if c.lost == nil { // Hosts has no other machines to wait for
+	if c.lost == nil {
 		info.Scheduling.Memory = NewMemoryPlan(t.spec, t.plan.Base).lowerBound()
 	}
-	t.inCluster = true // also if the reply is lost
+
+	// The cluster may have the job even if the reply to the submission is lost.
+	t.inCluster = true
 	return submit(ctx, c.Client, info)
 }
 
@@ -144,13 +165,15 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	if err != nil {
 		return err
 	}
-	if !c.NoWait { // this machine chooses the result's checkpoint and threshold
+
+	// This machine will need a backend to choose the result's checkpoint and threshold.
+	if !c.NoWait {
 		if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
 			return err
 		}
 	}
 
-	// This is the most that the job can use. The leader decides how many it gets.
+	// This is the largest number of nodes that the job can use. The leader decides how many it gets.
 	nodes := max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
 	if err := t.place("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
 		return err
@@ -169,7 +192,7 @@ func (c Cluster) JobID(name job.ID) job.ID {
 	return name.OwnedBy(c.Client.User())
 }
 
-// attach is beginWithStore for a job that the cluster has.
+// attach begins the run of a job that the cluster already has. It takes the place of beginWithStore.
 func (t *training) attach(ctx context.Context, s api.Status) error {
 	if err := t.lockDir(); err != nil {
 		return err
@@ -177,12 +200,14 @@ func (t *training) attach(ctx context.Context, s api.Status) error {
 	if err := t.checkDir(func(earlier *run.Run) bool { return earlier.Identity == s.Identity }); err != nil {
 		return err
 	}
+
 	if err := t.begin(ctx); err != nil {
 		return err
 	}
 	if t.run.Identity != s.Identity {
 		return job.BadInput(fmt.Errorf("the recipe, the base model or the data of job %s has changed since it was submitted", s.Job))
 	}
+
 	t.inCluster = true
 	t.resumedStep = s.SavedStep
 	t.attached = true
@@ -196,12 +221,22 @@ func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
 	if err != nil {
 		return err
 	}
+
 	t := &training{env: env, spec: spec, run: r, resumedStep: r.Steps}
-	w := &watcher{training: t, client: c.Client, interval: remoteInterval, keepRunning: true, patient: true, supervise: c.supervise}
-	if err := w.watch(ctx); w.status.State != job.Stopped && !errors.Is(err, api.ErrNoJob) {
-		return err
+	mon := &monitor{
+		training:       t,
+		client:         c.Client,
+		interval:       remoteInterval,
+		keepRunning:    true,
+		waitsForLeader: true,
+		supervise:      c.supervise,
 	}
-	return ErrStopped
+
+	err = mon.follow(ctx)
+	if mon.status.State == job.Stopped || errors.Is(err, api.ErrNoJob) {
+		return ErrStopped
+	}
+	return err
 }
 
 // ErrNeedsNoNodes is in the chain of the error if only Local can train with a method.
@@ -214,8 +249,8 @@ func checkHasNodes(method string, task tasks.Task) error {
 	return nil
 }
 
-// describeLanes says how many nodes a job can keep busy. It only suggests a different number of lanes: that changes the
-// result, which must not depend on the number of machines.
+// describeLanes says how many nodes a job can keep busy. A better number of lanes is only suggested, never applied,
+// because lanes change the result, which must not depend on the number of machines.
 func describeLanes(batching job.Batching, placement job.Placement) string {
 	var even []string
 	for n := 1; n <= batching.Lanes; n++ {
@@ -223,6 +258,7 @@ func describeLanes(batching job.Batching, placement job.Placement) string {
 			even = append(even, strconv.Itoa(n))
 		}
 	}
+
 	text := fmt.Sprintf("the job has %d lanes, which %s nodes can share evenly", batching.Lanes, english.WordSeries(even, "or"))
 	if placement.MaxNodes > batching.Lanes {
 		text += fmt.Sprintf("; to use %d nodes %s, which changes the result",

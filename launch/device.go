@@ -30,8 +30,8 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	return c, nil
 }
 
-// noteBackend names the backend. Only the description of the CPU's is a detail, and not what follows it, such as why a GPU
-// is not used.
+// noteBackend tells the user which backend was chosen. The plain description of a CPU is only a detail. A description
+// with remarks, such as why a GPU is not used, is always shown.
 func noteBackend(env run.Env, c backend.Choice) {
 	if hasRemarks := strings.Contains(c.Why, "; "); hasRemarks || c.Kind != backend.CPU {
 		env.Note("backend: " + c.Why)

@@ -29,8 +29,9 @@ func checkDrills(batching job.Batching, placement job.Placement, drills []job.Dr
 	for i, d := range drills {
 		last := uint64(batching.MaxSteps)
 		if d.Kind == job.DrillJoin && last > 0 {
-			last-- // a step must remain after the join
+			last-- // A step must remain after the join.
 		}
+
 		switch {
 		case batching.MaxSteps > 0 && d.Step > last:
 			return fmt.Errorf("drill %v: it would never fire: the job has %d steps; expected a step up to %d", d, batching.MaxSteps, last)
@@ -50,7 +51,8 @@ func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.
 	if slices.Contains(nodeNames(placement.Nodes, nil), join.Target) {
 		return fmt.Errorf("%s is in the job from the start; name a new node, such as n%d", join.Target, placement.Nodes+1)
 	}
-	firstStep := join.Step + 2 // the step between announces the new roster
+
+	firstStep := join.Step + 2 // The step in between announces the new roster.
 	nodes := placement.Nodes
 	for _, d := range others {
 		joins := d.Kind == job.DrillJoin
@@ -62,12 +64,14 @@ func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.
 		case d.Target == join.Target && d.Step < firstStep:
 			return fmt.Errorf("%v would never fire: the first step of %s is %d; kill it then or later", d, d.Target, firstStep)
 		case d.Step > join.Step || d.Target == job.DrillCoordinator:
+			// This drill does not change the number of nodes at the time of the join.
 		case joins:
 			nodes++
 		default:
 			nodes--
 		}
 	}
+
 	if most := roster.MaxMembers(lanes, placement.MaxNodes); nodes >= most {
 		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, most)
 	}
@@ -75,17 +79,18 @@ func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.
 }
 
 // unfiredDrill returns an error if a drill did not happen, unless the job was stopped before its last step.
-func (w *watcher) unfiredDrill(f *fleet) error {
-	if w.status.End.Step < w.status.Steps || w.status.End.Stopped != "" {
+func (mon *monitor) unfiredDrill(f *fleet) error {
+	if mon.status.End.Step < mon.status.Steps || mon.status.End.Stopped != "" {
 		return nil
 	}
+
 	for _, d := range f.local.Drills {
-		fired := slices.Contains(w.status.Fired, d)
+		fired := slices.Contains(mon.status.Fired, d)
 		if d.Kind == job.DrillKill && d.Target != job.DrillCoordinator {
 			fired = f.killedBySignal(d.Target)
 		}
 		if !fired {
-			return fmt.Errorf("drill %v has not fired in %d steps", d, w.status.Step)
+			return fmt.Errorf("drill %v has not fired in %d steps", d, mon.status.Step)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 // reading of the files, which may have changed during training.
 type keptExamples struct {
 	validation     *eval.Data
-	validationErr  error            // why there is no validation
+	validationErr  error            // why validation could not be built
 	trainingSample []schema.Example // what the baselines are fitted to
 	trainedOn      []int            // for each watched file, how many of its records are training examples
 }
@@ -52,7 +52,8 @@ func (t *training) validation(ctx context.Context) (*eval.Data, error) {
 		return nil, kept.validationErr
 	}
 
-	own := *kept.validation // an evaluation may cache its base model there, which must not outlive it
+	// An evaluation may cache its base model in the Data. It gets a copy, so that the model is not kept afterwards.
+	own := *kept.validation
 	return &own, nil
 }
 

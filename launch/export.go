@@ -22,7 +22,7 @@ import (
 // ExportFormat is the form in which a model is written.
 type ExportFormat string
 
-// The formats of an export.
+// These are the formats of an export.
 const (
 	// Native is what training writes: an adapter of PEFT or AdapterHub, or for the methods full and bitfit a Hugging Face model.
 	// It is made from a job's checkpoint.
@@ -35,18 +35,18 @@ const (
 
 // ExportOptions say what Export writes.
 type ExportOptions struct {
-	Format ExportFormat // "": Native
-	Out    string       // the directory to create; "": one in the run's directory
-	Base   string       // the base model, instead of the one that the model names
+	Format ExportFormat // Native by default
+	Out    string       // the directory to create; by default one inside the run's directory
+	Base   string       // overrides the base model that the result names
 
-	// Dtype is the type of the weights. For Merged it is float32, float16 or bfloat16, and "" is the base model's. For GGUF it is
-	// f16 or q8_0, which is the default.
+	// Dtype is the type of the weights. For Merged it is float32, float16 or bfloat16, by default that of the base
+	// model. For GGUF it is f16 or q8_0 (the default).
 	Dtype string
-	// Scale, from 0 to 1, gives the weights base + Scale x (result - base): see export.Scaled. nil is 1.
+	// Scale, from 0 to 1, gives the weights base + Scale x (result - base): see export.Scaled. The default is 1.
 	Scale *float64
 	// Unquantized merges into the base model's own weights, even if the adapter was trained on quantized ones.
 	Unquantized bool
-	// NoReference leaves out what package verify needs, so that the model is not loaded.
+	// NoReference omits the reference that package verify needs, so that the model need not be loaded.
 	NoReference bool
 
 	StoredJob
@@ -56,12 +56,12 @@ type ExportOptions struct {
 // ExportResult describes what Export has written.
 type ExportResult struct {
 	Dir    string `json:"dir"`
-	SHA256 string `json:"sha256"`         // of the weights
-	Step   uint64 `json:"step,omitempty"` // of the checkpoint, if one was read
+	SHA256 string `json:"sha256"`         // the hash of the weights
+	Step   uint64 `json:"step,omitempty"` // the checkpoint's step, if one was read
 	GGUF   string `json:"gguf,omitempty"` // the file for llama.cpp
 }
 
-// Errors of Export.
+// Export wraps these errors.
 var (
 	ErrNeedsFormat = errors.New("needs the format merged or gguf")
 	ErrNeedsOut    = errors.New("the export needs a directory")
@@ -129,21 +129,22 @@ func Export(ctx context.Context, env run.Env, name string, o ExportOptions) (Exp
 type exporter struct {
 	ExportOptions
 	env run.Env
-	dir string   // of the model or the run; "": there is only a store
-	run *run.Run // nil: dir has no record
+	dir string   // the model's or the run's directory, or "" if only a store is given
+	run *run.Run // nil unless dir has a run's record
 }
 
 func (x exporter) write(ctx context.Context) (ExportResult, error) {
 	isRun := x.run != nil || (x.dir != "" && inspect.KindOf(x.dir) == inspect.Run)
+	isModel := !isRun && x.dir != ""
 	namesCheckpoint := x.Store != "" || x.Job != "" || x.Identity != ""
 
 	switch {
 	case x.run != nil && x.run.IsFitted():
 		return ExportResult{}, job.BadInput(fmt.Errorf(
 			"%s is a classifier of method feature, which has no other format; its files are in %s", x.dir, x.run.Export))
-	case !isRun && x.dir != "" && namesCheckpoint:
+	case isModel && namesCheckpoint:
 		return ExportResult{}, job.BadInput(fmt.Errorf("%s is not a run: expected either a model or a store", x.dir))
-	case !isRun && x.dir != "" && x.Format == Native:
+	case isModel && x.Format == Native:
 		return ExportResult{}, job.BadInput(fmt.Errorf("%s is not a run with checkpoints, so its export %w", x.dir, ErrNeedsFormat))
 	case !isRun && x.Out == "":
 		return ExportResult{}, job.BadInput(ErrNeedsOut)
@@ -158,7 +159,7 @@ func (x exporter) write(ctx context.Context) (ExportResult, error) {
 		}
 	}
 
-	if !isRun && x.dir != "" {
+	if isModel {
 		return x.merge(ctx, x.dir, Probes{Like: x.dir})
 	}
 
@@ -194,6 +195,7 @@ func (x exporter) mergeCheckpoint(ctx context.Context) (ExportResult, error) {
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return ExportResult{}, err
 	}
+
 	temporary, err := os.MkdirTemp(parent, ".checkpoint-")
 	if err != nil {
 		return ExportResult{}, err
@@ -299,10 +301,12 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	return export.ScaleModel(x.Out, base, model, *x.Scale)
 }
 
-// locateBase returns the directory of the base model: that of the options, or else the run's, or else the one that a result names.
+// locateBase returns the directory of the base model. It uses the first that is known of x.Base, the run's base model,
+// and named, which comes from the result.
 func (x exporter) locateBase(ctx context.Context, named string) (string, error) {
 	if x.run != nil {
-		if recipe, err := x.run.Settings(); err == nil { // It finds a base model that has moved with the run.
+		// The run's base path stays valid if the run and the base model have moved together.
+		if recipe, err := x.run.Settings(); err == nil {
 			named = recipe.Spec().BaseModel
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"carillon/run/report"
 )
 
-// fromCheckpoint exports in the format Native. Without a directory of its own, the export becomes the run's result.
+// fromCheckpoint exports in the format Native. If Out is empty, the export becomes the run's result.
 func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
 	isResult := x.Out == ""
 
@@ -47,6 +47,7 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	if err != nil {
 		return ExportResult{}, spec, err
 	}
+
 	if err := x.checkJob(m); err != nil {
 		return ExportResult{}, spec, err
 	}
@@ -64,7 +65,7 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec), Progress: x.env.Progress}
 	result, err := export.FromStore(ctx, store, wanted, x.Out, x.Base)
 	if errors.Is(err, export.ErrBaseMoved) {
-		// A checkpoint names a folder, which may have been in a cache. The run has the model's name.
+		// The checkpoint names a directory, which may have been in a cache. The run has the model's name.
 		if base, notFound := x.locateBase(ctx, ""); notFound == nil {
 			x.Base = base
 			result, err = export.FromStore(ctx, store, wanted, x.Out, x.Base)
@@ -80,7 +81,7 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step}, spec, x.keepThreshold(result.SHA256, spec)
 }
 
-// checkJob returns an error if the checkpoint belongs to another job than the run's, or than Identity says.
+// checkJob returns an error if the checkpoint's identity does not match the run's, or x.Identity.
 func (x exporter) checkJob(m checkpoint.Manifest) error {
 	if x.run != nil && x.run.Identity != m.Identity {
 		return fmt.Errorf("the run in %s: %w", x.dir, m.CheckIdentity(x.run.Identity))

@@ -21,17 +21,20 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	if err := l.checkFit(ctx, t); err != nil {
 		return job.BadInput(err)
 	}
+
 	be, err := backend.Open(ctx, t.env.TrainingOptions(t.spec.CPUThreads))
 	if err != nil {
 		return err
 	}
 	defer be.Close()
+
 	t.run.Origin.Backend = be.Choice().Platform()
 	t.recordXLAFlags(be.Choice().XLAFlags())
 	noteBackend(t.env, be.Choice())
 	if t.spec.Nodes > 1 {
 		t.env.Note(fmt.Sprintf("nodes: %d has no effect: method %s runs in this process", t.spec.Nodes, t.spec.Method))
 	}
+
 	if err := t.lockDir(); err != nil {
 		return err
 	}
@@ -43,17 +46,22 @@ func (l Local) fit(ctx context.Context, t *training) error {
 	return t.fitFeature(ctx, be)
 }
 
-// checkFit refuses what is known to be wrong before anything is written.
+// checkFit rejects an invalid job before anything is written.
 func (l Local) checkFit(ctx context.Context, t *training) error {
 	corpus, err := t.plan.Corpus(ctx, t.env)
-	if err == nil { // the same examples may be fitted again with other settings, from the cache
-		err = t.checkDir(func(r *run.Run) bool {
-			return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
-		})
-	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	// An earlier result may be replaced if the same examples are fitted again with other settings, from the cache.
+	sameExamples := func(r *run.Run) bool {
+		return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
+	}
+	if err := t.checkDir(sameExamples); err != nil {
+		return err
+	}
+
+	switch {
 	case len(l.Drills) > 0:
 		return fmt.Errorf("method %s has no nodes that a drill could kill", t.spec.Method)
 	case !open.IsLocal(t.spec.Store):
@@ -69,20 +77,28 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 		return err
 	}
 	defer set.Close()
-	r, export := t.run, run.ExportDir(t.spec)
+
+	r := t.run
+	export := run.ExportDir(t.spec)
 	fit, err := feature.Train(ctx, be, feature.Job{
-		Settings: model.SettingsOf(t.spec), Base: t.plan.Base, Data: set,
-		Cache: run.FeatureCache(t.spec), Out: r.Path(export), Progress: t.env.Progress,
+		Settings: model.SettingsOf(t.spec),
+		Base:     t.plan.Base,
+		Data:     set,
+		Cache:    run.FeatureCache(t.spec),
+		Out:      r.Path(export),
+		Progress: t.env.Progress,
 	})
 	if err != nil {
 		return err
 	}
+
 	if fit.Speed == 0 {
 		t.env.Note("the vectors of the base model were in the cache")
 	}
 	t.env.Note(fit.Summary)
+
 	r.SetExport(export)
-	r.Parameters += fit.Trainable - r.Trainable // the classifier is not part of the model
+	r.Parameters += fit.Trainable - r.Trainable // The plan's count does not include the fitted classifier.
 	fit.Loss = t.spec.TargetScale.Loss(fit.Loss)
 	r.AdapterSHA256 = fit.SHA256
 	r.Trainable = fit.Trainable
@@ -92,24 +108,29 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	return nil
 }
 
-// predictFit predicts the memory of fit. It refuses nothing, because the vectors are a mapped file.
+// predictFit predicts the memory that Local.fit needs. No job is too large, because the vectors are a mapped file.
 func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
 	if !p.HasData() {
 		return Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))
 	}
+
 	choice, err := backend.Choose(ctx, env.TrainingOptions(p.Spec.CPUThreads))
 	if err != nil {
 		return Prediction{}, err
 	}
 	noteBackend(env, choice)
+
 	j := NewMemoryPlan(p.Spec, p.Base)
 	j.Kind = choice.Kind
 	encoder := feature.Encoder{Config: p.Base.Config, Pooling: feature.PoolingOf(j.Settings), Backend: j.Kind}
 	numbers := encoder.Numbers(p.Report().Train, int(p.Report().Tokens))
 	rows := encoder.BatchRows(p.Spec.SequenceLen)
 	length := p.Spec.SequenceLen
-	// Only one block's are held at a time: about twelve hidden states for each token, and its attention scores before and after softmax.
+
+	// Only one block's activations are held at a time: about twelve hidden states for each token, and the token's
+	// attention scores before and after the softmax.
 	activations := 4 * int64(rows*length) * int64(12*p.Base.Width+2*p.Base.Heads*length)
+
 	items := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: p.Base.Memory.Frozen},
@@ -117,6 +138,7 @@ func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, err
 		{Name: "vectors of the training set", Host: 4 * int64(numbers)},
 		{Name: "their copy for the linear model", Host: linear.CopyBytes(numbers/p.Base.Width, p.Base.Width)},
 	}
+
 	return Prediction{
 		Nodes:          1,
 		NodesLeft:      1,

@@ -41,6 +41,7 @@ func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
 	for i := range len(ports) / 2 {
 		raft := ports[2*i]
@@ -57,6 +58,7 @@ func (f *fleet) start() error {
 	if err := os.RemoveAll(f.t.run.Path("ledger")); err != nil {
 		return err
 	}
+
 	for i := range f.peers {
 		p, err := f.startCoordinator(i)
 		if err != nil {
@@ -64,6 +66,7 @@ func (f *fleet) start() error {
 		}
 		f.coordinators = append(f.coordinators, p)
 	}
+
 	for _, name := range nodeNames(f.t.spec.Nodes, f.local.Drills) {
 		p, err := f.startNode(name)
 		if err != nil {
@@ -97,7 +100,7 @@ func (f *fleet) startChild(name string, env []string, verb string, args ...strin
 	return startProcess(name, append([]string{f.program, verb}, args...), env, f.t.run.Path(run.LogDir))
 }
 
-// The time that a process gets to end before it is killed.
+// A process is killed if it has not stopped within its timeout.
 const (
 	nodeStopTimeout        = 10 * time.Second
 	coordinatorStopTimeout = 5 * time.Second
@@ -111,6 +114,7 @@ func (f *fleet) stop() {
 	for _, p := range f.nodes {
 		p.Stop(nodeStopTimeout)
 	}
+
 	for _, p := range f.coordinators {
 		p.CloseStdin()
 	}
@@ -136,12 +140,13 @@ const (
 	minUptime = 2 * time.Second
 )
 
-// supervise reports nodes that have ended, unless the job's status has their errors. It starts
-// coordinators again, and nodes that ask for it. It returns an error if the job cannot continue.
+// supervise restarts the coordinators that have exited, and the nodes that ask for a restart. It reports other nodes
+// that have exited, unless the job's status has their errors. It returns an error if the job cannot continue.
 func (f *fleet) supervise(s api.Status) error {
 	if err := f.superviseNodes(s); err != nil {
 		return err
 	}
+
 	for i, p := range f.coordinators {
 		switch {
 		case p.Running():
@@ -149,6 +154,7 @@ func (f *fleet) supervise(s api.Status) error {
 		case p.restarted && time.Since(p.Started) < minUptime:
 			return fmt.Errorf("coordinator %s keeps exiting after a restart: %w", p.Name, p.exitError())
 		}
+
 		f.t.env.Note(fmt.Sprintf("coordinator %s has ended (%v); restarting it", p.Name, p.Err()))
 		next, err := f.startCoordinator(i)
 		if err != nil {
@@ -168,6 +174,7 @@ func (f *fleet) superviseNodes(s api.Status) error {
 			running++
 			continue
 		}
+
 		if p.ExitStatus() == node.RestartStatus && !s.Ending {
 			f.t.env.Note(fmt.Sprintf("%s: %v", p.Name, p.exitError()))
 			next, err := f.startNode(p.Name)
@@ -179,15 +186,21 @@ func (f *fleet) superviseNodes(s api.Status) error {
 			running++
 			continue
 		}
-		p.missing++ // reported the second time: the status may be older than its end
+
+		// An exit is reported the second time that it is seen, because the first status may predate it.
+		p.missing++
 		reported := slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
 		if p.missing == 2 && p.Err() != nil && !reported {
 			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}
 	}
-	if s.Roster.Waits && s.SavedStep >= s.Step && s.End == nil && running > 0 && running < f.t.spec.MinNodes {
+
+	savedAndWaiting := s.Roster.Waits && s.SavedStep >= s.Step && s.End == nil
+	tooFewLeft := running > 0 && running < f.t.spec.MinNodes
+	if savedAndWaiting && tooFewLeft {
 		return f.withExitErrors(fmt.Errorf("fewer nodes than min_nodes (%d) are left; step %d is saved", f.t.spec.MinNodes, s.SavedStep))
 	}
+
 	if running > 0 || s.Ending || f.lastRunning.IsZero() {
 		f.lastRunning = time.Now()
 	}
@@ -201,9 +214,9 @@ func (f *fleet) superviseNodes(s api.Status) error {
 // left. Its cause says why one of them ended.
 func (f *fleet) withQuorum(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watchers sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, p := range f.coordinators {
-		watchers.Go(func() {
+		wg.Go(func() {
 			select {
 			case <-p.Done():
 				if f.hasQuorum() {
@@ -214,16 +227,22 @@ func (f *fleet) withQuorum(ctx context.Context) (context.Context, func()) {
 			}
 		})
 	}
+
 	return ctx, func() {
 		cancel(nil)
-		watchers.Wait()
+		wg.Wait()
 	}
 }
 
 // hasQuorum reports whether a majority of the coordinators is running.
 func (f *fleet) hasQuorum() bool {
-	running := slices.DeleteFunc(slices.Clone(f.coordinators), func(p *process) bool { return !p.Running() })
-	return 2*len(running) > len(f.coordinators)
+	running := 0
+	for _, p := range f.coordinators {
+		if p.Running() {
+			running++
+		}
+	}
+	return 2*running > len(f.coordinators)
 }
 
 // killedBySignal reports whether a signal ended a node.

@@ -32,14 +32,17 @@ func (e *evaluator) readWatched(ctx context.Context) error {
 	return nil
 }
 
-// watchAlone measures the forgetting of a result that is not opened for anything else.
+// watchAlone opens the result only to measure its forgetting. It is for runs without a validation set.
 func (e *evaluator) watchAlone(ctx context.Context) {
 	if e.watches() {
 		e.warnUnwatched(e.withResult(ctx, e.watchForgetting))
 	}
 }
 
-func (e *evaluator) watches() bool { return len(e.watched) > 0 && e.run.State != job.Paused }
+// watches reports whether the run's forgetting is to be measured.
+func (e *evaluator) watches() bool {
+	return len(e.watched) > 0 && e.run.State != job.Paused
+}
 
 func (e *evaluator) warnUnwatched(err error) {
 	if err != nil {
@@ -52,17 +55,20 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error
 	if !e.watches() {
 		return nil
 	}
+
 	e.env.Progress("measuring forgetting", 0, 0)
 	start, err := e.openStart(ctx, m)
 	if err != nil {
 		return err
 	}
+
 	watches := make([]*eval.Watch, len(e.watched))
 	for i, file := range e.spec.Watched() {
 		if watches[i], err = e.watchFile(ctx, m, start, i); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 	}
+
 	if err := e.addUnquantized(ctx, m); err != nil {
 		e.keepWarning("the loss from quantizing is not measured: " + err.Error())
 	}
@@ -72,13 +78,14 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error
 	return nil
 }
 
-// openStart opens the model that training started from. It is nil if that had no head for the task.
+// openStart opens the model that training started from. It returns nil if that model has no head for the task.
 func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *predict.Model, err error) {
 	if m.IsFull {
 		if err := e.checkRoom(2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
 		}
 	}
+
 	switch {
 	case e.spec.InitFrom != "":
 		start, err = m.OpenBeside(ctx, e.spec.InitFrom)
@@ -87,8 +94,12 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 	case model.IsTuned(e.spec.BaseModel), sentence.HasClassifier(e.spec.BaseModel):
 		start, err = m.OpenBeside(ctx, e.spec.BaseModel)
 	}
-	if start == nil || err != nil || m.Task.HasHead() && start.Task != m.Task {
+	if err != nil {
 		return nil, err
+	}
+
+	if start != nil && m.Task.HasHead() && start.Task != m.Task {
+		return nil, nil
 	}
 	return start, nil
 }
@@ -97,9 +108,11 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i int) (*eval.Watch, error) {
 	file := e.spec.Watched()[i]
 	o := eval.Options{Answers: e.Answers}
-	if file == job.WatchGeneral { // its answers are not the only right ones
+	if file == job.WatchGeneral {
+		// The built-in sample's answers are not the only right ones, so generated answers are not scored.
 		o.Answers = 0
 	}
+
 	w, err := eval.NewWatch(ctx, m, start, e.watched[i], e.spec.WatchTokens)
 	if err != nil {
 		return nil, err
@@ -108,8 +121,11 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 	if err != nil {
 		return nil, err
 	}
-	f.File, f.Step = file, cmp.Or(e.run.BestStep, e.run.Steps)
+
+	f.File = file
+	f.Step = cmp.Or(e.run.BestStep, e.run.Steps)
 	e.run.Forgetting = append(e.run.Forgetting, f)
+
 	e.warnOfTrained(ctx, file, i)
 	if warning := report.ForgettingWarning(e.spec.Objective, e.spec.Tuning, e.spec.WatchLimit, f); warning != "" {
 		e.keepWarning(warning)
@@ -117,12 +133,13 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 	return w, nil
 }
 
-// addUnquantized also compares a language model with its base model's own weights, if training has quantized them. A caller
-// that only compares results (OnResult) does without.
+// addUnquantized also compares a language model with the unquantized base model, if training used a quantized one.
+// This is skipped for a caller that only compares results (OnResult).
 func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error {
 	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.OnResult != nil {
 		return nil
 	}
+
 	need := e.plan.Base.TotalBytes + 4*int64(e.plan.Base.Total)
 	if m.IsFull {
 		need += 4 * int64(e.plan.Base.Total)
@@ -130,10 +147,12 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 	if err := checkFits(need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
 	}
+
 	original, err := predict.UnquantizedBase(ctx, m)
 	if err != nil {
 		return err
 	}
+
 	for i, d := range e.watched {
 		w, err := eval.NewWatch(ctx, m, original, d, e.spec.WatchTokens)
 		if err != nil {
@@ -151,9 +170,10 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 // warnOfTrained warns if the model was trained on records of the i-th watched file.
 func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 	kept, err := e.examples(ctx)
-	if err != nil { // the job was resumed without its data
-		return
+	if err != nil {
+		return // The job was resumed without its data.
 	}
+
 	if n := kept.trainedOn[i]; n > 0 {
 		e.keepWarning(fmt.Sprintf(
 			"watch: the model was trained on %s (%d of its %d records), so it forgets more than that file shows; watch another one",
@@ -161,18 +181,25 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 	}
 }
 
-// addCurves measures the other states that were kept. A caller that only compares results (OnResult) gets no curve.
+// addCurves measures forgetting at the job's other stored checkpoints. A caller that only compares results (OnResult)
+// gets no curve, unless the recipe sets watch_points.
 func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*eval.Watch) error {
-	if e.spec.IsFitted() || e.OnResult != nil && e.spec.WatchPoints == 0 {
+	wantsCurve := e.OnResult == nil || e.spec.WatchPoints != 0
+	if e.spec.IsFitted() || !wantsCurve {
 		return nil
 	}
+
 	states, err := e.watchedStates(ctx)
-	if err != nil || len(states) == 0 {
+	if err != nil {
 		return err
+	}
+	if len(states) == 0 {
+		return nil
 	}
 	if err := e.checkRoom(3); err != nil && m.IsFull {
 		return fmt.Errorf("with its base and an earlier state %w", err)
 	}
+
 	curves := make([][]run.Drift, len(watches))
 	for k, state := range states {
 		e.env.Progress("measuring forgetting", k, len(states))
@@ -191,16 +218,20 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 			return fmt.Errorf("step %d: %w", state.Step, err)
 		}
 	}
+
 	for i := range curves {
 		e.setCurve(&e.run.Forgetting[i], curves[i])
 	}
 	return nil
 }
 
-// setCurve makes a curve of some states, the result, and the start if training starts from exactly that model.
+// setCurve builds f.Curve from the checkpoints' points and the result's. It adds a point for step 0 if the model then
+// computed exactly the same as the model that it is compared with.
 func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
 	f.Curve = append(states, f.Drift)
-	if f.KL != nil && (e.spec.InitFrom != "" || !job.MethodNamed(e.spec.Method).ChangesOutput) {
+
+	startsUnchanged := e.spec.InitFrom != "" || !job.MethodNamed(e.spec.Method).ChangesOutput
+	if f.KL != nil && startsUnchanged {
 		f.Curve = append(f.Curve, run.Drift{Values: f.Before, LossChange: &metrics.Estimate{}, KL: &metrics.Estimate{}})
 	}
 	slices.SortFunc(f.Curve, func(a, b run.Drift) int { return cmp.Compare(a.Step, b.Step) })
@@ -208,14 +239,21 @@ func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
 
 // watchedStates returns the checkpoints of the curve, without the result's.
 func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
-	const anyway = 3 // of the checkpoints that a full model has anyway
-	r, steps := e.run, e.spec.TotalSteps(e.data.train)
+	r := e.run
+	steps := e.spec.TotalSteps(e.data.train)
+
+	// Without watch_points, a full model's curve uses the newest of the checkpoints that the job has stored anyway.
+	const maxStates = 3
 	takesAny := e.spec.ExportsFullModel() && e.spec.WatchPoints == 0
+
 	states, err := e.storedStates(ctx, func(step uint64) bool {
-		return step > 0 && step != cmp.Or(r.BestStep, r.Steps) && (takesAny || e.spec.WatchesState(step, steps) || step == r.Steps)
+		if step == 0 || step == cmp.Or(r.BestStep, r.Steps) {
+			return false
+		}
+		return takesAny || e.spec.WatchesState(step, steps) || step == r.Steps
 	})
 	if takesAny {
-		states = states[max(0, len(states)-anyway):]
+		states = states[max(0, len(states)-maxStates):]
 	}
 	return states, err
 }

@@ -20,26 +20,35 @@ import (
 )
 
 // Hosts starts a cluster for one job, over ssh or in a Slurm allocation, and removes it afterwards. The recipe's store
-// must be a bucket, or a folder that all hosts share.
+// must be a bucket, or a directory that all hosts share.
 type Hosts struct {
-	Program       string   // the carillon executable that is copied to the hosts; required
-	OtherPrograms []string // executables of the same version for other platforms; a host gets the first that suits it, or else Program
-	List          string   // a host file as for MPI, or names separated by commas; "": the hosts of the Slurm allocation
-	SSH           []string // the command that runs commands on a host; nil: ssh, or srun in a Slurm allocation
-	Devices       string   // of each host; "": all
-	Port          int      // the first one to use; 0: wire.HubPort
+	// Program is the carillon executable that is copied to the hosts. It is required.
+	Program string
+	// OtherPrograms are executables of the same version for other platforms. A host gets the first one that suits it,
+	// or else Program.
+	OtherPrograms []string
+	// List is a host file as for MPI, or names separated by commas. The default is the hosts of the Slurm allocation.
+	List string
+	// SSH is the command that runs commands on a host. The default is ssh, or srun in a Slurm allocation.
+	SSH []string
+	// Devices selects the devices of each host. The default is all.
+	Devices string
+	// Port is the first port to use. The default is wire.HubPort.
+	Port int
 }
 
 // ErrNoStore is in the chain of the error if Hosts has no store.
 var ErrNoStore = errors.New("store is missing: s3://BUCKET/PREFIX, or a folder that all machines see")
 
 func (h Hosts) store(_ context.Context, spec job.Spec) (string, error) {
-	if spec.Store == "" && h.List == "" && ssh.InAllocation() { // Slurm's machines share the current directory
+	// The machines of a Slurm allocation share the current directory.
+	if spec.Store == "" && h.List == "" && ssh.InAllocation() {
 		spec.Store = "carillon-store"
 	}
 	if spec.Store == "" {
 		return "", job.BadInput(ErrNoStore)
 	}
+
 	address, err := open.Absolute(spec.Store)
 	return address, job.BadInput(err)
 }
@@ -49,15 +58,19 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	if err != nil {
 		return job.BadInput(err)
 	}
-	if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil { // before any host is started
+
+	// The evaluation will need a backend on this machine, so check that before any host is started.
+	if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
 		return err
 	}
+
 	cluster, err := ssh.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer cluster.Stop()
 	defer func() { t.inCluster = false }()
+
 	user, err := cluster.Identity()
 	if err != nil {
 		return err
@@ -67,6 +80,7 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 		return err
 	}
 	defer c.Close()
+
 	return trainWhileAlive(ctx, t, cluster, c, len(cfg.Hosts))
 }
 
@@ -79,6 +93,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 	defer lose(nil)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	go func() {
 		if err := cluster.Monitor(alive); err != nil {
 			lose(fmt.Errorf("no majority of the coordinators is left: %w", err))
@@ -90,8 +105,8 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 	defer stopWaiting()
 	c.AwaitMachines(joining, hosts) // The job's device kind must not depend on which host is first.
 
-	err := Cluster{Client: c, UniqueName: true, lost: func() error { return context.Cause(alive) }}.train(ctx, t)
-	if err != nil {
+	runner := Cluster{Client: c, UniqueName: true, lost: func() error { return context.Cause(alive) }}
+	if err := runner.train(ctx, t); err != nil {
 		return cmp.Or(context.Cause(alive), err)
 	}
 	return nil
@@ -111,11 +126,16 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	}
 
 	cfg = ssh.Config{
-		Program: h.Program, OtherPrograms: h.OtherPrograms, Job: t.run.Job, Store: t.spec.Store,
-		Devices: cmp.Or(h.Devices, "all"), Port: cmp.Or(h.Port, wire.HubPort),
-		Env:    append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
-		LogDir: t.run.Path(run.LogDir), Note: t.env.Note,
-		AllowPrograms: t.spec.RunsPrograms(), // the user's own, on the user's machines
+		Program:       h.Program,
+		OtherPrograms: h.OtherPrograms,
+		Job:           t.run.Job,
+		Store:         t.spec.Store,
+		Devices:       cmp.Or(h.Devices, "all"),
+		Port:          cmp.Or(h.Port, wire.HubPort),
+		Env:           append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
+		LogDir:        t.run.Path(run.LogDir),
+		Note:          t.env.Note,
+		AllowPrograms: t.spec.RunsPrograms(), // The programs and the machines are both the user's own.
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {
 		return cfg, err
@@ -123,12 +143,13 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	return cfg, os.MkdirAll(cfg.LogDir, 0o755)
 }
 
-// machines returns the hosts, and what starts commands on them.
+// machines returns the hosts, and the runner that starts commands on them.
 func (h Hosts) machines(ctx context.Context) ([]ssh.Host, ssh.Runner, error) {
 	if h.List != "" {
 		hosts, err := ssh.ReadHosts(h.List)
 		return hosts, ssh.SSH{Program: orCommand(h.SSH, "ssh")}, err
 	}
+
 	hosts, err := ssh.SlurmHosts(ctx)
 	return hosts, ssh.Srun{Program: orCommand(h.SSH, "srun")}, err
 }

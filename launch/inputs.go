@@ -20,8 +20,9 @@ import (
 
 // dataShard is a job's tokenized data, in a file.
 type dataShard struct {
-	hash              shard.Hash
-	train, validation int // rows of an epoch, and validation rows
+	hash       shard.Hash
+	train      int // rows in an epoch
+	validation int // rows in the validation set
 }
 
 func (t *training) writeShard(ctx context.Context, path string) (*dataShard, error) {
@@ -39,9 +40,11 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 		return nil, err
 	}
 	defer r.Close()
+
 	if err := diskspace.Check(t.run.Dir, object.Size); err != nil {
 		return nil, err
 	}
+
 	s, err := shard.Receive(t.run.Path(run.DataFile), hash, r)
 	if err != nil {
 		return nil, err
@@ -52,25 +55,38 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 
 // describeData records what the plan knows about the data that it has read.
 func (t *training) describeData(ctx context.Context) {
-	corpus, _ := t.plan.Corpus(ctx, t.env) // it is read already
+	corpus, _ := t.plan.Corpus(ctx, t.env) // The corpus is already loaded, so this cannot fail.
 	t.run.Origin.DataFiles = corpus.FileHashes()
+
 	d := t.plan.Report()
 	t.run.ExamplesSHA256 = fmt.Sprintf("%x", corpus.Hash())
 	t.run.Warnings = append(d.Warnings(), t.run.Warnings...)
-	t.run.Examples = &run.Examples{Train: d.Examples, Validation: d.ValidationExamples, Dropped: d.Removed(), Truncated: d.Truncated}
+	t.run.Examples = &run.Examples{
+		Train:      d.Examples,
+		Validation: d.ValidationExamples,
+		Dropped:    d.Removed(),
+		Truncated:  d.Truncated,
+	}
 }
 
 // putInputs uploads the data and the initial adapter, each under its hash, and returns the submission.
 func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error) {
 	r := t.run
 	info = wire.JobInfo{
-		ID: r.Job, Spec: t.spec.Encode(), Store: t.storeAddr, Steps: t.spec.TotalSteps(t.data.train),
-		Identity: r.Identity, DataHash: r.DataSHA256, BaseHash: r.BaseSHA256,
+		ID:       r.Job,
+		Spec:     t.spec.Encode(),
+		Store:    t.storeAddr,
+		Steps:    t.spec.TotalSteps(t.data.train),
+		Identity: r.Identity,
+		DataHash: r.DataSHA256,
+		BaseHash: r.BaseSHA256,
 	}
+
 	t.holder = inputs.Holder{Store: t.store, Job: r.Job, Identity: r.Identity, Steps: info.Steps, Note: t.env.Note}
 	if err := t.holder.Hold(ctx, inputs.DataKeys(info.DataHash, t.spec.InitSHA256)...); err != nil {
 		return info, err
 	}
+
 	info.Params, err = json.Marshal(t.plan.Trainables())
 	return info, errors.Join(err, t.putShard(ctx), t.putInitAdapter(ctx))
 }
@@ -81,6 +97,7 @@ func (t *training) putShard(ctx context.Context) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -106,6 +123,7 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	if err := t.holder.Hold(ctx, m.Keys()...); err != nil {
 		return "", err
 	}
@@ -114,11 +132,13 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	})
 }
 
-// readSource reads the data of a resumed job, which has trained on the store's copy. It must give the same tokens.
+// readSource reads the data files of a resumed job, which has trained on the shard in the store. The files must still
+// give the same shard.
 func (t *training) readSource(ctx context.Context) error {
 	if t.run.Examples != nil {
 		return nil
 	}
+
 	path := t.run.Path(run.DataFile + ".new")
 	defer os.Remove(path)
 	now, err := t.writeShard(ctx, path)
@@ -128,6 +148,7 @@ func (t *training) readSource(ctx context.Context) error {
 	if now.hash != t.data.hash {
 		return fmt.Errorf("the data has changed since the job began (hash %.12s, was %.12s)", now.hash, t.data.hash)
 	}
+
 	t.describeData(ctx)
 	return nil
 }

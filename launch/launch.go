@@ -1,21 +1,14 @@
 // Package launch trains a plan: on this machine, in a running cluster, or on hosts that it reaches by ssh. Wherever
 // that is, the run ends with the same files, scores and report.
 //
-// # How
-//
 // Train writes the run's record, and hands the plan to a Runner. A runner with nodes puts the data into the store,
-// submits the job, and then only watches. It exports the final checkpoint from the store, never from a node's memory.
-// Train evaluates the export with package eval, as a user would.
-//
-// # Failure
+// submits the job, and then only monitors it: the coordinators make all decisions about the job. The runner exports the
+// final checkpoint from the store, never from a node's memory. Train evaluates the export with package eval,
+// as a user would.
 //
 // A local job continues while one node and a majority of the coordinators are running. The children end when this
 // process does, even after SIGKILL. Resume then continues from the checkpoint that HEAD names. A result that cannot be
 // evaluated is still a result; its record says why it has no scores.
-//
-// # Who decides
-//
-// The coordinators. This package makes no decision about a job.
 package launch
 
 import (
@@ -54,18 +47,18 @@ type Runner interface {
 // Options say where a plan is trained, and how its result is evaluated. The zero value trains on this machine.
 type Options struct {
 	Runner Runner
-	// Answers is the number of validation prompts that a language model and its base answer; the answers are scored. With
-	// 0 they give three short, unscored samples, and with a negative number none.
+	// Answers is the number of validation prompts for which a language model and its base model generate answers to be
+	// scored. With 0 they generate three short, unscored samples, and with a negative number none.
 	Answers int
-	// OnResult, unless it is nil, gets the evaluation of the trained model. It replaces the answers and the comparison
-	// with the base model.
+	// OnResult, unless it is nil, receives the evaluation of the trained model. Setting it turns off the sample answers
+	// and the comparison with the base model.
 	OnResult func(*eval.Result)
 	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
 	SavePredictions bool
 	// ExportAtDeadline makes the last finished step the result if the context's deadline, or a cluster's time limit, stops the run.
 	ExportAtDeadline bool
-	// PauseAfter ends the run after this step, in the state job.Paused and with that step's result. The steps are those
-	// of the whole job, so a resumed run ends with the bits of one without a pause. 0: no pause.
+	// PauseAfter, unless it is 0, ends the run after this step, in the state job.Paused and with that step's result.
+	// The schedule is that of the whole job, so a resumed run ends with the same bits as a run without a pause.
 	PauseAfter uint64
 	// NoResult ends a run with nodes at its last checkpoint, in the state job.Stopped: nothing is exported or evaluated.
 	NoResult bool
@@ -101,6 +94,7 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	if err != nil {
 		return nil, err
 	}
+
 	err = o.runner().train(ctx, t)
 	if !t.begun {
 		return nil, err
@@ -116,26 +110,26 @@ type training struct {
 	Options
 	env   run.Env
 	plan  *plan.Plan
-	spec  job.Spec // the plan's, for this run and with the runner's store
+	spec  job.Spec // the plan's spec, with absolute paths and the runner's store
 	run   *run.Run
 	began time.Time
-	begun bool // the directory has this run's record
+	begun bool // whether the run's record has been written
 	lock  *flock.Flock
 
-	attached    bool   // it waits for a job that an earlier process has submitted
-	resumedStep uint64 // of the checkpoint that it continues from
+	attached    bool   // whether an earlier process submitted the job
+	resumedStep uint64 // the step of the checkpoint from which the job continues
 
 	watched []*eval.Data  // one for each of spec.Watched
-	kept    *keptExamples // nil: not chosen yet
+	kept    *keptExamples // nil until examples is called
 
-	mlflow   *mlflow.Config  // nil: the run is not logged there
-	reporter *track.Reporter // nil: not started
+	mlflow   *mlflow.Config  // nil unless the run reports to MLflow
+	reporter *track.Reporter // nil until startReporting is called
 
 	storeAddr string
 	store     objstore.Store
-	data      *dataShard    // nil: not written yet
+	data      *dataShard    // nil until the shard is written or fetched
 	holder    inputs.Holder // protects the job's inputs in the store
-	inCluster bool          // a cluster may have the job, and it has not ended
+	inCluster bool          // whether the job may still be queued or running in a cluster
 }
 
 func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
@@ -170,7 +164,14 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		Trainable:  p.Base.TrainableSize,
 		Parameters: p.Base.Total,
 	}
-	return &training{Options: o, env: env, plan: p, spec: located.Spec, run: &run.Run{Dir: dir, Record: record}, began: time.Now()}, nil
+	return &training{
+		Options: o,
+		env:     env,
+		plan:    p,
+		spec:    located.Spec,
+		run:     &run.Run{Dir: dir, Record: record},
+		began:   time.Now(),
+	}, nil
 }
 
 // place changes the keys that the runner decides, such as the store.
@@ -192,6 +193,7 @@ func (t *training) lockDir() error {
 	if err := os.MkdirAll(t.run.Path(run.LogDir), 0o755); err != nil {
 		return err
 	}
+
 	t.lock = flock.New(t.run.Path("lock"))
 	switch ok, err := t.lock.TryLock(); {
 	case filesystem.LacksLocks(err):
@@ -209,13 +211,19 @@ func (t *training) lockDir() error {
 // reports whether an earlier result may be replaced.
 func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 	earlier, err := run.Open(t.run.Dir)
-	switch {
-	case err != nil: // there is no run
-		return nil
-	case earlier.Job != t.run.Job && (earlier.Export != "" || earlier.Steps > 0), earlier.Export != "" && !isSame(earlier):
+	if err != nil {
+		return nil // The directory holds no run.
+	}
+
+	hasResult := earlier.Export != ""
+	holdsOtherJob := earlier.Job != t.run.Job && (hasResult || earlier.Steps > 0)
+	if holdsOtherJob || (hasResult && !isSame(earlier)) {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
-	case t.plan.Resume: // the recipe beside it has all keys
+	}
+
+	// A run is resumed from its saved recipe, which has all keys. The record keeps the recipe that the user wrote.
+	if t.plan.Resume {
 		t.run.Recipe = earlier.Recipe
 		t.run.Sources = withEarlierSources(t.run.Sources, earlier.Sources)
 	}
@@ -245,10 +253,12 @@ func (t *training) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	r := t.run
 	r.Identity = fmt.Sprintf("%x", recipe.Identity(t.spec, t.plan.Base.Hash, t.data.hash))
 	r.TrackingID = t.trackingID()
 	r.DataSHA256 = t.data.hash.String()
+
 	if t.plan.HasData() {
 		t.describeData(ctx)
 	}
@@ -257,6 +267,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	t.recordOrigin()
 	if r.Files.Recipe, err = run.WriteRecipe(r.Dir, r.Job, t.plan.Recipe, t.spec); err != nil {
 		return err
@@ -264,6 +275,7 @@ func (t *training) begin(ctx context.Context) (err error) {
 	if err := r.Save(); err != nil {
 		return err
 	}
+
 	t.begun = true
 	t.env.Emit(run.Started{Job: r.Job, Dir: r.Dir})
 	return nil
@@ -272,22 +284,31 @@ func (t *training) begin(ctx context.Context) (err error) {
 // end writes how the run has ended, and returns Train's error.
 func (t *training) end(ctx context.Context, err error) error {
 	r := t.run
+	stoppedAsAsked := t.NoResult && r.State == job.Stopped && err == nil && ctx.Err() == nil
+	interrupted := ctx.Err() != nil && errors.Is(err, context.Canceled)
+
 	switch {
-	case t.inCluster, t.NoResult && r.State == job.Stopped && err == nil && ctx.Err() == nil:
+	case t.inCluster, stoppedAsAsked:
+		// The state is already correct.
 	case r.Export != "":
 		r.State = t.stateWithResult()
-	case r.State == job.Stopped || ctx.Err() != nil && errors.Is(err, context.Canceled):
-		r.State, err = job.Stopped, cmp.Or(err, ErrStopped)
+	case r.State == job.Stopped || interrupted:
+		r.State = job.Stopped
+		err = cmp.Or(err, ErrStopped)
 	case err != nil:
-		r.State, r.Error = job.Failed, err.Error()
+		r.State = job.Failed
+		r.Error = err.Error()
 	}
+
 	saveErr := r.Save()
 	return cmp.Or(err, saveErr)
 }
 
 // stateWithResult returns the state of a run that has its export.
 func (t *training) stateWithResult() job.State {
-	if r := t.run; r.Steps > 0 && r.Steps == t.PauseAfter && r.Steps < t.spec.TotalSteps(t.data.train) && !r.EarlyStopped {
+	r := t.run
+	atPause := r.Steps > 0 && r.Steps == t.PauseAfter && !r.EarlyStopped
+	if atPause && r.Steps < t.spec.TotalSteps(t.data.train) {
 		return job.Paused
 	}
 	return job.Finished
@@ -300,6 +321,7 @@ func (t *training) close(ctx context.Context) {
 			t.env.Note("pruning the store may keep the inputs of this job: " + err.Error())
 		}
 	}
+
 	if t.lock != nil {
 		_ = t.lock.Close()
 	}

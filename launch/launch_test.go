@@ -22,14 +22,20 @@ import (
 func tinyRecipe(t *testing.T, script string, changes ...string) recipe.Recipe {
 	t.Helper()
 	t.Setenv(launch.ScriptVariable, script)
+
 	dir := t.TempDir()
 	base := filepath.Join(dir, "base")
 	data := filepath.Join(dir, "data.jsonl")
-	r, err := recipe.New(base, job.Dataset{Path: data}).With(append([]string{
-		"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out"),
-	}, changes...)...)
-	if err := errors.Join(err, infertest.Base(backendtest.Go(t), base),
-		os.WriteFile(data, []byte(`{"prompt": "the bell", "completion": " rings"}`+"\n"), 0o644)); err != nil {
+	defaults := []string{"sequence_len=32", "max_steps=4", "output_dir=" + filepath.Join(dir, "out")}
+	r, err := recipe.New(base, job.Dataset{Path: data}).With(append(defaults, changes...)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := infertest.Base(backendtest.Go(t), base); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(data, []byte(`{"prompt": "the bell", "completion": " rings"}`+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -42,6 +48,7 @@ func train(ctx context.Context, r recipe.Recipe) (notes string, err error) {
 			notes += note.Text + "\n"
 		}
 	}}
+
 	p, err := planning.Make(ctx, env, r)
 	if err == nil {
 		_, err = launch.Train(ctx, env, p, launch.Options{})
@@ -76,6 +83,7 @@ func TestMistakesAreRefusedBeforeAnythingIsWritten(t *testing.T) {
 		if tt.remove != "" {
 			os.Remove(filepath.Join(r.Spec().BaseModel, tt.remove))
 		}
+
 		if _, err := train(t.Context(), r); err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%v, want one line with %q", err, tt.want)
 		}
@@ -101,8 +109,8 @@ func TestInterruptedBeforeTheStart(t *testing.T) {
 }
 
 func TestSurplusNodesAreAnnounced(t *testing.T) {
-	if notes, _ := train(t.Context(), tinyRecipe(t, "exit 1", "nodes=3", "lanes=2")); !strings.Contains(notes,
-		"3 nodes for 2 lanes: 1 will be warm spares") {
+	notes, _ := train(t.Context(), tinyRecipe(t, "exit 1", "nodes=3", "lanes=2"))
+	if !strings.Contains(notes, "3 nodes for 2 lanes: 1 will be warm spares") {
 		t.Errorf("notes:\n%s", notes)
 	}
 }

@@ -21,7 +21,7 @@ import (
 // work together as they would on several machines.
 type Local struct {
 	Drills       []job.Drill // failures to simulate
-	Coordinators int         // 1 or 3; 0 is one, or three if there are drills
+	Coordinators int         // 1 or 3; by default 1, or 3 if there are drills
 	Force        bool        // start even if the job is predicted not to fit into memory
 }
 
@@ -41,6 +41,7 @@ func (l Local) train(ctx context.Context, t *training) error {
 	if t.spec.IsFitted() {
 		return l.fit(ctx, t)
 	}
+
 	flags, err := l.check(ctx, t)
 	if err != nil {
 		return err
@@ -49,6 +50,7 @@ func (l Local) train(ctx context.Context, t *training) error {
 	if err != nil {
 		return err
 	}
+
 	if err := t.beginWithStore(ctx); err != nil {
 		return err
 	}
@@ -61,40 +63,47 @@ func (l Local) train(ctx context.Context, t *training) error {
 	return l.trainOn(ctx, t, f)
 }
 
+// trainOn submits the job to the fleet's coordinators, waits for its end, and exports the result.
 func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 	c, err := client.Dial(strings.Join(f.hubs, ","), nil)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	info, err := t.putInputs(ctx)
 	if err != nil {
 		return err
 	}
 	info.Drills = l.Drills
+
 	withQuorum, stop := f.withQuorum(ctx)
 	err = submit(withQuorum, c, info)
 	stop()
 	if err != nil {
 		return err
 	}
-	w := &watcher{training: t, client: c, interval: localInterval, supervise: f.supervise}
-	if err := w.watch(ctx); err != nil {
+
+	mon := &monitor{training: t, client: c, interval: localInterval, supervise: f.supervise}
+	if err := mon.follow(ctx); err != nil {
 		return err
 	}
-	if err := w.unfiredDrill(f); err != nil {
+	if err := mon.unfiredDrill(f); err != nil {
 		return err
 	}
+
 	t.run.PeakBytes = f.peakMemory()
-	for _, n := range w.status.Nodes {
-		if len(n.Working) > 0 { // the result is not evaluated on a device that has failed
+
+	// The result must not be evaluated on a device that has failed.
+	for _, n := range mon.status.Nodes {
+		if len(n.Working) > 0 {
 			t.env.Devices = n.Working
 		}
 	}
-	return w.export(ctx)
+	return mon.export(ctx)
 }
 
-// check refuses what is known to be wrong before anything is written or started. It returns the flags of the nodes.
+// check rejects an invalid job before anything is written or started. It returns the flags of the nodes.
 func (l Local) check(ctx context.Context, t *training) (flags []string, err error) {
 	if n := l.coordinators(); n != 1 && n != 3 {
 		return nil, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
@@ -105,15 +114,18 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 	if err := checkDrills(t.spec.Batching, t.spec.Placement, l.Drills); err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	if spare := t.spec.Nodes - t.spec.Lanes; spare > 0 {
 		t.env.Note(fmt.Sprintf("%d nodes for %d lanes: %d will be warm spares, which take over when another is lost; "+
 			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
 	}
+
 	p, flags, err := l.predict(ctx, t.env, t.plan)
 	t.run.Origin.Backend = p.platform
 	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
 		return flags, err
 	}
+
 	t.env.Note(p.Table())
 	if l.Force {
 		t.env.Note("started anyway: " + err.Error())
@@ -175,8 +187,10 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	if choice.Kind == backend.CUDA {
 		choice.Memory = poolFor(prediction, choice.Memory)
 	}
+
 	flags = choice.Flags()
-	if p.Spec.RunsPrograms() { // the user's own, on the user's machine
+	if p.Spec.RunsPrograms() {
+		// The programs and the machine are both the user's own.
 		flags = append(flags, "--"+node.AllowProgramsFlag)
 	}
 	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {

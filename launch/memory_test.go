@@ -1,11 +1,15 @@
 package launch_test
 
 import (
+	"errors"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"carillon/engine"
+	"carillon/internal/testing/backendtest"
+	"carillon/internal/testing/infertest"
 	"carillon/job"
 	"carillon/launch"
 	"carillon/model"
@@ -59,6 +63,7 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 	tenth.SaveSteps = 0
 	tenth.Base.Memory.Activations = 0
 	few := tenth.Predict()
+
 	for _, tt := range []struct {
 		what         string
 		memory       launch.NodeMemory
@@ -70,7 +75,7 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 		{"full", full.Node, "optimizer", 200, 0},
 		{"full", full.Node, "gradients of 3 lanes", 300, 0},
 		{"full, two lost", full.Lost, "gradients of 9 lanes", 900, 0},
-		// the sum; the last and the next one, packed; messages of 9 + 4 bits a value
+		// The terms are the current sum, the packed previous and next sums, and two messages of 9 + 4 bits per value.
 		{"full", full.Node, "gradient sums", 100 + 2*100*9/32 + 2*100*13/32, 0},
 		{"full, two lost", full.Lost, "gradient sums", 100 + 100*9/32, 0}, // one node sends no messages, and keeps no sum for others
 		{"full", full.Node, "copies", 600, 0},
@@ -84,6 +89,7 @@ func TestPredictedMemoryOfANode(t *testing.T) {
 			t.Errorf("%s: %s: %d and %d MB, want %d and %d", tt.what, tt.item, host, device, tt.host, tt.device)
 		}
 	}
+
 	if full.NodesLeft != 1 || few.NodesLeft != 1 {
 		t.Errorf("%d and %d nodes are left, want 1 and 1", full.NodesLeft, few.NodesLeft)
 	}
@@ -95,16 +101,19 @@ func TestDeviceMemoryIsSeparate(t *testing.T) {
 	j := plan(100)
 	j.Kind = backend.CUDA
 	onCUDA := j.Predict()
+
 	cpu, _ := onCPU.Host()
 	cuda, _ := onCUDA.Host()
 	device := 3 * onCUDA.Node.Device()
 	lost := onCUDA.Lost.Device()
 	downloads := 3 * (onCUDA.Node.Host() - onCPU.Node.Host()) // the host's memory that gradients are copied to
-	if downloads < 3*j.Base.Memory.Bucket || (cpu-cuda+downloads)/mb != 3*onCPU.Node.Device()/mb ||
-		device/mb != 3*236 || lost/mb != 236 { // weights, activations, workspace
+	hostOK := downloads >= 3*j.Base.Memory.Bucket && (cpu-cuda+downloads)/mb == 3*onCPU.Node.Device()/mb
+	deviceOK := device/mb == 3*236 && lost/mb == 236 // Weights, activations and the workspace take 236 MB.
+	if !hostOK || !deviceOK {
 		t.Errorf("machine memory: %d MB with the CPU, %d with CUDA; device memory: %d (two lost: %d), want 708 (236)",
 			cpu/mb, cuda/mb, device/mb, lost/mb)
 	}
+
 	j.Kind = backend.Go
 	j.Base.Memory.Unfused = 300 * mb
 	if program, _ := memoryItem(t, j.Predict().Node, "program"); program != 60 {
@@ -132,7 +141,10 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		"long rows": {func(p *launch.MemoryPlan) { p.Base.Memory.Activations = 40 * gb }, 20 * gb,
 			[]string{"activations of 2 x 64 tokens, 49 GB", "micro_batch_size or sequence_len, or gradient_checkpointing: true"}},
 		"long rows, checkpointed": {
-			func(p *launch.MemoryPlan) { p.Base.Memory.Activations, p.GradientCheckpointing = 40*gb, true }, 20 * gb,
+			func(p *launch.MemoryPlan) {
+				p.Base.Memory.Activations = 40 * gb
+				p.GradientCheckpointing = true
+			}, 20 * gb,
 			[]string{"use a smaller micro_batch_size or sequence_len"},
 		},
 		"a large base": {
@@ -142,12 +154,20 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 		"a device for no block": {func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory = backend.CUDA, 40*mb }, 20 * gb,
 			[]string{"180 MB of the device's memory, which has 42 MB", "smaller micro_batch_size"}},
 		"no room for offloading": {
-			func(p *launch.MemoryPlan) { p.Kind, p.DeviceMemory, p.Base.Memory.Frozen = backend.CUDA, 16*gb, 40*gb }, 20 * gb,
+			func(p *launch.MemoryPlan) {
+				p.Kind = backend.CUDA
+				p.DeviceMemory = 16 * gb
+				p.Base.Memory.Frozen = 40 * gb
+			}, 20 * gb,
 			[]string{"machine's memory", "offloaded from the device, 26 GB", "load_in_4bit"},
 		},
 		"a device of unknown size": {func(p *launch.MemoryPlan) { p.Kind, p.Base.Memory.Frozen = backend.CUDA, 400*gb }, 20 * gb, nil},
 		"a tiny machine": {
-			func(p *launch.MemoryPlan) { p.Nodes, p.Base.TrainableSize, p.Base.Memory.Bucket = 1, 1, 4 }, 100 * mb,
+			func(p *launch.MemoryPlan) {
+				p.Nodes = 1
+				p.Base.TrainableSize = 1
+				p.Base.Memory.Bucket = 4
+			}, 100 * mb,
 			[]string{"program", "use a larger machine"},
 		},
 	} {
@@ -158,6 +178,7 @@ func TestTooLargeJobIsRefusedWithAHint(t *testing.T) {
 			if err == nil && len(tt.want) == 0 {
 				return
 			}
+
 			if err == nil || len(tt.want) == 0 || strings.Contains(err.Error(), "\n") {
 				t.Fatalf("%v, want one line with %q", err, tt.want)
 			}
@@ -193,6 +214,7 @@ func TestTableHasALineForEachItem(t *testing.T) {
 	if len(lines) != 1+len(p.Node)+2 || !strings.HasSuffix(lines[0], "two lost") {
 		t.Errorf("table:\n%s", p.Table())
 	}
+
 	j := plan(100)
 	j.Nodes = 1
 	j.Kind = backend.CUDA
@@ -238,5 +260,55 @@ func TestThePipelinesBuffersAreCounted(t *testing.T) {
 	if host-hostBefore != 20 || device-deviceBefore != 50 {
 		t.Errorf("the host needs %d MB more, and the device %d; want the odd bucket, and the largest sum in int16",
 			host-hostBefore, device-deviceBefore)
+	}
+}
+
+// A job that does not fit otherwise computes its activations again, but only on the CPU, where that
+// gives the same bits.
+func TestActivationsAreComputedAgainIfTheJobFitsThen(t *testing.T) {
+	base := filepath.Join(t.TempDir(), "base")
+	if err := infertest.Base(backendtest.Go(t), base); err != nil {
+		t.Fatal(err)
+	}
+
+	spec := job.Spec{
+		Model:        job.Model{BaseModel: base},
+		Tokenization: job.Tokenization{SequenceLen: 64},
+		Tuning:       job.Tuning{Method: "full"},
+		Batching:     job.Batching{Lanes: 1, MicroBatchSize: 512, LengthBuckets: []int{64}},
+		Placement:    job.Placement{Nodes: 1},
+	}
+	facts, err := model.Inspect(model.SettingsOf(spec))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	plan := launch.NewMemoryPlan(spec, facts)
+	plan.Coordinators = 1
+	plan.Kind = backend.CPU
+	all, _ := plan.Predict().Host()
+
+	for name, tt := range map[string]struct {
+		kind     string
+		have     int64
+		again    bool
+		tooLarge bool
+	}{
+		"it fits":       {backend.CPU, all, false, false},
+		"nearly":        {backend.CPU, all - 1, true, false},
+		"on a GPU":      {backend.CUDA, 1 << 20, false, true},
+		"far too large": {backend.CPU, 1 << 20, false, true},
+	} {
+		plan.Kind = tt.kind
+		got, err := plan.Fit(tt.have)
+		var tooLarge *launch.TooLargeError
+		if got.GradientCheckpointing != tt.again || errors.As(err, &tooLarge) != tt.tooLarge {
+			t.Errorf("%s: computed again: %v, %v", name, got.GradientCheckpointing, err)
+		}
+
+		keeping, _ := plan.Predict().Host()
+		if tooLarge != nil && tt.kind == backend.CPU && tooLarge.Want >= keeping {
+			t.Errorf("%s: %v; want the memory with gradient checkpointing", name, err)
+		}
 	}
 }

@@ -50,27 +50,34 @@ func (p Prediction) deviceLine() string {
 	return wanted + ", which has " + formatBytes(p.DeviceMemory)
 }
 
-// A column of the table.
+// column is a column of the memory table.
 type column struct {
 	title    string
 	items    NodeMemory
 	bytes    func(MemoryItem) int64
-	together string // of all processes
+	together string // the total of all processes
 }
 
 // columns are the memory now and after two nodes are lost, each for host and device if they are separate.
 func (p Prediction) columns() []column {
 	all, lost := p.Host()
 	both := func(i MemoryItem) int64 { return i.Host + i.Device }
-	columns := []column{{title: "now", items: p.Node, bytes: both, together: formatBytes(all)}, {title: "two lost", items: p.Lost, bytes: both, together: formatBytes(lost)}}
+	columns := []column{
+		{title: "now", items: p.Node, bytes: both, together: formatBytes(all)},
+		{title: "two lost", items: p.Lost, bytes: both, together: formatBytes(lost)},
+	}
+
 	if p.SeparateDevice {
 		host := func(i MemoryItem) int64 { return i.Host }
 		device := func(i MemoryItem) int64 { return i.Device }
 		columns = []column{
-			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)}, {title: "device", items: p.Node, bytes: device, together: ""},
-			{title: "two lost: host", items: p.Lost, bytes: host, together: formatBytes(lost)}, {title: "device", items: p.Lost, bytes: device, together: ""},
+			{title: "host", items: p.Node, bytes: host, together: formatBytes(all)},
+			{title: "device", items: p.Node, bytes: device},
+			{title: "two lost: host", items: p.Lost, bytes: host, together: formatBytes(lost)},
+			{title: "device", items: p.Lost, bytes: device},
 		}
 	}
+
 	if p.NodesLeft == p.Nodes {
 		return columns[:len(columns)/2]
 	}
@@ -83,11 +90,13 @@ func (p Prediction) Table() string {
 	for i, item := range p.Node {
 		lines = append(lines, p.row(item.Name, func(c column) string { return formatBytes(c.bytes(c.items[i])) }))
 	}
+
 	lines = append(lines, p.row("a node", column.sum))
 	if p.Coordinators > 0 {
 		processes := english.Plural(p.Nodes, "node", "") + ", " + english.Plural(p.Coordinators, "coordinator", "")
 		lines = append(lines, p.row(processes, func(c column) string { return c.together }))
 	}
+
 	if reading, isPeak := p.whileReading(); isPeak {
 		lines = append(lines, "before training, reading the data takes "+formatBytes(reading))
 	}

@@ -2,6 +2,7 @@ package launch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,50 +15,58 @@ import (
 	"carillon/train"
 )
 
-// metricsTimeout is how long the end of a cluster's job waits for a coordinator that does not answer,
-// but has steps that no other one has.
+// metricsTimeout limits the wait, at the end of a cluster's job, for an unreachable coordinator that may hold the
+// metrics of the missing steps.
 const metricsTimeout = 30 * time.Second
 
 // awaitMetrics calls fetch until it returns as many lines as the job has steps, or every coordinator
 // has answered, or the timeout has passed.
 func awaitMetrics(fetch func() ([]train.Metrics, error), steps uint64, timeout time.Duration) (lines []train.Metrics, err error) {
-	for began := time.Now(); ; time.Sleep(timeout / 50) {
+	began := time.Now()
+	for {
 		lines, err = fetch()
 		switch {
-		case errors.Is(err, client.ErrPartial) && uint64(len(lines)) >= steps:
+		case !errors.Is(err, client.ErrPartial):
+			return lines, err
+		case uint64(len(lines)) >= steps:
 			return lines, nil
-		case !errors.Is(err, client.ErrPartial) || time.Since(began) > timeout:
+		case time.Since(began) > timeout:
 			return lines, err
 		}
+
+		time.Sleep(timeout / 50)
 	}
 }
 
 // metricsInterval is how often the metrics of a cluster's job are fetched while it runs.
 const metricsInterval = 5 * time.Second
 
-func (w *watcher) fetchMetrics(ctx context.Context, after uint64) ([]train.Metrics, error) {
-	return w.client.Metrics(ctx, w.run.Job, after)
+func (mon *monitor) fetchMetrics(ctx context.Context, after uint64) ([]train.Metrics, error) {
+	return mon.client.Metrics(ctx, mon.run.Job, after)
 }
 
-// saveMetrics writes a cluster's metrics of the job, which has ended, into the run's directory: those that are there
-// from earlier submissions, those collected, and the rest.
-func (w *watcher) saveMetrics(ctx context.Context, collected *collector) error {
-	earlier, err := w.run.Curve()
+// saveMetrics writes the metrics of a cluster's job, which has ended, to the run's directory. It merges the lines of
+// earlier submissions, the lines collected during the job, and a final fetch.
+func (mon *monitor) saveMetrics(ctx context.Context, collected *collector) error {
+	earlier, err := mon.run.Curve()
 	if err != nil {
 		return err
 	}
-	steps := w.status.End.Step
+
+	steps := mon.status.End.Step
 	earlier = slices.DeleteFunc(earlier, func(m train.Metrics) bool { return m.Step > steps })
-	lines, err := awaitMetrics(func() ([]train.Metrics, error) {
-		lines, err := w.fetchMetrics(ctx, 0)
+	fetchAll := func() ([]train.Metrics, error) {
+		lines, err := mon.fetchMetrics(ctx, 0)
 		return mergeLines(lines, slices.Concat(collected.result(), earlier)), err
-	}, steps, metricsTimeout)
+	}
+
+	lines, err := awaitMetrics(fetchAll, steps, metricsTimeout)
 	if errors.Is(err, client.ErrPartial) {
-		w.env.Note("metrics: " + err.Error())
+		mon.env.Note("metrics: " + err.Error())
 	} else if err != nil {
 		return err
 	}
-	return writeMetrics(w.run.Path(run.MetricsFile), lines)
+	return writeMetrics(mon.run.Path(run.MetricsFile), lines)
 }
 
 func writeMetrics(path string, lines []train.Metrics) error {
@@ -68,4 +77,60 @@ func writeMetrics(path string, lines []train.Metrics) error {
 		}
 	}
 	return durable.WriteFile(path, text.Bytes(), 0o644)
+}
+
+// collector copies the metrics of a cluster's job while the job runs, because a coordinator may lose its disk.
+type collector struct {
+	fetch func(ctx context.Context, after uint64) ([]train.Metrics, error)
+	lines []train.Metrics // sorted by step
+	stop  context.CancelFunc
+	done  chan struct{}
+}
+
+// collect fetches new metrics at an interval, until result is called.
+func collect(
+	ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]train.Metrics, error),
+) *collector {
+	c := &collector{fetch: fetch, done: make(chan struct{})}
+	ctx, c.stop = context.WithCancel(ctx)
+	go c.run(ctx, interval)
+	return c
+}
+
+func (c *collector) run(ctx context.Context, interval time.Duration) {
+	defer close(c.done)
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+
+		after := uint64(0)
+		if n := len(c.lines); n > 0 {
+			after = c.lines[n-1].Step
+		}
+
+		fetchCtx, cancel := context.WithTimeout(ctx, interval)
+		lines, _ := c.fetch(fetchCtx, after) // A later fetch fills in what is missing.
+		cancel()
+		c.lines = mergeLines(c.lines, lines)
+	}
+}
+
+// result ends the collection, and returns the lines. It may be called again.
+func (c *collector) result() []train.Metrics {
+	c.stop()
+	<-c.done
+	return c.lines
+}
+
+// mergeLines returns the lines of both lists, sorted by step. If both have a step, the line from a is kept.
+func mergeLines(a, b []train.Metrics) []train.Metrics {
+	all := slices.Concat(a, b)
+	slices.SortStableFunc(all, func(x, y train.Metrics) int { return cmp.Compare(x.Step, y.Step) })
+	return slices.CompactFunc(all, func(x, y train.Metrics) bool { return x.Step == y.Step })
 }

@@ -1,12 +1,15 @@
 package launch
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
 	"carillon/cluster/client"
+	"carillon/internal/testing/testtool"
 	"carillon/train"
 )
 
@@ -14,7 +17,7 @@ import (
 func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 	silent := fmt.Errorf("%w: c3: timeout", client.ErrPartial)
 	for name, tt := range map[string]struct {
-		lines []int // of each fetch
+		lines []int // the number of lines that each fetch returns
 		errs  []error
 		calls int
 		err   error
@@ -35,8 +38,38 @@ func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 			}
 		})
 	}
-	if _, err := awaitMetrics(func() ([]train.Metrics, error) { return nil, silent }, 10, time.Millisecond); !errors.Is(err,
-		client.ErrPartial) {
+
+	neverAnswers := func() ([]train.Metrics, error) { return nil, silent }
+	if _, err := awaitMetrics(neverAnswers, 10, time.Millisecond); !errors.Is(err, client.ErrPartial) {
 		t.Errorf("after the timeout: %v, want %v", err, client.ErrPartial)
+	}
+}
+
+func stepLines(steps ...uint64) (all []train.Metrics) {
+	for _, step := range steps {
+		all = append(all, train.Metrics{StepInfo: train.StepInfo{Step: step}})
+	}
+	return all
+}
+
+// What was fetched before a coordinator lost its disk is still there at the end.
+func TestMetricsAreCollectedDuringAJob(t *testing.T) {
+	answers := [][]train.Metrics{stepLines(1, 2), stepLines(3), nil, stepLines(2, 4)}
+	var after []uint64
+	enough := make(chan struct{})
+	c := collect(t.Context(), time.Millisecond, func(_ context.Context, last uint64) ([]train.Metrics, error) {
+		if len(after) == len(answers) {
+			return nil, nil
+		}
+		after = append(after, last)
+		if len(after) == len(answers) {
+			close(enough)
+		}
+		return answers[len(after)-1], errors.New("one coordinator does not answer")
+	})
+
+	testtool.Receive(t, enough)
+	if got := c.result(); !reflect.DeepEqual(got, stepLines(1, 2, 3, 4)) || !reflect.DeepEqual(after, []uint64{0, 2, 3, 3}) {
+		t.Errorf("%v, asked for the steps after %v", got, after)
 	}
 }

@@ -2,7 +2,6 @@ package launch
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"carillon/checkpoint"
@@ -16,14 +15,17 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	if err != nil {
 		return err
 	}
+
 	if diff := recipe.Differences(t.spec, saved); len(diff) > 0 {
 		return t.withLongerAdvice(diff,
 			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
 	}
+
 	if want := t.run.BaseSHA256; m.BaseHash != want {
 		return fmt.Errorf("%s was trained on a base model with hash %.16s, but %s now has %.16s",
 			t.location(), m.BaseHash, t.plan.Spec.BaseModel, want)
 	}
+
 	if err := recipe.CheckVersion(t.spec, m.Identity, m.BaseHash, m.DataHash); err != nil {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
@@ -34,8 +36,8 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 // number, so the same run cannot simply continue.
 type LongerError struct {
 	Err error
-	Run *run.Run // the finished one: its directory, job and recipe
-	Set []string // changes of its recipe for a run that starts from its result
+	Run *run.Run // the existing run, with its directory, job and recipe
+	Set []string // the recipe changes for a new run that starts from Run's result
 }
 
 func (e *LongerError) Error() string {
@@ -46,25 +48,39 @@ func (e *LongerError) Error() string {
 
 // withLongerAdvice returns a *LongerError if only the number of steps differs, and else err.
 func (t *training) withLongerAdvice(diff []string, err error) error {
-	if slices.ContainsFunc(diff, func(d string) bool {
-		return !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ")
-	}) {
-		return err
-	}
-	e := &LongerError{Err: err, Run: t.run}
-	e.Run.Files.Recipe = run.RecipeFile(t.run.Job)
-	set := func(applies bool, key string, value any) {
-		if applies {
-			e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
+	for _, d := range diff {
+		if !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ") {
+			return err
 		}
 	}
+
+	e := &LongerError{Err: err, Run: t.run}
+	e.Run.Files.Recipe = run.RecipeFile(t.run.Job)
+	set := func(key string, value any) {
+		e.Set = append(e.Set, fmt.Sprintf("%s=%v", key, value))
+	}
+
 	s := t.spec
 	result := t.run.Path(run.ExportDir(s))
-	set(s.ExportsFullModel(), "base_model", result)
-	set(!s.ExportsFullModel(), "init_from", result)
-	set(s.MaxSteps > 0, "max_steps", s.MaxSteps)
-	set(s.MaxSteps == 0, "num_epochs", s.NumEpochs)
-	set(s.InitSHA256 != "", "init_sha256", "") // of the adapter that this run began with
-	set(s.ReinitWeights, "reinit_weights", false)
+	if s.ExportsFullModel() {
+		set("base_model", result)
+	} else {
+		set("init_from", result)
+	}
+
+	switch {
+	case s.MaxSteps > 0:
+		set("max_steps", s.MaxSteps)
+	case s.MaxSteps == 0:
+		set("num_epochs", s.NumEpochs)
+	}
+
+	// These keys describe the weights that this run started from.
+	if s.InitSHA256 != "" {
+		set("init_sha256", "")
+	}
+	if s.ReinitWeights {
+		set("reinit_weights", false)
+	}
 	return e
 }

@@ -15,8 +15,8 @@ type process struct {
 	*subprocess.Process
 	log       string // path of the log
 	peakBytes int64  // peak memory, as of the last sample
-	restarted bool   // it replaces one that ended
-	missing   int    // how often supervise found that it has ended
+	restarted bool   // whether the process replaces one that exited
+	missing   int    // how many times supervise has seen the process exited
 }
 
 // startProcess starts command as a child process that logs to logDir/name.log.
@@ -26,6 +26,7 @@ func startProcess(name string, command, env []string, logDir string) (*process, 
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := subprocess.Start(name, command, env, out)
 	return &process{Process: p, log: log}, err
 }

@@ -12,12 +12,12 @@ import (
 
 // Probes say which probes a model gets. The zero value selects the built-in texts.
 type Probes struct {
-	File string // with records, as the recipe's key probes
+	File string // a file of records, as for the recipe's key probes
 	Like string // the directory of a model whose probes are taken, if it has any
 }
 
 // WriteReference writes what the model in dir is verified against: the hashes of its files, and its outputs for probes.
-// base is an adapter's base model; "" is the one that it names. If the model cannot be run here, it gets only the
+// base overrides an adapter's base model, unless it is "". If the model cannot be run here, it gets only the
 // hashes, with a warning.
 func WriteReference(ctx context.Context, env run.Env, dir, base string, p Probes) error {
 	err := openAndProbe(ctx, env, dir, base, p)
@@ -36,6 +36,7 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	if err := checkFits(4 * int64(model.ParametersIn(dir)+model.ParametersIn(base))); err != nil {
 		return err
 	}
+
 	env.Progress("computing the probes", 0, 0)
 	models, err := predict.OpenAll(ctx, env, predict.OpenOptions{Base: base}, []predict.NamedModel{{Path: dir}})
 	if err != nil {
@@ -43,9 +44,11 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	}
 	m := models[0]
 	defer m.Close()
+
 	if like, err := predict.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
 		return predict.Prober{Model: m, Probes: like.Probes}.WriteReference(ctx)
 	}
+
 	probes, err := predict.ReadProbes(ctx, env, p.File, m.Task, m.Input)
 	if err != nil {
 		return err
@@ -66,6 +69,7 @@ func (e *evaluator) ensureReference(ctx context.Context) error {
 	if e.probed {
 		return nil
 	}
+
 	err := e.checkRoom(1)
 	if err == nil {
 		err = openAndProbe(ctx, e.env, e.run.Export, "", Probes{File: e.spec.Probes})
@@ -73,6 +77,7 @@ func (e *evaluator) ensureReference(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
+
 	e.keepWarning(noProbes(err).Text)
 	return predict.WriteHashes(e.run.Export, err)
 }

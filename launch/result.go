@@ -15,66 +15,88 @@ import (
 
 // export summarizes a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
 // unfinished adapter must not be mistaken for the result.
-func (w *watcher) export(ctx context.Context) error {
-	r := w.run
-	end := w.status.End
+func (mon *monitor) export(ctx context.Context) error {
+	r := mon.run
+	end := mon.status.End
 	r.Steps = end.Step
-	r.NotReproducible = w.status.Mixed
-	w.recordCheckpoint(afterStop(ctx))
-	if err := w.addMetrics(); err != nil {
+	r.NotReproducible = mon.status.Mixed
+	mon.recordCheckpoint(afterStop(ctx))
+	if err := mon.addMetrics(); err != nil {
 		return err
 	}
-	exportsAnyway := w.ExportAtDeadline && (errors.Is(ctx.Err(), context.DeadlineExceeded) || w.status.OutOfTime) && end.Step > 0
-	if w.NoResult || end.Stopped != "" && !exportsAnyway {
-		r.State, r.Seconds = job.Stopped, time.Since(w.began).Seconds()
-		if why := w.status.MetricsError; why != "" { // such as a full disk, which the resumed run would meet again
+
+	outOfTime := errors.Is(ctx.Err(), context.DeadlineExceeded) || mon.status.OutOfTime
+	exportsAnyway := mon.ExportAtDeadline && outOfTime && end.Step > 0
+	if mon.NoResult || (end.Stopped != "" && !exportsAnyway) {
+		r.State = job.Stopped
+		r.Seconds = time.Since(mon.began).Seconds()
+
+		// The resumed run would meet the same error, such as a full disk.
+		if why := mon.status.MetricsError; why != "" {
 			return errors.New(why)
 		}
 		return nil
 	}
-	name := run.ExportDir(w.spec)
-	best, err := w.chooseState(afterStop(ctx))
+
+	name := run.ExportDir(mon.spec)
+	best, err := mon.chooseState(afterStop(ctx))
 	if err != nil {
-		return fmt.Errorf("choose the best state by %s: %w", w.plan.Metric().Key, err)
+		return fmt.Errorf("choose the best state by %s: %w", mon.plan.Metric().Key, err)
 	}
-	e, err := w.exportState(afterStop(ctx), best, r.Path(name))
+	e, err := mon.exportState(afterStop(ctx), best, r.Path(name))
 	if err != nil {
 		return fmt.Errorf("export: %w", err)
 	}
+
 	r.SetExport(name)
 	r.AdapterSHA256 = e.SHA256
 	r.Digest = e.Newest.Digest
-	r.Seconds = time.Since(w.began).Seconds()
+	r.Seconds = time.Since(mon.began).Seconds()
+
 	if eval := e.Newest.Eval; eval != nil {
 		r.ValidationLoss = new(eval.Counters.MeanLoss())
 	}
-	if v := e.Newest.BestSoFar; v != nil && (w.spec.LoadBestModelAtEnd || e.Step != e.Newest.Step) {
-		if !w.spec.LoadBestModelAtEnd {
-			w.keepWarning(describeLossIncrease(w.spec.TaskType.LossName(), v.Best, *e.Newest.Eval))
+
+	exportedBest := mon.spec.LoadBestModelAtEnd || e.Step != e.Newest.Step
+	if v := e.Newest.BestSoFar; v != nil && exportedBest {
+		if !mon.spec.LoadBestModelAtEnd {
+			mon.keepWarning(describeLossIncrease(mon.spec.TaskType.LossName(), v.Best, *e.Newest.Eval))
 		}
 		r.BestStep = e.Step
 		r.ValidationLoss = new(v.Best.Counters.MeanLoss())
-		r.EarlyStopped = w.spec.StopsEarly(v.Since)
+		r.EarlyStopped = mon.spec.StopsEarly(v.Since)
 	}
+
 	if r.Choice != nil {
-		r.BestStep, r.ValidationLoss = e.Step, nil // the evaluation sets it
+		r.BestStep = e.Step
+		r.ValidationLoss = nil // The evaluation sets the loss of the chosen checkpoint.
 	}
 	return nil
 }
 
 // describeLossIncrease says why the result is the best checkpoint, and not the last.
 func describeLossIncrease(name tasks.LossName, best, last checkpoint.Eval) string {
-	verb := map[tasks.LossName]string{tasks.AsLoss: "rose", tasks.AsReward: "fell"}[name]
+	var verb string
+	switch name {
+	case tasks.AsLoss:
+		verb = "rose"
+	case tasks.AsReward:
+		verb = "fell"
+	}
+
 	rise := fmt.Sprintf("%s from %.4f after step %d to %.4f after step %d",
 		verb, name.Of(best.Counters.MeanLoss()), best.Step, name.Of(last.Counters.MeanLoss()), last.Step)
-	if last.Counters[allreduce.BadLoss] > 0 { // the mean leaves such losses out
+	if last.Counters[allreduce.BadLoss] > 0 {
+		// The mean omits losses that are not finite, so it would be misleading.
 		rise = fmt.Sprintf("is not finite after step %d", last.Step)
 	}
+
 	return fmt.Sprintf("the validation %s %s, so the result is the checkpoint of step %d; the validation set chose it, "+
 		"so its scores are optimistic (a job with max_loss_increase: 0 exports the last)", name, rise, best.Step)
 }
 
-// afterStop returns ctx, or if its end has stopped the job a context that is not cancelled.
+// afterStop returns a context for the work after a job's end. If ctx has already been cancelled, to stop the job, the
+// result ignores that cancellation.
 func afterStop(ctx context.Context) context.Context {
 	if ctx.Err() != nil {
 		return context.WithoutCancel(ctx)
@@ -82,10 +104,11 @@ func afterStop(ctx context.Context) context.Context {
 	return ctx
 }
 
-// addMetrics adds up metrics.jsonl.
-func (w *watcher) addMetrics() error {
-	r := w.run
+// addMetrics sets the record's last loss, speed and traffic from metrics.jsonl, and warns if steps are missing there.
+func (mon *monitor) addMetrics() error {
+	r := mon.run
 	steps, err := r.Curve()
+
 	var seconds, tokens, bytes float64
 	for _, m := range steps {
 		seconds += m.Seconds
@@ -94,15 +117,17 @@ func (w *watcher) addMetrics() error {
 		r.Loss = &m.Loss
 		r.Files.Metrics = run.MetricsFile
 	}
+
 	if seconds > 0 {
 		r.TokensPerSecond = tokens / seconds
 		r.BytesPerStep = bytes / float64(len(steps))
 	}
+
 	missing := int(r.Steps) - len(steps)
-	if w.status.MetricsError != "" {
-		w.keepWarning(w.status.MetricsError)
-	} else if err == nil && missing > 0 && !w.NoResult {
-		w.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they ran elsewhere, or their records were lost with a machine",
+	if mon.status.MetricsError != "" {
+		mon.keepWarning(mon.status.MetricsError)
+	} else if err == nil && missing > 0 && !mon.NoResult {
+		mon.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they ran elsewhere, or their records were lost with a machine",
 			run.MetricsFile, missing, r.Steps))
 	}
 	return err

@@ -13,8 +13,9 @@ import (
 // shortestAdvised is the shortest sequence_len that is advised, in tokens. Below it, a lane gets more examples instead.
 const shortestAdvised = 512
 
-// AdviseLength returns err, which check has returned for j, the memory plan of p. If it is a *TooLargeError, its hint gets the
-// longest sequence_len that passes check and is a power of two, if there is one, and what that length drops.
+// AdviseLength adds advice to err if that is a *TooLargeError, and returns err. The advice names the longest
+// sequence_len that is a power of two and passes check, and the records that this length drops. j is the memory plan of
+// p, and err is the result of check(j).
 func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan) error) error {
 	tooLarge, ok := errors.AsType[*TooLargeError](err)
 	if !ok || !p.HasData() {
@@ -24,8 +25,8 @@ func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan)
 	fitting := 0
 	for length := shortestAdvised; length < p.Spec.LongestBucket(); length *= 2 {
 		shorter, err := j.withLength(p, length)
-		if err != nil { // the recipe allows no other length, as with its own length_buckets
-			break
+		if err != nil {
+			break // The recipe allows no other length, for example because it sets length_buckets.
 		}
 
 		// Blockwise attention may need less memory than dense attention for half the tokens.

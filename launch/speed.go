@@ -29,7 +29,8 @@ func (j MemoryPlan) StepTime(p *plan.Plan, lane []cost.Bucket, m steptime.Machin
 	}, m)
 }
 
-// Fill returns the mean length of a batch's rows, with padding, over the longest. The plan must have its data.
+// Fill returns the mean length of a batch's rows, including padding, as a fraction of the longest length. The plan must
+// have its data.
 func Fill(p *plan.Plan) float64 {
 	r := p.Report()
 	length := float64(r.Tokens) / float64(r.Train) * float64(r.Padding.Computed) / float64(r.Padding.Text)

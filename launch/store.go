@@ -32,11 +32,13 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 	if !errors.Is(err, objstore.ErrNotExist) {
 		return nil, err
 	}
+
 	p, err := plan.Make(ctx, env, r)
-	if err == nil {
-		p.Resume = true
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+	p.Resume = true
+	return p, nil
 }
 
 // savedSpec returns the spec of a job's newest checkpoint.
@@ -46,6 +48,7 @@ func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, e
 	if err != nil {
 		return spec, err
 	}
+
 	_, isLocal := runner.(Local)
 	if _, err := os.Stat(address); err != nil && isLocal && spec.Store == "" {
 		return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
@@ -54,10 +57,12 @@ func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, e
 	if err != nil {
 		return spec, err
 	}
+
 	id := cmp.Or(r.Name, "job")
 	if c, ok := runner.(Cluster); ok {
 		id = c.JobID(id)
 	}
+
 	m, err := newestManifest(ctx, store, id)
 	if err != nil {
 		return spec, err
@@ -79,8 +84,8 @@ func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (check
 	return m, err
 }
 
-// beginWithStore is begin for a job with checkpoints. It refuses a store that cannot keep them, or has those of
-// another job.
+// beginWithStore opens the store, and begins the run of a job that has nodes. It rejects a store that cannot keep
+// checkpoints, or that holds another job under the same name.
 func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if t.storeAddr, err = t.runner().store(ctx, t.spec); err != nil {
 		return err
@@ -88,13 +93,19 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if err := t.lockDir(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{t.openStore, t.compareWithStore, t.begin} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+
+	if err := t.openStore(ctx); err != nil {
+		return err
+	}
+	if err := t.compareWithStore(ctx); err != nil {
+		return err
+	}
+	if err := t.begin(ctx); err != nil {
+		return err
 	}
 
-	if t.resumedStep == 0 { // An earlier attempt has left no steps.
+	// A job that starts from step 0 discards the timeline of an earlier attempt.
+	if t.resumedStep == 0 {
 		return os.RemoveAll(t.run.Path(run.TimelineFile))
 	}
 	return nil
@@ -107,10 +118,12 @@ func (t *training) openStore(ctx context.Context) (err error) {
 	if t.store, err = open.Interactive(ctx, t.storeAddr); err != nil {
 		return err
 	}
+
 	probe := objstore.ProbeDir
 	if !open.IsLocal(t.storeAddr) {
 		probe = objstore.Probe
 	}
+
 	switch err := objstore.Broken(probe(ctx, t.store)); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -127,28 +140,33 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 // compareWithStore checks that the store holds this job, if it is resumed, or no job otherwise.
 func (t *training) compareWithStore(ctx context.Context) error {
 	m, err := newestManifest(ctx, t.store, t.run.Job)
-	// a checkpoint is compared below
-	if err := t.checkDir(func(*run.Run) bool { return !errors.Is(err, objstore.ErrNotExist) }); err != nil {
+	hasCheckpoint := !errors.Is(err, objstore.ErrNotExist)
+
+	// If there is a checkpoint, the comparison below decides whether an earlier result may be replaced.
+	if err := t.checkDir(func(*run.Run) bool { return hasCheckpoint }); err != nil {
 		return err
 	}
+
 	switch {
-	case errors.Is(err, objstore.ErrNotExist):
+	case !hasCheckpoint:
 		if t.plan.Resume {
 			t.env.Note("no checkpoint yet: starting from step 0")
 		}
-		return os.RemoveAll(t.run.Path(run.MetricsFile)) // of an earlier run that left no checkpoint
+		return os.RemoveAll(t.run.Path(run.MetricsFile)) // An earlier attempt may have left metrics.
 	case err != nil:
 		return err
 	case !t.plan.Resume:
 		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s",
 			t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
 	}
+
 	if err := t.checkSameJob(m); err != nil {
 		return job.BadInput(err)
 	}
 	if err := t.loadStoredData(ctx, m.DataHash); err != nil {
 		return err
 	}
+
 	if !t.leavesCheckToNodes(ctx) {
 		if m, err = t.recoverCheckpoint(ctx, m); err != nil {
 			return err
@@ -157,12 +175,14 @@ func (t *training) compareWithStore(ctx context.Context) error {
 	return t.resumeFrom(m)
 }
 
-// leavesCheckToNodes reports whether a cluster's nodes will read the newest checkpoint. If they find it damaged, the leader
-// goes back and says so, and this machine need not download it. They read none that ends the job, or has a damaged manifest.
+// leavesCheckToNodes reports whether a cluster's nodes will read the newest checkpoint, so that this machine need not
+// download it to check it. If the nodes find damage, the leader falls back to an older checkpoint and reports that.
+// Nodes do not read a checkpoint that ends the job, or whose manifest is damaged.
 func (t *training) leavesCheckToNodes(ctx context.Context) bool {
 	if _, isLocal := t.runner().(Local); isLocal || t.data == nil {
 		return false
 	}
+
 	m, err := checkpoint.Latest(ctx, t.store, t.run.Job)
 	stoppedEarly := m.BestSoFar != nil && t.spec.StopsEarly(m.BestSoFar.Since)
 	return err == nil && !stoppedEarly && m.Step < t.spec.LastStep(t.spec.TotalSteps(t.data.train))
@@ -177,20 +197,22 @@ func (t *training) recoverCheckpoint(ctx context.Context, m checkpoint.Manifest)
 	if back == nil {
 		return m, nil
 	}
+
 	t.env.Note(back.String())
 	if back.To == "" {
 		m.Step = 0
-		return m, nil // the start has the same data
+		return m, nil // The job starts again, with the same data.
 	}
 	return checkpoint.Latest(ctx, t.store, t.run.Job)
 }
 
-// location says in messages where the job is kept, and locationKey how to choose another place.
+// location returns where the job is stored, for messages.
 func (t *training) location() string { return cmp.Or(t.spec.Store, t.run.Dir) }
 
+// locationKey returns the recipe key with which the user can choose another location.
 func (t *training) locationKey() string {
 	switch _, isLocal := t.runner().(Local); {
-	case !isLocal: // a cluster has one store
+	case !isLocal: // A cluster has only one store.
 		return "name"
 	case t.spec.Store != "":
 		return "store"
@@ -202,7 +224,8 @@ func (t *training) locationKey() string {
 func (t *training) loadStoredData(ctx context.Context, hash string) (err error) {
 	t.data, err = t.fetchShard(ctx, hash)
 	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
-		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(hash), err) // so that it is replaced; else a node reports it
+		// The report lets the shard be replaced. If it fails, a node will report the damage.
+		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(hash), err)
 		t.env.Note(fmt.Sprintf("the store has lost the job's dataset (%v): reading its source again, which must not have changed", err))
 		return nil
 	}
@@ -212,13 +235,16 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 	return nil
 }
 
-// resumeFrom checks that the job can continue from a checkpoint, and says so. Without the data, its steps are not known.
+// resumeFrom checks that the job can continue from a checkpoint, and tells the user. It does nothing if the shard was
+// lost, because the number of steps is unknown then.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	if t.data == nil {
 		return nil
 	}
+
 	t.run.Steps = m.Step
 	t.resumedStep = m.Step
+
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it",

@@ -15,7 +15,8 @@ func (e *evaluator) lacksThreshold() bool {
 	return e.spec.TaskType.HasThreshold(e.spec.Labels) && e.run.Threshold == 0
 }
 
-// storeThreshold writes a threshold into the result m. It must precede the reference, which has the hashes of the files.
+// storeThreshold writes a threshold into the result m. Call it before the reference is written, which holds the hashes
+// of the files.
 func (e *evaluator) storeThreshold(m *predict.Model, threshold float64, chosenOn string) error {
 	if !e.lacksThreshold() {
 		return nil

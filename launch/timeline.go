@@ -11,79 +11,79 @@ import (
 	"carillon/train/roster"
 )
 
-// recordIncidents adds what is new in a status to the run's timeline. The job continues if that cannot be written.
-func (w *watcher) recordIncidents(s api.Status) {
-	s.Step = max(s.Step, w.resumedStep) // A leader does not know the step before it has read the store.
+// recordEvents adds what is new in a status to the run's timeline. The job continues if that cannot be written.
+func (mon *monitor) recordEvents(s api.Status) {
+	s.Step = max(s.Step, mon.resumedStep) // A leader does not know the step before it has read the store.
 
-	incidents := newIncidents(w.timeline, w.status, s)
-	if len(incidents) == 0 {
+	events := newEvents(mon.timeline, mon.status, s)
+	if len(events) == 0 {
 		return
 	}
 
-	for i := range incidents {
-		if incidents[i].Time.IsZero() {
-			incidents[i].Time = time.Now()
+	for i := range events {
+		if events[i].Time.IsZero() {
+			events[i].Time = time.Now()
 		}
 	}
-	w.timeline = append(w.timeline, incidents...)
+	mon.timeline = append(mon.timeline, events...)
 
-	if err := w.run.AppendToTimeline(incidents); err != nil {
-		w.tellOnce("the chart of the machines will be incomplete: " + err.Error())
+	if err := mon.run.AppendToTimeline(events); err != nil {
+		mon.tellOnce("the chart of the machines will be incomplete: " + err.Error())
 	}
 }
 
-// newIncidents returns what a status shows and a timeline lacks. previous is the status before it, and is zero for the first
-// status that a process sees.
-func newIncidents(known run.Timeline, previous, s api.Status) []run.TimelineEvent {
-	incidents := slices.Concat(leaderIncidents(known, previous, s), rosterIncidents(known, s))
+// newEvents returns the events in the status s that the timeline lacks. previous is the status before s, or zero if s
+// is the first that this process sees.
+func newEvents(known run.Timeline, previous, s api.Status) []run.TimelineEvent {
+	events := slices.Concat(leaderEvents(known, previous, s), rosterEvents(known, s))
 
 	saved := run.TimelineEvent{Kind: run.CheckpointSaved, Step: s.SavedStep}
 	if s.SavedStep > previous.SavedStep && !isKnown(known, saved) {
-		incidents = append(incidents, saved)
+		events = append(events, saved)
 	}
 
-	if s.End != nil && len(slices.Concat(known, incidents).Members()) > 0 {
-		incidents = append(incidents, run.TimelineEvent{Kind: run.JobEnded, Step: max(s.Step, s.End.Step)})
+	if s.End != nil && len(slices.Concat(known, events).Members()) > 0 {
+		events = append(events, run.TimelineEvent{Kind: run.JobEnded, Step: max(s.Step, s.End.Step)})
 	}
-	return incidents
+	return events
 }
 
-// isKnown reports whether a timeline has an incident that is about no single node.
-func isKnown(timeline run.Timeline, incident run.TimelineEvent) bool {
+// isKnown reports whether a timeline has the event. It does not compare nodes, so it is not for joins and departures.
+func isKnown(timeline run.Timeline, event run.TimelineEvent) bool {
 	return slices.ContainsFunc(timeline, func(other run.TimelineEvent) bool {
-		return other.Kind == incident.Kind && other.Step == incident.Step && other.Roster == incident.Roster
+		return other.Kind == event.Kind && other.Step == event.Step && other.Roster == event.Roster
 	})
 }
 
-// leaderIncidents returns the drills that have killed a leader, and the election of another leader.
-func leaderIncidents(known run.Timeline, previous, s api.Status) (incidents []run.TimelineEvent) {
+// leaderEvents returns the drills that have killed a leader, and the election of another leader.
+func leaderEvents(known run.Timeline, previous, s api.Status) (events []run.TimelineEvent) {
 	step := max(previous.Step, s.Step)
 
 	for _, drill := range s.Fired {
 		killed := run.TimelineEvent{Kind: run.LeaderKilled, Step: drill.Step, Text: "a drill kills the leading coordinator"}
 		if drill.Target == job.DrillCoordinator && !isKnown(known, killed) {
-			incidents = append(incidents, killed)
+			events = append(events, killed)
 			step = max(step, drill.Step)
 		}
 	}
 
 	if previous.Leader.ID != "" && s.Leader.ID != previous.Leader.ID {
 		text := fmt.Sprintf("coordinator %s replaces %s as the leader", s.Leader.ID, previous.Leader.ID)
-		incidents = append(incidents, run.TimelineEvent{Kind: run.LeaderElected, Step: step, Text: text})
+		events = append(events, run.TimelineEvent{Kind: run.LeaderElected, Step: step, Text: text})
 	}
-	return incidents
+	return events
 }
 
-// rosterIncidents returns the new rosters, and the nodes that have gone or joined. A status names only the members of its newest
+// rosterEvents returns the new rosters, and the nodes that have gone or joined. A status names only the members of its newest
 // roster, so all changes since the last status count as that roster's.
-func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.TimelineEvent) {
+func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent) {
 	// A submission without rosters follows one that was killed, if the timeline still has members.
 	abrupt := len(s.Rosters) == 0
 
 	for _, c := range s.Rosters {
 		formed := run.TimelineEvent{Kind: run.RosterFormed, Step: c.Step, Time: c.Time, Roster: c.Number, Text: c.Reason}
 		if !isKnown(known, formed) {
-			incidents = append(incidents, formed)
+			events = append(events, formed)
 			abrupt = abrupt || c.Kind == roster.Forced
 		}
 	}
@@ -92,7 +92,7 @@ func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.Timeline
 	switch {
 	case len(s.Roster.Members) == 0: // A job that waits for machines keeps the number of its last roster.
 		change = run.TimelineEvent{Step: s.Step}
-	case len(incidents) == 0:
+	case len(events) == 0:
 		return nil
 	}
 
@@ -104,7 +104,7 @@ func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.Timeline
 			change.Kind = departureOf(member.Node, s.Nodes, abrupt)
 			change.Node = member.Node
 			change.Name = member.Name
-			incidents = append(incidents, change)
+			events = append(events, change)
 		}
 	}
 
@@ -113,10 +113,10 @@ func rosterIncidents(known run.Timeline, s api.Status) (incidents []run.Timeline
 			change.Kind = run.NodeJoined
 			change.Node = member.ID
 			change.Name = member.Name
-			incidents = append(incidents, change)
+			events = append(events, change)
 		}
 	}
-	return incidents
+	return events
 }
 
 // departureOf says whether a former member has left or was lost. If the node's state says neither, an abrupt change means a loss.

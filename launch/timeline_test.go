@@ -31,15 +31,15 @@ func TestTheTimelineHasEachIncidentOnce(t *testing.T) {
 		t.Helper()
 
 		var got []string
-		for _, incident := range newIncidents(timeline, previous, s) {
-			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s@%d", incident.Name, incident.Kind, incident.Step)))
-			timeline = append(timeline, incident)
+		for _, event := range newEvents(timeline, previous, s) {
+			got = append(got, strings.TrimSpace(fmt.Sprintf("%s %s@%d", event.Name, event.Kind, event.Step)))
+			timeline = append(timeline, event)
 		}
 		if strings.Join(got, ", ") != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 
-		if again := newIncidents(timeline, api.Status{}, s); len(again) > 0 {
+		if again := newEvents(timeline, api.Status{}, s); len(again) > 0 {
 			t.Errorf("after %q, another process would add %v", want, again)
 		}
 		previous = s

@@ -53,10 +53,10 @@ func (t *training) finishReporting() {
 	}
 }
 
-// fetchAndReport is fetchMetrics, and passes the steps on to the trackers. It fetches the last known step again, because
-// the leader may have added a validation loss to it.
-func (w *watcher) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
-	lines, err := w.fetchMetrics(ctx, max(after, 1)-1)
-	w.reporter.Add(lines)
+// fetchAndReport fetches the metrics after a step, and passes them on to the trackers. It fetches the last known step
+// again, because the leader may have added a validation loss to it.
+func (mon *monitor) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
+	lines, err := mon.fetchMetrics(ctx, max(after, 1)-1)
+	mon.reporter.Add(lines)
 	return lines, err
 }

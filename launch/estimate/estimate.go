@@ -1,11 +1,7 @@
 // Package estimate computes what a job would need on given machines before you rent them: memory, time and cost.
 //
-// # How
-//
-// Memory is that of package launch. Time is that of package steptime.
+// Package launch predicts the memory, and package steptime the time.
 // docs/cluster/large-models.md lists what is measured and what is assumed.
-//
-// # Failure
 //
 // A job that does not fit has an estimate and a *launch.TooLargeError. Nothing is written, and no device is opened.
 package estimate
@@ -26,19 +22,25 @@ import (
 
 // Estimate is what a job needs on some machines.
 type Estimate struct {
-	Machines   steptime.Machines
-	Memory     launch.Prediction // of one machine
-	Step       steptime.Step
-	Steps      uint64
-	Tokens     int   // of a step, with padding
-	BusyLanes  int   // the fewest lanes that keep the devices busy for busyEnough of a step, and fit; 0: no number does
-	BusyMemory int64 // the bytes of a host with those lanes, after two machines are lost
-	Save       steptime.Save
-	Saves      int // the checkpoints of the whole job
-	Traffic    Traffic
-	Warnings   []string
+	Machines steptime.Machines
+	Memory   launch.Prediction // the memory of one machine
+	Step     steptime.Step
+	Steps    uint64
+	Tokens   int // tokens per step, including padding
+
+	// BusyLanes is the smallest number of lanes that fits into memory and keeps the devices busy for busyEnough of a
+	// step, or 0 if there is none.
+	BusyLanes int
+	// BusyMemory is the bytes that a host needs with BusyLanes, after two machines are lost.
+	BusyMemory int64
+
+	Save     steptime.Save
+	Saves    int // the number of checkpoints in the whole job
+	Traffic  Traffic
+	Warnings []string
 }
 
+// busyEnough is the fraction of a step for which the devices should be busy.
 const busyEnough = 0.8
 
 // Of estimates the cost of training a plan. The base model's weights may be missing.
@@ -51,15 +53,20 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	if err != nil {
 		return e, job.BadInput(err)
 	}
+
 	spec := p.Spec
 	e = Estimate{
-		Machines: j.Machines, Memory: j.plan.Predict(), Step: j.step(), Steps: p.Steps(),
-		Tokens:  int(launch.Fill(p)*float64(spec.LongestBucket())) * spec.MicroBatchSize * spec.Lanes,
-		Traffic: traffic,
+		Machines: j.Machines,
+		Memory:   j.plan.Predict(),
+		Step:     j.step(),
+		Steps:    p.Steps(),
+		Tokens:   int(launch.Fill(p)*float64(spec.LongestBucket())) * spec.MicroBatchSize * spec.Lanes,
+		Traffic:  traffic,
 	}
 	e.Save = steptime.SaveOf(p.Base.TrainableSize, e.Step, j.Machines)
 	e.Saves = saves(spec.Saving, e.Steps, e.Step.Seconds())
 	e.BusyLanes, e.BusyMemory = j.busyLanes()
+
 	if advice := j.plan.SpeedAdvice(p, j.Machines); advice != "" {
 		e.Warnings = append(e.Warnings, advice)
 	}
@@ -75,9 +82,10 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	return e, j.plan.AdviseLength(check(j.plan), p, check)
 }
 
-// saves returns the number of checkpoints in that many steps, with the last one.
+// saves returns the number of checkpoints in a job of that many steps, including the final one.
 func saves(keys job.Saving, steps uint64, stepSeconds float64) int {
-	// within counts those of n steps that end with a checkpoint. Each checkpoint restarts the clock of save_minutes.
+	// within counts the checkpoints in a stretch of n steps whose last step is saved. Each checkpoint restarts the clock
+	// of save_minutes.
 	within := func(n uint64) int {
 		if keys.SaveMinutes == 0 {
 			return int(min(n, 1))
@@ -123,11 +131,12 @@ func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 	if err := m.Check(); err != nil {
 		return j, err
 	}
+
 	m.Cores = cmp.Or(m.Cores, 12*m.Devices)
 
 	j = setup{Machines: m, job: p, plan: launch.NewMemoryPlan(p.Spec, p.Base)}
 	j.plan.Nodes = m.Count
-	j.plan.ReinitWeights = true // config.json alone gives the shapes
+	j.plan.ReinitWeights = true // The shapes then come from config.json, without any weights.
 	j.plan.Kind = m.Device.Kind
 	j.plan.Devices = m.Devices
 	j.plan.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
@@ -151,7 +160,7 @@ func (j setup) busyLanes() (lanes int, memory int64) {
 	return 0, 0
 }
 
-// whatToRent has the advice for a step that a resource limits.
+// whatToRent maps the resource that limits a step to advice.
 var whatToRent = map[string]string{
 	steptime.Link:     "rent a faster link, or fewer machines",
 	steptime.Summing:  "rent more cores",
@@ -161,7 +170,10 @@ var whatToRent = map[string]string{
 // remedy names the setting that gives idle devices more to do.
 func (j setup) remedy(busyLanes int) string {
 	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
-	switch lanes, all := j.plan.Lanes, j.Count*j.Devices; {
+	lanes := j.plan.Lanes
+	all := j.Count * j.Devices
+
+	switch {
 	case busyLanes == 0 && lanes < all:
 		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)
 	case j.plan.Predict().Offloaded() > 0 && !j.plan.GradientCheckpointing:

@@ -22,15 +22,19 @@ import (
 
 // llama1B plans the full fine-tuning of a Llama 3.2 1B without weights, on rows of 2,048 tokens.
 func llama1B(t *testing.T, set ...string) *plan.Plan {
+	const config = `{"model_type": "llama", "vocab_size": 128256, "hidden_size": 2048, "intermediate_size": 8192,
+		"num_hidden_layers": 16, "num_attention_heads": 32, "num_key_value_heads": 8, "max_position_embeddings": 8192,
+		"tie_word_embeddings": true, "bos_token_id": 256}`
+
 	dir := t.TempDir()
 	text := filepath.Join(dir, "text.txt")
 	err := errors.Join(tokenizertest.Write(dir, "", 257, "</s>"),
 		os.WriteFile(text, []byte(strings.Repeat("a bell rings. ", 20_000)), 0o644),
-		os.WriteFile(filepath.Join(dir, "config.json"), []byte(`{"model_type": "llama", "vocab_size": 128256, "hidden_size": 2048, "intermediate_size": 8192,
-		"num_hidden_layers": 16, "num_attention_heads": 32, "num_key_value_heads": 8, "max_position_embeddings": 8192, "tie_word_embeddings": true, "bos_token_id": 256}`), 0o644))
+		os.WriteFile(filepath.Join(dir, "config.json"), []byte(config), 0o644))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	recipe, err := recipe.New(dir, job.Dataset{Path: text}).With(append([]string{
 		"method=full", "bf16=true", "flash_attention=true", "sequence_len=2048",
 		"lanes=8", "micro_batch_size=1", "max_steps=100", "val_set_size=0",
@@ -38,6 +42,7 @@ func llama1B(t *testing.T, set ...string) *plan.Plan {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p, err := plan.MakePreview(t.Context(), run.Env{}, recipe)
 	if err != nil {
 		t.Fatal(err)
@@ -61,13 +66,15 @@ func checkNear(t *testing.T, what string, got, want, tolerance float64) {
 	}
 }
 
-// Six FLOPs for a parameter and a token (Kaplan et al., 2020, section 2.1), and nine half products of flash attention.
+// A step takes six FLOPs per parameter and token (Kaplan et al., 2020, section 2.1). Flash attention adds nine matmuls,
+// each halved by the causal mask.
 func TestFLOPsAreThoseOfTheLiterature(t *testing.T) {
 	p := llama1B(t, "reinit_weights=true")
 	kernels, err := model.Kernels(steptime.H100.Kind, model.SettingsOf(p.Spec))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var flops float64
 	for _, k := range kernels {
 		flops += k.FLOPs
@@ -88,10 +95,13 @@ func TestASlowLinkLimitsAStep(t *testing.T) {
 	testtool.Long(t)
 	m := steptime.Machines{Count: 2, Devices: 1, Device: steptime.H100, Cores: 64, Link: 1e9, Price: 3}
 	e := estimate(t, llama1B(t, "gradient_checkpointing=true"), m)
-	// seconds: each of two machines sends one half unfinished, in 9 bits (at most 12), and the other in 8 (at most 9)
+
+	// Each of the two machines sends half of the gradient as partial sums of 9 bits (at most 12), and the other half as final
+	// sums of 8 bits (at most 9). The constants are in seconds.
 	const sending = 1.2358e9 / 2 * (9 + 8) / 0.9e9
 	checkNear(t, "seconds", e.Step.Seconds(), sending, 0.1)
 	checkNear(t, "bytes of a step", e.Traffic.Bytes, 1.2358e9/2*(12+9)/8, 0.01)
+
 	const saving = 1.2358e9 / 2 * 12 * 8 / 0.9e9
 	checkNear(t, "seconds of a save", e.Save.Seconds, saving, 0.05)
 	checkNear(t, "its pause", e.Save.Pause, saving-sending, 0.05)
@@ -114,10 +124,11 @@ func TestTheAdvisedLanesKeepTheDevicesBusy(t *testing.T) {
 	advised := estimate(t, p, m).BusyLanes
 	for lanes, want := range map[int]bool{advised - 4: false, advised: true} {
 		p.Spec.Lanes = lanes
-		if busy := estimate(t, p, m).Step.Busy; busy >= busyEnough != want || busy > 1 {
+		if busy := estimate(t, p, m).Step.Busy; (busy >= busyEnough) != want || busy > 1 {
 			t.Errorf("%d lanes are advised, and %d keep the devices busy for %.2f of a step", advised, lanes, busy)
 		}
 	}
+
 	p.Spec.Lanes = 1
 	m.Memory = estimate(t, p, m).BusyMemory - 1
 	if e, _ := Of(p, m); e.BusyLanes != 0 || !strings.Contains(e.Warnings[0], "3 of the 4 devices have no lane") {

@@ -16,10 +16,10 @@ import (
 
 // Lane is a measurement of one lane's forward and backward pass on a device, beside the estimates for it.
 type Lane struct {
-	Time, Roofline         time.Duration // Roofline is 0 for a device without a data sheet here
+	Time, Roofline         time.Duration // Roofline is 0 if steptime does not know the device.
 	FLOPs                  float64
-	Programs, Downloads    int64 // the host's waits
-	Activations, Predicted int64 // bytes at the peak, with the libraries' workspaces
+	Programs, Downloads    int64 // how many programs and downloads the host waited for
+	Activations, Predicted int64 // measured and predicted peak bytes, including the libraries' workspaces
 	Gradient               []float32
 }
 
@@ -35,14 +35,17 @@ func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error)
 		return l, err
 	}
 	defer func() { err = errors.Join(err, m.Close()) }()
+
 	s, err := m.NewSession(settings)
 	if err != nil {
 		return l, err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+
 	if err := l.run(device, s, settings.Batching); err != nil {
 		return l, err
 	}
+
 	memory, err := s.GradientMemory(settings)
 	if err != nil {
 		return l, err
@@ -55,6 +58,7 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, batching job.Batch
 	ones := slices.Repeat([]int32{1}, batching.MicroBatchSize*batching.LongestBucket())
 	batch := shard.Batch{Rows: batching.MicroBatchSize, Len: batching.LongestBucket(), Tokens: ones, Labels: ones, Mask: ones}
 	l.Gradient = make([]float32, s.Size())
+
 	l.Time, err = backend.MedianTime(9, func() error {
 		device.Offload().ResetPeak()
 		before := device.Offload().Stats()

@@ -17,7 +17,8 @@ func (e Estimate) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; computed, not measured\n\n%s\n\n", e.Machines, e.Memory.Table())
 	step := fmt.Sprintf("%s for %s tokens, limited by %s", seconds(e.Step.Seconds()), humanize.Comma(int64(e.Tokens)), e.Step.Limit())
-	for _, line := range [][2]string{
+
+	lines := []struct{ label, text string }{
 		{"a step", step},
 		{"  forward", phase(e.Step.Forward)},
 		{"  backward", phase(e.Step.Backward)},
@@ -26,8 +27,9 @@ func (e Estimate) String() string {
 		{"a checkpoint", e.checkpointText()},
 		{"a notice", e.noticeText()},
 		{"the job", e.jobText()},
-	} {
-		fmt.Fprintf(&b, "%-14s%s\n", line[0], line[1])
+	}
+	for _, line := range lines {
+		fmt.Fprintf(&b, "%-14s%s\n", line.label, line.text)
 	}
 	return strings.TrimSuffix(b.String(), "\n")
 }

@@ -12,9 +12,9 @@ import (
 
 // Traffic is what the nodes of a job send to each other.
 type Traffic struct {
-	Nodes int     // that have a lane
-	Bytes float64 // the most that a node sends in a step; 0: there is one node
-	Steps uint64  // 0: not known
+	Nodes int     // the number of nodes that have a lane
+	Bytes float64 // the most bytes that a node sends in a step; 0 for a single node
+	Steps uint64  // 0 if unknown
 }
 
 // TrafficOf returns the traffic of a plan on the given number of nodes.
@@ -22,6 +22,7 @@ func TrafficOf(p *plan.Plan, nodes int) (t Traffic, err error) {
 	if p.Spec.IsFitted() || nodes < 2 {
 		return t, nil
 	}
+
 	t, err = newTraffic(p.Spec.AllReduce, p.Spec.Lanes, p.Base.TrainableSize, nodes)
 	if p.HasData() {
 		t.Steps = p.Steps()
@@ -38,6 +39,7 @@ func newTraffic(keys job.AllReduce, lanes, parameters, nodes int) (t Traffic, er
 	if err != nil {
 		return t, err
 	}
+
 	t.Nodes = min(nodes, lanes)
 	t.Bytes = allreduce.MaxBytesSent(alg, q, t.Nodes, parameters)
 	return t, nil
@@ -53,9 +55,9 @@ func (t Traffic) String() string {
 }
 
 const (
-	zones         = 3    // over which a cloud's group spreads its machines by default
+	zones         = 3    // the number of zones over which a cloud spreads machines by default
 	zonePrice     = 0.02 // US dollars for a GB from one zone to another: AWS charges 0.01 at each end
-	leastZoneCost = 1    // US dollars of a job, below which there is no warning
+	leastZoneCost = 1    // the cost of a job in US dollars below which there is no warning
 )
 
 // zoneCost returns the US dollars of a step whose nodes are spread evenly over the zones.
@@ -63,7 +65,8 @@ func (t Traffic) zoneCost() float64 {
 	if t.Nodes < 2 {
 		return 0
 	}
-	pairs := 0 // of a sender and a receiver in different zones
+
+	pairs := 0 // pairs of a sender and a receiver in different zones
 	for zone := range zones {
 		here := (t.Nodes + zone) / zones
 		pairs += here * (t.Nodes - here)
@@ -77,6 +80,7 @@ func (t Traffic) Warning(stepSeconds float64) string {
 	if all < leastZoneCost {
 		return ""
 	}
+
 	cost := "$" + humanize.Comma(int64(all+0.5))
 	if stepSeconds > 0 {
 		cost += fmt.Sprintf(" ($%.2f an hour)", t.zoneCost()*3600/stepSeconds)

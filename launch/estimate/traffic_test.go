@@ -6,16 +6,18 @@ import (
 )
 
 func TestCostBetweenZones(t *testing.T) {
-	// Nodes are in zones of 1 and 1, of 1, 1 and 1, and of 3, 3 and 2.
+	// The numbers of nodes per zone are 1+1, 1+1+1 and 3+3+2.
 	for nodes, crossing := range map[int]float64{2: 1, 3: 1, 8: 0.75} {
 		checkNear(t, "dollars of a step", Traffic{Nodes: nodes, Bytes: 14e9}.zoneCost(), float64(nodes)*14*crossing*0.02, 1e-9)
 	}
+
 	large := Traffic{Nodes: 8, Bytes: 14e9, Steps: 1000}
 	for seconds, want := range map[float64]string{0: "up to $1,680", 22.4: "up to $1,680 ($270.00 an hour)"} {
 		if got := large.Warning(seconds); !strings.HasSuffix(got, want) {
 			t.Errorf("the warning is %q, want one that ends with %q", got, want)
 		}
 	}
+
 	for _, cheap := range []Traffic{{}, {Nodes: 1, Steps: 1000}, {Nodes: 8, Bytes: 1e6, Steps: 1000}} {
 		if got := cheap.Warning(1); got != "" {
 			t.Errorf("%+v has the warning %q", cheap, got)

@@ -16,22 +16,29 @@ import (
 	"carillon/job"
 )
 
-// Command is the child of a Worker. Its process must exit when it returns, because the work may still be running.
+// Command is the main function of a Worker's child. The process must exit when Command returns, because the work may
+// still be running.
 func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) error {
 	var r request
 	if err := json.NewDecoder(stdin).Decode(&r); err != nil {
 		return err
 	}
+
 	s := &sender{out: out}
 	r.Worker.Env.OnEvent = s.sendEvent
+
+	// The reply comes from whichever happens first: the work ends, a limit is exceeded, or the parent exits.
 	replies := make(chan reply, 3)
 	go func() { replies <- r.answer(ctx, s) }()
 	go func() { replies <- reply{Error: encodeError(r.Worker.awaitLimit())} }()
 	go func() {
-		_, _ = io.Copy(io.Discard, stdin) // until the parent ends, whose successor may need the run's directory at once
+		// The child must not outlive its parent, because a restarted parent may need the run's directory at once.
+		_, _ = io.Copy(io.Discard, stdin)
 		replies <- reply{Error: encodeError(errors.New("the parent has ended"))}
 	}()
-	return s.send(message{Reply: new(<-replies)})
+
+	first := <-replies
+	return s.send(message{Reply: &first})
 }
 
 func (r request) answer(ctx context.Context, s *sender) (answer reply) {
@@ -48,12 +55,13 @@ func (r request) answer(ctx context.Context, s *sender) (answer reply) {
 	return answer
 }
 
-// awaitLimit returns when this process has too large a heap, or has spilled too much. The parent sees the first late, and the
-// second not at all.
+// awaitLimit returns when the heap of this process is too large, or too much was spilled to disk. The parent would notice
+// the heap only late, and cannot count the spilled bytes.
 func (w Worker) awaitLimit() error {
 	if w.MaxMemory > 0 {
-		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // so that garbage does not count
+		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // Collect garbage before it reaches the limit.
 	}
+
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	for tick := time.Tick(10 * time.Millisecond); ; <-tick {
 		metrics.Read(heap)

@@ -1,22 +1,13 @@
 // Package isolate previews, trains and merges in a child process with limits, for programs that take untrusted data and recipes.
 //
-// # How
-//
-// A Worker starts a child, sends it one request, and passes its events on. The child watches its own heap and what it spills
-// to disk. The parent watches the memory of the child and its nodes, and the size of its folders.
-//
-// # Failure
+// A Worker starts a child, sends it one request, and passes its events on. The child monitors its own heap and what it
+// spills to disk. The parent monitors the memory of the child and its nodes, and the size of their directories.
 //
 // A small file can need any amount of memory or disk: a compressed one, or a table with millions of columns. That ends the child,
 // and is a *job.InputError. A child that ends without a reply is ErrCrashed. The child ends when its parent does.
-//
-// # Who decides
-//
-// The caller sets the limits. All else is as in package launch.
 package isolate
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,17 +29,22 @@ import (
 // Verb is the first argument of the child.
 const Verb = "worker"
 
-// Worker runs requests in child processes. A limit of 0 is none.
+// Worker runs requests in child processes. A limit of 0 means no limit.
 type Worker struct {
-	Env        run.Env
-	TempDir    string // the child's folder for temporary files. It must exist, and the caller removes it
-	MaxMemory  int64  // bytes of the child and its nodes, without mapped files
-	MaxDisk    int64  // bytes in TempDir and the run's directory
-	MaxSpill   int64  // bytes of texts that the child may move from memory to disk
-	MaxClasses int    // of a classifier, whose record has a count for each pair of them
+	Env run.Env
+	// TempDir is the child's directory for temporary files. It must exist, and the caller removes it.
+	TempDir string
+	// MaxMemory limits the bytes of memory of the child and its nodes, excluding mapped files.
+	MaxMemory int64
+	// MaxDisk limits the bytes in TempDir and the run's directory.
+	MaxDisk int64
+	// MaxSpill limits the bytes of text that the child may move from memory to disk.
+	MaxSpill int64
+	// MaxClasses limits a classifier's classes, because the run's record has a count for each pair of classes.
+	MaxClasses int
 }
 
-// Errors of a Worker, for errors.Is.
+// A Worker wraps these errors.
 var (
 	ErrCrashed   = errors.New("the process has crashed")
 	ErrDiskLimit = errors.New("of disk space, which is the limit")
@@ -74,37 +70,50 @@ func (w Worker) checkClasses(objective job.Objective) error {
 }
 
 const (
-	watchInterval = 250 * time.Millisecond
-	saveTimeout   = 5 * time.Minute // for a run that is stopped
+	monitorInterval = 250 * time.Millisecond
+	saveTimeout     = 5 * time.Minute // the time that a stopped run gets to save a checkpoint
 )
 
-// ErrDiscard, as the cause with which a context ends, stops a run at once, without saving it.
+// ErrDiscard can be given as the cause when a context is cancelled. The run then stops at once, without saving.
 var ErrDiscard = errors.New("the run is discarded")
 
 // run starts a child for a request, and returns its reply. The files in runDir count for MaxDisk.
 func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(Planned)) (reply, error) {
 	r.Worker = w
-	program, err1 := subprocess.Self()
-	line, err2 := json.Marshal(r)
-	if err := cmp.Or(err1, err2, ctx.Err()); err != nil {
+	program, err := subprocess.Self()
+	if err != nil {
 		return reply{}, err
 	}
+	line, err := json.Marshal(r)
+	if err != nil {
+		return reply{}, err
+	}
+	if err := ctx.Err(); err != nil {
+		return reply{}, err
+	}
+
 	out := &receiver{env: w.Env, onPlan: onPlan}
 	child, err := subprocess.Start(Verb, []string{program, Verb}, []string{"TMPDIR=" + w.TempDir}, out)
 	if err != nil {
 		return reply{}, err
 	}
-	_ = child.WriteStdin(string(line) + "\n") // it fails only if the child has ended
-	exceeded := w.watch(ctx, child, runDir)
-	if exceeded == nil && out.started.Load() && !errors.Is(context.Cause(ctx), ErrDiscard) {
+	_ = child.WriteStdin(string(line) + "\n") // This fails only if the child has ended.
+
+	exceeded := w.monitor(ctx, child, runDir)
+	maySave := exceeded == nil && out.started.Load() && !errors.Is(context.Cause(ctx), ErrDiscard)
+	if maySave {
 		child.Signal(syscall.SIGTERM)
 		saving, cancel := context.WithTimeout(context.WithoutCancel(ctx), saveTimeout)
 		defer cancel()
-		exceeded = w.watch(saving, child, runDir)
+		exceeded = w.monitor(saving, child, runDir)
 	}
-	switch err := cmp.Or(child.KillTree(), exceeded); {
-	case err != nil:
+	if err := child.KillTree(); err != nil {
 		return reply{}, err
+	}
+
+	switch {
+	case exceeded != nil:
+		return reply{}, exceeded
 	case out.reply != nil && out.reply.Error != nil && out.reply.Error.OutOfMemory:
 		return *out.reply, memoryError(w.MaxMemory)
 	case out.reply != nil:
@@ -115,9 +124,10 @@ func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(P
 	return reply{}, fmt.Errorf("%w: %v", ErrCrashed, child.ExitError())
 }
 
-// watch returns when the child or the context has ended, or with an error when the child exceeds a limit.
-func (w Worker) watch(ctx context.Context, child *subprocess.Process, runDir string) error {
-	for tick := time.Tick(watchInterval); ; {
+// monitor returns when the child or the context has ended, or with an error when the child exceeds a limit.
+func (w Worker) monitor(ctx context.Context, child *subprocess.Process, runDir string) error {
+	tick := time.Tick(monitorInterval)
+	for {
 		select {
 		case <-child.Done():
 			return nil
@@ -125,6 +135,7 @@ func (w Worker) watch(ctx context.Context, child *subprocess.Process, runDir str
 			return nil
 		case <-tick:
 		}
+
 		if w.MaxMemory > 0 && child.TreeMemory() > w.MaxMemory {
 			return memoryError(w.MaxMemory)
 		}
@@ -134,7 +145,7 @@ func (w Worker) watch(ctx context.Context, child *subprocess.Process, runDir str
 	}
 }
 
-// sizeOf returns the bytes of the files in a folder, which may be missing or changing.
+// sizeOf returns the total size of the files in a directory, which may be missing or changing.
 func sizeOf(dir string) (size int64) {
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {

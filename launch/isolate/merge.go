@@ -20,8 +20,8 @@ type merge struct {
 	Format   launch.ExportFormat
 }
 
-// Merge writes the result of the run in runDir as a full model into TempDir, and returns its folder. In the format GGUF, the
-// folder also has WARNING.txt if llama.cpp will tokenize differently.
+// Merge writes the result of the run in runDir as a full model into TempDir, and returns the model's directory. That
+// directory also has a WARNING.txt if there are warnings, for example that llama.cpp will tokenize differently.
 func (w Worker) Merge(ctx context.Context, runDir string, format launch.ExportFormat) (dir string, err error) {
 	dir = filepath.Join(w.TempDir, "model")
 	_, err = w.run(ctx, request{Merge: &merge{Run: runDir, Out: dir, Format: format}}, "", nil)
@@ -37,6 +37,7 @@ func (m merge) write(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
+
 	base := recipe.Spec().BaseModel
 	if r.ExportsFullModel() {
 		base = r.Export

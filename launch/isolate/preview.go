@@ -21,32 +21,33 @@ import (
 
 // Preview is the first dataset of a recipe as a table, and what a job would do with it.
 type Preview struct {
-	OverLimit bool // the error is a limit of the preview, so the job may still work
+	// OverLimit says that the preview failed because of its own limits, so the job may still work.
+	OverLimit bool
 
 	Columns []string
 	Rows    [][]string // the first records, with shortened cells
 
 	Roles             map[string]guess.Role // by column
-	Task              tasks.Task            // "": the recipe cannot be trained, and only the fields above may be set
-	Train, Validation int                   // examples
+	Task              tasks.Task            // "" if the recipe cannot be trained; the fields below are then empty
+	Train, Validation int                   // the numbers of examples
 	Labels            []data.LabelCount     // at most previewLabels
 	MoreLabels        int
 	Notes, Warnings   []string
 
 	Epochs, LearningRate float64
 	BatchSize            int
-	Memory               int64 // bytes that it needs on this machine
+	Memory               int64 // the bytes that the job needs on this machine
 }
 
-// The size of a Preview.
+// These constants limit the size of a Preview.
 const (
 	previewRows    = 5
 	previewColumns = 200
 	previewLabels  = 100
-	previewRunes   = 200 // of a cell or a name
+	previewRunes   = 200 // characters in a cell or a column's name
 )
 
-// Preview plans a recipe. With an error, the preview has what was known until then.
+// Preview plans a recipe. If there is an error, the preview holds what was found before it.
 func (w Worker) Preview(ctx context.Context, recipe recipe.Recipe) (Preview, error) {
 	r, err := w.run(ctx, request{Preview: &recipe}, "", nil)
 	r.Preview.OverLimit = r.Preview.OverLimit || errors.Is(err, errMemoryLimit)
@@ -57,13 +58,15 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 	if err := v.readRows(ctx, w.Env, recipe.Spec().Datasets[0]); err != nil {
 		return err
 	}
+
 	p, err := plan.Make(ctx, w.Env, recipe)
-	if err == nil {
-		err = w.checkClasses(p.Spec.Objective)
-	}
 	if err != nil {
 		return err
 	}
+	if err := w.checkClasses(p.Spec.Objective); err != nil {
+		return err
+	}
+
 	report := p.Report()
 	v.Roles = map[string]guess.Role{}
 	for _, c := range report.Sources[0].Reading.Columns {
@@ -71,20 +74,24 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 			v.Roles[c.Name] = c.Role
 		}
 	}
+
 	v.Task = p.Spec.TaskType
 	v.Train = report.Examples
 	v.Validation = report.ValidationExamples
 	v.Labels = report.Labels[:min(previewLabels, len(report.Labels))]
 	v.MoreLabels = len(report.Labels) - len(v.Labels)
-	v.Notes, v.Warnings = report.Notes(), report.Warnings()
+	v.Notes = report.Notes()
+	v.Warnings = report.Warnings()
 	if !p.Spec.IsFitted() {
 		v.Epochs = p.Spec.NumEpochs
 		v.LearningRate = p.Spec.LearningRate
 		v.BatchSize = p.Spec.BatchSize
 	}
+
 	memory, err := launch.Local{}.PredictMemory(ctx, w.Env, p)
 	v.Memory, _ = memory.Host()
-	if tooLarge, ok := errors.AsType[*launch.TooLargeError](err); ok { // a cluster may have room
+	if tooLarge, ok := errors.AsType[*launch.TooLargeError](err); ok {
+		// This is only a warning, because a cluster may have enough memory.
 		v.Warnings = append(v.Warnings, tooLarge.Error())
 		return nil
 	}
@@ -95,16 +102,21 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) error {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if err != nil || len(rows) == previewRows {
+		if err != nil {
+			break
+		}
+		if len(rows) == previewRows {
 			break
 		}
 		rows = append(rows, r)
 	}
+
 	if n := len(records.FieldNames(rows)); n > previewColumns {
 		v.OverLimit = true
 		return job.BadInput(fmt.Errorf("the file has %d columns, and a preview shows at most %d",
 			n, previewColumns))
 	}
+
 	for _, r := range rows {
 		for _, name := range r.Names() {
 			if !slices.Contains(v.Columns, name) {
@@ -116,6 +128,7 @@ func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) erro
 		v.Columns = nil
 		return job.BadInput(fmt.Errorf("the name of a column has more than %d characters: is the first row a header?", previewRunes))
 	}
+
 	for _, r := range rows {
 		var cells []string
 		for _, name := range v.Columns {
@@ -132,17 +145,22 @@ func cellText(value any) string {
 	if !isList {
 		return records.Text(value)
 	}
+
 	var items []string
 	for _, item := range list {
-		if object, ok := item.(interface{ Map() map[string]any }); ok {
-			var pairs []string
-			for _, key := range slices.Backward(slices.Sorted(maps.Keys(object.Map()))) { // role before content
-				pairs = append(pairs, records.Text(object.Map()[key]))
-			}
-			items = append(items, strings.Join(pairs, ": ")+"\n")
-		} else {
+		object, ok := item.(interface{ Map() map[string]any })
+		if !ok {
 			items = append(items, records.Text(item)+" ")
+			continue
 		}
+
+		// Reverse alphabetical order puts a message's role before its content.
+		fields := object.Map()
+		var values []string
+		for _, key := range slices.Backward(slices.Sorted(maps.Keys(fields))) {
+			values = append(values, records.Text(fields[key]))
+		}
+		items = append(items, strings.Join(values, ": ")+"\n")
 	}
 	return strings.TrimSpace(strings.Join(items, ""))
 }

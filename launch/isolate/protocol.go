@@ -29,7 +29,7 @@ type request struct {
 
 // message is a line that the child writes, after messageMark. Its libraries may write other lines.
 type message struct {
-	Type    string          `json:",omitempty"` // of Event
+	Type    string          `json:",omitempty"` // the name of Event's Go type
 	Event   json.RawMessage `json:",omitempty"`
 	Planned *Planned        `json:",omitempty"`
 	Reply   *reply          `json:",omitempty"`
@@ -43,24 +43,26 @@ type reply struct {
 	Error   *wireError
 }
 
-// wireError is an error with what callers need to know of its chain.
+// wireError is a serialized error. It keeps the properties that callers test with errors.Is and errors.As.
 type wireError struct {
 	Text              string
 	Code              errcode.Code
 	BadInput, Stopped bool
 	OutOfMemory       bool
-	Changes           []string // of a *job.Fixable
+	Changes           []string // the changes of a *job.Fixable
 }
 
 func encodeError(err error) *wireError {
 	if err == nil {
 		return nil
 	}
+
 	e := &wireError{Text: err.Error(), Code: errcode.Of(err), Stopped: errors.Is(err, launch.ErrStopped)}
 	_, isInput := errors.AsType[*job.InputError](err)
 	_, isTooLarge := errors.AsType[*launch.TooLargeError](err)
 	e.BadInput = isInput || isTooLarge
 	e.OutOfMemory = errors.Is(err, errMemoryLimit)
+
 	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
 		e.Changes = fixable.Changes
 	}
@@ -77,6 +79,7 @@ func (e *wireError) decode() error {
 	if e.Stopped {
 		return launch.ErrStopped
 	}
+
 	err := errcode.New(e.Code, e.Text)
 	if e.BadInput {
 		return job.BadInput(&job.Fixable{Err: err, Changes: e.Changes})
@@ -95,6 +98,7 @@ func (s *sender) send(m message) error {
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_, err = fmt.Fprintf(s.out, "\n%s%s\n", messageMark, text)
@@ -103,9 +107,10 @@ func (s *sender) send(m message) error {
 
 func (s *sender) sendEvent(e run.Event) {
 	text, err := json.Marshal(e)
-	if err == nil { // else it is a status with a loss that is not finite, which the run's error reports
-		_ = s.send(message{Type: reflect.TypeOf(e).Name(), Event: text}) // the parent is gone if this fails
+	if err != nil {
+		return // The event is a status whose loss is not finite, which the run's error reports.
 	}
+	_ = s.send(message{Type: reflect.TypeOf(e).Name(), Event: text}) // This fails only if the parent is gone.
 }
 
 // eventTypes has a value of each type of run.Event.
@@ -117,9 +122,9 @@ var eventTypes = []run.Event{
 type receiver struct {
 	env     run.Env
 	onPlan  func(Planned)
-	partial []byte      // the last line, until it ends
-	started atomic.Bool // a run has begun
-	reply   *reply      // read it only after the child has ended
+	partial []byte      // the incomplete last line
+	started atomic.Bool // whether a run has begun
+	reply   *reply      // safe to read only after the child has ended
 }
 
 // Write implements io.Writer.
@@ -129,6 +134,7 @@ func (r *receiver) Write(p []byte) (int, error) {
 		if !bytes.HasSuffix(line, []byte("\n")) {
 			break
 		}
+
 		var m message
 		if text, ok := bytes.CutPrefix(r.partial, []byte(messageMark)); ok && json.Unmarshal(text, &m) == nil {
 			r.handle(m)
@@ -150,6 +156,7 @@ func (r *receiver) handle(m message) {
 	case m.Type == reflect.TypeFor[run.Started]().Name():
 		r.started.Store(true)
 	}
+
 	for _, zero := range eventTypes {
 		event := reflect.New(reflect.TypeOf(zero))
 		if m.Type == reflect.TypeOf(zero).Name() && json.Unmarshal(m.Event, event.Interface()) == nil {

@@ -15,21 +15,28 @@ import (
 
 // Job is a job for Worker.Train.
 type Job struct {
-	Name       job.ID
-	Recipe     recipe.Recipe
-	Resume     bool           // continue from a checkpoint, if there is one
-	Multiplier float64        // of the learning rate that would be chosen; 0 is 1
-	Cluster    *client.Target // nil: train on this machine. Else only submit the job, unless it is Planned.Fitted
-	Owner      string         // with Cluster: see client.Client.For
-	Attach     bool           // with Cluster: fetch and evaluate the result of the job that was submitted
+	Name   job.ID
+	Recipe recipe.Recipe
+	// Resume continues the job from a checkpoint, if there is one.
+	Resume bool
+	// Multiplier scales the learning rate that would otherwise be chosen. 0 means 1.
+	Multiplier float64
+
+	// Cluster, unless it is nil, receives the job, and Train returns after submitting it. A job that is Planned.Fitted
+	// is then only planned.
+	Cluster *client.Target
+	// Owner is the job's owner in Cluster: see client.Client.For.
+	Owner string
+	// Attach fetches and evaluates the result of a job that was submitted to Cluster earlier.
+	Attach bool
 }
 
 // Planned is what was chosen for a job, before it trains.
 type Planned struct {
-	Recipe    recipe.Recipe // to resume with: it has the multiplied learning rate
+	Recipe    recipe.Recipe // the recipe to resume with, which has the multiplied learning rate
 	Epochs    float64
 	BatchSize int  // examples of a step
-	Fitted    bool // only this machine can train it
+	Fitted    bool // whether the method runs without nodes, and so not in a cluster
 }
 
 // Train plans, trains and evaluates a job as launch.Train does, and saves its predictions. The result is in the recipe's
@@ -53,22 +60,28 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 		defer c.Close()
 		runner = launch.Cluster{Client: c.For(j.Owner), KeepRunning: true, UniqueName: true, NoWait: !j.Attach, Attach: j.Attach}
 	}
+
 	p, err := j.plan(ctx, w.Env, runner)
-	if err == nil {
-		err = w.checkClasses(p.Spec.Objective)
-	}
 	if err != nil {
 		return err
 	}
+	if err := w.checkClasses(p.Spec.Objective); err != nil {
+		return err
+	}
+
 	planned := &Planned{
 		Recipe:    p.Recipe,
 		Epochs:    p.Spec.NumEpochs,
 		BatchSize: p.Spec.Lanes * p.Spec.MicroBatchSize,
 		Fitted:    p.Spec.IsFitted(),
 	}
-	if err := s.send(message{Planned: planned}); err != nil || planned.Fitted && j.Cluster != nil {
+	if err := s.send(message{Planned: planned}); err != nil {
 		return err
 	}
+	if planned.Fitted && j.Cluster != nil {
+		return nil
+	}
+
 	if !j.Attach {
 		p.Announce(w.Env)
 	}
@@ -86,12 +99,14 @@ func (j Job) plan(ctx context.Context, env run.Env, runner launch.Runner) (*plan
 	if j.Multiplier == 0 || j.Multiplier == 1 {
 		return plan.Make(ctx, env, j.Recipe)
 	}
+
 	quiet := env
 	quiet.OnEvent = nil
 	unscaled, err := plan.Make(ctx, quiet, j.Recipe)
 	if err != nil {
 		return nil, err
 	}
+
 	recipe, err := j.Recipe.With(fmt.Sprintf("learning_rate=%.6g", j.Multiplier*unscaled.Spec.LearningRate))
 	if err != nil {
 		return nil, err

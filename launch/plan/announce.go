@@ -20,6 +20,7 @@ func (p *Plan) Announce(env run.Env) {
 	if !p.HasData() {
 		return
 	}
+
 	env.Detail(p.Report().String(), p.Report().Summary())
 	for _, text := range p.Report().Warnings() {
 		env.Emit(run.Warning{Text: text})

@@ -13,7 +13,8 @@ import (
 	"carillon/model"
 )
 
-// readPooling reads the modules of the base model for a classifier of whole texts, unless the recipe does without them.
+// readPooling reads the base model's sentence-transformers modules for a classifier of whole texts, unless the recipe
+// sets pooling: none.
 func (p *Plan) readPooling() error {
 	if !p.Spec.TaskType.LabelsTexts() || p.Spec.Pooling == job.NoPooling {
 		return nil
@@ -51,7 +52,7 @@ func (p *Plan) readPooling() error {
 // comparesEmbeddings reports whether scored pairs should train the cosine of the base model's embeddings. A new head would have to
 // learn from a few examples what that model knows already.
 func (p *Plan) comparesEmbeddings() bool {
-	modules, _ := sentence.Read(p.Spec.BaseModel) // readPooling reports an error
+	modules, _ := sentence.Read(p.Spec.BaseModel) // readPooling reports an error.
 	isEmbeddingModel := modules.Pooling != "" && !p.Spec.ReinitWeights
 	hasHead := modules.HasClassifier || p.facts.Adapter.HasHead || model.IsTuned(p.Spec.BaseModel)
 	mayPool := job.MethodNamed(p.Spec.Method).KeepsArchitecture() && p.Spec.Pooling != job.NoPooling
@@ -77,7 +78,7 @@ func (p *Plan) followModules() error {
 // inspectBase reads the shapes and the hash of the base model. It lets LoRA train and save a pooler that the base model lacks.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := model.SettingsOf(p.Spec)
-	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // config.json alone gives the shapes
+	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // The shapes then come from config.json alone.
 	if p.Base, err = model.Inspect(s); err != nil {
 		return err
 	}
@@ -115,10 +116,14 @@ func (p *Plan) noteBase() {
 	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
 	}
-	if err := sentence.CheckClasses(p.Spec.BaseModel); err != nil { // a task that reads the modules has refused them
+
+	// A task that runs the modules has already failed with this error.
+	if err := sentence.CheckClasses(p.Spec.BaseModel); err != nil {
 		p.warn("the job uses only the base model's transformer: " + err.Error())
 	}
-	if p.Base.NewPooler && !p.Spec.ExportsFullModel() && !p.Spec.IsFitted() && !p.savesPooler() {
+
+	exportsAdapter := !p.Spec.ExportsFullModel() && !p.Spec.IsFitted()
+	if p.Base.NewPooler && exportsAdapter && !p.savesPooler() {
 		p.warn("the base model has no pooler, and the adapter cannot hold one: only Carillon can run this adapter correctly; " +
 			"for other programs use method lora or full")
 	}
@@ -130,7 +135,7 @@ func (p *Plan) runsModules() bool {
 	return err == nil && p.Spec.Pooling == modules.Pooling
 }
 
-// warn adds a warning to the report of a plan that HasData.
+// warn adds a warning to the data report. The plan must have its data.
 func (p *Plan) warn(text string) {
 	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
 }

@@ -24,7 +24,7 @@ import (
 
 // readData reads the data, and finds the task and the classes.
 func (p *Plan) readData(ctx context.Context, env run.Env) error {
-	base, err := model.KindOf(p.Spec.BaseModel) // a missing model is reported before the data is read
+	base, err := model.KindOf(p.Spec.BaseModel) // A missing model is reported before the data is read.
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	switch first := p.corpus.Sources()[0]; {
 	case first.Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel):
 		p.facts.Data.Task = tasks.Reranker
-	case first.FieldRejected != "" && base == tasks.Encoder: // it cannot generate the answers
+	case first.FieldRejected != "" && base == tasks.Encoder: // An encoder cannot generate answers.
 		p.facts.Data.Task = tasks.Reward
 	case !p.Recipe.Has("task_type") && p.corpus.HasScoredPairs() && p.comparesEmbeddings():
 		p.facts.Data.Task = tasks.Similarity
@@ -73,12 +73,13 @@ func headHasBias(spec job.Spec) bool {
 	return spec.Input.Embeddings > 0 || model.HeadHasBias(spec.BaseModel, spec.TaskType)
 }
 
-// startsFromPooledHead reports whether a job could train its base model's classifier on embeddings further.
+// startsFromPooledHead reports whether the base model has a classifier on embeddings that the job could continue.
 func startsFromPooledHead(spec job.Spec) bool {
 	return spec.Input.Embeddings > 0 && spec.InitFrom == "" && !spec.ReinitWeights && sentence.HasClassifier(spec.BaseModel)
 }
 
-// matchPooledHead replaces the base model's classifier on embeddings, unless it predicts the same from the same input.
+// matchPooledHead decides whether the job keeps the base model's classifier on embeddings. It does so only if the
+// classifier's input, labels and unit match the job's.
 func (p *Plan) matchPooledHead() error {
 	if !startsFromPooledHead(p.Spec) {
 		return nil
@@ -107,6 +108,7 @@ func needsNewHead(spec job.Spec, scale job.Scale, env run.Env) (bool, error) {
 		from, err := export.ReadInputFormat(spec.BaseModel)
 		return !scale.Near(from.Unit), err
 	}
+
 	info, _, err := export.Open(spec.InitFrom)
 	if err == nil && info.TaskType.Output() == tasks.Number && info.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{
@@ -126,7 +128,7 @@ func labelsAtStart(spec job.Spec) []string {
 	if spec.InitFrom == "" {
 		return export.Labels(spec.BaseModel)
 	}
-	info, _, _ := export.Open(spec.InitFrom) // whoever loads its weights reports an error
+	info, _, _ := export.Open(spec.InitFrom) // An error is reported when the weights are loaded.
 	return info.Labels
 }
 
@@ -173,7 +175,8 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	return err
 }
 
-// needsSeparator returns job.InputFormat.EOSBetweenTexts. A head that is already trained keeps the format that it has learned.
+// needsSeparator reports whether the EOS token must separate the texts of a pair (job.InputFormat.EOSBetweenTexts). A head
+// that is already trained keeps the format that it has learned.
 func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokenizer) (bool, error) {
 	if spec.TaskType != tasks.Reranker {
 		return false, nil
@@ -218,6 +221,7 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	if err != nil {
 		return err
 	}
+
 	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}
 	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m, env)
 	switch {
@@ -249,14 +253,14 @@ func (p *Plan) FreeData() {
 	p.tokenized = nil
 }
 
-// Report describes the data. It needs HasData.
+// Report describes the data. The plan must have its data.
 func (p *Plan) Report() data.Report {
 	report := p.tokenized.Report
 	report.TrainsOnAll = p.Recipe.Has("val_set_size") && !p.Spec.HasValidation()
 	return report
 }
 
-// Steps returns the number of the job's steps; 0 for a method that runs no steps. It needs HasData.
+// Steps returns the number of the job's steps, or 0 for a method that runs none. The plan must have its data.
 func (p *Plan) Steps() uint64 {
 	if p.Spec.IsFitted() {
 		return 0
@@ -264,33 +268,38 @@ func (p *Plan) Steps() uint64 {
 	return p.Spec.TotalSteps(p.Report().EpochRows())
 }
 
-// Preview returns the first n rows as the model will see them; the last is a validation row, if there is one. It needs HasData.
+// Preview returns the first n rows as the model will see them. The last is a validation row, if there is one. The plan
+// must have its data.
 func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
 
-// Corpus returns the examples.
+// Corpus returns the examples, and reads them first if necessary.
 func (p *Plan) Corpus(ctx context.Context, env run.Env) (*data.Corpus, error) {
 	if p.corpus != nil {
 		return p.corpus, nil
 	}
+
 	corpus, err := data.Load(ctx, p.Spec, env)
-	if err == nil {
-		_, err = corpus.Describe(p.Spec, p.Spec.TaskType == tasks.Seq2SeqLM)
-	}
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+	if _, err := corpus.Describe(p.Spec, p.Spec.TaskType == tasks.Seq2SeqLM); err != nil {
+		return nil, job.BadInput(err)
+	}
+
 	p.corpus = corpus
 	return corpus, nil
 }
 
 // WriteShard writes the tokenized data to path, and returns its hash.
 func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.Hash, error) {
-	_, err := p.Corpus(ctx, env)
-	if err == nil && !p.HasData() {
-		err = job.BadInput(p.tokenize(ctx, env))
-	}
-	if err != nil {
+	if _, err := p.Corpus(ctx, env); err != nil {
 		return shard.Hash{}, err
+	}
+
+	if !p.HasData() {
+		if err := p.tokenize(ctx, env); err != nil {
+			return shard.Hash{}, job.BadInput(err)
+		}
 	}
 	return p.tokenized.Write(path)
 }

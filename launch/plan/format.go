@@ -28,7 +28,7 @@ func (p *Plan) readFormat(context.Context, run.Env) (err error) {
 	return err
 }
 
-// noteFormat warns if the job prompts its model differently than that has learned. It needs HasData.
+// noteFormat warns if the job's input format differs from the one that its model has learned. The plan must have its data.
 func (p *Plan) noteFormat() {
 	start := "the base model"
 	if p.Spec.InitFrom != "" {
@@ -46,8 +46,9 @@ func (p *Plan) noteFormat() {
 	}
 }
 
-// hasUntrainedEnd returns recipe.Base.UntrainedEnd. Only the EOS token is sure to be trained: an export lists the end of
-// turn among its stop tokens in any case.
+// hasUntrainedEnd reports whether the chat template ends a turn with a token that the job cannot learn to generate
+// (recipe.Base.UntrainedEnd). Only the EOS token is assumed to be trained. Other stop tokens are no evidence, because
+// every export lists the end-of-turn token among them.
 func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	if p.Spec.TaskType.Output() != tasks.NextTokens {
 		return false

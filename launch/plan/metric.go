@@ -20,6 +20,7 @@ func (p *Plan) checkMetric() error {
 	keys := slices.DeleteFunc(metrics.KeysFor(s.TaskType, s.Labels), func(key string) bool {
 		return metrics.Named(key).OfAnswers && s.Input.AnswerLength == 0
 	})
+
 	if s.MetricForBestModel != "" && !slices.Contains(keys, s.MetricForBestModel) {
 		return fmt.Errorf("metric_for_best_model: %s; for this data (task_type %s) expected one of %s",
 			s.MetricForBestModel, s.TaskType, strings.Join(keys, ", "))

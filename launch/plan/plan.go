@@ -1,19 +1,13 @@
 // Package plan makes a job ready to train. It is the one place where a recipe, its data and its base model meet, so
 // training, submitting, previewing and comparing accept and refuse the same jobs.
 //
-// # How
-//
 // Make fetches the models, reads the data, finds the task, chooses the automatic settings, checks the method against the
 // base model, and tokenizes. Continue takes all that from a checkpoint instead, and reads no data.
 //
-// # Failure
+// Settings come from the recipe. recipe.Resolve chooses the unset ones from the facts that this package collects, and
+// never from the machines that will train.
 //
-// What is wrong with recipe, data or model is a *job.InputError. Nothing is written, except to the cache of downloads.
-//
-// # Who decides
-//
-// The recipe, and for its unset keys recipe.Resolve, with the facts that this package collects. The machines that will
-// train play no part.
+// A problem with the recipe, the data or the model is a *job.InputError. Nothing is written, except to the download cache.
 package plan
 
 import (
@@ -40,22 +34,22 @@ import (
 // Plan is a job that is ready to train.
 type Plan struct {
 	Recipe   recipe.Recipe
-	Spec     job.Spec           // with every setting; its models are folders
+	Spec     job.Spec           // all settings, with local directories for the models
 	Settings []recipe.Setting   // where each value of Spec came from
-	Base     model.Facts        // with the method
+	Base     model.Facts        // facts about the base model with the method applied
 	Init     export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
 	Resume   bool               // the job may have checkpoints, and continues from the newest one
 
-	// ReadingBytes is the memory that this process took on to read and tokenize the data. It is measured, and decides nothing.
+	// ReadingBytes is the measured memory that this process allocated to read and tokenize the data. It is only reported.
 	ReadingBytes int64
 
 	facts           recipe.Facts // what Spec was resolved with
 	baseTemplate    string       // the base model's own chat template
 	weightsOptional bool         // see MakePreview
 	noWeights       error        // see CheckWeights
-	corpus          *data.Corpus // nil: not read yet
+	corpus          *data.Corpus // nil until the data is read
 	tokenized       *data.Tokenized
-	notes           []string // about the recipe and the models
+	notes           []string // notes for the user about the recipe and the models
 }
 
 // Make makes the plan of a new job.
@@ -63,8 +57,8 @@ func Make(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
 	return makeNew(ctx, env, r, false)
 }
 
-// MakePreview is Make, but only warns if the base model has no weights. Such a plan shows the data and the settings, and
-// cannot be trained.
+// MakePreview makes the plan of a new job, but only warns if the base model has no weights. A plan without weights shows
+// the data and the settings, and cannot be trained.
 func MakePreview(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
 	return makeNew(ctx, env, r, true)
 }
@@ -75,9 +69,18 @@ func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional 
 
 	// Each stage learns facts that the next one needs.
 	stages := []func(context.Context, run.Env) error{
-		p.locate, p.readAdapter, p.readFormat, p.readData, p.measure, p.inspectNew, p.loadInit,
-		p.tokenize, p.checkDropped, p.describeRows,
+		p.locate,
+		p.readAdapter,
+		p.readFormat,
+		p.readData,
+		p.measure,
+		p.inspectNew,
+		p.loadInit,
+		p.tokenize,
+		p.checkDropped,
+		p.describeRows,
 	}
+
 	heldBefore := hostmemory.HeldByGo()
 	for _, stage := range stages {
 		if err := stage(ctx, env); err != nil {
@@ -97,7 +100,7 @@ func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional 
 	return p, nil
 }
 
-// Continue makes the plan of a job that has a checkpoint with the spec saved.
+// Continue makes the plan of a job that continues from a checkpoint. saved is the spec in that checkpoint.
 func Continue(ctx context.Context, env run.Env, r recipe.Recipe, saved job.Spec) (*Plan, error) {
 	p := newPlan(r)
 	p.Resume = true
@@ -163,8 +166,8 @@ func (p *Plan) SpecWithLength(length int) (job.Spec, error) {
 	return spec, err
 }
 
-// ForRun returns a copy of the plan for one run, which pauses after a step unless that is 0. Its base model and its probes
-// have absolute paths, so that the nodes and the result find them from any directory.
+// ForRun returns a copy of the plan for one run, which pauses after the step pauseAfter unless that is 0. The base model
+// and the probes get absolute paths, so that the nodes and the result find them from any directory.
 func (p *Plan) ForRun(pauseAfter uint64) (*Plan, error) {
 	base, err := filepath.Abs(p.Spec.BaseModel)
 	if err != nil {
@@ -216,7 +219,8 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 		return err
 	}
 
-	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName { // a resumed job does not need its folder
+	// Only an adapter on the Hub is located. A local directory may be gone, because a resumed job does not need it.
+	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName {
 		p.facts.Adapter.Dir = p.Spec.InitFrom
 		if err := env.Locate(ctx, &p.facts.Adapter.Dir); err != nil {
 			return err
@@ -235,7 +239,7 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	if p.Spec.InitFrom == "" {
 		return nil
 	}
-	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // a missing model is reported first
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // A missing model is reported first.
 		return err
 	}
 
@@ -246,12 +250,13 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	return err
 }
 
-// inspectNew is inspect for a new job, whose base model may lack its weights in a preview.
+// inspectNew inspects the base model of a new job. For a preview, it tolerates missing weights.
 func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 	err := p.inspect(ctx)
 	if !p.weightsOptional || !errors.Is(err, model.ErrNoWeights) {
 		return err
 	}
+
 	p.noWeights = err
 	env.Emit(run.Warning{Text: err.Error() + "; training needs them"})
 	return p.inspect(ctx)
@@ -262,17 +267,18 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
 // inspect checks the method and the lengths against the base model.
-func (p *Plan) inspect(ctx context.Context) (err error) {
-	err = p.inspectBase(ctx)
-	s := p.Spec
-
-	switch {
-	case err != nil:
+func (p *Plan) inspect(ctx context.Context) error {
+	if err := p.inspectBase(ctx); err != nil {
 		return err
-	case s.MaxCompletionLength > 0 && s.SequenceLen+s.MaxCompletionLength > p.Base.Context-p.Base.VirtualTokens:
+	}
+
+	s := p.Spec
+	available := p.Base.Context - p.Base.VirtualTokens
+	switch {
+	case s.MaxCompletionLength > 0 && s.SequenceLen+s.MaxCompletionLength > available:
 		return fmt.Errorf("sequence_len %d and max_completion_length %d; the base model %s takes at most %d tokens for both",
-			s.SequenceLen, s.MaxCompletionLength, hub.Portable(s.BaseModel), p.Base.Context-p.Base.VirtualTokens)
-	case s.SequenceLen > p.Base.Context-p.Base.VirtualTokens && p.Base.VirtualTokens > 0:
+			s.SequenceLen, s.MaxCompletionLength, hub.Portable(s.BaseModel), available)
+	case s.SequenceLen > available && p.Base.VirtualTokens > 0:
 		return fmt.Errorf("sequence_len: %d; the base model %s takes at most %d tokens, of which method %s takes %d",
 			s.SequenceLen, hub.Portable(s.BaseModel), p.Base.Context, s.Method, p.Base.VirtualTokens)
 	case s.SequenceLen > p.Base.Context:
@@ -284,14 +290,17 @@ func (p *Plan) inspect(ctx context.Context) (err error) {
 
 // loadInit reads the adapter that init_from names, if any, and makes its hash a part of the job.
 func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
-	if p.noWeights != nil { // an adapter names its base model by the hash of the weights
+	// Without the base model's weights there is no hash to check the adapter against.
+	if p.noWeights != nil {
 		return nil
 	}
+
 	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), p.Base.Hash, p.Trainables())
 	p.facts.Adapter.SHA256 = p.Init.SHA256
 	if p.Init.Note != "" {
 		p.notes = append(p.notes, "init_from: "+p.Init.Note)
 	}
+
 	if bits := p.Init.BaseBits; bits > 0 && bits != p.Spec.BaseBits() {
 		env.Emit(run.Warning{
 			Text: fmt.Sprintf(

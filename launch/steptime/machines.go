@@ -17,21 +17,21 @@ import (
 // Machines are identical machines that a job could be trained on.
 type Machines struct {
 	Count   int
-	Devices int // of each
+	Devices int // devices per machine
 	Device  Device
-	Cores   int     // of each; 0: twelve for each device
-	Memory  int64   // bytes of each host; 0: as many as the job needs
-	Link    float64 // bits per second of each machine's network; only several machines need it
-	Price   float64 // of one machine for an hour, in any currency; 0: not known
+	Cores   int     // cores per machine; 0 means twelve per device
+	Memory  int64   // bytes of memory per host; 0 means as much as the job needs
+	Link    float64 // each machine's network speed in bits per second; unused for a single machine
+	Price   float64 // the hourly price of one machine, in any currency; 0 if unknown
 }
 
 // Device is a GPU or a TPU chip, as in its vendor's data sheet. Rates are for dense matrices.
 type Device struct {
 	Name          string
-	Kind          string  // of backend
+	Kind          string  // the kind of backend
 	Memory        float64 // bytes
 	BF16, Float32 float64 // FLOP/s. TF32 is off, so float32 has no tensor cores
-	Bandwidth     float64 // bytes per second of its memory
+	Bandwidth     float64 // memory bandwidth in bytes per second
 }
 
 // H100 is NVIDIA's H100 SXM.
@@ -44,7 +44,7 @@ var H100 = Device{
 	Bandwidth: 3350e9,
 }
 
-// knownDevices are those that ParseDevices knows.
+// knownDevices lists the devices that ParseDevices accepts.
 var knownDevices = []Device{
 	{Name: "A10", Kind: backend.CUDA, Memory: 24e9, BF16: 125e12, Float32: 31e12, Bandwidth: 600e9},
 	{Name: "A10G", Kind: backend.CUDA, Memory: 24e9, BF16: 70e12, Float32: 31e12, Bandwidth: 600e9},
@@ -55,13 +55,14 @@ var knownDevices = []Device{
 	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
 	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
 	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
-	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9}, // a float32 matmul takes six passes
+	// On a TPU, a float32 matmul takes six passes.
+	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9},
 }
 
 // launchSeconds is the time for starting a kernel.
 const launchSeconds = 2e-6
 
-// Roofline returns a lower bound of a kernel's seconds: as long as its products or its memory traffic need (Williams et
+// Roofline returns a lower bound of a kernel's seconds, from its arithmetic or its memory traffic (Williams et
 // al., 2009, https://doi.org/10.1145/1498765.1498785).
 func (d Device) Roofline(k cost.Kernel) float64 {
 	peak := d.Float32
@@ -81,6 +82,7 @@ func ParseDevices(text string) (count int, d Device, err error) {
 			name = after
 		}
 	}
+
 	i := slices.IndexFunc(knownDevices, func(d Device) bool { return strings.EqualFold(d.Name, name) })
 	if i < 0 || count < 1 {
 		return 0, d, fmt.Errorf("expected a count and a device, such as 8xH100; the devices are %s", DeviceNames())
@@ -88,13 +90,16 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	return count, knownDevices[i], nil
 }
 
-// DeviceOf returns the device whose name is a word of a model's description, such as "NVIDIA H100 80GB HBM3". Of variants
-// that differ in their memory, it takes the nearest in bytes.
+// DeviceOf returns the device whose name is a word of model, such as "NVIDIA H100 80GB HBM3". If there are several
+// variants, it returns the one whose memory is closest to the given bytes.
 func DeviceOf(model string, memory int64) (found Device, ok bool) {
 	words := strings.FieldsFunc(strings.ReplaceAll(model, "RTX ", "RTX"), func(r rune) bool { return r == ' ' || r == '-' })
 	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }
+
 	for _, d := range knownDevices {
-		if name, _, _ := strings.Cut(d.Name, "-"); slices.Contains(words, name) && (!ok || distance(d) < distance(found)) {
+		name, _, _ := strings.Cut(d.Name, "-")
+		closest := !ok || distance(d) < distance(found)
+		if slices.Contains(words, name) && closest {
 			found = d
 			ok = true
 		}
@@ -114,7 +119,8 @@ func DeviceNames() string {
 // ParseLink reads the speed of a network, such as "25Gbit", and returns bits per second.
 func ParseLink(text string) (float64, error) {
 	rate, unit, err := humanize.ParseSI(text)
-	if err != nil || rate < 1e6 || !slices.Contains([]string{"bit", "bit/s", "bps"}, unit) {
+	valid := err == nil && rate >= 1e6 && slices.Contains([]string{"bit", "bit/s", "bps"}, unit)
+	if !valid {
 		return 0, fmt.Errorf("expected a speed of at least 1Mbit, such as 25Gbit")
 	}
 	return rate, nil

@@ -8,21 +8,21 @@ import (
 	"carillon/internal/model/devicequant"
 )
 
-// What is assumed of machines that we have not measured (docs/cluster/large-models.md).
+// These values are assumptions about machines that we have not measured (docs/cluster/large-models.md).
 const (
-	RooflineFraction = 0.7   // of a device's roofline that its kernels reach
+	RooflineFraction = 0.7   // the fraction of a device's roofline that its kernels reach
 	copyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
-	waitSeconds      = 1e-4  // for which a device is idle after each program, until the host has started the next
-	linkFraction     = 0.9   // of a link's bits that carry data
-	memoryRate       = 2e9   // bytes per second of the host's memory for each core; at least that of 25 cores
+	waitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
+	linkFraction     = 0.9   // the fraction of a link's bits that carry data
+	memoryRate       = 2e9   // host memory bandwidth per core in bytes per second, counted for at least 25 cores
 	maxSendRate      = 3.6e9 // bytes per second that the goroutines of all channels send
 	maxStoreRate     = 2.8e9 // bytes per second that a machine stores: 32 requests at the 85 to 90 MB/s that AWS gives for one
 )
 
 // hostWork is the cost of a pass on the host, for each parameter or byte.
 type hostWork struct {
-	seconds float64 // on one core; docs/cluster/large-models.md has the source of each
-	bytes   float64 // read from memory and written to it
+	seconds float64 // time on one core; docs/cluster/large-models.md has the sources
+	bytes   float64 // memory traffic, both reads and writes
 }
 
 var (
@@ -34,12 +34,12 @@ var (
 	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 12}  // hashing the state for a checkpoint, or copying it
 )
 
-// rates are the speeds of some machines. Tests have others than Machines.rates.
+// rates are the speeds of some machines. Machines.rates derives them, and tests set their own.
 type rates struct {
 	machines, devices int
 
-	kernel  func(cost.Kernel) float64 // seconds
-	program float64                   // seconds besides its kernels
+	kernel  func(cost.Kernel) float64 // a kernel's time in seconds
+	program float64                   // a program's overhead in seconds
 	copy    float64                   // bytes per second for each device
 
 	cores              float64
@@ -68,7 +68,7 @@ func (r rates) host(w hostWork, n float64) float64 {
 	return n * max(w.seconds/r.cores, w.bytes/r.memory)
 }
 
-// device returns the seconds of a lane's work, for a batch that has that fraction of the longest one's tokens.
+// device returns the seconds of a lane's work. fill is the batch's tokens as a fraction of the longest batch's.
 func (r rates) device(w cost.Work, fill float64) float64 {
 	seconds := float64(w.Programs) * r.program
 	for _, k := range w.Kernels {
@@ -85,9 +85,9 @@ func (r rates) lanesOfDevice(j Job) int { return ceilDiv(j.Lanes, r.machines*r.d
 type stages struct {
 	update, upload, forward float64
 
-	backward, quantize float64 // on a device
-	blockingCopies     float64 // for which the backward pass waits
-	download, add      float64 // from the devices' sums to the machine's
+	backward, quantize float64 // computing on a device
+	blockingCopies     float64 // copies for which the backward pass waits
+	download, add      float64 // downloading the devices' sums, and adding them on the host
 	link, send, pack   float64 // the all-reduce
 }
 
@@ -128,8 +128,9 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 	return s
 }
 
-// usualShare returns the fraction of allreduce.MaxBytesSent that a dense gradient takes. The bound has a bit for the one largest
-// integer, and a bit for each doubling of the job's lanes. A sum of independent lanes grows only with the square root of their number.
+// usualShare returns the fraction of allreduce.MaxBytesSent that a dense gradient takes. That bound reserves one bit for
+// the single largest integer, and one for each doubling of the job's lanes. In practice, a sum of independent lanes grows
+// only with the square root of their number.
 func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
 	partial, finished := q.SumBits()
 	doublings := bits.Len(uint(lanesOfMachine) - 1)

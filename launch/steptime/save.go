@@ -5,12 +5,12 @@ import "carillon/checkpoint"
 // Save is the cost of a checkpoint. Times are in seconds.
 type Save struct {
 	Bytes   int64
-	Seconds float64 // until all machines have stored their shares
-	Pause   float64 // for which training stands still
+	Seconds float64 // the time until all machines have stored their shares
+	Pause   float64 // the time for which training stands still
 	Notice  float64 // the shortest preemption notice that loses no finished step: an update may have to end first
 }
 
-// SaveOf returns the cost of a checkpoint of that many trainable parameters, in a job with such steps.
+// SaveOf returns the cost of a checkpoint, given the number of trainable parameters and the time of a step.
 func SaveOf(parameters int, step Step, m Machines) Save {
 	r := m.rates()
 	s := Save{Bytes: checkpoint.StateSize(parameters)}
@@ -26,7 +26,7 @@ func SaveOf(parameters int, step Step, m Machines) Save {
 		// The state is stored in place, so the next update waits for it.
 		s.Pause = snapshot + max(0, storing-(step.Seconds()-step.Update))
 	} else {
-		snapshot *= 2 // It is copied, too.
+		snapshot *= 2 // A small state is copied as well as hashed.
 		s.Pause = snapshot
 	}
 

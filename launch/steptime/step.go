@@ -1,7 +1,7 @@
 // Package steptime computes how long a training step takes on machines with GPUs or TPUs.
 //
 // It follows the pipeline of train/step.go bucket by bucket, and a test compares it with that code's timeline. The time of each
-// stage comes from the model's graphs, a device's data sheet, and the rates below (docs/cluster/large-models.md).
+// stage comes from the model's graphs, a device's data sheet, and the rates in rates.go (docs/cluster/large-models.md).
 package steptime
 
 import (
@@ -16,7 +16,7 @@ import (
 type Job struct {
 	Lanes     int
 	Buckets   []cost.Bucket // the work of a lane with the longest batch
-	Fill      float64       // the mean length of a batch over the longest
+	Fill      float64       // the mean length of a batch, as a fraction of the longest
 	Quantizer allreduce.Quantizer
 	Algorithm allreduce.Algorithm
 
@@ -30,7 +30,7 @@ type Resource struct {
 	Seconds float64
 }
 
-// The names of the resources.
+// These are the names of the resources.
 const (
 	Computing = "the devices"
 	Copies    = "copies to and from the devices"
@@ -40,7 +40,7 @@ const (
 	Updating  = "the update on the host"
 )
 
-// Phase is a part of a step. Its resources overlap as far as the code lets them. The devices come first.
+// Phase is a part of a step. Its resources work concurrently as far as the pipeline allows. The devices are listed first.
 type Phase struct {
 	Seconds   float64
 	Resources []Resource
@@ -66,7 +66,7 @@ func busiest(all []Resource) Resource {
 	return slices.MaxFunc(all, func(a, b Resource) int { return cmp.Compare(a.Seconds, b.Seconds) })
 }
 
-// Of returns the step of a job. The machine and the device with the most lanes set its time.
+// Of estimates one step of a job. The machine and the device with the most lanes determine the time.
 func Of(j Job, m Machines) Step { return m.rates().step(j) }
 
 func (r rates) step(j Job) Step {
@@ -92,7 +92,11 @@ func (r rates) step(j Job) Step {
 	update := total(func(b stages) float64 { return b.update })
 
 	s := Step{Update: update}
-	s.Forward.Resources = []Resource{{Computing, forward}, {Copies, upload + offloading}, {Updating, update}}
+	s.Forward.Resources = []Resource{
+		{Name: Computing, Seconds: forward},
+		{Name: Copies, Seconds: upload + offloading},
+		{Name: Updating, Seconds: update},
+	}
 	if streams := j.QuantizesOnDevice && len(buckets) > 1; streams {
 		s.Forward.Seconds = streamedForward(buckets) + offloading
 	} else {
@@ -102,9 +106,9 @@ func (r rates) step(j Job) Step {
 
 	s.Backward.Seconds = pipelinedBackward(buckets) + offloading
 	s.Backward.Resources = []Resource{
-		{Computing, backward},
-		{Copies, total(func(b stages) float64 { return b.blockingCopies + b.download }) + offloading},
-		{Summing, total(func(b stages) float64 { return b.add + b.pack })},
+		{Name: Computing, Seconds: backward},
+		{Name: Copies, Seconds: total(func(b stages) float64 { return b.blockingCopies + b.download }) + offloading},
+		{Name: Summing, Seconds: total(func(b stages) float64 { return b.add + b.pack })},
 	}
 	if r.machines > 1 {
 		s.Backward.Resources = append(s.Backward.Resources,
@@ -120,7 +124,7 @@ func (r rates) step(j Job) Step {
 // streamedForward returns the seconds from the start of an update to the end of the forward pass that follows it (engine.Update).
 func streamedForward(buckets []stages) float64 {
 	updated := buckets[0].update
-	var began, ended float64 // the forward pass of the bucket before
+	var began, ended float64 // when the previous bucket's forward pass began and ended
 
 	for i, b := range buckets {
 		if i+1 < len(buckets) {
@@ -139,8 +143,8 @@ func streamedForward(buckets []stages) float64 {
 // pipelinedBackward returns the seconds from the start of the backward pass to the end of the last all-reduce (train/step.go).
 func pipelinedBackward(buckets []stages) float64 {
 	var now float64
-	var background float64 // when the download and the all-reduce beside the devices end
-	var allReduce float64  // the seconds of the one that begins next
+	var background float64 // when the background download and all-reduce end
+	var allReduce float64  // the duration of the next all-reduce
 
 	for _, b := range slices.Backward(buckets) {
 		now = max(now+b.backward+b.blockingCopies, background)

@@ -42,7 +42,8 @@ const (
 	steps     = 3
 )
 
-// setting is a machine, by how many programs' time a block takes in each stage. Each machine has one device.
+// setting describes machines with one device each. copy, link and update are a block's time in each stage, as multiples
+// of a program's time.
 type setting struct {
 	machines, lanes    int
 	copy, link, update float64

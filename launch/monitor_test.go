@@ -14,16 +14,17 @@ import (
 
 // A laptop sleeps during a request for the status. That is one request without an answer, not an hour.
 func TestSleepIsNotSilenceOfTheCoordinators(t *testing.T) {
-	var w watcher
-	w.noteAnswer(false, time.Hour)
-	if w.unanswered > leaderTimeout {
-		t.Errorf("after one request they count as silent for %v", w.unanswered)
+	var mon monitor
+	mon.noteAnswer(false, time.Hour)
+	if mon.unanswered > leaderTimeout {
+		t.Errorf("after one request they count as silent for %v", mon.unanswered)
 	}
+
 	for range leaderTimeout / statusTimeout {
-		w.noteAnswer(false, statusTimeout)
+		mon.noteAnswer(false, statusTimeout)
 	}
-	if w.unanswered <= leaderTimeout {
-		t.Errorf("after a minute of requests they count as silent for %v", w.unanswered)
+	if mon.unanswered <= leaderTimeout {
+		t.Errorf("after a minute of requests they count as silent for %v", mon.unanswered)
 	}
 }
 
@@ -38,8 +39,9 @@ func TestDescribeLanes(t *testing.T) {
 
 func TestLostStepsAreReportedOnce(t *testing.T) {
 	var notes []string
-	w := watcher{training: &training{env: run.Env{OnEvent: func(e run.Event) { notes = append(notes, e.(run.Note).Text) }}}}
+	mon := monitor{training: &training{env: run.Env{OnEvent: func(e run.Event) { notes = append(notes, e.(run.Note).Text) }}}}
 	member := []api.NodeStatus{{Rank: 0}}
+
 	for _, s := range []struct {
 		roster uint32
 		step   uint64
@@ -53,13 +55,14 @@ func TestLostStepsAreReportedOnce(t *testing.T) {
 		{5, 6, member},
 	} {
 		status := api.Status{Roster: roster.Roster{Number: job.RosterNumber{Count: s.roster}}, Step: s.step, Nodes: s.nodes}
-		w.noteLostSteps(status)
-		w.status = status
+		mon.noteLostSteps(status)
+		mon.status = status
 	}
+
 	if len(notes) != 1 || !strings.Contains(notes[0], "steps 6 to 12 are lost") {
 		t.Errorf("notes: %q", notes)
 	}
-	if tasks := w.statusEvent(w.status).Activities; !slices.Equal(tasks, []string{"repeating step 7"}) {
+	if tasks := mon.statusEvent(mon.status).Activities; !slices.Equal(tasks, []string{"repeating step 7"}) {
 		t.Errorf("tasks: %q", tasks)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"carillon/job/tasks"
 )
 
-// Otherwise the user is told to change lanes back, and not how to train longer.
+// Raising max_steps must not change the automatic settings. Otherwise the user would be told to change lanes back, and
+// not how to train longer.
 func TestMaxStepsIsTheOnlyDifferenceFromAJobWithAutomaticSettings(t *testing.T) {
 	r := recipe.New("base", job.Dataset{Path: "d.csv"})
 	saved, _, _ := recipe.Resolve(r, recipe.Facts{

@@ -1,0 +1,310 @@
+package launch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon/cluster/api"
+	"carillon/cluster/client"
+	"carillon/job"
+	"carillon/run"
+	"carillon/train"
+)
+
+// monitor follows a job that was submitted.
+type monitor struct {
+	*training
+	client   *client.Client
+	interval time.Duration
+
+	// keepRunning leaves the job running when the context ends.
+	keepRunning bool
+	// waitsForLeader lifts the time limit on waiting for a leader.
+	waitsForLeader bool
+	// supervise checks the job's processes. An error means that the job cannot continue.
+	supervise func(api.Status) error
+
+	status     api.Status      // the latest status
+	since      time.Time       // when monitoring began
+	unanswered time.Duration   // the time since the last answer, excluding sleep of this machine
+	told       map[string]bool // notes that were emitted
+	reached    uint64          // the highest step that was seen
+	lostUntil  uint64          // steps up to this one were lost, and are repeated
+	health     run.Health
+	timeline   run.Timeline // includes the events that earlier processes recorded
+}
+
+const (
+	// localInterval is the time between requests for the status of a local job.
+	localInterval = 100 * time.Millisecond
+	// remoteInterval is the time between requests for the status of a cluster's job.
+	remoteInterval = 500 * time.Millisecond
+	// statusTimeout limits one request for the status.
+	statusTimeout = time.Second
+	// leaderTimeout is how long the coordinators may be without a leader.
+	leaderTimeout = time.Minute
+)
+
+// follow polls the job's status until the job has ended, and returns the job's error.
+func (mon *monitor) follow(ctx context.Context) error {
+	timeline, err := mon.run.Timeline()
+	if err != nil {
+		return err
+	}
+
+	mon.timeline = timeline
+	mon.since = time.Now()
+	mon.told = map[string]bool{}
+	mon.health = mon.newHealth()
+
+	detach := ctx.Done()
+	if !mon.keepRunning {
+		detach = nil
+		end := mon.stopWithContext(ctx)
+		defer end()
+	}
+
+	tick := time.Tick(mon.interval)
+	for {
+		ended, err := mon.poll(context.WithoutCancel(ctx))
+		if err != nil {
+			return err
+		}
+		if ended {
+			return nil
+		}
+
+		select {
+		case <-tick:
+		case <-detach:
+			return ErrStillRunning
+		}
+	}
+}
+
+// poll asks for the job's status once.
+func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
+	if err := mon.supervise(mon.status); err != nil {
+		return false, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	began := time.Now()
+	s, err := mon.client.Status(ctx, mon.run.Job)
+	mon.noteAnswer(err == nil, mon.interval+time.Since(began))
+	if errors.Is(err, api.ErrNoJob) {
+		return false, err
+	}
+	if mon.unanswered > leaderTimeout && !mon.waitsForLeader {
+		return false, fmt.Errorf("no coordinator has answered for %v: %w", leaderTimeout, err)
+	}
+
+	if err == nil {
+		mon.update(s)
+	}
+	if s.State == job.Failed {
+		return true, s.End.Err()
+	}
+	return s.State.HasEnded(), nil
+}
+
+// noteAnswer updates the time without an answer after a status request. A request counts for at most twice its timeout,
+// because a longer one means that this process was paused, which says nothing about the coordinators.
+func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
+	mon.unanswered += min(took, 2*statusTimeout)
+	if answered {
+		mon.unanswered = 0
+	}
+}
+
+// stopWithContext asks the leader to stop the job if ctx ends before end is called. The request runs in its own
+// goroutine, because a slow event listener can block the polling loop.
+func (mon *monitor) stopWithContext(ctx context.Context) (end func()) {
+	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	done := make(chan struct{})
+	unregister := context.AfterFunc(ctx, func() {
+		defer close(done)
+
+		reason := "requested by the user"
+		if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
+			reason = cause.Error()
+		}
+		if mon.requestStop(asking, reason) {
+			mon.env.Emit(run.Stopping{Reason: reason})
+		}
+	})
+
+	return func() {
+		cancel()
+		if !unregister() {
+			<-done
+		}
+	}
+}
+
+// requestStop repeats the request until the leader has answered, or ctx ends.
+func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
+	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
+		limited, cancel := context.WithTimeout(ctx, statusTimeout)
+		err := mon.client.Stop(limited, api.StopRequest{Job: mon.run.Job, Reason: reason})
+		cancel()
+		if err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// patience is how long a job may wait for nodes before the user is told.
+const patience = 30 * time.Second
+
+// update emits what is new in a status.
+func (mon *monitor) update(s api.Status) {
+	if mon.run.FirstStep == 0 && s.Step > 0 {
+		mon.run.FirstStep = time.Since(mon.began).Seconds()
+	}
+
+	mon.updateRosters(s)
+	mon.noteLostSteps(s)
+	mon.recordEvents(s)
+	mon.warnOfDevices(s.Nodes)
+
+	for _, n := range s.Nodes {
+		if n.Rank >= 0 {
+			mon.recordXLAFlags(n.XLAFlags)
+		}
+	}
+
+	// An error is shown when a second status has it, because an error that ends the job is returned instead. After a
+	// fallback to an older checkpoint it is shown at once, because the job may end before the next status.
+	wentBack := s.Generation != mon.status.Generation && s.State != job.Failed
+	for _, e := range s.Errors {
+		if wentBack || slices.Contains(mon.status.Errors, e) {
+			mon.tellOnce(e)
+		}
+	}
+
+	mon.tellOnce(s.Advice)
+	mon.noteWaiting(s)
+	if s.State == job.Waiting && len(s.Nodes) == 0 && time.Since(mon.since) > patience {
+		mon.tellOnce("no machine has joined the job yet: " + s.Waiting)
+	}
+
+	if s.SavedStep > max(mon.status.SavedStep, mon.resumedStep) {
+		mon.env.Emit(run.Saved{Step: s.SavedStep})
+	}
+
+	mon.status = s
+	mon.env.Emit(mon.statusEvent(s))
+}
+
+// noteWaiting tells the user why a job has no machines, once two statuses agree, and why it was stopped.
+func (mon *monitor) noteWaiting(s api.Status) {
+	switch why := s.Waiting; {
+	case s.State == job.Stopped && mon.keepRunning:
+		mon.tellOnce("the job was stopped: " + s.End.Stopped)
+	case !s.State.IsInQueue() || why != mon.status.Waiting:
+		// The job is not queued, or the reason has just changed.
+	case len(s.Rosters) > 0:
+		mon.tellOnce(fmt.Sprintf("the job has no machines any more, and will continue after step %d: %s", s.SavedStep, why))
+	default:
+		mon.tellOnce("the job is waiting: " + why)
+	}
+}
+
+func (mon *monitor) tellOnce(text string) {
+	if text != "" && !mon.told[text] {
+		mon.told[text] = true
+		mon.env.Note(text)
+	}
+}
+
+func (mon *monitor) warnOfDevices(nodes []api.NodeStatus) {
+	for _, n := range nodes {
+		text := fmt.Sprintf("%s continues with %d of its %d devices; its log says why the rest failed",
+			n.Name, n.Devices, n.Devices+n.FailedDevices)
+		if n.FailedDevices > 0 && !mon.told[text] {
+			mon.told[text] = true
+			mon.keepWarning(text)
+		}
+	}
+}
+
+func (mon *monitor) updateRosters(s api.Status) {
+	for _, c := range s.Rosters {
+		if line := fmt.Sprintf("roster %v: %s", c.Number, c.Reason); !slices.Contains(mon.run.Rosters, line) {
+			mon.run.Rosters = append(mon.run.Rosters, line)
+			mon.env.Emit(run.RosterChanged{Number: c.Number, Nodes: c.Nodes, Reason: c.Reason})
+		}
+	}
+}
+
+// noteLostSteps tells the user if a new roster begins more than one step back. If a damaged checkpoint is the cause, the
+// leader reports the loss instead.
+func (mon *monitor) noteLostSteps(s api.Status) {
+	// A new leader may not know the step until a member has reported.
+	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0
+	newRoster := s.Roster.Number != mon.status.Roster.Number
+
+	switch {
+	case s.Generation != mon.status.Generation:
+		mon.resumedStep = min(mon.resumedStep, s.SavedStep)
+		mon.health = mon.newHealth()
+	case hasMember && newRoster && s.Step+1 < mon.reached:
+		mon.env.Note(fmt.Sprintf(
+			"no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer",
+			s.Step+1, mon.reached))
+		mon.lostUntil = max(mon.lostUntil, mon.reached)
+	case s.Step < mon.reached:
+		return
+	}
+	mon.reached = s.Step
+}
+
+// statusEvent converts a status, and warns if training goes wrong.
+func (mon *monitor) statusEvent(s api.Status) run.Status {
+	e := run.Status{Steps: s.Steps, State: s.State, Waiting: s.Waiting}
+	for _, m := range s.Roster.Members {
+		e.Members = append(e.Members, m.Name)
+	}
+
+	for _, n := range s.Nodes {
+		name := n.Name + " "
+		if len(s.Nodes) == 1 {
+			name = ""
+		}
+		e.Nodes = append(e.Nodes, name+cmp.Or(n.Activity, n.State))
+		if n.Activity != "" {
+			e.Activities = append(e.Activities, name+n.Activity)
+		}
+	}
+
+	if s.Step < mon.lostUntil {
+		e.Activities = append(e.Activities, fmt.Sprintf("repeating step %d", s.Step+1))
+	}
+
+	if s.Record != nil {
+		e.Step = new(train.NewMetrics(*s.Record))
+		e.Unit = s.Record.Unit()
+		mon.warn(mon.health.SeeStep(*e.Step, s.Steps))
+	}
+
+	if s.Evaluated != nil {
+		m := train.NewMetrics(*s.Evaluated)
+		e.ValidationLoss = m.EvalLoss
+		e.ValidationStep = m.Step
+		mon.warn(mon.health.SeeValidation(m))
+	}
+	return e
+}
+
+func (mon *monitor) warn(text string) {
+	if text != "" {
+		mon.env.Emit(run.Warning{Text: text})
+	}
+}
