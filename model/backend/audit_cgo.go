@@ -8,42 +8,45 @@ import (
 	"slices"
 )
 
-// MachineDependent lists what this process's programs for the CPU use although its bits may depend on the
-// machine: "dot" for each product by XLA itself, and the names of the C library's functions. For
-// Carillon's models it is empty.
+// MachineDependent lists the operations in this process's CPU programs whose bits may depend on the machine:
+// "dot" for each matmul that XLA computes itself, and the name of each C library function that is called.
+// The list is empty for Carillon's models.
 func MachineDependent() []string {
-	kept.mu.Lock()
-	defer kept.mu.Unlock()
-	return slices.Clone(kept.foreign)
+	processRegistry.mu.Lock()
+	defer processRegistry.mu.Unlock()
+	return slices.Clone(processRegistry.machineDependent)
 }
 
-// dotOpcode is the field opcode of a product in XLA's HloInstructionProto: its tag, length and value.
+// dotOpcode is the encoded opcode field (tag, length and value) of a matmul in XLA's HloInstructionProto.
 const dotOpcode = "\x12\x03dot"
 
-// audit notes what is machine dependent in a serialized program, which holds its operations and its object files.
-func (k *keeper) audit(c *client, program []byte) {
+// audit records the machine-dependent operations of a serialized program, which contains HLO and object files.
+func (reg *registry) audit(c *client, program []byte) {
 	if !c.onCPU {
 		return
 	}
+
 	found := slices.Repeat([]string{"dot"}, bytes.Count(program, []byte(dotOpcode)))
 	for i := bytes.Index(program, []byte(elf.ELFMAG)); i >= 0; i = bytes.Index(program, []byte(elf.ELFMAG)) {
 		found = append(found, libraryCalls(program[i:])...)
 		program = program[i+1:]
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.foreign = append(k.foreign, found...)
+
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.machineDependent = append(reg.machineDependent, found...)
 }
 
-// copyingFunctions compute nothing.
+// copyingFunctions are the C library functions that do no arithmetic, and so cannot change any bits.
 var copyingFunctions = []string{"memcpy", "memmove", "memset"}
 
-// libraryCalls returns the functions that an object file calls and does not have. It returns nil for other bytes.
+// libraryCalls returns the external functions that an ELF object file calls, or nil if object is not such a file.
 func libraryCalls(object []byte) (names []string) {
 	f, err := elf.NewFile(bytes.NewReader(object))
 	if err != nil {
 		return nil
 	}
+
 	symbols, _ := f.Symbols()
 	for _, s := range symbols {
 		if s.Section == elf.SHN_UNDEF && s.Name != "" && !slices.Contains(copyingFunctions, s.Name) {

@@ -1,7 +1,7 @@
 // Package backend opens the engine that runs the model's graphs: XLA on an NVIDIA GPU or
 // a TPU if the machine has one, else XLA on the CPU, else GoMLX's pure Go backend.
 //
-// # How
+// # Plugins
 //
 // XLA comes as one shared library for each kind of device, called a plugin, which go-xla
 // opens through cgo. A build without cgo has only the Go backend, which needs nothing and
@@ -11,29 +11,28 @@
 // in go-xla's search path. If the user named a device that has no plugin yet, Open
 // downloads it, with NVIDIA's libraries.
 //
+// # Reproducibility
+//
 // The bits that XLA computes depend on its flags and on GoMLX's switches. Open therefore
 // sets all of them in the process's environment before it opens the plugin, and logs what it
-// overrides. On the CPU, products and sums are those of package kernels, and XLA's other loops are the same
-// code on all processors. So x86-64 with AVX2 and FMA, and arm64, give the same bits, with any number
-// of threads. For other machines the model's fingerprint tells whether two are alike.
+// overrides. On the CPU, package kernels computes the matmuls and sums, and XLA's other loops compile to the
+// same code on all processors. So x86-64 with AVX2 and FMA gives the same bits as arm64, with any number of
+// threads. For other machines, the model's fingerprint tells whether two of them compute identically.
 //
 // A device is tested first: a separate process (Options.Prober) opens the plugin, runs one
 // graph three times under the same flags and compares the results with the Go backend's.
-// A device that gives wrong results, crashes or takes too long is not opened. The memory of an open device is
-// a cache (package offload).
+// A device that gives wrong results, crashes or takes too long is not opened. Package offload manages the
+// memory of an open device as a cache.
 //
 // # Failure
 //
 // With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// and without Options.RequireXLA, a missing XLA is not an error: Open takes the next kind, and Why says in one line what was
+// and without Options.RequireXLA, Open falls back to the next kind, and Why says in one line what was
 // wrong with the better ones and how to get them. A damaged library in the cache is
 // downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
 // written to standard output.
 //
-// # Who decides
-//
-// The recipe or --backend names the backend; the recipe's cpu_threads sets the size of
-// the thread pool. This package knows no models and no jobs.
+// This package uses private fields of XLA, go-xla and GoMLX. Read UPGRADING.md before changing their versions.
 package backend
 
 import (
@@ -65,62 +64,65 @@ const (
 	FakeGPU = "fakegpu" // XLA on the host's cores, behaving like a GPU (package fakegpu); Auto never takes it
 )
 
-// IsDevice reports whether a kind of backend has memory of its own, and multiplies bfloat16.
+// IsDevice reports whether a kind of backend is an accelerator, with its own memory and bfloat16 matmuls.
 func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == FakeGPU }
 
 // HasXLA reports whether this build can open XLA's plugins.
 func HasXLA() bool { return noXLA() == nil }
 
-// ShareOfCores returns the Threads for each of several processes that compute on this machine.
+// ShareOfCores divides this machine's cores among several processes, and returns the Options.Threads for each.
 func ShareOfCores(processes int) int {
 	return min(1+(runtime.GOMAXPROCS(0)-1)/max(1, processes), 256)
 }
 
 // Options say which backend to open and where its files are. The zero value opens the
-// best backend that needs no trial, and prints and logs nothing.
+// best backend that needs no device test, and prints and logs nothing.
 type Options struct {
-	Name     string       // a kind, or "cuda:FILE" or "tpu:FILE" with the plugin's library, or "fakegpu:N" with N devices; "" means Auto
+	// Name is a kind of backend, "cuda:FILE" or "tpu:FILE" with the path of a plugin, or "fakegpu:N" with a
+	// number of devices. The default is Auto.
+	Name string
+
 	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
 	Devices  []int        // the numbers of the devices to use; nil: all that pass the device test
-	Memory   int64        // the most bytes of a device's memory that are used; 0 means the value of MemoryEnv, else all
+	Memory   int64        // limit on each device's memory, in bytes; 0 means the value of MemoryEnv, or else no limit
 	CacheDir string       // where plugins and compiled programs are stored; "" means diskcache.Root
 	Offline  bool         // use what is installed, never the network
 	Progress io.Writer    // progress messages while a plugin is downloaded or tested; nil: none
-	Log      *slog.Logger // gets the environment variables that were overridden; nil: none
+	Log      *slog.Logger // logger for warnings, such as overridden environment variables; may be nil
 
-	// RequireXLA makes it an error for Auto if this build has XLA and its CPU plugin cannot be installed or opened, or if a
-	// device with a plugin fails its test: an accident must not choose a job's bits.
+	// RequireXLA keeps Auto from falling back if this build's CPU plugin cannot be installed or opened, or if a
+	// device with a plugin fails its test. A fallback would silently change a job's bits.
 	RequireXLA bool
 	// Preallocate takes the usable memory of each GPU at once, as one pool. Otherwise the pool grows in regions that never merge, so
 	// an allocation can fail although much is free (jax-ml/jax#788).
 	Preallocate bool
 
 	Source     xlaplugin.Source // where plugins come from; its Offline is ignored
-	PluginDir  string           // the only folder for plugins; "": see CacheDir
-	ProgramDir string           // the folder for compiled programs; "": see CacheDir
+	PluginDir  string           // the only directory to use for plugins; by default they are under CacheDir
+	ProgramDir string           // the directory for compiled programs; by default they are under CacheDir
 
 	// Prober is the command line, without arguments, of a process that runs ProbeCommand
-	// to test a device. Without it only a device that is Tried can be opened.
+	// to test a device. Without a Prober, a device can be opened only if Tried is set.
 	Prober []string
-	// Tried says that the process that started this one has tested the device.
+	// Tried skips the device test, because the parent process has already run it.
 	Tried bool
-	// ProberEnv is added to the environment of that process, to select one device of several.
+	// ProberEnv is added to the Prober's environment, for example to select one of several devices.
 	ProberEnv []string
 	// FlashAttention adds cuDNN's flash attention to the device test.
 	FlashAttention bool
 
-	plugin   string // the FILE of Name
-	fakeGPUs int    // its N; else 1
-	root     string // the system's files: "/", except in tests
+	plugin   string // the FILE in a Name such as "cuda:FILE"
+	fakeGPUs int    // the N in the Name "fakegpu:N", otherwise 1
+	root     string // root of the file system: "/", except in tests
 }
 
 // Backend is an open engine. It may be used by several goroutines.
 type Backend struct {
 	compute compute.Backend
 	choice  Choice
-	number  int        // of the device
-	devices []*Backend // see Devices
+	number  int        // device number
+	devices []*Backend // one Backend for each device; nil on the host
 }
 
 // A Choice is a backend that can be opened here.
@@ -129,13 +131,13 @@ type Choice struct {
 	Device   string // the model of a GPU or TPU, if it was tested or opened
 	Devices  []int  // the numbers of the devices that are used; nil on the host
 	Memory   int64  // the bytes of a device that may be used; 0: not known
-	Name     string // the Options.Name that opens exactly this one in another process
-	Why      string // in one line what it is and why it was taken; if Fallback, also how to get a better one
+	Name     string // the Options.Name that opens exactly this backend in another process
+	Why      string // one line on why this backend was chosen and, after a fallback, how to get a better one
 	Threads  int    // the cores that XLA uses, if it computes on the host
-	Fallback bool   // Auto would have preferred another: XLA, or a device that the machine has
+	Fallback bool   // whether Auto had to skip XLA, or a device that the machine has
 
 	Exclusive bool     // only one process at a time can open the devices
-	Unused    []string // what is wrong with each of the other devices
+	Unused    []string // the reason why each of the remaining devices is not used
 	Notes     []string // what the user should know about the devices, such as the memory that other programs hold
 }
 
@@ -151,7 +153,8 @@ func (c Choice) DeviceKind() string {
 	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
 }
 
-// SharedBy returns the choice for each of several processes, or an error if its devices cannot have that many.
+// SharedBy returns the choice for each of several processes that share the devices, with its part of a GPU's
+// memory. It returns an error if that many processes cannot use the devices at once.
 func (c Choice) SharedBy(processes int) (Choice, error) {
 	n := int64(processes)
 	reserve := (n - 1) * nvidia.ProcessBytes
@@ -177,7 +180,7 @@ func (c Choice) SharedBy(processes int) (Choice, error) {
 // UsableMemory returns how many bytes XLA may use of a GPU's or TPU chip's memory, if no other program uses it.
 func UsableMemory(total float64) float64 { return max(total-nvidia.ProcessBytes, total/2) }
 
-// Driver returns the version of the kernel module for a kind of backend, or "" if it has none or does not tell.
+// Driver returns the version of the kernel module for a kind of backend, or "" if it is not known.
 func Driver(kind string) string {
 	if kind != CUDA {
 		return ""
@@ -200,6 +203,7 @@ func (c Choice) Flags() []string {
 	if len(c.Devices) > 0 {
 		flags = append(flags, "--use-devices", (*DeviceList)(&c.Devices).String())
 	}
+
 	return flags
 }
 
@@ -236,6 +240,7 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c, reasons, err := o.chooseDevice(ctx)
 	if err != nil {
 		return nil, err
@@ -243,6 +248,7 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	if c.Kind == "" {
 		return openHost(ctx, o, reasons)
 	}
+
 	be, err := openDevice(o, c)
 	switch {
 	case err == nil:
@@ -250,6 +256,7 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	case o.Name != Auto || o.RequireXLA:
 		return nil, fmt.Errorf("open the %s backend: %w", c.Kind, err)
 	}
+
 	return openHost(ctx, o, append(reasons, notUsed(c.Kind, err)))
 }
 
@@ -261,19 +268,25 @@ func Choose(ctx context.Context, o Options) (Choice, error) {
 	if err != nil {
 		return Choice{}, err
 	}
+
 	c, reasons, err := o.chooseDevice(ctx)
-	if err != nil || c.Kind != "" {
-		return c, err
+	if err != nil {
+		return Choice{}, err
 	}
+	if c.Kind != "" {
+		return c, nil
+	}
+
 	be, err := openHost(ctx, o, reasons)
 	if err != nil {
 		return Choice{}, err
 	}
 	defer be.Close()
+
 	return be.choice, nil
 }
 
-// ErrNoXLA is in the chain of the error if Options.RequireXLA forbids the Go backend.
+// ErrNoXLA is wrapped by the error if XLA is unavailable and Options.RequireXLA forbids the Go backend.
 var ErrNoXLA = errors.New("cannot open XLA")
 
 // openHost opens a backend on the host's cores. reasons says why no device is used.
@@ -281,6 +294,7 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	if o.Name == Go {
 		return openGo(o, "go: GoMLX's pure Go backend, as requested")
 	}
+
 	be, err := openCPU(ctx, o)
 	switch {
 	case err == nil && o.Name == FakeGPU:
@@ -296,12 +310,14 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	case o.RequireXLA && HasXLA():
 		return nil, fmt.Errorf("%w: %w", ErrNoXLA, err)
 	}
+
 	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(err)}, reasons...)
 	be, err = openGo(o, strings.Join(reasons, "; "))
-	if err == nil {
-		be.choice.Fallback = true
+	if err != nil {
+		return nil, err
 	}
-	return be, err
+	be.choice.Fallback = true
+	return be, nil
 }
 
 // withDefaults checks o and returns it with its defaults in place.
@@ -312,6 +328,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Progress == nil {
 		o.Progress = io.Discard
 	}
+
 	o, err := o.parseName()
 	if err != nil {
 		return o, err
@@ -319,46 +336,50 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Threads < 1 || o.Threads > 256 {
 		return o, fmt.Errorf("threads %d is out of range; use 1 to 256", o.Threads)
 	}
+
 	if o.Memory == 0 {
 		if o.Memory, err = memoryFromEnv(); err != nil {
 			return o, err
 		}
 	}
+
 	return o, checkUserFlags()
 }
 
-// CheckName returns an error unless name may be Options.Name.
+// CheckName returns an error unless name is a valid Options.Name.
 func CheckName(name string) error {
 	_, err := Options{Name: name}.parseName()
 	return err
 }
 
-// parseName splits the plugin's file off the name, and checks both.
+// parseName validates o.Name, and splits it into the kind and the plugin's file or the number of fake GPUs.
 func (o Options) parseName() (Options, error) {
-	kind, file, given := strings.Cut(cmp.Or(o.Name, Auto), ":")
+	kind, argument, hasArgument := strings.Cut(cmp.Or(o.Name, Auto), ":")
 	o.fakeGPUs = 1
+
 	switch kind {
 	case FakeGPU:
-		var err error
-		if o.fakeGPUs, err = strconv.Atoi(cmp.Or(file, "1")); err != nil || o.fakeGPUs < 1 || o.fakeGPUs > maxFakeGPUs {
+		count, err := strconv.Atoi(cmp.Or(argument, "1"))
+		if err != nil || count < 1 || count > maxFakeGPUs {
 			return o, fmt.Errorf("backend %q: expected %s:N with 1 to %d devices", o.Name, FakeGPU, maxFakeGPUs)
 		}
-		given = false
+		o.fakeGPUs = count
 	case Auto, CPU, Go:
-		if given {
+		if hasArgument {
 			return o, fmt.Errorf("backend %q: only cuda and tpu take a file", o.Name)
 		}
 	case CUDA, TPU:
+		if hasArgument {
+			path, err := pluginFile(argument)
+			if err != nil {
+				return o, fmt.Errorf("backend %q: %w", o.Name, err)
+			}
+			o.plugin = path
+		}
 	default:
 		return o, fmt.Errorf("backend %q is unknown; use auto, cuda, tpu, cpu or go", o.Name)
 	}
-	if given {
-		path, err := pluginFile(file)
-		if err != nil {
-			return o, fmt.Errorf("backend %q: %w", o.Name, err)
-		}
-		o.plugin = path
-	}
+
 	o.Name = kind
 	return o, nil
 }

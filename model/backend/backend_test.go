@@ -20,8 +20,8 @@ import (
 	"carillon/model/backend"
 )
 
-// childEnv names the backend that a process started by a test opens, to compute
-// with it and write the hash of what came out to standard error.
+// childEnv makes the test binary open the backend that it names, and write the result of gradientHash to
+// standard error.
 const childEnv = "CARILLON_TEST_BACKEND"
 
 func TestMain(m *testing.M) {
@@ -32,20 +32,27 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+
 	name := os.Getenv(childEnv)
 	if name == "" {
 		os.Exit(m.Run())
 	}
-	be, err := backend.Open(context.Background(), backend.Options{Name: name})
-	if err == nil {
-		var sum string
-		sum, err = gradientHash(be)
-		fmt.Fprint(os.Stderr, sum)
-	}
-	if err != nil {
+
+	if err := printGradientHash(name); err != nil {
 		fmt.Fprint(os.Stderr, err)
 		os.Exit(1)
 	}
+}
+
+func printGradientHash(name string) error {
+	be, err := backend.Open(context.Background(), backend.Options{Name: name})
+	if err != nil {
+		return err
+	}
+
+	sum, err := gradientHash(be)
+	fmt.Fprint(os.Stderr, sum)
+	return err
 }
 
 // gradientHash returns a hash over gradients of a shape whose bits, on XLA,
@@ -58,6 +65,7 @@ func gradientHash(be *backend.Backend) (string, error) {
 		rows = 64
 		cols = 32
 	}
+
 	e, err := NewExec(be.Compute(), func(x, w *Node) []*Node {
 		y := MatMul(Tanh(MatMul(x, w)), w)
 		return Gradient(ReduceAllSum(Mul(y, Sin(y))), x, w)
@@ -69,6 +77,7 @@ func gradientHash(be *backend.Backend) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	h := sha256.New()
 	for _, t := range out {
 		if err := tensors.ConstFlatData(t, func(f []float32) { fmt.Fprintf(h, "%x", f) }); err != nil {
@@ -94,6 +103,7 @@ func child(t *testing.T, name string, env ...string) (stdout, stderr string, err
 	var out, errs bytes.Buffer
 	cmd.Stdout = &out
 	cmd.Stderr = &errs
+
 	err = cmd.Run()
 	return out.String(), errs.String(), err
 }
@@ -106,6 +116,7 @@ func TestBitsDoNotDependOnTheEnvironment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		stdout, got, err := child(t, be.Kind(), "GOMAXPROCS=1", "NPROC=16", "PJRT_NPROC=8", "GOMLX_FUSION=0", "GOMLX_BACKEND=none",
 			"XLA_FLAGS=--xla_cpu_enable_fast_math=true --no_such_flag", "XLA_DEBUG_OPTIONS=nonsense")
 		if err != nil || got != want {
@@ -126,6 +137,7 @@ func TestThreadsReachXLA(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer be.Close()
+
 	if grew := osThreads(t) - before; grew < 16 || be.Threads() != 16 {
 		t.Errorf("the process got %d threads more, Threads() = %d; want at least 16, and 16", grew, be.Threads())
 	}
@@ -153,6 +165,7 @@ func TestTheGoBackendDoesNotDeadlock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		for range 2 {
@@ -163,6 +176,7 @@ func TestTheGoBackendDoesNotDeadlock(t *testing.T) {
 		}
 		done <- nil
 	}()
+
 	if err := testtool.Receive(t, done); err != nil {
 		t.Error(err)
 	}
@@ -173,6 +187,7 @@ func TestNamesThatCannotBeOpenedAreRefused(t *testing.T) {
 	if err := os.WriteFile(comma, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct {
 		o    backend.Options
 		want string
@@ -204,17 +219,22 @@ func TestAutoFallsBackToGoAndSaysWhy(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer be.Close()
+
 	if be.Kind() != backend.Go || be.Threads() != 0 {
 		t.Errorf("kind %s with %d threads, want go with 0", be.Kind(), be.Threads())
 	}
+
 	why := be.Why()
 	if !strings.HasPrefix(why, "go: XLA, about 20 times faster, is not available: ") || strings.Contains(why, "\n") {
 		t.Errorf("Why() = %q", why)
 	}
-	if !strings.Contains(why, "allow network access once") && !strings.Contains(why, "CGO_ENABLED=1") &&
-		!strings.Contains(why, "exists for linux") {
+	hasAdvice := strings.Contains(why, "allow network access once") ||
+		strings.Contains(why, "CGO_ENABLED=1") ||
+		strings.Contains(why, "exists for linux")
+	if !hasAdvice {
 		t.Errorf("Why() = %q, want a way to get XLA in it", why)
 	}
+
 	o.Name = backend.CPU
 	if _, err := backend.Open(t.Context(), o); err == nil || !strings.HasPrefix(err.Error(), "open the cpu backend: ") {
 		t.Errorf("cpu: err = %v, want that it cannot be opened", err)
@@ -237,9 +257,12 @@ func TestTheUsersFlagsReachXLA(t *testing.T) {
 	if _, stderr, err := child(t, backend.CPU, backend.FlagsEnv+"=--xla_dump_to="+dump); err != nil {
 		t.Fatal(err, stderr)
 	}
-	if files, _ := os.ReadDir(dump); len(files) == 0 { // so a program that was cached without the flag was not taken
+
+	// A dump also shows that the flag is part of the cache key, since a cached program is not compiled again.
+	if files, _ := os.ReadDir(dump); len(files) == 0 {
 		t.Error("XLA has dumped nothing")
 	}
+
 	_, stderr, err := child(t, backend.CPU, backend.FlagsEnv+"=fast")
 	if err == nil || !strings.Contains(stderr, `CARILLON_XLA_FLAGS has "fast"`) {
 		t.Errorf("a word that is no flag: %v, %s", err, stderr)
@@ -248,24 +271,27 @@ func TestTheUsersFlagsReachXLA(t *testing.T) {
 
 func TestWhatIsOverriddenIsLogged(t *testing.T) {
 	t.Setenv("XLA_FLAGS", "--xla_cpu_max_isa=SSE4_2")
-	t.Setenv("NPROC", "4") // the value that Open sets: not logged
+	t.Setenv("NPROC", "4") // Open sets the same value, so nothing is logged.
+
 	var lines bytes.Buffer
 	_, err := backend.Open(t.Context(), backend.Options{Name: backend.Go, Threads: 4, Log: slog.New(slog.NewTextHandler(&lines, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got := lines.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, `name=XLA_FLAGS was="--xla_cpu_max_isa=SSE4_2"`) {
 		t.Errorf("log is %q, want one line about XLA_FLAGS", got)
 	}
 }
 
-// A relative cache folder is made absolute when the backend is opened.
+// A relative cache directory is made absolute when the backend is opened.
 func TestACacheFolderMayBeRelative(t *testing.T) {
 	t.Chdir(t.TempDir())
 	be, err := backend.Open(t.Context(), backend.Options{CacheDir: "here", Offline: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if dir, _ := filepath.Abs("here"); be.Kind() == backend.Go && strings.Contains(be.Why(), "into ") && !strings.Contains(be.Why(), dir) {
 		t.Errorf("Why() = %q, want %s in it", be.Why(), dir)
 	}

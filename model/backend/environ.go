@@ -24,12 +24,16 @@ type setting struct{ name, value string }
 func settings(threads int, environ []string) []setting {
 	pool := strconv.Itoa(threads)
 	all := []setting{
-		{"NPROC", pool}, // the thread pool: XLA reads both names, else it counts the host's cores
-		{"PJRT_NPROC", pool},
-		{"XLA_FLAGS", ""},         // fast-math, optimization levels; an unknown flag aborts the process
-		{"XLA_DEBUG_OPTIONS", ""}, // the same
-		{"GOMLX_FUSION", ""},      // changes the graph's operations
+		// XLA sizes its thread pool by these two variables, or else by the host's cores.
+		{name: "NPROC", value: pool},
+		{name: "PJRT_NPROC", value: pool},
+		// XLA's flags control fast math and optimization levels, and an unknown one aborts the process.
+		{name: "XLA_FLAGS", value: ""},
+		{name: "XLA_DEBUG_OPTIONS", value: ""},
+		// GoMLX's fusion switch changes the operations of a graph.
+		{name: "GOMLX_FUSION", value: ""},
 	}
+
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
 		// oneDNN, inside the plugin, reads instruction sets and precisions from these.
@@ -41,7 +45,7 @@ func settings(threads int, environ []string) []setting {
 }
 
 // settings returns what must be set before the device's plugin is opened.
-func (d device) settings(threads int, plugin string, environ []string) []setting {
+func (d accelerator) settings(threads int, plugin string, environ []string) []setting {
 	flags := d.flags
 	if dir := cudaToolkitDir(plugin); d.kind == CUDA && dir != "" {
 		flags = append(slices.Clone(flags), xlaFlag{name: "xla_gpu_cuda_data_dir", value: dir})
@@ -74,20 +78,21 @@ func (c Choice) XLAFlags() string {
 	return UserFlags()
 }
 
-// withFlags sets XLA_FLAGS in all and returns all. The user's flags replace those of the same name.
+// withFlags sets XLA_FLAGS in the settings, and returns them. The user's flags replace those of the same name.
 func withFlags(all []setting, flags []xlaFlag) []setting {
-	flags = slices.DeleteFunc(slices.Clone(flags), func(f xlaFlag) bool { return strings.Contains(" "+UserFlags(), " --"+f.name+"=") })
+	isSetByUser := func(f xlaFlag) bool { return strings.Contains(" "+UserFlags(), " --"+f.name+"=") }
+	flags = slices.DeleteFunc(slices.Clone(flags), isSetByUser)
+
 	for i, s := range all {
 		if s.name == "XLA_FLAGS" {
-			all[i].value = strings.TrimSpace(text(flags) + " " + UserFlags())
+			all[i].value = strings.TrimSpace(formatFlags(flags) + " " + UserFlags())
 		}
 	}
 	return all
 }
 
-// nvidiaDir returns the folder of NVIDIA's libraries that belongs to a plugin, or "". It
-// is beside the plugin's Python package, as pip and the installer lay them out, or the
-// plugin's own folder, as with go-xla.
+// nvidiaDir returns the directory with the NVIDIA libraries of a plugin, or "". pip and Carillon's installer
+// put it next to the plugin's Python package. In go-xla's layout it is the plugin's own directory.
 func nvidiaDir(plugin string) string {
 	for _, rel := range []string{"../../nvidia", "../nvidia"} {
 		if dir := filepath.Join(filepath.Dir(plugin), rel); anyFile(dir, "cu*/lib") {
@@ -97,8 +102,8 @@ func nvidiaDir(plugin string) string {
 	return ""
 }
 
-// cudaToolkitDir returns the folder of the CUDA compiler among NVIDIA's wheels, or "" if
-// XLA must use the system's.
+// cudaToolkitDir returns the directory of the CUDA compiler that came with a plugin, or "" if XLA must use
+// the system's compiler.
 func cudaToolkitDir(plugin string) string {
 	dir := nvidiaDir(plugin)
 	if dir == "" || !anyFile(dir, "cu13/nvvm/libdevice/*") {
@@ -115,9 +120,12 @@ var applied = map[string]string{}
 // the user's values that it overrides.
 func setEnvironment(all []setting, log *slog.Logger) error {
 	for _, s := range all {
-		if had := os.Getenv(s.name); had != "" && had != s.value && had != applied[s.name] {
-			log.Warn("environment variable overridden: it can change the results", "name", s.name, "was", had, "now", s.value)
+		old := os.Getenv(s.name)
+		isFromUser := old != "" && old != applied[s.name]
+		if isFromUser && old != s.value {
+			log.Warn("environment variable overridden: it can change the results", "name", s.name, "was", old, "now", s.value)
 		}
+
 		if err := s.apply(); err != nil {
 			return fmt.Errorf("set environment variable %s: %w", s.name, err)
 		}
@@ -138,28 +146,34 @@ func (s setting) apply() error {
 type xlaFlag struct{ name, value, reason string }
 
 // cudaFlags make a GPU give the same bits in every run and process. XLA aborts a process
-// whose XLA_FLAGS has an unknown flag; the trial reports that as the reason.
+// whose XLA_FLAGS has an unknown flag; the device test reports that as the reason.
 //
-// The trial also checks that the flags work and that the numbers are right under them:
+// The device test also checks that the flags work and that the numbers are right under them:
 // XLA's deterministic scatter has given wrong values before.
 var cudaFlags = []xlaFlag{
 	{
-		"xla_gpu_deterministic_ops", "true",
-		"no sums by atomic additions, whose order differs from run to run: scatter and reductions use another algorithm, or fail",
+		name:   "xla_gpu_deterministic_ops",
+		value:  "true",
+		reason: "no sums by atomic additions, whose order differs from run to run: scatter and reductions use another algorithm, or fail",
 	},
-	{"xla_gpu_autotune_level", "0", "no kernel is chosen by measured time, which differs between processes"},
 	{
-		"xla_gpu_enable_command_buffer", "",
-		"no CUDA graphs: all blocks share a program, so each run has other addresses, and XLA would capture the graph again",
+		name:   "xla_gpu_autotune_level",
+		value:  "0",
+		reason: "no kernel is chosen by measured time, which differs between processes",
+	},
+	{
+		name:   "xla_gpu_enable_command_buffer",
+		value:  "",
+		reason: "no CUDA graphs: all blocks share a program, so each run has other addresses, and XLA would capture the graph again",
 	},
 }
 
-// text returns flags in the format of XLA_FLAGS.
-func text(flags []xlaFlag) string {
+// formatFlags returns flags in the format of XLA_FLAGS.
+func formatFlags(flags []xlaFlag) string {
 	var args []string
 	for _, f := range flags {
 		value := f.value
-		if strings.ContainsAny(value, " \t") { // as in the path of a home directory
+		if strings.ContainsAny(value, " \t") { // A path may contain spaces.
 			value = strconv.Quote(value)
 		}
 		args = append(args, "--"+f.name+"="+value)

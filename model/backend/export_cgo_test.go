@@ -4,7 +4,7 @@ package backend
 
 // ProgramsInMemory returns how many different programs this process has.
 func ProgramsInMemory() int {
-	kept.mu.Lock()
-	defer kept.mu.Unlock()
-	return len(kept.shared)
+	processRegistry.mu.Lock()
+	defer processRegistry.mu.Unlock()
+	return len(processRegistry.shared)
 }

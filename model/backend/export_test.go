@@ -13,10 +13,10 @@ func OnSystem(root string, o Options) Options {
 	return o
 }
 
-// ProbeWrong is ProbeCommand with wrong reference values.
+// ProbeWrong runs the probe process with wrong reference values.
 func ProbeWrong(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
-	return probeWith(ctx, args, stdin, stdout, stderr, func(b compute.Backend, n int) ([][]trialOutput, error) {
-		outputs, err := runTrialGraph(b, n)
+	return probeWith(ctx, args, stdin, stdout, stderr, func(b compute.Backend, n int) ([][]probeOutput, error) {
+		outputs, err := runProbeGraph(b, n)
 		if err == nil {
 			outputs[0][len(outputs[0])-1].values[7] += 0.01
 		}
@@ -26,5 +26,5 @@ func ProbeWrong(ctx context.Context, args []string, stdin io.Reader, stdout, std
 
 // AddUnknownFlag adds a flag for GPUs that XLA does not know.
 func AddUnknownFlag() {
-	devices[0].flags = append(devices[0].flags, xlaFlag{name: "xla_no_such_flag", value: "1"})
+	accelerators[0].flags = append(accelerators[0].flags, xlaFlag{name: "xla_no_such_flag", value: "1"})
 }

@@ -20,15 +20,17 @@ var ballast = sync.OnceValue(func() []byte { return make([]byte, 32<<20) })
 // openGo opens GoMLX's Go backend with an unlimited pool of workers.
 //
 // The default pool deadlocks on small machines: each node of the graph holds a slot, and a
-// matrix product waits for another one while all are taken. The results do not depend on
+// matmul waits for another slot while all are taken. The results do not depend on
 // the limit.
 func openGo(o Options, why string) (*Backend, error) {
 	ballast()
+
 	openMu.Lock()
 	defer openMu.Unlock()
 	if err := setEnvironment(settings(o.Threads, os.Environ()), o.Log); err != nil {
 		return nil, err
 	}
+
 	be, err := gobackend.New("")
 	if err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
@@ -36,12 +38,12 @@ func openGo(o Options, why string) (*Backend, error) {
 	if err := unlimitWorkers(be); err != nil {
 		return nil, fmt.Errorf("open the go backend: %w", err)
 	}
+
 	return &Backend{compute: be, choice: Choice{Kind: Go, Name: Go, Why: why}}, nil
 }
 
-// unlimitWorkers does what the option parallelism=-1 does, but that also prints a line on
-// standard output. The type belongs to an internal package, hence the reflection; every
-// start and a test check that it works.
+// unlimitWorkers removes the limit on the Go backend's workers. The option parallelism=-1 does the same, but
+// prints a line on standard output. Reflection is needed because the backend's type is in an internal package.
 func unlimitWorkers(be compute.Backend) error {
 	workers := reflect.Indirect(reflect.ValueOf(be)).FieldByName("Workers")
 	if !workers.IsValid() {
@@ -51,11 +53,13 @@ func unlimitWorkers(be compute.Backend) error {
 	if !ok {
 		return errors.New("this version of GoMLX's Go backend has no SetMaxParallelism")
 	}
+
 	pool.SetMaxParallelism(-1)
 	return nil
 }
 
-// ForGraphs returns a backend for building graphs that never run. It is always available, and takes a GPU's operations.
+// ForGraphs returns a backend for building graphs that never run. It is always available, and accepts the
+// operations of a GPU, such as flash attention.
 func ForGraphs() (compute.Backend, error) {
 	be, err := gobackend.New("")
 	if err != nil {

@@ -4,8 +4,6 @@ package backend
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/dustin/go-humanize"
 
@@ -49,14 +47,15 @@ func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) 
 
 // gpuOptions returns go-xla's options for a client that has the selected GPUs.
 func (o Options) gpuOptions(selection nvidia.Selection) string {
-	var numbers []string
+	var numbers []int
 	for _, g := range selection.GPUs {
-		numbers = append(numbers, strconv.Itoa(g.Number))
+		numbers = append(numbers, g.Number)
 	}
 
 	fullest := selection.Fullest()
 	pool := fullest.Usable()
-	if o.Preallocate { // a pool that grows needs room beyond the limit, which package offload keeps
+	if o.Preallocate {
+		// Only a preallocated pool is capped. A growing one needs room beyond o.Memory, which package offload enforces.
 		pool = lesserLimit(pool, o.Memory)
 	}
 	if o.Preallocate && pool < o.Memory/10*9 {
@@ -65,5 +64,5 @@ func (o Options) gpuOptions(selection nvidia.Selection) string {
 	}
 
 	return fmt.Sprintf(",visible_devices=%s,preallocate=%t,memory_fraction=%.9f",
-		strings.Join(numbers, ";"), o.Preallocate, float64(pool)/float64(fullest.Total))
+		joinInts(numbers, ";"), o.Preallocate, float64(pool)/float64(fullest.Total))
 }

@@ -33,6 +33,7 @@ func compile(t *testing.T, be *backend.Backend, build func([]*Node) []*Node, inp
 	t.Helper()
 	g := NewGraph(be.Compute(), "test")
 	t.Cleanup(g.Finalize)
+
 	var nodes []*Node
 	var buffers []compute.Buffer
 	for i, x := range inputs {
@@ -44,9 +45,11 @@ func compile(t *testing.T, be *backend.Backend, build func([]*Node) []*Node, inp
 		nodes = append(nodes, Parameter(g, fmt.Sprint("x", i), x.shape))
 		buffers = append(buffers, b)
 	}
+
 	if err := g.Compile(build(nodes)...); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() (all [][]float32) {
 		outputs, err := g.Executable().Execute(buffers, nil, 0)
 		for i, b := range outputs {

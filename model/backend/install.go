@@ -12,23 +12,25 @@ import (
 	"carillon/internal/xlaplugin"
 )
 
-// Install returns the path of the pinned plugin for o.Name, which it installs first if needed. Auto is the CPU's. A
-// device need not be there; but if it is, and cannot run the plugin, nothing is downloaded.
+// Install returns the path of the pinned plugin for o.Name, and installs it first if needed. Auto means the CPU
+// plugin. The machine need not have the device. If it has one that cannot run the plugin, nothing is downloaded.
 func Install(ctx context.Context, o Options) (path string, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
 	}
-	if d, ok := deviceOf(o.Name); ok {
+	if d, ok := acceleratorOf(o.Name); ok {
 		return o.install(ctx, d, d.bundle)
 	}
+
 	b, err := xlaplugin.CPU(runtime.GOOS, runtime.GOARCH)
 	if err != nil {
 		return "", err
 	}
-	return o.install(ctx, device{}, b)
+	return o.install(ctx, accelerator{}, b)
 }
 
-// CheckXLA returns the error of RequireXLA for a missing plugin, without opening or testing anything.
+// CheckXLA installs the CPU plugin if o.Name is Auto and this build has XLA. If that fails, it returns the error
+// that Open would return with Options.RequireXLA. It neither opens nor tests anything.
 func CheckXLA(ctx context.Context, o Options) error {
 	if cmp.Or(o.Name, Auto) != Auto || !HasXLA() {
 		return nil
@@ -45,23 +47,26 @@ func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options)
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
 	}
-	if plugin, err = o.install(ctx, device{}, b); err != nil {
+	if plugin, err = o.install(ctx, accelerator{}, b); err != nil {
 		return "", err
 	}
-	d, _ := deviceOf(kind)
+
+	d, _ := acceleratorOf(kind)
 	openMu.Lock()
 	defer openMu.Unlock()
 	return plugin, setEnvironment(d.settings(o.Threads, plugin, os.Environ()), o.Log)
 }
 
-// install returns the library of a bundle for a device, or for the zero device. It has its pinned hash.
-func (o Options) install(ctx context.Context, d device, b xlaplugin.Bundle) (string, error) {
+// install returns the path of a bundle's verified library, and installs the bundle first if needed. It checks
+// that d can run the plugin; pass the zero value to skip that check.
+func (o Options) install(ctx context.Context, d accelerator, b xlaplugin.Bundle) (string, error) {
 	if err := d.check(ctx, o); err != nil {
 		return "", err
 	}
 	if path := o.installed(b); path != "" {
 		return path, nil
 	}
+
 	in, err := o.installer(b)
 	if err != nil {
 		return "", err
@@ -69,23 +74,26 @@ func (o Options) install(ctx context.Context, d device, b xlaplugin.Bundle) (str
 	return in.Run(ctx)
 }
 
-// installed returns the library of a bundle, or "" if it must be installed. A read-only folder may have it.
+// installed returns the path of a bundle's library, or "" if it is not found. It writes nothing, so it also
+// works with read-only directories.
 func (o Options) installed(b xlaplugin.Bundle) string {
-	if o.PluginDir != "" { // Installer.Run looks there
+	if o.PluginDir != "" {
+		// Installer.Run will look in that directory.
 		return ""
 	}
+
 	var dirs []string
 	if home := diskcache.Home(); home != "" && o.CacheDir == "" {
-		dirs = append(dirs, filepath.Join(home, pluginFolder))
+		dirs = append(dirs, filepath.Join(home, pluginSubdir))
 	}
 	if cache, err := o.cacheDir(); err == nil {
-		dirs = append(dirs, filepath.Join(cache, pluginFolder))
+		dirs = append(dirs, filepath.Join(cache, pluginSubdir))
 	}
 	return b.Find(dirs...)
 }
 
-// pluginFolder is the folder of the plugins in the cache.
-const pluginFolder = "xla"
+// pluginSubdir is the subdirectory of the cache that holds the plugins.
+const pluginSubdir = "xla"
 
 func (o Options) installer(b xlaplugin.Bundle) (xlaplugin.Installer, error) {
 	dir := o.PluginDir
@@ -94,20 +102,23 @@ func (o Options) installer(b xlaplugin.Bundle) (xlaplugin.Installer, error) {
 		if err != nil {
 			return xlaplugin.Installer{}, err
 		}
-		dir = filepath.Join(cache, pluginFolder)
+		dir = filepath.Join(cache, pluginSubdir)
 	}
+
 	o.Source.Offline = o.Offline
 	return xlaplugin.New(b, dir, o.Source, o.Progress), nil
 }
 
-// cacheDir returns the cache's folder as an absolute path: the dynamic linker and processes started in other folders
-// must find the same files.
+// cacheDir returns the cache directory. The path is absolute, because the dynamic linker and processes with
+// other working directories must find the same files.
 func (o Options) cacheDir() (dir string, err error) {
-	if dir = o.CacheDir; dir == "" {
+	dir = o.CacheDir
+	if dir == "" {
 		if dir, err = diskcache.Root(); err != nil {
 			return "", err
 		}
 	}
+
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", fmt.Errorf("cache folder: %w", err)
 	}

@@ -24,22 +24,27 @@ func MedianTime(runs int, f func() error) (time.Duration, error) {
 		}
 		all = append(all, time.Since(began))
 	}
-	return slices.Sorted(slices.Values(all[1:]))[runs/2], nil
+
+	measured := all[1:]
+	slices.Sort(measured)
+	return measured[runs/2], nil
 }
 
-// MeasureCopies returns the bytes per second of copies of a size, in bytes, to a device and from it.
+// MeasureCopies times copies of size bytes to and from a device, and returns their bytes per second.
 func MeasureCopies(device *Backend, size int) (up, down float64, err error) {
 	values := make([]float32, size/4)
 	var b compute.Buffer
 	upTime, err := MedianTime(5, func() (err error) {
-		if err = Free(b); err == nil {
-			b, err = device.compute.BufferFromFlatData(0, values, shapes.Make(dtypes.Float32, len(values)))
+		if err := Free(b); err != nil {
+			return err
 		}
+		b, err = device.compute.BufferFromFlatData(0, values, shapes.Make(dtypes.Float32, len(values)))
 		return err
 	})
 	if err != nil {
 		return 0, 0, err
 	}
+
 	downTime, err := MedianTime(5, func() error { return b.ToFlatData(values) })
 	return float64(size) / upTime.Seconds(), float64(size) / downTime.Seconds(), errors.Join(err, b.Finalize())
 }
@@ -48,25 +53,31 @@ func MeasureCopies(device *Backend, size int) (up, down float64, err error) {
 func MeasureWaits(device *Backend) (program, download time.Duration, err error) {
 	programs := NewPrograms(device.compute)
 	defer programs.Close()
+
 	var zero []compute.Buffer
 	program, err = MedianTime(101, func() (err error) {
-		if err = Free(zero...); err == nil {
-			zero, err = programs.Run("zero", nil, zeros(1))
+		if err := Free(zero...); err != nil {
+			return err
 		}
+		zero, err = programs.Run("zero", nil, zeros(1))
 		return err
 	})
 	if err != nil {
 		return 0, 0, err
 	}
+
 	download, err = MedianTime(101, func() error { return zero[0].ToFlatData(make([]float32, 1)) })
 	return program, download, errors.Join(err, Free(zero...))
 }
 
-// ExhaustMemory asks a backend's first device for twice its known memory, and returns the text of its refusal, or "" if there is none. It
-// returns an error if package offload would not recognize the refusal, or the device does not work afterwards.
+// ExhaustMemory tries to allocate twice the memory of a backend's first device. It returns the text of the
+// device's error, or "" if the allocation succeeds. err is set if package offload would not recognize that
+// error, or if the device does not work afterwards.
 func ExhaustMemory(device *Backend) (refusal string, err error) {
-	programs := NewPrograms(device.Offload().Backend) // package offload would not even ask
+	// Bypass package offload, which would refuse the allocation without trying it.
+	programs := NewPrograms(device.Offload().Backend)
 	defer programs.Close()
+
 	outputs, err := programs.Run("too large", nil, zeros(int(device.choice.Memory/2048), 1024))
 	switch {
 	case err == nil:
@@ -74,6 +85,7 @@ func ExhaustMemory(device *Backend) (refusal string, err error) {
 	case !offload.IsOutOfMemory(err):
 		return "", fmt.Errorf("this error is not recognized: %w", err)
 	}
+
 	refusal = oneLine(err)
 	_, _, err = MeasureWaits(device)
 	return refusal, err

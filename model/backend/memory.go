@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"os"
@@ -21,6 +20,7 @@ func memoryFromEnv() (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
+
 	bytes, err := humanize.ParseBytes(text)
 	if err != nil || bytes < 1000 || bytes > math.MaxInt64 {
 		return 0, fmt.Errorf("%s is %q; expected a size with its unit, such as 20GB", MemoryEnv, text)
@@ -28,19 +28,28 @@ func memoryFromEnv() (int64, error) {
 	return int64(bytes), nil
 }
 
-// lesserLimit returns the smaller of two limits, of which 0 is none.
-func lesserLimit(a, b int64) int64 { return cmp.Or(min(a, b), a, b) }
+// lesserLimit returns the smaller of two limits, where 0 means no limit.
+func lesserLimit(a, b int64) int64 {
+	switch {
+	case a == 0:
+		return b
+	case b == 0:
+		return a
+	}
+	return min(a, b)
+}
 
 // tunablesVar holds the C library's settings, which it reads when a process starts.
 const tunablesVar = "GLIBC_TUNABLES"
 
-// tunables make the C library's malloc suit XLA, which frees its memory after each program. By default malloc gives that
-// back to the system, which clears other memory for the next one, page by page: a quarter of a step of full fine-tuning.
+// tunables adapt the C library's malloc to XLA, which frees its memory after each program. By default, malloc
+// returns that memory to the kernel, which then has to zero new pages for the next program. That takes a quarter
+// of a step of full fine-tuning.
 var tunables = []string{
-	"glibc.malloc.mmap_threshold=33554432",  // blocks of up to 32 MiB are used again
-	"glibc.malloc.trim_threshold=134217728", // and up to 128 MiB of them are kept
-	"glibc.malloc.hugetlb=1",                // huge pages for the rest (glibc 2.35 and later)
-	// Each arena keeps its own free blocks. With the usual one for each thread, that was 0.5 GB on two cores.
+	"glibc.malloc.mmap_threshold=33554432",  // Reuse blocks of up to 32 MiB.
+	"glibc.malloc.trim_threshold=134217728", // Keep up to 128 MiB of free blocks.
+	"glibc.malloc.hugetlb=1",                // Use huge pages for the rest (glibc 2.35 and later).
+	// Each arena keeps its own free blocks. With the default of an arena per thread, they took 0.5 GB on two cores.
 	fmt.Sprint("glibc.malloc.arena_max=", max(1, runtime.NumCPU()/2)),
 }
 
@@ -55,3 +64,6 @@ func MallocEnv() []string {
 	}
 	return []string{tunablesVar + "=" + strings.TrimPrefix(all, ":")}
 }
+
+// ViewAlignment is the alignment, in bytes, that View needs: the size of XLA's widest vectors.
+const ViewAlignment = 64

@@ -3,9 +3,7 @@
 package backend
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/gomlx/compute"
 	"github.com/gomlx/compute/dtypes"
@@ -18,15 +16,16 @@ import (
 	"carillon/internal/model/kernels"
 )
 
-// ordered is XLA with float32 products and sums by package kernels, whose order of additions is defined.
+// ordered wraps XLA's CPU backend. It hands float32 matmuls and sums to package kernels, which adds in a defined
+// order.
 type ordered struct{ *xla.Backend }
 
 func (o ordered) Builder(name string) compute.Builder {
 	return orderedBuilder{Builder: o.Backend.Builder(name)}
 }
 
-// UseExpansionKernel makes y the result of kernels.Expansion, which must be what y is anyway. XLA's own loop for that
-// takes half as long as the products of a short text.
+// UseExpansionKernel computes y with kernels.Expansion instead of its graph operations, which must give the same
+// values. XLA's own loop for those operations takes half as long as the matmuls of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
 	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
 }
@@ -42,9 +41,13 @@ func (f orderedFunction) DotGeneral(
 	lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig,
 ) (compute.Value, error) {
 	result, err := f.Function.DotGeneral(lhs, lhsSummed, lhsBatch, rhs, rhsSummed, rhsBatch, config)
-	if err != nil || !f.areFloat32(lhs, rhs, result) {
-		return result, err
+	if err != nil {
+		return nil, err
 	}
+	if !f.areFloat32(lhs, rhs, result) {
+		return result, nil
+	}
+
 	a, err := f.arrange(lhs, lhsBatch, lhsSummed)
 	if err != nil {
 		return nil, err
@@ -53,33 +56,42 @@ func (f orderedFunction) DotGeneral(
 	if err != nil {
 		return nil, err
 	}
-	return result, replace(result, kernels.Product(a.batch, a.free, b.free, a.summed, a.summedFirst, !b.summedFirst), a.value, b.value)
+
+	matmul := kernels.MatMul(a.batch, a.free, b.free, a.summed, a.summedFirst, !b.summedFirst)
+	return result, replace(result, matmul, a.value, b.value)
 }
 
-// ReduceSum implements compute.Function. No axes means all.
+// ReduceSum implements compute.Function. Without axes, it sums over all of them.
 func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value, error) {
 	result, err := f.Function.ReduceSum(x, axes...)
-	if err != nil || !f.areFloat32(x) {
-		return result, err
+	if err != nil {
+		return nil, err
 	}
-	if axes = slices.Sorted(slices.Values(axes)); len(axes) == 0 {
+	if !f.areFloat32(x) {
+		return result, nil
+	}
+
+	axes = slices.Sorted(slices.Values(axes))
+	if len(axes) == 0 {
 		axes = sequence(f.shape(x).Rank())
 	}
 	if len(axes) == 0 {
 		return x, nil
 	}
+
 	a, err := f.arrange(x, sequence(axes[0]), axes)
 	if err != nil {
 		return nil, err
 	}
 	if !a.summedFirst {
-		a.batch = a.batch * a.free
+		a.batch *= a.free
 		a.free = 1
 	}
+
 	return result, replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
 }
 
-// shape returns the shape of a value that an operation has accepted.
+// shape returns the shape of x. It ignores errors, because an earlier operation has validated x.
 func (f orderedFunction) shape(x compute.Value) shapes.Shape {
 	shape, _ := f.Shape(x)
 	return shape
@@ -87,7 +99,12 @@ func (f orderedFunction) shape(x compute.Value) shapes.Shape {
 
 // areFloat32 reports whether all values are float32, and not empty.
 func (f orderedFunction) areFloat32(values ...compute.Value) bool {
-	return !slices.ContainsFunc(values, func(x compute.Value) bool { return f.shape(x).DType != dtypes.Float32 || f.shape(x).IsZeroSize() })
+	for _, x := range values {
+		if shape := f.shape(x); shape.DType != dtypes.Float32 || shape.IsZeroSize() {
+			return false
+		}
+	}
+	return true
 }
 
 // operand is a tensor that lies in memory as [batch, free, summed] or, with summedFirst, [batch, summed, free].
@@ -97,7 +114,7 @@ type operand struct {
 	summedFirst         bool
 }
 
-// arrange returns x as an operand. It transposes x only if its axes are in neither order.
+// arrange returns x as an operand. It transposes x only if x has neither of an operand's two layouts.
 func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operand, err error) {
 	shape := f.shape(x)
 	size := func(axes []int) int {
@@ -107,6 +124,7 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 		}
 		return n
 	}
+
 	free := slices.DeleteFunc(sequence(shape.Rank()), func(axis int) bool {
 		return slices.Contains(batch, axis) || slices.Contains(summed, axis)
 	})
@@ -117,37 +135,42 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 		summed:      size(summed),
 		summedFirst: slices.IsSorted(slices.Concat(batch, summed, free)),
 	}
+
 	if order := slices.Concat(batch, free, summed); !a.summedFirst && !slices.IsSorted(order) {
 		a.value, err = f.Transpose(x, order...)
 	}
 	return a, err
 }
 
-// typedFFI is the api_version of custom calls that use XLA's foreign function interface.
+// typedFFI is the api_version of custom calls that use XLA's machineDependent function interface.
 const typedFFI = 4
 
-// replace makes a new node the result of a custom call. XLA removes the operation that it stood for.
+// replace points a node that was just created at the result of a custom call. XLA then removes the node's
+// original operation as dead code.
 func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
 	hloOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
 	var inputs []*stablehlo.Value
 	for _, x := range operands {
 		inputs = append(inputs, *hloOf(x))
 	}
+
 	rowMajor := make([][]int, len(inputs))
 	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*hloOf(node)).Shape()}, rowMajor[:1])
 	if err != nil {
 		return err
 	}
+
 	attributes := (*field[*stablehlo.Statement](outputs[0], "stmt")).Attributes
-	attributes["api_version"], attributes["backend_config"] = int32(typedFFI), sizes(call.Sizes)
+	attributes["api_version"] = int32(typedFFI)
+	attributes["backend_config"] = sizes(call.Sizes)
 	*hloOf(node) = outputs[0]
 	return nil
 }
 
-// sizes is the attribute of a kernel's call.
+// sizes is the StableHLO attribute that passes the operands' dimensions to a kernel.
 type sizes []int
 
 // ToStableHLO returns the attribute's text.
 func (s sizes) ToStableHLO() string {
-	return "{sizes = array<i64: " + strings.ReplaceAll(strings.Trim(fmt.Sprint([]int(s)), "[]"), " ", ", ") + ">}"
+	return "{sizes = array<i64: " + joinInts(s, ", ") + ">}"
 }

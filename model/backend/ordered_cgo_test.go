@@ -19,30 +19,39 @@ import (
 	"carillon/model/backend"
 )
 
-// productSizes are batch, m, n and k: around the edges of vectors, tiles and blocks, and large enough to be shared
+// matmulSizes are batch, m, n and k: around the edges of vectors, tiles and blocks, and large enough to be shared
 // by threads.
-var productSizes = [][4]int{
+var matmulSizes = [][4]int{
 	{1, 1, 1, 1}, {1, 1, 1, 9}, {1, 5, 1, 1}, {1, 1, 37, 12}, {1, 1, 64, 7}, {1, 1, 700, 400}, {2, 3, 48, 70}, {1, 6, 8, 385},
 	{3, 7, 17, 5}, {1, 13, 65, 66}, {1, 33, 450, 401}, {12, 40, 40, 200}, {1, 97, 300, 390}, {1, 101, 7, 3}, {1, 8, 1700, 8},
 }
 
 // Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
 func TestProductsAreAsDefined(t *testing.T) {
-	for _, size := range productSizes {
+	for _, size := range matmulSizes {
 		batch := size[0]
 		m := size[1]
 		n := size[2]
 		k := size[3]
 		a := randomTensor(1, batch, m, k)
 		b := randomTensor(2, batch, k, n)
+
 		want := make([]float32, batch*m*n)
 		for i := range want {
-			for j := range k { // rounding twice changes one result in 2^29
-				want[i] = float32(math.FMA(float64(a.values[i/n*k+j]), float64(b.values[(i/(m*n)*k+j)*n+i%n]), float64(want[i])))
+			row := i / n
+			column := i % n
+			matrix := i / (m * n)
+
+			// An FMA in float64 rounds twice here, which changes only one result in 2^29.
+			for j := range k {
+				left := float64(a.values[row*k+j])
+				right := float64(b.values[(matrix*k+j)*n+column])
+				want[i] = float32(math.FMA(left, right, float64(want[i])))
 			}
 		}
+
 		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
-			for layout, got := range compile(t, be, productsInAllLayouts, a, b)() {
+			for layout, got := range compile(t, be, matmulsInAllLayouts, a, b)() {
 				if !slices.Equal(got, want) {
 					t.Errorf("layout %d differs from the definition", layout)
 				}
@@ -51,24 +60,27 @@ func TestProductsAreAsDefined(t *testing.T) {
 	}
 }
 
-func productsInAllLayouts(x []*Node) (all []*Node) {
+func matmulsInAllLayouts(x []*Node) (all []*Node) {
 	layouts := func(x *Node, axes string) map[string]*Node {
 		return map[string]*Node{
-			axes: x, axes[:1] + axes[2:] + axes[1:2]: Transpose(x, 1, 2), axes[1:2] + axes[:1] + axes[2:]: Transpose(x, 0, 1),
+			axes:                            x,
+			axes[:1] + axes[2:] + axes[1:2]: Transpose(x, 1, 2),
+			axes[1:2] + axes[:1] + axes[2:]: Transpose(x, 0, 1),
 		}
 	}
+
 	for _, left := range []string{"bmk", "bkm", "mbk"} {
 		for _, right := range []string{"bkn", "bnk"} {
 			at := func(axes, axis string) []int { return []int{strings.Index(axes, axis)} }
-			all = append(all,
-				Dot(layouts(x[0], "bmk")[left], layouts(x[1], "bkn")[right]).General(at(left, "k"), at(left, "b"), at(right, "k"),
-					at(right, "b")))
+			a := layouts(x[0], "bmk")[left]
+			b := layouts(x[1], "bkn")[right]
+			all = append(all, Dot(a, b).General(at(left, "k"), at(left, "b"), at(right, "k"), at(right, "b")))
 		}
 	}
 	return all
 }
 
-// Threads that share a product must all treat denormal numbers alike, or the bits would depend on timing.
+// Threads that share a matmul must all treat denormal numbers alike, or the bits would depend on timing.
 func TestAllThreadsFlushDenormals(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
 		run := compile(t, be, func(x []*Node) []*Node {
@@ -90,14 +102,19 @@ func TestSumsAreAsDefined(t *testing.T) {
 		inner := size[2]
 		x := randomTensor(3, outer, k, inner)
 		want := make([]float32, outer*inner)
-		for i := 0; i < len(x.values); i += 3 { // terms that cancel, so that the order shows even in float64
+
+		// Large terms that cancel make the order of additions visible even in float64.
+		for i := 0; i < len(x.values); i += 3 {
 			x.values[i] = 1e15 * float32(1-2*(i/3/inner%2))
 		}
+
 		for i := range want {
 			want[i] = definedSum(x.values[i/inner*k*inner+i%inner:], k, inner)
 		}
+
 		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
-			if got := compile(t, be, func(x []*Node) []*Node { return []*Node{ReduceSum(x[0], 1)} }, x)()[0]; !slices.Equal(got, want) {
+			run := compile(t, be, func(x []*Node) []*Node { return []*Node{ReduceSum(x[0], 1)} }, x)
+			if got := run()[0]; !slices.Equal(got, want) {
 				t.Errorf("%v, want %v", got, want)
 			}
 		})
@@ -112,6 +129,7 @@ func definedSum(x []float32, k, stride int) float32 {
 	for j := range k {
 		partial[j%len(partial)] += float64(x[j*stride])
 	}
+
 	for _, s := range partial[1:] {
 		partial[0] += s
 	}
@@ -127,8 +145,10 @@ func TestSumsOverAnyAxes(t *testing.T) {
 		}
 		return all
 	}
-	if got, want := compile(t, backendtest.CPU(t), sums, x)(), compile(t, backendtest.Go(t), sums, x)(); !slices.EqualFunc(got, want,
-		slices.Equal) {
+
+	got := compile(t, backendtest.CPU(t), sums, x)()
+	want := compile(t, backendtest.Go(t), sums, x)()
+	if !slices.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -136,8 +156,9 @@ func TestSumsOverAnyAxes(t *testing.T) {
 // Programs that run at the same time give the bits that each gives alone.
 func TestProgramsRunAtTheSameTime(t *testing.T) {
 	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
-		run := compile(t, be, productsInAllLayouts, randomTensor(1, 1, 33, 401), randomTensor(2, 1, 401, 450))
+		run := compile(t, be, matmulsInAllLayouts, randomTensor(1, 1, 33, 401), randomTensor(2, 1, 401, 450))
 		want := run()
+
 		var lanes sync.WaitGroup
 		for range 5 {
 			lanes.Go(func() {
@@ -157,6 +178,7 @@ func TestMachineDependentOperationsAreFound(t *testing.T) {
 			wide := ConvertDType(x[0], dtypes.Float64)
 			return []*Node{Sin(x[0]), ConvertDType(Einsum("ij,jk->ik", wide, wide), dtypes.Float32)}
 		}, randomTensor(1, 8, 8))
+
 		if found := backend.MachineDependent()[before:]; !slices.Equal(found, []string{"dot", "sinf"}) {
 			t.Errorf("found %q, want dot and sinf", found)
 		}
@@ -171,8 +193,10 @@ func TestProgramsRunOnTheCallersThread(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(be.Close)
+
 	run := compile(t, be, func(x []*Node) []*Node { return []*Node{Tanh(Slice(Einsum("ij,jk->ik", x[0], x[0]), AxisRange(0, 8)))} },
 		randomTensor(1, 512, 512))
+
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	thread := processorTime(unix.CLOCK_THREAD_CPUTIME_ID)
@@ -180,8 +204,10 @@ func TestProgramsRunOnTheCallersThread(t *testing.T) {
 	for range 10 {
 		run()
 	}
-	if share := (processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread) /
-		(processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process); share < 0.4 {
+	thread = processorTime(unix.CLOCK_THREAD_CPUTIME_ID) - thread
+	process = processorTime(unix.CLOCK_PROCESS_CPUTIME_ID) - process
+
+	if share := thread / process; share < 0.4 {
 		t.Errorf("the calling thread did %.0f %% of the work, want nearly all: see runOnCaller", 100*share)
 	}
 }

@@ -73,7 +73,7 @@ import (
 	"carillon/internal/model/offload"
 )
 
-// Places of functions in PJRT's API.
+// These are indices into the function table of PJRT's API.
 const (
 	errorDestroy         = 0
 	clientCreate         = 10
@@ -92,22 +92,25 @@ const (
 // plugin is an open library with PJRT's API.
 type plugin struct {
 	api             *C.api
-	registerKernels func() error // only the first call does it
+	registerKernels func() error // registers the custom calls on its first call
 }
 
-// plugins are those of this process, by path. Guarded by openMu.
+// plugins holds the open plugins of this process by path. It is guarded by openMu.
 var plugins = map[string]*plugin{}
 
-// openPlugin makes go-xla use a plugin with the keeper's functions, because go-xla itself cannot keep what it has
-// compiled. The programs of a device also run through the keeper.
+// openPlugin loads a plugin, and registers it with go-xla so that the calls to create a client and to compile or
+// free a program go through the registry. go-xla itself cannot cache compiled programs. With forDevice, the calls
+// to run a program go through the registry too.
 func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if p, ok := plugins[path]; ok {
 		return p, nil
 	}
+
 	name := C.CString(path)
 	symbol := C.CString(pjrt.GetPJRTApiFunctionName)
 	defer C.free(unsafe.Pointer(name))
 	defer C.free(unsafe.Pointer(symbol))
+
 	library := C.dlopen(name, C.RTLD_LAZY|C.RTLD_LOCAL)
 	if library == nil {
 		return nil, errors.New(C.GoString(C.dlerror()))
@@ -116,6 +119,7 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if get == nil {
 		return nil, fmt.Errorf("it has no %s", pjrt.GetPJRTApiFunctionName)
 	}
+
 	api := C.api_of(get)
 	execute := C.int(-1)
 	if forDevice {
@@ -125,11 +129,15 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if err := pjrt.RegisterPreloadedPlugin(path, uintptr(unsafe.Pointer(hooked))); err != nil {
 		return nil, err
 	}
-	plugins[path] = &plugin{api: api, registerKernels: sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) })}
+
+	plugins[path] = &plugin{
+		api:             api,
+		registerKernels: sync.OnceValue(func() error { return kernels.Register(unsafe.Pointer(api)) }),
+	}
 	return plugins[path], nil
 }
 
-// create is PJRT_Client_Create. Like compile and free, it takes PJRT's arguments, and returns its error or nil.
+// create calls PJRT_Client_Create. Like compile and free, it takes PJRT's arguments, and returns PJRT's error or nil.
 func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
 	failure = C.call(p.api, clientCreate, args)
 	return (*C.create_args)(args).client, failure
@@ -137,17 +145,17 @@ func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
 
 // runOnCaller makes a client of the CPU's plugin run each program on the thread that calls it.
 //
-// By default a client queues its programs for a thread of its own. So one runs at a time, and handing over takes
-// a quarter of a step with short texts. XLA has a switch for that (in JAX: jax_cpu_enable_async_dispatch), but this
-// plugin's C API lacks it. The plugin is pinned by its hash, so the switch is set at an offset in its memory;
-// TestProgramsRunOnTheCallersThread fails for a plugin that has it elsewhere.
+// By default a client queues its programs for a thread of its own. Only one program runs at a time then, and the
+// handover takes a quarter of a step with short texts. XLA has a switch for that (jax_cpu_enable_async_dispatch
+// in JAX), but this plugin's C API lacks it. The plugin is pinned by its hash, so the switch can be set at a known
+// offset in the client's memory. TestProgramsRunOnTheCallersThread fails if the offset is wrong.
 func runOnCaller(client unsafe.Pointer, offset int) { C.run_on_caller(client, C.size_t(offset)) }
 
 // compileRequest holds the arguments and the result of PJRT_Client_Compile.
 type compileRequest C.compile_args
 
 func (r *compileRequest) texts() (program, options []byte) {
-	return view(r.program.code, r.program.code_size), view(r.options, r.options_size)
+	return cBytes(r.program.code, r.program.code_size), cBytes(r.options, r.options_size)
 }
 
 func (p *plugin) compile(r *compileRequest) unsafe.Pointer {
@@ -167,40 +175,53 @@ func (p *plugin) launch(r *executeRequest) unsafe.Pointer {
 	return C.call(p.api, loadedExecute, unsafe.Pointer(r))
 }
 
-// load answers a request with a serialized program, and reports whether it could.
+// load deserializes a program as the result of a compile request, and reports whether it succeeded.
 func (p *plugin) load(r *compileRequest, data []byte) bool {
 	var pinned runtime.Pinner
 	defer pinned.Unpin()
 	pinned.Pin(unsafe.SliceData(data))
-	l := C.load_args{client: r.client, bytes: (*C.char)(unsafe.Pointer(unsafe.SliceData(data))), bytes_size: C.size_t(len(data))}
-	ok := call(p, deserializeAndLoad, &l)
-	r.loaded = l.loaded
+
+	args := C.load_args{
+		client:     r.client,
+		bytes:      (*C.char)(unsafe.Pointer(unsafe.SliceData(data))),
+		bytes_size: C.size_t(len(data)),
+	}
+	ok := call(p, deserializeAndLoad, &args)
+	r.loaded = args.loaded
 	return ok
 }
 
-// serialize gives the bytes of a compiled program to use, if the plugin can.
+// serialize calls use with the bytes of a compiled program, which are valid only during that call. It does
+// nothing if the plugin cannot serialize the program.
 func (p *plugin) serialize(loaded unsafe.Pointer, use func([]byte)) {
 	g := C.get_executable_args{loaded: loaded}
 	if !call(p, loadedGetExecutable, &g) {
 		return
 	}
 	defer call(p, executableDestroy, &C.destroy_args{object: g.executable})
-	if s := (C.serialize_args{executable: g.executable}); call(p, executableSerialize, &s) {
-		use(view(s.bytes, s.bytes_size))
+
+	s := C.serialize_args{executable: g.executable}
+	if call(p, executableSerialize, &s) {
+		use(cBytes(s.bytes, s.bytes_size))
 		C.free_holder(&s)
 	}
 }
 
 // describe returns a device's model, such as "NVIDIA H100 80GB HBM3", and the bytes that XLA may allocate on it. They
-// are "" and 0 if the plugin does not tell.
+// are "" and 0 if the plugin does not report them.
 func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
 	handle := handleOf(device)
-	if d := (C.description_args{device: handle}); call(p, deviceGetDescription, &d) {
-		if k := (C.kind_args{description: d.description}); call(p, descriptionKind, &k) {
-			model = string(view(k.kind, k.kind_size))
+
+	d := C.description_args{device: handle}
+	if call(p, deviceGetDescription, &d) {
+		k := C.kind_args{description: d.description}
+		if call(p, descriptionKind, &k) {
+			model = string(cBytes(k.kind, k.kind_size))
 		}
 	}
-	if m := (C.memory_args{device: handle}); call(p, deviceMemoryStats, &m) && bool(m.limit.is_set) {
+
+	m := C.memory_args{device: handle}
+	if call(p, deviceMemoryStats, &m) && bool(m.limit.is_set) {
 		memory = int64(m.limit.value)
 	}
 	return model, memory
@@ -217,13 +238,13 @@ type allocator struct {
 
 func (a *allocator) Launched() <-chan struct{} { return a.launched }
 
-// Address returns 0 if the plugin does not tell.
+// Address returns the device address of a buffer, or 0 if the plugin does not report it.
 func (a *allocator) Address(b compute.Buffer) int64 {
 	pointer, _ := (*field[*pjrt.Buffer](b, "pjrtBuffer")).UnsafePointer()
 	return int64(uintptr(pointer))
 }
 
-// Stats also counts as free what the allocator has not taken from the driver yet.
+// Stats returns the allocator's state. Memory that it may still take from the driver counts as free.
 func (a *allocator) Stats() offload.AllocatorStats {
 	m := C.memory_args{device: a.device}
 	if !call(a.plugin, deviceMemoryStats, &m) || !bool(m.largest_free_block.is_set && m.limit.is_set && m.pool.is_set) {
@@ -237,7 +258,7 @@ func (a *allocator) Stats() offload.AllocatorStats {
 	}
 }
 
-// call calls a function whose arguments begin with their size, and reports whether it has returned no error.
+// call fills in the size field with which args begins, calls a PJRT function, and reports whether it succeeded.
 func call[Args any](p *plugin, function C.int, args *Args) bool {
 	*(*C.size_t)(unsafe.Pointer(args)) = C.size_t(unsafe.Sizeof(*args))
 	failure := C.call(p.api, function, unsafe.Pointer(args))
@@ -247,7 +268,7 @@ func call[Args any](p *plugin, function C.int, args *Args) bool {
 	return failure == nil
 }
 
-// view returns C's memory as a slice.
-func view(p *C.char, size C.size_t) []byte {
+// cBytes returns C's memory as a slice.
+func cBytes(p *C.char, size C.size_t) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(p)), int(size))
 }

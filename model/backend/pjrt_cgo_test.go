@@ -57,6 +57,7 @@ func testProgramsAreShared(t *testing.T, be *backend.Backend) {
 	if id := be.ProgramID(first.Executable()); id == 0 || id != be.ProgramID(second.Executable()) {
 		t.Errorf("the equal programs have the numbers %d and %d", id, be.ProgramID(second.Executable()))
 	}
+
 	first.Finalize()
 	run(t, be, second)
 	second.Finalize()
@@ -92,11 +93,13 @@ func run(t *testing.T, be *backend.Backend, g *Graph) []float32 {
 		t.Fatal(err)
 	}
 	defer in.Finalize()
+
 	out, err := g.Executable().Execute([]compute.Buffer{in}, nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out[0].Finalize()
+
 	if err := out[0].ToFlatData(x); err != nil {
 		t.Fatal(err)
 	}

@@ -25,9 +25,10 @@ func noXLA() error { return nil }
 
 // openDevice opens the plugin in this process.
 func openDevice(o Options, c Choice) (*Backend, error) {
-	d, _ := deviceOf(c.Kind)
+	d, _ := acceleratorOf(c.Kind)
 	path := strings.TrimPrefix(c.Name, c.Kind+":")
-	if c.Devices != nil { // those that have passed the test
+	if c.Devices != nil {
+		// Open only the devices that have passed the test.
 		o.Devices = c.Devices
 	}
 
@@ -38,11 +39,14 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
-	defer captureXLAErrors()()
+	restore := captureXLAErrors()
+	defer restore()
 
 	options := deviceOptions
 	hasGPUs := false
-	var noDriver error // the user's own plugin may need no libcuda, so this counts only if the plugin fails
+
+	// The user's own plugin may not need libcuda, so a missing driver is reported only if the plugin fails.
+	var noDriver error
 
 	if d.kind == CUDA {
 		selection, err := o.selectGPUs(&c, path)
@@ -62,7 +66,9 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	if err != nil {
 		return nil, cmp.Or(noDriver, pluginLog.explain(err))
 	}
-	pluginLog.take() // XLA has recovered from these
+
+	// Discard the logged errors, since XLA has recovered from them.
+	pluginLog.take()
 
 	if be.NumDevices() == 0 {
 		return nil, fmt.Errorf("open %s: it finds no device", path)
@@ -78,15 +84,17 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		}
 	}
 
-	own := *field[*pjrt.Client](be, "client")
+	pjrtClient := *field[*pjrt.Client](be, "client")
 	c.Device = be.DeviceDescription(0)
 	c.Memory = o.Memory
-	for _, number := range slices.Backward(c.Devices) { // the first names them all
-		model, memory := client.describe(own.AddressableDevices()[slices.Index(inClient, number)])
+
+	// The loop runs backward, so that c.Device ends up as the model of the first device.
+	for _, number := range slices.Backward(c.Devices) {
+		model, memory := client.describe(pjrtClient.AddressableDevices()[slices.Index(inClient, number)])
 		c.Device = cmp.Or(model, c.Device)
 		c.Memory = lesserLimit(memory, c.Memory)
 	}
-	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, own.PlatformVersion(), Driver(c.Kind), processor())
+	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, pjrtClient.PlatformVersion(), Driver(c.Kind), processor())
 
 	return onDevices(c, o.Log, func(number int, cache *offload.Options) compute.Backend {
 		index := slices.Index(inClient, number)
@@ -94,34 +102,36 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		cache.Explain = pluginLog.explain
 
 		if hasGPUs && c.Memory > 0 {
-			cache.Allocator = client.allocatorOf(own.AddressableDevices()[index])
+			cache.Allocator = client.allocatorOf(pjrtClient.AddressableDevices()[index])
 		}
 		return be
 	}), nil
 }
 
-// deviceOptions follow the plugin's path when go-xla opens it: float32 products in full
-// precision, and no buffers shared with the host, whatever go-xla infers from the path.
+// deviceOptions are appended to the plugin's path when go-xla opens it. They select float32 matmuls in full
+// precision and disable buffers that are shared with the host, whatever go-xla infers from the path.
 const deviceOptions = ",tf32=false,shared_buffers=false"
 
-// multiplyAsOnCUDA makes go-xla ask for the highest precision of products, which it does only for a plugin with "cuda"
-// in its name. For others it leaves float32 products at the default precision, which on a TPU is bfloat16, and gives
-// bfloat16 products an algorithm that a TPU's compiler refuses. Without "cpu" in the name it adds no workarounds.
+// multiplyAsOnCUDA renames the plugin to "cuda", because only then does go-xla request the highest precision for
+// matmuls. Otherwise float32 matmuls keep the default precision, which is bfloat16 on a TPU, and bfloat16 matmuls
+// get an algorithm that the TPU compiler rejects. The name also turns off go-xla's workarounds for the CPU.
 func multiplyAsOnCUDA(be *xla.Backend) {
-	*field[string](*field[*pjrt.Plugin](be, "plugin"), "name") = CUDA
+	p := *field[*pjrt.Plugin](be, "plugin")
+	*field[string](p, "name") = CUDA
 }
 
-// Absent returns go-xla's backend for a device without any plugin. It builds the StableHLO that such a device would
-// get, which ProgramText returns, and can neither compile nor hold buffers.
+// Absent returns a go-xla backend that has no plugin. It builds the StableHLO that a GPU or TPU would get (see
+// ProgramText), but can neither compile programs nor hold buffers.
 func Absent() compute.Backend {
 	be := &xla.Backend{}
-	*field[*pjrt.Plugin](be, "plugin"), *field[int](be, "numDevices") = &pjrt.Plugin{}, 1
+	*field[*pjrt.Plugin](be, "plugin") = &pjrt.Plugin{}
+	*field[int](be, "numDevices") = 1
 	*field[compute.Capabilities](be, "capabilities") = xla.Capabilities.Clone()
 	multiplyAsOnCUDA(be)
 	return be
 }
 
-// ProgramText returns the StableHLO of a finished builder of Absent, and the shapes of the program's outputs.
+// ProgramText returns a program's StableHLO and output shapes. b must be a finished builder of the Absent backend.
 func ProgramText(b compute.Builder) (text []byte, outputs []shapes.Shape, err error) {
 	for _, node := range *field[[]*xla.Node](b.Main(), "outputs") {
 		outputs = append(outputs, *field[shapes.Shape](node, "shape"))
@@ -130,7 +140,7 @@ func ProgramText(b compute.Builder) (text []byte, outputs []shapes.Shape, err er
 	return text, outputs, err
 }
 
-// fileVersion tells a file from another one that was at its path before.
+// fileVersion returns the size and modification time of a file, which change when the file is replaced.
 func fileVersion(path string) string {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -28,18 +28,17 @@ const (
 // programCache keeps compiled programs, so that the next process starts at once. They are
 // native code: the cache takes them only from files that nobody but this user can write.
 type programCache struct {
-	dir   string
-	maker string // what else a compiled program depends on: plugin, settings, processor
+	dir       string
+	commonKey string // the part of the key that all programs share: plugin, settings and processor
 }
 
-// cachedProgram is the place of a program in the cache. The file begins with the SHA-256 of
-// the rest.
+// cachedProgram is a program's file in the cache. It holds the program's SHA-256, followed by the program.
 type cachedProgram struct{ path string }
 
-// file returns the place for a program, compiled with some options.
+// file returns the cache file for a program's text and compile options.
 func (c programCache) file(program, options []byte) cachedProgram {
 	h := sha256.New()
-	for _, part := range [][]byte{[]byte(c.maker), options, program} {
+	for _, part := range [][]byte{[]byte(c.commonKey), options, program} {
 		fmt.Fprintf(h, "%d\n", len(part))
 		h.Write(part)
 	}
@@ -49,8 +48,9 @@ func (c programCache) file(program, options []byte) cachedProgram {
 // lock makes other processes wait that want to compile the same program.
 func (p cachedProgram) lock() (unlock func()) {
 	if err := os.MkdirAll(filepath.Dir(p.path), 0o700); err != nil {
-		return func() {} // then there is no cache
+		return func() {} // Without the directory there is no cache to lock.
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), compileTimeout)
 	defer cancel()
 	l := flock.New(p.path+".lock", flock.SetPermissions(0o600))
@@ -63,16 +63,23 @@ func (p cachedProgram) read() []byte {
 	if !diskcache.IsPrivate(filepath.Dir(p.path)) || !diskcache.IsPrivate(p.path) {
 		return nil
 	}
+
 	data, err := os.ReadFile(p.path)
-	if err != nil || len(data) < sha256.Size || sha256.Sum256(data[sha256.Size:]) != [sha256.Size]byte(data) {
+	if err != nil || len(data) < sha256.Size {
 		return nil
 	}
+	sum, program := data[:sha256.Size], data[sha256.Size:]
+	if sha256.Sum256(program) != [sha256.Size]byte(sum) {
+		return nil
+	}
+
 	diskcache.Touch(p.path)
-	return data[sha256.Size:]
+	return program
+
 }
 
-// write puts a compiled program into the cache, and removes those beyond its limits. That needs
-// no lock, because a program is read in one piece. The cache only saves time, so its errors are ignored.
+// write stores a compiled program, and trims the cache to its limits. Trimming needs no lock, because a program
+// is read in one piece. Errors are ignored, since the cache only saves time.
 func (p cachedProgram) write(data []byte) {
 	sum := sha256.Sum256(data)
 	_ = durable.WriteFile(p.path, append(sum[:], data...), 0o600)

@@ -24,6 +24,7 @@ func TestProgramCacheKeepsPrograms(t *testing.T) {
 	if got := p.read(); string(got) != "compiled" {
 		t.Errorf("the cache has %q, want the compiled program", got)
 	}
+
 	dir := filepath.Dir(p.path)
 	for _, other := range []cachedProgram{
 		programCache{dir, "plugin 2"}.file([]byte("program"), []byte("options")),
@@ -36,7 +37,7 @@ func TestProgramCacheKeepsPrograms(t *testing.T) {
 	}
 }
 
-// Compiled programs are native code, so the cache must not take everyone's.
+// Compiled programs are native code, so the cache must reject files that are damaged or that others can write.
 func TestProgramCacheRefuses(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -76,6 +77,7 @@ func TestProgramCacheForgetsUnusedPrograms(t *testing.T) {
 	if err := os.Chtimes(p.path, old, old); err != nil {
 		t.Fatal(err)
 	}
+
 	other := programCache{filepath.Dir(p.path), "plugin 1"}.file([]byte("another"), nil)
 	other.write([]byte("compiled"))
 	if p.read() != nil {
@@ -88,7 +90,7 @@ func TestProgramCacheForgetsUnusedPrograms(t *testing.T) {
 
 func TestProgramCacheHasASizeLimit(t *testing.T) {
 	p := keep(t, "compiled")
-	if err := os.Truncate(p.path, programsLimit); err != nil { // takes no space
+	if err := os.Truncate(p.path, programsLimit); err != nil { // The file is sparse.
 		t.Fatal(err)
 	}
 	programCache{filepath.Dir(p.path), "plugin 1"}.file([]byte("another"), nil).write([]byte("compiled"))

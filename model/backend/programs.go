@@ -23,8 +23,8 @@ func NewPrograms(be compute.Backend) *Programs {
 	return &Programs{be: be, compiled: map[string]*Graph{}}
 }
 
-// Run returns the outputs of the graph that build makes of the inputs. The caller frees them. name must tell apart all
-// graphs that have inputs of equal shapes.
+// Run executes the graph that build defines on the inputs, and returns its outputs, which the caller must free.
+// Graphs are cached by name and input shapes, so different graphs need different names.
 func (p *Programs) Run(name string, inputs []compute.Buffer, build func(g *Graph, in []*Node) []*Node) ([]compute.Buffer, error) {
 	g, err := p.graph(name, inputs, build)
 	if err != nil {
@@ -36,11 +36,13 @@ func (p *Programs) Run(name string, inputs []compute.Buffer, build func(g *Graph
 func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph, []*Node) []*Node) (*Graph, error) {
 	all := ShapesOf(inputs)
 	key := fmt.Sprint(name, all)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if g, ok := p.compiled[key]; ok {
 		return g, nil
 	}
+
 	g := NewGraph(p.be, "small")
 	in := make([]*Node, len(all))
 	for i, shape := range all {
@@ -49,6 +51,7 @@ func (p *Programs) graph(name string, inputs []compute.Buffer, build func(*Graph
 	if err := g.Compile(build(g, in)...); err != nil {
 		return nil, err
 	}
+
 	p.compiled[key] = g
 	return g, nil
 }

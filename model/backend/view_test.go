@@ -23,24 +23,28 @@ func TestComputesWithMemoryThatIsThere(t *testing.T) {
 		t.Skipf("only the CPU computes with the host's memory, and the tests run on %s", be.Kind())
 	}
 	if !be.CanView() {
-		t.Fatal("this version of go-xla has other fields: adapt view_cgo.go")
+		t.Fatal("this version of go-xla has other fields: adapt private_cgo.go")
 	}
+
 	const n = 1 << 16
 	x := make([]float32, n)
 	for i := range x {
 		x[i] = float32(i % 7)
 	}
+
 	in := mapped(t, floatbytes.Of(x))
 	shape := shapes.Make(dtypes.Float32, n/64, 64)
 	view, err := be.View(in, shape)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g := NewGraph(be.Compute(), t.Name())
 	if err := g.Compile(AddScalar(Parameter(g, "x", shape), 1)); err != nil {
 		t.Fatal(err)
 	}
 	defer g.Finalize()
+
 	for range 3 {
 		out, err := g.Executable().Execute([]compute.Buffer{view}, nil, 0)
 		if err != nil {
@@ -59,9 +63,11 @@ func TestComputesWithMemoryThatIsThere(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := view.Finalize(); err != nil {
 		t.Error(err)
 	}
+
 	if _, err := be.View(in[1:], shapes.Make(dtypes.Float32, n-1)); err == nil {
 		t.Error("View accepts an unaligned address")
 	}
@@ -77,11 +83,13 @@ func mapped(t *testing.T, b []byte) []float32 {
 	if err := os.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	m, err := mmap.Map(f, mmap.RDONLY, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"carillon/model/backend"
 )
 
-// XNNPACK, inside XLA's CPU plugin, caches the right-hand matrix of a product by its
+// XNNPACK, inside XLA's CPU plugin, caches the right-hand matrix of a matmul by its
 // address, and uses it even after other numbers were written there.
 func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
@@ -23,6 +23,7 @@ func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 		if err := g.Compile(MatMul(Parameter(g, "x", x), Parameter(g, "w", w))); err != nil {
 			t.Fatal(err)
 		}
+
 		ones := upload(t, be, x, 1)
 		for i := range 20 {
 			want := float32(i + 1)
@@ -31,6 +32,7 @@ func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got := make([]float32, rows*cols)
 			if err := out[0].ToFlatData(got); err != nil {
 				t.Fatal(err)
@@ -38,7 +40,9 @@ func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 			if got[0] != cols*want {
 				t.Fatalf("the product with weights of %v is %v, want %v", want, got[0], cols*want)
 			}
-			for _, b := range []compute.Buffer{weights, out[0]} { // the next weights get the same address
+
+			// Free the buffers, so that the next weights get the same address.
+			for _, b := range []compute.Buffer{weights, out[0]} {
 				if err := b.Finalize(); err != nil {
 					t.Fatal(err)
 				}
@@ -47,7 +51,7 @@ func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 	})
 }
 
-// upload moves a tensor of one number to the device.
+// upload returns a buffer that is filled with one value.
 func upload(t *testing.T, be *backend.Backend, shape shapes.Shape, value float32) compute.Buffer {
 	t.Helper()
 	flat := make([]float32, shape.Size())

@@ -17,12 +17,12 @@ import (
 // openCPU returns why this build has no XLA.
 func openCPU(context.Context, Options) (*Backend, error) { return nil, noXLA() }
 
-// openDevice returns the same.
+// openDevice returns why this build has no XLA.
 func openDevice(Options, Choice) (*Backend, error) { return nil, noXLA() }
 
 func temporaryBytes(compute.Executable) int64 { return 0 }
 
-// Compilations returns 0 and 0: they are XLA's.
+// Compilations returns zeros, because this build has no XLA.
 func Compilations() (compiled, loaded int) { return 0, 0 }
 
 func noXLA() error {
@@ -32,10 +32,10 @@ func noXLA() error {
 	return errors.New("this program was built without cgo; install a C compiler (gcc or clang), set CGO_ENABLED=1 and build it again")
 }
 
-// CanView reports whether View works: it needs XLA.
+// CanView returns false, because View needs XLA.
 func (b *Backend) CanView() bool { return false }
 
-// View always fails: it needs XLA.
+// View always fails, because this build has no XLA.
 func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 	return nil, errors.ErrUnsupported
 }
@@ -43,14 +43,14 @@ func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 // ProgramID returns 0: only XLA compiles equal programs once.
 func (b *Backend) ProgramID(compute.Executable) uintptr { return 0 }
 
-// Alias returns false: it needs XLA.
+// Alias returns false, because this build has no XLA.
 func Alias(*graph.Node, int) bool { return false }
 
-// IsCompiling returns false: it is about XLA.
+// IsCompiling returns false, because this build has no XLA.
 func IsCompiling() bool { return false }
 
-// MachineDependent returns nil: it is about XLA's programs.
+// MachineDependent returns nil, because this build has no XLA.
 func MachineDependent() []string { return nil }
 
-// Computing does nothing: it is for XLA's threads.
+// Computing does nothing, because this build has no XLA.
 func Computing() (done func()) { return func() {} }

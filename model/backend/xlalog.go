@@ -20,7 +20,7 @@ type xlaLog struct {
 	printsErrors atomic.Bool // the user has asked for XLA's log
 
 	mu     sync.Mutex
-	errors []loggedError // the latest, each message once
+	errors []loggedError // the latest errors, without duplicates
 }
 
 type loggedError struct {
@@ -28,7 +28,7 @@ type loggedError struct {
 	time    time.Time
 }
 
-// An error comes with the last few messages, unless they are too old to be its cause.
+// These constants limit the logged messages that are added to an error. Older ones are unlikely to be its cause.
 const (
 	maxLoggedErrors = 3
 	maxLogAge       = 30 * time.Second
@@ -37,7 +37,7 @@ const (
 // errorLine matches an error in the format of Abseil's logging, and captures the first line of its message.
 var errorLine = regexp.MustCompile(`^E\d{4} [^\]\n]*\] (.*)`)
 
-// record takes a whole message, which may have several lines, and reports whether it is an error.
+// record keeps a log message if it is an error, and reports whether it is. The message may have several lines.
 func (l *xlaLog) record(text []byte, now time.Time) bool {
 	match := errorLine.FindSubmatch(text)
 	if match == nil {
@@ -54,7 +54,7 @@ func (l *xlaLog) record(text []byte, now time.Time) bool {
 	return true
 }
 
-// take returns the recent messages, and forgets all.
+// take returns the recent messages, and empties the log.
 func (l *xlaLog) take() (messages []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -68,7 +68,7 @@ func (l *xlaLog) take() (messages []string) {
 	return messages
 }
 
-// explain returns an error of a plugin with the errors that XLA has logged since the last one, and with the fix if one is known.
+// explain adds to a plugin's error the errors that XLA has logged since the previous call, and the fix if one is known.
 func (l *xlaLog) explain(err error) error {
 	isKnown := func(message string) bool { return strings.Contains(err.Error(), message) }
 

@@ -51,6 +51,6 @@ func captureXLAErrors() (restore func()) {
 		return func() {}
 	}
 
-	_ = os.Setenv(logLevelEnv, "2") // it fails only for an invalid name
+	_ = os.Setenv(logLevelEnv, "2") // Setenv fails only for an invalid name.
 	return func() { _ = os.Setenv(logLevelEnv, level) }
 }

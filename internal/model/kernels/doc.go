@@ -1,14 +1,14 @@
-// Package kernels computes matrix products and sums for XLA's CPU plugin, in a defined order.
+// Package kernels computes matmuls and sums for XLA's CPU plugin, in a defined order.
 //
 // Float additions round, so their order changes the result. XLA and every BLAS choose it by the
 // processor, the shapes and the number of threads. These kernels do not, and give the same bits with
 // AVX2, AVX-512 and NEON, on any number of threads.
 //
-// A third kernel expands weights of 4 bits. It changes only the speed.
+// A third kernel dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster.
 //
 // # Exact definitions
 //
-// A number of a product c = a·b is one chain of fused multiply-adds in float32:
+// Each element of a matmul c = a·b is one chain of fused multiply-adds in float32:
 //
 //	s = 0
 //	for k in 0, 1, ...: s = fma(a[m][k], b[k][n], s)
@@ -20,14 +20,14 @@
 //
 // XLA's threads flush denormal numbers to zero, so the kernels do, too.
 //
-// # How
+// # Implementation
 //
 // The kernels are C, because XLA calls them thousands of times in a step, from its own threads. product.h and sum.h
 // have the algorithms, a file for each instruction set has their vector operations, and ffi.c connects them to
 // XLA. Package backend puts the calls into the graph.
 //
-// A product runs on the thread that runs its program. If fewer batches are being computed than XLA's pool has threads,
-// those share its columns.
+// A matmul runs on the thread that runs its program. If XLA's pool has more threads than there are batches being
+// computed, the idle threads take some of its columns.
 //
 // The package is empty unless the build has cgo, for Linux on amd64 or arm64.
 package kernels

@@ -23,21 +23,21 @@ typedef struct { size_t size; void *extensions; int64_t count; void *types, *nam
 typedef struct { size_t size; extension *extensions; ffi *api; void *context; int stage; buffers args, results; attributes attributes; } frame;
 
 enum { METADATA_EXTENSION = 1, FFI_EXTENSION = 5 };                       // types of extensions
-enum { CREATE_ERROR = 0, POOL_SCHEDULE = 11, POOL_THREADS = 12 };         // places in ffi.functions
+enum { CREATE_ERROR = 0, POOL_SCHEDULE = 11, POOL_THREADS = 12 };         // indices into ffi.functions
 enum { RESOURCE_EXHAUSTED = 8 };                                          // an error code
 enum { WORTH_SHARING = 1 << 22, PIECES_PER_THREAD = 3, PIECE_COLUMNS = 64 };
 
 static const kernels *_Atomic chosen;
 static pthread_key_t scratch_key;
-static atomic_long running; // batches
+static atomic_long running; // number of batches being computed
 
-// scratch returns this thread's memory for the product, or NULL if there is none.
+// scratch returns this thread's scratch memory for matmuls, or NULL if it cannot be allocated.
 static float *scratch(void) {
 	if (!pthread_getspecific(scratch_key)) pthread_setspecific(scratch_key, aligned_alloc(64, SCRATCH * sizeof(float)));
 	return pthread_getspecific(scratch_key);
 }
 
-// work is a batch of products. Each is cut into pieces of width columns, which any thread may take.
+// work is a batch of matmuls. Each is cut into pieces of width columns, which any thread may take.
 typedef struct { product p; long batch, cuts, width; atomic_long next, done, users; } work;
 
 static void take_pieces(work *w, float *memory) {
@@ -49,7 +49,7 @@ static void take_pieces(work *w, float *memory) {
 	}
 }
 
-// leave frees the work after its last user: a helper may start when all pieces are done.
+// leave frees the work after its last user. The caller cannot free it, because a helper may start after all pieces are done.
 static void leave(work *w) {
 	if (--w->users == 0) free(w);
 }
@@ -57,7 +57,7 @@ static void leave(work *w) {
 static void help(void *w) { take_pieces(w, scratch()), leave(w); }
 
 // threads_for returns how many threads should do the work: this batch's share of the pool, if the work is
-// large. Reading a weight takes as long as 16 rows.
+// large. Reading the weights costs as much as multiplying 16 more rows.
 static long threads_for(const frame *f, const work *w) {
 	int64_t pool = 1;
 	struct { size_t size; void *extensions, *context; int64_t *threads; } ask = {sizeof ask, NULL, f->context, &pool};
@@ -82,7 +82,7 @@ static void share(const frame *f, work *w, long threads) {
 	leave(w);
 }
 
-// tell_version answers XLA's first call of a handler, and returns 0 for all others.
+// tell_version returns 1 if it has answered XLA's query for a handler's metadata, and 0 if this is a normal call.
 static int tell_version(const frame *f) {
 	if (!f->extensions || f->extensions->type != METADATA_EXTENSION) return 0;
 	struct { extension e; struct { size_t size; version version; uint32_t traits; } *metadata; } *ask = (void *)f->extensions;

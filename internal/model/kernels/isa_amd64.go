@@ -9,8 +9,8 @@ import "golang.org/x/sys/cpu"
 
 var hasAVX2 = cpu.X86.HasAVX2 && cpu.X86.HasFMA
 
-// all has the fastest first.
+// all lists the instruction sets with kernels, the fastest first.
 var all = []ISA{
-	{"avx512", hasAVX2 && cpu.X86.HasAVX512F, &C.carillon_avx512},
-	{"avx2", hasAVX2, &C.carillon_avx2},
+	{Name: "avx512", available: hasAVX2 && cpu.X86.HasAVX512F, kernels: &C.carillon_avx512},
+	{Name: "avx2", available: hasAVX2, kernels: &C.carillon_avx2},
 }

@@ -5,4 +5,4 @@ package kernels
 // #include "kernels.h"
 import "C"
 
-var all = []ISA{{"neon", true, &C.carillon_neon}}
+var all = []ISA{{Name: "neon", available: true, kernels: &C.carillon_neon}}

@@ -14,14 +14,14 @@ import (
 	"unsafe"
 )
 
-// MaxISAEnv is the environment variable that keeps the kernels from using an instruction set, such as AVX-512
-// with "avx2". It changes the speed, not the bits.
+// MaxISAEnv is the environment variable that names the best instruction set that the kernels may use. For example,
+// "avx2" disables AVX-512. It changes the speed, not the bits.
 const MaxISAEnv = "CARILLON_MAX_ISA"
 
-// An ISA is the kernels for an instruction set.
+// An ISA is an instruction set and its kernels.
 type ISA struct {
 	Name      string
-	available bool // this processor has it
+	available bool // whether this processor supports the instruction set
 	kernels   *C.kernels
 }
 
@@ -36,6 +36,7 @@ func Best() (*ISA, error) {
 		}
 		allowed = all[i:]
 	}
+
 	if i := slices.IndexFunc(allowed, func(isa ISA) bool { return isa.available }); i >= 0 {
 		return &allowed[i], nil
 	}
@@ -57,7 +58,7 @@ func Available() (names []string) {
 	return names
 }
 
-// Register makes the calls known to a plugin; api is its PJRT_Api. Call it once in a process.
+// Register registers the kernels as custom calls with a plugin's PJRT_Api. Call it once in a process.
 func Register(api unsafe.Pointer) error {
 	if C.carillon_register(api) == 0 {
 		return errors.New("the plugin rejects custom calls")
@@ -65,8 +66,8 @@ func Register(api unsafe.Pointer) error {
 	return nil
 }
 
-// Count changes the number of batches that are being computed. They share the threads.
-func Count(change int) { C.carillon_count(C.long(change)) }
+// AddBatches adds change to the number of batches being computed, from which a matmul knows how many threads are idle.
+func AddBatches(change int) { C.carillon_count(C.long(change)) }
 
 // A Call is a custom call of XLA with operands in row-major order. Its one attribute is Sizes.
 type Call struct {
@@ -74,21 +75,19 @@ type Call struct {
 	Sizes  []int
 }
 
-// Product returns the call for c [batch, m, n] = a·b. a is [batch, m, k], or if transposed [batch, k, m];
+// MatMul returns the call for c [batch, m, n] = a·b. a is [batch, m, k], or if transposed [batch, k, m];
 // b is [batch, k, n], or if transposed [batch, n, k]. All sizes are at least 1.
-func Product(batch, m, n, k int, aTransposed, bTransposed bool) Call {
-	am := k
-	ak := 1
-	bk := n
-	bn := 1
+func MatMul(batch, m, n, k int, aTransposed, bTransposed bool) Call {
+	// These are the strides of a along m and k, and of b along k and n.
+	am, ak := k, 1
 	if aTransposed {
-		am = 1
-		ak = m
+		am, ak = 1, m
 	}
+	bk, bn := n, 1
 	if bTransposed {
-		bk = 1
-		bn = k
+		bk, bn = 1, k
 	}
+
 	return Call{Target: "carillon_product", Sizes: []int{batch, m, n, k, am, ak, bk, bn}}
 }
 
@@ -97,6 +96,7 @@ func Sum(outer, k, inner int) Call {
 	return Call{Target: "carillon_sum", Sizes: []int{outer, k, inner}}
 }
 
-// Expansion returns the call for y [blocks, 64], of codes uint8 [blocks, 32], scales [blocks] and levels [16]. Numbers i
-// and i+32 of a block are its scale times the levels that the low and the high half of byte i name.
+// Expansion returns the call that dequantizes 4-bit weights to y [blocks, 64]. Its operands are codes uint8
+// [blocks, 32], scales [blocks] and levels [16]. The low and the high half of a block's byte i are indices into
+// levels. Multiplied by the block's scale, those levels give elements i and i+32.
 func Expansion(blocks int) Call { return Call{Target: "carillon_expansion", Sizes: []int{blocks}} }

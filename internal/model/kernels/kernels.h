@@ -1,4 +1,4 @@
-// What kernels.go, ffi.c and the files for each instruction set share. doc.go defines the results.
+// These declarations are shared by kernels.go, ffi.c and the file of each instruction set. doc.go defines the results.
 
 // product is c [m, n] = a [m, k] · b [k, n]. am, ak, bk and bn are strides, and one of each pair is 1.
 typedef struct { const float *a, *b; float *c; long m, n, k, am, ak, bk, bn; } product;
@@ -22,7 +22,7 @@ enum { MAX_DEPTH = 384, MAX_BLOCK = 96 * 1024, SCRATCH = MAX_BLOCK + 8 * MAX_DEP
 
 extern const kernels carillon_avx2, carillon_avx512, carillon_neon;
 
-// carillon_expand_avx2 serves AVX-512 too: the memory limits it.
+// carillon_expand_avx2 is used with AVX-512 too, because memory bandwidth limits its speed.
 void carillon_expand_avx2(const expansion *e);
 
 // carillon_register makes the kernels custom calls of a PJRT plugin. It returns 0 if the plugin refuses.

@@ -40,7 +40,7 @@ INLINE void prefetch(prefetcher *f) {
 	}
 }
 
-// prefetcher_of returns one that gets through a block with a number of calls.
+// prefetcher_of returns a prefetcher that covers a block within the given number of calls.
 INLINE prefetcher prefetcher_of(const product *p, block b, long calls) {
 	prefetcher f = {p->b + b.k * p->bk + b.n * p->bn, b.depth, b.width, p->bk};
 	if (p->bn != 1) f.runs = b.width, f.length = b.depth, f.stride = p->bn;
@@ -107,7 +107,7 @@ TARGET static __attribute__((noinline)) void multiply_any_tile(long rows, const 
 	switch (rows * 4 + divide_up(t->columns, WIDTH)) { CASES(1) CASES(2) CASES(3) CASES(4) CASES(5) CASES(6) }
 }
 
-// pack_rows copies the rows of a tile if they lie in memory as columns: else each term would be in another page.
+// pack_rows copies the rows of a tile if they lie in memory as columns. Otherwise each term would be in another page.
 INLINE void pack_rows(tile *t, long rows, float *to) {
 	for (long k = 0; k < t->depth; k++)
 		for (long r = 0; r < rows; r += WIDTH) store(to + k * 8 + r, load(t->a + k * t->ak + r, rows - r), least(WIDTH, 8));

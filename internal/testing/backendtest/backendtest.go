@@ -39,11 +39,11 @@ func CPU(t testing.TB) *backend.Backend {
 	return be
 }
 
-// FakeGPU returns a new stand-in for a device with a memory limit in bytes; 0 means no limit. It skips the test if there is
-// no XLA.
+// FakeGPU returns a new fake GPU with a memory limit in bytes; 0 means no limit. It skips the test without XLA.
 func FakeGPU(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
 	CPU(t)
+
 	be, err := backend.Open(t.Context(), backend.Options{Name: backend.FakeGPU, Memory: memory})
 	if err != nil {
 		t.Fatal(err)
@@ -52,14 +52,14 @@ func FakeGPU(t testing.TB, memory int64) *backend.Backend {
 	return be
 }
 
-// FakeGPUOnGo is FakeGPU on the Go backend, which compiles nothing and is always there.
+// FakeGPUOnGo returns a fake GPU that computes on the Go backend, which compiles nothing and is always available.
 func FakeGPUOnGo(t testing.TB, memory int64) *backend.Backend {
 	t.Helper()
 	device := fakegpu.New(Go(t).Compute(), memory, func(compute.Executable) int64 { return 0 }, fakegpu.Fault{})
 	return backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU, Memory: memory}, slog.New(slog.DiscardHandler))
 }
 
-// TimedFakeGPU returns a fake GPU that computes on host, and takes set times.
+// TimedFakeGPU returns a fake GPU that computes on host, and delays its programs and copies according to speed.
 func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed) *backend.Backend {
 	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 }
@@ -74,7 +74,7 @@ func Device(t testing.TB) *backend.Backend {
 }
 
 // Each runs a test on the Go backend and on XLA, which runs on the device that DeviceEnv
-// names if it is set. Each is a subtest.
+// names if it is set. Each run is a subtest.
 func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 	t.Run(backend.Go, func(t *testing.T) { test(t, Go(t)) })
 	name := backend.CPU
@@ -86,7 +86,7 @@ func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 
 // DeviceEnv is the environment variable that makes tests compute on a device instead of
 // XLA's CPU plugin, such as cuda:/path/of/xla_cuda_plugin.so. The device is opened without
-// a trial: the tests check what it computes.
+// the device test, since the tests check its results themselves.
 const DeviceEnv = "CARILLON_TEST_DEVICE"
 
 var (

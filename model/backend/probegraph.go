@@ -15,34 +15,33 @@ import (
 	"carillon/internal/floatbytes"
 )
 
-// The trial graph has what fine-tuning needs and devices are known to get wrong: rows
-// gathered from a table, some of them often and row 0 among them, whose gradient is a
-// scatter; matrix products; attention; sums and maxima; products of bfloat16. It is
-// independent of any model.
+// The probe graph is independent of any model. It has the operations that fine-tuning needs and that devices are
+// known to get wrong: an embedding lookup with repeated rows, including row 0, whose gradient is a scatter;
+// matmuls in float32 and bfloat16; attention; sums and maxima.
 const (
-	trialRows   = 8   // sequences
-	trialLen    = 32  // tokens per sequence
-	trialWidth  = 64  // numbers per token
-	trialHidden = 256 // numbers per token in the hidden layer
-	trialVocab  = 96  // rows of the table
+	probeRows   = 8   // sequences
+	probeLen    = 32  // tokens per sequence
+	probeWidth  = 64  // numbers per token
+	probeHidden = 256 // numbers per token in the hidden layer
+	probeVocab  = 96  // rows of the table
 )
 
-// trialRuns is how often the compiled trial graph runs; each run must give the same bits.
-const trialRuns = 3
+// probeRuns is how often the compiled probe graph runs; each run must give the same bits.
+const probeRuns = 3
 
-// A trialOutput is one output of the trial graph. tolerance limits its difference from the
-// Go backend's, relative to the largest value. Float32 leaves about 1e-6; TF32 (10-bit)
-// products, the likeliest fault, 5e-4.
-type trialOutput struct {
+// A probeOutput is one output of the probe graph. tolerance limits its difference from the Go backend's output,
+// relative to the largest value. Rounding in float32 causes differences of about 1e-6. Matmuls in TF32, the
+// likeliest fault, cause 5e-4.
+type probeOutput struct {
 	name      string
 	tolerance float64
 	values    []float32
 }
 
-// trialOutputs returns the outputs in the graph's order, without values.
-func trialOutputs() []trialOutput {
+// probeOutputs returns the outputs in the graph's order, without values.
+func probeOutputs() []probeOutput {
 	const exact = 2e-5
-	return []trialOutput{
+	return []probeOutput{
 		{name: "loss", tolerance: exact},
 		{name: "attention", tolerance: exact},
 		{name: "maxima", tolerance: exact},
@@ -53,34 +52,38 @@ func trialOutputs() []trialOutput {
 	}
 }
 
-// trialGraph builds the graph. ids is [rows, len], table [vocab, width], q [width, width]
+// probeGraph builds the graph. ids is [rows, len], table [vocab, width], q [width, width]
 // and w [width, hidden].
-func trialGraph(ids, table, q, w *Node) []*Node {
+func probeGraph(ids, table, q, w *Node) []*Node {
 	x := Gather(table, ExpandAxes(ids, -1))                                            // [rows, len, width]
 	scores := MulScalar(Einsum("btd,bsd->bts", Einsum("btd,de->bte", x, q), x), 0.125) // [rows, len, len]
 	attention := Softmax(scores, -1)
 	x = Add(x, Einsum("bts,bsd->btd", attention, x))
+
 	h := Tanh(Einsum("btd,dh->bth", x, w)) // [rows, len, hidden]
 	half := Einsum("btd,dh->bth", ConvertDType(x, dtypes.BFloat16), ConvertDType(w, dtypes.BFloat16))
 	x = Add(x, Einsum("bth,dh->btd", h, w))
+
 	logits := LogSoftmax(Einsum("btd,vd->btv", x, table), -1) // [rows, len, vocab]
-	hits := OneHot(ids, trialVocab, dtypes.Float32)
+	hits := OneHot(ids, probeVocab, dtypes.Float32)
 	loss := Neg(ReduceAllMean(ReduceSum(Mul(hits, logits), -1)))
+
 	outputs := []*Node{loss, attention, ReduceMax(h, 1), ConvertDType(half, dtypes.Float32)}
 	return append(outputs, Gradient(loss, table, q, w)...)
 }
 
-// trialInputs returns the same inputs on every machine: no random numbers.
-func trialInputs() []any {
-	ids := make([]int32, trialRows*trialLen)
+// probeInputs returns the inputs of the probe graph, which are the same on every machine.
+func probeInputs() []any {
+	ids := make([]int32, probeRows*probeLen)
 	for i := range ids {
-		ids[i] = int32(i * i % 29 % trialVocab)
+		ids[i] = int32(i * i % 29 % probeVocab)
 	}
+
 	return []any{
-		tensors.FromFlatDataAndDimensions(ids, trialRows, trialLen),
-		ramp(trialVocab, trialWidth, 1),
-		ramp(trialWidth, trialWidth, 0.3),
-		ramp(trialWidth, trialHidden, 0.2),
+		tensors.FromFlatDataAndDimensions(ids, probeRows, probeLen),
+		ramp(probeVocab, probeWidth, 1),
+		ramp(probeWidth, probeWidth, 0.3),
+		ramp(probeWidth, probeHidden, 0.2),
 	}
 }
 
@@ -93,26 +96,28 @@ func ramp(rows, cols int, scale float32) *tensors.Tensor {
 	return tensors.FromFlatDataAndDimensions(v, rows, cols)
 }
 
-// runTrialGraph compiles the trial graph once and runs it n times.
-func runTrialGraph(b compute.Backend, n int) ([][]trialOutput, error) {
-	return runGraph(b, n, trialGraph, trialInputs, trialOutputs)
+// runProbeGraph compiles the probe graph once and runs it n times.
+func runProbeGraph(b compute.Backend, n int) ([][]probeOutput, error) {
+	return runGraph(b, n, probeGraph, probeInputs, probeOutputs)
 }
 
 // runGraph compiles a graph once and runs it n times.
 func runGraph[Func ExecGraphFn](
-	b compute.Backend, n int, graph Func, inputs func() []any, named func() []trialOutput,
-) ([][]trialOutput, error) {
+	b compute.Backend, n int, graph Func, inputs func() []any, named func() []probeOutput,
+) ([][]probeOutput, error) {
 	e, err := NewExec(b, graph)
 	if err != nil {
 		return nil, fmt.Errorf("compile the trial's graph: %w", err)
 	}
 	defer e.Finalize()
-	var runs [][]trialOutput
+
+	var runs [][]probeOutput
 	for range n {
 		out, err := e.Call(inputs()...)
 		if err != nil {
 			return nil, fmt.Errorf("run the trial's graph: %w", err)
 		}
+
 		outputs := named()
 		for i, t := range out {
 			if err := tensors.ConstFlatData(t, func(v []float32) { outputs[i].values = slices.Clone(v) }); err != nil {
@@ -124,22 +129,27 @@ func runGraph[Func ExecGraphFn](
 	return runs, nil
 }
 
-// RunTestGraphs runs the programs of the device test once, and ignores their results: for a device that only compiles.
+// RunTestGraphs runs the programs of the device test once, and ignores their results. It is meant for a backend
+// that only compiles.
 func RunTestGraphs(b *Backend) error {
-	_, err := runTrialGraph(b.compute, 1)
-	if err == nil && b.Kind() != TPU {
-		_, _, err = runAttentions(b.compute)
+	if _, err := runProbeGraph(b.compute, 1); err != nil {
+		return err
 	}
+	if b.Kind() == TPU {
+		return nil
+	}
+
+	_, _, err := runAttentions(b.compute)
 	return err
 }
 
 // compareOutputs compares the outputs of several runs with want. worst is the largest
 // relative error of the float32 outputs. It is an error if an output is too far off or if the runs
 // differ.
-func compareOutputs(runs [][]trialOutput, want []trialOutput) (worst float64, err error) {
+func compareOutputs(runs [][]probeOutput, want []probeOutput) (worst float64, err error) {
 	for i, got := range runs[0] {
 		diff := relativeError(got.values, want[i].values)
-		if !(diff <= got.tolerance) { // also true for NaN
+		if diff > got.tolerance || math.IsNaN(diff) {
 			return diff, fmt.Errorf("its results are wrong: %s is off by %.0e of its largest value, more than %.0e",
 				got.name, diff, got.tolerance)
 		}
@@ -147,6 +157,7 @@ func compareOutputs(runs [][]trialOutput, want []trialOutput) (worst float64, er
 			worst = max(worst, diff)
 		}
 	}
+
 	for _, run := range runs[1:] {
 		for i, got := range run {
 			if !bytes.Equal(floatbytes.Of(got.values), floatbytes.Of(runs[0][i].values)) {
@@ -158,11 +169,12 @@ func compareOutputs(runs [][]trialOutput, want []trialOutput) (worst float64, er
 }
 
 // relativeError returns the largest difference between two tensors relative to the largest
-// value of want, or NaN if there is one.
+// value of want. It returns NaN if any difference is NaN.
 func relativeError(got, want []float32) float64 {
 	if len(got) != len(want) {
 		return math.Inf(1)
 	}
+
 	var diff, largest float64
 	for i, w := range want {
 		d := math.Abs(float64(got[i]) - float64(w))

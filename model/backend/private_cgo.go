@@ -17,11 +17,10 @@ import (
 	"github.com/gomlx/gomlx/core/graph"
 )
 
-// PJRT can make buffers from existing memory, and so can go-xla's client. But xla.Backend,
-// which has the client, offers that only for memory that it allocated. So this file reads
-// and sets its unexported fields, if this version has them; a test fails if it does not.
+// This file uses unexported fields of go-xla and GoMLX for what their APIs do not offer. UPGRADING.md lists each
+// field, and the test that fails if it changes.
 
-// xla returns go-xla's backend, if this is one.
+// xla returns the go-xla backend that b computes on. It returns false for the Go backend and for devices.
 func (b *Backend) xla() (*xla.Backend, bool) {
 	if o, ok := b.compute.(ordered); ok {
 		return o.Backend, true
@@ -33,28 +32,37 @@ func (b *Backend) xla() (*xla.Backend, bool) {
 // CanView reports whether View works.
 func (b *Backend) CanView() bool {
 	be, ok := b.xla()
-	return ok && b.Kind() == CPU && be.HasSharedBuffers() &&
-		has[xla.Backend, *pjrt.Client]("client") && has[xla.Buffer, *pjrt.Buffer]("pjrtBuffer") && has[xla.Buffer, *xla.Backend]("backend")
+	if !ok || b.Kind() != CPU || !be.HasSharedBuffers() {
+		return false
+	}
+
+	return hasField[xla.Backend, *pjrt.Client]("client") &&
+		hasField[xla.Buffer, *pjrt.Buffer]("pjrtBuffer") &&
+		hasField[xla.Buffer, *xla.Backend]("backend")
 }
 
 // View returns a buffer of a shape that uses the memory of x, without a copy. x must be
-// host memory outside of Go's heap, start at a multiple of ViewAlignment, and not change
+// pinned or outside of Go's heap, start at a multiple of ViewAlignment, and not change
 // until the buffer is finalized.
 func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) {
 	if !b.CanView() {
 		return nil, fmt.Errorf("the %s backend cannot use existing memory: %w", b.Kind(), errors.ErrUnsupported)
 	}
+
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(x)))
 	if shape.DType != dtypes.Float32 || shape.Size() != len(x) || at%ViewAlignment != 0 {
 		return nil, fmt.Errorf("view of %d numbers at address %#x as %v: expected as many float32, at a multiple of %d",
 			len(x), at, shape, ViewAlignment)
 	}
+
+	// The PJRT client can wrap any memory, but xla.Backend offers that only for memory that it has allocated.
 	be, _ := b.xla()
 	client := *field[*pjrt.Client](be, "client")
 	view, err := client.CreateViewOfDeviceBuffer(unsafe.Pointer(unsafe.SliceData(x)), shape.DType, shape.Dimensions)
 	if err != nil {
 		return nil, err
 	}
+
 	buffer := &xla.Buffer{}
 	*field[*xla.Backend](buffer, "backend") = be
 	*field[*pjrt.Buffer](buffer, "pjrtBuffer") = view
@@ -64,28 +72,29 @@ func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) 
 // ProgramID returns a number that executables share if their programs are equal and compiled
 // once. It is 0 if that is not known.
 func (b *Backend) ProgramID(x compute.Executable) uintptr {
-	if reported, ok := innermost(x).(Compiled); ok {
-		return reported.ProgramID()
-	}
-	if x, ok := innermost(x).(*xla.Executable); ok {
-		return reflect.ValueOf(loadedOf(x)).Elem().FieldByName("wrapper").Elem().FieldByName("c").Pointer()
+	switch x := innermost(x).(type) {
+	case externalExecutable:
+		return x.ProgramID()
+	case *xla.Executable:
+		wrapper := reflect.ValueOf(loadedOf(x)).Elem().FieldByName("wrapper")
+		return wrapper.Elem().FieldByName("c").Pointer()
 	}
 	return 0
 }
 
 // temporaryBytes returns the memory that a program needs besides its inputs and outputs, according to its compiler.
 func temporaryBytes(x compute.Executable) int64 {
-	if reported, ok := innermost(x).(Compiled); ok {
-		return reported.TemporaryBytes()
-	}
-	if x, ok := innermost(x).(*xla.Executable); ok {
+	switch x := innermost(x).(type) {
+	case externalExecutable:
+		return x.TemporaryBytes()
+	case *xla.Executable:
 		return loadedOf(x).OnDeviceMemoryUsageStats.Temporary
 	}
 	return 0
 }
 
-// Compiled is an executable of Absent's programs, compiled elsewhere.
-type Compiled interface {
+// externalExecutable is implemented by executables that were built with the Absent backend and compiled outside of go-xla.
+type externalExecutable interface {
 	ProgramID() uintptr
 	TemporaryBytes() int64
 }
@@ -102,24 +111,25 @@ func loadedOf(x *xla.Executable) *pjrt.LoadedExecutable {
 	return *field[*pjrt.LoadedExecutable](x, "exec")
 }
 
-// has reports whether a struct has a field of a name and type.
-func has[Struct, Field any](name string) bool {
+// hasField reports whether a struct hasField a field of a name and type.
+func hasField[Struct, Field any](name string) bool {
 	f, ok := reflect.TypeFor[Struct]().FieldByName(name)
 	return ok && f.Type == reflect.TypeFor[Field]()
 }
 
-// field returns a pointer to a struct's field, exported or not.
+// field returns a pointer to a struct's field, exported or not. It does not check that the field has type Field.
 func field[Field any](in any, name string) *Field {
 	return (*Field)(unsafe.Pointer(reflect.ValueOf(in).Elem().FieldByName(name).UnsafeAddr()))
 }
 
-// Alias makes XLA write a program's output, by its index, into the memory of a parameter of equal shape. Execute must then
-// be told to donate that input, or it copies it first. It returns false for a graph of another backend.
+// Alias makes XLA write the output with the given index into the memory of a parameter of equal shape. The caller
+// of Execute must then donate that input, or XLA copies it first. Alias returns false if the backend is not XLA.
 func Alias(parameter *graph.Node, output int) bool {
 	node, ok := valueOf(parameter).(*xla.Node)
 	if !ok {
 		return false
 	}
+
 	value := *field[*stablehlo.Value](node, "value")
 	if value.Attributes == nil {
 		value.Attributes = map[string]any{}

@@ -9,29 +9,32 @@ import (
 	"carillon/internal/flash"
 )
 
-// The test of flash attention has grouped keys, and a length that is several of cuDNN's tiles but no multiple of one.
-// The tiles' sums are where bits could differ between runs.
+// The test of flash attention uses grouped-query attention. Its length spans several of cuDNN's tiles and is not
+// a multiple of the tile size, because the sums across tiles are where bits could differ between runs.
 const (
-	flashRows, flashLen      = 2, 520
-	flashHeads, flashKVHeads = 4, 2
-	flashWidth               = 64
+	flashRows    = 2
+	flashLen     = 520
+	flashHeads   = 4
+	flashKVHeads = 2
+	flashWidth   = 64
 )
 
 // tryFlashAttention returns an error unless flash attention and its gradient give the same bits in each run, and are
 // near those of plain attention in float32.
 func tryFlashAttention(b compute.Backend) error {
 	fused, plain, err := runAttentions(b)
-	if err == nil {
-		_, err = compareOutputs(fused, plain[0])
+	if err != nil {
+		return err
 	}
+	_, err = compareOutputs(fused, plain[0])
 	return err
 }
 
-func runAttentions(b compute.Backend) (fused, plain [][]trialOutput, err error) {
+func runAttentions(b compute.Backend) (fused, plain [][]probeOutput, err error) {
 	if plain, err = runGraph(b, 1, withGradients(plainAttention), flashInputs, flashOutputs); err != nil {
 		return nil, nil, err
 	}
-	fused, err = runGraph(b, trialRuns, withGradients(flash.Attention), flashInputs, flashOutputs)
+	fused, err = runGraph(b, probeRuns, withGradients(flash.Attention), flashInputs, flashOutputs)
 	return fused, plain, err
 }
 
@@ -52,13 +55,21 @@ func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k
 }
 
 func flashInputs() []any {
-	const queries, keys = flashRows * flashHeads * flashLen, flashRows * flashKVHeads * flashLen
-	return []any{ramp(queries, flashWidth, 1), ramp(keys, flashWidth, 0.8), ramp(keys, flashWidth, 2), ramp(queries, flashWidth, 0.5)}
+	const (
+		queries = flashRows * flashHeads * flashLen
+		keys    = flashRows * flashKVHeads * flashLen
+	)
+	return []any{
+		ramp(queries, flashWidth, 1),   // q
+		ramp(keys, flashWidth, 0.8),    // k
+		ramp(keys, flashWidth, 2),      // v
+		ramp(queries, flashWidth, 0.5), // dy
+	}
 }
 
-func flashOutputs() []trialOutput {
-	const half = 3e-2 // bfloat16 has 8 bits
-	return []trialOutput{
+func flashOutputs() []probeOutput {
+	const half = 3e-2 // bfloat16 has 8 significant bits.
+	return []probeOutput{
 		{name: "the attention's output", tolerance: half},
 		{name: "the gradient of the queries", tolerance: half},
 		{name: "the gradient of the keys", tolerance: half},

@@ -18,10 +18,10 @@ import (
 	"carillon/model/backend"
 )
 
-// faultEnv names the fault of the process that tries a device, which is this test program.
+// faultEnv selects the behavior of this test binary when it runs as the probe process.
 const faultEnv = "CARILLON_TEST_FAULT"
 
-// faults are what that process does, by name.
+// faults holds the main function of the probe process for each value of faultEnv.
 var faults = map[string]func() error{
 	"none": func() error {
 		return backend.ProbeCommand(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
@@ -52,7 +52,7 @@ func fakePlugin(t *testing.T) string {
 }
 
 // withGPU returns options for a system with a GPU. If file is not "", a link to it is the
-// GPU's plugin, in a folder where go-xla looks for one.
+// GPU's plugin, in a directory where go-xla looks for one.
 func withGPU(t *testing.T, file string) backend.Options {
 	t.Helper()
 	root := t.TempDir()
@@ -65,6 +65,7 @@ func withGPU(t *testing.T, file string) backend.Options {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PJRT_PLUGIN_LIBRARY_PATH", plugins)
 	return backend.OnSystem(root, backend.Options{Prober: []string{os.Args[0]}, Offline: true, CacheDir: cacheWithoutCUDA(t)})
 }
@@ -86,19 +87,25 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 	backendtest.CPU(t)
 	t.Setenv(faultEnv, "none")
 	t.Setenv("XLA_FLAGS", "--xla_gpu_autotune_level=4")
+
 	var log, progress bytes.Buffer
 	o := backend.Options{
-		Name: "cuda:" + fakePlugin(t), Prober: []string{os.Args[0]}, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: &progress,
+		Name:     "cuda:" + fakePlugin(t),
+		Prober:   []string{os.Args[0]},
+		Log:      slog.New(slog.NewTextHandler(&log, nil)),
+		Progress: &progress,
 	}
 	be, err := backend.Open(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer be.Close()
+
 	sums := func(x []*graph.Node) []*graph.Node { return []*graph.Node{graph.ReduceAllSum(graph.OnesLike(x[0]))} }
 	if got := compile(t, be, sums, randomTensor(1, 3, 4))(); got[0][0] != 12 {
 		t.Errorf("it adds 12 ones up to %v", got)
 	}
+
 	if c := be.Choice(); c.Kind != backend.CUDA || c.Name != o.Name || c.Fallback || !strings.Contains(c.Why, "tried: within ") {
 		t.Errorf("Choice() = %+v", c)
 	}
@@ -113,7 +120,7 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 	}
 }
 
-// A failed trial is an error if the user named the device; for Auto it is a reason in Why.
+// A failed device test is an error if the user named the device. For Auto it is a reason in Why.
 func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 	plugin := fakePlugin(t)
 	for fault, want := range map[string]string{
@@ -127,13 +134,15 @@ func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			o := withGPU(t, plugin)
 			t.Setenv(faultEnv, fault)
+
 			o.Name = backend.CUDA
-			if fault != "wrong" { // it is slow
+			if fault != "wrong" { // That case is too slow to run twice.
 				_, err := backend.Choose(t.Context(), o)
 				if err == nil || !strings.HasPrefix(err.Error(), "open the cuda backend: ") || !strings.Contains(err.Error(), want) {
 					t.Errorf("by name: err = %v, want %q in it", err, want)
 				}
 			}
+
 			o.Name = backend.Auto
 			c, err := backend.Choose(t.Context(), o)
 			if err != nil || c.Kind != backend.CPU || !c.Fallback {
@@ -142,6 +151,7 @@ func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 			if !strings.Contains(c.Why, "; cuda is not used: ") || !strings.Contains(c.Why, want) || strings.Contains(c.Why, "\n") {
 				t.Errorf("Why is %q, want %q in one line", c.Why, want)
 			}
+
 			o.RequireXLA = true
 			if fault == "exit" {
 				if _, err := backend.Choose(t.Context(), o); !errors.Is(err, backend.ErrDeviceTest) {
@@ -156,9 +166,10 @@ func TestAutoTakesADeviceThatPassesItsTrial(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "none")
 	c, err := backend.Choose(t.Context(), o)
-	if err != nil || c.Kind != backend.CUDA || c.Name != "cuda:"+fakePlugin(t) || c.Fallback { // Name has the link's target
+	if err != nil || c.Kind != backend.CUDA || c.Name != "cuda:"+fakePlugin(t) || c.Fallback { // Name has the target of the link.
 		t.Fatalf("auto chooses %+v, %v; want cuda", c, err)
 	}
+
 	// A node is started with this choice.
 	be, err := backend.Open(t.Context(), backend.Options{Name: c.Name, Tried: true, Offline: true})
 	if err != nil {
@@ -188,6 +199,7 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 		!strings.Contains(c.Why, "cuda is not used: the device test has failed: this program has no probe process to test a device") {
 		t.Errorf("auto chooses %+v, %v", c, err)
 	}
+
 	o.Prober = []string{filepath.Join(t.TempDir(), "gone")}
 	if c, err = backend.Choose(t.Context(), o); err != nil || !strings.Contains(c.Why, "start its trial: ") {
 		t.Errorf("auto chooses %+v, %v", c, err)
@@ -198,15 +210,18 @@ func TestADeviceWithoutPluginIsNamed(t *testing.T) {
 	backendtest.CPU(t)
 	o := withGPU(t, "")
 	c, err := backend.Choose(t.Context(), o)
-	if want := "cuda is not used: its plugin is not installed; carillon backend install cuda fetches it once (2.0 GB), " +
-		"and cuda:FILE uses yours"; err != nil || !strings.Contains(c.Why, want) {
+	want := "cuda is not used: its plugin is not installed; carillon backend install cuda fetches it once (2.0 GB), " +
+		"and cuda:FILE uses yours"
+	if err != nil || !strings.Contains(c.Why, want) {
 		t.Errorf("auto chooses %+v, %v; want %q", c, err, want)
 	}
+
 	o.Name = backend.CUDA
 	_, err = backend.Choose(t.Context(), o)
 	if err == nil || !strings.Contains(err.Error(), "XLA's CUDA plugin is not installed, and offline mode is on") {
 		t.Errorf("by name, offline: %v", err)
 	}
+
 	o = backend.OnSystem(t.TempDir(), backend.Options{Name: backend.TPU})
 	_, err = backend.Choose(t.Context(), o)
 	if err == nil || !strings.Contains(err.Error(), "no such device found: expected a TPU on the PCI bus") {

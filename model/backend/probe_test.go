@@ -16,7 +16,8 @@ import (
 // TestMain makes this program hang if the variable is set.
 func TestATrialThatHangsIsEnded(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
-	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, nil, 200 * time.Millisecond}.run(t.Context())
+	process := probeProcess{command: []string{os.Args[0], "--backend", "cuda:none"}, timeout: 200 * time.Millisecond}
+	_, err := process.run(t.Context())
 	wantError(t, err, "its trial took longer than 200ms")
 }
 
@@ -24,7 +25,9 @@ func TestATrialIsGivenUpWithItsContext(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
-	_, err := trial{[]string{os.Args[0], "--backend", "cuda:none"}, nil, time.Minute}.run(ctx)
+
+	process := probeProcess{command: []string{os.Args[0], "--backend", "cuda:none"}, timeout: time.Minute}
+	_, err := process.run(ctx)
 	wantError(t, err, "context canceled")
 }
 
@@ -44,32 +47,33 @@ func TestTheLineThatTellsMostIsFound(t *testing.T) {
 }
 
 func TestTrialOutputsAreCompared(t *testing.T) {
-	outputs := func(change func([]trialOutput)) []trialOutput {
-		p := []trialOutput{{"loss", 1e-5, []float32{2}}, {"rows", 1e-5, []float32{-4, 1, 0}}, {"halves", 1e-2, []float32{1, 2}}}
+	outputs := func(change func([]probeOutput)) []probeOutput {
+		p := []probeOutput{{"loss", 1e-5, []float32{2}}, {"rows", 1e-5, []float32{-4, 1, 0}}, {"halves", 1e-2, []float32{1, 2}}}
 		change(p)
 		return p
 	}
-	same := func([]trialOutput) {}
+	same := func([]probeOutput) {}
+
 	for name, tt := range map[string]struct {
-		first, second func([]trialOutput)
+		first, second func([]probeOutput)
 		err           string
 	}{
 		"right": {same, same, ""},
 		"as near as allowed": {
-			func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 },
-			func(p []trialOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 }, "",
+			func(p []probeOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 },
+			func(p []probeOutput) { p[1].values[1] = 1.00003; p[2].values[0] = 1.01 }, "",
 		},
 		"wrong": {
-			func(p []trialOutput) { p[1].values[2] = 8e-4 }, same,
+			func(p []probeOutput) { p[1].values[2] = 8e-4 }, same,
 			"its results are wrong: rows is off by 2e-04 of its largest value, more than 1e-05",
 		},
-		"not a number":   {func(p []trialOutput) { p[0].values[0] = float32(math.NaN()) }, same, "loss is off by NaN"},
-		"infinite":       {func(p []trialOutput) { p[2].values[0] = float32(math.Inf(1)) }, same, "halves is off by +Inf"},
-		"short":          {func(p []trialOutput) { p[1].values = p[1].values[:2] }, same, "rows is off by +Inf"},
-		"never the same": {same, func(p []trialOutput) { p[1].values[0] = -4.000001 }, "its bits differ from run to run"},
+		"not a number":   {func(p []probeOutput) { p[0].values[0] = float32(math.NaN()) }, same, "loss is off by NaN"},
+		"infinite":       {func(p []probeOutput) { p[2].values[0] = float32(math.Inf(1)) }, same, "halves is off by +Inf"},
+		"short":          {func(p []probeOutput) { p[1].values = p[1].values[:2] }, same, "rows is off by +Inf"},
+		"never the same": {same, func(p []probeOutput) { p[1].values[0] = -4.000001 }, "its bits differ from run to run"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			worst, err := compareOutputs([][]trialOutput{outputs(tt.first), outputs(tt.second)}, outputs(same))
+			worst, err := compareOutputs([][]probeOutput{outputs(tt.first), outputs(tt.second)}, outputs(same))
 			if tt.err != "" {
 				wantError(t, err, tt.err)
 			} else if err != nil || worst > 1e-5 {
@@ -116,6 +120,7 @@ func TestDevicesAreSeen(t *testing.T) {
 			if name, value, ok := strings.Cut(tt.env, "="); ok {
 				t.Setenv(name, value)
 			}
+
 			if got := cuda.present(root); got != tt.cuda {
 				t.Errorf("a GPU is there: %v, want %v", got, tt.cuda)
 			}
@@ -132,10 +137,12 @@ func TestPluginsAreLookedForWhereGoXLADoes(t *testing.T) {
 	if got := strings.Join(pluginDirs(get), " "); got != "/home/x/.local/lib/go-xla /usr/local/lib/go-xla /a /b" {
 		t.Errorf("places are %s", got)
 	}
+
 	env["PJRT_PLUGIN_LIBRARY_PATH"] = "/c:/d"
 	if got := strings.Join(pluginDirs(get), " "); got != "/c /d" {
 		t.Errorf("places are %s", got)
 	}
+
 	dir := t.TempDir()
 	want := filepath.Join(dir, "nvidia/pjrt_c_api_cuda_plugin.so")
 	put(t, want, nil)
@@ -152,7 +159,7 @@ func TestADevicesEnvironment(t *testing.T) {
 	dir := t.TempDir()
 	plugin := filepath.Join(dir, "jax_plugins/xla_cuda13/xla_cuda_plugin.so")
 	put(t, plugin, nil)
-	value := func(d device, name string) (values []string) {
+	value := func(d accelerator, name string) (values []string) {
 		for _, s := range d.settings(4, plugin, []string{"XLA_FLAGS=--x", "DNNL_VERBOSE=1"}) {
 			if s.name == name {
 				values = append(values, s.value)
@@ -160,16 +167,19 @@ func TestADevicesEnvironment(t *testing.T) {
 		}
 		return values
 	}
-	want := text(cudaFlags)
+
+	want := formatFlags(cudaFlags)
 	if got := value(cuda, "XLA_FLAGS"); !slices.Equal(got, []string{want}) {
 		t.Errorf("XLA_FLAGS is %q, want %q", got, want)
 	}
+
 	put(t, filepath.Join(dir, "nvidia/cu13/lib/libcudart.so.13"), nil)
 	put(t, filepath.Join(dir, "nvidia/cu13/nvvm/libdevice/libdevice.10.bc"), nil)
 	want += " --xla_gpu_cuda_data_dir=" + filepath.Join(dir, "nvidia/cu13")
 	if got := value(cuda, "XLA_FLAGS"); !slices.Equal(got, []string{want}) {
 		t.Errorf("XLA_FLAGS is %q, want %q", got, want)
 	}
+
 	if got := value(tpu, "XLA_FLAGS"); !slices.Equal(got, []string{""}) {
 		t.Errorf("a TPU's XLA_FLAGS is %q, want none", got)
 	}
@@ -183,7 +193,8 @@ func TestEveryFlagHasAReason(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, d := range devices {
+
+	for _, d := range accelerators {
 		for _, f := range d.flags {
 			if f.reason == "" || !strings.Contains(string(docs), "| `--"+f.name+"` | "+cmp.Or(f.value, "empty")+" |") {
 				t.Errorf("%+v has no reason, or docs/reference/backends.md has no such line", f)

@@ -20,42 +20,54 @@ import (
 // cpuFlags are for XLA's CPU plugin.
 var cpuFlags = []xlaFlag{
 	{
-		"xla_cpu_use_xnnpack", "false",
-		"XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there",
+		name:   "xla_cpu_use_xnnpack",
+		value:  "false",
+		reason: "XNNPACK caches the right-hand matrix of a product by its address, and uses it even after new weights were written there",
 	},
 	{
-		"xla_cpu_enable_concurrency_optimized_scheduler", "false",
-		"lanes keep the cores busy; a program that stays on its thread needs less memory and time",
+		name:   "xla_cpu_enable_concurrency_optimized_scheduler",
+		value:  "false",
+		reason: "lanes keep the cores busy; a program that stays on its thread needs less memory and time",
 	},
-	{"xla_allow_excess_precision", "false", "the fake GPU must round to bfloat16 where a device does"},
+	{
+		name:   "xla_allow_excess_precision",
+		value:  "false",
+		reason: "the fake GPU must round to bfloat16 where a device does",
+	},
 }
 
-// sameCodeFlags make XLA's own loops give the same bits on every processor. Products and sums are not among these
-// loops, see ordered. Left alone, LLVM would fuse multiplications with additions where it likes.
+// sameCodeFlags holds, by GOARCH, the flags that make XLA's own loops give the same bits on every processor.
+// Without them, LLVM fuses multiplications and additions as it likes. For matmuls and sums, see type ordered.
 var sameCodeFlags = map[string][]xlaFlag{
 	"amd64": {
-		{"xla_cpu_max_isa", "AVX", "all processors run the same code, which has no fused multiply-adds"},
-		{"xla_backend_extra_options", sameMath, "see sameMath"},
+		{name: "xla_cpu_max_isa", value: "AVX", reason: "all processors run the same code, which has no fused multiply-adds"},
+		{name: "xla_backend_extra_options", value: sameMath, reason: "see sameMath"},
 	},
 	"arm64": {
-		{"xla_cpu_max_isa", "NEON", "with SVE, LLVM fuses in a pass that cannot be disabled"},
-		{"xla_backend_extra_options", sameMath + ",-aarch64-enable-mcr=false", "with NEON, LLVM fuses in its machine combiner"},
+		{name: "xla_cpu_max_isa", value: "NEON", reason: "with SVE, LLVM fuses in a pass that cannot be disabled"},
+		{
+			name:   "xla_backend_extra_options",
+			value:  sameMath + ",-aarch64-enable-mcr=false",
+			reason: "with NEON, LLVM fuses in its machine combiner",
+		},
 	},
-}[runtime.GOARCH]
+}
 
 // sameMath forbids rsqrtps, an approximation that Intel and AMD compute differently. It also forbids ending a loop with a
 // vector of two numbers: XLA has no exp or log of that width, and would call the C library's.
 const sameMath = "xla_cpu_disable_platform_dependent_math,-enable-epilogue-vectorization=false"
 
-// serialLoops is for a process that has a batch for each thread.
+// serialLoops keeps XLA from parallelizing its loops. It is set if every thread has a batch of its own.
 var serialLoops = xlaFlag{
-	name: "xla_disable_hlo_passes", value: "cpu-parallel-task-assigner", reason: "splitting a loop across threads would only disturb their batches",
+	name:   "xla_disable_hlo_passes",
+	value:  "cpu-parallel-task-assigner",
+	reason: "splitting a loop across threads would only disturb their batches",
 }
 
-// Computing says that a thread is busy with a batch, until done is called. The threads that are not share the products.
+// Computing counts a thread as busy with a batch until done is called. Idle threads help with the matmuls.
 func Computing() (done func()) {
-	kernels.Count(1)
-	return func() { kernels.Count(-1) }
+	kernels.AddBatches(1)
+	return func() { kernels.AddBatches(-1) }
 }
 
 // openCPU opens XLA's CPU plugin, which it installs first if needed.
@@ -64,7 +76,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	path, err := o.install(ctx, device{}, bundle)
+	path, err := o.install(ctx, accelerator{}, bundle)
 	if err != nil {
 		return nil, err
 	}
@@ -72,9 +84,11 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	openMu.Lock()
 	defer openMu.Unlock()
-	flags := slices.Concat(cpuFlags, sameCodeFlags)
+
+	flags := slices.Concat(cpuFlags, sameCodeFlags[runtime.GOARCH])
 	if o.Batches >= o.Threads {
 		flags = append(flags, serialLoops)
 	}
@@ -82,11 +96,19 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err := setEnvironment(environment, o.Log); err != nil {
 		return nil, err
 	}
-	c := client{cache: o.programCache(path, environment, processor()), onCPU: true, asyncOffset: bundle.AsyncOffset()}
-	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.fakeGPUs)}) // the pool has a thread for each device
+
+	c := client{
+		cache:       o.programCache(path, environment, processor()),
+		onCPU:       true,
+		asyncOffset: bundle.AsyncOffset(),
+	}
+
+	// Ask for no more devices than needed, because XLA's pool has a thread for each.
+	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.fakeGPUs)})
 	if err != nil {
 		return nil, err
 	}
+
 	b := &Backend{compute: be, choice: Choice{Kind: CPU, Name: CPU, Threads: o.Threads}}
 	with := "no AVX2: its bits differ from those of other processors"
 	if isa != nil {
@@ -98,10 +120,11 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	return b, nil
 }
 
-// processor describes this machine's processor: compiled programs use its instructions.
+// processor describes this machine's processor for the cache key, since compiled programs use its instructions.
 func processor() string {
 	text, _ := os.ReadFile("/proc/cpuinfo")
 	first, _, _ := strings.Cut(string(text), "\n\n")
+
 	var lines []string
 	for line := range strings.Lines(first) {
 		switch name, _, _ := strings.Cut(line, "\t"); name {
