@@ -14,7 +14,7 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// device counts the bytes of its buffers, independently of package offload.
+// device is a fake GPU. It counts the bytes of its buffers independently of package offload.
 type device struct {
 	compute.Backend
 	limit     int64
@@ -22,7 +22,7 @@ type device struct {
 	used      atomic.Int64
 	fault     Fault
 	speed     Speed
-	runs      atomic.Int64 // programs so far
+	runs      atomic.Int64 // number of programs run so far
 }
 
 // New returns host as a device with limit bytes of memory; 0 means no limit. temporary returns the bytes that a
@@ -42,7 +42,7 @@ func NewTimed(host compute.Backend, speed Speed) compute.Backend {
 	return &device{Backend: host, temporary: func(compute.Executable) int64 { return 0 }, speed: speed}
 }
 
-// awaitCopy takes the time of a copy. A batch's tokens, or anything as small, takes none.
+// awaitCopy sleeps for the duration of a copy. Small copies, such as a batch's tokens, take no time.
 func (d *device) awaitCopy(bytes int64) {
 	const small = 1 << 10
 	if d.speed.Copy > 0 && bytes > small {
@@ -65,6 +65,7 @@ func (d *device) BufferFromFlatData(number compute.DeviceNum, flat any, shape sh
 	if err := d.allocate(size); err != nil {
 		return nil, err
 	}
+
 	b, err := d.Backend.BufferFromFlatData(number, flat, shape)
 	if err != nil {
 		d.used.Add(-size)
@@ -120,10 +121,12 @@ type program struct {
 func (p *program) Unwrap() compute.Executable { return p.Executable }
 
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute.DeviceNum) ([]compute.Buffer, error) {
-	d, need := p.device, p.device.temporary(p.Executable)
+	d := p.device
+	need := d.temporary(p.Executable)
 	for _, shape := range p.Outputs() {
 		need += int64(shape.ByteSize())
 	}
+
 	onHost := make([]compute.Buffer, len(inputs))
 	var donated []*buffer
 	for i, input := range inputs {
@@ -134,6 +137,7 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 			need -= b.size
 		}
 	}
+
 	if err := d.allocate(need); err != nil {
 		return nil, err
 	}
@@ -141,15 +145,21 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	time.Sleep(d.speed.Program)
 	execute := func() ([]compute.Buffer, error) { return p.Executable.Execute(onHost, donate, number) }
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
+
+	// Release what was allocated, except for the outputs.
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
 		outputs[i] = &buffer{Buffer: b, device: d, size: size}
 		need -= size
 	}
-	for i := 0; err == nil && i < len(donated); i++ { // an output has its memory now
-		need += donated[i].size
-		donated[i].size = 0
+	if err == nil {
+		// The memory of the donated inputs now belongs to outputs.
+		for _, b := range donated {
+			need += b.size
+			b.size = 0
+		}
 	}
-	d.used.Add(-need) // the outputs stay
+	d.used.Add(-need)
+
 	return outputs, err
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/gomlx/compute/dtypes"
 )
 
-// Fault is what goes wrong with one device, permanently. The zero value is no fault.
+// Fault describes a permanent failure of one device. The zero value is no fault.
 type Fault struct {
 	device int
-	after  int64  // programs that it runs correctly
+	after  int64  // number of programs that run correctly first
 	kind   string // a key of faults
 }
 
@@ -29,7 +29,7 @@ var faults = map[string]func(host compute.Backend, execute execution) ([]compute
 	"fail":  fail,
 	"hang":  hang,
 	"abort": abort,
-	"slow":  crawl,
+	"slow":  slowDown,
 	"wrong": miscompute,
 }
 
@@ -40,17 +40,20 @@ func ParseFault(text string, devices int) (f Fault, err error) {
 	if text == "" {
 		return Fault{}, nil
 	}
+
 	where, kind, _ := strings.Cut(text, ":")
 	f.kind = cmp.Or(kind, "fail")
 	_, err = fmt.Sscanf(where+"\n", "%d@%d\n", &f.device, &f.after)
-	if err != nil || f.device < 0 || f.device >= devices || f.after < 0 || faults[f.kind] == nil {
+
+	isValid := err == nil && f.device >= 0 && f.device < devices && f.after >= 0 && faults[f.kind] != nil
+	if !isValid {
 		return Fault{}, fmt.Errorf("%q; expected a device from 0 to %d, a number of programs, and optionally one of %s, as in 0@100:hang",
 			text, devices-1, strings.Join(slices.Sorted(maps.Keys(faults)), ", "))
 	}
 	return f, nil
 }
 
-// Of returns the fault of a device.
+// Of returns f if it applies to the device with this number, and otherwise no fault.
 func (f Fault) Of(device int) Fault {
 	if device != f.device {
 		return Fault{}
@@ -73,11 +76,12 @@ func fail(compute.Backend, execution) ([]compute.Buffer, error) {
 func hang(compute.Backend, execution) ([]compute.Buffer, error) { select {} }
 
 func abort(compute.Backend, execution) ([]compute.Buffer, error) {
-	go panic("the fake GPU aborts, as requested") // no caller can recover from it
+	// No caller can recover from a panic in another goroutine.
+	go panic("the fake GPU aborts, as requested")
 	select {}
 }
 
-func crawl(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
+func slowDown(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
 	began := time.Now()
 	defer func() { time.Sleep(9 * time.Since(began)) }()
 	return execute()
@@ -86,25 +90,33 @@ func crawl(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
 // miscompute flips a bit in the mantissa of the first element of each float32 output, which no loss curve would show.
 func miscompute(host compute.Backend, execute execution) ([]compute.Buffer, error) {
 	outputs, err := execute()
-	for i := 0; err == nil && i < len(outputs); i++ {
-		outputs[i], err = flipped(host, outputs[i])
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	for i := range outputs {
+		if outputs[i], err = flipped(host, outputs[i]); err != nil {
+			return nil, err
+		}
 	}
 	return outputs, nil
 }
 
 func flipped(host compute.Backend, b compute.Buffer) (compute.Buffer, error) {
 	shape, err := b.Shape()
-	if err != nil || shape.DType != dtypes.Float32 || shape.Size() == 0 {
-		return b, err
+	if err != nil {
+		return nil, err
 	}
+	if shape.DType != dtypes.Float32 || shape.Size() == 0 {
+		return b, nil
+	}
+
 	values := make([]float32, shape.Size())
 	number, err := b.DeviceNum()
 	if err := errors.Join(err, b.ToFlatData(values), b.Finalize()); err != nil {
 		return nil, err
 	}
+
 	values[0] = math.Float32frombits(math.Float32bits(values[0]) ^ 1<<16)
 	return host.BufferFromFlatData(number, values, shape)
 }

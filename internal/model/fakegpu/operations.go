@@ -8,16 +8,19 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// function has a GPU's operations on bfloat16.
+// function emulates a GPU's bfloat16 matmul and flash attention with float32 operations.
 type function struct{ compute.Function }
 
 // DotGeneral implements compute.Function. The product of two bfloat16 is exact in float32.
 func (f function) DotGeneral(
 	a compute.Value, aSummed, aBatch []int, b compute.Value, bSummed, bBatch []int, config compute.DotGeneralConfig,
 ) (y compute.Value, err error) {
-	if shape, err := f.Shape(a); err != nil || shape.DType != dtypes.BFloat16 {
+	shape, err := f.Shape(a)
+	isBFloat16 := err == nil && shape.DType == dtypes.BFloat16
+	if !isBFloat16 {
 		return f.Function.DotGeneral(a, aSummed, aBatch, b, bSummed, bBatch, config)
 	}
+
 	defer catch(&err)
 	y = must(f.Function.DotGeneral(f.wide(a), aSummed, aBatch, f.wide(b), bSummed, bBatch, compute.DotGeneralConfig{}))
 	if config.OutputDType != dtypes.Float32 {
@@ -31,8 +34,13 @@ func (f function) FusedScaledDotProductAttention(
 	q, k, v compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) (y compute.Value, states []compute.Value, err error) {
 	defer catch(&err)
+
 	p := f.weights(q, k, layout, c)
-	return f.half(f.product(p, 3, v, 2)), []compute.Value{must(f.ReduceMax(p, 3))}, nil // one state, in the shape of cuDNN's
+	output := f.half(f.matmul(p, 3, v, 2))
+
+	// The backward pass ignores the state, which only needs the shape of cuDNN's.
+	state := must(f.ReduceMax(p, 3))
+	return output, []compute.Value{state}, nil
 }
 
 // FusedScaledDotProductAttentionVJP implements compute.Function (Dao et al., 2022, https://arxiv.org/abs/2205.14135,
@@ -42,34 +50,42 @@ func (f function) FusedScaledDotProductAttentionVJP(
 	_ []compute.Value, dy compute.Value,
 ) (dq, dk, dv compute.Value, err error) {
 	defer catch(&err)
+
 	p := f.weights(q, k, layout, c)
-	along := f.rows(f.ReduceSum, must(f.Mul(f.wide(dy), f.wide(y))))
-	dScores := f.scaled(must(f.Mul(p, must(f.Sub(f.product(dy, 3, v, 3), along)))), c.Scale)
-	return f.half(f.product(dScores, 3, k, 2)), f.half(f.product(dScores, 2, q, 2)), f.half(f.product(p, 2, dy, 2)), nil
+	rowSums := f.rows(f.ReduceSum, must(f.Mul(f.wide(dy), f.wide(y))))
+	dp := f.matmul(dy, 3, v, 3)
+	centered := must(f.Sub(dp, rowSums))
+	dScores := f.scaled(must(f.Mul(p, centered)), c.Scale)
+
+	dq = f.half(f.matmul(dScores, 3, k, 2))
+	dk = f.half(f.matmul(dScores, 2, q, 2))
+	dv = f.half(f.matmul(p, 2, dy, 2))
+	return dq, dk, dv, nil
 }
 
 // weights returns the attention weights [B, H, T, T].
 func (f function) weights(
 	q, k compute.Value, layout compute.AttentionAxesLayout, c *compute.ScaledDotProductAttentionConfig,
 ) compute.Value {
-	if layout != compute.AttentionAxesLayoutBHSD || !c.Causal || c.Mask != nil || c.Bias != nil ||
-		!must(f.Shape(q)).Equal(must(f.Shape(k))) {
+	isPlainCausal := layout == compute.AttentionAxesLayoutBHSD && c.Causal && c.Mask == nil && c.Bias == nil
+	if !isPlainCausal || !must(f.Shape(q)).Equal(must(f.Shape(k))) {
 		panic(failure{error: errors.New("the fake GPU has only causal self-attention, with a key head for each query head")})
 	}
-	scores := f.scaled(f.product(q, 3, k, 3), c.Scale)
+
+	scores := f.scaled(f.matmul(q, 3, k, 3), c.Scale)
 	square := shapes.Make(dtypes.Int32, must(f.Shape(scores)).Dimensions...)
 	later := must(f.GreaterThan(must(f.Iota(square, 3)), must(f.Iota(square, 2))))
 	scores = must(f.Add(scores, f.scaled(f.wide(later), -1e9)))
+
 	e := must(f.Exp(must(f.Sub(scores, f.rows(f.ReduceMax, scores)))))
 	return must(f.Div(e, f.rows(f.ReduceSum, e)))
 }
 
-// product multiplies a and b [B, H, ., .], rounded to bfloat16, and sums over an axis of each.
-func (f function) product(a compute.Value, aAxis int, b compute.Value, bAxis int) compute.Value {
+// matmul multiplies a and b [B, H, ., .], rounded to bfloat16, and sums over an axis of each.
+func (f function) matmul(a compute.Value, aAxis int, b compute.Value, bAxis int) compute.Value {
 	batch := []int{0, 1}
-	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, compute.DotGeneralConfig{
-		OutputDType: dtypes.Float32,
-	}))
+	config := compute.DotGeneralConfig{OutputDType: dtypes.Float32}
+	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, config))
 }
 
 // rows reduces x [B, H, T, n] to [B, H, T, 1].
@@ -82,12 +98,15 @@ func (f function) scaled(x compute.Value, factor float64) compute.Value {
 	return must(f.Mul(x, must(f.Constant([]float32{float32(factor)}))))
 }
 
-func (f function) wide(x compute.Value) compute.Value { return must(f.ConvertDType(x, dtypes.Float32)) }
+func (f function) wide(x compute.Value) compute.Value {
+	return must(f.ConvertDType(x, dtypes.Float32))
+}
+
 func (f function) half(x compute.Value) compute.Value {
 	return must(f.ConvertDType(x, dtypes.BFloat16))
 }
 
-// failure is what must throws, and catch returns.
+// failure is the panic value of must. The function catch recovers it, and turns it back into an error.
 type failure struct{ error }
 
 func must[T any](x T, err error) T {

@@ -59,7 +59,7 @@ var fixes = []struct {
 	},
 }
 
-// WithFix returns err followed by what to do about it, or err if that is not known or err says it already.
+// WithFix appends advice to err. It returns err unchanged if no fix is known, or if err already contains it.
 func WithFix(err error) error {
 	for _, f := range fixes {
 		if !f.message.MatchString(err.Error()) {

@@ -32,14 +32,14 @@ const (
 	computeModeExclusiveProcess = 3
 )
 
-// ErrNoDriver is in the chain of the error of QueryDevices if libcuda cannot be loaded.
+// ErrNoDriver is wrapped by the error of QueryDevices if libcuda cannot be loaded.
 var ErrNoDriver = errors.New("cannot load NVIDIA's driver")
 
-// driver is libcuda.
+// driver is the loaded libcuda, which implements the CUDA Driver API.
 type driver struct{ library }
 
-// QueryDevices asks the driver about the GPUs with some numbers; nil means all that this process sees. It creates a CUDA context on each
-// for a moment, because the driver reports the free memory only to a context.
+// QueryDevices asks the driver about the GPUs with the given numbers; nil means all that this process sees. It
+// briefly creates a CUDA context on each GPU, because the driver reports the free memory only to a context.
 func QueryDevices(numbers []int) (Machine, error) {
 	libcuda, err := open("libcuda.so.1", C.RTLD_NOW)
 	if err != nil {
@@ -73,7 +73,7 @@ func QueryDevices(numbers []int) (Machine, error) {
 	return m, nil
 }
 
-// describe fills in the GPU with g's number.
+// describe fills in the fields of g, whose Number must be set.
 func (d driver) describe(g *GPU) error {
 	var device C.int
 	err := d.call("cuDeviceGet", func(f unsafe.Pointer) C.int { return C.call_pi(f, unsafe.Pointer(&device), C.int(g.Number)) })
@@ -115,7 +115,8 @@ func (d driver) attribute(device, attribute C.int) (int, error) {
 
 // memory returns the free and the total bytes of a device.
 func (d driver) memory(device C.int) (free, total int64, err error) {
-	runtime.LockOSThread() // a context is current for a thread
+	// The current CUDA context is a property of the thread.
+	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
 	var context unsafe.Pointer
@@ -151,14 +152,15 @@ func (d driver) get(name string, result *C.int) error {
 	return d.call(name, func(f unsafe.Pointer) C.int { return C.call_p(f, unsafe.Pointer(result)) })
 }
 
-// call passes the driver's function with a name to with, and turns the CUresult into an error with its fix.
-func (d driver) call(name string, with func(function unsafe.Pointer) C.int) error {
+// call looks up a driver function by name, and passes its address to invoke. It turns a failing CUresult into an
+// error with advice.
+func (d driver) call(name string, invoke func(function unsafe.Pointer) C.int) error {
 	function := d.symbol(name)
 	if function == nil {
 		return fmt.Errorf("NVIDIA's driver has no function %s; upgrade it", name)
 	}
 
-	if result := with(function); result != 0 {
+	if result := invoke(function); result != 0 {
 		return WithFix(fmt.Errorf("%s has failed with %s", name, d.errorName(result)))
 	}
 	return nil
@@ -166,7 +168,8 @@ func (d driver) call(name string, with func(function unsafe.Pointer) C.int) erro
 
 // errorName returns the name of a CUresult, such as CUDA_ERROR_OUT_OF_MEMORY.
 func (d driver) errorName(result C.int) string {
-	const stubLibrary = 34 // every function of the stub fails, also the one that names errors
+	// Every function of the toolkit's stub library fails with this code, even cuGetErrorName.
+	const stubLibrary = 34
 	if result == stubLibrary {
 		return "CUDA_ERROR_STUB_LIBRARY"
 	}

@@ -19,8 +19,8 @@ import (
 	"unsafe"
 )
 
-// libraries are those of NVIDIA's wheels that XLA, or another of them, loads by name. Each comes after those that it links to.
-// Carillon's programs need none of cuFFT, cuSOLVER and cuSPARSE.
+// libraries lists the files of NVIDIA's wheels that XLA or another library loads by name. Each comes after its
+// dependencies. Carillon's programs do not need cuFFT, cuSOLVER or cuSPARSE.
 var libraries = []string{
 	"cu13/lib/libcudart.so.13",
 	"cu13/lib/libnvrtc-builtins.so.13.*", // NVRTC loads it for each compilation, and has no search path of its own
@@ -46,13 +46,14 @@ func Preload(dir string) (missing []string, err error) {
 	}
 
 	for _, pattern := range libraries {
-		files, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
+		files, _ := fs.Glob(os.DirFS(dir), pattern) // The patterns are valid.
 		if len(files) == 0 {
 			missing = append(missing, filepath.Join(dir, pattern))
 		}
 
 		for _, file := range files {
-			if isLoaded(filepath.Base(file)) { // by LD_PRELOAD, or by an earlier call
+			// LD_PRELOAD or an earlier call may have loaded the library.
+			if isLoaded(filepath.Base(file)) {
 				continue
 			}
 
@@ -70,11 +71,13 @@ func Preload(dir string) (missing []string, err error) {
 
 // checkComplete returns an error if a program or a library is truncated. It would crash the process that loads it.
 func checkComplete(path string) error {
-	f, err := elf.Open(path) // the section headers are at the end
+	// Opening reads the section headers, which are at the end of the file.
+	f, err := elf.Open(path)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%s is truncated; delete the plugin's directory, and install it again", path)
 	}
-	if err != nil { // the loader's message says more
+	if err != nil {
+		// Leave other errors to the dynamic loader, whose message is more useful.
 		return nil
 	}
 	return f.Close()
@@ -85,7 +88,7 @@ type library struct{ handle unsafe.Pointer }
 
 // open loads a library by its path or its name. The error is the dynamic loader's.
 func open(name string, mode C.int) (library, error) {
-	runtime.LockOSThread() // each thread has its own dlerror
+	runtime.LockOSThread() // Each thread has its own dlerror.
 	defer runtime.UnlockOSThread()
 
 	text := C.CString(name)
@@ -98,7 +101,7 @@ func open(name string, mode C.int) (library, error) {
 	return library{handle: handle}, nil
 }
 
-// isLoaded reports whether this process has a library with a name, such as libcublas.so.13.
+// isLoaded reports whether this process has loaded the named library, such as libcublas.so.13.
 func isLoaded(name string) bool {
 	_, err := open(name, C.RTLD_LAZY|C.RTLD_NOLOAD)
 	return err == nil

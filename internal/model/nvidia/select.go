@@ -10,18 +10,18 @@ import (
 
 // GPU is a GPU, or a MIG instance, as the driver describes it to this process.
 type GPU struct {
-	Number      int // among those that the process sees
+	Number      int // index among the GPUs that this process sees
 	Name        string
 	Capability  float64 // the compute capability, such as 8.9
 	Total, Free int64   // bytes; Free is what remains beside this process's CUDA context
-	Exclusive   bool    // its compute mode allows one process at a time
-	Watchdog    bool    // it drives a display, so the driver ends kernels that take seconds
-	Err         error   // why this process cannot use it
+	Exclusive   bool    // whether the compute mode allows only one process at a time
+	Watchdog    bool    // whether the GPU drives a display, so that the driver ends kernels that take seconds
+	Err         error   // why this process cannot use the GPU, or nil
 }
 
-// Machine is what the driver reports.
+// Machine describes the driver and the GPUs of this machine.
 type Machine struct {
-	CUDAVersion int // the latest that the driver supports, such as 13000 for 13.0
+	CUDAVersion int // the latest version that the driver supports, such as 13000 for 13.0
 	GPUs        []GPU
 }
 
@@ -29,7 +29,7 @@ type Machine struct {
 const (
 	contextBytes = 500_000_000   // a CUDA context, on the largest GPUs
 	libraryBytes = 1_000_000_000 // the code and the handles of cuBLAS and cuDNN, and compiled programs
-	minFree      = 400_000_000   // with less, cuBLAS and cuDNN may not even start
+	minFree      = 400_000_000   // the least free memory with which cuBLAS and cuDNN reliably start
 
 	// ProcessBytes is what each process needs on a GPU besides its tensors.
 	ProcessBytes = contextBytes + libraryBytes
@@ -51,7 +51,8 @@ type Selection struct {
 	Unused []string // a sentence for each other GPU, with the reason
 }
 
-// Fullest returns the selected GPU with the least free memory. It limits all, because XLA takes the same amount of each.
+// Fullest returns the selected GPU with the least free memory. That GPU limits all others, because XLA takes the
+// same amount of memory on each.
 func (s Selection) Fullest() GPU {
 	fullest := s.GPUs[0]
 	for _, g := range s.GPUs {
@@ -78,13 +79,15 @@ func (s Selection) Notes() []string {
 // Criteria say which GPUs may be selected.
 type Criteria struct {
 	CUDA13 bool // the driver and the GPUs must support CUDA 13
-	// Occupied accepts a GPU with less than half the free memory of another. Otherwise that is taken to be somebody else's.
+
+	// Occupied also accepts a GPU with less than half the free memory of the emptiest one. By default, such a GPU
+	// is assumed to be in use by somebody else.
 	Occupied bool
 }
 
-// Select chooses among the GPUs that work those of the model with the most memory in total. The model must not depend
-// on what is free at the moment, because a resumed job needs the one that it began on. The error says what is wrong
-// with each GPU if none is left.
+// Select chooses the working GPUs of the model that has the most memory in total. The choice of model must not
+// depend on the free memory, because a resumed job needs the model that it began on. If no GPU is usable, the
+// error says what is wrong with each.
 func (m Machine) Select(c Criteria) (Selection, error) {
 	if c.CUDA13 && m.CUDAVersion < 13000 {
 		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
@@ -97,7 +100,8 @@ func (m Machine) Select(c Criteria) (Selection, error) {
 		}
 	}
 
-	var best GPU // of the best model, with the most free memory
+	// Find the emptiest GPU of the best model.
+	var best GPU
 	for _, g := range m.GPUs {
 		isBetterModel := memoryOfModel[g.Name] > memoryOfModel[best.Name]
 		isEmptier := g.Name == best.Name && g.Free > best.Free
@@ -128,7 +132,7 @@ func (m Machine) Select(c Criteria) (Selection, error) {
 	return s, nil
 }
 
-// problem returns why the GPU cannot be used even alone.
+// problem returns why the GPU cannot be used, regardless of the other GPUs, or nil.
 func (g GPU) problem(cuda13 bool) error {
 	if err := checkCapability(g.Name, g.Capability); err != nil && cuda13 {
 		return err

@@ -35,7 +35,9 @@ func List(ctx context.Context) ([]SMIDevice, error) {
 	defer cancel()
 
 	const query = "--query-gpu=name,compute_cap,memory.total,driver_version"
-	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} { // GKE, WSL 2
+
+	// GKE and WSL 2 have nvidia-smi in directories of their own.
+	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} {
 		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
 		cmd.WaitDelay = time.Second
 
@@ -54,10 +56,10 @@ func parseList(text string) (all []SMIDevice) {
 	r := csv.NewReader(strings.NewReader(text))
 	r.FieldsPerRecord = 4
 	r.TrimLeadingSpace = true
-	rows, _ := r.ReadAll() // none for an unknown format
+	rows, _ := r.ReadAll() // An unknown format gives no rows.
 
 	for _, row := range rows {
-		capability, _ := strconv.ParseFloat(row[1], 64) // 0 for [N/A]
+		capability, _ := strconv.ParseFloat(row[1], 64) // "[N/A]" gives 0.
 		mebibytes, _ := strconv.ParseUint(row[2], 10, 32)
 		all = append(all, SMIDevice{Name: row[0], Capability: capability, Memory: int64(mebibytes) << 20, Driver: row[3]})
 	}
@@ -66,9 +68,10 @@ func parseList(text string) (all []SMIDevice) {
 
 var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
 
-// DriverVersion returns the version of the kernel module in the system under root, or "" if it has none or does not tell.
+// DriverVersion returns the version of the kernel module in the system under root, or "" if it is not known.
 func DriverVersion(root string) string {
-	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} { // gVisor has only the second
+	// gVisor has only the file in /proc.
+	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} {
 		text, _ := os.ReadFile(filepath.Join(root, file))
 		if version := driverVersion.Find(text); version != nil {
 			return string(version)
@@ -105,7 +108,7 @@ func Check(ctx context.Context, root string) error {
 	return nil
 }
 
-// checkCapability returns an error if a GPU is too old for the pinned plugin. A capability of 0 is not known.
+// checkCapability returns an error if a GPU is too old for the pinned plugin. An unknown capability, 0, passes.
 func checkCapability(name string, capability float64) error {
 	if capability == 0 || capability >= xlaplugin.MinComputeCapability {
 		return nil
@@ -114,7 +117,8 @@ func checkCapability(name string, capability float64) error {
 		name, capability, xlaplugin.MinComputeCapability)
 }
 
-// oldDriverError is the error for a driver that is too old for the pinned plugin. fact continues "NVIDIA's driver".
+// oldDriverError returns the error for a driver that is too old for the pinned plugin. fact completes the sentence
+// "NVIDIA's driver ...".
 func oldDriverError(fact string) error {
 	return fmt.Errorf("NVIDIA's driver %s; CUDA 13 needs driver %d or later. Upgrade it, or name your own plugin as cuda:FILE",
 		fact, xlaplugin.MinCUDADriver)

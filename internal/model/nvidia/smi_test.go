@@ -23,7 +23,7 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// matches reports whether err has a text, or is nil if the text is "".
+// matches reports whether err contains want. An empty want matches only nil.
 func matches(err error, want string) bool {
 	if err == nil {
 		return want == ""

@@ -9,8 +9,9 @@ import (
 	"github.com/gomlx/compute"
 )
 
-// Allocator is XLA's BFC allocator for a GPU. A Device asks it only for what it has, because a failed allocation is costly: the
-// allocator waits for ten seconds before it refuses, and XLA never frees what it had allocated for that program so far.
+// Allocator is XLA's BFC allocator for a GPU. A Device checks that an allocation will succeed before making it,
+// because a failure is costly: the allocator waits for ten seconds before it refuses, and XLA never frees what it
+// had already allocated for that program.
 type Allocator interface {
 	Stats() AllocatorStats
 	// Address returns where a buffer of the backend starts.
@@ -25,7 +26,7 @@ type AllocatorStats struct {
 	LargestBlock int64 // the largest allocation that would succeed now
 }
 
-// Unlimited are the stats of an allocator that refuses nothing, or does not tell.
+// Unlimited stands for the stats of an allocator that has no limit, or does not report its state.
 var Unlimited = AllocatorStats{Free: math.MaxInt64, LargestBlock: math.MaxInt64}
 
 // The BFC allocator rounds an allocation up to the alignment. It hands out a whole free block if what would remain is smaller than
@@ -38,7 +39,7 @@ const (
 // InternalFragmentation returns the most bytes that the allocator may add to an allocation, beyond its alignment.
 func InternalFragmentation(allocation int64) int64 { return min(allocation, maxInternalFragmentation) }
 
-// blockFor returns the size of a free block in which some allocations succeed in any order.
+// blockFor returns how large a free block must be for the allocations to succeed in any order.
 func blockFor(allocations ...int64) (bytes int64) {
 	var largest int64
 	var count int
@@ -70,7 +71,7 @@ func (d *Device) allocatorStats() AllocatorStats {
 // hasBlock reports whether that many contiguous bytes are free.
 func (d *Device) hasBlock(bytes int64) bool { return d.allocatorStats().LargestBlock >= bytes }
 
-// checkFree returns an error if allocations with a sum and a largest one, in bytes, are certain to fail.
+// checkFree returns an error if a set of allocations is certain to fail, given their total and largest size in bytes.
 func (d *Device) checkFree(sum, largest int64) error {
 	s := d.allocatorStats()
 	if sum <= s.Free && largest <= s.LargestBlock {
@@ -82,10 +83,10 @@ func (d *Device) checkFree(sum, largest int64) error {
 		format(sum), format(largest), format(s.Free), format(s.LargestBlock))
 }
 
-// compact evicts all buffers, also a program's inputs, which may lie anywhere. It then waits until a block of that many bytes is free,
-// or the device is empty. d.running is held, too.
+// compact evicts all buffers, including the pinned inputs of a program, which may fragment the pool. It then waits
+// until a block of that many bytes is free, or the device is empty. The caller must also hold d.running.
 func (d *Device) compact(bytes int64) error {
-	d.settle()
+	d.awaitCopiesLocked()
 	for b := range d.resident {
 		if err := d.evict(b); err != nil {
 			return err
@@ -97,10 +98,10 @@ func (d *Device) compact(bytes int64) error {
 	return nil
 }
 
-// The longest waits for XLA to free evicted buffers: if more can be evicted instead, and if not.
+// These constants limit the wait for XLA to free evicted buffers.
 const (
-	shortWait = 20 * time.Millisecond
-	longWait  = 5 * time.Second
+	shortWait = 20 * time.Millisecond // used if more buffers can be evicted instead
+	longWait  = 5 * time.Second       // used if nothing is left to evict
 )
 
 // awaitBlock waits until a block of that many bytes is free, or the device is empty. XLA frees a buffer only when another thread

@@ -131,7 +131,7 @@ func (x poolProgram) Execute(inputs []compute.Buffer, donate []bool, number comp
 	return outputs, err
 }
 
-// newPooledChain returns ten blocks on a pool of so many units.
+// newPooledChain returns a chain of ten blocks on a pool of the given size.
 func newPooledChain(t *testing.T, units int64) *chain {
 	p := &pool{Backend: backendtest.Go(t).Compute(), t: t, size: units * unit, launched: make(chan struct{}, 1), blocks: map[int64]int64{}}
 
@@ -148,7 +148,7 @@ func newPooledChain(t *testing.T, units int64) *chain {
 	return c
 }
 
-// repeat returns a weight so many times.
+// repeat runs a program whose output is several copies of a block's weights.
 func (c *chain) repeat(block, times int) ([]float32, error) {
 	out, err := c.programs.Run(fmt.Sprint("repeat ", times), c.weights[block:block+1], func(_ *Graph, in []*Node) []*Node {
 		return []*Node{BroadcastToShape(InsertAxes(in[0], 0), shapes.Make(dtypes.Float32, times, unit/4))}

@@ -1,33 +1,36 @@
 package offload
 
-// budget is how many bytes of a device may be in use. It falls when an allocation fails. The cause may pass, such as another
-// process, so it rises again after some programs, and waits twice as long after each failure.
+// budget limits the bytes in use on a device. It shrinks when an allocation fails. The cause, such as another
+// process, may be temporary, so the budget grows again after a number of programs that doubles with each failure.
 type budget struct {
-	bytes       int64 // 0: any
-	limit       int64 // the most that bytes may be; 0: any
-	backoff     int   // programs between two rises
+	bytes       int64 // the current budget; 0 means no limit
+	limit       int64 // the largest budget; 0 means no limit
+	backoff     int   // number of programs between two increases
 	sinceChange int   // programs since the last change
 }
 
-// firstBackoff is the first wait, in programs: as many as a few lanes run.
+// firstBackoff is the backoff after the first failure. A few lanes run about that many programs.
 const firstBackoff = 256
 
-// lower notes that an allocation has failed while that many bytes were in use.
+// lower shrinks the budget after an allocation has failed with that many bytes in use.
 func (b *budget) lower(used int64) {
 	b.bytes = max(1, used-used/8)
 	b.sinceChange = 0
 	b.backoff = min(max(firstBackoff, 2*b.backoff), 1<<24)
 }
 
-// ran notes that a program has run.
+// ran counts a finished program, and raises a lowered budget once the backoff has passed.
 func (b *budget) ran() {
 	b.sinceChange++
 	if b.bytes == b.limit || b.sinceChange < b.backoff {
 		return
 	}
-	b.bytes = b.bytes + b.bytes/16 + 1
+
+	b.bytes += b.bytes/16 + 1
 	b.sinceChange = 0
-	if b.limit > 0 && b.bytes > b.limit || b.bytes > 1<<50 {
+
+	exceedsLimit := b.limit > 0 && b.bytes > b.limit
+	if exceedsLimit || b.bytes > 1<<50 {
 		b.bytes = b.limit
 	}
 }

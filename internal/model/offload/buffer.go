@@ -1,7 +1,6 @@
 package offload
 
 import (
-	"cmp"
 	"errors"
 	"reflect"
 
@@ -13,10 +12,10 @@ import (
 type role uint8
 
 const (
-	none role = iota
-	parked
-	weights
-	working
+	none    role = iota // the role of no buffer, so evicting up to it evicts nothing
+	parked              // results that are not needed for a while
+	weights             // a model's weights
+	working             // all other inputs and results
 )
 
 // buffer is a tensor on the device, on the host, or on both. Its values do not change unless it is donated.
@@ -25,15 +24,15 @@ type buffer struct {
 	device    *Device
 	shape     shapes.Shape
 	role      role
-	onDevice  compute.Buffer // or nil
+	onDevice  compute.Buffer // the device's copy, or nil
 	host      func() any     // returns the values as a slice; nil if the host lacks them
-	pins      int            // it stays on the device while this is positive
-	uploading bool           // whether it is in Device.uploads
-	lastUse   uint64
-	address   int64 // of onDevice, if the device has an Allocator
+	pins      int            // number of operations that need the buffer to stay on the device
+	uploading bool           // whether the buffer is in Device.uploads
+	lastUse   uint64         // value of Device.clock at the last use
+	address   int64          // address of onDevice, if the device has an Allocator
 }
 
-func own(all []compute.Buffer) []*buffer {
+func asBuffers(all []compute.Buffer) []*buffer {
 	ours := make([]*buffer, len(all))
 	for i, b := range all {
 		ours[i] = b.(*buffer)
@@ -66,16 +65,18 @@ func (b *buffer) Finalize() error {
 	return b.device.release(b)
 }
 
-// ToFlatData reads the device's copy, if there is one.
+// ToFlatData copies the values into flat, from the device if they are there, and otherwise from the host.
 func (b *buffer) ToFlatData(flat any) error {
 	b.device.mu.Lock()
 	defer b.device.mu.Unlock()
+
 	switch {
 	case b.onDevice != nil:
 		return b.device.explain(b.device.downloadUnlocked(b, flat))
 	case b.host == nil:
 		return errFinalized
 	}
+
 	reflect.Copy(reflect.ValueOf(flat), reflect.ValueOf(b.host()))
 	return nil
 }
@@ -103,7 +104,7 @@ func (d *Device) reserve(bytes int64) {
 	d.stats.Peak = max(d.stats.Peak, d.used)
 }
 
-// load copies a buffer to the device, unless it is there. Buffers up to a role may be evicted.
+// load copies a buffer to the device, unless it is there. It may evict buffers whose role is at most upTo.
 func (d *Device) load(b *buffer, upTo role) error {
 	if b.onDevice != nil {
 		return nil
@@ -111,6 +112,7 @@ func (d *Device) load(b *buffer, upTo role) error {
 	if b.host == nil {
 		return errFinalized
 	}
+
 	if err := d.makeRoom(b.size(), b.size(), upTo); err != nil {
 		return err
 	}
@@ -142,7 +144,7 @@ func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	}
 }
 
-// makeRoom evicts buffers up to a role, until hasRoom is true or no such buffer is left.
+// makeRoom evicts buffers whose role is at most upTo, until hasRoom is true or no such buffer is left.
 func (d *Device) makeRoom(bytes, block int64, upTo role) error {
 	if len(d.resident) > 0 && !d.hasBlock(block) {
 		if err := d.evictWindow(block, upTo); err != nil {
@@ -162,10 +164,11 @@ func (d *Device) makeRoom(bytes, block int64, upTo role) error {
 	return nil
 }
 
-// victim returns the buffer up to a role that should be evicted first, or nil.
+// victim returns the next buffer to evict among those whose role is at most upTo, or nil.
 func (d *Device) victim(upTo role) (first *buffer) {
 	for b := range d.resident {
-		if b.pins == 0 && b.role <= upTo && (first == nil || evictsBefore(b, first)) {
+		isEvictable := b.pins == 0 && b.role <= upTo
+		if isEvictable && (first == nil || evictsBefore(b, first)) {
 			first = b
 		}
 	}
@@ -175,8 +178,10 @@ func (d *Device) victim(upTo role) (first *buffer) {
 // evictsBefore implements the eviction order in the package comment.
 func evictsBefore(a, b *buffer) bool {
 	switch {
-	case a.role != b.role || a.role != weights:
-		return cmp.Or(cmp.Compare(a.role, b.role), cmp.Compare(a.lastUse, b.lastUse)) < 0
+	case a.role != b.role:
+		return a.role < b.role
+	case a.role != weights:
+		return a.lastUse < b.lastUse
 	case (a.host == nil) != (b.host == nil):
 		return a.host != nil
 	}
@@ -207,6 +212,7 @@ func (d *Device) release(b *buffer) error {
 	if onDevice == nil {
 		return nil
 	}
+
 	b.onDevice = nil
 	d.used -= b.size()
 	delete(d.resident, b)

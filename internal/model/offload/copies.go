@@ -10,8 +10,8 @@ import (
 	"carillon/internal/timeline"
 )
 
-// Copies run beside programs as long as the device has room for both. Whoever would have to evict a buffer first waits until
-// they have ended, so that eviction and compaction never meet a buffer that is on its way.
+// Copies run concurrently with programs as long as the device has room for both. An operation that has to evict a
+// buffer first waits for all copies, so that eviction and compaction never meet a buffer in transit.
 
 // The names of a device's spans in a timeline.
 const (
@@ -42,7 +42,7 @@ func Borrow[T any](b compute.Buffer) (values []T, release func(), err error) {
 	return values, func() { ours.device.staging.Store(memory) }, b.ToFlatData(values)
 }
 
-// Read is Borrow for the duration of use.
+// Read copies a buffer of a Device to the host, and calls use with its elements, which are valid only during the call.
 func Read[T any](b compute.Buffer, use func([]T)) error {
 	values, release, err := Borrow[T](b)
 	defer release()
@@ -64,21 +64,21 @@ func (d *Device) Finalize() {
 func (d *Device) AwaitCopies() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.settle()
+	d.awaitCopiesLocked()
 }
 
 // In the methods below, d.mu is held. All but isCopying and fitsBesideCopies may release it for a while.
 
 func (d *Device) isCopying() bool { return len(d.uploads) > 0 || d.downloads > 0 }
 
-// settle waits until no copy is running.
-func (d *Device) settle() {
+// awaitCopiesLocked waits until no copy is running.
+func (d *Device) awaitCopiesLocked() {
 	for d.isCopying() {
 		d.copied.Wait()
 	}
 }
 
-// fitsBesideCopies reports whether allocations succeed without an eviction, whenever the queued uploads make theirs.
+// fitsBesideCopies reports whether the allocations and the queued uploads all fit without an eviction, in any order.
 func (d *Device) fitsBesideCopies(allocations []int64) bool {
 	var bytes int64
 	for _, size := range allocations {
@@ -95,12 +95,13 @@ func sizesOf(all []*buffer) (sizes []int64) {
 	return sizes
 }
 
-// missing returns those of the buffers that are neither on the device nor on their way.
+// missing returns the buffers that are only on the host, and are not being uploaded.
 func missing(all []*buffer) []*buffer {
 	return slices.DeleteFunc(slices.Clone(all), func(b *buffer) bool { return b.onDevice != nil || b.uploading || b.host == nil })
 }
 
-// awaitRoom waits until no copy is in the way of an operation with these inputs and allocations.
+// awaitRoom waits until an operation can proceed: either no copy is running, or none of its inputs is in transit
+// and its inputs and allocations fit without an eviction.
 func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 	for d.isCopying() {
 		arrived := !slices.ContainsFunc(inputs, func(b *buffer) bool { return b.uploading })
@@ -111,7 +112,7 @@ func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 	}
 }
 
-// uploadInBackground queues buffers that fit beside the other copies.
+// uploadInBackground queues buffers for upload. The caller must have checked them with fitsBesideCopies.
 func (d *Device) uploadInBackground(all []*buffer) {
 	idle := len(d.uploads) == 0
 	for _, b := range all {
@@ -150,7 +151,7 @@ func (d *Device) runUploads() {
 	}
 }
 
-// downloadUnlocked copies a buffer to the host while others use the device.
+// downloadUnlocked copies a buffer to the host. It releases d.mu meanwhile, so that others can use the device.
 func (d *Device) downloadUnlocked(b *buffer, flat any) error {
 	d.countDownload(b)
 	d.downloads++

@@ -1,30 +1,27 @@
 // Package offload lets a device compute with more buffers than its memory holds. The device's memory is a cache: what
 // does not fit is kept on the host, and is uploaded again when a program needs it. The results are bit-identical.
 //
-// # How
+// # Eviction
 //
 // A Device wraps a compute backend. Before a program runs, it makes room for the program's inputs, outputs and
 // temporary memory. Buffers are evicted in this order:
 //
 //  1. Parked results, the oldest first. The backward pass needs those last.
-//  2. Weights: those that the host has anyway, and the most recently used first. A model's blocks run in a cycle, so
-//     this keeps the same blocks on the device, and streams the others.
+//  2. Weights, starting with those that the host also has, and then with the most recently used. A model's blocks
+//     run in a cycle, so this keeps the same blocks on the device, and streams the others.
 //  3. Other results, the oldest first.
 //
-// If the free memory is fragmented, the cheapest run of neighboring buffers is evicted instead. If the program's own inputs are in the
-// way, all buffers are, and the inputs are uploaded again side by side.
+// If the free memory is fragmented, the cheapest run of neighboring buffers is evicted instead. If the program's
+// own inputs are in the way, all buffers are evicted, and the inputs are uploaded again side by side.
 //
-// While programs run, the inputs of later ones are uploaded (Prefetch), and results can be downloaded.
+// The caller says which buffers are weights, which are parked, and which are needed next (Prefetch). Uploads and
+// downloads overlap with running programs.
 //
 // # Failure
 //
 // If the device is out of memory although the buffers should fit, for example because of another process, the
 // Device uses less for a while, and tries again. It returns the error only when nothing is left to evict. A program
 // with donated inputs is never repeated here: see ErrDonationLost.
-//
-// # Who decides
-//
-// The caller says which buffers are weights, which are parked, and what comes next. This package knows no models.
 package offload
 
 import (
@@ -53,20 +50,20 @@ type Device struct {
 
 	mu       sync.Mutex // guards the fields below, and those of all buffers
 	budget   budget
-	used     int64 // by buffers on the device, and by the running program
+	used     int64 // bytes used by resident buffers and by the running program
 	resident map[*buffer]bool
-	next     []*buffer // see Prefetch
+	next     []*buffer // buffers to prefetch during the next program
 	clock    uint64    // counts the uses of buffers
 	stats    Stats
 
-	firstAddress int64 // the lowest that a buffer has had
+	firstAddress int64 // the lowest address that any buffer has had
 
-	uploads   []*buffer // the queue of background uploads, whose first one is running; used includes them
-	downloads int       // the downloads that run without mu
-	copied    sync.Cond // signals the end of each such copy
+	uploads   []*buffer // queue of background uploads, the running one first; their bytes count as used
+	downloads int       // number of downloads that are running without mu
+	copied    sync.Cond // signals the end of each of these uploads and downloads
 
-	staging  atomic.Pointer[[]uint64] // see Borrow
-	timeline *timeline.Recorder       // see Record
+	staging  atomic.Pointer[[]uint64] // host memory that Borrow reuses
+	timeline *timeline.Recorder       // the recorder passed to Record, or nil
 	process  string                   // the device's name in the timeline
 }
 
@@ -75,7 +72,7 @@ type Stats struct {
 	Up, Down            int64 // bytes copied to the device, and from it
 	Used                int64 // bytes on the device now
 	Peak                int64 // the maximum of Used, including the temporary memory of programs
-	Budget              int64 // bytes that may be in use now; 0: any
+	Budget              int64 // bytes that may be in use now; 0 means no limit
 	Programs, Downloads int64
 	Compactions         int64 // how often all buffers were evicted because of fragmentation
 }
@@ -85,9 +82,9 @@ const headroom = 32
 
 // Options describe a device of a backend.
 type Options struct {
-	Number compute.DeviceNum // in the backend; the Device's callers call it 0
+	Number compute.DeviceNum // the device's number in the wrapped backend; callers of the Device use 0
 	Limit  int64             // bytes of memory; 0 means that it is not known
-	Log    *slog.Logger      // gets a warning if less memory is usable
+	Log    *slog.Logger      // logger for the warning that less memory is usable than expected
 
 	// Temporary returns the bytes that a program of the backend needs besides its inputs and outputs.
 	Temporary func(compute.Executable) int64
@@ -97,7 +94,7 @@ type Options struct {
 	Explain func(error) error
 }
 
-// New returns a device of be.
+// New wraps the device of be that o describes.
 func New(be compute.Backend, o Options) *Device {
 	limit := o.Limit - o.Limit/headroom
 	d := &Device{
@@ -123,7 +120,9 @@ func (d *Device) explain(err error) error {
 func (d *Device) Stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stats.Used, d.stats.Budget = d.used, d.budget.bytes
+
+	d.stats.Used = d.used
+	d.stats.Budget = d.budget.bytes
 	return d.stats
 }
 
@@ -137,7 +136,7 @@ func (d *Device) ResetPeak() {
 // Limit returns the most bytes that may be in use, or 0 if that is not known.
 func (d *Device) Limit() int64 { return d.budget.limit }
 
-// HasSharedBuffers implements compute.Backend: a buffer may be anywhere, so nobody gets its memory.
+// HasSharedBuffers implements compute.Backend. It returns false, because a buffer can move at any time.
 func (d *Device) HasSharedBuffers() bool { return false }
 
 // NewSharedBuffer implements compute.Backend.
@@ -165,12 +164,13 @@ func (d *Device) upload(b *buffer, done func()) error {
 		return d.explain(err)
 	}
 
-	if !d.hasBlock(b.size()) { // a running program is in the way, or XLA has not freed the evicted buffers yet
+	if !d.hasBlock(b.size()) {
+		// A running program is in the way, or XLA has not freed the evicted buffers yet.
 		d.mu.Unlock()
 		d.running.Lock()
 		defer d.running.Unlock()
 		d.mu.Lock()
-		d.settle()
+		d.awaitCopiesLocked()
 
 		if b.onDevice == nil && !d.hasBlock(b.size()) {
 			if err := d.compact(b.size()); err != nil {
@@ -188,13 +188,17 @@ func (d *Device) Weights(shape shapes.Shape, values func() any) compute.Buffer {
 	return &buffer{device: d, shape: shape, role: weights, host: values}
 }
 
-// Move returns a buffer for weights that the host need not keep. It takes flat, and releases it if the device has room.
+// Move returns a buffer for weights that the host need not keep. It takes ownership of flat, and drops it if the
+// weights fit on the device.
 func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	b := &buffer{device: d, shape: shape, role: weights, host: func() any { return flat }}
-	d.settle()
-	if d.hasRoom(b.size(), b.size()) && d.load(b, none) == nil { // after an error they are uploaded for their first program, or fail there
+	d.awaitCopiesLocked()
+
+	// If the upload fails, the first program that needs the weights repeats it, and reports the error.
+	if d.hasRoom(b.size(), b.size()) && d.load(b, none) == nil {
 		b.host = nil
 	}
 	return b
@@ -204,17 +208,17 @@ func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 func (d *Device) Park(results []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, b := range own(results) {
+	for _, b := range asBuffers(results) {
 		b.role = parked
 	}
 }
 
-// Prefetch names buffers to upload from the start of the next program on, as far as there is room. The program waits for
-// them only if other buffers have to be evicted.
+// Prefetch names buffers to upload while the next program runs, as far as there is room. That program waits for
+// the uploads only if other buffers have to be evicted.
 func (d *Device) Prefetch(all []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.next = own(all)
+	d.next = asBuffers(all)
 }
 
 // Load brings a buffer to the device now.
@@ -227,17 +231,21 @@ func (d *Device) Holds(b compute.Buffer) bool {
 	return d.resident[b.(*buffer)]
 }
 
-// retry calls attempt, which requires need bytes at once, until the device has enough memory for it. d.mu is held.
+// retry calls attempt, and repeats it with a lower budget as long as it runs out of memory and buffers are left to
+// evict. need is the attempt's size in bytes, for the error message. d.mu is held.
 func (d *Device) retry(need int64, attempt func() error) error {
 	for {
 		err := attempt()
-		if err == nil || !IsOutOfMemory(err) {
+		if err == nil {
+			return nil
+		}
+		if !IsOutOfMemory(err) {
 			return err
 		}
 
 		_, donated := err.(afterDonation)
 		if d.isCopying() { // A buffer that is being copied could not be evicted, and may be freed soon.
-			d.settle()
+			d.awaitCopiesLocked()
 			if !donated {
 				continue
 			}
@@ -247,6 +255,7 @@ func (d *Device) retry(need int64, attempt func() error) error {
 			return fmt.Errorf("the device has too little memory for one program, which needs %s; "+
 				"use fewer or shorter texts in a batch, or a device with more memory: %w", humanize.Bytes(uint64(need)), err)
 		}
+
 		d.budget.lower(d.used)
 		d.options.Log.Warn("the device ran out of memory earlier than expected; offloading more buffers to the host", "usable",
 			humanize.Bytes(uint64(d.budget.bytes)))
@@ -259,6 +268,6 @@ func (d *Device) retry(need int64, attempt func() error) error {
 // IsOutOfMemory reports whether an error is a failed allocation of PJRT or of one of NVIDIA's libraries.
 func IsOutOfMemory(err error) bool { return outOfMemory.MatchString(err.Error()) }
 
-// go-xla has only the text of an error, with code 8 for RESOURCE_EXHAUSTED.
+// outOfMemory matches the text of an error, which is all that go-xla provides. Code 8 is RESOURCE_EXHAUSTED.
 var outOfMemory = regexp.MustCompile(
 	`(?i)code=8\)|RESOURCE_EXHAUSTED|out.of.memory|_STATUS_\w*ALLOC(ATION)?_FAILED|resource allocation failed`)

@@ -35,7 +35,7 @@ type chain struct {
 	log      bytes.Buffer
 }
 
-// newChain returns ten blocks on a device that has so many units, and of which the Device believes it has so many.
+// newChain returns a chain of ten blocks. has is the fake GPU's size in units, and believed is the Device's limit.
 func newChain(t *testing.T, has, believed int64) *chain {
 	c := &chain{}
 	none := func(compute.Executable) int64 { return 0 }
@@ -45,6 +45,7 @@ func newChain(t *testing.T, has, believed int64) *chain {
 		Log:       slog.New(slog.NewTextHandler(&c.log, nil)),
 		Temporary: none,
 	})
+
 	c.programs = backend.NewPrograms(c.Device)
 	for i := range 10 {
 		c.weights = append(c.weights, c.Move(filled(float32(i)), vector))
@@ -60,7 +61,8 @@ func (c *chain) add(a, b compute.Buffer) (compute.Buffer, error) {
 	return out[0], nil
 }
 
-// forward runs all blocks, and returns how many units went up and came down. With save it parks each block's input.
+// forward runs all blocks, and returns how many units were uploaded and downloaded. With save, it parks each
+// block's input.
 func (c *chain) forward(t *testing.T, save bool) (up, down int64) {
 	before := c.Stats()
 	x, err := c.BufferFromFlatData(0, filled(0), vector)
@@ -79,10 +81,19 @@ func (c *chain) forward(t *testing.T, save bool) (up, down int64) {
 		t.Error(err)
 		return 0, 0
 	}
+
 	after := c.Stats()
 	for i, x := range all {
-		if got := filled(0); (save || i == len(c.weights)) &&
-			(x.ToFlatData(got) != nil || got[5] != float32(i*(i-1)/2) || x.Finalize() != nil) {
+		isKept := save || i == len(c.weights)
+		if !isKept {
+			continue
+		}
+
+		got := filled(0)
+		if err := errors.Join(x.ToFlatData(got), x.Finalize()); err != nil {
+			t.Error(err)
+		}
+		if got[5] != float32(i*(i-1)/2) {
 			t.Errorf("the input of block %d is %v, want %d", i, got[5], i*(i-1)/2)
 		}
 	}
@@ -90,7 +101,8 @@ func (c *chain) forward(t *testing.T, save bool) (up, down int64) {
 }
 
 func TestADeviceKeepsWhatFitsAndStreamsTheRest(t *testing.T) {
-	for units, wantUp := range map[int64]int64{12: 1, 8: 1 + 6, 3: 1 + 10} { // two units are input and output, and two stream
+	// The input and the output take two units, and the weights that are streamed take two more.
+	for units, wantUp := range map[int64]int64{12: 1, 8: 1 + 6, 3: 1 + 10} {
 		c := newChain(t, units, units)
 		c.forward(t, false)
 		c.forward(t, false)
@@ -112,6 +124,7 @@ func TestPrefetchedWeightsAreThereBeforeTheirProgram(t *testing.T) {
 	if c.Holds(last) {
 		t.Fatal("the last block fits")
 	}
+
 	c.Prefetch([]compute.Buffer{last})
 	if _, err := c.add(c.weights[0], c.weights[1]); err != nil || !c.Holds(last) {
 		t.Errorf("the last block is on the device: %t; %v", c.Holds(last), err)
@@ -132,8 +145,8 @@ func TestADeviceWithLessMemoryThanItSaid(t *testing.T) {
 
 func TestAProgramThatCannotFitIsAnError(t *testing.T) {
 	c := newChain(t, 2, 2)
-	if _, err := c.add(c.weights[3], c.weights[4]); err == nil ||
-		!strings.Contains(err.Error(), "too little memory for one program, which needs 3.1 kB") {
+	_, err := c.add(c.weights[3], c.weights[4])
+	if err == nil || !strings.Contains(err.Error(), "too little memory for one program, which needs 3.1 kB") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -150,14 +163,18 @@ func TestPassesAtTheSameTime(t *testing.T) {
 func TestTheBudgetRecoversFromAFailedAllocation(t *testing.T) {
 	c := newChain(t, 12, 12)
 	limit := c.Stats().Budget
-	intruder, err := c.Backend.BufferFromFlatData(0, filled(0), vector) // as another process would
+
+	// Take memory without the Device's knowledge, as another process would.
+	intruder, err := c.Backend.BufferFromFlatData(0, filled(0), vector)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.forward(t, false)
 	if c.Stats().Budget >= limit || intruder.Finalize() != nil {
 		t.Fatalf("the budget is %d of %d bytes, want less", c.Stats().Budget, limit)
 	}
+
 	for range 200 {
 		c.forward(t, false)
 	}

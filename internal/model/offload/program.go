@@ -44,19 +44,23 @@ func (p *program) Unwrap() compute.Executable { return p.Executable }
 // Execute implements compute.Executable. Each donated input must be aliased with an output. If the program runs out of
 // memory, it may have changed them: the error is then ErrDonationLost.
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.DeviceNum) (outputs []compute.Buffer, err error) {
-	d, in := p.device, own(inputs)
+	d := p.device
+	in := asBuffers(inputs)
+
 	d.running.Lock()
 	defer d.running.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	defer d.pin(in)()
+	unpin := d.pin(in)
+	defer unpin()
 
 	c := call{program: p, in: in, donate: donate, allocations: slices.Clone(p.allocations)}
 	var inputBytes int64
 	for i, b := range in {
 		inputBytes += b.size()
 
-		if donate != nil && donate[i] { // an output of its size takes its memory
+		// An output of the same size reuses the memory of a donated input.
+		if donate != nil && donate[i] {
 			if j := slices.Index(c.allocations[1:], b.size()); j >= 0 {
 				c.allocations[1+j] = 0
 			}
@@ -73,8 +77,8 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	return outputs, d.explain(err)
 }
 
-// ErrDonationLost is in the chain of the error of a program with donated inputs that has run out of memory. The Device
-// uses less now, so the caller can compute those inputs again, and repeat the program.
+// ErrDonationLost is wrapped by the error of a program with donated inputs that has run out of memory. The Device
+// has lowered its budget, so the caller can compute those inputs again, and repeat the program.
 var ErrDonationLost = errors.New("a donated input is lost")
 
 // afterDonation is the error of a program that cannot be repeated with the same inputs.
@@ -86,8 +90,8 @@ type call struct {
 	in      []*buffer
 	donate  []bool
 
-	allocations []int64 // that it makes, in bytes
-	bytes       int64   // their sum
+	allocations []int64 // size of each allocation that the call makes, in bytes
+	bytes       int64   // sum of the allocations
 }
 
 // pin keeps buffers from being evicted, until unpin is called.
@@ -97,6 +101,7 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 		b.pins++
 		b.lastUse = d.clock
 	}
+
 	return func() {
 		for _, b := range all {
 			b.pins--
@@ -104,14 +109,17 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 	}
 }
 
-// prepare brings the inputs to the device, and makes room for the rest.
+// prepare brings the inputs to the device, and makes room for the outputs and the temporary memory.
 func (c call) prepare() error {
 	d := c.program.device
 	d.awaitRoom(c.in, c.allocations)
 
 	placed, err := c.place()
-	if err != nil || placed {
+	if err != nil {
 		return err
+	}
+	if placed {
+		return nil
 	}
 
 	all := slices.Clone(c.allocations)
@@ -130,7 +138,8 @@ func (c call) prepare() error {
 	return d.checkFree(c.bytes, slices.Max(c.allocations))
 }
 
-// place is prepare without moving the inputs that are on the device. It returns false if they are in the way.
+// place uploads the missing inputs and makes room for the allocations, without moving the inputs that are already
+// on the device. It returns false if no free block is large enough.
 func (c call) place() (bool, error) {
 	d := c.program.device
 
@@ -175,14 +184,17 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d.stats.Programs++
 	d.budget.ran()
+
 	for i, donated := range c.donate {
 		if donated {
 			c.in[i].host = nil
-			_ = d.release(c.in[i]) // the backend has taken it
+			_ = d.release(c.in[i]) // The backend has consumed the buffer.
 		}
 	}
+
 	for i, output := range outputs {
 		b := &buffer{device: d, shape: c.program.Outputs()[i], role: working}
 		d.admit(b, output)
@@ -191,8 +203,8 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	return outputs, nil
 }
 
-// run runs the program, and prefetches meanwhile. It gives up d.mu from when the program has its memory, which an upload could
-// otherwise take.
+// run executes the program, and prefetches meanwhile. It releases d.mu while the program runs, but only after the
+// program has allocated its memory, which an upload could otherwise take.
 func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 	d := c.program.device
 	d.reserve(c.bytes)
@@ -226,8 +238,9 @@ func (d *Device) awaitLaunch(ended <-chan struct{}) {
 	select {
 	case <-launched:
 	case <-ended:
+		// Drain the channel, so that the next program does not receive this program's signal.
 		select {
-		case <-launched: // so that the next program does not receive it
+		case <-launched:
 		default:
 		}
 	}
@@ -238,7 +251,8 @@ func (d *Device) awaitLaunch(ended <-chan struct{}) {
 func (d *Device) prefetch() {
 	next := d.next
 	d.next = nil
-	defer d.pin(next)()
+	unpin := d.pin(next)
+	defer unpin()
 
 	wanted := missing(next)
 	if len(wanted) == 0 {
@@ -255,7 +269,13 @@ func (d *Device) prefetch() {
 	// Evicting is safe only now, while the running program's inputs are pinned.
 	for _, b := range wanted {
 		size := b.size()
-		if d.makeRoom(size, size, weights) != nil || !d.hasRoom(size, size) || d.load(b, none) != nil {
+		if err := d.makeRoom(size, size, weights); err != nil {
+			return
+		}
+		if !d.hasRoom(size, size) {
+			return
+		}
+		if err := d.load(b, none); err != nil {
 			return
 		}
 	}
