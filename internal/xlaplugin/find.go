@@ -7,20 +7,22 @@ import (
 	"syscall"
 )
 
-// libDir returns PREFIX/lib for this program in PREFIX/bin, where PREFIX is /usr/local or a Python virtual environment,
-// for example. isTrusted says that the folder exists, and belongs to root or to the program's owner: next to a program in /tmp,
-// anybody could make it.
+// libDir returns PREFIX/lib if this program is in PREFIX/bin. PREFIX may be /usr/local or a Python virtual
+// environment, for example. isTrusted reports whether the directory exists and belongs to root or to the program's
+// owner. Without that check, anybody could plant a library next to a program under /tmp.
 func libDir() (dir string, isTrusted bool, err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return "", false, err
 	}
+
 	dir = filepath.Join(filepath.Dir(filepath.Dir(program)), "lib")
 	owner := ownerOf(dir)
-	return dir, owner == 0 || owner > 0 && owner == ownerOf(program), nil
+	isTrusted = owner == 0 || (owner > 0 && owner == ownerOf(program))
+	return dir, isTrusted, nil
 }
 
-// ownerOf returns the user id of a file, or of a link itself, or -1 if there is none.
+// ownerOf returns the user id of a file's owner, or -1 if the file does not exist. It does not follow links.
 func ownerOf(path string) int64 {
 	info, err := os.Lstat(path)
 	if err != nil {
@@ -29,7 +31,7 @@ func ownerOf(path string) int64 {
 	return int64(info.Sys().(*syscall.Stat_t).Uid)
 }
 
-// SystemDir returns the folder with the plugins of all users of this program: PREFIX/lib/carillon/xla for PREFIX/bin/carillon.
+// SystemDir returns the directory of system-wide plugins: PREFIX/lib/carillon/xla for PREFIX/bin/carillon.
 func SystemDir() (string, error) {
 	lib, _, err := libDir()
 	if program, _ := os.Executable(); err == nil && filepath.Base(filepath.Dir(program)) != "bin" {
@@ -39,28 +41,31 @@ func SystemDir() (string, error) {
 }
 
 // Find returns the bundle's library if it is installed with its pinned hash, and otherwise "". It writes nothing. It looks
-// in SystemDir, in dirs as for New, and among the packages that pip has installed with this program.
+// in SystemDir, then in dirs, and then among the packages that pip has installed with this program.
 func (b Bundle) Find(dirs ...string) string {
 	lib, isTrusted, _ := libDir()
 	if system, err := SystemDir(); err == nil && isTrusted {
 		dirs = append([]string{system}, dirs...)
 	}
+
 	for _, dir := range dirs {
 		if in := New(b, dir, Source{Offline: true}, nil); in.Check() == nil {
-			return in.Library()
+			return in.libraryPath()
 		}
 	}
-	if isTrusted && b.libraryOnly { // the versions of other wheels would not be checked
+
+	// Only a single library is taken from pip, because the versions of its dependencies would not be checked.
+	if isTrusted && b.libraryOnly {
 		return b.findInPython(lib)
 	}
 	return ""
 }
 
-// findInPython looks for the library in the site-packages or dist-packages below a folder.
+// findInPython looks for the library in the site-packages or dist-packages below a directory.
 func (b Bundle) findInPython(lib string) string {
-	folders, _ := filepath.Glob(filepath.Join(lib, "python3*", "*-packages")) // none without Python
-	for _, folder := range folders {
-		if library := filepath.Join(folder, b.plugin); b.wheels[0].check(library) == nil {
+	dirs, _ := filepath.Glob(filepath.Join(lib, "python3*", "*-packages"))
+	for _, dir := range dirs {
+		if library := filepath.Join(dir, b.plugin); b.wheels[0].check(library) == nil {
 			return library
 		}
 	}

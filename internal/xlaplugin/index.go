@@ -24,12 +24,15 @@ const maxPageSize = 16 << 20
 // a token as the user. Those are sent as a header, so that no error shows them.
 type index string
 
-// header returns the header for a request to an address. As with pip, the credentials are also for files on the same host.
+// header returns the HTTP header for a request to an address. Like pip, it also sends the index's credentials for
+// files on the same host.
 func (x index) header(address string) http.Header {
 	base, errBase := url.Parse(string(x))
 	other, errOther := url.Parse(address)
+	needsCredentials := errBase == nil && errOther == nil && base.User != nil && download.SameOrigin(base, other)
+
 	request := http.Request{Header: http.Header{}}
-	if errBase == nil && errOther == nil && base.User != nil && download.SameOrigin(base, other) {
+	if needsCredentials {
 		password, _ := base.User.Password()
 		request.SetBasicAuth(base.User.Username(), password)
 	}
@@ -39,9 +42,11 @@ func (x index) header(address string) http.Header {
 // lookUp returns the wheel's URL.
 func (x index) lookUp(ctx context.Context, w wheel) (string, error) {
 	base, err := url.Parse(string(x))
-	if err != nil || base.Scheme != "http" && base.Scheme != "https" || base.Host == "" {
+	isValid := err == nil && (base.Scheme == "http" || base.Scheme == "https") && base.Host != ""
+	if !isValid {
 		return "", errors.New("the package index's address is invalid; expected https://HOST/simple")
 	}
+
 	base.User = nil
 	page := base.JoinPath(w.pkg, "/").String()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
@@ -50,15 +55,16 @@ func (x index) lookUp(ctx context.Context, w wheel) (string, error) {
 	}
 	request.Header = x.header(page)
 	request.Header.Set("Accept", "text/html")
+
 	response, err := download.Client.Do(request)
 	if err != nil {
 		return "", err
 	}
+	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		response.Body.Close()
 		return "", fmt.Errorf("%s answered %s", page, response.Status)
 	}
-	defer response.Body.Close()
+
 	link, err := findLink(io.LimitReader(response.Body, maxPageSize), response.Request.URL, w.name)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", page, err)
@@ -66,16 +72,23 @@ func (x index) lookUp(ctx context.Context, w wheel) (string, error) {
 	return link.String(), nil
 }
 
-// findLink returns the link to a file in the HTML of a page at an address.
+// findLink returns the link to the named file in an HTML page. Relative links are resolved against address.
 func findLink(page io.Reader, address *url.URL, file string) (*url.URL, error) {
 	document, err := html.Parse(page)
 	if err != nil {
 		return nil, err
 	}
+
 	for element := range document.Descendants() {
 		for _, attribute := range element.Attr {
-			if link, err := address.Parse(attribute.Val); attribute.Key == "href" && err == nil && path.Base(link.Path) == file {
-				link.Fragment = "" // the hash, which is pinned here
+			if attribute.Key != "href" {
+				continue
+			}
+
+			link, err := address.Parse(attribute.Val)
+			if err == nil && path.Base(link.Path) == file {
+				// The fragment is the index's hash of the file. The pinned hash is checked instead.
+				link.Fragment = ""
 				return link, nil
 			}
 		}

@@ -11,13 +11,14 @@ import (
 	"testing"
 )
 
-// newIndex serves a registry's wheels as a package index that needs a password, and returns its address without that.
+// newIndex serves a registry's wheels as a package index that needs a password. It returns the URL without credentials.
 func newIndex(t *testing.T, r *registry) string {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/simple/{package}/", func(w http.ResponseWriter, q *http.Request) {
 		fmt.Fprintf(w, `<a href="/files/old.whl">old.whl</a><a href="http://%s/files/%s#sha256=1">new</a>`, q.Host, q.PathValue("package"))
 	})
 	mux.Handle("/files/", http.StripPrefix("/files", r))
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if _, password, _ := q.BasicAuth(); password != "secret" {
 			http.Error(w, "who are you?", http.StatusUnauthorized)
@@ -37,6 +38,7 @@ func TestWheelsComeFromTheUsersIndex(t *testing.T) {
 	if strings.Contains(err.Error(), "wrong") {
 		t.Errorf("the error has the credentials: %v", err)
 	}
+
 	t.Setenv(IndexEnv, strings.Replace(index, "//", "//me:secret@", 1))
 	dir := t.TempDir()
 	library, err := New(r.Bundle, dir, Source{}, r.progress).Run(t.Context())
@@ -52,6 +54,7 @@ func TestWheelsComeFromAFolder(t *testing.T) {
 	in := New(r.Bundle, t.TempDir(), Source{Folder: folder}, r.progress)
 	_, err := in.Run(t.Context())
 	wantError(t, err, folder+" lacks plugin.whl and libraries.whl; pip can download them as plugin.whl==1 libraries.whl==1")
+
 	for name, data := range r.files {
 		if err := os.WriteFile(filepath.Join(folder, name), data, 0o444); err != nil {
 			t.Fatal(err)
@@ -70,6 +73,7 @@ func TestOnlyThePinnedLibraryIsTakenFromPython(t *testing.T) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	for content, want := range map[string]string{string(library): path, strings.ToUpper(string(library)): ""} {
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			t.Fatal(err)

@@ -29,48 +29,54 @@ import (
 // Source says where wheels come from. The zero value is the index of IndexEnv, or else the public one.
 type Source struct {
 	Offline bool   // use no network
-	Folder  string // has the wheels, and implies Offline; "": the bundle's own folder may have copies
+	Folder  string // a directory with the wheels, which implies Offline; "": look in the bundle's own directory
 	Index   string // the address of a package index
 }
 
-// An Installer installs a bundle in a folder of its own.
+// An Installer installs a bundle in a directory of its own.
 type Installer struct {
 	Bundle
 	dir      string
 	offline  bool
-	folder   string // see Source
-	index    index  // "": the public one
+	wheelDir string // the directory of wheels from the Source, or ""
+	index    index  // the package index; "" means the public one
 	lookUp   func(context.Context, wheel) (url string, err error)
 	timeout  time.Duration
 	progress io.Writer
 }
 
-// New returns the installer of a bundle. It has a folder in dir, and tells progress what it does.
+// New returns an installer that puts a bundle into a subdirectory of dir, and writes its messages to progress.
 func New(b Bundle, dir string, from Source, progress io.Writer) Installer {
 	in := Installer{
-		Bundle: b, dir: filepath.Join(dir, b.name), offline: from.Offline || from.Folder != "", folder: from.Folder,
-		lookUp: lookUp, timeout: download.Silence, progress: progress,
+		Bundle:   b,
+		dir:      filepath.Join(dir, b.name),
+		offline:  from.Offline || from.Folder != "",
+		wheelDir: from.Folder,
+		index:    index(cmp.Or(from.Index, os.Getenv(IndexEnv))),
+		lookUp:   lookUp,
+		timeout:  download.Silence,
+		progress: progress,
 	}
-	if in.index = index(cmp.Or(from.Index, os.Getenv(IndexEnv))); in.index != "" {
+	if in.index != "" {
 		in.lookUp = in.index.lookUp
 	}
 	return in
 }
 
-// site is the folder with the bundle's files, laid out as pip does.
+// site returns the directory with the bundle's files, which is laid out like pip's site-packages.
 func (in Installer) site() string { return filepath.Join(in.dir, "site") }
 
-// Library is the path of the installed plugin.
-func (in Installer) Library() string {
+// libraryPath returns the path of the installed plugin.
+func (in Installer) libraryPath() string {
 	if in.libraryOnly {
 		return filepath.Join(in.dir, path.Base(in.plugin))
 	}
 	return filepath.Join(in.site(), in.plugin)
 }
 
-// wheelPath is where a person may put a copy of the wheel.
+// wheelPath returns where the user may put a copy of the wheel.
 func (in Installer) wheelPath(w wheel) string {
-	return filepath.Join(cmp.Or(in.folder, in.dir), w.name)
+	return filepath.Join(cmp.Or(in.wheelDir, in.dir), w.name)
 }
 
 // HaveWheels reports whether there are copies of all wheels.
@@ -89,66 +95,72 @@ func (in Installer) missingWheels() []wheel {
 func (in Installer) Run(ctx context.Context) (string, error) {
 	// The usual case takes no lock: a bundle appears by rename, complete or not at all.
 	if in.Check() == nil {
-		return in.Library(), nil
+		return in.libraryPath(), nil
 	}
 	if err := in.checkInstallable(); err != nil {
 		return "", err
 	}
+
 	unlock, err := in.lock(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
+
+	// Another process may have installed the bundle in the meantime.
 	err = in.Check()
-	if err == nil { // another process was faster
-		return in.Library(), nil
+	if err == nil {
+		return in.libraryPath(), nil
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintf(in.progress, "%v; installing it again\n", err)
 	}
-	return in.Library(), in.install(ctx)
+
+	return in.libraryPath(), in.install(ctx)
 }
 
 // checkInstallable returns an error if the bundle cannot be installed here. It is called
-// before a folder or a lock is made.
+// before a directory or a lock is made.
 func (in Installer) checkInstallable() error {
 	if runtime.GOOS+"/"+runtime.GOARCH != in.platform {
 		return fmt.Errorf("%s can be fetched for %s, not for %s/%s; name a plugin file instead",
-			in.what, in.platform, runtime.GOOS, runtime.GOARCH)
+			in.description, in.platform, runtime.GOOS, runtime.GOARCH)
 	}
 	if !in.offline || in.HaveWheels() {
 		return nil
 	}
-	if in.folder != "" {
+	if in.wheelDir != "" {
 		return in.missingWheelsError()
 	}
+
 	err := in.Check()
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("%s is not installed", in.what)
+		err = fmt.Errorf("%s is not installed", in.description)
 	}
 	return fmt.Errorf("%w, and %w; allow network access once, or %s", err, ErrOffline, in.hint())
 }
 
-// ErrOffline is in the chain of Run's error if the plugin would have to be fetched.
+// ErrOffline is wrapped by Run's error if the plugin would have to be fetched.
 var ErrOffline = errcode.New(errcode.Offline, "offline mode is on")
 
 func (in Installer) missingWheelsError() error {
-	if info, err := os.Stat(in.folder); err != nil || !info.IsDir() {
-		return fmt.Errorf("%s is not a folder; expected one with the wheels of %s", in.folder, in.what)
+	if info, err := os.Stat(in.wheelDir); err != nil || !info.IsDir() {
+		return fmt.Errorf("%s is not a folder; expected one with the wheels of %s", in.wheelDir, in.description)
 	}
+
 	var files, requirements []string
 	for _, w := range in.missingWheels() {
 		files = append(files, w.name)
 		requirements = append(requirements, w.requirement())
 	}
 	return fmt.Errorf("%s lacks %s; pip can download them as %s",
-		in.folder, english.WordSeries(files, "and"), strings.Join(requirements, " "))
+		in.wheelDir, english.WordSeries(files, "and"), strings.Join(requirements, " "))
 }
 
-// ErrDownload is in the chain of Run's error if a wheel could not be fetched.
+// ErrDownload is wrapped by Run's error if a wheel could not be fetched.
 var ErrDownload = errors.New("cannot download")
 
-// hint says what a person can do if the network fails.
+// hint says what the user can do if the network fails.
 func (in Installer) hint() string {
 	if len(in.wheels) == 1 {
 		return fmt.Sprintf("put a copy of %s into %s", in.wheels[0].name, in.dir)
@@ -156,16 +168,17 @@ func (in Installer) hint() string {
 	return fmt.Sprintf("put copies of its %d wheels (%s and the others) into %s", len(in.wheels), in.wheels[0].name, in.dir)
 }
 
-// lock makes the folder and holds its lock file until unlock is called. The kernel
+// lock makes the directory and holds its lock file until unlock is called. The kernel
 // releases the lock of a process that dies.
 func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	if err := os.MkdirAll(in.dir, 0o755); err != nil {
-		return nil, fmt.Errorf("make the folder for %s: %w", in.what, err)
+		return nil, fmt.Errorf("make the folder for %s: %w", in.description, err)
 	}
+
 	l := flock.New(filepath.Join(in.dir, "lock"))
 	ok, err := l.TryLock()
 	if err == nil && !ok {
-		fmt.Fprintln(in.progress, "waiting for another process that installs", in.what)
+		fmt.Fprintln(in.progress, "waiting for another process that installs", in.description)
 		_, err = l.TryLockContext(ctx, 50*time.Millisecond)
 	}
 	if filesystem.LacksLocks(err) {
@@ -177,26 +190,28 @@ func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// install unpacks all wheels into a partial folder, checks the library there and moves the
-// result into place. The caller holds the lock. The partial folder has a fixed name: the
+// install unpacks all wheels into a partial directory, checks the library there and moves the
+// result into place. The caller holds the lock. The partial directory has a fixed name: the
 // next installation continues a killed one, so leftovers do not fill the disk.
 func (in Installer) install(ctx context.Context) error {
 	partial := in.site() + ".part"
 	if len(in.wheels) > 1 {
-		fmt.Fprintf(in.progress, "installing %s, once: %d MB into %s\n", in.what, in.Size()/1_000_000, in.dir)
+		fmt.Fprintf(in.progress, "installing %s, once: %d MB into %s\n", in.description, in.Size()/1_000_000, in.dir)
 	}
 	for _, w := range in.wheels {
 		if err := in.add(ctx, w, partial); err != nil {
 			return err
 		}
 	}
+
 	if err := in.wheels[0].check(filepath.Join(partial, in.plugin)); err != nil {
 		return errors.Join(fmt.Errorf("unpack %s: %w", in.wheels[0].name, err), os.RemoveAll(partial))
 	}
 	if err := in.moveIntoPlace(partial); err != nil {
 		return err
 	}
-	fmt.Fprintf(in.progress, "installed %s: %s\n", in.what, in.Library())
+
+	fmt.Fprintf(in.progress, "installed %s: %s\n", in.description, in.libraryPath())
 	if in.notice != "" {
 		fmt.Fprintln(in.progress, in.notice)
 	}
@@ -205,7 +220,7 @@ func (in Installer) install(ctx context.Context) error {
 
 func (in Installer) moveIntoPlace(partial string) error {
 	if in.libraryOnly {
-		return errors.Join(durable.Rename(filepath.Join(partial, in.plugin), in.Library()), os.RemoveAll(partial))
+		return errors.Join(durable.Rename(filepath.Join(partial, in.plugin), in.libraryPath()), os.RemoveAll(partial))
 	}
 	if err := os.RemoveAll(in.site()); err != nil {
 		return err
@@ -218,6 +233,7 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 	if _, err := readStamp(dir, w); err == nil {
 		return nil
 	}
+
 	file := in.wheelPath(w)
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		file += ".part"
@@ -228,6 +244,7 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 	} else if err := w.checkWheel(file); err != nil {
 		return fmt.Errorf("%w; remove it", err)
 	}
+
 	files, err := in.unpack(file, dir)
 	if err != nil {
 		return fmt.Errorf("unpack %s: %w", w.name, err)
@@ -239,8 +256,9 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 // has the pinned hash.
 func (in Installer) Check() error {
 	if in.libraryOnly {
-		return in.wheels[0].check(in.Library())
+		return in.wheels[0].check(in.libraryPath())
 	}
+
 	for _, w := range in.wheels {
 		files, err := readStamp(in.site(), w)
 		if err != nil {
@@ -252,9 +270,10 @@ func (in Installer) Check() error {
 				return err
 			}
 			if info.Size() != size {
-				return fmt.Errorf("%s is damaged: %s has %d bytes, expected %d", in.what, name, info.Size(), size)
+				return fmt.Errorf("%s is damaged: %s has %d bytes, expected %d", in.description, name, info.Size(), size)
 			}
 		}
 	}
-	return in.wheels[0].check(in.Library())
+
+	return in.wheels[0].check(in.libraryPath())
 }

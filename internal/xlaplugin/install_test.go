@@ -23,12 +23,12 @@ import (
 var library = bytes.Repeat([]byte("XLA, as small as it gets. "), 4000)
 
 // A registry serves the small wheels of one bundle over HTTP, and installs them into a new
-// folder.
+// directory.
 type registry struct {
 	*httptest.Server
 	Installer
 	files  map[string][]byte // the wheels by name
-	answer http.HandlerFunc  // instead of a wheel, if not nil
+	answer http.HandlerFunc  // if not nil, the handler of all requests
 
 	mu        sync.Mutex // guards requested
 	requested []string   // names of wheels
@@ -39,17 +39,23 @@ func newRegistry(t *testing.T) *registry {
 	r := &registry{files: map[string][]byte{}}
 	r.Installer = Installer{
 		Bundle: Bundle{
-			platform: runtime.GOOS + "/" + runtime.GOARCH, what: "a small plugin", plugin: "plugins/small.so",
-			keep: []string{"plugins/*.so"}, libraryOnly: true,
+			platform:    runtime.GOOS + "/" + runtime.GOARCH,
+			description: "a small plugin",
+			plugin:      "plugins/small.so",
+			keep:        []string{"plugins/*.so"},
+			libraryOnly: true,
 		},
 		dir:      filepath.Join(t.TempDir(), "xla"),
 		lookUp:   func(_ context.Context, w wheel) (string, error) { return r.URL + "/" + w.name, nil },
 		timeout:  10 * time.Second,
 		progress: &strings.Builder{},
 	}
+
 	r.add(t, "plugin.whl", map[string]string{"plugins/small.so": string(library), "plugins/small.py": "x"})
 	fast := xxh3.Hash128(library).Bytes()
-	r.wheels[0].librarySize, r.wheels[0].libraryXXH3 = int64(len(library)), hex.EncodeToString(fast[:])
+	r.wheels[0].librarySize = int64(len(library))
+	r.wheels[0].libraryXXH3 = hex.EncodeToString(fast[:])
+
 	r.Server = httptest.NewServer(r)
 	t.Cleanup(r.Close)
 	return r
@@ -73,6 +79,7 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
 	r.requested = append(r.requested, name)
 	r.mu.Unlock()
+
 	if r.answer != nil {
 		r.answer(w, q)
 		return
@@ -89,20 +96,21 @@ func (r *registry) add(t *testing.T, name string, files map[string]string) {
 		h := &zip.FileHeader{Name: file}
 		h.SetMode(0o755)
 		f, err := z.CreateHeader(h)
-		if err == nil {
-			_, err = f.Write([]byte(content))
-		}
 		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.Write([]byte(content)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	sum := sha256.Sum256(b.Bytes())
 	r.files[name] = b.Bytes()
 	r.wheels = append(r.wheels, wheel{
-		pkg: name, version: "1", what: name, name: name, sha256: hex.EncodeToString(sum[:]), size: int64(b.Len()),
+		pkg: name, version: "1", description: name, name: name, sha256: hex.EncodeToString(sum[:]), size: int64(b.Len()),
 	})
 }
 
@@ -137,7 +145,8 @@ func TestInstallFetchesOnceAndThenNeedsNoNetwork(t *testing.T) {
 	r.installOnlineThenOffline(t)
 	r.wantRequested(t, "plugin.whl")
 	wantOnly(t, r.dir, "lock", "small.so")
-	want := "fetching plugin.whl, once: 0 MB into " + r.dir + "\ninstalled a small plugin: " + r.Library() + "\n"
+
+	want := "fetching plugin.whl, once: 0 MB into " + r.dir + "\ninstalled a small plugin: " + r.libraryPath() + "\n"
 	if said := r.progress.(*strings.Builder).String(); said != want {
 		t.Errorf("progress is %q, want %q", said, want)
 	}
@@ -150,11 +159,12 @@ func TestABundleIsFetchedOnce(t *testing.T) {
 	wantOnly(t, r.dir, "lock", "site")
 	wantOnly(t, r.site(), "libraries.whl.json", "nvidia", "plugin.whl.json", "plugins")
 	wantOnly(t, filepath.Join(r.site(), "nvidia/cu13"), "bin", "lib")
+
 	if info, err := os.Stat(filepath.Join(r.site(), "nvidia/cu13/bin/ptxas")); err != nil || info.Mode().Perm()&0o100 == 0 {
 		t.Errorf("ptxas: %v, %v; want a program", info, err)
 	}
-	if said := r.progress.(*strings.Builder).String(); !strings.HasPrefix(said, "installing a small plugin, once: ") ||
-		!strings.HasSuffix(said, "licences lie there\n") {
+	said := r.progress.(*strings.Builder).String()
+	if !strings.HasPrefix(said, "installing a small plugin, once: ") || !strings.HasSuffix(said, "licences lie there\n") {
 		t.Errorf("progress is %q", said)
 	}
 }
@@ -184,11 +194,11 @@ func TestADamagedLibraryIsNeverOpened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRegistry(t)
-			put(t, r.Library(), damaged)
+			put(t, r.libraryPath(), damaged)
 
 			r.offline = true
 			_, err := r.Run(t.Context())
-			wantError(t, err, r.Library()+" is damaged", "put a copy of plugin.whl into "+r.dir)
+			wantError(t, err, r.libraryPath()+" is damaged", "put a copy of plugin.whl into "+r.dir)
 
 			r.offline = false
 			if _, err := r.Run(t.Context()); err != nil {
@@ -235,7 +245,10 @@ func TestABadAnswerLeavesNothingBehind(t *testing.T) {
 			_, _ = w.Write([]byte("PK"))
 		}, "unexpected EOF"},
 		"without end": {func(w http.ResponseWriter, _ *http.Request) {
-			for _, err := w.Write(library); err == nil; _, err = w.Write(library) {
+			for {
+				if _, err := w.Write(library); err != nil {
+					return
+				}
 			}
 		}, "longer than the announced"},
 		"silence": {func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() }, "the download stalled"},
@@ -251,6 +264,7 @@ func TestABadAnswerLeavesNothingBehind(t *testing.T) {
 			if strings.HasPrefix(name, "silence") {
 				r.timeout = 100 * time.Millisecond
 			}
+
 			_, err := r.Run(t.Context())
 			wantError(t, err, "cannot download plugin.whl", tt.want)
 			wantOnly(t, r.dir, "lock")
@@ -322,12 +336,14 @@ func TestABundleContinuesWhereItStopped(t *testing.T) {
 		}
 		_, _ = w.Write(r.files["plugin.whl"])
 	}
+
 	_, err := r.Run(t.Context())
 	wantError(t, err, "cannot download libraries.whl", "404", "put copies of its 2 wheels (plugin.whl and the others) into "+r.dir)
-	if _, err := os.Stat(r.Library()); err == nil {
+	if _, err := os.Stat(r.libraryPath()); err == nil {
 		t.Error("half a bundle can be opened")
 	}
 	r.wantRequested(t, "plugin.whl libraries.whl")
+
 	r.answer = nil
 	if _, err := r.Run(t.Context()); err != nil {
 		t.Fatal(err)
@@ -337,17 +353,20 @@ func TestABundleContinuesWhereItStopped(t *testing.T) {
 
 func TestADamagedBundleIsMadeAgain(t *testing.T) {
 	for file, content := range map[string]string{
-		"plugins/small.so": strings.Repeat("x", len(library)), "nvidia/cu13/lib/libcublas.so.13": "short"[:4],
+		"plugins/small.so":                strings.Repeat("x", len(library)),
+		"nvidia/cu13/lib/libcublas.so.13": "tiny",
 	} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			r := newBundleRegistry(t)
 			if _, err := r.Run(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			put(t, filepath.Join(r.site(), file), []byte(content))
 			r.offline = true
 			_, err := r.Run(t.Context())
 			wantError(t, err, "damaged", "offline mode is on")
+
 			r.offline = false
 			if _, err := r.Run(t.Context()); err != nil {
 				t.Fatal(err)
@@ -361,12 +380,14 @@ func TestABundleInTheCacheServesAMachineWithoutNetwork(t *testing.T) {
 	r.offline = true
 	_, err := r.Run(t.Context())
 	wantError(t, err, "a small plugin is not installed", "allow network access once")
+
 	for name, content := range r.files {
 		put(t, filepath.Join(r.dir, name), content)
 	}
 	put(t, filepath.Join(r.dir, "libraries.whl"), []byte("PK"))
 	_, err = r.Run(t.Context())
 	wantError(t, err, "libraries.whl is not the pinned wheel", "remove it")
+
 	put(t, filepath.Join(r.dir, "libraries.whl"), r.files["libraries.whl"])
 	if _, err = r.Run(t.Context()); err != nil {
 		t.Fatal(err)

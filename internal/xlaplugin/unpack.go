@@ -20,10 +20,12 @@ func (b Bundle) unpack(wheelFile, dir string) (map[string]int64, error) {
 		return nil, err
 	}
 	defer archive.Close()
+
 	kept := slices.DeleteFunc(slices.Clone(archive.File), func(f *zip.File) bool { return !b.keeps(f.Name) })
 	if err := diskspace.Check(dir, sizesOf(kept)...); err != nil {
 		return nil, err
 	}
+
 	files := map[string]int64{}
 	for _, f := range kept {
 		if err := unpackFile(f, filepath.Join(dir, f.Name)); err != nil {
@@ -55,11 +57,13 @@ func unpackFile(f *zip.File, to string) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}
+
 	in, err := f.Open()
 	if err != nil {
 		return err
 	}
 	defer in.Close()
+
 	if err := writeFile(to, in); err != nil {
 		return err
 	}
@@ -75,7 +79,8 @@ func readStamp(dir string, w wheel) (files map[string]int64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return files, json.Unmarshal(b, &files)
+	err = json.Unmarshal(b, &files)
+	return files, err
 }
 
 func writeStamp(dir string, w wheel, files map[string]int64) error {
@@ -94,6 +99,7 @@ func writeFile(path string, r io.Reader) error {
 		return err
 	}
 	defer f.Close()
+
 	if _, err := io.Copy(f, r); err != nil {
 		return err
 	}

@@ -14,14 +14,15 @@ import (
 // library inside it.
 type wheel struct {
 	pkg, version string
-	what         string // the package's contents, for messages
+	description  string // the package's contents, for messages
 	name         string
 	sha256       string // the wheel's hash, which pins the file that was reviewed
 	size         int64
+
 	// The library is checked at every start by its size and a fast hash. That detects
 	// damage, not attacks: whoever can write to the user's cache can do worse anyway.
 	librarySize int64
-	libraryXXH3 string // 128 bits
+	libraryXXH3 string // the library's 128-bit XXH3 hash, in hex
 	asyncOffset int    // see Bundle.AsyncOffset
 }
 
@@ -33,17 +34,18 @@ func (w wheel) requirement() string { return w.pkg + "==" + w.version }
 func (w wheel) check(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
-		return fmt.Errorf("%s: %w", w.what, err)
+		return fmt.Errorf("%s: %w", w.description, err)
 	}
 	if info.Size() != w.librarySize {
-		return fmt.Errorf("%s %s is damaged: %d bytes, expected %d", w.what, path, info.Size(), w.librarySize)
+		return fmt.Errorf("%s %s is damaged: %d bytes, expected %d", w.description, path, info.Size(), w.librarySize)
 	}
+
 	sum, err := download.HashFile(path, xxh3.New128())
 	if err != nil {
-		return fmt.Errorf("read %s: %w", w.what, err)
+		return fmt.Errorf("read %s: %w", w.description, err)
 	}
 	if sum != w.libraryXXH3 {
-		return fmt.Errorf("%s %s is damaged: xxh3 %s, expected %s", w.what, path, sum, w.libraryXXH3)
+		return fmt.Errorf("%s %s is damaged: xxh3 %s, expected %s", w.description, path, sum, w.libraryXXH3)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ func TestTheRegistrysFileIsFoundByNameAndHash(t *testing.T) {
 	file := func(name, sum string) installer.PipReleaseInfo {
 		return installer.PipReleaseInfo{Filename: name, URL: "../../files/" + name, Digests: map[string]string{"sha256": sum}}
 	}
+
 	for _, tt := range []struct {
 		name string
 		has  []installer.PipReleaseInfo
