@@ -15,15 +15,18 @@ const maskValue = -1e9
 // autodiff gradient would add three full-size tensors of mostly zeros.
 func SplitQKV(qkv *Node, heads int) (q, k, v *Node) {
 	d := qkv.Shape().Dim(2) / 3
-	parts := customGradient(qkv, func(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		parts := make([]*Node, 3)
 		for i := range parts {
 			parts[i] = SplitHeads(Slice(x, AxisRange(), AxisRange(), AxisRange(i*d, (i+1)*d)), heads)
 		}
 		return parts
-	}, func(_, dy []*Node) *Node {
+	}
+	backward := func(_, dy []*Node) *Node {
 		return Concatenate([]*Node{MergeHeads(dy[0]), MergeHeads(dy[1]), MergeHeads(dy[2])}, 2)
-	})
+	}
+
+	parts := customGradient(qkv, forward, backward)
 	return parts[0], parts[1], parts[2]
 }
 
@@ -41,15 +44,17 @@ func MergeHeads(x *Node) *Node {
 	return Reshape(TransposeAllAxes(x, 0, 2, 1, 3), s.Dim(0), s.Dim(2), s.Dim(1)*s.Dim(3))
 }
 
-// Distances returns relative positions, key position minus query position, for t new tokens and n keys that end
-// with the tokens' own: int32 [B or 1, t, n], 0 for a token itself and negative for earlier keys.
+// Distances returns the key position minus the query position, int32 [B or 1, t, n], for t new tokens and n keys.
+// The last keys are those of the new tokens. A distance is 0 for a token's own key, and negative for earlier keys.
 func Distances(p Params, t, n int) *Node {
-	if c := p.b.cache; c.stepping() { // the slots after the new token are empty
+	if c := p.b.cache; c.stepping() {
+		// In a generation step the new token's key is at c.Slot, and the slots after it are empty.
 		b := c.Slot.Shape().Dim(0)
 		slots := c.SelfAttention[0].Shape().Dim(2)
 		own := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
 		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(own, b, 1, n))
 	}
+
 	square := shapes.Make(dtypes.Int32, 1, t, n)
 	return Sub(AddScalar(Iota(p.b.graph, square, 2), int32(t-n)), Iota(p.b.graph, square, 1))
 }
@@ -77,12 +82,13 @@ func hideUnless(seen *Node, lead int) *Node {
 	return ExpandDims(bias, 1)
 }
 
-// CausalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
+// causalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
 // it hides later keys, padding, and the other segments of a packed row. The first n-t keys
 // are a method's prefix.
-func CausalMask(p Params, s Sequence, t, n, window int) *Node {
+func causalMask(p Params, s Sequence, t, n, window int) *Node {
 	later := HideLater(Distances(p, t, n), window)
-	if s.Mask == nil { // a generation step
+	if s.Mask == nil {
+		// A generation step has no padding to hide.
 		return later
 	}
 	return Add(later, PaddingMask(s, n-t))
@@ -102,7 +108,7 @@ func PaddingMask(s Sequence, lead int) *Node {
 // v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
 // https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
 // neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
-// https://arxiv.org/abs/2305.13245). These query heads are an axis of one product, so no key or value
+// https://arxiv.org/abs/2305.13245). These query heads form an axis of one matmul, so no key or value
 // is copied.
 func Attention(q, k, v, bias *Node, scale float64) *Node {
 	return Scores{Scale: scale}.attention(q, k, v, bias)
@@ -111,8 +117,8 @@ func Attention(q, k, v, bias *Node, scale float64) *Node {
 // Scores says how self-attention scores the keys.
 type Scores struct {
 	Scale  float64 // the factor of q·kᵀ
-	Cap    float64 // see SoftCap; it applies before the mask
-	Window int     // a token attends only to keys that are fewer positions away; 0: to all
+	Cap    float64 // limit for soft capping, which applies before the mask; 0: none
+	Window int     // a token attends only to keys at a distance below Window; 0: no window
 }
 
 func (sc Scores) attention(q, k, v, bias *Node) *Node {
@@ -120,15 +126,21 @@ func (sc Scores) attention(q, k, v, bias *Node) *Node {
 	if kv == q.Shape().Dim(1) {
 		return sc.attend(MulScalar(q, sc.Scale), k, v, bias, "t")
 	}
-	// With a reshape between the product and the bias, XLA would write the bias out for every head.
+
+	// The bias is grouped too. With a reshape between the matmul and the bias, XLA would store the bias for every head.
 	y := sc.attend(groupHeads(MulScalar(q, sc.Scale), kv), k, v, groupHeads(bias, kv), "gt")
 	return Reshape(y, q.Shape().Dimensions...)
 }
 
-// attend is Attention for scaled queries; rows names their axes between the key head and the last one.
+// attend computes attention for queries that are already scaled. rows names the axes of q between the key head and
+// the last axis: "t", or "gt" for grouped queries.
 func (sc Scores) attend(q, k, v, bias *Node, rows string) *Node {
-	weights := softmax(Add(SoftCap(einsum(q, k, "bh"+rows+"d", "bhsd", "bh"+rows+"s"), sc.Cap), bias))
-	return einsum(weights, v, "bh"+rows+"s", "bhsd", "bh"+rows+"d")
+	queryAxes := "bh" + rows + "d"
+	scoreAxes := "bh" + rows + "s"
+
+	scores := softCap(einsum(q, k, queryAxes, "bhsd", scoreAxes), sc.Cap)
+	weights := softmax(Add(scores, bias))
+	return einsum(weights, v, scoreAxes, "bhsd", queryAxes)
 }
 
 // groupHeads turns x [B, H, T, n] into [B, KV, H/KV, T, n], and x [B, 1, T, n] into [B, 1, 1, T, n].
@@ -137,13 +149,15 @@ func groupHeads(x *Node, kv int) *Node {
 	return Reshape(x, s.Dim(0), min(kv, s.Dim(1)), -1, s.Dim(2), s.Dim(3))
 }
 
-// softmax is taken over the last axis. GoMLX's own becomes a fused operation on the Go
-// backend, which in training is computed in addition to its steps, not instead of them.
+// softmax normalizes over the last axis. GoMLX's Softmax is not used, because in training the Go backend would
+// compute both its fused and its decomposed form.
 func softmax(x *Node) *Node {
-	return customGradient(x, func(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		e := Exp(Sub(x, StopGradient(ReduceAndKeep(x, ReduceMax, -1))))
 		return []*Node{Div(e, ReduceAndKeep(e, ReduceSum, -1))}
-	}, func(y, dy []*Node) *Node {
+	}
+	backward := func(y, dy []*Node) *Node {
 		return Mul(y[0], Sub(dy[0], ReduceAndKeep(Mul(y[0], dy[0]), ReduceSum, -1)))
-	})[0]
+	}
+	return customGradient(x, forward, backward)[0]
 }

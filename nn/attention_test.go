@@ -22,11 +22,14 @@ func TestGroupedQueryAttentionEqualsCopiedKeys(t *testing.T) {
 		k := wave(2, 7)
 		v := Cos(wave(2, 7))
 		bias := Slice(wave(1, 5), AxisRange(), AxisRange(), AxisRange(), AxisRange(0, 7)) // [2, 1, 5, 7]
-		copies := func(x *Node) *Node {                                                   // heads 0 0 0 1 1 1
+
+		// copies repeats the key heads as 0 0 0 1 1 1.
+		copies := func(x *Node) *Node {
 			return Reshape(BroadcastToDims(ExpandDims(x, 2), 2, 2, 3, 7, 8), 2, 6, 7, 8)
 		}
 		return []*Node{Attention(q, k, v, bias, 0.3), Attention(q, copies(k), copies(v), bias, 0.3)}
 	})
+
 	out := exec.MustCall()
 	a := tensors.MustCopyFlatData[float32](out[0])
 	b := tensors.MustCopyFlatData[float32](out[1])
@@ -37,16 +40,17 @@ func TestGroupedQueryAttentionEqualsCopiedKeys(t *testing.T) {
 	}
 }
 
-// A window hides older keys; the keys in front count like tokens.
+// A window hides older keys, including those of a prefix.
 func TestWindowMask(t *testing.T) {
 	const length, lead, window = 5, 2, 3
 	out, err := CallOnce(backendtest.Go(t).Compute(), func(mask *Node) *Node {
 		p := NewParams(mask.Graph(), noMethod{}, nil, nil)
-		return CausalMask(p, Sequence{Mask: mask}, length, lead+length, window)
+		return causalMask(p, Sequence{Mask: mask}, length, lead+length, window)
 	}, [][]int32{{1, 1, 1, 1, 1}, {0, 1, 1, 1, 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	bias := tensors.MustCopyFlatData[float32](out)
 	for row, want := range [][]string{
 		{"xxx....", ".xxx...", "..xxx..", "...xxx.", "....xxx"},
@@ -55,7 +59,11 @@ func TestWindowMask(t *testing.T) {
 		for i, line := range want {
 			seen := []byte{}
 			for _, b := range bias[(row*length+i)*(lead+length):][:lead+length] {
-				seen = append(seen, map[bool]byte{true: 'x', false: '.'}[b == 0])
+				if b == 0 {
+					seen = append(seen, 'x')
+				} else {
+					seen = append(seen, '.')
+				}
 			}
 			if !slices.Equal(seen, []byte(line)) {
 				t.Errorf("row %d, token %d sees %s, want %s", row, i, seen, line)

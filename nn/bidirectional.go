@@ -11,6 +11,7 @@ import (
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	t := q.Shape().Dim(2)
 	bias := PaddingMask(s, 0)
+
 	switch {
 	case sc.Window > 1 && t > 6*sc.Window && !s.Packed:
 		return sc.banded(s, q, k, v)
@@ -27,24 +28,33 @@ func (sc Scores) hideFar(distances *Node) *Node {
 	return hideUnless(LessThan(Abs(distances), Const(distances.Graph(), int32(sc.Window))), 0)
 }
 
-// banded is BidirectionalAttention for rows that are much longer than the window. Each chunk of queries attends to its own chunk
-// of keys and to the two beside it, so time and memory grow linearly (Beltagy et al., 2020, https://arxiv.org/abs/2004.05150).
+// banded computes bidirectional attention for rows that are much longer than the window. Each chunk of queries
+// attends to its own chunk of keys and to the two neighbors, so time and memory grow linearly (Beltagy et al., 2020,
+// https://arxiv.org/abs/2004.05150).
 func (sc Scores) banded(s Sequence, q, k, v *Node) *Node {
 	g := q.Graph()
 	b := q.Shape().Dim(0)
 	t := q.Shape().Dim(2)
 	size := sc.Window - 1
 	n := (t + size - 1) / size
-	chunks := func(x *Node, shift int) *Node { // [B, H, T, hd] -> [B·n, H, size, hd], from chunk number shift on
+
+	// chunks cuts x [B, H, T, hd] into [B·n, H, size, hd]. A shift of -1 or 1 selects each chunk's neighbor instead.
+	chunks := func(x *Node, shift int) *Node {
 		heads := x.Shape().Dim(1)
 		from := (1 + shift) * size
 		x = SliceAxis(PadZeros(x, 2, size, (n+1)*size-t), 2, AxisRange(from, from+n*size))
 		return Reshape(Transpose(Reshape(x, b, heads, n, size, -1), 1, 2), b*n, heads, size, -1)
 	}
 	around := func(x *Node) *Node { return Concatenate([]*Node{chunks(x, -1), chunks(x, 0), chunks(x, 1)}, 2) }
+
 	mask := Reshape(around(Reshape(s.Mask, b, 1, t, 1)), b*n, 3*size)
 	distances := Sub(AddScalar(indices(g, 2, 1, size, 3*size), int32(-size)), indices(g, 1, 1, size, 3*size))
-	y := sc.attention(chunks(q, 0), around(k), around(v), Add(PaddingMask(Sequence{Mask: mask}, 0), sc.hideFar(distances)))
+	q = chunks(q, 0)
+	k = around(k)
+	v = around(v)
+	bias := Add(PaddingMask(Sequence{Mask: mask}, 0), sc.hideFar(distances))
+	y := sc.attention(q, k, v, bias)
+
 	heads := y.Shape().Dim(1)
 	y = Reshape(Transpose(Reshape(y, b, n, heads, size, -1), 1, 2), b, heads, n*size, -1)
 	return SliceAxis(y, 2, AxisRange(0, t))
@@ -64,6 +74,7 @@ func (r RelativeBias) Of(table, distances *Node) *Node {
 	for i := range rows {
 		rows[i] = int32(r.Bucket(i + 1 - n))
 	}
+
 	bias := Embedding(table, Embedding(Const(table.Graph(), rows), AddScalar(distances, int32(n-1))))
 	return TransposeAllAxes(bias, 0, 3, 1, 2)
 }
@@ -81,12 +92,15 @@ func (r RelativeBias) Bucket(distance int) int {
 	} else {
 		distance = min(distance, 0)
 	}
+
 	far := max(distance, -distance)
 	exact := rows / 2
 	if far < exact {
 		return first + far
 	}
+
+	// The margin puts a distance at the border of two buckets into the upper one, however the logarithms round.
+	const margin = 1e-9
 	log := strictmath.Log(float64(far)/float64(exact)) / strictmath.Log(float64(r.MaxDistance)/float64(exact))
-	const margin = 1e-9 // a distance at the border of two buckets belongs to the upper one, however the logarithms round
 	return first + min(exact+int(float64(log*float64(rows-exact))+margin), rows-1)
 }

@@ -14,10 +14,14 @@ func (s Sequence) isLong() bool { return s.Tokens.Shape().Dim(1) > job.MaxDenseA
 
 // blockSize returns how many queries of a row of t tokens attend at a time. The bits depend on it.
 //
-// The blocks are unrolled, because a GPU waits for the host in each turn of a loop. Each block therefore takes time to compile,
-// and 16 are a good trade. The upper limit keeps the memory of very long rows linear in t.
+// The blocks are unrolled, because a GPU waits for the host in each iteration of a loop. Each block therefore adds
+// compile time, and 16 blocks are a good compromise. The upper limit keeps the memory of very long rows linear in t.
 func blockSize(t int) int {
-	const blocks, smallest, largest = 16, 256, 1024
+	const (
+		blocks   = 16
+		smallest = 256
+		largest  = 1024
+	)
 
 	return min(max(job.PaddedLength(t)/blocks, smallest), largest)
 }
@@ -26,13 +30,13 @@ func blockSize(t int) int {
 // with only the keys that this block can see (Rabe and Staats, 2021, https://arxiv.org/abs/2112.05682). The backward pass
 // recomputes a block's weights from their log-sum-exp (Dao, 2023, https://arxiv.org/abs/2307.08691, algorithm 2).
 //
-// Its products name their axes: b is the row, h the key head, g one of the G query heads that share it, t the query, s the key,
-// and d the head's width.
+// The einsums name their axes as follows: b is the row, h the key head, g one of the G query heads that share it,
+// t the query, s the key, and d the head's width.
 type blockwise struct {
 	Scores
 	causal   bool
-	size     int   // the queries of a block
-	prefix   int   // the keys that a method has put before those of the tokens
+	size     int   // number of queries in a block
+	prefix   int   // number of keys that a method has put before the tokens' keys
 	segments *Node // float32 [B, prefix+T]; a token attends only to its own segment, and to the prefix
 }
 
@@ -44,7 +48,7 @@ func newBlockwise(s Sequence, k *Node, sc Scores, causal bool) blockwise {
 	// Padding is a segment too, so every query sees at least its own key.
 	segments := s.Mask
 	if !s.Packed {
-		segments = MinScalar(segments, int32(1)) // the two texts of a pair see each other
+		segments = MinScalar(segments, int32(1)) // The two texts of a pair see each other.
 	}
 	segments = ConvertDType(PadZeros(segments, 1, prefix, 0), dtypes.Float32)
 
@@ -81,7 +85,7 @@ func (a blockwise) forward(q, k, v *Node) (y, logSumExp *Node) {
 	for _, b := range a.blocks() {
 		b.waitFor(previous...)
 
-		scores := SoftCap(einsum(b.queryRows(q), b.keyRows(k), "bhgtd", "bhsd", "bhgts"), a.Cap)
+		scores := softCap(einsum(b.queryRows(q), b.keyRows(k), "bhgtd", "bhsd", "bhgts"), a.Cap)
 		scores = a.hide(b, scores, "bhgts")
 
 		// Without the barrier, XLA's GPU compiler sees a softmax, and takes seconds for each block to search for its best tiling.
@@ -100,8 +104,8 @@ func (a blockwise) forward(q, k, v *Node) (y, logSumExp *Node) {
 
 // backward returns the gradients of forward's inputs, for its results and the gradient dy of y.
 //
-// Its scores have a row for each key, not for each query. Two of their three products sum over the queries, and a CPU sums
-// faster along a row.
+// Here the scores have a row for each key, not for each query. Two of the three matmuls that read them sum over the
+// queries, and a CPU sums faster along a row.
 func (a blockwise) backward(q, k, v, y, logSumExp, dy *Node) (dq, dk, dv *Node) {
 	q = OptimizationBarrier(q)
 	k = OptimizationBarrier(k)
@@ -122,12 +126,13 @@ func (a blockwise) backward(q, k, v, y, logSumExp, dy *Node) (dq, dk, dv *Node) 
 		keys := b.keyRows(k)
 		dOutput := b.queryRows(dy)
 
-		scores := SoftCap(einsum(keys, queries, "bhsd", "bhgtd", "bhsgt"), a.Cap)
+		scores := softCap(einsum(keys, queries, "bhsd", "bhgtd", "bhsgt"), a.Cap)
 		weights := softmaxExp(Sub(a.hide(b, scores, "bhsgt"), b.forEachKey(logSumExp)))
 
 		dWeights := einsum(b.keyRows(v), dOutput, "bhsd", "bhgtd", "bhsgt")
 		dScores := Mul(weights, Sub(dWeights, b.forEachKey(mean)))
-		if a.Cap != 0 { // the derivative of tanh is 1 - tanh²
+		if a.Cap != 0 {
+			// The derivative of tanh is 1 - tanh².
 			dScores = Mul(dScores, OneMinus(Square(MulScalar(scores, 1/a.Cap))))
 		}
 
@@ -155,7 +160,8 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	ofKeys := func(x *Node) *Node { return along("s", x, b.keys.from, b.keys.to) }
 	ofQueries := func(x *Node) *Node { return b.inTurn(along("t", x, a.prefix+b.queries.from, a.prefix+b.queries.to)) }
 
-	positions := OptimizationBarrier(Iota(g, a.segments.Shape(), 1)) // a CPU reads them faster than it computes them
+	// The barrier stores the positions, which a CPU reads faster than it computes them.
+	positions := OptimizationBarrier(Iota(g, a.segments.Shape(), 1))
 	key := ofKeys(positions)
 	query := ofQueries(positions)
 
@@ -173,8 +179,8 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	return Where(BroadcastToDims(seen, scores.Shape().Dimensions...), scores, Scalar(g, dtypes.Float32, maskValue))
 }
 
-// blocks divides the queries into blocks. The keys of a block leave out those that are later than all of its queries, if the
-// attention is causal, and those outside all of their windows.
+// blocks divides the queries into blocks. Each block gets only the range of keys that is within the window of one
+// of its queries and, if the attention is causal, not after its last query.
 func (a blockwise) blocks() []attentionBlock {
 	t := a.segments.Shape().Dim(1) - a.prefix
 
@@ -197,13 +203,13 @@ func (a blockwise) blocks() []attentionBlock {
 	return blocks
 }
 
-// span is the indices [from, to).
+// span is the range of indices [from, to).
 type span struct{ from, to int }
 
 // attentionBlock is some consecutive queries, and the keys that any of them can see.
 type attentionBlock struct {
 	queries, keys span
-	zero          *Node // a scalar that is known only when it is the block's turn
+	zero          *Node // a scalar 0 that depends on the results passed to waitFor
 }
 
 // waitFor makes all that the block reads depend on some results. Otherwise a compiler may begin all blocks at once, or keep the
@@ -212,7 +218,7 @@ func (b *attentionBlock) waitFor(results ...*Node) {
 	b.zero = SchedulingBarrier(ScalarZero(results[0].Graph(), dtypes.Float32), results...)
 }
 
-// inTurn returns x, but not before the results that the block waits for.
+// inTurn returns x, with a dependency on the results that the block waits for.
 func (b *attentionBlock) inTurn(x *Node) *Node { return Add(x, b.zero) }
 
 // queryRows returns the block's rows of x [..., T, n].

@@ -58,7 +58,7 @@ func TestBlockwiseEqualsDenseAttention(t *testing.T) {
 				inBlocks.size = 4
 
 				results := func(y *Node) []*Node {
-					y = masked(Reshape(GreaterThan(mask, ZerosLike(mask)), 2, 1, length, 1), y) // nobody reads the output for padding
+					y = masked(Reshape(GreaterThan(mask, ZerosLike(mask)), 2, 1, length, 1), y) // Nothing reads the output for padding.
 					return append(Gradient(ReduceAllSum(Mul(y, wave(6, length, 1.1))), q, k, v), y)
 				}
 				return append(results(inBlocks.apply(q, k, v)), results(dense(p, s, q, k, v, scores))...)

@@ -1,7 +1,6 @@
 package nn
 
 import (
-	"cmp"
 	"fmt"
 
 	. "github.com/gomlx/gomlx/core/graph"
@@ -11,9 +10,9 @@ import (
 
 // flashState is what a graph knows about flash attention.
 type flashState struct {
-	on       bool
-	asked    bool   // the graph has a causal self-attention
-	obstacle string // why it cannot be flash attention; "": it can
+	on       bool   // whether UseFlashAttention was called
+	asked    bool   // whether the graph has a causal self-attention
+	obstacle string // why flash attention cannot be used, or ""
 }
 
 // maxFlashWidth is the largest width of a head that cuDNN takes on all GPUs that have its flash attention.
@@ -41,15 +40,24 @@ func (p Params) FlashObstacle() string {
 func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	k, v = SelfCache(p, k, v)
 	t := q.Shape().Dim(2)
-	f := &p.b.flash
-	f.asked, f.obstacle = true, cmp.Or(f.obstacle, flashObstacle(p, s, sc, q.Shape().Dim(3)))
-	if f.on && f.obstacle == "" && p.b.cache == nil && (sc.Window == 0 || t <= sc.Window) {
-		return flash.Attention(q, k, v, sc.Scale) // no token attends to the padding after it
+
+	state := &p.b.flash
+	state.asked = true
+	if state.obstacle == "" {
+		state.obstacle = flashObstacle(p, s, sc, q.Shape().Dim(3))
 	}
+
+	isGenerating := p.b.cache != nil
+	fitsWindow := sc.Window == 0 || t <= sc.Window
+	if state.on && state.obstacle == "" && !isGenerating && fitsWindow {
+		// No padding mask is needed, because the padding comes after all tokens.
+		return flash.Attention(q, k, v, sc.Scale)
+	}
+
 	if s.isLong() {
 		return newBlockwise(s, k, sc, true).apply(q, k, v)
 	}
-	return sc.attention(q, k, v, CausalMask(p, s, t, k.Shape().Dim(2), sc.Window))
+	return sc.attention(q, k, v, causalMask(p, s, t, k.Shape().Dim(2), sc.Window))
 }
 
 func flashObstacle(p Params, s Sequence, sc Scores, width int) string {

@@ -9,19 +9,22 @@ func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Nod
 	t := x.Shape().Dim(1)
 	d := x.Shape().Dim(2)
 	cache := p.b.cache
-	weights := Unbind(Reshape(p.Weight("weight", Normal(std), d, 1, kernelSize), d, kernelSize))
+	weights := unbind(Reshape(p.Weight("weight", Normal(std), d, 1, kernelSize), d, kernelSize))
+
 	padded := PadZeros(x, 1, kernelSize-1, 0)
 	switch {
 	case cache.stepping():
 		padded = Concatenate([]*Node{cache.Recurrent[0], x}, 1)
 		cache.Recurrent[0] = SliceAxis(padded, 1, AxisRange(1))
-	case cache != nil: // prompts are padded on the right
+	case cache != nil:
+		// Prefill saves the inputs of each prompt's last tokens. Prompts are padded on the right.
 		var last []*Node
 		for i := 1; i < kernelSize; i++ {
 			last = append(last, PickRows(padded, AddScalar(LastTokens(s.Mask), int32(i))))
 		}
 		cache.Recurrent = []*Node{Stack(last, 1)}
 	}
+
 	y := MulVector(x, weights[kernelSize-1])
 	for i := range kernelSize - 1 {
 		earlier := SliceAxis(padded, 1, AxisRange(i, i+t))

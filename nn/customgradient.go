@@ -2,15 +2,14 @@ package nn
 
 import . "github.com/gomlx/gomlx/core/graph"
 
-// customGradient returns forward(x) with the gradient that back computes, like
-// torch.autograd.Function: back gets the outputs and the loss's gradient for each, and
-// returns that for x. Other parameters that forward uses get no gradient.
+// customGradient returns forward(x) with a hand-written gradient, like torch.autograd.Function. back receives the
+// outputs y and their gradients dy, and returns the gradient for x. Other nodes that forward uses get no gradient.
 func customGradient(x *Node, forward func(x *Node) []*Node, back func(y, dy []*Node) *Node) []*Node {
 	return customGradients([]*Node{x}, func(x []*Node) []*Node { return forward(x[0]) }, back)
 }
 
-// customGradients is customGradient for a function of several nodes, with a back for
-// each.
+// customGradients returns forward(x) for several inputs, with hand-written gradients. back[i] returns the gradient
+// for x[i].
 //
 // GoMLX lets a single node define its own gradient. So each x passes through such a node,
 // and so does each output, whose node records its gradient. Gradients are computed from
@@ -30,12 +29,15 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 			return back[i](y, dy)
 		})
 	}
+
 	y = forward(inputs)
 	dy = make([]*Node, len(y))
+
 	outputs := make([]*Node, len(y))
 	for i := range y {
 		outputs[i] = IdentityWithCustomGradient(y[i], func(_, v *Node) *Node {
-			if used { // another Gradient call begins
+			if used {
+				// Another call of Gradient has begun, so forget the gradients of the previous one.
 				dy = make([]*Node, len(y))
 				used = false
 			}
@@ -46,8 +48,8 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 	return outputs
 }
 
-// withGradients returns y, which was computed from the nodes x, with the gradients that back computes. back gets the loss's
-// gradient for y, and returns those for all of x at once, so that they can share their work.
+// withGradients attaches hand-written gradients to y, which was computed from the nodes x. back receives the
+// gradient for y. It returns the gradients for all of x at once, so that they can share intermediate results.
 func withGradients(y *Node, x []*Node, back func(dy *Node) []*Node) *Node {
 	g := y.Graph()
 
@@ -66,33 +68,41 @@ func withGradients(y *Node, x []*Node, back func(dy *Node) []*Node) *Node {
 	})
 }
 
-// Unbind returns x[:, i] for each i of x [A, n, ...], like torch.unbind(x, 1). Its
+// unbind returns x[:, i] for each i of x [A, n, ...], like torch.unbind(x, 1). Its
 // gradient is written by hand: the derived one would add n full-size tensors of mostly
 // zeros.
-func Unbind(x *Node) []*Node {
-	return customGradient(x, func(x *Node) []*Node {
+func unbind(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		slices := make([]*Node, x.Shape().Dim(1))
 		for i := range slices {
 			slices[i] = Squeeze(Slice(x, AxisRange(), AxisElem(i)), 1)
 		}
 		return slices
-	}, func(_, dy []*Node) *Node {
+	}
+
+	backward := func(_, dy []*Node) *Node {
 		rows := make([]*Node, len(dy))
 		for i, d := range dy {
 			rows[i] = ExpandDims(d, 1)
 		}
 		return Concatenate(rows, 1)
-	})
+	}
+
+	return customGradient(x, forward, backward)
 }
 
-// SplitLast cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand, as Unbind's is.
+// SplitLast cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand,
+// for the same reason as in unbind.
 func SplitLast(x *Node, sizes ...int) []*Node {
-	return customGradient(x, func(x *Node) (parts []*Node) {
+	forward := func(x *Node) (parts []*Node) {
 		from := 0
 		for _, size := range sizes {
 			parts = append(parts, SliceAxis(x, -1, AxisRange(from, from+size)))
 			from += size
 		}
 		return parts
-	}, func(_, dy []*Node) *Node { return Concatenate(dy, -1) })
+	}
+	backward := func(_, dy []*Node) *Node { return Concatenate(dy, -1) }
+
+	return customGradient(x, forward, backward)
 }

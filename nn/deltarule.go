@@ -11,7 +11,7 @@ import (
 //
 //	S ← exp(Decay)·S,   S ← S + Beta·k(v − Sᵀk)ᵀ,   output = Sᵀq
 //
-// Its products are float32 also with bf16, as in transformers.
+// Its matmuls stay in float32 even with bf16, as in transformers.
 type DeltaRule struct {
 	Q, K, V     *Node // [B, H, T, dk], and V [B, H, T, dv]
 	Decay, Beta *Node // [B, H, T, 1]; Decay is at most 0
@@ -24,18 +24,23 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 		y, cache.Recurrent[1] = r.step(cache.Recurrent[1])
 		return y
 	}
+
 	b := r.Q.Shape().Dim(0)
 	h := r.Q.Shape().Dim(1)
 	t := r.Q.Shape().Dim(2)
 	size := chunkSize(t)
-	chunks := func(x *Node) *Node { // [B·H, N, size, n]
+
+	// chunks pads x [B, H, T, n] and cuts it into [B·H, N, size, n].
+	chunks := func(x *Node) *Node {
 		return Reshape(PadZeros(x, 2, 0, (size-t%size)%size), b*h, -1, size, x.Shape().Dim(3))
 	}
+
 	segments := chunks(BroadcastToDims(Reshape(s.Mask, b, 1, t, 1), b, h, t, 1))
 	isToken := GreaterThan(segments, ZerosLike(segments))
 	if !s.Packed || cache != nil {
 		segments = OnesLike(segments)
 	}
+
 	r = DeltaRule{
 		Q:     chunks(r.Q),
 		K:     chunks(r.K),
@@ -44,6 +49,7 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 		Beta:  masked(isToken, chunks(r.Beta)),
 	}
 	y, state := r.chunked(segments)
+
 	if cache != nil {
 		cache.Recurrent = append(cache.Recurrent, Reshape(state, b, h, state.Shape().Dim(1), -1))
 	}
@@ -58,19 +64,27 @@ func (r DeltaRule) step(state *Node) (y, next *Node) {
 	return matmul32(r.Q, next), next
 }
 
-// chunkSize returns the number of tokens in a chunk of a row of t tokens, a power of two. It decides the bits. The chunks follow
-// each other in the program, so long rows get larger chunks to compile in time.
+// chunkSize returns the chunk length for a row of t tokens, a power of two. The bits depend on it. The loop over
+// the chunks is unrolled, so long rows get larger chunks to limit the compile time.
 func chunkSize(t int) int {
-	const usual, largest, maxChunks = 64, 512, 32
+	const (
+		usual     = 64
+		largest   = 512
+		maxChunks = 32
+	)
+
 	size := 2
-	for size < min(t, usual) || size*maxChunks < t && size < largest {
+	for size < min(t, usual) {
+		size *= 2
+	}
+	for size*maxChunks < t && size < largest {
 		size *= 2
 	}
 	return size
 }
 
 // chunked applies the rule to inputs [H, N, C, n] that are cut into N chunks of C tokens, with their segments [H, N, C, 1].
-// It also returns the last state [H, dk, dv]. Only two products of each chunk depend on the chunk before.
+// It also returns the last state [H, dk, dv]. Only two matmuls of each chunk depend on the previous chunk.
 func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	g := r.Q.Graph()
 	h := r.Q.Shape().Dim(0)
@@ -78,23 +92,29 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	c := r.Q.Shape().Dim(2)
 	asRow := func(x *Node) *Node { return Reshape(x, h, n, 1, c) }
 	last := func(x *Node) *Node { return SliceAxis(x, 2, AxisRange(c-1)) }
+
+	// A token sees the earlier tokens of its segment. It reads the incoming state only if it continues the segment
+	// with which the previous chunk ended.
 	earlier := GreaterOrEqual(indices(g, 2, h, n, c, c), indices(g, 3, h, n, c, c))
 	seen := LogicalAnd(earlier, Equal(segments, asRow(segments)))
 	continues := Equal(segments, SliceAxis(PadZeros(last(segments), 1, 1, 0), 1, AxisRange(0, n)))
 
-	// The decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so none overflows.
+	// Compute the decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so
+	// none overflows.
 	total := ReduceAndKeep(masked(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
 	between := masked(seen, Exp(masked(seen, Sub(total, asRow(total)))))
 	sinceStart := masked(continues, Exp(total))
 	untilEnd := Reshape(last(between), h, n, c, 1)
 
+	// Solve the recurrence within all chunks at once. For an incoming state S, a chunk writes the values u − w·S.
 	scores := func(x *Node) *Node { return Mul(einsum32(x, r.K, "hnik", "hnjk", "hnij"), between) }
 	inverse := invertUnitLower(scores(Mul(r.K, r.Beta)))
-	u := Unbind(matmul32(inverse, Mul(r.V, r.Beta)))
-	w := Unbind(matmul32(inverse, Mul(r.K, Mul(r.Beta, sinceStart))))
-	keys := Unbind(Mul(r.K, untilEnd))
-	kept := Unbind(last(sinceStart))
+	u := unbind(matmul32(inverse, Mul(r.V, r.Beta)))
+	w := unbind(matmul32(inverse, Mul(r.K, Mul(r.Beta, sinceStart))))
+	keys := unbind(Mul(r.K, untilEnd))
+	kept := unbind(last(sinceStart))
 
+	// Carry the state from chunk to chunk.
 	state = Zeros(g, shapes.Make(dtypes.Float32, h, r.K.Shape().Dim(3), r.V.Shape().Dim(3)))
 	states := make([]*Node, n)
 	values := make([]*Node, n)
@@ -103,7 +123,10 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 		values[i] = Sub(u[i], einsum32(w[i], state, "hck", "hkv", "hcv"))
 		state = Add(Mul(state, kept[i]), einsum32(keys[i], values[i], "hck", "hcv", "hkv"))
 	}
-	return Add(matmul32(Mul(r.Q, sinceStart), Stack(states, 1)), matmul32(scores(r.Q), Stack(values, 1))), state
+
+	fromState := matmul32(Mul(r.Q, sinceStart), Stack(states, 1))
+	fromChunk := matmul32(scores(r.Q), Stack(values, 1))
+	return Add(fromState, fromChunk), state
 }
 
 // invertUnitLower returns (I + a)⁻¹ for the part of a [H, N, C, C] below the diagonal. It joins the inverses of blocks on the
@@ -114,18 +137,29 @@ func invertUnitLower(a *Node) *Node {
 	i := indices(g, 2, 1, 1, c, c)
 	j := indices(g, 3, 1, 1, c, c)
 	sameBlock := func(size int) *Node { return Equal(Div(i, Const(g, int32(size))), Div(j, Const(g, int32(size)))) }
+
+	// corners keeps the lower left quarter of each diagonal block with a side of 2·size.
 	corners := func(a *Node, size int) *Node {
-		return masked(LogicalAnd(LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size))), GreaterThan(i, j)), a)
+		inOtherHalf := LogicalAnd(sameBlock(2*size), LogicalNot(sameBlock(size)))
+		return masked(LogicalAnd(inOtherHalf, GreaterThan(i, j)), a)
 	}
-	return customGradient(a, func(a *Node) []*Node {
+
+	forward := func(a *Node) []*Node {
 		x := Sub(ConvertDType(Equal(i, j), dtypes.Float32), corners(a, 1))
 		for size := 2; size < c; size *= 2 {
 			x = Sub(x, matmul32(matmul32(x, corners(a, size)), x))
 		}
 		return []*Node{x}
-	}, func(x, dx []*Node) *Node { // −xᵀ·dx·xᵀ
-		return masked(GreaterThan(i, j), Neg(einsum32(einsum32(x[0], dx[0], "hnji", "hnjk", "hnik"), x[0], "hnij", "hnkj", "hnik")))
-	})[0]
+	}
+
+	// The gradient of an inverse x is −xᵀ·dx·xᵀ.
+	backward := func(x, dx []*Node) *Node {
+		belowDiagonal := GreaterThan(i, j)
+		left := einsum32(x[0], dx[0], "hnji", "hnjk", "hnik")
+		return masked(belowDiagonal, Neg(einsum32(left, x[0], "hnij", "hnkj", "hnik")))
+	}
+
+	return customGradient(a, forward, backward)[0]
 }
 
 // matmul32 multiplies the matrices of a [H, N, i, j] and b [H, N, j, k].

@@ -25,7 +25,7 @@
 // # Randomness
 //
 // No random state is stored. Initial values, dropout masks and noise are functions of a
-// rng.Key and an index. Graphs compute the same random numbers as package job does on
+// rng.Key and an index. Graphs compute the same random numbers as package rng does on
 // the host, with uint32 operations.
 //
 // # Failure

@@ -14,14 +14,17 @@ import (
 // (from 0, in building order) is kept if key.Uint32(n<<32|i) >= rate·2^32, where key is
 // an input of the program.
 func (p Params) Dropout(x *Node, rate float64) *Node {
-	if rate <= 0 || p.b.dropout == nil || p.b.unit != nil && !p.b.unit.active {
+	inOtherUnit := p.b.unit != nil && !p.b.unit.active
+	if rate <= 0 || p.b.dropout == nil || inOtherUnit {
 		return x
 	}
+
 	site := constUint32(p.b.graph, p.b.dropouts)
 	if u := p.b.unit; u != nil {
 		site = Add(site, element(u.Number, 1))
 	}
 	p.b.dropouts++
+
 	g := p.b.graph
 	on := element(p.b.dropout, 2)
 	threshold := Mul(on, constUint32(g, uint32(math.Round(rate*(1<<32)))))
@@ -30,7 +33,8 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 	return Where(kept, Mul(x, scale), ZerosLike(x))
 }
 
-// WhileTraining returns a float32 scalar that is x if the program's dropout is on, and otherwise 0. It is nil if that is always 0.
+// WhileTraining returns a float32 scalar that is x while the program's dropout is on, and otherwise 0. It returns
+// nil if the scalar would always be 0.
 func (p Params) WhileTraining(x float64) *Node {
 	if x == 0 || p.b.dropout == nil {
 		return nil
@@ -41,23 +45,25 @@ func (p Params) WhileTraining(x float64) *Node {
 // Dropouts returns the number of dropouts in the graph so far.
 func (p Params) Dropouts() uint32 { return p.b.dropouts }
 
-// randomBits is RandomBits for each element of a tensor.
+// randomBits returns a random uint32 for each element of a shape. Element i gets key.Uint32(site<<32|i).
 func randomBits(key, site *Node, shape shapes.Shape) *Node {
-	return RandomBits(key, site, Reshape(Iota(key.Graph(), shapes.Make(dtypes.Uint32, shape.Size()), 0), shape.Dimensions...))
+	index := Iota(key.Graph(), shapes.Make(dtypes.Uint32, shape.Size()), 0)
+	return RandomBits(key, site, Reshape(index, shape.Dimensions...))
 }
 
-// RandomBits is rng.Key.Uint32 of the indices with these high and low 32 bits, all uint32. The first two numbers
-// of key are the random key.
+// RandomBits computes rng.Key.Uint32(high<<32|low) in the graph. All nodes are uint32, and the first two elements
+// of key hold the rng.Key.
 func RandomBits(key, high, low *Node) *Node {
 	h := scramble(BitwiseXor(low, element(key, 0)))
 	h = Add(h, Mul(high, constUint32(key.Graph(), 0x9E3779B9)))
 	return scramble(BitwiseXor(h, element(key, 1)))
 }
 
-// scramble is the function of that name in package job.
+// scramble computes the integer hash of package rng in the graph.
 func scramble(x *Node) *Node {
 	g := x.Graph()
 	mix := func(shift uint32) { x = BitwiseXor(x, BitwiseShiftRightLogical(x, constUint32(g, shift))) }
+
 	mix(16)
 	x = Mul(x, constUint32(g, 0x7feb352d))
 	mix(15)
@@ -71,7 +77,7 @@ func constUint32(g *Graph, w uint32) *Node { return Const(g, w) }
 // element returns x[i] as a scalar.
 func element(x *Node, i int) *Node { return Squeeze(Slice(x, AxisElem(i)), 0) }
 
-// noiseSite is the random site of the noise; no dropout uses it.
+// noiseSite is the upper half of the random indices that Noise uses. No dropout has this number.
 const noiseSite = 1<<32 - 1
 
 // Noise returns the embeddings s.X [B, T, d], with noise if the program's dropout is on:
@@ -83,12 +89,18 @@ func (p Params) Noise(s Sequence, alpha float64) *Node {
 	if p.b.dropout == nil {
 		return s.X
 	}
+
 	g := s.X.Graph()
 	d := s.X.Shape().Dim(2)
 	on := ConvertDType(element(p.b.dropout, 2), dtypes.Float32)
-	top := BitwiseShiftRightLogical(randomBits(p.b.dropout, constUint32(g, noiseSite), s.X.Shape()), constUint32(g, 8))
+
+	// The top 24 random bits give a uniform number in [-1, 1).
+	bits := randomBits(p.b.dropout, constUint32(g, noiseSite), s.X.Shape())
+	top := BitwiseShiftRightLogical(bits, constUint32(g, 8))
 	uniform := AddScalar(MulScalar(ConvertDType(top, dtypes.Float32), 2.0/(1<<24)), -1.0)
-	width := Mul(on, Div(Scalar(g, dtypes.Float32, alpha), Sqrt(MulScalar(tokenCounts(s), float64(d)))))
+
+	bound := Div(Scalar(g, dtypes.Float32, alpha), Sqrt(MulScalar(tokenCounts(s), float64(d))))
+	width := Mul(on, bound)
 	return Add(s.X, Mul(uniform, width))
 }
 

@@ -7,18 +7,18 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// bf16Alias is the alias of a node that marks graphs with bfloat16 products.
+// bf16Alias is the alias of a node that marks graphs with bfloat16 matmuls.
 const bf16Alias = "/products of bfloat16"
 
-// UseBF16 rounds the factors of all later matrix products in the graph to bfloat16, also
+// UseBF16 rounds the operands of all later matmuls in the graph to bfloat16, also
 // in their gradients. Sums and everything else stay float32.
 func (p Params) UseBF16() Params {
 	Identity(Scalar(p.b.graph, dtypes.Float32, 0)).WithAlias(bf16Alias)
 	return p
 }
 
-// factor returns x as a product reads it: rounded to bfloat16, if the graph uses that. XLA removes a conversion
-// from bfloat16 and back.
+// factor prepares x as an operand of a matmul, by converting it to bfloat16 if the graph uses that. If x was just
+// converted from bfloat16, XLA removes both conversions.
 func factor(x *Node) *Node {
 	if x.Graph().GetNodeByAlias(bf16Alias) == nil {
 		return x
@@ -26,49 +26,63 @@ func factor(x *Node) *Node {
 	return ConvertDType(x, dtypes.BFloat16)
 }
 
-// einsum multiplies a and b and sums over the axes that out lacks, like torch.einsum:
-// axes are letters, "td", "sd" and "ts" are x·yᵀ. Axes that are in a, b and out must come
-// first in out. Its gradients are written by hand: the derived ones would transpose whole weight gradients, and
-// would not round their factors to bfloat16.
+// einsum multiplies a and b, and sums over the axes that out lacks, like torch.einsum. Each letter names an axis,
+// so einsum(x, y, "td", "sd", "ts") is x·yᵀ. Batch axes, which are in a, b and out, must come first in out.
+//
+// The gradients are written by hand. The derived ones would transpose whole weight gradients, and would not round
+// their operands to bfloat16.
 func einsum(a, b *Node, left, right, out string) *Node {
 	return einsumOf(factor, a, b, left, right, out)
 }
 
-// einsum32 is einsum in float32, also in a graph with bfloat16 products.
+// einsum32 computes an einsum in float32, even in a graph with bfloat16 matmuls.
 func einsum32(a, b *Node, left, right, out string) *Node {
 	return einsumOf(func(x *Node) *Node { return x }, a, b, left, right, out)
 }
 
 func einsumOf(factor func(*Node) *Node, a, b *Node, left, right, out string) *Node {
-	return customGradients([]*Node{a, b}, func(x []*Node) []*Node {
+	forward := func(x []*Node) []*Node {
 		return []*Node{dotGeneral(factor(x[0]), factor(x[1]), left, right, out)}
-	}, func(_, dy []*Node) *Node {
+	}
+	backwardA := func(_, dy []*Node) *Node {
 		return dotGeneral(factor(dy[0]), factor(b), out, right, left)
-	}, func(_, dy []*Node) *Node {
+	}
+	backwardB := func(_, dy []*Node) *Node {
 		return dotGeneral(factor(dy[0]), factor(a), out, left, right)
-	})[0]
+	}
+
+	return customGradients([]*Node{a, b}, forward, backwardA, backwardB)[0]
 }
 
-// dotGeneral is einsum for factors that may be bfloat16; the sums are float32.
+// dotGeneral translates an einsum into the backend's DotGeneral. Operands in bfloat16 are accumulated in float32.
 func dotGeneral(a, b *Node, left, right, out string) *Node {
-	first := strings.IndexFunc(out, func(axis rune) bool { return strings.ContainsRune(left, axis) != strings.ContainsRune(right, axis) })
-	if first >= 0 && strings.ContainsRune(right, rune(out[first])) { // engines put the axes of the left factor first
-		a, b, left, right = b, a, right, left
+	// DotGeneral puts the free axes of its left operand first, so swap the operands if out has those of b first.
+	isFree := func(axis rune) bool { return strings.ContainsRune(left, axis) != strings.ContainsRune(right, axis) }
+	first := strings.IndexFunc(out, isFree)
+	if first >= 0 && strings.ContainsRune(right, rune(out[first])) {
+		a, b = b, a
+		left, right = right, left
 	}
-	var summed, batch [2][]int
+
+	var aSummed, aBatch, bSummed, bBatch []int
 	for i, axis := range left {
 		k := strings.IndexRune(right, axis)
-		switch {
-		case k < 0:
-		case strings.ContainsRune(out, axis):
-			batch[0], batch[1] = append(batch[0], i), append(batch[1], k)
-		default:
-			summed[0], summed[1] = append(summed[0], i), append(summed[1], k)
+		if k < 0 {
+			continue
+		}
+
+		if strings.ContainsRune(out, axis) {
+			aBatch = append(aBatch, i)
+			bBatch = append(bBatch, k)
+		} else {
+			aSummed = append(aSummed, i)
+			bSummed = append(bSummed, k)
 		}
 	}
+
 	dot := Dot(a, b)
 	if a.DType() == dtypes.BFloat16 {
 		dot = dot.WithOutputDType(dtypes.Float32)
 	}
-	return dot.General(summed[0], batch[0], summed[1], batch[1])
+	return dot.General(aSummed, aBatch, bSummed, bBatch)
 }

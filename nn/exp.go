@@ -10,9 +10,12 @@ import (
 // softmaxExp returns eˣ for float32 x up to 87, and 0 below -89. Its relative error is under 3e-7·(1+|x|), so it suits a softmax,
 // whose large terms have an x near 0.
 //
-// XLA's own Exp is a chain of about 25 operations, of which each waits for the one before. This chain is half as long.
+// XLA's own Exp is a chain of about 25 dependent operations. This chain is half as long.
 func softmaxExp(x *Node) *Node {
-	const exponentBias, mantissaBits = 127, 23
+	const (
+		exponentBias = 127
+		mantissaBits = 23
+	)
 
 	// eˣ is 2ⁿ·2ᶠ, for an integer n and an f in [0, 1).
 	lowest := Scalar(x.Graph(), dtypes.Float32, -exponentBias-1)
@@ -30,6 +33,6 @@ func softmaxExp(x *Node) *Node {
 	low := Add(linear(1, 0.6931513), Mul(square, linear(0.24016444, 0.055799946)))
 	high := Mul(Square(square), linear(0.009016981, 0.001867153))
 
-	// XLA would compute a product again for each reader, but not a quotient: see materialize.
+	// Divide, because XLA would recompute a multiplication for each consumer of the result. See materialize.
 	return Div(Add(low, high), Bitcast(bits, dtypes.Float32))
 }

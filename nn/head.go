@@ -13,51 +13,54 @@ import (
 
 // Head holds the fields of a config.json that describe the model's head.
 type Head struct {
-	Architectures []string                   `json:"architectures"` // names of its classes in transformers
-	NumLabels     int                        `json:"num_labels"`    // in older files; newer ones have only id2label
+	Architectures []string                   `json:"architectures"` // the model's class names in transformers
+	NumLabels     int                        `json:"num_labels"`    // set in older files; newer ones have only id2label
 	ID2Label      map[string]json.RawMessage `json:"id2label"`
 	ProblemType   string                     `json:"problem_type"`
 }
 
-// Names in a config.json: the ends of classifiers' classes, and the problem_type for several labels.
+// These are the suffixes of the classifiers' class names in transformers.
 const (
-	ForSequences      = "ForSequenceClassification"
-	ForTokens         = "ForTokenClassification"
-	MultiLabelProblem = "multi_label_classification"
+	ForSequences = "ForSequenceClassification"
+	ForTokens    = "ForTokenClassification"
 )
+
+// multiLabelProblem is the problem_type of a classifier that assigns several labels to a text.
+const multiLabelProblem = "multi_label_classification"
 
 // HeadTask returns the task_type that the model's head is for, or "" if it is not a classification head.
 func (h Head) HeadTask() tasks.Task {
 	switch {
-	case h.is(ForTokens):
+	case h.hasClassSuffix(ForTokens):
 		return tasks.TokenCls
-	case !h.is(ForSequences):
+	case !h.hasClassSuffix(ForSequences):
 		return ""
 	case h.count() == 1:
 		return tasks.Regression
-	case h.ProblemType == MultiLabelProblem:
+	case h.ProblemType == multiLabelProblem:
 		return tasks.MultiLabel
 	}
 	return tasks.SeqCls
 }
 
-// is reports whether the name of one of the model's classes has that end.
-func (h Head) is(end string) bool {
-	return slices.ContainsFunc(h.Architectures, func(class string) bool { return strings.HasSuffix(class, end) })
+// hasClassSuffix reports whether one of the model's class names has the suffix.
+func (h Head) hasClassSuffix(suffix string) bool {
+	return slices.ContainsFunc(h.Architectures, func(class string) bool { return strings.HasSuffix(class, suffix) })
 }
 
 // classifies reports whether the model has a classifier's head.
 func (h Head) classifies() bool { return h.HeadTask() != "" }
 
-// problemFits reports whether problem_type is one that a task computes, with this number of labels.
+// problemFits reports whether a task supports this combination of problem_type and number of labels.
 func (h Head) problemFits() bool {
-	if h.is(ForTokens) { // it has no problem_type
+	if h.hasClassSuffix(ForTokens) {
+		// A token classifier has no problem_type.
 		return h.count() > 1
 	}
 	return h.ProblemType == "" || h.ProblemType == h.HeadTask().HF().ProblemType
 }
 
-// computedHeads are the heads that a task computes, by what follows "For" in the name of their class.
+// computedHeads lists the supported heads, by the part of their class name after "For".
 var computedHeads = []string{
 	"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification", "TokenClassification",
 }
@@ -83,6 +86,7 @@ func (h Head) Classes() []string {
 	if !h.classifies() || h.Other() != "" {
 		return nil
 	}
+
 	names := make([]string, h.count())
 	for i := range names {
 		names[i] = h.name(i)
@@ -106,30 +110,35 @@ func (h Head) count() int { return cmp.Or(max(0, h.NumLabels), len(h.ID2Label), 
 
 // name returns the name of a class in id2label, or "".
 func (h Head) name(i int) (name string) {
-	_ = json.Unmarshal(h.ID2Label[strconv.Itoa(i)], &name) // "" if it is missing or not a string
+	_ = json.Unmarshal(h.ID2Label[strconv.Itoa(i)], &name) // A value that is missing or not a string gives "".
 	return name
 }
 
 // Bare reports whether the only class is a model without a head.
 func (h Head) Bare() bool {
-	return len(h.Architectures) == 1 && strings.HasSuffix(h.Architectures[0], "Model") &&
-		!strings.HasSuffix(h.Architectures[0], "LMHeadModel")
+	if len(h.Architectures) != 1 {
+		return false
+	}
+
+	class := h.Architectures[0]
+	return strings.HasSuffix(class, "Model") && !strings.HasSuffix(class, "LMHeadModel")
 }
 
 // problemTypes are the values of problem_type in transformers.
 var problemTypes = []string{
 	tasks.Regression.HF().ProblemType,
 	tasks.SeqCls.HF().ProblemType,
-	MultiLabelProblem,
+	multiLabelProblem,
 }
 
 // Check refuses a classifier's head that transformers could not have made.
-func (h Head) Check(wrong *ConfigCheck) {
+func (h Head) Check(check *ConfigCheck) {
 	if !h.classifies() {
 		return
 	}
+
 	n := h.count()
-	wrong.Size("the number of labels", n, 1, 1<<16)
-	wrong.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType),
+	check.Size("the number of labels", n, 1, 1<<16)
+	check.Refuse(h.ProblemType != "" && !slices.Contains(problemTypes, h.ProblemType),
 		"problem_type is %q with %d labels; expected one of %q", h.ProblemType, n, problemTypes)
 }

@@ -41,7 +41,7 @@ func Normal(std float64) Init {
 	}
 }
 
-// TruncatedNormal is Normal, but draws values beyond two standard deviations again.
+// TruncatedNormal draws from an approximate normal distribution, and redraws values beyond two standard deviations.
 func TruncatedNormal(std float64) Init {
 	return func(key rng.Key, dst []float32) {
 		next := uint64(0)

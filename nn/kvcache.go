@@ -10,7 +10,7 @@ import (
 // KVCache holds a block's keys and values of earlier tokens during generation, so that no token
 // is computed twice.
 type KVCache struct {
-	// Slot (int32 [B]) is the index in SelfAttention of each row's one new token. nil during
+	// Slot (int32 [B]) is the index in SelfAttention of each row's new token. It is nil during
 	// prefill, when the block sets SelfAttention and CrossAttention.
 	Slot *Node
 	// SelfAttention has the keys, then the values [B, KV, slots, hd], without those that a
@@ -26,9 +26,6 @@ type KVCache struct {
 // WithCache makes the graph's attention read and update the cache k.
 func (p Params) WithCache(k *KVCache) { p.b.cache = k }
 
-// Cache returns what WithCache has set, or nil.
-func (p Params) Cache() *KVCache { return p.b.cache }
-
 // CrossCache returns the keys and values [B, H, S, hd] of a block's cross-attention: from the
 // cache, or else from compute.
 func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
@@ -36,6 +33,7 @@ func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
 	if cache.stepping() {
 		return cache.CrossAttention[0], cache.CrossAttention[1]
 	}
+
 	keys, values = compute()
 	if cache != nil {
 		cache.CrossAttention = []*Node{keys, values}
@@ -50,7 +48,8 @@ func (c *KVCache) stepping() bool { return c != nil && c.Slot != nil }
 // prefill, and later all cached ones.
 func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 	if c.Slot != nil {
-		k, v = c.write(c.SelfAttention[0], k), c.write(c.SelfAttention[1], v)
+		k = c.write(c.SelfAttention[0], k)
+		v = c.write(c.SelfAttention[1], v)
 	}
 	c.SelfAttention = []*Node{k, v}
 	return k, v
@@ -60,10 +59,13 @@ func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 func (c *KVCache) write(all, x *Node) *Node {
 	g := all.Graph()
 	dims := all.Shape().Dimensions
-	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] { // the Go backend
+
+	// The Go backend cannot update a slice, so it selects the slots with a mask.
+	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] {
 		at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
 		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), all)
 	}
+
 	zero := Const(g, int32(0))
 	for row := range dims[0] {
 		all = DynamicUpdateSlice(all, Slice(x, AxisElem(row)), []*Node{Const(g, int32(row)), zero, element(c.Slot, row), zero})

@@ -21,7 +21,7 @@ func LayerNorm(p Params, x *Node, epsilon float64) *Node {
 	return LayerNormWith(x, p.Vector("weight", One, d), p.Vector("bias", Zero, d), epsilon)
 }
 
-// LayerNormWith is LayerNorm with the given weight (gain) and bias [d].
+// LayerNormWith applies layer normalization with the given gain and bias [d].
 func LayerNormWith(x, gain, bias *Node, epsilon float64) *Node {
 	return AddVector(MulVector(Standardize(x, epsilon), gain), bias)
 }
@@ -29,14 +29,17 @@ func LayerNormWith(x, gain, bias *Node, epsilon float64) *Node {
 // Standardize gives each row of x mean 0 and variance 1.
 func Standardize(x *Node, epsilon float64) *Node {
 	var scale *Node // [..., 1]
-	return customGradient(x, func(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		c := Sub(x, mean(x))
 		scale = Inverse(Sqrt(AddScalar(mean(Mul(c, c)), epsilon)))
 		return []*Node{Mul(c, scale)}
-	}, func(y, dy []*Node) *Node {
+	}
+	backward := func(y, dy []*Node) *Node {
 		along := Mul(y[0], mean(Mul(y[0], dy[0])))
 		return Mul(scale, Sub(Sub(dy[0], mean(dy[0])), along))
-	})[0]
+	}
+
+	return customGradient(x, forward, backward)[0]
 }
 
 // RMSNorm gives each row of x [..., d] the mean square 1 and multiplies it by the weight
@@ -49,12 +52,16 @@ func RMSNorm(p Params, x *Node, epsilon float64) *Node {
 // RMSNormalize gives each row of x the mean square 1.
 func RMSNormalize(x *Node, epsilon float64) *Node {
 	var scale *Node // [..., 1]
-	return customGradient(x, func(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		scale = Inverse(Sqrt(AddScalar(mean(Mul(x, x)), epsilon)))
 		return []*Node{Mul(x, scale)}
-	}, func(y, dy []*Node) *Node {
-		return Mul(scale, Sub(dy[0], Mul(y[0], mean(Mul(y[0], dy[0])))))
-	})[0]
+	}
+	backward := func(y, dy []*Node) *Node {
+		along := Mul(y[0], mean(Mul(y[0], dy[0])))
+		return Mul(scale, Sub(dy[0], along))
+	}
+
+	return customGradient(x, forward, backward)[0]
 }
 
 // mean returns the mean over the last axis, which is kept with length 1.
@@ -64,32 +71,42 @@ func mean(x *Node) *Node {
 
 // activations are the activation functions by their Hugging Face names.
 var activations = map[string]func(*Node) *Node{
-	"gelu_new": geluTanh, "gelu_pytorch_tanh": geluTanh, "gelu_fast": geluTanh, "gelu": gelu,
-	"relu": relu, "silu": silu, "swish": silu, "tanh": Tanh,
+	"gelu_new":          geluTanh,
+	"gelu_pytorch_tanh": geluTanh,
+	"gelu_fast":         geluTanh,
+	"gelu":              gelu,
+	"relu":              relu,
+	"silu":              silu,
+	"swish":             silu,
+	"tanh":              Tanh,
 }
 
 // Activate applies the activation function with a Hugging Face name, which ConfigCheck has accepted.
 func Activate(name string, x *Node) *Node { return activations[name](x) }
 
 // geluTanh is GELU in its tanh approximation (Hendrycks and Gimpel, 2016,
-// https://arxiv.org/abs/1606.08415). The cube is two products because Pow is slow.
+// https://arxiv.org/abs/1606.08415). The cube is computed with multiplications, because Pow is slow.
 func geluTanh(x *Node) *Node {
 	cube := Mul(Mul(x, x), x)
 	t := Tanh(MulScalar(Add(x, MulScalar(cube, 0.044715)), math.Sqrt(2/math.Pi)))
 	return MulScalar(Mul(x, AddScalar(t, 1.0)), 0.5)
 }
 
-// gelu is x times the normal distribution function of x. Its gradient is written by hand, to use the density twice.
+// gelu is x times the normal CDF of x. Its hand-written gradient reuses the density from the forward pass.
 func gelu(x *Node) *Node {
 	var cdf, pdf *Node
-	return customGradient(x, func(x *Node) []*Node {
+	forward := func(x *Node) []*Node {
 		cdf, pdf = normalDistribution(x)
 		return []*Node{Mul(x, cdf)}
-	}, func(_, dy []*Node) *Node { return Mul(dy[0], Add(cdf, Mul(x, pdf))) })[0]
+	}
+	backward := func(_, dy []*Node) *Node { return Mul(dy[0], Add(cdf, Mul(x, pdf))) }
+
+	return customGradient(x, forward, backward)[0]
 }
 
-// normalDistribution returns the distribution function, within 7.5e-8, and the density (Abramowitz and Stegun, 1964,
-// formula 26.2.17; PyTorch's erf on the CPU is the same). XLA's own Erf would call the C library, see package backend.
+// normalDistribution returns the standard normal CDF, within 7.5e-8, and the density (Abramowitz and Stegun, 1964,
+// formula 26.2.17; PyTorch's erf on the CPU is the same). XLA's own Erf would call the C library, whose bits may
+// differ between machines.
 func normalDistribution(x *Node) (cdf, pdf *Node) {
 	pdf = MulScalar(Exp(MulScalar(Mul(x, x), -0.5)), 1/math.Sqrt(2*math.Pi))
 	t := Inverse(AddScalar(MulScalar(Abs(x), 0.2316419), 1.0))
@@ -97,6 +114,7 @@ func normalDistribution(x *Node) (cdf, pdf *Node) {
 	for _, b := range []float64{-1.821255978, 1.781477937, -0.356563782, 0.319381530} {
 		series = Mul(t, AddScalar(series, b))
 	}
+
 	tail := Mul(pdf, series)
 	return Where(LessThan(x, ZerosLike(x)), tail, OneMinus(tail)), pdf
 }
@@ -106,21 +124,22 @@ func silu(x *Node) *Node { return Mul(x, Logistic(x)) }
 
 func relu(x *Node) *Node { return Max(x, ZerosLike(x)) }
 
-// SoftPlus returns ln(1 + eˣ). GoMLX's own would call the C library.
+// SoftPlus returns ln(1 + eˣ). GoMLX's version would call the C library, whose bits may differ between machines.
 func SoftPlus(x *Node) *Node {
+	// This form of log-sum-exp cannot overflow, and has the correct gradient even at x = 0.
 	top := StopGradient(Max(x, ZerosLike(x)))
-	return Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(x, top))))) // its gradient is right at 0, too
+	return Add(top, Log(Add(Exp(Neg(top)), Exp(Sub(x, top)))))
 }
 
-// SoftCap returns limit·tanh(x/limit), or x if limit is 0 (Gemma 2: https://arxiv.org/abs/2408.00118, section 2).
-func SoftCap(x *Node, limit float64) *Node {
+// softCap returns limit·tanh(x/limit), or x if limit is 0 (Gemma 2: https://arxiv.org/abs/2408.00118, section 2).
+func softCap(x *Node, limit float64) *Node {
 	if limit == 0 {
 		return x
 	}
 	return MulScalar(Tanh(MulScalar(x, 1/limit)), limit)
 }
 
-// Scale returns factor·x. The factor 0 stands for none.
+// Scale returns factor·x. A factor of 0 means that none is set, and leaves x unchanged.
 func Scale(x *Node, factor float64) *Node {
 	if factor == 0 || factor == 1 {
 		return x
@@ -145,6 +164,7 @@ func PadZeros(x *Node, axis, before, after int) *Node {
 		shape.Dimensions[axis] = n
 		return Zeros(x.Graph(), shape)
 	}
+
 	if before > 0 {
 		x = Concatenate([]*Node{zeros(before), x}, axis)
 	}
@@ -154,7 +174,7 @@ func PadZeros(x *Node, axis, before, after int) *Node {
 	return x
 }
 
-// PickRows returns x[b, at[b]] of x [B, T, d] for each b: [B, d], at int32 [B].
+// PickRows returns x[b, at[b]] for each b, as [B, d]. x is [B, T, d], and at is int32 [B].
 func PickRows(x, at *Node) *Node {
 	s := x.Shape()
 	row := Add(MulScalar(Iota(x.Graph(), at.Shape(), 0), int32(s.Dim(1))), at)

@@ -21,6 +21,7 @@ func (m Linear) Apply(x *Node) *Node {
 	} else {
 		y = MatT(x, m.W)
 	}
+
 	if m.Bias != nil {
 		y = AddVector(y, m.Bias)
 	}
@@ -32,9 +33,12 @@ func (m Linear) Apply(x *Node) *Node {
 func Conv1D(p Params, x *Node, out int, std float64) *Node {
 	in := x.Shape().Dim(-1)
 	return applyLinear(p, Linear{
-		X: x, In: in, Out: out, InOut: true,
-		W:    p.linearWeight(Normal(std), in, out),
-		Bias: p.bias(out),
+		X:     x,
+		In:    in,
+		Out:   out,
+		InOut: true,
+		W:     p.linearWeight(Normal(std), in, out),
+		Bias:  p.bias(out),
 	})
 }
 
@@ -56,6 +60,7 @@ func applyLinear(p Params, m Linear) *Node {
 	if m.Name == "" {
 		m.Name = p.In("weight").path
 	}
+
 	if method, ok := p.b.method.(Linears); ok {
 		return Keep(method.Linear(p, m))
 	}
@@ -74,7 +79,7 @@ func MatT(x, w *Node) *Node {
 	return einsum(x, w, rows+"i", "oi", rows+"o")
 }
 
-// letters are names of axes.
+// letters names the leading axes of a matmul's input in einsum notation.
 const letters = "abcdefgh"
 
 // AddVector adds v [n] to each row of x [..., n].

@@ -20,6 +20,7 @@ func TestMaterializeChangesNoBit(t *testing.T) {
 			y := materialize(NewParams(key.Graph(), noMethod{}, nil, key), x)
 			return []*Node{y, Gradient(ReduceAllSum(Mul(y, StopGradient(x))), x)[0]}
 		})
+
 		for on := range uint32(2) {
 			out, err := exec.Call([]uint32{7, 8, on}, x)
 			if err != nil {

@@ -75,8 +75,8 @@ type KeysValues interface {
 	KeysValues(p Params, s Layers) *Node
 }
 
-// VirtualTokens is a method that puts virtual tokens before the input, which reduces the
-// maximum text length by their number.
+// VirtualTokens is a method that puts virtual tokens before the input. They count toward the model's maximum
+// sequence length.
 type VirtualTokens interface{ NumVirtualTokens() int }
 
 // Residuals is a method that changes a sublayer's contribution to the residual stream
@@ -92,18 +92,22 @@ type Sequence struct {
 	X         *Node // [B, T, d] embeddings, positions not yet added
 	Tokens    *Node // int32 [B, T], without virtual tokens
 	Positions *Node // int32 [B, T]
-	Mask      *Node // int32 [B, T]: 0 for padding, 1 for tokens; packed: the number of the segment, from 1; nil in a generation step
-	Packed    bool  // a row holds several examples that do not attend to each other
-	Encoder   bool  // the input of an encoder whose model has a decoder too
-	Classify  bool  // only a classifier reads the result: a model may leave out tokens that it ignores
-	Labels    *Node // int32 [B, T], unshifted, IgnoreIndex: no loss; nil: no labels
+
+	// Mask (int32 [B, T]) is 0 for padding and positive for tokens. In a packed row or a pair of texts, it holds
+	// the number of the token's segment, from 1. It is nil in a generation step.
+	Mask *Node
+
+	Packed   bool  // whether a row holds several examples that do not attend to each other
+	Encoder  bool  // whether this is the input of the encoder of an encoder-decoder model
+	Classify bool  // whether only a classifier reads the result, so that a model may skip unused tokens
+	Labels   *Node // int32 [B, T], unshifted, with IgnoreIndex where there is no loss; may be nil
 }
 
 // Residual is a sublayer's output before it is added to the residual stream.
 type Residual struct {
 	X, A        *Node             // [B, T, d]: the stream, and the sublayer's output
-	FeedForward bool              // false: attention
-	Cross       bool              // cross-attention
+	FeedForward bool              // whether the sublayer is the feed-forward network, and not attention
+	Cross       bool              // whether the sublayer is cross-attention
 	Norm        func(*Node) *Node // the norm after the sum; nil in models with norms before the sublayers
 }
 
@@ -165,11 +169,14 @@ func materialize(p Params, x *Node) *Node {
 	if p.b.dropout == nil {
 		return x
 	}
+
 	if p.b.one == nil {
 		on := element(p.b.dropout, 2) // 0 or 1
 		p.b.one = ConvertDType(Max(on, OnesLike(on)), dtypes.Float32)
 	}
+
 	one := p.b.one
-	return customGradient(x, func(x *Node) []*Node { return []*Node{Div(x, one)} },
-		func(_, dy []*Node) *Node { return Div(dy[0], one) })[0]
+	forward := func(x *Node) []*Node { return []*Node{Div(x, one)} }
+	backward := func(_, dy []*Node) *Node { return Div(dy[0], one) }
+	return customGradient(x, forward, backward)[0]
 }

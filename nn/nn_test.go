@@ -22,13 +22,14 @@ func (noMethod) Trains(string) (string, bool) { return "", false }
 
 // The graph's masks equal the host's, element by element, at every site.
 func TestDropoutMaskEqualsTheHosts(t *testing.T) {
-	const rate, size = 0.3, 3 * 70000 // beyond 16 bits
+	const rate, size = 0.3, 3 * 70000 // The indices need more than 16 bits.
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(key *Node) []*Node {
 			p := NewParams(key.Graph(), noMethod{}, nil, key)
 			x := Ones(key.Graph(), shapes.Make(dtypes.Float32, 3, size/3))
 			return []*Node{p.Dropout(x, rate), p.Dropout(x, rate)}
 		})
+
 		key := rng.NewKey(9, rng.ForDropout, 4, 5)
 		out, err := exec.Call([]uint32{key[0], key[1], 1})
 		if err != nil {
@@ -37,6 +38,7 @@ func TestDropoutMaskEqualsTheHosts(t *testing.T) {
 		for site, x := range out {
 			checkMask(t, key, site, rate, tensors.MustCopyFlatData[float32](x))
 		}
+
 		off, err := exec.Call([]uint32{key[0], key[1], 0})
 		if err != nil {
 			t.Fatal(err)
@@ -60,6 +62,7 @@ func checkMask(t *testing.T, key rng.Key, site int, rate float64, got []float32)
 			t.Fatalf("site %d, element %d is %v, want %v", site, i, x, want)
 		}
 	}
+
 	if share := float64(kept) / float64(len(got)); math.Abs(share-(1-rate)) > 0.01 {
 		t.Errorf("site %d keeps %v of all, want %v", site, share, 1-rate)
 	}
@@ -75,15 +78,17 @@ func TestNoiseEqualsTheHosts(t *testing.T) {
 			exec := MustNewExec(be.Compute(), func(mask, key *Node) *Node {
 				x := Ones(key.Graph(), shapes.Make(dtypes.Float32, rows, length, d))
 				p := NewParams(key.Graph(), noMethod{}, nil, key)
-				p.Dropout(x, 0.5) // must not change the noise
+				p.Dropout(x, 0.5) // An earlier dropout must not change the noise.
 				return p.Noise(Sequence{X: x, Mask: mask, Packed: packed}, alpha)
 			})
+
 			key := rng.NewKey(9, rng.ForDropout, 4, 5)
 			for on := range uint32(2) {
 				out, err := exec.Call(mask, []uint32{key[0], key[1], on})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				for i, got := range tensors.MustCopyFlatData[float32](out[0]) {
 					r := i / d / length
 					at := i / d % length
@@ -101,7 +106,7 @@ func TestNoiseEqualsTheHosts(t *testing.T) {
 // tokensInSegment counts the tokens of a row, or of the segment at a place in it.
 func tokensInSegment(mask []int32, at int, packed bool) (n int) {
 	for _, m := range mask {
-		if packed && m == mask[at] || !packed && m > 0 {
+		if (packed && m == mask[at]) || (!packed && m > 0) {
 			n++
 		}
 	}
@@ -110,9 +115,11 @@ func tokensInSegment(mask []int32, at int, packed bool) (n int) {
 
 // Gradients written by hand equal central differences.
 func TestHandWrittenGradientsAreDerivatives(t *testing.T) {
-	weigh := func(x *Node) *Node { // a scalar with another weight for each element
+	// weigh reduces x to a scalar, with a different weight for each element.
+	weigh := func(x *Node) *Node {
 		return ReduceAllSum(Mul(x, Sin(IotaFull(x.Graph(), x.Shape()))))
 	}
+
 	for name, f := range map[string]func(x *Node) *Node{
 		"softmax":   func(x *Node) *Node { return weigh(softmax(x)) },
 		"normalize": func(x *Node) *Node { return weigh(RMSNormalize(x, 1e-5)) },
@@ -127,7 +134,7 @@ func TestHandWrittenGradientsAreDerivatives(t *testing.T) {
 			return Add(weigh(Mul(q, k)), weigh(Mul(k, v)))
 		},
 		"slots, not all used": func(x *Node) *Node {
-			slots := Unbind(x)
+			slots := unbind(x)
 			return Add(weigh(Mul(slots[0], slots[2])), weigh(slots[0]))
 		},
 		"split, values only": func(x *Node) *Node {
@@ -161,11 +168,13 @@ func checkDerivative(t *testing.T, exec *Exec, n int) {
 		}
 		return tensors.ToScalar[float64](out[0]), tensors.MustCopyFlatData[float64](out[1])
 	}
+
 	_, grad := at(0)
 	got := 0.0
 	for i, g := range grad {
 		got += g * direction(i)
 	}
+
 	up, _ := at(step)
 	down, _ := at(-step)
 	if want := (up - down) / (2 * step); math.Abs(got-want) > 1e-6*max(1, math.Abs(want)) {
@@ -185,11 +194,12 @@ func TestActivationsAreKnownByName(t *testing.T) {
 			t.Errorf("%s(1) is %v, want %v", name, got, want)
 		}
 	}
-	var wrong ConfigCheck
-	wrong.Activation("hidden_act", "gelu")
-	wrong.Activation("hidden_act", "swash")
-	if err := wrong.Err(); err == nil ||
-		!strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is unknown; expected one of ["gelu" `) {
+
+	var check ConfigCheck
+	check.Activation("hidden_act", "gelu")
+	check.Activation("hidden_act", "swash")
+	err := check.Err()
+	if err == nil || !strings.HasPrefix(err.Error(), `hidden_act: activation "swash" is unknown; expected one of ["gelu" `) {
 		t.Errorf("an unknown activation: %v", err)
 	}
 }
@@ -197,12 +207,14 @@ func TestActivationsAreKnownByName(t *testing.T) {
 func TestNormalHasItsMeanAndDeviation(t *testing.T) {
 	x := make([]float32, 1<<16)
 	Normal(0.02)(rng.NewKey(1, rng.ForInit), x)
+
 	sum := 0.0
 	squares := 0.0
 	for _, v := range x {
 		sum += float64(v)
 		squares += float64(v) * float64(v)
 	}
+
 	n := float64(len(x))
 	if mean, std := sum/n, math.Sqrt(squares/n); math.Abs(mean) > 3e-4 || math.Abs(std-0.02) > 3e-4 {
 		t.Errorf("mean %v, deviation %v; want 0 and 0.02", mean, std)

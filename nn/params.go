@@ -13,15 +13,15 @@ type Decl struct {
 	Shape        []int
 	Init         Init         // initial value if no file has one
 	InitFromBase InitFromBase // used instead of Init if set
-	Added        bool         // added by the method: not in the base model's files
-	Key          string       // the name under which it is trained and saved; "" if it is frozen
-	Decay        bool         // subject to weight decay when it is trained
-	Matrix       bool         // only matrix products and lookups read it, so that it can be stored as bfloat16
-	Buffer       bool         // no method trains it
-	PerToken     bool         // see TokenRows
-	Role         Role         // of its module
-	Unit         Unit         // the first one that uses it, where the whole graph is built
-	InBlock      bool         // it is the weight of a linear layer in a block, which can be quantized
+	Added        bool         // whether the method adds the parameter, so that the base model's files lack it
+	Key          string       // the name under which the parameter is trained and saved; "" if it is frozen
+	Decay        bool         // whether weight decay applies
+	Matrix       bool         // whether only matmuls and lookups read the parameter, so that it can be stored as bfloat16
+	Buffer       bool         // whether this is a buffer, which no method trains
+	PerToken     bool         // whether this is a table that is read with Params.TokenRows
+	Role         Role         // role of the parameter's module
+	Unit         Unit         // the first unit that uses the parameter; valid only if the whole graph is built
+	InBlock      bool         // whether this is the weight of a linear layer in a block, which can be quantized
 }
 
 // Size returns the number of elements.
@@ -50,16 +50,16 @@ type builder struct {
 	modules  []string // paths of the linear layers and embeddings so far
 	dropout  *Node    // uint32 [3]: random key, and 1 if dropout is on; nil: none
 	dropouts uint32   // number of dropout sites so far
-	one      *Node    // see materialize; nil until it is needed
+	one      *Node    // the divisor that materialize uses; nil until it is needed
 	cache    *KVCache // set for text generation
 	flash    flashState
 
-	stacks []Layers          // so far
-	unit   *UnitBuilder      // set where only one unit is built
-	at     Unit              // else: the one that is being built
+	stacks []Layers          // the stacks of blocks built so far
+	unit   *UnitBuilder      // set if only one unit is built
+	at     Unit              // the current unit, if the whole graph is built
 	users  map[string][]Unit // the units that use a parameter, by its name
 	layer  int               // index of the current block in the full model
-	added  []*Node           // the keys and values that the method adds in it
+	added  []*Node           // the keys and values that the method adds in the current block
 }
 
 // NewParams starts a graph's parameters. source returns the node that holds a parameter's
@@ -68,8 +68,13 @@ type builder struct {
 func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Params {
 	return Params{
 		b: &builder{
-			graph: g, method: m, source: source, nodes: map[string]*Node{}, dropout: dropout,
-			at: Unit{Stack: 0, Layer: Between}, users: map[string][]Unit{},
+			graph:   g,
+			method:  m,
+			source:  source,
+			nodes:   map[string]*Node{},
+			dropout: dropout,
+			at:      Unit{Stack: 0, Layer: Between},
+			users:   map[string][]Unit{},
 		},
 	}
 }
@@ -95,7 +100,14 @@ func (p Params) Weight(name string, init Init, shape ...int) *Node {
 
 // linearWeight returns the weight of the linear layer at p.
 func (p Params) linearWeight(init Init, shape ...int) *Node {
-	return p.modelParam(Decl{Name: p.In("weight").path, Shape: shape, Init: init, Decay: true, Matrix: true, InBlock: p.inBlock()})
+	return p.modelParam(Decl{
+		Name:    p.In("weight").path,
+		Shape:   shape,
+		Init:    init,
+		Decay:   true,
+		Matrix:  true,
+		InBlock: p.inBlock(),
+	})
 }
 
 // inBlock reports whether a block is being built.
@@ -117,8 +129,9 @@ func (p Params) Buffer(name string, init Init, shape ...int) *Node {
 	return p.param(Decl{Name: p.In(name).path, Shape: shape, Init: init, Buffer: true})
 }
 
-// TokenRows returns the rows [B, T, width] of the embedding table [vocab, width] at p for the batch's tokens (int32 [B, T]).
-// It is for a table that is too large for a device: while it is frozen, the source may give the rows instead of the table.
+// TokenRows looks up the batch's tokens (int32 [B, T]) in the embedding table [vocab, width] at p, and returns
+// [B, T, width]. It is meant for a table that is too large for a device. While the table is frozen, the source
+// function passed to NewParams may return the rows instead of the table.
 func (p Params) TokenRows(tokens *Node, init Init, vocab, width int) *Node {
 	x := p.modelParam(Decl{Name: p.In("weight").path, Shape: []int{vocab, width}, Init: init, Decay: true, PerToken: true})
 	if x.Rank() == 3 {
@@ -145,16 +158,18 @@ func (p Params) Trainable(key string, init Init, shape ...int) *Node {
 	return p.param(Decl{Name: key, Shape: shape, Init: init, Added: true, Key: key, Decay: decay})
 }
 
-// TrainableVector is Trainable for a norm's parameter: without weight decay.
+// TrainableVector returns a norm's parameter that the method adds. It has no weight decay.
 func (p Params) TrainableVector(key string, init Init, size int) *Node {
 	return p.param(Decl{Name: key, Shape: []int{size}, Init: init, Added: true, Key: key})
 }
 
-// TrainableFrom is Trainable with initial values from the base model.
+// TrainableFrom returns a parameter that the method adds, with initial values derived from the base model.
 func (p Params) TrainableFrom(key string, from InitFromBase, shape ...int) *Node {
-	return p.param(Decl{Name: key, Shape: shape, InitFromBase: from, Added: true, Key: key, Decay: !strings.HasSuffix(key, "bias")})
+	decay := !strings.HasSuffix(key, "bias")
+	return p.param(Decl{Name: key, Shape: shape, InitFromBase: from, Added: true, Key: key, Decay: decay})
 }
 
+// modelParam returns a parameter of the base model, and asks the method whether to train it.
 func (p Params) modelParam(d Decl) *Node {
 	if key, ok := p.b.method.Trains(d.Name); ok {
 		d.Key = key
@@ -162,16 +177,19 @@ func (p Params) modelParam(d Decl) *Node {
 	return p.param(d)
 }
 
+// param returns the node of a parameter, and records that the current unit uses it.
 func (p Params) param(d Decl) *Node {
 	if u := p.b.unit; u != nil && !u.active {
 		return u.zeros(p.b.graph, d.Shape)
 	}
+
 	if all := p.b.users[d.Name]; len(all) == 0 || all[len(all)-1] != p.b.at {
 		p.b.users[d.Name] = append(all, p.b.at)
 	}
 	if n, ok := p.b.nodes[d.Name]; ok {
 		return n
 	}
+
 	d.Role = p.role
 	d.Unit = p.b.at
 	n := p.b.source(d)

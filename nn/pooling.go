@@ -12,11 +12,14 @@ var Poolings = map[string]func(x, mask *Node) *Node{
 	"cls":  func(x, _ *Node) *Node { return Squeeze(Slice(x, AxisRange(), AxisElem(0)), 1) },
 	"last": func(x, mask *Node) *Node { return PickRows(x, LastTokens(mask)) },
 	"max": func(x, mask *Node) *Node {
-		return ReduceMax(Add(x, ExpandDims(MulScalar(OneMinus(isToken(mask)), -1e9), -1)), 1)
+		bias := MulScalar(OneMinus(isToken(mask)), -1e9)
+		return ReduceMax(Add(x, ExpandDims(bias, -1)), 1)
 	},
-	"weightedmean": func(x, mask *Node) *Node { // token t has the weight t+1 (Muennighoff, 2022, https://arxiv.org/abs/2202.08904)
+	"weightedmean": func(x, mask *Node) *Node {
+		// Token t has the weight t+1 (Muennighoff, 2022, https://arxiv.org/abs/2202.08904).
 		token := isToken(mask)
-		return Div(weightedSum(x, Mul(token, OnePlus(Iota(x.Graph(), token.Shape(), 1)))))
+		weights := Mul(token, OnePlus(Iota(x.Graph(), token.Shape(), 1)))
+		return Div(weightedSum(x, weights))
 	},
 	"mean_sqrt_len": func(x, mask *Node) *Node {
 		sum, n := weightedSum(x, isToken(mask))
@@ -29,12 +32,14 @@ var Poolings = map[string]func(x, mask *Node) *Node{
 func PoolSegment(pooling string, x *Node, s Sequence, segment int32) *Node {
 	mask := ConvertDType(Equal(s.Mask, Const(x.Graph(), segment)), dtypes.Int32)
 
-	// These two count from the text's first token, which need not be the row's.
+	// These two poolings depend on positions within the text, which need not begin at the start of the row.
 	switch pooling {
 	case "cls":
-		return Div(weightedSum(x, Mul(isToken(mask), OneMinus(isToken(s.Positions)))))
+		isFirst := Mul(isToken(mask), OneMinus(isToken(s.Positions)))
+		return Div(weightedSum(x, isFirst))
 	case "weightedmean":
-		return Div(weightedSum(x, Mul(isToken(mask), OnePlus(ConvertDType(s.Positions, dtypes.Float32)))))
+		weights := Mul(isToken(mask), OnePlus(ConvertDType(s.Positions, dtypes.Float32)))
+		return Div(weightedSum(x, weights))
 	}
 	return Poolings[pooling](x, mask)
 }
@@ -48,5 +53,7 @@ func isToken(mask *Node) *Node { return ConvertDType(MinScalar(mask, int32(1)), 
 // weightedSum returns the sum [B, d] of x [B, T, d] times weights [B, T], and the sum of the weights [B, 1], or 1 for
 // a row without tokens.
 func weightedSum(x, weights *Node) (sum, total *Node) {
-	return ReduceSum(Mul(x, ExpandDims(weights, -1)), 1), ExpandDims(MaxScalar(ReduceSum(weights, 1), float32(1)), -1)
+	sum = ReduceSum(Mul(x, ExpandDims(weights, -1)), 1)
+	total = ExpandDims(MaxScalar(ReduceSum(weights, 1), float32(1)), -1)
+	return sum, total
 }

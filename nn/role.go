@@ -15,10 +15,10 @@ const (
 	Down
 	QueryNorm
 	KeyNorm
-	AttentionNorm       // before attention
-	PostAttentionNorm   // of attention's output, before the residual sum
-	FeedForwardNorm     // before the feed-forward sublayer
-	PostFeedForwardNorm // of its output, before the residual sum
+	AttentionNorm       // the norm before attention
+	PostAttentionNorm   // the norm of the attention's output, before the residual sum
+	FeedForwardNorm     // the norm before the feed-forward sublayer
+	PostFeedForwardNorm // the norm of the feed-forward output, before the residual sum
 	FinalNorm
 	TokenEmbeddings
 	LMHead

@@ -10,26 +10,32 @@ import (
 type Rotary struct {
 	Frequencies []float64 // [r/2]: the angle per position, in radians, for each pair of a head's first r dimensions
 	Context     int       // the model's longest sequence, in tokens
-	Factor      float64   // of cosines and sines; 0: none
+	Factor      float64   // multiplier of the cosines and sines; 0: none
 }
 
 // Angles returns the cosines and sines [B, 1, T, r/2] of positions (int32 [B, T], up to
-// twice the context). Large angles are inexact in a device's own cosine. So each angle is the sum
-// of three, one for each digit of the position, from small tables computed here in float64. Each
-// block's program has the tables, and they are half of its text if they are larger.
+// twice the context).
+//
+// A device's own cosine is inexact for large angles. So each position is written with three digits, and the
+// digits' cosines and sines are looked up in tables computed in float64, and combined by the angle addition
+// formulas. Three digits keep the tables small, which matters because each block's program contains them.
 func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 	g := positions.Graph()
 	b := positions.Shape().Dim(0)
 	t := positions.Shape().Dim(1)
+
 	base := 1
 	for base*base*base <= 2*r.Context {
 		base++
 	}
+
 	for step := 1; step <= base*base; step *= base {
 		rest := Div(positions, Scalar(g, positions.DType(), base))
 		digit := ExpandDims(Sub(positions, MulScalar(rest, base)), -1)
 		tableCos, tableSin := r.table(float64(step), base)
-		c, s := Gather(Const(g, tableCos), digit), Gather(Const(g, tableSin), digit) // [B, T, r/2]
+		c := Gather(Const(g, tableCos), digit) // [B, T, r/2]
+		s := Gather(Const(g, tableSin), digit)
+
 		if cos == nil {
 			cos = c
 			sin = s
@@ -38,7 +44,9 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 		}
 		positions = rest
 	}
-	cos, sin = Scale(cos, r.Factor), Scale(sin, r.Factor)
+
+	cos = Scale(cos, r.Factor)
+	sin = Scale(sin, r.Factor)
 	return Reshape(cos, b, 1, t, len(r.Frequencies)), Reshape(sin, b, 1, t, len(r.Frequencies))
 }
 
@@ -62,14 +70,16 @@ func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
 // (x[i], x[i+r/2]) by the angles with the given cosines and sines [B, 1, T, r/2] (Su et
 // al., 2021, https://arxiv.org/abs/2104.09864).
 func Rotate(x, cos, sin *Node) *Node {
-	return customGradient(x, func(x *Node) []*Node { return []*Node{rotatePairs(x, cos, sin)} },
-		func(_, dy []*Node) *Node { return rotatePairs(dy[0], cos, Neg(sin)) })[0]
+	forward := func(x *Node) []*Node { return []*Node{rotatePairs(x, cos, sin)} }
+	backward := func(_, dy []*Node) *Node { return rotatePairs(dy[0], cos, Neg(sin)) }
+	return customGradient(x, forward, backward)[0]
 }
 
 func rotatePairs(x, cos, sin *Node) *Node {
 	half := cos.Shape().Dim(3)
 	a := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(0, half))
 	b := Slice(x, AxisRange(), AxisRange(), AxisRange(), AxisRange(half, 2*half))
+
 	parts := []*Node{Sub(Mul(a, cos), Mul(b, sin)), Add(Mul(b, cos), Mul(a, sin))}
 	if 2*half < x.Shape().Dim(3) {
 		parts = append(parts, SliceAxis(x, 3, AxisRange(2*half)))

@@ -9,8 +9,8 @@ import (
 
 // Layers describes a stack of blocks of equal shape that follow each other.
 type Layers struct {
-	First, Count     int // number of the first block in the full model, and how many there are
-	KVHeads, HeadDim int // shape of the keys and values, which a method may extend; 0: it may not
+	First, Count     int // index of the first block in the full model, and the number of blocks
+	KVHeads, HeadDim int // shape of the keys and values; 0 if a method cannot add a prefix to them
 }
 
 // Blocks returns the output of a stack of blocks for x [B, T, d]. block gets the number of a block in
@@ -21,10 +21,12 @@ func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node
 	if m, ok := p.b.method.(KeysValues); ok && s.KVHeads > 0 {
 		in = append(in, m.KeysValues(p, s))
 	}
+
 	p.b.stacks = append(p.b.stacks, s)
 	if p.b.unit != nil {
 		return p.b.unit.enterStack(p, s, block, in)
 	}
+
 	stack := p.b.at.Stack
 	for layer := range s.Count {
 		p.b.at = Unit{Stack: stack, Layer: layer}
@@ -46,23 +48,28 @@ func (p Params) enterBlock(s Layers, layer int, block func(int, []*Node) *Node, 
 	return block(layer, slices.Clone(in))
 }
 
-// addedKeysValues returns the keys and values [N, KVHeads, HeadDim] that a method adds in a block,
-// of all [2·Layers, N·KVHeads·HeadDim].
+// addedKeysValues selects the keys and values [1, N, KVHeads, HeadDim] of one block from all
+// [2·Layers, N·KVHeads·HeadDim], which a method has added for the whole stack.
 func (p Params) addedKeysValues(s Layers, layer int, all *Node) []*Node {
 	first := MulScalar(p.layerNode(layer), int32(2))
-	rows := Embedding(all, Concatenate([]*Node{Reshape(first, 1), Reshape(AddScalar(first, int32(1)), 1)}, 0))
-	return Unbind(Reshape(rows, 1, 2, -1, s.KVHeads, s.HeadDim))
+	pair := Concatenate([]*Node{Reshape(first, 1), Reshape(AddScalar(first, int32(1)), 1)}, 0)
+	rows := Embedding(all, pair)
+	return unbind(Reshape(rows, 1, 2, -1, s.KVHeads, s.HeadDim))
 }
 
 // OfLayer returns all[layer] for a shared input that has an element for each block of the stack.
 func (p Params) OfLayer(layer int, all *Node) *Node {
 	at := p.layerNode(layer)
 	dims := all.Shape().Dimensions
-	return customGradient(all, func(all *Node) []*Node {
+
+	forward := func(all *Node) []*Node {
 		return []*Node{Squeeze(Embedding(all, Reshape(at, 1)), 0)}
-	}, func(_, dy []*Node) *Node {
-		return masked(Equal(indices(p.b.graph, 0, dims...), at), BroadcastToDims(ExpandDims(dy[0], 0), dims...))
-	})[0]
+	}
+	backward := func(_, dy []*Node) *Node {
+		isOwn := Equal(indices(p.b.graph, 0, dims...), at)
+		return masked(isOwn, BroadcastToDims(ExpandDims(dy[0], 0), dims...))
+	}
+	return customGradient(all, forward, backward)[0]
 }
 
 // layerNode returns the number of a block in its stack, int32. It is an input of the program, so

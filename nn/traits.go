@@ -19,16 +19,16 @@ type Traits struct {
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
 
 	TokenHead string // module of the linear layer that classifies each token; "": the family has none
-	OtherHead string // see Head.Other
-	Pooler    string // a module before the head, with a layer [Width, Width], that the files of an encoder may lack; "": none
+	OtherHead string // description of the base model's head if no task supports it, or ""
+	Pooler    string // module before the head, with a [Width, Width] layer that an encoder's files may lack; "": none
 	ScoreBias bool   // the head for whole texts has a bias
 	Conv1D    bool   // the blocks' linear layers store their weights as [in, out]
 
-	Recurrent []bool // for each layer: it has a state instead of a KV cache; nil: none has
-	NoPrefix  string // why a method cannot add keys and values; "": it can
-	NoPrompt  string // why a method cannot add input embeddings; "": it can
+	Recurrent []bool // whether each layer has a recurrent state instead of a KV cache; may be nil
+	NoPrefix  string // why a method cannot add keys and values, or ""
+	NoPrompt  string // why a method cannot add input embeddings, or ""
 	HostTable string // the module in Root whose table stays on the host while it is frozen, see Params.TokenRows; "": none
-	Version4  Fields // keys that transformers 4 needs in config.json to read it as version 5 does
+	Version4  Fields // the keys to add to config.json, so that transformers 4 reads it as version 5 does
 	Tokens
 	Names
 }
@@ -59,22 +59,23 @@ func (t Traits) UnusedReason(tensor string) string {
 
 // Tokens is a table of token embeddings, and a language model's head over it.
 type Tokens struct {
-	Table, LMHead        string // their modules
-	Vocab, Width         int    // the table is [Vocab, Width]
-	Std                  float64
+	Table, LMHead        string  // module paths of the table and the head
+	Vocab, Width         int     // the table is [Vocab, Width]
+	Std                  float64 // standard deviation of the initial values
 	Tied                 bool    // the head uses the table, and has no weight of its own
-	MayUntie             bool    // Tied holds only if the files have no other head, as in transformers 5
+	MayUntie             bool    // whether a different head in the files overrides Tied, as in transformers 5
 	EmbedScale           float64 // the factor of the embeddings; 0: none
 	HeadScale            float64 // the factor of the head's input; 0: none
-	LogitScale, LogitCap float64 // the factor of the logits, and then their SoftCap; 0: none
+	LogitScale, LogitCap float64 // the factor of the logits, and the limit for soft capping them afterwards; 0: none
 }
 
 // Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]).
 func (t Tokens) Embed(p Params, ids *Node) *Node { return t.EmbedIn(t.Table, p, ids) }
 
-// EmbedIn is Embed for a module that has the table under another name.
+// EmbedIn returns the token embeddings of ids, as computed by a module that shares the table, such as T5's encoder.
 func (t Tokens) EmbedIn(module string, p Params, ids *Node) *Node {
-	return Scale(EmbeddingOf(p.In(module), t.weight(p.As(TokenEmbeddings), module, t.Table), ids), t.EmbedScale)
+	table := t.weight(p.As(TokenEmbeddings), module, t.Table)
+	return Scale(EmbeddingOf(p.In(module), table, ids), t.EmbedScale)
 }
 
 // Logits returns x·Eᵀ [..., V] for hidden states x [..., d], where E is the table, or the head's own
@@ -84,35 +85,51 @@ func (t Tokens) Logits(p Params, x *Node) *Node {
 	if t.Tied {
 		owner = t.Table
 	}
+
 	logits := applyLinear(p.In(t.LMHead).As(LMHead), Linear{
-		X: Scale(x, t.HeadScale), W: t.weight(p.As(LMHead), t.LMHead, owner), In: t.Width, Out: t.Vocab, Name: p.In(owner, "weight").path,
+		X:    Scale(x, t.HeadScale),
+		W:    t.weight(p.As(LMHead), t.LMHead, owner),
+		In:   t.Width,
+		Out:  t.Vocab,
+		Name: p.In(owner, "weight").path,
 	})
-	return SoftCap(Scale(logits, t.LogitScale), t.LogitCap)
+	return softCap(Scale(logits, t.LogitScale), t.LogitCap)
 }
 
-// weight returns the weight [V, d] of a module, which belongs to owner. If several modules share it, some
-// methods untie them.
+// weight returns the weight [V, d] that module uses, which is stored under the module owner. If the weight is
+// shared and the method unties weights (see Apart), a trained module gets a copy of its own.
 func (t Tokens) weight(p Params, module, owner string) *Node {
-	d := Decl{Name: p.In(owner, "weight").path, Shape: []int{t.Vocab, t.Width}, Init: Normal(t.Std), Decay: true, Matrix: true}
-	if _, ok := p.b.method.(Apart); !ok || module == owner && !(t.Tied && owner == t.Table) {
+	d := Decl{
+		Name:   p.In(owner, "weight").path,
+		Shape:  []int{t.Vocab, t.Width},
+		Init:   Normal(t.Std),
+		Decay:  true,
+		Matrix: true,
+	}
+
+	_, unties := p.b.method.(Apart)
+	isShared := module != owner || (t.Tied && owner == t.Table)
+	if !unties || !isShared {
 		return p.modelParam(d)
 	}
+
 	if key, ok := p.b.method.Trains(p.In(module, "weight").path); ok {
 		return p.TrainableFrom(key, CopyOf(d.Name), d.Shape...)
 	}
 	return p.param(d)
 }
 
-// Names reads the names of the tensors in a family's files.
+// Names maps the tensor names in a family's files to parameter names.
 type Names struct {
 	Root   string            // module of the model without its head
-	Below  []string          // modules in Root. Files of a model without a head begin with them
+	Below  []string          // submodules of Root, with which the names begin in files without a head
 	Copies map[string]string // tensors that files may hold as well, and the parameter that each repeats
 	Unused []UnusedTensors
 
-	// OtherRoots are what other classes call Root, or a module around it and the head, outermost first.
+	// OtherRoots are prefixes to strip from tensor names, outermost first. Other classes of transformers use them
+	// for Root, or for a module around Root and the head.
 	OtherRoots []string
-	// Multimodal: the files also hold models for images or sound, which are among Unused.
+	// Multimodal says that the files also hold models for images or sound, which are listed in Unused.
 	Multimodal bool
 }
 
@@ -120,7 +137,7 @@ type Names struct {
 type UnusedTensors struct {
 	Names  *regexp.Regexp
 	Reason string
-	Kept   bool // other programs need them, so an exported model has a copy
+	Kept   bool // whether exports include the tensors, because other programs need them
 }
 
 // oldNames maps a norm's parameter names in old files to the current names.

@@ -13,33 +13,37 @@ import (
 // what lies before a stack or after the last one.
 type Unit struct{ Stack, Layer int }
 
-// Between is the Layer of a unit that is not a block. It ends where its stack begins.
+// Between is the Layer of a unit that is not a block. Such a unit ends where the stack with its number begins.
 const Between = -1
 
-// UnitBuilder builds one unit of a model's graph. The code of the other units runs too, as far as
-// it comes before, but with zeros in place of parameters: nothing of it may be used by this unit.
+// UnitBuilder builds one unit of a model's graph. The code of all earlier units runs too, but gets zeros in place
+// of parameters. The unit must not use any node that depends on those zeros.
 type UnitBuilder struct {
 	Unit
 	First  int     // number of the graph's first stack; a part of the model may be built alone
 	In     []*Node // for a block: x and its stack's shared inputs; for other units: the previous stack's outputs
 	Number *Node   // uint32 [2]: the block's number in its stack, and its first dropout site
-	Keep   bool    // list the outputs of linear layers in Kept
-	Kept   []*Node // without Keep: their saved outputs, which are not recomputed
 
-	stack  int // number of the next stack
-	active bool
-	others map[*Node]bool // stand for parameters of other units
-	reused int            // nodes of Kept that were used again
+	// If Keep is set, Build appends expensive results, such as the outputs of linear layers, to Kept. Otherwise
+	// Kept may hold their saved values, which are then used instead of being recomputed.
+	Keep bool
+	Kept []*Node
+
+	stack  int            // number of the next stack
+	active bool           // whether the running code belongs to the unit
+	others map[*Node]bool // the zeros that replace the parameters of other units
+	reused int            // number of nodes of Kept used so far
 }
 
-// Build returns the unit's outputs: what a block returns, what a stack begins with, or after the
-// last stack what build returns.
+// Build runs build, which is the code of the whole model, until the unit ends. It returns the unit's outputs: the
+// result of a block, the inputs of the next stack, or, after the last stack, the results of build.
 func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
 	p.b.graph.AttachState(unitKey{}, u)
 	p.b.unit = u
 	u.stack = u.First
 	u.others = map[*Node]bool{}
 	u.active = u.Layer == Between && u.Stack == u.First
+
 	defer func() {
 		if thrown := recover(); thrown != nil {
 			end, ok := thrown.(unitEnd)
@@ -50,17 +54,19 @@ func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
 		}
 		u.check(outputs)
 	}()
+
 	return build()
 }
 
-// unitEnd is thrown where a unit ends, with its outputs.
+// unitEnd holds a unit's outputs. It is the panic value that leaves the model's code at the end of the unit.
 type unitEnd []*Node
 
-// enterStack is called where a stack begins. If it is not the unit's own, or the one before, it
-// returns a node that nobody uses.
+// enterStack replaces a stack of blocks. If the unit ends before or inside the stack, it panics with the unit's
+// outputs. If the unit follows the stack, it returns the unit's input. Otherwise it returns a placeholder.
 func (u *UnitBuilder) enterStack(p Params, s Layers, block func(int, []*Node) *Node, in []*Node) *Node {
 	stack := u.stack
 	u.stack++
+
 	switch {
 	case u.Stack == stack && u.Layer == Between:
 		panic(unitEnd(in))
@@ -74,14 +80,14 @@ func (u *UnitBuilder) enterStack(p Params, s Layers, block func(int, []*Node) *N
 	return in[0]
 }
 
-// zeros stands for a parameter of another unit.
+// zeros returns the placeholder for a parameter of another unit.
 func (u *UnitBuilder) zeros(g *Graph, dims []int) *Node {
 	x := Zeros(g, shapes.Make(dtypes.Float32, dims...))
 	u.others[x] = true
 	return x
 }
 
-// check panics if the unit uses a parameter outside of its code.
+// check panics if an output depends on a parameter of another unit.
 func (u *UnitBuilder) check(outputs []*Node) {
 	seen := map[*Node]bool{}
 	var visit func(x *Node)
@@ -96,6 +102,7 @@ func (u *UnitBuilder) check(outputs []*Node) {
 			}
 		}
 	}
+
 	for _, x := range outputs {
 		visit(x)
 	}
@@ -104,8 +111,8 @@ func (u *UnitBuilder) check(outputs []*Node) {
 // unitKey is the key of the UnitBuilder in a graph's state.
 type unitKey struct{}
 
-// Keep returns x, which takes long to compute. Where the unit's gradient is computed, the value is
-// an input.
+// Keep marks x as expensive to compute, and returns it. A unit's forward program can save such values, and its
+// backward program then takes them as inputs instead of recomputing them.
 func Keep(x *Node) *Node {
 	u, ok := x.Graph().State(unitKey{}).(*UnitBuilder)
 	switch {
@@ -117,8 +124,12 @@ func Keep(x *Node) *Node {
 	case u.reused == len(u.Kept):
 		return x
 	}
+
 	kept := u.Kept[u.reused]
 	u.reused++
-	return customGradient(x, func(x *Node) []*Node { return []*Node{Where(Const(x.Graph(), true), kept, x)} },
-		func(_, dy []*Node) *Node { return dy[0] })[0]
+
+	// The branch that is never taken lets the gradient flow to x.
+	forward := func(x *Node) []*Node { return []*Node{Where(Const(x.Graph(), true), kept, x)} }
+	backward := func(_, dy []*Node) *Node { return dy[0] }
+	return customGradient(x, forward, backward)[0]
 }

@@ -11,8 +11,7 @@ import (
 	"carillon/internal/testing/backendtest"
 )
 
-// A block may use its inputs and its parameters. What else it uses is an error, and not a silent
-// zero.
+// A block may use its inputs and its parameters. Using another unit's parameter is an error, not a silent zero.
 func TestABlockUsesOnlyItsInputs(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -29,12 +28,19 @@ func TestABlockUsesOnlyItsInputs(t *testing.T) {
 			p := NewParams(g, noMethod{}, func(d Decl) *Node { return Parameter(g, d.Name, shape) }, nil)
 			number := Parameter(g, "number", shapes.Make(dtypes.Uint32, 2))
 			u := &UnitBuilder{Unit: Unit{Stack: 0, Layer: 1}, In: []*Node{Parameter(g, "x", shape)}, Number: number}
+
 			defer func() {
 				thrown := recover()
-				if err, _ := thrown.(error); (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
+				if tt.want == "" && thrown == nil {
+					return
+				}
+
+				err, isError := thrown.(error)
+				if tt.want == "" || !isError || !strings.Contains(err.Error(), tt.want) {
 					t.Errorf("panic %v, want %q", thrown, tt.want)
 				}
 			}()
+
 			u.Build(p, func() []*Node {
 				outside := p.In("embeddings").Vector("weight", Zero, 4)
 				return []*Node{Blocks(p, Layers{Count: 2}, func(_ int, in []*Node) *Node { return tt.block(p, in[0], outside) }, outside)}

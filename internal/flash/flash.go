@@ -7,7 +7,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Attention is nn.Attention with a causal mask, by cuDNN and in bfloat16. The scores [T, T] are never in memory (Dao
+// Attention computes causal self-attention with cuDNN, in bfloat16. The scores [T, T] are never in memory (Dao
 // et al., 2022, https://arxiv.org/abs/2205.14135). q is [B, H, T, hd], k and v are [B, KV, T, hd].
 func Attention(q, k, v *Node, scale float64) *Node {
 	half := func(x *Node) *Node { return ConvertDType(RepeatHeads(x, q.Shape().Dim(1)), dtypes.BFloat16) }
@@ -16,12 +16,14 @@ func Attention(q, k, v *Node, scale float64) *Node {
 	return ConvertDType(y, dtypes.Float32)
 }
 
-// RepeatHeads turns x [B, KV, T, hd] into [B, heads, T, hd]. go-xla would do it too, but add up the gradients in bfloat16.
+// RepeatHeads turns x [B, KV, T, hd] into [B, heads, T, hd]. go-xla can repeat the heads itself, but would then
+// sum their gradients in bfloat16.
 func RepeatHeads(x *Node, heads int) *Node {
 	b := x.Shape().Dim(0)
 	kv := x.Shape().Dim(1)
 	t := x.Shape().Dim(2)
 	hd := x.Shape().Dim(3)
+
 	if kv == heads {
 		return x
 	}

@@ -2,9 +2,12 @@ package nn
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"reflect"
 	"slices"
 
 	"carillon/internal/strictmath"
@@ -13,7 +16,7 @@ import (
 // RopeConfig is rope_parameters of config.json, for one type of layer.
 type RopeConfig struct {
 	RopeType                      string    `json:"rope_type"`
-	Type                          string    `json:"type"` // in older files
+	Type                          string    `json:"type"` // the name of rope_type in older files
 	RopeTheta                     float64   `json:"rope_theta"`
 	PartialRotaryFactor           float64   `json:"partial_rotary_factor"`
 	Factor                        float64   `json:"factor"`
@@ -28,7 +31,7 @@ type RopeConfig struct {
 	Truncate                      *bool     `json:"truncate"`
 	ShortFactor                   []float64 `json:"short_factor"`
 	LongFactor                    []float64 `json:"long_factor"`
-	Llama4ScalingBeta             float64   `json:"llama_4_scaling_beta"` // Ministral 3 scales its queries by it
+	Llama4ScalingBeta             float64   `json:"llama_4_scaling_beta"` // β of Ministral 3's query scaling
 }
 
 // ropeTypes change the default rotary embedding, by their rope_type.
@@ -39,7 +42,7 @@ var ropeTypes = map[string]func(RopeConfig, *Rotary) error{
 	"proportional": RopeConfig.proportional,
 	"yarn":         RopeConfig.yarn,
 	"longrope":     RopeConfig.longRoPE,
-	"su":           RopeConfig.longRoPE, // its first name
+	"su":           RopeConfig.longRoPE, // the former name of longrope
 }
 
 // name returns the kind of scaling.
@@ -49,19 +52,21 @@ func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default")
 func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
 	scale := ropeTypes[r.name()]
 	width := int(float64(headDim) * r.PartialRotaryFactor)
-	var wrong ConfigCheck
-	wrong.Refuse(scale == nil, "rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
-	wrong.Refuse(!(r.RopeTheta > 1 && r.RopeTheta < 1e12), "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
-	wrong.Refuse(width < 2 || width > headDim || width%2 != 0,
+
+	var check ConfigCheck
+	check.Refuse(scale == nil, "rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
+	check.Refuse(!(r.RopeTheta > 1 && r.RopeTheta < 1e12), "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
+	check.Refuse(width < 2 || width > headDim || width%2 != 0,
 		"partial_rotary_factor is %v; it must select an even number of a head's %d dimensions", r.PartialRotaryFactor, headDim)
 	needsFactor := r.Factor != 0 || slices.Contains([]string{"linear", "llama3", "yarn"}, r.name())
-	wrong.Refuse(needsFactor && !(r.Factor >= 1 && r.Factor < 1e6),
+	check.Refuse(needsFactor && !(r.Factor >= 1 && r.Factor < 1e6),
 		"the factor of rope_type %s is %v; it must lie between 1 and 1e6", r.name(), r.Factor)
-	wrong.Refuse(r.OriginalMaxPositionEmbeddings < 1, "original_max_position_embeddings is %v; expected at least 1",
+	check.Refuse(r.OriginalMaxPositionEmbeddings < 1, "original_max_position_embeddings is %v; expected at least 1",
 		r.OriginalMaxPositionEmbeddings)
-	if err := wrong.Err(); err != nil {
+	if err := check.Err(); err != nil {
 		return Rotary{}, err
 	}
+
 	if r.name() == "proportional" {
 		width = headDim
 	}
@@ -69,6 +74,7 @@ func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
 	for i := range rotary.Frequencies {
 		rotary.Frequencies[i] = strictmath.Pow(r.RopeTheta, -2*float64(i)/float64(width))
 	}
+
 	err := scale(r, &rotary)
 	return rotary, err
 }
@@ -88,10 +94,12 @@ func (r RopeConfig) proportional(rotary *Rotary) error {
 	return r.linear(rotary)
 }
 
-// blend returns a frequency of which the fraction kept is unscaled.
+// blend interpolates between the scaled frequency, at kept = 0, and the original one, at kept = 1.
 func (r RopeConfig) blend(frequency, kept float64) float64 {
 	kept = min(max(kept, 0), 1)
-	return float64(kept*frequency) + (1-kept)*frequency/r.Factor // the conversion forbids a fused multiply-add
+
+	// The conversion prevents a fused multiply-add.
+	return float64(kept*frequency) + (1-kept)*frequency/r.Factor
 }
 
 // llama3 is Llama 3.1's scaling. It divides frequencies with fewer than low_freq_factor waves in the original context by
@@ -101,6 +109,7 @@ func (r RopeConfig) llama3(rotary *Rotary) error {
 		return fmt.Errorf("rope_type llama3 has low_freq_factor %v and high_freq_factor %v; expected 0 < low < high",
 			r.LowFreqFactor, r.HighFreqFactor)
 	}
+
 	for i, f := range rotary.Frequencies {
 		waves := r.OriginalMaxPositionEmbeddings * f / (2 * math.Pi)
 		rotary.Frequencies[i] = r.blend(f, (waves-r.LowFreqFactor)/(r.HighFreqFactor-r.LowFreqFactor))
@@ -116,17 +125,22 @@ func (r RopeConfig) yarn(rotary *Rotary) error {
 	if !(0 < slow && slow <= fast) {
 		return fmt.Errorf("rope_type yarn has beta_slow %v and beta_fast %v; expected 0 < slow ≤ fast", slow, fast)
 	}
+
+	// pairWith returns the index of the pair that makes this many rotations within the original context.
 	pairWith := func(waves float64) float64 {
 		return float64(pairs) * strictmath.Log(r.OriginalMaxPositionEmbeddings/(2*math.Pi*waves)) / strictmath.Log(r.RopeTheta)
 	}
 	low := max(pairWith(fast), 0)
 	high := min(pairWith(slow), float64(2*pairs-1))
 	if r.Truncate == nil || *r.Truncate {
-		low, high = math.Floor(low), math.Ceil(high)
+		low = math.Floor(low)
+		high = math.Ceil(high)
 	}
+
 	for i, f := range rotary.Frequencies {
 		rotary.Frequencies[i] = r.blend(f, 1-(float64(i)-low)/cmp.Or(high-low, 0.001))
 	}
+
 	magnitude := func(scale float64) float64 { return float64(0.1*scale*strictmath.Log(r.Factor)) + 1 }
 	factor := magnitude(1)
 	if r.MScale != 0 && r.MScaleAllDim != 0 {
@@ -145,9 +159,123 @@ func (r RopeConfig) longRoPE(rotary *Rotary) error {
 	for i, factor := range r.ShortFactor {
 		rotary.Frequencies[i] /= factor
 	}
+
 	original := min(r.OriginalMaxPositionEmbeddings, float64(rotary.Context))
 	stretch := cmp.Or(r.Factor, float64(rotary.Context)/original)
 	rotary.Factor = cmp.Or(r.AttentionFactor, math.Sqrt(1+strictmath.Log(stretch)/strictmath.Log(max(original, 2))))
 	rotary.Context = int(original)
 	return nil
+}
+
+// The types of attention in layer_types and rope_parameters.
+const (
+	FullAttention    = "full_attention"
+	SlidingAttention = "sliding_attention"
+)
+
+// RopeKeys are the keys of config.json that describe rotary embeddings. transformers 5 writes rope_parameters,
+// either for all layers or by layer type. Version 4 writes rope_scaling, and has a separate key for theta.
+type RopeKeys struct {
+	RopeParameters Fields `json:"rope_parameters"`
+	RopeScaling    Fields `json:"rope_scaling"`
+}
+
+// ignoredInRope lists the keys that have no effect on text. M-RoPE only changes the positions of images.
+var ignoredInRope = Keys{Harmless: "mrope_section mrope_interleaved max_position_embeddings finetuned"}
+
+// Rope returns the configuration for a type of layer. defaults has the values from the other keys of config.json.
+func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error) {
+	parameters, err := k.parametersOf(layerType)
+	if err != nil {
+		return defaults, err
+	}
+
+	newer, err := defaults.with(parameters)
+	if err != nil {
+		return newer, err
+	}
+	if len(k.RopeScaling) == 0 {
+		return newer, nil
+	}
+
+	older, err := defaults.with(k.RopeScaling)
+	if err != nil {
+		return older, err
+	}
+	if parameters != nil && !reflect.DeepEqual(older, newer) {
+		return older, errors.New(
+			"both rope_scaling and rope_parameters are set, and they differ; expected one, or the same values and rope_theta")
+	}
+	return older, nil
+}
+
+// WithoutScaling returns the keys without rope_scaling, for layers to which that key does not apply. If
+// rope_parameters is set, it must be given by layer type.
+func (k RopeKeys) WithoutScaling() (RopeKeys, error) {
+	if len(k.RopeParameters) > 0 && !k.byLayerType() {
+		return k, fmt.Errorf("rope_parameters is for all layers; expected objects for %s and %s", FullAttention, SlidingAttention)
+	}
+	return RopeKeys{RopeParameters: k.RopeParameters}, nil
+}
+
+func (k RopeKeys) byLayerType() bool {
+	return k.RopeParameters[FullAttention] != nil || k.RopeParameters[SlidingAttention] != nil
+}
+
+// parametersOf returns the rope_parameters of a type of layer.
+func (k RopeKeys) parametersOf(layerType string) (own Fields, err error) {
+	if !k.byLayerType() {
+		return k.RopeParameters, nil
+	}
+	if json.Unmarshal(k.RopeParameters[layerType], &own) != nil || own == nil {
+		return nil, fmt.Errorf("rope_parameters has no object for the layers with %s", layerType)
+	}
+	return own, nil
+}
+
+// with returns r with the values of fields.
+func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
+	var check ConfigCheck
+	check.Keys(fields, FieldsOf(r), ignoredInRope)
+	err := fields.Decode(&r)
+	if err := cmp.Or(check.Err(), err); err != nil {
+		return r, fmt.Errorf("rope_scaling or rope_parameters: %w", err)
+	}
+
+	r.RopeType = r.name()
+	r.Type = ""
+	return r, nil
+}
+
+// ForVersion4 translates rope_parameters, which transformers 4 ignores, into the keys that version 4 reads. The
+// arguments are the family's keys for the theta of full and of sliding attention.
+func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
+	// Errors are ignored here, because Rope reports them.
+	full, _ := k.parametersOf(FullAttention)
+	sliding, _ := k.parametersOf(SlidingAttention)
+	older := Fields{
+		fullTheta:               full["rope_theta"],
+		slidingTheta:            sliding["rope_theta"],
+		"partial_rotary_factor": full["partial_rotary_factor"],
+	}
+
+	scaling := maps.Clone(full)
+	delete(scaling, "rope_theta")
+	delete(scaling, "partial_rotary_factor")
+
+	r, _ := RopeConfig{}.with(full)
+	if r.ShortFactor != nil {
+		// Phi-3 accepts only the type and the factors in rope_scaling.
+		const original = "original_max_position_embeddings"
+		older[original] = full[original]
+		scaling["type"] = json.RawMessage(`"` + r.name() + `"`)
+		delete(scaling, original)
+		delete(scaling, "rope_type")
+	}
+
+	if r.name() != "default" {
+		older["rope_scaling"] = scaling.JSON()
+	}
+	maps.DeleteFunc(older, func(_ string, value json.RawMessage) bool { return value == nil })
+	return older
 }
