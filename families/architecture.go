@@ -7,18 +7,17 @@ import (
 	"carillon/nn"
 )
 
-// Architecture is the graph of a model, in the stages between which methods and
-// heads act.
+// Architecture builds the graph of a model in stages, so that methods and heads can act between them.
 type Architecture interface {
+	// Describe returns the model's properties, such as its sizes and tensor names.
 	Describe() nn.Traits
 	// Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]), without
 	// position and type embeddings.
 	Embed(p nn.Params, ids *Node) *Node
-	// Hidden returns the last hidden states [B, T, d] of a sequence; the encoder's states
-	// where there is a decoder.
+	// Hidden returns the last hidden states [B, T, d] of a sequence. An encoder-decoder model returns those of
+	// its encoder.
 	Hidden(p nn.Params, s nn.Sequence) *Node
-	// Logits returns the language model head's output [..., V] for hidden states [...,
-	// d].
+	// Logits returns the language model head's output [..., V] for hidden states [..., d].
 	Logits(p nn.Params, x *Node) *Node
 }
 
@@ -42,7 +41,7 @@ type HeadTransform interface {
 
 // EncoderDecoder is an architecture with an encoder and a decoder.
 type EncoderDecoder interface {
-	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B,
-	// Td]). memory [B, T, d] is the encoder's output for s.
+	// Decode returns the decoder's hidden states [B, Td, d] for its input ids (int32 [B, Td]).
+	// memory [B, T, d] is the encoder's output for s.
 	Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node
 }

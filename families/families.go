@@ -1,7 +1,7 @@
 // Package families lists the supported model families, such as BERT and Llama, and says what a family must implement.
 //
-// A family is a folder here, which reads its config.json and builds its graph from the layers of package nn, or a variant in
-// package decoder. It has a row in [ByModelType], and knows no fine-tuning method and no loss.
+// A family is either a subpackage, which reads its config.json and builds its graph from the layers of package nn,
+// or a variant in package decoder. It has a row in [ByModelType], and is independent of fine-tuning methods and losses.
 package families
 
 import (
@@ -23,9 +23,10 @@ import (
 
 // Family holds a model family's names in transformers, and its graph.
 type Family struct {
-	Class string // prefix of its class names
-	// Heads are the ends of the class names whose heads are computed. The first has the
-	// head of a language model. Its other classes are loaded without their heads.
+	// Class is the prefix of the family's class names.
+	Class string
+	// Heads are the suffixes of the class names whose heads are supported, starting with the language model.
+	// The family's other classes are loaded without their heads.
 	Heads []string
 	// Root is the prefix of all parameters outside the heads, "" if they have none in
 	// common. Files of a model without a head leave it out.
@@ -38,16 +39,60 @@ type Family struct {
 
 // ByModelType lists the model families. The keys are the model_type of config.json.
 var ByModelType = map[string]Family{
-	"bert":        {Class: "Bert", Heads: append(encoders, "ForPreTraining"), Root: "bert.", Tokenizer: "BertTokenizer", parse: parser(bert.ParseConfig)},
-	"roberta":     {Class: "Roberta", Heads: encoders, Root: "roberta.", Tokenizer: "RobertaTokenizer", parse: parser(bert.ParseConfig)},
-	"xlm-roberta": {Class: "XLMRoberta", Heads: encoders, Root: "roberta.", Tokenizer: "XLMRobertaTokenizer", parse: parser(bert.ParseConfig)},
-	"distilbert":  {Class: "DistilBert", Heads: encoders, Root: "distilbert.", Tokenizer: "DistilBertTokenizer", parse: parser(bert.ParseConfig)},
-	"gpt2": {
-		Class: "GPT2", Heads: []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens}, Root: "transformer.", Tokenizer: "GPT2Tokenizer", parse: parser(gpt2.ParseConfig),
+	"bert": {
+		Class:     "Bert",
+		Heads:     append(encoders, "ForPreTraining"),
+		Root:      "bert.",
+		Tokenizer: "BertTokenizer",
+		parse:     parser(bert.ParseConfig),
 	},
-	"mpnet":      {Class: "MPNet", Heads: encoders, Root: "mpnet.", Tokenizer: "MPNetTokenizer", parse: parser(bert.ParseConfig)},
-	"modernbert": {Class: "ModernBert", Heads: encoders, Root: "model.", Tokenizer: "", parse: parser(modernbert.ParseConfig)},
-	"t5":         {Class: "T5", Heads: []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"}, Root: "", Tokenizer: "T5Tokenizer", parse: parser(t5.ParseConfig)},
+	"roberta": {
+		Class:     "Roberta",
+		Heads:     encoders,
+		Root:      "roberta.",
+		Tokenizer: "RobertaTokenizer",
+		parse:     parser(bert.ParseConfig),
+	},
+	"xlm-roberta": {
+		Class:     "XLMRoberta",
+		Heads:     encoders,
+		Root:      "roberta.",
+		Tokenizer: "XLMRobertaTokenizer",
+		parse:     parser(bert.ParseConfig),
+	},
+	"distilbert": {
+		Class:     "DistilBert",
+		Heads:     encoders,
+		Root:      "distilbert.",
+		Tokenizer: "DistilBertTokenizer",
+		parse:     parser(bert.ParseConfig),
+	},
+	"gpt2": {
+		Class:     "GPT2",
+		Heads:     []string{"LMHeadModel", "Model", nn.ForSequences, nn.ForTokens},
+		Root:      "transformer.",
+		Tokenizer: "GPT2Tokenizer",
+		parse:     parser(gpt2.ParseConfig),
+	},
+	"mpnet": {
+		Class:     "MPNet",
+		Heads:     encoders,
+		Root:      "mpnet.",
+		Tokenizer: "MPNetTokenizer",
+		parse:     parser(bert.ParseConfig),
+	},
+	"modernbert": {
+		Class: "ModernBert",
+		Heads: encoders,
+		Root:  "model.",
+		parse: parser(modernbert.ParseConfig),
+	},
+	"t5": {
+		Class:     "T5",
+		Heads:     []string{"ForConditionalGeneration", "Model", "WithLMHeadModel"},
+		Tokenizer: "T5Tokenizer",
+		parse:     parser(t5.ParseConfig),
+	},
 
 	"llama":               text("Llama", "LlamaTokenizer", decoders...),
 	"mistral":             text("Mistral", "LlamaTokenizer", decoders...),
@@ -74,7 +119,7 @@ var ByModelType = map[string]Family{
 	"gemma4_unified": multimodal("Gemma4Unified", "GemmaTokenizer", decoder.Multimodal{Text: "gemma4_unified_text", Tied: true}),
 }
 
-// text returns the family of a variant in package decoder, with these heads besides a language model's.
+// text returns the family of a text-only variant in package decoder. It has the given heads besides ForCausalLM.
 func text(class, tokenizer string, heads ...string) Family {
 	return Family{
 		Class:     class,
@@ -85,7 +130,7 @@ func text(class, tokenizer string, heads ...string) Family {
 	}
 }
 
-// multimodal is text for a checkpoint with a vision tower.
+// multimodal returns the family of checkpoints that have a vision or audio tower next to their decoder.
 func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) Family {
 	return Family{
 		Class:     class,
@@ -99,7 +144,7 @@ func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) 
 // IsEncoderDecoder reports whether the family's models have an encoder and a decoder, which share no root.
 func (f Family) IsEncoderDecoder() bool { return f.Root == "" }
 
-// ClassFor returns the family's class in transformers whose name has that end, or an error if there is none.
+// ClassFor returns the name of the family's class in transformers for a head, such as "ForCausalLM", or an error.
 func (f Family) ClassFor(head string) (string, error) {
 	for _, own := range []string{head, "Text" + head} {
 		if slices.Contains(f.Heads, own) {
@@ -109,15 +154,20 @@ func (f Family) ClassFor(head string) (string, error) {
 	return "", fmt.Errorf("transformers has no class %s%s", f.Class, head)
 }
 
+// These are the heads that most encoders and most decoders have.
 var (
 	encoders = []string{"ForMaskedLM", nn.ForSequences, "Model", nn.ForTokens}
 	decoders = []string{"Model", nn.ForSequences, nn.ForTokens}
 )
 
-// otherTokenizers are the tokenizer classes of families whose weights are not read; make e2e SUITE=interop compares their tokens.
+// otherTokenizers lists the tokenizer classes of families whose models are not supported. Their tokens are compared
+// with those of transformers by make e2e SUITE=interop.
 var otherTokenizers = map[string]string{
-	"electra": "ElectraTokenizer", "gemma": "GemmaTokenizer", "gpt_neox": "GPTNeoXTokenizer",
-	"mixtral": "LlamaTokenizer", "mt5": "T5Tokenizer",
+	"electra":  "ElectraTokenizer",
+	"gemma":    "GemmaTokenizer",
+	"gpt_neox": "GPTNeoXTokenizer",
+	"mixtral":  "LlamaTokenizer",
+	"mt5":      "T5Tokenizer",
 }
 
 // TokenizerClass returns the class of a model_type's tokenizer in transformers, or "" if it is not known.
@@ -138,6 +188,7 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	if err := json.Unmarshal(config, &head); err != nil {
 		return "", nil, err
 	}
+
 	if kind := unsupportedKind(head.ModelType, config); kind != "" {
 		return "", nil, fmt.Errorf("this model (model_type %q) is %s, which is not supported", head.ModelType, kind)
 	}
@@ -145,9 +196,14 @@ func Parse(config []byte) (modelType string, arch Architecture, err error) {
 	if !ok {
 		return "", nil, fmt.Errorf("model_type %q is unknown; expected one of %q", head.ModelType, slices.Sorted(maps.Keys(ByModelType)))
 	}
-	if arch, err = f.parse(config); err == nil {
-		err = f.checkClasses(head.ModelType, head.Architectures, arch.Describe().OtherHead != "")
+
+	arch, err = f.parse(config)
+	if err != nil {
+		return head.ModelType, arch, err
 	}
+
+	hasOtherHead := arch.Describe().OtherHead != ""
+	err = f.checkClasses(head.ModelType, head.Architectures, hasOtherHead)
 	return head.ModelType, arch, err
 }
 
@@ -156,16 +212,25 @@ var unsupportedKinds = []struct {
 	name              string
 	modelType, config *regexp.Regexp
 }{
-	{"a Mamba model", regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`), regexp.MustCompile(`"mamba"`)},
 	{
-		"a mixture of experts", regexp.MustCompile(`moe|mixtral|gpt_oss`),
-		regexp.MustCompile(`"(num_(local_)?experts|n_routed_experts)"\s*:\s*[1-9]|"enable_moe_block"\s*:\s*true`),
+		name:      "a Mamba model",
+		modelType: regexp.MustCompile(`[mjbz]amba|falcon_h1|nemotron_h`),
+		config:    regexp.MustCompile(`"mamba"`),
 	},
-	{"a DeBERTa", regexp.MustCompile(`^deberta`), regexp.MustCompile(`"pos_att_type"`)},
+	{
+		name:      "a mixture of experts",
+		modelType: regexp.MustCompile(`moe|mixtral|gpt_oss`),
+		config:    regexp.MustCompile(`"(num_(local_)?experts|n_routed_experts)"\s*:\s*[1-9]|"enable_moe_block"\s*:\s*true`),
+	},
+	{
+		name:      "a DeBERTa",
+		modelType: regexp.MustCompile(`^deberta`),
+		config:    regexp.MustCompile(`"pos_att_type"`),
+	},
 }
 
-// unsupportedKind returns the name of the model's kind in unsupportedKinds, or "". The name of a supported family proves
-// nothing: a dense Granite 4 has the model_type granitemoehybrid.
+// unsupportedKind returns the name of the model's kind in unsupportedKinds, or "". For a supported family only the
+// config is matched, because the model_type can mislead: a dense Granite 4 is a granitemoehybrid.
 func unsupportedKind(modelType string, config []byte) string {
 	_, isFamily := ByModelType[modelType]
 
@@ -178,14 +243,17 @@ func unsupportedKind(modelType string, config []byte) string {
 	return ""
 }
 
-// checkClasses returns an error if one of the classes is not of the family. otherHead: the model's head is left out.
-func (f Family) checkClasses(modelType string, classes []string, otherHead bool) error {
+// checkClasses returns an error if one of the classes is not in the family. If the model has an unsupported head,
+// which is not loaded, any class with the family's prefix is accepted.
+func (f Family) checkClasses(modelType string, classes []string, hasOtherHead bool) error {
 	var known []string
 	for _, head := range f.Heads {
 		known = append(known, f.Class+head)
 	}
+
 	for _, class := range classes {
-		if !slices.Contains(known, class) && !(otherHead && strings.HasPrefix(class, f.Class)) {
+		isAccepted := slices.Contains(known, class) || (hasOtherHead && strings.HasPrefix(class, f.Class))
+		if !isAccepted {
 			return fmt.Errorf("architecture %q is unknown for %s; expected one of %q", class, modelType, known)
 		}
 	}

@@ -1,19 +1,19 @@
-// Package bert is BERT, RoBERTa, DistilBERT and MPNet, as Hugging Face's classes
-// ForSequenceClassification, ForTokenClassification, ForMaskedLM and the bare Model compute them: config.json,
-// graph, heads, and the names in files.
+// Package bert implements BERT, RoBERTa, DistilBERT and MPNet: their config.json, graph, heads and tensor names.
+// It matches Hugging Face's classes ForSequenceClassification, ForTokenClassification, ForMaskedLM and the bare
+// Model.
 //
 // They share one graph, an encoder with its norms after the residual sums. Their
 // module names and small differences are values of type family.
 //
 // Every token attends to all tokens of its row. The type of a token (0 or 1, for the
 // first or second text of a pair) is its segment number in nn.Sequence's mask, less one.
-// The position of a token is the number of tokens before it; with padding on the right
-// that is Hugging Face's.
+// The position of a token is the number of tokens before it, which matches Hugging Face if
+// the padding is on the right.
 //
 // The graph asks for its parameters; the package has no list of them. A configuration
 // with an unsupported feature (relative positions, a decoder, an unknown activation) is
-// refused, and the error names the field. DistilBERT's sinusoidal_pos_embds only says how
-// the table of positions in the file began.
+// refused, and the error names the field. DistilBERT's sinusoidal_pos_embds is ignored, because
+// it only says how the stored position embeddings were initialized.
 package bert
 
 import (
@@ -34,17 +34,30 @@ type Model struct {
 func (m Model) traits() nn.Traits {
 	f := m.family
 	words := nn.Tokens{
-		Table: f.root + ".embeddings.word_embeddings", LMHead: f.decoder, Vocab: m.VocabSize, Width: m.HiddenSize, Std: m.InitializerRange,
-		Tied: m.TieWordEmbeddings,
+		Table:  f.root + ".embeddings.word_embeddings",
+		LMHead: f.decoder,
+		Vocab:  m.VocabSize,
+		Width:  m.HiddenSize,
+		Std:    m.InitializerRange,
+		Tied:   m.TieWordEmbeddings,
 	}
+
 	names := nn.Names{Root: f.root, Below: []string{"embeddings", "encoder", "transformer", "pooler"}, Unused: f.unused}
 	if f.decoder != f.decoderBias {
 		names.Copies = map[string]string{f.decoder + ".bias": f.decoderBias + ".bias"}
 	}
+
 	t := nn.Traits{
-		Context: m.MaxPositionEmbeddings - m.firstPosition(), Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads,
-		Bare: len(m.Architectures) == 0 || m.Head.Bare(), OtherHead: m.Head.Other(), TokenHead: "classifier", Pooler: f.pooler,
-		Tokens: words, Names: names, ScoreBias: true,
+		Context:   m.MaxPositionEmbeddings - m.firstPosition(),
+		Depth:     m.NumHiddenLayers,
+		Heads:     m.NumAttentionHeads,
+		Bare:      len(m.Architectures) == 0 || m.Head.Bare(),
+		OtherHead: m.Head.Other(),
+		TokenHead: "classifier",
+		Pooler:    f.pooler,
+		Tokens:    words,
+		Names:     names,
+		ScoreBias: true,
 	}
 	if f.relativeBias {
 		t.NoPrefix = nn.NoCacheInTransformers
@@ -65,16 +78,18 @@ func (m Model) embed(p nn.Params, rows int, ids *Node) *Node {
 	return nn.EmbeddingOf(p, p.Weight("weight", nn.Normal(m.InitializerRange), rows, m.HiddenSize), ids)
 }
 
-// Hidden returns the last hidden states of a sequence: [B, T, d], for a classifier only
-// the first token's state [B, 1, d].
+// Hidden returns the last hidden states [B, T, d] of a sequence. For a classifier it returns only the first
+// token's state [B, 1, d].
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In(m.family.root)
+
 	positions := AddScalar(s.Positions, int32(m.firstPosition()))
 	x := Add(s.X, m.embed(p.In("embeddings", "position_embeddings"), m.MaxPositionEmbeddings, positions))
 	if m.TypeVocabSize > 0 {
 		x = Add(x, m.embed(p.In("embeddings", "token_type_embeddings"), m.TypeVocabSize, m.tokenTypes(s)))
 	}
 	x = m.normalize(p.In("embeddings", "LayerNorm"), x)
+
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.NumAttentionHeads, HeadDim: m.HiddenSize / m.NumAttentionHeads}
 	return nn.Blocks(p, stack, func(i int, in []*Node) *Node {
 		x := in[0]
@@ -85,11 +100,13 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	}, x)
 }
 
-// positionBias returns the bias [1, H, T or 1, T] on the scores of x for the keys of seen, or nil if the family has none.
+// positionBias returns the attention bias [1, H, T or 1, T] between the queries of x and the keys of seen, or nil
+// if the family has none.
 func (m Model) positionBias(p nn.Params, x, seen *Node) *Node {
 	if !m.family.relativeBias {
 		return nil
 	}
+
 	bias := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}
 	t := seen.Shape().Dim(1)
 	table := p.In("encoder", "relative_attention_bias").Weight("weight", nn.Normal(m.InitializerRange), bias.Buckets, m.NumAttentionHeads)
@@ -125,16 +142,23 @@ func (m Model) layer(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *N
 
 // attention lets each token of x attend to all tokens of seen [B, T, d].
 func (m Model) attention(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *Node {
-	f, d, t := m.family, m.HiddenSize, seen.Shape().Dim(1)
+	f := m.family
+	d := m.HiddenSize
+	t := seen.Shape().Dim(1)
+
 	project := func(name string, role nn.Role, x *Node) *Node {
 		return nn.SplitHeads(m.linear(p.In(name).As(role), x, d), m.NumAttentionHeads)
 	}
-	q, k, v := project(f.query, nn.Query, x), project(f.key, nn.Key, seen), project(f.value, nn.Value, seen) // [B, H, T or 1, hd]
+	q := project(f.query, nn.Query, x) // [B, H, T or 1, hd]
+	k := project(f.key, nn.Key, seen)
+	v := project(f.value, nn.Value, seen)
 	k, v = nn.SelfCache(p, k, v)
+
 	bias := nn.PaddingMask(s, k.Shape().Dim(2)-t)
 	if positionBias != nil {
 		bias = Add(bias, positionBias)
 	}
+
 	y := nn.Attention(q, k, v, bias, 1/math.Sqrt(float64(d/m.NumAttentionHeads)))
 	return m.linear(p.In(f.output).As(f.outputRole()), nn.MergeHeads(y), d)
 }

@@ -7,8 +7,8 @@ import (
 	"carillon/nn"
 )
 
-// Config holds the fields of config.json that the graph depends on, by BERT's names;
-// distilKeys has DistilBERT's.
+// Config holds the fields of config.json that the graph depends on, under BERT's names. DistilBERT's keys are
+// translated to these.
 type Config struct {
 	ModelType             string  `json:"model_type"`
 	VocabSize             int     `json:"vocab_size"`
@@ -28,11 +28,15 @@ type Config struct {
 
 // distilKeys are DistilBERT's names of BERT's keys.
 var distilKeys = map[string]string{
-	"hidden_size": "dim", "num_hidden_layers": "n_layers", "num_attention_heads": "n_heads",
-	"intermediate_size": "hidden_dim", "hidden_act": "activation",
+	"hidden_size":         "dim",
+	"num_hidden_layers":   "n_layers",
+	"num_attention_heads": "n_heads",
+	"intermediate_size":   "hidden_dim",
+	"hidden_act":          "activation",
 }
 
-// otherKeys are in published files. The pooler_ keys and directionality are from the first, TensorFlow checkpoints.
+// otherKeys lists the keys of published files that the graph does not read. The pooler_ keys and directionality
+// come from the original TensorFlow checkpoints.
 var otherKeys = nn.Keys{
 	Harmless: "pooler_* directionality sinusoidal_pos_embds tie_weights_ embedding_size",
 	Neutral:  `position_embedding_type="absolute" is_causal=false relative_attention_num_buckets=32`,
@@ -42,17 +46,23 @@ var otherKeys = nn.Keys{
 // have Hugging Face's defaults; sizes must not be missing.
 func ParseConfig(data []byte) (Model, error) {
 	m := Model{Config: Config{
-		HiddenAct: "gelu", TypeVocabSize: 2, LayerNormEps: 1e-12, InitializerRange: 0.02,
-		TieWordEmbeddings: true, PadTokenID: -1,
+		HiddenAct:         "gelu",
+		TypeVocabSize:     2,
+		LayerNormEps:      1e-12,
+		InitializerRange:  0.02,
+		TieWordEmbeddings: true,
+		PadTokenID:        -1,
 	}}
 	if err := json.Unmarshal(data, &m.Config); err != nil {
 		return m, err
 	}
+
 	f, ok := families[m.ModelType]
 	if !ok {
 		return m, fmt.Errorf("model_type %q is not in the BERT family", m.ModelType)
 	}
 	m.family = f
+
 	if m.PadTokenID < 0 {
 		m.PadTokenID = f.padTokenID
 	}
@@ -64,20 +74,29 @@ func ParseConfig(data []byte) (Model, error) {
 			return m, err
 		}
 	}
+
 	m.Traits = m.traits()
-	return m, m.check(data)
+	return m, m.validate(data)
 }
 
 // readDistil reads the fields that DistilBERT calls by other names. DistilBERT has a fixed layer_norm_eps.
 func (m *Model) readDistil(data []byte) error {
 	m.LayerNormEps = 1e-12
-	return json.Unmarshal(data, &struct {
+
+	renamed := struct {
 		Dim        *int    `json:"dim"`
 		NLayers    *int    `json:"n_layers"`
 		NHeads     *int    `json:"n_heads"`
 		HiddenDim  *int    `json:"hidden_dim"`
 		Activation *string `json:"activation"`
-	}{Dim: &m.HiddenSize, NLayers: &m.NumHiddenLayers, NHeads: &m.NumAttentionHeads, HiddenDim: &m.IntermediateSize, Activation: &m.HiddenAct})
+	}{
+		Dim:        &m.HiddenSize,
+		NLayers:    &m.NumHiddenLayers,
+		NHeads:     &m.NumAttentionHeads,
+		HiddenDim:  &m.IntermediateSize,
+		Activation: &m.HiddenAct,
+	}
+	return json.Unmarshal(data, &renamed)
 }
 
 // key returns the name of one of BERT's keys in the model's own config.json.
@@ -88,9 +107,9 @@ func (m Model) key(name string) string {
 	return name
 }
 
-func (m Model) check(data json.RawMessage) error {
-	var wrong nn.ConfigCheck
-	size := func(name string, value, minSize, maxSize int) { wrong.Size(m.key(name), value, minSize, maxSize) }
+func (m Model) validate(data json.RawMessage) error {
+	var check nn.ConfigCheck
+	size := func(name string, value, minSize, maxSize int) { check.Size(m.key(name), value, minSize, maxSize) }
 	size("vocab_size", m.VocabSize, 1, nn.MaxSize)
 	size("max_position_embeddings", m.MaxPositionEmbeddings, m.firstPosition()+1, nn.MaxSize)
 	size("hidden_size", m.HiddenSize, 1, nn.MaxSize)
@@ -100,15 +119,18 @@ func (m Model) check(data json.RawMessage) error {
 	if m.family.tokenTypes {
 		size("type_vocab_size", m.TypeVocabSize, 1, nn.MaxSize)
 	}
-	wrong.Refuse(m.PadTokenID >= max(m.VocabSize, 1), "pad_token_id %d is not in the vocabulary of %d", m.PadTokenID, m.VocabSize)
-	wrong.Multiple(m.key("hidden_size"), m.HiddenSize, m.key("num_attention_heads"), m.NumAttentionHeads)
-	wrong.Epsilon("layer_norm_eps", m.LayerNormEps)
-	wrong.Activation(m.key("hidden_act"), m.HiddenAct)
+
+	check.Refuse(m.PadTokenID >= max(m.VocabSize, 1), "pad_token_id %d is not in the vocabulary of %d", m.PadTokenID, m.VocabSize)
+	check.Multiple(m.key("hidden_size"), m.HiddenSize, m.key("num_attention_heads"), m.NumAttentionHeads)
+	check.Epsilon("layer_norm_eps", m.LayerNormEps)
+	check.Activation(m.key("hidden_act"), m.HiddenAct)
+
 	read := nn.FieldsOf(m.Config)
 	for name := range distilKeys {
 		read[m.key(name)] = read[name]
 	}
-	wrong.Keys(nn.FieldsOf(data), read, otherKeys)
-	m.Head.Check(&wrong)
-	return wrong.Err()
+	check.Keys(nn.FieldsOf(data), read, otherKeys)
+
+	m.Head.Check(&check)
+	return check.Err()
 }

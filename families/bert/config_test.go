@@ -13,6 +13,7 @@ func parse(kind, more string) (Model, error) {
 	if kind == "distilbert" {
 		sizes = `"dim": 8, "n_layers": 1, "n_heads": 2, "hidden_dim": 16`
 	}
+
 	config := fmt.Sprintf(`{"model_type": %q, "vocab_size": 10, "max_position_embeddings": 7, %s`, kind, sizes)
 	if more != "" {
 		config += ", " + more
@@ -44,6 +45,7 @@ func TestUnsupportedConfigsAreRefused(t *testing.T) {
 			t.Errorf("%s with %s: %v; want %s", tt.kind, tt.more, err, tt.want)
 		}
 	}
+
 	if _, err := ParseConfig([]byte("[]")); err == nil {
 		t.Error("a list was accepted as a configuration")
 	}
@@ -76,6 +78,7 @@ func TestConfigDefaultsEqualTransformers(t *testing.T) {
 			t.Errorf("%s with %s: %v", tt.kind, tt.more, err)
 			continue
 		}
+
 		if m.Context != tt.context || m.firstPosition() != tt.first || m.TypeVocabSize != tt.types || m.Bare != tt.bare ||
 			!slices.Equal(m.Classes(), tt.classes) {
 			t.Errorf("%s with %s: context %d, positions from %d, %d types, bare %v, classes %q; want %+v",
@@ -110,13 +113,15 @@ func TestNamesInFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		unused := m.UnusedReason(tt.tensor)
-		if m.ParamName(tt.tensor) != tt.name || m.TiedTo(tt.tensor) != tt.tied || !strings.Contains(unused, tt.unused) ||
-			(unused == "") != (tt.unused == "") {
+		isUnusedAsWanted := strings.Contains(unused, tt.unused) && (unused == "") == (tt.unused == "")
+		if m.ParamName(tt.tensor) != tt.name || m.TiedTo(tt.tensor) != tt.tied || !isUnusedAsWanted {
 			t.Errorf("%s of %s: name %q, tied %q, unused %q; want %+v",
 				tt.tensor, tt.kind, m.ParamName(tt.tensor), m.TiedTo(tt.tensor), unused, tt)
 		}
 	}
+
 	m, err := parse("bert", `"tie_word_embeddings": false`)
 	if err != nil || m.TiedTo("cls.predictions.decoder.weight") != "" || m.TiedTo("cls.predictions.decoder.bias") == "" {
 		t.Errorf("untied: the output layer's weight is taken for a copy, or its bias is not; %v", err)
@@ -130,6 +135,7 @@ func FuzzParseConfig(f *testing.F) {
 	f.Add([]byte(`{"model_type": "roberta", "architectures": ["RobertaForSequenceClassification"], "pad_token_id": null, "id2label": ` +
 		`{"0": 1}}`))
 	f.Add([]byte(`{"model_type": "distilbert", "dim": null, "n_heads": 1e3, "pruned_heads": {"0": [1]}}`))
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m, err := ParseConfig(data)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"carillon/nn"
 )
 
-// family holds the module names of one of the models, and their differences.
+// family holds the module names of a BERT variant, and says how its graph differs from the others.
 type family struct {
 	root              string // module of the model without a head
 	tokenTypes        bool   // tokens have types
@@ -23,37 +23,60 @@ type family struct {
 	attentionBottleneck       string // modules of AdapterHub's bottlenecks
 	outputBottleneck          string
 
-	pooler          string // applied to the first token for the classifier; "": none
+	pooler          string // the module that pools the first token for the classifier; "": none
 	classifierDense string // the classifier's hidden layer; "": none
-	activation      string // after pooler or classifierDense
+	activation      string // the activation after pooler or classifierDense
 	classifier      string // the classifier's output layer
 
 	transform, transformNorm string // the masked-LM head's hidden layer
-	decoder, decoderBias     string // its output layer
-	lmActivation             string // "": hidden_act
+	decoder, decoderBias     string // the masked-LM head's output layer, and the module with its bias
+	lmActivation             string // the masked-LM head's activation; "": hidden_act
 
 	unused []nn.UnusedTensors
 }
 
-// positionIDs are the numbers 0, 1, … in old files.
+// positionIDs matches a buffer with the numbers 0, 1, …, which old files contain.
 var positionIDs = nn.UnusedTensors{
-	Names: regexp.MustCompile(`(^|\.)embeddings\.position_ids$`), Reason: "a buffer of the numbers 0, 1, …: positions are computed",
+	Names:  regexp.MustCompile(`(^|\.)embeddings\.position_ids$`),
+	Reason: "a buffer of the numbers 0, 1, …: positions are computed",
 }
 
-// families by their model_type. XLM-RoBERTa is RoBERTa trained on a hundred languages.
-var families = map[string]family{"bert": bert, "roberta": roberta, "xlm-roberta": roberta, "distilbert": distilbert, "mpnet": mpnet()}
+// families lists the variants by their model_type. XLM-RoBERTa is RoBERTa trained on a hundred languages.
+var families = map[string]family{
+	"bert":        bert,
+	"roberta":     roberta,
+	"xlm-roberta": roberta,
+	"distilbert":  distilbert,
+	"mpnet":       mpnet(),
+}
 
 // bert is the original (Devlin et al., 2018, https://arxiv.org/abs/1810.04805). Its
 // classifiers read the pooler's output.
 var bert = family{
-	root: "bert", tokenTypes: true,
-	layers: "encoder.layer",
-	query:  "attention.self.query", key: "attention.self.key", value: "attention.self.value",
-	output: "attention.output.dense", attentionNorm: "attention.output.LayerNorm", attentionBottleneck: "attention.output",
-	up: "intermediate.dense", down: "output.dense", outputNorm: "output.LayerNorm", outputBottleneck: "output",
-	pooler: "bert.pooler", activation: "tanh", classifier: "classifier",
-	transform: "cls.predictions.transform.dense", transformNorm: "cls.predictions.transform.LayerNorm",
-	decoder: "cls.predictions.decoder", decoderBias: "cls.predictions",
+	root:       "bert",
+	tokenTypes: true,
+
+	layers:              "encoder.layer",
+	query:               "attention.self.query",
+	key:                 "attention.self.key",
+	value:               "attention.self.value",
+	output:              "attention.output.dense",
+	attentionNorm:       "attention.output.LayerNorm",
+	attentionBottleneck: "attention.output",
+	up:                  "intermediate.dense",
+	down:                "output.dense",
+	outputNorm:          "output.LayerNorm",
+	outputBottleneck:    "output",
+
+	pooler:     "bert.pooler",
+	activation: "tanh",
+	classifier: "classifier",
+
+	transform:     "cls.predictions.transform.dense",
+	transformNorm: "cls.predictions.transform.LayerNorm",
+	decoder:       "cls.predictions.decoder",
+	decoderBias:   "cls.predictions",
+
 	unused: []nn.UnusedTensors{positionIDs, {
 		Names:  regexp.MustCompile(`^cls\.seq_relationship\.`),
 		Reason: "the head for next-sentence prediction, which only pretraining needs",
@@ -64,30 +87,66 @@ var bert = family{
 // Positions start after pad_token_id, and the classifier has a hidden layer of its own
 // instead of the pooler.
 var roberta = family{
-	root: "roberta", tokenTypes: true, padTokenID: 1, positionsAfterPad: true,
-	layers: bert.layers,
-	query:  bert.query, key: bert.key, value: bert.value,
-	output: bert.output, attentionNorm: bert.attentionNorm, attentionBottleneck: bert.attentionBottleneck,
-	up: bert.up, down: bert.down, outputNorm: bert.outputNorm, outputBottleneck: bert.outputBottleneck,
-	classifierDense: "classifier.dense", activation: "tanh", classifier: "classifier.out_proj",
-	transform: "lm_head.dense", transformNorm: "lm_head.layer_norm", lmActivation: "gelu",
-	decoder: "lm_head.decoder", decoderBias: "lm_head",
+	root:              "roberta",
+	tokenTypes:        true,
+	padTokenID:        1,
+	positionsAfterPad: true,
+
+	layers:              bert.layers,
+	query:               bert.query,
+	key:                 bert.key,
+	value:               bert.value,
+	output:              bert.output,
+	attentionNorm:       bert.attentionNorm,
+	attentionBottleneck: bert.attentionBottleneck,
+	up:                  bert.up,
+	down:                bert.down,
+	outputNorm:          bert.outputNorm,
+	outputBottleneck:    bert.outputBottleneck,
+
+	classifierDense: "classifier.dense",
+	activation:      "tanh",
+	classifier:      "classifier.out_proj",
+
+	transform:     "lm_head.dense",
+	transformNorm: "lm_head.layer_norm",
+	lmActivation:  "gelu",
+	decoder:       "lm_head.decoder",
+	decoderBias:   "lm_head",
+
 	unused: []nn.UnusedTensors{positionIDs, {
-		Names: regexp.MustCompile(`^(\w+\.)?pooler\.`), Reason: "no head of this family uses the pooler",
+		Names:  regexp.MustCompile(`^(\w+\.)?pooler\.`),
+		Reason: "no head of this family uses the pooler",
 	}},
 }
 
 // distilbert is a BERT with half the layers (Sanh et al., 2019,
 // https://arxiv.org/abs/1910.01108), without token types and pooler.
 var distilbert = family{
-	root: "distilbert", distilKeys: true,
-	layers: "transformer.layer",
-	query:  "attention.q_lin", key: "attention.k_lin", value: "attention.v_lin",
-	output: "attention.out_lin", attentionNorm: "sa_layer_norm", attentionBottleneck: "attention_adapters",
-	up: "ffn.lin1", down: "ffn.lin2", outputNorm: "output_layer_norm", outputBottleneck: "output_adapters",
-	classifierDense: "pre_classifier", activation: "relu", classifier: "classifier",
-	transform: "vocab_transform", transformNorm: "vocab_layer_norm",
-	decoder: "vocab_projector", decoderBias: "vocab_projector",
+	root:       "distilbert",
+	distilKeys: true,
+
+	layers:              "transformer.layer",
+	query:               "attention.q_lin",
+	key:                 "attention.k_lin",
+	value:               "attention.v_lin",
+	output:              "attention.out_lin",
+	attentionNorm:       "sa_layer_norm",
+	attentionBottleneck: "attention_adapters",
+	up:                  "ffn.lin1",
+	down:                "ffn.lin2",
+	outputNorm:          "output_layer_norm",
+	outputBottleneck:    "output_adapters",
+
+	classifierDense: "pre_classifier",
+	activation:      "relu",
+	classifier:      "classifier",
+
+	transform:     "vocab_transform",
+	transformNorm: "vocab_layer_norm",
+	decoder:       "vocab_projector",
+	decoderBias:   "vocab_projector",
+
 	unused: []nn.UnusedTensors{positionIDs},
 }
 
@@ -97,6 +156,7 @@ func mpnet() family {
 	f.root = "mpnet"
 	f.tokenTypes = false
 	f.relativeBias = true
+
 	f.query = "attention.attn.q"
 	f.key = "attention.attn.k"
 	f.value = "attention.attn.v"

@@ -27,23 +27,27 @@ func TestHiddenStatesMatchTheReference(t *testing.T) {
 	if err != nil || !m.Bare {
 		t.Fatalf("bare %v, %v", m.Bare, err)
 	}
+
 	params := values{}
 	for name, bits := range read(t, "../../model/testdata/bert-base/model.safetensors") {
 		params[m.ParamName(name)] = floats(bits)
 	}
+
 	want := read(t, "../../model/testdata/cases/bert-base/base.safetensors")
 	b := batch{rows: 3, ids: ints(want["input/input_ids"]), mask: ints(want["input/attention_mask"])}
 	for i, kind := range ints(want["input/token_type_ids"]) {
 		b.mask[i] *= 1 + kind
 	}
+
 	got := params.compute(t, b, func(p nn.Params, s nn.Sequence, ids *Node) []*Node {
 		s.X = m.Embed(p, ids)
 		x := m.Hidden(p, s)
 		return []*Node{x, m.features(p, x)}
 	})
+
 	states := floats(want["last_hidden_state"])
 	for i, segment := range b.mask {
-		if segment == 0 { // nothing reads the states of padding
+		if segment == 0 { // Nothing reads the states of padding.
 			copy(got[0][i*m.HiddenSize:(i+1)*m.HiddenSize], states[i*m.HiddenSize:])
 		}
 	}
@@ -69,6 +73,7 @@ func TestMaskedLMLogits(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		params := values{}
 		b := batch{rows: 2, ids: []int32{1, 2, 3, 4, 5, 6, 7, 8}, mask: []int32{1, 1, 2, 2, 1, 1, 1, 0}}
 		out := params.compute(t, b, func(p nn.Params, s nn.Sequence, ids *Node) []*Node {
@@ -76,10 +81,12 @@ func TestMaskedLMLogits(t *testing.T) {
 			x := m.Hidden(p, s)
 			return []*Node{x, m.Logits(p, x)}
 		})
+
 		act := gelu
-		if tt.kind == "bert" && m.HiddenAct == "relu" { // RoBERTa's is always gelu
+		if tt.kind == "bert" && m.HiddenAct == "relu" { // RoBERTa's head always uses GELU.
 			act = func(x float64) float64 { return max(x, 0) }
 		}
+
 		d := m.HiddenSize
 		var want []float32
 		for x := range slices.Chunk(out[0], d) {
@@ -92,6 +99,7 @@ func TestMaskedLMLogits(t *testing.T) {
 				want = append(want, float32(dot(params[tt.table+".weight"][v*d:(v+1)*d], y)+float64(params[tt.bias][v])))
 			}
 		}
+
 		near(t, tt.kind+" with "+tt.more, out[1], want, 1e-5)
 		if _, ok := params["cls.predictions.decoder.weight"]; ok == m.TieWordEmbeddings {
 			t.Errorf("%s with %s: has an untied output layer: %v", tt.kind, tt.more, ok)
@@ -119,6 +127,7 @@ func normalized(x []float64, gain, bias []float32, epsilon float64) []float32 {
 	for _, v := range x {
 		variance += (v - mean) * (v - mean) / n
 	}
+
 	y := make([]float32, len(x))
 	for i, v := range x {
 		y[i] = float32((v-mean)/math.Sqrt(variance+epsilon)*float64(gain[i]) + float64(bias[i]))
@@ -132,11 +141,14 @@ func near(t *testing.T, what string, got, want []float32, tolerance float64) {
 	if len(got) != len(want) {
 		t.Fatalf("%s: %d numbers, want %d", what, len(got), len(want))
 	}
+
 	top := 0.0
 	off := 0.0
 	for i := range want {
-		top, off = max(top, math.Abs(float64(want[i]))), max(off, math.Abs(float64(got[i]-want[i])))
+		top = max(top, math.Abs(float64(want[i])))
+		off = max(off, math.Abs(float64(got[i]-want[i])))
 	}
+
 	if !(off <= tolerance*top) {
 		t.Errorf("%s differ by %.2g of the largest, want at most %g", what, off/top, tolerance)
 	}
@@ -178,10 +190,12 @@ func (v values) compute(t *testing.T, b batch, build func(nn.Params, nn.Sequence
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	results, err := exec.Call(node(b.ids), node(b.mask), node(b.positions()))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, x := range results {
 		data, err := tensors.CopyFlatData[float32](x)
 		if err != nil {
@@ -208,6 +222,7 @@ func read(t *testing.T, path string) map[string][]uint32 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n := binary.LittleEndian.Uint64(data)
 	var header map[string]struct {
 		Offsets [2]int `json:"data_offsets"`
@@ -215,6 +230,7 @@ func read(t *testing.T, path string) map[string][]uint32 {
 	if err := json.Unmarshal(data[8:8+n], &header); err != nil {
 		t.Fatal(err)
 	}
+
 	out := map[string][]uint32{}
 	for name, h := range header {
 		bits := make([]uint32, (h.Offsets[1]-h.Offsets[0])/4)

@@ -10,7 +10,8 @@ import (
 
 // Score returns a classifier's n outputs [B, n] for hidden states x [B, T, d].
 func (m Model) Score(p nn.Params, x *Node, _ nn.Sequence, n int) *Node {
-	f, h := m.family, m.features(p, x)
+	f := m.family
+	h := m.features(p, x)
 	if f.classifierDense != "" {
 		h = nn.Activate(f.activation, m.linear(p.In(f.classifierDense), h, m.HiddenSize))
 	}
@@ -31,7 +32,10 @@ func (m Model) features(p nn.Params, x *Node) *Node {
 // hidden layer and its norm, then the output layer, whose weights are the token embeddings
 // (tied) or its own.
 func (m Model) Logits(p nn.Params, x *Node) *Node {
-	f, act := m.family, cmp.Or(m.family.lmActivation, m.HiddenAct)
-	x = m.normalize(p.In(f.transformNorm), nn.Activate(act, m.linear(p.In(f.transform), x, m.HiddenSize)))
+	f := m.family
+	activation := cmp.Or(f.lmActivation, m.HiddenAct)
+
+	x = nn.Activate(activation, m.linear(p.In(f.transform), x, m.HiddenSize))
+	x = m.normalize(p.In(f.transformNorm), x)
 	return nn.AddVector(m.Tokens.Logits(p, x), p.In(f.decoderBias).Vector("bias", nn.Zero, m.VocabSize))
 }

@@ -38,6 +38,7 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 		t.Skip("with -published only (make e2e SUITE=interop)")
 	}
 	want := readMiniTexts(t)
+
 	repo, _ := hub.ParseName(hub.Model, "sentence-transformers/all-MiniLM-L6-v2")
 	snapshot, err := hub.New(t.Output()).Resolve(t.Context(), repo)
 	if err != nil {
@@ -50,6 +51,7 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	config, err := os.ReadFile(filepath.Join(dir, "config.json"))
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +60,7 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	params := values{}
 	for name, bits := range read(t, filepath.Join(dir, "model.safetensors")) {
 		if m.UnusedReason(name) == "" {
@@ -65,12 +68,14 @@ func TestMiniLMMatchesTheReference(t *testing.T) {
 		}
 	}
 	checkTokens(t, dir, want)
+
 	b := batch{rows: len(want.IDs), ids: slices.Concat(want.IDs...), mask: slices.Concat(want.Mask...)}
 	got := params.compute(t, b, func(p nn.Params, s nn.Sequence, ids *Node) []*Node {
 		s.X = m.Embed(p, ids)
 		x := m.Hidden(p, s)
 		return []*Node{x, m.features(p, x)}
 	})
+
 	d := m.HiddenSize
 	length := len(want.IDs[0])
 	for i, text := range want.Texts {
@@ -100,6 +105,7 @@ func checkTokens(t *testing.T, dir string, want miniTexts) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, text := range want.Texts {
 		if got := tok.AddSpecialTokens(tok.Encode(text.Text, nil), nil); !slices.Equal(got, want.IDs[i][:text.Tokens]) {
 			t.Errorf("%q is %v, want %v", text.Text, got, want.IDs[i][:text.Tokens])
@@ -113,6 +119,7 @@ func mean(states []float32, n, d int) []float32 {
 	for i, x := range states[:n*d] {
 		sum[i%d] += float64(x)
 	}
+
 	out := make([]float32, d)
 	for i := range out {
 		out[i] = float32(sum[i] / float64(n))

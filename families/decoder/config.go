@@ -1,8 +1,8 @@
-// Package decoder is Llama (Touvron et al., 2023, https://arxiv.org/abs/2302.13971) and the decoders that differ from it in
-// known ways, as transformers computes them: their config.json, their graph, and the names in their files.
+// Package decoder implements Llama (Touvron et al., 2023, https://arxiv.org/abs/2302.13971) and its variants as
+// transformers computes them: their config.json, their graph, and the tensor names in their files.
 //
-// They share one graph, and each is a row in variants.go. A key of config.json that the row neither reads nor knows to change
-// nothing is refused, and the error names it.
+// All variants share one graph, and each is a row in variants.go. A key of config.json is refused by name, unless
+// the variant reads it or knows that it has no effect.
 package decoder
 
 import (
@@ -16,8 +16,8 @@ import (
 	"carillon/nn"
 )
 
-// Config holds the keys of config.json that the graph depends on. A key that the variant does not read has its zero value.
-// So does null, or the field is a pointer.
+// Config holds the keys of config.json that the graph depends on. A field has its zero value if its key is null, or
+// if the variant does not read it. Fields are pointers where null and zero differ in meaning.
 type Config struct {
 	ModelType             string  `json:"model_type"`
 	VocabSize             int     `json:"vocab_size"`
@@ -30,13 +30,13 @@ type Config struct {
 	InitializerRange      float64 `json:"initializer_range"`
 	RMSNormEps            float64 `json:"rms_norm_eps"`
 	TieWordEmbeddings     bool    `json:"tie_word_embeddings"`
-	AttentionBias         bool    `json:"attention_bias"` // of q, k, v and o
+	AttentionBias         bool    `json:"attention_bias"` // whether q, k, v and o have biases
 	MLPBias               bool    `json:"mlp_bias"`
 	headShape
 	nn.Head
 
 	IsCausal                  bool     `json:"is_causal"`
-	UseBidirectionalAttention bool     `json:"use_bidirectional_attention"` // sliding_window then covers both sides
+	UseBidirectionalAttention bool     `json:"use_bidirectional_attention"` // If set, sliding_window covers both sides.
 	LayerTypes                []string `json:"layer_types"`
 	SlidingWindow             *int     `json:"sliding_window"`
 	UseSlidingWindow          *bool    `json:"use_sliding_window"`
@@ -59,7 +59,7 @@ type Config struct {
 	EmbeddingMultiplier   float64 `json:"embedding_multiplier"`
 	ResidualMultiplier    float64 `json:"residual_multiplier"`
 	AttentionMultiplier   float64 `json:"attention_multiplier"`
-	LogitsScaling         float64 `json:"logits_scaling"` // a divisor
+	LogitsScaling         float64 `json:"logits_scaling"` // divisor of the logits
 
 	gemma4Config
 	granite4Config
@@ -81,28 +81,33 @@ func ParseConfig(data []byte) (Model, error) {
 	return parseFields(fields, "model")
 }
 
-// parseFields is ParseConfig for a model in the module root.
+// parseFields builds a Model from the fields of a config.json. root is the path of the decoder's module.
 func parseFields(fields nn.Fields, root string) (m Model, err error) {
-	_ = json.Unmarshal(fields["model_type"], &m.ModelType) // an error leaves it empty: unknown
-	var ok bool
-	if m.variant, ok = variants[m.ModelType]; !ok {
+	// An invalid model_type stays empty, and is refused as unknown.
+	_ = json.Unmarshal(fields["model_type"], &m.ModelType)
+	v, ok := variants[m.ModelType]
+	if !ok {
 		return m, fmt.Errorf("model_type %q is not a supported decoder", m.ModelType)
 	}
-	var wrong nn.ConfigCheck
-	if err := m.variant.read(fields, &wrong).Decode(&m.Config); err != nil {
+	m.variant = v
+
+	var check nn.ConfigCheck
+	if err := m.variant.read(fields, &check).Decode(&m.Config); err != nil {
 		return m, err
 	}
 	if m.normalize != nil {
-		m.normalize(&m.Config, &wrong)
+		m.normalize(&m.Config, &check)
 	}
-	m.Config.check(&wrong)
-	m.checkHybrid(&wrong)
+
+	m.Config.validate(&check)
+	m.checkHybrid(&check)
 	isOther := func(layerType string) bool { return layerType != slidingIf(m.window() > 0) }
-	wrong.Refuse(m.uniform && slices.ContainsFunc(m.LayerTypes, isOther),
+	check.Refuse(m.uniform && slices.ContainsFunc(m.LayerTypes, isOther),
 		"layer_types differs from sliding_window, which is for all layers")
-	if err := wrong.Err(); err != nil {
+	if err := check.Err(); err != nil {
 		return m, err
 	}
+
 	if m.layers, err = m.newLayers(); err != nil {
 		return m, err
 	}
@@ -111,50 +116,58 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 }
 
 // read returns the keys that the variant reads, with their values or defaults, and refuses those that it does not know.
-func (v variant) read(fields nn.Fields, wrong *nn.ConfigCheck) nn.Fields {
+func (v variant) read(fields nn.Fields, check *nn.ConfigCheck) nn.Fields {
 	for own, key := range v.aliases {
 		if value := fields[own]; value != nil {
 			fields[key] = value
 			delete(fields, own)
 		}
 	}
+
 	values := nn.FieldsOf(nn.Head{})
 	maps.Copy(values, nn.FieldsOf(json.RawMessage(llamaDefaults)))
 	maps.Copy(values, nn.FieldsOf(json.RawMessage(v.defaults)))
-	wrong.Keys(fields, values, llamaOthers, v.others)
+	check.Keys(fields, values, llamaOthers, v.others)
+
 	for key := range values {
-		if value := fields[key]; value != nil && (key != "rope_parameters" || string(value) != "null") {
+		value := fields[key]
+		keepsDefault := value == nil || (key == "rope_parameters" && string(value) == "null")
+		if !keepsDefault {
 			values[key] = value
 		}
 	}
+
 	const factors = "query_pre_attn_scalar embedding_multiplier residual_multiplier attention_multiplier logits_scaling"
 	for key := range strings.FieldsSeq(factors) {
 		var factor float64
-		wrong.Refuse(json.Unmarshal(values[key], &factor) == nil && factor <= 0, "%s is %s; expected a positive number", key, values[key])
+		err := json.Unmarshal(values[key], &factor)
+		check.Refuse(err == nil && factor <= 0, "%s is %s; expected a positive number", key, values[key])
 	}
 	return values
 }
 
-func (c Config) check(wrong *nn.ConfigCheck) {
-	wrong.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
-	wrong.Size("hidden_size", c.HiddenSize, 1, nn.MaxSize)
-	wrong.Size("intermediate_size", c.IntermediateSize, 1, nn.MaxSize)
-	wrong.Size("num_hidden_layers", c.NumHiddenLayers, 1, nn.MaxLayers)
-	wrong.Size("num_attention_heads", c.NumAttentionHeads, 1, 1<<12)
-	wrong.Size("max_position_embeddings", c.MaxPositionEmbeddings, 1, 1<<22)
+func (c Config) validate(check *nn.ConfigCheck) {
+	check.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
+	check.Size("hidden_size", c.HiddenSize, 1, nn.MaxSize)
+	check.Size("intermediate_size", c.IntermediateSize, 1, nn.MaxSize)
+	check.Size("num_hidden_layers", c.NumHiddenLayers, 1, nn.MaxLayers)
+	check.Size("num_attention_heads", c.NumAttentionHeads, 1, 1<<12)
+	check.Size("max_position_embeddings", c.MaxPositionEmbeddings, 1, 1<<22)
 	if c.HeadDim == 0 {
-		wrong.Multiple("hidden_size", c.HiddenSize, "num_attention_heads", c.NumAttentionHeads)
+		check.Multiple("hidden_size", c.HiddenSize, "num_attention_heads", c.NumAttentionHeads)
 	}
 	if c.SlidingWindow != nil {
-		wrong.Size("sliding_window", *c.SlidingWindow, 1, nn.MaxSize)
+		check.Size("sliding_window", *c.SlidingWindow, 1, nn.MaxSize)
 	}
+
 	n := c.NumHiddenLayers
-	wrong.Refuse(c.LayerTypes != nil && len(c.LayerTypes) != n, "layer_types has %d entries for %d layers", len(c.LayerTypes), n)
-	wrong.Refuse(c.NoRopeLayers != nil && len(c.NoRopeLayers) < n, "no_rope_layers has %d entries for %d layers", len(c.NoRopeLayers), n)
-	wrong.Epsilon("rms_norm_eps", c.RMSNormEps)
-	wrong.Activation("hidden_act", c.HiddenAct)
-	c.checkGemma4(wrong)
-	c.Head.Check(wrong)
+	check.Refuse(c.LayerTypes != nil && len(c.LayerTypes) != n, "layer_types has %d entries for %d layers", len(c.LayerTypes), n)
+	check.Refuse(c.NoRopeLayers != nil && len(c.NoRopeLayers) < n, "no_rope_layers has %d entries for %d layers", len(c.NoRopeLayers), n)
+	check.Epsilon("rms_norm_eps", c.RMSNormEps)
+	check.Activation("hidden_act", c.HiddenAct)
+
+	c.checkGemma4(check)
+	c.Head.Check(check)
 }
 
 // causal reports whether a token attends only to those before it.
@@ -162,8 +175,10 @@ func (c Config) causal() bool { return c.IsCausal && !c.UseBidirectionalAttentio
 
 // window returns nn.Scores.Window for sliding attention, or 0 if there is none.
 func (c Config) window() int {
+	isDisabled := c.UseSlidingWindow != nil && !*c.UseSlidingWindow
+
 	switch {
-	case c.SlidingWindow == nil || c.UseSlidingWindow != nil && !*c.UseSlidingWindow:
+	case c.SlidingWindow == nil || isDisabled:
 		return 0
 	case c.UseBidirectionalAttention:
 		return *c.SlidingWindow/2 + 1
@@ -183,8 +198,10 @@ func (c Config) hasRope(layer int) bool {
 
 // rope returns the configuration of rotary embeddings for a type of layer.
 func (c Config) rope(v variant, layerType string) (nn.RopeConfig, error) {
-	keys, defaults := c.RopeKeys, nn.RopeConfig{
-		RopeTheta: c.RopeTheta, PartialRotaryFactor: cmp.Or(c.PartialRotaryFactor, 1),
+	keys := c.RopeKeys
+	defaults := nn.RopeConfig{
+		RopeTheta:                     c.RopeTheta,
+		PartialRotaryFactor:           cmp.Or(c.PartialRotaryFactor, 1),
 		OriginalMaxPositionEmbeddings: float64(cmp.Or(c.OriginalMaxPositionEmbeddings, c.MaxPositionEmbeddings)),
 	}
 	if layerType == nn.SlidingAttention && v.scalesFullOnly {
@@ -194,14 +211,19 @@ func (c Config) rope(v variant, layerType string) (nn.RopeConfig, error) {
 		}
 		defaults.RopeTheta = cmp.Or(c.RopeLocalBaseFreq, c.RopeTheta)
 	}
+
 	r, err := keys.Rope(layerType, defaults)
-	var wrong nn.ConfigCheck
-	wrong.Refuse(r.PartialRotaryFactor != 1 && !v.partialRotary, "partial_rotary_factor is %v; expected 1", r.PartialRotaryFactor)
+	if err != nil {
+		return r, err
+	}
+
+	var check nn.ConfigCheck
+	check.Refuse(r.PartialRotaryFactor != 1 && !v.partialRotary, "partial_rotary_factor is %v; expected 1", r.PartialRotaryFactor)
 	original := float64(c.OriginalMaxPositionEmbeddings)
-	wrong.Refuse(original != 0 && original != r.OriginalMaxPositionEmbeddings,
+	check.Refuse(original != 0 && original != r.OriginalMaxPositionEmbeddings,
 		"original_max_position_embeddings is %v, and %v for the rotary embeddings; expected the same", original,
 		r.OriginalMaxPositionEmbeddings)
-	wrong.Refuse(r.RopeType == "yarn" && r.ShortFactor != nil, "rope_type is yarn, with a short_factor; expected longrope")
-	wrong.Refuse(r.Llama4ScalingBeta != 0 && !v.scalesQueries, "llama_4_scaling_beta is %v; %s has none", r.Llama4ScalingBeta, c.ModelType)
-	return r, cmp.Or(err, wrong.Err())
+	check.Refuse(r.RopeType == "yarn" && r.ShortFactor != nil, "rope_type is yarn, with a short_factor; expected longrope")
+	check.Refuse(r.Llama4ScalingBeta != 0 && !v.scalesQueries, "llama_4_scaling_beta is %v; %s has none", r.Llama4ScalingBeta, c.ModelType)
+	return r, check.Err()
 }

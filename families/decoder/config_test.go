@@ -21,6 +21,7 @@ func parse(t *testing.T, changes map[string]any) (Model, error) {
 	for key, value := range changes {
 		fields[key] = value
 	}
+
 	data, err := json.Marshal(fields)
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +34,7 @@ type fields = map[string]any
 func TestUnsupportedConfigsAreRefused(t *testing.T) {
 	for _, tt := range []struct {
 		changes fields
-		want    string // in the error
+		want    string // part of the expected error
 	}{
 		{fields{"model_type": "phi"}, `model_type "phi"`},
 		{fields{"hidden_act": "quick_gelu"}, "hidden_act"},
@@ -140,6 +141,7 @@ func TestConfigDefaults(t *testing.T) {
 			t.Errorf("%v: %v", tt.changes, err)
 			continue
 		}
+
 		got := tt
 		got.kvHeads = m.layers[0].NumKeyValueHeads
 		got.headDim = m.layers[0].HeadDim
@@ -151,6 +153,7 @@ func TestConfigDefaults(t *testing.T) {
 		for _, l := range m.layers {
 			got.windows = append(got.windows, l.scores.Window)
 		}
+
 		if !reflect.DeepEqual(got, tt) {
 			t.Errorf("%+v, want %+v", got, tt)
 		}
@@ -181,6 +184,7 @@ func TestInverseFrequencies(t *testing.T) {
 			t.Errorf("%v: %v", tt.changes, err)
 			continue
 		}
+
 		for i, want := range tt.want {
 			if d := math.Abs(m.layers[0].rotary.Frequencies[i]/want - 1); d > 1e-4 {
 				t.Errorf("%v: angle %d is %v, want %v", tt.changes, i, m.layers[0].rotary.Frequencies[i], want)
@@ -194,6 +198,7 @@ func TestNamesInFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tt := range []struct{ tensor, name, tied string }{
 		{"model.layers.0.self_attn.q_proj.weight", "model.layers.0.self_attn.q_proj.weight", ""},
 		{"layers.0.mlp.up_proj.weight", "model.layers.0.mlp.up_proj.weight", ""},
@@ -220,14 +225,23 @@ func FuzzParseConfig(f *testing.F) {
 		config, _ := os.ReadFile(file)
 		f.Add(string(config))
 	}
+
 	f.Fuzz(func(t *testing.T, config string) {
 		m, err := ParseConfig([]byte(config))
 		if err != nil {
 			m, err = Multimodal{Text: "gemma3_text"}.ParseConfig([]byte(config))
 		}
-		for i := 0; err == nil && i < m.NumHiddenLayers; i++ {
-			if l := m.layers[i]; !m.Recurrent[i] && (m.NumAttentionHeads%l.NumKeyValueHeads != 0 ||
-				2*len(l.rotary.Frequencies) > l.HeadDim) {
+		if err != nil {
+			return
+		}
+
+		for i := range m.NumHiddenLayers {
+			if m.Recurrent[i] {
+				continue
+			}
+
+			l := m.layers[i]
+			if m.NumAttentionHeads%l.NumKeyValueHeads != 0 || 2*len(l.rotary.Frequencies) > l.HeadDim {
 				t.Errorf("%s was read as %+v", config, m)
 			}
 		}

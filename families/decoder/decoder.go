@@ -25,10 +25,13 @@ func (m Model) Score(p nn.Params, hidden *Node, s nn.Sequence, n int) *Node {
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In(m.Root)
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.layers[0].NumKeyValueHeads, HeadDim: m.layers[0].HeadDim}
-	x := nn.Blocks(p, stack, func(i int, in []*Node) *Node {
+	build := func(i int, in []*Node) *Node {
 		b := block{m: m, layer: m.layers[i], p: p.In("layers", i), s: s}
 		return b.apply(in[0], in[1:])
-	}, nn.Scale(s.X, m.EmbeddingMultiplier), m.perLayerInputs(p, s)...)
+	}
+
+	x := nn.Scale(s.X, m.EmbeddingMultiplier)
+	x = nn.Blocks(p, stack, build, x, m.perLayerInputs(p, s)...)
 	return m.norm(p, nn.FinalNorm, x)
 }
 
@@ -55,11 +58,11 @@ type block struct {
 	layer
 	p        nn.Params
 	s        nn.Sequence
-	shared   []*Node // see sharing
-	cos, sin *Node   // of the rotary embeddings; nil until they are needed
+	shared   []*Node // keys and values that are passed on to later layers; see sharing
+	cos, sin *Node   // cosines and sines of the rotary embeddings; nil until they are needed
 }
 
-// apply returns the layer's output for x [B, T, d]: attention, or what takes its place, then the feed-forward sublayer.
+// apply returns the layer's output for x [B, T, d]. Attention or a recurrent sublayer is followed by the feed-forward one.
 func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
 	m := b.m
 	p := b.p
@@ -70,11 +73,14 @@ func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
 	case shortConv:
 		mix = b.gatedConv
 	}
+
 	x = b.takeShared(x)
 	a := m.norm(p, nn.PostAttentionNorm, mix(m.norm(p, nn.AttentionNorm, x)))
 	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: nn.Scale(a, m.ResidualMultiplier)})
+
 	f := m.norm(p, nn.PostFeedForwardNorm, b.feedForward(m.norm(p, nn.FeedForwardNorm, x)))
 	x = nn.AddResidual(p.In("output_adapters"), nn.Residual{X: x, A: nn.Scale(f, m.ResidualMultiplier), FeedForward: true})
+
 	if len(perLayerInputs) > 0 {
 		x = Add(x, b.perLayerBranch(x, perLayerInputs[0]))
 	}
@@ -87,14 +93,14 @@ func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
 // project applies the linear layer with a role.
 func (b *block) project(role nn.Role, x *Node, out int) *Node {
 	m := b.m
-	bias := m.AttentionBias || m.qkvBias && role != nn.AttentionOutput
+	bias := m.AttentionBias || (m.qkvBias && role != nn.AttentionOutput)
 	if role.Has(nn.Gate | nn.Up | nn.Down) {
 		bias = m.MLPBias
 	}
 	return m.linear(b.p.In(m.modules.name(role)).As(role), x, out, bias)
 }
 
-// attention is self-attention over x [B, T, d]. A method's prefix is added after the rotation: it has no positions.
+// attention computes self-attention over x [B, T, d]. A method's prefix has no positions, so it is not rotated.
 func (b *block) attention(x *Node) *Node {
 	m := b.m
 	q, k, v, gate := b.projections(x)
@@ -103,6 +109,7 @@ func (b *block) attention(x *Node) *Node {
 		q = Mul(q, b.queryScale())
 	}
 	k, v = b.keysValues(k, v) // [B, KV, T, hd]
+
 	attend := nn.CausalAttention
 	if !m.Causal {
 		attend = nn.BidirectionalAttention
@@ -111,6 +118,7 @@ func (b *block) attention(x *Node) *Node {
 	if gate != nil {
 		y = Mul(y, Logistic(gate))
 	}
+
 	return b.project(nn.AttentionOutput, y, m.HiddenSize)
 }
 
@@ -119,19 +127,25 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	m := b.m
 	qWidth := m.NumAttentionHeads * b.HeadDim
 	kvWidth := b.NumKeyValueHeads * b.HeadDim
+
 	switch {
 	case m.fusedQKV:
 		qkv := nn.SplitLast(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)
 		return qkv[0], qkv[1], qkv[2], nil
-	case m.gatedAttention: // each head has its query, then its gate
-		both := nn.SplitLast(nn.SplitHeads(b.project(nn.Query, x, 2*qWidth), m.NumAttentionHeads), b.HeadDim, b.HeadDim)
-		q, gate = nn.MergeHeads(both[0]), nn.MergeHeads(both[1])
+	case m.gatedAttention:
+		// The projection has each head's query, followed by its gate.
+		heads := nn.SplitHeads(b.project(nn.Query, x, 2*qWidth), m.NumAttentionHeads)
+		both := nn.SplitLast(heads, b.HeadDim, b.HeadDim)
+		q = nn.MergeHeads(both[0])
+		gate = nn.MergeHeads(both[1])
 	default:
 		q = b.project(nn.Query, x, qWidth)
 	}
+
 	if b.reuses {
 		return q, nil, nil, gate
 	}
+
 	k = b.project(nn.Key, x, kvWidth)
 	if m.AttentionKEqV && b.kind == nn.FullAttention {
 		return q, k, k, gate
@@ -139,15 +153,21 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	return q, k, b.project(nn.Value, x, kvWidth), gate
 }
 
-// keysValues returns the keys and values [B, KV, T, hd] that attention reads, for their projections.
+// keysValues turns the projections k and v into the keys and values [B, KV, T, hd] that attention reads. A layer
+// that reuses those of an earlier layer ignores its arguments.
 func (b *block) keysValues(k, v *Node) (keys, values *Node) {
 	if b.reuses {
-		return nn.SplitHeads(b.shared[b.slot], b.NumKeyValueHeads), nn.SplitHeads(b.shared[b.slot+1], b.NumKeyValueHeads)
+		keys = nn.SplitHeads(b.shared[b.slot], b.NumKeyValueHeads)
+		values = nn.SplitHeads(b.shared[b.slot+1], b.NumKeyValueHeads)
+		return keys, values
 	}
-	k, v = b.rotate(b.heads(nn.KeyNorm, k)), nn.SplitHeads(v, b.NumKeyValueHeads)
+
+	k = b.rotate(b.heads(nn.KeyNorm, k))
+	v = nn.SplitHeads(v, b.NumKeyValueHeads)
 	if b.m.valueNorm {
 		v = nn.RMSNormalize(v, b.m.RMSNormEps)
 	}
+
 	if b.stores {
 		b.shared = append(b.shared, nn.MergeHeads(k), nn.MergeHeads(v))
 	}
@@ -179,8 +199,10 @@ func (b *block) rotate(x *Node) *Node {
 // queryScale returns 1 + β·ln(1 + ⌊position / original context⌋) [B, 1, T, 1].
 func (b *block) queryScale() *Node {
 	at := b.s.Positions
-	contexts := ConvertDType(Div(at, Const(at.Graph(), int32(b.rope.OriginalMaxPositionEmbeddings))), dtypes.Float32)
-	return Reshape(OnePlus(MulScalar(Log(OnePlus(contexts)), b.rope.Llama4ScalingBeta)), at.Shape().Dim(0), 1, -1, 1)
+	original := Const(at.Graph(), int32(b.rope.OriginalMaxPositionEmbeddings))
+	contexts := ConvertDType(Div(at, original), dtypes.Float32)
+	scale := OnePlus(MulScalar(Log(OnePlus(contexts)), b.rope.Llama4ScalingBeta))
+	return Reshape(scale, at.Shape().Dim(0), 1, -1, 1)
 }
 
 // feedForward is down(act(gate(x))·up(x)) (Shazeer, 2020, https://arxiv.org/abs/2002.05202).
@@ -191,5 +213,7 @@ func (b *block) feedForward(x *Node) *Node {
 	} else {
 		gateUp = []*Node{b.project(nn.Gate, x, b.mlpWidth), b.project(nn.Up, x, b.mlpWidth)}
 	}
-	return b.project(nn.Down, Mul(nn.Activate(b.m.HiddenAct, gateUp[0]), gateUp[1]), b.m.HiddenSize)
+
+	hidden := Mul(nn.Activate(b.m.HiddenAct, gateUp[0]), gateUp[1])
+	return b.project(nn.Down, hidden, b.m.HiddenSize)
 }

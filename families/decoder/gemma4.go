@@ -15,34 +15,37 @@ import (
 
 // gemma4Config holds the keys that only Gemma 4 has.
 type gemma4Config struct {
-	PerLayerConfig          map[int]nn.Fields `json:"per_layer_config"` // replaces the next two, which are for full attention
-	GlobalHeadDim           int               `json:"global_head_dim"`
-	NumGlobalKeyValueHeads  int               `json:"num_global_key_value_heads"`
-	AttentionKEqV           bool              `json:"attention_k_eq_v"` // full attention has one projection for keys and values
-	NumKVSharedLayers       int               `json:"num_kv_shared_layers"`
-	UseDoubleWideMLP        bool              `json:"use_double_wide_mlp"` // in those layers
-	HiddenSizePerLayerInput int               `json:"hidden_size_per_layer_input"`
-	VocabSizePerLayerInput  int               `json:"vocab_size_per_layer_input"`
+	// PerLayerConfig sets the head shapes of single layers. Without it, the two global sizes apply to the layers
+	// with full attention.
+	PerLayerConfig         map[int]nn.Fields `json:"per_layer_config"`
+	GlobalHeadDim          int               `json:"global_head_dim"`
+	NumGlobalKeyValueHeads int               `json:"num_global_key_value_heads"`
+
+	AttentionKEqV           bool `json:"attention_k_eq_v"` // full attention has one projection for keys and values
+	NumKVSharedLayers       int  `json:"num_kv_shared_layers"`
+	UseDoubleWideMLP        bool `json:"use_double_wide_mlp"` // whether layers that reuse keys and values have twice the MLP width
+	HiddenSizePerLayerInput int  `json:"hidden_size_per_layer_input"`
+	VocabSizePerLayerInput  int  `json:"vocab_size_per_layer_input"`
 }
 
-func (c Config) checkGemma4(wrong *nn.ConfigCheck) {
-	wrong.Size("num_kv_shared_layers", c.NumKVSharedLayers, 0, max(0, c.NumHiddenLayers-1))
-	wrong.Size("hidden_size_per_layer_input", c.HiddenSizePerLayerInput, 0, maxHeadDim)
+func (c Config) checkGemma4(check *nn.ConfigCheck) {
+	check.Size("num_kv_shared_layers", c.NumKVSharedLayers, 0, max(0, c.NumHiddenLayers-1))
+	check.Size("hidden_size_per_layer_input", c.HiddenSizePerLayerInput, 0, maxHeadDim)
 	if c.HiddenSizePerLayerInput > 0 {
-		wrong.Size("vocab_size_per_layer_input", c.VocabSizePerLayerInput, c.VocabSize, nn.MaxSize)
+		check.Size("vocab_size_per_layer_input", c.VocabSizePerLayerInput, c.VocabSize, nn.MaxSize)
 	}
 	if n := len(c.LayerTypes); c.GlobalHeadDim > 0 && n > 0 {
-		wrong.Refuse(c.LayerTypes[n-1] != nn.FullAttention, "layer_types ends with %q; expected %s", c.LayerTypes[n-1], nn.FullAttention)
+		check.Refuse(c.LayerTypes[n-1] != nn.FullAttention, "layer_types ends with %q; expected %s", c.LayerTypes[n-1], nn.FullAttention)
 	}
 }
 
-// headShapeOf returns what a layer's heads have instead of the model's sizes, or zeros.
-func (c gemma4Config) headShapeOf(l layer, wrong *nn.ConfigCheck) (own headShape) {
+// headShapeOf returns the sizes in which a layer's heads differ from the model's. The other sizes are 0.
+func (c gemma4Config) headShapeOf(l layer, check *nn.ConfigCheck) (own headShape) {
 	switch {
 	case c.PerLayerConfig != nil:
-		wrong.Keys(c.PerLayerConfig[l.number], nn.FieldsOf(own))
+		check.Keys(c.PerLayerConfig[l.number], nn.FieldsOf(own))
 		err := c.PerLayerConfig[l.number].Decode(&own)
-		wrong.Refuse(err != nil, "per_layer_config of layer %d is %s; expected integers", l.number, c.PerLayerConfig[l.number].JSON())
+		check.Refuse(err != nil, "per_layer_config of layer %d is %s; expected integers", l.number, c.PerLayerConfig[l.number].JSON())
 	case l.kind == nn.FullAttention:
 		own.HeadDim = c.GlobalHeadDim
 		if c.AttentionKEqV {
@@ -52,12 +55,13 @@ func (c gemma4Config) headShapeOf(l layer, wrong *nn.ConfigCheck) (own headShape
 	return own
 }
 
-// sharing describes how a layer takes part in KV sharing: each of the last layers reuses the keys and values of the last earlier
-// layer of its type. A block returns one tensor, so the blocks pass them on behind the hidden states, and so their gradients.
+// sharing describes a layer's part in KV sharing. Each of the last num_kv_shared_layers layers reuses the keys and
+// values of the last layer of its type that computes its own. A block returns only one tensor, so the shared keys
+// and values are concatenated to the hidden states, and their gradients flow back the same way.
 type sharing struct {
 	stores, reuses bool
-	carried        []int // the widths of the keys and values that follow the hidden states in its input
-	slot           int   // the index in carried of the keys that it stores or reuses
+	carried        []int // widths of the keys and values that follow the hidden states in the layer's input
+	slot           int   // index in carried of the keys that the layer stores or reuses
 }
 
 // shareKeysValues fills in the sharing of all layers.
@@ -65,12 +69,15 @@ func (m Model) shareKeysValues(layers []layer) error {
 	first := len(layers) - m.NumKVSharedLayers
 	stored := map[string]layer{}
 	var carried []int
+
 	for i := range layers {
 		l := &layers[i]
 		sameType := func(other layer) bool { return other.kind == l.kind }
 		l.carried = carried
 		l.reuses = i >= first
-		l.stores = i < first && !slices.ContainsFunc(layers[i+1:first], sameType) && slices.ContainsFunc(layers[first:], sameType)
+		isLastOfType := i < first && !slices.ContainsFunc(layers[i+1:first], sameType)
+		l.stores = isLastOfType && slices.ContainsFunc(layers[first:], sameType)
+
 		switch {
 		case l.stores:
 			l.slot = len(carried)
@@ -94,12 +101,13 @@ func (b *block) takeShared(x *Node) *Node {
 	if len(b.carried) == 0 {
 		return x
 	}
+
 	parts := nn.SplitLast(x, append([]int{b.m.HiddenSize}, b.carried...)...)
 	b.shared = parts[1:]
 	return parts[0]
 }
 
-// appendShared is the inverse of takeShared, except in the last block.
+// appendShared concatenates the shared keys and values to a block's output, unless it is the last block.
 func (b *block) appendShared(x *Node) *Node {
 	if len(b.shared) == 0 || b.number == b.m.NumHiddenLayers-1 {
 		return x
@@ -107,7 +115,7 @@ func (b *block) appendShared(x *Node) *Node {
 	return Concatenate(append([]*Node{x}, b.shared...), 2)
 }
 
-// The modules of the per-layer embeddings of E2B and E4B.
+// These modules hold the per-layer embeddings of Gemma 4 E2B and E4B.
 const (
 	perLayerTable      = "embed_tokens_per_layer"
 	perLayerProjection = "per_layer_model_projection"
@@ -121,10 +129,12 @@ func (m Model) perLayerInputs(p nn.Params, s nn.Sequence) []*Node {
 	if width == 0 {
 		return nil
 	}
+
 	byLayer := func(x *Node) *Node { return Transpose(nn.SplitHeads(x, n), 0, 1) }
 	rows := p.In(perLayerTable).TokenRows(s.Tokens, nn.Normal(m.InitializerRange), m.VocabSizePerLayerInput, n*width)
 	projected := MulScalar(m.linear(p.In(perLayerProjection), s.X, n*width, false), 1/m.EmbedScale)
-	sum := Add(nn.RMSNorm(p.In(perLayerNorm), byLayer(projected), m.RMSNormEps), MulScalar(byLayer(rows), math.Sqrt(float64(width))))
+	projected = nn.RMSNorm(p.In(perLayerNorm), byLayer(projected), m.RMSNormEps)
+	sum := Add(projected, MulScalar(byLayer(rows), math.Sqrt(float64(width))))
 	return []*Node{MulScalar(sum, 1/math.Sqrt2)}
 }
 
@@ -143,6 +153,7 @@ func (m Model) addGemma4Traits(t *nn.Traits) {
 		t.HostTable = perLayerTable
 		t.NoPrompt = "each of its layers has embeddings of its own, which virtual tokens lack"
 	}
+
 	var reusing []string
 	for _, l := range m.layers[len(m.layers)-m.NumKVSharedLayers:] {
 		reusing = append(reusing, strconv.Itoa(l.number))
@@ -150,7 +161,8 @@ func (m Model) addGemma4Traits(t *nn.Traits) {
 	if reusing != nil {
 		t.Unused = append(slices.Clone(t.Unused), nn.UnusedTensors{
 			Names:  regexp.MustCompile(`\.layers\.(` + strings.Join(reusing, "|") + `)\.self_attn\.[kv]_(proj|norm)\.`),
-			Reason: "the layer reuses the keys and values of an earlier one", Kept: true,
+			Reason: "the layer reuses the keys and values of an earlier one",
+			Kept:   true,
 		})
 	}
 }

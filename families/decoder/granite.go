@@ -5,8 +5,8 @@ import "carillon/nn"
 const graniteDefaults = `"attention_bias": false, "embedding_multiplier": 1, "residual_multiplier": 1, "attention_multiplier": 1,
 	"logits_scaling": 1`
 
-// granite4 is a dense Granite 4. It shares its model_type with models that have Mamba layers and experts, and so it has their
-// keys, and its feed-forward sublayer is named as their shared expert.
+// granite4 is a dense Granite 4. It shares its model_type with models that have Mamba layers and experts. Its
+// config.json therefore has their keys, and its feed-forward sublayer has the name of their shared expert.
 var granite4 = variant{
 	defaults: `{` + graniteDefaults + `, "shared_intermediate_size": 1024, "num_local_experts": 8, "position_embedding_type": null}`,
 	others: nn.Keys{
@@ -28,9 +28,10 @@ type granite4Config struct {
 	PositionEmbeddingType  string `json:"position_embedding_type"`
 }
 
-// normalizeGranite4 refuses a model that is not dense, and gives its width and its layers the names that other decoders use.
-func normalizeGranite4(c *Config, wrong *nn.ConfigCheck) {
-	hasMamba := c.LayerTypes == nil // transformers then makes every layer a Mamba layer
+// normalizeGranite4 refuses a model that is not dense, and translates its layer types and MLP width to the usual keys.
+func normalizeGranite4(c *Config, check *nn.ConfigCheck) {
+	// Without layer_types, transformers makes every layer a Mamba layer.
+	hasMamba := c.LayerTypes == nil
 	for i, layerType := range c.LayerTypes {
 		switch layerType {
 		case "attention": // the name in transformers 4
@@ -40,10 +41,11 @@ func normalizeGranite4(c *Config, wrong *nn.ConfigCheck) {
 		}
 	}
 
-	wrong.Refuse(hasMamba, "layer_types gives the model Mamba layers, which are not supported; expected attention in every layer")
-	wrong.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but experts are not supported; expected 0", c.NumLocalExperts)
-	wrong.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
-	wrong.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
+	check.Refuse(hasMamba, "layer_types gives the model Mamba layers, which are not supported; expected attention in every layer")
+	check.Refuse(c.NumLocalExperts != 0, "num_local_experts is %d, but experts are not supported; expected 0", c.NumLocalExperts)
+	check.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
+	check.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
 
-	c.IntermediateSize = c.SharedIntermediateSize // intermediate_size is the width of the experts
+	// In these files, intermediate_size is the width of the experts.
+	c.IntermediateSize = c.SharedIntermediateSize
 }

@@ -22,21 +22,22 @@ type hybridConfig struct {
 	BlockMultipleOf       int      `json:"block_multiple_of"`
 }
 
-func (m Model) checkHybrid(wrong *nn.ConfigCheck) {
+func (m Model) checkHybrid(check *nn.ConfigCheck) {
 	const maxTaps = 16
-	wrong.Refuse(m.recurrent != "" && !m.causal(), "is_causal is false, but layers of type %s are causal; expected true", m.recurrent)
+	check.Refuse(m.recurrent != "" && !m.causal(), "is_causal is false, but layers of type %s are causal; expected true", m.recurrent)
+
 	switch m.recurrent {
 	case shortConv:
-		wrong.Size("conv_L_cache", m.LinearConvKernelDim, 2, maxTaps)
-		wrong.Size("block_multiple_of", m.BlockMultipleOf, 1, nn.MaxSize)
-		wrong.Size("intermediate_size after block_auto_adjust_ff_dim", m.adjustedWidth(m.IntermediateSize), 1, nn.MaxSize)
+		check.Size("conv_L_cache", m.LinearConvKernelDim, 2, maxTaps)
+		check.Size("block_multiple_of", m.BlockMultipleOf, 1, nn.MaxSize)
+		check.Size("intermediate_size after block_auto_adjust_ff_dim", m.adjustedWidth(m.IntermediateSize), 1, nn.MaxSize)
 	case linearAttention:
-		wrong.Size("linear_conv_kernel_dim", m.LinearConvKernelDim, 2, maxTaps)
-		wrong.Size("linear_key_head_dim", m.LinearKeyHeadDim, 1, maxHeadDim)
-		wrong.Size("linear_value_head_dim", m.LinearValueHeadDim, 1, maxHeadDim)
-		wrong.Size("linear_num_value_heads", m.LinearNumValueHeads, 1, 1<<12)
-		wrong.Size("linear_num_key_heads", m.LinearNumKeyHeads, 1, m.LinearNumValueHeads)
-		wrong.Multiple("linear_num_value_heads", m.LinearNumValueHeads, "linear_num_key_heads", m.LinearNumKeyHeads)
+		check.Size("linear_conv_kernel_dim", m.LinearConvKernelDim, 2, maxTaps)
+		check.Size("linear_key_head_dim", m.LinearKeyHeadDim, 1, maxHeadDim)
+		check.Size("linear_value_head_dim", m.LinearValueHeadDim, 1, maxHeadDim)
+		check.Size("linear_num_value_heads", m.LinearNumValueHeads, 1, 1<<12)
+		check.Size("linear_num_key_heads", m.LinearNumKeyHeads, 1, m.LinearNumValueHeads)
+		check.Multiple("linear_num_value_heads", m.LinearNumValueHeads, "linear_num_key_heads", m.LinearNumKeyHeads)
 	}
 }
 
@@ -45,46 +46,65 @@ func (c hybridConfig) adjustedWidth(size int) int {
 	if !c.BlockAutoAdjustFFDim {
 		return size
 	}
+
 	size = 2 * size / 3
 	if c.BlockFFNDimMultiplier == nil {
 		return size
 	}
+
 	step := max(c.BlockMultipleOf, 1)
 	return (int(*c.BlockFFNDimMultiplier*float64(size)) + step - 1) / step * step
 }
 
 // gatedConv is LFM2's gated short convolution of x [B, T, d] (Liquid AI, 2025, https://arxiv.org/abs/2511.23404).
 func (b *block) gatedConv(x *Node) *Node {
-	m, p, d := b.m, b.p.In("conv"), b.m.HiddenSize
+	m := b.m
+	p := b.p.In("conv")
+	d := m.HiddenSize
+
 	parts := nn.SplitLast(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
 	inGate := parts[0]
 	outGate := parts[1]
 	x = parts[2]
+
 	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, x), m.LinearConvKernelDim, m.InitializerRange)
 	return m.linear(p.In("out_proj"), Mul(outGate, y), d, false)
 }
 
 // deltaNet is Qwen3.5's gated delta net over x [B, T, d].
 func (b *block) deltaNet(x *Node) *Node {
-	m, p, heads := b.m, b.p.In("linear_attn"), b.m.LinearNumValueHeads
+	m := b.m
+	p := b.p.In("linear_attn")
+	heads := m.LinearNumValueHeads
 	dk := float64(m.LinearKeyHeadDim)
 	keyWidth := m.LinearNumKeyHeads * m.LinearKeyHeadDim
 	valueWidth := heads * m.LinearValueHeadDim
-	withLength := func(x *Node, length float64) *Node { // each key head serves neighbouring value heads
+
+	// withLength scales each head of the queries or keys to an L2 norm, and repeats it for the value heads that share it.
+	withLength := func(x *Node, length float64) *Node {
 		x = nn.RMSNormalize(nn.SplitHeads(x, m.LinearNumKeyHeads), 1e-6/dk)
 		return flash.RepeatHeads(MulScalar(x, length/math.Sqrt(dk)), heads)
 	}
+
 	mixed := m.linear(p.In("in_proj_qkv").As(nn.Query|nn.Key|nn.Value), x, 2*keyWidth+valueWidth, false)
 	mixed = nn.CausalConv(p.In("conv1d"), b.s, mixed, m.LinearConvKernelDim, m.InitializerRange)
 	qkv := nn.SplitLast(nn.Activate(m.HiddenAct, mixed), keyWidth, keyWidth, valueWidth)
+
 	gate := nn.Activate("silu", m.linear(p.In("in_proj_z"), x, valueWidth, false))
 	beta := Logistic(m.linear(p.In("in_proj_b"), x, heads, false))
 	rate := nn.SoftPlus(nn.AddVector(m.linear(p.In("in_proj_a"), x, heads, false), p.Vector("dt_bias", nn.One, heads)))
 	decay := Neg(nn.MulVector(rate, Exp(p.Vector("A_log", nn.Zero, heads))))
-	y := nn.DeltaRule{
-		Q: withLength(qkv[0], 1/math.Sqrt(dk)), K: withLength(qkv[1], 1), V: nn.SplitHeads(qkv[2], heads),
-		Decay: nn.SplitHeads(decay, heads), Beta: nn.SplitHeads(beta, heads),
-	}.Apply(p, b.s)
-	y = nn.MergeHeads(nn.RMSNorm(p.In("norm"), y, m.RMSNormEps)) // unlike the model's other norms, it has a plain gain
+
+	rule := nn.DeltaRule{
+		Q:     withLength(qkv[0], 1/math.Sqrt(dk)),
+		K:     withLength(qkv[1], 1),
+		V:     nn.SplitHeads(qkv[2], heads),
+		Decay: nn.SplitHeads(decay, heads),
+		Beta:  nn.SplitHeads(beta, heads),
+	}
+	y := rule.Apply(p, b.s)
+
+	// Unlike in the model's other norms, the gain is the weight itself, not 1 + weight.
+	y = nn.MergeHeads(nn.RMSNorm(p.In("norm"), y, m.RMSNormEps))
 	return m.linear(p.In("out_proj").As(nn.AttentionOutput), Mul(y, gate), m.HiddenSize, false)
 }

@@ -12,7 +12,7 @@ import (
 // layer holds what differs between the layers of a model.
 type layer struct {
 	number int
-	kind   string // its entry in layer_types
+	kind   string // the layer's entry in layer_types
 	headShape
 	scores   nn.Scores
 	rope     nn.RopeConfig
@@ -29,7 +29,7 @@ type Attention struct {
 	Rotary nn.Rotary
 }
 
-// Attention returns the attention of each layer; the zero value for a layer without attention.
+// Attention describes the attention of each layer. Layers without attention get the zero value.
 func (m Model) Attention() (all []Attention) {
 	for _, l := range m.layers {
 		all = append(all, Attention{
@@ -56,38 +56,50 @@ func (m Model) newLayers() (layers []layer, err error) {
 	return layers, m.shareKeysValues(layers)
 }
 
-func (m Model) newLayer(i int) (l layer, err error) {
-	l = layer{number: i, kind: slidingIf(m.window() > 0), mlpWidth: m.adjustedWidth(m.IntermediateSize)}
-	if m.LayerTypes != nil {
-		l.kind = m.LayerTypes[i]
-	} else if m.layerType != nil {
-		l.kind = m.layerType(m.Config, i)
+// layerKind returns the type of layer i, from layer_types or else by the variant's rule.
+func (m Model) layerKind(i int) string {
+	switch {
+	case m.LayerTypes != nil:
+		return m.LayerTypes[i]
+	case m.layerType != nil:
+		return m.layerType(m.Config, i)
 	}
-	switch other := cmp.Or(m.recurrent, nn.SlidingAttention); {
-	case l.kind != nn.FullAttention && l.kind != other:
+	return slidingIf(m.window() > 0)
+}
+
+func (m Model) newLayer(i int) (l layer, err error) {
+	l = layer{number: i, kind: m.layerKind(i), mlpWidth: m.adjustedWidth(m.IntermediateSize)}
+
+	other := cmp.Or(m.recurrent, nn.SlidingAttention)
+	if l.kind != nn.FullAttention && l.kind != other {
 		return l, fmt.Errorf("layer_types has %q; expected %s or %s", l.kind, nn.FullAttention, other)
-	case l.kind == m.recurrent:
+	}
+	if l.kind == m.recurrent {
 		return l, nil
 	}
-	var wrong nn.ConfigCheck
-	own := m.headShapeOf(l, &wrong)
+
+	var check nn.ConfigCheck
+	own := m.headShapeOf(l, &check)
 	l.NumKeyValueHeads = cmp.Or(own.NumKeyValueHeads, m.NumKeyValueHeads, m.NumAttentionHeads)
 	l.HeadDim = cmp.Or(own.HeadDim, m.HeadDim, m.HiddenSize/m.NumAttentionHeads)
+
 	l.scores = nn.Scores{Scale: 1, Cap: m.AttnLogitSoftcapping}
 	if !m.unscaledScores {
 		l.scores.Scale = cmp.Or(m.AttentionMultiplier, 1/math.Sqrt(cmp.Or(m.QueryPreAttnScalar, float64(l.HeadDim))))
 	}
 	if l.kind == nn.SlidingAttention {
 		l.scores.Window = m.window()
-		wrong.Refuse(m.window() == 0, "layer %d has sliding_attention, but there is no sliding_window", i)
+		check.Refuse(m.window() == 0, "layer %d has sliding_attention, but there is no sliding_window", i)
 	}
-	wrong.Size("num_key_value_heads", l.NumKeyValueHeads, 1, m.NumAttentionHeads)
-	wrong.Multiple("num_attention_heads", m.NumAttentionHeads, "num_key_value_heads", l.NumKeyValueHeads)
-	wrong.Refuse(l.HeadDim < 2 || l.HeadDim%2 != 0 || l.HeadDim > maxHeadDim, "head_dim is %d; it must be an even number between 2 and %d",
+
+	check.Size("num_key_value_heads", l.NumKeyValueHeads, 1, m.NumAttentionHeads)
+	check.Multiple("num_attention_heads", m.NumAttentionHeads, "num_key_value_heads", l.NumKeyValueHeads)
+	check.Refuse(l.HeadDim < 2 || l.HeadDim%2 != 0 || l.HeadDim > maxHeadDim, "head_dim is %d; it must be an even number between 2 and %d",
 		l.HeadDim, maxHeadDim)
-	if err := wrong.Err(); err != nil {
+	if err := check.Err(); err != nil {
 		return l, err
 	}
+
 	if l.rope, err = m.rope(m.variant, l.kind); err != nil {
 		return l, err
 	}
@@ -98,34 +110,52 @@ func (m Model) newLayer(i int) (l layer, err error) {
 const maxHeadDim = 1 << 12
 
 var unused = []nn.UnusedTensors{
-	{Names: regexp.MustCompile(`\.self_attn\.rotary_emb\.inv_freq$`),
-		Reason: "a buffer: the angles of rotary positions follow from config.json"},
+	{
+		Names:  regexp.MustCompile(`\.self_attn\.rotary_emb\.inv_freq$`),
+		Reason: "a buffer: the angles of rotary positions follow from config.json",
+	},
 	{Names: regexp.MustCompile(`^mtp\.`), Reason: "the layers for multi-token prediction", Kept: true},
 }
 
-// traits returns the traits of the model in the module root.
+// traits returns the model's traits. root is the path of the decoder's module.
 func (m Model) traits(root string) nn.Traits {
 	t := nn.Traits{
-		Context: m.MaxPositionEmbeddings, Depth: m.NumHiddenLayers, Heads: m.NumAttentionHeads, Causal: m.causal(), Bare: m.Head.Bare(),
-		OtherHead: m.Head.Other(), TokenHead: "score", KVHeads: m.layers[0].NumKeyValueHeads,
+		Context:   m.MaxPositionEmbeddings,
+		Depth:     m.NumHiddenLayers,
+		Heads:     m.NumAttentionHeads,
+		Causal:    m.causal(),
+		Bare:      m.Head.Bare(),
+		OtherHead: m.Head.Other(),
+		TokenHead: "score",
+		KVHeads:   m.layers[0].NumKeyValueHeads,
 		Tokens: nn.Tokens{
-			Table: root + ".embed_tokens", LMHead: "lm_head", Vocab: m.VocabSize, Width: m.HiddenSize, Std: m.InitializerRange,
-			Tied: m.TieWordEmbeddings, LogitScale: 1 / cmp.Or(m.LogitsScaling, 1), LogitCap: m.FinalLogitSoftcapping,
+			Table:      root + ".embed_tokens",
+			LMHead:     "lm_head",
+			Vocab:      m.VocabSize,
+			Width:      m.HiddenSize,
+			Std:        m.InitializerRange,
+			Tied:       m.TieWordEmbeddings,
+			LogitScale: 1 / cmp.Or(m.LogitsScaling, 1),
+			LogitCap:   m.FinalLogitSoftcapping,
 		},
 		Names: nn.Names{
-			Root: root, OtherRoots: []string{"transformer", "model", "language_model", "model"}, Unused: unused,
-			Below: []string{"embed_tokens", "layers", m.modules.name(nn.FinalNorm)},
+			Root:       root,
+			OtherRoots: []string{"transformer", "model", "language_model", "model"},
+			Unused:     unused,
+			Below:      []string{"embed_tokens", "layers", m.modules.name(nn.FinalNorm)},
 		},
 	}
 	if m.scaledEmbeddings {
 		t.EmbedScale = math.Sqrt(float64(m.HiddenSize))
 	}
+
 	if !m.sinceVersion5 {
 		t.Version4 = m.ForVersion4("rope_theta", "rope_local_base_freq")
 	}
 	if m.RopeLocalBaseFreq == 0 {
 		delete(t.Version4, "rope_local_base_freq")
 	}
+
 	for _, l := range m.layers {
 		t.Context = min(t.Context, cmp.Or(l.rotary.Context, t.Context))
 		t.Recurrent = append(t.Recurrent, l.kind == m.recurrent)
@@ -136,6 +166,7 @@ func (m Model) traits(root string) nn.Traits {
 	if !t.Causal {
 		t.NoPrefix = "its attention is bidirectional"
 	}
+
 	m.addGemma4Traits(&t)
 	return t
 }

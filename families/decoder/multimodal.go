@@ -20,16 +20,17 @@ type Multimodal struct {
 // TextRoot is the module of the decoder.
 const TextRoot = "model.language_model"
 
-// towerKeys describe the other models, or repeat what text_config says.
+// towerKeys lists the keys that describe the vision and audio towers, or repeat a value of text_config.
 var towerKeys = nn.Keys{Harmless: `text_config mtp_* vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
 	projector_hidden_act spatial_merge_size language_model_only ignore_index hidden_size vocab_size`}
 
 var towers = nn.UnusedTensors{
 	Names:  regexp.MustCompile(`^(visual|(vision|audio)_\w+|embed_(vision|audio)|multi_modal_projector)\.`),
-	Reason: "a model for images or sound", Kept: true,
+	Reason: "a model for images or sound",
+	Kept:   true,
 }
 
-// ParseConfig reads config.json. The parameters have the names that they have in transformers' class for the whole checkpoint.
+// ParseConfig reads config.json. The parameters are named as in the class of transformers for the whole checkpoint.
 func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 	fields := nn.FieldsOf(json.RawMessage(data))
 	text := nn.FieldsOf(fields["text_config"])
@@ -39,23 +40,28 @@ func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 	if text["model_type"] == nil {
 		text["model_type"] = json.RawMessage(strconv.Quote(w.Text))
 	}
+
+	// The head belongs to the whole checkpoint, so its keys are copied from the top level into text_config.
 	const tie = "tie_word_embeddings"
-	outer := nn.FieldsOf(nn.Head{}) // the head belongs to the whole checkpoint
+	outer := nn.FieldsOf(nn.Head{})
 	outer[tie] = json.RawMessage(strconv.FormatBool(w.Tied || string(text[tie]) == "true"))
-	var wrong nn.ConfigCheck
-	wrong.Keys(fields, outer, towerKeys)
+
+	var check nn.ConfigCheck
+	check.Keys(fields, outer, towerKeys)
 	for key, otherwise := range outer {
 		text[key] = otherwise
 		if fields[key] != nil {
 			text[key] = fields[key]
 		}
 	}
+
 	m, err := parseFields(text, TextRoot)
 	if err != nil {
 		return m, fmt.Errorf("text_config: %w", err)
 	}
+
 	m.Multimodal = true
 	m.MayUntie = true
 	m.Unused = append(slices.Clone(m.Unused), towers)
-	return m, wrong.Err()
+	return m, check.Err()
 }

@@ -17,6 +17,7 @@ func TestAnglesOfFarPositions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	positions := [][]int32{{0, 1, 511, 512, 513, 4095}, {131071, 99999, 131072, 200000, 262143, 7}}
 	backendtest.Each(t, func(t *testing.T, be *backend.Backend) {
 		exec := MustNewExec(be.Compute(), func(at *Node) []*Node {
@@ -27,6 +28,7 @@ func TestAnglesOfFarPositions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		cos := tensors.MustCopyFlatData[float32](out[0])
 		sin := tensors.MustCopyFlatData[float32](out[1])
 		for i := range cos {

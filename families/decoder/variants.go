@@ -8,35 +8,38 @@ import (
 
 // variant says how a model_type differs from Llama.
 type variant struct {
-	// defaults is a JSON object of the keys of Config that it reads besides llamaDefaults, and of those that have another default.
+	// defaults is a JSON object that extends and overrides llamaDefaults. The variant reads only the keys in these two.
 	defaults string
-	aliases  map[string]string // its own names for keys of Config
+	aliases  map[string]string // the variant's own key names, mapped to those of Config
 	others   nn.Keys           // keys of published files that transformers does not read
 	modules  modules
-	// layerType returns the type of a layer, if config.json has no layer_types. nil: sliding attention, if there is a window.
+
+	// layerType returns the type of a layer if config.json has no layer_types. If it is nil, all layers have
+	// sliding attention if there is a window, and full attention otherwise.
 	layerType func(c Config, layer int) string
-	recurrent string // the type of its layers without attention; "": it has none
-	// normalize refuses what only this variant can get wrong, and rewrites its own names for values. It may be nil.
-	normalize func(c *Config, wrong *nn.ConfigCheck)
+	recurrent string // the type of the layers without attention, or ""
+
+	// normalize runs the variant's own checks, and translates its values to the usual ones. It may be nil.
+	normalize func(c *Config, check *nn.ConfigCheck)
 
 	offsetNorm       bool // a norm's gain is 1 + weight
-	scaledEmbeddings bool // by √hidden_size
+	scaledEmbeddings bool // the embeddings are multiplied by √hidden_size
 	qkvBias          bool // q, k and v always have biases
 	fusedQKV         bool // one projection for q, k and v
 	fusedGateUp      bool // one projection for gate and up
 	qkNorm           qkNorm
 	valueNorm        bool // each head's values have a norm without a gain
-	unscaledScores   bool
+	unscaledScores   bool // the attention scores are not divided by √head_dim
 	gatedAttention   bool // q_proj also gives a gate for each head's output
 	partialRotary    bool // rope_parameters may rotate only a part of each head
-	scalesFullOnly   bool // rope_scaling is not for sliding attention
-	scalesQueries    bool // by their position, with llama_4_scaling_beta
+	scalesFullOnly   bool // rope_scaling does not apply to sliding attention
+	scalesQueries    bool // the queries are scaled by their position, with llama_4_scaling_beta
 	layerScalar      bool // a buffer scales each block's output
-	uniform          bool // transformers ignores its layer_types
-	sinceVersion5    bool // transformers 4 does not have it
+	uniform          bool // all layers have one type, because transformers ignores layer_types
+	sinceVersion5    bool // transformers 4 does not have the variant
 }
 
-// qkNorm is the norm of queries and keys.
+// qkNorm says whether queries and keys are normalized per head or across all heads. The zero value means no norm.
 type qkNorm uint8
 
 const (
@@ -44,13 +47,13 @@ const (
 	allHeads
 )
 
-// llamaDefaults are the keys that all variants read. A size of 0 must be in config.json.
+// llamaDefaults has the keys that all variants read, with their defaults. A size whose default is 0 is required.
 const llamaDefaults = `{"vocab_size": 0, "hidden_size": 0, "intermediate_size": 0, "num_hidden_layers": 0, "num_attention_heads": 0,
 	"max_position_embeddings": 0, "num_key_value_heads": null, "head_dim": null, "hidden_act": "silu", "initializer_range": 0.02,
 	"rms_norm_eps": 1e-6, "tie_word_embeddings": false, "is_causal": true, "layer_types": null,
 	"rope_theta": 10000, "rope_scaling": null, "rope_parameters": null, "partial_rotary_factor": 1, "original_max_position_embeddings": null}`
 
-// llamaOthers apply to all variants that do not read these keys.
+// llamaOthers lists keys that every variant accepts, even if it does not read them.
 var llamaOthers = nn.Keys{
 	Harmless: "is_llama_config max_sequence_length max_window_layers is_decoder",
 	Neutral: `attention_bias=false mlp_bias=false sliding_window=null use_sliding_window=false rope_interleaved=false use_mrope=false
@@ -68,8 +71,14 @@ var variants = map[string]variant{
 			"mscale_all_dim": 1, "llama_4_scaling_beta": 0.1}}`,
 		scalesQueries: true, uniform: true, sinceVersion5: true,
 	},
-	"qwen2": {defaults: `{` + qwenDefaults + `}`, layerType: qwenLayer, qkvBias: true, others: nn.Keys{Neutral: "attention_bias=true"}},
-	"qwen3": {defaults: `{` + qwenDefaults + `, "head_dim": 128, "attention_bias": false}`, layerType: qwenLayer, qkNorm: eachHead},
+	"qwen2": {
+		defaults:  `{` + qwenDefaults + `}`,
+		layerType: qwenLayer, qkvBias: true, others: nn.Keys{Neutral: "attention_bias=true"},
+	},
+	"qwen3": {
+		defaults:  `{` + qwenDefaults + `, "head_dim": 128, "attention_bias": false}`,
+		layerType: qwenLayer, qkNorm: eachHead,
+	},
 	"qwen3_5_text": {
 		defaults: `{"num_key_value_heads": 4, "head_dim": 256, "attention_bias": false, "partial_rotary_factor": 0.25,
 			"full_attention_interval": 4, "linear_conv_kernel_dim": 4, "linear_key_head_dim": 128, "linear_value_head_dim": 128,
@@ -115,8 +124,10 @@ var variants = map[string]variant{
 		defaults: `{"num_key_value_heads": 8, "rms_norm_eps": 1e-5, "tie_word_embeddings": true, "rope_theta": 1e6, "full_attn_idxs": null,
 			"linear_conv_kernel_dim": 3, "block_auto_adjust_ff_dim": true, "block_ffn_dim_multiplier": 1, "block_multiple_of": 256}`,
 		aliases: map[string]string{
-			"norm_eps": "rms_norm_eps", "tie_embedding": "tie_word_embeddings", "block_ff_dim": "intermediate_size",
-			"conv_L_cache": "linear_conv_kernel_dim",
+			"norm_eps":      "rms_norm_eps",
+			"tie_embedding": "tie_word_embeddings",
+			"block_ff_dim":  "intermediate_size",
+			"conv_L_cache":  "linear_conv_kernel_dim",
 		},
 		others: nn.Keys{
 			Harmless: "block_dim block_norm_eps *_init_scale *_use_xavier_init conv_dim conv_dim_out num_heads " +
@@ -185,28 +196,47 @@ func lfm2Layer(c Config, i int) string {
 	return shortConv
 }
 
-// modules are the names of the modules that differ from llamaModules, by their role. A norm without a name does not exist.
+// modules maps roles to the module names that differ from llamaModules. An empty name means that a norm is absent.
 type modules map[nn.Role]string
 
 var (
 	llamaModules = modules{
-		nn.Query: "self_attn.q_proj", nn.Key: "self_attn.k_proj", nn.Value: "self_attn.v_proj", nn.AttentionOutput: "self_attn.o_proj",
-		nn.Query | nn.Key | nn.Value: "self_attn.qkv_proj", nn.QueryNorm: "self_attn.q_norm", nn.KeyNorm: "self_attn.k_norm",
-		nn.Gate: "mlp.gate_proj", nn.Up: "mlp.up_proj", nn.Gate | nn.Up: "mlp.gate_up_proj", nn.Down: "mlp.down_proj",
-		nn.AttentionNorm: "input_layernorm", nn.FeedForwardNorm: "post_attention_layernorm", nn.FinalNorm: "norm",
+		nn.Query:                     "self_attn.q_proj",
+		nn.Key:                       "self_attn.k_proj",
+		nn.Value:                     "self_attn.v_proj",
+		nn.AttentionOutput:           "self_attn.o_proj",
+		nn.Query | nn.Key | nn.Value: "self_attn.qkv_proj",
+		nn.QueryNorm:                 "self_attn.q_norm",
+		nn.KeyNorm:                   "self_attn.k_norm",
+		nn.Gate:                      "mlp.gate_proj",
+		nn.Up:                        "mlp.up_proj",
+		nn.Gate | nn.Up:              "mlp.gate_up_proj",
+		nn.Down:                      "mlp.down_proj",
+		nn.AttentionNorm:             "input_layernorm",
+		nn.FeedForwardNorm:           "post_attention_layernorm",
+		nn.FinalNorm:                 "norm",
 	}
 	gemmaModules = modules{
-		nn.PostAttentionNorm: "post_attention_layernorm", nn.FeedForwardNorm: "pre_feedforward_layernorm",
+		nn.PostAttentionNorm:   "post_attention_layernorm",
+		nn.FeedForwardNorm:     "pre_feedforward_layernorm",
 		nn.PostFeedForwardNorm: "post_feedforward_layernorm",
 	}
 	olmoModules = modules{
-		nn.AttentionNorm: "", nn.PostAttentionNorm: "post_attention_layernorm",
-		nn.FeedForwardNorm: "", nn.PostFeedForwardNorm: "post_feedforward_layernorm",
+		nn.AttentionNorm:       "",
+		nn.PostAttentionNorm:   "post_attention_layernorm",
+		nn.FeedForwardNorm:     "",
+		nn.PostFeedForwardNorm: "post_feedforward_layernorm",
 	}
 	lfm2Modules = modules{
-		nn.AttentionOutput: "self_attn.out_proj", nn.QueryNorm: "self_attn.q_layernorm", nn.KeyNorm: "self_attn.k_layernorm",
-		nn.Gate: "feed_forward.w1", nn.Up: "feed_forward.w3", nn.Down: "feed_forward.w2",
-		nn.AttentionNorm: "operator_norm", nn.FeedForwardNorm: "ffn_norm", nn.FinalNorm: "embedding_norm",
+		nn.AttentionOutput: "self_attn.out_proj",
+		nn.QueryNorm:       "self_attn.q_layernorm",
+		nn.KeyNorm:         "self_attn.k_layernorm",
+		nn.Gate:            "feed_forward.w1",
+		nn.Up:              "feed_forward.w3",
+		nn.Down:            "feed_forward.w2",
+		nn.AttentionNorm:   "operator_norm",
+		nn.FeedForwardNorm: "ffn_norm",
+		nn.FinalNorm:       "embedding_norm",
 	}
 )
 

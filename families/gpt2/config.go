@@ -1,4 +1,4 @@
-// Package gpt2 is GPT-2 (Radford et al., 2019, "Language Models are Unsupervised
+// Package gpt2 implements GPT-2 (Radford et al., 2019, "Language Models are Unsupervised
 // Multitask Learners"), as Hugging Face's GPT2LMHeadModel and
 // GPT2ForSequenceClassification compute it: its config.json, its graph, and the names in
 // its files.
@@ -32,38 +32,47 @@ type Config struct {
 	nn.Head
 }
 
-// otherKeys are in published files. The summary_ keys are for a head that no task computes.
-var otherKeys = nn.Keys{Harmless: "n_ctx is_decoder summary_* reorder_and_upcast_attn predict_special_tokens",
-	Neutral: "is_causal=true n_special=0"}
+// otherKeys lists the keys of published files that the graph does not read. The summary_ keys describe an
+// unsupported head.
+var otherKeys = nn.Keys{
+	Harmless: "n_ctx is_decoder summary_* reorder_and_upcast_attn predict_special_tokens",
+	Neutral:  "is_causal=true n_special=0",
+}
 
 // ParseConfig reads config.json. Missing fields have Hugging Face's defaults; sizes must
 // not be missing.
 func ParseConfig(data []byte) (Model, error) {
 	c := Config{
-		ActivationFunction: "gelu_new", LayerNormEpsilon: 1e-5, InitializerRange: 0.02,
-		ScaleAttnWeights: true, TieWordEmbeddings: true,
+		ActivationFunction: "gelu_new",
+		LayerNormEpsilon:   1e-5,
+		InitializerRange:   0.02,
+		ScaleAttnWeights:   true,
+		TieWordEmbeddings:  true,
 	}
 	if err := json.Unmarshal(data, &c); err != nil {
 		return Model{}, err
 	}
+
 	if c.NInner == 0 {
 		c.NInner = 4 * c.NEmbd
 	}
-	return newModel(c), c.check(data)
+	return newModel(c), c.validate(data)
 }
 
-func (c Config) check(data json.RawMessage) error {
-	var wrong nn.ConfigCheck
-	wrong.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
-	wrong.Size("n_positions", c.NPositions, 1, nn.MaxSize)
-	wrong.Size("n_embd", c.NEmbd, 1, nn.MaxSize)
-	wrong.Size("n_layer", c.NLayer, 1, nn.MaxLayers)
-	wrong.Size("n_head", c.NHead, 1, nn.MaxSize)
-	wrong.Size("n_inner", c.NInner, 1, nn.MaxSize)
-	wrong.Multiple("n_embd", c.NEmbd, "n_head", c.NHead)
-	wrong.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
-	wrong.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
-	wrong.Activation("activation_function", c.ActivationFunction)
-	c.Head.Check(&wrong)
-	return wrong.Err()
+func (c Config) validate(data json.RawMessage) error {
+	var check nn.ConfigCheck
+	check.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
+	check.Size("n_positions", c.NPositions, 1, nn.MaxSize)
+	check.Size("n_embd", c.NEmbd, 1, nn.MaxSize)
+	check.Size("n_layer", c.NLayer, 1, nn.MaxLayers)
+	check.Size("n_head", c.NHead, 1, nn.MaxSize)
+	check.Size("n_inner", c.NInner, 1, nn.MaxSize)
+	check.Multiple("n_embd", c.NEmbd, "n_head", c.NHead)
+
+	check.Epsilon("layer_norm_epsilon", c.LayerNormEpsilon)
+	check.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
+	check.Activation("activation_function", c.ActivationFunction)
+	c.Head.Check(&check)
+
+	return check.Err()
 }

@@ -8,6 +8,7 @@ func FuzzParseConfig(f *testing.F) {
 	f.Add([]byte("{" + sizes + "}"))
 	f.Add([]byte("{" + sizes +
 		`,"n_inner":null,"activation_function":"gelu","architectures":["GPT2ForSequenceClassification"],"num_labels":3}`))
+
 	f.Fuzz(func(t *testing.T, config []byte) {
 		c, err := ParseConfig(config)
 		if err == nil && (c.NHead < 1 || c.NEmbd%c.NHead != 0 || c.NInner < 1 || c.VocabSize < 1 || c.NPositions < 1) {

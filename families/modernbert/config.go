@@ -1,5 +1,5 @@
-// Package modernbert is ModernBERT (Warner et al., 2024, https://arxiv.org/abs/2412.13663), as transformers computes it: its
-// config.json, its graph and heads, and the names in its files.
+// Package modernbert implements ModernBERT (Warner et al., 2024, https://arxiv.org/abs/2412.13663) as transformers
+// computes it: its config.json, its graph and heads, and the names in its files.
 //
 // It is an encoder with norms before the sublayers, rotary embeddings, and a sliding window in most layers. A configuration
 // with an unknown key or an unsupported value is refused, and the error names the key.
@@ -28,14 +28,14 @@ type Config struct {
 	MLPBias                bool     `json:"mlp_bias"`
 	DecoderBias            bool     `json:"decoder_bias"`
 	TieWordEmbeddings      bool     `json:"tie_word_embeddings"`
-	ClassifierBias         bool     `json:"classifier_bias"` // of the heads' hidden layer
+	ClassifierBias         bool     `json:"classifier_bias"` // whether the heads' hidden layer has a bias
 	ClassifierActivation   string   `json:"classifier_activation"`
 	ClassifierPooling      string   `json:"classifier_pooling"`
 	LayerTypes             []string `json:"layer_types"`
 	GlobalAttnEveryNLayers int      `json:"global_attn_every_n_layers"`
-	LocalAttention         int      `json:"local_attention"` // the window, on both sides together
+	LocalAttention         int      `json:"local_attention"` // width of the window, counting both sides
 	GlobalRopeTheta        float64  `json:"global_rope_theta"`
-	LocalRopeTheta         *float64 `json:"local_rope_theta"` // null: as the global one
+	LocalRopeTheta         *float64 `json:"local_rope_theta"` // null means global_rope_theta
 	nn.RopeKeys
 	nn.Head
 }
@@ -50,16 +50,25 @@ var otherKeys = nn.Keys{
 // ParseConfig reads config.json. Missing keys have the defaults of transformers; sizes must not be missing.
 func ParseConfig(data []byte) (Model, error) {
 	c := Config{
-		HiddenActivation: "gelu", InitializerRange: 0.02, NormEps: 1e-5, DecoderBias: true, TieWordEmbeddings: true,
-		ClassifierActivation: "gelu", ClassifierPooling: "cls", GlobalAttnEveryNLayers: 3, LocalAttention: 128,
-		GlobalRopeTheta: 160000, LocalRopeTheta: new(10000.0),
+		HiddenActivation:       "gelu",
+		InitializerRange:       0.02,
+		NormEps:                1e-5,
+		DecoderBias:            true,
+		TieWordEmbeddings:      true,
+		ClassifierActivation:   "gelu",
+		ClassifierPooling:      "cls",
+		GlobalAttnEveryNLayers: 3,
+		LocalAttention:         128,
+		GlobalRopeTheta:        160000,
+		LocalRopeTheta:         new(10000.0),
 	}
 	if err := json.Unmarshal(data, &c); err != nil {
 		return Model{}, err
 	}
-	if err := c.check(data); err != nil {
+	if err := c.validate(data); err != nil {
 		return Model{}, err
 	}
+
 	m := Model{Config: c, Traits: c.traits()}
 	for i := range c.NumHiddenLayers {
 		l, err := c.newLayer(i)
@@ -72,32 +81,35 @@ func ParseConfig(data []byte) (Model, error) {
 	return m, nil
 }
 
-func (c Config) check(data json.RawMessage) error {
-	var wrong nn.ConfigCheck
-	wrong.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
-	wrong.Size("hidden_size", c.HiddenSize, 1, 1<<16)
-	wrong.Size("intermediate_size", c.IntermediateSize, 1, nn.MaxSize)
-	wrong.Size("num_hidden_layers", c.NumHiddenLayers, 1, nn.MaxLayers)
-	wrong.Size("num_attention_heads", c.NumAttentionHeads, 1, nn.MaxSize)
-	wrong.Size("max_position_embeddings", c.MaxPositionEmbeddings, 1, 1<<22)
-	wrong.Size("global_attn_every_n_layers", c.GlobalAttnEveryNLayers, 1, nn.MaxLayers)
-	wrong.Size("local_attention", c.LocalAttention, 0, nn.MaxSize)
-	wrong.Multiple("hidden_size", c.HiddenSize, "num_attention_heads", c.NumAttentionHeads)
-	wrong.Epsilon("norm_eps", c.NormEps)
-	wrong.Activation("hidden_activation", c.HiddenActivation)
-	wrong.Activation("classifier_activation", c.ClassifierActivation)
-	wrong.Refuse(c.ClassifierPooling != "cls" && c.ClassifierPooling != "mean", "classifier_pooling is %q; expected cls or mean",
+func (c Config) validate(data json.RawMessage) error {
+	var check nn.ConfigCheck
+	check.Size("vocab_size", c.VocabSize, 1, nn.MaxSize)
+	check.Size("hidden_size", c.HiddenSize, 1, 1<<16)
+	check.Size("intermediate_size", c.IntermediateSize, 1, nn.MaxSize)
+	check.Size("num_hidden_layers", c.NumHiddenLayers, 1, nn.MaxLayers)
+	check.Size("num_attention_heads", c.NumAttentionHeads, 1, nn.MaxSize)
+	check.Size("max_position_embeddings", c.MaxPositionEmbeddings, 1, 1<<22)
+	check.Size("global_attn_every_n_layers", c.GlobalAttnEveryNLayers, 1, nn.MaxLayers)
+	check.Size("local_attention", c.LocalAttention, 0, nn.MaxSize)
+	check.Multiple("hidden_size", c.HiddenSize, "num_attention_heads", c.NumAttentionHeads)
+
+	check.Epsilon("norm_eps", c.NormEps)
+	check.Activation("hidden_activation", c.HiddenActivation)
+	check.Activation("classifier_activation", c.ClassifierActivation)
+	check.Refuse(c.ClassifierPooling != "cls" && c.ClassifierPooling != "mean", "classifier_pooling is %q; expected cls or mean",
 		c.ClassifierPooling)
+
 	n := c.NumHiddenLayers
-	wrong.Refuse(c.LayerTypes != nil && len(c.LayerTypes) != n, "layer_types has %d entries for %d layers", len(c.LayerTypes), n)
-	c.Head.Check(&wrong)
-	wrong.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
-	return wrong.Err()
+	check.Refuse(c.LayerTypes != nil && len(c.LayerTypes) != n, "layer_types has %d entries for %d layers", len(c.LayerTypes), n)
+
+	c.Head.Check(&check)
+	check.Keys(nn.FieldsOf(data), nn.FieldsOf(c), otherKeys)
+	return check.Err()
 }
 
 // layer holds what differs between the layers.
 type layer struct {
-	window int // see nn.Scores
+	window int // the value for nn.Scores.Window; 0 for full attention
 	rotary nn.Rotary
 }
 
@@ -108,8 +120,12 @@ func (c Config) newLayer(i int) (l layer, err error) {
 	} else if i%c.GlobalAttnEveryNLayers != 0 {
 		kind = nn.SlidingAttention
 	}
-	rope := nn.RopeConfig{RopeTheta: c.GlobalRopeTheta, PartialRotaryFactor: 1,
-		OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings)}
+
+	rope := nn.RopeConfig{
+		RopeTheta:                     c.GlobalRopeTheta,
+		PartialRotaryFactor:           1,
+		OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings),
+	}
 	switch kind {
 	case nn.FullAttention:
 	case nn.SlidingAttention:
@@ -120,6 +136,7 @@ func (c Config) newLayer(i int) (l layer, err error) {
 	default:
 		return l, fmt.Errorf("layer_types has %q; expected %s or %s", kind, nn.FullAttention, nn.SlidingAttention)
 	}
+
 	if rope, err = c.Rope(kind, rope); err != nil {
 		return l, err
 	}
@@ -129,13 +146,23 @@ func (c Config) newLayer(i int) (l layer, err error) {
 
 func (c Config) traits() nn.Traits {
 	return nn.Traits{
-		Context: c.MaxPositionEmbeddings, Depth: c.NumHiddenLayers, Heads: c.NumAttentionHeads, Bare: c.Head.Bare(),
+		Context:   c.MaxPositionEmbeddings,
+		Depth:     c.NumHiddenLayers,
+		Heads:     c.NumAttentionHeads,
+		Bare:      c.Head.Bare(),
 		OtherHead: c.Head.Other(),
-		TokenHead: "classifier", Pooler: "head", ScoreBias: true, NoPrefix: nn.NoCacheInTransformers,
-		Version4: c.ForVersion4("global_rope_theta", "local_rope_theta"),
+		TokenHead: "classifier",
+		Pooler:    "head",
+		ScoreBias: true,
+		NoPrefix:  nn.NoCacheInTransformers,
+		Version4:  c.ForVersion4("global_rope_theta", "local_rope_theta"),
 		Tokens: nn.Tokens{
-			Table: "model.embeddings.tok_embeddings", LMHead: "decoder", Vocab: c.VocabSize, Width: c.HiddenSize, Std: c.InitializerRange,
-			Tied: c.TieWordEmbeddings,
+			Table:  "model.embeddings.tok_embeddings",
+			LMHead: "decoder",
+			Vocab:  c.VocabSize,
+			Width:  c.HiddenSize,
+			Std:    c.InitializerRange,
+			Tied:   c.TieWordEmbeddings,
 		},
 		Names: nn.Names{Root: "model", Below: []string{"embeddings", "layers", "final_norm"}},
 	}

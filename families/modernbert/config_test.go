@@ -11,9 +11,14 @@ func FuzzParseConfig(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(config)
+
 	f.Fuzz(func(t *testing.T, config []byte) {
 		m, err := ParseConfig(config)
-		for i := 0; err == nil && i < m.NumHiddenLayers; i++ {
+		if err != nil {
+			return
+		}
+
+		for i := range m.NumHiddenLayers {
 			if 2*len(m.layers[i].rotary.Frequencies) > m.HiddenSize/m.NumAttentionHeads {
 				t.Errorf("%s was read as %+v", config, m)
 			}

@@ -18,28 +18,34 @@ type Model struct {
 // Hidden returns the last hidden states of a sequence: [B, T, d].
 func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	p = p.In(m.Root)
-	x := nn.Blocks(p, nn.Layers{Count: m.NumHiddenLayers}, func(i int, in []*Node) *Node {
-		return m.block(p.In("layers", i), i, in[0], s)
-	}, m.norm(p.In("embeddings", "norm"), s.X))
+	build := func(i int, in []*Node) *Node { return m.block(p.In("layers", i), i, in[0], s) }
+
+	x := m.norm(p.In("embeddings", "norm"), s.X)
+	x = nn.Blocks(p, nn.Layers{Count: m.NumHiddenLayers}, build, x)
 	return m.norm(p.In("final_norm"), x)
 }
 
-// block is one layer for x [B, T, d]. The first one has no norm before attention: the embeddings have just had one.
+// block applies layer i to x [B, T, d]. The first layer has no norm before attention, because the embeddings are
+// already normalized.
 func (m Model) block(p nn.Params, i int, x *Node, s nn.Sequence) *Node {
 	a := x
 	if i > 0 {
 		a = m.norm(p.In("attn_norm"), x)
 	}
-	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: m.attention(p.In("attn"), m.layers[i], a, s)})
+	a = m.attention(p.In("attn"), m.layers[i], a, s)
+	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: a})
+
 	f := m.feedForward(p.In("mlp"), m.norm(p.In("mlp_norm"), x))
 	return nn.AddResidual(p.In("output_adapters"), nn.Residual{X: x, A: f, FeedForward: true})
 }
 
 func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
 	d := m.HiddenSize
-	q, k, v := nn.SplitQKV(m.linear(p.In("Wqkv").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.AttentionBias), m.NumAttentionHeads)
+	qkv := m.linear(p.In("Wqkv").As(nn.Query|nn.Key|nn.Value), x, 3*d, m.AttentionBias)
+	q, k, v := nn.SplitQKV(qkv, m.NumAttentionHeads)
 	cos, sin := l.rotary.Angles(s.Positions)
 	scores := nn.Scores{Scale: 1 / math.Sqrt(float64(d/m.NumAttentionHeads)), Window: l.window}
+
 	y := nn.BidirectionalAttention(p, s, nn.Rotate(q, cos, sin), nn.Rotate(k, cos, sin), v, scores)
 	return m.linear(p.In("Wo").As(nn.AttentionOutput), nn.MergeHeads(y), d, m.AttentionBias)
 }
@@ -47,18 +53,21 @@ func (m Model) attention(p nn.Params, l layer, x *Node, s nn.Sequence) *Node {
 func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	n := m.IntermediateSize
 	gateUp := nn.SplitLast(m.linear(p.In("Wi").As(nn.Gate|nn.Up), x, 2*n, m.MLPBias), n, n)
-	return m.linear(p.In("Wo").As(nn.Down), Mul(nn.Activate(m.HiddenActivation, gateUp[0]), gateUp[1]), m.HiddenSize, m.MLPBias)
+	hidden := Mul(nn.Activate(m.HiddenActivation, gateUp[0]), gateUp[1])
+	return m.linear(p.In("Wo").As(nn.Down), hidden, m.HiddenSize, m.MLPBias)
 }
 
 // Transform applies the hidden layer of all heads to x [..., d].
 func (m Model) Transform(p nn.Params, x *Node) *Node {
 	p = p.In(m.Pooler)
-	return m.norm(p.In("norm"), nn.Activate(m.ClassifierActivation, m.linear(p.In("dense"), x, m.HiddenSize, m.ClassifierBias)))
+	x = m.linear(p.In("dense"), x, m.HiddenSize, m.ClassifierBias)
+	return m.norm(p.In("norm"), nn.Activate(m.ClassifierActivation, x))
 }
 
 // Score returns a classifier's n outputs [B, n] for hidden states x [B, T, d].
 func (m Model) Score(p nn.Params, x *Node, s nn.Sequence, n int) *Node {
-	return m.linear(p.In("classifier"), m.Transform(p, nn.Poolings[m.ClassifierPooling](x, s.Mask)), n, true)
+	pooled := nn.Poolings[m.ClassifierPooling](x, s.Mask)
+	return m.linear(p.In("classifier"), m.Transform(p, pooled), n, true)
 }
 
 // Logits returns the masked-LM head's output [..., V] for hidden states x [..., d].

@@ -8,22 +8,22 @@ import (
 	"carillon/nn"
 )
 
-// stack is the self-attention of an encoder's or a decoder's layers, which share the table for
-// the bias on their scores.
+// stack builds the self-attention of the encoder's or the decoder's layers, which share one table of position biases.
 type stack struct {
 	m      Model
-	p      nn.Params // module encoder or decoder
-	causal bool      // a decoder: tokens attend only to those before them
+	p      nn.Params // the module "encoder" or "decoder"
+	causal bool      // whether this is the decoder, whose tokens attend only to earlier ones
 	mask   *Node     // the encoder's padding mask
 }
 
-// selfAttention is the sublayer at p for x [B, T, d].
+// selfAttention applies the self-attention sublayer at p to x [B, T, d].
 func (a stack) selfAttention(p nn.Params, x *Node) *Node {
 	y := a.m.norm(p.In("layer_norm"), x)
 	at := p.In("SelfAttention")
 	q := a.m.heads(at, "q", y)
 	k := a.m.heads(at, "k", y)
 	v := a.m.heads(at, "v", y)
+
 	if a.causal {
 		k, v = nn.SelfCache(at, k, v)
 	}
@@ -44,11 +44,12 @@ func (a stack) bias(t, n int) *Node {
 	return Add(bias, a.mask)
 }
 
-// positionBias returns the bias [B, H, t, n] for distances [B, t, n]; both: also for later positions.
-func (m Model) positionBias(p nn.Params, distances *Node, both bool) *Node {
+// positionBias returns the relative position bias [B, H, t, n] for distances [B, t, n].
+func (m Model) positionBias(p nn.Params, distances *Node, bidirectional bool) *Node {
 	init := nn.Normal(m.InitializerFactor / math.Sqrt(float64(m.DModel)))
 	table := p.In("relative_attention_bias").Weight("weight", init, m.Buckets, m.NumHeads)
-	return nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: both}.Of(table, distances)
+	bias := nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: bidirectional}
+	return bias.Of(table, distances)
 }
 
 // crossAttention is the sublayer at p in which the decoder's x [B, Td, d] attends to the
@@ -67,7 +68,8 @@ var roles = map[string]nn.Role{"q": nn.Query, "k": nn.Key, "v": nn.Value}
 func (m Model) heads(p nn.Params, name string, x *Node) *Node {
 	fan := m.DModel
 	if name == "q" {
-		fan *= m.DKV // instead of scaling the scores
+		// T5 does not scale the scores by 1/√d_kv, and starts with smaller query weights instead.
+		fan *= m.DKV
 	}
 	return nn.SplitHeads(m.linear(p.In(name).As(roles[name]), x, m.NumHeads*m.DKV, fan), m.NumHeads)
 }

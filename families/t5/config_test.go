@@ -24,6 +24,7 @@ func TestConfigDefaults(t *testing.T) {
 	if !m.TieWordEmbeddings || m.gated || m.activation != "relu" || m.NumDecoderLayers != 2 || m.Buckets != 32 || m.MaxDistance != 128 {
 		t.Errorf("%+v", m)
 	}
+
 	for fields, want := range map[string]string{
 		`"feed_forward_proj":"gated-gelu"`: "gelu_new", `"feed_forward_proj":"gated-silu"`: "silu",
 		`"feed_forward_proj":"gelu"`: "gelu", `"is_gated_act":false,"dense_act_fn":"relu"`: "relu",
@@ -74,6 +75,7 @@ func TestRelativePositionBuckets(t *testing.T) {
 	if err := json.Unmarshal(data, &want); err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := ParseConfig([]byte(small))
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +83,7 @@ func TestRelativePositionBuckets(t *testing.T) {
 	bucket := func(d int, both bool) int {
 		return nn.RelativeBias{Buckets: m.Buckets, MaxDistance: m.MaxDistance, Bidirectional: both}.Bucket(d)
 	}
+
 	for i := range want.Bidirectional {
 		d := want.First + i
 		if a, b := bucket(d, true), bucket(d, false); a != want.Bidirectional[i] || b != want.Causal[i] {
@@ -101,12 +104,15 @@ func TestNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const shared = "shared.weight"
 	for _, name := range []string{"encoder.embed_tokens.weight", "decoder.embed_tokens.weight", "lm_head.weight"} {
-		if tied.TiedTo(name) != shared || (apart.TiedTo(name) == shared) == (name == "lm_head.weight") {
+		staysTied := name != "lm_head.weight"
+		if tied.TiedTo(name) != shared || (apart.TiedTo(name) == shared) != staysTied {
 			t.Errorf("%s: %q tied, %q apart", name, tied.TiedTo(name), apart.TiedTo(name))
 		}
 	}
+
 	// Self-attention needs its biases.
 	for name, unused := range map[string]bool{
 		"decoder.block.0.layer.1.EncDecAttention.relative_attention_bias.weight": true,

@@ -18,17 +18,28 @@ type Model struct {
 func newModel(c Config) Model {
 	const table = "shared"
 	return Model{Config: c, Traits: nn.Traits{
-		Context: 1 << 20, // T5 has no limit; this is far above what fits in memory
-		Depth:   c.NumLayers + c.NumDecoderLayers, Heads: c.NumHeads, Bare: c.Head.Bare(), OtherHead: c.otherHead(),
-		EncoderDepth: c.NumLayers, DecoderStart: int32(c.startTokenID()),
+		Context:      1 << 20, // T5 has no limit; this is far above what fits in memory
+		Depth:        c.NumLayers + c.NumDecoderLayers,
+		Heads:        c.NumHeads,
+		Bare:         c.Head.Bare(),
+		OtherHead:    c.otherHead(),
+		EncoderDepth: c.NumLayers,
+		DecoderStart: int32(c.startTokenID()),
 		Tokens: nn.Tokens{
-			Table: table, LMHead: "lm_head", Vocab: c.VocabSize, Width: c.DModel, Std: c.InitializerFactor, Tied: c.TieWordEmbeddings,
-			HeadScale: c.headScale(), MayUntie: c.ScaleDecoderOutputs != nil,
+			Table:     table,
+			LMHead:    "lm_head",
+			Vocab:     c.VocabSize,
+			Width:     c.DModel,
+			Std:       c.InitializerFactor,
+			Tied:      c.TieWordEmbeddings,
+			HeadScale: c.headScale(),
+			MayUntie:  c.ScaleDecoderOutputs != nil,
 		},
 		Names: nn.Names{
 			OtherRoots: []string{"transformer"},
 			Copies: map[string]string{
-				"encoder.embed_tokens.weight": table + ".weight", "decoder.embed_tokens.weight": table + ".weight",
+				"encoder.embed_tokens.weight": table + ".weight",
+				"decoder.embed_tokens.weight": table + ".weight",
 			},
 			Unused: []nn.UnusedTensors{
 				{Names: strayBias, Reason: "written by an old transformers: cross-attention has no position bias"},
@@ -37,7 +48,7 @@ func newModel(c Config) Model {
 	}}
 }
 
-// otherHead is nn.Head.Other for a family without classifiers.
+// otherHead describes the model's head if it is not supported, or returns "". For T5 that includes all classifiers.
 func (c Config) otherHead() string {
 	if len(c.Head.Classes()) > 0 {
 		return c.Architectures[0]
@@ -68,19 +79,22 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 func (m Model) Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node {
 	x := m.EmbedIn("decoder.embed_tokens", p, ids)
 	p = p.In("decoder")
+
 	d := stack{m: m, p: p, causal: true}
 	padding := nn.PaddingMask(s, 0) // [B, 1, 1, T]
 	blocks := nn.Layers{First: m.NumLayers, Count: m.NumDecoderLayers, KVHeads: m.NumHeads, HeadDim: m.DKV}
-	shared := []*Node{memory}
-	if memory == nil {
-		shared = nil
+	var shared []*Node
+	if memory != nil {
+		shared = []*Node{memory}
 	}
+
 	x = nn.Blocks(p, blocks, func(i int, in []*Node) *Node {
 		block := p.In("block", i)
 		y := d.selfAttention(block.In("layer", 0), in[0])
 		y = m.crossAttention(block.In("layer", 1), y, in[len(in)-1], padding)
 		return m.feedForward(block.In("layer", 2), y)
 	}, x, shared...)
+
 	return m.norm(p.In("final_layer_norm"), x)
 }
 
@@ -92,11 +106,12 @@ func (m Model) linear(p nn.Params, x *Node, out, fan int) *Node {
 	return nn.LinearOf(p, x, out, false, m.InitializerFactor/math.Sqrt(float64(fan)))
 }
 
-// feedForward is the sublayer at p for x [B, T, d]: wo·act(wi·x), or gated
+// feedForward applies the sublayer at p to x [B, T, d]. It computes wo·act(wi·x) or, if gated,
 // wo·(act(wi_0·x) ⊙ wi_1·x).
 func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	y := m.norm(p.In("layer_norm"), x)
 	dense := p.In("DenseReluDense")
+
 	var h *Node // [B, T, ff]
 	if m.gated {
 		gate := nn.Activate(m.activation, m.linear(dense.In("wi_0").As(nn.Gate), y, m.DFF, m.DModel))
@@ -104,6 +119,7 @@ func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	} else {
 		h = nn.Activate(m.activation, m.linear(dense.In("wi").As(nn.Up), y, m.DFF, m.DModel))
 	}
+
 	a := m.linear(dense.In("wo").As(nn.Down), h, m.DModel, m.DFF)
 	return nn.AddResidual(p, nn.Residual{X: x, A: a, FeedForward: true})
 }
