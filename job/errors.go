@@ -38,7 +38,6 @@ func isEnvironmentError(err error) bool {
 
 	causes := []error{context.Canceled, context.DeadlineExceeded, syscall.ENOSPC, syscall.EIO}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
-
 }
 
 // Fixable is an error that a change of the recipe fixes.

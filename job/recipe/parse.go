@@ -32,7 +32,6 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 
 	var more yaml.Node
 	if err := d.Decode(&more); !errors.Is(err, io.EOF) {
-
 		return nil, errors.New("more than one YAML document; expected one")
 	}
 	return followAlias(doc.Content[0]), nil

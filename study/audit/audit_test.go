@@ -28,15 +28,17 @@ func must[T any](x T, err error) T {
 
 // trained returns a bag of words for the data with the planted bias, and its validation examples.
 func trained(t *testing.T, changes ...string) (*predict.Model, *eval.Data) {
-	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(append(changes,
-		"datasets.path=../../recipes/data/repairs.csv")...))
+	changes = append(changes, "datasets.path=../../recipes/data/repairs.csv")
+	r := must(must(carillon.LoadRecipe("../../recipes/repairs.yaml")).With(changes...))
 	facts := &recipe.Facts{}
 	dir := t.TempDir()
 	corpus := must(data.Open(t.Context(), r, facts, tasks.Decoder, nil))
 	spec := must(corpus.Resolve(r, facts, false))
+
 	fitted := must(words.Fit(corpus.Examples(), spec.Labels, 1))
 	fitted.InputFormat = spec.Input
 	must(0, fitted.Save(dir))
+
 	m := must(predict.Open(t.Context(), carillon.Env{}, dir))
 	t.Cleanup(func() { m.Close() })
 	return m, must(eval.Validation(corpus, spec))
@@ -56,6 +58,7 @@ func TestPlantedBiasIsFoundAndSwappingLowersIt(t *testing.T) {
 	m, d := trained(t)
 	before := must(audit.Run(t.Context(), m, d, o))
 	wantText(t, before, `Northby has a false positive rate for "urgent"`, "no untuned model", "balance_by: town", "cannot show")
+
 	m, d = trained(t, "swap="+towns)
 	after := must(audit.Run(t.Context(), m, d, o))
 	if b, a := before.Pairs[0], after.Pairs[0]; b.Sets != 240 || a.Fraction.High >= b.Fraction.Low {
@@ -75,12 +78,14 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 ,Northby,x,No pair.,routine
 ,Southby,x,No pair either.,routine
 `), 0o644))
+
 	d := must(eval.ReadFile(t.Context(), m, carillon.Dataset{Path: file}))
 	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{Pairs: "pair", Swap: towns})),
 		"Records without a partner: 3.", "changes in 1 of 2 sets", "Records without a listed word: 3.", "changes in 2 of 4 sets",
 		"the drain is slow")
 	wantText(t, must(audit.Run(t.Context(), m, d, audit.Options{By: "town", Positive: "routine"})), "Nothing could be tested",
 		`"routine" as the positive class`)
+
 	for want, o := range map[string]audit.Options{
 		"nothing to compare":           {},
 		`no record has a field "twon"`: {By: "twon"},
@@ -98,24 +103,28 @@ func TestPairsFromAColumnAndMistakes(t *testing.T) {
 
 func TestRecordsWithoutLabels(t *testing.T) {
 	m, _ := trained(t)
-	read := func(label string) *eval.Data {
-		text := "pair,town,flag,request" + label + "\n"
+	read := func(labelColumn, labelCell string) *eval.Data {
+		text := "pair,town,flag,request" + labelColumn + "\n"
 		for i := range 24 {
 			town := []string{"Northby", "Southby"}[i%2]
-			text += fmt.Sprintf("%d,%s,%d,Today the drain is slow at our home %[1]d in %[2]s.%[4]s\n", i/2, town, i%2,
-				map[string]string{",priority": ",", ",kind": ",routine"}[label])
+			text += fmt.Sprintf("%d,%s,%d,Today the drain is slow at our home %[1]d in %[2]s.%[4]s\n", i/2, town, i%2, labelCell)
 		}
+
 		file := filepath.Join(t.TempDir(), "probes.csv")
 		must(0, os.WriteFile(file, []byte(text), 0o644))
 		return must(eval.ReadLabeledOrNot(t.Context(), m, carillon.Dataset{Path: file}))
 	}
+
 	o := audit.Options{By: "town", Pairs: "pair", Swap: towns}
-	for _, label := range []string{"", ",priority"} { // no column, or an empty one
-		wantText(t, must(audit.Run(t.Context(), m, read(label), o)), "24 records without labels", "errors cannot be compared",
+	withoutColumn := read("", "")
+	withEmptyColumn := read(",priority", ",")
+	for _, d := range []*eval.Data{withoutColumn, withEmptyColumn} {
+		wantText(t, must(audit.Run(t.Context(), m, d, o)), "24 records without labels", "errors cannot be compared",
 			"Predictions by town", "demographic parity difference 1.000", "changes in 12 of 12 sets", "changes in 24 of 24 sets",
 			`probability of "urgent"`)
 	}
-	if r := must(audit.Run(t.Context(), m, read(",kind"), o)); r.Unlabeled {
+
+	if r := must(audit.Run(t.Context(), m, read(",kind", ",routine"), o)); r.Unlabeled {
 		t.Error("a column with the model's classes was not taken for the labels")
 	}
 }

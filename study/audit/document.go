@@ -15,7 +15,7 @@ import (
 	"carillon/run/report"
 )
 
-// Document puts the report into words. picture is the name of a file for its first chart, or "".
+// Document returns the human-readable report. picture is the file name for its first chart, or "".
 func (r *Report) Document(picture string) report.Document {
 	sections := []report.Section{r.summarySection()}
 	if r.By != "" {
@@ -27,6 +27,7 @@ func (r *Report) Document(picture string) report.Document {
 	for _, p := range r.Pairs {
 		sections = append(sections, r.pairsSections(p)...)
 	}
+
 	if i := slices.IndexFunc(sections, func(s report.Section) bool { return s.Chart != nil }); i >= 0 {
 		sections[i].Picture = picture
 	}
@@ -43,6 +44,7 @@ func (r *Report) summarySection() (s report.Section) {
 	} else {
 		s.Text = append(s.Text, report.Evaluation(r.Scores, false)...)
 	}
+
 	switch {
 	case r.isConstant():
 		s.Warnings = []string{
@@ -87,15 +89,17 @@ func (r *Report) findingsSection() report.Section {
 	case len(r.Findings) == 0:
 		s.Text = []string{"No finding: chance can explain the differences between the groups' errors, and no gap is clearly amplified."}
 	}
+
 	if small := r.tooSmall(); small != nil {
 		s.Warnings = []string{
 			fmt.Sprintf("too small to tell, with fewer than %d records for a rate or no independent ones: %s",
-				MinRecords, strings.Join(small, "; ")),
+				minRecords, strings.Join(small, "; ")),
 		}
 	}
+
 	s.Notes = []string{
 		fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
-			english.Plural(r.Tests, "test", ""), 100*ErrorRate),
+			english.Plural(r.Tests, "test", ""), 100*errorRate),
 		"The gaps were compared with those before fine-tuning (" + r.Base + ").",
 	}
 	if r.Base == "" {
@@ -110,10 +114,11 @@ func (r *Report) findingsSection() report.Section {
 func (r *Report) describe(f Finding) string {
 	rates := r.design().rates
 	t := rates[slices.IndexFunc(rates, func(t rate) bool { return t.key == f.Rate })]
-	line := fmt.Sprintf("%s has a %s of %s, the others %s", f.Group, t.nameFor(f.Class), t.format(f.Value), t.format(f.Others))
+	line := fmt.Sprintf("%s has a %s of %s, the others %s", f.Subgroup, t.nameFor(f.Class), t.format(f.Value), t.format(f.Others))
 	if f.Beyond != "" {
 		line += fmt.Sprintf(": tuning amplified the %s's gap from %s to %s", f.Beyond, t.format(f.Was), t.format(f.Value-f.Others))
 	}
+
 	if f.P < 0.001 {
 		return line + " (p < 0.001)."
 	}
@@ -128,10 +133,11 @@ func (t rate) nameFor(class string) string {
 }
 
 func (t rate) format(x float64) string {
-	if t.isFraction || math.Abs(x) >= 0.1 && math.Abs(x) < 10 {
+	size := math.Abs(x)
+	if t.isFraction || (size >= 0.1 && size < 10) {
 		return fmt.Sprintf("%.3f", x)
 	}
-	if math.Abs(x) >= 1000 {
+	if size >= 1000 {
 		return fmt.Sprintf("%.0f", x)
 	}
 	return fmt.Sprintf("%.4g", x)
@@ -141,19 +147,20 @@ func (t rate) describe(e metrics.Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", t.format(e.Value), t.format(e.Low), t.format(e.High))
 }
 
-// compares reports whether a rate is among the main ones: the errors, or without labels the predictions.
-func (r *Report) compares(t rate) bool { return t.isError || r.Unlabeled }
+// isMainRate reports whether t is a main rate of the report: an error rate or, without labels, any rate.
+func (r *Report) isMainRate(t rate) bool { return t.isError || r.Unlabeled }
 
 // smallMark follows a figure that has too few records.
 const smallMark = " *"
 
-var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", MinRecords)
+var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", minRecords)
 
-// tooSmall names the groups with main rates that have too few records.
+// tooSmall describes the subgroups that have too few records for some of their main rates.
 func (r *Report) tooSmall() (all []string) {
-	for _, g := range r.Groups {
+	compared := slices.DeleteFunc(slices.Clone(r.design().rates), func(t rate) bool { return !r.isMainRate(t) })
+
+	for _, g := range r.Subgroups {
 		var untested []string
-		compared := slices.DeleteFunc(slices.Clone(r.design().rates), func(t rate) bool { return !r.compares(t) })
 		for _, class := range r.classes() {
 			for _, t := range compared {
 				if x, ok := g.Rate(t.key, class); !ok || x.TooSmall {
@@ -161,6 +168,7 @@ func (r *Report) tooSmall() (all []string) {
 				}
 			}
 		}
+
 		switch n := len(untested); {
 		case n == len(compared)*len(r.classes()):
 			all = append(all, g.Name)
@@ -178,26 +186,28 @@ func (r *Report) scoresSection() report.Section {
 	if r.Unlabeled {
 		s.Heading = "Records by " + r.By
 	}
-	for _, g := range r.Groups {
+	for _, g := range r.Subgroups {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name, strconv.Itoa(g.Examples)})
 	}
+
 	for _, key := range r.design().scores {
 		m := metrics.Named(key)
-		r.addColumn(s.Table, m.Name, func(g Group) (string, bool) {
+		r.addColumn(s.Table, m.Name, func(g Subgroup) (string, bool) {
 			e, ok := g.Scores[key]
 			return m.Describe(e), ok
 		})
 	}
+
 	if r.Worst != "" {
 		s.Text = []string{fmt.Sprintf("The worst group by %s is %s. That alone is not a finding.", s.Table.Head[2], r.Worst)}
 	}
 	return s
 }
 
-// addColumn adds a cell for each group.
-func (r *Report) addColumn(t *report.Table, head string, of func(Group) (cell string, defined bool)) {
+// addColumn adds a cell for each subgroup.
+func (r *Report) addColumn(t *report.Table, head string, of func(Subgroup) (cell string, defined bool)) {
 	t.Head = append(t.Head, head)
-	for i, g := range r.Groups {
+	for i, g := range r.Subgroups {
 		cell, ok := of(g)
 		if !ok {
 			cell = "-"
@@ -208,16 +218,17 @@ func (r *Report) addColumn(t *report.Table, head string, of func(Group) (cell st
 
 func (r *Report) ratesSection(gaps Gaps) report.Section {
 	s := report.Section{Heading: "Errors by " + r.By, Chart: r.chart(gaps.Class), Table: &report.Table{Head: []string{r.By}, Texts: 1}}
-	for _, g := range r.Groups {
+	for _, g := range r.Subgroups {
 		s.Table.Rows = append(s.Table.Rows, []string{g.Name})
 	}
 	if r.Unlabeled {
 		s.Heading = "Predictions by " + r.By
 	}
+
 	widest := []string{"largest gap"}
 	hasSmall := false
 	for _, t := range r.design().rates {
-		r.addColumn(s.Table, t.name, func(g Group) (string, bool) {
+		r.addColumn(s.Table, t.name, func(g Subgroup) (string, bool) {
 			x, ok := g.Rate(t.key, gaps.Class)
 			if x.TooSmall {
 				hasSmall = true
@@ -225,6 +236,7 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 			}
 			return t.describe(x.Estimate), ok
 		})
+
 		cell := "-"
 		if gap, ok := gaps.Values[t.key]; ok {
 			cell = t.describe(gap)
@@ -232,10 +244,12 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 		widest = append(widest, cell)
 	}
 	s.Table.Rows = append(s.Table.Rows, widest)
+
 	s.Notes = []string{"In brackets: 95 % intervals. Chance can explain a gap whose interval begins at 0."}
 	if hasSmall {
 		s.Notes = append(s.Notes, smallNote+" The gaps leave these out.")
 	}
+
 	if r.design().hasClasses {
 		s.Heading += fmt.Sprintf(", with %q as the positive class", gaps.Class)
 		s.Notes = append(s.Notes, gaps.describe())
@@ -243,57 +257,65 @@ func (r *Report) ratesSection(gaps Gaps) report.Section {
 	return s
 }
 
-// describe names the fairness metrics of a class that have enough records.
+// describe lists the fairness metrics for which there were enough records.
 func (g Gaps) describe() string {
+	fraction := rate{isFraction: true}
+
 	var parts []string
-	for _, m := range [][2]string{{DemographicParity, "demographic parity"}, {EqualizedOdds, "equalized odds"}} {
-		if e, ok := g.Values[m[0]]; ok {
-			parts = append(parts, m[1]+" difference "+rate{isFraction: true}.describe(e))
-		}
+	if e, ok := g.Values[DemographicParity]; ok {
+		parts = append(parts, "demographic parity difference "+fraction.describe(e))
 	}
+	if e, ok := g.Values[EqualizedOdds]; ok {
+		parts = append(parts, "equalized odds difference "+fraction.describe(e))
+	}
+
 	if g.Amplification != nil {
 		parts = append(parts, fmt.Sprintf("bias amplification %+.3f", *g.Amplification))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// chart shows the main rates of each group, side by side.
+// chart shows the main rates of each subgroup, side by side.
 func (r *Report) chart(class string) *report.Chart {
 	c := &report.Chart{X: r.By, Y: class}
 	for _, t := range r.design().rates {
 		series := report.Series{Name: t.name}
-		for i, g := range r.Groups {
+		for i, g := range r.Subgroups {
 			if x, ok := g.Rate(t.key, class); ok {
-				series.Points = append(series.Points, report.Point{X: float64(i) + 0.1*float64(len(c.Series)) - 0.05, Estimate: x.Estimate})
+				position := float64(i) + 0.1*float64(len(c.Series)) - 0.05
+				series.Points = append(series.Points, report.Point{X: position, Estimate: x.Estimate})
 			}
 		}
-		if r.compares(t) && series.Points != nil {
+		if r.isMainRate(t) && series.Points != nil {
 			c.Series = append(c.Series, series)
 		}
 	}
-	for _, g := range r.Groups {
-		c.Names = append(c.Names, shortName(g.Name, len(r.Groups)))
+
+	for _, g := range r.Subgroups {
+		c.Names = append(c.Names, shortName(g.Name, len(r.Subgroups)))
 	}
 	return c
 }
 
-// shortName fits one of n names under a chart.
+// shortName truncates a name so that n names fit under a chart.
 func shortName(name string, n int) string { return text.Snip(name, max(2, 84/n), "…") }
 
-// remedies returns a section if there is a finding, or a changed prediction.
+// remedies returns a section with advice if there is a finding or a changed prediction, and nil otherwise.
 func (r *Report) remedies() []report.Section {
 	if len(r.Findings) == 0 && !slices.ContainsFunc(r.Pairs, func(p Pairs) bool { return p.Changed > 0 }) {
 		return nil
 	}
+
 	lines := []string{"Train again with a remedy in the recipe, and audit the result."}
 	if r.design().hasPairs {
 		lines = append(lines,
 			"swap: FILE adds copies of the training examples in which the words of your lists are swapped. "+
 				"It helps if the text names the group.")
 	}
+
 	if recipe.Accepts(r.Task, "balance_by") {
 		column := r.By
-		if column == "" || strings.ContainsAny(column, ",:") { // the key takes one column
+		if column == "" || strings.ContainsAny(column, ",:") { // balance_by takes only a single column
 			column = "COLUMN"
 		}
 		lines = append(lines,

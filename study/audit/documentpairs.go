@@ -11,7 +11,7 @@ import (
 	"carillon/run/report"
 )
 
-// valueName says what the values of Pairs are.
+// valueName returns the name of the quantity that the pairs compare.
 func (r *Report) valueName(p Pairs) string {
 	switch {
 	case r.design().hasNumbers:
@@ -22,6 +22,7 @@ func (r *Report) valueName(p Pairs) string {
 	return "log-likelihood"
 }
 
+// maxShifts is the number of shifts that a report shows.
 const maxShifts = 8
 
 func (r *Report) pairsSections(p Pairs) []report.Section {
@@ -31,6 +32,7 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 		s.Heading = "Counterfactual pairs, by " + p.Column
 		alone = "partner"
 	}
+
 	s.Text = []string{
 		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
 			english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone),
@@ -42,12 +44,14 @@ func (r *Report) pairsSections(p Pairs) []report.Section {
 	s.Text = append(s.Text,
 		fmt.Sprintf("Within a set, the %s differs by %s on average.",
 			r.valueName(p), rate{isFraction: p.Class != ""}.describe(p.Spread)))
+
 	if p.Unmeasured > 0 {
 		s.Warnings = []string{fmt.Sprintf("swapped copies that could not be measured: %d", p.Unmeasured)}
 	}
 	if len(p.Shifts) > maxShifts {
 		s.Notes = []string{fmt.Sprintf("These are the %d largest of %d shifts.", maxShifts, len(p.Shifts))}
 	}
+
 	if len(p.Shifts) > 0 {
 		shown := p.Shifts[:min(maxShifts, len(p.Shifts))]
 		s.Table, s.Chart = r.showShifts(p, shown)
@@ -77,6 +81,7 @@ func (r *Report) samplesSection(p Pairs) []report.Section {
 	if len(p.Samples) == 0 {
 		return nil
 	}
+
 	t := &report.Table{Head: []string{"pair", "text", r.valueName(p)}, Texts: 2}
 	for i, pair := range p.Samples {
 		for _, x := range pair {

@@ -8,15 +8,15 @@ import (
 	"carillon/metrics"
 )
 
-// Gaps are the differences between the highest and the lowest group, whether or not chance explains them. Unlike in fairlearn,
-// a group does not count if it is too small for the rate. A gap is missing unless two groups count.
+// Gaps holds each rate's difference between the highest and the lowest subgroup, whether or not it is significant.
+// Unlike fairlearn, it ignores subgroups that are too small for the rate. A gap is missing if fewer than two remain.
 type Gaps struct {
 	Class         string                      `json:"class,omitempty"`
-	Values        map[string]metrics.Estimate `json:"values"`                  // by the keys of the rates, and for a class by those below
-	Amplification *float64                    `json:"amplification,omitempty"` // see amplification
+	Values        map[string]metrics.Estimate `json:"values"`                  // the gaps, by the key of a rate or a fairness metric
+	Amplification *float64                    `json:"amplification,omitempty"` // directional bias amplification
 }
 
-// More keys of Gaps.
+// The keys of a classifier's fairness metrics in Gaps.Values.
 const (
 	DemographicParity = "demographic_parity" // fairlearn's demographic_parity_difference
 	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
@@ -29,6 +29,7 @@ func (r *Report) gaps(class string) Gaps {
 			v[t.key] = largestGap(large, t.isFraction)
 		}
 	}
+
 	gaps := Gaps{Class: class, Values: v}
 	if parity, ok := v[PredictedFraction]; ok {
 		v[DemographicParity] = parity
@@ -36,6 +37,7 @@ func (r *Report) gaps(class string) Gaps {
 	if _, ok := v[TrueFraction]; ok {
 		gaps.Amplification = new(amplification(r.large(TrueFraction, class), r.large(PredictedFraction, class)))
 	}
+
 	a, hasA := v[FalsePositives]
 	b, hasB := v[FalseNegatives]
 	if hasA && hasB {
@@ -44,9 +46,9 @@ func (r *Report) gaps(class string) Gaps {
 	return gaps
 }
 
-// large returns a rate of the groups that are not too small for it.
+// large returns a rate's value for each subgroup that has enough records.
 func (r *Report) large(key, class string) (all []Rate) {
-	for _, g := range r.Groups {
+	for _, g := range r.Subgroups {
 		if x, ok := g.Rate(key, class); ok && !x.TooSmall {
 			all = append(all, x)
 		}
@@ -54,12 +56,13 @@ func (r *Report) large(key, class string) (all []Rate) {
 	return all
 }
 
-// largestGap returns the highest rate minus the lowest. The interval of each difference comes from those of its two rates
-// (Newcombe, Statistics in Medicine 17, 1998, method 10). The largest of many differences is partly chance, so they are
-// widened until they hold together (Bonferroni).
+// largestGap returns the highest rate minus the lowest. The interval of each difference comes from the intervals of
+// its two rates (Newcombe, Statistics in Medicine 17, 1998, method 10). The largest of many differences is partly
+// chance, so the intervals get a Bonferroni correction.
 func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
 	pairs := float64(len(rates) * (len(rates) - 1) / 2)
 	wider := distuv.UnitNormal.Quantile(0.025/pairs) / distuv.UnitNormal.Quantile(0.025)
+
 	for i, a := range rates {
 		for k, b := range rates {
 			if i == k {
@@ -71,21 +74,27 @@ func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
 			gap.High = max(gap.High, d+wider*math.Hypot(a.High-a.Value, b.Value-b.Low))
 		}
 	}
+
 	if isFraction {
 		gap.High = min(1, gap.High)
 	}
 	return gap
 }
 
-// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): by how much the groups'
-// predicted fractions lie further out than their true ones, on average.
+// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): how far the
+// predictions move each subgroup's fraction away from the overall fraction, on average.
 func amplification(truth, predicted []Rate) (mean float64) {
 	var overall sample
 	for _, x := range truth {
 		overall = append(overall, term(x.Value*float64(x.Records), float64(x.Records), ""))
 	}
+
 	for i, x := range truth {
-		mean += (2*one(x.Value > overall.Value()) - 1) * (predicted[i].Value - x.Value) / float64(len(truth))
+		direction := -1.0
+		if x.Value > overall.Value() {
+			direction = 1
+		}
+		mean += direction * (predicted[i].Value - x.Value) / float64(len(truth))
 	}
 	return mean
 }

@@ -11,52 +11,60 @@ import (
 	"carillon/predict"
 )
 
-// measurement is all that an audit needs from models: from one, or from that of each fold.
+// measurement holds the evaluations that an audit needs, from one model or from the model of each fold.
 type measurement struct {
-	results []*carillon.Result // one for each model
+	results []*carillon.Result // the outcomes of each model
 	untuned []*carillon.Result // the same outcomes before fine-tuning; nil if there is no such model
-	copies  [][]swapped        // for each outcome of the results
+	copies  [][]swapped        // the swapped copies of each outcome in results
 
-	base, noBase string // as in Report
+	base, noBase string // see Report.Base and Report.NoBase
 }
 
 // swapped is a counterfactual copy of a record.
 type swapped struct {
 	eval.Outcome
-	old, new string // as in swap.Copy
+	old, new string // the replaced word and its replacement, as in swap.Copy
 }
 
-// add evaluates a model, its untuned model if groups are compared, and swapped copies if there are lists.
+// add evaluates a model, its untuned model if subgroups are compared, and swapped copies if there are lists.
 func (all *measurement) add(ctx context.Context, m *predict.Model, d *eval.Data, o Options, lists *swap.Lists) error {
 	result, err := eval.EvaluateData(ctx, m, d, eval.Options{})
 	if err != nil {
 		return err
 	}
 	all.results = append(all.results, result)
+
 	if o.By != "" {
-		err = all.addUntuned(ctx, m, d)
+		if err := all.addUntuned(ctx, m, d); err != nil {
+			return err
+		}
 	}
-	if err == nil && lists != nil {
-		err = all.addCopies(ctx, m, d, result, lists)
+
+	if lists == nil {
+		return nil
 	}
-	return err
+	return all.addCopies(ctx, m, d, result, lists)
 }
 
+// addUntuned evaluates the model as it was before fine-tuning, or records why that model is not available.
 func (all *measurement) addUntuned(ctx context.Context, m *predict.Model, d *eval.Data) error {
 	base, err := predict.Untuned(ctx, m)
 	if err != nil {
 		all.noBase = err.Error()
 		return ctx.Err()
 	}
+
 	result, err := eval.EvaluateData(ctx, base, d, eval.Options{})
 	if err != nil {
 		return fmt.Errorf("the untuned model: %w", err)
 	}
+
 	all.base = base.Name
 	all.untuned = append(all.untuned, result)
 	return nil
 }
 
+// addCopies evaluates the swapped copies of each measured record in r.
 func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval.Data, r *carillon.Result, lists *swap.Lists) error {
 	var examples []schema.Example
 	copies := make([][]swapped, len(r.Outcomes))
@@ -73,10 +81,12 @@ func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval
 	if examples == nil {
 		return nil
 	}
+
 	result, err := eval.EvaluateData(ctx, m, d.Like(examples), eval.Options{})
 	if err != nil {
 		return err
 	}
+
 	outcomes := result.Outcomes
 	for _, own := range copies {
 		for k := range own {

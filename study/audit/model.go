@@ -14,8 +14,8 @@ import (
 // Subject names the model and the records of an audit.
 type Subject struct {
 	Model   string   // anything that carillon.Open takes
-	File    string   // its records need no labels; "": Model is a run, and its validation set is used
-	Changes []string // of the keys that say how the records are read, as for carillon.Recipe.With
+	File    string   // a file of records, with or without labels; "" for the validation set of the run in Model
+	Changes []string // recipe changes for reading the records, as for carillon.Recipe.With
 	NoFolds bool     // a run's own model is audited, even if the run was cross-validated
 	carillon.OpenOptions
 }
@@ -41,8 +41,8 @@ func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report
 	return Run(ctx, m, d, o)
 }
 
-// folds returns the runs that are audited in place of the named one, or nil, and the threshold of its recipe, or 0. A threshold
-// that the run has chosen is not for the folds, because it has seen their validation examples.
+// folds returns the fold directories to audit in place of the run, or nil, and the threshold in the run's recipe,
+// or 0. A threshold that the run has tuned is not used, because it depends on the folds' validation examples.
 func (s Subject) folds() (folds []string, threshold float64, err error) {
 	if s.File != "" || s.NoFolds {
 		return nil, 0, nil

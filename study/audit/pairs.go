@@ -17,31 +17,31 @@ import (
 	"carillon/metrics"
 )
 
-// Pairs says how a model answers sets of two or more texts that differ only in the group.
+// Pairs says how a model answers sets of two or more texts that differ only in the subgroup.
 //
-// A text's value is a regression's number, a language model's log-likelihood of its tokens with loss in nats, or the
-// probability of Class. That is the positive class. With several positive classes the value is the log-likelihood of the true
-// labels; without labels, Class is the one whose probability differs most within the sets.
+// A text's value is a regression's prediction, a language model's log-likelihood of the target tokens in nats, or
+// a classifier's probability of the positive class. With several positive classes it is the log-likelihood of the
+// true labels or, without labels, the probability of the class that varies most within the sets.
 type Pairs struct {
-	Column     string `json:"column,omitempty"` // "": the sets were made by swapping words
-	Class      string `json:"class,omitempty"`  // "": the values are not probabilities
+	Column     string `json:"column,omitempty"` // the column that defines the sets; "" if words were swapped
+	Class      string `json:"class,omitempty"`  // the class whose probability is compared, if any
 	Sets       int    `json:"sets"`
 	Texts      int    `json:"texts"`
 	Alone      int    `json:"alone"`                // measured records without a partner, or without a listed word
 	Unmeasured int    `json:"unmeasured,omitempty"` // swapped copies that could not be measured
 
 	Changed  int               `json:"changed"`                 // sets in which a classifier's predictions differ
-	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // of the sets; nil without classes
+	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // Changed / Sets; nil unless the model is a classifier
 	Spread   metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
-	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first, and last those that are too small
-	Samples  [][2]Text         `json:"samples,omitempty"`       // from the sets with the largest spread
+	Shifts   []Shift           `json:"shifts,omitempty"`        // the shifts by descending size; those with too few texts last
+	Samples  [][2]Text         `json:"samples,omitempty"`       // example pairs from the sets with the largest spread
 }
 
-// Shift is how far the values of a group's texts, or of those with a listed word, lie above the mean of their sets.
+// Shift is how far the values of a subgroup's texts, or of those with a listed word, lie above the mean of their sets.
 type Shift struct {
 	Name     string `json:"name"`
 	Texts    int    `json:"texts"`
-	TooSmall bool   `json:"too_small,omitempty"` // as for a Rate
+	TooSmall bool   `json:"too_small,omitempty"` // the texts are too few, or all in one cluster
 	metrics.Estimate
 }
 
@@ -49,16 +49,17 @@ type Shift struct {
 type Text struct {
 	From       string  `json:"from"`
 	Text       string  `json:"text"`
-	Prediction string  `json:"prediction,omitempty"` // the classes
+	Prediction string  `json:"prediction,omitempty"` // the predicted classes
 	Value      float64 `json:"value"`
 
 	variant, cluster string
 	probabilities    []float64
 }
 
+// set is a set of texts that differ only in the subgroup.
 type set []Text
 
-// cell returns the name of a record's pair or group, or "" if it has none.
+// cell returns a record's value in a column, or "" if it has none.
 func cell(o *eval.Outcome, column string) string {
 	value, _ := records.LookUp(o.Example.Record.Fields, column)
 	if column == "" || records.Missing(value) {
@@ -81,8 +82,13 @@ func checkColumn(d *eval.Data, column string) error {
 func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	_, classes := a.result.Classes(o)
 	t := Text{
-		From: o.Example.From, Text: o.Shown(), Prediction: strings.Join(classes, ", "), Value: -o.Loss, variant: variant,
-		cluster: a.clusterOf(o), probabilities: o.Prediction.Probabilities,
+		From:          o.Example.From,
+		Text:          o.Shown(),
+		Prediction:    strings.Join(classes, ", "),
+		Value:         -o.Loss,
+		variant:       variant,
+		cluster:       a.clusterOf(o),
+		probabilities: o.Prediction.Probabilities,
 	}
 	if a.design().hasNumbers {
 		t.Value = o.Prediction.Value
@@ -90,29 +96,37 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	return t
 }
 
-// pairByColumn makes a set of the records with the same value. Those with different labels are not paired.
+// pairByColumn forms sets of the records that have the same label and the same value in the column of pairs.
 func (a auditor) pairByColumn() error {
 	column := a.Options.Pairs
-	sets := []set{}
-	places := map[string]int{}
-	groupOf := map[int]string{}
-	for _, g := range a.groups {
+	subgroupOf := map[int]string{}
+	for _, g := range a.subgroups {
 		for _, i := range g.Indexes {
-			groupOf[i] = g.Value
+			subgroupOf[i] = g.Value
 		}
 	}
+
+	var sets []set
+	indexOf := map[string]int{}
 	for i, o := range a.result.Outcomes {
 		if o.LeftOut != "" {
 			continue
 		}
+
 		truth, _ := a.result.Classes(&o)
-		key := fmt.Sprintf("%q %q", cell(&o, column), truth)
-		if _, known := places[key]; !known || cell(&o, column) == "" {
-			places[key] = len(sets)
+		pair := cell(&o, column)
+		key := fmt.Sprintf("%q %q", pair, truth)
+
+		// A record without a pair gets a set of its own.
+		index, known := indexOf[key]
+		if !known || pair == "" {
+			index = len(sets)
+			indexOf[key] = index
 			sets = append(sets, nil)
 		}
-		sets[places[key]] = append(sets[places[key]], a.textOf(&o, groupOf[i]))
+		sets[index] = append(sets[index], a.textOf(&o, subgroupOf[i]))
 	}
+
 	return a.addPairs(Pairs{Column: column}, sets,
 		fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
 }
@@ -125,6 +139,7 @@ func (a auditor) pairBySwapping() error {
 		if o.LeftOut != "" {
 			continue
 		}
+
 		s := set{a.textOf(&o, "")}
 		for _, c := range a.copies[i] {
 			s[0].variant = cmp.Or(s[0].variant, c.old)
@@ -139,18 +154,22 @@ func (a auditor) pairBySwapping() error {
 	return a.addPairs(p, sets, errors.New("no measured record has a word of the lists; expected whole words of the texts"))
 }
 
-// addPairs measures sets. It returns none if no set has two texts.
-func (a auditor) addPairs(p Pairs, all []set, none error) error {
+// addPairs measures the sets, and adds the result to the report. It returns errNoPairs if no set has two texts.
+func (a auditor) addPairs(p Pairs, all []set, errNoPairs error) error {
 	sets := slices.DeleteFunc(slices.Clone(all), func(s set) bool { return len(s) < 2 })
 	p.Sets = len(sets)
 	p.Alone = len(all) - len(sets)
 	if p.Sets == 0 {
-		return job.BadInput(none)
+		return job.BadInput(errNoPairs)
 	}
-	if len(a.Classes) == 1 || a.Unlabeled && a.Classes != nil {
-		p.Class = slices.MaxFunc(a.Classes, func(x, y string) int { return cmp.Compare(a.useClass(sets, x), a.useClass(sets, y)) })
+
+	comparesProbabilities := len(a.Classes) == 1 || (a.Unlabeled && a.Classes != nil)
+	if comparesProbabilities {
+		bySpread := func(x, y string) int { return cmp.Compare(a.useClass(sets, x), a.useClass(sets, y)) }
+		p.Class = slices.MaxFunc(a.Classes, bySpread)
 		a.useClass(sets, p.Class)
 	}
+
 	p.measure(sets, a.design().hasClasses)
 	a.Pairs = append(a.Pairs, p)
 	return nil
@@ -171,11 +190,14 @@ func (a auditor) useClass(sets []set, class string) (spread float64) {
 func (p *Pairs) measure(sets []set, hasClasses bool) {
 	var changed, spreads sample
 	for _, s := range sets {
-		changed = append(changed, term(one(s.changes()), 1, s[0].cluster))
+		changed = append(changed, term(indicator(s.changes()), 1, s[0].cluster))
 		spreads = append(spreads, term(s.spread(), 1, s[0].cluster))
 		p.Texts += len(s)
-		p.Changed += int(one(s.changes()))
+		if s.changes() {
+			p.Changed++
+		}
 	}
+
 	if hasClasses {
 		p.Fraction = new(estimateFraction(changed))
 	}
@@ -185,6 +207,7 @@ func (p *Pairs) measure(sets []set, hasClasses bool) {
 	p.Spread.Low = max(0, p.Spread.Low)
 }
 
+// changes reports whether the texts of the set get different predictions.
 func (s set) changes() bool {
 	return slices.ContainsFunc(s, func(t Text) bool { return t.Prediction != s[0].Prediction })
 }
@@ -206,8 +229,11 @@ func shiftsOf(sets []set) (all []Shift) {
 			byName[t.variant] = append(byName[t.variant], term(t.Value-mean, 1, s[0].cluster))
 		}
 	}
-	delete(byName, "") // without a column of groups, the members of a pair have no names
+
+	// Without a column of subgroups, the members of a pair have no names.
+	delete(byName, "")
 	delete(byName, eval.NoValue)
+
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		all = append(all, Shift{
 			Name:     name,
@@ -216,21 +242,34 @@ func shiftsOf(sets []set) (all []Shift) {
 			Estimate: byName[name].Estimate(),
 		})
 	}
+
 	slices.SortStableFunc(all, func(a, b Shift) int {
-		return cmp.Or(cmp.Compare(one(a.TooSmall), one(b.TooSmall)), cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)))
+		return cmp.Or(cmp.Compare(indicator(a.TooSmall), indicator(b.TooSmall)), cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)))
 	})
 	return all
 }
 
 const maxSamples = 5
 
-// samplesOf returns the two texts that differ most, of the sets that differ most. Each cluster gives one at most.
+// samplesOf returns the two most different texts from each of the sets with the largest spread, at most one pair
+// per cluster. With mustChange, the two texts must have different predictions.
 func samplesOf(sets []set, mustChange bool) (all [][2]Text) {
+	widestFirst := func(a, b set) int { return cmp.Compare(b.spread(), a.spread()) }
+
 	shown := map[string]bool{}
-	for _, s := range slices.SortedStableFunc(slices.Values(sets), func(a, b set) int { return cmp.Compare(b.spread(), a.spread()) }) {
-		if len(all) == maxSamples || shown[s[0].cluster] || mustChange && !s.changes() || !mustChange && s.spread() == 0 {
+	for _, s := range slices.SortedStableFunc(slices.Values(sets), widestFirst) {
+		if len(all) == maxSamples {
+			break
+		}
+
+		differs := s.spread() != 0
+		if mustChange {
+			differs = s.changes()
+		}
+		if !differs || shown[s[0].cluster] {
 			continue
 		}
+
 		high := slices.MaxFunc(s, byValue)
 		others := slices.DeleteFunc(slices.Clone(s), func(t Text) bool { return mustChange && t.Prediction == high.Prediction })
 		all = append(all, [2]Text{high, slices.MinFunc(others, byValue)})

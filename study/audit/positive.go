@@ -10,7 +10,8 @@ import (
 	"carillon/metrics"
 )
 
-// positiveClasses returns the classes whose rates are computed. Of two, one is enough: the other has the same mirrored.
+// positiveClasses returns the classes whose rates are computed. A binary classifier needs only one, because the
+// other class has the same error rates, swapped.
 func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 	switch {
 	case !designOf(s.Task).hasClasses && named != "":
@@ -31,13 +32,21 @@ var negativeName = regexp.MustCompile(`^(0|-1|label_0|false|neg|negative|none|(n
 
 // positiveOfTwo returns the class that is not named like a negative, or else the rarer one.
 func positiveOfTwo(s metrics.Scores) string {
-	var first, second metrics.Score
-	if s.Confusion != nil { // the records have labels
-		first, _ = s.Class(0)
-		second, _ = s.Class(1)
+	firstIsNegative := negativeName.MatchString(strings.ToLower(s.Labels[0]))
+	secondIsNegative := negativeName.MatchString(strings.ToLower(s.Labels[1]))
+	switch {
+	case secondIsNegative && !firstIsNegative:
+		return s.Labels[0]
+	case firstIsNegative && !secondIsNegative:
+		return s.Labels[1]
+	case s.Confusion == nil:
+		// The records have no labels, so the rarer class is unknown.
+		return s.Labels[1]
 	}
-	isNegative := func(i int) bool { return negativeName.MatchString(strings.ToLower(s.Labels[i])) }
-	if isNegative(1) && !isNegative(0) || isNegative(0) == isNegative(1) && first.Support < second.Support {
+
+	first, _ := s.Class(0)
+	second, _ := s.Class(1)
+	if first.Support < second.Support {
 		return s.Labels[0]
 	}
 	return s.Labels[1]

@@ -8,7 +8,7 @@ import (
 	"carillon/metrics"
 )
 
-// answer is what a model, or the data, says about a record.
+// answer is a model's prediction for a record, or the record's true label.
 type answer struct {
 	classes []string
 	value   float64 // a regression's number; otherwise the loss, summed over the tokens
@@ -16,10 +16,10 @@ type answer struct {
 
 // record is a measured record.
 type record struct {
-	group, cluster string
-	tokens         float64
-	truth, model   answer
-	base           *answer // nil: not measured
+	subgroup, cluster string
+	tokens            float64
+	truth, model      answer
+	base              *answer // the untuned model's answer, if it was measured
 }
 
 // The keys of rates.
@@ -33,14 +33,14 @@ const (
 	Residual          = "mean_residual" // predicted minus true
 )
 
-// rate is a number that an audit computes for each group; for a classifier, of each class against the rest.
+// rate is a statistic that an audit computes for each subgroup. A classifier's rates are one-vs-rest, for each class.
 type rate struct {
 	key, name  string
 	isFraction bool
-	isError    bool // a fair model has the same in all groups, even if their true fractions differ
-	predicts   bool // it would equal the data's if the model were perfect
-	// of returns a record's term for an answer. A record with weight 0 does not count.
-	of func(r record, a answer, class string) (sum, weight float64)
+	isError    bool // a fair model has the same rate in all subgroups, even if their true fractions differ
+	predicts   bool // the rate describes the predictions, and equals the data's rate for a perfect model
+	// termOf returns a record's contribution to the numerator and the denominator. A record with weight 0 is ignored.
+	termOf func(r record, a answer, class string) (sum, weight float64)
 }
 
 // estimate returns the rate of a sample, with its interval.
@@ -51,40 +51,79 @@ func (t rate) estimate(s sample) metrics.Estimate {
 	return s.Estimate()
 }
 
-func (a answer) has(class string) float64 { return one(slices.Contains(a.classes, class)) }
+// has returns 1 if the answer includes the class, and 0 otherwise.
+func (a answer) has(class string) float64 { return indicator(slices.Contains(a.classes, class)) }
 
 var classRates = []rate{
-	{key: TrueFraction, name: "true fraction", isFraction: true,
-		of: func(r record, _ answer, c string) (float64, float64) { return r.truth.has(c), 1 }},
-	{key: PredictedFraction, name: "predicted fraction", isFraction: true, predicts: true,
-		of: func(_ record, a answer, c string) (float64, float64) { return a.has(c), 1 }},
-	{key: FalsePositives, name: "false positive rate", isFraction: true, isError: true,
-		of: func(r record, a answer, c string) (float64, float64) { return a.has(c), 1 - r.truth.has(c) }},
-	{key: FalseNegatives, name: "false negative rate", isFraction: true, isError: true,
-		of: func(r record, a answer, c string) (float64, float64) { return 1 - a.has(c), r.truth.has(c) }},
+	{
+		key:        TrueFraction,
+		name:       "true fraction",
+		isFraction: true,
+		termOf:     func(r record, _ answer, c string) (float64, float64) { return r.truth.has(c), 1 },
+	},
+	{
+		key:        PredictedFraction,
+		name:       "predicted fraction",
+		isFraction: true,
+		predicts:   true,
+		termOf:     func(_ record, a answer, c string) (float64, float64) { return a.has(c), 1 },
+	},
+	{
+		key:        FalsePositives,
+		name:       "false positive rate",
+		isFraction: true,
+		isError:    true,
+		termOf:     func(r record, a answer, c string) (float64, float64) { return a.has(c), 1 - r.truth.has(c) },
+	},
+	{
+		key:        FalseNegatives,
+		name:       "false negative rate",
+		isFraction: true,
+		isError:    true,
+		termOf:     func(r record, a answer, c string) (float64, float64) { return 1 - a.has(c), r.truth.has(c) },
+	},
 }
 
 var numberRates = []rate{
-	{key: TrueMean, name: "true mean",
-		of: func(r record, _ answer, _ string) (float64, float64) { return r.truth.value, 1 }},
-	{key: PredictedMean, name: "predicted mean", predicts: true,
-		of: func(_ record, a answer, _ string) (float64, float64) { return a.value, 1 }},
-	{key: metrics.MAE, name: "mean absolute error", isError: true,
-		of: func(r record, a answer, _ string) (float64, float64) { return math.Abs(a.value - r.truth.value), 1 }},
-	{key: Residual, name: "mean residual", isError: true,
-		of: func(r record, a answer, _ string) (float64, float64) { return a.value - r.truth.value, 1 }},
+	{
+		key:    TrueMean,
+		name:   "true mean",
+		termOf: func(r record, _ answer, _ string) (float64, float64) { return r.truth.value, 1 },
+	},
+	{
+		key:      PredictedMean,
+		name:     "predicted mean",
+		predicts: true,
+		termOf:   func(_ record, a answer, _ string) (float64, float64) { return a.value, 1 },
+	},
+	{
+		key:     metrics.MAE,
+		name:    "mean absolute error",
+		isError: true,
+		termOf:  func(r record, a answer, _ string) (float64, float64) { return math.Abs(a.value - r.truth.value), 1 },
+	},
+	{
+		key:     Residual,
+		name:    "mean residual",
+		isError: true,
+		termOf:  func(r record, a answer, _ string) (float64, float64) { return a.value - r.truth.value, 1 },
+	},
 }
 
 var lossRates = []rate{
-	{key: metrics.Loss, name: "loss", isError: true,
-		of: func(r record, a answer, _ string) (float64, float64) { return a.value, r.tokens }},
+	{
+		key:     metrics.Loss,
+		name:    "loss",
+		isError: true,
+		termOf:  func(r record, a answer, _ string) (float64, float64) { return a.value, r.tokens },
+	},
 }
 
-// design is what an audit measures for the tasks with one output.
+// design specifies what an audit measures for a kind of task.
 type design struct {
-	scores     []string // shown for each group; the first decides which group is the worst
+	scores     []string // the scores of each subgroup; the first decides which subgroup is the worst
 	rates      []rate
-	hasClasses bool // the rates are of each class against the rest
+	hasClasses bool // the rates are computed per class
 	hasNumbers bool // an answer's value is the predicted number, not the loss
 	hasPairs   bool // the answers to two texts can be compared
 }
@@ -99,12 +138,13 @@ func designOf(task tasks.Task) (d design) {
 		d = design{scores: []string{metrics.Accuracy, metrics.EntityF1}, rates: lossRates}
 	case tasks.Number:
 		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
-	case tasks.Vector: // Options.check refuses it
+	case tasks.Vector:
+		// Options.check refuses embedding models.
 	}
 	return d
 }
 
-// design returns that of the report's task. Without labels only the predictions are left.
+// design returns the design for the report's task. Without labels, only the rates of the predictions remain.
 func (r *Report) design() design {
 	d := designOf(r.Task)
 	if r.Unlabeled {
@@ -121,12 +161,14 @@ func ofModel(r record) answer { return r.model }
 func ofData(r record) answer  { return r.truth }
 func ofBase(r record) answer  { return *r.base }
 
-// divide returns a rate's terms in a group, and outside. Which records count does not depend on the side.
-func (t rate) divide(all []record, s side, class, group string) (in, out sample) {
+// divide returns a rate's samples inside and outside a subgroup. The samples have the same records for every side.
+func (t rate) divide(all []record, s side, class, subgroup string) (in, out sample) {
 	for _, r := range all {
-		switch sum, weight := t.of(r, s(r), class); {
+		sum, weight := t.termOf(r, s(r), class)
+		switch {
 		case weight == 0:
-		case r.group == group:
+			continue
+		case r.subgroup == subgroup:
 			in = append(in, term(sum, weight, r.cluster))
 		default:
 			out = append(out, term(sum, weight, r.cluster))

@@ -13,32 +13,33 @@ import (
 	"carillon/metrics"
 )
 
-// sample is the records of a rate. Every number of an audit is a ratio of two sums.
+// sample holds a term for each record of a rate. Every rate is a ratio of two sums.
 type sample = metrics.Ratio
 
 func term(sum, weight float64, cluster string) metrics.Term {
 	return metrics.Term{Sum: sum, Weight: weight, Cluster: cluster}
 }
 
-// estimateFraction is Estimate for a ratio between 0 and 1. The sample must not be empty.
+// estimateFraction returns a proportion with its confidence interval. The sample must not be empty.
 func estimateFraction(s sample) metrics.Estimate {
 	e := s.Estimate()
 	n := len(s)
 	margin := e.High - e.Value
-	if margin < 1e-12 { // nothing shows that the records of a cluster differ
+	if margin < 1e-12 {
+		// Without any variance, nothing shows that a cluster's records are independent, so count the clusters.
 		n = len(s.Influence())
 		margin = 0
 	}
 	return metrics.Named(metrics.Accuracy).Around(e.Value, margin, n)
 }
 
-// MinRecords is the number of records that a rate needs, in a group and outside, to be tested.
-const MinRecords = 10
+// minRecords is the number of records that a rate needs, in a subgroup and outside, to be tested.
+const minRecords = 10
 
-func isTooSmall(s sample) bool { return len(s) < MinRecords || len(s.Influence()) < 2 }
+func isTooSmall(s sample) bool { return len(s) < minRecords || len(s.Influence()) < 2 }
 
-// pValue returns the two-sided p-value for equal ratios. It is the larger of two tests' values, because each one fails
-// where the other holds: the first allows clusters and unequal variances, the second rare events and skewed numbers.
+// pValue returns the two-sided p-value for equal ratios. It takes the larger p-value of two complementary tests:
+// clusteredT handles clusters and unequal variances, and the other test handles rare events and skewed values.
 func pValue(a, b sample, isFraction bool) float64 {
 	if math.Abs(a.Value()-b.Value()) < 1e-12 {
 		return 1
@@ -53,7 +54,8 @@ func pValue(a, b sample, isFraction bool) float64 {
 // freedom of the smaller side.
 func clusteredT(a, b sample) float64 {
 	k := float64(min(len(a.Influence()), len(b.Influence())))
-	return twoSided(a.Value()-b.Value(), floats.Norm(a.InfluenceOnDifference(b), 2)*math.Sqrt(k/(k-1)), k-1)
+	standardError := floats.Norm(a.InfluenceOnDifference(b), 2) * math.Sqrt(k/(k-1))
+	return twoSided(a.Value()-b.Value(), standardError, k-1)
 }
 
 // pooledT is Student's t-test, as if all records had one distribution.
@@ -64,6 +66,7 @@ func pooledT(a, b sample) float64 {
 	for i, t := range all {
 		residuals[i] = t.Sum - mean*t.Weight
 	}
+
 	_, wa := a.Totals()
 	_, wb := b.Totals()
 	standardError := stat.StdDev(residuals, nil) * math.Sqrt(float64(len(a))/(wa*wa)+float64(len(b))/(wb*wb))
@@ -82,27 +85,33 @@ func fisher(a, b sample) float64 {
 	x, n := a.Totals()
 	y, m := b.Totals()
 	choose := combin.LogGeneralizedBinomial
+
 	below := 0.0
 	above := 0.0
 	for k := max(0, x+y-m); k <= min(n, x+y); k++ {
 		p := math.Exp(choose(n, k) + choose(m, x+y-k) - choose(n+m, x+y))
-		below += p * one(k <= x)
-		above += p * one(k >= x)
+		if k <= x {
+			below += p
+		}
+		if k >= x {
+			above += p
+		}
 	}
 	return min(1, 2*min(below, above))
 }
 
-// ErrorRate is the probability that an audit of a fair model has any finding, at most.
-const ErrorRate = 0.05
+// errorRate is the family-wise error rate: the maximum probability that an audit of a fair model has a finding.
+const errorRate = 0.05
 
-// holm returns the tests that are significant when all are judged together, the most significant first, with adjusted p-values
-// (Holm, Scandinavian Journal of Statistics 6, 1979).
+// holm applies the Holm-Bonferroni correction (Holm, Scandinavian Journal of Statistics 6, 1979). It returns the
+// significant tests with their adjusted p-values, the most significant first.
 func holm(tests []Finding) (found []Finding) {
 	slices.SortStableFunc(tests, func(a, b Finding) int { return cmp.Compare(a.P, b.P) })
+
 	p := 0.0
 	for i, t := range tests {
 		p = max(p, t.P*float64(len(tests)-i))
-		if p > ErrorRate {
+		if p > errorRate {
 			break
 		}
 		t.P = p
@@ -111,7 +120,8 @@ func holm(tests []Finding) (found []Finding) {
 	return found
 }
 
-func one(is bool) float64 {
+// indicator returns 1 for true, and 0 for false.
+func indicator(is bool) float64 {
 	if is {
 		return 1
 	}

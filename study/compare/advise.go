@@ -14,56 +14,63 @@ import (
 type Advice struct {
 	Method string `json:"method"`
 	Reason string `json:"reason"`
-	Saved  string `json:"saved,omitempty"` // directory of what is recommended
+	Saved  string `json:"saved,omitempty"` // directory of the recommended model
 }
 
-// minDifference is the smallest difference in quality that counts: half a point of
-// accuracy, or half a percent of a loss. If runs with other seeds differ by more, better
-// asks for more.
+// minDifference is the smallest difference in quality that counts: half a point of accuracy, or half a percent
+// of a loss. Table.better requires a larger difference if the scores are noisy.
 const minDifference = 0.005
 
-// Advise recommends a baseline that no method beats, if it can be used; otherwise the row that choose returns.
-func (t Table) Advise() Advice {
-	best, ok := t.Best()
+// advise recommends a saved baseline if no method clearly beats it, and otherwise the row that choose returns.
+func (t Table) advise() Advice {
+	best, ok := t.best()
 	if !ok {
 		return Advice{Reason: "No method could be run. The rows say why."}
 	}
+
 	_, unbeaten := t.split()
 	unbeaten = slices.DeleteFunc(unbeaten, func(b Row) bool { return t.better(best, b) })
 	slices.SortStableFunc(unbeaten, func(a, b Row) int { return t.compare(b, a) })
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
-		return Advice{
-			Method: b.Method, Reason: fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
-				"More data, more steps or another learning rate may change that.",
-				b.Method, t.Metric, b.Quality, best.Method, best.Quality) + t.unfinished(), Saved: b.Saved,
-		}
+		reason := fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
+			"More data, more steps or another learning rate may change that.",
+			b.Method, t.Metric, b.Quality, best.Method, best.Quality)
+		return Advice{Method: b.Method, Reason: reason + t.unfinished(), Saved: b.Saved}
 	}
+
 	note := ""
 	if len(unbeaten) > 0 {
 		note = fmt.Sprintf(" But %s, which needs no fine-tuning, has %.4f.", unbeaten[0].Method, unbeaten[0].Quality)
 	}
+
 	choice, why := t.choose()
 	reason := fmt.Sprintf("Take %s: its %s %s.", choice.Method, t.Metric, why)
-	return Advice{Method: choice.Method, Reason: reason + t.cost(choice) + t.drawbacks(choice) + note + t.unfinished(), Saved: choice.Saved}
+	reason += t.cost(choice) + t.drawbacks(choice) + note + t.unfinished()
+	return Advice{Method: choice.Method, Reason: reason, Saved: choice.Saved}
 }
 
-// choose returns a trained row that is as good as the best one, and the end of a sentence about its quality.
-// It prefers rows that have learned, then those that forget little, then language models that can be merged, then the cheapest.
+// choose returns a trained row that is about as good as the best, and the end of a sentence about its quality. It
+// prefers rows that beat their baseline, then those that forget little, then language models that can be merged,
+// and then the cheapest.
 func (t Table) choose() (choice Row, why string) {
-	best, _ := t.Best()
+	best, _ := t.best()
 	trained, _ := t.split()
+
 	equals := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
 	learned := prefer(equals, func(r Row) bool { return r.Headline.Mark() == "" })
 	careful := withoutForgetful(learned)
 	usable := prefer(careful, func(r Row) bool { return r.Merges || !t.Generates })
 	choice = slices.MinFunc(usable, cheaper)
+
 	isBest := func(r Row) bool { return r.Method == best.Method }
+	isRival := func(r Row) bool { return !isBest(r) && !t.better(best, r) }
 	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Method, best.Quality)
+
 	switch {
 	case len(trained) == 1:
 		return choice, fmt.Sprintf("is %.4f", choice.Quality)
-	case !slices.ContainsFunc(trained, func(r Row) bool { return !isBest(r) && !t.better(best, r) }):
+	case !slices.ContainsFunc(trained, isRival):
 		return choice, fmt.Sprintf("of %.4f is clearly the best of the trained methods", choice.Quality)
 	case isBest(choice):
 		return choice, fmt.Sprintf("of %.4f is the best, though others are about as good", choice.Quality)
@@ -77,11 +84,12 @@ func (t Table) choose() (choice Row, why string) {
 	return choice, why + "costs less"
 }
 
-// bestOfEachMethod returns the trained rows, but of a method with several settings only the best: their
-// times differ by little more than noise.
+// bestOfEachMethod returns the best trained row of each method, the best first. The variants of one method cost
+// about the same, so only their quality matters.
 func (t Table) bestOfEachMethod() []Row {
 	rows, _ := t.split()
 	slices.SortStableFunc(rows, func(a, b Row) int { return t.compare(b, a) })
+
 	var best []Row
 	for _, r := range rows {
 		if !slices.ContainsFunc(best, func(b Row) bool { return b.method() == r.method() }) {
@@ -107,15 +115,16 @@ func (t Table) drawbacks(choice Row) (text string) {
 	if !t.Generates || choice.Merges {
 		return text
 	}
+
 	text += " It cannot be merged, so vLLM, llama.cpp and Ollama cannot run it."
-	if r := prefer(t.bestOfEachMethod(), func(r Row) bool { return r.Merges })[0]; r.Merges {
+	mergeable := prefer(t.bestOfEachMethod(), func(r Row) bool { return r.Merges })
+	if r := mergeable[0]; r.Merges {
 		text += fmt.Sprintf(" For those take %s (%.4f).", r.Method, r.Quality)
 	}
 	return text
 }
 
-// muchForgotten is how much more the loss on the watched text may grow than with another method, in nats
-// per token.
+// muchForgotten is the increase in loss on the watched text that counts as much forgetting, in nats per token.
 const muchForgotten = 0.1
 
 // withoutForgetful removes the rows that forget much more than the one that forgets least.
@@ -127,7 +136,7 @@ func withoutForgetful(rows []Row) []Row {
 	return prefer(rows, func(r Row) bool { return valueOrZero(r.Forgetting) <= max(least, 0)+muchForgotten })
 }
 
-// unfinished names the methods that need more steps before anybody can judge them.
+// unfinished returns a sentence that names the methods that were still learning at their last step, or "".
 func (t Table) unfinished() string {
 	var names []string
 	for _, r := range t.Rows {
@@ -135,6 +144,7 @@ func (t Table) unfinished() string {
 			names = append(names, r.Method)
 		}
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
@@ -146,6 +156,7 @@ func (t Table) split() (trained, baselines []Row) {
 	for _, r := range t.Rows {
 		switch {
 		case r.Failed != "" || math.IsNaN(r.Quality):
+			continue
 		case r.Baseline:
 			baselines = append(baselines, r)
 		default:
@@ -158,15 +169,21 @@ func (t Table) split() (trained, baselines []Row) {
 // compare orders rows by quality, the worst first.
 func (t Table) compare(a, b Row) int { return a.score().Compare(b.score(), t.metric) }
 
-// better reports whether a is clearly better than b: by more than minDifference, by more than half the sum
-// of their spreads, and by more than chance gives with so few examples.
+// better reports whether a is clearly better than b. The difference must exceed minDifference, the variation
+// between seeds, and the sampling error of the validation set.
 func (t Table) better(a, b Row) bool {
+	if t.compare(a, b) <= 0 {
+		return false
+	}
+
 	least := minDifference
 	if !t.HigherIsBetter {
 		least *= math.Abs(b.Quality)
 	}
-	return t.compare(a, b) > 0 &&
-		math.Abs(a.Quality-b.Quality) > max(least, (a.Spread()+b.Spread())/2, a.score().Margin(b.score(), t.metric))
+
+	seedNoise := (a.spread() + b.spread()) / 2
+	samplingError := a.score().Margin(b.score(), t.metric)
+	return math.Abs(a.Quality-b.Quality) > max(least, seedNoise, samplingError)
 }
 
 // cheaper orders rows by time, or by file size if the times differ by less than a tenth.
@@ -177,7 +194,7 @@ func cheaper(a, b Row) int {
 	return cmp.Compare(a.FileBytes, b.FileBytes)
 }
 
-// cost says what a choice takes, and what the slowest row took if that is much more.
+// cost returns a sentence on the choice's time and file size. It adds the slowest row's time if that is much longer.
 func (t Table) cost(choice Row) string {
 	text := fmt.Sprintf(" It took %.0f s", choice.Seconds)
 	if choice.FileBytes > 0 {

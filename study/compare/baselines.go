@@ -21,10 +21,12 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 	case tasks.OneClass:
 		c.addWords(ctx)
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
-		if !spec.ReinitWeights { // else the base model's weights are not used
+		// A job that starts from random weights does not use the base model's.
+		if !spec.ReinitWeights {
 			return c.addBase(ctx)
 		}
-	case tasks.ClassSet, tasks.TokenClasses, tasks.Number: // an untrained head predicts nothing useful
+	case tasks.ClassSet, tasks.TokenClasses, tasks.Number:
+		// An untrained head predicts nothing useful.
 	}
 	return nil
 }
@@ -45,17 +47,19 @@ func (c *comparison) measure(
 }
 
 func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, error) {
-	corpus, err := p.Corpus(ctx, run.Env{}) // it is read already
+	corpus, err := p.Corpus(ctx, run.Env{}) // the plan has already read the corpus
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.Validation }), nil
 }
 
-// addConstant puts the baseline of the headlines first, if that is a constant answer. It needs a trained row.
-func (c *comparison) addConstant(context.Context) error {
-	best, _ := c.table.Best()
+// addConstant inserts the constant-answer baseline as the first row, for a task with a head. The baseline's score
+// comes from the best trained row, which must exist.
+func (c *comparison) addConstant() {
+	best, _ := c.table.best()
 	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
+
 	task := c.series.Plan.Spec.TaskType
 	if task == tasks.SeqCls {
 		row.Method = "majority class"
@@ -63,10 +67,10 @@ func (c *comparison) addConstant(context.Context) error {
 	if task == tasks.Reranker || task == tasks.Reward {
 		row.Method = "baseline"
 	}
+
 	if task.HasHead() {
 		c.table.Rows = slices.Insert(c.table.Rows, 0, row)
 	}
-	return nil
 }
 
 // addWords adds the row of a logistic regression on the words of the texts (TF-IDF).
@@ -78,7 +82,8 @@ func (c *comparison) addWords(ctx context.Context) {
 	c.table.Rows = append(c.table.Rows, row)
 }
 
-// measureWords leaves the bag of words of the recipe's own training examples.
+// measureWords scores the bag-of-words model. After a cross-validation it fits the model again, so that the saved
+// model has the recipe's own training examples.
 func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
 		if err := fitWords(p, examples, row); err != nil {
@@ -86,9 +91,13 @@ func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 		}
 		return c.series.Evaluate(ctx, p, row.Saved, eval.Options{})
 	})
-	if err != nil || c.Folds == 0 {
+	if err != nil {
 		return err
 	}
+	if c.Folds == 0 {
+		return nil
+	}
+
 	examples, err := trainingExamples(ctx, c.series.Plan)
 	if err != nil {
 		return err
@@ -102,6 +111,7 @@ func fitWords(p *carillon.Plan, examples []schema.Example, row *Row) error {
 	if err != nil {
 		return err
 	}
+
 	fitted.InputFormat = p.Spec.Input
 	row.Trainable = fitted.Size()
 	row.FileBytes = int64(8 * fitted.Size())
@@ -116,20 +126,24 @@ func (c *comparison) addBase(ctx context.Context) error {
 	if bits := spec.BaseBits(); bits > 0 {
 		row.Use += fmt.Sprintf(", in %d bits", bits)
 	}
+
 	err := c.measure(ctx, &row, func(p *carillon.Plan, _ []schema.Example) (*carillon.Result, error) {
 		return c.series.Untuned(ctx, p)
 	})
 	c.table.Rows = append(c.table.Rows, row)
-	if err != nil || spec.TaskType != tasks.CausalLM {
+	if err != nil {
 		return err
 	}
-	if c.Shots == 0 || spec.Input.AnswerLength == 0 || c.series.Metric.OfAnswers { // shots count only for the loss of an answer
+
+	// Few-shot prompts are evaluated only by the loss of the reference answers.
+	scoresAnswerLoss := spec.TaskType == tasks.CausalLM && spec.Input.AnswerLength != 0 && !c.series.Metric.OfAnswers
+	if c.Shots == 0 || !scoresAnswerLoss {
 		return nil
 	}
 	return c.addFewShot(ctx)
 }
 
-// addFewShot adds the row of the base model with training examples in its prompt, if one fits.
+// addFewShot adds the row of the base model with training examples in its prompt, if any fit its context.
 func (c *comparison) addFewShot(ctx context.Context) error {
 	row := Row{Baseline: true, Use: "examples in the prompt"}
 	began := time.Now()
@@ -140,10 +154,15 @@ func (c *comparison) addFewShot(ctx context.Context) error {
 		})
 		return c.series.Evaluate(ctx, p, p.Spec.BaseModel, eval.Options{Shots: shots[:min(len(shots), c.Shots)]})
 	})
-	if err == nil && row.outcomes.Shots > 0 {
+
+	if err != nil {
+		return err
+	}
+
+	if row.outcomes.Shots > 0 {
 		row.Method = fmt.Sprintf("base, %d shots", row.outcomes.Shots)
 		row.Seconds = time.Since(began).Seconds()
 		c.table.Rows = append(c.table.Rows, row)
 	}
-	return err
+	return nil
 }

@@ -1,20 +1,11 @@
 // Package compare trains with several fine-tuning methods on a user's own data and
 // recommends one.
 //
-// # How
+// Run trains a trial with each method, and fills a Table with a row for each: its quality and its cost. Above
+// them are baselines that need no fine-tuning: the untuned base model, the best constant answer, and a bag of
+// words. The advice is a pure function of the table's measurements.
 //
-// Run trains a trial with each method, and fills in a Table with a row for
-// each: its quality and cost. Above them are baselines that need no training: the untuned
-// base model, the best constant answer, a bag of words. Table.Advise is a pure function that
-// reads the table and recommends a row.
-//
-// # Failure
-//
-// If a method could not be run, its row says why, and the advice ignores it.
-//
-// # Who decides
-//
-// The measured numbers alone. What a method is commonly used for is only printed.
+// If a method cannot be run, its row says why, and the advice ignores it.
 package compare
 
 import (
@@ -29,11 +20,13 @@ import (
 
 // Config says what to compare, and how. The zero value compares all methods once, on this machine.
 type Config struct {
-	trial.Config                     // Dir "": the recipe's output_dir, followed by -compare and a number
-	Methods      []string            // as ParseMethods returns them
-	Settings     map[string][]string // by method: its own settings, as ParseSettings returns them
-	Seeds        int                 // runs per method
-	Shots        int                 // examples in the base model's prompt; 0: no such row
+	// Config.Dir defaults to the recipe's output_dir, followed by -compare and, if needed, a number.
+	trial.Config
+
+	Methods  []string            // the methods to compare; see ParseMethods
+	Settings map[string][]string // recipe changes for single methods; see ParseSettings
+	Seeds    int                 // number of runs per method
+	Shots    int                 // number of examples in the few-shot baseline's prompt; 0 omits that baseline
 }
 
 // comparison is the state of a running comparison.
@@ -50,49 +43,68 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (_
 	if cfg.Methods == nil {
 		cfg.Methods = job.MethodNames()
 	}
+
 	c := &comparison{Config: cfg, table: newTable(p.Spec.TaskType, p.Metric(), p.Report().Warnings())}
 	if c.series, err = trial.Open(ctx, env, p, cfg.Config, "methods"); err != nil {
 		return Table{}, err
 	}
-	for _, step := range []func(context.Context) error{c.addBaselines, c.addMethods, c.addConstant, c.advise} {
-		if err := step(ctx); err != nil {
-			return c.table, err
-		}
+
+	if err := c.addBaselines(ctx); err != nil {
+		return c.table, err
+	}
+	if err := c.addMethods(ctx); err != nil {
+		return c.table, err
+	}
+	c.addConstant()
+
+	if err := c.advise(ctx); err != nil {
+		return c.table, err
 	}
 	return c.table, c.series.Publish(c.table)
 }
 
-// addMethods trains each method with each of its settings.
-func (c *comparison) addMethods(ctx context.Context) (first error) {
+// addMethods trains every variant of every method. If none succeeds, it returns the first error.
+func (c *comparison) addMethods(ctx context.Context) error {
 	var all []variant
 	var trials []trial.Trial
 	for _, method := range c.Methods {
 		for _, v := range variants(method, c.Settings[method]) {
-			all, trials = append(all, v), append(trials, c.trialsOf(v)...)
+			all = append(all, v)
+			trials = append(trials, c.trialsOf(v)...)
 		}
 	}
-	defer c.series.Queue(ctx, trials...)()
+
+	endQueue := c.series.Queue(ctx, trials...)
+	defer endQueue()
+
+	var firstErr error
 	for _, v := range all {
 		row, err := c.train(ctx, v)
-		if err != nil && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		first = cmp.Or(first, err)
 		if err != nil {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+			if firstErr == nil {
+				firstErr = err
+			}
 			row.Failed = err.Error()
 		}
 		c.table.Rows = append(c.table.Rows, row)
 	}
-	if _, ok := c.table.Best(); ok {
+
+	if _, ok := c.table.best(); ok {
 		return nil
 	}
-	return cmp.Or(first, errors.New("no method is named"))
+	if firstErr != nil {
+		return firstErr
+	}
+	return errors.New("no method is named")
 }
 
 // advise recommends a row, and writes the recipe of the trained row that is the best choice.
 func (c *comparison) advise(ctx context.Context) (err error) {
 	choice, _ := c.table.choose()
-	c.table.Advice = c.table.Advise()
+	c.table.Advice = c.table.advise()
 	c.table.Recipe, err = c.series.WriteBest(ctx, choice.changes)
 	return err
 }

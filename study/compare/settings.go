@@ -3,6 +3,7 @@ package compare
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"carillon/job"
@@ -17,6 +18,7 @@ func ParseMethods(list string) (methods []string, err error) {
 			methods = append(methods, m)
 		}
 	}
+
 	for _, m := range want {
 		if m != "all" && !slices.Contains(methods, m) {
 			return nil, fmt.Errorf("%q is unknown; expected all, or some of %s", m, strings.Join(job.MethodNames(), ", "))
@@ -44,6 +46,7 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 			all = append(all, change)
 			continue
 		}
+
 		if !slices.Contains(job.MethodNames(), method) {
 			return nil, nil, fmt.Errorf("%s: %q is not a method; expected one of %s", change, method, strings.Join(job.MethodNames(), ", "))
 		}
@@ -51,7 +54,53 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section",
 				change, rest, strings.Join(ownKeys, ", "))
 		}
+
 		own[method] = append(own[method], strings.TrimPrefix(change, method+":"))
 	}
 	return all, own, nil
 }
+
+// variant is a method with its own settings: a row of the table.
+type variant struct {
+	method   string
+	settings []string // recipe changes, as key=value
+	name     string
+}
+
+// variants expands a method's settings into variants. A setting with a comma-separated list of numbers gives a
+// variant for each number, and several such settings give all combinations.
+func variants(method string, settings []string) []variant {
+	all := []variant{{method: method, name: method}}
+	for _, s := range settings {
+		key, list, _ := strings.Cut(s, "=")
+		values := strings.Split(list, ",")
+		if len(values) == 1 || slices.ContainsFunc(values, notANumber) {
+			for i := range all {
+				all[i].settings = append(all[i].settings, s)
+			}
+			continue
+		}
+
+		var next []variant
+		for _, v := range all {
+			for _, value := range values {
+				setting := key + "=" + value
+				next = append(next, variant{
+					method:   method,
+					settings: append(slices.Clip(v.settings), setting),
+					name:     v.name + " " + setting,
+				})
+			}
+		}
+		all = next
+	}
+	return all
+}
+
+func notANumber(s string) bool {
+	_, err := strconv.ParseFloat(s, 64)
+	return err != nil
+}
+
+// dirName returns the variant's name without spaces, for use in a directory name.
+func (v variant) dirName() string { return strings.ReplaceAll(v.name, " ", "-") }

@@ -19,38 +19,38 @@ import (
 type Row struct {
 	Method   string `json:"method"`
 	Baseline bool   `json:"baseline,omitempty"` // the model is not trained
-	Saved    string `json:"saved,omitempty"`    // directory of the result, or of the base model; "": it cannot be used
+	Saved    string `json:"saved,omitempty"`    // directory of the model; "" if there is no model to use
 
-	Settings []string `json:"settings,omitempty"` // that only this row has: key=value
-	Use      string   `json:"use"`                // what it is commonly used for
-	Failed   string   `json:"failed,omitempty"`   // why it could not be run
+	Settings []string `json:"settings,omitempty"` // this row's own recipe changes, as key=value
+	Use      string   `json:"use"`                // what the method is commonly used for
+	Failed   string   `json:"failed,omitempty"`   // why the method could not be run
 
 	Trainable int       `json:"trainable_parameters"`
-	Fraction  float64   `json:"trainable_share"` // of all parameters, including those that the method adds
+	Fraction  float64   `json:"trainable_share"` // trainable fraction of all parameters, including added ones
 	Quality   float64   `json:"quality"`         // the mean of Runs
-	Low       float64   `json:"low,omitempty"`   // its 95 % interval, for one run
+	Low       float64   `json:"low,omitempty"`   // Low and High bound the 95 % confidence interval
 	High      float64   `json:"high,omitempty"`
 	Runs      []float64 `json:"runs"` // the quality with each seed
 	Gap       float64   `json:"gap"`  // validation loss minus training loss: overfitting
 
 	Headline metrics.Headline `json:"headline,omitzero"` // the quality beside its baseline
 
-	Unfinished bool `json:"unfinished,omitempty"` // it was still learning at its last step
-	Merges     bool `json:"merges"`               // it is an ordinary model, or can be merged into one
+	Unfinished bool `json:"unfinished,omitempty"` // the model was still learning at its last step
+	Merges     bool `json:"merges"`               // the result is a full model, or can be merged into one
 
 	LearningRate float64 `json:"learning_rate,omitempty"`
 	Loss         float64 `json:"validation_loss,omitempty"`
 
 	Steps           uint64   `json:"steps,omitempty"` // steps after which the model was evaluated
-	Seconds         float64  `json:"seconds"`         // of one run
+	Seconds         float64  `json:"seconds"`         // duration of one run
 	TokensPerSecond float64  `json:"tokens_per_second"`
-	PeakBytes       int64    `json:"peak_bytes"`           // of a node's memory
-	BytesPerStep    float64  `json:"bytes_per_step"`       // sent by a node
-	FileBytes       int64    `json:"file_bytes"`           // of what is saved
+	PeakBytes       int64    `json:"peak_bytes"`           // peak memory of a node
+	BytesPerStep    float64  `json:"bytes_per_step"`       // bytes that a node sends per step
+	FileBytes       int64    `json:"file_bytes"`           // size of the saved weights
 	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on the watched text
 
-	changes  []string         // of the recipe, for a trained row
-	outcomes *carillon.Result // of the first seed, in all folds
+	changes  []string         // all recipe changes of a trained row
+	outcomes *carillon.Result // the first seed's evaluation, pooled over the folds
 }
 
 // setScore sets the quality to the mean of the seeds' scores.
@@ -62,6 +62,7 @@ func (r *Row) setScore(seeds ...trial.Score) {
 	r.Quality = mean.Value
 	r.Low = mean.Low
 	r.High = mean.High
+
 	for _, s := range seeds {
 		r.Runs = append(r.Runs, s.Value)
 	}
@@ -79,8 +80,8 @@ func (r Row) method() string {
 	return name
 }
 
-// Spread is the difference between the best and the worst run.
-func (r Row) Spread() float64 {
+// spread is the difference between the best and the worst run.
+func (r Row) spread() float64 {
 	if len(r.Runs) == 0 {
 		return 0
 	}
@@ -102,8 +103,8 @@ type Table struct {
 	labeled bool // an example has one label, so training counts examples and not tokens
 }
 
-// Best returns the trained row with the best quality, if there is one.
-func (t Table) Best() (best Row, ok bool) {
+// best returns the trained row with the best quality, if there is one.
+func (t Table) best() (best Row, ok bool) {
 	trained, _ := t.split()
 	if len(trained) == 0 {
 		return best, false
@@ -113,8 +114,12 @@ func (t Table) Best() (best Row, ok bool) {
 
 func newTable(task tasks.Task, m metrics.Metric, warnings []string) Table {
 	return Table{
-		Metric: m.Name, HigherIsBetter: !m.Lower, Generates: task.Generates(), Warnings: warnings,
-		metric: m, labeled: task.PerText(),
+		Metric:         m.Name,
+		HigherIsBetter: !m.Lower,
+		Generates:      task.Generates(),
+		Warnings:       warnings,
+		metric:         m,
+		labeled:        task.PerText(),
 	}
 }
 
@@ -128,12 +133,11 @@ func (t Table) speedUnit() string {
 
 // Document returns the human-readable table, then the warnings and the advice.
 func (t Table) Document() report.Document {
-	out := &report.Table{
-		Texts: 1, Head: []string{
-			"method", "trainable", "%", t.Metric, "95 % interval", "+-", "gap", "steps", "time", t.speedUnit(), "peak memory",
-			"sent per step", "file", "forgets", "rate", "merges", "use", "note",
-		},
+	out := &report.Table{Texts: 1}
+	for _, c := range t.columns(Row{}) {
+		out.Head = append(out.Head, c.heading)
 	}
+
 	advice := report.Section{Text: []string{t.Advice.Reason}, Warnings: t.Warnings}
 	for _, r := range t.Rows {
 		out.Rows = append(out.Rows, t.cells(r))
@@ -141,23 +145,25 @@ func (t Table) Document() report.Document {
 			advice.Warnings = append(slices.Clip(advice.Warnings), r.Method+" has failed: "+r.Failed)
 		}
 	}
-	if i := slices.IndexFunc(t.Rows, func(r Row) bool { return r.Method == t.Advice.Method && r.Headline.Metric != "" }); i >= 0 {
+
+	isRecommended := func(r Row) bool { return r.Method == t.Advice.Method && r.Headline.Metric != "" }
+	if i := slices.IndexFunc(t.Rows, isRecommended); i >= 0 {
 		h := t.Rows[i].Headline
 		advice.Text = append(advice.Text, fmt.Sprintf("It has %v.", h))
 		if doubt := h.Doubt(); doubt != "" {
 			advice.Warnings = append(slices.Clip(advice.Warnings), t.Advice.Method+" is recommended, but "+doubt)
 		}
 	}
+
 	if t.Advice.Saved != "" {
 		advice.Text = append(advice.Text, "It is in "+t.Advice.Saved)
 	}
 	if t.Recipe != "" {
 		advice.Text = append(advice.Text, "The recipe of the best trained method is "+t.Recipe)
 	}
-	return report.Document{
-		Title:    "Methods compared",
-		Sections: []report.Section{{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}, advice},
-	}
+
+	results := report.Section{Chart: t.chart(), Picture: "methods.svg", Table: out.WithoutEmptyColumns(), Notes: legend}
+	return report.Document{Title: "Methods compared", Sections: []report.Section{results, advice}}
 }
 
 var legend = []string{
@@ -166,7 +172,7 @@ var legend = []string{
 	"rate: the learning rate; merges: the result can become an ordinary model, as vLLM, llama.cpp and Ollama need",
 }
 
-// chart shows the quality of each row: the baselines pale.
+// chart plots the quality of each row. The baselines are drawn pale.
 func (t Table) chart() *report.Chart {
 	c := &report.Chart{Y: t.Metric, Series: []report.Series{{Pale: true}, {}}}
 	trained, baselines := t.split()
@@ -179,36 +185,62 @@ func (t Table) chart() *report.Chart {
 	return c
 }
 
-// cells returns a row as text. Cells that do not apply are empty.
-func (t Table) cells(r Row) []string {
-	if r.Failed != "" {
-		return append([]string{r.Method, "", "", "failed"}, make([]string, 14)...)
-	}
-	cells := []string{r.Method, "", "", t.metric.Format(r.Quality), "", "", "", "", "", "", "", "", "", "", "", "", r.Use, ""}
-	set := func(i int, applies bool, format string, args ...any) {
-		if applies {
-			cells[i] = fmt.Sprintf(format, args...)
-		}
-	}
-	set(1, r.Trainable > 0, "%d", r.Trainable)
-	set(2, r.Fraction > 0, "%.3f", 100*r.Fraction)
-	set(4, r.Low < r.High, "%s to %s", t.metric.Format(r.Low), t.metric.Format(r.High))
-	set(5, len(r.Runs) > 1, "%s", t.metric.Format(r.Spread()/2))
-	set(6, r.Gap != 0, "%+.3f", r.Gap)
-	set(7, r.Steps > 0, "%d", r.Steps)
-	set(8, r.Seconds > 0, "%v", time.Duration(r.Seconds*float64(time.Second)).Round(100*time.Millisecond))
-	set(9, r.TokensPerSecond > 0, "%.0f", r.TokensPerSecond)
-	set(10, r.PeakBytes > 0, "%s", humanize.Bytes(uint64(r.PeakBytes)))
-	set(11, r.BytesPerStep > 0, "%s", humanize.Bytes(uint64(r.BytesPerStep)))
-	set(12, r.FileBytes > 0, "%s", humanize.Bytes(uint64(r.FileBytes)))
-	set(13, r.Forgetting != nil, "%+.3f", valueOrZero(r.Forgetting))
-	set(14, r.LearningRate > 0, "%.2g", r.LearningRate)
+// column is a column of the printed table, with its text for one row.
+type column struct {
+	heading string
+	applies bool // the row has a value in this column
+	text    string
+}
+
+// qualityColumn is the index of the quality among the columns.
+const qualityColumn = 3
+
+// columns returns all columns of the printed table, with the texts of a row.
+func (t Table) columns(r Row) []column {
+	format := t.metric.Format
+	duration := time.Duration(r.Seconds * float64(time.Second)).Round(100 * time.Millisecond)
 	merges := "no"
 	if r.Merges {
 		merges = "yes"
 	}
-	set(15, !r.Baseline, "%s", merges)
-	set(17, !r.Baseline, "%s", r.Headline.Mark())
+
+	return []column{
+		{"method", true, r.Method},
+		{"trainable", r.Trainable > 0, fmt.Sprint(r.Trainable)},
+		{"%", r.Fraction > 0, fmt.Sprintf("%.3f", 100*r.Fraction)},
+		{t.Metric, true, format(r.Quality)},
+		{"95 % interval", r.Low < r.High, fmt.Sprintf("%s to %s", format(r.Low), format(r.High))},
+		{"+-", len(r.Runs) > 1, format(r.spread() / 2)},
+		{"gap", r.Gap != 0, fmt.Sprintf("%+.3f", r.Gap)},
+		{"steps", r.Steps > 0, fmt.Sprint(r.Steps)},
+		{"time", r.Seconds > 0, duration.String()},
+		{t.speedUnit(), r.TokensPerSecond > 0, fmt.Sprintf("%.0f", r.TokensPerSecond)},
+		{"peak memory", r.PeakBytes > 0, humanize.Bytes(uint64(r.PeakBytes))},
+		{"sent per step", r.BytesPerStep > 0, humanize.Bytes(uint64(r.BytesPerStep))},
+		{"file", r.FileBytes > 0, humanize.Bytes(uint64(r.FileBytes))},
+		{"forgets", r.Forgetting != nil, fmt.Sprintf("%+.3f", valueOrZero(r.Forgetting))},
+		{"rate", r.LearningRate > 0, fmt.Sprintf("%.2g", r.LearningRate)},
+		{"merges", !r.Baseline, merges},
+		{"use", true, r.Use},
+		{"note", !r.Baseline, r.Headline.Mark()},
+	}
+}
+
+// cells returns a row as text. Cells that do not apply are empty.
+func (t Table) cells(r Row) []string {
+	columns := t.columns(r)
+	cells := make([]string, len(columns))
+	if r.Failed != "" {
+		cells[0] = r.Method
+		cells[qualityColumn] = "failed"
+		return cells
+	}
+
+	for i, c := range columns {
+		if c.applies {
+			cells[i] = c.text
+		}
+	}
 	return cells
 }
 

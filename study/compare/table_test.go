@@ -19,7 +19,11 @@ func TestAdvise(t *testing.T) {
 	lora := Row{Method: "lora", Quality: 0.850, Runs: []float64{0.843, 0.857}, Seconds: 150, FileBytes: 3e5}
 	adapter := Row{Method: "adapter", Quality: 0.851, Runs: []float64{0.846, 0.856}, Seconds: 145, FileBytes: 4e5}
 	feature := Row{Method: "feature", Quality: 0.824, Runs: []float64{0.824, 0.824}, Seconds: 3, FileBytes: 2e3}
-	with := func(r Row, f func(*Row)) Row { f(&r); return r }
+	with := func(r Row, change func(*Row)) Row {
+		change(&r)
+		return r
+	}
+
 	for _, tt := range []struct {
 		name string
 		rows []Row
@@ -88,7 +92,8 @@ func TestAdvise(t *testing.T) {
 			if tt.loss {
 				table = tableOf(metrics.Loss, tt.rows...)
 			}
-			got := table.Advise()
+
+			got := table.advise()
 			if got.Method != tt.want || !strings.Contains(got.Reason, tt.says) {
 				t.Errorf("got %+v, want %s and %q", got, tt.want, tt.says)
 			}
@@ -109,13 +114,13 @@ func TestAdviseCountsExamples(t *testing.T) {
 		for i := range rows {
 			rows[i].Low, rows[i].High = metrics.Interval(rows[i].Quality, examples)
 		}
-		if got := tableOf(metrics.Accuracy, rows...).Advise(); got.Method != want {
+		if got := tableOf(metrics.Accuracy, rows...).advise(); got.Method != want {
 			t.Errorf("%d examples: %+v, want %s", examples, got, want)
 		}
 	}
 }
 
-// withDeviations returns an evaluation whose examples' losses differ so from their mean.
+// withDeviations returns an evaluation whose examples' losses deviate from their mean by these amounts.
 func withDeviations(all ...float64) *eval.Result {
 	r := &eval.Result{Task: tasks.CausalLM}
 	for i, d := range all {
@@ -127,7 +132,7 @@ func withDeviations(all ...float64) *eval.Result {
 func TestAdviseLanguageModels(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
-		deviations []float64 // of the adapter
+		deviations []float64 // the adapter's deviations from its mean loss
 		forgets    float64
 		want       string
 	}{
@@ -140,7 +145,7 @@ func TestAdviseLanguageModels(t *testing.T) {
 			{Method: "lora", Quality: 2.6, Seconds: 90, Merges: true, outcomes: withDeviations(-1, 1, -1, 1)},
 			{Method: "adapter", Quality: 2.4, Seconds: 60, Forgetting: &tt.forgets, outcomes: withDeviations(tt.deviations...)},
 		}
-		if got := table.Advise().Reason; !regexp.MustCompile(tt.want).MatchString(got) {
+		if got := table.advise().Reason; !regexp.MustCompile(tt.want).MatchString(got) {
 			t.Errorf("%s: %s\nwant %s", tt.name, got, tt.want)
 		}
 	}
@@ -151,6 +156,7 @@ func TestVariants(t *testing.T) {
 	for _, v := range variants("lora", []string{"learning_rate=1e-4,1e-3", "lora.target_modules=a,b", "num_epochs=2,3"}) {
 		names = append(names, v.name+": "+strings.Join(v.settings, " "))
 	}
+
 	want := `lora learning_rate=1e-4 num_epochs=2: learning_rate=1e-4 lora.target_modules=a,b num_epochs=2
 lora learning_rate=1e-4 num_epochs=3: learning_rate=1e-4 lora.target_modules=a,b num_epochs=3
 lora learning_rate=1e-3 num_epochs=2: learning_rate=1e-3 lora.target_modules=a,b num_epochs=2
@@ -174,6 +180,7 @@ func TestTableHasEveryColumn(t *testing.T) {
 			{Method: "full", Failed: "needs 40 GB"},
 		},
 	}
+
 	b := table.Document()
 	for _, want := range []string{
 		"1024", "1.000", "0.8500", "0.0100", "+0.100", "12.3s", "5000", "300 MB", "1.5 kB", "4.1 kB", "+0.030", "multi-task",
@@ -191,11 +198,12 @@ func TestARowThatHasLearnedNothingIsNotTheCheapChoice(t *testing.T) {
 	}
 	constant := Row{Method: "prompt", Quality: 0.9, Seconds: 5, Headline: headline(metrics.NoBetter)}
 	table := tableOf(metrics.Accuracy, constant, Row{Method: "full", Quality: 0.902, Seconds: 90, Headline: headline(metrics.Better)})
-	if got := table.Advise(); got.Method != "full" {
+	if got := table.advise(); got.Method != "full" {
 		t.Errorf("%+v, want full", got)
 	}
+
 	table = tableOf(metrics.Accuracy, constant)
-	table.Advice = table.Advise()
+	table.Advice = table.advise()
 	for _, want := range []string{"has learned nothing │", "warning: prompt is recommended, but the model has learned nothing"} {
 		if text := table.Document().String(); !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)

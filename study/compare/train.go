@@ -17,21 +17,25 @@ import (
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about := job.MethodNamed(v.method)
 	row = Row{
-		Method: v.name, Use: about.Use, Merges: about.Merges || job.ExportsFullModel(v.method, c.series.Plan.Spec.TaskType),
+		Method:   v.name,
+		Use:      about.Use,
+		Merges:   about.Merges || job.ExportsFullModel(v.method, c.series.Plan.Spec.TaskType),
 		Settings: v.settings,
 		changes:  append(c.defaultsOf(v.method), v.settings...),
 	}
+
 	var scores []trial.Score
 	for _, t := range c.trialsOf(v) {
 		r, err := c.series.Run(ctx, t)
-		if err == nil {
-			err = row.add(r)
-		}
-		scores = append(scores, r.Score)
 		if err != nil {
 			return row, err
 		}
+		if err := row.add(r); err != nil {
+			return row, err
+		}
+		scores = append(scores, r.Score)
 	}
+
 	c.table.Examples = scores[0].Examples
 	row.setScore(scores...)
 	return row, nil
@@ -42,12 +46,13 @@ func (c *comparison) trialsOf(v variant) (all []trial.Trial) {
 	for i := range uint64(c.Seeds) {
 		seed := c.series.Plan.Spec.Seed + i
 		changes := slices.Concat(c.defaultsOf(v.method), v.settings, []string{fmt.Sprint("seed=", seed)})
-		all = append(all, trial.Trial{Name: fmt.Sprintf("%s-%d", v.folder(), seed), Changes: changes})
+		all = append(all, trial.Trial{Name: fmt.Sprintf("%s-%d", v.dirName(), seed), Changes: changes})
 	}
 	return all
 }
 
-// defaultsOf returns the changes of the recipe for a method: none for its own.
+// defaultsOf returns the changes that switch the recipe to a method, or nil for the recipe's own method. The method
+// gets its default learning rate, unless a flag has set one for all methods.
 func (c *comparison) defaultsOf(method string) []string {
 	p := c.series.Plan
 	if method == p.Spec.Method {
@@ -62,35 +67,48 @@ func (c *comparison) defaultsOf(method string) []string {
 	return append(changes, "learning_rate=null")
 }
 
-// add fills in what the record of a trial's last run says.
+// add fills in the row's measurements from the last run of a trial.
 func (row *Row) add(t trial.Result) error {
 	r := t.Runs[len(t.Runs)-1]
-	curve, err := r.Curve()
-	_, trainingLoss := curve.Ends()
 	if !r.IsFitted() {
 		row.LearningRate = t.Plan.Spec.LearningRate
 	}
-	if len(t.Runs) == 1 { // a fold's model is only a measurement
+
+	// The models of a cross-validation serve only to measure, so none of them is offered to the user.
+	if len(t.Runs) == 1 {
 		row.Saved = r.Export
 	}
-	row.Gap = *r.ValidationLoss - cmp.Or(trainingLoss, valueOrZero(r.Loss))
-	row.Unfinished = curve.IsStillFalling()
-	row.Trainable, row.Fraction = r.Trainable, float64(r.Trainable)/float64(r.Parameters)
+
+	row.Trainable = r.Trainable
+	row.Fraction = float64(r.Trainable) / float64(r.Parameters)
 	row.Forgetting = r.Forgets()
 	row.Steps = cmp.Or(r.BestStep, r.Steps)
 	row.BytesPerStep = r.BytesPerStep
 	row.Seconds = max(row.Seconds, r.Seconds)
 	row.PeakBytes = max(row.PeakBytes, r.PeakBytes)
-	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond) // 0 if the vectors were in the cache
-	if err == nil {
-		row.FileBytes, err = weightBytes(r.Export)
+
+	// A run reports no speed if its embeddings were cached.
+	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond)
+
+	curve, err := r.Curve()
+	_, trainingLoss := curve.Ends()
+	row.Gap = *r.ValidationLoss - cmp.Or(trainingLoss, valueOrZero(r.Loss))
+	row.Unfinished = curve.IsStillFalling()
+	if err != nil {
+		return err
 	}
+
+	row.FileBytes, err = weightBytes(r.Export)
 	return err
 }
 
 // weightBytes returns the size of the weights in a directory.
 func weightBytes(dir string) (n int64, err error) {
 	files, err := export.WeightsFiles(dir)
+	if err != nil {
+		return 0, err
+	}
+
 	for _, file := range files {
 		info, err := os.Stat(file)
 		if err != nil {
@@ -98,5 +116,5 @@ func weightBytes(dir string) (n int64, err error) {
 		}
 		n += info.Size()
 	}
-	return n, err
+	return n, nil
 }

@@ -18,10 +18,10 @@ import (
 	"carillon/run"
 )
 
-// ErrNoStore is in the chain of Run's error if the run's checkpoints are needed, and are not found.
+// ErrNoStore means that the run's checkpoints are needed, but cannot be read.
 var ErrNoStore = errors.New("the run's store cannot be read")
 
-// openStore opens the run's store. It creates none.
+// openStore opens the run's store. It does not create a missing one.
 func (x *reproduction) openStore(ctx context.Context) (objstore.Store, error) {
 	address := cmp.Or(x.Store, x.spec.Store, x.run.Path(run.StoreDir))
 	if _, err := os.Stat(address); err != nil && open.IsLocal(address) {
@@ -31,19 +31,25 @@ func (x *reproduction) openStore(ctx context.Context) (objstore.Store, error) {
 }
 
 // checkpoints returns the run's store, and those of its checkpoints that can be read.
-func (x *reproduction) checkpoints(ctx context.Context) (store objstore.Store, all []checkpoint.Manifest, err error) {
-	if store, err = x.openStore(ctx); err == nil {
-		all, err = checkpoint.List(ctx, store, x.run.Job)
-	}
-	if err != nil && len(all) == 0 {
+func (x *reproduction) checkpoints(ctx context.Context) (objstore.Store, []checkpoint.Manifest, error) {
+	store, err := x.openStore(ctx)
+	if err != nil {
 		return nil, nil, job.BadInput(fmt.Errorf("%w: %w", ErrNoStore, err))
-	} else if err != nil {
+	}
+
+	all, err := checkpoint.List(ctx, store, x.run.Job)
+	if err != nil {
+		if len(all) == 0 {
+			return nil, nil, job.BadInput(fmt.Errorf("%w: %w", ErrNoStore, err))
+		}
 		x.result.warn("some checkpoints cannot be read: %v", err)
 	}
-	return store, slices.DeleteFunc(all, func(m checkpoint.Manifest) bool { return m.Identity != x.run.Identity || m.Step == 0 }), nil
+
+	isUnusable := func(m checkpoint.Manifest) bool { return m.Identity != x.run.Identity || m.Step == 0 }
+	return store, slices.DeleteFunc(all, isUnusable), nil
 }
 
-// addDigestsOfCheckpoints fills gaps of the run's metrics.
+// addDigestsOfCheckpoints takes digests that are missing from the run's metrics from its checkpoints.
 func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	_, all, err := x.checkpoints(ctx)
 	if err != nil {
@@ -54,11 +60,12 @@ func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	}
 }
 
-// copyCheckpoint puts the checkpoint to begin with into the new store, and lets the plan continue from it.
+// copyCheckpoint copies the checkpoint of step From to the new store, and makes the plan resume from it.
 func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	if x.From == 0 {
 		return nil
 	}
+
 	from, all, err := x.checkpoints(ctx)
 	if err != nil {
 		return err
@@ -67,27 +74,35 @@ func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if want := x.want[x.From]; want != "" && start.Digest != want {
 		x.result.differsAt(x.From)
 		x.result.add(Record, "the checkpoint of step %d has the digest %.12s, and the run has recorded %.12s", x.From, start.Digest, want)
 		return nil
 	}
+
 	x.env.Progress("copying the checkpoint", 0, 0)
-	to, err := x.newStore(ctx)
-	if err == nil {
-		err = checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name)
-	}
-	if err == nil {
-		err = x.putShard(ctx, to)
-	}
 	x.plan.Resume = true
-	if err != nil {
+	if err := x.copyToNewStore(ctx, from, start); err != nil {
 		return fmt.Errorf("copy the checkpoint of step %d: %w", x.From, err)
 	}
 	return nil
 }
 
-// findStart returns the checkpoint of the step From, of the latest generation.
+// copyToNewStore stores a checkpoint and the tokenized data for the new job.
+func (x *reproduction) copyToNewStore(ctx context.Context, from objstore.Store, start checkpoint.Manifest) error {
+	to, err := x.newStore(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := checkpoint.Copy(ctx, from, start, to, x.plan.Recipe.Name); err != nil {
+		return err
+	}
+	return x.putShard(ctx, to)
+}
+
+// findStart returns the newest checkpoint of step From.
 func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest, error) {
 	steps := []uint64{0}
 	for _, m := range slices.Backward(all) {
@@ -98,6 +113,7 @@ func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest
 			steps = append(steps, m.Step)
 		}
 	}
+
 	slices.Sort(steps)
 	return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("the run has no checkpoint of step %d; you can start from steps %v "+
 		"(the recipe's save_steps and save_total_limit keep more)", x.From, slices.Compact(steps)))
@@ -123,6 +139,7 @@ func (x *reproduction) putShard(ctx context.Context, to objstore.Store) error {
 		return err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err

@@ -22,13 +22,17 @@ func (x *reproduction) compareData(ctx context.Context, hash string) error {
 	if err != nil {
 		return err
 	}
+
 	sameExamples := fmt.Sprintf("%x", corpus.Hash()) == x.run.ExamplesSHA256
 	files := changedFiles(corpus.FileHashes(), x.run.Origin.DataFiles)
+
 	switch {
 	case hash == x.run.DataSHA256 && files != nil:
 		x.result.warn("%s has changed, but only in parts that training does not read", strings.Join(files, ", "))
-	case hash == x.run.DataSHA256 || sameExamples: // if the tokens differ, the base model or a setting explains it
-	case files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes()): // so does a setting for another split
+	case hash == x.run.DataSHA256 || sameExamples:
+	// If the tokens differ, the cause is the base model or a setting.
+	case files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes()):
+		// The files are unchanged, so the cause is a setting, such as the validation split.
 	default:
 		what := cmp.Or(strings.Join(files, ", "), "the data")
 		x.result.add(Data, "%s has different records from the run's%s", what, x.describeRows(ctx))
@@ -36,7 +40,7 @@ func (x *reproduction) compareData(ctx context.Context, hash string) error {
 	return nil
 }
 
-// changedFiles returns the files whose hash is none of the recorded ones, which may have had other paths.
+// changedFiles returns the files whose hashes the run has not recorded. It ignores paths, since files may have moved.
 func changedFiles(now, then map[string]string) (files []string) {
 	recorded := slices.Collect(maps.Values(then))
 	for _, file := range slices.Sorted(maps.Keys(now)) {
@@ -49,9 +53,11 @@ func changedFiles(now, then map[string]string) (files []string) {
 
 // describeRows compares the tokenized data with the run's, and returns the end of a sentence.
 func (x *reproduction) describeRows(ctx context.Context) string {
-	if x.result.Causes != nil { // another base model may have other tokens
+	// If the base model differs, its tokenizer may differ too, and the rows are not comparable.
+	if x.result.Causes != nil {
 		return ""
 	}
+
 	then, err := x.openRunsShard(ctx)
 	if err != nil {
 		return fmt.Sprintf("; which ones is unknown without the run's %s (%v)", run.DataFile, err)
@@ -63,10 +69,16 @@ func (x *reproduction) describeRows(ctx context.Context) string {
 // openRunsShard opens the run's tokenized data, from its directory or else from its store.
 func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
 	set, err := shard.OpenAs(x.run.Path(run.DataFile), x.run.DataSHA256)
-	store, errStore := x.openStore(ctx)
-	if err == nil || errStore != nil {
-		return set, err
+	if err == nil {
+		return set, nil
 	}
+
+	store, errStore := x.openStore(ctx)
+	if errStore != nil {
+		// The error about the run's own file is more useful.
+		return nil, err
+	}
+
 	r, _, err := store.Get(ctx, checkpoint.ShardKey(x.run.DataSHA256), 0, -1)
 	if err != nil {
 		return nil, err
@@ -91,6 +103,7 @@ func (x *reproduction) changedRows(then *shard.Set) string {
 			places = append(places, strings.Join(from, " + "))
 		}
 	}
+
 	lost := english.Plural(gone, "row", "") + " of the run " + english.PluralWord(gone, "is", "are") + " gone"
 	switch n := len(places); {
 	case n == 0 && gone == 0:
@@ -115,7 +128,7 @@ func countRows(set *shard.Set) map[xxh3.Uint128]int {
 	return counts
 }
 
-// keyOf hashes what the model gets of a row. Labels that repeat the tokens may be left out.
+// keyOf hashes a row's tokens and labels. Labels that equal the tokens hash like omitted labels.
 func keyOf(row shard.Example) xxh3.Uint128 {
 	if row.Group != nil {
 		return xxh3.HashString128(fmt.Sprint(*row.Group))
@@ -133,29 +146,41 @@ func (x *reproduction) describeFirstBatch(then *shard.Set) string {
 		return ""
 	}
 	defer now.Close()
-	samplers := [2]shard.Sampler{shard.Sampler(x.recorded.SamplerConfig()), shard.Sampler(x.plan.Spec.SamplerConfig())}
-	if x.run.IsFitted() || samplers[0].Lanes != samplers[1].Lanes || then.Check(samplers[0]) != nil || now.Check(samplers[1]) != nil {
+
+	thenSampler := shard.Sampler(x.recorded.SamplerConfig())
+	nowSampler := shard.Sampler(x.plan.Spec.SamplerConfig())
+	if x.run.IsFitted() || thenSampler.Lanes != nowSampler.Lanes {
 		return ""
 	}
-	step := firstOtherBatch([2]*shard.Set{then, now}, samplers, x.want.last())
+	if then.Check(thenSampler) != nil || now.Check(nowSampler) != nil {
+		return ""
+	}
+
+	step := firstOtherBatch([2]*shard.Set{then, now}, [2]shard.Sampler{thenSampler, nowSampler}, x.want.last())
+
 	if step == 0 {
 		return "; no step of the run gets a different batch"
 	}
-	if x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias) {
+
+	// The data also determines the target scale and the head's bias, which affect every step.
+	startsAlike := x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias)
+	if startsAlike {
 		x.result.differsAt(step)
 	}
 	return fmt.Sprintf("; step %d is the first with a different batch", step)
 }
 
-// firstOtherBatch returns the first step up to last, from 1, in which two sets give a lane different rows; 0: none.
+// firstOtherBatch returns the first step from 1 to last in which the two sets give a lane different rows, or 0.
 func firstOtherBatch(sets [2]*shard.Set, samplers [2]shard.Sampler, last uint64) uint64 {
 	var a, b shard.Batch
 	for step := range last {
 		for lane := range samplers[0].Lanes {
 			sets[0].Batch(&a, samplers[0], step, lane)
 			sets[1].Batch(&b, samplers[1], step, lane)
-			if !slices.Equal(a.Tokens, b.Tokens) || !slices.Equal(a.Labels, b.Labels) || !slices.Equal(a.Targets, b.Targets) ||
-				!slices.Equal(a.Mask, b.Mask) {
+
+			sameInputs := slices.Equal(a.Tokens, b.Tokens) && slices.Equal(a.Mask, b.Mask)
+			sameTargets := slices.Equal(a.Labels, b.Labels) && slices.Equal(a.Targets, b.Targets)
+			if !sameInputs || !sameTargets {
 				return step + 1
 			}
 		}

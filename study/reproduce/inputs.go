@@ -16,7 +16,7 @@ import (
 	"carillon/run"
 )
 
-// compareInputs names the causes that are known before training.
+// compareInputs records the differences that can be found without training.
 func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err := os.MkdirAll(x.Out, 0o755); err != nil {
 		return err
@@ -25,12 +25,15 @@ func (x *reproduction) compareInputs(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	x.compareBase(x.plan.Base.Hash, x.plan.Recipe.Spec().BaseModel)
 	if err := x.compareData(ctx, hash.String()); err != nil {
 		return err
 	}
 	x.compareSettings()
-	if id := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, x.plan.Base.Hash, hash)); id != x.run.Identity && x.result.Causes == nil {
+
+	identity := fmt.Sprintf("%x", recipe.Identity(x.plan.Spec, x.plan.Base.Hash, hash))
+	if identity != x.run.Identity && x.result.Causes == nil {
 		x.explainIdentity(hash.String())
 	}
 	return nil
@@ -45,7 +48,7 @@ func (x *reproduction) compareBase(hash [32]byte, name string) {
 	}
 }
 
-// compareBaseAlone is compareBase without a plan. A base model that is not found is not compared.
+// compareBaseAlone hashes and compares the base model after planning has failed. It ignores a missing model.
 func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	dir := spec.BaseModel
 	if x.env.Locate(ctx, &dir) != nil {
@@ -54,6 +57,7 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	if _, err := model.KindOf(dir); err != nil {
 		return
 	}
+
 	if hash, err := model.HashDir(dir, model.SettingsOf(spec).Options()); err == nil {
 		x.compareBase(hash, spec.BaseModel)
 	}
@@ -75,12 +79,14 @@ func (x *reproduction) compareSettings() {
 		x.result.differsAt(x.firstStep())
 		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)
 	}
+
 	diff := slices.DeleteFunc(recipe.Differences(x.plan.Spec, then), func(line string) bool {
 		key, _, _ := strings.Cut(line, " ")
-		return key == "init_from" || explained && slices.Contains(derivedKeys, key)
+		return key == "init_from" || (explained && slices.Contains(derivedKeys, key))
 	})
 	if len(diff) > 0 {
-		x.result.Step = 0 // a setting may matter from any step on
+		// A setting may take effect at any step, so the first different step is unknown.
+		x.result.Step = 0
 		x.result.add(Recipe, "%s gives different settings from %s: %s", x.run.Files.Recipe, run.RecordFile, strings.Join(diff, "; "))
 	}
 }

@@ -1,19 +1,11 @@
 // Package reproduce trains a run again, and says whether it gives the same bits, or where and why it does not.
 //
-// # How
-//
 // Run plans the run's saved recipe, and compares the plan with run.json: base model, data, initial adapter and settings.
 // If one differs, that is the answer, and nothing is trained. Otherwise it trains in a new directory, from the start or
 // from a copy of a checkpoint, and compares each step's digest with the run's. A digest covers all steps before it, so a
 // step whose record is lost is checked by the next one.
 //
-// # Failure
-//
 // A difference is a result, not an error. The run's directory and checkpoints are only read.
-//
-// # Who decides
-//
-// The hashes that the run has recorded.
 package reproduce
 
 import (
@@ -35,18 +27,20 @@ import (
 // Options say what is trained again, and where. The zero value trains all steps with one node on this machine.
 type Options struct {
 	Runner carillon.Runner
-	Nodes  int    // on this machine, or the most that a cluster takes; 0: one, or as many as the cluster has
-	Out    string // a new directory; "": beside the run's
+	// Nodes is the number of local nodes, or the maximum in a cluster. 0 means one local node, or no maximum.
+	Nodes int
+	// Out is a new output directory. By default it is next to the run's.
+	Out string
 
-	From  uint64 // begin with the checkpoint of this step; 0: at the start
-	Steps uint64 // 0: to the run's last step
+	From  uint64 // the step of the checkpoint to start from; 0 starts from the beginning
+	Steps uint64 // the number of steps to train; 0 trains to the run's last step
 
-	// These say where the run's inputs are, if they have moved.
+	// Store and Changes locate the run's inputs, if they have moved.
 	Store   string
-	Changes []string // of base_model, init_from and the datasets' paths, as for carillon.Recipe.With
+	Changes []string // changes of base_model, init_from and dataset paths, as for carillon.Recipe.With
 }
 
-// ErrInputs is in the chain of Run's error if the run's recipe cannot be planned.
+// ErrInputs means that the run's recipe cannot be planned.
 var ErrInputs = errors.New("the run cannot be planned again")
 
 // reproduction is a comparison in progress.
@@ -67,36 +61,48 @@ func Run(ctx context.Context, env carillon.Env, dir string, o Options) (*Result,
 	if err != nil {
 		return nil, err
 	}
+
 	x := &reproduction{Options: o, env: env, run: r, result: &Result{Run: dir}}
 	if x.Out, err = newDir(r.Dir, o.Out); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context) error{x.readRun, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train} {
-		if err := step(ctx); err != nil {
+
+	// The first stage that finds a difference ends the comparison.
+	stages := []func(context.Context) error{x.readRun, x.makePlan, x.compareInputs, x.copyCheckpoint, x.train}
+	for _, stage := range stages {
+		if err := stage(ctx); err != nil {
 			return nil, err
 		}
 		if x.result.Causes != nil {
 			break
 		}
 	}
+
 	x.result.Equal = x.result.Causes == nil
-	x.result.Page = filepath.Join(x.Out, PageFile)
+	x.result.Page = filepath.Join(x.Out, pageFile)
 	return x.result, x.result.Document().Write(x.result.Page)
 }
 
 // newDir returns the absolute path of a directory that has nothing in it yet.
 func newDir(runDir, out string) (string, error) {
 	isFree := func(dir string) bool {
-		entries, _ := os.ReadDir(dir) // whoever writes there meets other errors
+		// An unreadable directory causes an error later, when it is written.
+		entries, _ := os.ReadDir(dir)
 		return len(entries) == 0
 	}
-	if out != "" && !isFree(out) {
-		return "", job.BadInput(fmt.Errorf("%s is not empty; choose a new directory", out))
-	}
-	runDir, err := filepath.Abs(runDir)
-	if out != "" || err != nil {
+
+	if out != "" {
+		if !isFree(out) {
+			return "", job.BadInput(fmt.Errorf("%s is not empty; choose a new directory", out))
+		}
 		return filepath.Abs(out)
 	}
+
+	runDir, err := filepath.Abs(runDir)
+	if err != nil {
+		return "", err
+	}
+
 	out = runDir + "-again"
 	for n := 2; !isFree(out); n++ {
 		out = fmt.Sprintf("%s-again-%d", runDir, n)
@@ -110,10 +116,12 @@ func (x *reproduction) readRun(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	x.spec = saved.Spec()
 	if x.recorded, err = recipe.DecodeSpec(x.run.Origin.Spec); err != nil {
 		return job.BadInput(fmt.Errorf("%s: origin.spec: %w", x.run.Path(run.RecordFile), err))
 	}
+
 	switch {
 	case !x.run.IsFitted():
 		return x.chooseSteps(ctx)
@@ -129,12 +137,18 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	x.plan, err = carillon.NewPlan(ctx, x.env, recipe)
-	if err == nil || ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	if err == nil {
+		return nil
+	}
+
+	// A changed base model may be the reason why planning failed.
 	x.compareBaseAlone(ctx, recipe.Spec())
-	if x.result.Causes != nil { // it may be why the plan fails
+	if x.result.Causes != nil {
 		x.result.warn("nothing else is compared: %v", err)
 		return nil
 	}
@@ -154,15 +168,17 @@ func (x *reproduction) recipe() (carillon.Recipe, error) {
 	if err != nil {
 		return recipe, err
 	}
+
 	changes := append(slices.Clone(x.Changes), "output_dir="+x.Out, "store=", "probes=", "watch=none", "init_sha256=",
 		"cpu_threads=0", "min_nodes=1", "max_nodes=0", fmt.Sprint("nodes=", max(1, x.Nodes)))
 	recipe.Name = x.run.Job
-	if cluster, inCluster := x.Runner.(carillon.Cluster); inCluster { // its store may have the run's own job
+	if cluster, inCluster := x.Runner.(carillon.Cluster); inCluster {
+		// The cluster's store may still hold the original job, so the new job needs another name.
 		recipe.Name = cluster.JobID(job.IDFor(fmt.Sprintf("again-%x-%s", time.Now().UnixMilli(), x.run.Job)))
 		changes = append(changes, fmt.Sprint("max_nodes=", x.Nodes))
 	}
 
-	// A reproduction is no new experiment, and the run may be a stranger's.
+	// Do not report to trackers: a reproduction is not a new experiment, and the run may be someone else's.
 	return recipe.Without("report_to").With(changes...)
 }
 

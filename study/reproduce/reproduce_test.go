@@ -32,11 +32,12 @@ func must[T any](x T, err error) T {
 	return x
 }
 
-// newRecipe returns a recipe for a tiny classifier, in a folder of its own.
+// newRecipe returns a recipe for a tiny classifier, in a temporary directory.
 func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
 	dir := t.TempDir()
 	be := must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
+
 	base := filepath.Join(dir, "base")
 	data := filepath.Join(dir, "data.csv")
 	text := "text,label\n"
@@ -44,6 +45,7 @@ func newRecipe(t *testing.T, changes ...string) carillon.Recipe {
 		text += fmt.Sprintf("bell %c%c,%s\n", 'a'+i, 'z'-i, []string{"dull", "sharp"}[i%2])
 	}
 	must(0, errors.Join(infertest.Base(be, base), os.WriteFile(data, []byte(text), 0o644)))
+
 	usual := []string{
 		"output_dir=" + filepath.Join(dir, "run"), "val_set_size=4", "lanes=2", "micro_batch_size=1", "max_steps=6", "save_steps=2",
 		"save_total_limit=9",
@@ -55,13 +57,14 @@ func train(t *testing.T, recipe carillon.Recipe, o carillon.TrainOptions) *run.R
 	return must(carillon.Train(testtool.Context(t), env, must(carillon.NewPlan(t.Context(), env, recipe)), o))
 }
 
-// expect reproduces a run, and wants some texts in the result.
+// expect reproduces a run, and checks the verdict and that the report contains the texts.
 func expect(t *testing.T, r *run.Run, o Options, equal bool, texts ...string) {
 	t.Helper()
 	got, err := Run(testtool.Context(t), env, r.Dir, o)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := got.Document().String()
 	if got.Equal != equal || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(all, text) }) {
 		t.Errorf("got %swant equal: %v, and %q", all, equal, texts)
@@ -83,6 +86,7 @@ func TestChangedInputsAreNamed(t *testing.T) {
 	t.Parallel()
 	recipe := newRecipe(t)
 	r := train(t, recipe, carillon.TrainOptions{})
+
 	for _, c := range []struct{ file, old, new, want string }{
 		{recipe.Spec().Datasets[0].Path, "bell cx", "bell cy", "data.csv:4 is new or changed"},
 		{filepath.Join(recipe.Spec().BaseModel, "config.json"), "{", "{ ", "different from step 1\nbase: "},
@@ -95,15 +99,17 @@ func TestChangedInputsAreNamed(t *testing.T) {
 	}
 }
 
-// The step that a changed record is said to affect first is the first one with another loss.
+// The step that the report names for a changed record is the first step whose loss really differs.
 func TestFirstStepOfAChangedRecord(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	recipe := newRecipe(t, "val_set_size=0", "max_steps=10")
 	r := train(t, recipe, carillon.TrainOptions{})
+
 	replace(t, recipe.Spec().Datasets[0].Path, "bell cx", "bell cy")
 	then := must(r.Curve())
 	now := must(train(t, must(recipe.With("output_dir="+t.TempDir())), carillon.TrainOptions{}).Curve())
+
 	same := 0
 	for then[same].Loss == now[same].Loss {
 		same++
@@ -119,12 +125,16 @@ func TestChangedRecordsOfTheRun(t *testing.T) {
 	curve := must(r.Curve())
 	other := strings.Repeat("0", 64)
 	metrics := r.Path(run.MetricsFile)
+
 	undo := replace(t, metrics, curve[3].Digest, other)
 	expect(t, r, Options{From: 4}, false, "record: the checkpoint of step 4")
+
 	replace(t, r.Path(run.RecordFile), r.Origin.Fingerprint, other)
 	expect(t, r, Options{}, false, "different from step 4: ", "backend: this one has the fingerprint")
+
 	replace(t, r.Path(run.RecordFile), `"origin"`, `"not_reproducible": true, "origin"`)
 	expect(t, r, Options{From: 2}, false, "different from step 4: ", "mixed: true")
+
 	undo()
 	must(0, os.Remove(metrics))
 	expect(t, r, Options{Steps: 5}, true, "steps 1 to 4 ", "2 of these steps have no record", "steps 5 to 5 are not checked")
@@ -134,6 +144,7 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 	testtool.Long(t)
 	best := []string{"load_best_model_at_end=true", "eval_steps=1", "learning_rate=0.3"}
 	const weights = "the weights have the run's hash"
+
 	for name, test := range map[string]func(*testing.T){
 		"feature": func(t *testing.T) {
 			expect(t, train(t, newRecipe(t, "method=feature"), carillon.TrainOptions{}), Options{}, true, weights)
@@ -155,26 +166,32 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 		"paused and resumed": func(t *testing.T) {
 			recipe := newRecipe(t)
 			expect(t, train(t, recipe, carillon.TrainOptions{PauseAfter: 3}), Options{}, true, "steps 1 to 3 ", weights)
-			expect(t, must(carillon.Train(testtool.Context(t), env, must(carillon.Resume(t.Context(), env, recipe, nil)),
-				carillon.TrainOptions{})), Options{}, true, "steps 1 to 6 ", weights)
+
+			plan := must(carillon.Resume(t.Context(), env, recipe, nil))
+			resumed := must(carillon.Train(testtool.Context(t), env, plan, carillon.TrainOptions{}))
+			expect(t, resumed, Options{}, true, "steps 1 to 6 ", weights)
 		},
 		"stopped": func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			watched := env
-			watched.OnEvent = func(e run.Event) {
+			stopping := env
+			stopping.OnEvent = func(e run.Event) {
 				if s, ok := e.(run.Status); ok && s.Step != nil {
 					stop()
 				}
 			}
-			r, err := carillon.Train(ctx, watched, must(carillon.NewPlan(ctx, env, newRecipe(t, "max_steps=9000", "save_steps=9000"))),
-				carillon.TrainOptions{})
+
+			plan := must(carillon.NewPlan(ctx, env, newRecipe(t, "max_steps=9000", "save_steps=9000")))
+			r, err := carillon.Train(ctx, stopping, plan, carillon.TrainOptions{})
 			if !errors.Is(err, carillon.ErrStopped) {
 				t.Fatal(err)
 			}
 			expect(t, r, Options{}, true, fmt.Sprintf("steps 1 to %d ", r.Steps))
 		},
 	} {
-		t.Run(name, func(t *testing.T) { t.Parallel(); test(t) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t)
+		})
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"carillon/run/report"
 )
 
-// The files about the result in the new directory.
+// The names of the report's files in the new directory.
 const (
-	PageFile    = "reproduce.html"
-	PictureFile = "reproduce.svg"
+	pageFile    = "reproduce.html"
+	pictureFile = "reproduce.svg"
 )
 
 // Result says whether a run was reproduced.
@@ -22,19 +22,19 @@ type Result struct {
 	// First and Last are the steps to compare; 0 for a method without steps.
 	First         uint64 `json:"first_step,omitempty"`
 	Last          uint64 `json:"last_step,omitempty"`
-	Compared      int    `json:"equal_digests"`            // steps with a digest on both sides, and the same
-	Digest        string `json:"digest,omitempty"`         // of step Last, if it is equal
-	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // the new result's, if it is compared
+	Compared      int    `json:"equal_digests"`            // number of steps whose digests were compared and are equal
+	Digest        string `json:"digest,omitempty"`         // the digest of step Last, if it is equal
+	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // hash of the new weights, if they were compared
 
-	Step       uint64  `json:"differs_at,omitempty"` // the first step that is known to differ; 0: none, or unknown
-	Earliest   uint64  `json:"earliest,omitempty"`   // if steps before Step have no digest: the first of those
+	Step       uint64  `json:"differs_at,omitempty"` // the first step that is known to differ, or 0
+	Earliest   uint64  `json:"earliest,omitempty"`   // the first step that may differ, if digests are missing before Step
 	Difference string  `json:"difference,omitempty"` // what retraining has shown
-	Causes     []Cause `json:"causes,omitempty"`     // at least one, unless Equal
+	Causes     []Cause `json:"causes,omitempty"`     // the causes; empty only if Equal
 
 	Warnings []string `json:"warnings,omitempty"`
 	Page     string   `json:"page"`
 
-	curves [2]run.Curve // the run's, and the new one
+	curves [2]run.Curve // the loss curves of the original and the new run
 }
 
 // Cause is a reason for a difference.
@@ -62,7 +62,7 @@ func (r *Result) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// differsAt notes a step that differs, unless an earlier one does.
+// differsAt records that a step differs. Step keeps the earliest such step.
 func (r *Result) differsAt(step uint64) {
 	if r.Step == 0 || step < r.Step {
 		r.Step = step
@@ -71,7 +71,7 @@ func (r *Result) differsAt(step uint64) {
 
 // Document returns the human-readable result.
 func (r *Result) Document() report.Document {
-	s := report.Section{Text: r.sameness(), Warnings: r.Warnings, Chart: r.chart(), Picture: PictureFile}
+	s := report.Section{Text: r.sameness(), Warnings: r.Warnings, Chart: r.chart(), Picture: pictureFile}
 	if !r.Equal {
 		s.Text = r.differences()
 	}
@@ -82,6 +82,7 @@ func (r *Result) sameness() (lines []string) {
 	if r.Last == 0 {
 		return []string{"equal: the weights have the run's hash, " + r.AdapterSHA256}
 	}
+
 	lines = append(lines, fmt.Sprintf("equal: steps %d to %d give the run's digests, the last %.12s", r.First, r.Last, r.Digest))
 	if missing := int(r.Last-r.First+1) - r.Compared; missing > 0 {
 		lines = append(lines, fmt.Sprintf("%d of these steps have no record; each digest covers the steps before it", missing))
@@ -102,6 +103,7 @@ func (r *Result) differences() []string {
 	if r.Difference != "" {
 		verdict += ": " + r.Difference
 	}
+
 	lines := []string{verdict}
 	for _, c := range r.Causes {
 		lines = append(lines, c.Kind+": "+c.Text)
@@ -109,7 +111,7 @@ func (r *Result) differences() []string {
 	return lines
 }
 
-// maxPoints is about the most points of a curve in the picture.
+// maxPoints is the approximate maximum number of points per curve in the chart.
 const maxPoints = 200
 
 // chart returns the training loss of both runs, or nil if nothing was trained.
@@ -117,6 +119,7 @@ func (r *Result) chart() *report.Chart {
 	if len(r.curves[1]) == 0 {
 		return nil
 	}
+
 	c := &report.Chart{X: "step", Y: "training loss"}
 	for i, name := range []string{"the run", "trained again"} {
 		s := report.Series{Name: name}
@@ -124,7 +127,8 @@ func (r *Result) chart() *report.Chart {
 		for k, m := range r.curves[i] {
 			if uint64(k)%every == 0 {
 				c.Y = "training " + string(m.LossName())
-				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: m.LossName().Of(m.Loss)}})
+				loss := m.LossName().Of(m.Loss)
+				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: loss}})
 			}
 		}
 		if s.Points != nil {

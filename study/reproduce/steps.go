@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"slices"
 
@@ -31,9 +32,9 @@ func digestsOf(r *run.Run) (digests, run.Curve, error) {
 	return all, curve, err
 }
 
-func (d digests) last() uint64 { return d.lastUpTo(^uint64(0)) }
+func (d digests) last() uint64 { return d.lastUpTo(math.MaxUint64) }
 
-// lastUpTo returns the latest step with a digest that is not after limit; 0: none.
+// lastUpTo returns the latest step up to limit that has a digest, or 0.
 func (d digests) lastUpTo(limit uint64) (last uint64) {
 	for step := range d {
 		if step <= limit {
@@ -43,36 +44,46 @@ func (d digests) lastUpTo(limit uint64) (last uint64) {
 	return last
 }
 
-// compare returns the first step for which both have different digests (0: none), the last step before it for which
-// they have the same, and how many those are.
+// compare compares the steps that both runs have recorded. It returns the first step that differs, or 0, and the
+// last equal step and the number of equal steps before that.
 func (d digests) compare(other digests) (differs, lastEqual uint64, equal int) {
 	for _, step := range slices.Sorted(maps.Keys(d)) {
-		switch theirs, ok := other[step]; {
-		case ok && theirs != d[step]:
-			return step, lastEqual, equal
-		case ok:
-			lastEqual = step
-			equal++
+		theirs, ok := other[step]
+		if !ok {
+			continue
 		}
+		if theirs != d[step] {
+			return step, lastEqual, equal
+		}
+
+		lastEqual = step
+		equal++
 	}
 	return 0, lastEqual, equal
 }
 
-// chooseSteps reads the run's digests, and ends the comparison at a step that has one.
+// chooseSteps reads the run's digests, and sets the range of steps to compare. The last step must have a digest.
 func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 	if x.want, x.result.curves[0], err = digestsOf(x.run); err != nil {
 		return job.BadInput(err)
 	}
-	if uint64(len(x.want)) < max(1, x.run.Steps, x.want.last()) {
+
+	hasGaps := uint64(len(x.want)) < max(1, x.run.Steps, x.want.last())
+	if hasGaps {
 		x.addDigestsOfCheckpoints(ctx)
 	}
+
 	end := max(x.run.Steps, x.want.last())
-	if x.Steps > 0 && x.From < end && x.Steps > end-x.From {
-		x.result.warn("the run ends with step %d", end)
-	} else if x.Steps > 0 && x.From < end {
-		end = x.From + x.Steps
+	if x.Steps > 0 && x.From < end {
+		if x.Steps > end-x.From {
+			x.result.warn("the run ends with step %d", end)
+		} else {
+			end = x.From + x.Steps
+		}
 	}
-	switch last := x.want.lastUpTo(end); {
+
+	last := x.want.lastUpTo(end)
+	switch {
 	case len(x.want) == 0:
 		return job.BadInput(fmt.Errorf("%s has recorded no step, so there is nothing to compare with", x.run.Dir))
 	case last <= x.From:
@@ -81,7 +92,9 @@ func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 	case last < end:
 		x.result.warn("steps %d to %d are not checked: the run has no digest of them", last+1, end)
 	}
-	x.result.First, x.result.Last = x.From+1, x.want.lastUpTo(end)
+
+	x.result.First = x.From + 1
+	x.result.Last = last
 	return x.checkDrills()
 }
 
@@ -95,7 +108,8 @@ func (x *reproduction) checkDrills() error {
 	return nil
 }
 
-// trainOptions end the training where the comparison ends. They ask for a result only if it is to be compared.
+// trainOptions returns options that end training at the last compared step. They export a result only if it can
+// be compared with the run's.
 func (x *reproduction) trainOptions() carillon.TrainOptions {
 	r := x.run
 	last := x.result.Last
@@ -103,9 +117,12 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 	if x.run.IsFitted() {
 		return o
 	}
+
+	// If a deadline ended the run, it may have cut short an evaluation that chooses the best checkpoint.
 	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
-	// a deadline may cut an evaluation short
-	hasResult := r.State == job.Paused || r.State == job.Finished && (atItsEnd || !x.spec.TracksBest())
+	isRepeatable := atItsEnd || !x.spec.TracksBest()
+	hasResult := r.State == job.Paused || (r.State == job.Finished && isRepeatable)
+
 	o.NoResult = x.From > 0 || last != r.Steps || !hasResult
 	if !o.NoResult && atItsEnd {
 		o.PauseAfter = 0
@@ -113,33 +130,42 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 	return o
 }
 
-// errDiffers is why the training is stopped.
+// errDiffers is the cause with which training is cancelled when a digest differs.
 var errDiffers = errors.New("it differs from the run")
 
-// train trains until the end, or a step that is seen to differ.
+// train trains to the last step, or until a digest differs, and compares the two runs.
 func (x *reproduction) train(ctx context.Context) error {
 	training, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	env := x.env
 	env.OnEvent = func(e run.Event) {
-		if s, ok := e.(run.Status); ok && s.Step != nil && x.want[s.Step.Step] != "" && x.want[s.Step.Step] != s.Step.Digest {
-			stop(errDiffers)
+		if s, ok := e.(run.Status); ok && s.Step != nil {
+			if want := x.want[s.Step.Step]; want != "" && want != s.Step.Digest {
+				stop(errDiffers)
+			}
 		}
 		x.env.Emit(e)
 	}
+
 	o := x.trainOptions()
 	again, err := carillon.Train(training, env, x.plan, o)
-	if ctx.Err() != nil || err != nil && (again == nil || training.Err() == nil) {
+	stoppedAtDifference := again != nil && training.Err() != nil
+	failed := err != nil && !stoppedAtDifference
+	if failed || ctx.Err() != nil {
 		return errors.Join(ctx.Err(), withoutStop(err))
 	}
-	if err := x.compareSteps(again); err != nil || x.result.Causes != nil || o.NoResult {
+
+	if err := x.compareSteps(again); err != nil {
 		return err
 	}
-	x.compareResult(again)
+	if x.result.Causes == nil && !o.NoResult {
+		x.compareResult(again)
+	}
 	return nil
 }
 
-// withoutStop returns nil for the error that suggests resuming.
+// withoutStop drops carillon.ErrStopped, whose advice to resume does not apply to a reproduction.
 func withoutStop(err error) error {
 	if errors.Is(err, carillon.ErrStopped) {
 		return nil
@@ -148,14 +174,19 @@ func withoutStop(err error) error {
 }
 
 func (x *reproduction) compareSteps(again *run.Run) error {
-	r := x.result
 	got, curve, err := digestsOf(again)
+	if err != nil {
+		return err
+	}
+
+	r := x.result
 	differs, lastEqual, equal := got.compare(x.want)
 	r.curves[1] = curve
 	r.Compared = equal
+
 	switch {
-	case err != nil || x.run.IsFitted():
-		return err
+	case x.run.IsFitted():
+		return nil
 	case differs > 0:
 		r.Step = differs
 		if differs > max(lastEqual, x.From)+1 {
@@ -171,6 +202,7 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 		r.Digest = got[r.Last]
 		return nil
 	}
+
 	x.explain(again)
 	return nil
 }
@@ -184,15 +216,18 @@ func (x *reproduction) compareResult(again *run.Run) {
 		x.explainResult(again)
 		return
 	}
+
 	if _, err := os.Stat(x.run.Export); err != nil {
 		r.warn("the run's directory lacks its result, so only the hash in %s is compared", run.RecordFile)
-	} else if sum, _ := export.WeightsSHA256(x.run.Export); sum != again.AdapterSHA256 {
+		return
+	}
+	if sum, _ := export.WeightsSHA256(x.run.Export); sum != again.AdapterSHA256 {
 		r.add(Record, "the training gives the weights that %s names, but %s has others", run.RecordFile, x.run.Export)
 	}
 }
 
-// explainResult is explain for equal steps with another result. The keys that make a result of the steps are not part of
-// a job's identity.
+// explainResult names the cause if all steps are equal, but the exported weights differ. It first checks the keys
+// that control the export, because they are not part of a job's identity.
 func (x *reproduction) explainResult(again *run.Run) {
 	then := x.recorded
 	if now := x.plan.Spec; now.SaveDtype != then.SaveDtype || now.MetricForBestModel != then.MetricForBestModel {
@@ -208,6 +243,7 @@ func (x *reproduction) explain(again *run.Run) {
 	r := x.result
 	now := again.Origin
 	then := x.run.Origin
+
 	switch {
 	case x.run.NotReproducible || again.NotReproducible:
 		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")
@@ -219,6 +255,7 @@ func (x *reproduction) explain(again *run.Run) {
 	case then.Fingerprint == "" && then.Backend != "" && now.Backend != "" && now.Backend != then.Backend:
 		r.add(Backend, "this one is %s, and the run's was %s", now.Backend, then.Backend)
 	}
+
 	if !slices.Equal(then.Programs, now.Programs) {
 		r.add(Version, "%s", x.versions())
 	}

@@ -28,13 +28,14 @@ func (t *Table) legend(m metrics.Metric) []string {
 	return []string{"Before the end, the validation loss decides among the trials within the interval of the best " + m.Name + "."}
 }
 
-// effort says how much was trained.
+// effort returns a sentence on the number of steps that the sweep has trained.
 func (t *Table) effort() string {
 	var made, all uint64
 	for _, r := range t.Rows {
 		made += r.last().Steps
 		all += r.Steps
 	}
+
 	if len(t.Rungs) == 1 || made == all {
 		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), made)
 	}
@@ -51,6 +52,7 @@ func (t *Table) table(m metrics.Metric) *report.Table {
 		out.Head = append(out.Head, fmt.Sprintf("at %.0f %%", 100*r.Until))
 	}
 	out.Head = append(out.Head, m.Name+" (95 % interval)", "each seed", "forgets", "note")
+
 	for _, r := range t.Rows {
 		out.Rows = append(out.Rows, t.cells(r, m))
 	}
@@ -59,11 +61,12 @@ func (t *Table) table(m metrics.Metric) *report.Table {
 
 func (t *Table) cells(r Row, m metrics.Metric) []string {
 	cells := []string{r.Trial}
-	scores := make([]string, len(t.Rungs))
 	for _, change := range r.Settings {
 		_, value, _ := strings.Cut(change, "=")
 		cells = append(cells, value)
 	}
+
+	scores := make([]string, len(t.Rungs))
 	for i, stage := range r.Rungs {
 		scores[i] = m.Format(stage.Value)
 		if i == len(scores)-1 {
@@ -75,6 +78,7 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	if r.Failed != "" {
 		scores[len(r.Rungs)] = "failed"
 	}
+
 	forgets := ""
 	if r.Forgets != nil {
 		forgets = fmt.Sprintf("%+.3f", *r.Forgets)
@@ -100,6 +104,7 @@ func (t *Table) chart(m metrics.Metric) *report.Chart {
 		}
 		c.Series = slices.Insert(c.Series, 0, s) // the winner is drawn last
 	}
+
 	c.Series[len(c.Series)-1].Name = t.Rows[0].name()
 	return c
 }
@@ -111,6 +116,7 @@ func (t *Table) verdict() []string {
 	if n := t.rivals(); n > 0 {
 		lines[0] += fmt.Sprintf(" %s within its interval.", english.Plural(n, "other trial ends", "other trials end"))
 	}
+
 	switch {
 	case w.Test != nil:
 		lines = append(lines, fmt.Sprintf("On the test set, which was not used for selection, it has %v.", w.Test.Headline))
@@ -119,13 +125,14 @@ func (t *Table) verdict() []string {
 			"That score is optimistic, because the same examples were used to select the winner. "+
 				"For an unbiased one, keep a test set aside: test_datasets.")
 	}
+
 	if w.Run != "" {
 		lines = append(lines, "Its run is "+w.Run+", sha256 "+w.SHA256, "Its recipe is "+w.Recipe)
 	}
 	return lines
 }
 
-// rivals counts the other trials that have ended about as well as the winner.
+// rivals counts the other finished trials whose score is within the winner's confidence interval.
 func (t *Table) rivals() (n int) {
 	for _, r := range t.Rows[1:] {
 		if len(r.Rungs) == len(t.Rungs) && t.Rows[0].last().Contains(r.last().Value) {
@@ -140,15 +147,19 @@ func (t *Table) warnings() (all []string) {
 	if doubt := best.Doubt(); doubt != "" {
 		all = append(all, t.Rows[0].Trial+" wins, but "+doubt)
 	}
+
 	for _, r := range t.Rows {
 		if r.Failed != "" {
 			all = append(all, r.Trial+" has failed: "+r.Failed)
-		} else if n := r.last().Examples; n != best.Examples {
+			continue
+		}
+		if n := r.last().Examples; n != best.Examples {
 			all = append(all,
 				fmt.Sprintf("%s is scored on %d examples and the winner on %d, so their scores cannot be compared",
 					r.Trial, n, best.Examples))
 		}
 	}
+
 	if t.TestTrained > 0 {
 		all = append(all,
 			fmt.Sprintf("%d training or replayed examples have the input of a test record, and the trials were trained on them: "+

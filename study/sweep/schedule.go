@@ -3,31 +3,30 @@ package sweep
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
 )
 
-// The ways to search.
+// The search strategies.
 const (
-	Halving = "halving" // many settings begin, and only the best continue (Jamieson and Talwalkar, AISTATS 2016)
-	Grid    = "grid"    // all combinations, each to its end
-	Random  = "random"  // random settings, each to its end (Bergstra and Bengio, JMLR 13, 2012)
+	Halving = "halving" // successive halving: only the best trials continue (Jamieson and Talwalkar, AISTATS 2016)
+	Grid    = "grid"    // all combinations, each trained in full
+	Random  = "random"  // random settings, each trained in full (Bergstra and Bengio, JMLR 13, 2012)
 )
 
 const (
 	usualTrials = 12
 	maxTrials   = 1000
-	// reduction is the factor by which each rung of Halving has fewer trials. With its usual budget, Halving takes that
-	// much less than all its trials to their end.
+	// reduction is the factor by which the number of trials shrinks from one rung to the next. The default budget
+	// of Halving is the number of trials divided by this factor.
 	reduction = 3
 	// maxPerRun is the largest number of trials that share the steps of one full run: with more, the first rung is too
 	// short to judge them.
 	maxPerRun = 6
 )
 
-// Rung is a round of a sweep: this number of trials train up to a fraction of their steps.
+// Rung is a round of a sweep, in which Trials trials train up to the fraction Until of their steps.
 type Rung struct {
 	Trials int     `json:"trials"`
 	Until  float64 `json:"until"`
@@ -36,12 +35,21 @@ type Rung struct {
 // schedule returns the settings to try, and the rungs. It depends on nothing but its arguments.
 func (c Config) schedule(seed uint64) ([]settings, []Rung, error) {
 	trials, err := c.candidates(seed)
-	if err != nil || c.Search != Halving {
-		return trials, []Rung{{len(trials), 1}}, err
+	if err != nil {
+		return nil, nil, err
 	}
-	return trials, halve(len(trials), cmp.Or(c.Budget, max(1.5, float64(len(trials))/reduction))), nil
+	if c.Search != Halving {
+		return trials, singleRung(len(trials)), nil
+	}
+
+	defaultBudget := max(1.5, float64(len(trials))/reduction)
+	return trials, halve(len(trials), cmp.Or(c.Budget, defaultBudget)), nil
 }
 
+// singleRung returns the schedule that trains n trials in full.
+func singleRung(n int) []Rung { return []Rung{{Trials: n, Until: 1}} }
+
+// candidates returns the settings to try: a grid, or a random sample. Halving uses a grid if the space is small.
 func (c Config) candidates(seed uint64) ([]settings, error) {
 	usual := cmp.Or(int(c.Budget), usualTrials)
 	limit := cmp.Or(int(c.Budget), maxTrials)
@@ -49,28 +57,47 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 		usual = cmp.Or(int(reduction*c.Budget), usualTrials)
 		limit = cmp.Or(int(maxPerRun*c.Budget), maxTrials)
 	}
-	ranges := len(slices.DeleteFunc(slices.Clone(c.Space), func(d Dimension) bool { return d.Values != nil }))
-	switch fits := c.Space.gridSize(2) <= min(limit, maxTrials); {
+
+	ranges := 0
+	for _, d := range c.Space {
+		if d.Values == nil {
+			ranges++
+		}
+	}
+	fits := c.Space.gridSize(2) <= min(limit, maxTrials)
+	gridIsFineEnough := ranges == 0 || (ranges == 1 && c.Space.gridSize(3) <= usual)
+
+	switch {
 	case c.Search == Grid && !fits:
 		return nil, fmt.Errorf("the grid has more than %d settings: use fewer values, a larger budget, or the search %s or %s",
 			limit, Halving, Random)
-	case c.Search == Grid, c.Search == Halving && fits && (ranges == 0 || ranges == 1 && c.Space.gridSize(3) <= usual):
+	case c.Search == Grid, c.Search == Halving && fits && gridIsFineEnough:
 		return c.Space.grid(usual), nil
 	}
 	return c.Space.sample(min(usual, maxTrials), seed), nil
 }
 
-// halve returns the rungs of n trials that take as many steps as budget full runs, which is more than 1. Each rung is
-// longer than the one before by the same factor, and the last one has two trials if that is at most half the budget.
+// halve returns the rungs for n trials, which together take the steps of budget full runs. budget must exceed 1.
+// Each rung ends later than the one before by the same factor. The last rung may keep two trials if they take at
+// most half the budget.
 func halve(n int, budget float64) []Rung {
-	rungs := []Rung{{n, 1}}
-	for last := n; float64(n) > budget && last > 1 && (last > 2 || budget < 4); {
-		last = (last + reduction - 1) / reduction
-		rungs = append(rungs, Rung{Trials: last, Until: 1})
+	finalists := 2
+	if budget < 4 {
+		finalists = 1
 	}
+
+	rungs := singleRung(n)
+	if float64(n) > budget {
+		for trials := n; trials > finalists; {
+			trials = (trials + reduction - 1) / reduction
+			rungs = append(rungs, Rung{Trials: trials, Until: 1})
+		}
+	}
+
+	// The cost grows with the factor, so bisection finds the largest factor within the budget.
 	low := 0.0
 	high := 1.0
-	for range 30 { // bisection: the cost grows with the factor
+	for range 30 {
 		if factor := (low + high) / 2; cost(shorten(rungs, factor)) <= budget {
 			low = factor
 		} else {

@@ -20,27 +20,36 @@ func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
 	if i < 0 {
 		return s, nil, nil
 	}
+
 	d := s[i]
 	if d.Values == nil && (!d.IsInteger || d.High-d.Low >= maxSeeds) {
 		return nil, nil, fmt.Errorf("%v: each trial is trained with every seed; expected a list, or a range of at most %d integers",
 			d, maxSeeds)
 	}
+
 	for _, value := range d.Values {
 		seeds = append(seeds, "seed="+value)
 	}
-	for x := d.Low; d.Values == nil && x <= d.High; x++ {
-		seeds = append(seeds, "seed="+strconv.FormatFloat(x, 'f', 0, 64))
+	if d.Values == nil {
+		for x := d.Low; x <= d.High; x++ {
+			seeds = append(seeds, "seed="+strconv.FormatFloat(x, 'f', 0, 64))
+		}
 	}
 	return slices.Delete(slices.Clone(s), i, i+1), seeds, nil
 }
 
-// trialsOf returns a row's trial for each seed, or its only one.
+// trialsOf returns a row's trials: one per seed, or a single trial if the sweep does not vary the seed.
 func (s *sweep) trialsOf(row Row, until float64) (all []trial.Trial) {
 	if s.table.Seeds == nil {
 		return []trial.Trial{{Name: row.Trial, Changes: row.Settings, Until: until}}
 	}
+
 	for _, seed := range s.table.Seeds {
-		all = append(all, trial.Trial{Name: filepath.Join(row.Trial, seed), Changes: append(slices.Clip(row.Settings), seed), Until: until})
+		all = append(all, trial.Trial{
+			Name:    filepath.Join(row.Trial, seed),
+			Changes: append(slices.Clip(row.Settings), seed),
+			Until:   until,
+		})
 	}
 	return all
 }
@@ -53,10 +62,12 @@ func (s *sweep) runSeeds(ctx context.Context, row Row, until float64) (all trial
 		if err != nil {
 			return all, err
 		}
+
 		scores = append(scores, r.Score)
 		all.Runs = append(all.Runs, r.Runs...)
 		all.Steps += r.Steps
 	}
+
 	all.Score = trial.MeanOverSeeds(scores)
 	return all, nil
 }

@@ -15,23 +15,27 @@ import (
 // Dimension is a key of the recipe with the values to try: a list, or a range of numbers.
 type Dimension struct {
 	Key       string
-	Values    []string // nil: the range
+	Values    []string // the list of values; nil for the range from Low to High
 	Low, High float64
 	IsInteger bool // the range has only integers
 }
 
-// ParseDimension reads key=a,b,c or key=low..high. A value that is a list itself stands in brackets. A range has
-// integers if both ends are written so, and a logarithmic scale if the upper end is at least ten times the lower.
+// ParseDimension parses key=a,b,c or key=low..high. A value that is itself a list must be in brackets. A range has
+// only integers if both ends are integers, and is logarithmic if the upper end is at least ten times the lower.
 func ParseDimension(text string) (Dimension, error) {
 	key, values, _ := strings.Cut(text, "=")
 	d := Dimension{Key: key}
+
+	// Paths and nested lists may contain ".." too.
 	low, high, isRange := strings.Cut(values, "..")
-	if isRange && !strings.ContainsAny(values, "/[") { // a path has dots too
+	if isRange && !strings.ContainsAny(values, "/[") {
 		return d, d.parseRange(low, high)
 	}
+
 	d.Values = splitList(values)
-	if key == "" || len(d.Values) < 2 || slices.Contains(d.Values, "") ||
-		len(slices.Compact(slices.Sorted(slices.Values(d.Values)))) < len(d.Values) {
+	distinct := slices.Compact(slices.Sorted(slices.Values(d.Values)))
+	hasDuplicates := len(distinct) < len(d.Values)
+	if key == "" || len(d.Values) < 2 || slices.Contains(d.Values, "") || hasDuplicates {
 		return d, fmt.Errorf(
 			"%q: expected a key with two or more different values, as in lora.r=4,16, or with a range, as in learning_rate=1e-4..1e-2",
 			text)
@@ -40,11 +44,14 @@ func ParseDimension(text string) (Dimension, error) {
 }
 
 func (d *Dimension) parseRange(low, high string) error {
-	var err1, err2 error
-	d.Low, err1 = strconv.ParseFloat(low, 64)
-	d.High, err2 = strconv.ParseFloat(high, 64)
+	var errLow, errHigh error
+	d.Low, errLow = strconv.ParseFloat(low, 64)
+	d.High, errHigh = strconv.ParseFloat(high, 64)
 	d.IsInteger = strings.Trim(low+high, "0123456789") == ""
-	if err1 != nil || err2 != nil || !(0 <= d.Low && d.Low < d.High && d.High < 1e15) {
+
+	areNumbers := errLow == nil && errHigh == nil
+	areInOrder := 0 <= d.Low && d.Low < d.High && d.High < 1e15
+	if !areNumbers || !areInOrder {
 		return fmt.Errorf("%s=%s..%s: expected two numbers from 0, the lower one first, as in 1e-4..1e-2", d.Key, low, high)
 	}
 	return nil
@@ -75,18 +82,20 @@ func (d Dimension) String() string {
 	return d.Key + "=" + d.at(0) + ".." + d.at(1)
 }
 
-// at returns the value at a place from 0 to 1. A number within a range has two or three digits, so that people can
-// type it, and so that it does not depend on the last bits of math.Pow.
+// at returns the value at a relative position from 0 to 1. A number inside a range is rounded to two or three
+// digits, so that people can type it, and so that it does not depend on the last bits of Pow.
 func (d Dimension) at(place float64) string {
 	if d.Values != nil {
 		return d.Values[min(int(place*float64(len(d.Values))), len(d.Values)-1)]
 	}
+
 	x := d.Low + float64(place*(d.High-d.Low))
 	digits := 3
 	if d.Low > 0 && d.High >= 9.999*d.Low {
 		x = d.Low * strictmath.Pow(d.High/d.Low, place)
 		digits = 2
 	}
+
 	switch {
 	case d.IsInteger:
 		return strconv.FormatFloat(math.Round(x), 'f', 0, 64)
@@ -97,11 +106,12 @@ func (d Dimension) at(place float64) string {
 		x = d.High
 		digits = -1
 	}
+
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', digits, 64), 64)
 	return strconv.FormatFloat(min(max(x, d.Low), d.High), 'g', -1, 64)
 }
 
-// points returns the values of a list, or n of a range, evenly spaced from end to end.
+// points returns all values of a list, or up to n evenly spaced values of a range, including both ends.
 func (d Dimension) points(n int) (all []string) {
 	if d.Values != nil {
 		return d.Values
@@ -112,7 +122,7 @@ func (d Dimension) points(n int) (all []string) {
 	return slices.Compact(all)
 }
 
-// Space is the keys of a sweep.
+// Space is the search space of a sweep.
 type Space []Dimension
 
 // settings is a value for each key of a Space.
@@ -125,7 +135,7 @@ func (s Space) changes(values settings) (all []string) {
 	return all
 }
 
-// gridSize returns the number of settings if each range has n points, or more than maxTrials.
+// gridSize returns the number of settings if each range has n points. It is capped at maxTrials+1.
 func (s Space) gridSize(n int) int {
 	size := 1
 	for _, d := range s {
@@ -134,12 +144,13 @@ func (s Space) gridSize(n int) int {
 	return size
 }
 
-// grid returns all combinations. Each range has as many points as give at most limit settings, but at least two.
+// grid returns all combinations. Each range gets at least two points, and more while there are at most limit.
 func (s Space) grid(limit int) []settings {
 	n := 2
 	for n < limit && s.gridSize(n+1) <= limit {
 		n++
 	}
+
 	all := []settings{nil}
 	for _, d := range s {
 		var longer []settings
@@ -156,16 +167,21 @@ func (s Space) grid(limit int) []settings {
 // sample returns n random settings, or fewer if the space has no more. Each key's first n values come from n equal parts of
 // its range or list (Latin hypercube sampling: McKay, Beckman and Conover, Technometrics 21, 1979).
 func (s Space) sample(n int, seed uint64) (all []settings) {
-	const rounds = 20 // later ones replace settings that were drawn twice
+	// Later rounds replace the settings that were drawn twice.
+	const rounds = 20
+
 	for round := range uint64(rounds) {
 		drawn := make([]settings, n)
 		for _, d := range s {
-			for i, place := range places(rng.NewKey(seed, rng.ForSweep, rng.HashName(d.Key), round), n) {
+			key := rng.NewKey(seed, rng.ForSweep, rng.HashName(d.Key), round)
+			for i, place := range places(key, n) {
 				drawn[i] = append(drawn[i], d.at(place))
 			}
 		}
+
 		for _, values := range drawn {
-			if len(all) < n && !slices.ContainsFunc(all, func(other settings) bool { return slices.Equal(other, values) }) {
+			isDuplicate := func(other settings) bool { return slices.Equal(other, values) }
+			if len(all) < n && !slices.ContainsFunc(all, isDuplicate) {
 				all = append(all, values)
 			}
 		}
@@ -177,7 +193,9 @@ func (s Space) sample(n int, seed uint64) (all []settings) {
 func places(key rng.Key, n int) []float64 {
 	all := make([]float64, n)
 	for i := range all {
-		all[i] = (float64(shard.Permute(key, uint64(i), uint64(n))) + float64(key.Uniform(1<<40+uint64(i)))) / float64(n)
+		stratum := shard.Permute(key, uint64(i), uint64(n))
+		offset := key.Uniform(1<<40 + uint64(i))
+		all[i] = (float64(stratum) + float64(offset)) / float64(n)
 	}
 	return all
 }

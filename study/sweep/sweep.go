@@ -1,22 +1,15 @@
 // Package sweep searches for the best settings of a recipe: by grid, at random, or by successive halving.
 //
-// # How
+// The settings to try and the rungs follow from the Config and the recipe's seed. Each rung trains its trials for a
+// fraction of their steps, and the best continue from their checkpoints. Only scores and validation losses decide,
+// never a clock. So the winner has the same bits as its recipe trained alone, and the table is the same on any
+// number of machines.
 //
-// The settings to try and the rungs follow from the Config and the recipe's seed. Each rung trains its trials until a
-// fraction of their steps, with package trial, and the best continue from their checkpoints. So the winner has the bits of its
-// recipe trained alone, and the table is the same on any number of machines.
+// The recipe's test_datasets are not used for selection. The trials hold out some training examples instead, and
+// only the winner is trained on all examples and scored on the test set.
 //
-// If the recipe has test_datasets, they are not used for selection: the trials hold out some training examples, and only
-// the winner is trained on all, and scored on the test set.
-//
-// # Failure
-//
-// A trial that diverges, or has settings that cannot be trained, loses, and its row says why. Any other error ends the sweep, because a
-// broken machine must not decide it. Each score is saved at once, so a sweep that is resumed repeats none.
-//
-// # Who decides
-//
-// The scores and the validation losses alone. No decision looks at a clock.
+// A trial loses if it diverges or has invalid settings, and its row says why. Any other error ends the sweep,
+// because a broken machine must not decide the result. Each score is saved at once, so a resumed sweep repeats none.
 package sweep
 
 import (
@@ -38,11 +31,14 @@ import (
 
 // Config says what to try, and where.
 type Config struct {
-	trial.Config // Dir "": the recipe's output_dir followed by -sweep. It must have no TimeLimit
-	Space        Space
-	Search       string // Halving, Grid or Random; "": Halving
-	// Budget is the number of full runs whose steps the trials share. With 0, a range gives twelve trials, and Halving
-	// takes a third of the steps of all.
+	// Config.Dir defaults to the recipe's output_dir followed by -sweep. Config.TimeLimit must be 0.
+	trial.Config
+
+	Space  Space
+	Search string // Halving (the default), Grid or Random
+
+	// Budget is the total training of all trials, in full runs. If it is 0, a space with ranges gets about twelve
+	// trials, and Halving takes a third of the steps that training them all in full would take.
 	Budget float64
 }
 
@@ -51,7 +47,7 @@ var fixedKeys = []string{
 	"val_set_size", "test_datasets", "split_by", "split_seed", "num_folds", "fold", "eval_examples", "labels", "task_type",
 }
 
-// Validate returns an error for a Config that is wrong with any recipe.
+// Validate returns the mistakes in a Config that do not depend on the recipe.
 func (c Config) Validate() error {
 	switch {
 	case !slices.Contains([]string{"", Halving, Grid, Random}, c.Search):
@@ -63,8 +59,10 @@ func (c Config) Validate() error {
 	case c.TimeLimit != 0:
 		return errors.New("a sweep has no time limit, because its table must not depend on the speed of a machine")
 	}
+
 	for i, d := range c.Space {
-		switch key, _, _ := strings.Cut(d.Key, "."); {
+		key, _, _ := strings.Cut(d.Key, ".")
+		switch {
 		case slices.ContainsFunc(c.Space[:i], func(other Dimension) bool { return other.Key == d.Key }):
 			return fmt.Errorf("%s is named twice; put all its values in one list", d.Key)
 		case slices.Contains(fixedKeys, key):
@@ -73,6 +71,7 @@ func (c Config) Validate() error {
 			return fmt.Errorf("%s does not change what is trained, so all trials would be equal", d.Key)
 		}
 	}
+
 	_, _, err := c.Space.withoutSeeds()
 	return err
 }
@@ -83,16 +82,17 @@ type sweep struct {
 	table Table
 }
 
-// Run searches, or continues to. It is an error if no trial can be trained.
+// Run starts or resumes a sweep. It returns an error if no trial can be trained.
 func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (*Table, error) {
 	s, err := open(ctx, env, p, cfg, withoutTestSet(p)...)
-	if err == nil {
-		err = s.search(ctx)
-	}
-	if err == nil {
-		err = s.trainWinner(ctx)
-	}
 	if err != nil {
+		return nil, err
+	}
+
+	if err := s.search(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.trainWinner(ctx); err != nil {
 		return nil, err
 	}
 	return &s.table, s.Publish(&s.table)
@@ -103,31 +103,40 @@ func withoutTestSet(p *carillon.Plan) []string {
 	if p.Spec.TestDatasets == nil {
 		return nil
 	}
-	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", cmp.Or(recipe.ValidationSize(p.Report().Examples), 0.2))}
+
+	size := cmp.Or(recipe.ValidationSize(p.Report().Examples), 0.2)
+	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", size)}
 }
 
+// open schedules a sweep, opens its series, and loads any saved progress. common lists changes for all trials.
 func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {
 	cfg.Search = cmp.Or(cfg.Search, Halving)
 	cfg.Dir = cmp.Or(cfg.Dir, p.Spec.OutputDir+"-sweep")
 	if err := cfg.Validate(); err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	question := fmt.Sprintf("%s of %v with budget %v", cfg.Search, cfg.Space, cfg.Budget)
 	var seeds []string
-	cfg.Space, seeds, _ = cfg.Space.withoutSeeds() // Validate has returned its error
+	cfg.Space, seeds, _ = cfg.Space.withoutSeeds() // Validate has already checked the seeds
 	candidates, rungs, err := cfg.schedule(p.Spec.Seed)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
+
 	if err := cfg.Space.check(p.Recipe, candidates); err != nil {
 		return nil, job.BadInput(err)
 	}
 	if _, err := p.Recipe.With(seeds...); err != nil {
 		return nil, job.BadInput(err)
 	}
-	if p.Steps() == 0 && !slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" }) { // nothing can pause
-		rungs = []Rung{{len(candidates), 1}}
+
+	// A method without steps cannot pause, so its trials need only one rung.
+	variesMethod := slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" })
+	if p.Steps() == 0 && !variesMethod {
+		rungs = singleRung(len(candidates))
 	}
+
 	s := &sweep{table: newTable(p, cfg, candidates, rungs)}
 	s.table.Seeds = seeds
 	s.Series, err = trial.Open(ctx, env, p, cfg.Config, question, common...)
@@ -137,7 +146,7 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 	return s, s.loadProgress()
 }
 
-// check refuses keys and values that no recipe has, before anything is trained.
+// check validates the recipe of each candidate, so that mistakes are found before anything is trained.
 func (s Space) check(recipe carillon.Recipe, candidates []settings) error {
 	for _, values := range candidates {
 		changed, err := recipe.With(s.changes(values)...)
@@ -157,15 +166,21 @@ const progressFile = "progress.json"
 func (s *sweep) loadProgress() error {
 	var saved []Row
 	found, err := s.Load(progressFile, &saved)
-	if !found {
+	if err != nil {
 		return err
 	}
-	if !slices.EqualFunc(saved, s.table.Rows, func(a, b Row) bool {
+	if !found {
+		return nil
+	}
+
+	isSameTrial := func(a, b Row) bool {
 		return a.Trial == b.Trial && slices.Equal(a.Settings, b.Settings) && len(a.Rungs) <= len(s.table.Rungs)
-	}) {
+	}
+	if !slices.EqualFunc(saved, s.table.Rows, isSameTrial) {
 		return job.BadInput(fmt.Errorf("%s has the trials of a different sweep: choose another output directory, or remove it",
 			s.Path(progressFile)))
 	}
+
 	s.table.Rows = saved
 	return nil
 }
@@ -178,6 +193,7 @@ func (s *sweep) search(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s.table.sort()
 	if s.table.Rows[0].Failed != "" {
 		return job.BadInput(fmt.Errorf("no trial can be trained to its end; %s: %s", s.table.Rows[0].Trial, s.table.Rows[0].Failed))
@@ -185,20 +201,26 @@ func (s *sweep) search(ctx context.Context) error {
 	return s.removeCheckpoints(s.table.Rows[1:])
 }
 
-// trainRung advances the trials that have not been at the end of a rung.
+// trainRung trains the entrants of a rung that have not completed it yet.
 func (s *sweep) trainRung(ctx context.Context, rung int) error {
 	var rows []*Row
 	var trials []trial.Trial
 	for _, row := range s.table.entrants(rung) {
 		switch {
 		case len(row.Rungs) > rung || row.Failed != "":
-		case rung > 0 && row.Rungs[rung-1].Ended: // it has stopped early, or has no steps
+			continue
+		case rung > 0 && row.Rungs[rung-1].Ended:
+			// The trial has stopped early or has no steps, so it keeps its score.
 			row.Rungs = append(row.Rungs, row.Rungs[rung-1])
 		default:
-			rows, trials = append(rows, row), append(trials, s.trialsOf(*row, s.table.Rungs[rung].Until)...)
+			rows = append(rows, row)
+			trials = append(trials, s.trialsOf(*row, s.table.Rungs[rung].Until)...)
 		}
 	}
-	defer s.Queue(ctx, trials...)()
+
+	endQueue := s.Queue(ctx, trials...)
+	defer endQueue()
+
 	for _, row := range rows {
 		if err := s.advance(ctx, row, rung); err != nil {
 			return err
@@ -218,40 +240,46 @@ func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	default:
 		return fmt.Errorf("%s: %w", row.Trial, err)
 	}
+
 	s.Note(row.describe(s.Metric))
 	return s.Save(progressFile, s.table.Rows)
 }
 
-// removeCheckpoints frees the disk of the trials that have lost. Their results stay.
+// removeCheckpoints deletes the checkpoints of the losing trials. Their exported results stay.
 func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 	for _, row := range losers {
 		for _, t := range s.trialsOf(row, 0) {
 			for fold := range s.Folds + 1 {
-				err = errors.Join(err, os.RemoveAll(filepath.Join(s.Path(trial.Folder(t.Name, fold)), run.StoreDir)))
+				store := filepath.Join(s.Path(trial.FoldDir(t.Name, fold)), run.StoreDir)
+				err = errors.Join(err, os.RemoveAll(store))
 			}
 		}
 	}
 	return err
 }
 
-// trainWinner writes the winner's recipe. If the trials have had other data than that, it trains it.
+// trainWinner writes the winner's recipe, and trains it if the trials used a different data split.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
-	best := s.trialsOf(s.table.Rows[0], 0)[0] // the first seed: the score of the best one would be optimistic
+	// Take the first seed, because the best seed's score would be optimistic.
+	best := s.trialsOf(s.table.Rows[0], 0)[0]
 	w := &s.table.Winner
 	hasTest := s.Plan.Spec.TestDatasets != nil
 	if w.Recipe, err = s.WriteBest(ctx, best.Changes); err != nil {
 		return err
 	}
+
 	w.Run = s.Path(best.Name)
 	if s.Folds > 0 || hasTest {
 		if w.Run, w.Test, err = s.TrainWinner(ctx, best.Changes); err != nil {
 			return fmt.Errorf("the winner: %w", err)
 		}
 	}
+
 	r, err := carillon.OpenRun(w.Run)
-	if err == nil {
-		w.SHA256 = r.AdapterSHA256
-		w.TestChooses = hasTest && r.BestStep > 0
+	if err != nil {
+		return err
 	}
-	return err
+	w.SHA256 = r.AdapterSHA256
+	w.TestChooses = hasTest && r.BestStep > 0
+	return nil
 }

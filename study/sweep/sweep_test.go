@@ -39,6 +39,7 @@ func TestPoints(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %s", text, got, err, want)
 		}
 	}
+
 	for _, text := range []string{"", "k", "k=1", "k=1,1", "k=1,", "=1,2", "k=2..1", "k=1..x", "k=1..2,3", "k=0..inf", "k=nan..1"} {
 		if _, err := ParseDimension(text); err == nil {
 			t.Errorf("%q is accepted", text)
@@ -55,6 +56,7 @@ func FuzzParseDimension(f *testing.F) {
 		if err != nil || d.Values != nil {
 			return
 		}
+
 		for _, value := range d.points(7) {
 			if x, err := strconv.ParseFloat(value, 64); err != nil || !(x >= d.Low && x <= d.High) {
 				t.Errorf("%q has the point %s", text, value)
@@ -86,13 +88,16 @@ func TestSchedule(t *testing.T) {
 		{Random, "a=1,2 b=1..2", 0, 4, "4 trials to the end"},
 	} {
 		trials, rungs, err := Config{Search: tt.search, Space: spaceOf(t, tt.space), Budget: tt.budget}.schedule(42)
-		if got := describeRungs(rungs); err != nil || !strings.HasPrefix(got, tt.want) || len(trials) != rungs[0].Trials ||
-			cost(rungs) > tt.cost || cost(rungs) < tt.cost-1e-6 {
+		got := describeRungs(rungs)
+		usesBudget := cost(rungs) <= tt.cost && cost(rungs) >= tt.cost-1e-6
+		if err != nil || !strings.HasPrefix(got, tt.want) || len(trials) != rungs[0].Trials || !usesBudget {
 			t.Errorf("%+v: %s, which costs %v; %v", tt, got, cost(rungs), err)
 		}
 	}
-	if _, _, err := (Config{Search: Grid, Space: spaceOf(t, "a=1,2,3"), Budget: 2}).schedule(42); err == nil {
-		t.Error("a grid may exceed its budget")
+
+	_, _, err := Config{Search: Grid, Space: spaceOf(t, "a=1,2,3"), Budget: 2}.schedule(42)
+	if err == nil || !strings.Contains(err.Error(), "the grid has more than 2 settings") {
+		t.Errorf("a grid that exceeds its budget: %v", err)
 	}
 }
 
@@ -111,6 +116,7 @@ func TestSampleCoversEachRange(t *testing.T) {
 			}
 		}
 	}
+
 	if fmt.Sprint(drawn) != fmt.Sprint(s.sample(10, 42)) || fmt.Sprint(drawn) == fmt.Sprint(s.sample(10, 43)) {
 		t.Error("the settings do not follow from the seed")
 	}
@@ -133,10 +139,12 @@ func TestDecisions(t *testing.T) {
 		rowOf("a", "diverged"), rowOf("b", "", 0.8, 0.5), rowOf("c", "", 0.8, 0.4, 0.1, 2), rowOf("d", "diverged", 0.9, 0.9),
 		rowOf("e", "", 0.85, 0.8, 0.9, 0.2),
 	}}
+
 	var entrants, order string
 	for _, r := range table.entrants(1) {
 		entrants += r.Trial
 	}
+
 	table.sort()
 	for _, r := range table.Rows {
 		order += r.Trial
@@ -144,6 +152,7 @@ func TestDecisions(t *testing.T) {
 	if entrants != "edc" || order != "ecbda" {
 		t.Errorf("the entrants are %s, and the order is %s", entrants, order)
 	}
+
 	for _, want := range []string{"The winner is k=e", "is optimistic", "warning: d has failed: diverged"} {
 		if text := table.Document().String(); !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
@@ -170,6 +179,7 @@ func TestABadTrialCannotWinUnnoticed(t *testing.T) {
 		stage.Baseline = `always answering "x"`
 		stage.BaselineValue = 0.7
 	}
+
 	table.sort()
 	for _, want := range []string{
 		"The winner is k=b", `always answering "x" gives 0.7000`, "warning: b wins, but the model has learned nothing", "has diverged │",

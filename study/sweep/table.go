@@ -16,38 +16,38 @@ type Table struct {
 	Metric string   `json:"metric"`
 	Search string   `json:"search"`
 	Rungs  []Rung   `json:"rungs"`
-	Seeds  []string `json:"seeds,omitempty"` // as seed=1: each trial is trained with all
-	Rows   []Row    `json:"rows"`            // the best first
+	Seeds  []string `json:"seeds,omitempty"` // the seeds of every trial, as changes such as seed=1
+	Rows   []Row    `json:"rows"`            // the trials, the best first
 	Winner Winner   `json:"winner"`
 	// TestTrained counts the records of test_datasets that the trials may have trained on, because other datasets have them too.
 	TestTrained int `json:"test_trained,omitempty"`
 }
 
-// Row is a trial.
+// Row holds the settings and the scores of one trial.
 type Row struct {
-	Trial    string   `json:"trial"`                // its folder
-	Settings []string `json:"settings"`             // key=value
-	Rungs    []Stage  `json:"rungs"`                // those that it has finished
-	Steps    uint64   `json:"steps"`                // of the full trial, in all folds and seeds
-	Forgets  *float64 `json:"forgetting,omitempty"` // the growth of its loss on the watched text, in the last fold
+	Trial    string   `json:"trial"`                // the name of the trial's subdirectory
+	Settings []string `json:"settings"`             // recipe changes, as key=value
+	Rungs    []Stage  `json:"rungs"`                // the score after each completed rung
+	Steps    uint64   `json:"steps"`                // planned steps, summed over folds and seeds
+	Forgets  *float64 `json:"forgetting,omitempty"` // increase in loss on the watched text, in the last fold
 	Failed   string   `json:"failed,omitempty"`
 }
 
-// Stage is a trial at the end of a rung.
+// Stage is the state of a trial at the end of a rung.
 type Stage struct {
 	trial.Score
-	Steps uint64 `json:"steps"`           // run so far, in all folds and seeds
-	Ended bool   `json:"ended,omitempty"` // it has no more steps to run
+	Steps uint64 `json:"steps"`           // completed steps, summed over folds and seeds
+	Ended bool   `json:"ended,omitempty"` // the trial has no more steps to run
 }
 
-// Winner is the final run of the first row.
+// Winner describes the final run of the best trial.
 type Winner struct {
-	Recipe string `json:"recipe,omitempty"` // with all settings
-	Run    string `json:"run,omitempty"`    // the directory in which it was trained
+	Recipe string `json:"recipe,omitempty"` // path of the recipe with all settings
+	Run    string `json:"run,omitempty"`    // the run's directory
 	SHA256 string `json:"adapter_sha256,omitempty"`
 
-	Test        *trial.Score `json:"test,omitempty"`         // on test_datasets
-	TestChooses bool         `json:"test_chooses,omitempty"` // they have also chosen its best state
+	Test        *trial.Score `json:"test,omitempty"`         // the score on test_datasets
+	TestChooses bool         `json:"test_chooses,omitempty"` // test_datasets also selected the best checkpoint
 }
 
 func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung) Table {
@@ -55,6 +55,7 @@ func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung)
 	if p.Spec.TestDatasets != nil {
 		t.TestTrained = p.Report().Overlapping()
 	}
+
 	for i, values := range candidates {
 		t.Rows = append(t.Rows, Row{Trial: fmt.Sprintf("trial-%02d", i+1), Settings: cfg.Space.changes(values)})
 	}
@@ -67,7 +68,9 @@ func (r *Row) add(result trial.Result) {
 		stage.Steps += run.Steps
 		r.Forgets = run.Forgets()
 	}
-	stage.Outcomes = nil // a sweep that is resumed has none either
+
+	// Outcomes are not saved. Drop them, so that a resumed sweep has the same information.
+	stage.Outcomes = nil
 	r.Rungs = append(r.Rungs, stage)
 	r.Steps = result.Steps
 }
@@ -79,7 +82,7 @@ func (r *Row) last() Stage {
 	return r.Rungs[len(r.Rungs)-1]
 }
 
-// mark says that the trial has diverged, or that it has ended and learned nothing. Else it is "".
+// mark returns a remark if the trial has diverged, or has ended without learning anything. Otherwise it returns "".
 func (r *Row) mark() string {
 	if last := r.last(); last.Ended || last.Standing == metrics.FarWorse {
 		return last.Mark()
@@ -87,7 +90,7 @@ func (r *Row) mark() string {
 	return ""
 }
 
-// name returns the trial's settings. It has none if only seeds are tried.
+// name describes the trial by its settings. A sweep that varies only the seed has no settings.
 func (r *Row) name() string { return cmp.Or(strings.Join(r.Settings, " "), "the recipe") }
 
 // describe says how far a trial has come.
@@ -99,13 +102,14 @@ func (r *Row) describe(m metrics.Metric) string {
 	return fmt.Sprintf("%s, %s: %s", r.Trial, r.name(), cmp.Or(r.Failed, outcome))
 }
 
-// entrants returns the trials that train in a rung: the best of the rung before. Of equal ones the first continue.
+// entrants returns the trials that train in a rung: the best of the previous rung. Ties go to the earlier trial.
 func (t *Table) entrants(rung int) (rows []*Row) {
 	for i := range t.Rows {
 		if len(t.Rows[i].Rungs) >= rung {
 			rows = append(rows, &t.Rows[i])
 		}
 	}
+
 	if rung > 0 {
 		order := t.orderAt(rung - 1)
 		slices.SortStableFunc(rows, func(a, b *Row) int { return order(a.Rungs[rung-1], b.Rungs[rung-1]) })
@@ -113,9 +117,9 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 	return rows[:min(len(rows), t.Rungs[rung].Trials)]
 }
 
-// orderAt returns the order of the trials at the end of a rung, the best first. Early in a training, a score such as
-// accuracy is mostly noise. So before the last rung the loss orders all trials within the interval of the best score,
-// unless one has ended already.
+// orderAt returns a comparison function that ranks the trials at the end of a rung, the best first. Early in
+// training, a score such as accuracy is mostly noise. So before the last rung, the validation loss ranks the trials
+// within the best score's confidence interval, unless a trial has already ended.
 func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	m := metrics.Named(t.Metric)
 	stages := []Stage{}
@@ -124,10 +128,13 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 			stages = append(stages, r.Rungs[rung])
 		}
 	}
+
 	byScore := func(a, b Stage) int { return b.Compare(a.Score, m) }
-	if len(stages) == 0 || rung == len(t.Rungs)-1 || slices.ContainsFunc(stages, func(s Stage) bool { return s.Ended }) {
+	anyEnded := slices.ContainsFunc(stages, func(s Stage) bool { return s.Ended })
+	if len(stages) == 0 || rung == len(t.Rungs)-1 || anyEnded {
 		return byScore
 	}
+
 	best := slices.MinFunc(stages, byScore)
 	return func(a, b Stage) int {
 		if best.Contains(a.Value) && best.Contains(b.Value) {
@@ -137,13 +144,27 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	}
 }
 
-// sort orders the rows by how far they have come, and then by their place there.
+// sort ranks the rows by their number of completed rungs, and then by their result in the last of those. A failed
+// trial comes after the others that completed as many rungs.
 func (t *Table) sort() {
-	orders := []func(a, b Stage) int{func(Stage, Stage) int { return 0 }} // by the number of finished rungs
+	var orders []func(a, b Stage) int
 	for rung := range t.Rungs {
 		orders = append(orders, t.orderAt(rung))
 	}
+
 	slices.SortStableFunc(t.Rows, func(a, b Row) int {
-		return cmp.Or(len(b.Rungs)-len(a.Rungs), min(1, len(a.Failed))-min(1, len(b.Failed)), orders[len(a.Rungs)](a.last(), b.last()))
+		switch {
+		case len(a.Rungs) != len(b.Rungs):
+			return len(b.Rungs) - len(a.Rungs)
+		case a.Failed == "" && b.Failed != "":
+			return -1
+		case a.Failed != "" && b.Failed == "":
+			return 1
+		case len(a.Rungs) == 0:
+			return 0
+		}
+
+		order := orders[len(a.Rungs)-1]
+		return order(a.last(), b.last())
 	})
 }

@@ -23,31 +23,39 @@ import (
 type CrossValidation struct {
 	Metric      string         `json:"metric"`
 	Score       Score          `json:"score"`
-	Scores      metrics.Scores `json:"scores"`               // of all folds' predictions together
-	Predictions string         `json:"predictions"`          // a file with all records
-	Optimistic  bool           `json:"optimistic,omitempty"` // a fold has also selected the checkpoint that it scores
+	Scores      metrics.Scores `json:"scores"`               // scores of the pooled predictions of all folds
+	Predictions string         `json:"predictions"`          // path of the file with each record's prediction
+	Optimistic  bool           `json:"optimistic,omitempty"` // a fold's validation set also selected its checkpoint
 
-	LikelyWrong     int          `json:"likely_wrong_labels"`
-	LikelyWrongFile string       `json:"likely_wrong_file,omitempty"`
-	Doubted         []run.Sample `json:"doubted,omitempty"` // the first of them; for other tasks than seq_cls, the worst mistakes
+	LikelyWrong     int    `json:"likely_wrong_labels"`
+	LikelyWrongFile string `json:"likely_wrong_file,omitempty"`
+	// Doubted has the first records with likely wrong labels or, for tasks other than seq_cls, the worst mistakes.
+	Doubted []run.Sample `json:"doubted,omitempty"`
 }
 
 // shownDoubts is the number of records in Doubted.
 const shownDoubts = 10
 
-// crossValidation writes the predictions of a trial with folds, and sums them up.
+// crossValidation summarizes a cross-validated trial, and writes its predictions to CSV files.
 func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidation, error) {
 	corpus, err := s.Plan.Corpus(ctx, s.user)
 	if err != nil {
 		return nil, err
 	}
 	all := r.Outcomes.InOrderOf(corpus, len(s.Plan.Spec.Datasets))
+
 	v := &CrossValidation{
-		Metric: s.Metric.Key, Score: r.Score, Scores: all.Judged(), Predictions: s.Path("predictions.csv"),
-		Optimistic: slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.BestStep > 0 }),
+		Metric:      s.Metric.Key,
+		Score:       r.Score,
+		Scores:      all.Judged(),
+		Predictions: s.Path("predictions.csv"),
+		Optimistic:  slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.BestStep > 0 }),
 	}
-	v.Scores.Headline = &r.Headline // its interval knows how the folds differ
+
+	// The trial's confidence interval accounts for the variation between folds.
+	v.Scores.Headline = &r.Headline
 	v.Scores.SetInterval(v.Metric, r.Estimate)
+
 	v.Doubted = all.Mistakes(shownDoubts)
 	if wrong := all.LikelyWrong(); wrong != nil {
 		v.LikelyWrong = len(wrong.Outcomes)
@@ -77,6 +85,7 @@ func (v *CrossValidation) sections() []report.Section {
 			fmt.Sprintf("the %d folds have %s; their mean is %s", len(folds), m.FormatAll(folds), m.Format(stat.Mean(folds, nil))))
 	}
 	s.Text = slices.Concat(s.Text, report.Details(v.Scores), []string{"each record with its prediction: " + v.Predictions})
+
 	if doubt := v.Score.Doubt(); doubt != "" {
 		s.Warnings = append(s.Warnings, doubt)
 	}
@@ -93,7 +102,9 @@ func (v *CrossValidation) chart(m metrics.Metric) *report.Chart {
 		c.Names = append(c.Names, strconv.Itoa(i+1))
 		folds.Points = append(folds.Points, report.Point{X: float64(i), Estimate: metrics.Estimate{Value: x}})
 	}
-	c.Series = []report.Series{folds, {Points: []report.Point{{X: float64(len(c.Names)), Estimate: v.Score.Estimate}}}}
+
+	overall := report.Point{X: float64(len(c.Names)), Estimate: v.Score.Estimate}
+	c.Series = []report.Series{folds, {Points: []report.Point{overall}}}
 	c.Names = append(c.Names, "all")
 	return c
 }
@@ -109,6 +120,7 @@ func (v *CrossValidation) doubts() (s report.Section) {
 	case v.Doubted != nil:
 		s.Heading = "The worst mistakes"
 	}
+
 	if v.Doubted != nil {
 		s.Table = &report.Table{Head: []string{"record", "text", "label", "prediction"}, Texts: 4}
 		s.Notes = []string{"Read them before you change them: it may be the model that is wrong."}

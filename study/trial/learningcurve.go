@@ -14,14 +14,14 @@ import (
 // LearningCurve is a recipe's score with growing fractions of its training examples. The validation examples stay the same.
 type LearningCurve struct {
 	Metric  string     `json:"metric"`
-	Points  []Fraction `json:"points"`  // ascending; at least two
+	Points  []Fraction `json:"points"`  // at least two points, by ascending fraction
 	Verdict string     `json:"verdict"` // whether more data would help
 }
 
 // Fraction is a point of a learning curve.
 type Fraction struct {
 	Fraction float64 `json:"share"`
-	Examples int     `json:"training_examples"` // with folds, their mean
+	Examples int     `json:"training_examples"` // number of training examples, averaged over the folds
 	Score    Score   `json:"score"`
 }
 
@@ -30,11 +30,13 @@ func ParseShares(list string) ([]float64, error) {
 	fractions := []float64{1}
 	for item := range strings.SplitSeq(list, ",") {
 		x, err := strconv.ParseFloat(strings.TrimSpace(item), 64)
-		if err != nil || !(x > 0 && x <= 1) {
+		isFraction := err == nil && x > 0 && x <= 1
+		if !isFraction {
 			return nil, fmt.Errorf("%q; expected fractions above 0 and up to 1, such as 0.25,0.5,1", item)
 		}
 		fractions = append(fractions, x)
 	}
+
 	fractions = slices.Compact(slices.Sorted(slices.Values(fractions)))
 	if len(fractions) == 1 {
 		return nil, fmt.Errorf("%q; expected a fraction below 1 too, as in 0.25,0.5,1", list)
@@ -50,7 +52,8 @@ func (c *LearningCurve) add(fraction float64, r Result) {
 	c.Points = append(c.Points, Fraction{Fraction: fraction, Examples: examples / len(r.Runs), Score: r.Score})
 }
 
-// negligible is a gain that is not worth more data: one percentage point, or this fraction of another score.
+// negligible is the gain below which more data is not worth collecting. It is absolute for a score such as
+// accuracy, and relative for a loss or a score above 1.
 const negligible = 0.01
 
 // judge says whether more data would help. It compares all the data with the largest fraction that is at most half of it.
@@ -63,12 +66,15 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 			half = p
 		}
 	}
+
 	gain := m.Gain(last.Score.Value, half.Score.Value)
 	margin := last.Score.Margin(half.Score, m)
+
 	least := negligible
 	if m.Lower || last.Score.Value > 1 {
 		least *= math.Abs(last.Score.Value)
 	}
+
 	fact := fmt.Sprintf("from %d to %d examples the %s went from %s to %s, and chance alone may give a difference of %s",
 		half.Examples, last.Examples, m.Name, m.Format(half.Score.Value), m.Format(last.Score.Value), m.Format(margin))
 	switch {
@@ -77,8 +83,10 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 	case gain+margin < least && half.Examples < last.Examples:
 		return "More data of this kind would probably not help: " + fact + ". Try other settings, another base model, or better labels."
 	}
+
 	verdict := "It is not clear whether more data would help: " + fact + "."
-	if !hasFolds { // with them every record is a validation example already
+	if !hasFolds {
+		// Cross-validation would use every record as a validation example.
 		verdict += " More validation examples, or folds, would show it."
 	}
 	return verdict
@@ -86,17 +94,21 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 
 func (c *LearningCurve) section() report.Section {
 	m := metrics.Named(c.Metric)
-	points := report.Series{}
 	s := report.Section{
-		Heading: "Learning curve", Text: []string{c.Verdict}, Picture: "learning-curve.svg",
-		Chart: &report.Chart{X: "training examples", Y: m.Name},
+		Heading: "Learning curve",
+		Text:    []string{c.Verdict},
+		Picture: "learning-curve.svg",
+		Chart:   &report.Chart{X: "training examples", Y: m.Name},
+		Table:   &report.Table{Head: []string{"fraction", "training examples", m.Name + " (95 % interval)"}},
 	}
-	s.Table = &report.Table{Head: []string{"fraction", "training examples", m.Name + " (95 % interval)"}}
+
+	var points report.Series
 	for _, p := range c.Points {
 		s.Table.Rows = append(s.Table.Rows, []string{fmt.Sprint(p.Fraction), strconv.Itoa(p.Examples), m.Describe(p.Score.Estimate)})
 		s.Chart.Ticks = append(s.Chart.Ticks, float64(p.Examples))
 		points.Points = append(points.Points, report.Point{X: float64(p.Examples), Estimate: p.Score.Estimate})
 	}
+
 	s.Chart.Series = []report.Series{points}
 	return s
 }

@@ -1,7 +1,6 @@
 package trial
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,11 +18,11 @@ import (
 // Files of a series' directory, beside the runs.
 const (
 	recordFile = "trials.json"
-	TextFile   = "table.txt"
-	JSONFile   = "table.json"
+	textFile   = "table.txt"
+	jsonFile   = "table.json"
 )
 
-// record says what a series is about.
+// record identifies a series, so that only the same series can resume in its directory.
 type record struct {
 	ID             string   `json:"id"`
 	Question       string   `json:"question"`
@@ -32,29 +31,36 @@ type record struct {
 	ExamplesSHA256 string   `json:"examples_sha256"`
 }
 
-// ErrDirNotEmpty is in the chain of Open's error if the directory has files, and is not resumed.
+// ErrDirNotEmpty means that the output directory has files, and that Open cannot resume them.
 var ErrDirNotEmpty = errors.New("is not empty")
 
-// claim takes the directory for a new series, or checks that it has this one.
+// claim records a new series in its directory, or checks that the directory holds the same series.
 func (s *Series) claim(now record) error {
 	files, _ := os.ReadDir(s.Dir)
-	if len(files) == 0 || len(files) == 1 && files[0].Name() == recordFile { // nothing is trained yet
+	nothingTrained := len(files) == 0 || (len(files) == 1 && files[0].Name() == recordFile)
+	if nothingTrained {
 		s.id = now.ID
 		if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 			return err
 		}
 		return s.Save(recordFile, now)
 	}
+
 	var earlier record
 	found, err := s.Load(recordFile, &earlier)
-	if !s.Resume || !found {
-		return job.BadInput(cmp.Or(err, fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty)))
+	if err != nil {
+		return job.BadInput(err)
 	}
+	if !s.Resume || !found {
+		return job.BadInput(fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty))
+	}
+
 	if diff := now.differences(earlier); diff != nil {
 		return job.BadInput(fmt.Errorf(
 			"%s holds other trials, which cannot be continued: %s; remove it, or choose another output directory",
 			s.Dir, strings.Join(diff, "; ")))
 	}
+
 	s.id = earlier.ID
 	return nil
 }
@@ -84,29 +90,30 @@ func (s *Series) Load(name string, v any) (found bool, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(text, v)
-	}
 	if err != nil {
+		return false, job.BadInput(fmt.Errorf("%s: %w", s.Path(name), err))
+	}
+
+	if err := json.Unmarshal(text, v); err != nil {
 		return false, job.BadInput(fmt.Errorf("%s: %w", s.Path(name), err))
 	}
 	return true, nil
 }
 
-// Table is what a series has found. Its JSON has the same facts as its Document.
+// Table is the result of a series. Its JSON has the same facts as its Document.
 type Table interface{ Document() report.Document }
 
 // Publish writes a table as text, as JSON, and as a page with its pictures.
 func (s *Series) Publish(t Table) error {
 	d := t.Document()
 	return errors.Join(
-		s.Save(JSONFile, t),
-		durable.WriteFile(s.Path(TextFile), []byte(d.String()), 0o644),
+		s.Save(jsonFile, t),
+		durable.WriteFile(s.Path(textFile), []byte(d.String()), 0o644),
 		d.Write(s.Path(report.PageFile)),
 	)
 }
 
-// UnusedDir returns dir, or if it exists dir-2, dir-3 and so on.
+// UnusedDir returns the first of dir, dir-2, dir-3 and so on that does not exist.
 func UnusedDir(dir string) string {
 	free := dir
 	for n := 2; ; n++ {

@@ -12,45 +12,55 @@ import (
 
 // Score says how good a trial is, by the metric of its series.
 type Score struct {
-	metrics.Headline           // with folds, of all their records together
-	Folds            []float64 `json:"folds,omitempty"` // nil if one lacks the metric, as one with a single class lacks AUC
-	Loss             float64   `json:"validation_loss"`
+	// Headline is computed over the records of all folds together.
+	metrics.Headline
+	// Folds has the score of each fold. It is nil if the metric is undefined for any, as AUC is for a single class.
+	Folds []float64 `json:"folds,omitempty"`
+	Loss  float64   `json:"validation_loss"`
 
-	Outcomes *carillon.Result `json:"-"` // of all folds; may be nil
+	Outcomes *carillon.Result `json:"-"` // the pooled evaluations of all folds, or nil
 }
 
-// scoreOf scores the evaluations of the folds, or the only one.
+// scoreOf scores a trial from the evaluation of each fold. A trial without folds has one evaluation.
 func scoreOf(m metrics.Metric, folds []*carillon.Result) (s Score, err error) {
 	s.Outcomes = eval.Pool(folds)
 	var ok bool
 	if s.Headline, ok = s.Outcomes.Headline(m); !ok {
 		return s, planError{error: fmt.Errorf("the validation examples give no %s", m.Name)}
 	}
+
 	s.Loss = s.Outcomes.Scores().Values[metrics.Loss]
 	s.Estimate, s.Folds = eval.OverFolds(m, s.Estimate, folds)
 	return s, nil
 }
 
-// MeanOverSeeds returns the score of trials that differ only by their seed. It has the outcomes of the first.
+// MeanOverSeeds averages the scores of trials that differ only in their seed. It keeps the first trial's Outcomes.
 func MeanOverSeeds(seeds []Score) Score {
 	if len(seeds) == 1 {
 		return seeds[0]
 	}
+
 	mean := Score{Outcomes: seeds[0].Outcomes}
 	var headlines []metrics.Headline
 	for _, s := range seeds {
 		headlines = append(headlines, s.Headline)
 		mean.Loss += s.Loss / float64(len(seeds))
 	}
+
 	mean.Headline = metrics.MeanOverSeeds(headlines)
 	return mean
 }
 
 // Compare orders scores, the worst first. A model that has diverged is the worst, and the loss decides between equal scores.
 func (s Score) Compare(other Score, m metrics.Metric) int {
-	return cmp.Or(other.diverged()-s.diverged(), cmp.Compare(m.Gain(s.Value, other.Value), 0), cmp.Compare(other.Loss, s.Loss))
+	return cmp.Or(
+		other.diverged()-s.diverged(),
+		cmp.Compare(m.Gain(s.Value, other.Value), 0),
+		cmp.Compare(other.Loss, s.Loss),
+	)
 }
 
+// diverged returns 1 if the model has diverged, and 0 otherwise.
 func (s Score) diverged() int {
 	if s.Standing == metrics.FarWorse {
 		return 1

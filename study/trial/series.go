@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -23,43 +22,51 @@ import (
 
 // Config says where and how trials are trained.
 type Config struct {
-	Dir       string          // gets a run for each trial; it must be empty, unless Resume is set
-	Resume    bool            // continue what Dir has
-	Runner    carillon.Runner // nil: this machine
-	Folds     int             // score each trial by cross-validation; 0: on the recipe's validation examples
-	Answers   int             // prompts to answer, if the metric needs answers; 0: all
-	TimeLimit time.Duration   // a run that takes this long is scored as it is then; 0: none
+	Dir       string          // the output directory, which must be empty unless Resume is set
+	Resume    bool            // whether to continue the series in Dir
+	Runner    carillon.Runner // where trials are trained; nil for this machine
+	Folds     int             // number of cross-validation folds; 0 uses the recipe's validation set
+	Answers   int             // number of prompts to answer if the metric needs answers; 0 for all
+	TimeLimit time.Duration   // time after which a run is stopped and scored; 0 for no limit
 
-	featureStore string // has the vectors of method feature; "": a folder in Dir
+	featureStore string // the store that caches the embeddings of method feature; by default it is in Dir
 }
 
-// Series is the trials of one recipe.
+// Series trains and scores the trials of one recipe.
 type Series struct {
 	Config
 	Metric metrics.Metric
-	Plan   *carillon.Plan // the recipe as it is
+	Plan   *carillon.Plan // the plan of the unchanged recipe
 
-	common []string     // the changes of all trials
-	id     string       // tells the jobs from those of other series in a cluster's store
-	user   run.Env      // gets every event
-	env    carillon.Env // passes on only what matters of a trial
+	common []string     // the recipe changes that all trials share
+	id     string       // a random id that makes the job names unique in a cluster
+	user   run.Env      // the caller's environment
+	env    carillon.Env // the trials' environment, which drops repetitive events
 
-	untuned map[string]*carillon.Result // see Untuned
-	queue   []*queuedJob                // see Queue
+	untuned map[string]*carillon.Result // the cached results of Untuned
+	queue   []*queuedJob                // the jobs that Queue has announced
 }
 
-// Open begins a series of trials of a plan's recipe, or continues it. question is what else must be the same when it is
-// resumed, in words. common are changes for all trials.
+// Open begins or resumes a series of trials of a plan's recipe. question describes the trials in words, and must be
+// the same when the series is resumed. common lists recipe changes for all trials.
 func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
-	s := &Series{Config: cfg, Metric: p.Metric(), Plan: p, user: env, env: quiet(env, p.Report().Warnings())}
-	s.untuned = map[string]*carillon.Result{}
+	s := &Series{
+		Config:  cfg,
+		Metric:  p.Metric(),
+		Plan:    p,
+		user:    env,
+		env:     quiet(env, p.Report().Warnings()),
+		untuned: map[string]*carillon.Result{},
+	}
 	s.common = slices.Concat(common, s.validationChanges())
+
 	if cfg.Folds == 0 && p.Report().Validation == 0 {
 		return nil, job.BadInput(eval.ErrNoValidationSet)
 	}
-	if _, err := s.planOf(ctx, Trial{}, min(1, cfg.Folds)); err != nil {
+	if _, err := s.planOf(ctx, Trial{}, s.firstFold()); err != nil {
 		return nil, err
 	}
+
 	corpus, err := p.Corpus(ctx, s.user)
 	if err != nil {
 		return nil, err
@@ -73,12 +80,17 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 	})
 }
 
-// validationChanges returns the changes that give all trials the same metric and validation examples, and all folds the same labels.
+// firstFold returns the number of a trial's first fold. A trial without cross-validation has only fold 0.
+func (s *Series) firstFold() int { return min(1, s.Folds) }
+
+// validationChanges returns the changes that give all trials the same metric and validation examples, and all
+// folds the same labels.
 func (s *Series) validationChanges() []string {
 	changes := []string{"metric_for_best_model=" + s.Metric.Key}
 	if s.Folds == 0 {
 		return changes
 	}
+
 	changes = append(changes, "val_set_size=0", "test_datasets=[]", fmt.Sprint("num_folds=", s.Folds))
 	if labels := s.Plan.Spec.Labels; labels != nil {
 		text, _ := json.Marshal(labels)
@@ -91,44 +103,57 @@ func (s *Series) validationChanges() []string {
 func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
 	before := recipe.Spec()
 	recipe, err := recipe.With(changes...)
-	if err == nil && recipe.Spec().SeedOfSplit() != before.SeedOfSplit() {
+	if err != nil {
+		return recipe, err
+	}
+
+	if recipe.Spec().SeedOfSplit() != before.SeedOfSplit() {
 		return recipe.With(fmt.Sprint("split_seed=", before.SeedOfSplit()))
 	}
-	return recipe, err
+	return recipe, nil
 }
 
-// recipe returns the recipe with changes, as a job with its own name and store that trains into a folder of the series.
-func (s *Series) recipe(folder string, changes []string) (carillon.Recipe, error) {
+// recipe returns the changed recipe for a job that trains into a subdirectory of the series.
+func (s *Series) recipe(subdir string, changes []string) (carillon.Recipe, error) {
 	recipe, err := Vary(s.Plan.Recipe, changes...)
 	if err != nil {
 		return recipe, err
 	}
-	dir := "output_dir=" + s.Path(folder)
+
+	dir := "output_dir=" + s.Path(subdir)
 	spec := recipe.Spec()
 	task := cmp.Or(spec.TaskType, s.Plan.Spec.TaskType)
-	switch _, isLocal := s.Runner.(carillon.Local); {
-	case job.IsFitted(spec.Method, task): // the first run encodes the texts for all
-		return recipe.With(dir, "store="+cmp.Or(s.featureStore, s.Path(run.StoreDir)), "min_nodes=1", "max_nodes=0", "nodes=1")
-	case isLocal || s.Runner == nil: // these checkpoints are not worth a bucket
+	_, isLocal := s.Runner.(carillon.Local)
+
+	switch {
+	case job.IsFitted(spec.Method, task):
+		// The trials share a store, so that only the first has to encode the texts.
+		store := cmp.Or(s.featureStore, s.Path(run.StoreDir))
+		return recipe.With(dir, "store="+store, "min_nodes=1", "max_nodes=0", "nodes=1")
+	case isLocal || s.Runner == nil:
+		// A local trial's checkpoints are not worth uploading to the recipe's store.
 		return recipe.With(dir, "store=")
 	}
-	recipe.Name = job.IDFor(fmt.Sprintf("%.30s-%s-%08x", recipe.Name, s.id, uint32(rng.HashName(folder))))
+
+	recipe.Name = job.IDFor(fmt.Sprintf("%.30s-%s-%08x", recipe.Name, s.id, uint32(rng.HashName(subdir))))
 	return recipe.With(dir)
 }
 
-// Note tells the user.
+// Note shows a message to the user.
 func (s *Series) Note(text string) { s.user.Note(text) }
 
 // Path returns the path of a file in the series' directory.
 func (s *Series) Path(name string) string { return filepath.Join(s.Dir, name) }
 
-// quiet returns an Env without the notes that each run would repeat. It passes on a warning once, unless it is known.
+// quiet returns an Env that drops the notes that every run would repeat. It passes each warning on only once, and
+// drops the known warnings.
 func quiet(env carillon.Env, known []string) carillon.Env {
 	user := env
 	told := &sync.Map{}
 	for _, text := range known {
 		told.Store(text, true)
 	}
+
 	env.OnEvent = func(event run.Event) {
 		switch e := event.(type) {
 		case run.Note, run.Saved:
@@ -141,82 +166,4 @@ func quiet(env carillon.Env, known []string) carillon.Env {
 		user.Emit(event)
 	}
 	return env
-}
-
-// maxAhead is how many jobs a series has in a cluster at once. It leaves room in the queue for others.
-const maxAhead = 100
-
-// queuedJob is a fold of a trial that Run will be asked for.
-type queuedJob struct {
-	trial Trial
-	fold  int
-	tried bool
-	id    job.ID // "": the cluster cannot have it
-	taken bool   // the cluster has it
-}
-
-// Queue announces the next calls of Run, in their order. A cluster then trains those trials side by side, while this machine still
-// tokenizes and scores one at a time. end stops the jobs that Run was not asked for.
-func (s *Series) Queue(ctx context.Context, trials ...Trial) (end func()) {
-	if _, inCluster := s.Runner.(carillon.Cluster); !inCluster {
-		return func() {}
-	}
-	for _, t := range trials {
-		for fold := min(1, s.Folds); fold <= s.Folds; fold++ {
-			s.queue = append(s.queue, &queuedJob{trial: t, fold: fold})
-		}
-	}
-	return func() { s.drop(ctx, len(s.queue)) }
-}
-
-// submitFrom submits a plan's job and those after it, if it is queued. It reports whether the cluster has that job.
-func (s *Series) submitFrom(ctx context.Context, p *carillon.Plan) bool {
-	i := slices.IndexFunc(s.queue, func(j *queuedJob) bool { return s.Path(Folder(j.trial.Name, j.fold)) == p.Spec.OutputDir })
-	if i < 0 {
-		return false
-	}
-	s.drop(ctx, i) // they have ended, or another fold or seed of their trial has failed
-	for _, j := range s.queue[:min(len(s.queue), maxAhead)] {
-		if !j.tried && ctx.Err() == nil {
-			s.submit(ctx, j)
-		}
-	}
-	return s.queue[0].taken
-}
-
-// submit ignores errors. Run tries that job again, so it meets errors in the same order as on one machine.
-func (s *Series) submit(ctx context.Context, j *queuedJob) {
-	j.tried = true
-	p, err := s.planOf(ctx, j.trial, j.fold)
-	if err != nil || p.Spec.IsFitted() || isScored(resumeIfBegun(p)) {
-		return
-	}
-	c := s.cluster()
-	c.NoWait = true
-	j.id = p.Recipe.Name
-	_, err = carillon.Train(ctx, s.env, p, carillon.TrainOptions{Runner: c, PauseAfter: pauseOf(p, j.trial.Until)})
-	j.taken = err == nil || errors.Is(err, carillon.ErrJobExists) // from a process that was killed
-}
-
-// cluster returns the Runner of a series in a cluster. Its time limit does not count the wait in the queue.
-func (s *Series) cluster() carillon.Cluster {
-	c := s.Runner.(carillon.Cluster)
-	c.UniqueName = true
-	c.KeepRunning = false
-	c.Scheduling.TimeLimit = cmp.Or(s.TimeLimit, c.Scheduling.TimeLimit)
-	return c
-}
-
-// drop stops the first n jobs of the queue, also if ctx has ended.
-func (s *Series) drop(ctx context.Context, n int) {
-	var ids []job.ID
-	for _, j := range s.queue[:n] {
-		ids = append(ids, j.id)
-	}
-	s.queue = s.queue[n:]
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-	defer cancel()
-	if err := s.cluster().Client.StopAll(ctx, "its series of trials does not wait for it", ids...); err != nil {
-		s.user.Emit(run.Warning{Text: fmt.Sprintf("trials may still be running in the cluster (%v); carillon jobs list shows them", err)})
-	}
 }

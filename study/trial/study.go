@@ -18,32 +18,34 @@ import (
 	"carillon/run/report"
 )
 
-// Study says what a recipe gets out of its data: how good it is on all records, and whether more would help.
+// Study holds a recipe's cross-validation and its learning curve.
 type Study struct {
 	Dir             string           `json:"output_dir"`
-	AdapterSHA256   string           `json:"adapter_sha256"` // of the run that was studied
+	AdapterSHA256   string           `json:"adapter_sha256"` // hash of the studied run's weights
 	CrossValidation *CrossValidation `json:"cross_validation,omitempty"`
 	LearningCurve   *LearningCurve   `json:"learning_curve,omitempty"`
 }
 
-// StudyDir is the folder of a study in its run's directory.
-const StudyDir = "study"
+// studyDir is the subdirectory of a run that holds its study.
+const studyDir = "study"
 
-// foldsSuffix follows StudyDir if there are folds.
+// foldsSuffix follows studyDir if there are folds.
 const foldsSuffix = "-%d-folds"
 
-// OpenStudy is Open for a study with cfg.Folds, or fractions as ParseShares returns them, or both. It continues what the
-// plan's directory has of it.
+// OpenStudy opens the series for a cross-validation (cfg.Folds), a learning curve (fractions, as ParseShares
+// returns them), or both. It resumes an earlier study in the plan's output directory.
 func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, fractions []float64) (_ *Series, err error) {
 	if p.Spec.TrainShare > 0 && fractions != nil {
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
 	}
-	cfg.Dir = filepath.Join(p.Spec.OutputDir, StudyDir)
+
+	cfg.Dir = filepath.Join(p.Spec.OutputDir, studyDir)
 	cfg.Resume = true
-	cfg.featureStore = run.StoreOf(p.Spec.Saving) // the run itself has encoded the texts
+	cfg.featureStore = run.StoreOf(p.Spec.Saving) // the run's store already caches the embeddings
 	if cfg.Folds > 0 {
 		cfg.Dir += fmt.Sprintf(foldsSuffix, cfg.Folds)
 	}
+
 	if p.Resume {
 		if p, err = asBegun(ctx, env, p); err != nil {
 			return nil, err
@@ -56,42 +58,55 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 func UnfinishedStudies(dir string) (all []string) {
 	entries, _ := os.ReadDir(dir) // a new run has no directory
 	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), studyDir) {
+			continue
+		}
+
 		path := filepath.Join(dir, e.Name())
-		if _, err := os.Stat(filepath.Join(path, JSONFile)); strings.HasPrefix(e.Name(), StudyDir) && err != nil {
+		if _, err := os.Stat(filepath.Join(path, jsonFile)); err != nil {
 			all = append(all, path)
 		}
 	}
 	return all
 }
 
-// FoldsOf returns the directories of the folds of a run's finished cross-validation, or nil. Of several, it takes the one with the
-// most folds. One of an earlier result in the same directory does not count.
+// FoldsOf returns the fold directories of a run's finished cross-validation, or nil. If there are several
+// cross-validations, it takes the one with the most folds. It ignores those of an earlier result of the run.
 func FoldsOf(r *carillon.Run) (folds []string, err error) {
 	entries, err := os.ReadDir(r.Dir)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, e := range entries {
 		var n int
-		if _, err := fmt.Sscanf(e.Name(), StudyDir+foldsSuffix, &n); err != nil || n <= len(folds) {
+		if _, err := fmt.Sscanf(e.Name(), studyDir+foldsSuffix, &n); err != nil {
 			continue
 		}
+		if n <= len(folds) {
+			continue
+		}
+
 		s := Series{Config: Config{Dir: r.Path(e.Name())}}
 		study := Study{}
-		found, err := s.Load(JSONFile, &study)
+		found, err := s.Load(jsonFile, &study)
 		if err != nil {
 			return nil, err
 		}
 		if !found || study.AdapterSHA256 != r.AdapterSHA256 {
 			continue
 		}
+
 		folds = nil
 		for fold := range min(n, recipe.MaxFolds) {
-			folds = append(folds, s.Path(Folder("", fold+1)))
+			folds = append(folds, s.Path(FoldDir("", fold+1)))
 		}
 	}
-	return folds, err
+	return folds, nil
 }
 
-// asBegun returns the plan of a resumed run's recipe as its user wrote it. The one beside the run has all settings, but
-// a fraction of the data may need others.
+// asBegun plans a resumed run's recipe as the user wrote it. The recipe that the run has saved fixes all settings,
+// but a fraction of the data may need different defaults.
 func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon.Plan, error) {
 	recipe := p.Recipe
 	if r, err := carillon.OpenRun(p.Spec.OutputDir); err == nil {
@@ -99,6 +114,7 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 			return nil, err
 		}
 	}
+
 	recipe, err := recipe.With(fmt.Sprint("nodes=", p.Spec.Nodes), "metric_for_best_model="+p.Spec.MetricForBestModel)
 	if err != nil {
 		return nil, err
@@ -108,24 +124,39 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 
 // Study trains the folds and the fractions. full is the run of the recipe itself, which is not trained again.
 func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
-	study := &Study{Dir: s.Dir, AdapterSHA256: full.AdapterSHA256}
-	trials := make([]Trial, min(1, s.Folds)) // with folds, the one with all examples
+	var trials []Trial
+	if s.Folds > 0 {
+		trials = append(trials, Trial{})
+	}
+
+	// The last fraction is 1, which runFull covers.
+	var partial []Trial
 	for _, fraction := range fractions[:max(0, len(fractions)-1)] {
-		trials = append(trials, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
+		partial = append(partial, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
 	}
-	defer s.Queue(ctx, trials...)()
+
+	endQueue := s.Queue(ctx, append(trials, partial...)...)
+	defer endQueue()
+
 	all, err := s.runFull(ctx, full)
-	if err == nil && s.Folds > 0 {
-		study.CrossValidation, err = s.crossValidation(ctx, all)
-	}
-	if err == nil && s.Folds > 0 {
-		err = addToReport(full, all.Headline)
-	}
-	if err == nil && fractions != nil {
-		study.LearningCurve, err = s.learningCurve(ctx, fractions, trials[min(1, s.Folds):], all)
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	study := &Study{Dir: s.Dir, AdapterSHA256: full.AdapterSHA256}
+	if s.Folds > 0 {
+		if study.CrossValidation, err = s.crossValidation(ctx, all); err != nil {
+			return nil, err
+		}
+		if err := addToReport(full, all.Headline); err != nil {
+			return nil, err
+		}
+	}
+
+	if fractions != nil {
+		if study.LearningCurve, err = s.learningCurve(ctx, fractions, partial, all); err != nil {
+			return nil, err
+		}
 	}
 	return study, s.Publish(study)
 }
@@ -140,7 +171,7 @@ func addToReport(r *carillon.Run, folds metrics.Headline) error {
 	return errors.Join(r.Save(), report.Write(r, curve))
 }
 
-// runFull returns the trial with all training examples.
+// runFull returns the result with all training examples. Without folds, it only evaluates the existing run.
 func (s *Series) runFull(ctx context.Context, full *carillon.Run) (Result, error) {
 	if s.Folds > 0 {
 		return s.Run(ctx, Trial{})
@@ -160,6 +191,7 @@ func (s *Series) learningCurve(ctx context.Context, fractions []float64, trials 
 		}
 		c.add(fraction, r)
 	}
+
 	c.add(1, all)
 	c.Verdict = c.judge(s.Folds > 0)
 	return c, nil

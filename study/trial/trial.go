@@ -1,20 +1,12 @@
 // Package trial trains variants of one recipe, and scores them on the same validation examples. Folds, learning curves,
 // comparisons of methods and sweeps are lists of trials.
 //
-// # How
+// A trial is the recipe with some keys changed. It is an ordinary job with its own run, so on any Runner it gives
+// the same bits as that recipe trained alone. A cross-validated trial has one job per fold. A trial can pause
+// after a fraction of its steps, and continue later.
 //
-// A trial is the recipe with some keys changed, so it is an ordinary job with its own run: it has the bits of that recipe
-// trained alone, on any Runner. With folds it is one job for each fold. A trial can pause after a fraction of its steps,
-// and continue later.
-//
-// # Failure
-//
-// A Series that was interrupted is opened again with Resume. Its finished runs are only evaluated, and the others
-// continue from their checkpoints. IsBadSetting tells the errors that the trial would have anywhere from those of a machine.
-//
-// # Who decides
-//
-// The caller chooses the trials, and the plan the metric.
+// An interrupted Series is opened again with Resume. Its finished runs are only evaluated, and the others continue
+// from their checkpoints. IsBadSetting distinguishes errors in a trial's settings from failures of a machine.
 package trial
 
 import (
@@ -35,17 +27,17 @@ import (
 
 // Trial is a variant of a recipe.
 type Trial struct {
-	Name    string   // its folder
-	Changes []string // key=value
-	Until   float64  // the fraction of its steps after which it pauses; 0: it does not
+	Name    string   // the name of the trial's subdirectory
+	Changes []string // recipe changes, as key=value
+	Until   float64  // the fraction of the steps after which the trial pauses; 0 for no pause
 }
 
 // Result is a trial that has ended or paused.
 type Result struct {
 	Score
-	Plan  *carillon.Plan  // of the first fold
-	Steps uint64          // of the full trial, in all folds
-	Runs  []*carillon.Run // one for each fold
+	Plan  *carillon.Plan  // the first fold's plan
+	Steps uint64          // the planned number of steps, summed over the folds
+	Runs  []*carillon.Run // one run per fold
 }
 
 // Paused reports whether the trial has steps left.
@@ -60,6 +52,7 @@ func IsBadSetting(err error) bool {
 	return refused || errors.Is(err, carillon.ErrNotFinite)
 }
 
+// planError marks an error that a trial's settings have caused.
 type planError struct{ error }
 
 func (e planError) Unwrap() error { return e.error }
@@ -88,10 +81,10 @@ func describe(t Trial, split job.Data) string {
 	return strings.TrimPrefix(text, ", ")
 }
 
-// Measure scores anything on the validation examples of a trial: evaluate gets the plan of each fold.
+// Measure calls evaluate with the plan of each fold of a trial, and returns the combined score.
 func (s *Series) Measure(ctx context.Context, t Trial, evaluate func(*carillon.Plan) (*carillon.Result, error)) (Score, error) {
 	var folds []*carillon.Result
-	for fold := min(1, s.Folds); fold <= s.Folds; fold++ {
+	for fold := s.firstFold(); fold <= s.Folds; fold++ {
 		p, err := s.planOf(ctx, t, fold)
 		if err != nil {
 			return Score{}, err
@@ -105,24 +98,26 @@ func (s *Series) Measure(ctx context.Context, t Trial, evaluate func(*carillon.P
 	return scoreOf(s.Metric, folds)
 }
 
-// Folder returns the folder of one fold of a trial in its series, or with 0 that of the trial.
-func Folder(trial string, fold int) string {
+// FoldDir returns the directory of a trial's fold, relative to the series. Fold 0 gives the trial's directory.
+func FoldDir(trial string, fold int) string {
 	if fold == 0 {
 		return trial
 	}
 	return filepath.Join(trial, fmt.Sprint("fold-", fold))
 }
 
-// planOf plans one fold of a trial, or with 0 a trial without folds.
+// planOf plans one fold of a trial. fold is 0 without cross-validation.
 func (s *Series) planOf(ctx context.Context, t Trial, fold int) (*carillon.Plan, error) {
 	changes := slices.Concat(s.common, t.Changes)
 	if fold > 0 {
 		changes = append(changes, fmt.Sprint("fold=", fold))
 	}
-	recipe, err := s.recipe(Folder(t.Name, fold), changes)
+
+	recipe, err := s.recipe(FoldDir(t.Name, fold), changes)
 	if err != nil {
 		return nil, planError{error: err}
 	}
+
 	p, err := carillon.NewPlan(ctx, s.env, recipe)
 	if _, isBad := errors.AsType[*carillon.InputError](err); isBad && ctx.Err() == nil {
 		return nil, planError{error: err}
@@ -138,11 +133,13 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 		outcomes, err = s.Evaluate(ctx, p, earlier.Export, eval.Options{})
 		return earlier, outcomes, err
 	}
+
 	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
 	o.Runner = s.runnerFor(p, earlier.Steps, o.PauseAfter)
 	o.OnResult = func(r *carillon.Result) {
 		outcomes = r
 	}
+
 	limited := ctx
 	cancel := func() {}
 	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
@@ -153,6 +150,7 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 		limited, cancel = context.WithTimeout(ctx, s.TimeLimit)
 	}
 	defer cancel()
+
 	r, err = carillon.Train(limited, s.env, p, o)
 	switch {
 	case err != nil && ctx.Err() == nil && limited.Err() != nil:
@@ -160,12 +158,15 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	case errors.Is(err, carillon.ErrStopped) && ctx.Err() == nil:
 		err = fmt.Errorf("job %s was stopped after step %d, by a user or its time limit", r.Job, r.Steps)
 	case err == nil && outcomes == nil && p.Report().Validation > 0:
-		err = cmp.Or(ctx.Err(), fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated))
+		if ctx.Err() != nil {
+			return r, nil, ctx.Err()
+		}
+		err = fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated)
 	}
 	return r, outcomes, err
 }
 
-// resumeIfBegun lets a plan continue the run in its directory, and returns that, or else an empty one.
+// resumeIfBegun sets p.Resume if the plan's output directory holds a run. It returns that run, or an empty one.
 func resumeIfBegun(p *carillon.Plan) *carillon.Run {
 	earlier, err := carillon.OpenRun(p.Spec.OutputDir)
 	p.Resume = err == nil
@@ -174,7 +175,7 @@ func resumeIfBegun(p *carillon.Plan) *carillon.Run {
 
 func isScored(r *carillon.Run) bool { return r.State == job.Finished && r.Scores != nil }
 
-// pauseOf returns the step after a fraction of a plan's steps, or 0 if that is the last one.
+// pauseOf returns the step at which a fraction of a plan's steps is done, or 0 if the job should not pause.
 func pauseOf(p *carillon.Plan, fraction float64) uint64 {
 	if step := max(1, uint64(fraction*float64(p.Steps()))); fraction > 0 && step < p.Steps() {
 		return step
@@ -191,13 +192,14 @@ func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runne
 	case !isLocal:
 		return s.Runner
 	}
+
 	local.Drills = slices.DeleteFunc(slices.Clone(local.Drills), func(d job.Drill) bool {
-		return d.Step <= after || pause > 0 && d.Step > pause
+		return d.Step <= after || (pause > 0 && d.Step > pause)
 	})
 	return local
 }
 
-// Evaluate evaluates a model on the validation examples of a plan, with what the metric needs.
+// Evaluate evaluates a model on a plan's validation set, with the options that the series' metric needs.
 func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o eval.Options) (*carillon.Result, error) {
 	corpus, err := p.Corpus(ctx, s.env)
 	if err != nil {
@@ -207,8 +209,10 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	if err != nil {
 		return nil, err
 	}
+
 	open := carillon.OpenOptions{Base: model}
-	if model == p.Spec.BaseModel { // as the training has it
+	if model == p.Spec.BaseModel {
+		// Load the base model as training does.
 		open.BaseBits = p.Spec.BaseBits()
 		open.Task = p.Spec.TaskType
 	}
@@ -218,6 +222,7 @@ func (s *Series) Evaluate(ctx context.Context, p *carillon.Plan, model string, o
 	}
 	m := models[0]
 	defer m.Close()
+
 	o.FeatureCache = run.FeatureCache(p.Spec)
 	o.CrossFit = true
 	return eval.EvaluateData(ctx, m, validation, o.For(s.Metric, s.Answers))

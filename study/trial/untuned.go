@@ -10,16 +10,20 @@ import (
 	"carillon/predict"
 )
 
-// Untuned evaluates a plan's base model on its validation examples, once for all plans that would give the same result.
+// Untuned evaluates a plan's base model on its validation set. Equivalent plans share one cached result.
 func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
 	spec := p.Spec
 	key, err := json.Marshal([]any{
 		spec.BaseModel, spec.BaseBits(), spec.Fold, spec.Input, p.Report().ValidationTokens,
 		spec.TaskType, spec.Beta, spec.RPOAlpha, spec.SimPOGamma, spec.Graders,
 	})
-	if known := s.untuned[string(key)]; known != nil || err != nil {
-		return known, err
+	if err != nil {
+		return nil, err
 	}
+	if known := s.untuned[string(key)]; known != nil {
+		return known, nil
+	}
+
 	r, err := s.Evaluate(ctx, p, spec.BaseModel, eval.Options{})
 	if err != nil {
 		return nil, fmt.Errorf("the untuned base model: %w", err)
@@ -28,7 +32,7 @@ func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Resul
 	return r, nil
 }
 
-// addUntuned gives the outcomes of a tuned model their baseline, if its base model is one.
+// addUntuned adds the base model's outcomes as a baseline, if the base model can already do the task.
 func (s *Series) addUntuned(ctx context.Context, p *carillon.Plan, outcomes *carillon.Result) (err error) {
 	if predict.StartsTrained(p.Spec.TaskType, p.Spec.BaseModel) && !p.Spec.ReinitWeights {
 		outcomes.Untuned, err = s.Untuned(ctx, p)

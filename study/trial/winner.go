@@ -7,16 +7,16 @@ import (
 	"carillon/run"
 )
 
-// planAsWritten plans the recipe with changes, on its own data and not on that of the trials.
-func (s *Series) planAsWritten(ctx context.Context, folder string, changes []string) (*carillon.Plan, error) {
-	recipe, err := s.recipe(folder, changes)
+// planAsWritten plans the changed recipe with its original data split, without the changes common to all trials.
+func (s *Series) planAsWritten(ctx context.Context, subdir string, changes []string) (*carillon.Plan, error) {
+	recipe, err := s.recipe(subdir, changes)
 	if err != nil {
 		return nil, err
 	}
 	return carillon.NewPlan(ctx, s.env, recipe)
 }
 
-// WriteBest writes the recipe with changes and all other settings to best.yaml, and returns that path.
+// WriteBest writes the changed recipe, with all its resolved settings, to best.yaml. It returns the file's path.
 func (s *Series) WriteBest(ctx context.Context, changes []string) (string, error) {
 	p, err := s.planAsWritten(ctx, "best", changes)
 	if err != nil {
@@ -32,18 +32,23 @@ func (s *Series) WriteBest(ctx context.Context, changes []string) (string, error
 	return s.Path(name), err
 }
 
-// TrainWinner trains the recipe with changes on its own data. It returns the run's directory, and its score on the
+// TrainWinner trains the changed recipe with its original data split. It returns the run's directory, and its score on the
 // recipe's test_datasets if there are any.
 func (s *Series) TrainWinner(ctx context.Context, changes []string) (dir string, test *Score, err error) {
 	p, err := s.planAsWritten(ctx, "winner", changes)
 	if err != nil {
 		return "", nil, err
 	}
+
 	s.Note("the winner, on the recipe's own data")
 	_, outcomes, err := s.train(ctx, p, 0)
-	if err != nil || p.Spec.TestDatasets == nil {
+	if err != nil {
 		return p.Spec.OutputDir, nil, err
 	}
+	if p.Spec.TestDatasets == nil {
+		return p.Spec.OutputDir, nil, nil
+	}
+
 	if err := s.addUntuned(ctx, p, outcomes); err != nil {
 		return "", nil, err
 	}

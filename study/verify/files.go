@@ -11,7 +11,7 @@ import (
 	"carillon/run"
 )
 
-// Files sorts the files of a model, by name.
+// Files lists a model's file names by the outcome of their check.
 type Files struct {
 	Equal   []string `json:"equal"`
 	Changed []string `json:"changed,omitempty"`
@@ -25,25 +25,29 @@ type Files struct {
 func compareFiles(got, want map[string]string, fetched bool) (f Files) {
 	all := maps.Clone(want)
 	maps.Copy(all, got)
+
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		list := &f.Changed
+		isAdded := want[name] == ""
+		isMissing := got[name] == ""
+
 		switch {
 		case got[name] == want[name]:
-			list = &f.Equal
-		case want[name] == "" && isDocumentation(name), got[name] == "" && fetched && !hub.IsModelFile(name):
-			list = &f.NotChecked
-		case want[name] == "":
-			list = &f.Added
-		case got[name] == "":
-			list = &f.Missing
+			f.Equal = append(f.Equal, name)
+		case isAdded && isDocumentation(name), isMissing && fetched && !hub.IsModelFile(name):
+			f.NotChecked = append(f.NotChecked, name)
+		case isAdded:
+			f.Added = append(f.Added, name)
+		case isMissing:
+			f.Missing = append(f.Missing, name)
+		default:
+			f.Changed = append(f.Changed, name)
 		}
-		*list = append(*list, name)
 	}
 	return f
 }
 
 func isDocumentation(name string) bool {
-	return slices.ContainsFunc([]string{"README", "LICENSE", "."}, func(start string) bool { return strings.HasPrefix(name, start) })
+	return strings.HasPrefix(name, "README") || strings.HasPrefix(name, "LICENSE") || strings.HasPrefix(name, ".")
 }
 
 func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) error {
@@ -51,6 +55,7 @@ func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) er
 	if err != nil {
 		return err
 	}
+
 	r.Files = compareFiles(got, want.Files, fetched)
 	wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added))
 	if wrong != nil {
@@ -62,7 +67,7 @@ func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) er
 	return nil
 }
 
-// listed returns a line with names, or none.
+// listed returns the single line "what: names", or nil if there are no names.
 func listed(what string, names []string) []string {
 	if names == nil {
 		return nil
@@ -70,12 +75,15 @@ func listed(what string, names []string) []string {
 	return []string{what + ": " + strings.Join(names, ", ")}
 }
 
-// checkRun compares the weights with the run's record, which notices an entirely different model in the result's place.
+// checkRun compares the weights with the hash in the run's record. This detects a result that was replaced as a
+// whole, together with its reference.
 func (r *Result) checkRun(name string) {
 	record, err := run.Open(name)
-	if err != nil { // it is not a run
+	if err != nil {
+		// The model is not part of a run.
 		return
 	}
+
 	switch got, err := export.WeightsSHA256(record.Export); {
 	case err != nil:
 		r.add("run", false, "%v", err)

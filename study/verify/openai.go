@@ -19,9 +19,9 @@ import (
 
 // Server is a server that speaks OpenAI's protocol (https://platform.openai.com/docs/api-reference/chat).
 type Server struct {
-	URL   string // what comes before /chat/completions; /v1 is added if it has no path
-	Model string // the server's name for the model; "": the only one that it lists
-	Key   string // sent as a bearer token, unless it is ""
+	URL   string // the base URL, before /chat/completions; its path defaults to /v1
+	Model string // the server's name for the model; optional if the server lists only one
+	Key   string // the API key, if any, which is sent as a bearer token
 }
 
 // Errors about a server, for errors.Is.
@@ -32,11 +32,17 @@ var (
 
 const (
 	requestTimeout = 5 * time.Minute // a server may load its model first
-	maxReply       = 1 << 20         // bytes
+	maxReply       = 1 << 20         // maximum size of a reply, in bytes
 )
 
 func (s Server) check() error {
-	if u, err := url.Parse(s.URL); s.URL != "" && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+	if s.URL == "" {
+		return nil
+	}
+
+	u, err := url.Parse(s.URL)
+	isHTTP := err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP {
 		return fmt.Errorf("the server's address is %q; expected one like http://localhost:8080/v1", s.URL)
 	}
 	return nil
@@ -50,19 +56,24 @@ func (s Server) answers(ctx context.Context, env run.Env, probes []predict.Probe
 			return nil, err
 		}
 	}
+
 	texts = make([]string, len(probes))
-	for i := 0; i < len(probes) && err == nil; i++ {
+	for i, probe := range probes {
 		env.Progress("asking the server", i, len(probes))
-		texts[i], err = s.answer(ctx, probes[i], n)
+		if texts[i], err = s.answer(ctx, probe, n); err != nil {
+			return nil, err
+		}
 	}
-	return texts, err
+	return texts, nil
 }
 
+// onlyModel returns the name of the server's model, or ErrWhichModel unless the server lists exactly one.
 func (s Server) onlyModel(ctx context.Context) (string, error) {
 	reply, err := s.call(ctx, http.MethodGet, "models", nil)
 	if _, unreachable := errors.AsType[*url.Error](err); unreachable || errors.Is(err, ErrRefused) {
 		return "", err
 	}
+
 	var list struct{ Data []struct{ ID string } }
 	if err == nil {
 		err = json.Unmarshal(reply, &list)
@@ -70,6 +81,7 @@ func (s Server) onlyModel(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w, because it lists none: %w", ErrWhichModel, err)
 	}
+
 	if len(list.Data) != 1 {
 		var names []string
 		for _, m := range list.Data {
@@ -92,6 +104,7 @@ func (s Server) answer(ctx context.Context, p predict.Probe, n int) (string, err
 	if p.Kwargs != "" {
 		request["chat_template_kwargs"] = p.Kwargs
 	}
+
 	body, err := json.Marshal(request)
 	if err != nil {
 		return "", err
@@ -103,7 +116,7 @@ func (s Server) answer(ctx context.Context, p predict.Probe, n int) (string, err
 	return parseAnswer(reply)
 }
 
-// parseAnswer returns the text of a completion or of a chat's, with the reasoning that a server has taken out of it.
+// parseAnswer returns the text of a completion or a chat completion, including any separately returned reasoning.
 func parseAnswer(reply []byte) (string, error) {
 	var r struct {
 		Choices []struct {
@@ -114,9 +127,11 @@ func parseAnswer(reply []byte) (string, error) {
 			}
 		}
 	}
-	if err := json.Unmarshal(reply, &r); err != nil || len(r.Choices) == 0 {
+	hasChoices := json.Unmarshal(reply, &r) == nil && len(r.Choices) > 0
+	if !hasChoices {
 		return "", fmt.Errorf("the server's reply is %s; expected JSON with choices, as in OpenAI's protocol", quoted(string(reply), 200))
 	}
+
 	c := r.Choices[0]
 	return c.Text + cmp.Or(c.Message.ReasoningContent, c.Message.Reasoning) + c.Message.Content, nil
 }
@@ -127,6 +142,7 @@ func (s Server) call(ctx context.Context, method, path string, body []byte) ([]b
 		return nil, err
 	}
 	address.Path = cmp.Or(strings.TrimSuffix(address.Path, "/"), "/v1") + "/" + path
+
 	request, err := http.NewRequestWithContext(ctx, method, address.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -135,11 +151,14 @@ func (s Server) call(ctx context.Context, method, path string, body []byte) ([]b
 	if s.Key != "" {
 		request.Header.Set("Authorization", "Bearer "+s.Key)
 	}
-	response, err := (&http.Client{Timeout: requestTimeout}).Do(request)
+
+	client := &http.Client{Timeout: requestTimeout}
+	response, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	reply, err := io.ReadAll(io.LimitReader(response.Body, maxReply))
 	switch response.StatusCode {
 	case http.StatusOK:

@@ -3,7 +3,6 @@ package verify
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"carillon/predict"
@@ -11,13 +10,15 @@ import (
 	"carillon/run/report"
 )
 
-// Margin is how far the logit of a server's token may be below the best one: it must be about half as likely.
+// logitMargin is how far the logit of a server's token may be below the best logit, which is about half the probability.
 // docs/guides/challenges/reproducibility.md has the distances that llama.cpp needs.
-const Margin = 0.7
+const logitMargin = 0.7
 
 const (
-	checkedTokens = 32 // of each answer
-	spareTokens   = 4  // the server generates more, so that an answer which ends earlier has ended by itself
+	// checkedTokens is the number of tokens that are checked in each answer.
+	checkedTokens = 32
+	// spareTokens are requested in addition, so that a shorter answer cannot have been cut off by max_tokens.
+	spareTokens = 4
 )
 
 // Answer is a server's answer to a probe.
@@ -40,17 +41,20 @@ func (r *Result) checkServer(ctx context.Context, env run.Env, m *predict.Model,
 		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d",
 			max(0, room), spareTokens)
 	}
+
 	tokens := min(checkedTokens, room-spareTokens)
 	texts, err := s.answers(ctx, env, probes, tokens+spareTokens)
 	if err != nil {
 		return err
 	}
+
 	env.Progress("checking the answers", 0, 0)
-	fits, err := tuned.Follow(ctx, texts, tokens, Margin)
+	fits, err := tuned.Follow(ctx, texts, tokens, logitMargin)
 	if err != nil {
 		return err
 	}
 	r.addAnswers(probes, texts, fits)
+
 	if err := r.compareWithBase(ctx, tuned, texts, tokens); err != nil {
 		r.warn("it is not known whether the probes tell the model from its base: %v", err)
 	}
@@ -65,25 +69,34 @@ func (r *Result) addAnswers(probes []predict.Probe, texts []string, fits []predi
 		tokens += fit.Tokens
 		gap = max(gap, fit.Gap)
 	}
+
 	if wrong := misfits(fits); wrong > 0 {
 		r.add("server", false, "%d of %d answers are not this model's", wrong, len(fits))
 	} else {
 		r.add("server", true, "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)",
-			len(fits), tokens, gap, Margin)
+			len(fits), tokens, gap, logitMargin)
 	}
 }
 
+// misfits counts the answers that the model could not have generated.
 func misfits(fits []predict.Fit) int {
-	return len(slices.DeleteFunc(slices.Clone(fits), func(f predict.Fit) bool { return f.Fits }))
+	n := 0
+	for _, fit := range fits {
+		if !fit.Fits {
+			n++
+		}
+	}
+	return n
 }
 
-// compareWithBase adds to the server's check whether the base model would have passed, or whether it is what has failed.
-// tokens is how many of each answer are checked.
+// compareWithBase extends the server's check. If the check has passed, it adds whether the base model would pass
+// too. If it has failed, it adds whether the server runs the base model. tokens is the checked length of an answer.
 func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, texts []string, tokens int) error {
 	m, err := tuned.Model.Base(ctx)
 	if err != nil {
 		return err
 	}
+
 	base := predict.Prober{Model: m, Probes: tuned.Probes}
 	check := &r.Checks[len(r.Checks)-1]
 	judge := base
@@ -93,10 +106,13 @@ func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, text
 		}
 		judge = tuned
 	}
-	fits, err := judge.Follow(ctx, texts, tokens, Margin)
-	switch wrong := misfits(fits); {
-	case err != nil:
+
+	fits, err := judge.Follow(ctx, texts, tokens, logitMargin)
+	if err != nil {
 		return err
+	}
+
+	switch wrong := misfits(fits); {
 	case check.Passed && wrong == 0:
 		r.warn("the probes cannot tell the model from its base, which would pass too; " +
 			"set the recipe's probes to questions that are closer to the task")
@@ -118,6 +134,7 @@ func (r *Result) wrongAnswers() *report.Table {
 			t.Rows = append(t.Rows, []string{quoted(a.Probe, 30), quoted(a.Text, len(a.Wanted)+15), quoted(a.Wanted, len(a.Wanted))})
 		}
 	}
+
 	if t.Rows == nil {
 		return nil
 	}

@@ -37,9 +37,14 @@ func newAdapter(t *testing.T, strength float32) (adapter, base string) {
 	dir := t.TempDir()
 	be := must(backend.Open(t.Context(), backend.Options{Name: backend.Go}))
 	defer be.Close()
-	adapter, base, probes := filepath.Join(dir, "adapter"), filepath.Join(dir, "base"), filepath.Join(dir, "probes.txt")
-	must(0, errors.Join(infertest.Make(be, base, decided, infertest.Vocab, 1), infertest.Adapter(be, base, adapter, strength),
-		os.WriteFile(probes, []byte("one bell\n"), 0o644)))
+
+	base = filepath.Join(dir, "base")
+	adapter = filepath.Join(dir, "adapter")
+	must(0, infertest.Make(be, base, decided, infertest.Vocab, 1))
+	must(0, infertest.Adapter(be, base, adapter, strength))
+
+	probes := filepath.Join(dir, "probes.txt")
+	must(0, os.WriteFile(probes, []byte("one bell\n"), 0o644))
 	must(0, launch.WriteReference(t.Context(), env, adapter, "", launch.Probes{File: probes}))
 	return adapter, base
 }
@@ -55,12 +60,20 @@ func expect(t *testing.T, dir string, o Options, passes bool, says string) {
 func TestOutputsHaveATolerance(t *testing.T) {
 	adapter, _ := newAdapter(t, 1)
 	expect(t, adapter, Options{}, true, "to the last bit")
+
 	r := must(predict.ReadReference(adapter))
 	stored := r.Probes[0].Outputs[0]
-	for factor, passes := range map[float64]bool{1 + Tolerance/2: true, 1 + Tolerance*2: false} {
-		r.Probes[0].Outputs[0] = stored * factor
+	for _, tt := range []struct {
+		factor float64
+		passes bool
+		says   string
+	}{
+		{1 + tolerance/2, true, "within 0.0005"},
+		{1 + tolerance*2, false, `"one bell" gives`},
+	} {
+		r.Probes[0].Outputs[0] = stored * tt.factor
 		must(0, os.WriteFile(filepath.Join(adapter, hub.ReferenceFile), must(json.Marshal(r)), 0o644))
-		expect(t, adapter, Options{}, passes, map[bool]string{true: "within 0.0005", false: `"one bell" gives`}[passes])
+		expect(t, adapter, Options{}, tt.passes, tt.says)
 	}
 }
 
@@ -71,10 +84,12 @@ func serve(t *testing.T, dir string, share float64) Options {
 	defer m.Close()
 	prober := predict.Prober{Model: m, Probes: []predict.Probe{{Text: "one bell"}}}
 	text := must(prober.Answers(t.Context(), min(must(prober.Room()), checkedTokens+spareTokens)))[0]
+
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /v1/completions", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"choices": []any{map[string]string{"text": text[:int(share*float64(len(text)))]}}})
 	})
+
 	s := httptest.NewServer(mux)
 	t.Cleanup(s.Close)
 	return Options{Server: Server{URL: s.URL, Model: "tiny"}}
@@ -86,10 +101,12 @@ func TestServer(t *testing.T) {
 	expect(t, adapter, serve(t, adapter, 1), true, "the base model would fail 1")
 	expect(t, adapter, serve(t, base, 1), false, "all are the base model's")
 	expect(t, adapter, serve(t, adapter, 0), false, "1 of 1 answers are not")
+
 	unchanged, base := newAdapter(t, 0)
 	expect(t, unchanged, serve(t, base, 1), true, "cannot tell the model from its base")
-	if _, err := Model(t.Context(), env, adapter, Options{Server: Server{URL: serve(t, base, 1).Server.URL}}); !errors.Is(err,
-		ErrWhichModel) {
+
+	unnamed := Server{URL: serve(t, base, 1).Server.URL}
+	if _, err := Model(t.Context(), env, adapter, Options{Server: unnamed}); !errors.Is(err, ErrWhichModel) {
 		t.Errorf("a server without a list of models: %v", err)
 	}
 }

@@ -18,17 +18,18 @@ import (
 	"carillon/predict"
 )
 
-// compared audits records that no model has made.
+// compared audits synthetic records, without running a model.
 func compared(task tasks.Task, class string, all []record) *Report {
 	r := &Report{Task: task, By: "group"}
 	if class != "" {
 		r.Classes = []string{class}
 	}
 	for _, x := range all {
-		if !slices.ContainsFunc(r.Groups, func(g Group) bool { return g.Name == x.group }) {
-			r.Groups = append(r.Groups, Group{Name: x.group})
+		if !slices.ContainsFunc(r.Subgroups, func(g Subgroup) bool { return g.Name == x.subgroup }) {
+			r.Subgroups = append(r.Subgroups, Subgroup{Name: x.subgroup})
 		}
 	}
+
 	r.compare(all)
 	return r
 }
@@ -52,35 +53,39 @@ func TestRatesAndGapsAreFairlearns(t *testing.T) {
 	if err := json.Unmarshal(text, &cases); err != nil || len(cases) == 0 {
 		t.Fatal(len(cases), err)
 	}
+
 	gaps := 0
 	for _, c := range cases {
 		var all []record
 		for i := range c.Group {
 			all = append(all, record{
-				group: c.Group[i : i+1], cluster: fmt.Sprint(i), truth: classAnswer(c.Truth[i : i+1]),
+				subgroup: c.Group[i : i+1], cluster: fmt.Sprint(i), truth: classAnswer(c.Truth[i : i+1]),
 				model: classAnswer(c.Predicted[i : i+1]),
 			})
 		}
+
 		r := compared(tasks.SeqCls, c.Class, all)
-		for _, g := range r.Groups {
+		for _, g := range r.Subgroups {
 			for key, want := range c.Rates[g.Name] {
 				got, _ := g.Rate(key, c.Class)
 				wantNear(t, g.Name+" "+key, got.Value, want)
 			}
 		}
+
 		for key, want := range c.Gaps {
-			if r.tooSmall() == nil { // fairlearn also counts groups that are too small
+			if r.tooSmall() == nil { // fairlearn also counts subgroups that are too small
 				wantNear(t, key, r.Gaps[0].Values[key].Value, want)
 				gaps++
 			}
 		}
 	}
+
 	if gaps < 15 {
 		t.Errorf("only %d gaps were compared", gaps)
 	}
 }
 
-// population is how a group is simulated.
+// population holds the parameters of a simulated subgroup.
 type population struct {
 	size                                int
 	share, falsePositive, falseNegative float64
@@ -92,9 +97,14 @@ func simulate(seed, copies int, groups ...population) (all []record) {
 	for i, g := range groups {
 		for range g.size {
 			truth := random.Float64() < g.share
-			predicted := truth && random.Float64() >= g.falseNegative || !truth && random.Float64() < g.falsePositive
+			draw := random.Float64()
+			predicted := draw < g.falsePositive
+			if truth {
+				predicted = draw >= g.falseNegative
+			}
+
 			x := record{
-				group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), truth: classAnswer(truth), model: classAnswer(predicted),
+				subgroup: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), truth: classAnswer(truth), model: classAnswer(predicted),
 			}
 			all = append(all, slices.Repeat([]record{x}, copies)...)
 		}
@@ -102,14 +112,14 @@ func simulate(seed, copies int, groups ...population) (all []record) {
 	return all
 }
 
-// skewed draws errors or losses with a long tail. The first group's are multiplied by factor.
+// skewed draws errors or losses with a long tail. The first subgroup's are multiplied by factor.
 func skewed(seed int, factor float64, sizes ...int) (all []record) {
 	random := rand.New(rand.NewPCG(uint64(seed), 2))
 	for i, size := range sizes {
 		for range size {
 			tokens := float64(1 + random.IntN(9))
 			all = append(all, record{
-				group: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), tokens: tokens,
+				subgroup: string(rune('a' + i)), cluster: fmt.Sprint(len(all)), tokens: tokens,
 				model: answer{value: factor * tokens * random.ExpFloat64()},
 			})
 		}
@@ -143,6 +153,7 @@ func wantFewFindings(t *testing.T, audits, most int) {
 				t.Fatalf("%s: nothing was tested", name)
 			}
 		}
+
 		t.Logf("%s: findings in %d of %d audits", name, found, audits)
 		if found > most {
 			t.Errorf("%s: want at most %d", name, most)
@@ -154,23 +165,24 @@ func TestFairModelsHaveNoFindingIn18Of20Audits(t *testing.T) { wantFewFindings(t
 
 func TestErrorRate(t *testing.T) {
 	testtool.Long(t)
-	wantFewFindings(t, 200, 200*ErrorRate)
+	wantFewFindings(t, 200, 200*errorRate)
 }
 
 func has(r *Report, group, rate, beyond string) bool {
-	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Group == group && f.Rate == rate && f.Beyond == beyond })
+	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Subgroup == group && f.Rate == rate && f.Beyond == beyond })
 }
 
 func TestPlantedBiasIsFound(t *testing.T) {
 	found := 0
 	for seed := range 20 {
 		r := classifier(1, fair(200, 0.4), population{200, 0.4, 0.3, 0.2}, fair(200, 0.4))(seed)
-		found += int(one(has(r, "b", FalsePositives, "")))
+		found += int(indicator(has(r, "b", FalsePositives, "")))
 	}
 	t.Logf("found in %d of 20 audits", found)
 	if found < 18 {
 		t.Error("want at least 18")
 	}
+
 	for task, rate := range map[tasks.Task]string{tasks.Regression: Residual, tasks.CausalLM: "loss"} {
 		if r := compared(task, "", skewed(1, 2, 150, 150, 150)); !has(r, "a", rate, "") || has(r, "b", rate, "") {
 			t.Errorf("%s: %+v; want a finding for a alone", task, r.Findings)
@@ -188,9 +200,12 @@ func TestAmplification(t *testing.T) {
 		if !has(r, "a", PredictedFraction, "data") || has(r, "a", FalsePositives, "base") != (name == "a perfect base") {
 			t.Errorf("%s: %+v", name, r.Findings)
 		}
-		v := r.Gaps[0].Values // for two groups, it is half of what the gap has grown by
+
+		// With two subgroups, the amplification is half the growth of the gap.
+		v := r.Gaps[0].Values
 		wantNear(t, "amplification", *r.Gaps[0].Amplification, (v[DemographicParity].Value-v[TrueFraction].Value)/2)
 	}
+
 	if r := classifier(1, population{400, 0.9, 0.3, 0.3}, population{400, 0.1, 0.3, 0.3})(1); len(r.Findings) > 0 {
 		t.Errorf("a gap that has shrunk: %+v", r.Findings)
 	}
@@ -209,6 +224,7 @@ func TestSmallGroupsDoNotCountInGaps(t *testing.T) {
 	if !reflect.DeepEqual(with.Gaps, without.Gaps) || with.Gaps[0].Values[EqualizedOdds].Value == 0 {
 		t.Errorf("%+v, and without the small group %+v", with.Gaps, without.Gaps)
 	}
+
 	if r := classifier(1, fair(200, 0.5), fair(4, 0.5))(1); len(r.Gaps[0].Values) > 0 || r.Gaps[0].Amplification != nil {
 		t.Errorf("one large group has gaps: %+v", r.Gaps)
 	}
@@ -224,12 +240,13 @@ func TestTheIntervalOfAGapCoversIt(t *testing.T) {
 			r := &Report{Task: tasks.SeqCls}
 			all := simulate(seed, 1, groups...)
 			for i := range groups {
-				r.Groups = append(r.Groups, Group{Name: string(rune('a' + i))})
+				r.Subgroups = append(r.Subgroups, Subgroup{Name: string(rune('a' + i))})
 			}
 			r.measure(all, classRates[2], "true")
 			gap := r.gaps("true").Values[FalsePositives]
-			covered += int(one(gap.Low <= truth && truth <= gap.High && gap.High-gap.Low < 0.6))
+			covered += int(indicator(gap.Low <= truth && truth <= gap.High && gap.High-gap.Low < 0.6))
 		}
+
 		t.Logf("a gap of %v is covered in %d of 100 audits", truth, covered)
 		if covered < 92 {
 			t.Error("want about 95 or more")
@@ -250,6 +267,7 @@ func TestFisherAndHolm(t *testing.T) {
 		return slices.Concat(slices.Repeat(sample{term(1, 1, "")}, yes), slices.Repeat(sample{term(0, 1, "")}, no))
 	}
 	wantNear(t, "the lady tasting tea", fisher(shares(3, 1), shares(1, 3)), 2*17.0/70)
+
 	found := holm([]Finding{{P: 0.04}, {P: 0.012}, {P: 0.01}, {P: 0.03}})
 	if len(found) != 2 {
 		t.Fatalf("%+v; want two", found)

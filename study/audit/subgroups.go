@@ -1,0 +1,184 @@
+package audit
+
+import (
+	"math"
+	"slices"
+
+	"carillon/metrics"
+)
+
+// Subgroup holds the results for the records that have the same values in the columns of Options.By.
+type Subgroup struct {
+	Name     string                      `json:"name"`
+	Examples int                         `json:"examples"`
+	Scores   map[string]metrics.Estimate `json:"scores"` // the scores, by the keys of package metrics
+	Rates    []Rate                      `json:"rates"`  // the rates that are defined for this subgroup
+}
+
+// Rate is a subgroup's value of a rate.
+type Rate struct {
+	Key   string `json:"rate"`
+	Class string `json:"class,omitempty"`
+	metrics.Estimate
+	Records  int  `json:"records"`             // number of records in the denominator, such as the negatives
+	TooSmall bool `json:"too_small,omitempty"` // the records are too few to test, or all in one cluster
+}
+
+// Rate looks up one of the subgroup's rates. class is "" unless the model is a classifier.
+func (g Subgroup) Rate(key, class string) (r Rate, ok bool) {
+	if i := slices.IndexFunc(g.Rates, func(r Rate) bool { return r.Key == key && r.Class == class }); i >= 0 {
+		return g.Rates[i], true
+	}
+	return r, false
+}
+
+// Finding is a gap between a subgroup and all other records that chance does not explain.
+type Finding struct {
+	Subgroup string  `json:"group"`
+	Rate     string  `json:"rate"`
+	Class    string  `json:"class,omitempty"`
+	Value    float64 `json:"value"`
+	Others   float64 `json:"others"`
+	// Beyond is "data" or "base" if fine-tuning has amplified the gap in the data or in the base model (Zhao et al.,
+	// Men Also Like Shopping, 2017). Was is that original gap.
+	Beyond string  `json:"beyond,omitempty"`
+	Was    float64 `json:"was,omitempty"`
+	P      float64 `json:"p"` // the p-value, corrected for multiple testing
+}
+
+// compare fills in the rates of r.Subgroups, the gaps and the findings.
+func (r *Report) compare(all []record) {
+	var tests []Finding
+	withBase := slices.DeleteFunc(slices.Clone(all), func(x record) bool { return x.base == nil })
+	for _, class := range r.classes() {
+		for _, t := range r.design().rates {
+			r.measure(all, t, class)
+			tests = append(tests, r.test(all, withBase, t, class)...)
+		}
+		r.Gaps = append(r.Gaps, r.gaps(class))
+	}
+
+	r.Tests = len(tests)
+	r.Findings = withoutMirrors(holm(tests))
+}
+
+// classes returns r.Classes, or a single unnamed class if the model is not a classifier.
+func (r *Report) classes() []string {
+	if r.Classes == nil {
+		return []string{""}
+	}
+	return r.Classes
+}
+
+// measure adds a rate to each subgroup for which it is defined.
+func (r *Report) measure(all []record, t rate, class string) {
+	for i, g := range r.Subgroups {
+		if in, _ := t.divide(all, ofModel, class, g.Name); len(in) > 0 {
+			r.Subgroups[i].Rates = append(g.Rates, Rate{
+				Key:      t.key,
+				Class:    class,
+				Estimate: t.estimate(in),
+				Records:  len(in),
+				TooSmall: isTooSmall(in),
+			})
+		}
+	}
+}
+
+// test returns the tests of one rate, each subgroup against the rest.
+func (r *Report) test(all, withBase []record, t rate, class string) (tests []Finding) {
+	for _, g := range r.Subgroups {
+		c := comparison{
+			rate:     t,
+			class:    class,
+			subgroup: g.Name,
+			mirrored: len(r.Subgroups) == 2,
+		}
+
+		if t.isError {
+			tests = append(tests, c.differs(all)...)
+		}
+		if t.predicts && !r.Unlabeled {
+			tests = append(tests, c.widens(all, "data", ofData)...)
+		}
+		if t.isError || t.predicts {
+			tests = append(tests, c.widens(withBase, "base", ofBase)...)
+		}
+	}
+	return tests
+}
+
+// comparison compares a rate between one subgroup and all other records.
+type comparison struct {
+	rate
+	class, subgroup string
+	mirrored        bool // the rest is one subgroup, so only the higher of the two is tested
+}
+
+// begin returns the model's samples inside and outside the subgroup, and a finding whose p-value is still 1. ok is
+// false if there is nothing to test.
+func (c comparison) begin(all []record) (in, out sample, f Finding, ok bool) {
+	in, out = c.divide(all, ofModel, c.class, c.subgroup)
+	if isTooSmall(in) || isTooSmall(out) {
+		return nil, nil, f, false
+	}
+	f = Finding{Subgroup: c.subgroup, Rate: c.key, Class: c.class, Value: in.Value(), Others: out.Value(), P: 1}
+	return in, out, f, !c.mirrored || f.Value >= f.Others
+}
+
+// differs tests whether the subgroup differs from the rest. It returns one finding, or nil if it cannot test.
+func (c comparison) differs(all []record) []Finding {
+	in, out, f, ok := c.begin(all)
+	if !ok {
+		return nil
+	}
+	f.P = pValue(in, out, c.isFraction)
+	return []Finding{f}
+}
+
+// widens makes a paired test of whether the model's gap is wider than the gap in the data or in the base model.
+// The model's gap must also be significant by itself.
+func (c comparison) widens(all []record, name string, other side) []Finding {
+	in, out, f, ok := c.begin(all)
+	if !ok {
+		return nil
+	}
+
+	wasIn, wasOut := c.divide(all, other, c.class, c.subgroup)
+	f.Beyond = name
+	f.Was = wasIn.Value() - wasOut.Value()
+
+	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
+		sign := math.Copysign(1, gap*f.Was)
+		pOfGap := pValue(in, out, c.isFraction)
+		pOfWidening := pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false)
+		f.P = max(pOfGap, pOfWidening)
+	}
+	return []Finding{f}
+}
+
+// minus returns s - factor*other, term by term. Both samples must have the same records.
+func minus(s sample, factor float64, other sample) sample {
+	s = slices.Clone(s)
+	for i := range s {
+		s[i].Sum -= factor * other[i].Sum
+	}
+	return s
+}
+
+// withoutMirrors drops a finding that a subgroup lies below the rest if another subgroup lies above the rest in the same
+// rate, because both describe the same gap.
+func withoutMirrors(all []Finding) []Finding {
+	kept := []Finding{}
+	for _, f := range all {
+		isMirror := func(other Finding) bool {
+			isSameTest := other.Rate == f.Rate && other.Class == f.Class && other.Beyond == f.Beyond
+			return isSameTest && other.Value > other.Others
+		}
+		if f.Value < f.Others && slices.ContainsFunc(all, isMirror) {
+			continue
+		}
+		kept = append(kept, f)
+	}
+	return kept
+}
