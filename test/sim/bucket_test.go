@@ -14,15 +14,19 @@ import (
 	"carillon/objstore"
 )
 
-// bucket is a store in memory that can be slow or down.
+// bucket is an in-memory object store with injectable faults.
 type bucket struct {
-	*objstore.Mem // for users, whom its faults do not concern
-	w             *world
-	delay         atomic.Int64 // nanoseconds of each call, beyond the network's latency
-	down          atomic.Int64 // faults because of which each call fails with 503
-	flaky         atomic.Int64 // faults because of which each third call takes effect, and then fails
-	full          atomic.Int64 // faults because of which each write fails
-	calls         atomic.Int64
+	// Users and the judge access Mem directly, which bypasses the faults.
+	*objstore.Mem
+	w *world
+
+	delay atomic.Int64 // nanoseconds added to each call, beyond the network's latency
+	calls atomic.Int64 // number of calls made while the bucket was flaky
+
+	// Faults may overlap, so these fields count the active faults of each kind.
+	down  atomic.Int64 // every call fails with 503
+	flaky atomic.Int64 // every third call takes effect, and then fails
+	full  atomic.Int64 // every write fails
 }
 
 func newBucket(w *world) *bucket {
@@ -35,12 +39,12 @@ func newBucket(w *world) *bucket {
 	return b
 }
 
-// isWell reports whether the bucket has no fault.
-func (b *bucket) isWell() bool {
+// isHealthy reports whether the bucket has no fault.
+func (b *bucket) isHealthy() bool {
 	return b.delay.Load() == 0 && b.down.Load() == 0 && b.flaky.Load() == 0 && b.full.Load() == 0
 }
 
-// latest returns the manifest that a job's HEAD names; the zero one if there is none.
+// latest returns the manifest that a job's HEAD points to, or the zero manifest if there is none.
 func (b *bucket) latest(id job.ID) checkpoint.Manifest {
 	m, _ := checkpoint.Latest(context.Background(), b.Mem, id)
 	return m
@@ -48,20 +52,28 @@ func (b *bucket) latest(id job.ID) checkpoint.Manifest {
 
 // keys lists the objects with a prefix.
 func (b *bucket) keys(prefix string) (keys []string) {
-	_ = b.List(context.Background(), prefix, func(key string) error { keys = append(keys, key); return nil })
+	_ = b.List(context.Background(), prefix, func(key string) error {
+		keys = append(keys, key)
+		return nil
+	})
 	return keys
 }
 
-// open returns a process's connection, which retries as that of package objstore/open does.
-func (b *bucket) open(p *nettest.Process, expired *atomic.Bool) objstore.Store {
-	return objstore.Retry(connection{b, p, expired}, time.Minute)
+// hasCheckpoint reports whether the bucket has any object of a job's checkpoint at the step, in generation 0.
+func (b *bucket) hasCheckpoint(name string, step uint64) bool {
+	return len(b.keys(name+"/"+checkpoint.Name(0, step))) > 0
 }
 
-// connection is one process's way to the bucket.
+// open connects a process to the bucket. Failed calls are retried, as with a real store.
+func (b *bucket) open(p *nettest.Process, expired *atomic.Bool) objstore.Store {
+	return objstore.Retry(connection{b: b, from: p, expired: expired}, time.Minute)
+}
+
+// connection implements objstore.Store for one process, and applies the bucket's faults.
 type connection struct {
 	b       *bucket
 	from    *nettest.Process
-	expired *atomic.Bool // its keys
+	expired *atomic.Bool // whether the process's credentials have expired
 }
 
 var (
@@ -69,18 +81,20 @@ var (
 	errExpired  = fmt.Errorf("%w: 400 ExpiredToken", objstore.ErrTemporary)
 )
 
-// call makes a call, unless the process has ended or the bucket is down.
+// call runs do after a round trip, unless the process has ended or a fault rejects the call.
 func (c connection) call(ctx context.Context, do func() error) error {
 	sleep(ctx, 2*c.b.w.latency+time.Duration(c.b.delay.Load()))
 	if err := errors.Join(ctx.Err(), c.from.Run(ctx)); err != nil {
 		return err
 	}
+
 	if c.expired.Load() {
 		return errExpired
 	}
 	if c.b.down.Load() > 0 {
 		return errSlowDown
 	}
+
 	err := do()
 	if c.b.flaky.Load() > 0 && c.b.calls.Add(1)%3 == 0 {
 		return errSlowDown
@@ -88,7 +102,7 @@ func (c connection) call(ctx context.Context, do func() error) error {
 	return err
 }
 
-// write is call for a call that needs room.
+// write is like call, but also fails while the bucket is full.
 func (c connection) write(ctx context.Context, do func() error) error {
 	return c.call(ctx, func() error {
 		if c.b.full.Load() > 0 {
@@ -113,10 +127,14 @@ func (c connection) Get(ctx context.Context, key string, off, n int64) (r io.Rea
 func (c connection) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
 	err = c.write(ctx, func() (err error) {
 		before, _, _ := objstore.ReadAll(ctx, c.b.Mem, key)
-		if tag, err = c.b.CompareAndSwap(ctx, key, old, value); err == nil {
-			c.b.w.judge.sawHead(before, value)
+
+		tag, err = c.b.CompareAndSwap(ctx, key, old, value)
+		if err != nil {
+			return err
 		}
-		return err
+
+		c.b.w.judge.sawHead(before, value)
+		return nil
 	})
 	return tag, err
 }

@@ -17,37 +17,39 @@ import (
 
 // control connects a process with the coordinators, as wire.Control does.
 type control struct {
-	group         *coordinators
-	from          *nettest.Process
-	job           job.ID
-	rosters       chan roster.Roster
-	leader        atomic.Int64                       // index of the coordinator that is asked first
-	last          atomic.Pointer[wire.NodeHeartbeat] // that was sent
-	lastOfMachine atomic.Pointer[wire.MachineHeartbeat]
+	cluster              *coordinators
+	from                 *nettest.Process
+	job                  job.ID
+	rosters              chan roster.Roster
+	leader               atomic.Int64                       // index of the coordinator that is asked first
+	last                 atomic.Pointer[wire.NodeHeartbeat] // the last heartbeat sent
+	lastMachineHeartbeat atomic.Pointer[wire.MachineHeartbeat]
 
 	mu     sync.Mutex // guards newest
 	newest job.RosterNumber
 }
 
-// dial connects a node of a job, or a machine if that is "".
+// dial connects a process to the coordinators. id is the job of a node, or empty for a machine's agent.
 func (g *coordinators) dial(from *nettest.Process, id job.ID) *control {
-	c := &control{group: g, from: from, job: id, rosters: make(chan roster.Roster, 1)}
+	c := &control{cluster: g, from: from, job: id, rosters: make(chan roster.Roster, 1)}
 	c.last.Store(&wire.NodeHeartbeat{ID: from.ID, Job: id})
-	c.lastOfMachine.Store(&wire.MachineHeartbeat{ID: from.ID})
+	c.lastMachineHeartbeat.Store(&wire.MachineHeartbeat{ID: from.ID})
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.controls = append(g.controls, c)
 	return c
 }
 
-// close ends the process. The coordinators that it reaches notice that.
+// close ends the process, and notifies the coordinators that it could reach.
 func (c *control) close() {
-	g := c.group
+	g := c.cluster
 	reached := slices.DeleteFunc(g.list(), func(to *coordinator) bool { return !g.w.net.Reach(c.from, to.Process) })
 	c.from.End()
 	for _, to := range reached {
 		to.Disconnected(c.from.ID)
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.controls = slices.DeleteFunc(g.controls, func(other *control) bool { return other == c })
@@ -57,13 +59,16 @@ func (c *control) lastHeartbeat() *wire.NodeHeartbeat { return c.last.Load() }
 func (c *control) Rosters() <-chan roster.Roster      { return c.rosters }
 func (c *control) CloseRevoked(func(pki.Name) bool)   {}
 
+// receiveRoster delivers a roster if it is the newest so far. It replaces a roster that is still unread.
 func (c *control) receiveRoster(r roster.Roster) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !c.newest.Less(r.Number) {
 		return
 	}
 	c.newest = r.Number
+
 	select {
 	case <-c.rosters:
 	default:
@@ -75,7 +80,8 @@ func (c *control) SendHeartbeat(ctx context.Context, hb wire.NodeHeartbeat) (wir
 	if err := c.from.Run(ctx); err != nil {
 		return wire.NodeReply{}, err
 	}
-	c.group.w.judge.sawHeartbeat(c.last.Swap(&hb), &hb)
+
+	c.cluster.w.judge.sawHeartbeat(c.last.Swap(&hb), &hb)
 	return sendToLeader(ctx, c, func(to *coordinator) (wire.NodeReply, bool) {
 		reply := to.Heartbeat(hb)
 		return reply, reply.Leader
@@ -86,7 +92,8 @@ func (c *control) SendMachineHeartbeat(ctx context.Context, hb wire.MachineHeart
 	if err := c.from.Run(ctx); err != nil {
 		return wire.MachineReply{}, err
 	}
-	c.lastOfMachine.Store(&hb)
+
+	c.lastMachineHeartbeat.Store(&hb)
 	return sendToLeader(ctx, c, func(to *coordinator) (wire.MachineReply, bool) {
 		reply := to.MachineHeartbeat(hb)
 		return reply, reply.Leader
@@ -95,7 +102,7 @@ func (c *control) SendMachineHeartbeat(ctx context.Context, hb wire.MachineHeart
 
 // sendToLeader tries one coordinator after another, until one says that it leads.
 func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordinator) (Reply, bool)) (Reply, error) {
-	all := c.group.list()
+	all := c.cluster.list()
 	for range all {
 		var reply Reply
 		var leads bool
@@ -103,7 +110,7 @@ func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordin
 
 		limited, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		err := c.from.Call(limited, to.Process, 0, func() int {
-			defer c.group.w.catchPanic()
+			defer c.cluster.w.catchPanic()
 			reply, leads = send(to)
 			return 0
 		})
@@ -118,7 +125,7 @@ func sendToLeader[Reply any](ctx context.Context, c *control, send func(*coordin
 	return none, wire.ErrNoLeader
 }
 
-// links is a node's node.Links.
+// links implements node.Links on the simulated network.
 type links struct{ *nettest.Process }
 
 func (l links) Addr() string         { return l.Machine }

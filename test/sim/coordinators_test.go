@@ -19,11 +19,11 @@ import (
 	"carillon/train/roster"
 )
 
-// coordinators stands in for raft: it has the one true ledger, and elects a coordinator while a
-// majority runs. A coordinator that was paused has an old ledger, and may believe that it leads.
+// coordinators replaces Raft. It holds the authoritative ledger, and elects a leader while a majority of the
+// coordinators runs. A coordinator that was paused has a stale ledger, and may believe that it still leads.
 type coordinators struct {
 	w         *world
-	machine   string // the name of their end of the network
+	machine   string // the machine name that all coordinators share in the network
 	permanent bool   // see leader.Config
 
 	mu       sync.Mutex // guards the fields below
@@ -35,7 +35,7 @@ type coordinators struct {
 	elected  *coordinator
 }
 
-// electionTimeout is how often the coordinators notice who is missing.
+// electionTimeout is the interval at which the coordinators check whether they need a new leader.
 const electionTimeout = 300 * time.Millisecond
 
 func (w *world) startCoordinators(machine string, n int, permanent bool) *coordinators {
@@ -43,6 +43,7 @@ func (w *world) startCoordinators(machine string, n int, permanent bool) *coordi
 	for i := range n {
 		g.start(i)
 	}
+
 	w.spawn(func() {
 		for sleep(w.ctx, electionTimeout) {
 			g.elect()
@@ -51,27 +52,45 @@ func (w *world) startCoordinators(machine string, n int, permanent bool) *coordi
 	return g
 }
 
-// start starts coordinator i. It kills the one that ran before.
+// start starts coordinator i, and kills its previous process, if any.
 func (g *coordinators) start(i int) {
 	name := fmt.Sprintf("%s%d", g.machine, i+1)
-	c := &coordinator{Process: g.w.net.Start(job.NewNodeID(name), g.machine), group: g, changed: make(chan struct{}, 1)}
+	c := &coordinator{Process: g.w.net.Start(job.NewNodeID(name), g.machine), cluster: g, changed: make(chan struct{}, 1)}
+
 	ctx, cancel := context.WithCancel(g.w.ctx)
-	c.kill = func() { c.End(); cancel() }
+	c.kill = func() {
+		c.End()
+		cancel()
+	}
 	context.AfterFunc(ctx, c.End)
 	c.state.Store(&ledger.State{})
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	c.Leader = leader.New(leader.Config{
-		ID: name, Ledger: replica{c}, Hub: replica{c}, Store: g.w.bucket.open(c.Process, new(atomic.Bool)),
-		Permanent: g.permanent, StoreAddr: "bucket",
-		OutputDir: filepath.Join(g.dir, name), LeaderAddr: func() string { return "" }, Kill: c.kill, Patience: 2 * time.Second,
-		Log: g.w.log.With("coordinator", name),
+		ID:         name,
+		Ledger:     replica{c},
+		Hub:        replica{c},
+		Store:      g.w.bucket.open(c.Process, new(atomic.Bool)),
+		Permanent:  g.permanent,
+		StoreAddr:  "bucket",
+		OutputDir:  filepath.Join(g.dir, name),
+		LeaderAddr: func() string { return "" },
+		Kill:       c.kill,
+		Patience:   2 * time.Second,
+		Log:        g.w.log.With("coordinator", name),
 	})
+
 	if g.all[i] != nil {
 		g.all[i].kill()
 	}
 	g.all[i] = c
-	g.w.spawn(func() { c.Leader.Run(ctx); c.Wait() })
+
+	g.w.spawn(func() {
+		c.Leader.Run(ctx)
+		c.Wait()
+	})
 }
 
 // loseLedger starts all coordinators again, with empty disks and a recovered state.
@@ -79,9 +98,14 @@ func (g *coordinators) loseLedger(recovered ledger.State) {
 	for _, c := range g.list() {
 		c.kill()
 	}
+
 	g.mu.Lock()
-	g.state, g.term, g.elected, g.dir = recovered, 0, nil, g.w.t.TempDir()
+	g.state = recovered
+	g.term = 0
+	g.elected = nil
+	g.dir = g.w.t.TempDir()
 	g.mu.Unlock()
+
 	g.w.judge.forgetQuarantines()
 	for i := range g.list() {
 		g.start(i)
@@ -94,19 +118,26 @@ func (g *coordinators) list() []*coordinator {
 	return slices.Clone(g.all)
 }
 
-// elect elects another coordinator if the leader does not run, and tells those that run.
+// elect replaces a leader that is dead or paused, and sends the outcome to the running coordinators.
 func (g *coordinators) elect() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	running := g.running()
 	switch {
-	case 2*len(running) <= len(g.all):
+	case !g.isMajority(running):
 		g.elected = nil
 	case !slices.Contains(running, g.elected):
 		g.term++
 		g.elected = running[int(g.term)%len(running)]
 	}
+
 	g.replicate(running)
+}
+
+// isMajority reports whether the running coordinators are more than half of all. g.mu is held.
+func (g *coordinators) isMajority(running []*coordinator) bool {
+	return 2*len(running) > len(g.all)
 }
 
 // running returns the coordinators that are neither dead nor paused. g.mu is held.
@@ -114,7 +145,7 @@ func (g *coordinators) running() []*coordinator {
 	return slices.DeleteFunc(slices.Clone(g.all), func(c *coordinator) bool { return !c.IsRunning() })
 }
 
-// replicate gives the ledger and the term to some coordinators. g.mu is held.
+// replicate copies the ledger to the given coordinators. All but the leader get term 0. g.mu is held.
 func (g *coordinators) replicate(to []*coordinator) {
 	state := g.state
 	for _, c := range to {
@@ -122,6 +153,7 @@ func (g *coordinators) replicate(to []*coordinator) {
 		if c == g.elected {
 			term = g.term
 		}
+
 		c.state.Store(&state)
 		if c.term.Swap(term) != term {
 			c.signal()
@@ -129,19 +161,22 @@ func (g *coordinators) replicate(to []*coordinator) {
 	}
 }
 
-// apply applies an entry of a coordinator, if that is the elected one.
+// apply applies an entry that c has proposed. It fails unless c is the leader and a majority is running.
 func (g *coordinators) apply(c *coordinator, e ledger.Entry) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	running := g.running()
-	if c != g.elected || 2*len(running) <= len(g.all) {
+	if c != g.elected || !g.isMajority(running) {
 		return ledger.ErrNotLeader
 	}
+
 	before := g.state
 	if err := g.state.Apply(e); err != nil {
 		return err
 	}
 	g.w.judge.sawEntry(e, before.Jobs[e.Job], g.state.Jobs[e.Job])
+
 	g.replicate(running)
 	for _, c := range running {
 		c.signal()
@@ -149,7 +184,7 @@ func (g *coordinators) apply(c *coordinator, e ledger.Entry) error {
 	return nil
 }
 
-// ledger returns the true state.
+// ledger returns the authoritative state.
 func (g *coordinators) ledger() *ledger.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -171,21 +206,26 @@ func (g *coordinators) current() *ledger.Job {
 func (g *coordinators) leading() *coordinator {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.elected == nil || !g.elected.IsRunning() {
 		return nil
 	}
 	return g.elected
 }
 
-// ask sends a user's request to the leader, and repeats it until there is one.
+// ask sends a user's request to the leader, and retries until a leader has answered.
 func (g *coordinators) ask(request func(*leader.Leader) error) error {
 	for {
-		var notLeader *wire.NotLeaderError
 		if c := g.leading(); c != nil {
-			if err := request(c.Leader); !errors.As(err, &notLeader) && !errors.Is(err, context.DeadlineExceeded) {
+			err := request(c.Leader)
+
+			var notLeader *wire.NotLeaderError
+			retry := errors.As(err, &notLeader) || errors.Is(err, context.DeadlineExceeded)
+			if !retry {
 				return err
 			}
 		}
+
 		if !sleep(g.w.ctx, 100*time.Millisecond) {
 			return g.w.ctx.Err()
 		}
@@ -204,7 +244,7 @@ func (g *coordinators) status(id job.ID) (api.Status, error) {
 type coordinator struct {
 	*nettest.Process
 	*leader.Leader
-	group   *coordinators
+	cluster *coordinators
 	kill    func()
 	state   atomic.Pointer[ledger.State]
 	term    atomic.Uint64
@@ -219,7 +259,7 @@ func (c *coordinator) signal() {
 	}
 }
 
-// replica is a coordinator's leader.Ledger and leader.Hub.
+// replica implements leader.Ledger and leader.Hub for a coordinator.
 type replica struct{ *coordinator }
 
 func (r replica) State() ledger.State       { return *r.state.Load() }
@@ -227,26 +267,30 @@ func (r replica) Term() uint64              { return r.term.Load() }
 func (r replica) Addr() string              { return string(r.ID) }
 func (r replica) Refuse(string, job.NodeID) {}
 
-// Changes is called in each turn of the leader's loop, so this is where a paused one stands still.
+// Changes blocks while the coordinator is paused. The leader's loop calls it in every iteration.
 func (r replica) Changes() <-chan struct{} {
-	_ = r.Process.Run(context.Background()) // if it has ended, so has the loop's context
+	// Run fails only if the process has ended, and then the loop's context has ended too.
+	_ = r.Process.Run(context.Background())
 	return r.changed
 }
 
 // Propose takes a round trip. The entry may be applied although its proposer dies before the answer.
 func (r replica) Propose(ctx context.Context, e ledger.Entry) error {
 	data, err := e.Encode()
-	if err == nil {
-		e, err = ledger.Decode(data)
-	}
 	if err != nil {
 		return err
 	}
-	delay := time.Millisecond + r.group.w.latency
+	e, err = ledger.Decode(data)
+	if err != nil {
+		return err
+	}
+
+	delay := time.Millisecond + r.cluster.w.latency
 	if !sleep(ctx, delay) || r.Process.Run(ctx) != nil {
 		return ledger.ErrNotLeader
 	}
-	err = r.group.apply(r.coordinator, e)
+
+	err = r.cluster.apply(r.coordinator, e)
 	if !sleep(ctx, delay) || r.Process.Run(ctx) != nil {
 		return ledger.ErrNotLeader
 	}
@@ -255,11 +299,12 @@ func (r replica) Propose(ctx context.Context, e ledger.Entry) error {
 
 // PublishRoster sends a roster to the nodes that the coordinator reaches now.
 func (r replica) PublishRoster(id job.ID, next roster.Roster) error {
-	r.group.mu.Lock()
-	controls := slices.Clone(r.group.controls)
-	r.group.mu.Unlock()
+	r.cluster.mu.Lock()
+	controls := slices.Clone(r.cluster.controls)
+	r.cluster.mu.Unlock()
+
 	for _, c := range controls {
-		if c.job == id && !r.group.w.lossy && r.group.w.net.Reach(r.Process, c.from) {
+		if c.job == id && !r.cluster.w.lossy && r.cluster.w.net.Reach(r.Process, c.from) {
 			c.receiveRoster(next)
 		}
 	}

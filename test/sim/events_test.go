@@ -17,7 +17,7 @@ type moment struct {
 	isNow func(*world) bool
 }
 
-// afterJoin is a moment that the script brings about.
+// afterJoin names the only moment that the script must cause itself, by adding a machine.
 const afterJoin = "when a node joins"
 
 var moments = []moment{
@@ -28,13 +28,13 @@ var moments = []moment{
 		j := w.cluster.current()
 		return j != nil && w.isEvaluating() && w.step() == j.Info.Steps
 	}},
-	{
-		"while a checkpoint is stored",
-		func(w *world) bool {
-			return w.anyMember(func(hb *wire.NodeHeartbeat) bool { return len(hb.Chunks) > 0 })
-		},
-	},
-	{afterJoin, func(w *world) bool { j := w.cluster.current(); return j != nil && j.Roster.Joiners > 0 }},
+	{"while a checkpoint is stored", func(w *world) bool {
+		return w.anyMember(func(hb *wire.NodeHeartbeat) bool { return len(hb.Chunks) > 0 })
+	}},
+	{afterJoin, func(w *world) bool {
+		j := w.cluster.current()
+		return j != nil && j.Roster.Joiners > 0
+	}},
 }
 
 func (w *world) isEvaluating() bool {
@@ -45,177 +45,211 @@ func (w *world) anyMember(is func(*wire.NodeHeartbeat) bool) bool {
 	return slices.ContainsFunc(w.members(), func(n *nodeProcess) bool { return is(n.lastHeartbeat()) })
 }
 
-// event is a fault, or something that a user does. It may concern the machine m.
+// event is a fault or a user's action.
 type event struct {
-	name   string
-	calm   bool // all faults end before it, and the next event waits for its verdict
+	name string
+
+	// calm ends all active faults before the event, so that they cannot affect its outcome.
+	calm bool
+
+	// happen runs the event. m is a random live machine, for the events that need a victim.
 	happen func(l *life, m *machine)
 }
 
 var events = slices.Concat(userEvents, machineEvents, networkEvents, serverEvents)
 
 var userEvents = []event{
-	{"a user submits a job", false, func(l *life, _ *machine) { l.submitRandom() }},
-	{"a user cancels a job", false, func(l *life, _ *machine) { l.cancel(l.someJob()) }},
-	{"a user cancels the running job, and waits", true, func(l *life, _ *machine) { l.cancelAndWait() }},
-	{"a user cancels the running job, whose batches take long", true, func(l *life, _ *machine) { l.slowDown(); l.cancelAndWait() }},
-	{"a user cancels the running job, and resumes it at once", true, func(l *life, _ *machine) {
+	{name: "a user submits a job", happen: func(l *life, _ *machine) {
+		l.submitRandom()
+	}},
+	{name: "a user cancels a job", happen: func(l *life, _ *machine) {
+		l.cancel(l.someJob())
+	}},
+	{name: "a user cancels the running job, and waits", calm: true, happen: func(l *life, _ *machine) {
+		l.cancelAndWait()
+	}},
+	{name: "a user cancels the running job, whose batches take long", calm: true, happen: func(l *life, _ *machine) {
+		l.slowDown()
+		l.cancelAndWait()
+	}},
+	{name: "a user cancels the running job, and resumes it at once", calm: true, happen: func(l *life, _ *machine) {
 		if name := l.cancelAndWait(); name != "" {
 			_ = l.submit(name, l.submitted[name], l.otherKeys())
 		}
 	}},
-	{"a user gives a job's name to another one", true, func(l *life, _ *machine) {
+	{name: "a user gives a job's name to another one", calm: true, happen: func(l *life, _ *machine) {
 		if name := l.cancelAndWait(); name != "" && l.remove(name) == nil {
 			l.deleteCheckpoints(name)
 			l.submitted[name] = pick(l.random, shortest...)
 			_ = l.submit(name, l.submitted[name], l.otherKeys())
 		}
 	}},
-	{"a user removes a job", false, func(l *life, _ *machine) { _ = l.remove(l.someJob()) }},
-	{"a user restores an older checkpoint", false, func(l *life, _ *machine) { l.disturb(); l.restore(l.someJob()) }},
-	{"a user trains a job of the same name on a laptop", false, func(l *life, _ *machine) {
+	{name: "a user removes a job", happen: func(l *life, _ *machine) {
+		_ = l.remove(l.someJob())
+	}},
+	{name: "a user restores an older checkpoint", happen: func(l *life, _ *machine) {
+		l.disturb()
+		l.restore(l.someJob())
+	}},
+	{name: "a user trains a job of the same name on a laptop", happen: func(l *life, _ *machine) {
 		name := l.someJob()
 		r := pick(l.random, shortest...)
 		keys := "save_steps: 5\n"
+
 		l.disturb()
 		l.judge.excuse(name, append(sharedName, "is damaged")...)
 		l.laptops.Go(func() { l.trainLocally(name, r, keys) })
 	}},
-	{"a user changes a priority", false, func(l *life, _ *machine) {
-		l.update(l.someJob(),
-			ledger.Update{Priority: new(l.random.IntN(3) - 1)})
+	{name: "a user changes a priority", happen: func(l *life, _ *machine) {
+		l.update(l.someJob(), ledger.Update{Priority: new(l.random.IntN(3) - 1)})
 	}},
-	{"a user holds a job", false, func(l *life, _ *machine) {
+	{name: "a user holds a job", happen: func(l *life, _ *machine) {
 		name := l.someJob()
 		l.update(name, ledger.Update{Held: new(true)})
-		l.lasts(func() { l.spawn(func() { l.update(name, ledger.Update{Held: new(false)}) }) })
+		release := func() { l.update(name, ledger.Update{Held: new(false)}) }
+		l.endLater(func() { l.spawn(release) })
 	}},
-	{"a user drains a machine", false, func(l *life, m *machine) { l.drain(m) }},
+	{name: "a user drains a machine", happen: func(l *life, m *machine) {
+		l.drain(m)
+	}},
 }
 
 var machineEvents = []event{
-	{"a machine joins", false, func(l *life, _ *machine) { l.addMachine() }},
-	{"two machines join", false, func(l *life, _ *machine) { l.addMachines(2) }},
-	{"a machine gets a notice", false, func(l *life, m *machine) {
+	{name: "a machine joins", happen: func(l *life, _ *machine) {
+		l.addMachine()
+	}},
+	{name: "two machines join", happen: func(l *life, _ *machine) {
+		l.addMachines(2)
+	}},
+	{name: "a machine gets a notice", happen: func(l *life, m *machine) {
 		m.notice(30 * time.Second)
 		l.after(l.between(0, 40*time.Second), func() { l.addMachine() })
 	}},
-	{"all machines get a notice", true, func(l *life, _ *machine) { l.takeAllMachines(); l.addMachines(1 + l.random.IntN(3)) }},
-	{"all machines get a notice that is shorter than a batch", true, func(l *life, _ *machine) {
+	{name: "all machines get a notice", calm: true, happen: func(l *life, _ *machine) {
+		l.takeAllMachines()
+		l.addMachines(1 + l.random.IntN(3))
+	}},
+	{name: "all machines get a notice that is shorter than a batch", calm: true, happen: func(l *life, _ *machine) {
 		l.slowDown()
 		l.takeAllMachines()
 		l.addMachines(1 + l.random.IntN(3))
 	}},
-	{"a machine is at risk", false, func(_ *life, m *machine) { m.AtRisk() }},
-	{"a node is killed", false, func(l *life, m *machine) { l.withNode(m, func(n *nodeProcess) { n.kill() }) }},
-	{"a node is killed in the middle of a sum", false, func(l *life, m *machine) {
+	{name: "a machine is at risk", happen: func(_ *life, m *machine) {
+		m.AtRisk()
+	}},
+	{name: "a node is killed", happen: func(l *life, m *machine) {
+		l.withNode(m, func(n *nodeProcess) { n.kill() })
+	}},
+	{name: "a node is killed in the middle of a sum", happen: func(l *life, m *machine) {
 		at := allreduce.Hop{
 			Phase: pick(l.random, allreduce.PhaseExponents, allreduce.PhaseReduce, allreduce.PhaseGather, allreduce.PhaseEval),
 			N:     uint16(l.random.IntN(2)),
 		}
-		l.withNode(m, func(n *nodeProcess) { l.lasts(n.killAt(at)) })
+		l.withNode(m, func(n *nodeProcess) { l.endLater(n.killAt(at)) })
 	}},
-	{"a node is paused", false, func(l *life, m *machine) { l.withNode(m, func(n *nodeProcess) { l.lasts(n.Pause()) }) }},
-	{"a machine loses power", false, func(l *life, m *machine) { l.reboot(m) }},
-	{"all machines lose power", false, func(l *life, _ *machine) {
+	{name: "a node is paused", happen: func(l *life, m *machine) {
+		l.withNode(m, func(n *nodeProcess) { l.endLater(n.Pause()) })
+	}},
+	{name: "a machine loses power", happen: func(l *life, m *machine) {
+		l.reboot(m)
+	}},
+	{name: "all machines lose power", happen: func(l *life, _ *machine) {
 		for _, m := range l.liveMachines() {
 			l.reboot(m)
 		}
 	}},
-	{"a machine is slow", false, func(l *life, m *machine) {
+	{name: "a machine is slow", happen: func(l *life, m *machine) {
 		m.slowness.Add(3)
-		l.lasts(func() { m.slowness.Store(0) })
+		l.endLater(func() { m.slowness.Store(0) })
 	}},
-	{"a machine is slow for minutes", false, func(l *life, m *machine) {
+	{name: "a machine is slow for minutes", happen: func(l *life, m *machine) {
 		m.slowness.Add(5)
 		l.after(l.between(time.Minute, 3*time.Minute), func() { m.slowness.Store(0) })
 	}},
-	{"a device hangs", false, func(l *life, m *machine) {
+	{name: "a device hangs", happen: func(l *life, m *machine) {
 		l.withNode(m, func(n *nodeProcess) {
-			if n.lastHeartbeat().Pace.Lane > 0 && !l.hung[m] { // else the limit is an hour, or the machine is left out
+			// The watchdog waits an hour for a node that has not measured its pace yet, and a machine that
+			// hangs twice is left out of the job. Avoid both cases.
+			if n.lastHeartbeat().Pace.Lane > 0 && !l.hung[m] {
 				l.hung[m] = true
 				n.fault.Store(hangs)
 			}
 		})
 	}},
-	{"a device fails", false, func(l *life, m *machine) {
+	{name: "a device fails", happen: func(l *life, m *machine) {
 		l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, fails) })
 	}},
-	{"a device fails its test", false, func(l *life, m *machine) {
-		if l.wrongDevices < 2 { // A third could make the leader blame the job.
+	{name: "a device fails its test", happen: func(l *life, m *machine) {
+		// A third wrong device could make the leader blame the job.
+		if l.wrongDevices < 2 {
 			l.wrongDevices++
 			l.withNode(m, func(n *nodeProcess) { n.fault.CompareAndSwap(nil, failsItsTest) })
 		}
 	}},
-	{"a node freezes", false, func(l *life, m *machine) {
-		l.withNode(m, func(n *nodeProcess) { l.lastsFor(5*time.Minute, n.Pause()) })
+	{name: "a node freezes", happen: func(l *life, m *machine) {
+		l.withNode(m, func(n *nodeProcess) { l.endAfter(5*time.Minute, n.Pause()) })
 	}},
-	{"a disk is full", false, func(l *life, m *machine) {
+	{name: "a disk is full", happen: func(l *life, m *machine) {
 		m.diskFull.Store(true)
-		l.lasts(func() { m.diskFull.Store(false) })
+		l.endLater(func() { m.diskFull.Store(false) })
 	}},
-	{"no machine can start a node", false, func(l *life, _ *machine) {
+	{name: "no machine can start a node", happen: func(l *life, _ *machine) {
 		for _, m := range l.liveMachines() {
 			m.noDriver.Store(true)
-			l.lasts(func() { m.noDriver.Store(false) })
+			l.endLater(func() { m.noDriver.Store(false) })
 		}
 	}},
 }
 
 var networkEvents = []event{
-	{
-		"two machines lose all packets between them", false,
-		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())...) },
-	},
-	{
-		"packets in one direction are lost", false,
-		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.other())[0]) },
-	},
-	{"a machine reaches the coordinators only", false, func(l *life, m *machine) {
+	{name: "two machines lose all packets between them", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Cut: true}, bothWays(m.name, l.randomMachine())...)
+	}},
+	{name: "packets in one direction are lost", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Cut: true}, bothWays(m.name, l.randomMachine())[0])
+	}},
+	{name: "a machine reaches the coordinators only", happen: func(l *life, m *machine) {
 		var ways []nettest.Way
 		for _, o := range l.liveMachines() {
 			ways = append(ways, bothWays(m.name, o.name)...)
 		}
-		l.breaks(nettest.Fault{Cut: true}, ways...)
+		l.breakNetwork(nettest.Fault{Cut: true}, ways...)
 	}},
-	{
-		"a machine reaches the other machines only", false,
-		func(l *life, m *machine) { l.breaks(nettest.Fault{Cut: true}, bothWays(m.name, l.cluster.machine)...) },
-	},
-	{
-		"new connections in one direction fail", false,
-		func(l *life, m *machine) { l.breaks(nettest.Fault{Firewall: true}, bothWays(m.name, l.other())[0]) },
-	},
-	{"a link is slow", false, func(l *life, m *machine) {
-		l.breaks(nettest.Fault{Delay: l.between(10*time.Millisecond, 300*time.Millisecond)}, bothWays(m.name, l.other())[0])
+	{name: "a machine reaches the other machines only", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Cut: true}, bothWays(m.name, l.cluster.machine)...)
 	}},
-	{"a link has little bandwidth", false, func(l *life, m *machine) {
-		l.breaks(nettest.Fault{PerKB: l.between(20*time.Millisecond, 500*time.Millisecond)}, bothWays(m.name, l.other())[1])
+	{name: "new connections in one direction fail", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Firewall: true}, bothWays(m.name, l.randomMachine())[0])
 	}},
-	{
-		"a link loses some packets", false,
-		func(l *life, m *machine) { l.breaks(nettest.Fault{Lossy: true}, bothWays(m.name, l.other())[0]) },
-	},
+	{name: "a link is slow", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Delay: l.between(10*time.Millisecond, 300*time.Millisecond)}, bothWays(m.name, l.randomMachine())[0])
+	}},
+	{name: "a link has little bandwidth", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{PerKB: l.between(20*time.Millisecond, 500*time.Millisecond)}, bothWays(m.name, l.randomMachine())[1])
+	}},
+	{name: "a link loses some packets", happen: func(l *life, m *machine) {
+		l.breakNetwork(nettest.Fault{Lossy: true}, bothWays(m.name, l.randomMachine())[0])
+	}},
 }
 
 var serverEvents = []event{
-	{"the leader is killed", false, func(l *life, _ *machine) {
+	{name: "the leader is killed", happen: func(l *life, _ *machine) {
 		if i := slices.Index(l.cluster.list(), l.cluster.leading()); i >= 0 {
 			l.cluster.list()[i].kill()
-			l.lasts(func() { l.cluster.start(i) })
+			l.endLater(func() { l.cluster.start(i) })
 		}
 	}},
-	{"the leader is paused", false, func(l *life, _ *machine) {
+	{name: "the leader is paused", happen: func(l *life, _ *machine) {
 		if c := l.cluster.leading(); c != nil {
-			l.lasts(c.Pause())
+			l.endLater(c.Pause())
 		}
 	}},
-	{"all coordinators are paused", false, func(l *life, _ *machine) {
+	{name: "all coordinators are paused", happen: func(l *life, _ *machine) {
 		for _, c := range l.cluster.list() {
-			l.lasts(c.Pause())
+			l.endLater(c.Pause())
 		}
 	}},
-	{"the ledger is lost, and users submit their jobs again", false, func(l *life, _ *machine) {
+	{name: "the ledger is lost, and users submit their jobs again", happen: func(l *life, _ *machine) {
 		before := l.cluster.ledger()
 		l.disturb()
 		l.cluster.loseLedger(ledger.State{})
@@ -225,34 +259,39 @@ var serverEvents = []event{
 			}
 		}
 	}},
-	{"the ledger is recovered from an older backup", true, func(l *life, _ *machine) {
-		sleep(l.ctx, 2*time.Second) // The requests that end the faults must not be lost.
+	{name: "the ledger is recovered from an older backup", calm: true, happen: func(l *life, _ *machine) {
+		// Wait for the requests that ended the faults, because the backup must contain them.
+		sleep(l.ctx, 2*time.Second)
 		backup := l.cluster.ledger()
+
 		sleep(l.ctx, l.between(0, 10*time.Second))
 		l.disturb()
 		l.cluster.loseLedger(backup.Recovered())
 	}},
-	{"the store is full", false, func(l *life, _ *machine) {
+	{name: "the store is full", happen: func(l *life, _ *machine) {
 		l.bucket.full.Add(1)
-		l.lasts(func() { l.bucket.full.Add(-1) })
+		l.endLater(func() { l.bucket.full.Add(-1) })
 	}},
-	{"the store answers 503", false, func(l *life, _ *machine) {
+	{name: "the store answers 503", happen: func(l *life, _ *machine) {
 		l.bucket.down.Add(1)
-		l.lasts(func() { l.bucket.down.Add(-1) })
+		l.endLater(func() { l.bucket.down.Add(-1) })
 	}},
-	{"the store loses replies", false, func(l *life, _ *machine) {
+	{name: "the store loses replies", happen: func(l *life, _ *machine) {
 		l.bucket.flaky.Add(1)
-		l.lasts(func() { l.bucket.flaky.Add(-1) })
+		l.endLater(func() { l.bucket.flaky.Add(-1) })
 	}},
-	{"the store is slow", false, func(l *life, _ *machine) {
+	{name: "the store is slow", happen: func(l *life, _ *machine) {
 		d := int64(l.between(100*time.Millisecond, 3*time.Second))
 		l.bucket.delay.Add(d)
-		l.lasts(func() { l.bucket.delay.Add(-d) })
+		l.endLater(func() { l.bucket.delay.Add(-d) })
 	}},
-	{"the newest checkpoint is damaged", false, func(l *life, _ *machine) { l.disturb(); l.damage(l.someJob()) }},
+	{name: "the newest checkpoint is damaged", happen: func(l *life, _ *machine) {
+		l.disturb()
+		l.damage(l.someJob())
+	}},
 }
 
-// someJob returns the name of a job: mostly that of the running one.
+// someJob returns a random job name, with a bias towards the running job.
 func (l *life) someJob() job.ID {
 	name := pick[job.ID](l.random, "a", "b", "c")
 	if j := l.cluster.current(); l.random.IntN(2) == 0 && j != nil {
@@ -261,10 +300,11 @@ func (l *life) someJob() job.ID {
 	return name
 }
 
-// other returns the name of a machine.
-func (l *life) other() string { return pick(l.random, l.liveMachines()...).name }
+// randomMachine returns the name of a random live machine, which may be the event's victim.
+func (l *life) randomMachine() string { return pick(l.random, l.liveMachines()...).name }
 
-// bothWays returns the ways between two machines. A machine always reaches itself.
+// bothWays returns the directions from a to b and from b to a. If a equals b, they affect no traffic, because
+// a machine always reaches itself.
 func bothWays(a, b string) []nettest.Way {
 	if a == b {
 		b = "nowhere"
@@ -272,7 +312,10 @@ func bothWays(a, b string) []nettest.Way {
 	return []nettest.Way{{From: a, To: b}, {From: b, To: a}}
 }
 
-func (l *life) breaks(f nettest.Fault, ways ...nettest.Way) { l.lasts(l.net.Break(f, ways...)) }
+// breakNetwork injects a network fault for a random time.
+func (l *life) breakNetwork(f nettest.Fault, ways ...nettest.Way) {
+	l.endLater(l.net.Break(f, ways...))
+}
 
 // withNode lets a fault strike a machine's node, if it has one.
 func (l *life) withNode(m *machine, strike func(*nodeProcess)) {
@@ -282,13 +325,14 @@ func (l *life) withNode(m *machine, strike func(*nodeProcess)) {
 	})
 }
 
-// killAt kills a node when it comes to a hop of a sum, unless disarm is called before.
+// killAt kills the node when it reaches the given hop of an all-reduce, unless disarm is called first.
 func (n *nodeProcess) killAt(at allreduce.Hop) (disarm func()) {
-	kill := exchange(func(_ uint64, hop allreduce.Hop, _ [][]byte) {
+	kill := exchangeHook(func(_ uint64, hop allreduce.Hop, _ [][]byte) {
 		if hop == at {
 			n.kill()
 		}
 	})
+
 	n.onExchange.Store(&kill)
 	return func() { n.onExchange.Store(nil) }
 }
@@ -296,5 +340,5 @@ func (n *nodeProcess) killAt(at allreduce.Hop) (disarm func()) {
 // reboot switches a machine off, and on again later.
 func (l *life) reboot(m *machine) {
 	m.losePower()
-	l.lasts(func() { l.startMachine(m.name) })
+	l.endLater(func() { l.startMachine(m.name) })
 }

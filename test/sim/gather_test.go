@@ -18,7 +18,9 @@ func batchLoss(batches []shard.Batch, outputs [][]float32) (weights [][]float32,
 		weights = append(weights, []float32{all + float32(lane)})
 		c[allreduce.Groups] += int64(b.Real)
 	}
-	c[allreduce.Tokens], c[allreduce.FirstMetric] = c[allreduce.Groups], int64(all)
+
+	c[allreduce.Tokens] = c[allreduce.Groups]
+	c[allreduce.FirstMetric] = int64(all)
 	c.AddLoss(all / 100)
 	return weights, c
 }

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// These tests measure goodput for docs/cluster/spot.md: the time of the lanes of all kept steps, over the time of all machines.
+// These tests measure goodput for docs/cluster/spot.md. Goodput is the time spent on the lanes of steps that
+// were kept, divided by the total time of all machines.
 
 var (
 	spotTraces = flag.String("traces", "", "a pattern of preemption traces in SkyPilot's format, for make bench SUITE=goodput")
@@ -25,7 +26,7 @@ func needsTraces(t *testing.T) {
 	}
 }
 
-// trace is the number of machines that a cloud has granted, at intervals.
+// trace records how many machines a cloud has granted in each interval.
 type trace struct {
 	interval time.Duration
 	machines []int
@@ -54,7 +55,7 @@ func readTrace(t *testing.T, path string) trace {
 	return tr
 }
 
-// paid returns the time of all machines.
+// paid returns the total machine time of the trace.
 func (tr trace) paid() (sum time.Duration) {
 	for _, n := range tr.machines {
 		sum += time.Duration(n) * tr.interval
@@ -70,8 +71,8 @@ func (tr trace) preemptions() (sum int) {
 	return sum
 }
 
-// windows returns two parts of a length: the one whose preemptions and paid time are nearest to the average, and the one with the
-// most preemptions.
+// windows returns two windows of the given length. The typical window is nearest to the trace's average in
+// preemptions and paid time. The busiest window has the most preemptions.
 func (tr trace) windows(length time.Duration) (typical, busiest trace) {
 	n := min(int(length/tr.interval), len(tr.machines))
 	var all []trace
@@ -91,9 +92,10 @@ func (tr trace) windows(length time.Duration) (typical, busiest trace) {
 	return typical, busiest
 }
 
-// spotNotice is AWS's notice.
+// spotNotice is how long AWS warns before it takes a spot machine away.
 const spotNotice = 2 * time.Minute
 
+// goodput returns the percentage of the paid machine time that the lanes of the steps account for.
 func (j scaledJob) goodput(steps uint64, paid time.Duration) float64 {
 	return 100 * float64(steps) * float64(j.lanes) * float64(j.laneTime) / float64(paid)
 }
@@ -118,10 +120,11 @@ func (j scaledJob) replay(t *testing.T, tr trace) (kept uint64) {
 	return kept
 }
 
-// withRestarts computes the steps that a trainer keeps which restarts from its last checkpoint when it loses a machine, and ignores
-// notices. It also restarts to add a machine, but saves first. A restart only takes the time to read the state, and saving none.
+// withRestarts returns the steps that a baseline trainer would keep. That trainer ignores notices, and restarts
+// from its last checkpoint when it loses a machine. It also restarts to add a machine, but saves first. A restart
+// costs only the time to read the state, and saving is free.
 func (j scaledJob) withRestarts(tr trace) (kept uint64) {
-	var readyAt []time.Duration // of each machine, the oldest first
+	var readyAt []time.Duration // when each machine can train, oldest machine first
 	var stepBegan, savedAt time.Duration
 	var saved uint64
 	members := 0

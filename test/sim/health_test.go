@@ -14,13 +14,14 @@ import (
 	"carillon/objstore"
 )
 
-// This file has scenarios in which the fault of a machine or the store meets a queue of jobs.
+// This file has scenarios in which a machine or the store fails while jobs are queued.
 
 func (w *world) isQuarantined(machine string) bool {
 	return slices.ContainsFunc(w.cluster.ledger().Strikes[machine], ledger.Strike.Quarantines)
 }
 
-// A quarantine outlasts the job, the leader and a restart of the machine. The judge sees if the machine joins a roster.
+// A quarantine outlasts the job, the leader and a restart of the machine. The judge fails the test if the
+// machine joins a roster.
 func TestWrongDeviceGetsNoOtherJob(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.judge.expectWrongSteps()
@@ -32,6 +33,7 @@ func TestWrongDeviceGetsNoOtherJob(t *testing.T) {
 		m[1].losePower()
 		w.cluster.leading().kill()
 		again := w.startMachine(m[0].name)
+
 		w.mustSubmit("b", plain, "")
 		sleep(w.ctx, time.Minute)
 		w.statusSays("carillon cluster nodes clear "+again.name, 0)
@@ -44,12 +46,13 @@ func TestWrongDeviceGetsNoOtherJob(t *testing.T) {
 	})
 }
 
-// The leader still has the failed node's last heartbeat.
+// A cleared machine trains again, although the leader still has the last heartbeat of its failed node.
 func TestClearedMachineContinuesItsJob(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(plain, 1, "save_steps: 5\n", 3)[0]
 		m.node().fault.Store(failsItsTest)
 		w.statusSays("is quarantined", time.Minute)
+
 		w.clear(m.name)
 		w.awaitEnd("a", 2*time.Minute)
 	})
@@ -76,7 +79,7 @@ func TestBadJobQuarantinesNoMachine(t *testing.T) {
 	})
 }
 
-// The job gets further between the faults, so it is not their cause.
+// The job makes progress between the faults, so the leader must not blame it for them.
 func TestThreeWrongDevicesInALongJobStayQuarantined(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.addMachines(4)
@@ -88,7 +91,9 @@ func TestThreeWrongDevicesInALongJobStayQuarantined(t *testing.T) {
 
 		w.awaitStep(60)
 		w.cancel("a")
-		w.mustSubmit("b", plain, "") // Nor is a job that has not got as far.
+
+		// The leader must not blame the next job either, although that job is at an earlier step.
+		w.mustSubmit("b", plain, "")
 		w.awaitEnd("b", time.Minute)
 		if n := len(w.cluster.ledger().Strikes); n != 3 {
 			w.errorf("%d machines are quarantined", n)
@@ -108,6 +113,7 @@ func TestMachineThatKeepsFailingGivesWay(t *testing.T) {
 		healthy := w.addMachine(oneDevice)
 		w.until("the healthy machine trains", 15*time.Second, func() bool { return w.isMember(healthy) })
 		w.awaitEnd("a", time.Hour)
+
 		w.mustSubmit("b", plain, "max_nodes: 1\n")
 		w.until("it also gets the next job", 15*time.Second, func() bool { return w.isMember(healthy) })
 	})
@@ -117,6 +123,7 @@ func TestFrozenNodeIsReplaced(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		n := w.train(plain, 1, "", 3)[0].node()
 		n.Pause()
+
 		if w.within(100*time.Second, func() bool { return n.ctx.Err() != nil }) {
 			w.errorf("it was killed too early")
 		}
@@ -129,7 +136,9 @@ func TestSilentMachinesKeepTheirKind(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.addMachine(onCPU)
 		gpu := w.addMachine(oneDevice)
-		sleep(w.ctx, 11*time.Minute) // The followers forget its first heartbeats.
+
+		// Wait until the followers have forgotten the GPU machine's first heartbeats.
+		sleep(w.ctx, 11*time.Minute)
 
 		w.after(time.Minute, gpu.process.Pause())
 		w.cluster.leading().kill()
@@ -192,7 +201,8 @@ func TestTemporaryClusterEndsWithTheCause(t *testing.T) {
 		t.Run(cause, func(t *testing.T) {
 			scenario(t, launched, func(w *world) {
 				w.judge.excuse("a", cause)
-				strike(w, w.train(long, 2, "min_nodes: 2\nsave_steps: 5\n", 8)[0])
+				machines := w.train(long, 2, "min_nodes: 2\nsave_steps: 5\n", 8)
+				strike(w, machines[0])
 
 				if end := w.awaitEnd("a", 6*time.Minute); !strings.Contains(end.Error, cause) || end.Step < 5 {
 					w.errorf("it has ended with %+v", end)

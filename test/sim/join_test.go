@@ -8,7 +8,7 @@ import (
 	"carillon/internal/testing/testtool"
 )
 
-// withSteps returns a job of 8 billion parameters whose steps take a time on three machines.
+// withSteps returns a job of 8 billion parameters whose steps take stepTime on three machines.
 func withSteps(stepTime time.Duration) scaledJob {
 	return scaledJob{scale: eightBillion, lanes: 12, laneTime: stepTime / 4, startup: time.Second, nodes: 3}
 }
@@ -23,7 +23,7 @@ func (w *world) pauses() (n int) {
 	return n
 }
 
-// A sum takes 7 s on the joiner's link, and the state 83 s.
+// The joiner needs 7 s to fetch the gradient sum of one step, and 83 s to fetch the state.
 func TestReplacementJoinsALargeJob(t *testing.T) {
 	testtool.Long(t)
 
@@ -50,7 +50,7 @@ func TestReplacementJoinsALargeJob(t *testing.T) {
 			if lost > 2*time.Minute || w.pauses() != tt.pauses {
 				w.errorf("%d pauses, want %d, and at most two minutes lost", w.pauses(), tt.pauses)
 			}
-			w.checkNoSumFailed()
+			w.checkNoForcedRoster()
 		})
 	}
 }
@@ -74,12 +74,15 @@ func TestDyingJoinersStallTheJobOnce(t *testing.T) {
 			})
 			sleep(w.ctx, 30*time.Second)
 			joiner.losePower()
-			sleep(w.ctx, 20*time.Second) // an earlier replacement could use the rest of the pause
+
+			// An earlier replacement could use the rest of the pause.
+			sleep(w.ctx, 20*time.Second)
 		}
 
-		if lost := time.Since(began) - time.Duration(w.step()-2)*stepTime; w.pauses() != 1 || lost > time.Minute {
+		lost := time.Since(began) - time.Duration(w.step()-2)*stepTime
+		if w.pauses() != 1 || lost > time.Minute {
 			w.errorf("the members have lost %v in %d pauses, want less than a minute in one", lost, w.pauses())
 		}
-		w.checkNoSumFailed()
+		w.checkNoForcedRoster()
 	})
 }

@@ -21,42 +21,55 @@ import (
 	"carillon/train"
 )
 
-// judge compares all that happens with the undisturbed runs.
+// judge checks the cluster's invariants, and compares every job with its undisturbed run.
 type judge struct {
 	w     *world
-	specs specCache // used only by watchProgress
+	specs specCache // used only by monitorProgress
 
-	mu                          sync.Mutex // guards the fields below
-	reported                    map[uint64]train.Record
-	excuses                     map[job.ID][]string // parts of the reasons with which a job may end early
-	damaged                     map[job.ID]bool     // a user has removed objects
-	complete                    map[state]bool      // a ledger has this checkpoint
-	committed                   map[state]checkpoint.Manifest
-	wrongSteps, wrongCheckpoint bool            // a machine may compute wrongly, and an emergency checkpoint may have its steps
-	quarantined                 map[string]bool // by machine
-	shares                      shares
-	progressAt                  map[job.ID]time.Time // of the last step, or the last change of a job's phase
-	ends                        map[string]int
+	mu sync.Mutex // guards the fields below
+
+	// These fields hold what the script has allowed to go wrong.
+	excuses         map[job.ID][]string // substrings of the reasons for which a job may end early
+	damaged         map[job.ID]bool     // jobs whose stored objects the script has changed or removed
+	wrongSteps      bool                // a machine may compute wrong results
+	wrongCheckpoint bool                // an emergency checkpoint may contain wrong steps
+
+	// These fields hold what the judge has observed.
+	reported    map[uint64]train.Record       // the last record of each step
+	complete    map[state]bool                // checkpoints that a ledger has recorded
+	committed   map[state]checkpoint.Manifest // checkpoints that HEAD has pointed to
+	quarantined map[string]bool               // names of the quarantined machines
+	shares      shares
+	progressAt  map[job.ID]time.Time // when each job last made a step or changed its phase
+	ends        map[string]int       // number of ended jobs, by excuse or "complete"
 }
 
-// state names a state of a job.
+// state identifies the training state of a job at one step.
 type state struct {
 	job      job.ID
 	identity string
 	step     uint64
 }
 
-// The reasons with which a job may end early, if the script has given cause.
+// cancelled is the reason with which the script cancels a job.
 const cancelled = "cancelled by a user"
 
+// sharedName lists the errors with which a job may end if another job uses its name in the store.
 var sharedName = []string{"another run has claimed", "holds another job"}
 
 func newJudge(w *world) *judge {
 	return &judge{
-		w: w, reported: map[uint64]train.Record{}, excuses: map[job.ID][]string{}, damaged: map[job.ID]bool{},
-		complete: map[state]bool{}, committed: map[state]checkpoint.Manifest{}, ends: map[string]int{},
+		w:           w,
+		specs:       specCache{},
+		excuses:     map[job.ID][]string{},
+		damaged:     map[job.ID]bool{},
+		reported:    map[uint64]train.Record{},
+		complete:    map[state]bool{},
+		committed:   map[state]checkpoint.Manifest{},
 		quarantined: map[string]bool{},
-		specs:       specCache{}, progressAt: map[job.ID]time.Time{}, shares: shares{devices: map[string]int{}},
+		shares:      shares{devices: map[string]int{}},
+		progressAt:  map[job.ID]time.Time{},
+		ends:        map[string]int{},
 	}
 }
 
@@ -66,12 +79,12 @@ func (j *judge) locked(change func()) {
 	change()
 }
 
-// excuse lets a job end early for some reasons; the name "" stands for all jobs.
+// excuse allows a job to end early for the given reasons. An empty name stands for all jobs.
 func (j *judge) excuse(name job.ID, reasons ...string) {
 	j.locked(func() { j.excuses[name] = append(j.excuses[name], reasons...) })
 }
 
-// forgetExcuses demands that all jobs end well from now on.
+// forgetExcuses requires all jobs to complete from now on.
 func (j *judge) forgetExcuses() { j.locked(func() { clear(j.excuses) }) }
 
 func (j *judge) sawDamage(name job.ID) { j.locked(func() { j.damaged[name] = true }) }
@@ -90,15 +103,20 @@ func (j *judge) sawHeartbeat(before, hb *wire.NodeHeartbeat) {
 	if hb.Step == before.Step && len(hb.Records) == 0 {
 		return
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	if hb.Step > before.Step && before.Ready {
 		j.progressAt[hb.Job] = time.Now()
 	}
+
 	for _, got := range hb.Records {
 		j.reported[got.Step] = got
+
 		r := recipeOf[hb.Identity]
-		if r != nil && hb.Fingerprint == usualBackend && !j.wrongSteps && !isSameStep(got, r.records[got.Step]) {
+		mustMatch := r != nil && hb.Fingerprint == usualBackend && !j.wrongSteps
+		if mustMatch && !isSameStep(got, r.records[got.Step]) {
 			j.w.errorf("%s of job %s made step %d to digest %.8s, expected %.8s, with the same losses",
 				hb.ID, hb.Job, got.Step, got.Digest, r.records[got.Step].Digest)
 		}
@@ -107,22 +125,30 @@ func (j *judge) sawHeartbeat(before, hb *wire.NodeHeartbeat) {
 
 // isSameStep compares two reports of a step, and their evaluations if both have one.
 func isSameStep(a, b train.Record) bool {
-	return a.Digest == b.Digest && a.Counters == b.Counters &&
-		(a.EvalCounters == nil || b.EvalCounters == nil || *a.EvalCounters == *b.EvalCounters)
+	if a.Digest != b.Digest || a.Counters != b.Counters {
+		return false
+	}
+	return a.EvalCounters == nil || b.EvalCounters == nil || *a.EvalCounters == *b.EvalCounters
 }
 
-// sawEntry looks at an entry that a ledger has applied. before may be nil.
+// sawEntry checks an entry that a ledger has applied. before and after are the entry's job, and may be nil.
 func (j *judge) sawEntry(e ledger.Entry, before, after *ledger.Job) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.checkHealth(e, before)
-	if e.Submit != nil || e.Suspend != nil || e.End != nil || e.Claim != nil {
+
+	changesPhase := e.Submit != nil || e.Suspend != nil || e.End != nil || e.Claim != nil
+	if changesPhase {
 		j.progressAt[e.Job] = time.Now()
 	}
+
+	hadEnded := before != nil && before.End != nil
+	hasEnded := after != nil && after.End != nil
 	switch {
 	case e.Checkpoint != nil:
-		j.complete[state{e.Job, after.Info.Identity, e.Checkpoint.Step}] = true
-	case after != nil && after.End != nil && (before == nil || before.End == nil):
+		j.complete[state{job: e.Job, identity: after.Info.Identity, step: e.Checkpoint.Step}] = true
+	case hasEnded && !hadEnded:
 		j.checkEnd(after)
 	}
 }
@@ -132,11 +158,15 @@ func (j *judge) sawEntry(e ledger.Entry, before, after *ledger.Job) {
 func (j *judge) checkHealth(e ledger.Entry, before *ledger.Job) {
 	switch {
 	case e.Strike != nil && e.Strike.Code == errcode.WrongResults:
-		if _, isBadJob := j.w.badJobs.Load(e.Job); !isBadJob && !strings.HasPrefix(e.Strike.Machine, "n") { // n1 is a laptop's node.
+		_, isBadJob := j.w.badJobs.Load(e.Job)
+		isLaptop := strings.HasPrefix(e.Strike.Machine, "n") // trainLocally names its node n1.
+		if !isBadJob && !isLaptop {
 			j.quarantined[e.Strike.Machine] = true
 		}
+
 	case e.Clear != nil:
 		delete(j.quarantined, e.Clear.Machine)
+
 	case e.Roster != nil:
 		for _, m := range e.Roster.Members {
 			if j.quarantined[m.Name] && !before.Roster.Has(m.ID) {
@@ -152,25 +182,21 @@ func (j *judge) forgetQuarantines() { j.locked(func() { clear(j.quarantined) }) 
 // that the script has given. j.mu is held.
 func (j *judge) checkEnd(ended *ledger.Job) {
 	end := ended.End
-	r := recipeOf[ended.Info.Identity]
 	if why := cmp.Or(end.Error, end.Stopped); why != "" {
-		excuses := slices.Concat(j.excuses[ended.ID], j.excuses[""])
-		if isOnLaptop := ended.Info.Model == ""; isOnLaptop {
-			excuses = append(excuses, objstore.ErrFull.Error(), errSlowDown.Error())
-		}
-		if i := slices.IndexFunc(excuses, func(e string) bool { return strings.Contains(why, e) }); i < 0 {
-			j.w.errorf("job %s has ended early without cause: %s", ended.ID, why)
-		} else {
-			j.ends[excuses[i]]++
-		}
+		j.checkEarlyEnd(ended, why)
 		return
 	}
+
 	j.ends["complete"]++
+
+	r := recipeOf[ended.Info.Identity]
 	if r == nil || ended.Fingerprint.Hash != usualBackend || ended.Mixed {
 		return
 	}
-	got, ok := j.committed[state{ended.ID, ended.Info.Identity, end.Step}]
-	if !ok || got.EvalDue { // a user has moved HEAD to it, just before the leader did
+
+	got, ok := j.committed[state{job: ended.ID, identity: ended.Info.Identity, step: end.Step}]
+	if !ok || got.EvalDue {
+		// A user has moved HEAD to the final checkpoint just before the leader could.
 		got = j.w.bucket.latest(ended.ID)
 	}
 	if want := resultOf(r.last); !reflect.DeepEqual(resultOf(got), want) {
@@ -178,7 +204,23 @@ func (j *judge) checkEnd(ended *ledger.Job) {
 	}
 }
 
-// result is what the export of a job depends on, and its last validation loss.
+// checkEarlyEnd checks that the script has excused the reason why a job has ended early. j.mu is held.
+func (j *judge) checkEarlyEnd(ended *ledger.Job, why string) {
+	excuses := slices.Concat(j.excuses[ended.ID], j.excuses[""])
+	if isOnLaptop := ended.Info.Model == ""; isOnLaptop {
+		excuses = append(excuses, objstore.ErrFull.Error(), errSlowDown.Error())
+	}
+
+	for _, excuse := range excuses {
+		if strings.Contains(why, excuse) {
+			j.ends[excuse]++
+			return
+		}
+	}
+	j.w.errorf("job %s has ended early without cause: %s", ended.ID, why)
+}
+
+// result holds the fields of a manifest that determine the exported model, and the last validation loss.
 type result struct {
 	Digest string
 	Hashes checkpoint.Hashes
@@ -202,13 +244,17 @@ func resultOf(m checkpoint.Manifest) result {
 // sawHead checks a move of HEAD by the rules for checkpoints (cluster/PROTOCOL.md#rules-for-checkpoints).
 func (j *judge) sawHead(oldValue, value []byte) {
 	var old, head checkpoint.Head
-	_ = json.Unmarshal(oldValue, &old) // there may be none
+	_ = json.Unmarshal(oldValue, &old) // oldValue is empty for a job's first HEAD.
 	_ = json.Unmarshal(value, &head)
-	if cmp.Or(cmp.Compare(head.Incarnation, old.Incarnation), cmp.Compare(head.Term, old.Term)) < 0 ||
-		cmp.Or(cmp.Compare(head.Generation, old.Generation), cmp.Compare(head.Step, old.Step)) < 0 {
+
+	hasOlderWriter := cmp.Or(cmp.Compare(head.Incarnation, old.Incarnation), cmp.Compare(head.Term, old.Term)) < 0
+	hasOlderState := cmp.Or(cmp.Compare(head.Generation, old.Generation), cmp.Compare(head.Step, old.Step)) < 0
+	if hasOlderWriter || hasOlderState {
 		j.w.errorf("HEAD went back from %v to %v", old, head)
 	}
-	if head.Manifest != old.Manifest && head.Manifest != "" && head.Generation == old.Generation {
+
+	movedForward := head.Manifest != old.Manifest && head.Manifest != "" && head.Generation == old.Generation
+	if movedForward {
 		j.checkCommit(head.Manifest)
 	}
 }
@@ -217,40 +263,53 @@ func (j *judge) sawHead(oldValue, value []byte) {
 func (j *judge) checkCommit(key string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var m checkpoint.Manifest
-	name, _, _ := strings.Cut(key, "/")
-	data, _, err := objstore.ReadAll(context.Background(), j.w.bucket.Mem, key)
-	if err == nil {
-		err = json.Unmarshal(data, &m)
-	}
-	if err == nil {
-		_, err = checkpoint.ReadVectors(context.Background(), j.w.bucket.Mem, m, make([]float32, size), make([]float32, size),
-			make([]float32, size))
-	}
-	s := state{m.Job, m.Identity, m.Step}
-	r := recipeOf[m.Identity]
+
+	m, err := readCheckpoint(j.w.bucket.Mem, key)
+	s := state{job: m.Job, identity: m.Identity, step: m.Step}
 	j.committed[s] = m
+
+	name, _, _ := strings.Cut(key, "/")
+	r := recipeOf[m.Identity]
+	mustMatch := r != nil && m.Fingerprint == usualBackend && !m.Mixed && !j.wrongCheckpoint
 	switch {
 	case err != nil && !j.damaged[job.ID(name)]:
 		j.w.errorf("HEAD names %s, which is not whole: %v", key, err)
 	case err == nil && !j.complete[s]:
 		j.w.errorf("HEAD names %s, which no ledger has", key)
-	case r != nil && m.Fingerprint == usualBackend && !m.Mixed && !j.wrongCheckpoint && m.Digest != r.records[m.Step].Digest:
+	case mustMatch && m.Digest != r.records[m.Step].Digest:
 		j.w.errorf("HEAD names %s with digest %.8s, expected %.8s", key, m.Digest, r.records[m.Step].Digest)
 	}
 }
 
-// checkMetrics compares the lines that the coordinators have of a job with the undisturbed run.
-func (j *judge) checkMetrics(of *ledger.Job) {
+// readCheckpoint reads a manifest and all its chunks. If a chunk is bad, it returns the manifest with the error.
+func readCheckpoint(store objstore.Store, key string) (m checkpoint.Manifest, err error) {
+	ctx := context.Background()
+	data, _, err := objstore.ReadAll(ctx, store, key)
+	if err != nil {
+		return m, err
+	}
+	if err := json.Unmarshal(data, &m); err != nil {
+		return m, err
+	}
+
+	_, err = checkpoint.ReadVectors(ctx, store, m, make([]float32, modelSize), make([]float32, modelSize), make([]float32, modelSize))
+	return m, err
+}
+
+// checkMetrics compares each coordinator's metrics of a job with the undisturbed run.
+func (j *judge) checkMetrics(target *ledger.Job) {
 	for _, c := range j.w.cluster.list() {
-		lines, err := c.Metrics(api.MetricsRequest{Job: of.ID})
+		lines, err := c.Metrics(api.MetricsRequest{Job: target.ID})
 		if err != nil {
-			j.w.errorf("metrics of job %s: %v", of.ID, err)
+			j.w.errorf("metrics of job %s: %v", target.ID, err)
 		}
+
 		for line := range strings.Lines(string(lines)) {
 			var m train.Metrics
-			if err := json.Unmarshal([]byte(line), &m); err != nil || m.Digest != recipeOf[of.Info.Identity].records[m.Step].Digest {
-				j.w.errorf("the metrics of job %s have a line of another job: %s", of.ID, line)
+			err := json.Unmarshal([]byte(line), &m)
+			matches := err == nil && m.Digest == recipeOf[target.Info.Identity].records[m.Step].Digest
+			if !matches {
+				j.w.errorf("the metrics of job %s have a line of another job: %s", target.ID, line)
 				break
 			}
 		}

@@ -23,28 +23,32 @@ import (
 // machine runs a real Supervisor, with one node.
 type machine struct {
 	*agent.Supervisor
-	w          *world
-	name       string
-	ctx        context.Context // ends when the machine is switched off, or has left
-	off        context.CancelFunc
-	process    *nettest.Process
-	control    *control
-	backend    string // its fingerprint; another one computes other bits
+	w       *world
+	name    string
+	ctx     context.Context // ends when the machine is switched off, or has left
+	off     context.CancelFunc
+	process *nettest.Process
+	control *control
+
+	// Options of addMachine may set these fields.
+	backend    string // the fingerprint; machines with different fingerprints compute different bits
 	kind       string
 	devices    int
-	prepare    time.Duration // its time to load and compile
-	deviceTest time.Duration // how long its devices take to open
+	prepare    time.Duration // time to load and compile the model
+	deviceTest time.Duration // time to open the devices
 	maxFailing time.Duration
-	wrong      atomic.Bool  // its device computes wrong results
-	expired    atomic.Bool  // its keys for the store
-	testTime   atomic.Int64 // nanoseconds that its test batch takes beyond the usual
-	slowness   atomic.Int64 // how many more batches' time it needs for each batch
-	noDriver   atomic.Bool  // its nodes cannot start
-	diskFull   atomic.Bool  // its nodes cannot fetch a base model
-	leaving    atomic.Bool
+
+	// A script may change these fields at any time.
+	wrong    atomic.Bool  // the device computes wrong results
+	expired  atomic.Bool  // the store credentials have expired
+	testTime atomic.Int64 // nanoseconds added to each test batch
+	slowness atomic.Int64 // each batch takes 1+slowness times the usual time
+	noDriver atomic.Bool  // nodes cannot start
+	diskFull atomic.Bool  // nodes cannot fetch a base model
+	leaving  atomic.Bool  // the machine has got a notice, or is being drained
 }
 
-// The errors of nodes that send no heartbeat about them.
+// Only the supervisor sees these errors, because the node cannot send a heartbeat about them.
 var (
 	errNoDriver = errcode.New(errcode.MachineFault, "the GPU's driver is missing")
 	errKilled   = errcode.New(errcode.Crashed, "signal: killed")
@@ -63,9 +67,17 @@ func (w *world) addMachines(n int, changes ...func(*machine)) (all []*machine) {
 	return all
 }
 
-// newMachine returns a machine that does not run. Its name decides its number of devices, so that machines get unequal shares.
+// newMachine returns a machine without starting it. The number of devices depends on the name, so that machines
+// get unequal shares of the lanes.
 func (w *world) newMachine(name string, changes ...func(*machine)) *machine {
-	m := &machine{w: w, name: name, backend: usualBackend, kind: usualKind, devices: int(name[len(name)-1] % 3), prepare: w.prepare}
+	m := &machine{
+		w:       w,
+		name:    name,
+		backend: usualBackend,
+		kind:    usualKind,
+		devices: int(name[len(name)-1] % 3),
+		prepare: w.prepare,
+	}
 	for _, change := range changes {
 		change(m)
 	}
@@ -89,6 +101,7 @@ func (m *machine) openDevices(ctx context.Context) (schedule.Offer, error) {
 			m.w.errorf("%s runs a node during its device test", m.name)
 		}
 	}
+
 	if m.noDriver.Load() {
 		return schedule.Offer{}, errNoDriver
 	}
@@ -101,16 +114,24 @@ func (w *world) startMachine(name string, changes ...func(*machine)) *machine {
 	m.ctx, m.off = context.WithCancel(w.ctx)
 	m.control = w.cluster.dial(m.process, "")
 	m.Supervisor = agent.NewSupervisor(agent.SupervisorConfig{
-		ID: m.process.ID, Devices: []string{"toy"}, SendHeartbeat: m.control.SendMachineHeartbeat, RunNode: m.runNode,
-		TrimCache: func(wire.JobInfo) {}, Log: w.log.With("machine", name), OpenDevices: m.openDevices, MaxFailing: m.maxFailing,
+		ID:            m.process.ID,
+		Devices:       []string{"toy"},
+		SendHeartbeat: m.control.SendMachineHeartbeat,
+		RunNode:       m.runNode,
+		TrimCache:     func(wire.JobInfo) {},
+		Log:           w.log.With("machine", name),
+		OpenDevices:   m.openDevices,
+		MaxFailing:    m.maxFailing,
 	})
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.machines = append(w.machines, m)
+
 	w.spawn(func() {
 		defer m.off()
 		defer m.control.close()
-		_ = m.Run(m.ctx) // it has logged why it left
+		_ = m.Run(m.ctx) // Run has already logged the error.
 	})
 	return m
 }
@@ -125,7 +146,7 @@ func (m *machine) node() *nodeProcess {
 	return nil
 }
 
-// losePower ends the machine's processes without a word to the others.
+// losePower ends the machine's processes without notifying their peers.
 func (m *machine) losePower() {
 	if n := m.node(); n != nil {
 		n.Vanish()
@@ -134,7 +155,7 @@ func (m *machine) losePower() {
 	m.off()
 }
 
-// notice is a cloud's notice that it takes the machine away after some time.
+// notice gives the machine a spot notice, and switches it off after d.
 func (m *machine) notice(d time.Duration) {
 	m.leaving.Store(true)
 	m.Leave("a notice")
@@ -150,12 +171,15 @@ func (m *machine) runNode(ctx context.Context, s agent.NodeStart) error {
 		return errNoDriver
 	}
 	m.w.judge.sawNodeStart(m, s.Job.ID)
+
 	leave := make(chan string, 1)
 	defer context.AfterFunc(s.Leave, func() { leave <- "terminated" })()
+
 	n := m.newNode(ctx, m.w.cluster, s.Job.ID, s.Name)
 	m.w.mu.Lock()
 	m.w.nodes = append(m.w.nodes, n)
 	m.w.mu.Unlock()
+
 	s.Started()
 	return n.run(leave)
 }
@@ -167,25 +191,30 @@ type nodeProcess struct {
 	machine    *machine
 	ctx        context.Context // ends with the process
 	kill       func()
-	evaluating atomic.Bool              // the last batch that it has begun is a validation example
-	fault      atomic.Value             // a fault
-	onUpdate   atomic.Pointer[func()]   // see toy.convert; nil: nothing
-	onExchange atomic.Pointer[exchange] // nil: nothing
+	evaluating atomic.Bool                  // whether the most recent batch is a validation batch
+	fault      atomic.Value                 // holds a value of type fault
+	onUpdate   atomic.Pointer[func()]       // optional hook, called by toy.convert
+	onExchange atomic.Pointer[exchangeHook] // optional hook
 }
 
-// exchange is called before each hop of a sum, with its messages.
-type exchange func(step uint64, hop allreduce.Hop, out [][]byte)
+// exchangeHook is a hook that runs before each hop of an all-reduce. out holds the outgoing messages.
+type exchangeHook func(step uint64, hop allreduce.Hop, out [][]byte)
 
 func (m *machine) newNode(ctx context.Context, g *coordinators, id job.ID, name string) *nodeProcess {
 	n := &nodeProcess{Process: m.w.net.Start(job.NewNodeID(name), m.name), machine: m}
 	n.control = g.dial(n.Process, id)
+
 	var cancel context.CancelFunc
 	n.ctx, cancel = context.WithCancel(context.Background())
-	n.kill = sync.OnceFunc(func() { n.close(); cancel() })
+	n.kill = sync.OnceFunc(func() {
+		n.close()
+		cancel()
+	})
 	if f, ok := m.w.badJobs.Load(id); ok {
 		n.fault.Store(f)
 	}
 	context.AfterFunc(ctx, n.kill)
+
 	n.BeforeExchange = func(_ context.Context, step uint64, hop allreduce.Hop, out [][]byte) error {
 		if f := n.onExchange.Load(); f != nil {
 			(*f)(step, hop, out)
@@ -198,10 +227,14 @@ func (m *machine) newNode(ctx context.Context, g *coordinators, id job.ID, name 
 // run returns when the node's process has ended.
 func (n *nodeProcess) run(leave <-chan string) error {
 	defer n.kill()
+
 	w := n.machine.w
-	ended := make(chan error, 1)
 	env := node.Env{
-		ID: n.ID, Links: links{n.Process}, Control: n.control, Kill: n.kill, Compile: n.compile,
+		ID:      n.ID,
+		Links:   links{n.Process},
+		Control: n.control,
+		Kill:    n.kill,
+		Compile: n.compile,
 		OpenStore: func(context.Context, string) (objstore.Store, error) {
 			return w.bucket.open(n.Process, &n.machine.expired), nil
 		},
@@ -210,9 +243,12 @@ func (n *nodeProcess) run(leave <-chan string) error {
 	if w.scale != nil {
 		w.scale.slowDown(&env)
 	}
+
+	ended := make(chan error, 1)
 	w.spawn(func() {
 		ended <- node.Serve(n.ctx, node.Config{Job: n.job, Name: n.ID.Name(), Leave: leave, Cache: cacheDir, Log: w.log}, env)
 	})
+
 	select {
 	case <-n.ctx.Done():
 		return errKilled
@@ -229,16 +265,21 @@ func (n *nodeProcess) compile(_ context.Context, spec job.Spec, _ wire.JobInfo, 
 	if n.machine.diskFull.Load() {
 		return nil, diskspace.ErrNoRoom
 	}
+
 	setState("compiling")
 	n.compute(n.machine.prepare)
 	return newModel(n, spec), nil
 }
 
-// compute takes time that nothing but the end of the process cuts short.
+// compute simulates a computation that takes d. Only the end of the process interrupts it.
 func (n *nodeProcess) compute(d time.Duration) {
 	sleep(n.ctx, d)
-	_ = n.Run(n.ctx) // a dead node's numbers reach nobody
+
+	// Run blocks while the process is paused. Its error is ignored, because a dead node's results reach nobody.
+	_ = n.Run(n.ctx)
 }
 
 // batchTime returns how long the machine needs for a batch now.
-func (m *machine) batchTime() time.Duration { return m.w.pace * time.Duration(1+m.slowness.Load()) }
+func (m *machine) batchTime() time.Duration {
+	return m.w.pace * time.Duration(1+m.slowness.Load())
+}

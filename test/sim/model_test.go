@@ -16,13 +16,16 @@ import (
 	"carillon/train"
 )
 
-// size is the model's number of parameters.
-const size = 600
+// modelSize is the model's number of parameters.
+const modelSize = 600
 
-// The fingerprint and the kind of nearly all machines.
-const usualBackend, usualKind = "aa", "cuda toy"
+// Machines have this fingerprint and this kind of device by default.
+const (
+	usualBackend = "aa"
+	usualKind    = "cuda toy"
+)
 
-// fault is what happens to a node from now on.
+// fault is a hardware fault of a node. All faults except flipsABit last until the node ends.
 type fault string
 
 const (
@@ -31,25 +34,25 @@ const (
 	fails         fault = "the device fails"
 	failsToUpload fault = "the device fails after an update"
 	failsItsTest  fault = "the device gets its test batch wrong"
-	flipsABit     fault = "a bit of the weights flips" // once
+	flipsABit     fault = "a bit of the weights flips"
 )
 
 var errToyFails = errors.New("the toy fails")
 
-// toy is a fake device that takes its machine's time, and has its node's faults.
+// toy is a fake device that runs at its machine's speed, and simulates its node's fault.
 type toy struct {
 	enginetest.Device
 	node *nodeProcess
 	spec job.Spec
 }
 
-// newModel returns a node's model. With method full its gradient has three buckets. With bf16, too, it is treated like a large model on
-// a GPU: the device quantizes, and its forward pass follows an update that takes time.
+// newModel returns a node's model. With method full, the gradient has three buckets. With bf16, the model behaves
+// like a large one on a GPU: the device quantizes, and the forward pass overlaps with an update that takes time.
 func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 	m := &toy{node: n, spec: spec}
-	m.Device = enginetest.Device{Buckets: engine.Buckets{0, size}, Before: m.before, Weights: m.Weights()}
+	m.Device = enginetest.Device{Buckets: engine.Buckets{0, modelSize}, Before: m.before, Weights: m.Weights()}
 	if spec.Method == "full" {
-		m.Buckets = engine.Buckets{0, 256, 400, size}
+		m.Buckets = engine.Buckets{0, 256, 400, modelSize}
 	}
 
 	model := enginetest.Model(m.Buckets, m)
@@ -67,18 +70,18 @@ func newModel(n *nodeProcess, spec job.Spec) *node.Model {
 	return &node.Model{
 		Model:       model,
 		Loaded:      m,
-		Params:      []train.Param{{Name: "w", Size: size, Decay: true}},
+		Params:      []train.Param{{Name: "w", Size: modelSize, Decay: true}},
 		Fingerprint: n.machine.fingerprint(),
 		Kind:        n.machine.kind,
 	}
 }
 
-func (m *toy) Weights() []float32    { return make([]float32, size) }
+func (m *toy) Weights() []float32    { return make([]float32, modelSize) }
 func (m *toy) Devices() ([]int, int) { return make([]int, m.node.machine.devices), 0 }
 func (m *toy) Stepped()              {}
 func (m *toy) Close()                {}
 
-// Concurrency is the call that the watchdog does not see.
+// Concurrency also simulates a hung host, because the watchdog does not monitor this call.
 func (m *toy) Concurrency() int {
 	if m.node.fault.Load() == hostHangs {
 		<-m.node.ctx.Done()
@@ -86,6 +89,7 @@ func (m *toy) Concurrency() int {
 	return max(1, m.node.machine.devices)
 }
 
+// before runs before each call of the device. It takes the call's time, and injects the node's fault.
 func (m *toy) before(call enginetest.Call) error {
 	n := m.node
 
@@ -94,7 +98,9 @@ func (m *toy) before(call enginetest.Call) error {
 		if n.fault.Load() == failsToUpload {
 			return errToyFails
 		}
-		if !m.spec.BF16 { // Otherwise the update is running.
+
+		// With bf16, the update is still writing the weights.
+		if !m.spec.BF16 {
 			m.maybeFlipABit()
 		}
 
@@ -112,7 +118,8 @@ func (m *toy) before(call enginetest.Call) error {
 		return m.run()
 
 	case enginetest.Backward:
-		if m.Width > 0 { // Machines must also die between the gather and the sum.
+		// The backward pass takes time, so that machines can die between the gather and the all-reduce.
+		if m.Width > 0 {
 			n.compute(n.machine.batchTime() / 2)
 		}
 	}
@@ -122,6 +129,7 @@ func (m *toy) before(call enginetest.Call) error {
 // run takes a batch's time, and lets the node's fault happen.
 func (m *toy) run() error {
 	m.node.compute(m.node.machine.batchTime())
+
 	switch m.node.fault.Load() {
 	case hangs:
 		<-m.node.ctx.Done()
@@ -131,12 +139,14 @@ func (m *toy) run() error {
 	return nil
 }
 
-// convert is called after the update of each bucket. The state is half updated while it takes its time.
+// convert is called after the update of each bucket. It takes time, during which the state is half updated.
 func (m *toy) convert(int, int) {
 	if f := m.node.onUpdate.Load(); f != nil {
 		(*f)()
 	}
-	m.node.compute(m.node.machine.w.pace / 4) // The host does this, so a slow device does not delay it.
+
+	// The conversion runs on the host, so a slow device does not delay it.
+	m.node.compute(m.node.machine.w.pace / 4)
 }
 
 func (m *toy) maybeFlipABit() {

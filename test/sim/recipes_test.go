@@ -23,11 +23,11 @@ import (
 	"carillon/train"
 )
 
-// toyJob is a job, and what it gives on one undisturbed machine.
+// toyJob is a recipe, together with its results on one undisturbed machine.
 type toyJob struct {
 	name string
 	keys string     // YAML, beyond commonKeys
-	data shard.Hash // zero: the usual dataset of its task
+	data shard.Hash // the dataset; zero for the task's default
 
 	records map[uint64]train.Record // by step
 	last    checkpoint.Manifest
@@ -41,13 +41,13 @@ micro_batch_size: 2
 learning_rate: 0.01
 `
 
-// The recipes of all lives. The last step of plain is no evaluation step, so both kinds of
-// evaluation happen.
+// Each of these recipes has an undisturbed run. In plain, max_steps is not a multiple of eval_steps, so the job
+// has both periodic evaluations and a separate final one.
 var (
-	plain   = &toyJob{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
-	inParts = &toyJob{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
-	best    = &toyJob{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
-	patient = &toyJob{
+	plain    = &toyJob{name: "plain", keys: "method: lora\nmax_steps: 20\neval_steps: 7\n"}
+	bucketed = &toyJob{name: "in parts", keys: "method: full\nmax_steps: 24\neval_steps: 0\n"}
+	best     = &toyJob{name: "the best state", keys: "method: lora\nmax_steps: 18\neval_steps: 4\nload_best_model_at_end: true\n"}
+	patient  = &toyJob{
 		name: "early stopping",
 		keys: "method: full\nmax_steps: 40\neval_steps: 3\nload_best_model_at_end: true\nearly_stopping_patience: 3\n",
 	}
@@ -55,15 +55,17 @@ var (
 	gathered = &toyJob{name: "gathered", keys: "task_type: embedding\nmethod: lora\nmax_steps: 20\neval_steps: 7\n"}
 	long     = &toyJob{name: "long", keys: "method: lora\nmax_steps: 200\neval_steps: 0\n"}
 	wide     = &toyJob{name: "wide", keys: "method: lora\nmax_steps: 200\neval_steps: 0\nlanes: 12\n"}
-	shortest = []*toyJob{plain, inParts, best, patient, gathered, streamed}
+
+	// Lives use only the shortest recipes.
+	shortest = []*toyJob{plain, bucketed, best, patient, gathered, streamed}
 	recipes  = append(slices.Clip(shortest), long, wide)
 )
 
-// The datasets of the jobs by their task_type, and the nodes' cache.
+// TestMain builds the datasets, and creates the cache directory that all nodes share.
 var (
 	shardBytes  = map[shard.Hash][]byte{}
-	shardHashes = map[tasks.Task]shard.Hash{}
-	largeShard  shard.Hash // it fills all lanes of a step, if their number divides 960
+	shardHashes = map[tasks.Task]shard.Hash{} // the default dataset of each task
+	largeShard  shard.Hash                    // a dataset that fills all lanes of a step, if their number divides 960
 	cacheDir    string
 )
 
@@ -71,16 +73,23 @@ var (
 const validationBatches = 12
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(800)        // the heap is small, and most of it is garbage
-	checkpoint.ChunkSize = 1 << 10 // the toy's state has eight chunks, twice as many as are stored at a time
+	// The heap is small, and most of it is garbage.
+	debug.SetGCPercent(800)
+
+	// This gives the toy's state eight chunks, twice as many as are stored at a time.
+	checkpoint.ChunkSize = 1 << 10
+
 	var err error
-	if cacheDir, err = os.MkdirTemp("", "sim"); err == nil {
-		defer os.RemoveAll(cacheDir)
-		err = buildShards()
-	}
+	cacheDir, err = os.MkdirTemp("", "sim")
 	if err != nil {
 		panic(err)
 	}
+	defer os.RemoveAll(cacheDir)
+
+	if err := buildShards(); err != nil {
+		panic(err)
+	}
+
 	m.Run()
 }
 
@@ -102,38 +111,50 @@ func buildShard(task tasks.Task, n int) (shard.Hash, error) {
 		for j := range 3 + i%6 {
 			examples[i].Tokens = append(examples[i].Tokens, int32((i*7+j*3)%50))
 		}
+
 		tokens := examples[i].Tokens
 		if task.HasGroups() {
 			examples[i] = shard.Group{Rows: slices.Repeat([]shard.Row{{Tokens: tokens}}, 2+i%3)}.Example()
 		}
 		examples[i].Validation = i >= n
 	}
+
 	path := filepath.Join(cacheDir, "toy")
 	hash, err := shard.Build(path, shard.Info{Task: cmp.Or(task, tasks.CausalLM), Vocab: 50, Blank: -1}, examples)
-	if err == nil {
-		shardBytes[hash], err = os.ReadFile(path)
+	if err != nil {
+		return hash, err
 	}
+
+	shardBytes[hash], err = os.ReadFile(path)
 	return hash, err
 }
 
-// submission returns what a user submits under a name. The other keys must not change the result.
+// submission returns the job as a user submits it. otherKeys are recipe keys that must not change the result.
 func (r *toyJob) submission(name job.ID, otherKeys string) wire.JobInfo {
 	keys := commonKeys + r.keys + otherKeys
 	if !strings.Contains(keys, "lanes:") {
 		keys += "lanes: 4\n"
 	}
+
 	parsed, err := recipe.Parse("toy.yaml", []byte(keys))
 	if err != nil {
 		panic(err)
 	}
 	spec := parsed.Spec()
+
 	var base [32]byte
 	shardHash := cmp.Or(r.data, shardHashes[spec.TaskType])
 	identity := recipe.Identity(spec, base, shardHash)
+
 	return wire.JobInfo{
-		ID: name, Spec: spec.Encode(), Identity: hex.EncodeToString(identity[:]), DataHash: shardHash.String(),
+		ID:       name,
+		Spec:     spec.Encode(),
+		Identity: hex.EncodeToString(identity[:]),
+		DataHash: shardHash.String(),
 		BaseHash: hex.EncodeToString(base[:]),
-		Steps:    uint64(spec.MaxSteps), Model: "aa", Params: json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, size)),
+		Steps:    uint64(spec.MaxSteps),
+		Model:    "aa",
+		Params:   json.RawMessage(fmt.Sprintf(`[{"name":"w","shape":[%d]}]`, modelSize)),
 	}
 }
 
@@ -143,7 +164,7 @@ var (
 	undisturbed sync.Once
 )
 
-// runUndisturbed trains each recipe on one machine, unless that is done.
+// runUndisturbed trains each recipe on one machine, and records the results. Only the first call trains.
 func runUndisturbed(t *testing.T) {
 	undisturbed.Do(func() {
 		for _, r := range recipes {
@@ -151,13 +172,17 @@ func runUndisturbed(t *testing.T) {
 				w.addMachine()
 				w.mustSubmit("a", r, "save_steps: 0\n")
 				w.awaitEnd("a", time.Hour)
-				r.records, r.last = w.judge.records(), w.bucket.latest("a")
+
+				r.records = w.judge.records()
+				r.last = w.bucket.latest("a")
 			})
 		}
+
 		for _, r := range recipes {
 			recipeOf[r.last.Identity] = r
 		}
 	})
+
 	if len(recipeOf) != len(recipes) {
 		t.Fatal("the undisturbed runs have failed")
 	}

@@ -16,16 +16,16 @@ import (
 
 // This file has scenarios for the rules for rosters (cluster/PROTOCOL.md#rules-for-rosters).
 
-// cutOff cuts a machine's ways to the coordinators.
+// cutOff cuts the network between a machine and the coordinators.
 func (w *world) cutOff(m *machine) (fix func()) {
 	return w.net.Break(nettest.Fault{Cut: true}, bothWays(m.name, w.cluster.machine)...)
 }
 
-// rosters returns the rosters of job a so far.
+// rosters returns the rosters of job "a" so far.
 func (w *world) rosters() []ledger.RosterChange { return w.cluster.ledger().Jobs["a"].History }
 
-// checkNoSumFailed checks that all rosters after the first were planned ones.
-func (w *world) checkNoSumFailed() {
+// checkNoForcedRoster checks that all rosters after the first were planned, so that no all-reduce has failed.
+func (w *world) checkNoForcedRoster() {
 	w.t.Helper()
 	for _, r := range w.rosters()[1:] {
 		if r.Kind == roster.Forced {
@@ -41,16 +41,17 @@ func (w *world) isMember(m *machine) bool {
 	return n != nil && j != nil && j.Roster.Has(n.ID) && n.lastHeartbeat().Roster == j.Roster.Number
 }
 
-// A machine leaves between two steps, and its last message to one member is slow. No sum fails
+// A machine leaves between two steps, and its last message to one member is slow. No all-reduce fails
 // (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
 func TestLeaverGoesWithoutLosingAStep(t *testing.T) {
 	scenario(t, withSpares, func(w *world) {
 		m := w.train(plain, 3, "", 3)
 		w.net.Break(nettest.Fault{Delay: 300 * time.Millisecond}, nettest.Way{From: m[1].name, To: m[2].name})
+
 		w.drain(m[1])
 		w.until("it has left", 5*time.Second, m[1].hasLeft)
 		w.awaitEnd("a", time.Minute)
-		w.checkNoSumFailed()
+		w.checkNoForcedRoster()
 	})
 }
 
@@ -61,6 +62,7 @@ func TestSumFailsOnlyOnTheLeaver(t *testing.T) {
 		joiner := w.addMachine()
 		w.net.Break(nettest.Fault{Firewall: true}, nettest.Way{From: m[0].name, To: joiner.name})
 		w.until("it has joined", time.Minute, func() bool { return w.isMember(joiner) })
+
 		w.drain(m[0])
 		w.until("it has left", 10*time.Second, m[0].hasLeft)
 	})
@@ -79,9 +81,10 @@ func TestLeaverIsReleasedWhenNoMemberIsLeft(t *testing.T) {
 
 // A joiner dies at any moment of its planned roster, while the members hear of the next plan at
 // different times (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin). If none has switched yet,
-// no sum fails.
+// no all-reduce fails.
 func TestJoinerDiesAtAnyMoment(t *testing.T) {
 	testtool.Long(t)
+
 	for after := time.Duration(0); after < 1200*time.Millisecond; after += 40 * time.Millisecond {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			scenario(t, withSpares, func(w *world) {
@@ -89,29 +92,34 @@ func TestJoinerDiesAtAnyMoment(t *testing.T) {
 				w.net.Break(nettest.Fault{Delay: 100 * time.Millisecond}, nettest.Way{From: w.cluster.machine, To: m[1].name})
 				joiner := w.addMachine()
 				w.until("a plan", time.Minute, func() bool { return len(w.members()) == 3 })
+
 				sleep(w.ctx, after)
 				joiner.node().kill()
 				joiner.losePower()
+
 				w.awaitEnd("a", time.Minute)
 				if after == 0 {
-					w.checkNoSumFailed()
+					w.checkNoForcedRoster()
 				}
 			})
 		})
 	}
 }
 
-// A node is silent while a forced roster without it follows, and then hears only of the planned
-// one after that. It joins again (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base).
+// A node is cut off, and misses the forced roster that drops it. It then hears only of the next planned roster,
+// and must join again (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base).
 func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
 	s := withSpares
 	s.pace = 5 * time.Second
+
 	scenario(t, s, func(w *world) {
-		m := w.train(inParts, 3, "", 2)
+		m := w.train(bucketed, 3, "", 2)
 		fix := w.cutOff(m[2])
 		w.until("a forced roster", time.Minute, func() bool { return len(w.rosters()) == 2 })
+
 		w.addMachine()
 		w.until("a planned roster", time.Minute, func() bool { return len(w.rosters()) == 3 })
+
 		fix()
 		w.until("it has joined again", time.Minute, func() bool { return w.isMember(m[2]) })
 	})
@@ -120,12 +128,14 @@ func TestMemberThatMissedAForcedRosterJoinsAgain(t *testing.T) {
 // A node whose messages are invalid, although it is alive, is suspected and left out.
 func TestSenderOfInvalidMessagesIsLeftOut(t *testing.T) {
 	scenario(t, usual, func(w *world) {
-		garble := exchange(func(_ uint64, _ allreduce.Hop, out [][]byte) {
+		garble := exchangeHook(func(_ uint64, _ allreduce.Hop, out [][]byte) {
 			for i := range out {
 				out[i] = out[i][:min(1, len(out[i]))]
 			}
 		})
-		w.train(plain, 3, "", 2)[1].node().onExchange.Store(&garble)
+		machines := w.train(plain, 3, "", 2)
+		machines[1].node().onExchange.Store(&garble)
+
 		w.awaitEnd("a", time.Minute)
 		if !slices.ContainsFunc(w.rosters(), func(r ledger.RosterChange) bool { return strings.Contains(r.Reason, "m2 is left out") }) {
 			w.errorf("m2 was never left out")
@@ -145,15 +155,17 @@ func TestMembersNoticeThatOneFallsSilent(t *testing.T) {
 	}
 }
 
-// halfReachable lists the ways between m2 and the fourth machine that a firewall may block.
+// halfReachable lists the directions between m2 and m4 that a firewall may block: either one, or both.
 var halfReachable = [][]nettest.Way{bothWays("m2", "m4")[:1], bothWays("m2", "m4")[1:], bothWays("m2", "m4")}
 
 // A node that does not reach every member, or that not every member reaches, costs the others
-// at most one step in twenty: also after a death, when each node is needed.
+// at most one step in twenty. This also holds after a member has died, when the job needs every node.
 func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
 	testtool.Long(t)
+
 	s := usual
 	s.pace = time.Second
+
 	took := func(blocked []nettest.Way) (d time.Duration) {
 		scenario(t, s, func(w *world) {
 			m := w.train(long, 3, "", 3)
@@ -162,6 +174,7 @@ func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
 				w.addMachine()
 			}
 			w.awaitStep(20)
+
 			died := time.Now()
 			m[2].losePower()
 			w.until("the last step", time.Hour, func() bool {
@@ -172,6 +185,7 @@ func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
 		})
 		return d
 	}
+
 	alone := took(nil)
 	for _, blocked := range halfReachable {
 		if with := took(blocked); with > alone*100/95 {
@@ -180,7 +194,7 @@ func TestHalfReachableNodeHardlySlowsTheOthers(t *testing.T) {
 	}
 }
 
-// While such a node tries to join, others join and leave as usual.
+// While a half-reachable node tries to join, other nodes join and leave as usual.
 func TestHalfReachableNodeHoldsUpNobody(t *testing.T) {
 	for _, blocked := range halfReachable {
 		scenario(t, usual, func(w *world) {
@@ -188,6 +202,7 @@ func TestHalfReachableNodeHoldsUpNobody(t *testing.T) {
 			w.net.Break(nettest.Fault{Firewall: true}, blocked...)
 			w.addMachine()
 			w.awaitStep(20)
+
 			good := w.addMachine()
 			w.drain(m[2])
 			w.until("one has joined, and one has left", 12*time.Second, func() bool { return w.isMember(good) && m[2].hasLeft() })

@@ -17,11 +17,11 @@ import (
 	"carillon/train/roster"
 )
 
-// scale lets the toy's state and sums take as long as those of a real model: 12 bytes and 1 byte for each parameter. The members'
-// all-reduce and update take no time beyond that of their lanes.
+// scale makes the toy's transfers take as long as those of a real model. The state counts as 12 bytes per
+// parameter, and a gradient sum as 1 byte. The members' all-reduce and update add no time to that of their lanes.
 type scale struct {
 	parameters float64
-	rate       float64 // bytes per second of each machine, from other machines and to or from the store
+	rate       float64 // each machine's bandwidth to its peers and the store, in bytes per second
 }
 
 // tenGbit is the payload of a link of 10 Gbit/s, in bytes per second.
@@ -32,9 +32,11 @@ var eightBillion = scale{parameters: 8e9, rate: tenGbit}
 func (s scale) sumTime() time.Duration {
 	return time.Duration(s.parameters / s.rate * float64(time.Second))
 }
+
 func (s scale) stateTime() time.Duration { return 12 * s.sumTime() }
 
-// applyTime is a second for 8 billion parameters, which assumes a host with many cores.
+// applyTime returns the time to apply a fetched sum. It is a second for 8 billion parameters, which assumes a
+// host with many cores.
 func (s scale) applyTime() time.Duration {
 	return time.Duration(s.parameters / 8e9 * float64(time.Second))
 }
@@ -44,14 +46,15 @@ type scaledJob struct {
 	scale
 	lanes    int
 	laneTime time.Duration
-	startup  time.Duration // from the start of a machine until it can fetch the state
-	nodes    int           // that start together
+	startup  time.Duration // time from the start of a machine until it can fetch the state
+	nodes    int           // number of nodes that start together
 }
 
 // saveInterval is the default of save_minutes.
 const saveInterval = 10 * time.Minute
 
-// simulate runs a script with the job submitted, and no machine. The test must not be a parallel one.
+// simulate submits the job to a cluster without machines, and runs the script. It changes a global variable, so
+// the test must not be parallel.
 func (j scaledJob) simulate(t *testing.T, script func(*world)) {
 	t.Helper()
 	if testtool.Raced {
@@ -88,7 +91,7 @@ type sharedLink struct {
 	free time.Time // when it has carried all transfers so far
 }
 
-// carry waits for a transfer that alone takes d.
+// carry waits for the earlier transfers, and then for a transfer that takes d.
 func (l *sharedLink) carry(ctx context.Context, d time.Duration) {
 	l.mu.Lock()
 	l.free = later(l.free, time.Now()).Add(d)
@@ -98,13 +101,14 @@ func (l *sharedLink) carry(ctx context.Context, d time.Duration) {
 	sleep(ctx, left)
 }
 
+// scaledLinks delays the answers that carry a slice of the state or a gradient sum.
 type scaledLinks struct {
 	node.Links
 	scale scale
 	link  *sharedLink
 }
 
-// emptyAnswer is the size of an answer without a sum or a slice.
+// emptyAnswer is the size in bytes of an answer that carries neither a sum nor a slice of the state.
 const emptyAnswer = 81
 
 func (l scaledLinks) Request(ctx context.Context, to roster.Member, verb string, payload []byte) ([]byte, error) {
@@ -115,24 +119,27 @@ func (l scaledLinks) Request(ctx context.Context, to roster.Member, verb string,
 
 	switch verb {
 	case "state":
-		l.link.carry(ctx, l.scale.stateTime()/size)
+		l.link.carry(ctx, l.scale.stateTime()/modelSize)
 	case "sum":
 		l.link.carry(ctx, l.scale.sumTime())
-		return l.Links.Request(ctx, to, verb, payload) // a real sum has many chunks, and must be kept until the last one
+
+		// Ask again, because a real sum has many chunks, and the member must keep it until the last one is sent.
+		return l.Links.Request(ctx, to, verb, payload)
 	}
 	return answer, ctx.Err()
 }
 
+// scaledStore delays the reads and writes of checkpoint chunks.
 type scaledStore struct {
 	objstore.Store
 	scale scale
 	link  *sharedLink
 }
 
-// carry takes a chunk's time, if the key is that of a chunk.
+// carry waits for the transfer of a chunk. Other objects take no time.
 func (s scaledStore) carry(ctx context.Context, key string) {
 	if job.IsSHA256(filepath.Base(key)) {
-		chunks := len(checkpoint.Ranges(checkpoint.StateSize(size)))
+		chunks := len(checkpoint.Ranges(checkpoint.StateSize(modelSize)))
 		s.link.carry(ctx, s.scale.stateTime()/time.Duration(chunks))
 	}
 }

@@ -16,7 +16,8 @@ import (
 	"carillon/job"
 )
 
-// scenario runs a fixed script alone, and as a long test also beside another job. The judge checks each job's end, as in a life.
+// scenario runs a fixed script. With long tests enabled, it runs the script again beside another user's job. The
+// judge checks each job's end, as in a life.
 func scenario(t *testing.T, s setup, script func(*world)) {
 	t.Helper()
 	runUndisturbed(t)
@@ -28,14 +29,16 @@ func scenario(t *testing.T, s setup, script func(*world)) {
 	}
 }
 
-// train starts job a on new machines, which are its members in this order, and waits for a step.
+// train starts job "a" on new machines, and waits for the given step. It returns the machines by rank.
 func (w *world) train(r *toyJob, machines int, otherKeys string, step uint64) []*machine {
 	w.t.Helper()
 	all := w.addMachines(machines, func(m *machine) {
-		if w.shared { // Each must shorten the step, or the neighbour would get it.
+		// Each machine must shorten the step, or the scheduler would give it to the neighbour.
+		if w.shared {
 			m.devices = 1
 		}
 	})
+
 	w.mustSubmit("a", r, fmt.Sprintf("nodes: %d\n%s", machines, otherKeys))
 	w.awaitStep(step)
 	if n := len(w.liveNodes()); step > 0 && n < machines {
@@ -44,7 +47,7 @@ func (w *world) train(r *toyJob, machines int, otherKeys string, step uint64) []
 	return all
 }
 
-// statusSays waits until the errors in the current job's status have a text.
+// statusSays waits until an error in the current job's status contains text.
 func (w *world) statusSays(text string, limit time.Duration) {
 	w.t.Helper()
 	w.until("the status says "+text, limit, func() bool {
@@ -53,7 +56,7 @@ func (w *world) statusSays(text string, limit time.Duration) {
 	})
 }
 
-// mustFail waits until a job has ended with an error that has a text.
+// mustFail waits for the end of a job, and checks that its error contains text.
 func (w *world) mustFail(name job.ID, text string) {
 	w.t.Helper()
 	w.judge.excuse(name, text)
@@ -65,15 +68,19 @@ func (w *world) mustFail(name job.ID, text string) {
 // An ordinary day on spot machines: one joins, all are taken away, and others come.
 func TestAllMachinesLeaveAfterAJoin(t *testing.T) {
 	testtool.Long(t)
+
 	for _, large := range []bool{false, true} {
 		s := withSpares
 		s.large = large
+
 		scenario(t, s, func(w *world) {
 			w.train(long, 1, "", 3)
 			w.addMachine()
 			w.until("it joins", time.Minute, func() bool { return len(w.members()) == 2 })
+
 			w.slowDown()
 			w.takeAllMachines()
+
 			w.addMachine()
 			w.awaitEnd("a", time.Hour)
 		})
@@ -88,17 +95,24 @@ func TestNodeDiesInTheLastEvaluation(t *testing.T) {
 	})
 }
 
-// A stop drops the last evaluation. The job is then not complete, and a resumed run makes up for it:
-// with load_best_model_at_end it chooses the result.
+// A stop cancels the last evaluation. The job is then not complete, and a resumed run must repeat the evaluation,
+// because with load_best_model_at_end it decides which state is the result.
 func TestStopInTheLastEvaluation(t *testing.T) {
 	for _, r := range []*toyJob{plain, best, patient} {
 		runUndisturbed(t)
 		scenario(t, usual, func(w *world) {
 			w.train(r, 2, "", r.last.Step)
-			w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", time.Second) })
-			if end, m := w.cluster.end("a"), w.bucket.latest("a"); end.Stopped == "" || !m.EvalDue {
+			w.checkSaved(func() {
+				w.cancel("a")
+				w.awaitEnd("a", time.Second)
+			})
+
+			end := w.cluster.end("a")
+			m := w.bucket.latest("a")
+			if end.Stopped == "" || !m.EvalDue {
 				w.errorf("it has ended with %+v; its checkpoint lacks the evaluation: %v", end, m.EvalDue)
 			}
+
 			w.judge.forgetExcuses()
 			w.mustSubmit("a", r, "")
 			w.awaitEnd("a", time.Minute)
@@ -120,10 +134,14 @@ func TestCancelEndsAJobThatWaitsForMachines(t *testing.T) {
 		w.addMachine()
 		w.addMachine(func(m *machine) { m.prepare = time.Minute })
 		w.mustSubmit("a", plain, "min_nodes: 2\nnodes: 2\n")
-		sleep(w.ctx, 30*time.Second) // one node is ready, and waits for the other
+
+		// After this pause, one node is ready and waits for the other.
+		sleep(w.ctx, 30*time.Second)
 		w.mustSubmit("b", plain, "")
+
+		// The job must end before the scheduler takes its machines away, which would also end it.
 		w.cancel("a")
-		w.awaitEnd("a", 300*time.Millisecond) // sooner than the scheduler takes its machines, which would end it too
+		w.awaitEnd("a", 300*time.Millisecond)
 		w.awaitEnd("b", 3*time.Minute)
 	})
 }
@@ -133,33 +151,43 @@ func TestLastMachineSavesForAsLongAsItTakes(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(long, 1, "", 5)[0]
 		w.bucket.delay.Store(int64(50 * time.Second))
-		w.checkSaved(func() { w.drain(m); w.until("it has left", time.Hour, m.hasLeft) })
+		w.checkSaved(func() {
+			w.drain(m)
+			w.until("it has left", time.Hour, m.hasLeft)
+		})
 	})
 }
 
 func TestJobIsSavedEveryTenMinutesByDefault(t *testing.T) {
 	testtool.Long(t)
+
 	s := usual
 	s.pace = 5 * time.Second
+
 	scenario(t, s, func(w *world) {
 		w.train(long, 1, "", 1)
 		sleep(w.ctx, 9*time.Minute)
 		if w.bucket.latest("a").Step > 0 {
 			w.errorf("a checkpoint is saved after nine minutes")
 		}
+
 		w.until("a checkpoint", 2*time.Minute, func() bool { return w.bucket.latest("a").Step > 0 })
 	})
 }
 
-// The steps of a job that trains alone for a while, unheard, are saved when it is cancelled.
+// A member trains for a while without reaching the leader. Its steps are saved when the job is cancelled.
 func TestCancelWaitsForASilentMember(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		m := w.train(long, 1, "save_steps: 1\n", 3)[0]
 		w.until("a checkpoint", time.Minute, func() bool { return w.bucket.latest("a").Step == w.step() })
+
 		fix := w.cutOff(m)
 		sleep(w.ctx, 10*time.Second)
 		w.after(5*time.Second, fix)
-		w.checkSaved(func() { w.cancel("a"); w.awaitEnd("a", stopTime) })
+		w.checkSaved(func() {
+			w.cancel("a")
+			w.awaitEnd("a", stopTime)
+		})
 	})
 }
 
@@ -169,14 +197,18 @@ func TestPausedLeaderDoesNotEndALaterJob(t *testing.T) {
 		w.until("a leader", time.Minute, func() bool { return w.cluster.leading() != nil })
 		sleep(w.ctx, time.Second)
 		wakeUp := w.cluster.leading().Pause()
+
 		m := w.train(long, 1, "", 3)[0]
 		node := m.node()
+
+		// Leave no majority, because it would depose the old leader.
 		w.cluster.leading().kill()
 		for _, c := range w.cluster.list() {
-			if c.IsRunning() { // so that there is no majority, which would depose the old leader
+			if c.IsRunning() {
 				w.after(900*time.Millisecond, c.Pause())
 			}
 		}
+
 		wakeUp()
 		sleep(w.ctx, 15*time.Second)
 		if m.node() != node {
@@ -189,11 +221,15 @@ func TestTrainingGoesOnWhileTheStoreIsDown(t *testing.T) {
 	for _, large := range []bool{false, true} {
 		s := usual
 		s.large = large
+
 		scenario(t, s, func(w *world) {
 			w.train(long, 2, "save_steps: 50\nsave_minutes: 1\n", 3)
 			w.bucket.down.Store(1)
-			w.until("step 190", 100*time.Second, func() bool { return w.step() >= 190 }) // 75 s are steps
+
+			// The steps themselves take 75 s.
+			w.until("step 190", 100*time.Second, func() bool { return w.step() >= 190 })
 			w.statusSays("cannot be stored: the store is temporarily unavailable", 0)
+
 			w.bucket.down.Store(0)
 			w.awaitEnd("a", time.Minute)
 		})
@@ -206,11 +242,13 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 		w.train(long, 2, "", 3)
 		w.bucket.down.Store(1)
 		w.cancel("a")
+
 		sleep(w.ctx, 5*time.Minute)
 		if w.cluster.end("a") != nil {
 			w.errorf("it has ended without its steps")
 		}
 		w.statusSays("cannot be stored", 0)
+
 		_ = w.cluster.leading().Stop(admin, api.StopRequest{Job: "a", Reason: cancelled, Discard: true})
 		w.awaitEnd("a", 0)
 		w.until("the nodes have ended", 2*time.Second, func() bool { return len(w.liveNodes()) == 0 })
@@ -219,12 +257,13 @@ func TestCancelWhileTheStoreIsDown(t *testing.T) {
 
 // A queued job finds another one's checkpoints under its name, with more steps or with fewer.
 func TestJobRefusesTheCheckpointOfAnother(t *testing.T) {
-	for _, other := range []*toyJob{best, inParts} {
+	for _, other := range []*toyJob{best, bucketed} {
 		scenario(t, usual, func(w *world) {
 			w.mustSubmit("first", plain, "")
 			w.mustSubmit("a", plain, "")
 			w.trainLocally("a", other, "")
 			before, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a")
+
 			w.addMachine()
 			w.mustFail("a", "holds another job")
 			if now, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, "a"); now != before {
@@ -234,7 +273,7 @@ func TestJobRefusesTheCheckpointOfAnother(t *testing.T) {
 	}
 }
 
-// A user deletes the folder of a running job, and trains another one there, whose HEAD counts from 1.
+// A user deletes the directory of a running job, and trains another job there, whose incarnation starts at 1.
 func TestJobNoticesAnotherRunWithALowerIncarnation(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		w.train(long, 1, "", 3)
@@ -254,15 +293,18 @@ func TestResumingOnAnotherBackend(t *testing.T) {
 		w.cancel("a")
 		w.awaitEnd("a", stopTime)
 		m.losePower()
+
 		w.judge.excuse("a", "mixed: true")
 		if end := w.trainLocally("a", plain, "", otherBackend); end == nil || !errors.Is(end.Err(), leader.ErrOtherBackend) {
 			w.errorf("on a laptop it ends with %+v", end)
 		}
+
 		w.addMachine(otherBackend)
 		w.mustSubmit("a", plain, "")
 		w.awaitWaiting("a", job.Waiting, "mixed: true")
 		w.cancel("a")
 		w.awaitEnd("a", stopTime)
+
 		w.mustSubmit("a", plain, "mixed: true\ndevice_kind: toy\n")
 		if end := w.awaitEnd("a", time.Minute); *end != (ledger.End{Step: 20}) || !w.bucket.latest("a").Mixed {
 			w.errorf("with mixed it ends with %+v; its checkpoint says so: %v", end, w.bucket.latest("a").Mixed)
@@ -276,17 +318,19 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 		m := w.train(long, 1, "", 1)[0]
 		w.addMachine(func(m *machine) { m.noDriver.Store(true) })
 		w.statusSays("m2 cannot run the job: "+errNoDriver.Error(), 5*time.Second)
+
 		all, _ := w.cluster.leading().Machines(api.MachinesRequest{})
-		if !slices.ContainsFunc(all, func(m api.Machine) bool {
-			return m.State == api.StateFailing && m.Error == errNoDriver.Error()
-		}) {
+		saysWhy := func(m api.Machine) bool { return m.State == api.StateFailing && m.Error == errNoDriver.Error() }
+		if !slices.ContainsFunc(all, saysWhy) {
 			w.errorf("the machines are %+v", all)
 		}
+
 		m.noDriver.Store(true)
 		w.mustSubmit("b", plain, "")
 		w.judge.excuse("", errNoDriver.Error())
 		w.awaitEnd("a", time.Hour)
 		w.mustFail("b", errNoDriver.Error())
+
 		m.noDriver.Store(false)
 		w.mustSubmit("c", plain, "")
 		if end := w.awaitEnd("c", time.Minute); end.Error != "" {
@@ -295,11 +339,12 @@ func TestMachineThatCannotStartSaysWhy(t *testing.T) {
 	})
 }
 
-// A node that the system kills in the same step each time, for lack of memory, cannot say so itself.
+// The system kills a node at the same step each time, as for lack of memory. The node cannot report that itself.
 func TestJobWhoseNodeIsAlwaysKilledEnds(t *testing.T) {
 	scenario(t, launched, func(w *world) {
 		m := w.train(plain, 1, "save_steps: 2\n", 1)[0]
 		w.judge.excuse("a", errKilled.Error())
+
 		w.until("the end", 2*time.Hour, func() bool {
 			if n := m.node(); n != nil && n.lastHeartbeat().Step >= 5 {
 				n.kill()

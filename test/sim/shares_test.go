@@ -13,53 +13,63 @@ import (
 // This file has the judge's rules for sharing machines. They read what the machines do, not what the leader has assigned.
 
 const (
-	maxIdle     = 20 * time.Second
+	// maxIdle is how long a machine may be idle while a job could use it.
+	maxIdle = 20 * time.Second
+
+	// maxStarving is how long the owner of a job with the highest priority may have no machine.
 	maxStarving = schedule.MaxWait + 5*time.Minute
 )
 
-// shares is what the judge has measured, in seconds.
+// shares is the use of the machines, as the judge has measured it.
 type shares struct {
-	machines, idle int            // idle: while a job could have used the machine
-	devices        map[string]int // by owner
+	machines int            // machine seconds in total
+	idle     int            // machine seconds that were idle although a job could have used them
+	devices  map[string]int // device seconds of each owner
 }
 
 // sawNodeStart fails the test if a machine still has a node of another job.
-func (j *judge) sawNodeStart(m *machine, of job.ID) {
-	if n := m.node(); n != nil && n.job != of {
-		j.w.errorf("%s is in two jobs: %s and %s", m.name, n.job, of)
+func (j *judge) sawNodeStart(m *machine, id job.ID) {
+	if n := m.node(); n != nil && n.job != id {
+		j.w.errorf("%s is in two jobs: %s and %s", m.name, n.job, id)
 	}
 }
 
-// watchShares fails the test if machines are idle that a job could use, or if an owner gets no machine.
-func (j *judge) watchShares() {
+// monitorShares fails the test if machines are idle that a job could use, or if an owner gets no machine.
+func (j *judge) monitorShares() {
+	w := j.w
 	specs := specCache{}
 	idleFor := time.Duration(0)
 	starvedFor := map[string]time.Duration{}
-	for w := j.w; sleep(w.ctx, time.Second) && !w.t.Failed(); {
+
+	for sleep(w.ctx, time.Second) && !w.t.Failed() {
 		working, all := w.machinesBySubmission()
-		jobs := slices.DeleteFunc(w.cluster.ledger().OpenJobs(), func(of *ledger.Job) bool {
-			spec := specs.of(of)
-			return of.Scheduling.Held || of.Stop != nil || spec.MinNodes > all || spec.DeviceKind != "" || of.Scheduling.Memory.Host > 0 ||
-				cmp.Or(of.Fingerprint.Hash, usualBackend) != usualBackend
+		idle := working[""]
+		jobs := slices.DeleteFunc(w.cluster.ledger().OpenJobs(), func(open *ledger.Job) bool {
+			return !acceptsUsualMachines(open, specs.of(open), all)
 		})
+
 		usable := 0
 		starved := map[string]time.Duration{}
 		devices := map[string]int{}
-		for _, of := range jobs {
-			usable += couldUse(specs.of(of), working[of.Submission], working[""])
-			devices[of.Owner] += devicesOf(working[of.Submission])
-			if !slices.ContainsFunc(jobs, func(other *ledger.Job) bool { return other.Scheduling.Priority > of.Scheduling.Priority }) {
-				starved[of.Owner] = starvedFor[of.Owner] + time.Second
+		for _, open := range jobs {
+			usable += couldUse(specs.of(open), working[open.Submission], idle)
+			devices[open.Owner] += devicesOf(working[open.Submission])
+
+			outranks := func(other *ledger.Job) bool { return other.Scheduling.Priority > open.Scheduling.Priority }
+			if !slices.ContainsFunc(jobs, outranks) {
+				starved[open.Owner] = starvedFor[open.Owner] + time.Second
 			}
 		}
-		j.addShares(all, min(usable, len(working[""])), devices)
+		j.addShares(all, min(usable, len(idle)), devices)
+
 		idleFor += time.Second
-		if usable == 0 || !w.bucket.isWell() || w.isMoving() {
+		if usable == 0 || !w.bucket.isHealthy() || w.isMoving() {
 			idleFor = 0
 		}
 		if idleFor > maxIdle {
-			w.errorf("%s is idle, although a job could use it%s", working[""][0].name, w.dump())
+			w.errorf("%s is idle, although a job could use it%s", idle[0].name, w.dump())
 		}
+
 		for owner, d := range starved {
 			if devices[owner] > 0 {
 				delete(starved, owner)
@@ -71,9 +81,21 @@ func (j *judge) watchShares() {
 	}
 }
 
+// acceptsUsualMachines reports whether a job wants to run, and could do so on that many machines of the usual kind.
+func acceptsUsualMachines(j *ledger.Job, spec job.Spec, machines int) bool {
+	if j.Scheduling.Held || j.Stop != nil || spec.MinNodes > machines {
+		return false
+	}
+
+	hasRequirements := spec.DeviceKind != "" || j.Scheduling.Memory.Host > 0
+	hasOtherBackend := j.Fingerprint.Hash != "" && j.Fingerprint.Hash != usualBackend
+	return !hasRequirements && !hasOtherBackend
+}
+
 func (j *judge) addShares(machines, idle int, devices map[string]int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.shares.machines += machines
 	j.shares.idle += idle
 	for owner, n := range devices {
@@ -81,12 +103,19 @@ func (j *judge) addShares(machines, idle int, devices map[string]int) {
 	}
 }
 
-// machinesBySubmission returns the usual machines that the leader hears, the idle ones under "", and their number.
+// machinesBySubmission returns the usable machines by the submission that they work for, and their number. Idle
+// machines have the empty key.
 func (w *world) machinesBySubmission() (working map[string][]*machine, all int) {
-	working, c := map[string][]*machine{}, w.cluster.leading()
+	working = map[string][]*machine{}
+	c := w.cluster.leading()
+	if c == nil {
+		return working, 0
+	}
+
 	for _, m := range w.liveMachines() {
-		hb := m.control.lastOfMachine.Load()
-		if c != nil && hb.Offer.Kind == usualKind && !w.isQuarantined(m.name) && w.net.Reach(m.process, c.Process) {
+		hb := m.control.lastMachineHeartbeat.Load()
+		isUsable := hb.Offer.Kind == usualKind && !w.isQuarantined(m.name) && w.net.Reach(m.process, c.Process)
+		if isUsable {
 			working[hb.Submission] = append(working[hb.Submission], m)
 			all++
 		}
@@ -101,6 +130,7 @@ func (w *world) isMoving() bool {
 
 // couldUse returns how many of the idle machines would start a job, or shorten its step.
 func couldUse(spec job.Spec, has, idle []*machine) (n int) {
+	// rounds returns the lanes per device with more machines. Below min_nodes, it exceeds every real value.
 	rounds := func(more int) int {
 		devices := devicesOf(has) + devicesOf(idle[:more])
 		if len(has)+more < max(1, spec.MinNodes) {
@@ -108,7 +138,9 @@ func couldUse(spec job.Spec, has, idle []*machine) (n int) {
 		}
 		return (spec.Lanes + devices - 1) / devices
 	}
-	for more := 1; more <= min(len(idle), cmp.Or(spec.MaxNodes, spec.Lanes)-len(has)); more++ {
+
+	room := cmp.Or(spec.MaxNodes, spec.Lanes) - len(has)
+	for more := 1; more <= min(len(idle), room); more++ {
 		if rounds(more) < rounds(n) {
 			n = more
 		}

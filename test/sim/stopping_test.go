@@ -9,12 +9,13 @@ import (
 	"carillon/job"
 )
 
-// This file has the verdicts on a job that is stopped while nothing else is wrong.
+// This file has the checks for a job that is stopped while no fault is active.
 
 const (
 	// stopTime is how long a job may take to stop, in whatever phase.
 	stopTime = 10 * time.Second
-	// recoveryTime is how long earlier faults may delay that: a silent node may have unsaved steps.
+
+	// recoveryTime is how long an earlier fault may delay a stop, because a silent node may have unsaved steps.
 	recoveryTime = 35 * time.Second
 )
 
@@ -23,12 +24,13 @@ func (l *life) recovery() time.Duration {
 	return max(0, recoveryTime-time.Since(time.Unix(0, l.disturbedAt.Load())))
 }
 
-// cancelAndWait cancels the running job, and returns its name; "" if there is none.
+// cancelAndWait cancels the running job, and waits for its end. It returns the job's name, or "" if no job runs.
 func (l *life) cancelAndWait() job.ID {
 	j := l.cluster.current()
 	if j == nil {
 		return ""
 	}
+
 	l.checkSaved(func() {
 		l.cancel(j.ID)
 		l.awaitEnd(j.ID, stopTime+l.recovery())
@@ -42,10 +44,12 @@ func (w *world) takeAllMachines() {
 		w.mu.Lock()
 		all := slices.Clone(w.machines)
 		w.mu.Unlock()
+
 		for _, m := range all {
 			m.notice(30 * time.Second)
-			sleep(w.ctx, w.pace/2) // notices do not arrive at the same instant
+			sleep(w.ctx, w.pace/2) // Notices do not arrive at the same instant.
 		}
+
 		w.until("all machines have left before their notice ends", 25*time.Second, func() bool {
 			return !slices.ContainsFunc(all, func(m *machine) bool { return !m.hasLeft() })
 		})
@@ -53,26 +57,31 @@ func (w *world) takeAllMachines() {
 	})
 }
 
-// checkSaved checks that the steps which the current job has finished are saved after stop,
-// unless HEAD was taken away from it, or an earlier notice leaves too little time. A failed node that cannot store does not
-// count (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
+// checkSaved calls stop, and checks that the steps which the current job had finished are then saved. It skips the
+// check if the job has lost its claim on HEAD or is rolling back, or if an earlier notice leaves too little time.
+// The steps of a failed node that cannot store do not count (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func (w *world) checkSaved(stop func()) {
 	w.t.Helper()
 	cannotSave := func(n *nodeProcess) bool { return n.lastHeartbeat().Error != "" && n.lastHeartbeat().StoreError != "" }
 	before := w.cluster.current()
 	step := highestStep(slices.DeleteFunc(w.members(), cannotSave))
-	isDoomed := w.anyMember(func(hb *wire.NodeHeartbeat) bool { return hb.Leaving || hb.Ready && hb.Generation != before.Generation })
+	mayLoseSteps := w.anyMember(func(hb *wire.NodeHeartbeat) bool {
+		isRollingBack := hb.Ready && hb.Generation != before.Generation
+		return hb.Leaving || isRollingBack
+	})
+
 	stop()
-	if step == 0 || isDoomed {
+	if step == 0 || mayLoseSteps {
 		return
 	}
+
 	head, _, _ := checkpoint.ReadHead(w.ctx, w.bucket.Mem, before.ID)
 	if head.Step < step && head.Incarnation == uint64(before.Incarnation) {
 		w.errorf("job %s had finished step %d, but step %d is saved%s", before.ID, step, head.Step, w.dump())
 	}
 }
 
-// slowDown lets each batch that begins within a second take longer than a notice gives.
+// slowDown makes each batch that begins in the next second outlast a notice of 30 seconds.
 func (w *world) slowDown() {
 	for _, m := range w.liveMachines() {
 		m.slowness.Store(int64(35 * time.Second / w.pace))

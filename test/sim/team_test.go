@@ -18,20 +18,23 @@ import (
 // team is the setup of a cluster that several people share.
 var team = setup{latency: time.Millisecond, pace: time.Second, prepare: 5 * time.Second}
 
+// inTeam runs a script as a parallel test, on a cluster whose machines have one device each.
 func inTeam(t *testing.T, s setup, machines int, script func(*world)) {
 	t.Parallel()
 	runUndisturbed(t)
+
 	simulate(t, s, func(w *world) {
 		w.addMachines(machines, oneDevice)
 		script(w)
 	})
 }
 
-// enqueue submits a job that takes from least to most machines, as carillon submit does.
+// enqueue submits a job as carillon submit does. least and most are its min_nodes and max_nodes.
 func (w *world) enqueue(owner string, name job.ID, r *toyJob, least, most int, s job.Scheduling) {
 	w.note("%s submits %s: %s on %d to %d machines, %+v", owner, name, r.name, least, most, s)
 	info := r.submission(name, fmt.Sprintf("min_nodes: %d\nmax_nodes: %d\nnodes: %d\nsave_steps: 0\n", least, most, most))
 	info.Scheduling = s
+
 	user := leader.User{Name: owner, Admin: s.Priority > 0}
 	if err := w.cluster.ask(func(l *leader.Leader) error { return l.Submit(user, info) }); err != nil {
 		w.t.Fatal(err)
@@ -58,7 +61,8 @@ func (w *world) awaitWaiting(name job.ID, state job.State, why string) (s api.St
 	return s
 }
 
-// timeUrgentJob returns how long an urgent job waits for its machines, beyond a step of the others and its own start.
+// timeUrgentJob submits a job of high priority, and returns how long it waits for its machines. The result
+// excludes the job's own startup, and one step of the jobs that it preempts.
 func (w *world) timeUrgentJob(machines int) time.Duration {
 	began := time.Now()
 	steps := map[*machine]time.Duration{}
@@ -67,18 +71,22 @@ func (w *world) timeUrgentJob(machines int) time.Duration {
 			steps[n.machine] = max(steps[n.machine], time.Duration(m.Rounds())*w.pace)
 		}
 	}
+
 	w.enqueue("zoe", "urgent", plain, machines, machines, job.Scheduling{Priority: 1})
 	w.awaitSize("urgent", machines)
+
 	var step time.Duration
 	for _, n := range w.membersOf(w.cluster.ledger().Jobs["urgent"]) {
 		step = max(step, steps[n.machine])
 	}
+
 	w.t.Logf("the urgent job runs after %v; its own start takes %v, a step of the others %v", time.Since(began), w.prepare, step)
 	return time.Since(began) - w.prepare - step
 }
 
 func longWithoutRace(t *testing.T) {
 	testtool.Long(t)
+
 	if testtool.Raced {
 		t.Skip("32 machines take too long under the race detector")
 	}
@@ -87,6 +95,7 @@ func longWithoutRace(t *testing.T) {
 // The judge compares each job's result with that of one machine alone.
 func TestATeamOfFive(t *testing.T) {
 	longWithoutRace(t)
+
 	inTeam(t, team, 32, func(w *world) {
 		random := rand.New(rand.NewPCG(1, 2))
 		w.spawn(func() {
@@ -96,19 +105,24 @@ func TestATeamOfFive(t *testing.T) {
 				w.after(time.Minute, func() { w.addMachine(oneDevice) })
 			}
 		})
+
 		for i := range 60 {
 			r := pick(random, recipes...)
 			most := pick(random, 2, 4, 4)
 			if r == wide {
 				most = 12
 			}
-			w.enqueue(pick(random, "ann", "bob", "cem", "dee", "eli"), job.ID(fmt.Sprint("j", i)), r, pick(random, 1, 1, most/2), most,
-				job.Scheduling{})
+			owner := pick(random, "ann", "bob", "cem", "dee", "eli")
+			least := pick(random, 1, 1, most/2)
+
+			w.enqueue(owner, job.ID(fmt.Sprint("j", i)), r, least, most, job.Scheduling{})
 			sleep(w.ctx, between(random, 0, 8*time.Second))
 		}
+
 		if wait := w.timeUrgentJob(4); wait > 10*time.Second {
 			w.errorf("the urgent job has waited %v", wait)
 		}
+
 		w.awaitAllEnds(2 * time.Hour)
 		w.judge.locked(func() {
 			s := w.judge.shares
@@ -124,22 +138,28 @@ func TestATeamOfFive(t *testing.T) {
 // One owner has many small jobs, and the other a few wide ones.
 func TestTwoOwnersGetEqualTime(t *testing.T) {
 	longWithoutRace(t)
+
 	slow := team
 	slow.pace *= 4
+
 	inTeam(t, slow, 32, func(w *world) {
 		for i := range 40 {
 			w.enqueue("ann", job.ID(fmt.Sprint("a", i)), long, 1, 4, job.Scheduling{})
 		}
-		sleep(w.ctx, time.Second) // she has all machines now
+
+		// Let ann take all machines before bob submits.
+		sleep(w.ctx, time.Second)
 		for i := range 4 {
 			w.enqueue("bob", job.ID(fmt.Sprint("b", i)), wide, 2, 12, job.Scheduling{})
 		}
+
 		random := rand.New(rand.NewPCG(1, 2))
 		for range 30 {
 			pick(random, w.liveMachines()...).notice(pick(random, 0, 30*time.Second))
 			sleep(w.ctx, time.Minute)
 			w.addMachine(oneDevice)
 		}
+
 		w.judge.locked(func() {
 			ann := w.judge.shares.devices["ann"]
 			bob := w.judge.shares.devices["bob"]
@@ -153,6 +173,7 @@ func TestTwoOwnersGetEqualTime(t *testing.T) {
 
 func TestTrialsRunSideBySide(t *testing.T) {
 	testtool.Long(t)
+
 	inTeam(t, team, 1, func(w *world) {
 		sweep := func(name string) float64 {
 			began := time.Now()
@@ -163,9 +184,11 @@ func TestTrialsRunSideBySide(t *testing.T) {
 			w.awaitAllEnds(time.Hour)
 			return time.Since(began).Seconds()
 		}
+
 		one := sweep("a")
 		w.addMachines(3, oneDevice)
 		four := sweep("b")
+
 		t.Logf("12 trials take %.0f s on one machine and %.0f s on four: %.2f", one, four, four/one)
 		if four > 0.35*one {
 			t.Error("expected at most 0.35")
@@ -173,15 +196,17 @@ func TestTrialsRunSideBySide(t *testing.T) {
 	})
 }
 
-// The store is so slow that saving takes longer than the time in which the nodes of an ended job are killed.
+// The store is so slow that saving outlasts the grace period after which the nodes of an ended job are killed.
 func TestAPreemptedJobLosesNoStep(t *testing.T) {
 	inTeam(t, team, 2, func(w *world) {
 		w.enqueue("ann", "a", long, 1, 4, job.Scheduling{})
 		w.awaitStep(5)
+
 		w.enqueue("zoe", "urgent", plain, 2, 2, job.Scheduling{Priority: 1})
 		w.bucket.delay.Store(int64(15 * time.Second))
 		sleep(w.ctx, 2*time.Minute)
 		w.bucket.delay.Store(0)
+
 		if s := w.awaitWaiting("a", job.Queued, "higher priority"); s.SavedStep < 5 {
 			w.errorf("step %d is saved", s.SavedStep)
 		}
@@ -195,8 +220,10 @@ func TestJobsShareAndANewLeaderMovesNothing(t *testing.T) {
 		w.enqueue("ann", "a", long, 1, 4, job.Scheduling{})
 		w.awaitSize("a", 4)
 		w.awaitWaiting("huge", job.Queued, "min_nodes is 6, and the cluster has 4")
+
 		w.enqueue("bob", "b", long, 1, 4, job.Scheduling{})
 		w.awaitSize("b", 2)
+
 		before := w.liveNodes()
 		w.cluster.leading().kill()
 		sleep(w.ctx, time.Minute)
@@ -205,19 +232,23 @@ func TestJobsShareAndANewLeaderMovesNothing(t *testing.T) {
 				w.errorf("%s has ended", n.ID)
 			}
 		}
+
 		if wait := w.timeUrgentJob(3); wait > 10*time.Second {
 			w.errorf("the urgent job has waited %v", wait)
 		}
+
 		w.awaitEnd("a", time.Hour)
 		w.awaitEnd("b", time.Hour)
 	})
 }
 
-// Each job takes more than two hours. The judge sees if an owner starves.
+// Each job takes more than two hours. The judge fails the test if an owner starves.
 func TestOwnersTakeTurnsOnOneMachine(t *testing.T) {
 	testtool.Long(t)
+
 	slow := team
 	slow.pace *= 10
+
 	inTeam(t, slow, 1, func(w *world) {
 		w.enqueue("ann", "a", long, 1, 1, job.Scheduling{})
 		w.enqueue("bob", "b", long, 1, 1, job.Scheduling{})
@@ -233,11 +264,13 @@ func TestHoldAndTimeLimit(t *testing.T) {
 		w.enqueue("ann", "a", long, 1, 4, job.Scheduling{TimeLimit: time.Minute})
 		w.until("the start, without waiting for a fourth machine", w.prepare+3*time.Second, func() bool { return w.sizeOf("a") >= 2 })
 		w.awaitStep(10)
+
 		w.update("a", ledger.Update{Held: new(true)})
 		if s := w.awaitWaiting("a", job.Held, "released"); s.SavedStep < 10 {
 			w.errorf("step %d is saved", s.SavedStep)
 		}
 		sleep(w.ctx, 2*time.Minute)
+
 		w.update("a", ledger.Update{Held: new(false)})
 		w.judge.excuse("a", "time limit")
 		if end := w.awaitEnd("a", time.Minute); end.Step < 25 || end.Step > 30 {
@@ -269,6 +302,7 @@ func TestAnotherMachineReplacesASickOne(t *testing.T) {
 				w.enqueue("ann", "a", wide, 1, 2, job.Scheduling{})
 				w.enqueue("zoe", neighbour, wide, 1, 1, job.Scheduling{Priority: -1})
 				w.awaitStep(3)
+
 				sick := w.members()[1].machine
 				strike(w, sick)
 				w.until("the replacement", 5*time.Minute, func() bool {
@@ -286,20 +320,25 @@ func TestAJobWithoutMachinesIsNotCharged(t *testing.T) {
 		w.awaitStep(3)
 		w.liveMachines()[0].losePower()
 		w.awaitWaiting("a", job.Queued, "no machine")
+
 		o, err := w.cluster.leading().Overview()
-		if u := o.Usage["ann"]; err != nil || u.Devices != 0 || u.Seconds < 12 || u.Seconds > 45 || o.Wanted[usualKind] != 4 {
+		u := o.Usage["ann"]
+		isChargedFairly := u.Devices == 0 && u.Seconds >= 12 && u.Seconds <= 45
+		if err != nil || !isChargedFairly || o.Wanted[usualKind] != 4 {
 			w.errorf("the overview is %+v, %v", o, err)
 		}
 	})
 }
 
-// The leader takes the machine for lost, while it keeps training.
+// The leader considers the machine lost, while the machine keeps training.
 func TestAMachineThatReturnsSavesBeforeItMoves(t *testing.T) {
 	inTeam(t, team, 1, func(w *world) {
 		w.enqueue("ann", "a", long, 1, 1, job.Scheduling{})
 		w.awaitStep(1)
+
 		heal := w.net.Break(nettest.Fault{Cut: true}, bothWays("m1", w.cluster.machine)...)
 		w.awaitWaiting("a", job.Queued, "no machine")
+
 		w.update("a", ledger.Update{Held: new(true)})
 		w.liveMachines()[0].Leave("a notice")
 		heal()
@@ -309,7 +348,11 @@ func TestAMachineThatReturnsSavesBeforeItMoves(t *testing.T) {
 
 func TestAJobTakesAPoolThatHasMinNodes(t *testing.T) {
 	inTeam(t, team, 2, func(w *world) {
-		w.addMachine(func(m *machine) { m.kind, m.backend, m.devices = "large", "other", 8 })
+		w.addMachine(func(m *machine) {
+			m.kind = "large"
+			m.backend = "other"
+			m.devices = 8
+		})
 		w.enqueue("ann", "a", plain, 2, 4, job.Scheduling{})
 		w.awaitEnd("a", 2*time.Minute)
 	})

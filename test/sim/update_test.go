@@ -27,8 +27,8 @@ func (w *world) holdUpdate(n *nodeProcess) (resume func()) {
 
 func TestAForwardPassBesideTheUpdateChangesNoBit(t *testing.T) {
 	runUndisturbed(t)
-	if streamed.last.Hashes != inParts.last.Hashes {
-		t.Errorf("the result is %+v, but %+v without the overlap", streamed.last.Hashes, inParts.last.Hashes)
+	if streamed.last.Hashes != bucketed.last.Hashes {
+		t.Errorf("the result is %+v, but %+v without the overlap", streamed.last.Hashes, bucketed.last.Hashes)
 	}
 }
 
@@ -37,12 +37,13 @@ func TestNoGradientLeavesAfterAFailedHashCheck(t *testing.T) {
 		w.judge.expectWrongSteps()
 		n := w.train(streamed, 2, "save_steps: 0\n", 3)[0].node()
 
+		mustNotSend := exchangeHook(func(step uint64, hop allreduce.Hop, _ [][]byte) {
+			w.errorf("%v sends %v of step %d after an update of damaged weights", n.ID, hop, step)
+			n.kill()
+		})
 		n.onUpdate.Store(new(func() {
 			if hasFlipped := n.fault.Load() == fault(""); hasFlipped {
-				n.onExchange.Store(new(exchange(func(step uint64, hop allreduce.Hop, _ [][]byte) {
-					w.errorf("%v sends %v of step %d after an update of damaged weights", n.ID, hop, step)
-					n.kill()
-				})))
+				n.onExchange.Store(&mustNotSend)
 			}
 		}))
 		n.fault.Store(flipsABit)
@@ -59,7 +60,7 @@ func TestNoCheckpointHasHalfAnUpdate(t *testing.T) {
 	scenario(t, usual, func(w *world) {
 		n := w.train(streamed, 1, "save_steps: 0\n", 3)[0].node()
 		resume := w.holdUpdate(n)
-		sleep(w.ctx, 2*time.Second) // for a heartbeat
+		sleep(w.ctx, 2*time.Second) // Wait for a heartbeat with the current step.
 		want := w.step() + 1
 
 		w.after(5*time.Second, resume)
@@ -82,7 +83,7 @@ func TestNoJoinerGetsHalfAnUpdate(t *testing.T) {
 
 		servesState := func() bool {
 			answer, err := other.Request(w.ctx, roster.Member{ID: n.ID}, "state", []byte(`{"from": 0, "to": 600}`))
-			return err == nil && len(answer) > 12*size
+			return err == nil && len(answer) > 12*modelSize
 		}
 
 		resume := w.holdUpdate(n)

@@ -16,8 +16,8 @@ import (
 	"carillon/job"
 )
 
-// This file has what users do. Unlike the commands, they check nothing first: another user may
-// always be faster than such a check.
+// This file has the actions of users. Unlike the real commands, they check no preconditions, because another user
+// can always act between a check and its request.
 
 var (
 	admin   = leader.User{Name: "root", Admin: true}
@@ -64,16 +64,20 @@ const neighbour job.ID = "neighbour"
 // clear ends a machine's quarantine.
 func (w *world) clear(machine string) {
 	w.note("clear %s", machine)
-	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Clear(admin, machine) }) // The ledger may be a new one.
+
+	// The request may fail if the ledger was lost in the meantime.
+	_ = w.cluster.ask(func(l *leader.Leader) error { return l.Clear(admin, machine) })
 }
 
 // cancel stops a job.
 func (w *world) cancel(name job.ID) {
 	w.note("cancel %s", name)
 	w.judge.excuse(name, cancelled)
+
+	// The request fails if the job no longer exists.
 	_ = w.cluster.ask(func(l *leader.Leader) error {
 		return l.Stop(admin, api.StopRequest{Job: name, Reason: cancelled})
-	}) // it may be gone
+	})
 }
 
 // remove takes a job off the list.
@@ -89,17 +93,19 @@ func (w *world) drain(m *machine) {
 	if w.cluster.ask(request) != nil {
 		return
 	}
+
 	m.leaving.Store(true)
 	w.spawn(func() {
-		for sleep(m.ctx, time.Second) && !m.control.lastOfMachine.Load().Leaving {
+		for sleep(m.ctx, time.Second) && !m.control.lastMachineHeartbeat.Load().Leaving {
 			if c := w.cluster.leading(); c != nil {
-				_ = request(c.Leader) // it may not have heard of the machine yet
+				// A new leader may not have heard of the machine yet.
+				_ = request(c.Leader)
 			}
 		}
 	})
 }
 
-// deleteCheckpoints deletes a job's folder in the store.
+// deleteCheckpoints deletes a job's directory in the store.
 func (w *world) deleteCheckpoints(name job.ID) {
 	w.note("delete the checkpoints of %s", name)
 	w.judge.sawDamage(name)
@@ -110,9 +116,13 @@ func (w *world) deleteCheckpoints(name job.ID) {
 
 // restore moves a job's HEAD to its oldest checkpoint.
 func (w *world) restore(name job.ID) {
-	if all, _ := checkpoint.List(w.ctx, w.bucket.Mem, name); len(all) > 0 {
-		w.note("restore %s to %s: %v", name, all[0].Name(), checkpoint.RestoreTo(w.ctx, w.bucket.Mem, all[0]))
+	all, _ := checkpoint.List(w.ctx, w.bucket.Mem, name)
+	if len(all) == 0 {
+		return
 	}
+
+	err := checkpoint.RestoreTo(w.ctx, w.bucket.Mem, all[0])
+	w.note("restore %s to %s: %v", name, all[0].Name(), err)
 }
 
 // damage removes a chunk of a job's newest checkpoint.
@@ -132,7 +142,7 @@ func (g *coordinators) end(name job.ID) *ledger.End {
 	return nil
 }
 
-// awaitEnd waits for a job's end. The judge looks at it.
+// awaitEnd waits for a job's end. The judge checks the result.
 func (w *world) awaitEnd(name job.ID, limit time.Duration) *ledger.End {
 	w.t.Helper()
 	w.until(fmt.Sprintf("the end of job %s", name), limit, func() bool { return w.cluster.end(name) != nil })
@@ -145,28 +155,39 @@ func (w *world) awaitStep(step uint64) {
 	w.until(fmt.Sprintf("step %d", step), time.Hour, func() bool { return w.step() >= step })
 }
 
-// trainLocally runs a job as carillon train does, on the cluster's store, and returns its end: nil
-// if all its nodes have ended before.
+// trainLocally runs a job as carillon train does, but on the cluster's store. It returns how the job has ended, or
+// nil if its node has exited without ending it.
 func (w *world) trainLocally(name job.ID, r *toyJob, otherKeys string, changes ...func(*machine)) *ledger.End {
 	w.note("train %s on a laptop: %s", name, r.name)
 	laptop := w.newMachine(fmt.Sprintf("laptop%d", w.names.Add(1)), changes...)
 	g := w.startCoordinators(laptop.name, 1, false)
-	info := r.submission(name, otherKeys)
 	defer g.list()[0].kill()
+
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
+
+	// The job is first submitted without its data. The request fails only if the simulation has ended.
+	info := r.submission(name, otherKeys)
 	info.Model = ""
-	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec}) // fails only at the end of the world
+	_ = g.submit(wire.JobInfo{ID: name, Spec: info.Spec})
+
 	w.spawn(func() {
-		for errors.Is(laptop.newNode(ctx, g, name, "n1").run(nil), node.ErrRestart) {
+		for {
+			err := laptop.newNode(ctx, g, name, "n1").run(nil)
+			if !errors.Is(err, node.ErrRestart) {
+				break
+			}
 		}
 		sleep(ctx, 10*time.Second)
 		cancel()
 	})
-	sleep(ctx, w.prepare/2) // the data is being tokenized
+
+	// The complete submission follows once the data is tokenized.
+	sleep(ctx, w.prepare/2)
 	if g.end(name) == nil {
 		_ = g.submit(info)
 	}
+
 	w.within(time.Hour, func() bool { return g.end(name) != nil || ctx.Err() != nil })
 	return g.end(name)
 }

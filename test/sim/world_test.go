@@ -18,23 +18,36 @@ import (
 	"carillon/train"
 )
 
-// setup is all that may differ between clusters that give the same bits.
+// setup holds the properties of a simulated cluster. None of them may change a job's result.
 type setup struct {
-	latency   time.Duration // of the network
-	pace      time.Duration // a node's time for one batch
-	prepare   time.Duration // a node's time to load and compile
-	large     bool          // the state is handled like a large one: not copied, fetched in slices, one sum kept
-	temporary bool          // the cluster is one of carillon launch
-	shared    bool          // the job neighbour takes all machines that the script's jobs do not need
-	apart     bool          // with shared: the neighbour has a machine of its own instead
-	lossy     bool          // published rosters are lost, so nodes learn them only from replies
-	scale     *scale        // the toy takes the times of a real model; nil: its bytes take no time
+	latency time.Duration // network latency
+	pace    time.Duration // a node's time for one batch
+	prepare time.Duration // a node's time to load and compile
+
+	// large treats the state like that of a large model: it is stored without a copy and fetched in slices, and
+	// nodes keep only one gradient sum.
+	large bool
+
+	// temporary makes the cluster behave like one that carillon launch has started.
+	temporary bool
+
+	// shared adds the neighbour job, which takes all machines that the script's jobs do not need. If apart is also
+	// set, the neighbour stays on a machine of its own.
+	shared bool
+	apart  bool
+
+	// lossy drops published rosters, so nodes learn them only from the replies to heartbeats.
+	lossy bool
+
+	// scale, if not nil, makes transfers take as long as those of a real model.
+	scale *scale
 }
 
 // usual is the setup of most scenarios.
 var usual = setup{latency: time.Millisecond, pace: 200 * time.Millisecond, prepare: time.Second}
 
-// withSpares is for scripts that count on a machine which does not shorten the step, and which a neighbour would rightly take.
+// withSpares is the setup for scripts that need a spare machine. A spare does not shorten the step, so the
+// scheduler would otherwise give it to the neighbour.
 var withSpares = setup{latency: usual.latency, pace: usual.pace, prepare: usual.prepare, apart: true}
 
 // launched is the setup of carillon launch.
@@ -61,8 +74,8 @@ type world struct {
 	judge   *judge
 	log     *slog.Logger
 	running sync.WaitGroup
-	names   atomic.Int64 // numbers the machines
-	badJobs sync.Map     // by job.ID: the fault of each of its nodes
+	names   atomic.Int64 // counter for machine names
+	badJobs sync.Map     // maps a job.ID to the fault that all its nodes start with
 
 	mu       sync.Mutex // guards the fields below
 	machines []*machine
@@ -79,18 +92,25 @@ func simulate(t *testing.T, s setup, script func(*world)) {
 		w.judge = newJudge(w)
 		w.bucket = newBucket(w)
 		w.cluster = w.startCoordinators("c", 3, !s.temporary)
+
 		defer func() {
 			cancel()
 			w.running.Wait()
-			time.Sleep(time.Hour) // for goroutines that a killed process has left
+
+			// Let the goroutines of killed processes run into their timeouts.
+			time.Sleep(time.Hour)
+
 			if t.Failed() || *showLog {
 				t.Logf("log:\n%s", &text)
 			}
 		}()
-		if s.scale == nil { // their time limits are those of the toy
-			w.spawn(w.judge.watchProgress)
-			w.spawn(w.judge.watchShares)
+
+		// The time limits of these checks fit only the unscaled toy.
+		if s.scale == nil {
+			w.spawn(w.judge.monitorProgress)
+			w.spawn(w.judge.monitorShares)
 		}
+
 		script(w)
 	})
 }
@@ -110,7 +130,9 @@ func newLog(to *bytes.Buffer) *slog.Logger {
 }
 
 // note logs what the script does.
-func (w *world) note(format string, args ...any) { w.log.Info("==== " + fmt.Sprintf(format, args...)) }
+func (w *world) note(format string, args ...any) {
+	w.log.Info("==== " + fmt.Sprintf(format, args...))
+}
 
 // errorf fails the test, and marks the moment in the log.
 func (w *world) errorf(format string, args ...any) {
@@ -143,7 +165,7 @@ func (w *world) after(d time.Duration, do func()) {
 	})
 }
 
-// sleep reports whether the time has passed before ctx ended.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -153,17 +175,22 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// within reports whether a condition comes to hold within a time.
+// within polls a condition at growing intervals, and reports whether it holds within the limit.
 func (w *world) within(limit time.Duration, holds func() bool) bool {
-	for began := time.Now(); !holds(); {
-		if time.Since(began) > limit || w.t.Failed() || !sleep(w.ctx, 20*time.Millisecond+time.Since(began)/100) {
+	began := time.Now()
+	for !holds() {
+		waited := time.Since(began)
+		if waited > limit || w.t.Failed() {
+			return false
+		}
+		if !sleep(w.ctx, 20*time.Millisecond+waited/100) {
 			return false
 		}
 	}
 	return true
 }
 
-// until waits for a condition, and ends the test if it does not hold within a time.
+// until waits for a condition, and ends the test if it does not hold within the limit.
 func (w *world) until(what string, limit time.Duration, holds func() bool) {
 	w.t.Helper()
 	if !w.within(limit, holds) {
@@ -181,6 +208,7 @@ func (w *world) dump() (text string) {
 		text += fmt.Sprintf("\njob %s is %s at step %d, saved %d; waiting: %q; errors: %q",
 			s.Job, s.State, s.Step, s.SavedStep, s.Waiting, s.Errors)
 	}
+
 	for _, n := range w.liveNodes() {
 		hb := n.lastHeartbeat()
 		text += fmt.Sprintf("\n%s of %s: %s, roster %v, step %d, failed %v, finished %v",
@@ -199,6 +227,7 @@ func (w *world) liveMachines() []*machine {
 // liveNodes returns the nodes of the cluster's machines that have not ended.
 func (w *world) liveNodes() []*nodeProcess {
 	w.mu.Lock()
+
 	defer w.mu.Unlock()
 	w.nodes = slices.DeleteFunc(w.nodes, func(n *nodeProcess) bool { return n.ctx.Err() != nil })
 	return slices.Clone(w.nodes)
@@ -211,6 +240,7 @@ func (w *world) membersOf(j *ledger.Job) (members []*nodeProcess) {
 	if j == nil {
 		return nil
 	}
+
 	members = slices.DeleteFunc(w.liveNodes(), func(n *nodeProcess) bool { return !j.Roster.Has(n.ID) })
 	slices.SortFunc(members, func(a, b *nodeProcess) int { return j.Roster.Rank(a.ID) - j.Roster.Rank(b.ID) })
 	return members
