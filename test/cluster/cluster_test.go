@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -33,9 +34,9 @@ type cluster struct {
 	t        *testing.T
 	dir, bin string
 	hosts    map[string]host
-	env      []string // for every process: credentials of the store
+	env      []string // environment of every process, with the store's credentials
 	store    string
-	token    string   // file
+	token    string   // path of the join token
 	devices  []string // flags for the nodes
 	running  map[string]*process
 	job      *process // the command that waits for the job, if any
@@ -43,13 +44,21 @@ type cluster struct {
 
 const coordinatorNames = "c1,c2,c3"
 
+// command returns a command that runs the program on this machine, with the cluster's environment.
+func (c *cluster) command(args ...string) *exec.Cmd {
+	cmd := testtool.Command(c.t, c.bin, args...)
+	cmd.Env = append(os.Environ(), c.env...)
+	return cmd
+}
+
 // carillon runs the program on this machine and returns its output.
 func (c *cluster) carillon(args ...string) string {
 	c.t.Helper()
-	cmd := testtool.Command(c.t, c.bin, args...)
-	cmd.Dir, cmd.Env = root, append(os.Environ(), c.env...)
+	cmd := c.command(args...)
+	cmd.Dir = root
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
+
 	out, err := cmd.Output()
 	if err != nil {
 		c.t.Fatalf("carillon %s: %v\n%s", strings.Join(args, " "), err, lastLines(stderr.String(), 20))
@@ -57,7 +66,7 @@ func (c *cluster) carillon(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// addresses returns the addresses of hosts, with commas between.
+// addresses converts a comma-separated list of host names to one of IP addresses.
 func (c *cluster) addresses(names string) string {
 	var all []string
 	for name := range strings.SplitSeq(names, ",") {
@@ -77,17 +86,29 @@ func start(t *testing.T) *cluster {
 	return c
 }
 
-// create builds the program, starts the S3 server, and creates the certificates and a token.
-func create(t *testing.T) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}, devices: []string{"--devices", "cpu", "--backend", "auto"}}
+// buildProgram builds carillon, and sets c.bin.
+func (c *cluster) buildProgram() {
 	c.bin = c.path("carillon")
+
 	build := testtool.Command(c.t, "go", "build", "-o", c.bin, "./cmd/carillon")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		c.t.Fatalf("%v\n%s", err, out)
 	}
+}
+
+// create builds the program, starts the S3 server, and creates the certificates and a token.
+func create(t *testing.T) *cluster {
+	c := &cluster{
+		t:       t,
+		dir:     t.TempDir(),
+		running: map[string]*process{},
+		devices: []string{"--devices", "cpu", "--backend", "auto"},
+	}
+	c.buildProgram()
 	c.hosts = makeHosts(t, "c1", "c2", "c3", "n1", "n2", "n3", "n4", "n5", "s3")
 	c.startStore()
+
 	c.carillon("cluster", "ca", "init", c.path("ca"))
 	for name, role := range map[string]string{"alice": "user", "bob": "user", "ops": "admin"} {
 		c.carillon("cluster", "ca", "issue", name, "--dir", c.path("ca"), "--role", role, "--out", c.path(name))
@@ -95,12 +116,14 @@ func create(t *testing.T) *cluster {
 	for name := range strings.SplitSeq(coordinatorNames, ",") {
 		c.carillon("cluster", "ca", "issue", name, "--dir", c.path("ca"), "--role", "coordinator", "--out", c.path("tls", name))
 	}
+
 	c.token = c.path("token")
 	token := c.carillon("cluster", "ca", "token", "--dir", c.path("ca"), "--coordinators", c.addresses(coordinatorNames),
 		"--ttl", "24h", "--uses", "1000")
 	if err := os.WriteFile(c.token, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	c.env = append(c.env, "CARILLON_COORDINATORS="+c.addresses(coordinatorNames), "CARILLON_TLS="+c.path("alice"))
 	return c
 }
@@ -116,15 +139,15 @@ func (c *cluster) startStore() {
 	if err := os.MkdirAll(c.path("bucket", "team"), 0o755); err != nil {
 		c.t.Fatal(err)
 	}
+
 	h := c.hosts["s3"]
 	h.run(c.t, "s3", nil, nil, program, "--access", s3test.AccessKey, "--secret", s3test.SecretKey, "--port", h.ip+":7070", "--quiet",
 		"posix", c.path("bucket"))
+
 	c.env = (&s3test.Server{}).Env()
 	c.store = "s3://team/jobs?endpoint=http://" + h.ip + ":7070"
 	c.await("the store", func() bool {
-		cmd := testtool.Command(c.t, c.bin, "store", "check", c.store)
-		cmd.Env = append(os.Environ(), c.env...)
-		return cmd.Run() == nil
+		return c.command("store", "check", c.store).Run() == nil
 	})
 }
 
@@ -138,8 +161,15 @@ func (h host) listen(port int) []string {
 
 func (c *cluster) startCoordinator(name string) {
 	h := c.hosts[name]
-	args := []string{c.bin, "coordinator", "--name", name, "--coordinators", c.addresses(coordinatorNames), "--advertise", h.ip,
-		"--tls", c.path("tls", name), "--store", c.store, "--dir", c.path("state", name)}
+	args := []string{
+		c.bin, "coordinator",
+		"--name", name,
+		"--coordinators", c.addresses(coordinatorNames),
+		"--advertise", h.ip,
+		"--tls", c.path("tls", name),
+		"--store", c.store,
+		"--dir", c.path("state", name),
+	}
 	c.running[name] = h.run(c.t, name, c.env, nil, append(args, h.listen(7400)...)...)
 }
 
@@ -151,28 +181,47 @@ func (c *cluster) startNode(name string) {
 
 // startNodeWith starts a node with more environment variables and flags.
 func (c *cluster) startNodeWith(name string, env []string, flags ...string) {
-	args := append([]string{c.bin, "node", "--name", name, "--token-file", c.token, "--dir", c.path("state", name)},
-		append(c.devices, flags...)...)
-	// nodes have certificates of their own
+	args := []string{c.bin, "node", "--name", name, "--token-file", c.token, "--dir", c.path("state", name)}
+	args = slices.Concat(args, c.devices, flags)
+
+	// Nodes get their own certificates, and must not use alice's.
 	nodeEnv := slices.DeleteFunc(slices.Clone(c.env), func(kv string) bool { return strings.HasPrefix(kv, "CARILLON_TLS=") })
 	c.running[name] = c.hosts[name].run(c.t, name, append(nodeEnv, env...), nil, args...)
+}
+
+// failure is a way in which a coordinator fails and comes back.
+type failure struct {
+	what       string
+	begin, end func(name string)
+	renews     bool // the coordinator comes back with a new ID
 }
 
 // failures returns the ways in which a leader fails and comes back.
 func (c *cluster) failures() []failure {
 	all := []failure{
-		{"is killed, and its disk is lost", func(name string) { c.running[name].kill() }, func(name string) {
-			if err := os.RemoveAll(c.path("state", name)); err != nil {
-				c.t.Fatal(err)
-			}
-			c.startCoordinator(name)
-		}, true},
 		{
-			"is stopped", func(name string) { c.running[name].signal(syscall.SIGSTOP) },
-			func(name string) { c.running[name].signal(syscall.SIGCONT) }, false,
+			what:  "is killed, and its disk is lost",
+			begin: func(name string) { c.running[name].kill() },
+			end: func(name string) {
+				if err := os.RemoveAll(c.path("state", name)); err != nil {
+					c.t.Fatal(err)
+				}
+				c.startCoordinator(name)
+			},
+			renews: true,
 		},
-		{"is cut off", func(name string) { c.connect(name, link{cut: true}) }, func(name string) { c.connect(name, link{}) }, false},
+		{
+			what:  "is stopped",
+			begin: func(name string) { c.running[name].signal(syscall.SIGSTOP) },
+			end:   func(name string) { c.running[name].signal(syscall.SIGCONT) },
+		},
+		{
+			what:  "is cut off",
+			begin: func(name string) { c.connect(name, link{cut: true}) },
+			end:   func(name string) { c.connect(name, link{}) },
+		},
 	}
+
 	if c.hosts["c1"].ns == "" {
 		c.t.Log("without network namespaces, the test cannot cut off the leader")
 		all = all[:2]
@@ -187,14 +236,10 @@ func (c *cluster) connect(name string, l link) {
 		h.net.set(h, other, l)
 		h.net.set(other, h, l)
 	}
-	h.net.set(h, host{ip: subnet + strconv.Itoa(here)}, l)
-	h.net.set(host{ip: subnet + strconv.Itoa(here)}, h, l)
-}
 
-type failure struct {
-	what       string
-	begin, end func(name string)
-	renews     bool // the coordinator comes back with a new id
+	local := host{ip: subnet + strconv.Itoa(here)}
+	h.net.set(h, local, l)
+	h.net.set(local, h, l)
 }
 
 // injectFailure makes the leader fail, checks that the job continues under another leader, and
@@ -202,24 +247,34 @@ type failure struct {
 func (c *cluster) injectFailure(f failure) {
 	c.t.Helper()
 	var before api.Status
-	c.await("a leader", func() bool { before = c.status(); return before.Leader.ID != "" })
-	name, old := before.Leader.ID, c.voters()
+	c.await("a leader", func() bool {
+		before = c.status()
+		return before.Leader.ID != ""
+	})
+	name := before.Leader.ID
+	old := c.voters()
+
 	f.begin(name)
 	var s api.Status
-	c.await("another leader than "+name, func() bool { s = c.status(); return s.Leader.ID != "" && s.Leader.ID != name })
+	c.await("another leader than "+name, func() bool {
+		s = c.status()
+		return s.Leader.ID != "" && s.Leader.ID != name
+	})
 	c.t.Logf("step %d on %d nodes: the leader %s %s; step %d: %s leads",
 		before.Step, len(before.Roster.Members), name, f.what, s.Step, s.Leader.ID)
 	c.awaitStep(s.Step + 1)
+
 	f.end(name)
 	c.await("three coordinators that vote", func() bool {
 		now := c.voters()
-		return len(now.Coordinators) == 3 && len(now.Nonvoters) == 0 && f.renews == !slices.Equal(now.Coordinators, old.Coordinators)
+		renewed := !slices.Equal(now.Coordinators, old.Coordinators)
+		return len(now.Coordinators) == 3 && len(now.Nonvoters) == 0 && renewed == f.renews
 	})
 }
 
+// voters returns the coordinators of the cluster, or the zero status if the request fails.
 func (c *cluster) voters() (all api.ClusterStatus) {
-	cmd := testtool.Command(c.t, c.bin, "cluster", "coordinators", "list", "--json")
-	cmd.Env = append(os.Environ(), c.env...)
+	cmd := c.command("cluster", "coordinators", "list", "--json")
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &all)
 	}
@@ -231,6 +286,7 @@ func (c *cluster) await(what string, ok func() bool) {
 	c.awaitEvery(100*time.Millisecond, what, ok)
 }
 
+// awaitEvery polls a condition for up to five minutes. It ends the test if the job ends first.
 func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool) {
 	c.t.Helper()
 	testtool.Poll(c.t, interval, 5*time.Minute, what, func() bool {
@@ -243,20 +299,22 @@ func (c *cluster) awaitEvery(interval time.Duration, what string, ok func() bool
 	})
 }
 
-// status returns the status of alice's job.
+// status returns the status of alice's job, or the zero status if the request fails.
 func (c *cluster) status() (s api.Status) {
-	cmd := testtool.Command(c.t, c.bin, "jobs", "status", "--json")
-	cmd.Env = append(os.Environ(), c.env...)
+	cmd := c.command("jobs", "status", "--json")
 	if out, err := cmd.Output(); err == nil {
 		_ = json.Unmarshal(out, &s)
 	}
 	return s
 }
 
-// awaitStep waits for a step.
+// awaitStep waits until the job has reached the step, and returns its status.
 func (c *cluster) awaitStep(step uint64) api.Status {
 	var s api.Status
-	c.await(fmt.Sprintf("step %d", step), func() bool { s = c.status(); return s.Step >= step })
+	c.await(fmt.Sprintf("step %d", step), func() bool {
+		s = c.status()
+		return s.Step >= step
+	})
 	return s
 }
 
@@ -266,8 +324,10 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	if !*full {
 		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
+
 	c := start(t)
 	mock := testtool.Build(t, "github.com/aws/amazon-ec2-metadata-mock", "cmd/ec2-metadata-mock")
+
 	recipe := []string{"recipes/demo.yaml", "--json"}
 	last := 160
 	if *steps > 0 {
@@ -275,12 +335,14 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 		recipe = append(recipe, "--set", fmt.Sprintf("max_steps=%d", last))
 	}
 	percentOfSteps := func(percent int) uint64 { return uint64(last * percent / 100) }
+
 	for _, name := range []string{"n1", "n3", "n4"} {
 		c.startNode(name)
 	}
 	h := c.hosts["n2"]
-	c.startNodeWith("n2", []string{"AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://" + h.ip + ":1338"},
-		append(h.listen(7402), "--spot", "aws", "--advertise", h.ip)...)
+	metadataEnv := []string{"AWS_EC2_METADATA_DISABLED=false", "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://" + h.ip + ":1338"}
+	c.startNodeWith("n2", metadataEnv, append(h.listen(7402), "--spot", "aws", "--advertise", h.ip)...)
+
 	var out bytes.Buffer
 	c.job = c.runLocal("submit", &out, append([]string{c.bin, "submit", "--wait", "--out", c.path("out")}, recipe...)...)
 
@@ -288,11 +350,13 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	for _, f := range c.failures() {
 		c.injectFailure(f)
 	}
+
 	t.Logf("step %d; sending n2 a spot notice", c.status().Step)
 	h.run(t, "notice", nil, nil, mock, "spot", "--action", "terminate", "--hostname", h.ip, "--port", "1338", "--imdsv2")
 	if !c.running["n2"].ended(40 * time.Second) {
 		t.Error("n2 has not left within 40 s of the notice")
 	}
+
 	c.startNodeWith("n5", nil, "--listen=none")
 	s := c.awaitStep(c.status().Step + percentOfSteps(5))
 	t.Logf("step %d; n2 has left, killing n3", s.Step)
@@ -303,6 +367,7 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 	if err := json.Unmarshal(out.Bytes(), &res); err != nil {
 		t.Fatalf("submit printed %q: %v", out.String(), err)
 	}
+
 	reasons := strings.Join(res.Rosters, "\n")
 	t.Logf("%d steps in %.1f s, rosters:\n%s", res.Steps, res.Seconds, reasons)
 	for _, want := range []string{"n2 leaves", "n3 is lost", "n5 joins"} {
@@ -310,6 +375,7 @@ func TestClusterMakesTheSameBits(t *testing.T) {
 			t.Errorf("no roster has the reason %q", want)
 		}
 	}
+
 	c.compare(res, recipe)
 	c.checkSecrets()
 }
@@ -341,11 +407,14 @@ func (c *cluster) trainAlone(recipe []string) (res run.Run) {
 	if res, ok := trained[key]; ok {
 		return res
 	}
-	text := c.carillon(append([]string{"train", "--nodes", "1", "--out", c.path(fmt.Sprintf("alone%d", len(trained))), "--spot", "off"},
-		recipe...)...)
+
+	out := c.path(fmt.Sprintf("alone%d", len(trained)))
+	args := append([]string{"train", "--nodes", "1", "--out", out, "--spot", "off"}, recipe...)
+	text := c.carillon(args...)
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		c.t.Fatal(err)
 	}
+
 	trained[key] = res
 	return res
 }
@@ -356,15 +425,18 @@ func (c *cluster) checkSecrets() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	files, _ := filepath.Glob(filepath.Join(logs(c.t), "*.log"))
+
+	files, _ := filepath.Glob(filepath.Join(logDir(c.t), "*.log"))
 	if len(files) < 8 {
 		c.t.Errorf("%d logs, want at least 8", len(files))
 	}
+
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
 			c.t.Fatal(err)
 		}
+
 		for _, secret := range []string{string(token), string(token[len(token)-20:]), "PRIVATE KEY", s3test.SecretKey} {
 			if bytes.Contains(text, []byte(secret)) {
 				c.t.Errorf("%s contains a secret", f)

@@ -17,10 +17,12 @@ import (
 // fault is a kind of fault.
 type fault struct {
 	name string
-	// machines returns the machines that it strikes, or nil if too few others are healthy.
+
+	// machines chooses the fault's victims. It returns nil if the fault cannot strike now.
 	machines func(*chaos) []string
-	// begin makes it strike. What it returns does only what a person or a cloud would do: it
-	// plugs in a cable, or switches a machine on.
+
+	// begin injects the fault. The returned function repairs only what a person or a cloud would: it plugs in
+	// a cable, or switches a machine on.
 	begin func(c *chaos, machines []string) (end func())
 }
 
@@ -45,24 +47,25 @@ var faults = []fault{
 	{"another coordinator is killed", follower, kill},
 
 	{"all nodes are killed", allNodes, killAll},
-	{"all nodes are killed, and the newest checkpoint is damaged", nodesAndCheckpoint, first(damageChunk, killAll)},
-	{"all nodes are killed, and the newest checkpoint lacks a chunk", nodesAndCheckpoint, first(removeChunk, killAll)},
+	{"all nodes are killed, and the newest checkpoint is damaged", nodesAndCheckpoint, both(damageChunk, killAll)},
+	{"all nodes are killed, and the newest checkpoint lacks a chunk", nodesAndCheckpoint, both(removeChunk, killAll)},
 	{"all machines are taken away, with a notice", allHealthy, takeAway},
 	{"the job is cancelled and resumed", allHealthy, cancelAndResume},
 }
 
 func names(list string) []string { return strings.Split(list, ",") }
 
-// oneNode returns a node, if enough others train.
 func oneNode(c *chaos) []string  { return c.someNodes(1) }
 func twoNodes(c *chaos) []string { return c.someNodes(2) }
 
+// someNodes returns n random nodes without a fault, or nil if too few other nodes would keep training.
 func (c *chaos) someNodes(n int) []string {
-	free := slices.DeleteFunc(names(nodeNames), func(name string) bool { return c.busy[name] > 0 })
+	free := slices.DeleteFunc(names(nodeNames), c.hasFault)
 	c.random.Shuffle(len(free), func(i, j int) { free[i], free[j] = free[j], free[i] })
 	if len(free) < n {
 		return nil
 	}
+
 	training := 0
 	for _, name := range free[n:] {
 		if c.trains(name) {
@@ -75,20 +78,25 @@ func (c *chaos) someNodes(n int) []string {
 	return free[:n]
 }
 
-// allNodes returns all nodes, if all train and there is a checkpoint. The last checkpoint is the
-// job's result: nobody could save it again after the nodes have left.
+// allNodes returns all nodes, if they all train and the job has a checkpoint. It returns nil at the last step,
+// because nobody could save a damaged final checkpoint again after the nodes have left.
 func allNodes(c *chaos) []string {
-	all := names(nodeNames)
 	now := c.last()
+	if now.SavedStep == 0 || now.Step == now.Steps {
+		return nil
+	}
+
+	all := names(nodeNames)
 	absent := slices.DeleteFunc(names(nodeNames), func(name string) bool { return c.trains(name) || now.Roster.IsStraggler(name) })
-	if now.SavedStep == 0 || now.Step == now.Steps || len(absent) > c.bobsMachines() ||
-		slices.ContainsFunc(all, func(name string) bool { return c.busy[name] > 0 }) {
+	if len(absent) > c.bobsMachines() || slices.ContainsFunc(all, c.hasFault) {
 		return nil
 	}
 	return all
 }
 
-// nodesAndCheckpoint is allNodes, if there is a checkpoint that is not spoiled already.
+func (c *chaos) hasFault(machine string) bool { return c.busy[machine] > 0 }
+
+// nodesAndCheckpoint is like allNodes, but returns nil if the newest checkpoint is already damaged.
 func nodesAndCheckpoint(c *chaos) []string {
 	if c.newestCheckpoint() == "" {
 		return nil
@@ -105,24 +113,30 @@ func leaderOf(c *chaos) []string {
 	return []string{name}
 }
 
+// follower returns a random coordinator other than the leader, if all three are healthy.
 func follower(c *chaos) []string {
 	lead := leaderOf(c)
 	if lead == nil {
 		return nil
 	}
+
 	others := slices.DeleteFunc(names(coordinatorNames), func(name string) bool { return name == lead[0] })
-	return others[c.random.IntN(2):][:1]
+	return []string{others[c.random.IntN(2)]}
 }
 
+// allVote reports whether all three coordinators are healthy voters. If so, it records them in c.voting.
 func (c *chaos) allVote() bool {
-	if slices.ContainsFunc(names(coordinatorNames), func(name string) bool { return c.busy[name] > 0 }) {
+	if slices.ContainsFunc(names(coordinatorNames), c.hasFault) {
 		return false
 	}
+
+	// A coordinator that has lost its disk is listed under its old ID until it has joined again.
 	now := c.voters()
-	old := func(p ledger.Peer) bool { return c.lost[p.ID] } // its machine has not joined again with an empty disk
-	if len(now.Coordinators) != 3 || len(now.Nonvoters) > 0 || slices.ContainsFunc(now.Coordinators, old) {
+	hasStaleID := slices.ContainsFunc(now.Coordinators, func(p ledger.Peer) bool { return c.lost[p.ID] })
+	if len(now.Coordinators) != 3 || len(now.Nonvoters) > 0 || hasStaleID {
 		return false
 	}
+
 	c.voting = now.Coordinators
 	return true
 }
@@ -131,6 +145,7 @@ func kill(c *chaos, machines []string) func() {
 	for _, name := range machines {
 		c.running[name].kill()
 	}
+
 	return func() {
 		for _, name := range machines {
 			c.switchOn(name)
@@ -141,7 +156,10 @@ func kill(c *chaos, machines []string) func() {
 func killAll(c *chaos, machines []string) func() {
 	end := kill(c, machines)
 	c.excuse(true)
-	return func() { end(); c.excuse(false) }
+	return func() {
+		end()
+		c.excuse(false)
+	}
 }
 
 // switchOn starts a machine's program, as its service manager does when the machine starts.
@@ -161,21 +179,22 @@ func loseDisk(c *chaos, machines []string) func() {
 	return end
 }
 
-// emptyDisk removes everything in a machine's folder. The folder may be a mount point.
+// emptyDisk removes everything in a machine's directory, but not the directory, which may be a mount point.
 func (c *chaos) emptyDisk(name string) {
 	for _, p := range c.voting {
 		if strings.HasPrefix(p.ID, name+"-") {
 			c.lost[p.ID] = true
 		}
 	}
+
 	all, err := filepath.Glob(c.path("state", name, "*"))
-	for _, path := range all {
-		if e := os.RemoveAll(path); e != nil {
-			err = e
-		}
-	}
 	if err != nil {
 		c.t.Error(err)
+	}
+	for _, path := range all {
+		if err := os.RemoveAll(path); err != nil {
+			c.t.Error(err)
+		}
 	}
 }
 
@@ -188,6 +207,7 @@ func stopFor(c *chaos, machines []string) func() {
 func drain(c *chaos, machines []string) func() {
 	name := machines[0]
 	c.running[name].signal(syscall.SIGTERM)
+
 	return func() {
 		if !c.running[name].ended(25 * time.Second) {
 			c.t.Errorf("%s has not left within 25 s of SIGTERM", name)
@@ -205,6 +225,7 @@ func cutFrom(others string) func(*chaos, []string) func() {
 				c.setLinks(machines[0], other, l)
 			}
 		}
+
 		set(link{cut: true})
 		return func() { set(link{}) }
 	}
@@ -238,12 +259,13 @@ func (c *chaos) setLinks(a, b string, l link) {
 	x.net.set(y, x, l)
 }
 
-// mountSmallDisk gives a coordinator a disk that is quickly full.
+// mountSmallDisk gives a coordinator a disk of 64 MiB, which fillDisk can fill quickly.
 func (c *chaos) mountSmallDisk(name string) {
 	dir := c.path("state", name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		c.t.Fatal(err)
 	}
+
 	if out, err := testtool.Command(c.t, "mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", dir).CombinedOutput(); err != nil {
 		c.t.Fatalf("mount a small disk at %s: %v: %s", dir, err, out)
 	}
@@ -257,9 +279,11 @@ func fillDisk(c *chaos, machines []string) func() {
 		c.t.Fatal(err)
 	}
 	defer f.Close()
+
 	if _, err := io.Copy(f, zeros{}); err == nil {
 		c.t.Error("the disk has no end")
 	}
+
 	return func() {
 		if err := os.Remove(path); err != nil {
 			c.t.Error(err)
@@ -274,12 +298,15 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// first makes two faults strike, one right after the other.
-func first(a, b func(*chaos, []string) func()) func(*chaos, []string) func() {
+// both combines two faults into one, in which b strikes right after a.
+func both(a, b func(*chaos, []string) func()) func(*chaos, []string) func() {
 	return func(c *chaos, machines []string) func() {
 		endA := a(c, machines)
 		endB := b(c, machines)
-		return func() { endA(); endB() }
+		return func() {
+			endA()
+			endB()
+		}
 	}
 }
 
@@ -289,14 +316,16 @@ func damageChunk(c *chaos, _ []string) func() {
 
 func removeChunk(c *chaos, _ []string) func() { return c.spoil(os.Remove) }
 
-// spoil does something to the chunks of the newest checkpoint.
+// spoil calls change for each chunk of the newest checkpoint.
 func (c *chaos) spoil(change func(path string) error) func() {
 	dir := c.newestCheckpoint()
 	c.spoiled = append(c.spoiled, dir)
+
 	chunks, err := filepath.Glob(filepath.Join(dir, "[0-9a-f]*"))
 	if err != nil || len(chunks) == 0 {
 		c.t.Fatalf("no chunks in %s: %v", dir, err)
 	}
+
 	for _, path := range chunks {
 		if err := change(path); err != nil {
 			c.t.Error(err)
@@ -305,10 +334,12 @@ func (c *chaos) spoil(change func(path string) error) func() {
 	return func() {}
 }
 
-// newestCheckpoint returns the folder of the last saved step, or "" if it is spoiled.
+// newestCheckpoint returns the directory of the last saved step, or "" if the test has already damaged it.
 func (c *chaos) newestCheckpoint() string {
 	s := c.last()
-	for back := range s.Generation + 1 { // the job may have gone back since it saved this step
+
+	// The job may have rolled back since it saved this step, so search the earlier generations too.
+	for back := range s.Generation + 1 {
 		dir := c.path("bucket", "team", "jobs", string(s.Job), checkpoint.Name(s.Generation-back, s.SavedStep))
 		if _, err := os.Stat(dir); err == nil && !slices.Contains(c.spoiled, dir) {
 			return dir
@@ -325,5 +356,6 @@ func (c *chaos) checkCheckpoints(job string) {
 		}
 	}
 	c.spoiled = nil
+
 	c.t.Log(c.carillon("checkpoints", "check", "--store", c.store, "--job", job))
 }

@@ -16,39 +16,61 @@ import (
 // host is a simulated machine.
 type host struct {
 	name, ip string
-	ns       string // its network namespace; "" without namespaces
+	ns       string // network namespace; empty without namespaces
 	net      *network
-	group    string // its control group; "" for all cores
+	cgroup   string // directory of the control group; empty without a CPU limit
 }
 
-// subnet is the network of the simulated machines. This process has the address here in it.
 const (
+	// subnet is the prefix of the simulated machines' IP addresses.
 	subnet = "10.213.77."
-	here   = 254
+
+	// here is the last byte of the test process's own address.
+	here = 254
 )
 
 // makeHosts creates a network namespace for each host. If that is not possible, the hosts are
 // loopback addresses, and the test's log says so.
 func makeHosts(t *testing.T, names ...string) map[string]host {
 	t.Helper()
-	hosts := map[string]host{}
+
+	hosts, err := makeNamespaces(t, names)
+	if err != nil {
+		t.Logf("NO NETWORK NAMESPACES here (%v): using addresses 127.0.0.2 and up instead", err)
+		return loopbackHosts(names)
+	}
+
+	t.Logf("%d network namespaces, addresses %s1 and up", len(names), subnet)
+	return hosts
+}
+
+func makeNamespaces(t *testing.T, names []string) (map[string]host, error) {
 	n := newNetwork(t)
-	err := n.connect("", fmt.Sprintf("crl%d", os.Getpid()), here)
+	if err := n.connect("", fmt.Sprintf("crl%d", os.Getpid()), here); err != nil {
+		return nil, err
+	}
+
+	hosts := map[string]host{}
 	for i, name := range names {
-		h := host{name: name, ip: fmt.Sprintf("%s%d", subnet, i+1), ns: fmt.Sprintf("carillon%d-%s", os.Getpid(), name), net: n}
-		if err == nil {
-			err = h.create(t)
+		h := host{
+			name: name,
+			ip:   fmt.Sprintf("%s%d", subnet, i+1),
+			ns:   fmt.Sprintf("carillon%d-%s", os.Getpid(), name),
+			net:  n,
+		}
+		if err := h.create(t); err != nil {
+			return nil, err
 		}
 		hosts[name] = h
 	}
-	if err != nil {
-		t.Logf("NO NETWORK NAMESPACES here (%v): using addresses 127.0.0.2 and up instead", err)
-		for i, name := range names {
-			hosts[name] = host{name: name, ip: fmt.Sprintf("127.0.0.%d", i+2)}
-		}
-		return hosts
+	return hosts, nil
+}
+
+func loopbackHosts(names []string) map[string]host {
+	hosts := map[string]host{}
+	for i, name := range names {
+		hosts[name] = host{name: name, ip: fmt.Sprintf("127.0.0.%d", i+2)}
 	}
-	t.Logf("%d network namespaces, addresses %s1 and up", len(names), subnet)
 	return hosts
 }
 
@@ -58,6 +80,7 @@ func (h host) create(t *testing.T) error {
 		return err
 	}
 	t.Cleanup(func() { _ = ip("netns", "del", h.ns) })
+
 	if err := ip("-n", h.ns, "link", "set", "lo", "up"); err != nil {
 		return err
 	}
@@ -89,33 +112,50 @@ func (h host) run(t *testing.T, name string, env []string, stdout io.Writer, com
 	if h.ns != "" {
 		command = append([]string{"ip", "netns", "exec", h.ns}, command...)
 	}
-	command = h.enterGroup(command)
+	command = h.enterCgroup(command)
+
 	p := &process{
-		name: name, cmd: exec.Command(command[0], command[1:]...), log: filepath.Join(logs(t), name+".log"), done: make(chan struct{}),
+		name: name,
+		cmd:  exec.Command(command[0], command[1:]...),
+		log:  filepath.Join(logDir(t), name+".log"),
+		done: make(chan struct{}),
 	}
 	out, err := os.OpenFile(p.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.cmd.Dir, p.cmd.Env = root, append(os.Environ(), env...)
+
+	p.cmd.Dir = root
+	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stderr = out
 	p.cmd.Stdout = out
 	if stdout != nil {
 		p.cmd.Stdout = stdout
 	}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	go func() { _ = p.cmd.Wait(); out.Close(); close(p.done) }()
+	go func() {
+		_ = p.cmd.Wait()
+		out.Close()
+		close(p.done)
+	}()
+
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {
-			text, _ := os.ReadFile(p.log)
-			t.Logf("== %s\n%s", p.name, lastLines(string(text), 25))
+			t.Logf("== %s\n%s", p.name, lastLines(p.text(), 25))
 		}
 	})
 	return p
+}
+
+// text returns the process's log so far.
+func (p *process) text() string {
+	b, _ := os.ReadFile(p.log)
+	return string(b)
 }
 
 // kill kills the process and its children at once, as if the machine were switched off.
@@ -123,11 +163,14 @@ func (p *process) kill() {
 	if !p.alive() {
 		return
 	}
-	before := children(p.cmd.Process.Pid) // they have their own process groups
+
+	// The children have their own process groups, so they are listed first and killed one by one.
+	descendants := children(p.cmd.Process.Pid)
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
-	for _, child := range before {
+	for _, child := range descendants {
 		_ = syscall.Kill(child, syscall.SIGKILL)
 	}
+
 	<-p.done
 }
 
@@ -138,7 +181,7 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// alive reports whether the process still runs. The id of one that has ended may belong to a stranger by now.
+// alive reports whether the process still runs. Check it before sending a signal, because PIDs are reused.
 func (p *process) alive() bool {
 	select {
 	case <-p.done:
@@ -158,7 +201,7 @@ func (p *process) signalAll(s syscall.Signal) {
 	}
 }
 
-// children returns the ids of a process's children, and of theirs.
+// children returns the PIDs of all descendants of a process.
 func children(pid int) (pids []int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, list := range lists {
@@ -166,7 +209,8 @@ func children(pid int) (pids []int) {
 		for _, field := range strings.Fields(string(text)) {
 			var child int
 			if _, err := fmt.Sscan(field, &child); err == nil {
-				pids = append(append(pids, child), children(child)...)
+				pids = append(pids, child)
+				pids = append(pids, children(child)...)
 			}
 		}
 	}
@@ -175,11 +219,11 @@ func children(pid int) (pids []int) {
 
 // ended reports whether the process ends by itself within a timeout.
 func (p *process) ended(timeout time.Duration) bool {
-	select {
-	case <-p.done: // checked first: with a timeout of 0, the select below could choose either case
+	// With a timeout of 0, the select below could choose either case.
+	if !p.alive() {
 		return true
-	default:
 	}
+
 	select {
 	case <-p.done:
 		return true
@@ -193,6 +237,7 @@ func (p *process) ended(timeout time.Duration) bool {
 func (p *process) diagnose() string {
 	text, _ := os.ReadFile(p.log)
 	count := len(children(p.cmd.Process.Pid))
+
 	p.signalAll(syscall.SIGQUIT)
 	p.ended(5 * time.Second)
 	return fmt.Sprintf("it has %d child processes, and its log ends with %q", count, lastLines(string(text), 8))
@@ -205,9 +250,10 @@ func lastLines(text string, n int) string {
 
 var logDirs = map[string]string{}
 
-func logs(t *testing.T) string {
+// logDir returns the test's log directory, which go test -artifacts keeps.
+func logDir(t *testing.T) string {
 	if logDirs[t.Name()] == "" {
-		logDirs[t.Name()] = t.ArtifactDir() // kept with go test -artifacts
+		logDirs[t.Name()] = t.ArtifactDir()
 	}
 	return logDirs[t.Name()]
 }

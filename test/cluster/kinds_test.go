@@ -11,21 +11,28 @@ import (
 	"carillon/run"
 )
 
-// Three nodes, of which one uses AVX2 alone on one core and one is killed, make the bits of one undisturbed node.
+// Three nodes give the bits of one undisturbed node, although one of them is limited to AVX2 and a single core, and
+// another is killed.
 func TestMachinesOfTwoKinds(t *testing.T) {
 	if !*full || runtime.GOARCH != "amd64" {
 		t.Skip("with -cluster only (make e2e SUITE=cluster), on x86-64")
 	}
+
 	c := start(t)
 	recipe := []string{"recipes/demo.yaml", "--json", "--set", "max_steps=60"}
 	c.startNode("n1")
 	c.startNode("n3")
 	h := c.hosts["n2"]
 	c.startNodeWith("n2", []string{"CARILLON_MAX_ISA=avx2", "GOMAXPROCS=1"}, append(h.listen(7402), "--advertise", h.ip)...)
+
 	var out bytes.Buffer
-	c.job = c.runLocal("submit", &out,
-		append([]string{c.bin, "submit", "--wait", "--set", "min_nodes=2", "--out", c.path("out")}, recipe...)...)
-	c.await("step 4 on three nodes", func() bool { s := c.status(); return s.Step >= 4 && len(s.Roster.Members) == 3 })
+	submit := append([]string{c.bin, "submit", "--wait", "--set", "min_nodes=2", "--out", c.path("out")}, recipe...)
+	c.job = c.runLocal("submit", &out, submit...)
+
+	c.await("step 4 on three nodes", func() bool {
+		s := c.status()
+		return s.Step >= 4 && len(s.Roster.Members) == 3
+	})
 	c.running["n3"].kill()
 	c.await("the end", func() bool { return c.job.ended(0) })
 

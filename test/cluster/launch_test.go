@@ -26,13 +26,9 @@ func setupLaunch(t *testing.T) (c *cluster, recipe []string) {
 	if !*full {
 		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
+
 	c = &cluster{t: t, dir: t.TempDir(), running: map[string]*process{}}
-	c.bin = c.path("carillon")
-	build := testtool.Command(t, "go", "build", "-o", c.bin, "./cmd/carillon")
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	c.buildProgram()
 	return c, []string{"recipes/demo.yaml", "--json", "--set", fmt.Sprintf("max_steps=%d", launchSteps)}
 }
 
@@ -45,16 +41,20 @@ func (c *cluster) sshd() (ssh string) {
 	if _, err := os.Stat(program); err != nil {
 		c.t.Skip("NO sshd HERE: launch over ssh is not tested")
 	}
+
 	for _, key := range []string{"host", "user"} {
-		if out, err := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f",
-			c.path(key)).CombinedOutput(); err != nil {
+		keygen := testtool.Command(c.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", c.path(key))
+		if out, err := keygen.CombinedOutput(); err != nil {
 			c.t.Fatalf("%v\n%s", err, out)
 		}
 	}
-	_, port, _ := net.SplitHostPort(testtool.FreePorts(c.t, 1)[0])
-	for _, dir := range []string{"/run/sshd", "/var/empty"} { // Debian's and conda-forge's sshd need one of them when they run as root
+
+	// When they run as root, Debian's and conda-forge's sshd each need one of these directories.
+	for _, dir := range []string{"/run/sshd", "/var/empty"} {
 		_ = os.MkdirAll(dir, 0o755)
 	}
+
+	_, port, _ := net.SplitHostPort(testtool.FreePorts(c.t, 1)[0])
 	c.write("sshd_config",
 		fmt.Sprintf("Port %s\nListenAddress 0.0.0.0\nHostKey %s\nAuthorizedKeysFile %s\nStrictModes no\nPidFile none\n"+
 			"PermitRootLogin yes\nSetEnv HOME=%s XDG_CACHE_HOME=%s\n",
@@ -62,17 +62,21 @@ func (c *cluster) sshd() (ssh string) {
 	c.write("ssh_config",
 		fmt.Sprintf("Host *\nPort %s\nIdentityFile %s\nIdentitiesOnly yes\nStrictHostKeyChecking no\nUserKnownHostsFile /dev/null\n"+
 			"LogLevel ERROR\n", port, c.path("user")))
+
 	server := host{}.run(c.t, "sshd", nil, nil, program, "-D", "-e", "-f", c.path("sshd_config"))
 	c.await("sshd", func() bool {
 		if server.ended(0) {
 			c.t.Fatal("sshd has ended")
 		}
+
 		conn, err := net.Dial("tcp", "127.0.0.1:"+port)
-		if err == nil {
-			conn.Close()
+		if err != nil {
+			return false
 		}
-		return err == nil
+		conn.Close()
+		return true
 	})
+
 	return "ssh -F " + c.path("ssh_config")
 }
 
@@ -96,15 +100,19 @@ func TestLaunchOverSSH(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "# three machines\n127.0.0.2 slots=2\n127.0.0.3\nroot@127.0.0.4\n")
-	text := c.carillon(append([]string{
+
+	args := []string{
 		"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out"),
-	}, recipe...)...)
+	}
+	text := c.carillon(append(args, recipe...)...)
+
 	var res run.Run
 	if err := json.Unmarshal([]byte(text), &res); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
 	t.Logf("rosters:\n%s", strings.Join(res.Rosters, "\n"))
 	c.compare(res, recipe)
+
 	if left, _ := filepath.Glob("/tmp/carillon-demo-*"); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
 	}
@@ -118,9 +126,9 @@ func TestLaunchNamesUnreachableHost(t *testing.T) {
 	c, recipe := setupLaunch(t)
 	ssh := c.sshd()
 	c.write("hosts", "127.0.0.2\nno-such-host.invalid\n")
-	cmd := testtool.Command(t, c.bin,
-		append([]string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")},
-			recipe...)...)
+
+	args := []string{"launch", "--hosts", c.path("hosts"), "--ssh", ssh, "--store", c.path("store"), "--out", c.path("out")}
+	cmd := testtool.Command(t, c.bin, append(args, recipe...)...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "host no-such-host.invalid") {
@@ -141,8 +149,12 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	c.write("srun", srun)
 	c.write("scontrol", scontrol)
 	c.write("squeue", "#!/bin/sh\necho RUNNING\n")
+
 	slurm := []string{
-		"SLURM_JOB_ID=7", "SLURM_JOB_NODELIST=127.0.0.[2-4]", "HOME=" + c.path("home"), "XDG_CACHE_HOME=" + cacheDir(t),
+		"SLURM_JOB_ID=7",
+		"SLURM_JOB_NODELIST=127.0.0.[2-4]",
+		"HOME=" + c.path("home"),
+		"XDG_CACHE_HOME=" + cacheDir(t),
 		"PATH=" + c.dir + ":" + os.Getenv("PATH"),
 	}
 	script := func(restarts int, out *bytes.Buffer) *process {
@@ -151,13 +163,17 @@ func TestLaunchInsideSlurm(t *testing.T) {
 		command = append(command, "--devices", "cpu", "--store", c.path("store"), "--out", c.path("out"), "--set", "save_steps=20")
 		return host{}.run(t, fmt.Sprintf("launch%d", restarts), env, out, command...)
 	}
+
 	var first, second bytes.Buffer
 	p := script(0, &first)
 	c.await("a step", func() bool { return strings.Contains(p.text(), fmt.Sprintf("/%d  loss", launchSteps)) })
-	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil { // to the script, as with --signal=B:TERM@120
+
+	// Signal only the script, as Slurm does with --signal=B:TERM@120.
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	testtool.Receive(t, p.done)
+
 	var res run.Run
 	if err := json.Unmarshal(first.Bytes(), &res); err != nil || res.State != job.Stopped || res.Steps == 0 {
 		t.Fatalf("at the time limit: %+v, %v: %s", res, err, first.String())
@@ -166,12 +182,14 @@ func TestLaunchInsideSlurm(t *testing.T) {
 		t.Errorf("scontrol got the arguments %q, %v; want requeue 7", asked, err)
 	}
 	t.Logf("the time limit came after step %d", res.Steps)
+
 	q := script(1, &second)
 	testtool.Receive(t, q.done)
 	if err := json.Unmarshal(second.Bytes(), &res); err != nil || res.State != job.Finished {
 		t.Fatalf("the second start: %+v, %v: %s", res, err, second.String())
 	}
 	c.compare(res, recipe)
+
 	hosts, err := os.ReadFile(c.path("srun.hosts"))
 	for _, h := range []string{"127.0.0.2", "127.0.0.3", "127.0.0.4"} {
 		if err != nil || !strings.Contains(string(hosts), h) {
@@ -180,12 +198,7 @@ func TestLaunchInsideSlurm(t *testing.T) {
 	}
 }
 
-func (p *process) text() string {
-	b, _ := os.ReadFile(p.log)
-	return string(b)
-}
-
-// cacheDir returns the user's cache folder, which has the XLA plugin.
+// cacheDir returns the user's cache directory, which has the XLA plugin.
 func cacheDir(t testing.TB) string {
 	dir, err := os.UserCacheDir()
 	if err != nil {

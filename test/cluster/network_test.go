@@ -13,25 +13,30 @@ import (
 // kernels lack, it can treat each direction between two machines differently.
 type network struct {
 	mu    sync.Mutex
-	ports map[byte]*os.File // by the last byte of the machine's address
-	links map[[2]byte]link  // from, to; without an entry a link is perfect
-	pipes map[[2]byte]*pipe // of links that are or were slow: packets stay in order
+	ports map[byte]*os.File // TUN devices, by the last byte of the machine's address
+	links map[[2]byte]link  // links by sender and receiver; a link without an entry is perfect
+	pipes map[[2]byte]*pipe // queues of slow links; they outlast the fault, so that packets stay in order
 	done  chan struct{}
 }
 
-// link is how packets from one machine reach another.
+// link describes the quality of the connection from one machine to another.
 type link struct {
 	cut         bool
 	loss        float64 // probability that a packet is lost
 	delay       time.Duration
-	bytesPerSec float64 // 0: no limit
+	bytesPerSec float64 // bandwidth; 0 means no limit
 }
 
 // packetSize is the network's MTU. Large packets cost this process less time.
 const packetSize = 9000
 
 func newNetwork(t *testing.T) *network {
-	n := &network{ports: map[byte]*os.File{}, links: map[[2]byte]link{}, pipes: map[[2]byte]*pipe{}, done: make(chan struct{})}
+	n := &network{
+		ports: map[byte]*os.File{},
+		links: map[[2]byte]link{},
+		pipes: map[[2]byte]*pipe{},
+		done:  make(chan struct{}),
+	}
 	t.Cleanup(n.close)
 	return n
 }
@@ -39,18 +44,20 @@ func newNetwork(t *testing.T) *network {
 func (n *network) close() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	close(n.done)
 	for _, f := range n.ports {
 		f.Close()
 	}
 }
 
-// connect gives a namespace, or this process without one, an address in the network.
+// connect gives a namespace an address in the network. An empty namespace means that of this process.
 func (n *network) connect(namespace, device string, address byte) error {
 	f, err := openTUN(namespace, device)
 	if err != nil {
 		return err
 	}
+
 	in := func(args ...string) []string {
 		if namespace != "" {
 			return append([]string{"-n", namespace}, args...)
@@ -66,9 +73,11 @@ func (n *network) connect(namespace, device string, address byte) error {
 			return err
 		}
 	}
+
 	n.mu.Lock()
 	n.ports[address] = f
 	n.mu.Unlock()
+
 	go n.forward(address, f)
 	return nil
 }
@@ -81,13 +90,17 @@ func (n *network) forward(from byte, f *os.File) {
 		if err != nil {
 			return
 		}
-		if size < 20 || packet[0]>>4 != 4 { // RFC 791, section 3.1: the header, and its version
+
+		// An IPv4 header begins with the version, and its first 20 bytes end with the destination address
+		// (RFC 791, section 3.1).
+		if size < 20 || packet[0]>>4 != 4 {
 			continue
 		}
 		n.carry([2]byte{from, packet[19]}, packet[:size])
 	}
 }
 
+// carry drops, delays or delivers a packet. way holds its sender and its receiver.
 func (n *network) carry(way [2]byte, packet []byte) {
 	n.mu.Lock()
 	if card := [2]byte{anyone, way[1]}; n.pipes[card] != nil {
@@ -97,8 +110,10 @@ func (n *network) carry(way [2]byte, packet []byte) {
 	to := n.ports[way[1]]
 	slow := n.pipes[way]
 	n.mu.Unlock()
+
 	switch {
 	case to == nil || l.cut || rand.Float64() < l.loss:
+		// The packet is lost.
 	case slow != nil:
 		slow.send(packet, l)
 	default:
@@ -110,6 +125,7 @@ func (n *network) carry(way [2]byte, packet []byte) {
 func (n *network) set(from, to host, l link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	way := [2]byte{from.address(), to.address()}
 	n.links[way] = l
 	if isSlow := l.delay > 0 || l.bytesPerSec > 0; isSlow && n.pipes[way] == nil {
@@ -117,7 +133,7 @@ func (n *network) set(from, to host, l link) {
 	}
 }
 
-// anyone stands for all senders together.
+// anyone is the sender address of a link that all senders share.
 const anyone = 0
 
 // limitCard limits what a machine receives from all others together, like a network card.
@@ -166,6 +182,7 @@ func (p *pipe) deliver(to *os.File, done chan struct{}) {
 func (p *pipe) send(packet []byte, l link) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	if p.free.Before(now) {
 		p.free = now
@@ -173,11 +190,14 @@ func (p *pipe) send(packet []byte, l link) {
 	if p.free.Sub(now) > queueTime {
 		return
 	}
+
 	if l.bytesPerSec > 0 {
 		p.free = p.free.Add(time.Duration(float64(len(packet)) / l.bytesPerSec * float64(time.Second)))
 	}
+
 	select {
-	case p.queue <- delayed{packet, p.free.Add(l.delay)}:
-	default: // full
+	case p.queue <- delayed{packet: packet, due: p.free.Add(l.delay)}:
+	default:
+		// The queue is full, so the packet is lost.
 	}
 }

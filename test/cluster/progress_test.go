@@ -15,23 +15,23 @@ import (
 	"carillon/train/roster"
 )
 
-// progress watches alice's job, and measures the times without a step.
+// progress monitors alice's job, and measures the times without a step.
 type progress struct {
 	mu           sync.Mutex
-	status       api.Status // the last one
-	id           job.ID     // of the job that is watched
-	step         uint64     // it falls when the job goes back to a checkpoint
-	since        time.Time  // of the last step that was made
-	recent       string     // the faults since then
-	excused      bool       // no node can run a step
-	longest      time.Duration
-	longestAfter string
+	status       api.Status    // the latest status
+	id           job.ID        // the monitored job
+	step         uint64        // the current step, which decreases in a rollback
+	since        time.Time     // when the last step was made
+	recent       string        // the faults since the last step
+	excused      bool          // no node can run a step
+	longest      time.Duration // the longest time between two steps
+	longestAfter string        // the faults during that time
 }
 
-// pollInterval is the time between two questions for the status.
+// pollInterval is the time between two status requests.
 const pollInterval = 20 * time.Millisecond
 
-func watchProgress(c *cluster) *progress {
+func monitorProgress(c *cluster) *progress {
 	id, err := pki.Load(pki.FilesIn(c.path("alice")))
 	if err != nil {
 		c.t.Fatal(err)
@@ -40,28 +40,32 @@ func watchProgress(c *cluster) *progress {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	p := &progress{}
 	done := make(chan struct{})
 	ctx, stop := context.WithCancel(context.Background())
-	go func() { defer close(done); p.watch(ctx, user) }()
-	c.t.Cleanup(func() { stop(); testtool.Receive(c.t, done); user.Close() })
+
+	go func() {
+		defer close(done)
+		p.follow(ctx, user)
+	}()
+	c.t.Cleanup(func() {
+		stop()
+		testtool.Receive(c.t, done)
+		user.Close()
+	})
 	return p
 }
 
-func (p *progress) watch(ctx context.Context, user *client.Client) {
+func (p *progress) follow(ctx context.Context, user *client.Client) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+
 	for ctx.Err() == nil {
-		limited, cancel := context.WithTimeout(ctx, time.Second)
-		var s api.Status
-		id, err := user.Resolve(limited, "")
-		if err == nil {
-			s, err = user.Status(limited, id)
-		}
-		cancel()
-		if err == nil {
+		if s, err := currentStatus(ctx, user); err == nil {
 			p.see(s)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
@@ -69,10 +73,23 @@ func (p *progress) watch(ctx context.Context, user *client.Client) {
 	}
 }
 
+// currentStatus returns the status of the user's current job. It gives up after a second.
+func currentStatus(ctx context.Context, user *client.Client) (api.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+
+	id, err := user.Resolve(ctx, "")
+	if err != nil {
+		return api.Status{}, err
+	}
+	return user.Status(ctx, id)
+}
+
 // see records a status.
 func (p *progress) see(s api.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	now := time.Now()
 	p.status = s
 	switch {
@@ -81,7 +98,8 @@ func (p *progress) see(s api.Status) {
 		p.since = now
 	case s.Step > p.step:
 		if gap := now.Sub(p.since); gap > p.longest {
-			p.longest, p.longestAfter = gap, p.recent
+			p.longest = gap
+			p.longestAfter = p.recent
 		}
 		p.since = now
 		p.recent = ""
@@ -95,10 +113,11 @@ func (p *progress) last() api.Status {
 	return p.status
 }
 
-// standsStill returns how long ago the last step was made, and which faults struck since.
-func (p *progress) standsStill() (time.Duration, string) {
+// currentStall returns how long ago the last step was made, and which faults struck since.
+func (p *progress) currentStall() (time.Duration, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.excused || p.since.IsZero() {
 		return 0, ""
 	}
@@ -112,14 +131,16 @@ func (p *progress) note(what string) {
 	p.recent = strings.TrimPrefix(p.recent+"; "+what, "; ")
 }
 
-// excuse says that no step can be made from now on, or that there can be one again.
-func (p *progress) excuse(yes bool) {
+// excuse sets whether the job is allowed to stall, and restarts the measurement of the current stall.
+func (p *progress) excuse(excused bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.excused, p.since = yes, time.Now()
+
+	p.excused = excused
+	p.since = time.Now()
 }
 
-// trains says whether a machine is on the current roster.
+// trains reports whether a machine is on the current roster.
 func (p *progress) trains(name string) bool {
 	return slices.ContainsFunc(p.last().Roster.Members, func(m roster.Member) bool { return m.Name == name })
 }

@@ -12,23 +12,26 @@ import (
 	"carillon/cluster/api"
 )
 
-var trials = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
+var repetitions = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
 
-// TestRecovery measures how long the others need after a SIGKILL, for docs/cluster/fault-tolerance.md.
+// TestRecovery measures how long a cluster needs to recover from a SIGKILL, for docs/cluster/fault-tolerance.md.
 func TestRecovery(t *testing.T) {
-	if *trials == 0 {
+	if *repetitions == 0 {
 		t.Skip("with -trials only (make bench SUITE=recovery)")
 	}
+
 	c := startChaos(t)
 	c.submitEndless()
+
 	var next, elected []time.Duration
-	for range *trials {
-		next = append(next, c.killedNode())
-		elected = append(elected, c.killedLeader())
+	for range *repetitions {
+		next = append(next, c.timeNodeRecovery())
+		elected = append(elected, c.timeElection())
 	}
 	if g := c.last().Generation; g > 0 {
 		t.Errorf("the job went back to a checkpoint %d times", g)
 	}
+
 	report(t, "SIGKILL of a node: until the others' next step, beyond the step's own time", next)
 	report(t, "SIGKILL of the leader: until another coordinator leads", elected)
 }
@@ -36,7 +39,9 @@ func TestRecovery(t *testing.T) {
 // submitEndless submits a LoRA job that does not end.
 func (c *chaos) submitEndless() {
 	command := []string{c.bin, "submit", "--wait", "--name", "endless", "--out", c.path("endless")}
-	c.job = c.runLocal("endless", new(bytes.Buffer), append(append(command, c.recipe("lora")...), "--set", "max_steps=1000000")...)
+	command = append(command, c.recipe("lora")...)
+	command = append(command, "--set", "max_steps=1000000")
+	c.job = c.runLocal("endless", new(bytes.Buffer), command...)
 }
 
 func report(t *testing.T, what string, all []time.Duration) {
@@ -47,20 +52,26 @@ func report(t *testing.T, what string, all []time.Duration) {
 // awaitHealthy waits until all machines train or vote, and returns the status.
 func (c *chaos) awaitHealthy() api.Status {
 	c.await("all machines", func() bool {
-		return !slices.ContainsFunc(names(nodeNames), func(name string) bool { return !c.trains(name) }) && leaderOf(c) != nil
+		for _, name := range names(nodeNames) {
+			if !c.trains(name) {
+				return false
+			}
+		}
+		return leaderOf(c) != nil
 	})
 	return c.last()
 }
 
-// poll waits until ok accepts a status, and looks at each.
+// poll calls ok with the latest status at every pollInterval, until ok returns true.
 func (c *chaos) poll(what string, ok func(api.Status) bool) {
 	c.awaitEvery(pollInterval, what, func() bool { return ok(c.last()) })
 }
 
-// killedNode kills a node, and returns how much later than usual the others make the next step.
-func (c *chaos) killedNode() time.Duration {
+// timeNodeRecovery kills a node, and returns how much later than usual the others make the next step.
+func (c *chaos) timeNodeRecovery() time.Duration {
 	before := c.awaitHealthy()
 	name := names(nodeNames)[c.random.IntN(5)]
+
 	began := time.Now()
 	end := kill(c, []string{name})
 	var after api.Status
@@ -69,18 +80,22 @@ func (c *chaos) killedNode() time.Duration {
 		return s.Record != nil && before.Roster.Number.Less(s.Record.Roster)
 	})
 	took := time.Since(began)
+
 	end()
 	return max(0, took-seconds(after.Record.Seconds))
 }
 
-// killedLeader kills the leader, and returns the time until another one answers.
-func (c *chaos) killedLeader() time.Duration {
+// timeElection kills the leader, and returns the time until another one answers.
+func (c *chaos) timeElection() time.Duration {
 	old := c.awaitHealthy().Leader.ID
+
 	began := time.Now()
 	end := kill(c, []string{old})
 	c.poll("another leader", func(s api.Status) bool { return s.Leader.ID != old })
-	defer end()
-	return time.Since(began)
+	took := time.Since(began)
+
+	end()
+	return took
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -95,11 +110,14 @@ const minShare = 0.8
 // TestRandomKills measures how many of its steps a cluster of four machines makes although one of
 // them is killed again and again, and started at once, for docs/cluster/fault-tolerance.md.
 func TestRandomKills(t *testing.T) {
-	if *trials == 0 {
+	if *repetitions == 0 {
 		t.Skip("with -trials only (make bench SUITE=recovery)")
 	}
+
 	c := startChaos(t)
 	c.submitEndless()
+
+	// Measure the usual time of a step on four machines, and on three.
 	c.running["n5"].signal(syscall.SIGTERM)
 	usual := map[int]time.Duration{4: mean(c.steadySteps(4, 200))}
 	c.running["n4"].kill()
@@ -110,23 +128,30 @@ func TestRandomKills(t *testing.T) {
 	began := time.Now()
 	made := time.Duration(0)
 	last := c.last().Record.Step
-	for n := range *trials {
-		kill(c, names(nodeNames)[c.random.IntN(4):][:1])()
+	for n := range *repetitions {
+		victim := names(nodeNames)[c.random.IntN(4)]
+		restart := kill(c, []string{victim})
+		restart()
+
 		c.poll("the next kill", func(s api.Status) bool {
 			made += time.Duration(s.Record.Step-last) * usual[s.Record.Nodes]
 			last = s.Record.Step
 			return time.Since(began) > time.Duration(n+1)*killInterval
 		})
 	}
+
 	share := made.Seconds() / time.Since(began).Seconds()
-	t.Logf("%d kills, one every %v: %.1f %% of the steps that the machines make without them (%v)", *trials, killInterval, 100*share, usual)
+	t.Logf("%d kills, one every %v: %.1f %% of the steps that the machines make without them (%v)",
+		*repetitions, killInterval, 100*share, usual)
 	if share < minShare {
 		t.Errorf("the machines made %.1f %% of their usual steps, want at least %.0f %%", 100*share, 100*minShare)
 	}
 	if g := c.last().Generation; g > 0 {
 		t.Errorf("the job went back to a checkpoint %d times", g)
 	}
-	c.steadySteps(4, 1) // every killed machine has joined again
+
+	// Every killed machine must have joined again.
+	c.steadySteps(4, 1)
 }
 
 func mean(all []time.Duration) (sum time.Duration) {

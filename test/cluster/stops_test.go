@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"slices"
 	"syscall"
 	"time"
+
+	"carillon/cluster/api"
 )
 
 // This file has the faults that stop a job. Each must save the steps that were finished before it.
@@ -10,7 +13,8 @@ import (
 // allHealthy returns all nodes, if no machine has a fault, and the job is far from its end.
 func allHealthy(c *chaos) []string {
 	now := c.last()
-	if len(c.active) > 0 || now.Step == 0 || now.Step+50 > now.Steps || !c.allVote() {
+	isMidway := now.Step > 0 && now.Step+50 <= now.Steps
+	if len(c.active) > 0 || !isMidway || !c.allVote() {
 		return nil
 	}
 	return names(nodeNames)
@@ -22,6 +26,7 @@ func takeAway(c *chaos, machines []string) func() {
 		for _, name := range machines {
 			c.running[name].signal(syscall.SIGTERM)
 		}
+
 		for _, name := range machines {
 			if p := c.running[name]; !p.ended(stopTime) {
 				c.t.Errorf("%s has not left within %v of SIGTERM; %s; the leader reports %+v",
@@ -29,10 +34,11 @@ func takeAway(c *chaos, machines []string) func() {
 			}
 		}
 	})
+
 	return killAll(c, machines)
 }
 
-// stopTime is the time that Google's and Azure's notices give.
+// stopTime is the length of a spot notice on Google Cloud and Azure.
 const stopTime = 30 * time.Second
 
 // cancelAndResume cancels the job, and submits it again.
@@ -43,21 +49,23 @@ func cancelAndResume(c *chaos, _ []string) func() {
 			c.t.Errorf("%v after cancel, submit --wait has ended with %v; want exit status 3", stopTime, c.job.cmd.ProcessState)
 		}
 	})
+
 	c.submit("--resume")
 	c.excuse(false)
 	return func() {}
 }
 
-// checkSaved checks that stop saves the steps that are finished now. It leaves the job excused.
+// checkSaved checks that stop saves all finished steps. Afterwards the job may stall, until excuse(false).
 func (c *chaos) checkSaved(stop func()) {
 	c.excuse(true)
 	before := c.cluster.status()
 	stop()
-	isHeld := false // after all nodes were killed, none has the steps until it has read a checkpoint, which may be damaged
-	for _, n := range before.Nodes {
-		isHeld = isHeld || n.Rank >= 0 && n.PID != 0 && n.Step > 0 && n.Silent < 1
-	}
-	if now := c.cluster.status(); isHeld && now.SavedStep < before.Step {
+
+	// After all nodes were killed, none has the finished steps until it has read a checkpoint, which may be damaged.
+	memberHadState := slices.ContainsFunc(before.Nodes, func(n api.NodeStatus) bool {
+		return n.Rank >= 0 && n.PID != 0 && n.Step > 0 && n.Silent < 1
+	})
+	if now := c.cluster.status(); memberHadState && now.SavedStep < before.Step {
 		c.t.Errorf("step %d was finished, and step %d is saved: %+v", before.Step, now.SavedStep, now)
 	}
 }

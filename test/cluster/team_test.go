@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,12 +11,11 @@ import (
 	"time"
 
 	"carillon/checkpoint"
-	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/run"
 )
 
-// submission is a carillon submit --wait.
+// submission is a process that runs carillon submit --wait.
 type submission struct {
 	*process
 	out    bytes.Buffer
@@ -38,7 +36,9 @@ func (c *chaos) checkResult(s *submission) {
 		c.t.Fatalf("%s has no result:\n%s", s.name, c.carillon("jobs", "list"))
 	}
 	c.t.Logf("%s: %d steps, %d rosters", res.Job, res.Steps, len(res.Rosters))
-	c.compareSteps(res, c.compare(res, append(s.recipe, "--backend", c.backend)))
+
+	alone := c.compare(res, append(s.recipe, "--backend", c.backend))
+	c.compareSteps(res, alone)
 }
 
 // awaitOutput repeats a command until its output or its error matches, and returns that text.
@@ -46,10 +46,9 @@ func (c *cluster) awaitOutput(pattern string, args ...string) string {
 	c.t.Helper()
 	var out []byte
 	defer func() { c.t.Logf("%s:\n%s", args[0], lastLines(string(out), 8)) }()
+
 	c.awaitEvery(500*time.Millisecond, pattern, func() bool {
-		cmd := testtool.Command(c.t, c.bin, args...)
-		cmd.Env = append(os.Environ(), c.env...)
-		out, _ = cmd.CombinedOutput()
+		out, _ = c.command(args...).CombinedOutput()
 		return regexp.MustCompile(pattern).Match(out)
 	})
 	return string(out)
@@ -60,15 +59,19 @@ func TestATeamSharesFourMachines(t *testing.T) {
 	if !*full {
 		t.Skip("with -cluster only (make e2e SUITE=cluster)")
 	}
+
 	c := &chaos{cluster: start(t), backend: backend.Go}
 	c.devices = []string{"--devices", c.backend}
 	c.makeRecipe(manyPositions)
+
+	// The CPU limit makes the jobs last long enough on a fast machine, too.
 	for _, name := range names("n1,n2,n3,n4") {
 		h := c.hosts[name]
-		h.limitProcessor(t, nodeShare) // so that the jobs last on a fast machine, too
+		h.limitProcessor(t, nodeShare)
 		c.hosts[name] = h
 		c.startNode(name)
 	}
+
 	bob := "--tls=" + c.path("bob")
 	ops := "--tls=" + c.path("ops")
 	jobs := []*submission{
@@ -79,31 +82,38 @@ func TestATeamSharesFourMachines(t *testing.T) {
 	c.awaitOutput(`(.* held .*\n){3}`, "jobs", "list")
 	c.carillon("jobs", "update", "urgent", "--priority", "5", ops)
 	c.awaitOutput("belongs to alice", "jobs", "cancel", "tune@alice", bob)
+
+	// The two users get two machines each, until the urgent job takes three.
 	c.carillon("jobs", "release", "tune")
 	c.carillon("jobs", "release", "tune", bob)
 	c.awaitOutput(`(?s)(running +saved [1-9]\d* of \d+ steps +2 nodes.*){2}`, "jobs", "list")
 	c.carillon("jobs", "release", "urgent", ops)
 	c.awaitOutput(`priority 5 +running .* 3 nodes`, "jobs", "list")
+
+	// Kill the leader, and then a machine of the urgent job.
 	var leader string
 	c.await("a leader", func() bool {
 		leader = c.cluster.status().Leader.ID
 		return leader != ""
 	})
 	c.running[leader].kill()
+
 	nodes := c.awaitOutput(`(?s)(working +urgent@ops.*){3}`, "cluster", "nodes", "list")
 	victim := regexp.MustCompile(`(?m)^(n\d) .* urgent@ops`).FindStringSubmatch(nodes)[1]
 	c.running[victim].kill()
 	c.awaitOutput(fmt.Sprintf("machine %s was lost.*\n%[1]s: ", victim), "jobs", "logs", "urgent@ops")
 	c.startNode(victim)
+
 	told := ""
 	for _, s := range jobs {
 		c.checkResult(s)
-		text, _ := os.ReadFile(s.log)
-		told += string(text)
+		told += s.text()
 	}
 	if !strings.Contains(told, "the job is waiting: it is held") || !strings.Contains(told, "the job has no machines any more") {
 		t.Errorf("the users were not told why their jobs waited:\n%s", told)
 	}
+
+	// Bob may not restore alice's checkpoint, and the history records who did what.
 	restore := []string{"checkpoints", "restore", checkpoint.Name(0, 150), "--store", c.store, "--job"}
 	c.awaitOutput("belongs to alice", append(restore, "tune@alice", bob)...)
 	c.carillon(append(restore, "tune")...)
@@ -111,15 +121,20 @@ func TestATeamSharesFourMachines(t *testing.T) {
 	c.awaitOutput(`release\n.*alice +tune@alice +restore\n.*ops +- +drain n1\n$`, "jobs", "history")
 }
 
-// shareWithBob lets one job of bob's after another take a machine from alice's, by fair share or by priority. Some faults
-// need all machines in her job, so there are pauses.
+// shareWithBob submits one job after another as bob. Each takes a machine from alice's job, by fair share or by
+// priority. There are pauses between them, because some faults need all machines in alice's job.
 func (c *chaos) shareWithBob() {
-	switch n := len(c.bobs); {
-	case c.bobsMachines() > 0:
+	if c.bobsMachines() > 0 {
 		c.bobRan = time.Now()
-	case (n < 2 || c.goesOn()) && c.last().Step > 0 && !c.awaitsDeviceFaults() && time.Since(c.bobRan) > 10*time.Second:
-		c.bobs = append(c.bobs, c.submitAs("bob", fmt.Sprint("chaos", n+1), 80, "--priority", fmt.Sprint(n%2),
-			"--set", "nodes=1", "--set", "max_nodes=1"))
+		return
+	}
+
+	n := len(c.bobs)
+	wantsMore := n < 2 || c.goesOn()
+	aliceCanShare := c.last().Step > 0 && !c.awaitsDeviceFaults()
+	if wantsMore && aliceCanShare && time.Since(c.bobRan) > 10*time.Second {
+		s := c.submitAs("bob", fmt.Sprint("chaos", n+1), 80, "--priority", fmt.Sprint(n%2), "--set", "nodes=1", "--set", "max_nodes=1")
+		c.bobs = append(c.bobs, s)
 	}
 }
 

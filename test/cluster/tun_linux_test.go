@@ -8,26 +8,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openTUN creates a network interface in a namespace, or here without one, and returns
-// the file from which its packets are read and to which they are written (Linux,
-// Documentation/networking/tuntap.rst).
+// openTUN creates a network interface in a namespace, or in that of this process if the namespace is empty. It
+// returns the file for reading and writing the interface's packets (Linux, Documentation/networking/tuntap.rst).
 func openTUN(namespace, name string) (*os.File, error) {
 	type result struct {
 		f   *os.File
 		err error
 	}
+
 	opened := make(chan result)
 	go func() {
 		if namespace != "" {
-			runtime.LockOSThread() // and never unlocked, so that nothing else runs in the namespace
+			// The thread is never unlocked, so that no other goroutine runs in the namespace.
+			runtime.LockOSThread()
 			if err := enter(namespace); err != nil {
-				opened <- result{nil, err}
+				opened <- result{err: err}
 				return
 			}
 		}
+
 		f, err := createTUN(name)
-		opened <- result{f, err}
+		opened <- result{f: f, err: err}
 	}()
+
 	r := <-opened
 	return r.f, r.err
 }
@@ -46,14 +49,21 @@ func createTUN(name string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("/dev/net/tun: %w", err)
 	}
-	request, err := unix.NewIfreq(name)
-	if err == nil {
-		request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
-	}
-	if err != nil {
+
+	if err := attachTUN(fd, name); err != nil {
 		unix.Close(fd)
 		return nil, fmt.Errorf("network interface %s: %w", name, err)
 	}
 	return os.NewFile(uintptr(fd), name), nil
+}
+
+// attachTUN binds an open /dev/net/tun to a new interface with the given name.
+func attachTUN(fd int, name string) error {
+	request, err := unix.NewIfreq(name)
+	if err != nil {
+		return err
+	}
+
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	return unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
 }

@@ -21,13 +21,13 @@ var (
 // root is the module's root.
 const root = "../.."
 
-// mutant is the program without one rule.
+// mutant is a change to the program that switches off one rule of the protocol.
 type mutant struct {
-	rule     string // the anchor of its heading in cluster/PROTOCOL.md
-	change   string
-	file     string
-	old, new string   // the file has old exactly once
-	caughtBy []string // "PACKAGE TEST"; each of them must fail
+	rule     string   // the anchor of the rule's heading in cluster/PROTOCOL.md
+	change   string   // a description for README.md
+	file     string   // the changed file, relative to root
+	old, new string   // new replaces old, which must occur exactly once in the file
+	caughtBy []string // the tests that must fail, each as "PACKAGE TEST"
 }
 
 // source returns the mutant's version of its file.
@@ -41,21 +41,26 @@ func (m mutant) source(t *testing.T) string {
 
 // overlay writes the mutant, and returns the file for go test -overlay.
 func (m mutant) overlay(t *testing.T) string {
-	dir := t.TempDir()
 	original, err := filepath.Abs(filepath.Join(root, m.file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	list, _ := json.Marshal(map[string]any{"Replace": map[string]string{original: filepath.Join(dir, "mutant.go")}})
-	for name, text := range map[string]string{"mutant.go": m.source(t), "overlay.json": string(list)} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+
+	dir := t.TempDir()
+	write := func(name string, data []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, data, 0o644); err != nil {
 			t.Fatal(err)
 		}
+		return path
 	}
-	return filepath.Join(dir, "overlay.json")
+
+	mutated := write("mutant.go", []byte(m.source(t)))
+	list, _ := json.Marshal(map[string]any{"Replace": map[string]string{original: mutated}})
+	return write("overlay.json", list)
 }
 
-// Without -mutants it only checks that each mutant still fits the code.
+// Without -mutants, this test only checks that each mutant still matches the code.
 func TestMutants(t *testing.T) {
 	for _, m := range mutants {
 		t.Run(m.rule+": "+m.change, func(t *testing.T) {
@@ -69,16 +74,18 @@ func TestMutants(t *testing.T) {
 	}
 }
 
-// mustFail runs a test on a mutant. Neither an error of the compiler nor a timeout counts.
+// mustFail checks that a test fails on a mutant. Neither a compile error nor a timeout counts as a failure.
 func mustFail(t *testing.T, overlay, test string) {
 	pkg, name, _ := strings.Cut(test, " ")
 	cmd := testtool.Command(t, "go", "test", "-overlay", overlay, "-vet=off", "-count=1", "-failfast", "-timeout=5m", "-run", "^"+name+"$",
 		"./"+pkg)
 	if test == lives {
-		cmd.Args = append(cmd.Args, "-lives=1500") // some faults are rare; it ends at the first failure
+		// Some faults are rare, so run many lives. The test stops at the first failure.
+		cmd.Args = append(cmd.Args, "-lives=1500")
 	}
 	cmd.Dir = root
 	cmd.Env = append(cmd.Environ(), testtool.LongEnv+"=1")
+
 	if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- FAIL: "+name) {
 		t.Errorf("the mutant survives %s:\n%.2000s", test, out)
 	}
@@ -91,6 +98,7 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 	if !found {
 		t.Fatalf("cluster/PROTOCOL.md has no rules for rosters (%v)", err)
 	}
+
 	toAnchor := strings.NewReplacer(" ", "-", ":", "", ",", "")
 	for line := range strings.Lines(rules) {
 		heading, isRule := strings.CutPrefix(strings.TrimSpace(line), "### ")
@@ -113,15 +121,24 @@ func TestThePageListsTheMutants(t *testing.T) {
 		table += fmt.Sprintf("| [%s](%s#%s) | %s | %s |\n",
 			strings.ReplaceAll(m.rule, "-", " "), "../../cluster/PROTOCOL.md", m.rule, m.change, strings.Join(tests, ", "))
 	}
+
 	path := "README.md"
 	page, err := os.ReadFile(path)
-	before, _, _ := strings.Cut(string(page), tableHead) // the table ends the page
-	if err == nil && *update {
-		err = os.WriteFile(path, []byte(before+table), 0o644)
-	} else if string(page) != before+table {
-		t.Error("test/mutants/README.md is out of date; run: go test ./test/mutants -update")
-	}
 	if err != nil {
 		t.Fatal(err)
+	}
+
+	// The table is the last part of the page.
+	before, _, _ := strings.Cut(string(page), tableHead)
+	want := before + table
+
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	if string(page) != want {
+		t.Error("test/mutants/README.md is out of date; run: go test ./test/mutants -update")
 	}
 }
