@@ -70,16 +70,13 @@ func (l LoRA) Trains(name string) (string, bool) {
 func (LoRA) TrainsApart() {}
 
 // trainsWhole reports whether a parameter belongs to a module that is fully trained: one
-// of modules_to_save or a classifier's head. Like PEFT it compares the end of the
-// module's path.
+// of modules_to_save or a classifier's head.
 func (l LoRA) trainsWhole(name string) bool {
-	for i, c := range name {
-		if c == '.' && slices.ContainsFunc(l.ModulesToSave, func(m string) bool { return strings.HasSuffix(name[:i], m) }) {
-			return true
-		}
-	}
-	return InHead(name)
+	return InHead(name) || slices.ContainsFunc(l.ModulesToSave, func(m string) bool { return inModule(name, m) })
 }
+
+// inModule reports whether a parameter belongs to a module. Like PEFT, it compares the end of the module's path.
+func inModule(name, module string) bool { return strings.Contains(name, module+".") }
 
 // TrainsBias returns true for the biases that the setting Bias selects.
 func (l LoRA) TrainsBias(path string) (string, bool) {
@@ -122,14 +119,19 @@ func (l LoRA) Check(modules, parameters []string) error {
 
 // checkSaved refuses modules_to_save without parameters.
 func (l LoRA) checkSaved(modules, parameters []string) error {
+	// A classifier that PEFT has saved may name the head modules of other families, and must still load.
+	if !l.refuseUnmatched && slices.ContainsFunc(parameters, InHead) {
+		return nil
+	}
+
 	// A tied output layer is a module without a parameter of its own, so give every module a weight.
 	for _, path := range modules {
 		parameters = append(parameters, path+".weight")
 	}
 
 	for _, m := range l.ModulesToSave {
-		one := LoRA{LoRA: job.LoRA{ModulesToSave: []string{m}}}
-		if !slices.Contains(HeadModules, m) && !slices.ContainsFunc(parameters, one.trainsWhole) {
+		isSaved := func(name string) bool { return inModule(name, m) }
+		if !slices.Contains(HeadModules, m) && !slices.ContainsFunc(parameters, isSaved) {
 			return fmt.Errorf("lora.modules_to_save: the model has no module %q with parameters of its own; it has %q",
 				m, byDistance(m, moduleNames(parameters)))
 		}

@@ -243,3 +243,21 @@ func TestModulesTrainedWholeAreNamedAsInPEFT(t *testing.T) {
 		}
 	}
 }
+
+func TestAClassifierRefusesAMisspelledModuleToSave(t *testing.T) {
+	parameters := []string{"bert.pooler.dense.weight", "classifier.weight"}
+	for _, tt := range []struct {
+		module              string
+		fromRecipe, refused bool
+	}{
+		{"pooler", true, false},
+		{"score", true, false},
+		{"poler", true, true},
+		{"poler", false, false},
+	} {
+		l := LoRA{LoRA: job.LoRA{ModulesToSave: []string{tt.module}}, refuseUnmatched: tt.fromRecipe}
+		if err := l.checkSaved(nil, parameters); (err != nil) != tt.refused {
+			t.Errorf("%+v: got the error %v", tt, err)
+		}
+	}
+}
