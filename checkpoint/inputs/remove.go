@@ -14,7 +14,10 @@ import (
 func RemoveJob(ctx context.Context, store objstore.Store, id job.ID) error {
 	var keys []string
 	err := store.List(ctx, string(id)+"/", func(key string) error {
-		keys = append(keys, key)
+		// A job that is named "models", "shards" or "inits" shares its directory with the inputs of all jobs.
+		if !inputKey.MatchString(key) {
+			keys = append(keys, key)
+		}
 		return nil
 	})
 	if err != nil {
