@@ -242,7 +242,7 @@ type Tuning struct {
 	// trained.
 	UnfrozenParameters []string `json:"unfrozen_parameters,omitempty"`
 	// LayerLRDecay is the layer-wise learning rate decay of method full, in (0, 1]: each layer's learning rate is this
-	// factor times the rate of the layer above.
+	// factor times the rate of the layer above. Frozen layers above the highest trained one do not count.
 	LayerLRDecay float64 `json:"layer_lr_decay"`
 }
 

@@ -15,7 +15,8 @@ import (
 // With a layer decay the learning rate shrinks by that factor from each layer to the one
 // below it (Howard and Ruder, 2018, https://arxiv.org/abs/1801.06146, section 3.2): of L
 // layers, numbered from 0, layer i has decay^(L-i) times the rate, the embeddings
-// decay^(L+1) times, and parameters after the layers the full rate.
+// decay^(L+1) times, and parameters after the layers the full rate. L counts the layers up to
+// the highest trained one.
 type Full struct {
 	unfrozen []*expression // patterns of the parameters to train; nil trains all
 	decay    float64       // layer-wise learning rate decay; 0 and 1 disable it
