@@ -161,7 +161,9 @@ func RecordExport(dir, sha256 string) error {
 		r.Scores = nil
 		r.Samples = nil
 		r.Mistakes = nil
+		r.Forgetting = nil
 		r.Advice = nil
+		r.BaselineAdvice = nil
 		r.Files.Predictions = ""
 	}
 	return r.Save()
