@@ -85,8 +85,11 @@ var (
 	ErrNoCoordinators = errors.New("no coordinators are known")
 )
 
-// pidFile is the file in the agent's directory with its process id.
-const pidFile = "node.pid"
+// These files are in the agent's directory.
+const (
+	pidFile  = "node.pid" // the agent's process id
+	lockFile = "lock"     // locked while the agent runs
+)
 
 // Run offers the machine to the cluster until the machine has left. It leaves when a reason arrives on leave,
 // when the cloud announces an interruption, or when a user drains it.
@@ -142,7 +145,7 @@ func (a *agent) lock() (unlock func(), err error) {
 		return nil, err
 	}
 
-	l := flock.New(filepath.Join(a.cfg.Dir, "lock"))
+	l := flock.New(filepath.Join(a.cfg.Dir, lockFile))
 	locked, err := l.TryLock()
 	if err != nil {
 		return nil, err

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/gofrs/flock"
 )
 
 // Drain tells the agent that uses dir on this machine to leave, and waits until it has ended. Drain has no time
@@ -22,6 +24,16 @@ func Drain(ctx context.Context, dir string) error {
 	}
 	if err != nil {
 		return err
+	}
+
+	// An agent that was killed leaves its PID file behind, and the id may now belong to another process.
+	lock := flock.New(filepath.Join(dir, lockFile))
+	isStale, err := lock.TryRLock()
+	if err != nil {
+		return err
+	}
+	if isStale {
+		return lock.Unlock()
 	}
 
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
