@@ -87,6 +87,9 @@ func (b CertBundle) SaveRenewed(dir string) error {
 	if err != nil {
 		return fmt.Errorf("certificate from the coordinator: %w", err)
 	}
+	if _, err := parseCerts(b.Cert); err != nil {
+		return fmt.Errorf("certificate from the coordinator: %w", err)
+	}
 
 	for _, c := range trusted {
 		if !slices.ContainsFunc(received, c.Equal) {

@@ -3,6 +3,7 @@ package pki
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -190,4 +191,18 @@ func TestPermanentTokens(t *testing.T) {
 	if token, err := i.Check(text); err != nil || token.Uses != 0 {
 		t.Errorf("after years: %+v, %v", token, err)
 	}
+}
+
+func TestADamagedRenewalKeepsTheCertificate(t *testing.T) {
+	_, dir := newCluster(t).node("n1", 0)
+	otherCA, err := os.ReadFile(newCluster(t).c1.files.CA)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	bundle := CertBundle{CA: otherCA, Cert: []byte("damaged")}
+	expect(t, "the renewal", bundle.SaveRenewed(dir), "no certificate found")
+
+	_, err = readCerts(filepath.Join(dir, CertFile))
+	expect(t, "the stored certificate", err, "")
 }
