@@ -70,9 +70,7 @@ var goNames = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64", " ", "/
 
 // choose returns the program for a host, given the output of `uname -sm` there.
 func (all programs) choose(h Host, uname string) (program, error) {
-	// A login script may have printed other lines first.
-	lastLine := uname[strings.LastIndexByte(uname, '\n')+1:]
-	platform := goNames.Replace(strings.ToLower(lastLine))
+	platform := goNames.Replace(strings.ToLower(lastLine(uname)))
 
 	var have []string
 	for _, p := range all {
@@ -83,6 +81,9 @@ func (all programs) choose(h Host, uname string) (program, error) {
 	}
 	return program{}, fmt.Errorf("host %s is %s, and %w, only for %s", h.Name, platform, ErrNoProgram, english.WordSeries(have, "and"))
 }
+
+// lastLine returns the last line of a script's output. A login script may have printed other lines first.
+func lastLine(output string) string { return output[strings.LastIndexByte(output, '\n')+1:] }
 
 // ErrNoProgram is in the chain of the error for a host of another platform.
 var ErrNoProgram = errors.New("there is no program for it")
@@ -106,7 +107,7 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs) (strin
 	if err != nil {
 		return "", err
 	}
-	if have == p.sha256 {
+	if lastLine(have) == p.sha256 {
 		return p.remotePath(), nil
 	}
 

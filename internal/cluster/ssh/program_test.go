@@ -30,3 +30,22 @@ func TestAProgramTellsItsPlatform(t *testing.T) {
 		t.Errorf("error %v, want one that names the file", err)
 	}
 }
+
+// greetingHost is a Runner whose login script prints a line. The host has a program with the given hash.
+type greetingHost struct{ sha256 string }
+
+func (g greetingHost) Command(_ Host, script string) []string {
+	if strings.HasPrefix(script, "uname") {
+		return []string{"echo", "Welcome!\nLinux x86_64"}
+	}
+	return []string{"echo", "Welcome!\n" + g.sha256}
+}
+
+func TestAnInstalledProgramIsFoundDespiteALoginScript(t *testing.T) {
+	p := program{platform: "linux/amd64", sha256: strings.Repeat("a", 64)}
+	c := Config{Runner: greetingHost{p.sha256}, Note: func(text string) { t.Errorf("unexpected note: %s", text) }}
+
+	if path, err := c.installProgram(t.Context(), Host{}, programs{p}); err != nil || path != p.remotePath() {
+		t.Errorf("got %q, %v; want %q", path, err, p.remotePath())
+	}
+}
