@@ -198,11 +198,20 @@ func permissions(self string, publish, subscribe []string) *server.Permissions {
 // inboxPrefix returns the prefix of the subjects on which a client receives answers.
 func inboxPrefix(self string) string { return "_INBOX." + self }
 
+// inboxOwner returns the id of the node whose inbox has the given subject.
+func inboxOwner(subject string) job.NodeID {
+	id, _, _ := strings.Cut(strings.TrimPrefix(subject, inboxPrefix("")), ".")
+	return job.NodeID(id)
+}
+
+// misdirected describes refused requests whose reply subject is not in the sender's inbox.
+const misdirected = "requests whose answer would go to another process"
+
 // respond answers a message, but only if the answer goes to the sender's own inbox. NATS
 // permissions do not restrict reply subjects.
 func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 	if !strings.HasPrefix(m.Reply, inboxPrefix(from)) || strings.ContainsAny(m.Reply, "*>") {
-		a.refusals.add("requests whose answer would go to another process", from)
+		a.refusals.add(misdirected, from)
 		return
 	}
 	_ = m.Respond(answer) // If the answer is lost, the sender tries again.

@@ -528,3 +528,19 @@ func TestAnonymousClientsAreLimited(t *testing.T) {
 		return err == nil
 	})
 }
+
+func TestARenewalIsNotSentToAMachineWithALongerName(t *testing.T) {
+	t.Parallel()
+	a := pkitest.New(t)
+	h := serveTLS(t, a, false)
+	attacker, err := rogue(t, a.Identity(t, "node/gpu"), h.Addr(), "gpu-e")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	refused := h.Refused()
+	if err := attacker.PublishRequest(renewSubject("gpu"), inboxPrefix("gpu-2-a")+".1", nil); err != nil {
+		t.Fatal(err)
+	}
+	testtool.Until(t, "a refusal", func() bool { return h.Refused() > refused })
+}

@@ -216,7 +216,15 @@ func (h *Hub) HandleRenew(fn func(machine string, payload []byte) ([]byte, error
 	sender := func(subject string) string { return subject[prefix:] }
 	h.handlers.answer(h.nc, renewSubject("*"), sender, func(m *nats.Msg) {
 		machine := sender(m.Subject)
-		h.auth.respond(m, machine+"-", encodeReply(fn(machine, m.Data)))
+
+		// The whole name is compared, because the ids of machine gpu-2 begin like those of machine gpu.
+		owner := inboxOwner(m.Reply)
+		if owner.Name() != machine {
+			h.auth.refusals.add(misdirected, machine)
+			return
+		}
+
+		h.auth.respond(m, string(owner)+".", encodeReply(fn(machine, m.Data)))
 	})
 }
 
