@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 
@@ -182,7 +183,7 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 			UploadMode string `json:"uploadMode"`
 		} `json:"files"`
 	}
-	address := fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, r.Revision)
+	address := fmt.Sprintf("%s/api/%s/%s/preupload/%s", c.Endpoint, r.Kind, r.ID, url.PathEscape(r.Revision))
 	if err := c.post(ctx, address, map[string]any{"files": all}, &answer, nil); err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)
 	}
@@ -234,7 +235,7 @@ func (c Client) commit(ctx context.Context, r Repo, files []*upload, message str
 		return err
 	}
 
-	address := fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, r.Revision)
+	address := fmt.Sprintf("%s/api/%s/%s/commit/%s", c.Endpoint, r.Kind, r.ID, url.PathEscape(r.Revision))
 	resp, err := c.do(ctx, http.MethodPost, address, body.Bytes(), http.Header{"Content-Type": {"application/x-ndjson"}})
 	if err != nil {
 		return fmt.Errorf("publish %s: %w", r.ID, err)

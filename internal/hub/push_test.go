@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"carillon/internal/hub"
@@ -107,5 +108,21 @@ func TestPushSendsNothingUnlessTheRepositoryIsPrivate(t *testing.T) {
 		if _, err := hub.New(io.Discard).Push(t.Context(), ring, dir, nil, false, "ring"); err != nil {
 			t.Errorf("%s, in public: %v", tt.name, err)
 		}
+	}
+}
+
+func TestPushEscapesTheRevision(t *testing.T) {
+	var escaped atomic.Int32
+	startWithAccount(t).Answer(func(_ http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.EscapedPath(), "/refs%2Fpr%2F1") {
+			escaped.Add(1)
+		}
+	})
+
+	repo := ring
+	repo.Revision = "refs/pr/1"
+	_, err := hub.New(io.Discard).Push(t.Context(), repo, dirWith(t, named("words.json")), nil, true, "ring")
+	if err != nil || escaped.Load() != 2 {
+		t.Errorf("%d requests have the escaped revision, error %v; want the preupload and the commit", escaped.Load(), err)
 	}
 }
