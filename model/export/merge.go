@@ -296,8 +296,8 @@ func dtypeName(infos []safetensors.Info) string {
 	}
 
 	most := "float32"
-	for name, t := range dtypes {
-		if name != "" && sizes[t] > sizes[dtypes[most]] {
+	for _, name := range slices.Sorted(maps.Keys(dtypes)) {
+		if name != "" && sizes[dtypes[name]] > sizes[dtypes[most]] {
 			most = name
 		}
 	}

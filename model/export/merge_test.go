@@ -269,3 +269,12 @@ func mergeFully(dir, baseDir, adapterDir string) (sum string, err error) {
 	out, err := MergeScaled(dir, baseDir, adapterDir, 1, MergeOptions{})
 	return out.SHA256, err
 }
+
+func TestEquallyCommonTypesAlwaysGiveTheSameName(t *testing.T) {
+	infos := []safetensors.Info{{DType: safetensors.F16, Shape: []int{2}}, {DType: safetensors.BF16, Shape: []int{2}}}
+	for range 100 {
+		if got := dtypeName(infos); got != "bfloat16" {
+			t.Fatalf("got %s; want bfloat16", got)
+		}
+	}
+}

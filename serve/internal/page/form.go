@@ -27,12 +27,15 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	}
 
 	h := &jobs.Hyperparameters{}
-	var rate jobs.Auto
-	numbers := map[string]*jobs.Auto{"epochs": &h.Epochs, "batch size": &h.BatchSize, "learning rate": &rate}
-	for name, number := range numbers {
-		if *number, err = parseNumber(form, name); err != nil {
-			return r, err
-		}
+	if h.Epochs, err = parseNumber(form, "epochs"); err != nil {
+		return r, err
+	}
+	if h.BatchSize, err = parseNumber(form, "batch size"); err != nil {
+		return r, err
+	}
+	rate, err := parseNumber(form, "learning rate")
+	if err != nil {
+		return r, err
 	}
 
 	if rate > 0 {
