@@ -11,6 +11,7 @@ package models
 import (
 	"context"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -163,7 +164,7 @@ func (c *Catalog) tidy() {
 	c.mu.Lock()
 	for _, dir := range c.deleted {
 		for path, m := range c.current.open {
-			if strings.HasPrefix(path, dir) {
+			if path == dir || strings.HasPrefix(path, dir+string(filepath.Separator)) {
 				// A full model can be freed only with its whole library.
 				if m != nil && !m.IsAdapter() {
 					c.current.stale = true
