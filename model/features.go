@@ -44,7 +44,8 @@ func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 	if !isOwnPooling {
 		return sentence.Modules{Pooling: pooling}, nil
 	}
-	return own, own.LoadDense(m.dir, m.config.Width)
+	err = own.LoadDense(m.dir, m.config.Width)
+	return own, err
 }
 
 // Width returns the length of a vector.

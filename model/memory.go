@@ -47,7 +47,7 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 		return m, nil
 	}
 
-	return m, try(func() error {
+	err = try(func() error {
 		m.measure(s, key)
 		m.addTerms(s)
 		m.addGroups(s, settings)
@@ -55,6 +55,7 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 		m.addDownloads(s)
 		return nil
 	})
+	return m, err
 }
 
 func (s *Session) longestBatch(settings Settings) programKey {

@@ -51,7 +51,8 @@ func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error)
 		return l, err
 	}
 	l.Predicted = memory.Activations
-	return l, l.addRoofline(device.Choice(), settings)
+	err = l.addRoofline(device.Choice(), settings)
+	return l, err
 }
 
 func (l *Lane) run(device *backend.Backend, s *model.Session, batching job.Batching) (err error) {

@@ -29,7 +29,8 @@ func ParseDimension(text string) (Dimension, error) {
 	// Paths and nested lists may contain ".." too.
 	low, high, isRange := strings.Cut(values, "..")
 	if isRange && !strings.ContainsAny(values, "/[") {
-		return d, d.parseRange(low, high)
+		err := d.parseRange(low, high)
+		return d, err
 	}
 
 	d.Values = splitList(values)

@@ -141,7 +141,8 @@ func (p *rowParser) message(turn any) (chat.Message, error) {
 		return m, err
 	}
 
-	return m, p.markLoss(&m, fields)
+	err = p.markLoss(&m, fields)
+	return m, err
 }
 
 // messageField returns the name of a message's field for keyRole or keyContent: by default, role and content.

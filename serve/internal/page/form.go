@@ -77,7 +77,8 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	r.Suffix = form.Get("name")
 	r.ValidationFile = form.Get("validation")
 	r.Hyperparameters = h
-	return r, json.Unmarshal(text, &r.Carillon)
+	err = json.Unmarshal(text, &r.Carillon)
+	return r, err
 }
 
 // parseNumber returns the positive number in a field of the form, or 0 if the field is empty.
