@@ -42,6 +42,7 @@ type Model struct {
 	embedder *tokenHead            // set for an embedding model, and otherwise by the first Embed
 	modules  sentence.Modules      // the embedder's sentence-transformers modules
 	weights  *infer.Base           // nil unless this is a full model
+	base     *infer.Base           // nil unless this is an adapter or a classifier on a base model
 	noHead   error                 // the reason if the model can only embed
 
 	// onEvent, if it is set, receives the events of a prediction instead of the loader's Env.

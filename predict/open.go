@@ -347,6 +347,8 @@ func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
 	}
+
+	m.base = b
 	return b, err
 }
 

@@ -45,3 +45,21 @@ func file(t *testing.T, name, text string) string {
 	must(0, os.WriteFile(path, []byte(text), 0o644))
 	return path
 }
+
+func TestEachModelOfALibraryHashesItsOwnBase(t *testing.T) {
+	library := predict.NewLibrary(env, 0)
+	defer library.Close()
+
+	other := t.TempDir()
+	must(0, infertest.BaseWithSeed(backendtest.Go(t), other, 2))
+	must(library.Open(t.Context(), predict.NamedModel{Path: other}))
+
+	alone := open(t, "a", "b")
+	want := must(alone.BaseSHA256())
+	m := must(library.Open(t.Context(), predict.NamedModel{Path: alone.Dir}))
+	for range 20 {
+		if got := must(m.BaseSHA256()); got == "" || got != want {
+			t.Fatalf("got the hash %q; want %q", got, want)
+		}
+	}
+}

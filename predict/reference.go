@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
@@ -160,12 +158,10 @@ func (m *Model) Backend() string {
 }
 
 // BaseSHA256 returns the hash of the base model that an adapter or a classifier runs on, or "" if it needs none.
-// All models that were opened with m must have the same base model.
 func (m *Model) BaseSHA256() (string, error) {
-	bases := slices.Collect(maps.Values(m.loader.bases))
-	if m.IsFull || len(bases) == 0 {
+	if m.base == nil {
 		return "", nil
 	}
-	sum, err := bases[0].Weights().Hash()
+	sum, err := m.base.Weights().Hash()
 	return fmt.Sprintf("%x", sum), err
 }
