@@ -180,8 +180,9 @@ func (m *charsmap) appendCluster(out []byte, cluster string) []byte {
 		}
 	}
 
-	for i, r := range cluster {
-		c := cluster[i : i+utf8.RuneLen(r)]
+	for i := range cluster {
+		_, size := utf8.DecodeRuneInString(cluster[i:]) // An invalid byte has the size 1.
+		c := cluster[i : i+size]
 		if to, ok := m.find(c); ok {
 			c = to
 		}

@@ -45,6 +45,7 @@ func TestCharsmapReplacesGraphemeClusters(t *testing.T) {
 		"ﬁ①ｱ":           "fi1ア",
 		"e\u0301":       "é",
 		"\u200b\ufeff":  "  ",
+		"x\xff":         "x\xff",
 		"x\x01y":        "xy",
 		"e\u0323\u0302": "ẹ",
 	} {

@@ -196,7 +196,7 @@ func isPunctuation(r rune) bool {
 	return isPunct8(r)
 }
 
-// runeMatches returns the range of runeMatches rune that matches.
+// runeMatches returns the range of each rune that matches.
 func runeMatches(text string, matches func(rune) bool) (found [][]int) {
 	for i, r := range text {
 		if matches(r) {
