@@ -143,7 +143,10 @@ func (c Cache) compute(ctx context.Context, examples []shard.Example, add addTex
 	for _, length := range slices.Backward(slices.Sorted(maps.Keys(byLength))) {
 		rows := c.Encoder.BatchRows(length)
 		for batch := range slices.Chunk(byLength[length], rows) {
-			c.Progress("encoding", done, len(examples))
+			if c.Progress != nil {
+				c.Progress("encoding", done, len(examples))
+			}
+
 			flat, err := c.Encoder.Features(shard.PadInputs(batch, rows, length))
 			if err := ctx.Err(); err != nil {
 				return err

@@ -23,9 +23,8 @@ func newCache(t *testing.T, m *model.Model, kind, pooling string) (_ Cache, read
 	}
 
 	return Cache{
-		Dir:      t.TempDir(),
-		Progress: func(string, int, int) {},
-		Encoder:  Encoder{Config: m.Config(), Pooling: pooling, Backend: kind, Features: features},
+		Dir:     t.TempDir(),
+		Encoder: Encoder{Config: m.Config(), Pooling: pooling, Backend: kind, Features: features},
 	}, read
 }
 
