@@ -244,8 +244,17 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 }
 
 func isGone(d job.Dataset) bool {
+	return filepath.IsAbs(d.Path) && !isOnDisk(d)
+}
+
+// isOnDisk reports whether a dataset's path exists, or is a pattern that matches a file.
+func isOnDisk(d job.Dataset) bool {
+	if _, err := os.Stat(d.Path); err == nil {
+		return true
+	}
+
 	matches, _ := filepath.Glob(d.Path)
-	return filepath.IsAbs(d.Path) && len(matches) == 0
+	return len(matches) > 0
 }
 
 // Curve reads the steps in metrics.jsonl. The curve is empty if that file does not exist.
@@ -310,8 +319,8 @@ func absoluteDir(name string) string {
 func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 	datasets = slices.Clone(datasets)
 	for i, d := range datasets {
-		matches, _ := filepath.Glob(d.Path) // A path without matches may be a name on the Hub.
-		if path, err := filepath.Abs(d.Path); err == nil && len(matches) > 0 {
+		// A path that is not on disk may be a name on the Hub.
+		if path, err := filepath.Abs(d.Path); err == nil && isOnDisk(d) {
 			datasets[i].Path = path
 		}
 	}

@@ -2,6 +2,7 @@ package run
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -42,5 +43,16 @@ func TestAnotherExportDropsTheEarlierMeasurements(t *testing.T) {
 		if (r.Forgetting != nil) != kept || (r.BaselineAdvice != nil) != kept {
 			t.Errorf("with the %s weights, the record has %v and %v", hash, r.Forgetting, r.BaselineAdvice)
 		}
+	}
+}
+
+func TestADatasetWithBracketsIsFound(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "data[1].csv")
+	if err := os.WriteFile(path, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	if isGone(job.Dataset{Path: path}) {
+		t.Errorf("%s is not found", path)
 	}
 }

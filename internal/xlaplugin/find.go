@@ -2,6 +2,7 @@ package xlaplugin
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -63,9 +64,9 @@ func (b Bundle) Find(dirs ...string) string {
 
 // findInPython looks for the library in the site-packages or dist-packages below a directory.
 func (b Bundle) findInPython(lib string) string {
-	dirs, _ := filepath.Glob(filepath.Join(lib, "python3*", "*-packages"))
+	dirs, _ := fs.Glob(os.DirFS(lib), "python3*/*-packages")
 	for _, dir := range dirs {
-		if library := filepath.Join(dir, b.plugin); b.wheels[0].check(library) == nil {
+		if library := filepath.Join(lib, dir, b.plugin); b.wheels[0].check(library) == nil {
 			return library
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -55,7 +56,10 @@ func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
 
 // WeightsFiles returns the paths of the trained weights of an export, in the order of their names. A pooled head comes last.
 func WeightsFiles(dir string) ([]string, error) {
-	files, err := filepath.Glob(filepath.Join(dir, "*.safetensors"))
+	files, err := fs.Glob(os.DirFS(dir), "*.safetensors")
+	for i, name := range files {
+		files[i] = filepath.Join(dir, name)
+	}
 	slices.Sort(files)
 
 	if sentence.HasClassifier(dir) {

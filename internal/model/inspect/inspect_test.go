@@ -151,3 +151,17 @@ func TestOtherDirectoriesAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestWeightsAreFoundInADirectoryWithBrackets(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "run[1]")
+	if err := os.CopyFS(dir, os.DirFS(adapters+"lora-gpt2")); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "other.bin"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	if r := open(t, dir); r.SHA256 == "" || !r.pickled() {
+		t.Errorf("hash %q, pickled %t; want both weights files to be found", r.SHA256, r.pickled())
+	}
+}

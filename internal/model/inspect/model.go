@@ -3,6 +3,7 @@ package inspect
 import (
 	"encoding/hex"
 	"encoding/json"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -77,7 +78,7 @@ func (r *Report) readModel() {
 
 // pickled reports whether there are weights in PyTorch's pickle format.
 func (r *Report) pickled() bool {
-	files, err := filepath.Glob(filepath.Join(r.Dir, "*.bin"))
+	files, err := fs.Glob(os.DirFS(r.Dir), "*.bin")
 	return err == nil && len(files) > 0
 }
 

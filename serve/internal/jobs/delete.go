@@ -122,7 +122,11 @@ func (q *Queue) removeRun(ctx context.Context, id string) error {
 	q.scratch.exporting.Lock()
 	defer q.scratch.exporting.Unlock()
 
-	tempDirs, err := filepath.Glob(filepath.Join(q.config.scratchDir(), id+"-*"))
+	tempDirs, err := fs.Glob(os.DirFS(q.config.scratchDir()), id+"-*")
+	for i, name := range tempDirs {
+		tempDirs[i] = filepath.Join(q.config.scratchDir(), name)
+	}
+
 	for _, dir := range append(tempDirs, q.config.RunDir(id)) {
 		err = errors.Join(err, os.RemoveAll(dir))
 		q.config.Models.Forget(dir)
