@@ -109,6 +109,10 @@ func TestProblemsAreReported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	modelConfig, err := os.ReadFile(models + "gpt2/config.json")
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	for name, tt := range map[string]struct {
 		files map[string]string
@@ -124,7 +128,7 @@ func TestProblemsAreReported(t *testing.T) {
 		},
 		"a family that is not built": {map[string]string{"config.json": `{"model_type": "mamba", "vocab_size": 10}`},
 			"mamba"},
-		"a damaged tokenizer": {map[string]string{"config.json": `{"model_type": "mamba"}`, "tokenizer.json": "{"}, "mamba"},
+		"a damaged tokenizer": {map[string]string{"config.json": string(modelConfig), "tokenizer.json": "{"}, "tokenizer.json: "},
 		"no JSON":             {map[string]string{"feature.json": "{"}, "unexpected end of JSON"},
 	} {
 		dir := t.TempDir()
