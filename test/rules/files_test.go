@@ -32,10 +32,8 @@ var fileRules = []struct {
 		regexp.MustCompile(`os\.ReadFile\(`),
 		[]string{"model/", "internal/model/", "data/", "internal/data/", "families/", "internal/tokenizer/", "internal/safetensors/"},
 		"a stranger's file may fill the memory: use internal/bounded", map[string]string{
-			"model/backend/":                   "files of this machine, and of a plugin with a known hash",
-			"internal/model/nvidia/":           "files of this machine",
-			"data/goroot.go":                   "Go's own source code",
-			"internal/model/feature/memory.go": "a file of the kernel",
+			"model/backend/":         "files of this machine, and of a plugin with a known hash",
+			"internal/model/nvidia/": "files of this machine",
 		},
 	},
 }
@@ -57,4 +55,14 @@ func TestFilesAreDurableAndBounded(t *testing.T) {
 
 func startsWithAny(path string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) })
+}
+
+func TestExemptedFilesExist(t *testing.T) {
+	for _, rule := range fileRules {
+		for prefix := range rule.except {
+			if !slices.ContainsFunc(goFiles(), func(f goFile) bool { return strings.HasPrefix(f.path, prefix) }) {
+				t.Errorf("%s is exempt from the rule for %s, but does not exist", prefix, rule.call)
+			}
+		}
+	}
 }
