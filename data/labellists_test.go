@@ -85,3 +85,17 @@ func TestColumnsOfFlagsKeepTheirOrder(t *testing.T) {
 		t.Errorf("labels %q, %v", spec.Labels, err)
 	}
 }
+
+func TestTheReportNamesTheLimitThatDividesTexts(t *testing.T) {
+	record := `{"tokens":["ab","cd","ef","gh"],"ner_tags":[1,0,1,0]}`
+	spec := listSpec(t, schema.TypeTokenCls, record, record, "O", "B-X")
+	_, report, err := prepare(t, byteTokenizer(t, end), spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	want := fmt.Sprintf("longer than sequence_len %d became several examples", spec.SequenceLen)
+	if got := withWarnings(report); !strings.Contains(got, want) {
+		t.Errorf("the report lacks %q:\n%s", want, got)
+	}
+}

@@ -180,7 +180,7 @@ func (r Report) lines() [][2]string {
 		{"no label", countedIfAny(r.Unlabeled, "example", "with the label -1 dropped")},
 		{"split", countedIfAny(r.SplitChats, "conversation",
 			"became several examples, because the chat template changes an answer once others follow")},
-		{"divided", countedIfAny(r.Divided, "text", "longer than "+r.limits()+" became several examples")},
+		{"divided", countedIfAny(r.Divided, "text", fmt.Sprintf("longer than sequence_len %d became several examples", r.SequenceLen))},
 		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
 		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
 		{"overlap", countedIfAny(r.Overlap, "training example",
