@@ -120,6 +120,7 @@ func TestFileErrors(t *testing.T) {
 			`x.csv:3: the column names again; expected a record (set columns only for files without a header line)`,
 		},
 		{"x.csv", "a,b\n1,\"\n\xff\"\n3,é\n", true, `x.csv:2: not UTF-8 in column 2: expected UTF-8`},
+		{"x.csv", "\n\na,b,a\n", false, `x.csv:3: columns 1 and 3 are both named "a": expected different names`},
 		{"x.csv", "a,b,a\n", false, `x.csv:1: columns 1 and 3 are both named "a": expected different names`},
 		{"x.csv", "\xff,é\n1,2", false, `x.csv:1: header line: not UTF-8 in column 1: expected UTF-8`},
 		{"x.tsv", "a\tb\n1\n3\t4\n", true, `x.tsv:2: 1 cell, expected 2 (a, b)`},

@@ -39,7 +39,7 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 	}
 
 	tallies := t.tallyColumns(rows)
-	if err := t.nameColumns(tallies); err != nil {
+	if err := t.nameColumns(tallies, top[0].line); err != nil {
 		return nil, err
 	}
 	t.findDecimalMarks(tallies, d.Delimiter)
@@ -124,15 +124,15 @@ func (t *table) tallyColumns(rows rowSource) []columnTally {
 }
 
 // nameColumns names the columns, and leaves out those with neither a name nor a value.
-func (t *table) nameColumns(tallies []columnTally) error {
+func (t *table) nameColumns(tallies []columnTally, headerLine int) error {
 	for i := range t.width {
 		name := t.nameOf(i, tallies[i])
 		if name == "" {
 			continue
 		}
 		if k := slices.Index(t.columns, name); k >= 0 {
-			return fmt.Errorf("%s:1: columns %d and %d are both named %q: expected different names",
-				t.file.Name, t.cellIndex[k]+1, i+1, name)
+			return fmt.Errorf("%s:%d: columns %d and %d are both named %q: expected different names",
+				t.file.Name, headerLine, t.cellIndex[k]+1, i+1, name)
 		}
 
 		t.columns = append(t.columns, name)
