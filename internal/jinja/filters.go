@@ -51,8 +51,8 @@ func init() {
 		"unique":     unique,
 		"dictsort":   dictSorted,
 		"sum":        sum,
-		"min":        func(s *state, v any, a args) any { return s.extreme(v, a, -1) },
-		"max":        func(s *state, v any, a args) any { return s.extreme(v, a, 1) },
+		"min":        func(s *state, v any, a args) any { return s.extreme("min", v, a, -1) },
+		"max":        func(s *state, v any, a args) any { return s.extreme("max", v, a, 1) },
 		"map":        mapped,
 		"select":     func(s *state, v any, a args) any { return s.selected(v, a, true) },
 		"reject":     func(s *state, v any, a args) any { return s.selected(v, a, false) },
@@ -223,8 +223,8 @@ func unique(s *state, v any, a args) any {
 }
 
 // extreme returns the smallest item (sign -1) or the largest (sign 1).
-func (s *state) extreme(v any, a args, sign int) any {
-	given := a.bind(s, "max", "case_sensitive", "attribute")
+func (s *state) extreme(filter string, v any, a args, sign int) any {
+	given := a.bind(s, filter, "case_sensitive", "attribute")
 	key := s.keyOf(given[1], given[0])
 
 	items := s.items(v)

@@ -60,6 +60,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{"{% import '/etc/passwd' as p %}", `tag "import"`},
 		{"{% extends 'x' %}", `tag "extends"`},
 		{"{% block a %}{% endblock %}", `tag "block"`},
+		{"{{ [1] | min(nope=1) }}", "min has no parameter nope"},
 		{"{% do x %}", `tag "do"`},
 		{"{% for m in messages recursive %}{% endfor %}", "recursive loops are not supported"},
 		{"{{ 'a' | groupby('x') }}", `filter "groupby" is not supported`},
