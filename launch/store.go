@@ -235,15 +235,14 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 	return nil
 }
 
-// resumeFrom checks that the job can continue from a checkpoint, and tells the user. It does nothing if the shard was
-// lost, because the number of steps is unknown then.
+// resumeFrom checks that the job can continue from a checkpoint, and tells the user. If the shard was lost, it only
+// records the step, because the number of steps is unknown then.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
+	t.run.Steps = m.Step
+	t.resumedStep = m.Step
 	if t.data == nil {
 		return nil
 	}
-
-	t.run.Steps = m.Step
-	t.resumedStep = m.Step
 
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > steps:
