@@ -36,12 +36,10 @@ func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, erro
 	start.Network.Input = own.PortableInput()
 	start.Input = start.Network.Input
 	start.Name = startName
+	start.AtStepZero = true
 
 	return start, nil
 }
-
-// isStart reports whether Start has returned the model.
-func (m subject) isStart() bool { return m.Name == startName }
 
 // untunedBaseline returns the untuned model as the trivial baseline, and false if that model was not evaluated.
 func untunedBaseline(r *Result) (trivial, bool) {

@@ -98,7 +98,7 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 	}
 
 	reference := own
-	if m.Task.Groups().Reference && !m.isStart() {
+	if m.Task.Groups().Reference && !m.AtStepZero {
 		start, err := Start(ctx, m.Model, m.data)
 		if err != nil {
 			return err
@@ -138,7 +138,7 @@ func (o *Outcome) setAnswers(objective job.Objective, own, reference []*Outcome)
 // are cached in the data.
 func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
 	known := m.data.atStart
-	isCached := m.isStart() && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups)
+	isCached := m.AtStepZero && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups)
 	if isCached {
 		return known.losses, nil
 	}
@@ -161,7 +161,7 @@ func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Exa
 		return nil, err
 	}
 
-	if m.isStart() {
+	if m.AtStepZero {
 		m.data.atStart = measuredAnswers{base: m.Network.Base, groups: groups, losses: all}
 	}
 	return all, nil

@@ -33,6 +33,9 @@ type Model struct {
 	StoredThreshold float64 // the threshold in the model's files, or 0
 	CustomThreshold float64 // the threshold that WithThreshold has set, or 0
 
+	// AtStepZero is set if the model has the weights from which its run started, which are DPO's reference model.
+	AtStepZero bool
+
 	// Network is the neural network. It is nil for a linear classifier.
 	Network *infer.Model
 

@@ -77,7 +77,8 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 	}
 
 	// Decoding null fails only if the struct has no such field.
-	if decodeField(name, nil, into) != nil {
+	isKnown := decodeField(name, nil, into) == nil
+	if !isKnown {
 		return checkUnknown(name, text)
 	}
 

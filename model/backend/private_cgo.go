@@ -111,7 +111,7 @@ func loadedOf(x *xla.Executable) *pjrt.LoadedExecutable {
 	return *field[*pjrt.LoadedExecutable](x, "exec")
 }
 
-// hasField reports whether a struct hasField a field of a name and type.
+// hasField reports whether a struct has a field of a name and type.
 func hasField[Struct, Field any](name string) bool {
 	f, ok := reflect.TypeFor[Struct]().FieldByName(name)
 	return ok && f.Type == reflect.TypeFor[Field]()

@@ -134,7 +134,7 @@ func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info
 // checkModules returns an error if an embedding model's adapter in dir has other Dense layers or prompts than its base model,
 // whose modules Carillon runs.
 func (a AdapterInfo) checkModules(dir, baseDir string) error {
-	if hasModules := a.Pooling != ""; !hasModules {
+	if a.Pooling == "" {
 		return nil
 	}
 

@@ -95,7 +95,7 @@ func startup(ctx context.Context, exe, out string) (first, compile float64, err 
 	return res.FirstStep, compile, nil
 }
 
-// secondsBetween returns the seconds secondsBetween the first log lines that contain a and b.
+// secondsBetween returns the seconds between the first log lines that contain a and b.
 func secondsBetween(path, a, b string) (float64, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

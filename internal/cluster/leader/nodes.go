@@ -155,7 +155,7 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	}
 }
 
-// forJob returns the nodes forJob a job, sorted by id.
+// forJob returns the nodes of a job, sorted by id.
 func (t *nodeTable) forJob(j *ledger.Job) []*nodeState {
 	nodes := make([]*nodeState, 0, len(t.sorted))
 	for _, n := range t.sorted {
