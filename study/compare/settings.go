@@ -50,7 +50,9 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 		if !slices.Contains(job.MethodNames(), method) {
 			return nil, nil, fmt.Errorf("%s: %q is not a method; expected one of %s", change, method, strings.Join(job.MethodNames(), ", "))
 		}
-		if !slices.Contains(ownKeys, rest) && !strings.Contains(rest, ".") {
+
+		inMethodSection := slices.ContainsFunc(job.Methods, func(m job.Method) bool { return strings.HasPrefix(rest, m.Section+".") })
+		if !slices.Contains(ownKeys, rest) && !inMethodSection {
 			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section",
 				change, rest, strings.Join(ownKeys, ", "))
 		}

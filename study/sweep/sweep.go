@@ -44,7 +44,8 @@ type Config struct {
 
 // fixedKeys may not differ between trials: they decide what is measured.
 var fixedKeys = []string{
-	"val_set_size", "test_datasets", "split_by", "split_seed", "num_folds", "fold", "eval_examples", "labels", "task_type",
+	"val_set_size", "test_datasets", "split_by", "group_by", "split_seed", "num_folds", "fold", "eval_examples",
+	"labels", "task_type",
 }
 
 // Validate returns the mistakes in a Config that do not depend on the recipe.
