@@ -90,7 +90,7 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 	all := slices.Clone(c.examples)
 
 	for i, x := range all {
-		latest := before(dateOf(x.Group), n, form[2])
+		latest := before(dateOf(x.SplitKey), n, form[2])
 		if k := sort.Search(len(dates), func(k int) bool { return dateOf(dates[k]).After(latest) }); k > 0 {
 			r := &all[i].Record
 			r.Columns = append(slices.Clone(r.Names()), baseline)
@@ -105,14 +105,14 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
 	byDate := map[string]schema.Example{}
 	for _, x := range s {
-		first, known := byDate[x.Group]
+		first, known := byDate[x.SplitKey]
 		switch {
-		case dateOf(x.Group).IsZero():
+		case dateOf(x.SplitKey).IsZero():
 			return nil, errNoDates
 		case outputOf(x) == nil:
 			return nil, fmt.Errorf("the records are of type %s; expected classes or numbers, or name a column", x.Type)
 		case !known:
-			byDate[x.Group] = x
+			byDate[x.SplitKey] = x
 		case outputOf(first) != outputOf(x):
 			return nil, fmt.Errorf(
 				"%s and %s have the same date, but the outputs %v and %v; "+

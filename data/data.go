@@ -138,7 +138,7 @@ func readDataset(
 		examples[i].Validation = examples[i].Validation || d.validation
 		examples[i].Set = d.set
 		if encoders[settings.TaskType].byQuery {
-			examples[i].Group = cmp.Or(examples[i].Group, examples[i].Text)
+			examples[i].SplitKey = cmp.Or(examples[i].SplitKey, examples[i].Text)
 		}
 		examples[i].Stratum = stratumOf(examples[i].Record, settings.BalanceBy)
 	}

@@ -164,7 +164,7 @@ func groups(sizes ...int) []schema.Example {
 	var out []schema.Example
 	for g, n := range sizes {
 		for range n {
-			out = append(out, schema.Example{Text: "x", Group: string(rune('a' + g))})
+			out = append(out, schema.Example{Text: "x", SplitKey: string(rune('a' + g))})
 		}
 	}
 	return out
@@ -211,10 +211,10 @@ func TestSplitHoldsWholeGroupsOut(t *testing.T) {
 
 			state := map[string]bool{}
 			for i, e := range x {
-				if was, ok := state[e.Group]; ok && was != e.Validation {
-					t.Fatalf("size %v, seed %d: group %s is cut at %d", tt.size, seed, e.Group, i)
+				if was, ok := state[e.SplitKey]; ok && was != e.Validation {
+					t.Fatalf("size %v, seed %d: group %s is cut at %d", tt.size, seed, e.SplitKey, i)
 				}
-				state[e.Group] = e.Validation
+				state[e.SplitKey] = e.Validation
 			}
 			if n := countValidation(x); n > tt.max || n < min(tt.min, tt.max) {
 				t.Errorf("size %v, seed %d: %d held out, want %d to %d", tt.size, seed, n, tt.min, tt.max)

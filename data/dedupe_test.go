@@ -111,7 +111,7 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 	for seed := range uint64(50) {
 		examples := labeled("a", "a", "a", "a", "b", "c", "c")
 		for i := range examples {
-			examples[i].Group = string(rune('a' + i))
+			examples[i].SplitKey = string(rune('a' + i))
 		}
 		if err := splitAtRandom(examples, 4, seed); err != nil {
 			t.Fatal(err)
@@ -129,7 +129,7 @@ func TestSplitKeepsAllClasses(t *testing.T) {
 	}
 
 	examples := labeled("a", "b")
-	examples[1].Group = "other"
+	examples[1].SplitKey = "other"
 	if err := splitAtRandom(examples, 1, 1); err == nil || !strings.Contains(err.Error(), "last examples of some class") {
 		t.Errorf("err = %v; want one about classes", err)
 	}

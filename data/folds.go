@@ -35,7 +35,7 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 	for i, key := range index.keys {
 		(*examples)[i].Validation = foldOf[key] == settings.Fold
 	}
-	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[x.Group] > settings.Fold })
+	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[x.SplitKey] > settings.Fold })
 
 	v.describe(*examples, settings.SplitBy)
 	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", settings.Fold, settings.NumFolds, v.How), ", ")

@@ -19,7 +19,7 @@ func withRareClass(n int, group func(i int) string) (all []schema.Example) {
 		if i%10 == 0 {
 			label = "rare"
 		}
-		all = append(all, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label, Group: group(i)})
+		all = append(all, schema.Example{Type: schema.TypeClassification, Text: fmt.Sprint(i), Label: label, SplitKey: group(i)})
 	}
 	return all
 }
@@ -61,7 +61,7 @@ func TestFoldsAreStratifiedAndHoldOutEachExampleOnce(t *testing.T) {
 
 			for _, x := range validation {
 				seen[x.Text]++
-				sameGroup := func(y schema.Example) bool { return cmp.Or(x.Group, x.Text) == cmp.Or(y.Group, y.Text) }
+				sameGroup := func(y schema.Example) bool { return cmp.Or(x.SplitKey, x.Text) == cmp.Or(y.SplitKey, y.Text) }
 				if slices.ContainsFunc(train, sameGroup) {
 					t.Errorf("%s: fold %d divides the group of example %s", name, fold, x.Text)
 				}
@@ -84,7 +84,7 @@ func TestFoldsInTimeNeverTrainOnTheFuture(t *testing.T) {
 		for fold := 1; fold <= 3; fold++ {
 			train, validation, later := foldOf(t, withRareClass(120, date), fold, 3, true)
 			switch {
-			case len(train) == 0 || len(validation) == 0 || train[len(train)-1].Group >= validation[0].Group:
+			case len(train) == 0 || len(validation) == 0 || train[len(train)-1].SplitKey >= validation[0].SplitKey:
 				t.Fatalf("%s: fold %d trains on %v, and holds out %v", name, fold, train, validation)
 			case len(train)+len(validation)+later != 120, fold > 1 && len(train) != before, fold == 3 && later > 0:
 				t.Errorf("%s: fold %d has %d, %d and %d examples, and the one before ends at %d",
@@ -130,7 +130,7 @@ func TestSharesAreNestedAndKeepEachClass(t *testing.T) {
 }
 
 func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
-	c := &Corpus{examples: []schema.Example{{Text: "a", Group: "2020-01-01"}, {Text: "b", Group: "2020-02-01", Validation: true}}}
+	c := &Corpus{examples: []schema.Example{{Text: "a", SplitKey: "2020-01-01"}, {Text: "b", SplitKey: "2020-02-01", Validation: true}}}
 	for _, tt := range []struct {
 		text, group  string
 		byDate, want bool
@@ -139,7 +139,7 @@ func TestReplayGivesAwayNoGroupAndNoFuture(t *testing.T) {
 		{"c", "2020-03-01", false, false}, {"c", "2020-03-01", true, true},
 	} {
 		c.report.Split.byDate = tt.byDate
-		if c.leaksValidation()(schema.Example{Text: tt.text, Group: tt.group}) != tt.want {
+		if c.leaksValidation()(schema.Example{Text: tt.text, SplitKey: tt.group}) != tt.want {
 			t.Errorf("%+v", tt)
 		}
 	}

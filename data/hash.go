@@ -34,7 +34,7 @@ func (s exampleSet) hash() hash.Hash {
 
 // appendExample appends everything except From and Record. Different examples give different bytes.
 func appendExample(b []byte, x *schema.Example) []byte {
-	for _, s := range []string{x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label, x.Group} {
+	for _, s := range []string{x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label, x.SplitKey} {
 		b = appendText(b, s)
 	}
 	b = appendLists(b, x)

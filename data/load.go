@@ -37,16 +37,16 @@ func (c *Corpus) withReplayed(yield func(schema.Example) bool) {
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// GroupBy takes the examples' split keys from a column, as split_by does. The corpus must have a single dataset. The
+// SetSplitKeys takes the examples' split keys from a column, as split_by does. The corpus must have a single dataset. The
 // column is optional, and an example without a value in it gets no key.
-func (c *Corpus) GroupBy(name string) {
+func (c *Corpus) SetSplitKeys(name string) {
 	column := c.report.Sources[0].Reading.Column(name)
 	if column == nil {
 		return
 	}
 
 	for i, x := range c.examples {
-		c.examples[i].Group, _ = splitKeyOf(x.Record, column) // The key is "" on error.
+		c.examples[i].SplitKey, _ = splitKeyOf(x.Record, column) // The key is "" on error.
 	}
 }
 

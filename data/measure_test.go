@@ -74,7 +74,7 @@ func TestLargeGroupsAreNotHeldOutUnasked(t *testing.T) {
 	for _, groups := range []int{1, 2} {
 		c := &Corpus{}
 		for i := range 100 {
-			c.examples = append(c.examples, schema.Example{Group: fmt.Sprint(i % groups)})
+			c.examples = append(c.examples, schema.Example{SplitKey: fmt.Sprint(i % groups)})
 		}
 
 		var v ValidationSplit

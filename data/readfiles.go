@@ -161,7 +161,7 @@ func (c *collector) addExample(r records.Record) error {
 	}
 
 	if c.splitBy != nil {
-		if x.Group, err = splitKeyOf(r, c.splitBy); err != nil {
+		if x.SplitKey, err = splitKeyOf(r, c.splitBy); err != nil {
 			return err
 		}
 	}

@@ -125,7 +125,7 @@ func TestSplitBy(t *testing.T) {
 
 		var groups []string
 		for _, x := range examples {
-			groups = append(groups, x.Group)
+			groups = append(groups, x.SplitKey)
 		}
 		if got := strings.Join(groups, " "); got != tt.want && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%s: groups %s, err = %v; want %s", tt.text, got, err, tt.want)

@@ -32,7 +32,7 @@ func readReplayed(
 
 	if by := source.Reading.Column(settings.SplitBy); by != nil {
 		for i, x := range examples {
-			examples[i].Group, _ = splitKeyOf(x.Record, by) // A replayed record may lack a split key.
+			examples[i].SplitKey, _ = splitKeyOf(x.Record, by) // A replayed record may lack a split key.
 		}
 	}
 	return examples, source, err
@@ -45,15 +45,15 @@ func (c *Corpus) leaksValidation() func(schema.Example) bool {
 	keys := map[string]bool{}
 	oldest := ""
 	for _, x := range c.examples {
-		if x.Validation && x.Group != "" {
-			keys[x.Group] = true
-			oldest = min(x.Group, cmp.Or(oldest, x.Group))
+		if x.Validation && x.SplitKey != "" {
+			keys[x.SplitKey] = true
+			oldest = min(x.SplitKey, cmp.Or(oldest, x.SplitKey))
 		}
 	}
 
 	return func(x schema.Example) bool {
-		isTooNew := c.report.Split.byDate && oldest != "" && x.Group >= oldest
-		return inputs[inputOf(x)] || keys[x.Group] || isTooNew
+		isTooNew := c.report.Split.byDate && oldest != "" && x.SplitKey >= oldest
+		return inputs[inputOf(x)] || keys[x.SplitKey] || isTooNew
 	}
 }
 

@@ -30,9 +30,9 @@ func checkBalanceBy(s Source, name string) error {
 	return nil
 }
 
-// GroupOf returns the subgroup to which a column assigns a record, or "" if the value is absent. Texts are lower-cased,
+// SubgroupOf returns the subgroup to which a column assigns a record, or "" if the value is absent. Texts are lower-cased,
 // and decimal numbers are normalized.
-func GroupOf(r records.Record, column string) string {
+func SubgroupOf(r records.Record, column string) string {
 	value, _ := records.LookUp(r.Fields, column)
 	text := normalize(records.Text(value))
 
@@ -48,7 +48,7 @@ func stratumOf(r records.Record, column string) string {
 	if value, _ := records.LookUp(r.Fields, column); column == "" || records.Missing(value) {
 		return ""
 	}
-	return GroupOf(r, column)
+	return SubgroupOf(r, column)
 }
 
 // weigh returns each cell's fraction of the draws from its set, and records the effect of balance_by in the report.

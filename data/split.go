@@ -107,7 +107,7 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 
 	if len(s.members) == 1 {
 		return nil, fmt.Errorf("val_set_size %v: all %d examples are in one group, %s, which cannot be split",
-			size, len(examples), cmp.Or(examples[0].Group, "that of their common input"))
+			size, len(examples), cmp.Or(examples[0].SplitKey, "that of their common input"))
 	}
 	return s, nil
 }

@@ -39,8 +39,8 @@ func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash)
 	linked := map[contentHash][]int{}
 
 	for i, x := range examples {
-		if x.Group != "" {
-			keys[i] = x.Group
+		if x.SplitKey != "" {
+			keys[i] = x.SplitKey
 			continue
 		}
 

@@ -49,7 +49,7 @@ func heldOutSizes(examples exampleSet) []int {
 	sizes := map[string]int{}
 	for _, x := range examples {
 		if x.Validation {
-			sizes[cmp.Or(x.Group, x.From)]++
+			sizes[cmp.Or(x.SplitKey, x.From)]++
 		}
 	}
 	return slices.Sorted(maps.Values(sizes))
@@ -104,7 +104,7 @@ func (v *ValidationSplit) describe(examples exampleSet, by string) {
 	}
 
 	if validation := examples.where(func(x schema.Example) bool { return x.Validation }); len(validation) > 0 {
-		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.Group, b.Group) })
-		v.How = fmt.Sprintf("the newest by %q, from %s", by, first.Group)
+		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.SplitKey, b.SplitKey) })
+		v.How = fmt.Sprintf("the newest by %q, from %s", by, first.SplitKey)
 	}
 }

@@ -83,13 +83,13 @@ func blocksOf(results ...*Result) blocks {
 // cluster returns a key that is equal for outcomes that are not independent: records with the same split key, the
 // same prompt, or a shared first text.
 func (o *Outcome) cluster() string {
-	if _, _, _, asks := o.Example.Question(); asks && o.Example.Group == "" {
+	if _, _, _, asks := o.Example.Question(); asks && o.Example.SplitKey == "" {
 		return o.question()
 	}
 	if o.sharesText {
-		return cmp.Or(o.Example.Group, o.Example.Text)
+		return cmp.Or(o.Example.SplitKey, o.Example.Text)
 	}
-	return cmp.Or(o.Example.Group, o.Example.From)
+	return cmp.Or(o.Example.SplitKey, o.Example.From)
 }
 
 // withoutEachBlock returns the jackknife's replicates: the score with each block left out in turn. An undefined

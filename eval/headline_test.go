@@ -41,7 +41,7 @@ func classified(rows string, perGroup int, sure float64) *Result {
 	return measuredBy(tasks.SeqCls, []string{"a", "b"}, len(all), func(i int) (schema.Example, []float64) {
 		logits := make([]float64, 2)
 		logits[all[i][1]-'a'] = sure
-		return schema.Example{Label: all[i][:1], Group: fmt.Sprint(i / perGroup)}, logits
+		return schema.Example{Label: all[i][:1], SplitKey: fmt.Sprint(i / perGroup)}, logits
 	})
 }
 

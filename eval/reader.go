@@ -66,7 +66,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 
 	r.nameLabels(c, spec.Labels)
 	if spec.SplitBy == "" && r.splitBy != "" {
-		c.GroupBy(r.splitBy)
+		c.SetSplitKeys(r.splitBy)
 	}
 
 	read := newData(spec, c.Examples())

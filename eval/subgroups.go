@@ -129,7 +129,7 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 
 	byValue := map[string][]int{}
 	for i, r := range all {
-		value := cmp.Or(data.GroupOf(r, field), NoValue)
+		value := cmp.Or(data.SubgroupOf(r, field), NoValue)
 		byValue[value] = append(byValue[value], i)
 	}
 	if len(byValue[NoValue]) == len(all) {

@@ -81,7 +81,7 @@ func TestScoresOfProbabilities(t *testing.T) {
 func TestAThresholdIsNotScoredOnTheRecordsThatChoseIt(t *testing.T) {
 	r := resultOf(tasks.SeqCls, "", texts{0.255, 20, 0}, texts{0.95, 40, 0}, texts{0.015, 0, 40})
 	for i, o := range r.measured() {
-		o.Example.Group = fmt.Sprint(i / 20)
+		o.Example.SplitKey = fmt.Sprint(i / 20)
 	}
 
 	fitThreshold(r)

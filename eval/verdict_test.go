@@ -25,10 +25,10 @@ func forecasts(rows string, perGroup int) *Result {
 	r := &Result{Task: tasks.SeqCls, Labels: []string{"d", "u"}, Baseline: "rule"}
 	for i, row := range strings.Fields(rows) {
 		x := schema.Example{
-			Type:   schema.TypeClassification,
-			Label:  row[:1],
-			Group:  fmt.Sprint(i / perGroup),
-			Record: records.Record{Fields: map[string]any{}},
+			Type:     schema.TypeClassification,
+			Label:    row[:1],
+			SplitKey: fmt.Sprint(i / perGroup),
+			Record:   records.Record{Fields: map[string]any{}},
 		}
 		if row[2] != '-' {
 			x.Record.Fields["rule"] = row[2:]

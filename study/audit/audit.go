@@ -254,7 +254,7 @@ func (a auditor) recordsOf(g eval.Subgroup, base *carillon.Result) (all []record
 
 // clusterOf returns a key that dependent records share: their split key, their pair, or else their text.
 func (a auditor) clusterOf(o *eval.Outcome) string {
-	return cmp.Or(o.Example.Group, cell(o, a.Options.Pairs), o.Example.Text+o.Example.Text2, o.Example.Prompt, o.Example.From)
+	return cmp.Or(o.Example.SplitKey, cell(o, a.Options.Pairs), o.Example.Text+o.Example.Text2, o.Example.Prompt, o.Example.From)
 }
 
 func answersOf(r *carillon.Result, o *eval.Outcome) (truth, model answer) {

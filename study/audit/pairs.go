@@ -65,7 +65,7 @@ func cell(o *eval.Outcome, column string) string {
 	if column == "" || records.Missing(value) {
 		return ""
 	}
-	return data.GroupOf(o.Example.Record, column)
+	return data.SubgroupOf(o.Example.Record, column)
 }
 
 func checkColumn(d *eval.Data, column string) error {

@@ -16,7 +16,7 @@ const maxDocuments = 1000
 func (p *rowParser) retrieval(x *Example) {
 	x.Text = p.text(keyText)
 	x.Positives = p.documents(p.fields[keyPositive], p.value(keyPositive))
-	x.Group = x.Text
+	x.SplitKey = x.Text
 	if x.Positives == nil {
 		p.failMissing("field %q is empty: expected a text, or a list of texts", p.fields[keyPositive])
 	}

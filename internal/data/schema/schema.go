@@ -61,9 +61,9 @@ type Example struct {
 	GraderColumns string
 
 	Continued bool // the next example continues this Text, without an end-of-text token
-	// Group is the split key: examples that share it stay on one side of the validation split. If it is "", the
+	// Examples that share a SplitKey stay on one side of the validation split. If it is "", the
 	// prompt is the key.
-	Group      string
+	SplitKey   string
 	From       string // file and line, for errors
 	Validation bool   // the example belongs to the validation set
 	Copied     bool   // the example is an altered copy that package swap has added
