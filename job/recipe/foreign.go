@@ -49,7 +49,7 @@ var foreignKeys = []foreignKey{
 	{noEffect, "vllm vllm_* use_vllm", "the nodes sample their own answers"},
 
 	// The model
-	{different, "model_revision revision_of_model", "write base_model: USER/NAME@%s"},
+	{different, "revision model_revision revision_of_model", "write base_model: USER/NAME@%s"},
 	{different, "quantization_bit", "write load_in_%sbit: true, for 4 or 8 bits"},
 	{
 		different, "torch_dtype dtype",
@@ -94,6 +94,7 @@ var foreignKeys = []foreignKey{
 
 	// The method
 	{different, "lora_target", "write lora.target_modules, with module names; all is all-linear, the default"},
+	{different, "peft_config lora_config", "write method: lora, and its keys under lora, as in lora: {r: 16}"},
 	{different, "use_peft", "write method: lora, or method: full"},
 	{switchedOn, "full_finetune", "write method: full"},
 	{switchedOn, "lora_target_linear", "write lora_target_modules: all-linear, which is the default"},
@@ -109,6 +110,7 @@ var foreignKeys = []foreignKey{
 	},
 
 	// Batches and the optimizer
+	{different, "training_args training_arguments sft_config", "write its keys at the top level"},
 	{
 		different, "gradient_accumulation_steps",
 		"write batch_size, the global batch on any number of nodes: %s x micro_batch_size x your number of devices",
@@ -128,10 +130,11 @@ var foreignKeys = []foreignKey{
 	{noEffect, "pad_to_sequence_len group_by_length padding_free", "batches are padded to the next of length_buckets"},
 
 	// The data
-	{different, "dataset_name pretraining_dataset", "write datasets: [{path: %s}]"},
+	{different, "dataset_name pretraining_dataset train_file train_dataset data_path", "write datasets: [{path: %s}]"},
 	{different, "dataset_mixture dataset_mixer", "write datasets: a list with a path for each, and a weight if you like"},
 	{different, "dataset", "write datasets: [{path: FILE}], with a file or a name on the Hub for each of %s"},
 	{different, "eval_dataset val_dataset", "write test_datasets: [{path: FILE}], with a file or a name on the Hub for each of %s"},
+	{different, "validation_file val_file eval_file test_file", "write test_datasets: [{path: %s}]"},
 	{different, "template", "leave it out to use the base model's own chat template, or write chat_template"},
 	{different, "dataset_dir", "write each file's path under datasets"},
 	{different, "dataset_config", "write name: %s under datasets"},
@@ -183,7 +186,7 @@ var foreignKeys = []foreignKey{
 	{noEffect, "per_device_eval_batch_size eval_batch_size", "evaluation takes micro_batch_size examples at a time"},
 	{switchedOn, "use_mlflow mlflow_*", "write report_to: mlflow, and set the variables MLFLOW_TRACKING_URI and MLFLOW_EXPERIMENT_NAME"},
 	{
-		unsupported, "use_wandb wandb_* use_swanlab swanlab_* use_comet comet_* trackio_* use_otel_metrics otel_*",
+		unsupported, "wandb use_wandb wandb_* use_swanlab swanlab_* use_comet comet_* trackio_* use_otel_metrics otel_*",
 		"the trackers are TensorBoard and, with report_to: mlflow, MLflow",
 	},
 	{noEffect, "run_name", "trackers name a run after its output_dir"},
@@ -278,4 +281,10 @@ var foreignValues = map[string]map[string]string{
 	"max_steps":     {"-1": "leave it out, so that num_epochs decides"},
 	"chat_template": {"tokenizer_default": "that is the default, so leave it out"},
 	"loss_type":     {"sigmoid": "that is the only loss of dpo, so leave it out"},
+	"method": {
+		"sft":  "the task follows from the data, and the method says which weights are trained: write lora or full",
+		"dpo":  "that is a task: write task_type: dpo, with method lora or full",
+		"orpo": "that is a task: write task_type: orpo, with method lora or full",
+		"grpo": "that is a task: write task_type: grpo, with method lora or full",
+	},
 }

@@ -61,6 +61,11 @@ var suggestedKeys = map[string]map[string]string{
 		"model_name_or_path":          "base_model",
 		"base_model_name_or_path":     "base_model",
 		"model":                       "base_model",
+		"model_name":                  "base_model",
+		"model_id":                    "base_model",
+		"test_size":                   "val_set_size",
+		"val_split":                   "val_set_size",
+		"validation_split":            "val_set_size",
 		"val_size":                    "val_set_size",
 		"train_on_prompt":             "train_on_inputs",
 		"packing":                     "sample_packing",
@@ -165,6 +170,7 @@ func spellingError(section, name, value string) error {
 func unknownKeyError(section, name string) error {
 	full := joinName(section, name)
 
+	var sections []string
 	for _, other := range Keys() {
 		otherSection, otherName := splitName(other)
 		if otherName != name {
@@ -174,7 +180,10 @@ func unknownKeyError(section, name string) error {
 		if otherSection == "" {
 			return fmt.Errorf("unknown key %q; it belongs at the top level", full)
 		}
-		return fmt.Errorf("unknown key %q; it belongs under %s", full, otherSection)
+		sections = append(sections, otherSection)
+	}
+	if len(sections) > 0 {
+		return fmt.Errorf("unknown key %q; it belongs under %s", full, strings.Join(sections, " or "))
 	}
 
 	nearest, distance := nearestKey(section, name)

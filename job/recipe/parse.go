@@ -2,6 +2,7 @@ package recipe
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	case errors.Is(err, io.EOF):
 		return nil, errEmpty
 	case err != nil:
-		return nil, fmt.Errorf("not YAML: %w", err)
+		return nil, syntaxError(err, text)
 	case len(doc.Content) == 0:
 		return nil, errEmpty
 	}
@@ -58,12 +59,15 @@ func jsonAsYAML(text []byte) []byte {
 // parser reads the values of keys from YAML nodes, and remembers their lines. It continues after an error, so that a user
 // sees all of them at once.
 type parser struct {
-	values map[*key]any   // the parsed values; nil for a key that is null
-	lines  map[string]int // line numbers, by names such as lanes, lora, lora.r and datasets[0].path
-	errs   []lineError
+	values  map[*key]any      // the parsed values; nil for a key that is null
+	lines   map[string]int    // line numbers, by names such as lanes, lora, lora.r and datasets[0].path
+	aliasOf map[string]string // the aliases that the text uses, by the names of their keys
+	errs    []lineError
 }
 
-func newParser() *parser { return &parser{values: map[*key]any{}, lines: map[string]int{}} }
+func newParser() *parser {
+	return &parser{values: map[*key]any{}, lines: map[string]int{}, aliasOf: map[string]string{}}
+}
 
 func (p *parser) fail(line int, name string, err error) {
 	p.errs = append(p.errs, lineError{line: line, key: name, err: err})
@@ -92,7 +96,8 @@ func (p *parser) firstError() error {
 // errors: "", lora or datasets[0]. section says which keys it may have.
 func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full string, value *yaml.Node)) {
 	if n.Kind != yaml.MappingNode {
-		p.fail(n.Line, place, fmt.Errorf("%s%s; expected keys with values", keyPrefix(place), describeNode(n)))
+		err := fmt.Errorf("%s%s; expected keys with values, such as %s", keyPrefix(place), describeNode(n), exampleOf(section, n))
+		p.fail(n.Line, place, err)
 		return
 	}
 
@@ -116,9 +121,27 @@ func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full str
 			continue
 		}
 
+		if aliases[name.Value] == full {
+			p.aliasOf[full] = name.Value
+		}
 		p.lines[placed] = name.Line
 		read(full, value)
 	}
+}
+
+// exampleOf returns an example of what a section may contain, to replace the node that was found there.
+func exampleOf(section string, found *yaml.Node) string {
+	switch section {
+	case "":
+		return "base_model: NAME, in YAML"
+	case "datasets":
+		return fmt.Sprintf("{path: %s}", cmp.Or(found.Value, "FILE"))
+	case "graders":
+		return "{type: last_number, field: answer}"
+	case "lora":
+		return "{r: 16}"
+	}
+	return "{KEY: VALUE}"
 }
 
 // readKeys reads the top level of a recipe, or the section of a method.

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"go.yaml.in/yaml/v4"
+
 	"carillon/job"
 )
 
@@ -60,6 +62,10 @@ func Parse(file string, text []byte) (Recipe, error) {
 
 	p := newParser()
 	p.readKeys("", root)
+	if root.Kind != yaml.MappingNode {
+		// The file is not a recipe at all, so its missing keys are not listed.
+		return r, r.join(p.errs)
+	}
 
 	r.lines = p.lines
 	for k, value := range p.values {
@@ -72,7 +78,8 @@ func Parse(file string, text []byte) (Recipe, error) {
 		// A key may seem wrong only because it could not be read, or missing only because it is spelled differently.
 		isFollowUp := p.hasError(problem.key) || (line == 0 && p.suggests(problem.key))
 		if !isFollowUp {
-			p.fail(line, problem.key, problem)
+			asWritten := cmp.Or(p.aliasOf[problem.key], problem.key)
+			p.fail(line, problem.key, &keyError{key: asWritten, problem: problem.problem})
 		}
 	}
 	return r, r.join(p.errs)

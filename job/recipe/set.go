@@ -265,6 +265,9 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 	}
 
 	first, _ := strconv.Atoi(index) // an empty index gives 0
+	if len(datasets) == 0 {
+		return nil, fmt.Errorf("%s has 0 datasets; add one with %[1]s={path: FILE}", list.name)
+	}
 	if first >= len(datasets) {
 		return nil, fmt.Errorf("%s has %d datasets, which count from 0", list.name, len(datasets))
 	}

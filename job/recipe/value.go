@@ -72,7 +72,7 @@ func describeKind(k reflect.Kind) string {
 	case reflect.Struct, reflect.Pointer:
 		return "keys with values"
 	}
-	return "text (numbers, true, false and null are text in quotes)"
+	return "text (put it in quotes if it begins with { or [, or is a number, true, false or null)"
 }
 
 // describeNode describes a value for errors.
