@@ -190,18 +190,21 @@ func (c *collector) handleRowError(r records.Record, err error) error {
 }
 
 // checkBadRows returns the error of the first bad record among n, unless bad records are skipped. The error suggests
-// skipping only if at least half of the records are good. Otherwise the file is probably being misread.
+// skipping only if few records are bad. Otherwise the file needs a repair, or is being misread.
 func (c *collector) checkBadRows(n int) error {
+	bad := c.source.BadRows
+	areFew := 20*bad <= n || (bad <= 3 && 2*bad <= n)
+
 	switch {
 	case c.firstBad == nil || c.skipBadRows:
 		return nil
-	case 2*c.source.BadRows <= n:
-		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out)", c.firstBad)
+	case areFew:
+		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %d of %d)", c.firstBad, bad, n)
 		return &job.Fixable{Err: err, Changes: []string{"on_bad_row=skip"}}
 	case n == 1:
 		return c.firstBad
 	}
-	return fmt.Errorf("%w (%d of %d records are bad)", c.firstBad, c.source.BadRows, n)
+	return fmt.Errorf("%w (%d of %d records are bad)", c.firstBad, bad, n)
 }
 
 // splitKeyOf returns a record's split key, which is its value in the split_by column in lower case. Dates are formatted so

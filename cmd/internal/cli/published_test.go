@@ -243,6 +243,10 @@ var filesWithAdvice = []publishedFile{
 		text: "north,east,south,west,mood,shop\n" + repeated("{S},{S},{S},{S},{a|b},{x|y|z}"),
 	},
 	{
+		name: "unquoted commas", path: "commas.csv", refuses: "to_csv does (30 of 120 records are bad)",
+		text: "text,label\n" + repeated("{S},{a|b|a|too,b}"),
+	},
+	{
 		name: "mostly bad records", path: "ragged.tsv", refuses: "(80 of 120 records are bad)",
 		text: "text\tlabel\n" + repeated("{S}\t{a|b\tc|a\tc}"),
 	},

@@ -164,7 +164,7 @@ func TestFileErrors(t *testing.T) {
 		{
 			"x.xls", "PK", false,
 			`x.xls: .xls files are not supported: expected .csv, .json, .jsonl, .ndjson, .parquet, .text, .tsv, .txt, .xlsx, ` +
-				`also with .gz or .zst; or set ds_type`,
+				`also with .gz or .zst; unpack or convert the file`,
 		},
 		{"x.tar.gz", "\x1f\x8b", false, `x.tar.gz: .tar files are not supported`},
 	} {
@@ -282,5 +282,22 @@ func TestReadRowsStopsWithContext(t *testing.T) {
 
 	if n != 4 {
 		t.Errorf("%d records, want 3 and the context's error", n)
+	}
+}
+
+func TestALineThatIsNotAnObjectGetsItsFix(t *testing.T) {
+	for line, fix := range map[string]string{
+		`{'text': 'a'}`:      "not str(record)",
+		`"{\"text\": 1}"`:    "encoded twice",
+		`{"text": "a"},`:     "remove the comma",
+		`{`:                  "without line breaks",
+		`[{"role": "user"}]`: `{"messages": [...]}`,
+		`[{"text": "a"}]`:    "ends in .json",
+		`text,label`:         "ends in .csv",
+	} {
+		_, errs := readRecords(t, job.Dataset{Path: file(t, "x.jsonl", line+"\n")})
+		if len(errs) == 0 || !strings.Contains(errs[0].Error(), fix) {
+			t.Errorf("%s: errors %v; want %q", line, errs, fix)
+		}
 	}
 }

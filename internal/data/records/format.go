@@ -101,8 +101,8 @@ func IsFileName(name string) bool { return slices.Contains(extensions(""), Exten
 func formatOf(name, dsType string) (fileFormat, error) {
 	ext := Extension(name)
 	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
-		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; or set ds_type",
-			name, ext, strings.Join(extensions(""), ", "))
+		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; "+
+			"unpack or convert the file, or set ds_type if only its name is wrong", name, ext, strings.Join(extensions(""), ", "))
 	}
 
 	for _, f := range formats {

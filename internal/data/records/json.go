@@ -50,10 +50,34 @@ func (j *jsonLinesReader) record() (Record, error) {
 
 		fields, err := ParseObject(line)
 		if err != nil {
-			return Record{}, Errorf(j.from(), "%w: %s", err, j.expected)
+			return Record{}, Errorf(j.from(), "%w: %s%s", err, j.expected, adviceForLine(line))
 		}
 		return Record{Fields: fields, Columns: j.order.keys(fields, line), From: j.from()}, nil
 	}
+}
+
+// lineMistakes are the usual reasons why a line is not a JSON object. The first pattern that matches the line applies.
+var lineMistakes = []struct {
+	pattern *regexp.Regexp
+	advice  string
+}{
+	{regexp.MustCompile(`^\[?\{'|": ?(None|True|False)[,}]`), "this is Python's notation: write json.dumps(record), not str(record)"},
+	{regexp.MustCompile(`^"\{`), "the record is encoded twice: call json.dumps only once"},
+	{regexp.MustCompile(`^\{.*\},$`), "remove the comma at the end of the line"},
+	{regexp.MustCompile(`^\{$`), "write each record without line breaks, as jq -c does"},
+	{regexp.MustCompile(`^\[\{"(role|content)"`), `write a conversation as {"messages": [...]}`},
+	{regexp.MustCompile(`^\[\s*(\{|$)`), "if the file is one array, give it a name that ends in .json"},
+	{regexp.MustCompile(`^\pL[^{}]*$`), "if the file is a table or plain text, give it a name that ends in .csv or .txt"},
+}
+
+// adviceForLine returns a semicolon and the fix for a line that is not a JSON object, or "" if no fix is known.
+func adviceForLine(line []byte) string {
+	for _, mistake := range lineMistakes {
+		if mistake.pattern.Match(bytes.TrimSpace(line)) {
+			return "; " + mistake.advice
+		}
+	}
+	return ""
 }
 
 func (j *jsonLinesReader) onlySpaceFollows() bool {

@@ -62,17 +62,25 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 		return matchingFiles(d.Path)
 	case errors.Is(err, fs.ErrNotExist) && looksLikeHubName(d.Path):
 		return hubFiles(ctx, client, d)
+	case errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(d.Path, "./"):
+		return nil, fmt.Errorf("%w; a dataset on the Hugging Face Hub needs its owner, as in stanfordnlp/imdb", withoutPath(err))
 	}
 	return nil, withoutPath(err)
 }
 
-// withoutPath removes the path from an error. The caller adds it.
+// withoutPath removes the path from an error's text. The caller adds it.
 func withoutPath(err error) error {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
-		return p.Err
+		return pathlessError{cause: p}
 	}
 	return err
 }
+
+// pathlessError prints a *fs.PathError without its path, but keeps it in the chain.
+type pathlessError struct{ cause *fs.PathError }
+
+func (e pathlessError) Error() string { return e.cause.Err.Error() }
+func (e pathlessError) Unwrap() error { return e.cause }
 
 // localFile returns a file, named by its path relative to root.
 func localFile(root, path string) dataFile {

@@ -227,7 +227,10 @@ func (t *table) check(cells []string) error {
 	isShort := len(t.cellIndex) > 0 && n <= t.cellIndex[len(t.cellIndex)-1]
 
 	switch {
-	case n > t.width || isShort:
+	case n > t.width:
+		return fmt.Errorf("%s, expected %d (%s): if a text contains the delimiter, put it in double quotes, as pandas' to_csv does",
+			plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
+	case isShort:
 		return fmt.Errorf("%s, expected %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
 	case n > 1 && slices.Equal(cells, t.header):
 		return fmt.Errorf("the column names again; expected a record (set columns only for files without a header line)")

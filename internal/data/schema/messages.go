@@ -59,7 +59,7 @@ func (p *rowParser) finishConversation(x *Example) {
 
 	isTrained := func(m chat.Message) bool { return m.HasLoss() && !m.IsEmpty() }
 	if p.err == nil && !slices.ContainsFunc(x.Messages, isTrained) {
-		p.fail("field %q: no assistant message to train on",
+		p.fail("field %q: no assistant message to train on: add the answer that the model should learn",
 			cmp.Or(p.fields[keyMessages], p.fields[keyCompletion], p.fields[keyOutput]))
 	}
 }
