@@ -154,6 +154,9 @@ func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
 	return nil
 }
 
+// noticeDelay is how long the coordinators may be silent before the user is told.
+const noticeDelay = 3 * time.Second
+
 // check refuses a job that the cluster cannot take, and sets its store, its nodes and its id.
 func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	s := t.spec
@@ -161,7 +164,17 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 		return err
 	}
 
+	notice := time.AfterFunc(noticeDelay, func() {
+		t.env.Note("waiting up to a minute for the coordinators at " + c.Client.Target().Coordinators +
+			"; check that they are running, and their addresses and ports")
+	})
+	if c.lost != nil {
+		// This process has just started the coordinators, and monitors them.
+		notice.Stop()
+	}
+
 	store, err := c.store(ctx, s)
+	notice.Stop()
 	if err != nil {
 		return err
 	}

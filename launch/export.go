@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -85,10 +86,17 @@ func (o ExportOptions) Check() error {
 				o.Dtype, strings.Join(gguf.Types, " or "))
 		}
 	default:
-		return fmt.Errorf("format %s: expected %s, %s or %s", o.Format, Native, Merged, GGUF)
+		advice := "merged is a Hugging Face model, which other tools can load or convert"
+		if meansGGUF.MatchString(string(o.Format)) {
+			advice = "use gguf with the dtype q8_0 or f16; llama-quantize makes other types from f16"
+		}
+		return fmt.Errorf("format %s: expected %s, %s or %s; %s", o.Format, Native, Merged, GGUF, advice)
 	}
 	return nil
 }
+
+// meansGGUF matches what users write for the format GGUF: a type such as q4_k_m, or a program that reads the format.
+var meansGGUF = regexp.MustCompile(`(?i)^i?q\d|llama|gguf|ggml`)
 
 // Export writes a model for other programs. name is a run, an adapter, a full model or a name on the Hub, and may be "" if o names
 // a store. A run that has no result yet is exported from its checkpoint.

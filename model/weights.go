@@ -150,7 +150,7 @@ func (m *Model) checkDepth() error {
 
 	files, err := safetensors.OpenDir(m.dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w (%w)", ErrNoWeights, err)
+		return fmt.Errorf("%w (%w); copy the model's .safetensors files there", ErrNoWeights, err)
 	}
 	if err != nil {
 		return err

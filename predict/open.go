@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"carillon/internal/hub"
 	"carillon/internal/model/feature"
 	"carillon/internal/model/feature/words"
 	"carillon/internal/model/inspect"
@@ -149,8 +150,8 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 	case inspect.Model:
 		return m, l.openFull(ctx, m)
 	}
-	return nil, job.BadInput(fmt.Errorf("%s is not a run (%s), adapter (adapter_config.json), model (config.json) or classifier",
-		a.Path, run.RecordFile))
+	return nil, job.BadInput(fmt.Errorf("%s is not a run (%s), adapter (adapter_config.json), model (config.json) or classifier; %s",
+		a.Path, run.RecordFile, hub.AdviceForPath(m.Dir)))
 }
 
 // followRun records the run that trained m, so that new records are read like the run's own.

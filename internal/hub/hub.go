@@ -118,12 +118,12 @@ func Portable(dir string) string {
 	if n < 3 || parts[n-2] != "snapshots" {
 		return dir
 	}
-	name, isModel := strings.CutPrefix(parts[n-3], string(Model)+"--")
+	name, isModel := cachedModel(parts[n-3])
 	if !isModel {
 		return dir
 	}
 
-	return withOwner(strings.ReplaceAll(name, "--", "/")) + "@" + parts[n-1]
+	return withOwner(name) + "@" + parts[n-1]
 }
 
 // header returns the header of a request. Only the hub itself gets the token: its answers may name

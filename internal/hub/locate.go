@@ -34,7 +34,7 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	}
 	repo, ok := ParseName(Model, withOwner(name))
 	if !ok || IsPath(name) {
-		return "", noDirectory(name)
+		return "", c.noDirectory(name)
 	}
 
 	isAmbiguous := strings.Contains(name, "/") && !strings.Contains(name, "@")

@@ -2,9 +2,11 @@ package hub
 
 import (
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/agnivade/levenshtein"
@@ -67,20 +69,103 @@ func CheckTypo(path string) error {
 }
 
 // noDirectory returns the error for a model's path that does not exist.
-func noDirectory(name string) error {
+func (c Client) noDirectory(name string) error {
 	if err := CheckTypo(name); err != nil {
 		return err
 	}
 	if repoName.MatchString(name) && IsPath(name) {
 		return fmt.Errorf("there is no directory %s; for the Hub's repository of that name, write %[1]s@main", name)
 	}
-	return fmt.Errorf("there is no directory %s; on the Hugging Face Hub, names look like openai-community/gpt2", name)
+	return fmt.Errorf("there is no directory %s; %s", name, c.adviceForName(name))
+}
+
+// foreignNames are other programs' ways to name a model. The first pattern that matches a name applies.
+var foreignNames = []struct {
+	pattern *regexp.Regexp
+	advice  string
+}{
+	{regexp.MustCompile(`^~|\$`), "~ and variables are not expanded: write the full path"},
+	{regexp.MustCompile(`(?i)\.gguf$|-gguf:`), "GGUF cannot be loaded: use the Hub's model that it was converted from"},
+	{regexp.MustCompile(`://`), "copy the model's files to this machine, and give their directory"},
+	{
+		regexp.MustCompile(`^[\w./-]+:[\w.-]+$`),
+		"Ollama's models cannot be loaded: use the original on the Hugging Face Hub, such as Qwen/Qwen3-0.6B for qwen3:0.6b",
+	},
+	{
+		regexp.MustCompile(`^(gpt-[3-9]|claude-|gemini-)`),
+		"that model's weights are not public: use one from the Hugging Face Hub, such as Qwen/Qwen3-0.6B",
+	},
+	{regexp.MustCompile(`/checkpoint-\d+/?$`), "if this is a run of Carillon, give the run's directory"},
+}
+
+// adviceForName says what to write in place of a name that is neither a directory nor a repository.
+func (c Client) adviceForName(name string) string {
+	for _, foreign := range foreignNames {
+		if foreign.pattern.MatchString(name) {
+			return foreign.advice
+		}
+	}
+
+	if strings.Contains(name, "/") {
+		return "expected the path of a model, or a name on the Hugging Face Hub such as openai-community/gpt2"
+	}
+	if run := filepath.Join("runs", name); isDir(run) {
+		return "did you mean " + run + "?"
+	}
+
+	entries, _ := os.ReadDir(c.Cache) // An unreadable cache gives no suggestions.
+	for _, entry := range entries {
+		if repo, ok := cachedModel(entry.Name()); ok && strings.EqualFold(filepath.Base(repo), name) {
+			return "did you mean " + repo + "?"
+		}
+	}
+	return "on the Hugging Face Hub, names look like OWNER/NAME: find the owner at https://huggingface.co/models?search=" +
+		url.QueryEscape(name)
+}
+
+// cachedModel returns OWNER/NAME for the cache's directory models--OWNER--NAME.
+func cachedModel(dirName string) (name string, ok bool) {
+	name, ok = strings.CutPrefix(dirName, string(Model)+"--")
+	return strings.ReplaceAll(name, "--", "/"), ok
+}
+
+// AdviceForPath says what to write in place of a path that exists, but is not the directory of a model.
+func AdviceForPath(path string) string {
+	if name, ok := cachedModel(filepath.Base(path)); ok {
+		return "for a model in the Hub's cache, give its name, " + name
+	}
+	if parent := filepath.Dir(filepath.Clean(path)); holdsModel(parent) {
+		return "give the directory that contains it, " + parent
+	}
+
+	entries, _ := os.ReadDir(path) // A file has no entries.
+	for _, entry := range entries {
+		if inner := filepath.Join(path, entry.Name()); holdsModel(inner) {
+			return "give a directory in it, such as " + inner
+		}
+	}
+	return "give the directory that training or save_pretrained has written, or a name on the Hugging Face Hub"
+}
+
+// holdsModel reports whether dir is the directory of a model, an adapter or a run.
+func holdsModel(dir string) bool {
+	return slices.ContainsFunc([]string{"config.json", "adapter_config.json", "run.json"}, func(name string) bool {
+		return exists(filepath.Join(dir, name))
+	})
+}
+
+// SimilarFile returns the file that a path names once its typos are corrected.
+func SimilarFile(path string) (similar string, ok bool) {
+	return similarPath(path, func(candidate string) bool { return exists(candidate) && !isDir(candidate) })
 }
 
 // similarDir returns the directory that a path names once the typos in its components are corrected.
-func similarDir(path string) (similar string, ok bool) {
+func similarDir(path string) (similar string, ok bool) { return similarPath(path, isDir) }
+
+// similarPath returns the path that is nearest to path among those for which isWanted is true.
+func similarPath(path string, isWanted func(string) bool) (similar string, ok bool) {
 	path = filepath.Clean(path)
-	if isDir(path) {
+	if isWanted(path) {
 		return path, true
 	}
 	if filepath.Dir(path) == path {
@@ -99,7 +184,7 @@ func similarDir(path string) (similar string, ok bool) {
 	for _, entry := range entries {
 		candidate := filepath.Join(parent, entry.Name())
 		edits := levenshtein.ComputeDistance(name, strings.ToLower(entry.Name()))
-		if edits <= maxEdits && isDir(candidate) {
+		if edits <= maxEdits && isWanted(candidate) {
 			similar = candidate
 			maxEdits = edits - 1
 		}

@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"io"
+	"strings"
 	"testing"
 
 	"carillon/internal/hub"
@@ -43,4 +44,26 @@ func TestAURLGetsItsName(t *testing.T) {
 
 	wantError(t, "https://huggingface.co/me/bell", "is a URL; give the repository's name, me/bell")
 	wantNoRequests(t, s)
+}
+
+func TestAWrongNameGetsItsFix(t *testing.T) {
+	hubtest.Start(t).Add("me/bell", model())
+	locate(t, "me/bell")
+	t.Chdir(dirWith(t, map[string][]byte{"runs/chats/config.json": nil}))
+
+	wantError(t, "Bell", "did you mean me/bell?")
+	wantError(t, "chats", "did you mean runs/chats?")
+	wantError(t, "llama3.2:1b", "Ollama's models cannot be loaded")
+	wantError(t, "bell.gguf", "GGUF cannot be loaded")
+	wantError(t, "~/bell", "write the full path")
+
+	for path, fix := range map[string]string{
+		"hub/models--me--bell/":  "its name, me/bell",
+		"runs/chats/config.json": "contains it, runs/chats",
+		"runs":                   "such as runs/chats",
+	} {
+		if got := hub.AdviceForPath(path); !strings.HasSuffix(got, fix) {
+			t.Errorf("%s: got %q; want %q", path, got, fix)
+		}
+	}
 }

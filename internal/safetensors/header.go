@@ -80,6 +80,10 @@ func parse(b []byte) ([]Info, error) {
 		return nil, fmt.Errorf("%d bytes are too few for a safetensors file", len(b))
 	}
 
+	if bytes.HasPrefix(b, []byte("version https://git-lfs")) {
+		return nil, errors.New("the file is a Git LFS pointer, not a safetensors file: run git lfs pull in its directory")
+	}
+
 	n := binary.LittleEndian.Uint64(b)
 	if n > maxHeader && n <= uint64(len(b)-8) {
 		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)

@@ -180,8 +180,9 @@ func TestADirectoryWithoutATokenizer(t *testing.T) {
 	empty := t.TempDir()
 	none := filepath.Join(t.TempDir(), "none")
 	for dir, want := range map[string]string{
-		empty: "open tokenizer: " + empty + " has no tokenizer.json, tokenizer.model or spiece.model",
-		none:  "open tokenizer: stat " + none + ": no such file or directory",
+		empty: "open tokenizer: " + empty + " has no tokenizer.json, tokenizer.model or spiece.model" +
+			"; copy the tokenizer's files from the original model, or write them with tokenizer.save_pretrained",
+		none: "open tokenizer: stat " + none + ": no such file or directory",
 	} {
 		if _, err := Open(dir, ""); err == nil || err.Error() != want {
 			t.Errorf("err = %v; want %s", err, want)

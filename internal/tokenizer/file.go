@@ -90,7 +90,8 @@ func findFile(dir, class string) (path string, data []byte, names map[string]str
 	if _, statErr := os.Stat(dir); statErr != nil {
 		err = statErr
 	} else if missing {
-		err = fmt.Errorf("%s has no %s, %s", dir, FileName, strings.Join(sentencePieceNames, " or "))
+		err = fmt.Errorf("%s has no %s, %s; copy the tokenizer's files from the original model, "+
+			"or write them with tokenizer.save_pretrained", dir, FileName, strings.Join(sentencePieceNames, " or "))
 	}
 	return path, nil, nil, fmt.Errorf("open tokenizer: %w", err)
 }

@@ -25,6 +25,9 @@ func (p *Plan) Announce(env run.Env) {
 	for _, text := range p.Report().Warnings() {
 		env.Emit(run.Warning{Text: text})
 	}
+	if rate := p.Spec.LearningRate; rate >= 100 {
+		env.Emit(run.Warning{Text: fmt.Sprintf("learning_rate is %v; the exponent may lack its minus sign, as in 2e-4", rate)})
+	}
 	p.AnnounceSettings(env)
 }
 

@@ -2,10 +2,15 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
+	"syscall"
 
 	"carillon/internal/hub"
 	"carillon/internal/model/sentence"
@@ -138,4 +143,25 @@ func (p *Plan) runsModules() bool {
 // warn adds a warning to the data report. The plan must have its data.
 func (p *Plan) warn(text string) {
 	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
+}
+
+// checkIsModel says what to use instead if dir has no config.json.
+func checkIsModel(dir string) error {
+	lacks := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+	}
+	if !lacks("config.json") {
+		return nil
+	}
+
+	const continueAdapter = "to train this adapter further, use its own base model, and set init_from: "
+	advice := hub.AdviceForPath(dir)
+	switch {
+	case !lacks("adapter_config.json"):
+		advice = continueAdapter + hub.Portable(dir)
+	case !lacks("adapter/adapter_config.json"):
+		advice = continueAdapter + filepath.Join(dir, "adapter")
+	}
+	return job.BadInput(fmt.Errorf("base model %s has no config.json; %s", hub.Portable(dir), advice))
 }

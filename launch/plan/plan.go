@@ -231,7 +231,10 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 	if err := env.Locate(ctx, &p.facts.Base.Dir); err != nil {
 		return err
 	}
-	return p.resolve()
+	if err := p.resolve(); err != nil {
+		return err
+	}
+	return checkIsModel(p.facts.Base.Dir)
 }
 
 // readAdapter reads the configuration of the adapter that init_from names, if any.

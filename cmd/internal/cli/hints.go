@@ -2,6 +2,9 @@ package cli
 
 import (
 	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +19,7 @@ import (
 	"carillon/internal/cluster/ssh"
 	"carillon/internal/cluster/wire"
 	"carillon/internal/data/guess"
+	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/internal/hub"
 	"carillon/internal/xlaplugin"
@@ -63,7 +67,7 @@ var hints = []struct {
 	{is(verify.ErrWhichModel), "name it with --name"},
 	{is(verify.ErrRefused), "set " + apiKeyEnv},
 	{is(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
-	{is(serve.ErrNeedsKey), "carillon serve keys create makes one"},
+	{is(serve.ErrNeedsKey), "carillon serve keys create NAME makes one"},
 	{is(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
 	{is(hub.ErrPublic), "add --public if everybody may see the files"},
 	{is(inputs.ErrPruning), "carillon store prune ADDRESS --force does that"},
@@ -74,7 +78,7 @@ var hints = []struct {
 	{is(wire.ErrOwnAddress), "set it with --advertise"},
 	{is(agent.ErrDirInUse), "start each with its own --dir"},
 	{is(agent.ErrNameTaken), "--name sets it"},
-	{is(client.ErrNoAnswer), "if a majority has lost its disks, see carillon cluster coordinators recover"},
+	{is(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
 	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{is(ssh.ErrNoProgram), "pass the program for that platform with --program"},
 	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
@@ -102,7 +106,36 @@ func withHint(err error) string {
 			return err.Error() + " (" + h.text + ")"
 		}
 	}
+
+	if hint := hintForMissingFile(err); hint != "" {
+		return err.Error() + " (" + hint + ")"
+	}
 	return err.Error()
+}
+
+// hintForMissingFile returns a hint if err ends with the operating system's message about a missing file, and otherwise "".
+func hintForMissingFile(err error) string {
+	missing, ok := errors.AsType[*fs.PathError](err)
+	isUnexplained := ok && errors.Is(missing, fs.ErrNotExist) && strings.HasSuffix(err.Error(), missing.Err.Error())
+	if !isUnexplained {
+		return ""
+	}
+
+	path := missing.Path
+	if strings.HasPrefix(path, "~") || strings.Contains(path, "$") {
+		return "~ and variables are not expanded: write the full path"
+	}
+
+	// Other files, such as the shards of a model, have similar names without a typo.
+	isNamedByUser := records.IsFileName(path) || isYAML(path)
+	if similar, ok := hub.SimilarFile(path); ok && isNamedByUser {
+		return "did you mean " + similar + "?"
+	}
+
+	if dir, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
+		return "paths are relative to the working directory, " + dir
+	}
+	return ""
 }
 
 // withCommands returns the text of an error, followed by command lines that would avoid the error. args are the

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"carillon"
+	"carillon/internal/data/records"
 	"carillon/job/recipe"
 )
 
@@ -31,15 +33,18 @@ var commandSynonyms = []synonym{
 	{"preprocess validate", "preview RECIPE"},
 	{"evaluate test score", "eval MODEL DATA"},
 	{"merge merge-lora fuse", "export MODEL --format merged"},
-	{"convert quantize gguf", "export MODEL --format gguf"},
+	{"convert quantize gguf create", "export MODEL --format gguf"},
 	{"download fetch", "pull NAME"},
 	{"upload publish", "push RUN USER/NAME"},
 	{"login auth", "push or pull with HF_TOKEN set, or after hf auth login"},
 	{"webui ui api server", "serve MODEL"},
 	{"show info", "inspect MODEL"},
 	{"status", "inspect RUN, or in a cluster carillon jobs status"},
-	{"list ls ps runs", "serve runs to browse runs, or in a cluster carillon jobs list"},
+	{"list ls ps runs models tensorboard dashboard", "serve runs to browse runs, or in a cluster carillon jobs list"},
 	{"stop kill", "jobs cancel JOB in a cluster; Ctrl-C saves and stops a local run"},
+	{"rm delete clean", "checkpoints prune to free space, or delete the run's directory"},
+	{"config configure setup new", "init DATA --base MODEL"},
+	{"env", "doctor"},
 	{"version", "--version"},
 }
 
@@ -48,20 +53,22 @@ var flagSynonyms = []synonym{
 	{"base-model", "--base MODEL"},
 	{"lora qlora", "--method lora, and for QLoRA --set load_in_4bit=true"},
 	{"methods", "--method NAMES"},
-	{"label label-column target", "--output COLUMN"},
-	{"text text2 text-column column", "--input COLUMNS"},
+	{"label label-column label-col target", "--output COLUMN"},
+	{"text text2 text-column text-col column", "--input COLUMNS"},
 	{"output output-dir output-file out-dir save-dir outfile predictions report", "--out PATH"},
 	{"resume-from-checkpoint continue", "--resume, as in: carillon train RUN --resume"},
-	{"gguf quantize outtype", "--format gguf --dtype q8_0"},
+	{"gguf quantize quantization quant outtype", "--format gguf --dtype q8_0"},
 	{"merge", "--format merged"},
 	{"port host bind", "--listen HOST:PORT"},
 	{"hub", "--listen none"},
 	{"devices gpu gpus", "--hardware 8xH100"},
-	{"device devices gpu gpus cpu", "--backend cuda or --backend cpu; CUDA_VISIBLE_DEVICES selects GPUs"},
-	{"machines", "--nodes N"},
+	{"device devices gpu gpus cpu cuda no-cuda use-cpu", "--backend cuda or --backend cpu; CUDA_VISIBLE_DEVICES selects GPUs"},
+	{"machines num-machines nproc-per-node num-gpus world-size", "--nodes N"},
 	{"nodes hostfile", "--hosts HOSTS"},
-	{"join", "--coordinators HOSTS"},
-	{"max-tokens max-length", "--max-new-tokens N"},
+	{"join master-addr master-port rdzv-endpoint address coordinator", "--coordinators HOSTS"},
+	{"max-tokens max-length num-predict", "--max-new-tokens N"},
+	{"max-model-len ctx-size num-ctx", "--max-prompt-tokens N"},
+	{"ssl-certfile ssl-keyfile", "--https-cert FILE --https-key FILE"},
 	{"temp", "--temperature NUMBER"},
 	{"stop", "--generation stop_strings=TEXT"},
 	{"system-prompt", "--system TEXT"},
@@ -84,6 +91,8 @@ var adviceByCommand = map[string]string{
 	"reproduce --init-from": "use --set init_from=DIRECTORY",
 	"pull --repo-type":      "pull takes models; carillon train NAME --base MODEL downloads a dataset itself",
 	"pull --local-dir":      "omit it: pull prints the model's folder in the cache, which HF_HOME moves",
+	"pull --token":          useToken,
+	"pull --revision":       "write NAME@REVISION",
 	"chat --template":       "use --generation chat_template=NAME",
 	"chat --set":            "use --generation KEY=VALUE",
 	"train --train":         "omit it",
@@ -91,10 +100,45 @@ var adviceByCommand = map[string]string{
 	"train --coordinators":  "use carillon submit for a cluster; --drill starts three coordinators here",
 }
 
+// foreignFlags have the advice for flags of other programs that have no counterpart among the flags.
+var foreignFlags = []struct {
+	ifFlag string // a flag that identifies the commands to which the advice applies
+	names  string // a regular expression for the whole name
+	advice string
+}{
+	{"epochs", `(val|valid|validation|eval|test|dev)(-(file|data|dataset|set|path)s?)*`, useValidationFile},
+	{"epochs", `4-?bit|bits|quantize|quantization`, "use --set load_in_4bit=true"},
+	{"epochs", `8-?bit`, "use --set load_in_8bit=true"},
+	{"epochs", `dry-run`, "carillon train RECIPE --dry-run checks the recipe and the data, and starts nothing"},
+	{"base", `(hf-|hub-|use-auth-)?token`, useToken},
+	{"public", `(hf-|hub-)?token`, useToken},
+	{"public", `private`, "omit it: a repository is private unless you add --public"},
+	{"generation", `batch-size`, "omit it"},
+	{"kl", `tasks?|benchmarks?`, "eval takes a file; for lm-eval's benchmarks, use carillon export MODEL --format merged"},
+	{"https-cert", `api-key`, "carillon serve keys create NAME makes a key"},
+	{"https-cert", `lora-modules|enable-lora|served-model-name`, "give each model or adapter as an argument, NAME=MODEL"},
+	{"https-cert", `.*-parallel-size|gpu-memory-utilization|dtype`, "omit it, or serve the result of carillon export with vLLM"},
+	{"offline", `trust-remote-code`, "omit it: a model's own code is never run"},
+}
+
+const (
+	useValidationFile = "for a validation file, use --set 'test_datasets={path: FILE}'"
+	useToken          = "set HF_TOKEN, or run hf auth login"
+)
+
+// valueExamples describe the values of flags, by pflag's names of their types.
+var valueExamples = map[string]string{
+	"bool":     "true or false",
+	"int":      "an integer, such as 8",
+	"uint64":   "a non-negative integer, such as 42",
+	"float64":  "a number, such as 0.5",
+	"duration": "a time with its unit, such as 90s, 10m or 2h",
+}
+
 // argumentWords are flags of other programs whose values Carillon takes as positional arguments.
 var argumentWords = strings.Fields(
 	"adapter adapter-path adapter-name-or-path lora-model-dir run model model-path " +
-		"data dataset train-file file config recipe prompt prompts")
+		"data dataset dataset-name data-path train-data train-file input-file file config recipe prompt prompts repo repo-id")
 
 func (s synonym) has(word string) bool { return slices.Contains(strings.Fields(s.words), word) }
 
@@ -107,6 +151,9 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 		}
 	}
 
+	if cmd == root && (isYAML(word) || records.IsFileName(word)) {
+		return usage(cmd, "unknown command %q; use %s train %s", word, root.Name(), shellescape.Quote(word))
+	}
 	if paths := commandsNamed(cmd, word); paths != nil {
 		return usage(cmd, "unknown command %q; use %s", word, strings.Join(paths, " or "))
 	}
@@ -143,6 +190,13 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage(cmd, "%v; %s", err, advice)
 		}
 	}
+
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		flag := invalid.GetFlag()
+		if example := valueExamples[flag.Value.Type()]; example != "" {
+			return usage(cmd, "--%s: found %q; expected %s", flag.Name, invalid.GetValue(), example)
+		}
+	}
 	return usage(cmd, "%v", err)
 }
 
@@ -156,6 +210,13 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 		suggested := strings.Trim(strings.Fields(s.replacement)[0], "-,")
 		if s.has(name) && hasFlag(cmd, suggested) {
 			return "use " + s.replacement
+		}
+	}
+
+	for _, foreign := range foreignFlags {
+		applies := hasFlag(cmd, foreign.ifFlag) && !hasFlag(cmd, name)
+		if applies && regexp.MustCompile("^("+foreign.names+")$").MatchString(name) {
+			return foreign.advice
 		}
 	}
 
@@ -181,7 +242,10 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 		return "did you mean " + strings.Join(near, " or ") + "?"
 	}
 	if owners := commandsWithFlag(cmd.Root(), name); owners != nil {
-		return "it is a flag of " + strings.Join(owners, ", ")
+		return "omit it: it is a flag of " + strings.Join(owners, ", ")
+	}
+	if trains {
+		return "settings without a flag take --set KEY=VALUE, and carillon train with --dry-run lists them"
 	}
 	return ""
 }
@@ -230,10 +294,34 @@ func commandsWithFlag(root *cobra.Command, name string) (paths []string) {
 
 // unexpectedArgument returns the error for an argument after the last one that a command takes.
 func unexpectedArgument(cmd *cobra.Command, arg string) error {
-	if strings.Contains(arg, "=") && hasFlag(cmd, "set") {
-		return usage(cmd, "unexpected argument %q; use --set %s", arg, shellescape.Quote(arg))
+	if advice := adviceForArgument(cmd, arg); advice != "" {
+		return usage(cmd, "unexpected argument %q; %s", arg, advice)
 	}
 	return usage(cmd, "unexpected argument %q: expected %s%s", arg, cmd.Use, asIn(cmd))
+}
+
+// adviceForArgument says what to type in place of a surplus argument, or returns "".
+func adviceForArgument(cmd *cobra.Command, arg string) string {
+	flags := cmd.Flags()
+	changes, _ := flags.GetStringArray("set") // A command without --set has no changes.
+	bareKey := slices.IndexFunc(changes, func(change string) bool { return !strings.Contains(change, "=") })
+	isSecondDataFile := records.IsFileName(arg) && records.IsFileName(flags.Arg(0))
+
+	switch {
+	case strings.Contains(arg, "=") && hasFlag(cmd, "set"):
+		return "use --set " + shellescape.Quote(arg)
+	case bareKey >= 0:
+		return "use --set " + shellescape.Quote(changes[bareKey]+"="+arg)
+	case strings.EqualFold(arg, "true"), strings.EqualFold(arg, "false"):
+		return "a flag that turns something on takes no value"
+	case isSecondDataFile && hasFlag(cmd, "epochs"):
+		return useValidationFile + "; for several training files, use a pattern in quotes, such as 'data/*.csv'"
+	case flags.Changed("resume"):
+		return "--resume takes no value: it continues from the run's newest checkpoint"
+	case cmd.Name() == "node":
+		return "name the coordinators with --coordinators"
+	}
+	return ""
 }
 
 // asIn returns ", as in: " followed by the command's first example, or "" if it has none.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,19 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		"train r.yaml --epochs many":                   "--epochs: ",
 		"train r.yaml --lr 1 --set learning_rate=2":    "both set learning_rate",
 
+		"r.yaml":                       "use carillon train r.yaml",
+		"create m":                     "--format gguf",
+		"train d.csv --val_file v.csv": "test_datasets={path: FILE}",
+		"train d.csv v.csv":            "test_datasets={path: FILE}",
+		"train r.yaml --set lora.r 8":  "use --set lora.r=8",
+		"train r.yaml --resume step-5": "--resume takes no value",
+		"train r.yaml --dry_run":       "use --dry-run",
+		"launch r.yaml --dry-run":      "carillon train RECIPE --dry-run",
+		"export a --format q4_k_m":     "use gguf with the dtype",
+		"push a me/a --token t":        "HF_TOKEN",
+		"serve a --api-key k":          "keys create NAME",
+		"serve a --request-timeout 60": "such as 90s",
+
 		"predict --adapter a hello":                           "as in: carillon predict runs/mails",
 		"predict a hello --top-p 0.9":                         "use --generation top_p=VALUE",
 		"predict a hello --generation top=1":                  "expected one of the keys",
@@ -47,5 +61,23 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		if status != 2 || !strings.Contains(message, fix) {
 			t.Errorf("carillon %s: status %d, %q; want 2 and %q", typed, status, message, fix)
 		}
+	}
+}
+
+func TestWrongPathsGetTheirFix(t *testing.T) {
+	for typed, fix := range map[string]string{
+		"train ~/r.yaml":     "write the full path",
+		"train nowhere.yaml": "relative to the working directory",
+		"train testdata/data/classes.csv --base ./testdata/data": "has no config.json; give",
+	} {
+		status, message := output(t, Carillon(), strings.Fields(typed)...)
+		if status != 1 || !strings.Contains(message, fix) {
+			t.Errorf("carillon %s: status %d, %q; want 1 and %q", typed, status, message, fix)
+		}
+	}
+
+	_, err := os.Stat("testdata/dta/clases.csv")
+	if got := withHint(err); !strings.Contains(got, "did you mean testdata/data/classes.csv?") {
+		t.Errorf("a mistyped file: got %q", got)
 	}
 }

@@ -148,6 +148,8 @@ func fileOf(args []string) (string, error) {
 	switch {
 	case err == nil && info.Mode().IsRegular():
 		return args[0], nil
+	case err != nil && records.IsFileName(args[0]):
+		return "", err
 	case records.IsFileName(args[0]):
 		return "", fmt.Errorf("%s: no such file", args[0])
 	}

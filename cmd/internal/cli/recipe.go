@@ -64,12 +64,10 @@ func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, er
 
 // load reads the recipe of a run or a recipe file, or creates a recipe for a data file.
 func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
-	isYAML := slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(arg))
-
 	switch {
 	case run.Is(arg):
 		recipe, err = recipeOfRun(arg)
-	case f.base != "" && !isYAML:
+	case f.base != "" && !isYAML(arg):
 		return carillon.NewRecipe(f.base, carillon.Dataset{Path: arg}), nil
 	default:
 		recipe, err = loadRecipe(arg)
@@ -83,6 +81,8 @@ func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
 	}
 	return recipe.With("base_model=" + f.base)
 }
+
+func isYAML(path string) bool { return slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)) }
 
 func recipeOfRun(dir string) (carillon.Recipe, error) {
 	r, err := carillon.OpenRun(dir)

@@ -58,7 +58,7 @@ func readConfig(dir string) (c config, err error) {
 	c.Model, _ = parsed.(decoder.Model)
 	c.arch = architectures[c.ModelType]
 	if outer, ok := architectures[modelType]; !ok || outer != c.arch {
-		return c, fmt.Errorf("%s: GGUF export does not support model_type %s; expected one of %s",
+		return c, fmt.Errorf("%s: GGUF export does not support model_type %s; expected one of %s; use the format merged instead",
 			dir, modelType, strings.Join(slices.Sorted(maps.Keys(architectures)), ", "))
 	}
 
