@@ -67,8 +67,7 @@ var algorithms = [...]struct {
 }
 
 // choose returns the fastest algorithm for a vector with the given number of present values. FanOut saves a hop, but sends and adds up
-// more. Ring was never clearly faster than TwoShot, and has more hops (BenchmarkSum of package wire;
-// docs/cluster/large-models.md#all-reduce-performance).
+// more. Ring was never clearly faster than TwoShot, and has more hops (BenchmarkSum of package wire).
 func choose(ranks, values int) Algorithm {
 	if values*(ranks-1) <= 1<<15 {
 		return FanOut

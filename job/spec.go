@@ -86,14 +86,14 @@ type Data struct {
 	// RemoveOverlap removes training examples whose input also occurs in the validation set, ignoring case, whitespace and
 	// Unicode variants.
 	RemoveOverlap bool `json:"remove_overlap"`
-	// Swap is a file of [word lists](../guides/data.md#word-lists) for counterfactual augmentation, or the lists themselves
+	// Swap is a file of [word lists](../guides/challenges/bias.md#word-lists) for counterfactual augmentation, or the lists themselves
 	// if the value contains a newline. After the validation split, each training example with a listed word is copied with
 	// the alternatives.
 	Swap string `json:"swap,omitempty"`
 	// Balance says how to handle class imbalance: none, weights (weights the loss by examples / (classes x examples in the
 	// class)) or sampling (samples each class equally often, with replacement).
 	Balance string `json:"balance"`
-	// BalanceBy is a column of groups, such as the region. Examples are [resampled](../guides/data.md#reweighting-by-group)
+	// BalanceBy is a column of groups, such as the region. Examples are [resampled](../guides/challenges/bias.md#reweighting-by-subgroup)
 	// so that group and class are independent. The model does not see the column.
 	BalanceBy string `json:"balance_by,omitempty"`
 }
@@ -103,7 +103,7 @@ type Tokenization struct {
 	// ChatTemplate is the chat template: a name (chatml, qwen2, llama3, llama2, gemma, mistral, alpaca or zephyr), a Jinja
 	// file whose name ends in .jinja, or the text of a template.
 	ChatTemplate string `json:"chat_template,omitempty"`
-	// ChatTemplateKwargs are [variables for the chat template](../guides/data.md#template-variables), such as
+	// ChatTemplateKwargs are [variables for the chat template](../guides/chat.md#template-variables), such as
 	// {enable_thinking: false}. They are saved with the result, and also apply at inference.
 	ChatTemplateKwargs Kwargs `json:"chat_template_kwargs,omitempty"`
 	// MaskHistory computes the loss only on the last answer of a conversation, not on every answer.

@@ -42,7 +42,7 @@ func (n NodeMemory) Device() (sum int64) {
 	return sum
 }
 
-// These are the measured sizes of a process before it loads a model (docs/guides/memory.md).
+// These are the measured sizes of a process before it loads a model.
 const (
 	nodeBytes        = 330 << 20  // a node with XLA that has compiled its programs
 	cudaBytes        = 1000 << 20 // in addition, for CUDA's libraries and XLA's compiler for GPUs

@@ -125,7 +125,7 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 }
 
 // lowerBound returns the memory below which a machine cannot be one of min_nodes nodes: two thirds of the prediction for one lane at
-// a time. Predictions have been up to 22 % too high (docs/guides/memory.md).
+// a time. Predictions have been up to 22 % too high.
 func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
 	j.Kind = backend.CPU
 	n := j.nodeMemory(max(1, j.MinNodes))

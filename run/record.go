@@ -11,7 +11,7 @@ import (
 	"carillon/metrics"
 )
 
-// Record is the content of run.json, for all methods (run/FORMAT.md#runjson-version-1). Fields that do not apply,
+// Record is the content of run.json, for all methods (run/FORMAT.md#runjson-version-2). Fields that do not apply,
 // or are not known yet, are omitted.
 type Record struct {
 	Version int             `json:"version"`

@@ -52,7 +52,7 @@ func TestDeploymentsNameOnlyMetricsThatExist(t *testing.T) {
 
 	for _, file := range []string{
 		"alerts.yaml", "alerts_test.yaml", "dashboard.json", "../kubernetes/keda.yaml", "../terraform/aws/coordinator.yaml.tftpl",
-		"../../docs/cluster/setup.md",
+		"../../docs/cluster/operations.md",
 	} {
 		names := regexp.MustCompile(`carillon_\w+`).FindAllString(readText(t, monitoringDir+file), -1)
 		if len(names) == 0 {

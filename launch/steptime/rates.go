@@ -21,10 +21,12 @@ const (
 
 // hostWork is the cost of a pass on the host, for each parameter or byte.
 type hostWork struct {
-	seconds float64 // time on one core; docs/cluster/large-models.md has the sources
+	seconds float64 // time on one core
 	bytes   float64 // memory traffic, both reads and writes
 }
 
+// The time of snapshotWork is assumed. The others were measured: quantizeWork and sendWork on an AMD Zen 4, and the
+// rest as docs/results.md#host-work describes.
 var (
 	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}  // for each lane that the host quantizes
 	addWork      = hostWork{seconds: 0.5e-9, bytes: 2.5} // for each device's sum

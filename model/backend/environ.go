@@ -141,7 +141,7 @@ func (s setting) apply() error {
 	return os.Setenv(s.name, s.value)
 }
 
-// An xlaFlag is an XLA flag and the reason why it is set. docs/reference/backends.md has the same
+// An xlaFlag is an XLA flag and the reason why it is set. FLAGS.md has the same
 // table.
 type xlaFlag struct{ name, value, reason string }
 

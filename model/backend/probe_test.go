@@ -189,7 +189,7 @@ func TestADevicesEnvironment(t *testing.T) {
 }
 
 func TestEveryFlagHasAReason(t *testing.T) {
-	docs, err := os.ReadFile("../../docs/reference/backends.md")
+	docs, err := os.ReadFile("FLAGS.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestEveryFlagHasAReason(t *testing.T) {
 	for _, d := range accelerators {
 		for _, f := range d.flags {
 			if f.reason == "" || !strings.Contains(string(docs), "| `--"+f.name+"` | "+cmp.Or(f.value, "empty")+" |") {
-				t.Errorf("%+v has no reason, or docs/reference/backends.md has no such line", f)
+				t.Errorf("%+v has no reason, or FLAGS.md has no such line", f)
 			}
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // logitMargin is how far the logit of a server's token may be below the best logit, which is about half the probability.
-// docs/guides/challenges/reproducibility.md has the distances that llama.cpp needs.
+// make e2e SUITE=interop checks that llama.cpp stays within this margin.
 const logitMargin = 0.7
 
 const (

@@ -28,7 +28,7 @@ const largeLayers = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"]
 const cardSpeed = 50e6
 
 // TestJoining measures how long a machine needs to join the full fine-tuning of 25 million parameters (or more,
-// with -layers), and whether the other machines' steps take longer meanwhile, for docs/cluster/fault-tolerance.md.
+// with -layers), and whether the other machines' steps take longer meanwhile, for make bench SUITE=recovery.
 func TestJoining(t *testing.T) {
 	if *repetitions == 0 {
 		t.Skip("with -trials only (make bench SUITE=recovery)")

@@ -14,7 +14,7 @@ import (
 
 var repetitions = flag.Int("trials", 0, "measure so many times how long a cluster needs to recover (make bench SUITE=recovery)")
 
-// TestRecovery measures how long a cluster needs to recover from a SIGKILL, for docs/cluster/fault-tolerance.md.
+// TestRecovery measures how long a cluster needs to recover from a SIGKILL, for make bench SUITE=recovery.
 func TestRecovery(t *testing.T) {
 	if *repetitions == 0 {
 		t.Skip("with -trials only (make bench SUITE=recovery)")
@@ -104,11 +104,11 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 const killInterval = 20 * time.Second
 
 // minShare is the share of its usual steps that a cluster must make under random kills. It is well
-// below the figure in docs/cluster/fault-tolerance.md, because machines differ.
+// below the measured figure, because machines differ.
 const minShare = 0.8
 
 // TestRandomKills measures how many of its steps a cluster of four machines makes although one of
-// them is killed again and again, and started at once, for docs/cluster/fault-tolerance.md.
+// them is killed again and again, and started at once, for make bench SUITE=recovery.
 func TestRandomKills(t *testing.T) {
 	if *repetitions == 0 {
 		t.Skip("with -trials only (make bench SUITE=recovery)")

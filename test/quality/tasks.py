@@ -1,4 +1,4 @@
-"""The tasks of `make quality`: their datasets, base models and metrics. docs/internals/testing.md lists the sources."""
+"""The tasks of `make quality`: their datasets, base models and metrics. README.md lists the sources."""
 import csv
 import dataclasses
 import itertools

@@ -206,7 +206,8 @@ var (
 
 func TestInternalsNameWhatExists(t *testing.T) {
 	for file, p := range pages() {
-		if !strings.HasPrefix(file, "docs/internals/") && file != protocolPage {
+		isForContributors := strings.HasPrefix(file, "docs/internals/") || file == protocolPage || file == "test/README.md"
+		if !isForContributors {
 			continue
 		}
 		for _, name := range p.code {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// These tests measure goodput for docs/cluster/spot.md. Goodput is the time spent on the lanes of steps that
+// These tests measure goodput for docs/results.md. Goodput is the time spent on the lanes of steps that
 // were kept, divided by the total time of all machines.
 
 var (

@@ -30,6 +30,7 @@ var root, _ = filepath.Abs("../../..")
 var tinyModels = map[string]string{
 	"sentence-transformers/all-MiniLM-L6-v2": tinyLlama,
 	"HuggingFaceTB/SmolLM2-135M-Instruct":    tinyLlama,
+	"cross-encoder/ms-marco-MiniLM-L6-v2":    tinyLlama,
 	"google-t5/t5-small":                     infertest.T5,
 }
 

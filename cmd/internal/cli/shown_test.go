@@ -33,8 +33,13 @@ func commandsOf(path, text string) (all []string) {
 	}
 
 	inside := "" // the command that is being collected from a container's args
+	inShellBlock := false
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
+		if strings.HasPrefix(line, "```") {
+			inShellBlock = line == "```sh"
+		}
+
 		if m := argument.FindStringSubmatch(line); m != nil && strings.HasSuffix(path, ".yaml") {
 			if strings.HasPrefix(m[1], "--") {
 				inside += " " + m[1]
@@ -49,7 +54,7 @@ func commandsOf(path, text string) (all []string) {
 		}
 
 		spans := []string{line}
-		if strings.HasSuffix(path, ".md") && !code(line) {
+		if strings.HasSuffix(path, ".md") && !code(line) && !inShellBlock {
 			spans = regexp.MustCompile("`[^`]+`").FindAllString(line, -1)
 		} else if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, "carillon cluster ca ") {
 			continue // This line is a comment in prose.

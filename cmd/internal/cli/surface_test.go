@@ -16,7 +16,7 @@ import (
 	"carillon/job/recipe"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/surface.txt")
+var update = flag.Bool("update", false, "rewrite testdata/surface.txt and the reference pages")
 
 // allCommands returns a command, and all below it.
 func allCommands(cmd *cobra.Command) []*cobra.Command {

@@ -2,7 +2,7 @@
 // as it is (Lu et al., Gender Bias in Neural Natural Language Processing, 2018).
 //
 // Each line of the lists has words or phrases that can stand for each other, with commas between. A line that starts
-// with # is a comment. docs/guides/data.md describes the format for users.
+// with # is a comment. docs/guides/challenges/bias.md describes the format for users.
 //
 //	he, she
 //	the north, the south, the coast

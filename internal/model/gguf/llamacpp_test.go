@@ -20,7 +20,7 @@ func runLlamaCpp(t *testing.T, dir, text string) (tokens []int32, logits []float
 	t.Helper()
 	completion := os.Getenv("CARILLON_LLAMA_CPP")
 	if completion == "" {
-		t.Skip("CARILLON_LLAMA_CPP is not set: see docs/internals/testing.md")
+		t.Skip("CARILLON_LLAMA_CPP is not set: see test/README.md")
 	}
 
 	path := filepath.Join(dir, "m.gguf")
