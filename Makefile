@@ -1,4 +1,4 @@
-.PHONY: help test lint vulncheck check pins processors fuzz e2e bench quality release
+.PHONY: help test lint vulncheck check pins processors fuzz e2e bench quality docs release
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-11s %s\n", $$1, $$2 }' Makefile
@@ -33,6 +33,11 @@ bench: ## take a measurement, such as SUITE=jobs; without SUITE, list them
 
 quality: ## train on the real datasets in DATA, and compare with Trainer, SetFit and the baselines; QUICK=1 runs fewer
 	@test/quality/run
+
+docs: ## build the documentation site into out/docs/site (needs Python 3.11)
+	test -x out/docs/venv/bin/pip || python3 -m venv out/docs/venv
+	out/docs/venv/bin/pip install --quiet --requirement docs/site/requirements.txt
+	out/docs/venv/bin/python docs/site/build.py
 
 release: ## build this commit into out/release: programs, wheels, notices, SBOMs and checksums
 	sh deploy/release/build.sh
