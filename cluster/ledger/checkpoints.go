@@ -8,10 +8,11 @@ import (
 	"carillon/checkpoint"
 )
 
-// This file applies the entries about a job's checkpoints.
+// This file applies the log entries about a job's checkpoints. HEAD is the object in the store that points to the
+// job's newest checkpoint.
 
-// applyEval records an evaluation. Nodes that go back to a checkpoint repeat some evaluations, and these
-// repetitions are void.
+// applyEval records an evaluation. Nodes that resume from a checkpoint repeat the evaluations after it, and these
+// duplicates are rejected with ErrVoid.
 func (j *Job) applyEval(e checkpoint.Eval) error {
 	if e.Step <= j.BestSoFar.Step {
 		return fmt.Errorf("evaluation of step %d, but step %d is already evaluated: %w", e.Step, j.BestSoFar.Step, ErrVoid)
@@ -20,8 +21,9 @@ func (j *Job) applyEval(e checkpoint.Eval) error {
 	return nil
 }
 
-// Follows reports whether c may become complete after last, which may be nil: it is from a later
-// step, has the evaluation that last lacks, or replaces chunks that are lost.
+// Follows reports whether c may be recorded as the successor of the checkpoint last, which may be nil. Usually c
+// must be from a later step. The same step is allowed if c adds the step's missing evaluation, or replaces lost
+// chunks.
 func (c *Checkpoint) Follows(last *Checkpoint) bool {
 	if last == nil {
 		return true
@@ -35,8 +37,8 @@ func (c *Checkpoint) Follows(last *Checkpoint) bool {
 	return addsEval || replacesChunks
 }
 
-// applyCheckpoint records a complete checkpoint. An older one, or one of another
-// generation, is void: HEAD would go back.
+// applyCheckpoint records a complete checkpoint. It rejects a checkpoint of an earlier step or of a different
+// generation, because HEAD must never move backwards.
 func (j *Job) applyCheckpoint(c Checkpoint) error {
 	switch {
 	case c.Generation != j.Generation:
@@ -60,8 +62,8 @@ func (j *Job) applyCheckpoint(c Checkpoint) error {
 	return nil
 }
 
-// remove records that checkpoints will be removed. It refuses the best one, and those
-// that HEAD names or may name later.
+// remove records that the named checkpoints will be deleted from the store. It refuses to remove the best
+// checkpoint, or the newest one, to which HEAD points or is about to point.
 func (j *Job) remove(names []string) error {
 	for _, n := range names {
 		if j.LastCheckpoint == nil || n == j.LastCheckpoint.Name {
@@ -76,12 +78,13 @@ func (j *Job) remove(names []string) error {
 	slices.Sort(removed)
 	removed = slices.Compact(removed)
 
-	// Older names can be forgotten, because their checkpoints cannot follow the last one anyway.
+	// Removed stops a deleted checkpoint from being recorded again. The oldest names can be dropped from it, because
+	// Follows rejects such old checkpoints anyway.
 	j.Removed = removed[max(0, len(removed)-maxRemoved):]
 	return nil
 }
 
-// claim makes the job continue from the checkpoint that HEAD names.
+// claim records that this ledger owns the job's HEAD, and resets the job to the checkpoint that HEAD points to.
 func (j *Job) claim(c Claim) error {
 	isRepeated := j.Incarnation != 0 && !c.Moved
 	if c.Incarnation == 0 || isRepeated || c.Incarnation < j.Incarnation {

@@ -16,7 +16,7 @@ type disk struct {
 	beforeWrite func() error // see Config
 
 	mu    sync.Mutex // guards the fields below
-	began time.Time  // when the current write began; zero: none
+	began time.Time  // when the current write began; zero between writes
 	err   error      // the error of the last StoreLogs
 }
 
@@ -25,12 +25,13 @@ var (
 	_ raft.StableStore = (*disk)(nil)
 )
 
-// checkLog reads the whole log before the voter starts. Another version may have written the entries, and raft
-// panics if it cannot read one. The log is short, because snapshots replace its beginning.
+// checkLog returns an error if any entry of the log is damaged, or was written by a different version of Carillon.
+// It runs before raft starts, because raft panics on an entry that it cannot read. Reading the whole log is
+// cheap, because snapshots keep it short.
 func checkLog(log raft.LogStore) error { return readLog(log, 0, func(Entry) {}) }
 
-// readLog calls visit with the entries after an index.
-func readLog(log raft.LogStore, after uint64, visit func(Entry)) error {
+// readLog calls visit for each entry whose index is greater than afterIndex.
+func readLog(log raft.LogStore, afterIndex uint64, visit func(Entry)) error {
 	first, err := log.FirstIndex()
 	if err != nil {
 		return err
@@ -40,7 +41,7 @@ func readLog(log raft.LogStore, after uint64, visit func(Entry)) error {
 		return err
 	}
 
-	for i := max(first, after+1); i <= last; i++ {
+	for i := max(first, afterIndex+1); i <= last; i++ {
 		var record raft.Log
 		if err := log.GetLog(i, &record); err != nil {
 			return fmt.Errorf("entry %d: %w", i, err)
@@ -58,13 +59,13 @@ func readLog(log raft.LogStore, after uint64, visit func(Entry)) error {
 	return nil
 }
 
-// DiskError returns an error if this voter could not write the last entries, or a write takes
-// longer than patience.
-func (l *Ledger) DiskError(patience time.Duration) error {
+// DiskError returns an error if the last write to this voter's log has failed, or if a write has been in progress
+// for longer than timeout.
+func (l *Ledger) DiskError(timeout time.Duration) error {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
 
-	if d := l.disk; !d.began.IsZero() && time.Since(d.began) > patience {
+	if d := l.disk; !d.began.IsZero() && time.Since(d.began) > timeout {
 		return fmt.Errorf("its disk has not answered for %v", time.Since(d.began).Round(time.Second))
 	}
 	if l.disk.err != nil {

@@ -11,11 +11,14 @@
 //
 // # Failure
 //
-// With three voters one may die. With one voter, the ledger is lost with its disk. If the
-// leader dies during a proposal, the entry may or may not be applied later. So every entry
-// can be proposed again: the second time it changes nothing. An entry that no longer fits,
-// because it was decided on an older state, is void: it stays in the log and changes
-// nothing. A voter that lost its directory also lost its votes, so it must come back under
-// another id. If a majority is lost, a new ledger begins with the state of a survivor or a backup (recover.go),
-// and claims a higher incarnation from the object store.
+// A cluster of three voters (coordinators that take part in raft) survives the loss of one. With a single voter,
+// the ledger is lost with its disk.
+//
+// If the leader dies during a proposal, the entry may or may not be applied later. Entries are therefore
+// idempotent, and can safely be proposed again. An entry that conflicts with the state, for example because it was
+// based on an older state, stays in the log but has no effect (see ErrVoid).
+//
+// A voter that has lost its directory has also forgotten its votes, so it must rejoin under a new ID. If a
+// majority of the voters is lost, a new ledger starts from the state of a survivor or a backup (recover.go). It
+// takes over each job by writing a higher incarnation, a fencing token, to the object store.
 package ledger

@@ -25,13 +25,14 @@ type Entry struct {
 	Clock   time.Time `json:"clock,omitzero"` // see State.Clock
 	Job     job.ID    `json:"job"`
 
-	// Submission is the job's submission when the leader decided; the entry is void for a later one.
-	// It is "" in a user's entries.
+	// Submission is the value of Job.Submission when the leader proposed the entry. Apply rejects the entry if the
+	// job has been resubmitted since. It is "" in entries that a user has requested.
 	Submission string `json:"submission,omitempty"`
-	// Generation is the job's generation when the leader decided. An Eval or an End is void in a later generation.
+	// Generation is the value of Job.Generation when the leader proposed the entry. Apply rejects an Eval or an End
+	// if the job has been rolled back since.
 	Generation uint64 `json:"generation,omitempty"`
 
-	// User has asked for the entry, and Action describes it in the audit log.
+	// User is the user who requested this change. Action describes the change for the audit log, such as "cancel".
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
 	// Ledger is a random id. The first entry that has one sets State.ID.
@@ -55,7 +56,8 @@ type Entry struct {
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
-	// Withdrawn accompanies End. It lists the strikes that were the fault of the job, and not of their machines.
+	// Withdrawn is set only together with End. It lists the IDs of strikes to delete, because the job caused these
+	// failures, and not the machines.
 	Withdrawn []job.NodeID `json:"withdrawn,omitempty"`
 
 	// These entries are about the cluster, and need no Job.
@@ -67,8 +69,8 @@ type Entry struct {
 	Limits    *LimitsUpdate `json:"limits,omitempty"`
 }
 
-// Submit creates a job or adds to it: empty fields leave the old values. Fields that
-// belong to the job's identity cannot change. A job that has ended is reopened.
+// Submit creates a job, or updates an existing job with the fields that are not empty. Identity, DataHash and
+// BaseHash cannot change once they are set. Submitting a job that has ended reopens it.
 type Submit struct {
 	Spec     json.RawMessage `json:"spec,omitempty"`
 	Identity string          `json:"identity,omitempty"`
@@ -93,8 +95,8 @@ type Update struct {
 	TimeLimit *time.Duration `json:"time_limit,omitempty"`
 }
 
-// Claim says that HEAD belongs to this ledger, and which checkpoint it names. The job continues from
-// there (cluster/PROTOCOL.md#the-ledger-follows-head).
+// Claim records that this ledger owns a job's HEAD, the pointer to its newest checkpoint in the store. The job
+// resumes from that checkpoint (cluster/PROTOCOL.md#the-ledger-follows-head).
 type Claim struct {
 	Incarnation uint32 `json:"incarnation"`
 	Generation  uint64 `json:"generation"`
@@ -107,9 +109,9 @@ type Claim struct {
 	Fingerprint string                `json:"fingerprint,omitempty"`
 	Mixed       bool                  `json:"mixed,omitempty"`
 
-	// Moved says that this ledger has claimed HEAD before, and that the job must continue from HEAD again.
+	// Moved is set if HEAD has changed since this ledger's first claim, for example by a rollback.
 	Moved bool `json:"moved,omitempty"`
-	// Reason says why HEAD has gone back, if this leader knows.
+	// Reason explains why HEAD was rolled back. It is "" if the leader does not know.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -121,7 +123,8 @@ type Fingerprint struct {
 	Kind string     `json:"kind,omitempty"` // the kind of that node's devices
 }
 
-// Mix says that a node with another fingerprint is about to train, which the recipe allows with mixed: true.
+// Mix records that a node with a different backend fingerprint is about to train. A recipe allows this with
+// "mixed: true".
 type Mix struct{}
 
 // Checkpoint says that all chunks of a state are stored. It has all that the manifest
@@ -137,16 +140,16 @@ type Checkpoint struct {
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`
 	EvalDue    bool               `json:"evaluation_due,omitempty"` // see checkpoint.Manifest
 
-	// Replaces says that the last checkpoint has the same state, but has lost some of its chunks.
+	// Replaces is set if this checkpoint repairs the previous one, which holds the same state but has lost chunks.
 	Replaces bool `json:"replaces,omitempty"`
 
-	// These are the job's values when the checkpoint became complete. Apply sets them.
+	// Apply copies these fields from the Job.
 	BestSoFar *checkpoint.BestSoFar `json:"best_so_far,omitempty"`
 	Mixed     bool                  `json:"mixed,omitempty"`
 }
 
-// Remove names checkpoints that will be removed from the store. They can never become
-// complete again.
+// Remove lists checkpoints that will be deleted from the store. Apply rejects any later Checkpoint entry with one
+// of these names.
 type Remove struct {
 	Names []string `json:"names"`
 }
@@ -156,7 +159,8 @@ type Stop struct {
 	Reason string `json:"reason"`
 }
 
-// AllLeave is the reason of a Stop that only suspends a cluster's job.
+// AllLeave is the Stop.Reason used when all nodes of a job leave. In a permanent cluster, such a job is suspended
+// until it gets new nodes, instead of being ended.
 const AllLeave = "every node is leaving"
 
 // Suspend says that a job is saved and that it has no nodes. It continues when new nodes come.
@@ -165,7 +169,7 @@ type Suspend struct{}
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
 type End struct {
 	Step      uint64       `json:"step,omitempty"`       // the last checkpoint's step
-	Paused    bool         `json:"paused,omitempty"`     // Step is the recipe's PauseAfter, and steps are left
+	Paused    bool         `json:"paused,omitempty"`     // the job has reached the recipe's PauseAfter before its last step
 	Stopped   string       `json:"stopped,omitempty"`    // why the job was stopped before it was complete
 	Error     string       `json:"error,omitempty"`      // why the job has failed
 	ErrorCode errcode.Code `json:"error_code,omitempty"` // the code of Error
@@ -192,7 +196,7 @@ func (e End) Err() error {
 	return errcode.New(e.ErrorCode, e.Error)
 }
 
-// Forget takes an ended job off the list. A later submission with the same name creates a new job.
+// Forget deletes an ended job from the ledger. A later submission with the same name creates a new job.
 type Forget struct{}
 
 // Encode returns the entry's bytes for the log.

@@ -27,13 +27,14 @@ import (
 // These are the usual values of Config.ElectionTimeout. Followers start an election when the leader has been
 // silent for one to two timeouts. Training does not wait for an election; only joins and checkpoints do.
 const (
-	// DefaultElectionTimeout is the same as in etcd. A vote takes six syncs, so each sync may take 100 ms.
+	// DefaultElectionTimeout is the same as in etcd. A vote takes six fsyncs, so this suffices for disks that need up
+	// to 100 ms per fsync.
 	DefaultElectionTimeout = time.Second
 	// LocalElectionTimeout is for voters on one machine, whose first election delays the start of a job.
 	LocalElectionTimeout = 250 * time.Millisecond
 )
 
-// commitTimeout bounds how long after the leader the followers apply an entry.
+// commitTimeout bounds the delay between the leader's commit of an entry and the followers applying it.
 const commitTimeout = 10 * time.Millisecond
 
 const (
@@ -41,6 +42,8 @@ const (
 	segmentSize = 4 << 20
 	// snapshotThreshold is how many entries are logged between two snapshots.
 	snapshotThreshold = 1024
+	// retainedSnapshots is how many snapshots are kept on disk.
+	retainedSnapshots = 2
 	// maxPool is how many idle connections to each other voter are kept.
 	maxPool = 3
 	// dialTimeout limits raft's connection attempts, TLS handshakes and requests.
@@ -54,7 +57,7 @@ const (
 // applied.
 var ErrNotLeader = errors.New("this coordinator is not the leader")
 
-// Peer is a voter.
+// Peer identifies a coordinator in the raft cluster.
 type Peer struct {
 	ID   string `json:"id"`   // A voter keeps its ID as long as it keeps its directory.
 	Addr string `json:"addr"` // host:port of its raft listener
@@ -63,15 +66,15 @@ type Peer struct {
 // Config is what a Ledger needs. ID, Dir and Log are required.
 type Config struct {
 	ID       string
-	Peers    []Peer        // the first voters in any order, including this one; empty if the leader adds this voter
+	Peers    []Peer        // the initial voters, including this one; empty when joining an existing cluster
 	Addr     string        // host:port at which the others reach this voter; "": its address in Peers
 	Listen   string        // host:port; "": Addr
-	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
+	Identity *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
 	Dir      string        // a directory for this voter alone, which it keeps across restarts
 	Log      *slog.Logger
 
 	ElectionTimeout time.Duration // 0: DefaultElectionTimeout
-	Protocol        string        // voters with different values, or different Versions, do not talk to each other
+	Protocol        string        // protocol version; voters connect only if both this and Version match
 
 	// Recovered is the state with which a new ledger begins, or nil for an empty state. If it is set, Peers must list
 	// only this voter.
@@ -88,12 +91,12 @@ type Ledger struct {
 	fsm       *fsm
 	transport *transport
 	stream    *stream
-	lock      *flock.Flock       // locks the directory; without it, opening another voter's log would block forever
+	lock      *flock.Flock       // locks the directory, because opening a log that is in use would block forever
 	meta      *metadb.BoltMetaDB // the log's metadata, which the log does not close
 	log       *wal.WAL
-	disk      *disk // wraps log
-	notify    chan bool
-	done      chan struct{}
+	disk      *disk         // wraps log
+	notify    chan bool     // receives true from raft when this voter becomes the leader, and false when it steps down
+	done      chan struct{} // closed when followLeadership has returned
 	closing   sync.Once
 	term      atomic.Uint64 // see Term
 	changed   chan struct{}
@@ -189,7 +192,7 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	}
 
 	l.disk = &disk{WAL: l.log, beforeWrite: cfg.BeforeWrite}
-	snapshots, err := raft.NewFileSnapshotStore(cfg.Dir, 2, io.Discard)
+	snapshots, err := raft.NewFileSnapshotStore(cfg.Dir, retainedSnapshots, io.Discard)
 	if err != nil {
 		return err
 	}
@@ -209,15 +212,17 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	if err != nil {
 		return err
 	}
-	switch {
-	case hasState || len(cfg.Peers) == 0:
-	case cfg.Recovered != nil:
-		err = l.seed(*cfg.Recovered, cfg.voters(), snapshots)
-	default:
-		err = raft.BootstrapCluster(rc, l.log, l.log, snapshots, l.transport, cfg.voters())
-	}
-	if err != nil {
-		return err
+
+	startsCluster := !hasState && len(cfg.Peers) > 0
+	if startsCluster {
+		if cfg.Recovered != nil {
+			err = l.seed(*cfg.Recovered, cfg.voters(), snapshots)
+		} else {
+			err = raft.BootstrapCluster(rc, l.log, l.log, snapshots, l.transport, cfg.voters())
+		}
+		if err != nil {
+			return err
+		}
 	}
 
 	if l.raft, err = raft.NewRaft(rc, l.fsm, l.disk, l.disk, snapshots, l.transport); err != nil {
@@ -226,8 +231,8 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 	return durable.WriteFile(filepath.Join(cfg.Dir, voterFile), []byte(cfg.ID), 0o644)
 }
 
-// voterFile marks the directory of a voter that has started, and holds its ID. The log's files cannot serve as
-// the mark, because they are created before the start.
+// voterFile holds the voter's ID, and is written once raft has started successfully. HasState looks for this file
+// and not for the log, because a failed first start leaves a log behind, too.
 const voterFile = "voter"
 
 // lockDir locks the directory against other processes.
@@ -267,17 +272,19 @@ func (c Config) voters() (v raft.Configuration) {
 	return v
 }
 
-// followLeadership updates term when raft reports a change, until Close. A new leader
-// first applies all entries of its predecessors.
+// followLeadership keeps l.term up to date as this voter gains and loses the leadership, until Close.
 func (l *Ledger) followLeadership() {
 	defer close(l.done)
 	for leads := range l.notify {
 		l.term.Store(0)
 
 		term := l.raft.CurrentTerm()
-		hasCaughtUp := leads && l.raft.Barrier(0).Error() == nil
-		if hasCaughtUp && l.raft.CurrentTerm() == term {
-			l.term.Store(term)
+		if leads {
+			// The barrier waits until all entries of earlier leaders are applied.
+			hasCaughtUp := l.raft.Barrier(0).Error() == nil
+			if hasCaughtUp && l.raft.CurrentTerm() == term {
+				l.term.Store(term)
+			}
 		}
 		l.signal()
 	}
@@ -323,13 +330,18 @@ func (l *Ledger) Term() uint64 {
 
 // VerifyLeader reports whether a majority confirms that this voter still leads in a term.
 func (l *Ledger) VerifyLeader(ctx context.Context, term uint64) bool {
-	return awaitUntil(ctx, "verify the leadership", l.raft.VerifyLeader()) == nil && l.Term() == term
+	if err := awaitUntil(ctx, "verify the leadership", l.raft.VerifyLeader()); err != nil {
+		return false
+	}
+	return l.Term() == term
 }
 
-// Propose adds e to the ledger, and returns when it is applied here. The error is
-// ErrVoid if e does not fit the state, and ErrNotLeader if this voter is not the leader.
-// After ErrNotLeader, or if ctx has ended, e may still be applied later. A leader that
-// is cut off returns an error within its lease. If its disk hangs, Propose returns only when ctx ends.
+// Propose adds e to the ledger, and waits until this voter has applied it. It returns ErrVoid if e conflicts with
+// the state, and ErrNotLeader if this voter is not the leader. After ErrNotLeader, or if ctx has ended, e may
+// still be applied later.
+//
+// On a leader that is cut off from the majority, Propose fails within raft's lease timeout. On a leader whose disk
+// hangs, it returns only when ctx ends.
 func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
@@ -368,19 +380,23 @@ func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
 
 // await waits for a future of raft. It turns all errors that mean a lost leadership into ErrNotLeader.
 func await(doing string, f raft.Future) error {
-	switch err := f.Error(); {
-	case err == nil:
+	err := f.Error()
+	if err == nil {
 		return nil
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),
-		errors.Is(err, raft.ErrRaftShutdown):
-		return fmt.Errorf("%w (%v)", ErrNotLeader, err)
-	default:
-		return fmt.Errorf("%s: %w", doing, err)
 	}
+
+	isNotLeader := errors.Is(err, raft.ErrNotLeader) ||
+		errors.Is(err, raft.ErrLeadershipLost) ||
+		errors.Is(err, raft.ErrLeadershipTransferInProgress) ||
+		errors.Is(err, raft.ErrRaftShutdown)
+	if isNotLeader {
+		return fmt.Errorf("%w (%v)", ErrNotLeader, err)
+	}
+	return fmt.Errorf("%s: %w", doing, err)
 }
 
-// Close stops this voter. A leader first hands over, so that the others need not wait
-// for an election.
+// Close stops this voter. A leader first transfers its leadership, so that the other voters need not wait for the
+// election timeout.
 func (l *Ledger) Close() error {
 	var err error
 	l.closing.Do(func() {

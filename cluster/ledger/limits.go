@@ -9,12 +9,13 @@ import (
 	"carillon/cluster/pki"
 )
 
-// This file has the limits that bind users (cluster/PROTOCOL.md#an-administrator-binds-the-user).
+// This file enforces the limits that administrators set for users and their jobs
+// (cluster/PROTOCOL.md#an-administrator-binds-the-user).
 
 // Limits apply to everybody but administrators.
 type Limits struct {
 	Priority int `json:"priority"`  // the highest priority that a user may give a job
-	OpenJobs int `json:"open_jobs"` // the most open jobs that an owner may have
+	OpenJobs int `json:"open_jobs"` // the maximum number of running or waiting jobs per owner
 }
 
 // LimitsUpdate changes the Limits. Fields that are nil keep their values.
@@ -51,13 +52,13 @@ func (s *State) changeLimits(u LimitsUpdate) {
 	}
 }
 
-// checkAdmission returns an error if a job that an entry creates or reopens may not enter the queue.
+// checkAdmission returns an error if the new or reopened job j may not enter the queue.
 func (s *State) checkAdmission(e Entry, j *Job) error {
 	open := s.OpenJobs()
-	own := 0
+	ownerJobs := 0
 	for _, other := range open {
 		if other.Owner == j.Owner {
-			own++
+			ownerJobs++
 		}
 	}
 
@@ -67,19 +68,20 @@ func (s *State) checkAdmission(e Entry, j *Job) error {
 	case e.Admin:
 		return nil
 	case slices.Contains(s.Revoked, pki.Name{Role: pki.User, Name: j.Owner}.String()):
-		// A revoked user may still send requests through a server.
+		// TLS does not stop a revoked user whose requests a server forwards, so check the owner here.
 		return fmt.Errorf("its owner, %s, is revoked: %w", j.Owner, ErrVoid)
-	case own >= s.Limits().OpenJobs:
+	case ownerJobs >= s.Limits().OpenJobs:
 		return fmt.Errorf("%s has %d open jobs, and the limit for an owner is %d; submit again when one has ended: %w",
-			j.Owner, own, s.Limits().OpenJobs, ErrVoid)
-	case own >= fewJobs && len(open) >= MaxOpenJobs-reservedJobs:
+			j.Owner, ownerJobs, s.Limits().OpenJobs, ErrVoid)
+	case ownerJobs >= fewJobs && len(open) >= MaxOpenJobs-reservedJobs:
 		return fmt.Errorf("the queue is nearly full, and its last %d places are for owners with fewer than %d open jobs: %w",
 			reservedJobs, fewJobs, ErrVoid)
 	}
 	return s.checkPriority(j.Scheduling.Priority, j)
 }
 
-// maxOwnerBytes bounds the recipes and parameter lists of one owner's listed jobs, which every snapshot and backup repeats.
+// maxOwnerBytes limits the total size of the recipes and parameter lists of one owner's jobs. They are part of
+// the State, and so enlarge every snapshot and backup.
 const maxOwnerBytes = 64 << 20
 
 // checkSize returns an error if a job would take its owner beyond maxOwnerBytes.
@@ -98,7 +100,7 @@ func (s *State) checkSize(j *Job) error {
 	return nil
 }
 
-// checkPriority returns an error if a job's owner may not give it a priority.
+// checkPriority returns an error if priority is higher than the job's owner is allowed to set.
 func (s *State) checkPriority(priority int, j *Job) error {
 	limit := valueOr(j.Imposed.Priority, s.Limits().Priority)
 	if priority > limit {
@@ -108,7 +110,7 @@ func (s *State) checkPriority(priority int, j *Job) error {
 	return nil
 }
 
-// checkUpdate returns an error if a job's owner may not make an update.
+// checkUpdate returns an error if only an administrator is allowed to make the update u.
 func (s *State) checkUpdate(u Update, j *Job) error {
 	releases := u.Held != nil && !*u.Held
 	if releases && j.IsHeldByAdmin() {
@@ -128,10 +130,11 @@ func (s *State) checkUpdate(u Update, j *Job) error {
 	return nil
 }
 
-// IsHeldByAdmin reports whether the job's owner may not release it.
+// IsHeldByAdmin reports whether an administrator has put the job on hold. Its owner cannot release such a hold.
 func (j *Job) IsHeldByAdmin() bool { return j.Imposed.Held != nil && *j.Imposed.Held }
 
-// exceedsTimeLimit reports whether a time limit is longer than the one that an administrator has imposed.
+// exceedsTimeLimit reports whether limit is longer than the time limit that an administrator has imposed. A limit
+// of 0 means unlimited.
 func (j *Job) exceedsTimeLimit(limit time.Duration) bool {
 	return j.hasImposedTimeLimit() && (limit == 0 || limit > *j.Imposed.TimeLimit)
 }
@@ -143,22 +146,26 @@ func (j *Job) hasImposedTimeLimit() bool {
 func (j *Job) isDemoted() bool { return j.Imposed.Priority != nil && *j.Imposed.Priority <= 0 }
 
 // IsRestricted reports whether an administrator has held the job, limited its time or lowered its priority. The
-// owner could evade that by submitting the job as a new one.
+// owner may not remove such a job, because resubmitting it as a new job would evade the restriction.
 func (j *Job) IsRestricted() bool {
 	return j.IsHeldByAdmin() || j.hasImposedTimeLimit() || j.isDemoted()
 }
 
-func (j *Job) update(u Update, byAdmin bool) {
+// update changes the job's scheduling.
+func (j *Job) update(u Update) {
 	s := &j.Scheduling
 	s.Priority = valueOr(u.Priority, s.Priority)
 	s.Held = valueOr(u.Held, s.Held)
 	s.TimeLimit = valueOr(u.TimeLimit, s.TimeLimit)
+}
 
-	if byAdmin {
-		j.Imposed.Priority = cmp.Or(u.Priority, j.Imposed.Priority)
-		j.Imposed.Held = cmp.Or(u.Held, j.Imposed.Held)
-		j.Imposed.TimeLimit = cmp.Or(u.TimeLimit, j.Imposed.TimeLimit)
-	}
+// impose changes the job's scheduling for an administrator, and records the change so that the owner cannot undo it.
+func (j *Job) impose(u Update) {
+	j.update(u)
+
+	j.Imposed.Priority = cmp.Or(u.Priority, j.Imposed.Priority)
+	j.Imposed.Held = cmp.Or(u.Held, j.Imposed.Held)
+	j.Imposed.TimeLimit = cmp.Or(u.TimeLimit, j.Imposed.TimeLimit)
 }
 
 // keepImposed applies an administrator's settings to a job that its owner has reopened.
@@ -173,13 +180,16 @@ func (j *Job) keepImposed() {
 	}
 }
 
-// revoke refuses the certificates of a name. If the name belongs to a user, it also holds that user's open jobs.
+// revoke adds a certificate name to the revocation list. If it is a user's name, revoke also puts that user's open
+// jobs on hold.
 func (s *State) revoke(r Revoke) {
 	s.Revoked = append(slices.Clip(s.Revoked), r.Name)
 
 	name, err := pki.ParseName(r.Name)
-	isUser := err == nil && slices.Contains(pki.UserRoles, name.Role)
-	if !isUser {
+	if err != nil {
+		return // A malformed name owns no jobs.
+	}
+	if !slices.Contains(pki.UserRoles, name.Role) {
 		return
 	}
 
@@ -187,7 +197,7 @@ func (s *State) revoke(r Revoke) {
 	for _, j := range s.OpenJobs() {
 		if j.Owner == name.Name {
 			held := *j
-			held.update(Update{Held: new(true)}, true)
+			held.impose(Update{Held: new(true)})
 			s.Jobs[j.ID] = &held
 		}
 	}

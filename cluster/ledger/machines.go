@@ -28,10 +28,10 @@ func (s *State) changeInventory(change Inventory) {
 
 // Strike says that a machine has failed while it worked for a job.
 type Strike struct {
-	ID      job.NodeID   `json:"id"`                // the id of the failed node; for a failed start, another unique id
+	ID      job.NodeID   `json:"id"`                // the failed node's id, or any unique id if the node did not start
 	Machine string       `json:"machine"`           // the machine's name
 	Node    string       `json:"node,omitempty"`    // the node's name
-	Agent   job.NodeID   `json:"agent,omitempty"`   // the machine's id, which a restart changes; "": not known
+	Agent   job.NodeID   `json:"agent,omitempty"`   // the id of the machine's agent, which changes on restart; "" if unknown
 	Devices []int        `json:"devices,omitempty"` // the failed devices; empty if the whole node has failed
 	Step    uint64       `json:"step"`              // the job's last finished step
 	Code    errcode.Code `json:"code"`
@@ -42,7 +42,7 @@ type Strike struct {
 	Clock      time.Time `json:"clock,omitzero"`
 }
 
-// Quarantines reports whether no job may use the strike's devices until an administrator clears them.
+// Quarantines reports whether the strike bans its devices from all jobs, until an administrator clears it.
 func (s Strike) Quarantines() bool { return s.Code == errcode.WrongResults }
 
 // Clear removes the strikes of a machine.
@@ -51,13 +51,13 @@ type Clear struct {
 }
 
 const (
-	// strikeLifetime is how long a strike counts, unless it quarantines.
+	// strikeLifetime is the time after which a strike expires. Quarantines never expire.
 	strikeLifetime = 24 * time.Hour
 	// maxStrikes is how many strikes of one machine are kept.
 	maxStrikes = 32
 )
 
-// HasStrike reports whether a list has the strike with an id.
+// HasStrike reports whether strikes contains a strike with the given id.
 func HasStrike(strikes []Strike, id job.NodeID) bool {
 	return slices.ContainsFunc(strikes, func(s Strike) bool { return s.ID == id })
 }
@@ -77,7 +77,8 @@ func (s *State) addStrike(e Entry) {
 	if len(strikes) > maxStrikes {
 		oldest := slices.IndexFunc(strikes, func(old Strike) bool { return !old.Quarantines() })
 		if oldest < 0 {
-			// All strikes are quarantines, and none may be lost, so the newest is extended to the whole machine.
+			// All strikes are quarantines, and evicting the oldest would release a faulty device. To prevent that,
+			// widen the newest quarantine to all devices of the machine.
 			oldest = 0
 			strikes[maxStrikes].Devices = nil
 		}

@@ -16,7 +16,8 @@ const (
 	MaxEndedJobs = 500
 )
 
-// Oldest returns the first job in Order that has not ended. If all have ended, it is the last one; without jobs it is nil.
+// Oldest returns the oldest job that has not ended. If all jobs have ended, it returns the newest job instead. It
+// returns nil if there are no jobs.
 func (s *State) Oldest() *Job {
 	for _, id := range s.Order {
 		if s.Jobs[id].End == nil {
@@ -46,9 +47,10 @@ func (j *Job) State(hasMachines bool) job.State {
 	return job.Queued
 }
 
-// enqueue moves a new or reopened job to the end of the queue.
-func (s *State) enqueue(j *Job, before *Job) {
-	if before != nil && before.End == nil {
+// enqueue moves a new or reopened job to the end of the queue. A job that was already open keeps its place.
+// previous is the job before the submission, or nil if the job is new.
+func (s *State) enqueue(j *Job, previous *Job) {
+	if previous != nil && previous.End == nil {
 		return
 	}
 
@@ -76,14 +78,14 @@ func (s *State) BySubmission(submission string) *Job {
 	return nil
 }
 
-// forget takes a job off the list. It modifies s.Jobs, which the caller must have copied.
+// forget deletes a job from the state. It modifies s.Jobs, which the caller must have copied.
 func (s *State) forget(id job.ID) {
 	delete(s.Jobs, id)
 	s.Order = slices.DeleteFunc(slices.Clone(s.Order), func(other job.ID) bool { return other == id })
 }
 
-// forgetOldest keeps at most MaxEndedJobs ended jobs in the list. It drops the oldest ended job of the owner who
-// has the most, so that no owner can push out the jobs of others. It never drops the job that has just ended.
+// forgetOldest evicts an ended job if there are more than MaxEndedJobs. It picks the owner with the most ended
+// jobs, so that no owner can push out the jobs of others, and evicts that owner's oldest. justEnded is exempt.
 func (s *State) forgetOldest(justEnded job.ID) {
 	var others []*Job
 	counts := map[string]int{}

@@ -38,7 +38,7 @@ func ReadState(dir string) (State, error) {
 	}
 	defer log.Close()
 
-	err = readLog(log, index, func(e Entry) { _ = state.Apply(e) }) // A void entry changes nothing.
+	err = readLog(log, index, func(e Entry) { _ = state.Apply(e) }) // Rejected entries are normal, and have no effect.
 	return state, err
 }
 
@@ -72,7 +72,9 @@ func readSnapshot(dir string) (State, uint64, error) {
 func (s State) Recovered() State {
 	s.Jobs = copyOf(s.Jobs)
 	s.Revision++
-	s.ID = rand.Text() // The terms begin at 1 again, and HEAD compares them only within one ledger.
+
+	// Raft terms restart at 1. Use a new ledger ID, so that the jobs' HEADs do not reject the low terms as stale.
+	s.ID = rand.Text()
 
 	for _, old := range s.OpenJobs() {
 		j := *old
@@ -92,7 +94,7 @@ func (s State) Recovered() State {
 	return s
 }
 
-// seed makes a state the first snapshot of an empty voter.
+// seed writes state as the first raft snapshot of a new voter, so that raft starts from it.
 func (l *Ledger) seed(state State, voters raft.Configuration, snapshots raft.SnapshotStore) error {
 	const index, term = 1, 1
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, term, voters, index, l.transport)

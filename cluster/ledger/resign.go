@@ -8,24 +8,28 @@ import (
 )
 
 const (
-	// transferTimeout is how long Resign waits for raft to hand over.
+	// transferTimeout is how long Resign waits for raft to transfer the leadership.
 	transferTimeout = time.Second
-	// silentElections is how many election timeouts are enough for the other voters to elect a leader.
+	// silentElections is how long Resign disconnects this voter, in election timeouts. It is long enough for the
+	// other voters to elect a leader.
 	silentElections = 8
 )
 
-// Elected reports whether this voter won the last election that it knows of. Unlike a
-// leader with a Term, it may be unable to write to its log.
+// Elected reports whether raft considers this voter the leader. This is weaker than Term() != 0, which also
+// requires that the voter has written to its log since the election.
 func (l *Ledger) Elected() bool { return l.raft.State() == raft.Leader }
 
-// Resign hands the leadership to the voter with the id to, or to any voter if to is "". It does nothing on a
-// follower. Raft cannot hand over while its disk hangs, but still sends heartbeats, so the other voters would
-// follow it forever. Resign then cuts raft's connections until they have elected another leader.
-func (l *Ledger) Resign(to string) {
+// Resign transfers the leadership to the voter with the ID successor, or to any voter if successor is "". It does
+// nothing on a follower.
+//
+// A leader whose disk hangs cannot transfer the leadership, but still sends heartbeats, so the other voters would
+// follow it forever. If the transfer fails, Resign therefore cuts raft's connections for long enough that the
+// other voters elect a new leader.
+func (l *Ledger) Resign(successor string) {
 	if !l.Elected() {
 		return
 	}
-	if err := l.transfer(to); err == nil {
+	if err := l.transfer(successor); err == nil {
 		return
 	}
 
@@ -33,19 +37,19 @@ func (l *Ledger) Resign(to string) {
 	l.stream.silence(silentElections * l.raft.ReloadableConfig().ElectionTimeout)
 }
 
-// transfer hands over to a voter, or to any if to is "".
-func (l *Ledger) transfer(to string) error {
+// transfer asks raft to make successor the leader. If no voter has that ID, raft chooses one.
+func (l *Ledger) transfer(successor string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), transferTimeout)
 	defer cancel()
 
-	// The barrier comes first, because raft may never answer a request to hand over while the disk hangs.
+	// First test the disk with a barrier, because raft may never complete a transfer while the disk hangs.
 	if err := awaitUntil(ctx, "barrier", l.raft.Barrier(transferTimeout)); err != nil {
 		return err
 	}
 
 	var f raft.Future
 	for _, p := range l.Voters() {
-		if p.ID == to {
+		if p.ID == successor {
 			f = l.raft.LeadershipTransferToServer(raft.ServerID(p.ID), raft.ServerAddress(p.Addr))
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"carillon/train/roster"
 )
 
-// ErrVoid is in the chain of the errors of Apply and Propose if an entry does not fit
-// the state: it has changed nothing, and never will.
+// ErrVoid means that an entry was rejected because it conflicts with the state. The entry has had no effect, and
+// never will. Apply and Propose wrap this error.
 var ErrVoid = errors.New("nothing was changed")
 
 // State is all that the coordinators agreed on.
@@ -40,9 +40,11 @@ type State struct {
 	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
 	// depend on the coordinators' wall clocks. It stands still while there is no leader.
 	Clock time.Time `json:"clock,omitzero"`
-	// Superseded has the keys of the backups that the administrator saw when this ledger was recovered.
+	// Superseded lists the object keys of the old backups that were found when this ledger was recovered. This ledger's
+	// own backups replace them.
 	Superseded []string `json:"superseded,omitempty"`
-	// Revision counts the entries that a recovery could not derive from the checkpoints and heartbeats.
+	// Revision increases with each entry that needs a prompt backup, such as a user's action or a strike. The other
+	// entries can be reconstructed from checkpoints and heartbeats.
 	Revision uint64 `json:"revision,omitempty"`
 }
 
@@ -54,15 +56,15 @@ type Job struct {
 	FirstSubmission string         `json:"first_submission,omitempty"` // distinguishes the job from earlier jobs of the same name
 	Submission      string         `json:"submission,omitempty"`       // a random id that changes each time the job is reopened
 	Submitted       time.Time      `json:"submitted"`
-	Incarnation     uint32         `json:"incarnation"` // 0 before the store is claimed, and again after the job is reopened
+	Incarnation     uint32         `json:"incarnation"` // fencing token in the job's HEAD; 0 until this submission has claimed HEAD
 	Generation      uint64         `json:"generation"`
 	Fingerprint     Fingerprint    `json:"fingerprint"`
-	Mixed           bool           `json:"mixed,omitempty"` // whether a node with another fingerprint has trained
+	Mixed           bool           `json:"mixed,omitempty"` // whether a node with a different fingerprint has trained
 	Roster          roster.Roster  `json:"roster"`
 	Former          []job.NodeID   `json:"former,omitempty"` // the last maxFormer members of earlier rosters
 	History         []RosterChange `json:"history"`          // the last rosters of this submission, oldest first
 
-	// LastCheckpoint is the newest complete checkpoint. After a claim it is HEAD's checkpoint, without its chunks.
+	// LastCheckpoint is the newest complete checkpoint, or nil. If a Claim entry has set it, its Chunks are empty.
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
 	WentBack       string      `json:"went_back,omitempty"` // a message about the steps lost by going back to an older checkpoint
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
@@ -72,12 +74,12 @@ type Job struct {
 	Imposed    Update         `json:"imposed,omitzero"`  // the part of Scheduling that an administrator has set
 	Devices    int            `json:"devices,omitempty"` // number of devices that the owner is charged for
 	Resized    time.Time      `json:"resized,omitzero"`  // State.Clock when Devices last changed, or the job was submitted
-	Ran        time.Duration  `json:"ran,omitempty"`     // the job's RunTime at Resized
+	Ran        time.Duration  `json:"ran,omitempty"`     // RunTime accumulated up to the time in Resized
 
 	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
 
-	Fired []job.Drill `json:"fired"`
+	Fired []job.Drill `json:"fired"` // the drills that have already been triggered
 	Stop  *Stop       `json:"stop"`
 	End   *End        `json:"end"`
 }
@@ -105,9 +107,9 @@ func (j *Job) HasTrained(id job.NodeID) bool {
 	return j.Roster.Has(id) || slices.Contains(j.Former, id)
 }
 
-// Apply is the full state machine. It reads no clock and no random numbers: the same
-// entries in the same order give the same State on every coordinator. It never modifies
-// what an earlier copy of s refers to, so a copy of the struct is a snapshot.
+// Apply is the state machine's transition function. It reads no clock and no random numbers, so the same entries
+// in the same order give the same State on every coordinator. Maps, slices and jobs are copied on write, so a
+// shallow copy of a State is a snapshot.
 func (s *State) Apply(e Entry) error {
 	next := *s
 	next.Version = Version
@@ -123,11 +125,13 @@ func (s *State) Apply(e Entry) error {
 	}
 
 	isAboutCluster, err := next.applyCluster(e)
-	if !isAboutCluster {
-		err = next.applyToJob(e)
-	}
 	if err != nil {
 		return err
+	}
+	if !isAboutCluster {
+		if err := next.applyToJob(e); err != nil {
+			return err
+		}
 	}
 
 	*s = next
@@ -165,7 +169,7 @@ func (s *State) applyToJob(e Entry) error {
 	return nil
 }
 
-// jobAfter returns a copy of the job with an entry applied. old is nil if the job is not listed.
+// jobAfter returns a copy of the job old with e applied. old is nil if the job does not exist yet.
 func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	next := Job{ID: e.Job, Submitted: e.Time}
 	isByLeader := e.Submission != ""
@@ -207,13 +211,14 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 	return &next, nil
 }
 
-// endsAtOnce reports whether a job that is stopped has nothing to save.
+// endsAtOnce reports whether stop can end the job immediately. That is so if the job is cancelled before it has
+// claimed its HEAD in the store: it has not trained, and so has nothing to save.
 func (j *Job) endsAtOnce(stop Stop) bool {
 	return stop.Reason != AllLeave && j.Incarnation == 0
 }
 
-// apply modifies j, which must be a private copy. Its slices are shared with older
-// copies, so they are replaced, or appended to beyond the old length.
+// apply applies e to j, which must be a private copy. Its slices are still shared with older copies of the job, so
+// their existing elements must not be modified.
 func (j *Job) apply(e Entry) error {
 	// Checkpoints may be removed or restored after the job has ended.
 	isAllowedAfterEnd := e.Remove != nil || (e.Claim != nil && e.Claim.Moved)
@@ -230,11 +235,15 @@ func (j *Job) apply(e Entry) error {
 		}
 	case e.Update != nil && e.Admin && j.IsRestricted():
 		// A restriction outlasts the job's end, so an administrator can also lift it after the end.
-		j.update(*e.Update, true)
+		j.impose(*e.Update)
 	case j.End != nil && !isAllowedAfterEnd:
 		return fmt.Errorf("it has ended: %w", ErrVoid)
 	case e.Update != nil:
-		j.update(*e.Update, e.Admin && e.User != j.Owner)
+		if e.Admin && e.User != j.Owner {
+			j.impose(*e.Update)
+		} else {
+			j.update(*e.Update)
+		}
 	case e.Claim != nil:
 		return j.claim(*e.Claim)
 	case e.Fingerprint != nil:
@@ -258,12 +267,14 @@ func (j *Job) apply(e Entry) error {
 			return fmt.Errorf("drill %v has fired: %w", *e.Drill, ErrVoid)
 		}
 		j.Fired = append(slices.Clip(j.Fired), *e.Drill)
-	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil): // The leader decided before it knew of the cancellation.
+	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil):
+		// The leader proposed this before it knew of the cancellation, which must not be undone.
 		return fmt.Errorf("it is being stopped: %w", ErrVoid)
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		j.Former = formerMembers(j, roster.Roster{}) // Lost members may return with unsaved steps.
+		// Remember the members, so that one that returns with unsaved steps still passes HasTrained.
+		j.Former = formerMembers(j, roster.Roster{})
 		j.Stop = nil
 		j.Roster = j.Roster.Emptied()
 	case e.End != nil:
@@ -277,7 +288,7 @@ func (j *Job) apply(e Entry) error {
 // IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
-// beginSubmission notes that the entry creates or reopens the job.
+// beginSubmission initializes the per-submission fields of a job that e creates or reopens.
 func (j *Job) beginSubmission(e Entry) {
 	j.Submission = e.Submit.Ledger
 	j.History = nil
@@ -293,8 +304,8 @@ func (j *Job) beginSubmission(e Entry) {
 	j.Resized = e.Clock
 }
 
-// submit merges a submission into the job. A job's identity cannot change; its recipe can, in the keys
-// that are not part of the identity.
+// submit merges a submission into the job. The recipe may change only in settings that do not affect the job's
+// identity hash.
 func (j *Job) submit(e Entry) error {
 	old := j.Info
 	s := *e.Submit
@@ -358,10 +369,11 @@ func (j *Job) reopen(e Entry) {
 	}
 }
 
-func conflicts(old, with string) bool { return old != "" && with != "" && old != with }
+// conflicts reports whether two values are both set, and differ.
+func conflicts(a, b string) bool { return a != "" && b != "" && a != b }
 
-// setRoster makes r the current roster. r must be based on the present roster. If that is only planned, r may
-// instead replace it, and have the same base
+// setRoster makes r the current roster. r.Base must be the number of the current roster, which proves that r was
+// not derived from an outdated one. As an exception, r may replace a planned roster that has the same base
 // (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	want := job.RosterNumber{Incarnation: j.Incarnation, Count: j.Roster.Number.Count + 1}

@@ -21,7 +21,7 @@ type stream struct {
 	net.Listener
 	identity *pki.Identity     // nil: not encrypted
 	addr     address           // the address at which the other coordinators reach this one
-	preamble [sha256.Size]byte // begins each connection, and differs between versions
+	preamble [sha256.Size]byte // hash of the versions, which is sent at the start of each connection
 
 	mu          sync.Mutex // guards the fields below
 	conns       map[*handshakeConn]bool
@@ -59,7 +59,7 @@ func (s *stream) Accept() (net.Conn, error) {
 		if s.identity != nil {
 			c = tls.Server(c, s.identity.ServerTLS(false, pki.Coordinator))
 		}
-		if conn, err := s.track(c, false); err == nil {
+		if conn, err := s.track(&handshakeConn{Conn: c, stream: s}); err == nil {
 			return conn, nil
 		}
 	}
@@ -75,14 +75,13 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if s.identity != nil {
 		c = tls.Client(c, s.identity.ClientTLS(pki.Coordinator))
 	}
-	return s.track(c, true)
+	return s.track(&handshakeConn{Conn: c, stream: s, dialed: true})
 }
 
 var errSilent = errors.New("this coordinator has stepped down and briefly refuses connections")
 
-// track remembers a connection until it is closed. While the stream is silent, the connection is closed at once.
-func (s *stream) track(c net.Conn, dialed bool) (net.Conn, error) {
-	conn := &handshakeConn{Conn: c, stream: s, dialed: dialed}
+// track adds a connection to s.conns. Before s.silentUntil, it instead closes the connection and returns errSilent.
+func (s *stream) track(conn *handshakeConn) (net.Conn, error) {
 	s.mu.Lock()
 	silent := time.Now().Before(s.silentUntil)
 	if !silent {

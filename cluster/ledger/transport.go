@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transport wraps raft's transport with a Close that waits for heartbeats. Raft 1.8.0 handles them on the
-// transport's goroutines, for which its Shutdown does not wait. A heartbeat of a new term writes to the log, and
-// panics if the log is closed.
+// transport wraps raft's transport with a Close that waits for running heartbeat handlers. Raft 1.8.0 runs them on
+// the transport's goroutines, and its Shutdown does not wait for them. A heartbeat of a new term writes to the log,
+// so a handler that outlived Close could panic on the closed log.
 type transport struct {
 	*raft.NetworkTransport
 	heartbeats sync.RWMutex // read-locked while a heartbeat is handled

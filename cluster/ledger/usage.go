@@ -11,7 +11,7 @@ import (
 
 // This file records who has used the cluster, and who has done what. Durations are measured on State.Clock.
 
-// Usage is an owner's use of devices until Time. A node on a CPU counts as one device.
+// Usage is an owner's accumulated use of devices, as of the Time field. A node on a CPU counts as one device.
 type Usage struct {
 	Time    time.Time `json:"time"`
 	Devices int       `json:"devices"` // number of devices in the rosters of the owner's jobs
@@ -28,7 +28,7 @@ func (u Usage) At(now time.Time) Usage {
 	devices := float64(u.Devices)
 	u.Time = now
 
-	// The conversions prevent fused multiply-adds, which only some coordinators would use.
+	// The conversions prevent fused multiply-adds. Only some processors would fuse, and the replicas would diverge.
 	u.Seconds += float64(devices * elapsed)
 	u.Recent = devices + float64((u.Recent-devices)*strictmath.Exp(-elapsed/usageTime.Seconds()))
 	return u
@@ -74,8 +74,8 @@ type Action struct {
 // maxActions is the length of the audit log.
 const maxActions = 2000
 
-// audit adds a user's entry to the audit log. A full log drops the oldest action of the user who has the most, so
-// that no user can push out the actions of others.
+// audit adds a user's entry to the audit log. If the log is full, it evicts the oldest action of the user with the
+// most actions, so that no user can push out the actions of others.
 func (s *State) audit(e Entry) {
 	if e.Action == "" {
 		return

@@ -34,14 +34,14 @@ func (l *Ledger) Nonvoters() []Peer {
 // Servers lists voters and nonvoters.
 func (l *Ledger) Servers() []Peer { return l.servers(func(raft.Server) bool { return true }) }
 
-func (l *Ledger) servers(ok func(raft.Server) bool) (peers []Peer) {
+func (l *Ledger) servers(include func(raft.Server) bool) (peers []Peer) {
 	f := l.raft.GetConfiguration()
 	if f.Error() != nil {
 		return nil
 	}
 
 	for _, s := range f.Configuration().Servers {
-		if ok(s) {
+		if include(s) {
 			peers = append(peers, Peer{ID: string(s.ID), Addr: string(s.Address)})
 		}
 	}
@@ -51,12 +51,12 @@ func (l *Ledger) servers(ok func(raft.Server) bool) (peers []Peer) {
 
 const changeVoters = "change of voters"
 
-// AddNonvoter starts to replicate the ledger to a new coordinator. AddVoter can follow.
+// AddNonvoter starts to replicate the ledger to a new coordinator. Call AddVoter later to promote it.
 func (l *Ledger) AddNonvoter(p Peer) error {
 	return await(changeVoters, l.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
 }
 
-// AddVoter gives a nonvoter its vote, or a voter its new address.
+// AddVoter promotes a nonvoter to a voter, or updates the address of an existing voter.
 func (l *Ledger) AddVoter(p Peer) error {
 	return await(changeVoters, l.raft.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
 }
