@@ -24,8 +24,8 @@ const RecomputeFlag = "recompute"
 // AllowProgramsFlag is the name of the flag for Config.AllowPrograms.
 const AllowProgramsFlag = "allow-grader-programs"
 
-// Command runs a node with the given flags until the job has ended, or stdin closes, because then the
-// parent process has died. When ctx ends, the node leaves. It logs to stderr.
+// Command runs a node with the given flags until the job has ended. It also returns when stdin closes, which means
+// that the parent process has died. When ctx ends, the node leaves the job gracefully. It logs to stderr.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("node", flag.ContinueOnError)
@@ -88,7 +88,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	cfg.Backend.Preallocate = true
 	cfg.Backend.Threads = cmp.Or(cfg.Backend.Threads, backend.ShareOfCores(1))
 
-	// Each lane occupies one of Go's processors while it is in XLA, so add one for the heartbeats.
+	// Each lane occupies one of the GOMAXPROCS slots while it is in XLA, so add a slot for the heartbeats.
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
 
 	if exe, err := os.Executable(); err == nil {
@@ -100,7 +100,9 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	// at once, the parent kills it.
 	leave := make(chan string, 1)
 	cfg.Leave = leave
-	defer context.AfterFunc(ctx, func() { leave <- "signal" })()
+	stopNotifying := context.AfterFunc(ctx, func() { leave <- "signal" })
+	defer stopNotifying()
+
 	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
 
@@ -111,7 +113,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 
 	err := Run(ctx, cfg)
 	if errors.Is(err, ErrBusy) {
-		os.Exit(0) // The coordinators know that the node is leaving.
+		os.Exit(0) // This is a clean exit, because the node was leaving anyway.
 	}
 	if errors.Is(err, ErrRestart) {
 		subprocess.PrintError(stderr, err)

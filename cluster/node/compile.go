@@ -32,8 +32,8 @@ type compiler struct {
 	log *slog.Logger
 }
 
-// compile implements Env.Compile. The base model is in the recipe's directory if the job was submitted
-// on this machine, else in the store.
+// compile implements Env.Compile. It downloads the base model from the store, unless the job was submitted on this
+// machine, in which case spec.BaseModel is a local directory.
 func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error) {
 	if info.Model == "" {
 		return c.compileDir(ctx, spec, spec.BaseModel, info, setState)
@@ -51,16 +51,23 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 		return nil, err
 	}
 
+	// A failure may be due to a damaged copy in the cache. Recheck removes it, so that the next start fetches it again.
+	recheckCache := func(err error) error {
+		if ctx.Err() != nil {
+			return err
+		}
+		return errors.Join(err, upload.Recheck(ctx, store, info.Model, cache))
+	}
+
 	m, err := c.compileDir(ctx, spec, dir, info, setState)
-	if err == nil && hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
+	if err != nil {
+		return nil, recheckCache(err)
+	}
+	if hex.EncodeToString(m.BaseHash[:]) != info.BaseHash {
 		m.Close()
-		err = fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", dir, m.BaseHash, info.BaseHash)
+		return nil, recheckCache(fmt.Errorf("%s has hash %.8x, but the job's base model has %.16s", dir, m.BaseHash, info.BaseHash))
 	}
-	if err != nil && ctx.Err() == nil {
-		// Remove the cached copy if it is damaged, so that the next start fetches it again.
-		return nil, errors.Join(err, upload.Recheck(ctx, store, info.Model, cache))
-	}
-	return m, err
+	return m, nil
 }
 
 // compileDir opens the backend, loads the base model from dir and compiles the job's programs.
@@ -78,8 +85,9 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	}
 	c.log.Info("backend", "kind", be.Kind(), "why", be.Why())
 
-	// An accelerator may be broken, or another program may hold its memory.
-	onDevice := func(err error) error {
+	// An error on a GPU or TPU gets its own code, because it need not be the job's fault: the device may be broken, or
+	// another program may hold its memory.
+	withDeviceCode := func(err error) error {
 		if backend.IsDevice(be.Kind()) {
 			return errcode.Wrap(errcode.DeviceSetup, err)
 		}
@@ -89,7 +97,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	setState("loading")
 	base, all, err := c.load(be, settings, info.LeftOut)
 	if err != nil {
-		return nil, onDevice(err)
+		return nil, withDeviceCode(err)
 	}
 
 	setState("compiling")
@@ -99,7 +107,7 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	}
 	fingerprint, err := fingerprintOf(set, spec, info.Fingerprint)
 	if err != nil {
-		return nil, onDevice(err)
+		return nil, withDeviceCode(err)
 	}
 
 	// Extra XLA flags become part of the fingerprint, because the test batch may not show their effect.
@@ -157,7 +165,8 @@ func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]
 	return fingerprint, nil
 }
 
-// load loads the base model onto each device, and applies the job's method to it. It returns the first device's model.
+// load loads the base model onto each device that is not in leftOut, and applies the job's method, such as LoRA.
+// It returns the first device's model, and a session for each device.
 func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []int) (*model.Model, []*model.Session, error) {
 	options := settings.Options()
 	options.ShareDir = c.Weights

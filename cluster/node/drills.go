@@ -18,7 +18,7 @@ func drillOf(drills []job.Drill, kind, name string) job.Drill {
 	return job.Drill{}
 }
 
-// holdAfter returns the steps after which rank 0 waits for a joiner.
+// holdAfter returns the steps of the join drills. After each of them, rank 0 pauses until the new node has joined.
 func holdAfter(drills []job.Drill) (steps []uint64) {
 	for _, d := range drills {
 		if d.Kind == job.DrillJoin {
@@ -28,8 +28,8 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 	return steps
 }
 
-// continueAfter returns the value of train.Orders.ContinueAfter: 0 while the leader waits for a drill's joiner,
-// and then the step after which rank 0 is waiting.
+// continueAfter returns the value of train.Orders.ContinueAfter, which ends rank 0's pause in a join drill. It is
+// the drill's step, or 0 as long as the leader is still waiting for the new node.
 func continueAfter(reply wire.NodeReply) uint64 {
 	if reply.Hold {
 		return 0

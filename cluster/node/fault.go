@@ -22,7 +22,7 @@ func isDeviceFault(err error) bool {
 	return code == errcode.DeviceFailed || code == errcode.DeviceHung || code == errcode.WrongResults
 }
 
-// reportFault reports a device's fault, and waits until the leader has released this node. The leader may still
+// reportFault reports a device's fault, and waits until the leader lets this node exit. The leader may still
 // need this node's state, or may first have to roll the job back
 // (cluster/PROTOCOL.md#a-node-whose-device-fails-saves).
 func (n *node) reportFault(ctx context.Context, err error, devices []int) {
@@ -51,7 +51,8 @@ var machineErrors = []error{
 // withErrorCode adds an error code to errors of the machine or the store, so that the leader does not blame the job.
 func withErrorCode(err error) error {
 	switch {
-	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist): // This machine may lack the store's mount.
+	case errors.Is(err, objstore.ErrTemporary), errors.Is(err, objstore.ErrNotExist):
+		// A missing object can mean that the store's directory is not mounted on this machine.
 		return errcode.Wrap(errcode.StoreUnavailable, err)
 	case slices.ContainsFunc(machineErrors, func(target error) bool { return errors.Is(err, target) }):
 		return errcode.Wrap(errcode.MachineFault, err)

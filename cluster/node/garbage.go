@@ -9,7 +9,8 @@ import (
 	"carillon/checkpoint"
 )
 
-// Most of a node's memory is large vectors without pointers, so frequent collections cost less than the garbage would.
+// A node collects garbage often, to save memory. Collections are cheap, because most of the heap is large vectors
+// without pointers.
 const (
 	maxGarbage  = 256 << 20 // bytes of garbage at which GOGC starts a collection
 	slowGarbage = 32 << 20  // bytes of garbage at which collectEverySecond starts one
@@ -20,8 +21,8 @@ func GCPercent(trainable int) int {
 	return int(max(1, min(10, 100*maxGarbage/checkpoint.StateSize(trainable))))
 }
 
-// collectEverySecond collects the garbage that GOGC leaves, until ctx ends. GOGC cannot be less than 1 %, which is a gigabyte
-// for 8 billion parameters.
+// collectEverySecond checks the heap every second until ctx ends, and forces a collection above slowGarbage. GOGC
+// alone is too coarse: its minimum of 1 % allows a gigabyte of garbage with 8 billion parameters.
 func collectEverySecond(ctx context.Context) {
 	tick := time.Tick(time.Second)
 	for {
@@ -41,5 +42,8 @@ func collectEverySecond(ctx context.Context) {
 func allocatedSinceCollection() int64 {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(heap)
-	return int64(heap[0].Value.Uint64()) - int64(heap[1].Value.Uint64())
+
+	allocated := int64(heap[0].Value.Uint64())
+	live := int64(heap[1].Value.Uint64())
+	return allocated - live
 }

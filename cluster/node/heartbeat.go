@@ -41,7 +41,7 @@ type report struct {
 	othersTrain  bool      // the leader's last reply had a roster
 	savedStep    uint64    // step of the newest checkpoint, according to the leader
 	lastReply    time.Time // when a leader last replied
-	keptOut      string    // the leader's last NodeReply.KeptOut
+	keptOut      string    // why the leader excludes this node from the roster, or ""
 	reachability reachability
 	foreignSince time.Time     // when the leader began to report this node's roster as unknown
 	began        time.Time     // time of the first heartbeat
@@ -50,11 +50,12 @@ type report struct {
 
 var _ train.Reporter = (*node)(nil)
 
-// Stepped reports a finished step. The record is sent until the leader has written it.
+// Stepped reports a finished step. Heartbeats repeat the step's record until the leader acknowledges it.
 func (n *node) Stepped(r train.Record) {
 	n.report.mu.Lock()
 	n.report.records = append(n.report.records, r)
-	if r.Seconds > 0 { // This node ran the step itself, instead of fetching its sum.
+	if r.Seconds > 0 {
+		// This node took part in the step, and did not just fetch its result, so the other nodes can reach it.
 		n.report.reachability.removals = 0
 	}
 	if n.report.model != nil {
@@ -244,10 +245,10 @@ func addTrainerStatus(b *wire.NodeHeartbeat, s train.Status) {
 	}
 }
 
-// maxRecords is how many records a heartbeat may have. The rest follows with the next one.
+// maxRecords limits the step records in one heartbeat. Later heartbeats carry the rest.
 const maxRecords = 200
 
-// applyReply passes on what the leader has answered to a heartbeat.
+// applyReply carries out the instructions in the leader's reply to the heartbeat hb.
 func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	n.applyRevocations(reply.Revoked)
 	if reply.Refused != "" {
@@ -292,17 +293,18 @@ func (n *node) applyReply(hb wire.NodeHeartbeat, reply wire.NodeReply) {
 	n.checkRoster(reply.Foreign)
 }
 
-// noteReply updates the report, and returns its trainer and saver, which may be nil.
+// noteReply updates n.report from the leader's reply. It returns the trainer and the saver, which are nil until
+// the node is ready.
 func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	r := &n.report
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	before := len(r.records)
+	backlog := len(r.records)
 	for len(r.records) > 0 && r.records[0].Step <= reply.Recorded {
 		r.records = r.records[1:]
 	}
-	if len(r.records) > maxRecords && len(r.records) < before {
+	if len(r.records) > maxRecords && len(r.records) < backlog {
 		// The leader is accepting records, so send more of the backlog at once.
 		n.Changed()
 	}
@@ -347,7 +349,8 @@ func (n *node) setJobInfo(info wire.JobInfo) {
 	}
 }
 
-// offerRoster passes a roster to the trainer, if that exists yet. Until it does, no roster includes this node.
+// offerRoster passes a roster to the links and the trainer. The trainer misses nothing if it does not exist yet,
+// because only ready nodes are put in a roster.
 func (n *node) offerRoster(r roster.Roster) {
 	n.report.mu.Lock()
 	t := n.report.trainer

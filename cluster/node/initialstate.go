@@ -31,8 +31,8 @@ type stateLoader struct {
 	data     shard.Hash
 }
 
-// first returns the state that a node starts with. If other nodes are already training, it returns an empty
-// state, because theirs is newer than any checkpoint.
+// first returns the state that a node starts with: the newest checkpoint, or else the state before the first step.
+// If other nodes are already training, it returns an empty state, because this node will fetch their newer one.
 func (l stateLoader) first(ctx context.Context) (train.State, error) {
 	w := l.model.Weights()
 	empty := train.State{W: w, M: make([]float32, len(w)), V: make([]float32, len(w))}
@@ -61,10 +61,11 @@ func (l stateLoader) restore(ctx context.Context, into train.State, received fun
 	return s, err
 }
 
-// newest returns the newest checkpoint.
+// newest loads the newest checkpoint, and tells the leader if it is damaged. It calls received whenever bytes arrive.
 func (l stateLoader) newest(ctx context.Context, into train.State, received func()) (train.State, error) {
 	activity := &l.node.report.activity
-	defer activity.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))()
+	endActivity := activity.Begin("reading the checkpoint", 0, checkpoint.StateSize(len(into.W)))
+	defer endActivity()
 
 	counted := objstore.Counted(l.store, func(n int) {
 		activity.Add(int64(n))
@@ -72,7 +73,8 @@ func (l stateLoader) newest(ctx context.Context, into train.State, received func
 	})
 
 	s, err := loadCheckpoint(ctx, counted, l.info, into)
-	return s, l.node.noteDamage(ctx, l.store, err)
+	err = l.node.noteDamage(ctx, l.store, err)
+	return s, err
 }
 
 // initial returns the state before the first step.
@@ -87,8 +89,8 @@ func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State,
 	return s, nil
 }
 
-// loadInitialWeights copies the tensors of a job's init_from adapter from the store to w. It rescales a regression
-// head, which predicts in the targets' own unit when it is saved, but standardized values during training.
+// loadInitialWeights copies the tensors of a job's init_from adapter from the store to w. A saved regression head
+// predicts in the unit of the targets, such as dollars, so it is rescaled to the standardized targets of training.
 func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, scale job.Scale, params []model.Param, w []float32) error {
 	tensors, err := fetchInit(ctx, store, hash)
 	if err != nil {
@@ -132,7 +134,7 @@ func fetchInit(ctx context.Context, store objstore.Store, hash string) ([]safete
 	return tensors, nil
 }
 
-// loadCheckpoint returns the newest checkpoint of a job, in the memory of the empty state s.
+// loadCheckpoint reads the newest checkpoint of a job into the vectors of s, and returns the completed state.
 func loadCheckpoint(ctx context.Context, store objstore.Store, info wire.JobInfo, s train.State) (train.State, error) {
 	m, err := checkpoint.Load(ctx, store, info.ID, func(m checkpoint.Manifest) (err error) {
 		if err := m.CheckIdentity(info.Identity); err != nil { // cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job

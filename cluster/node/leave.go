@@ -14,11 +14,11 @@ var ErrLeft = errors.New("left")
 // The caller must end the process.
 var ErrBusy = errors.New("something that cannot be interrupted is still running")
 
-// cancelTimeout is how long work may take to end after ErrLeft.
+// cancelTimeout is how long a leaving node waits for its work method to return after canceling it.
 const cancelTimeout = 300 * time.Millisecond
 
-// workOrLeave returns when work has ended, or when this node is not needed any more. A node that is
-// told to leave has no time limit of its own: it hands over or saves for as long as it lives
+// workOrLeave runs n.work, and returns when that ends or exitNow is called. A request to leave starts no timeout:
+// the node keeps handing over or saving its state until it is done or its machine shuts down
 // (cluster/PROTOCOL.md#saving-comes-first).
 func (n *node) workOrLeave(ctx context.Context) error {
 	done := make(chan error, 1)
@@ -30,7 +30,7 @@ func (n *node) workOrLeave(ctx context.Context) error {
 			return err
 		case why := <-n.cfg.Leave:
 			n.leave(why)
-		case <-n.left:
+		case <-n.exitRequested:
 			n.cancelWork(ErrLeft)
 			select {
 			case err := <-done:
@@ -45,7 +45,7 @@ func (n *node) workOrLeave(ctx context.Context) error {
 // exitNow ends this node without waiting for its work or its uploads.
 func (n *node) exitNow() {
 	select {
-	case n.left <- struct{}{}:
+	case n.exitRequested <- struct{}{}:
 	default: // The node is already ending.
 	}
 }
@@ -69,7 +69,8 @@ func (n *node) leave(why string) {
 // noLeaderTimeout is how long a leaving node without unsaved steps waits for a leader.
 const noLeaderTimeout = 10 * time.Second
 
-// leaveWithoutLeader ends a leaving node that nobody can release, unless steps would be lost with it.
+// leaveWithoutLeader lets a node that was asked to leave exit without the leader's permission, once no leader has
+// replied for noLeaderTimeout. A node with unsaved steps keeps waiting.
 func (n *node) leaveWithoutLeader(step uint64) {
 	n.report.mu.Lock()
 	defer n.report.mu.Unlock()
@@ -88,9 +89,8 @@ var ErrRestart = errors.New("this node must be restarted")
 // RestartStatus is the exit status of a node that must be restarted: EX_TEMPFAIL of sysexits.h.
 const RestartStatus = 75
 
-// exitForRestart ends this node, so that its parent process restarts it. It also
-// reports that the node is leaving, because it must not join a roster while it still stores
-// chunks.
+// exitForRestart ends this node, so that its parent process restarts it. The node first finishes its checkpoint
+// uploads. It reports that it is leaving, so that the leader does not put it in a roster in the meantime.
 func (n *node) exitForRestart(why error) {
 	n.report.mu.Lock()
 	n.report.leaving = true

@@ -20,7 +20,8 @@ type Model struct {
 	engine.Model
 	Loaded
 
-	// KeepReference is called once before training, if it is not nil.
+	// KeepReference stores the weights of step 0 as the frozen reference model of a loss such as DPO. It is called
+	// once before training, and is nil if the loss needs no reference model.
 	KeepReference func(context.Context, objstore.Store) error
 	Params        []train.Param
 	BaseHash      [32]byte           // hash of the base model's weights
@@ -32,7 +33,7 @@ type Model struct {
 
 // Loaded has the operations on a loaded model that a node needs besides those of the engine.
 type Loaded interface {
-	// Weights returns memory for the trainable parameters, [parameters]. Uploading it needs no copy on the host.
+	// Weights returns the host buffer for the trainable parameters, [parameters]. The devices upload directly from it.
 	Weights() []float32
 	// Initial returns the trainable parameters before the first step, [parameters]. If the job
 	// starts from an adapter, Initial reads it from the store.
@@ -97,7 +98,8 @@ func (s *sessions) Stepped() {
 	metrics.Read(sample)
 
 	now := sample[0].Value.Uint64()
-	s.allocatedInStep.Store(now - s.allocated.Swap(now))
+	previous := s.allocated.Swap(now)
+	s.allocatedInStep.Store(now - previous)
 }
 
 func (s *sessions) Close() {

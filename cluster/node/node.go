@@ -55,7 +55,7 @@ type Config struct {
 	Cache         string // directory for data and models from the store
 	Recompute     bool   // on the CPU: recompute activations in the backward pass (gradient_checkpointing)
 	Weights       string // directory for base weights that this machine's nodes share; "" disables sharing
-	AllowPrograms bool   // a job's graders may run its user's code
+	AllowPrograms bool   // whether a job may run its own scripts as graders
 	Drills        []job.Drill
 	Log           *slog.Logger
 }
@@ -91,16 +91,16 @@ type Control interface {
 	CloseRevoked(revoked func(pki.Name) bool)
 }
 
-// Serve trains until the job has ended, the node has left, or ctx ends. It uses only the fields of
-// cfg that env does not replace.
+// Serve trains until the job has ended, the node has left, or ctx ends. It takes its connections and its model
+// from env, and so ignores fields of cfg such as Listen and Backend.
 func Serve(ctx context.Context, cfg Config, env Env) error {
 	n := &node{
-		cfg:        cfg,
-		Env:        env,
-		log:        cfg.Log.With(job.LogNode, env.ID),
-		wake:       make(chan struct{}, 1),
-		jobChanged: make(chan struct{}, 1),
-		left:       make(chan struct{}, 1),
+		cfg:           cfg,
+		Env:           env,
+		log:           cfg.Log.With(job.LogNode, env.ID),
+		wake:          make(chan struct{}, 1),
+		jobChanged:    make(chan struct{}, 1),
+		exitRequested: make(chan struct{}, 1),
 	}
 	ctx, n.cancelWork = context.WithCancelCause(ctx)
 	defer n.cancelWork(nil)
@@ -134,12 +134,12 @@ func Serve(ctx context.Context, cfg Config, env Env) error {
 // node is a running node.
 type node struct {
 	Env
-	cfg        Config
-	log        *slog.Logger
-	wake       chan struct{}           // triggers a heartbeat
-	jobChanged chan struct{}           // signals that report.jobInfo has changed
-	left       chan struct{}           // signals that exitNow was called
-	cancelWork context.CancelCauseFunc // cancels the context of the work method
+	cfg           Config
+	log           *slog.Logger
+	wake          chan struct{}           // triggers a heartbeat
+	jobChanged    chan struct{}           // signals that report.jobInfo has changed
+	exitRequested chan struct{}           // signals that exitNow was called
+	cancelWork    context.CancelCauseFunc // cancels the context of the work method
 
 	report report // content of the next heartbeat
 }
@@ -214,7 +214,8 @@ func (n *node) work(ctx context.Context) (err error) {
 	return n.train(ctx, spec, info, m, store, data)
 }
 
-// train runs a trainer. The replies to heartbeats bring it rosters and orders.
+// train loads the initial state and runs the trainer. The heartbeat loop passes the leader's rosters and
+// instructions to the trainer.
 func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *Model, store objstore.Store, data *shard.Set) error {
 	identity := recipe.Identity(spec, m.BaseHash, data.Hash())
 	if err := checkIdentity(info, spec, identity); err != nil {
@@ -301,14 +302,14 @@ func (n *node) noteDamage(ctx context.Context, store objstore.Store, err error) 
 	return err
 }
 
-// awaitJobInfo waits until the coordinators have sent enough about the job.
-func (n *node) awaitJobInfo(ctx context.Context, enough func(wire.JobInfo) bool) (wire.JobInfo, error) {
+// awaitJobInfo waits until the job info that the coordinators have sent satisfies isSufficient.
+func (n *node) awaitJobInfo(ctx context.Context, isSufficient func(wire.JobInfo) bool) (wire.JobInfo, error) {
 	for {
 		n.report.mu.Lock()
 		info := n.report.jobInfo
 		n.report.mu.Unlock()
 
-		if enough(info) {
+		if isSufficient(info) {
 			return info, nil
 		}
 
@@ -345,7 +346,9 @@ func (n *node) fetchShard(ctx context.Context, store objstore.Store, hash string
 	}
 	defer r.Close()
 
-	defer n.report.activity.Begin("fetching the data", 0, object.Size)()
+	endActivity := n.report.activity.Begin("fetching the data", 0, object.Size)
+	defer endActivity()
+
 	if err := diskspace.Check(n.cfg.Cache, object.Size); err != nil {
 		return nil, fmt.Errorf("fetch %s from the store: %w", key, err)
 	}

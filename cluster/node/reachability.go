@@ -8,9 +8,8 @@ import (
 	"carillon/train/roster"
 )
 
-// A node with ViaHub may be connected to a coordinator that the other nodes cannot reach.
-// Then it joins a roster, no member can reach it, and the next roster drops it, over and
-// over.
+// With Config.ViaHub, a coordinator relays the node's traffic. If the other nodes cannot reach that coordinator,
+// the node joins a roster, fails, and is dropped again, over and over. This file detects that loop.
 
 // maxRemovals is the number of removals from a roster, without a step in between, at which the node ends. Its
 // machine's agent then restarts it with another coordinator. A single removal may be a coincidence.
@@ -18,17 +17,17 @@ const maxRemovals = 2
 
 // reachability finds out whether the other nodes can reach this one.
 type reachability struct {
-	newest         job.RosterNumber
-	member         bool      // this node is in newest
-	lastUnanswered time.Time // time of the last unanswered heartbeat since the node joined
-	removals       int       // removals since the node's last step that no unanswered heartbeat explains
+	newest         job.RosterNumber // the newest roster that this node has seen
+	member         bool             // whether this node is a member of that roster
+	lastUnanswered time.Time        // time of the last unanswered heartbeat since the node joined
+	removals       int              // unexplained removals from a roster since the node's last step
 }
 
-// unansweredTimeout is how long a heartbeat without a reply is a possible reason for a
-// removal.
+// unansweredTimeout is the time after an unanswered heartbeat in which a removal from the roster is not counted,
+// because the lost heartbeat may have caused it.
 const unansweredTimeout = 5 * time.Second
 
-// update adds a roster, and reports whether this node counts as unreachable.
+// update records a new roster, and reports whether this node has now been removed maxRemovals times.
 func (c *reachability) update(r roster.Roster, self job.NodeID) (unreachable bool) {
 	if !c.newest.Less(r.Number) {
 		return false

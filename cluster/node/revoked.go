@@ -11,7 +11,8 @@ func (n *node) applyRevocations(revoked []string) {
 		return
 	}
 
-	if n.cfg.Identity.AddRevoked(revoked) {
+	hasNewNames := n.cfg.Identity.AddRevoked(revoked)
+	if hasNewNames {
 		n.Links.CloseRevoked()
 	}
 
@@ -23,11 +24,12 @@ func (n *node) applyRevocations(revoked []string) {
 // that was later revoked, and its high number would make the node ignore all real ones.
 var errForeignRoster = errors.New("the coordinators never issued this node's roster")
 
-// foreignTimeout is how long the leader must keep reporting a roster as foreign. A node can briefly know a new
-// roster before the leader does.
+// foreignTimeout is how long the leader must keep reporting this node's roster as unknown before the node exits.
+// The delay is needed because a node can learn of a valid roster shortly before the leader does.
 const foreignTimeout = 5 * time.Second
 
-// checkRoster ends this node if it is on a foreign roster. Its machine's agent restarts it.
+// checkRoster restarts this node if the leader has not recognized its roster for foreignTimeout. foreign is true
+// if the leader's latest reply did not recognize it.
 func (n *node) checkRoster(foreign bool) {
 	n.report.mu.Lock()
 	switch {

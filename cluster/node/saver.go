@@ -17,11 +17,11 @@ import (
 	"carillon/train"
 )
 
-// saver copies the state for checkpoints, and stores this node's share of the chunks in the
-// background (upload.go). Training only waits for the copy. A large state is not copied: it is
-// stored in place, and the next update waits for that, unless the store is down.
+// saver uploads this node's share of each checkpoint's chunks in the background (upload.go). Usually it copies the
+// training state first, and training waits only for the copy. A state that is too large to copy is stored in
+// place: it is uploaded from the live vectors, and the next optimizer update waits in Release.
 type saver struct {
-	copying    bool
+	copying    bool // false if states are stored in place
 	job        job.ID
 	generation uint64
 	store      objstore.Store
@@ -33,17 +33,17 @@ type saver struct {
 	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
-	chunkEpoch uint64        // the last wire.NodeReply.ChunkEpoch
-	urgent     uint64        // the last wire.NodeReply.SaveNow
+	chunkEpoch uint64        // see acknowledge
+	urgent     uint64        // the step that must be saved before machines shut down, or 0
 	skipped    uint64        // the last step whose checkpoint was skipped
 	storeError error         // why the last chunk was not stored
 }
 
 var _ train.Saver = (*saver)(nil)
 
-// newSaver returns a saver for states with size parameters. It prepares the memory for the
-// copies in the background. Otherwise the first checkpoints of a job take many times
-// longer than the others, because the system has to provide new pages.
+// newSaver returns a saver that keeps the given number of state copies; with 0, it stores states in place. size is
+// the number of trainable parameters. The copies' memory is prefaulted in the background, because page faults would
+// make a job's first checkpoints many times slower than the later ones.
 func newSaver(
 	id job.ID, store objstore.Store, generation uint64, size, copies int, log *slog.Logger, onStored func(),
 ) *saver {
@@ -100,7 +100,7 @@ func copiesOf(saveSteps, maxSteps, trainable int, maxCopied int64) int {
 // Save implements train.Saver.
 func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 	s.prefaulted.Wait()
-	c := s.copyOf(st, needed)
+	c := s.ensureCopy(st, needed)
 	if c == nil {
 		return nil
 	}
@@ -120,9 +120,11 @@ func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 	return nil
 }
 
-// copyOf returns the copy of a state, creating it if necessary in the memory of the oldest copy. If that one is
-// still being stored, a needed checkpoint replaces it anyway, and any other is skipped: copyOf then returns nil.
-func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
+// ensureCopy returns the copy of st. If there is none yet, it makes one by overwriting the oldest copy.
+//
+// The oldest copy may still be uploading. If isRequired is set, that upload is canceled. Otherwise the new checkpoint
+// is skipped, and ensureCopy returns nil.
+func (s *saver) ensureCopy(st *train.State, isRequired bool) *stateCopy {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -131,7 +133,7 @@ func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 	switch {
 	case newest.header.Step == st.Step && newest.started != nil:
 		return newest
-	case oldest.uploads > 0 && !needed:
+	case oldest.uploads > 0 && !isRequired:
 		s.skipped = st.Step
 		s.log.Warn("checkpoint skipped: an earlier one is still being stored", "step", st.Step)
 		return nil
@@ -148,8 +150,8 @@ func (s *saver) copyOf(st *train.State, needed bool) *stateCopy {
 	return next
 }
 
-// newCopy returns a stateCopy of st. Unless states are stored in place, it encodes st into memory.
-func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
+// newCopy returns a stateCopy of st. Unless states are stored in place, it encodes st into buf.
+func (s *saver) newCopy(st *train.State, buf []byte) *stateCopy {
 	// The header must be complete from the start, because a heartbeat may report the copy at once.
 	c := &stateCopy{
 		state:   *st,
@@ -166,7 +168,7 @@ func (s *saver) newCopy(st *train.State, memory []byte) *stateCopy {
 	}
 
 	if s.copying {
-		c.data = checkpoint.EncodeState(memory[:0], st.W, st.M, st.V, st.Updates)
+		c.data = checkpoint.EncodeState(buf[:0], st.W, st.M, st.V, st.Updates)
 	}
 	return c
 }
@@ -186,7 +188,8 @@ func (s *saver) giveUp(c *stateCopy) {
 // storePatience is how long training waits for a store that answers only with errors.
 const storePatience = 5 * time.Second
 
-// Release implements train.Saver. It does nothing if the state is copied.
+// Release implements train.Saver. It waits until no upload reads the live state any more, so that the trainer may
+// update it. It returns at once if the saver works on copies.
 func (s *saver) Release(stored func()) {
 	if s.copying {
 		return
@@ -211,13 +214,13 @@ func (s *saver) Release(stored func()) {
 	}
 }
 
-// offerTime is how long an urgent checkpoint stays available after this node has stored its last chunk. The leader
-// needs two seconds to notice that another node's chunks are missing.
+// offerTime is how long keepOnOffer waits after this node's last upload. It must exceed the two seconds that the
+// leader needs to notice that another node's chunks are missing.
 const offerTime = 5 * time.Second
 
-// keepOnOffer waits while the leader may still ask this node for more chunks of an urgent checkpoint, because the
-// machines that should store them are about to shut down (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is
-// held, and released while waiting.
+// keepOnOffer keeps the state of an urgent checkpoint available for offerTime after the last upload. A checkpoint
+// is urgent if machines are about to shut down. They may not finish their uploads, and the leader then asks this
+// node for their chunks (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
 func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
 	lastBusy := time.Now()
 	for time.Since(lastBusy) < offerTime {
@@ -264,7 +267,7 @@ func (s *saver) awaitChange(timer <-chan time.Time) {
 	}
 }
 
-// signal ends every awaitChange. s.mu is held.
+// signal wakes all goroutines in awaitChange. s.mu is held.
 func (s *saver) signal() {
 	close(s.changed)
 	s.changed = make(chan struct{})
@@ -292,8 +295,9 @@ func (s *saver) report(hb *wire.NodeHeartbeat) {
 	hb.LargeState = !s.copying
 }
 
-// acknowledge records that the leader has received the chunks listed in the last heartbeat. If the epoch has
-// changed, all chunks are reported again instead. Epoch 0 acknowledges nothing.
+// acknowledge records that the leader has received the chunks listed in the last heartbeat. epoch is the reply's
+// wire.NodeReply.ChunkEpoch. A changed epoch means that the leader may not know the earlier chunks, for example
+// after an election, so all chunks are reported again. Epoch 0 acknowledges nothing.
 func (s *saver) acknowledge(epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

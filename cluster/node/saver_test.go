@@ -46,8 +46,8 @@ func TestCopyHasItsEvaluationFromTheStart(t *testing.T) {
 	evaluated.Eval = &checkpoint.Eval{Step: 3}
 	due.EvalDue = true
 
-	s.copyOf(evaluated, true)
-	s.copyOf(due, true)
+	s.ensureCopy(evaluated, true)
+	s.ensureCopy(due, true)
 	if got := s.chunks(); len(got) != 2 || got[0].Eval == nil || !got[1].EvalDue {
 		t.Errorf("the heartbeat has %+v; want the evaluation of step 3, and that of step 4 due", got)
 	}

@@ -20,10 +20,10 @@ type stateCopy struct {
 	started      map[int]bool       // chunks that this node is storing or has stored; nil until the copy has a state
 	chunks       []checkpoint.Chunk // chunks that are stored
 	reported     int                // chunks[:reported] have been in a heartbeat
-	listed       int                // index in chunks at which the last heartbeat's list ended
+	listed       int                // the last heartbeat listed the chunks up to this index
 	acknowledged int                // the leader has confirmed chunks[:acknowledged]
 	committed    bool               // HEAD points to this checkpoint or a later one
-	reused       bool               // the memory now belongs to another copy, or the state may change
+	reused       bool               // no new upload may start, because the memory is about to be overwritten
 	uploads      int                // number of running uploads
 	cancels      []context.CancelFunc
 	failingSince time.Time // time of the first failure since the last stored chunk, or zero
@@ -44,8 +44,9 @@ func (c *stateCopy) encoded(r checkpoint.Range) (data []byte, free func()) {
 	return data, func() { chunkBuffers.Put(buffer) }
 }
 
-// forgetReported marks the chunks that the leader asks for again as not stored. It keeps those that were never
-// reported, because they are not lost: the leader just does not know of them yet.
+// forgetReported handles the leader's request for the chunks with the given indices. If such a chunk was already
+// reported as stored, it must have been lost, so it is marked for a new upload. A stored chunk that was never
+// reported needs no new upload: the leader just does not know of it yet.
 func (c *stateCopy) forgetReported(indices []int) {
 	var kept []checkpoint.Chunk
 	for i, chunk := range c.chunks {
@@ -66,8 +67,8 @@ func (c *stateCopy) forgetReported(indices []int) {
 // too long for a message.
 const maxListed = 1000
 
-// nextChunks returns the entries for the next heartbeat: a header, if this node still has the full state, and up
-// to maxListed stored chunks that the leader has not acknowledged.
+// nextChunks returns the entries for the next heartbeat, and marks them as reported. The first is c.header, if this
+// node still has the full state. Up to maxListed stored chunks follow, which the leader has not acknowledged yet.
 func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 	if c.started == nil || c.committed {
 		return nil
@@ -94,7 +95,7 @@ func (c *stateCopy) nextChunks() (out []wire.StoredChunk) {
 }
 
 // claimChunks marks the given chunks as started, and returns those that the caller now has to store.
-func (c *stateCopy) claimChunks(indices []int) (now []int) {
+func (c *stateCopy) claimChunks(indices []int) (claimed []int) {
 	if c.reused || time.Now().Before(c.retryAt) {
 		return nil
 	}
@@ -103,8 +104,8 @@ func (c *stateCopy) claimChunks(indices []int) (now []int) {
 	for _, i := range indices {
 		if i >= 0 && i < count && !c.started[i] {
 			c.started[i] = true
-			now = append(now, i)
+			claimed = append(claimed, i)
 		}
 	}
-	return now
+	return claimed
 }

@@ -17,8 +17,8 @@ import (
 // putRetryDelay is how long a node waits after a failed upload before it stores more chunks of the same copy.
 const putRetryDelay = time.Second
 
-// storeChunks stores chunks that the leader asks for, because their node has not stored
-// them, or because the store has lost them.
+// storeChunks uploads additional chunks at the leader's request. Either the node that was responsible for them has
+// not stored them, or the store has lost them.
 func (s *saver) storeChunks(step uint64, chunks []int) {
 	s.mu.Lock()
 	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.header.Step == step && c.started != nil })
@@ -68,11 +68,12 @@ func (s *saver) storeChunk(ctx context.Context, c *stateCopy, i int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	c.started[i] = err == nil
 	if err != nil {
+		c.started[i] = false
 		return err
 	}
 
+	c.started[i] = true
 	c.chunks = append(c.chunks, chunk)
 	c.failingSince = time.Time{}
 	s.storeError = nil
@@ -92,7 +93,7 @@ func (s *saver) noteFailure(c *stateCopy, err error) {
 	s.storeError = fmt.Errorf("the checkpoint of step %d cannot be stored: %w", c.header.Step, err)
 }
 
-// endUpload records the result of an upload of c, and wakes those who wait for it.
+// endUpload records the result of an upload of c, and wakes the goroutines that wait for it.
 func (s *saver) endUpload(c *stateCopy, err error) {
 	failed := err != nil && !errors.Is(err, context.Canceled)
 	if failed {
