@@ -23,7 +23,7 @@ const (
 	// DefaultValidity is how long the certificates that the CA issues are valid.
 	DefaultValidity = 365 * 24 * time.Hour
 	// clockSkew is how far the CA's certificate is backdated, for machines whose clocks are behind. All other
-	// certificates are valid from the same time, so the tolerance grows with the CA's age.
+	// certificates inherit its NotBefore, so they are backdated at least as far.
 	clockSkew = 24 * time.Hour
 )
 
@@ -98,8 +98,8 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err != nil {
 		return err
 	}
-	end := time.Now().Add(validity)
-	der, err := a.certify(n, key.Public(), end)
+	notAfter := time.Now().Add(validity)
+	der, err := a.certify(n, key.Public(), notAfter)
 	if err != nil {
 		return err
 	}
@@ -116,13 +116,13 @@ func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if n.Role != Coordinator {
 		return nil
 	}
-	return a.issueIntermediate(n.Name, end, dir)
+	return a.issueIntermediate(n.Name, notAfter, dir)
 }
 
 // issueIntermediate creates a coordinator's intermediate CA, which can certify only nodes.
-func (a *Authority) issueIntermediate(name string, end time.Time, dir string) error {
+func (a *Authority) issueIntermediate(name string, notAfter time.Time, dir string) error {
 	n := Name{Role: issuer, Name: name}
-	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), a.cert.NotBefore, end)
+	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), a.cert.NotBefore, notAfter)
 	tmpl.IsCA = true
 	tmpl.MaxPathLenZero = true
 	tmpl.KeyUsage = x509.KeyUsageCertSign
@@ -149,9 +149,9 @@ func (a *Authority) issueIntermediate(name string, end time.Time, dir string) er
 	)
 }
 
-// certify returns a certificate (DER) for the holder of a key.
-func (s signer) certify(n Name, key crypto.PublicKey, end time.Time) ([]byte, error) {
-	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), s.cert.NotBefore, end)
+// certify returns a certificate (DER) that binds a name to a public key.
+func (s signer) certify(n Name, key crypto.PublicKey, notAfter time.Time) ([]byte, error) {
+	tmpl := template(pkix.Name{CommonName: n.String()}, n.uri(), s.cert.NotBefore, notAfter)
 	tmpl.KeyUsage = x509.KeyUsageDigitalSignature
 	tmpl.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
 	return x509.CreateCertificate(rand.Reader, tmpl, s.cert, key, s.key)
@@ -159,11 +159,11 @@ func (s signer) certify(n Name, key crypto.PublicKey, end time.Time) ([]byte, er
 
 // template returns a certificate template. It leaves the serial number unset, so that x509.CreateCertificate
 // generates a random one.
-func template(subject pkix.Name, uri *url.URL, begin, end time.Time) *x509.Certificate {
+func template(subject pkix.Name, uri *url.URL, notBefore, notAfter time.Time) *x509.Certificate {
 	tmpl := &x509.Certificate{
 		Subject:               subject,
-		NotBefore:             begin,
-		NotAfter:              end,
+		NotBefore:             notBefore,
+		NotAfter:              notAfter,
 		BasicConstraintsValid: true,
 	}
 	if uri != nil {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// expiryNotice is how long before its expiry a certificate causes warnings. Only the holder of ca.key can
-// replace the certificate.
+// expiryNotice is how long before its expiry a certificate causes warnings. The notice is long because the holder
+// of ca.key has to replace the certificate by hand.
 const expiryNotice = 30 * 24 * time.Hour
 
 // ExpiresSoon reports whether a certificate has expired, or will within a month. A zero time never expires.
@@ -15,7 +15,8 @@ func ExpiresSoon(expires, now time.Time) bool {
 	return !expires.IsZero() && expires.Sub(now) <= expiryNotice
 }
 
-// ExpiryWarning says when a certificate expires and how to replace it, if it ExpiresSoon. Otherwise it returns "".
+// ExpiryWarning returns a message that says when a certificate expires and how to replace it. It returns "" unless
+// ExpiresSoon is true.
 func ExpiryWarning(owner Name, expires, now time.Time) string {
 	if !ExpiresSoon(expires, now) {
 		return ""

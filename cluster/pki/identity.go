@@ -52,7 +52,8 @@ func FilesIn(dir string) Files {
 // Load reads an identity from its files.
 func Load(f Files) (*Identity, error) {
 	id := &Identity{files: f, revoked: map[string]bool{}}
-	return id, id.reload()
+	err := id.reload()
+	return id, err
 }
 
 // Files returns the files that the identity is read from.
@@ -67,16 +68,21 @@ func (id *Identity) Name() Name {
 
 // Expires returns when this process's certificate expires.
 func (id *Identity) Expires() time.Time {
-	_, own := id.current()
-	return own.Leaf.NotAfter
+	_, cert := id.current()
+	return cert.Leaf.NotAfter
 }
 
-// IssuerRevoked reports whether the coordinator that certified this process was revoked.
-// Then other processes refuse the certificate, and this one needs a new one.
+// IssuerRevoked reports whether the coordinator that issued this process's certificate was revoked. If so, other
+// processes refuse the certificate, and it must be replaced.
 func (id *Identity) IssuerRevoked() bool {
-	_, own := id.current()
-	for _, der := range own.Certificate[1:] {
-		if c, err := x509.ParseCertificate(der); err == nil && id.isRevokedIssuer(c) {
+	_, cert := id.current()
+	issuers := cert.Certificate[1:] // The chain begins with the leaf.
+	for _, der := range issuers {
+		c, err := x509.ParseCertificate(der)
+		if err != nil {
+			continue
+		}
+		if id.isRevokedIssuer(c) {
 			return true
 		}
 	}
@@ -86,8 +92,8 @@ func (id *Identity) IssuerRevoked() bool {
 // Refused returns how many connections were refused because of their certificates.
 func (id *Identity) Refused() uint64 { return id.refused.Load() }
 
-// AddRevoked adds revoked names ("role/name"), and reports whether any is new. None is ever
-// removed: the names may come from a coordinator that does not know all of them yet.
+// AddRevoked adds names ("role/name") to the revocation list, and reports whether any of them is new. The list only
+// grows, because names may come from a coordinator whose own list is out of date.
 func (id *Identity) AddRevoked(names []string) (isNew bool) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -125,8 +131,8 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 		MinVersion: tls.VersionTLS13,
 		ClientAuth: auth,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			_, own := id.current()
-			return own, nil
+			_, cert := id.current()
+			return cert, nil
 		},
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if allowNoCert && len(s.PeerCertificates) == 0 {
@@ -144,8 +150,8 @@ func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // VerifyConnection checks the certificate instead.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			_, own := id.current()
-			return own, nil
+			_, cert := id.current()
+			return cert, nil
 		},
 		VerifyConnection: func(s tls.ConnectionState) error { return id.verify(s.PeerCertificates, roles) },
 	}
@@ -166,8 +172,8 @@ func (id *Identity) refuse(reason error) error {
 	return fmt.Errorf("%w: %w", ErrRefused, reason)
 }
 
-// check returns the name in a chain. It fails unless a trusted CA has signed the chain, the chain is valid at the
-// given time, the name has one of the roles, and neither the name nor its issuer is revoked.
+// check verifies a certificate chain, and returns the name in its leaf. The chain must be signed by a trusted CA,
+// and be valid at the given time. The name must have one of the roles. Neither the name nor its issuer may be revoked.
 func (id *Identity) check(chain []*x509.Certificate, roles []Role, at time.Time) (Name, error) {
 	roots, _ := id.current()
 	name, err := verifyChain(chain, roots, at)
@@ -189,7 +195,10 @@ func (id *Identity) check(chain []*x509.Certificate, roles []Role, at time.Time)
 // isRevokedIssuer reports whether a certificate is the intermediate CA of a revoked coordinator.
 func (id *Identity) isRevokedIssuer(c *x509.Certificate) bool {
 	n, err := NameOf(c)
-	return err == nil && n.Role == issuer && id.Revoked(Name{Role: Coordinator, Name: n.Name})
+	if err != nil {
+		return false
+	}
+	return n.Role == issuer && id.Revoked(Name{Role: Coordinator, Name: n.Name})
 }
 
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) (Name, error) {
@@ -235,10 +244,13 @@ func (id *Identity) current() (*x509.CertPool, *tls.Certificate) {
 // reload reads the files if one of them has changed.
 func (id *Identity) reload() error {
 	modTimes, err := id.readModTimes()
+
+	// Record a failed check too, so that missing files are not polled more often than reloadInterval.
 	id.mu.Lock()
 	id.checkedAt = time.Now()
 	unchanged := modTimes == id.modTimes
 	id.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
@@ -255,11 +267,11 @@ func (id *Identity) reload() error {
 		roots.AddCert(c)
 	}
 
-	own, err := tls.LoadX509KeyPair(id.files.Cert, id.files.Key)
+	cert, err := tls.LoadX509KeyPair(id.files.Cert, id.files.Key)
 	if err != nil {
 		return fmt.Errorf("%s and %s: %w", id.files.Cert, id.files.Key, err)
 	}
-	name, err := NameOf(own.Leaf)
+	name, err := NameOf(cert.Leaf)
 	if err != nil {
 		return fmt.Errorf("%s: %w", id.files.Cert, err)
 	}
@@ -268,7 +280,7 @@ func (id *Identity) reload() error {
 	defer id.mu.Unlock()
 	id.modTimes = modTimes
 	id.roots = roots
-	id.cert = &own
+	id.cert = &cert
 	id.name = name
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// nodeValidity is how long a node's certificate is valid. Nodes renew it every day, so
-	// coordinators may be away for weeks.
+	// nodeValidity is how long a node's certificate is valid. Nodes renew it every day, so it survives an outage of
+	// the coordinators that lasts for weeks.
 	nodeValidity = 30 * 24 * time.Hour
 	// renewalGrace is how long after its expiry a node's certificate can still be renewed.
 	renewalGrace = 60 * 24 * time.Hour
@@ -87,17 +87,18 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	}
 
 	now := i.clock.now()
-	end := files.cert.NotAfter
-	if now.Before(files.cert.NotBefore) || now.After(end) {
+	notAfter := files.cert.NotAfter
+	if now.Before(files.cert.NotBefore) || now.After(notAfter) {
 		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, but this coordinator's clock says %s; "+
 			"set the clock, or renew the certificate with carillon cluster ca issue",
-			files.cert.NotBefore.Format(time.RFC3339), end.Format(time.RFC3339), now.Format(time.RFC3339))
+			files.cert.NotBefore.Format(time.RFC3339), notAfter.Format(time.RFC3339), now.Format(time.RFC3339))
 	}
 
-	if full := now.Add(nodeValidity); full.Before(end) {
-		end = full
+	// The certificate is valid for nodeValidity, but must not outlive its issuer.
+	if usualExpiry := now.Add(nodeValidity); usualExpiry.Before(notAfter) {
+		notAfter = usualExpiry
 	}
-	der, err := files.certify(Name{Role: Node, Name: name}, key, end)
+	der, err := files.certify(Name{Role: Node, Name: name}, key, notAfter)
 	return CertBundle{CA: files.roots, Cert: certPEM(der, files.cert.Raw)}, err
 }
 
@@ -105,10 +106,10 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 // that the sender has the private key.
 func requestedKey(request []byte) (crypto.PublicKey, error) {
 	req, err := x509.ParseCertificateRequest(request)
-	if err == nil {
-		err = req.CheckSignature()
-	}
 	if err != nil {
+		return nil, fmt.Errorf("signing request: %w", err)
+	}
+	if err := req.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("signing request: %w", err)
 	}
 	return req.PublicKey, nil

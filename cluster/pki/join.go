@@ -15,9 +15,8 @@ import (
 	"carillon/internal/durable"
 )
 
-// ClientTLS returns the configuration of a machine that has only a token. The server must be
-// a coordinator certified by the token's CA. The server sends the CA's certificate with its
-// chain, and the token contains its hash.
+// ClientTLS returns the TLS configuration of a machine that has a token, but no certificate yet. The token pins the
+// CA by its hash. The server must include that CA's certificate in its chain, and must be a coordinator.
 func (t Token) ClientTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -31,11 +30,11 @@ func (t Token) ClientTLS() *tls.Config {
 			}
 
 			name, err := verifyChain(s.PeerCertificates, roots, time.Now())
-			if err == nil && name.Role != Coordinator {
-				err = fmt.Errorf("%s is not a coordinator", name)
-			}
 			if err != nil {
 				return fmt.Errorf("%w: %w", ErrRefused, err)
+			}
+			if name.Role != Coordinator {
+				return fmt.Errorf("%w: %s is not a coordinator", ErrRefused, name)
 			}
 			return nil
 		},
@@ -63,7 +62,8 @@ func createKeyFile(dir string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, writeSecret(dir, KeyFile, text)
+	err = writeSecret(dir, KeyFile, text)
+	return key, err
 }
 
 // Save writes the certificates to dir, beside the key.
@@ -76,8 +76,8 @@ func (b CertBundle) Save(dir string) error {
 	return errors.Join(writePublic(dir, CAFile, b.CA), writePublic(dir, CertFile, b.Cert))
 }
 
-// SaveRenewed replaces the certificate in dir. It never removes a trusted CA: while a new CA
-// is being introduced, some coordinators do not know it yet.
+// SaveRenewed replaces the certificate in dir. It replaces the CA file too, unless that would drop a trusted CA:
+// during a CA rotation, the bundle may come from a coordinator that does not know the new CA yet.
 func (b CertBundle) SaveRenewed(dir string) error {
 	trusted, err := readCerts(filepath.Join(dir, CAFile))
 	if err != nil {

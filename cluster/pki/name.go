@@ -17,13 +17,13 @@ type Role string
 const (
 	Coordinator Role = "coordinator" // votes, leads, certifies nodes
 	Node        Role = "node"        // trains
-	User        Role = "user"        // submits jobs, and changes its own
-	Server      Role = "server"      // carillon serve: submits and changes any job, in the names of its API keys
-	Admin       Role = "admin"       // changes any job, drains, revokes, and removes coordinators
+	User        Role = "user"        // submits jobs, and changes its own jobs
+	Server      Role = "server"      // `carillon serve`: submits and changes any job, on behalf of its API users
+	Admin       Role = "admin"       // changes any job, drains nodes, revokes certificates, removes coordinators
 	issuer      Role = "issuer"      // signs nodes' certificates; never connects
 )
 
-// UserRoles are the roles that commands connect with.
+// UserRoles are the roles of a cluster's clients, as opposed to its coordinators and nodes.
 var UserRoles = []Role{User, Server, Admin}
 
 // Name identifies the holder of a certificate.
@@ -35,7 +35,7 @@ type Name struct {
 // String returns the name as ParseName reads it, such as "node/n1".
 func (n Name) String() string { return string(n.Role) + "/" + n.Name }
 
-// trustDomain is the end of the host in every name's URI.
+// trustDomain is the suffix of the host in a certificate's URI, as in spiffe://node.carillon/n1.
 const trustDomain = ".carillon"
 
 func (n Name) uri() *url.URL {
@@ -53,7 +53,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// userName also allows dots, as in john.doe. Package wire escapes them in subjects.
+// userName is like plainName, but also allows dots, as in john.doe. Package wire escapes them in NATS subjects.
 var userName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
 
 // CheckUserName returns an error if name cannot be the name of a user.

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// clock returns the current time. A nil clock uses time.Now, and tests inject a wrong one.
+// clock returns the current time. A nil clock uses time.Now. Tests set it to simulate clock skew.
 type clock func() time.Time
 
 func (c clock) now() time.Time {
@@ -17,8 +17,8 @@ func (c clock) now() time.Time {
 	return c()
 }
 
-// AnonymousTLS returns the configuration of a client that does not present its certificate, which the server
-// would refuse if it has expired. The server must be a coordinator.
+// AnonymousTLS returns a client configuration that presents no certificate, so that a node can connect to renew an
+// expired one. The server must be a coordinator.
 func (id *Identity) AnonymousTLS() *tls.Config {
 	cfg := id.ClientTLS(Coordinator)
 	cfg.GetClientCertificate = nil
@@ -27,15 +27,15 @@ func (id *Identity) AnonymousTLS() *tls.Config {
 
 // Chain returns this process's certificate chain (PEM).
 func (id *Identity) Chain() []byte {
-	_, own := id.current()
-	return certPEM(own.Certificate...)
+	_, cert := id.current()
+	return certPEM(cert.Certificate...)
 }
 
-// CheckRenewal verifies that a machine may get another certificate instead of its last one
-// (PEM). That one may have expired, at most renewalGrace ago. The signing request (DER) must
-// have the same key, and so proves that the machine is the owner.
-func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
-	chain, err := parseCerts(last)
+// CheckRenewal verifies that a machine may renew the certificate oldCert (PEM), which may have expired up to
+// renewalGrace ago. The signing request (DER) must be for the same key pair, which proves that the machine owns
+// oldCert.
+func (id *Identity) CheckRenewal(machine string, oldCert, request []byte) error {
+	chain, err := parseCerts(oldCert)
 	if err != nil {
 		return err
 	}
@@ -46,23 +46,23 @@ func (id *Identity) CheckRenewal(machine string, last, request []byte) error {
 
 	// An expired chain is checked at the last moment of its validity.
 	now := id.clock.now()
-	end := chain[0].NotAfter
+	notAfter := chain[0].NotAfter
 	at := now
-	if end.Before(now) {
-		at = end
+	if notAfter.Before(now) {
+		at = notAfter
 	}
 	name, err := id.check(chain, []Role{Node}, at)
 	if err != nil {
 		return id.refuse(err)
 	}
-	if now.After(end.Add(renewalGrace)) {
+	if now.After(notAfter.Add(renewalGrace)) {
 		return id.refuse(fmt.Errorf("the certificate of %s expired at %s, too long ago to be renewed; "+
 			"give the machine a token (carillon cluster ca token)",
-			name, end.Format(time.RFC3339)))
+			name, notAfter.Format(time.RFC3339)))
 	}
 
-	lastKey, ok := chain[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
-	isOwner := name.Name == machine && ok && lastKey.Equal(key)
+	oldKey, ok := chain[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	isOwner := name.Name == machine && ok && oldKey.Equal(key)
 	if !isOwner {
 		return id.refuse(fmt.Errorf("the certificate of %s does not belong to the machine that requests one for %s", name, machine))
 	}

@@ -14,8 +14,8 @@ type Signature struct {
 	Value []byte `json:"value"`
 }
 
-// signedMessage returns the bytes that are signed for a document. They begin with a prefix that no TLS handshake
-// and no certificate has, so that no signature serves two purposes.
+// signedMessage returns the bytes that are signed for a document. The prefix provides domain separation: the
+// signature cannot be reused in a TLS handshake or a certificate.
 func signedMessage(document []byte) []byte {
 	return fmt.Appendf(nil, "carillon document %x", sha256.Sum256(document))
 }
@@ -32,15 +32,15 @@ var signatureSchemes = map[x509.PublicKeyAlgorithm]struct {
 
 // Sign signs a document with the key of this process's certificate.
 func (id *Identity) Sign(document []byte) (Signature, error) {
-	_, own := id.current()
-	signer, ok := own.PrivateKey.(crypto.Signer)
+	_, cert := id.current()
+	signer, ok := cert.PrivateKey.(crypto.Signer)
 	if !ok {
-		return Signature{}, fmt.Errorf("%s: a key of type %T cannot sign", id.files.Key, own.PrivateKey)
+		return Signature{}, fmt.Errorf("%s: a key of type %T cannot sign", id.files.Key, cert.PrivateKey)
 	}
 
-	scheme := signatureSchemes[own.Leaf.PublicKeyAlgorithm]
+	scheme := signatureSchemes[cert.Leaf.PublicKeyAlgorithm]
 	value, err := crypto.SignMessage(signer, rand.Reader, signedMessage(document), scheme.hash)
-	return Signature{Chain: certPEM(own.Certificate...), Value: value}, err
+	return Signature{Chain: certPEM(cert.Certificate...), Value: value}, err
 }
 
 // Verify returns the coordinator that has signed a document. Its certificate must be from a trusted CA, but may have expired since.

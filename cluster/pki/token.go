@@ -90,19 +90,24 @@ func verifyToken(secret []byte, s string, now time.Time) (Token, error) {
 		return t, err
 	}
 
-	s = strings.TrimSpace(s)
-	i := strings.LastIndexByte(s, '.')
-	mac, err := base64.RawURLEncoding.DecodeString(s[i+1:])
-	isAuthentic := err == nil && hmac.Equal(mac, sign(secret, s[:i]))
-
-	switch {
-	case !isAuthentic:
+	if !hasValidMAC(secret, strings.TrimSpace(s)) {
 		return t, fmt.Errorf("%w: it belongs to another cluster or was changed", ErrToken)
-	case !t.Expires.IsZero() && now.After(t.Expires):
+	}
+	if !t.Expires.IsZero() && now.After(t.Expires) {
 		return t, fmt.Errorf("%w: it expired at %s; create another with carillon cluster ca token",
 			ErrToken, t.Expires.Format(time.RFC3339))
 	}
 	return t, nil
+}
+
+// hasValidMAC verifies the HMAC of a well-formed token, which has the form TEXT.MAC.
+func hasValidMAC(secret []byte, token string) bool {
+	dot := strings.LastIndexByte(token, '.')
+	mac, err := base64.RawURLEncoding.DecodeString(token[dot+1:])
+	if err != nil {
+		return false
+	}
+	return hmac.Equal(mac, sign(secret, token[:dot]))
 }
 
 func sign(secret []byte, text string) []byte {
