@@ -22,7 +22,7 @@ type Offer struct {
 	DeviceMemory int64  `json:"device_memory"` // bytes per accelerator; 0: not known
 }
 
-// maxDevices bounds the counts that a machine reports.
+// maxDevices caps the numbers of nodes and accelerators that a machine reports.
 const maxDevices = 255
 
 // Hardware converts the offer for the scheduler. unusable is the number of accelerators to leave out.
@@ -48,8 +48,8 @@ type Hardware struct {
 	DeviceMemory int64  // bytes per GPU or TPU chip; 0: not known
 }
 
-// Pool returns the pool of a kind of machine. The kinds in a pool compute the same bits: CPUs of any
-// architecture form the pool "cpu".
+// Pool returns the name of the pool that a device kind belongs to. The machines of a pool compute bit-identical
+// results, and so can train together. All CPUs form the pool "cpu", and each other kind is its own pool.
 func Pool(kind string) string {
 	if strings.HasPrefix(kind, "cpu ") {
 		return "cpu"
@@ -73,12 +73,13 @@ func (n *Needs) fitsKind(h Hardware) bool {
 	return fitsPool && (n.DeviceKind == "" || job.AcceptsDeviceKind(n.DeviceKind, h.Kind))
 }
 
-// lackingMemory describes the memory that the job needs and a machine lacks, or returns "".
+// lackingMemory returns the job's requirement that a machine does not meet, such as "32 GB of memory", or "".
 func (n *Needs) lackingMemory(h Hardware) string {
 	host := n.Memory.Host
 	device := n.Memory.Device
 	if h.Cores > 0 {
-		host = n.Memory.CPU // The nodes of a machine share the frozen weights, and divide the lanes.
+		// The estimate is not multiplied by h.Nodes: a machine's nodes share the frozen weights, and divide the lanes.
+		host = n.Memory.CPU
 	}
 
 	switch {
@@ -97,7 +98,8 @@ func (c capacity) add(machines int, h Hardware) capacity {
 	return capacity{nodes: c.nodes + machines*h.Nodes, devices: c.devices + machines*h.Devices}
 }
 
-// rounds returns how many lanes the busiest device computes in a step; math.MaxInt if the job cannot run.
+// rounds estimates the duration of a step as ceil(lanes/devices), the number of lanes on the busiest device. It
+// returns math.MaxInt if there are too few nodes to run the job.
 func (n *Needs) rounds(c capacity) int {
 	if c.nodes < n.MinNodes {
 		return math.MaxInt
@@ -106,7 +108,7 @@ func (n *Needs) rounds(c capacity) int {
 	return (n.Lanes + devices - 1) / devices
 }
 
-// WhyQueued says why Next gives a job no machines.
+// WhyQueued returns a message for the user that explains why the scheduler gives a job no machines.
 func (c Cluster) WhyQueued(j Job) string {
 	var kinds []string
 	var lacking string
@@ -119,8 +121,8 @@ func (c Cluster) WhyQueued(j Job) string {
 		if why := j.lackingMemory(m.Hardware); why != "" {
 			lacking = why
 			continue
-
 		}
+
 		nodes += m.Nodes
 		if j.Problems[m.ID] == Failing {
 			failing += m.Nodes
@@ -153,8 +155,10 @@ func (c Cluster) WhyQueued(j Job) string {
 const anyPool = "any"
 
 // Wanted returns how many machines the jobs could use, by pool. known lists the hardware that the cluster has,
-// or has had. If no known hardware has a job's kind, the job wants MinNodes machines, which are counted under
-// its pool, its DeviceKind or anyPool.
+// or has had.
+//
+// A job that asks for a kind of device that is not in known counts as MinNodes machines. Their map key is the first
+// non-empty one of the job's Pool, its DeviceKind and anyPool.
 func Wanted(jobs []Job, known []Hardware) map[string]int {
 	wanted := map[string]int{anyPool: 0}
 	for _, h := range known {

@@ -7,13 +7,15 @@ import (
 )
 
 const (
-	// payback is how long a machine works for a job before fair sharing moves it again, in multiples of Job.Startup.
+	// payback limits the overhead of moving machines between jobs. A machine works for payback * Job.Startup before
+	// fair sharing moves it again.
 	payback = 10
-	// MaxWait is how long an owner's oldest job waits for its fair share. Then it may take more, if it needs more to start.
+	// MaxWait prevents starvation. After waiting this long, an owner's oldest job may take the machines that it needs
+	// to start, even if they exceed the owner's fair share.
 	MaxWait = time.Hour
 )
 
-// request is one turn of a job to take machines.
+// request is one attempt of a job to get more machines. Next gives the jobs such turns one after another.
 type request struct {
 	*plan
 	job        *allocation
@@ -27,9 +29,9 @@ type harm int
 
 const (
 	idle      harm = iota // The machine has no job.
-	none                  // The job is as fast without the machine.
+	harmless              // The job is as fast without the machine.
 	slowed                // The job's step gets longer.
-	suspended             // The job saves and waits.
+	suspended             // The job falls below MinNodes, so it saves a checkpoint and waits.
 )
 
 func (m *slot) harm() harm {
@@ -41,16 +43,16 @@ func (m *slot) harm() harm {
 	isAsFastWithout := func(c capacity) bool { return j.rounds(c) >= j.rounds(c.add(-1, m.Hardware)) }
 	switch problem := j.Problems[m.ID]; {
 	case problem == Failing || !j.hasStarted():
-		return none
+		return harmless
 	case problem == 0 && isAsFastWithout(j.healthy) && isAsFastWithout(j.working):
-		return none
+		return harmless
 	case j.working.nodes-m.Nodes >= j.MinNodes:
 		return slowed
 	}
 	return suspended
 }
 
-// cheapest returns the machine that the job should take next, or nil.
+// cheapest returns the best machine for the job to take next, by compareCost. It returns nil if the job may take none.
 func (r request) cheapest() (best *slot) {
 	for _, m := range r.machines {
 		wouldHelp := m.holder != r.job && r.job.Problems[m.ID] == 0
@@ -69,6 +71,7 @@ func (r request) cheapest() (best *slot) {
 func (r request) compareCost(a, b *slot) int {
 	order := cmp.Compare(a.rank(), b.rank())
 	if order == 0 && a.holder != nil && b.holder != nil {
+		// Take from the job that is last in line, and then the machine that has worked for the shortest time.
 		order = cmp.Or(r.compareTurns(b.holder, a.holder), cmp.Compare(a.sunkTime(), b.sunkTime()))
 	}
 
@@ -90,14 +93,14 @@ func (m *slot) rank() int {
 		return 3
 	case m.Unreliable:
 		return 2
-	case harm == none:
+	case harm == harmless:
 		return 1
 	}
 	return 0
 }
 
-// sunkTime returns how long a machine has worked for its job, or -1 for a spare. A job loses its spares first,
-// and then its newest members.
+// sunkTime returns how long a machine has worked for its job, or -1 for a spare. Machines with a lower value are
+// preempted first, so a job loses its spares and then its newest members.
 func (m *slot) sunkTime() time.Duration {
 	if !m.Trains {
 		return -1
@@ -105,7 +108,7 @@ func (m *slot) sunkTime() time.Duration {
 	return m.For
 }
 
-// mayTake reports whether the job may take a machine from its holder.
+// mayTake reports whether the requesting job may take a machine away from m.holder, the job that has it now.
 func (r request) mayTake(m *slot) bool {
 	j := r.job
 	holder := m.holder
@@ -116,10 +119,12 @@ func (r request) mayTake(m *slot) bool {
 	case holder.ID != m.Job:
 		// A machine moves at most once in a plan, so that Next terminates.
 		return false
-	case m.harm() == none:
-		// The machine may be useless to its holder only because this turn has taken others.
+	case m.harm() == harmless:
+		// A machine that its holder does not need is free to take. But if this request has already harmed the holder,
+		// that may be the only reason why the machine is not needed, so priority and fairness still apply.
 		return !slices.Contains(r.harmed, holder) || j.Priority > holder.Priority || r.isFair(m)
 	case !r.starts && j.endsWithin(payback*j.Startup):
+		// The job will end too soon to profit from another machine.
 		return false
 	case j.Priority != holder.Priority:
 		return j.Priority > holder.Priority
@@ -139,13 +144,14 @@ func (r request) hasPaidBack(m *slot) bool {
 		return false
 	}
 
-	// A starting job need not wait if the holder keeps running. If it needs several machines, it waits for the
-	// minimum only once, because among many machines there is always one that has just moved.
+	// There are two exceptions for a job that needs the machine to start. It may take the machine if the holder keeps
+	// running without it. And a job that needs several machines may take it after having waited for the minimum time.
+	// Such a job could otherwise starve, because among many machines there is always one that has just moved.
 	needsSeveral := r.job.MinNodes > m.Nodes
 	return m.harm() == slowed || (needsSeveral && r.job.Waited >= minimum)
 }
 
-// isFair reports whether a move between two jobs of one priority makes the shares more equal.
+// isFair reports whether fair sharing allows the requesting job to take m from a job of the same priority.
 func (r request) isFair(m *slot) bool {
 	j := r.job
 	holder := m.holder
@@ -157,12 +163,15 @@ func (r request) isFair(m *slot) bool {
 
 	switch {
 	case j.Owner == holder.Owner && r.starts:
+		// A job may slow its owner's other jobs in order to start, but may suspend only younger ones.
 		return !suspends || j.age < holder.age
 	case j.Owner == holder.Owner:
+		// The move must not leave the job with more devices than the holder.
 		return j.working.devices+m.Devices <= holder.working.devices-lost
 	case r.starts && r.isOverdue(), r.ownerWaits && !suspends:
 		return true
 	case r.load(j.Owner)+float64(m.Devices) > r.load(holder.Owner)-float64(lost):
+		// The move would leave the job's owner with a higher load than the holder's owner.
 		return false
 	}
 

@@ -1,13 +1,13 @@
 // Package schedule decides which machine works for which job.
 //
 // Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs
-// take turns by priority, then by their owner's load, then by age. In its turn a job takes the fewest machines
-// that start it, or that shorten its step: idle machines first, and then those of other jobs, by the rules in
-// preempt.go. If it cannot get that many, it takes none. The machines that are left become warm spares, which
-// any other job may take at once.
+// take turns by priority, then by their owner's load, then by age. In its turn, a job takes as few machines as it
+// needs to start, or to shorten its step. It takes idle machines first, and then preempts other jobs (preempt.go).
+// If it cannot get enough machines, it takes none. Machines that stay idle are assigned to running jobs as warm
+// spares, which any other job may take at once.
 //
-// A machine that does not help its job does not count for it, so the job gets another one. A bad schedule costs
-// only time: a machine moves by leaving one job and joining another, which loses no step and changes no bit.
+// A slow or failing machine does not count toward its job's capacity, so the job gets an additional one. A bad
+// schedule costs only time: moving a machine to a different job loses no step, and does not change the result.
 //
 // The coordinators' leader calls Next. The result is not in the ledger: a new leader starts from the jobs that
 // the machines report.
@@ -27,7 +27,7 @@ type Machine struct {
 	Hardware
 	Job    job.ID        // empty if the machine is idle
 	For    time.Duration // how long the machine has had that job
-	Trains bool          // whether the machine has a member of that job's roster
+	Trains bool          // whether one of the machine's nodes is in that job's roster
 
 	Unreliable bool // whether the machine has failed repeatedly, in any jobs
 }
@@ -44,7 +44,7 @@ type Job struct {
 	Problems  map[job.NodeID]Problem
 }
 
-// Problem says why a machine does not count for a job. Zero means that the machine has no problem.
+// Problem says why a machine does not count toward a job's capacity. Zero means that the machine is healthy.
 type Problem int
 
 // The problems that a machine can have with a job.
@@ -60,12 +60,16 @@ type Cluster struct {
 	Usage    map[string]float64 // by owner: a moving average of the number of devices
 }
 
-// Next returns the job of each of c.Machines, or "". A machine keeps its job until another job takes it.
+// Next returns the job that each of c.Machines should work for, or "" for an idle machine. A machine keeps its job
+// until another job takes it.
 func Next(c Cluster) []job.ID {
 	p := newPlan(c)
+
+	// The first job in line tries to grow. Success changes the order of the jobs, and a job that fails drops out.
 	turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
 	for len(turns) > 0 {
-		if p.grow(turns[0]) {
+		grew := p.grow(turns[0])
+		if grew {
 			slices.SortFunc(turns, p.compareTurns)
 		} else {
 			turns = turns[1:]
@@ -83,7 +87,13 @@ func Next(c Cluster) []job.ID {
 
 	// Each round gives one spare to every job that can still use one.
 	for len(turns) > 0 {
-		turns = slices.DeleteFunc(turns, func(j *allocation) bool { return !p.addSpare(j) })
+		var nextRound []*allocation
+		for _, j := range turns {
+			if p.addSpare(j) {
+				nextRound = append(nextRound, j)
+			}
+		}
+		turns = nextRound
 	}
 
 	out := make([]job.ID, len(p.machines))
@@ -100,7 +110,7 @@ type plan struct {
 	Cluster
 	jobs     []*allocation
 	machines []*slot
-	devices  map[string]int // by owner
+	devices  map[string]int // number of devices that each owner's jobs hold
 }
 
 // allocation is a job with the capacity that a plan gives it.
@@ -138,7 +148,7 @@ func newPlan(c Cluster) *plan {
 	return p
 }
 
-// move gives a machine to a job, which may be nil.
+// move assigns a machine to a job. A nil job makes the machine idle.
 func (p *plan) move(m *slot, to *allocation) {
 	p.count(m, -1)
 	m.holder = to
@@ -159,11 +169,12 @@ func (p *plan) count(m *slot, sign int) {
 	}
 }
 
-// usageWeight is how much an owner's recent devices count beside the present ones. Above 1, two owners take turns on a single
-// machine; with 4, a turn lasts half as long as the moving average's time constant.
+// usageWeight is the weight of past usage in an owner's load: load = devices + usageWeight * average devices. It
+// must exceed 1, or the owner who holds a cluster's only machine would never lose it. With 4, two owners swap that
+// machine after half the time constant of the moving average.
 const usageWeight = 4
 
-// load is what fair sharing keeps equal between owners.
+// load returns an owner's present and recent use of devices. Fair sharing tries to equalize the owners' loads.
 func (p *plan) load(owner string) float64 {
 	return float64(p.devices[owner]) + float64(usageWeight*p.Usage[owner])
 }
@@ -185,25 +196,26 @@ func (p *plan) compareTurns(a, b *allocation) int {
 	)
 }
 
-// grow gives a job the fewest machines that start it or shorten its step, and reports whether there are that many.
+// grow gives a job as few machines as it needs to start, or to shorten its step. If it cannot get enough, it leaves
+// the plan unchanged and returns false.
 func (p *plan) grow(j *allocation) bool {
 	r := request{plan: p, job: j, starts: !j.hasStarted(), ownerWaits: p.runningJobs(j.Owner) == 0}
-	before := j.rounds(j.healthy)
+	oldRounds := j.rounds(j.healthy)
 	taken := map[*slot]*allocation{}
 
-	for before > 1 && j.healthy.nodes < j.MaxNodes {
+	for oldRounds > 1 && j.healthy.nodes < j.MaxNodes {
 		m := r.cheapest()
 		if m == nil {
 			break
 		}
 
-		if m.harm() > none {
+		if m.harm() > harmless {
 			r.harmed = append(r.harmed, m.holder)
 		}
 		taken[m] = m.holder
 		p.move(m, j)
 
-		if j.rounds(j.healthy) < before {
+		if j.rounds(j.healthy) < oldRounds {
 			return true
 		}
 	}
@@ -212,20 +224,21 @@ func (p *plan) grow(j *allocation) bool {
 	return false
 }
 
-// replaceIfUnreliable takes an unreliable machine from its job, if reliable ones that no other job needs can do its work.
+// replaceIfUnreliable swaps an unreliable machine for reliable ones. It uses only replacements that no other job
+// needs, and changes nothing if there are too few.
 func (p *plan) replaceIfUnreliable(m *slot) {
 	j := m.holder
 	if !m.Unreliable || j == nil || j.Problems[m.ID] != 0 || j.healthy.nodes < j.MinNodes {
 		return
 	}
 
-	before := j.rounds(j.healthy)
+	oldRounds := j.rounds(j.healthy)
 	moved := map[*slot]*allocation{m: j}
 	p.move(m, nil)
 
-	for j.rounds(j.healthy) > before && j.healthy.nodes < j.MaxNodes {
+	for j.rounds(j.healthy) > oldRounds && j.healthy.nodes < j.MaxNodes {
 		other := request{plan: p, job: j}.cheapest()
-		if other == nil || other.Unreliable || other.harm() > none {
+		if other == nil || other.Unreliable || other.harm() > harmless {
 			p.undo(moved)
 			return
 		}
@@ -233,22 +246,23 @@ func (p *plan) replaceIfUnreliable(m *slot) {
 		p.move(other, j)
 	}
 
-	// Only a job that is limited to one machine accepts a slower replacement. Any other job would take the
-	// unreliable machine again.
-	if j.rounds(j.healthy) > before && j.MaxNodes > m.Nodes {
+	// Undo a replacement that slows the job, because the job would just take the unreliable machine back. The
+	// exception is a job that is limited to one machine, which has no room to take it back.
+	if j.rounds(j.healthy) > oldRounds && j.MaxNodes > m.Nodes {
 		p.undo(moved)
 	}
 }
 
-// undo gives machines back to their holders.
+// undo returns machines to their previous jobs.
 func (p *plan) undo(moved map[*slot]*allocation) {
 	for m, holder := range moved {
 		p.move(m, holder)
 	}
 }
 
-// addSpare gives an idle machine to a job that has started, and reports whether there was one. A job gets one machine beyond
-// MaxNodes, but only once the others train: the spare may be a smaller machine, and must not take their place.
+// addSpare gives an idle machine to a running job as a spare, and reports whether it did. A job may exceed MaxNodes
+// by one machine. It gets that one only when its other machines are training, because a smaller spare might
+// otherwise be ready first, and take a place in the roster.
 func (p *plan) addSpare(j *allocation) bool {
 	if !j.hasStarted() || j.healthy.nodes > j.MaxNodes {
 		return false
