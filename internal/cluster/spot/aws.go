@@ -40,7 +40,7 @@ func monitorAWS(ctx context.Context, notify func(Notice)) {
 	})
 }
 
-// readAWS returns the metadata at a path; usually there is none.
+// readAWS returns the metadata at a path, or nil if it cannot be read. A notice's path exists only during the notice.
 func readAWS(ctx context.Context, client *imds.Client, path string) []byte {
 	out, err := client.GetMetadata(ctx, &imds.GetMetadataInput{Path: path})
 	if err != nil {

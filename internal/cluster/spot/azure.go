@@ -14,8 +14,10 @@ import (
 const (
 	azureEndpoint     = "http://169.254.169.254"
 	azurePollInterval = time.Second
-	// azureTimeout covers the first request, which enables the events and takes long.
+	// azureTimeout is long because the first request enables the scheduled events service, which can take minutes.
 	azureTimeout = 150 * time.Second
+	// maxAzureResponse limits the size of a response, in bytes.
+	maxAzureResponse = 1 << 20
 )
 
 // azureEvents is the response of the scheduled events service.
@@ -89,5 +91,5 @@ func readAzure(ctx context.Context, client *http.Client, url string) ([]byte, er
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s: %s", url, resp.Status)
 	}
-	return io.ReadAll(io.LimitReader(resp.Body, 1<<20))
+	return io.ReadAll(io.LimitReader(resp.Body, maxAzureResponse))
 }

@@ -9,8 +9,7 @@ import (
 	"cloud.google.com/go/compute/metadata"
 )
 
-// googleTimeout is longer than timeout_sec below, after which the service answers that
-// nothing has changed.
+// googleTimeout must exceed the 60 seconds for which followGoogle's long polls wait for a change.
 const googleTimeout = 90 * time.Second
 
 func runsOnGoogle(firmware func(name string) string) bool {

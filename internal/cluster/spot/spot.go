@@ -21,7 +21,7 @@ import (
 // Cloud is the provider of this machine.
 type Cloud string
 
-// The clouds, as a flag names them.
+// These are the values of Cloud, spelled as on the command line.
 const (
 	None   Cloud = "off" // not a supported cloud, or notices are turned off
 	AWS    Cloud = "aws"
