@@ -26,12 +26,12 @@ type Config struct {
 	OtherPrograms []string // paths of the same version's programs for other platforms
 	Job           job.ID   // part of the remote directory's name
 	Store         string
-	AllowPrograms bool     // the nodes run the job's grader programs
-	Devices       string   // as in carillon node --devices, for hosts without slots
-	Port          int      // the coordinators' hub port; raft uses the next port, nodes the ports after that
-	Env           []string // names of environment variables to pass on, such as the credentials of the store
-	LogDir        string   // local directory for the logs of the remote processes
-	Note          func(string)
+	AllowPrograms bool         // whether the nodes may run the job's grader scripts
+	Devices       string       // as in `carillon node --devices`; Host.Slots sets the number of devices
+	Port          int          // the coordinators' NATS port; raft uses Port+1, and nodes Port+2 and above
+	Env           []string     // names of environment variables to pass on, such as the credentials of the store
+	LogDir        string       // local directory for the logs of the remote processes
+	Note          func(string) // receives progress messages for the user
 }
 
 // Cluster is a running cluster.
@@ -52,6 +52,12 @@ const (
 	stopTimeout = 30 * time.Second
 )
 
+// These offsets are added to Config.Port. Raft uses the port between them.
+const (
+	coordinatorPortOffset = 0
+	nodePortOffset        = 2
+)
+
 // Start starts a cluster. If that fails, it removes what it has started.
 func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 	for _, h := range cfg.Hosts {
@@ -60,6 +66,7 @@ func Start(ctx context.Context, cfg Config) (*Cluster, error) {
 		}
 	}
 
+	// The first three hosts also run coordinators. With fewer hosts, only the first one does.
 	c := &Cluster{cfg: cfg, coordinators: cfg.Hosts[:1], hostOf: map[*subprocess.Process]int{}}
 	if len(cfg.Hosts) >= 3 {
 		c.coordinators = cfg.Hosts[:3]
@@ -169,7 +176,7 @@ func (c *Cluster) startAll() error {
 			"coordinator",
 			"--name", coordinatorName(i),
 			"--advertise", h.Addr(),
-			"--listen", c.listen(h, 0),
+			"--listen", c.listen(h, coordinatorPortOffset),
 			"--coordinators", c.Coordinators(),
 			"--dir", ownDir,
 			"--store", c.cfg.Store,
@@ -197,7 +204,7 @@ func (c *Cluster) startAll() error {
 			"node",
 			"--name", name,
 			"--advertise", h.Addr(),
-			"--listen", c.listen(h, 2),
+			"--listen", c.listen(h, nodePortOffset),
 			"--token-file", ownDir + "/secrets/token",
 			"--dir", ownDir,
 			"--devices", devices,
@@ -213,8 +220,8 @@ func (c *Cluster) startAll() error {
 	return nil
 }
 
-// devicesOf returns the --devices of a host. If the host file sets slots, it uses that many
-// GPUs, or processes on the CPU.
+// devicesOf returns the value of --devices for a host. If the host file sets slots, the value selects that many
+// GPUs or CPU processes: with slots=2, "cuda" becomes "cuda:0,1", and "cpu" becomes "cpu:2".
 func (c Config) devicesOf(h Host) (string, error) {
 	if h.Slots == 0 {
 		return c.Devices, nil
@@ -252,18 +259,20 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// Monitor reports processes that end, until ctx ends. It returns an error if no majority of the
-// coordinators is left.
+// Monitor tells Config.Note about each process that exits, until ctx ends. It returns an error as soon as the
+// coordinators lose their quorum.
 func (c *Cluster) Monitor(ctx context.Context) error {
 	ended := make(chan *subprocess.Process)
 	for _, p := range c.processes {
 		go func() {
 			select {
 			case <-p.Done():
-				select {
-				case ended <- p:
-				case <-ctx.Done():
-				}
+			case <-ctx.Done():
+				return
+			}
+
+			select {
+			case ended <- p:
 			case <-ctx.Done():
 			}
 		}()
@@ -293,7 +302,7 @@ func (c *Cluster) Stop() {
 	// The local secrets are removed first, because Slurm may kill this process while it waits.
 	os.RemoveAll(c.localDir)
 
-	// The nodes stop first, because they need the coordinators to release them.
+	// The nodes stop first, because they wait for the coordinators' permission to exit.
 	c.stop(func(p *subprocess.Process) bool { return !isCoordinator(p) })
 	c.stop(isCoordinator)
 	c.removeLeftovers()
@@ -303,10 +312,10 @@ func (c *Cluster) Stop() {
 func isCoordinator(p *subprocess.Process) bool { return strings.HasPrefix(p.Name, "c") }
 
 // stop ends the selected processes, in parallel.
-func (c *Cluster) stop(which func(*subprocess.Process) bool) {
+func (c *Cluster) stop(isSelected func(*subprocess.Process) bool) {
 	var all sync.WaitGroup
 	for _, p := range c.processes {
-		if which(p) {
+		if isSelected(p) {
 			all.Go(func() { p.Stop(stopTimeout) })
 		}
 	}

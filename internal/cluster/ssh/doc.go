@@ -9,7 +9,7 @@
 //
 // # Failure
 //
-// The error for a machine that cannot be reached has its name and what ssh says. A node
-// that ends is reported, and the others continue. When this process ends, even by SIGKILL,
-// so does everything that it started. The job is in the store; --resume continues it.
+// The error for an unreachable machine includes its name and ssh's message. A node that exits is reported, and the
+// others continue. When this process ends, even by SIGKILL, all remote processes end too. The job's checkpoints stay
+// in the store, so --resume can continue it.
 package ssh

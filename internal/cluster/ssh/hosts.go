@@ -11,6 +11,9 @@ import (
 	"strings"
 )
 
+// maxSlots is the highest value of Host.Slots.
+const maxSlots = 64
+
 // Host is one line of a host file.
 type Host struct {
 	Name    string // ssh's destination: host, user@host, or an alias from ssh's configuration
@@ -29,14 +32,10 @@ func (h Host) Addr() string {
 // a comma-separated list of hosts.
 func ReadHosts(path string) ([]Host, error) {
 	f, err := os.Open(path)
-	if err != nil && strings.Contains(path, ",") {
-		hosts, err := parseHosts(strings.NewReader(strings.ReplaceAll(path, ",", "\n")))
-		if err != nil {
-			return nil, fmt.Errorf("%s: item %w", path, err)
-		}
-		return hosts, nil
-	}
 	if err != nil {
+		if strings.Contains(path, ",") {
+			return parseHostList(path)
+		}
 		return nil, fmt.Errorf("%w; expected a host file, or hosts with commas, as in \"gpu1,gpu2\" or \"gpu1,\"", err)
 	}
 	defer f.Close()
@@ -48,6 +47,16 @@ func ReadHosts(path string) ([]Host, error) {
 	return hosts, nil
 }
 
+// parseHostList parses a comma-separated list of hosts.
+func parseHostList(list string) ([]Host, error) {
+	hosts, err := parseHosts(strings.NewReader(strings.ReplaceAll(list, ",", "\n")))
+	if err != nil {
+		return nil, fmt.Errorf("%s: item %w", list, err)
+	}
+	return hosts, nil
+}
+
+// parseHosts parses the lines of a host file. Its errors begin with the line number.
 func parseHosts(r io.Reader) (hosts []Host, err error) {
 	seen := map[string]int{}
 	lines := bufio.NewScanner(r)
@@ -61,8 +70,8 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("%d: %w", n, err)
 		}
-		if before := seen[h.Name]; before > 0 {
-			return nil, fmt.Errorf("%d: host %s is already on line %d; give it more slots there", n, h.Name, before)
+		if firstLine := seen[h.Name]; firstLine > 0 {
+			return nil, fmt.Errorf("%d: host %s is already on line %d; give it more slots there", n, h.Name, firstLine)
 		}
 		seen[h.Name] = n
 		hosts = append(hosts, h)
@@ -101,9 +110,9 @@ func parseHost(line string) (h Host, err error) {
 
 	if slots != "" {
 		h.Slots, err = strconv.Atoi(slots)
-		valid := err == nil && h.Slots >= 1 && h.Slots <= 64
+		valid := err == nil && h.Slots >= 1 && h.Slots <= maxSlots
 		if !valid {
-			return h, fmt.Errorf("slots %q of host %s: expected a number from 1 to 64", slots, h.Name)
+			return h, fmt.Errorf("slots %q of host %s: expected a number from 1 to %d", slots, h.Name, maxSlots)
 		}
 	}
 

@@ -9,14 +9,16 @@ import (
 	"sync"
 )
 
-// ownDir stands for a process's own directory at the start of an argument. The host's shell expands it.
+// ownDir is a placeholder for a remote process's private directory. The host's shell expands it, but only at the
+// start of an argument, as in ownDir + "/secrets".
 const ownDir = "$dir"
 
-// processScript runs the command in "$@", and removes its directory afterwards. Nothing else can remove it reliably: Slurm starts
-// no new step in a job that is ending, and a broken ssh connection may not come back.
+// processScript creates the directory $dir, runs the command in "$@", and removes the directory afterwards. A
+// separate cleanup command would be unreliable: Slurm starts no new step in a job that is ending, and a broken ssh
+// connection may not come back. The shell traps signals, so that it outlives the command and can clean up.
 //
-// The shell survives signals, which the program receives too. The script reads the secrets and the environment
-// from its standard input, so that they appear on no command line: read and printf are shell builtins.
+// The script reads the secrets and the environment from its standard input. It handles them only with shell
+// builtins, so that they never appear in the process list.
 const processScript = `trap : HUP INT TERM PIPE
 umask=$(umask)
 umask 077
@@ -30,8 +32,8 @@ while IFS= read -r v && [ -n "$v" ]; do export "$v"; done
 umask "$umask"
 "$@"`
 
-// directories returns a script that sets $top to the cluster's directory, and $host to that of host i. Several hosts may be one
-// machine.
+// directories returns a script that sets $top to the cluster's directory, and $host to the subdirectory of host i.
+// Each host needs its own subdirectory, because several host names may refer to one machine.
 func (c *Cluster) directories(i int) string {
 	return fmt.Sprintf(`top="${TMPDIR:-/tmp}"/%s; host="$top/%d"`, shellQuote(c.remoteDir), i+1)
 }
@@ -90,7 +92,8 @@ func (c *Cluster) scriptInput(secrets []string) (string, error) {
 	return input.String() + "\n", nil
 }
 
-// removeLeftovers tries to clean the hosts on which a process has failed, because its shell may have been killed with it.
+// removeLeftovers tries to remove the cluster's files from each host on which a process has failed. processScript
+// may have been killed with that process, before it could clean up.
 func (c *Cluster) removeLeftovers() {
 	failed := map[int]bool{}
 	for p, i := range c.hostOf {

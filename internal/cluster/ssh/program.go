@@ -24,9 +24,10 @@ type program struct {
 // programs are executables of one version for different platforms.
 type programs []program
 
-// readPrograms reads this process's executable and the other ones. The others come first, so choose prefers them.
-func readPrograms(own string, others []string) (programs, error) {
-	self, err := readProgram(own)
+// readPrograms inspects this process's executable and the executables for other platforms. This process's comes
+// last in the result, so that an executable that the user has supplied for the same platform takes precedence.
+func readPrograms(selfPath string, others []string) (programs, error) {
+	self, err := readProgram(selfPath)
 	if err != nil {
 		return nil, err
 	}
@@ -72,20 +73,20 @@ var goNames = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64", " ", "/
 func (all programs) choose(h Host, uname string) (program, error) {
 	platform := goNames.Replace(strings.ToLower(lastLine(uname)))
 
-	var have []string
+	var available []string
 	for _, p := range all {
 		if p.platform == platform {
 			return p, nil
 		}
-		have = append(have, p.platform)
+		available = append(available, p.platform)
 	}
-	return program{}, fmt.Errorf("host %s is %s, and %w, only for %s", h.Name, platform, ErrNoProgram, english.WordSeries(have, "and"))
+	return program{}, fmt.Errorf("host %s is %s, and %w, only for %s", h.Name, platform, ErrNoProgram, english.WordSeries(available, "and"))
 }
 
 // lastLine returns the last line of a script's output. A login script may have printed other lines first.
 func lastLine(output string) string { return output[strings.LastIndexByte(output, '\n')+1:] }
 
-// ErrNoProgram is in the chain of the error for a host of another platform.
+// ErrNoProgram means that none of the executables matches a host's operating system and architecture.
 var ErrNoProgram = errors.New("there is no program for it")
 
 // remotePath returns where a host keeps the program. A shell must expand the path.
@@ -103,11 +104,11 @@ func (c Config) installProgram(ctx context.Context, h Host, all programs) (strin
 		return "", err
 	}
 
-	have, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
+	remoteHash, err := runScript(ctx, c.Runner, h, fmt.Sprintf(`sha256sum "%s" 2>/dev/null | cut -d' ' -f1`, p.remotePath()), nil)
 	if err != nil {
 		return "", err
 	}
-	if lastLine(have) == p.sha256 {
+	if lastLine(remoteHash) == p.sha256 {
 		return p.remotePath(), nil
 	}
 

@@ -48,11 +48,10 @@ func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Re
 	cmd.Stdin = stdin
 
 	out, err := cmd.Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
-		err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
-	}
 	if err != nil {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+			err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
+		}
 		return "", fmt.Errorf("host %s: %w", h.Name, err)
 	}
 	return strings.TrimSpace(string(out)), nil

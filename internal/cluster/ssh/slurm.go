@@ -35,8 +35,8 @@ func SlurmHosts(ctx context.Context) ([]Host, error) {
 	return hosts, nil
 }
 
-// nodeAddresses returns the NodeAddr of each NodeName in a list, because a NodeName need not be a host name. A site may hide its
-// nodes from users. The result is then empty, and the names are used.
+// nodeAddresses asks sinfo for the address (NodeAddr) of each Slurm node in a list, because a NodeName need not be
+// a host name. The result is empty if the site hides its nodes from users; the caller then falls back to the names.
 func nodeAddresses(ctx context.Context, list string) map[string]string {
 	out, err := exec.CommandContext(ctx, "sinfo", "--all", "--noheader", "--Node", "--nodes="+list, "--format=%N %o").Output()
 	if err != nil {
@@ -97,7 +97,7 @@ func splitHostlist(list string) (items []string) {
 
 // expandItem expands the brackets in one item of a host list.
 func expandItem(item string) ([]string, error) {
-	before, rest, ok := strings.Cut(item, "[")
+	prefix, rest, ok := strings.Cut(item, "[")
 	if !ok {
 		if item == "" || strings.ContainsAny(item, "] ") {
 			return nil, fmt.Errorf("%q is not a host name", item)
@@ -105,28 +105,28 @@ func expandItem(item string) ([]string, error) {
 		return []string{item}, nil
 	}
 
-	inside, after, ok := strings.Cut(rest, "]")
+	ranges, tail, ok := strings.Cut(rest, "]")
 	if !ok {
 		return nil, fmt.Errorf("%q: a bracket is not closed", item)
 	}
 
 	suffixes := []string{""}
-	if after != "" {
+	if tail != "" {
 		var err error
-		if suffixes, err = expandItem(after); err != nil {
+		if suffixes, err = expandItem(tail); err != nil {
 			return nil, err
 		}
 	}
 
 	var hosts []string
-	for r := range strings.SplitSeq(inside, ",") {
+	for r := range strings.SplitSeq(ranges, ",") {
 		numbers, err := expandRange(r)
 		if err != nil {
 			return nil, fmt.Errorf("%q: %w", item, err)
 		}
 		for _, n := range numbers {
 			for _, suffix := range suffixes {
-				hosts = append(hosts, before+n+suffix)
+				hosts = append(hosts, prefix+n+suffix)
 			}
 			if len(hosts) > maxHosts {
 				return nil, fmt.Errorf("%q expands to more than %d hosts", item, maxHosts)
