@@ -12,7 +12,7 @@ import (
 // The default ports.
 const (
 	HubPort  = 7400 // a coordinator's port for nodes, users and other coordinators
-	RaftPort = 7401 // a coordinator's port for Raft, always the one after the hub's
+	RaftPort = 7401 // a coordinator's port for Raft, always its NATS port + 1
 	NodePort = 7402 // a node's port for other nodes; a machine's further nodes use the next ports
 )
 
@@ -46,7 +46,7 @@ func HubURLs(list string) (urls []string, err error) {
 	return urls, nil
 }
 
-// ErrOwnAddress is in the chain of the error if a machine has to be told its address.
+// ErrOwnAddress means that this machine cannot detect the address at which others reach it, so the user must set it.
 var ErrOwnAddress = errcode.New(errcode.OwnAddress, "the host at which others reach this machine cannot be found")
 
 // OutboundIP returns the address of this machine on the network interface that leads to

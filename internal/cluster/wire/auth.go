@@ -14,18 +14,18 @@ import (
 	"carillon/job"
 )
 
-// authenticator decides who may connect to a process's own server, and on which subjects
-// each client may send and receive. Without an identity (on loopback) everything is
-// allowed.
+// authenticator decides who may connect to a process's embedded NATS server, and on which subjects each client may
+// send and receive. If identity is nil, the server listens only on loopback, and everything is allowed.
 type authenticator struct {
 	identity       *pki.Identity
 	roles          []pki.Role // the roles that clients may have
 	allowAnonymous bool       // whether clients without a certificate may connect
 
-	// permissionsFor returns the permissions of a client that calls itself self, or nil if it must not connect.
-	permissionsFor func(client pki.Name, self string) *server.Permissions
+	// permissionsFor returns a client's permissions, or nil if it must not connect. client is the name in its
+	// certificate, and connName is the unverified name that it has given its connection.
+	permissionsFor func(client pki.Name, connName string) *server.Permissions
 
-	secret     string // token of this process's own connections
+	secret     string // auth token with which this process connects to its own server
 	userSuffix string // random suffix of accepted clients' NATS user names, so that nobody can fake one
 	srv        atomic.Pointer[server.Server]
 	refusals   *refusals
@@ -146,8 +146,7 @@ func (a *authenticator) admitAnonymous(c server.ClientAuthentication, p *server.
 	return true
 }
 
-// clientName returns the name in the certificate of the connection's other side; ok is
-// false if there is none.
+// clientName returns the name in the peer's certificate. ok is false if there is no certificate with a valid name.
 func clientName(s *tls.ConnectionState) (client pki.Name, ok bool) {
 	if s == nil || len(s.PeerCertificates) == 0 {
 		return pki.Name{}, false
@@ -174,29 +173,33 @@ func (a *authenticator) closeRevoked(revoked func(pki.Name) bool) {
 	}
 }
 
-// parseUser returns the name of an accepted client from its NATS user. Clients that were
-// refused have a user name of their own choice, for which ok is false.
+// parseUser returns the certificate name in a NATS user name that Check has assigned. A refused client keeps the
+// user name that it chose itself. That name lacks a.userSuffix, so ok is false.
 func (a *authenticator) parseUser(user string) (_ pki.Name, ok bool) {
 	name, ok := strings.CutSuffix(user, a.userSuffix)
+	if !ok {
+		return pki.Name{}, false
+	}
+
 	n, err := pki.ParseName(name)
-	return n, ok && err == nil
+	return n, err == nil
 }
 
-// eventsSuffix is appended to the secret by the connection that receives the server's
-// own events.
+// eventsSuffix is appended to the auth token to connect to the server's system account, which receives events such
+// as disconnects.
 const eventsSuffix = "-events"
 
 // permissions returns a client's permissions: the subjects on which it may send, and
 // those on which it may receive besides its own inbox.
-func permissions(self string, publish, subscribe []string) *server.Permissions {
+func permissions(connName string, publish, subscribe []string) *server.Permissions {
 	return &server.Permissions{
 		Publish:   &server.SubjectPermission{Allow: publish},
-		Subscribe: &server.SubjectPermission{Allow: append(subscribe, inboxPrefix(self)+".>")},
+		Subscribe: &server.SubjectPermission{Allow: append(subscribe, inboxPrefix(connName)+".>")},
 	}
 }
 
-// inboxPrefix returns the prefix of the subjects on which a client receives answers.
-func inboxPrefix(self string) string { return "_INBOX." + self }
+// inboxPrefix returns the prefix of the NATS subjects on which a client receives replies.
+func inboxPrefix(connName string) string { return "_INBOX." + connName }
 
 // inboxOwner returns the id of the node whose inbox has the given subject.
 func inboxOwner(subject string) job.NodeID {
@@ -204,11 +207,11 @@ func inboxOwner(subject string) job.NodeID {
 	return job.NodeID(id)
 }
 
-// misdirected describes refused requests whose reply subject is not in the sender's inbox.
+// misdirected is the log message for requests that are refused because their reply subject is not the sender's.
 const misdirected = "requests whose answer would go to another process"
 
-// respond answers a message, but only if the answer goes to the sender's own inbox. NATS
-// permissions do not restrict reply subjects.
+// respond replies to a request, but only if its reply subject is in the sender's own inbox. NATS permissions do not
+// restrict reply subjects, so a client could otherwise make this process publish on any subject.
 func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 	if !strings.HasPrefix(m.Reply, inboxPrefix(from)) || strings.ContainsAny(m.Reply, "*>") {
 		a.refusals.add(misdirected, from)
@@ -217,8 +220,8 @@ func (a *authenticator) respond(m *nats.Msg, from string, answer []byte) {
 	_ = m.Respond(answer) // If the answer is lost, the sender tries again.
 }
 
-// canActAs reports whether the holder of a certificate may use a node id: the id of its
-// machine or of one of the machine's devices.
+// canActAs reports whether the holder of a certificate may use a node id. For example, the certificate node/gpu1
+// allows ids with the name "gpu1", and with device names such as "gpu1:0".
 func canActAs(client pki.Name, id job.NodeID) bool {
 	name := id.Name()
 	isOwnName := name == client.Name || strings.HasPrefix(name, client.Name+DeviceSeparator)
@@ -228,7 +231,7 @@ func canActAs(client pki.Name, id job.NodeID) bool {
 // DeviceSeparator separates the machine's name from the device's number in node names.
 const DeviceSeparator = ":"
 
-// MachineOf returns the machine's part of a node's name.
+// MachineOf returns the machine in a node's name, such as "gpu1" for "gpu1:0".
 func MachineOf(node string) string {
 	machine, _, _ := strings.Cut(node, DeviceSeparator)
 	return machine

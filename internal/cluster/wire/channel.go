@@ -10,7 +10,8 @@ import (
 	"carillon/allreduce"
 )
 
-// channel runs one exchange of a Mesh at a time, on a connection of its own to each member.
+// channel is one of a Mesh's parallel sets of connections, with a connection to each other member. It runs one
+// exchange at a time: it sends and receives the messages of one hop of an all-reduce.
 type channel struct {
 	mesh  *Mesh
 	index int
@@ -18,11 +19,11 @@ type channel struct {
 	exchanging sync.Mutex // held during exchange
 	conns      []*link    // connections by rank, with nil for this node; set by connect
 	buf        []byte     // the frame that exchange is sending
-	cursor     []int      // number of pieces that exchange has sent to each rank
+	cursor     []int      // number of frames of the current message that were sent, by rank
 	wake       chan struct{}
 
-	sending atomic.Pointer[link] // the link that send is writing to
-	ended   atomic.Bool          // whether failed is set; readable without mu
+	sending atomic.Pointer[link] // the link that is being written to, or nil
+	ended   atomic.Bool          // whether c.failed is set; readable without mu
 
 	mu      sync.Mutex // guards the fields below
 	op      op
@@ -32,8 +33,9 @@ type channel struct {
 	pending *pendingExchange // nil between exchanges
 }
 
-// newChannel returns a channel without connections. Its windows are based on first, the links of channel 0.
-func newChannel(m *Mesh, index int, first []*link) *channel {
+// newChannel returns a channel without connections. It initializes its flow control from the round-trip times of
+// firstLinks, which are the links of channel 0.
+func newChannel(m *Mesh, index int, firstLinks []*link) *channel {
 	n := m.Size()
 	c := &channel{
 		mesh:   m,
@@ -44,7 +46,7 @@ func newChannel(m *Mesh, index int, first []*link) *channel {
 		wake:   make(chan struct{}, 1),
 	}
 
-	for r, conn := range first {
+	for r, conn := range firstLinks {
 		if conn != nil {
 			c.out[r] = newSendState(conn)
 		}
@@ -99,7 +101,8 @@ func (c *channel) begin(next op) {
 	c.op = next
 	for r := range c.mesh.peers {
 		c.out[r].reset()
-		c.mesh.links.dropped.Add(c.in[r].reset(next))
+		dropped := c.in[r].reset(next)
+		c.mesh.links.dropped.Add(dropped)
 	}
 }
 
@@ -119,7 +122,8 @@ func (c *channel) exchange(ctx context.Context, hop allreduce.Hop, out [][]byte,
 	defer c.exchanging.Unlock()
 
 	if err := c.connect(ctx); err != nil {
-		return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+		err = c.failExchange(err)
+		return nil, fmt.Errorf("%v: %w", hop, err)
 	}
 	if err := c.start(hop, out, from, limit); err != nil {
 		return nil, fmt.Errorf("%v: %w", hop, err)
@@ -132,7 +136,8 @@ func (c *channel) exchange(ctx context.Context, hop allreduce.Hop, out [][]byte,
 		if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 			err = c.timeoutError(ctx, out)
 		}
-		return nil, fmt.Errorf("%v: %w", hop, c.failExchange(err))
+		err = c.failExchange(err)
+		return nil, fmt.Errorf("%v: %w", hop, err)
 	}
 	return c.finish(out, from), nil
 }
@@ -162,7 +167,7 @@ func (c *channel) transfer(ctx context.Context, hop allreduce.Hop, out [][]byte)
 	}
 }
 
-// wait waits until there may be something to do, or ctx ends.
+// wait blocks until wakeExchange is called or ctx ends.
 func (c *channel) wait(ctx context.Context) error {
 	select {
 	case <-c.wake:
@@ -172,7 +177,7 @@ func (c *channel) wait(ctx context.Context) error {
 	}
 }
 
-// start makes hop the current exchange, and adds the frames that came early.
+// start begins the exchange of a hop, and consumes the queued frames that have already arrived for it.
 func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,8 +194,8 @@ func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) 
 		}
 	}
 
-	// The exchanges before the reduce phase wait until the slowest member has computed its lanes, so their
-	// duration says nothing about a link's speed.
+	// Restart the bandwidth measurement when the reduce phase begins. The earlier exchanges wait until the slowest
+	// member has computed its lanes, so their duration says nothing about a link's speed.
 	beginsReduce := hop == allreduce.Hop{Phase: allreduce.PhaseReduce}
 	if beginsReduce {
 		for r := range c.out {
@@ -208,7 +213,8 @@ func (c *channel) start(hop allreduce.Hop, out [][]byte, from []int, limit int) 
 	return c.failed
 }
 
-// timeoutError names the ranks for which the exchange was still waiting.
+// timeoutError returns the error of an exchange whose ctx has ended. After a timeout or a stall, it blames the ranks
+// that the exchange was still waiting for.
 func (c *channel) timeoutError(ctx context.Context, out [][]byte) error {
 	cause := context.Cause(ctx)
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(cause, allreduce.ErrStalled) {
@@ -245,8 +251,8 @@ func (c *channel) failExchange(err error) error {
 	return c.failed
 }
 
-// arrived reports whether all messages of the exchange are complete; the error says that
-// they never will be.
+// arrived reports whether all incoming messages of the exchange are complete. It returns an error if the channel has
+// failed.
 func (c *channel) arrived() (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -276,7 +282,7 @@ func (c *channel) failRank(r int, err error) {
 	c.fail(&allreduce.PeerError{Rank: r, ID: c.mesh.peers[r].ID, Err: err})
 }
 
-// fail ends the channel, if it has not ended. c.mu is held.
+// fail ends the channel with err, and interrupts a running exchange. Only the first error is kept. c.mu is held.
 func (c *channel) fail(err error) {
 	if c.failed != nil {
 		return
@@ -294,7 +300,7 @@ func (c *channel) reason() error {
 	return c.failed
 }
 
-// wakeExchange makes exchange look for something to do.
+// wakeExchange wakes the running exchange after data or an acknowledgement has arrived, or the channel has failed.
 func (c *channel) wakeExchange() {
 	select {
 	case c.wake <- struct{}{}:

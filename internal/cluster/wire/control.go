@@ -24,13 +24,12 @@ import (
 const (
 	// redialInterval is the time between two attempts to reach a coordinator.
 	redialInterval = 100 * time.Millisecond
-	// maxRedialInterval is the longest such time, for a coordinator that keeps refusing this process.
+	// maxRedialInterval caps the backoff when a coordinator keeps refusing this process.
 	maxRedialInterval = 5 * time.Second
-	// redialTimeout limits one such attempt.
+	// redialTimeout limits one attempt to connect.
 	redialTimeout = 500 * time.Millisecond
-	// heartbeatTimeout is how long one coordinator may take to answer a heartbeat before
-	// the next one is tried. It is longer than any normal pause, but short, so that a
-	// stopped leader does not use up the caller's time.
+	// heartbeatTimeout is how long one coordinator may take to reply to a heartbeat before the next coordinator is
+	// tried. It is short, so that a frozen leader leaves time to try the others before the caller's deadline.
 	heartbeatTimeout = 300 * time.Millisecond
 	// requestTimeout is how long one coordinator may take to answer a request, for which Raft may have to
 	// commit an entry.
@@ -43,7 +42,7 @@ var ErrNoLeader = errors.New("no coordinator is the leader")
 
 // ControlConfig configures a Control.
 type ControlConfig struct {
-	Coordinators []string    // URLs of the coordinators' hubs, at least one
+	Coordinators []string    // NATS URLs of the coordinators, at least one
 	Job          job.ID      // the job whose rosters to receive, or ""
 	Self         job.NodeID  // "" if the caller is not a node
 	TLS          *tls.Config // nil: nothing is encrypted
@@ -144,9 +143,9 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 	c.rosters <- r
 }
 
-// SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is
-// found, the error is ErrNoLeader. The reply then comes from another coordinator, whose
-// roster counts too, or has Version 0 if none replied.
+// SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is found, it returns ErrNoLeader
+// together with the last reply of a follower, whose Roster is still valid. If no coordinator has replied, the reply
+// is the zero value.
 func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeReply, error) {
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
@@ -170,13 +169,13 @@ type heartbeatReply interface {
 func (r NodeReply) header() (bool, string, string)    { return r.Leader, r.LeaderAddr, r.Refused }
 func (r MachineReply) header() (bool, string, string) { return r.Leader, r.LeaderAddr, r.Refused }
 
-// sendHeartbeat returns the leader's reply, or a refusal once a majority of the coordinators has refused. A single
-// coordinator of another version must not be able to end a node.
+// sendHeartbeat returns the leader's reply. It returns a follower's refusal only if a majority of the coordinators
+// refuses, so that a single coordinator of a different version cannot make a node exit.
 func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subject string, hb any) (Reply, error) {
-	var last Reply
+	var lastReply Reply
 	data, err := json.Marshal(hb)
 	if err != nil {
-		return last, fmt.Errorf("encode heartbeat: %w", err)
+		return lastReply, fmt.Errorf("encode heartbeat: %w", err)
 	}
 
 	refusals := 0
@@ -186,7 +185,7 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 			return fmt.Errorf("parse the reply: %w", err)
 		}
 
-		last = reply
+		lastReply = reply
 		isLeader, addr, refused := reply.header()
 		if refused != "" {
 			refusals++
@@ -198,15 +197,14 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 		return nil
 	})
 	if err != nil {
-		return last, fmt.Errorf("heartbeat: %w", err)
+		return lastReply, fmt.Errorf("heartbeat: %w", err)
 	}
-	return last, nil
+	return lastReply, nil
 }
 
-// Request sends a user's request to the leader's handler of verb, and waits for a leader
-// until ctx ends. If a leader dies during a request, the next one gets it again, so a
-// handler must allow repeated requests. The handler's own error comes back as a
-// *RemoteError.
+// Request sends a user's request to the leader, and returns the reply. verb selects the handler (see Hub.Handle).
+// Request retries until there is a leader or ctx ends. If a leader dies during a request, the next leader gets it
+// again, so handlers must be idempotent. A handler's error is returned as a *RemoteError.
 func (c *Control) Request(ctx context.Context, verb string, payload []byte) (answer []byte, err error) {
 	return c.RequestAs(ctx, Users, verb, payload)
 }
@@ -224,8 +222,8 @@ func (c *Control) RequestAs(ctx context.Context, callers Callers, verb string, p
 	return answer, nil
 }
 
-// Order sends a request that changes something to the leader, and retries like Request. An order that the
-// certificate does not allow gets no answer.
+// Order sends a state-changing request to the leader, and retries like Request. If the certificate does not permit
+// the request, the server drops it, and Order times out.
 func (c *Control) Order(ctx context.Context, from Sender, verb string, payload []byte) error {
 	_, err := c.requestWithRetry(ctx, orderSubject(verb, from.Certificate.String(), from.User), payload)
 	return err
@@ -236,7 +234,7 @@ func (c *Control) Join(ctx context.Context, payload []byte) ([]byte, error) {
 	return c.requestWithRetry(ctx, joinSubject, payload)
 }
 
-// Renew requests this machine's next certificate.
+// Renew requests a renewed certificate for this machine.
 func (c *Control) Renew(ctx context.Context, machine string, payload []byte) ([]byte, error) {
 	return c.requestWithRetry(ctx, renewSubject(machine), payload)
 }
@@ -250,11 +248,16 @@ func (c *Control) requestWithRetry(ctx context.Context, subject string, payload 
 
 	for {
 		err = c.sendToLeader(ctx, requestTimeout, subject, payload, handleReply)
-		if !errors.Is(err, ErrNoLeader) || !sleep(ctx, redialInterval) {
-			break
+		if !errors.Is(err, ErrNoLeader) {
+			return answer, withCause(ctx, err)
+		}
+
+		select {
+		case <-time.After(redialInterval):
+		case <-ctx.Done():
+			return answer, withCause(ctx, err)
 		}
 	}
-	return answer, withCause(ctx, err)
 }
 
 // RequestAll sends a request to every coordinator, leader or not, and returns the
@@ -264,10 +267,12 @@ func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, 
 	for _, h := range c.hubs {
 		h.awaitConnection(ctx)
 		reply, err := h.request(ctx, requestTimeout, controlPrefix+string(callers)+"."+verb, payload)
-		var answer []byte
-		if err == nil {
-			answer, err = decodeReply(reply)
+		if err != nil {
+			reasons = append(reasons, fmt.Errorf("%s: %w", h.addr, err))
+			continue
 		}
+
+		answer, err := decodeReply(reply)
 		if err != nil {
 			reasons = append(reasons, fmt.Errorf("%s: %w", h.addr, err))
 			continue
@@ -281,40 +286,47 @@ func (c *Control) RequestAll(ctx context.Context, callers Callers, verb string, 
 	return answers, reasons
 }
 
-// sendToLeader sends data to the last known leader. If that is not the leader any more,
-// it tries the one that the reply names, then all others. It ends when handleReply,
-// which gets each reply, returns anything but a *NotLeaderError.
+// sendToLeader sends data to one coordinator after another, starting with the last known leader, and passes each
+// reply to handleReply. It stops when handleReply returns nil or a *RemoteError. A *NotLeaderError that names the
+// leader moves that coordinator to the front. If all coordinators fail, the error is ErrNoLeader.
 func (c *Control) sendToLeader(
 	ctx context.Context, timeout time.Duration, subject string, data []byte, handleReply func([]byte) error,
 ) error {
+	sendTo := func(h *hubConn) error {
+		reply, err := h.request(ctx, timeout, subject, data)
+		if err != nil {
+			return err
+		}
+		return handleReply(reply)
+	}
+
 	var reasons errorList
-	left := c.leaderFirst()
+	untried := c.leaderFirst()
 	redirected := false
 
-	for len(left) > 0 && ctx.Err() == nil {
-		i := left[0]
-		left = left[1:]
-		reply, err := c.hubs[i].request(ctx, timeout, subject, data)
-		if err == nil {
-			err = handleReply(reply)
-		}
+	for len(untried) > 0 && ctx.Err() == nil {
+		i := untried[0]
+		untried = untried[1:]
 
-		var other *NotLeaderError
-		switch {
-		case err == nil:
+		err := sendTo(c.hubs[i])
+		if err == nil {
 			c.setLeader(i)
 			return nil
-		case errors.As(err, &other):
+		}
+
+		var notLeader *NotLeaderError
+		switch {
+		case errors.As(err, &notLeader):
 			// Follow only one redirect, because two coordinators may name each other.
-			if j := c.index(other.Addr); j >= 0 && j != i && !redirected {
-				left = slices.DeleteFunc(left, func(k int) bool { return k == j })
-				left = slices.Insert(left, 0, j)
+			if j := c.index(notLeader.Addr); j >= 0 && j != i && !redirected {
+				untried = slices.DeleteFunc(untried, func(k int) bool { return k == j })
+				untried = slices.Insert(untried, 0, j)
 				redirected = true
 			}
 		case IsRemote(err):
 			return err
 		case errors.Is(err, context.DeadlineExceeded):
-			// This coordinator may be cut off, so the next call begins with another.
+			// This coordinator may be unreachable, so make the next call start with a different one.
 			c.setLeader((i + 1) % len(c.hubs))
 		}
 		reasons = append(reasons, fmt.Errorf("%s: %w", c.hubs[i].addr, err))

@@ -236,7 +236,7 @@ func TestRefusedProcessDialsRarely(t *testing.T) {
 	last := time.Duration(0)
 	for attempt := range 50 {
 		d := delay(attempt+1, accepts.Addr().String())
-		if d < last || (attempt < patientRedials && d != redialInterval) {
+		if d < last || (attempt < refusalsPerDoubling && d != redialInterval) {
 			t.Errorf("%v before attempt %d, after %v", d, attempt+1, last)
 		}
 		last = d

@@ -16,13 +16,13 @@
 //   - control: a node's Control sends heartbeats and requests to each coordinator's Hub,
 //     and the Hubs send rosters back.
 //
-// A Mesh splits messages into frames of at most 60 KiB, each with a trailer that says where
-// it belongs. NATS does not slow down a fast sender, so the Mesh does: a sender waits when
-// too many of its bytes to a rank are not acknowledged. Each step starts a new count.
+// A Mesh splits messages into frames of at most 60 KiB, each with a trailer that identifies its roster, step and
+// message. NATS has no backpressure, so the Mesh does its own flow control, as TCP does: a sender waits when its
+// unacknowledged bytes to a rank reach the send window. The byte counts restart with each step.
 //
 // # Failure
 //
-// A frame of another job, roster, step or round is dropped. If a frame is missing,
+// A frame of a different job, or of an earlier roster, step or round, is dropped. If a frame is missing,
 // damaged or unexpected, a connection breaks, or time runs out, the exchange fails with an
 // *allreduce.PeerError that names the suspect, and the Mesh is closed. Nothing is sent
 // twice: the next roster starts with a new Mesh.

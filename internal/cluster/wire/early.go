@@ -11,11 +11,11 @@ import (
 // Form has connected it to every member, so the first frames of the others can arrive before Form returns.
 // These early frames are kept until then.
 
-// maxEarly limits what a member can send before this node has formed the roster, in bytes. Its
-// window allows it only half of that.
+// maxEarly limits the bytes of early frames that are buffered for each member. It is twice the initial flow-control
+// window, so a well-behaved member never reaches it.
 const maxEarly = 2 * minWindow
 
-// upcoming is a roster that this node may have to form.
+// upcoming buffers the early frames of a roster for which Form has not finished yet.
 type upcoming struct {
 	number job.RosterNumber
 	kind   roster.Kind
@@ -23,8 +23,8 @@ type upcoming struct {
 	frames []frame            // the early frames, in order of arrival
 }
 
-// Expect announces a roster that this node may have to form. Call it before this node's handshakes on that
-// roster: only the members of announced rosters can send frames
+// Expect registers a roster that this node may join, so that its early frames are buffered. Call it before sending
+// handshakes on that roster, because frames are accepted only from the members of registered rosters
 // (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (l *Links) Expect(r roster.Roster) {
 	u := &upcoming{number: r.Number, kind: r.Kind, sizes: map[job.NodeID]int{}}
@@ -37,8 +37,8 @@ func (l *Links) Expect(r roster.Roster) {
 	l.expect(u)
 }
 
-// expect adds u, and frees the rosters that cannot come any more, because u replaces them. So
-// there are never more than one forced and one planned roster. l.mu is held.
+// expect registers u, unless it is known or obsolete, and drops the rosters that u replaces. This leaves at most one
+// forced and one planned roster. l.mu is held.
 func (l *Links) expect(u *upcoming) {
 	if l.mesh != nil && !l.mesh.number.Less(u.number) {
 		return
@@ -58,7 +58,7 @@ func (u *upcoming) replaces(old *upcoming) bool {
 	return old.number.Less(u.number) && (u.kind == roster.Forced || old.kind == roster.Planned)
 }
 
-// keepEarly keeps a frame for an upcoming roster, if its sender is a member and has room.
+// keepEarly buffers a frame for an upcoming roster. It refuses frames of non-members, and frames beyond maxEarly.
 // l.mu is held.
 func (l *Links) keepEarly(f frame) {
 	i := slices.IndexFunc(l.upcoming, func(u *upcoming) bool { return u.number == f.roster })
@@ -78,7 +78,7 @@ func (l *Links) keepEarly(f frame) {
 	u.frames = append(u.frames, f)
 }
 
-// refuse drops a frame that its sender must not send. l.mu is held.
+// refuse drops a frame that its sender was not allowed to send, and logs the refusal. l.mu is held.
 func (l *Links) refuse(f frame) {
 	l.dropped.Add(1)
 	l.auth.refusals.add("frames of nodes outside the roster, or too many", f.from)
@@ -87,11 +87,12 @@ func (l *Links) refuse(f frame) {
 // takeEarly returns the frames that came early for a roster, and frees the frames of older rosters.
 // l.mu is held.
 func (l *Links) takeEarly(number job.RosterNumber) (early []frame) {
-	l.upcoming = slices.DeleteFunc(l.upcoming, func(u *upcoming) bool {
+	for _, u := range l.upcoming {
 		if u.number == number {
 			early = u.frames
 		}
-		return !number.Less(u.number)
-	})
+	}
+
+	l.upcoming = slices.DeleteFunc(l.upcoming, func(u *upcoming) bool { return !number.Less(u.number) })
 	return early
 }

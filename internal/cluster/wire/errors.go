@@ -34,13 +34,13 @@ func joinErrors(errs []error) error {
 	return errorList(l)
 }
 
-// withCause adds the reason why ctx ended to an error that follows from it.
+// withCause appends context.Cause(ctx) to err if ctx has ended, because that is the likely reason for err.
 func withCause(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
 
-	// On a busy machine, a connection may time out a moment before ctx notices its own deadline.
+	// On a busy machine, a connection may time out just before ctx's timer fires. Wait for it, so that the cause is set.
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
 		<-ctx.Done()
 	}
@@ -51,8 +51,7 @@ func withCause(ctx context.Context, err error) error {
 	return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 }
 
-// dialError returns the reason for a failed connection, which nats.go hides if the
-// connection was refused.
+// dialError turns nats.go's vague "no servers available" back into "connection refused".
 func dialError(err error) error {
 	if errors.Is(err, nats.ErrNoServers) {
 		return syscall.ECONNREFUSED

@@ -161,7 +161,7 @@ func TestAFullSocketDoesNotHoldUpTheNextRoster(t *testing.T) {
 	})
 
 	ctx := within(t, frameWriteTimeout/2)
-	if m.links.answers(ctx, conn) || ctx.Err() != nil {
+	if m.links.probe(ctx, conn) || ctx.Err() != nil {
 		t.Error("the silent peer is not noticed in time")
 	}
 }

@@ -16,6 +16,9 @@ import (
 // flushTimeout is how long a removed peer may take to receive what was sent to it.
 const flushTimeout = time.Second
 
+// maxMembers is the largest roster whose ranks fit into the uint16 of a frame's trailer.
+const maxMembers = 1 << 16
+
 // Form connects this node to all members of a roster and returns their Mesh. peers lists
 // the members in rank order, this node included. Form closes the previous Mesh and the
 // connections to nodes that are not members any more; it keeps the others.
@@ -24,15 +27,15 @@ const flushTimeout = time.Second
 // even if it broke before Form returned. It runs in a goroutine of the connection, and must
 // not block or call Links.
 //
-// Form waits until ctx ends, but at most three seconds for each peer. Its error then joins
-// one *allreduce.PeerError for each peer that could not be reached, and Form can be called
-// again with the same number. After a success, number must be higher in the next call.
+// Form waits at most three seconds for each peer, or until ctx ends. Its error contains an *allreduce.PeerError for
+// each unreachable peer. After an error, Form may be retried with the same roster number. After a success, the next
+// call needs a higher roster number.
 func (l *Links) Form(ctx context.Context, number job.RosterNumber, peers []Peer, onBroken func(job.NodeID, error)) (*Mesh, error) {
 	l.forming.Lock()
 	defer l.forming.Unlock()
 
 	rank := slices.IndexFunc(peers, func(p Peer) bool { return p.ID == l.cfg.Self })
-	if rank < 0 || len(peers) > 1<<16 {
+	if rank < 0 || len(peers) > maxMembers {
 		return nil, fmt.Errorf("form roster %v: %s is not among its %d members", number, l.cfg.Self, len(peers))
 	}
 
@@ -86,7 +89,7 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 	}
 
 	for p, conn := range l.requestLinks {
-		// A relayed link would stay open at the coordinator after the peer's death.
+		// A direct link breaks when its peer dies, but a link through a coordinator would leak, so close it here.
 		if !slices.Contains(peers, p) && p.isRelayed() {
 			delete(l.requestLinks, p)
 			l.flushAndClose(conn)
@@ -115,7 +118,7 @@ func (l *Links) flushAndClose(conn *link) {
 	})
 }
 
-// route names a connection for frames.
+// route identifies a connection for frames: there is one for each peer and channel.
 type route struct {
 	Peer
 	channel int
@@ -147,13 +150,14 @@ func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel 
 // answerTimeout is how long a peer may take to answer on an open connection.
 const answerTimeout = time.Second
 
-// answers reports whether the peer still answers on an open connection. If the network between
-// the two fails, the connection stays open for many minutes, and may be of no use afterwards.
-func (l *Links) answers(ctx context.Context, conn *link) bool {
+// probe repeats the handshake on an open connection, and reports whether the peer replies. This detects a half-open
+// connection, which TCP keeps for many minutes after a network failure.
+func (l *Links) probe(ctx context.Context, conn *link) bool {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 
-	// The handshake ignores ctx while it waits behind a blocked write of the last roster.
+	// The handshake may get stuck behind a blocked write of the previous roster. ctx cannot interrupt that, so abort the
+	// connection after writeTimeout.
 	stuck := time.AfterFunc(writeTimeout, func() { conn.abort(errAbortedWrite) })
 	defer stuck.Stop()
 
@@ -180,7 +184,7 @@ func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 	l.mu.Unlock()
 
 	if conn != nil && conn.alive() {
-		if l.answers(ctx, conn) {
+		if l.probe(ctx, conn) {
 			return conn, nil
 		}
 		l.closeSilent(p, conn)

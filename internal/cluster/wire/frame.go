@@ -12,9 +12,9 @@ import (
 
 // # Frame format
 //
-// A frame is up to 61,440 bytes of data, then a trailer of 64 bytes. All
-// integers are little-endian. The trailer is last so that data begins where the
-// allocation does. Its last ten bytes are the same in every version.
+// A message is split into pieces, and each piece is sent as one frame: up to 61,440 bytes of data, then a trailer of
+// 64 bytes. All integers are little-endian. Unlike a header, a trailer leaves the data at the start of its buffer.
+// The layout of the last ten bytes is the same in every version.
 //
 //	 0 uint64  job: FNV-1a of its id
 //	 8 uint32  roster: incarnation
@@ -28,8 +28,8 @@ import (
 //	40 uint64  sequence: counts the frames from source to this rank on this
 //	           roster and channel, from 0; 0 in an acknowledgement
 //	48 uint8   phase (allreduce.Phase); 255 is an acknowledgement, whose data is
-//	           a uint64: the bytes taken from its receiver in this step and round,
-//	           on this channel
+//	           a uint64: the total bytes that the acknowledging node has consumed
+//	           from its peer in this step and round, on this channel
 //	49 uint8   zero
 //	50 uint32  segment of the vector, which sets the channel
 //	54 uint16  version
@@ -40,7 +40,7 @@ const (
 	trailerSize   = 64
 	frameMagic    = 0x4E4C5243 // "CRLN"
 	phaseAck      = allreduce.Phase(255)
-	maxPieces     = 1 << 17 // 7.5 GiB, which limits the memory that a damaged count can claim
+	maxPieces     = 1 << 17 // limits a message to 7.5 GiB, even if its piece count is corrupted
 	versionOffset = 54
 	magicOffset   = 56
 	crcOffset     = 60
@@ -48,7 +48,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// op is a round of a step. A frame counts only in its own op.
+// op identifies one collective operation by its training step, and its round within that step. A frame is valid only
+// for the operation that its trailer names.
 type op struct {
 	step  uint64
 	round uint32
@@ -58,7 +59,7 @@ func (a op) less(b op) bool {
 	return a.step < b.step || (a.step == b.step && a.round < b.round)
 }
 
-// trailer says where a frame belongs.
+// trailer is the decoded metadata of a frame. The frame format above describes the fields.
 type trailer struct {
 	job           uint64
 	roster        job.RosterNumber
@@ -76,8 +77,8 @@ type frame struct {
 	data []byte
 }
 
-// memory returns how many bytes a frame takes while it is kept. Besides its data, these are a
-// trailer, the subject and this struct.
+// memory estimates the bytes that a buffered frame occupies: its data, plus an allowance for the trailer, the NATS
+// subject and this struct.
 func (f frame) memory() int { return len(f.data) + 4*trailerSize }
 
 // appendTo appends the trailer to buf, which holds only the frame's data.
@@ -108,9 +109,8 @@ func (t trailer) appendTo(buf []byte) []byte {
 
 var errCRC = errors.New("the frame's CRC is wrong: it was corrupted in transit")
 
-// parseFrame parses a frame, whose data aliases msg. It never panics. If the CRC is
-// wrong, it returns errCRC and the trailer as it is, which is the best guess at the
-// sender.
+// parseFrame parses a frame, whose data aliases msg. It never panics. If the CRC is wrong, it returns errCRC together
+// with the unverified frame, so that the caller can guess which rank sent it.
 func parseFrame(msg []byte) (frame, error) {
 	n := len(msg) - trailerSize
 	if n < 0 || n > frameData {

@@ -19,9 +19,9 @@ type handlers struct {
 	running sync.WaitGroup
 }
 
-// answer calls fn for each request of a node on subject, in one goroutine, until stop is called. The sending
-// machines take turns; the function machine finds the sender's machine in a subject.
-func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject string) string, fn func(*nats.Msg)) {
+// answer calls fn for each request on subject, in one goroutine, until stop is called. The sending machines are
+// served round-robin. machineOf extracts the sender's machine from a request's subject.
+func (h *handlers) answer(nc *nats.Conn, subject string, machineOf func(subject string) string, fn func(*nats.Msg)) {
 	q := newQueue()
 	h.mu.Lock()
 	if h.stopped {
@@ -37,7 +37,9 @@ func (h *handlers) answer(nc *nats.Conn, subject string, machine func(subject st
 	h.mu.Unlock()
 
 	h.subscribe(nc, subject, func(m *nats.Msg) {
-		if from := machine(m.Subject); !q.add(from, m) {
+		from := machineOf(m.Subject)
+		queued := q.add(from, m)
+		if !queued {
 			h.refusals.add("requests that come faster than they are answered", from)
 		}
 	})

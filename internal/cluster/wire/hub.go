@@ -19,8 +19,8 @@ import (
 // HubConfig configures a Hub. Listen and Log are required.
 type HubConfig struct {
 	Listen    string        // host:port; a restarted coordinator keeps its port
-	Advertise string        // host at which others reach the hub; "": Listen's host
-	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted
+	Advertise string        // host at which others reach this server; "": Listen's host
+	Identity  *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
 	AllowJoin bool          // machines without a certificate may request one
 	Log       *slog.Logger
 }
@@ -78,7 +78,7 @@ func Serve(cfg HubConfig) (*Hub, error) {
 }
 
 func (h *Hub) connect() (err error) {
-	own := []nats.Option{
+	opts := []nats.Option{
 		nats.InProcessServer(h.srv),
 		nats.Timeout(startTimeout),
 		ignoreErrors,
@@ -86,41 +86,41 @@ func (h *Hub) connect() (err error) {
 		nats.FlusherTimeout(writeTimeout),
 	}
 
-	if h.nc, err = nats.Connect("", append(own, nats.Token(h.auth.secret))...); err != nil {
+	if h.nc, err = nats.Connect("", append(opts, nats.Token(h.auth.secret))...); err != nil {
 		return err
 	}
-	h.events, err = nats.Connect("", append(own, nats.Token(h.auth.secret+eventsSuffix))...)
+	h.events, err = nats.Connect("", append(opts, nats.Token(h.auth.secret+eventsSuffix))...)
 	return err
 }
 
-// permissionsFor returns what a client that calls itself self may do at a coordinator, or nil if it must not
-// connect.
-func (c HubConfig) permissionsFor(client pki.Name, self string) *server.Permissions {
-	isNonNode := strings.HasPrefix(self, clientPrefix)
+// permissionsFor returns what a client may do at a coordinator, or nil if it must not connect. client is the name in
+// its certificate, and connName is the unverified name that it has given its connection.
+func (c HubConfig) permissionsFor(client pki.Name, connName string) *server.Permissions {
+	isNonNode := strings.HasPrefix(connName, clientPrefix)
 
 	switch client.Role {
 	case pki.Node:
-		if name, ok := strings.CutPrefix(self, relayPrefix); ok && canActAs(client, job.NodeID(name)) {
+		if name, ok := strings.CutPrefix(connName, relayPrefix); ok && canActAs(client, job.NodeID(name)) {
 			return relayPermissions(job.NodeID(name))
 		}
-		if canActAs(client, job.NodeID(self)) {
-			publish := []string{heartbeatSubject(job.NodeID(self)), machineSubject(job.NodeID(self)), renewSubject(client.Name)}
-			return permissions(self, publish, []string{rosterSubject("*")})
+		if canActAs(client, job.NodeID(connName)) {
+			publish := []string{heartbeatSubject(job.NodeID(connName)), machineSubject(job.NodeID(connName)), renewSubject(client.Name)}
+			return permissions(connName, publish, []string{rosterSubject("*")})
 		}
 
 	case pki.User, pki.Server, pki.Admin:
 		if isNonNode {
-			return permissions(self, []string{controlPrefix + string(Users) + ".*", allowedOrders(client)}, nil)
+			return permissions(connName, []string{controlPrefix + string(Users) + ".*", allowedOrders(client)}, nil)
 		}
 
 	case pki.Coordinator:
 		if isNonNode {
-			return permissions(self, []string{controlPrefix + string(Users) + ".*", controlPrefix + string(Voters) + ".*"}, nil)
+			return permissions(connName, []string{controlPrefix + string(Users) + ".*", controlPrefix + string(Voters) + ".*"}, nil)
 		}
 
 	case "": // The client has no certificate.
 		if isNonNode && c.AllowJoin {
-			return permissions(self, []string{joinSubject}, nil)
+			return permissions(connName, []string{joinSubject}, nil)
 		}
 	}
 	return nil
@@ -136,9 +136,9 @@ func (h *Hub) CloseRevoked() {
 // Refused returns how many connections and messages were refused so far.
 func (h *Hub) Refused() uint64 { return h.auth.Refused() }
 
-// Refuse counts a message that the coordinator has refused. what describes the kind of message, and should be
-// a constant: each kind is logged at most once a minute.
-func (h *Hub) Refuse(what string, from job.NodeID) { h.auth.refusals.add(what, from) }
+// Refuse counts and logs a message that the coordinator has refused. kind describes the message, and should be a
+// constant, because logging is limited to once a minute for each kind.
+func (h *Hub) Refuse(kind string, from job.NodeID) { h.auth.refusals.add(kind, from) }
 
 // Addr returns the URL of the hub's server, for Dial.
 func (h *Hub) Addr() string { return advertisedURL(h.srv, h.cfg.Advertise) }
@@ -157,9 +157,8 @@ func (h *Hub) HandleMachineHeartbeat(fn func(MachineHeartbeat) MachineReply) {
 	h.onMachine = fn
 }
 
-// HandleDisconnect sets the function that is called when a node's Control disconnects, a
-// few milliseconds after its process was killed. A node whose connection only broke
-// connects again, and sends its next heartbeat.
+// HandleDisconnect sets the function that is called when a node's Control disconnects. This detects a killed node
+// within milliseconds. But the node may also be alive, in which case it reconnects and resumes its heartbeats.
 func (h *Hub) HandleDisconnect(fn func(job.NodeID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -175,13 +174,13 @@ const (
 	Voters Callers = "voter" // coordinators only
 )
 
-// Handle answers users' requests of verb with fn, one at a time. If only the leader may
-// answer, fn of another coordinator returns a *NotLeaderError.
+// Handle registers fn for the users' requests that are named verb. fn handles one request at a time. It can return a
+// *NotLeaderError to redirect the client to the leader.
 func (h *Hub) Handle(verb string, fn func(payload []byte) ([]byte, error)) {
 	h.HandleFrom(Users, verb, fn)
 }
 
-// HandleFrom answers the given callers' requests of verb with fn, as Handle does.
+// HandleFrom is like Handle, but accepts requests from the given kind of callers.
 func (h *Hub) HandleFrom(callers Callers, verb string, fn func(payload []byte) ([]byte, error)) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		panic(err)
@@ -191,33 +190,38 @@ func (h *Hub) HandleFrom(callers Callers, verb string, fn func(payload []byte) (
 	})
 }
 
-// HandleOrder answers users' orders of verb with fn, one at a time. fn gets the authenticated sender.
+// HandleOrder registers fn for the state-changing requests (Control.Order) that are named verb. fn gets the
+// authenticated sender, and handles one request at a time.
 func (h *Hub) HandleOrder(verb string, fn func(from Sender, payload []byte) error) {
 	h.handlers.subscribe(h.nc, orderSubject(verb, "*", "*"), func(m *nats.Msg) {
 		from, err := orderSender(m.Subject)
-		if err == nil {
-			err = fn(from, m.Data)
+		if err != nil {
+			h.auth.respond(m, clientPrefix, encodeReply(nil, err))
+			return
 		}
+
+		err = fn(from, m.Data)
 		h.auth.respond(m, clientPrefix, encodeReply(nil, err))
 	})
 }
 
-// HandleJoin answers machines that have only a join token with fn, one at a time.
+// HandleJoin registers fn for the certificate requests of new machines, which have only a join token. fn handles one
+// request at a time.
 func (h *Hub) HandleJoin(fn func(payload []byte) ([]byte, error)) {
 	h.handlers.subscribe(h.nc, joinSubject, func(m *nats.Msg) {
 		h.auth.respond(m, clientPrefix, encodeReply(fn(m.Data)))
 	})
 }
 
-// HandleRenew answers machines whose certificates expire soon with fn, one at a time.
-// The server has checked that the request comes from machine.
+// HandleRenew registers fn for requests to renew a certificate. fn gets the authenticated name of the machine, and
+// handles one request at a time.
 func (h *Hub) HandleRenew(fn func(machine string, payload []byte) ([]byte, error)) {
 	prefix := len(renewSubject(""))
 	sender := func(subject string) string { return subject[prefix:] }
 	h.handlers.answer(h.nc, renewSubject("*"), sender, func(m *nats.Msg) {
 		machine := sender(m.Subject)
 
-		// The whole name is compared, because the ids of machine gpu-2 begin like those of machine gpu.
+		// The reply must go to this machine's inbox. A prefix match would let machine "gpu" use the inbox of "gpu-2".
 		owner := inboxOwner(m.Reply)
 		if owner.Name() != machine {
 			h.auth.refusals.add(misdirected, machine)
@@ -242,10 +246,10 @@ func (h *Hub) Nodes() (ids []job.NodeID) {
 // lost; the reply to a node's next heartbeat then has it.
 func (h *Hub) PublishRoster(id job.ID, r roster.Roster) error {
 	data, err := json.Marshal(r)
-	if err == nil {
-		err = h.nc.Publish(rosterSubject(id), data)
-	}
 	if err != nil {
+		return fmt.Errorf("publish roster %v: %w", r.Number, err)
+	}
+	if err := h.nc.Publish(rosterSubject(id), data); err != nil {
 		return fmt.Errorf("publish roster %v: %w", r.Number, err)
 	}
 	return nil
@@ -271,8 +275,8 @@ func (h *Hub) answerNode(m *nats.Msg) {
 
 	var hb NodeHeartbeat
 	var reply NodeReply
-	err := json.Unmarshal(m.Data, &hb)
-	reply.Refused = checkHeartbeat(m, err, hb.Version, hb.ID, hb.textSize())
+	parseErr := json.Unmarshal(m.Data, &hb)
+	reply.Refused = checkHeartbeat(m, parseErr, hb.Version, hb.ID, hb.textSize())
 	if reply.Refused == "" && handle != nil {
 		reply = handle(hb)
 	}
@@ -289,8 +293,8 @@ func (h *Hub) answerMachine(m *nats.Msg) {
 
 	var hb MachineHeartbeat
 	var reply MachineReply
-	err := json.Unmarshal(m.Data, &hb)
-	reply.Refused = checkHeartbeat(m, err, hb.Version, hb.ID, hb.textSize())
+	parseErr := json.Unmarshal(m.Data, &hb)
+	reply.Refused = checkHeartbeat(m, parseErr, hb.Version, hb.ID, hb.textSize())
 	if reply.Refused == "" && handle != nil {
 		reply = handle(hb)
 	}
@@ -298,7 +302,8 @@ func (h *Hub) answerMachine(m *nats.Msg) {
 	h.replyToHeartbeat(m, reply)
 }
 
-// checkHeartbeat returns why a heartbeat is refused, or "".
+// checkHeartbeat returns why a heartbeat is refused, or "". It reports a different protocol version in preference to
+// parseErr, which the difference may have caused.
 func checkHeartbeat(m *nats.Msg, parseErr error, protocol int, id job.NodeID, textSize int) string {
 	switch {
 	case protocol != 0 && protocol != Version:
@@ -326,8 +331,8 @@ func (h *Hub) replyToHeartbeat(m *nats.Msg, reply any) {
 	h.auth.respond(m, string(sender)+".", data)
 }
 
-// isNode reports whether the client with a NATS user and an id is a node or a machine's agent. A client that
-// was refused may have claimed any id.
+// isNode reports whether a client is a node or a machine's agent. A client can claim any id, so with certificates the
+// id is checked against the authenticated NATS user.
 func (h *Hub) isNode(user string, id job.NodeID) bool {
 	if h.cfg.Identity == nil {
 		return id != "" && !strings.HasPrefix(string(id), clientPrefix) && !strings.HasPrefix(string(id), relayPrefix)

@@ -15,16 +15,16 @@ import (
 
 // hubConn is a connection to one coordinator.
 type hubConn struct {
-	addr      string
-	nc        *nats.Conn
-	dialer    *abortableDialer
-	lastError atomic.Pointer[error] // why the coordinator could not be reached
-	server    serverName
-	before    uint64 // the value of dialer.made when the last connection was lost
+	addr       string
+	nc         *nats.Conn
+	dialer     *abortableDialer
+	lastError  atomic.Pointer[error] // why the coordinator could not be reached
+	server     serverName
+	madeAtLoss uint64 // the value of dialer.made when the last connection was lost
 }
 
-// serverName is the name in the server's certificate on the last connection.
-// (nats.go's TLSConnectionState has data races.)
+// serverName remembers the name in the server's certificate from the last TLS handshake. It is used instead of
+// nats.go's TLSConnectionState, which has data races.
 type serverName struct{ name atomic.Pointer[pki.Name] }
 
 func (n *serverName) store(s tls.ConnectionState) error {
@@ -39,9 +39,13 @@ func (n *serverName) isRevoked(revoked func(pki.Name) bool) bool {
 	return name != nil && revoked(*name)
 }
 
-// patientRedials is how many refusals in a row double the pause. A busy coordinator may refuse
-// a few.
-const patientRedials = 4
+const (
+	// refusalsPerDoubling is the number of consecutive refusals after which the redial delay doubles. It is more than
+	// one, because a busy coordinator may refuse a few connections.
+	refusalsPerDoubling = 4
+	// maxDoublings keeps the shift in redialDelay from overflowing.
+	maxDoublings = 10
+)
 
 // redialDelay returns the pause before an attempt to connect. Attempts count from 1 after each lost connection.
 // The pause stays short while a coordinator is down, because it may be back at any moment. The pause grows
@@ -49,13 +53,15 @@ const patientRedials = 4
 func (h *hubConn) redialDelay(attempt int) time.Duration {
 	made := h.dialer.made.Load()
 	if attempt == 1 {
-		h.before = made
+		h.madeAtLoss = made
 	}
-	doublings := min((made-h.before)/patientRedials, 10)
+
+	refusals := made - h.madeAtLoss
+	doublings := min(refusals/refusalsPerDoubling, maxDoublings)
 	return min(redialInterval<<doublings, maxRedialInterval)
 }
 
-// recordErrors stores the last error, and keeps nats.go from printing errors.
+// recordErrors returns an option that makes nats.go store its errors in h.lastError, instead of printing them.
 func (h *hubConn) recordErrors() nats.Option {
 	return func(o *nats.Options) error {
 		o.AsyncErrorCB = func(_ *nats.Conn, _ *nats.Subscription, err error) { h.lastError.Store(&err) }

@@ -25,7 +25,7 @@ type JobInfo struct {
 
 	// These fields are set in replies to a node.
 	Fingerprint string `json:"fingerprint,omitempty"` // the fingerprint of the job's backend, once it is known
-	LeftOut     []int  `json:"left_out,omitempty"`    // the node's devices that must not be used
+	LeftOut     []int  `json:"left_out,omitempty"`    // the node's faulty devices, which it must not use
 
 	// These fields are for the coordinators, which do not pass them on to the nodes.
 	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
@@ -43,8 +43,8 @@ func (i JobInfo) DecodeSpec() (job.Spec, error) {
 	return spec, nil
 }
 
-// CheckVersion returns job.ErrOtherVersion if this program cannot train a job that a leader has accepted. It returns nil
-// until the job's hashes are known.
+// CheckVersion returns job.ErrOtherVersion if the job was submitted by an incompatible version of Carillon. The check
+// needs the hashes of the data and the base model, so it returns nil until they are known.
 func (i JobInfo) CheckVersion() error {
 	if !job.IsSHA256(i.BaseHash) || !job.IsSHA256(i.DataHash) {
 		return nil

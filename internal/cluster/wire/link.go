@@ -52,8 +52,8 @@ type link struct {
 	onBroken func(error)
 }
 
-// dialLink connects to peer as cfg's node, and checks that the peer itself answers there
-// and has the same message version. The link breaks if a write blocks for longer than maxBlocked.
+// dialLink connects to peer, and checks that the process at that address is really the peer, and has the same
+// protocol version. The link breaks if a write blocks for longer than maxBlocked.
 func dialLink(ctx context.Context, cfg Config, peer Peer, maxBlocked time.Duration) (*link, error) {
 	l := &link{peer: peer}
 	l.dialer = &abortableDialer{timeout: dialTimeoutFor(ctx), onError: l.handleError}
@@ -92,12 +92,13 @@ func (l *link) handshake(ctx context.Context, subject string) error {
 
 	start := time.Now()
 	msg, err := l.nc.RequestWithContext(ctx, subject, nil)
-	switch {
-	case errors.Is(err, nats.ErrNoResponders):
+	if errors.Is(err, nats.ErrNoResponders) {
 		return fmt.Errorf("%s: %w", l.peer.noRespondersReason(), err)
-	case err != nil:
+	}
+	if err != nil {
 		return err
-	case len(msg.Data) != 2:
+	}
+	if len(msg.Data) != 2 {
 		return fmt.Errorf("its version has %d bytes, expected 2", len(msg.Data))
 	}
 
@@ -127,8 +128,8 @@ func (l *link) handleError(err error) {
 	}
 	onBroken := l.onBroken
 	err = l.err
-
 	l.mu.Unlock()
+
 	if onBroken != nil {
 		onBroken(err)
 	}
@@ -157,8 +158,8 @@ func (l *link) close() {
 	l.nc.Close()
 }
 
-// dialTimeoutFor returns dialTimeout, or a little more than the time that ctx leaves, so
-// that ctx ends the wait and not this timeout.
+// dialTimeoutFor returns dialTimeout, shortened to ctx's deadline. It adds a small margin, so that ctx expires first
+// and the caller sees ctx's error.
 func dialTimeoutFor(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return max(0, min(dialTimeout, time.Until(deadline))) + 50*time.Millisecond

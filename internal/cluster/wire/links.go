@@ -32,14 +32,14 @@ type Config struct {
 	Self      job.NodeID
 	Listen    string        // address of the node's own server; "127.0.0.1:0": any free port on loopback
 	Advertise string        // host at which others reach the node; "": Listen's host
-	Hubs      []string      // URLs of coordinators; if set, the node listens nowhere and is reached through one of them
+	Hubs      []string      // optional coordinator URLs; if set, one of them relays for the node, which opens no port
 	OnHubLost func(error)   // called when the connection to that coordinator ends; must not block; may be nil
-	Identity  *pki.Identity // nil: only on loopback, and nothing is encrypted
+	Identity  *pki.Identity // nil disables TLS, which is allowed only on loopback addresses
 	Log       *slog.Logger
 }
 
-// Links is how a node reaches other nodes and is reached: through its own server, or
-// through a coordinator's. It is safe for concurrent use.
+// Links manages a node's connections to and from other nodes. Incoming messages arrive at the node's embedded NATS
+// server, or at the server of a coordinator that relays them. It is safe for concurrent use.
 type Links struct {
 	cfg     Config
 	jobHash uint64 // hash of the job's id in frames
@@ -66,7 +66,7 @@ type Links struct {
 	frameLinks   map[route]*link // links to the members of mesh
 	closing      map[*link]bool  // links that flushAndClose has not closed yet
 	mesh         *Mesh           // the newest mesh; nil before the first Form
-	upcoming     []*upcoming     // announced rosters that are newer than mesh's
+	upcoming     []*upcoming     // rosters from Expect that are newer than the mesh's roster
 }
 
 // Open starts the node's server, or connects to a coordinator's, and receives messages
@@ -115,12 +115,12 @@ func (l *Links) receiveFrames(nc *nats.Conn, channel string) {
 		l.receive(job.NodeID(m.Subject[prefix:]), m.Data)
 	})
 
-	// With limits, nats.go would drop frames. None are needed: receive is quick, and the members' windows limit
-	// the frames in flight.
+	// Disable the subscription's buffer limits, at which nats.go would drop frames. The buffer stays small anyway,
+	// because l.receive is quick, and flow control limits the frames in flight.
 	_ = frames.SetPendingLimits(-1, -1)
 }
 
-// listen starts the server, or connects to a coordinator, where others reach this node.
+// listen makes this node reachable: it starts the embedded server, or connects to a relaying coordinator.
 func (l *Links) listen() (err error) {
 	if len(l.cfg.Hubs) > 0 {
 		return l.connectToHub(l.cfg.Hubs)
@@ -152,8 +152,8 @@ func (l *Links) listen() (err error) {
 
 // permissionsFor returns what another node may do at this node's server: send a
 // handshake, frames and requests in its own name.
-func (c Config) permissionsFor(client pki.Name, self string) *server.Permissions {
-	id := job.NodeID(self)
+func (c Config) permissionsFor(client pki.Name, connName string) *server.Permissions {
+	id := job.NodeID(connName)
 	if !canActAs(client, id) {
 		return nil
 	}
@@ -163,12 +163,11 @@ func (c Config) permissionsFor(client pki.Name, self string) *server.Permissions
 		frameSubject(c.Job, c.Self, "*", id),
 		requestSubject(c.Job, c.Self, "*", id),
 	}
-	return permissions(self, publish, nil)
+	return permissions(connName, publish, nil)
 }
 
-// dialOptions returns how to connect to another node: to its own server, whose
-// certificate must be the node's, or to the coordinator's server through which it is
-// reached.
+// dialOptions returns the URL and the options for connecting to a peer. For a direct connection, the server's
+// certificate must belong to that peer. For a relayed peer, the server must be a coordinator.
 func (c Config) dialOptions(to Peer) (url string, opts []nats.Option) {
 	if hub, ok := strings.CutPrefix(to.Addr, relayScheme); ok {
 		return "nats://" + hub, append(c.clientOptions(nil, pki.Coordinator), nats.Name(relayPrefix+string(c.Self)))
@@ -209,8 +208,8 @@ func (l *Links) CloseRevoked() {
 // Refused returns how many connections and messages were refused so far.
 func (l *Links) Refused() uint64 { return l.auth.Refused() }
 
-// Addr returns the address for Peer.Addr: the URL of this node's own server, or hub://
-// and the address of a coordinator's.
+// Addr returns the address at which other nodes reach this one: "nats://host:port" for its own server, or
+// "hub://host:port" for a relaying coordinator.
 func (l *Links) Addr() string {
 	if l.srv == nil {
 		return l.addr
@@ -218,8 +217,7 @@ func (l *Links) Addr() string {
 	return advertisedURL(l.srv, l.cfg.Advertise)
 }
 
-// advertisedURL returns a server's URL, with host instead of the listen address if it is
-// set.
+// advertisedURL returns a server's URL. A non-empty host replaces the IP address on which the server listens.
 func advertisedURL(srv *server.Server, host string) string {
 	addr, ok := srv.Addr().(*net.TCPAddr)
 	if !ok {

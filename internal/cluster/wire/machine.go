@@ -27,7 +27,7 @@ type MachineHeartbeat struct {
 	Failures     uint         `json:"failures,omitempty"`      // total failures of the machine's nodes on this job
 	Error        string       `json:"error,omitempty"`         // why the devices do not open, or why the last node has ended
 	ErrorCode    errcode.Code `json:"error_code,omitempty"`
-	Log          string       `json:"log,omitempty"` // the last lines of the job's nodes
+	Log          string       `json:"log,omitempty"` // the last log lines of the machine's nodes
 }
 
 // textSize returns the size of the strings that a coordinator keeps, in bytes.
@@ -55,6 +55,6 @@ type MachineReply struct {
 	// These fields are about the job that the heartbeat names.
 	Step     uint64   `json:"step,omitempty"`      // the highest step that a node has finished
 	Alive    []string `json:"alive,omitempty"`     // the names of the machine's nodes that send heartbeats
-	HandOver bool     `json:"hand_over,omitempty"` // the machine's nodes may have to save before they leave
+	HandOver bool     `json:"hand_over,omitempty"` // the nodes may have unsaved steps, so they must get time to leave
 	Failing  bool     `json:"failing,omitempty"`   // the machine cannot run the job, and is itself at fault
 }

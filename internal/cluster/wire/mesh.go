@@ -29,8 +29,8 @@ type Mesh struct {
 	closed atomic.Bool   // whether Close was called, after which onBroken is not called
 }
 
-// newMesh returns the mesh of a roster. first holds the links of channel 0, by rank.
-func newMesh(l *Links, number job.RosterNumber, rank int, peers []Peer, first []*link, onBroken func(job.NodeID, error)) *Mesh {
+// newMesh returns the mesh of a roster. firstLinks holds the links of channel 0, by rank.
+func newMesh(l *Links, number job.RosterNumber, rank int, peers []Peer, firstLinks []*link, onBroken func(job.NodeID, error)) *Mesh {
 	m := &Mesh{
 		links:    l,
 		number:   number,
@@ -40,7 +40,7 @@ func newMesh(l *Links, number job.RosterNumber, rank int, peers []Peer, first []
 		lost:     make([]atomic.Bool, len(peers)),
 	}
 	for i := range m.channels {
-		m.channels[i] = newChannel(m, i, first)
+		m.channels[i] = newChannel(m, i, firstLinks)
 	}
 	return m
 }
@@ -58,18 +58,17 @@ func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 // acknowledgements, but without NATS's few bytes per frame.
 func (m *Mesh) BytesSent() uint64 { return m.bytes.Load() }
 
-// Begin starts a round of a step. Frames for older ones are dropped; frames that came
-// early for this one are kept. (step, round) must rise; a repeated call changes
-// nothing. Within a round, each hop is used once.
+// Begin starts a round of a step. It drops buffered frames of earlier rounds. The pair (step, round) must never
+// decrease, and repeating the current pair has no effect. Within a round, each hop may be exchanged only once.
 func (m *Mesh) Begin(step uint64, round uint32) {
 	for _, c := range m.channels {
 		c.begin(op{step: step, round: round})
 	}
 }
 
-// Exchange implements allreduce.Mesh. If ctx's deadline passes, or nobody makes progress, the
-// error joins a *allreduce.PeerError for each rank that has not sent its message, or not read
-// ours. If ctx is cancelled for another reason, it names no rank.
+// Exchange implements allreduce.Mesh. After a timeout or a stall, the error contains an *allreduce.PeerError for each
+// rank that has not sent its message, or has not read this node's message. If ctx is cancelled for a different
+// reason, the error blames no rank.
 func (m *Mesh) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, from []int, limit int) ([][]byte, error) {
 	in, err := m.channels[hop.Channel()].exchange(ctx, hop, out, from, limit)
 	if err != nil {
@@ -88,7 +87,7 @@ func (m *Mesh) Close() {
 	}
 }
 
-// end ends the channels that have not ended.
+// end fails all channels with the given reason. A channel that has already failed keeps its error.
 func (m *Mesh) end(reason error) {
 	for _, c := range m.channels {
 		c.mu.Lock()
@@ -100,7 +99,12 @@ func (m *Mesh) end(reason error) {
 // connectionLost ends the mesh because a connection to rank r broke.
 func (m *Mesh) connectionLost(r int, err error) {
 	m.end(&allreduce.PeerError{Rank: r, ID: m.ID(r), Err: err})
-	if !m.closed.Load() && m.onBroken != nil && !m.lost[r].Swap(true) {
+	if m.closed.Load() || m.onBroken == nil {
+		return
+	}
+
+	wasReported := m.lost[r].Swap(true)
+	if !wasReported {
 		m.onBroken(m.ID(r), err)
 	}
 }

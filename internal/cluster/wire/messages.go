@@ -15,8 +15,8 @@ import (
 // Processes with different versions refuse each other.
 const Version = 9
 
-// FullState is the Index of a StoredChunk that is not a chunk. It says that the sender
-// has a copy of the full state, of Size bytes, and can store any chunk of it.
+// FullState is a special value of StoredChunk.Index. Such an entry does not report a chunk. It tells the leader that
+// the sender holds the whole training state, of Size bytes, and can upload any chunk of it on request.
 const FullState = -1
 
 // StoredChunk is a chunk of a checkpoint that a node has stored.
@@ -58,7 +58,7 @@ type NodeHeartbeat struct {
 
 	Finished   bool        `json:"finished,omitempty"`    // the job's last step is done and evaluated
 	AwaitsSave bool        `json:"awaits_save,omitempty"` // the job cannot continue until the checkpoint of Step is stored
-	Untested   uint64      `json:"untested,omitempty"`    // the first step that the node has computed since its test batch passed
+	Untested   uint64      `json:"untested,omitempty"`    // the first step computed since the node last passed its test batch
 	Pace       roster.Pace `json:"pace,omitzero"`
 	Stopped    bool        `json:"stopped,omitempty"` // the node has obeyed NodeReply.Stop, and Step is its last step
 
@@ -73,9 +73,9 @@ type NodeHeartbeat struct {
 	XLAFlags    string `json:"xla_flags,omitempty"`   // the user's XLA flags, which are part of the fingerprint
 	Identity    string `json:"identity,omitempty"`    // the job's identity, in hex
 
-	Records     []train.Record   `json:"records,omitempty"`      // the records after NodeReply.Recorded
+	Records     []train.Record   `json:"records,omitempty"`      // the step metrics after step NodeReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished evaluation
-	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // the node's full states, and its unacknowledged stored chunks
+	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // FullState entries, and uploaded chunks that are not acknowledged yet
 	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
 	DamagedStep uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
 
@@ -128,8 +128,8 @@ func (hb NodeHeartbeat) textSize() int {
 	return n
 }
 
-// NodeReply is a coordinator's reply to a heartbeat. If it is not the leader, it
-// names the leader and the newest roster that it knows.
+// NodeReply is a coordinator's reply to a heartbeat. A follower's reply has no instructions: it names the leader, and
+// the newest roster that the follower knows.
 type NodeReply struct {
 	Version    int            `json:"version"`
 	Leader     bool           `json:"leader"`
@@ -143,7 +143,7 @@ type NodeReply struct {
 	Follow     bool           `json:"follow,omitempty"`    // the node must keep up with the members' steps, to join them
 	SavedStep  uint64         `json:"saved_step"`          // step of the newest checkpoint whose evaluation, if due, is recorded
 	LastStep   uint64         `json:"last_step,omitempty"` // the job is complete after this step; early stopping lowers it
-	WantStep   uint64         `json:"want_step,omitempty"` // the step of WantChunks
+	WantStep   uint64         `json:"want_step,omitempty"` // the step of the checkpoint that WantChunks refers to
 
 	// WantChunks lists the chunks of a checkpoint that the node must store now, even if it has reported them.
 	WantChunks []int `json:"want_chunks,omitempty"`
@@ -151,18 +151,18 @@ type NodeReply struct {
 	// StepSeconds is the duration of a recent step. A node derives the time limit of its first step from it.
 	StepSeconds float64 `json:"step_seconds,omitempty"`
 
-	// ChunkEpoch acknowledges the heartbeat's chunks, unless it is 0. If it changes, the leader has forgotten the
-	// chunks that it acknowledged earlier.
+	// A nonzero ChunkEpoch acknowledges the chunks listed in the heartbeat. A change of its value means that the leader
+	// has forgotten the earlier chunks, so the node must report them again.
 	ChunkEpoch uint64 `json:"chunk_list,omitempty"`
 
-	// TestThrough is the step of a checkpoint that waits for test batches. The node must run its test batch if it
-	// has computed this step or an earlier one since its last test.
+	// TestThrough is the step of a checkpoint that the leader will commit once all members have passed their test batch,
+	// a self-test of their devices. The node must run the test if it has any untested step up to this one.
 	TestThrough uint64 `json:"test_through,omitempty"`
 
 	// Stop tells the node to drop its step or evaluation, and to save the last finished state.
 	Stop bool `json:"stop,omitempty"`
 
-	// SaveFrom tells rank 0 to announce a checkpoint, unless it has one of this step or a later one.
+	// SaveFrom asks for a checkpoint of this step or a later one. Rank 0 schedules one, unless it already has.
 	SaveFrom uint64 `json:"save_from,omitempty"`
 
 	// SaveNow tells the node to save the state of this step or a later one, without waiting for the step under way.
@@ -174,6 +174,6 @@ type NodeReply struct {
 
 	Refused     string       `json:"refused,omitempty"`      // why this node can never take part
 	RefusedCode errcode.Code `json:"refused_code,omitempty"` // the code of Refused
-	KeptOut     string       `json:"kept_out,omitempty"`     // which members this node cannot reach, or cannot be reached by
+	KeptOut     string       `json:"kept_out,omitempty"`     // why the node is kept out of the roster: which connections fail
 	Revoked     []string     `json:"revoked,omitempty"`      // revoked certificates, as role/name
 }

@@ -12,13 +12,13 @@ const (
 	maxWaitingSize = 2 * maxPayload // bytes
 )
 
-// queue holds requests until their handler has time for them. The machines take turns, and each
-// has room of its own, so a machine that sends too much delays only itself.
+// queue is a fair queue of requests for one handler. It serves the sending machines round-robin, and limits each
+// machine's backlog separately, so a machine that sends too much delays only itself.
 type queue struct {
 	mu      sync.Mutex // guards the fields below
 	waiting map[string]*waitingRequests
-	turns   []string   // the keys of waiting, in the order in which they are served
-	changed *sync.Cond // wakes next
+	turns   []string   // the machines with waiting requests, in the order in which they are served
+	changed *sync.Cond // signaled when a request is added or the queue is closed
 	closed  bool
 }
 
@@ -34,7 +34,7 @@ func newQueue() *queue {
 	return q
 }
 
-// add adds a machine's request, and returns false if the machine has no room left.
+// add enqueues a machine's request. It returns false if that machine's backlog is full.
 func (q *queue) add(machine string, m *nats.Msg) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -10,11 +10,11 @@ import (
 	"carillon/job"
 )
 
-// receive handles a frame from this node's own server, which has checked that the sender
-// is the one that the subject names.
+// receive handles an incoming frame. The NATS server has authenticated the sender's id.
 func (l *Links) receive(from job.NodeID, msg []byte) {
 	f, err := parseFrame(msg)
-	if err != nil && !errors.Is(err, errCRC) {
+	isDamaged := errors.Is(err, errCRC)
+	if err != nil && !isDamaged {
 		l.dropped.Add(1)
 		l.auth.refusals.add("frames that cannot be parsed", fmt.Sprintf("%s: %v", from, err))
 		return
@@ -23,16 +23,16 @@ func (l *Links) receive(from job.NodeID, msg []byte) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err != nil {
+	if isDamaged {
 		l.handleDamaged(f, err)
 		return
 	}
 	l.deliver(f)
 }
 
-// handleDamaged ends the mesh with an error for the rank that a damaged frame names, if
-// that is plausible. The gap in the rank's sequence would show the loss anyway, but only
-// with its next frame. l.mu is held.
+// handleDamaged handles a frame with a wrong CRC. If its trailer still matches the current roster and the sender's
+// rank, the mesh fails at once, and blames that rank. Otherwise the loss is noticed only when the sender's next frame
+// shows a gap in the sequence numbers. l.mu is held.
 func (l *Links) handleDamaged(f frame, err error) {
 	l.dropped.Add(1)
 	l.auth.refusals.add("damaged frames", f.from)
@@ -41,8 +41,7 @@ func (l *Links) handleDamaged(f frame, err error) {
 	}
 }
 
-// deliver gives a frame to the mesh, keeps it for a later one, or drops it. l.mu is
-// held.
+// deliver passes a frame to the current mesh, buffers it for a future roster, or drops it. l.mu is held.
 func (l *Links) deliver(f frame) {
 	isStale := l.mesh != nil && f.roster.Less(l.mesh.number)
 	switch {
@@ -52,8 +51,11 @@ func (l *Links) deliver(f frame) {
 		l.keepEarly(f)
 	case !l.mesh.sourceMatches(f):
 		l.refuse(f)
-	case !l.mesh.channels[f.hop.Channel()].accept(f):
-		l.dropped.Add(1)
+	default:
+		accepted := l.mesh.channels[f.hop.Channel()].accept(f)
+		if !accepted {
+			l.dropped.Add(1)
+		}
 	}
 }
 
@@ -101,11 +103,12 @@ type receiveState struct {
 	last     []byte  // the last message, whose buffer the next one reuses
 	queue    []frame // frames of later exchanges, in order
 	queued   int     // memory for queue, in bytes
-	consumed uint64  // bytes that exchanges of this op have taken
+	consumed uint64  // bytes passed to exchanges in the current round
 	acked    uint64  // consumed bytes that were acknowledged
 }
 
-// reset drops the frames of older ops, returns how many, and starts to count from 0.
+// reset prepares for the round o. It zeroes the flow-control counters, drops the queued frames of earlier rounds, and
+// returns their number.
 func (s *receiveState) reset(o op) (dropped uint64) {
 	s.consumed = 0
 	s.acked = 0
@@ -129,7 +132,8 @@ func (s *receiveState) remove(match func(frame) bool, onRemoved func(frame)) (n 
 	return n
 }
 
-// nextAck returns the data of the next acknowledgement, or nil if none is due.
+// nextAck returns the data of an acknowledgement, and marks the consumed bytes as acknowledged. It returns nil until
+// ackEvery bytes are unacknowledged.
 func (s *receiveState) nextAck() []byte {
 	if s.consumed-s.acked < ackEvery {
 		return nil
@@ -157,8 +161,7 @@ func (c *channel) isExpected(f frame) bool {
 	return c.pending != nil && f.op == c.op && f.hop == c.pending.hop && c.pending.ranks[f.source].missing
 }
 
-// accept handles a frame of this roster, and returns false if it is of no use. It keeps
-// f.data.
+// accept handles a frame of the current roster, and returns false if it drops the frame. It retains f.data.
 func (c *channel) accept(f frame) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,8 +196,8 @@ func (c *channel) accept(f frame) bool {
 	return true
 }
 
-// addFrame adds a frame to the current exchange, and wakes it if there is something to
-// do. c.mu is held.
+// addFrame adds a frame to the current exchange. It wakes the exchange if all messages are complete, or an
+// acknowledgement is due. c.mu is held.
 func (c *channel) addFrame(f frame) {
 	r := int(f.source)
 	msg := &c.pending.ranks[r]

@@ -29,26 +29,26 @@ func newRefusals(log *slog.Logger) *refusals {
 	return &refusals{log: log, kinds: map[string]*refusal{}}
 }
 
-// add counts and logs a refusal. what is a constant that describes its kind, and from says who was refused.
-func (r *refusals) add(what string, from any) {
+// add counts and logs a refusal. kind is a constant description of the refusal, and sender is who was refused.
+func (r *refusals) add(kind string, sender any) {
 	r.total.Add(1)
-	r.warn("refused: "+what, from)
+	r.warn("refused: "+kind, sender)
 }
 
 // warn logs a warning at the limited rate, without adding it to the total.
-func (r *refusals) warn(what string, from any) {
+func (r *refusals) warn(kind string, sender any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	k := r.kinds[what]
+	k := r.kinds[kind]
 	if k == nil {
 		k = &refusal{}
-		r.kinds[what] = k
+		r.kinds[kind] = k
 	}
 
 	k.count++
 	if now := time.Now(); now.Sub(k.logged) >= refusalLogInterval {
-		r.log.Warn(what, "from", from, "times", k.count)
+		r.log.Warn(kind, "from", sender, "times", k.count)
 		k.count = 0
 		k.logged = now
 	}

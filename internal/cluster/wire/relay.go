@@ -18,23 +18,23 @@ import (
 // its own subjects there; the other nodes connect to that server instead. So the
 // coordinator's server checks the senders, and all data passes through its machine.
 
-// relayScheme begins the address of a node that is reached through a coordinator.
+// relayScheme is the URL scheme in the address of a node that is reached through a coordinator.
 const relayScheme = "hub://"
 
-// relayPrefix begins the client names of the connections that carry messages between
-// nodes through a coordinator. If one ends, the node itself may still be alive.
+// relayPrefix marks the names of connections that relay messages between nodes. The coordinator must not mistake
+// them for control connections, because the end of a relay connection does not mean that the node has died.
 const relayPrefix = "@"
 
-// Pings show that the other side is gone, and keep a NAT router from forgetting a
-// connection that only receives.
+// A relayed node pings its coordinator. This detects a dead coordinator, and keeps the NAT mapping of the connection
+// alive.
 const (
 	pingInterval        = 5 * time.Second
 	maxPingsOutstanding = 2
 )
 
-// connectToHub connects to one of the coordinators, through which this node is then
-// reached. Different nodes start with different coordinators. A node that is restarted
-// with a rotated list starts with the next one.
+// connectToHub connects to the first reachable coordinator, which then relays this node's messages. The search starts
+// at a hash of the node's name, to spread the nodes over the coordinators. To move a node to a different
+// coordinator, restart it with a rotated list.
 func (l *Links) connectToHub(hubs []string) error {
 	first := int(rng.HashName(l.cfg.Self.Name()) % uint64(len(hubs)))
 	errs := make([]error, len(hubs))
@@ -72,7 +72,7 @@ func (l *Links) leaveRevokedHub(revoked func(pki.Name) bool) {
 	}
 }
 
-// hubLost reports that this node cannot be reached any more, unless it was closed.
+// hubLost calls Config.OnHubLost after the connection to the relaying coordinator has ended, unless Close has ended it.
 func (l *Links) hubLost(from string, cause error) {
 	l.mu.Lock()
 	closed := l.closed
@@ -84,9 +84,9 @@ func (l *Links) hubLost(from string, cause error) {
 	}
 }
 
-// relayPermissions returns what a node may do at a coordinator's server: send to any
-// node in its own name, receive what is for itself, and answer. The subject of an answer
-// names both nodes, so that no node can answer for another.
+// relayPermissions returns what a node may do at a relaying coordinator: send to any node in its own name, receive
+// the messages addressed to it, and reply to them. A reply's subject names both nodes, so that no node can forge
+// the reply of a different node.
 func relayPermissions(id job.NodeID) *server.Permissions {
 	publish := []string{
 		handshakeSubject("*", "*", id),
@@ -102,7 +102,7 @@ func relayPermissions(id job.NodeID) *server.Permissions {
 	return permissions(string(id), publish, subscribe)
 }
 
-// peerInboxPrefix returns the prefix of the subjects on which node id receives the answers of node from.
-func peerInboxPrefix(id, from job.NodeID) string {
-	return inboxPrefix(string(id) + "." + string(from))
+// peerInboxPrefix returns the prefix of the subjects on which requester receives the replies of responder.
+func peerInboxPrefix(requester, responder job.NodeID) string {
+	return inboxPrefix(string(requester) + "." + string(responder))
 }

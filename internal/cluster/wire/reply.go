@@ -10,7 +10,7 @@ import (
 
 // The first byte of a reply says what the rest is.
 const (
-	replyOK        = 0 // the answer
+	replyOK        = 0 // the handler's result
 	replyError     = 1 // the code of the handler's error, a colon, and its text
 	replyNotLeader = 2 // the leader's address, "" if it is not known
 )
@@ -33,7 +33,7 @@ func IsRemote(err error) bool {
 // NotLeaderError is returned by a coordinator's handler if only the leader may answer.
 // Control.Request then asks the leader.
 type NotLeaderError struct {
-	Addr string // the address of the leader's hub, or "" if it is not known
+	Addr string // the leader's NATS address, or "" if it is not known
 }
 
 // Error names the leader, if it is known.
@@ -46,21 +46,21 @@ func (e *NotLeaderError) Error() string {
 
 // encodeReply encodes a handler's answer or error as a message.
 func encodeReply(answer []byte, err error) []byte {
-	if err == nil && len(answer)+1 > maxPayload {
-		err = fmt.Errorf("the answer has %d bytes, but a message holds at most %d; request it in pieces", len(answer), maxPayload-1)
+	if err != nil {
+		return encodeError(err)
 	}
+	if len(answer)+1 > maxPayload {
+		err := fmt.Errorf("the answer has %d bytes, but a message holds at most %d; request it in pieces", len(answer), maxPayload-1)
+		return encodeError(err)
+	}
+	return append([]byte{replyOK}, answer...)
+}
 
-	var notLeader *NotLeaderError
-	kind := byte(replyOK)
-	switch {
-	case errors.As(err, &notLeader):
-		kind = replyNotLeader
-		answer = []byte(notLeader.Addr)
-	case err != nil:
-		kind = replyError
-		answer = fmt.Appendf(nil, "%s:%v", errcode.Of(err), err)
+func encodeError(err error) []byte {
+	if notLeader, ok := errors.AsType[*NotLeaderError](err); ok {
+		return append([]byte{replyNotLeader}, notLeader.Addr...)
 	}
-	return append([]byte{kind}, answer...)
+	return fmt.Appendf([]byte{replyError}, "%s:%v", errcode.Of(err), err)
 }
 
 // decodeReply decodes a message that encodeReply has encoded.

@@ -10,13 +10,12 @@ import (
 	"carillon/job"
 )
 
-// errNoHandler is returned by Request if the node does not handle the verb, or not yet.
+// errNoHandler is returned by Request if the peer has not registered a handler for the request, or not yet.
 var errNoHandler = errors.New("the node has no handler for this request")
 
-// Request sends a request to a node's handler of verb and returns its answer. It uses a
-// connection of its own, which it opens when needed: the nodes need no common roster,
-// and bulk data does not delay it. The handler's own error comes back as a *RemoteError.
-// No call outlives ctx, whatever the other process does.
+// Request sends a request to a peer, and returns the reply. verb selects the peer's handler (see Handle), whose error
+// is returned as a *RemoteError. Requests use a separate connection, opened on demand, so the nodes need not share a
+// roster, and gradients do not delay them. Request always returns when ctx ends, even if the peer hangs.
 func (l *Links) Request(ctx context.Context, to Peer, verb string, payload []byte) ([]byte, error) {
 	answer, err := l.roundTrip(ctx, to, verb, payload)
 	if err != nil {
@@ -43,17 +42,17 @@ func (l *Links) roundTrip(ctx context.Context, to Peer, verb string, payload []b
 	}
 
 	msg, err := sub.NextMsgWithContext(ctx)
-	switch {
-	case errors.Is(err, nats.ErrNoResponders):
+	if errors.Is(err, nats.ErrNoResponders) {
 		return nil, errNoHandler
-	case err != nil:
+	}
+	if err != nil {
 		return nil, withCause(ctx, err)
 	}
 	return decodeReply(msg.Data)
 }
 
-// publish writes a message to the link. If ctx ends during the write, the peer does not
-// read, and the connection is aborted, because nothing else would end the write.
+// publish writes a message to the link. If ctx ends during the write, it aborts the connection, because that is the
+// only way to interrupt a write to a peer that does not read.
 func (l *link) publish(ctx context.Context, subject, reply string, payload []byte) error {
 	stop := context.AfterFunc(ctx, l.dialer.abort)
 	defer stop()
@@ -117,9 +116,9 @@ func (l *Links) removeRequestLink(conn *link) {
 	}
 }
 
-// Handle answers requests of verb with fn, one at a time; each verb has its own
-// goroutine. fn owns payload. An answer has at most 1 MiB; larger data must be requested
-// in pieces. Handle panics if verb is not one word, or has a handler already.
+// Handle registers fn for the requests that are named verb. Each verb has a goroutine that handles its requests one
+// at a time. fn owns payload. A reply has at most 1 MiB; larger data must be requested in pieces. Handle panics if
+// verb is not one word, or has a handler already.
 func (l *Links) Handle(verb string, fn func(from job.NodeID, payload []byte) (reply []byte, err error)) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		panic(err)

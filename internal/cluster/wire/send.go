@@ -10,30 +10,28 @@ import (
 )
 
 const (
-	// A window is the number of unacknowledged bytes that a channel may have sent to one rank.
+	// minWindow and maxWindow bound the flow-control window: the number of unacknowledged bytes that a channel may have
+	// in flight to one rank, as in TCP.
 	minWindow = 1 << 20
 	maxWindow = 8 << 20
 
-	// ackEvery is how many bytes a receiver takes between two acknowledgements. At the
-	// end of an exchange fewer than that are unacknowledged, so the next exchange starts
-	// with at least three quarters of minWindow.
+	// ackEvery is how many bytes a receiver consumes between two acknowledgements. An exchange can leave up to that
+	// many bytes unacknowledged, so the next one starts with at least three quarters of minWindow available.
 	ackEvery = minWindow / 4
 
-	// minRelayedWindow replaces minWindow for a member that is reached through a coordinator.
-	// All its channels share one queue there, in which pings would time out on a slow link.
-	// A smaller window would never be acknowledged.
+	// minRelayedWindow replaces minWindow for a member that is reached through a coordinator. All channels to that
+	// member share one connection, so on a slow link, large windows would delay its pings until they time out. It
+	// cannot be less than ackEvery, or the sender would stall before the first acknowledgement.
 	minRelayedWindow = ackEvery
 
-	// maxQueued is the most that can be waiting from one rank: one window of this node's
-	// step and one of the next, because a peer can be one step ahead, but not two. A
-	// window can be exceeded by less than a frame. The rest is for small frames, which take
-	// more memory than their data.
+	// maxQueued limits the memory of the frames that are buffered from one rank, in bytes. A peer can be at most one
+	// step ahead, so it can fill two windows, and overshoot each by less than a frame. A third window allows for the
+	// memory overhead of small frames.
 	maxQueued = 3 * (maxWindow + frameData)
 )
 
-// window returns how many bytes may be in flight on a link: four times bandwidth (bytes
-// per second) x delay, which keeps the link busy if acknowledgements are late. The result is
-// between floor and maxWindow.
+// window returns how many bytes may be in flight on a link: 4 * bandwidth * rtt, clamped to [floor, maxWindow]. The
+// factor 4 over the bandwidth-delay product keeps the link busy if acknowledgements are late.
 func window(bytesPerSecond float64, rtt time.Duration, floor uint64) uint64 {
 	return max(floor, uint64(min(4*bytesPerSecond*rtt.Seconds(), maxWindow)))
 }
@@ -44,10 +42,10 @@ type sendState struct {
 	rtt      time.Duration // round-trip time of the handshake on channel 0
 	window   uint64        // bytes
 	floor    uint64        // the smallest window
-	sent     uint64        // bytes of data sent in this op
+	sent     uint64        // bytes of data sent in the current round
 	acked    uint64        // sent bytes that the receiver has acknowledged
-	untimed  uint64        // number of bytes at the start of this op that do not count for the link's speed
-	since    time.Time     // when the first timed byte was sent
+	untimed  uint64        // the value of sent when the bandwidth measurement began
+	since    time.Time     // when the first byte of that measurement was sent
 }
 
 // newSendState returns the state of a link on which nothing was sent.
@@ -59,8 +57,8 @@ func newSendState(l *link) sendState {
 	return sendState{rtt: l.rtt, window: floor, floor: floor}
 }
 
-// reset starts to count from 0. The receiver does the same at the same step, and
-// acknowledgements of the previous step no longer count.
+// reset zeroes the byte counters for a new round. The receiver resets its counters for the same round, and late
+// acknowledgements of the previous round are ignored.
 func (s *sendState) reset() {
 	s.sent = 0
 	s.acked = 0
@@ -82,9 +80,8 @@ func (s *sendState) reserve(n int) bool {
 	return true
 }
 
-// handleAck records that the receiver has taken total bytes of this op, and adapts the
-// window to its speed. A receiver that is limited by the window takes one window per
-// round trip, so a window that is too small grows fourfold.
+// handleAck records the total bytes that the receiver has consumed in this round, and resizes the window for the
+// measured bandwidth. If the window is the bottleneck, that bandwidth is window/rtt, so the window grows fourfold.
 func (s *sendState) handleAck(total uint64) error {
 	if total > s.sent {
 		return errors.New("it has acknowledged bytes that were never sent")
@@ -98,12 +95,13 @@ func (s *sendState) handleAck(total uint64) error {
 	return nil
 }
 
-// push sends what the windows allow, one piece to each rank in turn, and returns whether
-// all is sent.
-func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (all bool, err error) {
-	for progress := true; progress; {
-		progress = false
-		all = true
+// push sends frames to the ranks round-robin, until each message is sent or its flow-control window is full. It
+// reports whether all messages are sent.
+func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (allSent bool, err error) {
+	for {
+		progress := false
+		allSent = true
+
 		for i := 1; i < len(out); i++ {
 			r := (c.mesh.rank + i) % len(out) // Each rank starts with a different receiver.
 			if out[r] == nil || c.cursor[r] == pieceCount(len(out[r])) {
@@ -112,7 +110,7 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 
 			t, ok := c.reserve(r, hop, out[r])
 			if !ok {
-				all = false
+				allSent = false
 				continue
 			}
 			if err := c.send(ctx, r, t, pieceAt(out[r], c.cursor[r])); err != nil {
@@ -121,12 +119,15 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 			c.cursor[r]++
 			progress = true
 		}
+
+		if !progress {
+			return allSent, nil
+		}
 	}
-	return all, nil
 }
 
-// reserve takes room in rank r's window for the next piece of message, and returns its
-// trailer.
+// reserve charges the next piece of message to rank r's flow-control window, and returns the piece's trailer. It
+// returns false if the window is full.
 func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -156,8 +157,7 @@ func (c *channel) trailer(hop allreduce.Hop) trailer {
 	}
 }
 
-// send writes a frame to rank r's connection. If the write blocks, it ends with ctx or
-// with the mesh (see unblock).
+// send writes a frame to rank r's connection. A blocked write is aborted when ctx ends or the mesh fails (see unblock).
 func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error {
 	c.buf = t.appendTo(append(c.buf[:0], data...))
 	c.sending.Store(c.conns[r])
@@ -179,9 +179,8 @@ func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error
 
 var errAbortedWrite = errors.New("aborted during a write")
 
-// unblock aborts the connection that send is writing to. The connection is lost, because
-// a part of the frame may have been written. If the peer was only slow, the next roster
-// connects again.
+// unblock interrupts a write that is in progress, by aborting its connection. The connection could not be reused
+// anyway, because part of a frame may have been written. The next roster reconnects if the peer is still alive.
 func (c *channel) unblock() {
 	if conn := c.sending.Load(); conn != nil {
 		conn.abort(errAbortedWrite)

@@ -14,21 +14,20 @@ import (
 )
 
 const (
-	// maxPayload is the size of the largest message: an answer of 1 MiB, with room to
-	// spare.
+	// maxPayload is the size of the largest NATS message. It holds a reply of 1 MiB, with room to spare.
 	maxPayload = 2 << 20
 
 	// maxPending is how many bytes the server buffers for a slow reader before it disconnects
-	// the reader. The windows of the Mesh keep frames far below this limit.
+	// the reader. The Mesh's flow control keeps frames far below this limit.
 	maxPending = 256 << 20
 
 	// writeTimeout is how long a write may block because the other process does not
 	// read, on both sides of a connection.
 	writeTimeout = 2 * time.Second
 
-	// frameWriteTimeout replaces writeTimeout for the sender of frames. A window may be larger
-	// than the socket's buffer, which takes long to drain on a slow link. The exchange's
-	// context ends a write to a member that has stopped.
+	// frameWriteTimeout replaces writeTimeout for the sender of frames. It is long because the data in flight can exceed
+	// the socket's buffer, so writes on a slow but healthy link block for a while. A write to a frozen member is aborted
+	// by the exchange's context instead.
 	frameWriteTimeout = time.Minute
 
 	// startTimeout is how long this process's own server may take to start, and to accept the process's own
@@ -55,7 +54,7 @@ func startServer(addr string, auth *authenticator, log *slog.Logger, adjust func
 
 	l := &serverLog{log: log, refusals: auth.refusals}
 	auth.srv.Store(srv)
-	srv.SetLoggerV2(l, false, false, false)
+	srv.SetLoggerV2(l, false, false, false) // No debug, trace or system trace output.
 	srv.Start()
 	if srv.Addr() == nil || !srv.ReadyForConnections(startTimeout) {
 		stopServer(srv)

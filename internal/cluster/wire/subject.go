@@ -74,11 +74,12 @@ func checkSubjectToken(what, s string) error {
 // of the subject, so the server's permissions authenticate it.
 type Sender struct {
 	Certificate pki.Name
-	User        string // the certificate's name; only a pki.Server may name another
+	User        string // the certificate holder's name, or the user on whose behalf a pki.Server acts
 }
 
-// orderSubject returns the subject of an order. The verb must stay the fourth token: at any other position,
-// relayPermissions would let nodes send orders.
+// orderSubject returns the subject of a state-changing request. The verb must stay the fourth token. relayPermissions
+// lets nodes publish on patterns such as carillon.*.*.ask.*.<node>, and only the fourth token keeps those patterns
+// from matching an order.
 func orderSubject(verb, certificate, user string) string {
 	return controlPrefix + "order." + verb + "." + escapeDots(certificate) + "." + escapeDots(user)
 }

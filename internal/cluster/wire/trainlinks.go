@@ -27,7 +27,7 @@ func (l TrainLinks) Form(ctx context.Context, r roster.Roster, onBroken func(job
 	return m, nil
 }
 
-// Request sends a request to a member's handler of verb and returns its answer.
+// Request calls Links.Request for a member of a roster.
 func (l TrainLinks) Request(ctx context.Context, to roster.Member, verb string, payload []byte) ([]byte, error) {
 	return l.Links.Request(ctx, Peer{ID: to.ID, Addr: to.Addr}, verb, payload)
 }
