@@ -16,7 +16,7 @@ import (
 	"carillon/serve/keys"
 )
 
-// These are the causes with which a client's request stops the attempt at a job.
+// When a client pauses or cancels a job, the worker's context for that job is cancelled with one of these causes.
 var (
 	errAsked     = errors.New("requested by a client")
 	errCancelled = fmt.Errorf("%w: %w", errAsked, carillon.ErrDiscard)
@@ -29,7 +29,7 @@ var openStates = slices.DeleteFunc(slices.Clone(job.States), job.State.HasEnded)
 type transition struct {
 	from  []job.State
 	to    job.State
-	cause error // the cause with which the job's attempt is stopped
+	cause error // the cause with which the worker's context for the job is cancelled
 }
 
 // transitions has the transition for each verb.
@@ -56,7 +56,8 @@ func (q *Queue) Change(ctx context.Context, id, verb string) (Job, error) {
 		return j, q.config.Cluster.For(keys.In(ctx).Name).Update(ctx, job.ID(id), ledger.Update{Held: new(false)})
 	}
 
-	// A job without an attempt may have kept running in the cluster while the server was down.
+	// If the worker is handling the job, it also stops the job in the cluster. Otherwise, a job that was submitted
+	// before the server restarted may still be running there, so stop it here.
 	mayRunUnattended := !hasAttempt && j.Chosen != nil
 	if mayRunUnattended && j.State != job.Queued {
 		q.stopOrWarn(ctx, id)
@@ -64,7 +65,8 @@ func (q *Queue) Change(ctx context.Context, id, verb string) (Job, error) {
 	return j, nil
 }
 
-// applyTransition saves the job's new state, and stops its attempt if it has one.
+// applyTransition saves the job's new state, and cancels the worker's current attempt at the job. hasAttempt reports
+// whether the worker was handling the job.
 func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttempt bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -82,7 +84,7 @@ func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttemp
 			return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
 		}
 
-		// A held job is still in the cluster's queue, so it is not submitted again.
+		// A held job is still in the cluster's queue. Change only has to release it, so the record stays as it is.
 		if j.State == job.Held {
 			return *j, true, nil
 		}
@@ -106,7 +108,7 @@ func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttemp
 	return next, hasAttempt, nil
 }
 
-// findOwn returns a job, or an error if the key may not change it. The caller holds q.mu.
+// findOwn returns a job, or an error if the API key may not change it. The caller holds q.mu.
 func (q *Queue) findOwn(id string, key keys.Key) (*Job, error) {
 	j, err := q.find(id)
 	if err != nil {
@@ -121,7 +123,7 @@ func (q *Queue) findOwn(id string, key keys.Key) (*Job, error) {
 	return j, nil
 }
 
-// byKey returns a suffix for a message that names the API key of a request, if there is one.
+// byKey returns an API key's name in parentheses, as a suffix for a message. It returns "" for an empty name.
 func byKey(name string) string {
 	if name == "" {
 		return ""

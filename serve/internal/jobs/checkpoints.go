@@ -31,10 +31,10 @@ type Checkpoint struct {
 	name string // the checkpoint's name in the store
 }
 
-// checkpointMark stands between the id of a job's model and the step of a checkpoint.
+// checkpointMark separates the two parts of a checkpoint's model id, as in "MODEL:ckpt-step-100".
 const checkpointMark = ":ckpt-step-"
 
-// Checkpoints returns the checkpoints that the store has of a job, the oldest first.
+// Checkpoints lists a job's stored checkpoints, the oldest first.
 func (rs *Results) Checkpoints(ctx context.Context, id string) ([]Checkpoint, error) {
 	all, _, err := rs.checkpoints(ctx, id)
 	return all, err
@@ -88,7 +88,8 @@ func (rs *Results) openRun(ctx context.Context, id string) (*carillon.Run, objst
 	return r, store, err
 }
 
-// checkpointModel implements models.Catalog.Missing. It exports a checkpoint on first use.
+// checkpointModel implements models.Catalog.Missing. Given a checkpoint's model id, it exports the checkpoint if
+// necessary, and returns the directory. It returns "" if the id names no checkpoint.
 func (rs *Results) checkpointModel(ctx context.Context, model string) (path string, err error) {
 	final, _, _ := strings.Cut(model, checkpointMark)
 	j, ok := rs.queue.jobOfModel(final)
@@ -99,6 +100,7 @@ func (rs *Results) checkpointModel(ctx context.Context, model string) (path stri
 	rs.scratch.exporting.Lock()
 	defer rs.scratch.exporting.Unlock()
 
+	// After an error, the list may be partial. The error matters only if the wanted checkpoint is missing.
 	all, store, err := rs.checkpoints(ctx, j.ID)
 	i := slices.IndexFunc(all, func(c Checkpoint) bool { return c.Model == model })
 	if i < 0 {
@@ -118,5 +120,8 @@ func (rs *Results) checkpointModel(ctx context.Context, model string) (path stri
 		}
 	}
 
-	return path, rs.scratch.keepExport(path)
+	if err := rs.scratch.keepExport(path); err != nil {
+		return path, err
+	}
+	return path, nil
 }

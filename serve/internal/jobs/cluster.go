@@ -26,7 +26,8 @@ func (q *Queue) stopInCluster(ctx context.Context, id, reason string) error {
 	return q.clientFor(id).StopAll(ctx, reason, job.ID(id))
 }
 
-// clientFor returns a cluster client that acts for the key that last changed a job, or else for its creator.
+// clientFor returns a cluster client that acts on behalf of the API key that last changed a job. If no key has changed
+// it, the client acts for the key that created it.
 func (q *Queue) clientFor(id string) *client.Client {
 	// If the job is gone, the server acts in its own name.
 	j, _ := q.Get(id)

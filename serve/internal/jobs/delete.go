@@ -18,8 +18,8 @@ import (
 	"carillon/serve/keys"
 )
 
-// Delete deletes a job in any state, with its model, its copy of the data, its checkpoints and its temporary files. The uploaded
-// files stay. After an error it can be repeated.
+// Delete deletes a job in any state, with its model, its copy of the data, its checkpoints and its temporary files. The
+// uploaded files stay. After an error, Delete can be called again.
 func (q *Queue) Delete(ctx context.Context, id string) error {
 	return q.erase(ctx, id, func(j *Job) error {
 		if err := os.Remove(filepath.Join(q.config.jobDir(id), recordFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -34,8 +34,8 @@ func (q *Queue) Delete(ctx context.Context, id string) error {
 
 // DeleteModel deletes a fine-tuned model with the files of its job, but keeps the job's record and events.
 func (q *Queue) DeleteModel(ctx context.Context, model string) error {
-	made, ok := q.jobOfModel(model)
-	if !ok || made.AdapterSHA256 == "" {
+	producer, ok := q.jobOfModel(model)
+	if !ok || producer.AdapterSHA256 == "" {
 		if _, err := q.config.Models.Find(model); err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 			"model %s is the operator's: only those of this server's jobs can be deleted", model)
 	}
 
-	return q.erase(ctx, made.ID, func(j *Job) error {
+	return q.erase(ctx, producer.ID, func(j *Job) error {
 		next := *j
 		next.AdapterSHA256 = ""
 		next.Result.Downloads = nil
@@ -51,9 +51,9 @@ func (q *Queue) DeleteModel(ctx context.Context, model string) error {
 	})
 }
 
-// erase stops a job, removes its run, and then calls finish with q.mu held. Nothing before finish needs free
-// disk space.
-func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) error {
+// erase stops a job, deletes its run directory, and then calls updateRecord with q.mu held. It works on a full disk,
+// because no write has to succeed until the run's space has been freed.
+func (q *Queue) erase(ctx context.Context, id string, updateRecord func(*Job) error) error {
 	done, err := q.beginErasing(id, keys.In(ctx))
 	if err != nil {
 		return err
@@ -62,21 +62,23 @@ func (q *Queue) erase(ctx context.Context, id string, finish func(*Job) error) e
 		<-done
 	}
 
-	err = q.removeRun(context.WithoutCancel(ctx), id)
+	removeErr := q.removeRun(context.WithoutCancel(ctx), id)
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	// The job still exists, because beginErasing refuses a second deletion.
+
+	// Clear the mark even after an error, so that the deletion can be retried. The job still exists, because
+	// beginErasing refuses a concurrent deletion.
 	j, _ := q.find(id)
 	j.deleting = false
-	if err != nil {
-		return err
+	if removeErr != nil {
+		return removeErr
 	}
-	return finish(j)
+	return updateRecord(j)
 }
 
-// beginErasing cancels a job, and marks it so that nothing else uses it. If the job has an attempt, done is closed
-// when the attempt has ended. Otherwise done is nil.
+// beginErasing cancels a job, and marks it as being deleted, so that nothing else uses it. If the worker is handling
+// the job, the returned channel is closed when the worker has let go of it. Otherwise the channel is nil.
 func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -100,7 +102,8 @@ func (q *Queue) beginErasing(id string, key keys.Key) (done <-chan struct{}, err
 		j.State = job.Cancelled
 		j.Finished = time.Now()
 
-		// The record keeps a restarted server from training the job. A full disk must not prevent the deletion.
+		// Save the cancellation, so that a restarted server does not train the job. Ignore an error, because a full
+		// disk must not prevent the deletion.
 		_ = q.save(j, *j, "")
 	}
 	q.config.Models.Remove(j.ModelID())
@@ -153,19 +156,20 @@ func (q *Queue) DeleteFile(id string) error {
 	return q.files.remove(id)
 }
 
-// checkUnneeded returns an error if another job, or its adapter, needs the model that a job has made.
-func (q *Queue) checkUnneeded(made, other Job) error {
+// checkUnneeded returns an error if the model that producer has trained cannot be deleted because of the other job.
+// The other job needs the model while it trains from it, and afterwards if its result is an adapter on that model.
+func (q *Queue) checkUnneeded(producer, other Job) error {
 	var recipe struct {
 		Base string `json:"base_model"`
 	}
 	_ = json.Unmarshal(other.Recipe, &recipe) // The server wrote this JSON itself.
-	isBase := strings.HasPrefix(recipe.Base, q.config.RunDir(made.ID))
+	isBase := strings.HasPrefix(recipe.Base, q.config.RunDir(producer.ID))
 
 	switch {
-	case !other.IsFinal() && (isBase || other.Model == made.ModelID()):
-		return httperr.Conflict("job %s still needs model %s: wait for it to finish, or cancel it", other.ID, made.ModelID())
+	case !other.IsFinal() && (isBase || other.Model == producer.ModelID()):
+		return httperr.Conflict("job %s still needs model %s: wait for it to finish, or cancel it", other.ID, producer.ModelID())
 	case isBase && other.AdapterSHA256 != "" && !other.Result.IsFullModel:
-		return httperr.Conflict("model %s is the base of %s: delete that first", made.ModelID(), other.ModelID())
+		return httperr.Conflict("model %s is the base of %s: delete that first", producer.ModelID(), other.ModelID())
 	}
 	return nil
 }

@@ -68,10 +68,11 @@ func hasGGUF(r *carillon.Run) bool {
 	return gguf.Check(base) == nil
 }
 
-// maxDownloads is how many downloads may be under way, each with a merged model on the disk.
+// maxDownloads limits the concurrent downloads, because each may keep a merged model on the disk.
 const maxDownloads = 6
 
-// runOf opens the run of a job, or a run that the operator has named. It also returns the run's display name.
+// runOf opens the run with an id, and also returns its display name. The id names a job, or one of the runs that the
+// server was started with.
 func (rs *Results) runOf(id string) (r *carillon.Run, name string, err error) {
 	if j, err := rs.queue.Get(id); err == nil {
 		if j.AdapterSHA256 == "" && j.State == job.Finished {
@@ -95,8 +96,8 @@ func (rs *Results) runOf(id string) (r *carillon.Run, name string, err error) {
 	return nil, "", httperr.NotFound("job", id)
 }
 
-// Download writes one of a run's Downloads to the writer that create returns for the file's name. It calls create
-// after all checks and any merge, so that their errors can still be sent to the client.
+// Download writes the download of the given kind for a run. It gets the destination by calling create with a file name.
+// That call comes after all checks and after merging the model, so that their errors can still be sent to the client.
 func (rs *Results) Download(ctx context.Context, id, kind string, create func(name string) io.Writer) error {
 	r, name, err := rs.runOf(id)
 	if err != nil {
@@ -126,7 +127,7 @@ func (rs *Results) Download(ctx context.Context, id, kind string, create func(na
 	case kind == "predictions":
 		return rs.copyFile(r.Path(run.PredictionsFile), func() (io.Writer, error) { return create(name), nil })
 	case kind == "adapter", kind == "model" && r.ExportsFullModel():
-		return rs.writeZip(create(name), r.Export, "")
+		return rs.writeZip(create(name), r.Export, anyEnding)
 	default:
 		return rs.downloadMerged(ctx, id, r, kind == "gguf", func() io.Writer { return create(name) })
 	}
@@ -162,13 +163,13 @@ func (rs *Results) downloadMerged(ctx context.Context, id string, r *carillon.Ru
 	defer os.RemoveAll(process.TempDir)
 
 	format := carillon.Merged
-	endings := []string{""}
+	endings := []string{anyEnding}
 	if asGGUF {
 		format = carillon.GGUF
 		endings = []string{".gguf", export.Modelfile, "WARNING.txt"}
 	}
 
-	// The slot is freed before the transfer, so that a slow client does not delay other merges.
+	// Free the helper slot before the transfer, so that a slow client does not delay other merges.
 	dir, err := process.Merge(ctx, r.Dir, format)
 	free()
 	if err != nil {
@@ -176,6 +177,9 @@ func (rs *Results) downloadMerged(ctx context.Context, id string, r *carillon.Ru
 	}
 	return rs.writeZip(create(), dir, endings...)
 }
+
+// anyEnding makes writeZip archive all files.
+const anyEnding = ""
 
 // writeZip archives the files in a directory whose names have one of the endings. It does not compress them,
 // because weights hardly shrink.
@@ -209,7 +213,8 @@ func (rs *Results) writeZip(out io.Writer, dir string, endings ...string) error 
 // filesWithPaths are the files of a result that can name the base model's directory, or an uploaded file.
 var filesWithPaths = []string{"adapter_config.json", "carillon.json", "README.md", run.PredictionsFile}
 
-// copyFile copies a file to the writer that create returns. It removes the server's paths from filesWithPaths.
+// copyFile copies a file to the writer that create returns. If the file is one of filesWithPaths, the server's paths
+// are removed from the copy.
 func (rs *Results) copyFile(path string, create func() (io.Writer, error)) error {
 	f, err := os.Open(path)
 	if err != nil {

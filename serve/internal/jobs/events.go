@@ -99,7 +99,8 @@ func (q *Queue) setLive(id string, change func(*Live)) {
 	change(&j.Live)
 }
 
-// stepEvents is about how many events report a job's steps. The first ones are denser, so that a long job soon has a curve.
+// stepEvents is roughly the number of training steps that a job logs. The first steps are logged more often, so that
+// a long job soon has a loss curve.
 const stepEvents = 200
 
 // listener records the events of a run in the log and the live status of its job.
@@ -128,7 +129,7 @@ func (l *listener) onEvent(event run.Event) {
 	case run.Warning:
 		l.add(Event{Level: "warn", Message: e.Text})
 	case run.Saved:
-		l.noteProgress()
+		l.queue.resetStarts(l.id)
 		l.add(Event{Level: "info", Message: fmt.Sprintf("checkpoint of step %d saved", e.Step), Saved: e.Step})
 	case run.RosterChanged:
 		l.addRoster(e)
@@ -160,19 +161,21 @@ func (l *listener) add(e Event) {
 	}
 }
 
-// noteProgress resets the job's count of starts after it has saved a checkpoint.
-func (l *listener) noteProgress() {
-	l.queue.mu.Lock()
-	defer l.queue.mu.Unlock()
+// resetStarts clears a job's count of starts. It is called after each checkpoint, so that only a job that makes no
+// progress reaches maxStarts.
+func (q *Queue) resetStarts(id string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 
-	if j, _ := l.queue.find(l.id); j.Starts > 0 {
+	if j, _ := q.find(id); j.Starts > 0 {
 		j.Starts = 0
 		j.Crash = ""
-		_ = l.queue.save(j, *j, "") // If this fails, the next save includes the change.
+		_ = q.save(j, *j, "") // If this fails, the next save includes the change.
 	}
 }
 
-// addRoster adds a roster, unless a cluster has reported it before the job was resumed.
+// addRoster logs a change of roster, unless the log already contains it. A cluster reports a job's earlier rosters
+// again when the job is resumed.
 func (l *listener) addRoster(r run.RosterChanged) {
 	// If the log cannot be read, the roster is at worst reported twice.
 	old, _ := l.queue.Events(l.id)

@@ -66,11 +66,13 @@ func openFileStore(c Config) (*FileStore, error) {
 
 var notInName = regexp.MustCompile(`[^\pL\pN._-]+`)
 
-// path returns the location of a file's content. It keeps the end of the client's file name, because the
-// extensions determine the format.
+// path returns the location of a file's content. The name on disk is the client's file name, sanitized and shortened.
+// Its end is kept, because extensions such as ".csv.gz" determine the format.
 func (s *FileStore) path(f File) string {
+	const maxRunes = 60
+
 	safe := []rune(notInName.ReplaceAllString(f.Name, "_"))
-	tail := string(safe[max(0, len(safe)-60):])
+	tail := string(safe[max(0, len(safe)-maxRunes):])
 	name := cmp.Or(strings.TrimLeft(tail, "."), "data")
 	return filepath.Join(s.config.fileDir(f.ID), "content", name)
 }
@@ -97,12 +99,12 @@ func (s *FileStore) Upload(r *http.Request) (f File, err error) {
 	}
 
 	f = File{ID: s.ids.next("file"), Key: keys.In(r.Context()).Name, Created: time.Now()}
-	err = s.readForm(form, &f)
-	if err == nil {
-		err = s.add(f)
+	dir := s.config.fileDir(f.ID)
+	if err := s.readForm(form, &f); err != nil {
+		return File{}, errors.Join(err, os.RemoveAll(dir))
 	}
-	if err != nil {
-		return File{}, errors.Join(err, os.RemoveAll(s.config.fileDir(f.ID)))
+	if err := s.add(f); err != nil {
+		return File{}, errors.Join(err, os.RemoveAll(dir))
 	}
 	return f, nil
 }
@@ -141,7 +143,7 @@ func (s *FileStore) readForm(form *multipart.Reader, f *File) error {
 	return nil
 }
 
-// blameUpload marks the error of an upload as the client's fault, unless it is a disk error or already has a status.
+// blameUpload gives an upload's error the HTTP status 400. It leaves disk errors and errors with a status unchanged.
 func blameUpload(err error) error {
 	_, isDisk := errors.AsType[*os.PathError](err)
 	hasStatus := httperr.Of(err).Status != http.StatusInternalServerError
@@ -214,7 +216,7 @@ func (s *FileStore) Get(id string) (File, error) {
 	return File{}, httperr.NotFound("file", id)
 }
 
-// remove deletes a file, beginning with its record.
+// remove deletes a file. Its record goes first, so that readRecords finishes an interrupted deletion.
 func (s *FileStore) remove(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

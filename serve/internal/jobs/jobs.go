@@ -4,12 +4,12 @@
 // events of the jobs. A Worker trains the jobs in turn, each in a child process with limits, or submits them to a
 // cluster, which then decides their order. Results serves what the jobs have produced.
 //
-// Each file and each job is a directory, whose record is written before the client gets a response. A request names
-// files and models by their ids, never by a path.
+// Each file and each job has a directory with a record (record.json), which is written before the client gets a
+// response. A request names files and models by their ids, never by a path.
 //
-// A job that was running when the server ended resumes from its newest checkpoint after the next start, and gives
-// the same bits. So does a job whose process has crashed, but it fails after three starts without a new checkpoint.
-// Jobs wait while the disk is full.
+// If the server ends, or a job's process crashes, the job resumes from its newest checkpoint, and its result has the
+// same bits as without the interruption. A job fails after three starts without a new checkpoint. Jobs wait while the
+// disk is full.
 package jobs
 
 import (
@@ -46,9 +46,10 @@ type Service struct {
 	Redactor Redactor
 }
 
-// Open reads the files and jobs in the server's directory, and offers the models of the jobs that have finished.
+// Open reads the files and jobs in the server's directory, and adds the models of finished jobs to the catalog.
 func Open(c Config) (*Service, error) {
-	// The redactor is made first, while the catalog has only the operator's models.
+	// The redactor gets a rule for each model in the catalog. Create it before the jobs' models are added, whose paths
+	// the rule for the server's directory already covers.
 	redactor := newRedactor(c)
 
 	if err := os.RemoveAll(c.scratchDir()); err != nil {
@@ -65,6 +66,7 @@ func Open(c Config) (*Service, error) {
 		return nil, err
 	}
 
+	// Test with a made-up name whether the server's certificate may act on behalf of its API keys.
 	if c.Cluster != nil && c.Cluster.For("key").User() != "key" {
 		c.Env.Emit(run.Warning{Text: "the cluster takes all keys for one owner; issue a certificate with the role server"})
 	}
@@ -83,7 +85,7 @@ func Open(c Config) (*Service, error) {
 		Config:   c,
 		Files:    files,
 		Queue:    queue,
-		Worker:   &Worker{config: c, redactor: redactor, queue: queue, results: results, scratch: scratch},
+		Worker:   &Worker{config: c, queue: queue, results: results, scratch: scratch},
 		Results:  results,
 		Redactor: redactor,
 	}, nil

@@ -62,7 +62,7 @@ func readRecords[T any](dir string) (all []T, err error) {
 	return all, nil
 }
 
-// idLength is the number of digits in an id, until the year 2120.
+// idLength is the number of base-36 digits in an id. A Unix time in nanoseconds has that many until the year 2120.
 const idLength = 12
 
 // idSource makes ids from the time in nanoseconds. It is safe for concurrent use.

@@ -54,7 +54,7 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 	beta := r.Asked().Beta
 
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
-	own, known := sections[m.Type]
+	section, known := sections[m.Type]
 	delete(sections, m.Type)
 	hasOtherSection := cmp.Or(sections[supervised], sections[preferences], sections[reinforcement]) != Section{}
 
@@ -65,7 +65,7 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 		return httperr.Invalid("method", "it has the settings of another type; expected only those of %s", m.Type)
 	case beta > 0 && m.Type != preferences:
 		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
-	case (own.Grader != nil) != (m.Type == reinforcement):
+	case (section.Grader != nil) != (m.Type == reinforcement):
 		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
 	}
 
@@ -76,12 +76,13 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 			keys["beta"] = float64(beta)
 		}
 	case reinforcement:
-		keys["graders"], err = gradersOf(*own.Grader, false)
+		keys["graders"], err = gradersOf(*section.Grader, topLevel)
 	}
 	return err
 }
 
-// openAIGrader has the fields of the graders that have an equivalent here (https://platform.openai.com/docs/api-reference/graders).
+// openAIGrader is a grader in OpenAI's format (https://platform.openai.com/docs/api-reference/graders). It has only
+// the fields of the types that can be translated into built-in graders.
 type openAIGrader struct {
 	Type      string
 	Name      string
@@ -102,35 +103,51 @@ var (
 		"text_similarity rouge_l": {Type: "rouge"},
 	}
 
-	sampleText  = regexp.MustCompile(`^{{ *sample\.output_text *}}$`)
-	itemField   = regexp.MustCompile(`^{{ *item\.([\w.]+) *}}$`)
+	// sampleText matches "{{sample.output_text}}", which stands for the model's answer.
+	sampleText = regexp.MustCompile(`^{{ *sample\.output_text *}}$`)
+	// itemField matches "{{item.FIELD}}", and captures the name of the record's field.
+	itemField = regexp.MustCompile(`^{{ *item\.([\w.]+) *}}$`)
+	// formulaTerm matches a term such as "0.8 * a" or "b", and captures the factor and the grader's name.
 	formulaTerm = regexp.MustCompile(`^ *(?:(-?\d{1,9}(?:\.\d+)?) *\* *)?(\w+) *$`)
 )
 
-// gradersOf translates an OpenAI grader into built-in graders. isTerm says that the grader is a term of a sum,
-// and so may not be a sum itself.
-func gradersOf(text json.RawMessage, isTerm bool) ([]job.Grader, error) {
+// graderPosition says where a grader occurs in a request. A weighted sum (type "multi") is allowed only at the top.
+type graderPosition int
+
+const (
+	topLevel graderPosition = iota
+	insideSum
+)
+
+// gradersOf translates an OpenAI grader into built-in graders: one for each term of a sum, and otherwise one.
+func gradersOf(text json.RawMessage, position graderPosition) ([]job.Grader, error) {
+	if len(text) > MaxKeysSize {
+		return nil, httperr.Invalid("grader", "%d bytes; expected at most %d", len(text), MaxKeysSize)
+	}
+
 	var g openAIGrader
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	err := d.Decode(&g)
+	decodeErr := d.Decode(&g)
 
+	// An unsupported type usually has unknown fields too. Report the type first, which is the more helpful error.
 	kind := strings.TrimSpace(g.Type + " " + g.Operation + g.Metric)
-	isSum := g.Type == "multi" && !isTerm
+	isSum := g.Type == "multi" && position == topLevel
 	equivalent := equivalents[kind]
-	field := itemField.FindStringSubmatch(g.Reference)
-
-	switch {
-	case len(text) > MaxKeysSize:
-		return nil, httperr.Invalid("grader", "%d bytes; expected at most %d", len(text), MaxKeysSize)
-	case equivalent.Type == "" && !isSum:
+	if equivalent.Type == "" && !isSum {
 		return nil, httperr.Invalid("grader", "%.60q is not supported; expected string_check (eq, like or ilike), "+
 			"text_similarity (rouge_l), or a multi of these", kind)
-	case err != nil:
-		return nil, httperr.Invalid("grader", "%.200v", err)
-	case isSum:
+	}
+	if decodeErr != nil {
+		return nil, httperr.Invalid("grader", "%.200v", decodeErr)
+	}
+
+	if isSum {
 		return g.terms()
-	case !sampleText.MatchString(g.Input) || field == nil:
+	}
+
+	field := itemField.FindStringSubmatch(g.Reference)
+	if !sampleText.MatchString(g.Input) || field == nil {
 		return nil, httperr.Invalid("grader", "input %.60q and reference %.60q; expected {{sample.output_text}} and {{item.FIELD}}",
 			g.Input, g.Reference)
 	}
@@ -151,15 +168,17 @@ func (g openAIGrader) terms() (all []job.Grader, _ error) {
 		factor := m[1]
 		name := m[2]
 
-		one, err := gradersOf(g.Graders[name], true)
+		graders, err := gradersOf(g.Graders[name], insideSum)
 		if err != nil {
 			return nil, err
 		}
 
 		weight, _ := strconv.ParseFloat(cmp.Or(factor, "1"), 64) // formulaTerm matches only valid numbers.
-		one[0].Name = name
-		one[0].Weight = &weight
-		all = append(all, one...)
+
+		weighted := graders[0] // A term is never a sum, so it has one grader.
+		weighted.Name = name
+		weighted.Weight = &weight
+		all = append(all, weighted)
 	}
 	return all, nil
 }

@@ -52,12 +52,12 @@ type Job struct {
 	Crash  string `json:"crash,omitempty"`  // the error of the last start that crashed
 
 	Stage  stage `json:"stage,omitempty"`
-	Fitted bool  `json:"fitted,omitempty"` // whether the method is fitted without steps, which a cluster cannot do
+	Fitted bool  `json:"fitted,omitempty"` // whether the job fits a linear model, which always runs on this machine
 
 	Live Live `json:"-"`
 
 	attempt   *attempt // nil unless the worker is handling the job
-	changedBy string   // the key that last cancelled, paused, resumed or deleted the job
+	changedBy string   // the API key that last cancelled, paused, resumed or deleted the job
 	deleting  bool
 	notBefore time.Time // the earliest next start of a job that has filled the disk
 }
@@ -77,7 +77,8 @@ func (j Job) IsFinal() bool {
 // Name returns a job's display name: its suffix, or else the name of its training file.
 func (j Job) Name() string { return cmp.Or(j.Suffix, j.FileName, j.ID) }
 
-// ModelID returns the id of a job's result. As at OpenAI, its third field is the organization.
+// ModelID returns the id of a job's model in OpenAI's format, "ft:BASE:ORGANIZATION:SUFFIX:ID". The organization is
+// always "carillon". If the job starts from a fine-tuned model, BASE is that model's own BASE.
 func (j Job) ModelID() string {
 	base := j.Model
 	if fields := strings.Split(base, ":"); len(fields) == 5 && fields[0] == "ft" {
@@ -101,7 +102,8 @@ type Queue struct {
 	jobs []*Job
 }
 
-// load reads the records of earlier jobs. It queues the unfinished jobs again, and offers the finished models.
+// load reads the records of earlier jobs. It queues the unfinished jobs again, and adds the finished jobs' models to
+// the catalog.
 func (q *Queue) load() (err error) {
 	if q.jobs, err = readRecords[*Job](q.config.jobDir("")); err != nil {
 		return err
@@ -158,7 +160,7 @@ func (q *Queue) Get(id string) (Job, error) {
 	return *j, err
 }
 
-// jobOfModel returns the job whose result has a model id.
+// jobOfModel returns the job whose ModelID equals model.
 func (q *Queue) jobOfModel(model string) (_ Job, ok bool) {
 	for _, j := range q.List() {
 		if j.ModelID() == model {
@@ -228,16 +230,16 @@ func (q *Queue) checkRoomFor(r Request) error {
 	return err
 }
 
-// save writes next to the disk, and then copies it into j. A message that is not empty goes to the job's events and
-// to the server's log. The caller holds q.mu.
-func (q *Queue) save(j *Job, next Job, message string) error {
-	if err := durable.WriteJSON(filepath.Join(q.config.jobDir(j.ID), recordFile), next, 0o600); err != nil {
+// save writes the updated record to disk, copies it into *j if that succeeds, and wakes the worker. A message that is not
+// empty goes to the job's events and to the server's log. The caller holds q.mu.
+func (q *Queue) save(j *Job, updated Job, message string) error {
+	if err := durable.WriteJSON(filepath.Join(q.config.jobDir(j.ID), recordFile), updated, 0o600); err != nil {
 		return err
 	}
-	*j = next
+	*j = updated
 
 	if message != "" {
-		q.addEvent(j.ID, Event{Level: levelOf(next.State), Message: message})
+		q.addEvent(j.ID, Event{Level: levelOf(updated.State), Message: message})
 		q.config.Env.Note(fmt.Sprintf("job %s: %s", j.ID, strings.ReplaceAll(message, "\n", "; ")))
 	}
 

@@ -29,7 +29,8 @@ type Request struct {
 	Method          *Method           `json:"method,omitempty"`
 	Hyperparameters *Hyperparameters  `json:"hyperparameters,omitempty"` // deprecated by OpenAI in favor of Method
 
-	// Carillon has further recipe keys. Its key "dataset" holds the dataset keys for both files, such as input and output.
+	// Carillon is an extension of OpenAI's API that holds further recipe keys. Its entry "dataset" holds dataset keys,
+	// such as "input" and "output", which apply to both the training file and the validation file.
 	Carillon map[string]json.RawMessage `json:"carillon,omitempty"`
 }
 
@@ -110,7 +111,7 @@ func (r Request) check() error {
 }
 
 func parseRecipe(id string, text []byte) (carillon.Recipe, error) {
-	// The parser's errors begin with this name, which is that of the request's parameter.
+	// The parser prefixes its errors with a file name. Pass "carillon", the request parameter that holds recipe keys.
 	r, err := recipe.Parse("carillon", text)
 	r.Name = job.ID(id)
 	return r, err
@@ -239,7 +240,7 @@ func (r Request) setHyperparameters(keys map[string]any) {
 	}
 }
 
-// setOwnKeys adds the keys in r.Carillon. Of the keys that are already set, they may replace only the method.
+// setOwnKeys adds the recipe keys in r.Carillon. They may override "method", but no other key that is already set.
 func (r Request) setOwnKeys(keys map[string]any) error {
 	for _, key := range slices.Sorted(maps.Keys(r.Carillon)) {
 		_, isSet := keys[key]
@@ -256,12 +257,13 @@ func (r Request) setOwnKeys(keys map[string]any) error {
 	return nil
 }
 
-// checkRemoteKeys returns an error if the request sets a key that clients may not set. spec comes from the whole recipe.
+// checkRemoteKeys returns an error if the request sets a recipe key that is forbidden for remote clients. spec is the
+// job's whole recipe, including the keys that the server has set.
 func (r Request) checkRemoteKeys(spec job.Spec) error {
-	// Parsing resolves the aliases of the client's keys. Its error is ignored, because they are not a complete recipe.
+	// Parse the client's keys to resolve their aliases. Ignore the error, because they are not a complete recipe.
 	text, _ := json.Marshal(r.Carillon)
-	own, _ := recipe.Parse("carillon", text)
-	written := own.Written()
+	clientRecipe, _ := recipe.Parse("carillon", text)
+	written := clientRecipe.Written()
 
 	var dataset map[string]any
 	_ = json.Unmarshal(r.Carillon["dataset"], &dataset) // setFiles has checked the object.

@@ -18,20 +18,21 @@ type Redactor struct {
 
 // pathRule replaces a path of the server.
 type pathRule struct {
-	path  *regexp.Regexp
-	with  string
-	broad bool // whether the rule could also match a path in a user's data
+	path        *regexp.Regexp
+	replacement string
+	broad       bool // whether the rule could also match a path in a user's data
 }
 
-// hubSnapshot matches the directory of a model in the Hub's cache.
+// hubSnapshot matches the directory of a model in the Hugging Face cache, and captures the model's owner and name.
 var hubSnapshot = regexp.MustCompile(`/[^\s"'<>]*/models--([^\s/]+?)--([^\s/]+)/snapshots/\w+`)
 
 // newRedactor returns a redactor for the server's directory, the models in the catalog, and the caches.
 func newRedactor(c Config) Redactor {
 	serverDir := regexp.QuoteMeta(c.Dir)
 	rules := []pathRule{
+		// Remove the server's directory from a path. Of an uploaded file, keep only the name.
 		{path: regexp.MustCompile(serverDir + `/(files/[^/]+/content/)?`)},
-		{path: hubSnapshot, with: "$1/$2"},
+		{path: hubSnapshot, replacement: "$1/$2"},
 	}
 
 	// The path of a model becomes its id. Longer paths come first, because one path may contain another.
@@ -40,10 +41,11 @@ func newRedactor(c Config) Redactor {
 	for _, e := range entries {
 		if filepath.IsAbs(e.Path) {
 			path := regexp.MustCompile(regexp.QuoteMeta(e.Path) + `\b`)
-			rules = append(rules, pathRule{path: path, with: strings.ReplaceAll(e.ID, "$", "$$")})
+			rules = append(rules, pathRule{path: path, replacement: strings.ReplaceAll(e.ID, "$", "$$")})
 		}
 	}
 
+	// Reduce any other path in the cache, working or home directory to its last element.
 	for _, findDir := range []func() (string, error){os.UserCacheDir, os.Getwd, os.UserHomeDir} {
 		if dir, err := findDir(); err == nil && dir != "/" {
 			path := regexp.MustCompile(`\B` + regexp.QuoteMeta(dir) + `/([\w.-]+/)*`)
@@ -51,14 +53,14 @@ func newRedactor(c Config) Redactor {
 		}
 	}
 
-	rules = append(rules, pathRule{path: regexp.MustCompile(serverDir), with: "the server's folder", broad: true})
+	rules = append(rules, pathRule{path: regexp.MustCompile(serverDir), replacement: "the server's folder", broad: true})
 	return Redactor{rules: rules}
 }
 
 // WithoutPaths removes the server's directories from a text for a client.
 func (r Redactor) WithoutPaths(text string) string {
 	for _, rule := range r.rules {
-		text = rule.path.ReplaceAllString(text, rule.with)
+		text = rule.path.ReplaceAllString(text, rule.replacement)
 	}
 	return text
 }
@@ -67,7 +69,7 @@ func (r Redactor) WithoutPaths(text string) string {
 func (r Redactor) withoutInputPaths(text string) string {
 	for _, rule := range r.rules {
 		if !rule.broad {
-			text = rule.path.ReplaceAllString(text, rule.with)
+			text = rule.path.ReplaceAllString(text, rule.replacement)
 		}
 	}
 	return text

@@ -23,7 +23,7 @@ type Results struct {
 	downloads *quota.Slots
 }
 
-// Result is what lists and pages show of a run that has finished.
+// Result summarizes a finished run for the API and the web UI.
 type Result struct {
 	Task        tasks.Task        `json:"task_type"`
 	Method      string            `json:"method"`
@@ -76,7 +76,7 @@ func Warnings(events []Event) (all []string) {
 	return all
 }
 
-// resultPrefix begins the id of the file with a job's losses. That file is generated from the job's run whenever it is read.
+// resultPrefix is the prefix of a ResultFile id. Such a file is not stored, but generated whenever it is read.
 const resultPrefix = "file-result-"
 
 // ResultFile returns the id of the file with a job's losses.
@@ -90,7 +90,7 @@ func (f File) Purpose() string {
 	return Purpose
 }
 
-// OpenFile opens an uploaded file, or the ResultFile of a job that has its model.
+// OpenFile opens an uploaded file or a job's ResultFile. A ResultFile exists only as long as the job's model does.
 func (rs *Results) OpenFile(id string) (File, io.ReadSeekCloser, error) {
 	j, _ := rs.queue.Get(strings.TrimPrefix(id, resultPrefix))
 	if j.AdapterSHA256 != "" && id == j.ResultFile() {

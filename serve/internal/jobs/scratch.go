@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	diskReserve = 256 << 20 // bytes that uploads and the start of a job leave free, for records
+	diskReserve = 256 << 20 // bytes that uploads and new jobs must leave free, so that job records can be written
 	maxHelpers  = 2         // processes for previews and merges; each gets a quarter of a job's memory
 	maxClasses  = 1000
 
-	// A job may spill minSpill bytes, and spillFactor times the size of its files, which may be compressed.
+	// A job's temporary files may take minSpill + spillFactor*(size of its uploads) bytes. The factor is large because
+	// uploads may be compressed.
 	minSpill    = 256 << 20
 	spillFactor = 50
 
@@ -63,7 +64,7 @@ func (s *scratchSpace) newProcess(id string, r Request, memory int64) (process c
 	return process, err
 }
 
-// keepExport notes the use of an exported checkpoint, and removes the least recently used one if there are too many.
+// keepExport marks an exported checkpoint as recently used, and evicts the least recently used one beyond maxExports.
 // The caller holds s.exporting.
 func (s *scratchSpace) keepExport(path string) error {
 	s.exports = slices.DeleteFunc(s.exports, func(p string) bool { return p == path })

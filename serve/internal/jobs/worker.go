@@ -3,17 +3,14 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"carillon"
-	"carillon/internal/diskspace"
 	"carillon/job"
 	"carillon/run"
 )
@@ -26,17 +23,17 @@ const (
 	waitingForDisk = "waiting for free disk space"
 )
 
-// Worker takes jobs from a queue, and runs them in child processes or in the cluster. All of its state is in the
-// queue's jobs, under the queue's lock.
+// Worker takes jobs from a queue, and runs them in child processes or in the cluster. It has no state of its own, and
+// changes the jobs only through the queue's methods.
 type Worker struct {
-	config   Config
-	redactor Redactor
-	queue    *Queue
-	results  *Results
-	scratch  *scratchSpace
+	config  Config
+	queue   *Queue
+	results *Results
+	scratch *scratchSpace
 }
 
-// stage is what the worker does next for a job.
+// stage is what the worker does next for a job. A job in a cluster passes through submitting, following and scoring.
+// A job on this machine has the single stage local.
 type stage string
 
 const (
@@ -56,15 +53,15 @@ type attempt struct {
 	done    chan struct{} // closed when the attempt has ended, and its outcome is recorded
 }
 
-// Run trains the queued jobs, the oldest first, until ctx ends. A job on this machine is then saved, and a job in a
-// cluster continues.
+// Run trains the queued jobs, the oldest first, until ctx ends. A job on this machine then saves a checkpoint and
+// stops. A job in a cluster keeps running.
 func (w *Worker) Run(ctx context.Context) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 
 	for ctx.Err() == nil {
 		jobCtx, stop := context.WithCancelCause(ctx)
-		j, ok := w.take(stop)
+		j, ok := w.queue.beginAttempt(stop)
 		if !ok {
 			stop(nil)
 			sleep(ctx, w.queue.wake)
@@ -97,7 +94,8 @@ func (w *Worker) runAttempt(ctx, jobCtx context.Context, j Job) {
 	}
 }
 
-// sleep returns when a job or the disk may have changed.
+// sleep waits for a signal on wake, or for the end of ctx. It waits at most diskInterval, so that the caller can check
+// a full disk again.
 func sleep(ctx context.Context, wake <-chan struct{}) {
 	select {
 	case <-wake:
@@ -106,75 +104,9 @@ func sleep(ctx context.Context, wake <-chan struct{}) {
 	}
 }
 
-// take begins an attempt at the next job whose stage has room, and counts its start. The job waits if the disk is full.
-func (w *Worker) take(stop context.CancelCauseFunc) (_ Job, ok bool) {
-	w.queue.mu.Lock()
-	defer w.queue.mu.Unlock()
-
-	i := slices.IndexFunc(w.queue.jobs, func(j *Job) bool {
-		isReady := !j.State.HasEnded() && j.attempt == nil && !j.deleting && time.Now().After(j.notBefore)
-		return isReady && w.hasRoom(w.stageOf(j))
-	})
-	if i < 0 {
-		return Job{}, false
-	}
-	j := w.queue.jobs[i]
-
-	next := *j
-	next.attempt = &attempt{stage: w.stageOf(j), stop: stop, deleted: make(chan struct{}), done: make(chan struct{})}
-	next.Live = Live{}
-	if next.attempt.stage != following {
-		next.Starts++
-	}
-	if next.attempt.stage == local || next.attempt.stage == submitting {
-		next.State = job.Preparing
-	}
-
-	err := diskspace.Check(w.config.Dir, diskReserve)
-	if err == nil {
-		err = w.queue.save(j, next, "")
-	}
-	if err != nil {
-		w.waitForDisk(j, err)
-		return Job{}, false
-	}
-	return *j, true
-}
-
-func (w *Worker) stageOf(j *Job) stage {
-	if w.config.Cluster == nil || j.Fitted {
-		return local
-	}
-	return j.Stage
-}
-
-// hasRoom reports whether a stage can begin. At most one process submits a job, and at most one loads a model, while
-// any number of jobs can be followed. The caller holds the queue's lock.
-func (w *Worker) hasRoom(s stage) bool {
-	if s == following {
-		return true
-	}
-
-	for _, j := range w.queue.jobs {
-		hasProcess := j.attempt != nil && j.attempt.stage != following
-		if hasProcess && j.attempt.stage.hasResult() == s.hasResult() {
-			return false
-		}
-	}
-	return true
-}
-
-// waitForDisk marks a job as waiting for disk space, and warns the operator once. The caller holds the queue's lock.
-func (w *Worker) waitForDisk(j *Job, err error) {
-	if j.Live.Activity != waitingForDisk {
-		w.config.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s is %s: %v", j.ID, waitingForDisk, err)})
-	}
-	j.Live = Live{Activity: waitingForDisk}
-}
-
 // train runs the stage of a job's attempt.
 func (w *Worker) train(ctx context.Context, j Job) (err error) {
-	stage := w.stageOf(&j)
+	stage := j.attempt.stage
 	if stage == following {
 		return w.follow(ctx, j.ID)
 	}
@@ -199,7 +131,7 @@ func (w *Worker) train(ctx context.Context, j Job) (err error) {
 
 	memory := w.config.JobMemory
 	if stage == submitting {
-		// The process runs beside that of another job.
+		// A submitting process can run at the same time as a different job's process, so it gets half of the memory.
 		memory /= 2
 
 		w.queue.setLive(j.ID, func(l *Live) { l.Activity = "waiting for the cluster" })
@@ -216,7 +148,7 @@ func (w *Worker) train(ctx context.Context, j Job) (err error) {
 
 	process.Env.OnEvent = newListener(w.queue, j.ID).onEvent
 	w.queue.setLive(j.ID, func(l *Live) { l.Activity = "checking the data" })
-	return process.Train(ctx, request, func(p carillon.Planned) { w.recordPlan(j.ID, p) })
+	return process.Train(ctx, request, func(p carillon.Planned) { w.queue.recordPlan(j.ID, p) })
 }
 
 // follow records a job's events and states until it has ended in the cluster.
@@ -229,49 +161,12 @@ func (w *Worker) follow(ctx context.Context, id string) error {
 	l := newListener(w.queue, id)
 	env := carillon.Env{OnEvent: func(e run.Event) {
 		l.onEvent(e)
-
-		w.queue.mu.Lock()
-		defer w.queue.mu.Unlock()
-
-		j, _ := w.queue.find(id)
-		if s, ok := e.(run.Status); ok && ctx.Err() == nil && !s.State.HasEnded() {
-			j.State = s.State
+		if s, ok := e.(run.Status); ok && !s.State.HasEnded() {
+			w.queue.setClusterState(ctx, id, s.State)
 		}
 	}}
 
 	return carillon.Cluster{Client: w.config.Cluster}.Follow(ctx, env, r)
-}
-
-// recordPlan saves a job's plan. If that fails, it stops the job, which could not be resumed without the plan.
-func (w *Worker) recordPlan(id string, p carillon.Planned) {
-	w.queue.mu.Lock()
-	defer w.queue.mu.Unlock()
-
-	j, _ := w.queue.find(id) // A job is not removed while it has an attempt.
-	next := *j
-
-	multiplier := cmp.Or(j.Asked().Multiplier, 1)
-	if multiplier != 1 && j.Chosen == nil {
-		// The planned recipe has the multiplied learning rate, which a resumed job must keep.
-		next.Recipe, _ = json.Marshal(p.Recipe)
-	}
-	next.Chosen = &Hyperparameters{
-		Epochs:     Auto(p.Epochs),
-		BatchSize:  Auto(p.BatchSize),
-		Multiplier: multiplier,
-		Beta:       j.Asked().Beta,
-	}
-	next.Fitted = p.Fitted
-
-	message := ""
-	if j.State == job.Preparing && j.attempt.stage == local {
-		next.State = job.Running
-		message = "the job is running"
-	}
-
-	if err := w.queue.save(j, next, message); err != nil {
-		j.attempt.stop(carillon.ErrDiscard)
-	}
 }
 
 // recordOutcome saves how an attempt has ended. It retries while the disk is full, unless the job is being deleted.
@@ -282,40 +177,18 @@ func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure e
 		_ = os.RemoveAll(w.config.RunDir(id)) // If this fails, deleting the job tries again.
 	}
 
-	var result Result
-	var r *carillon.Run
+	o := outcome{failure: failure}
 	if failure == nil && attempt.stage.hasResult() {
-		result, r, failure = w.readResult(id)
+		o.result, o.run, o.failure = w.readResult(id)
 	}
-	if headline := result.Headline; headline != nil {
+	if headline := o.result.Headline; headline != nil {
 		newListener(w.queue, id).add(Event{Level: "info", Message: headline.String()})
 	}
 
 	for {
-		w.queue.mu.Lock()
-		j, _ := w.queue.find(id)
-		next, message := afterAttempt(*j, r, failure, jobCtx.Err() != nil)
-		if next.State == job.Finished {
-			next.Result = result
-		}
-		next.Error = w.redactor.WithoutPaths(next.Error)
-
-		err := w.queue.save(j, next, message)
-		if err == nil && !j.deleting {
-			w.queue.offer(*j)
-		}
-
-		isSettled := err == nil || j.deleting || ctx.Err() != nil
-		if isSettled {
-			close(attempt.done)
-			j.attempt = nil
-			w.queue.wakeWorker()
-			w.queue.mu.Unlock()
+		if ended := w.queue.tryEndAttempt(ctx, jobCtx, taken, o); ended {
 			return
 		}
-
-		w.waitForDisk(j, err)
-		w.queue.mu.Unlock()
 		sleep(ctx, attempt.deleted)
 	}
 }
@@ -346,7 +219,7 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		return j, "the job waits for free disk space: " + failure.Error()
 
 	case errors.Is(failure, carillon.ErrStopped):
-		// Someone has run "carillon jobs cancel", or all machines have left.
+		// Someone has run `carillon jobs cancel`, or all machines have left.
 		j.State = job.Stopped
 		j.Starts = 0
 		return j, "the job was stopped, and can be resumed"
@@ -359,12 +232,14 @@ func afterAttempt(j Job, r *carillon.Run, failure error, interrupted bool) (next
 		return j, "the job has failed: " + j.Error
 
 	case r == nil && j.Stage == submitting:
+		// The job has been submitted to the cluster.
 		j.Stage = following
 		j.State = job.Queued
 		j.Starts = 0
 		return j, ""
 
 	case r == nil:
+		// The job has finished in the cluster, and its result has yet to be fetched.
 		j.Stage = scoring
 		j.State = job.Running
 		return j, ""
@@ -394,7 +269,7 @@ func (w *Worker) readResult(id string) (Result, *carillon.Run, error) {
 	return w.results.Summarize(r, events), r, nil
 }
 
-// Preview plans a request in a child process, without training. After an error, the preview has what was known so far.
+// Preview plans a request in a child process, without training. After an error, the preview may be partly filled in.
 func (w *Worker) Preview(ctx context.Context, r Request) (p carillon.Preview, err error) {
 	text, err := w.queue.recipeText(r, "preview")
 	if err != nil {

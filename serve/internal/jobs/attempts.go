@@ -1,0 +1,167 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"carillon"
+	"carillon/internal/diskspace"
+	"carillon/job"
+	"carillon/run"
+)
+
+// This file has the methods of Queue with which the Worker begins, updates and ends its attempts at jobs.
+
+// beginAttempt picks the oldest job that can run now, gives it a new attempt, and saves its record. stop must cancel the
+// attempt's context. It returns false if no job can run, or if the disk is full.
+func (q *Queue) beginAttempt(stop context.CancelCauseFunc) (_ Job, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	i := slices.IndexFunc(q.jobs, func(j *Job) bool {
+		isReady := !j.State.HasEnded() && j.attempt == nil && !j.deleting && time.Now().After(j.notBefore)
+		return isReady && q.hasRoom(q.stageOf(j))
+	})
+	if i < 0 {
+		return Job{}, false
+	}
+	j := q.jobs[i]
+
+	next := *j
+	next.attempt = &attempt{stage: q.stageOf(j), stop: stop, deleted: make(chan struct{}), done: make(chan struct{})}
+	next.Live = Live{}
+	if next.attempt.stage != following {
+		next.Starts++
+	}
+	if next.attempt.stage == local || next.attempt.stage == submitting {
+		next.State = job.Preparing
+	}
+
+	if err := diskspace.Check(q.config.Dir, diskReserve); err != nil {
+		q.waitForDisk(j, err)
+		return Job{}, false
+	}
+	if err := q.save(j, next, ""); err != nil {
+		q.waitForDisk(j, err)
+		return Job{}, false
+	}
+	return *j, true
+}
+
+func (q *Queue) stageOf(j *Job) stage {
+	if q.config.Cluster == nil || j.Fitted {
+		return local
+	}
+	return j.Stage
+}
+
+// hasRoom reports whether an attempt at a stage can begin. At most two child processes run at a time: one that submits
+// a job, and one that loads a model to train or score it. Following a job needs no process. The caller holds q.mu.
+func (q *Queue) hasRoom(s stage) bool {
+	if s == following {
+		return true
+	}
+
+	for _, j := range q.jobs {
+		hasProcess := j.attempt != nil && j.attempt.stage != following
+		if hasProcess && j.attempt.stage.hasResult() == s.hasResult() {
+			return false
+		}
+	}
+	return true
+}
+
+// waitForDisk marks a job as waiting for disk space, and warns the operator once. The caller holds q.mu.
+func (q *Queue) waitForDisk(j *Job, err error) {
+	if j.Live.Activity != waitingForDisk {
+		q.config.Env.Emit(run.Warning{Text: fmt.Sprintf("job %s is %s: %v", j.ID, waitingForDisk, err)})
+	}
+	j.Live = Live{Activity: waitingForDisk}
+}
+
+// setClusterState copies the state that the cluster reports into a job. It does nothing once jobCtx has ended, so that
+// a late report cannot undo a client's pause or cancellation.
+func (q *Queue) setClusterState(jobCtx context.Context, id string, state job.State) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if jobCtx.Err() == nil {
+		j, _ := q.find(id)
+		j.State = state
+	}
+}
+
+// recordPlan saves a job's plan. If that fails, it stops the job, which could not be resumed without the plan.
+func (q *Queue) recordPlan(id string, p carillon.Planned) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	j, _ := q.find(id) // A job is not removed while it has an attempt.
+	next := *j
+
+	multiplier := cmp.Or(j.Asked().Multiplier, 1)
+	if multiplier != 1 && j.Chosen == nil {
+		// The planned recipe has the multiplied learning rate, which a resumed job must keep.
+		next.Recipe, _ = json.Marshal(p.Recipe)
+	}
+	next.Chosen = &Hyperparameters{
+		Epochs:     Auto(p.Epochs),
+		BatchSize:  Auto(p.BatchSize),
+		Multiplier: multiplier,
+		Beta:       j.Asked().Beta,
+	}
+	next.Fitted = p.Fitted
+
+	message := ""
+	if j.State == job.Preparing && j.attempt.stage == local {
+		next.State = job.Running
+		message = "the job is running"
+	}
+
+	if err := q.save(j, next, message); err != nil {
+		j.attempt.stop(carillon.ErrDiscard)
+	}
+}
+
+// outcome is how an attempt has ended. The fields run and result are set only if it has produced the job's model.
+type outcome struct {
+	run     *carillon.Run
+	result  Result
+	failure error
+}
+
+// tryEndAttempt saves an attempt's outcome, and releases the job that beginAttempt returned. If the record cannot be
+// written, it keeps the attempt and returns false, and the caller must try again later. It gives up on the record
+// instead if the job is being deleted, or if the server is shutting down.
+func (q *Queue) tryEndAttempt(serverCtx, jobCtx context.Context, taken Job, o outcome) (ended bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	// Clients cancel jobCtx while they hold q.mu, so checking it here cannot miss a pause or a cancellation.
+	interrupted := jobCtx.Err() != nil
+
+	j, _ := q.find(taken.ID)
+	next, message := afterAttempt(*j, o.run, o.failure, interrupted)
+	if next.State == job.Finished {
+		next.Result = o.result
+	}
+	next.Error = q.redactor.WithoutPaths(next.Error)
+
+	if err := q.save(j, next, message); err != nil {
+		if !j.deleting && serverCtx.Err() == nil {
+			q.waitForDisk(j, err)
+			return false
+		}
+	} else if !j.deleting {
+		q.offer(*j)
+	}
+
+	close(taken.attempt.done)
+	j.attempt = nil
+	q.wakeWorker()
+	return true
+}
