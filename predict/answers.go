@@ -11,7 +11,7 @@ import (
 	"carillon/model/infer"
 )
 
-// textPredictor generates an answer to each input.
+// textPredictor is the predictor of language models. It generates a text, the answer, for each input.
 type textPredictor struct{}
 
 func (textPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error) {
@@ -32,7 +32,8 @@ func (textPredictor) fields(p Prediction, _ []string) []Field {
 	return fields
 }
 
-// request builds a generation request in the prompt format of the training, unless the options ask for another.
+// request builds the generation request for an input. It uses the prompt format that the model was trained with,
+// unless o turns the chat template on or off.
 func (g Generator) request(in schema.Input, o Options) infer.Request {
 	format := g.model.Input
 	needsChat := o.Chat || o.ChatTemplate != "" || (o.System != "" && format.Template == "")
@@ -65,7 +66,8 @@ func (g Generator) Answer(ctx context.Context, requests []infer.Request, config 
 	return all, err
 }
 
-// TrimAnswer removes the leading space that separates an answer from the column template, if the model has one.
+// TrimAnswer removes one leading space from a generated text if the model was trained with a dataset template, such
+// as "Question: {q} Answer:". In training, that space separated the filled template from the answer.
 func (g Generator) TrimAnswer(text string) string {
 	if g.model.Input.ColumnTemplate() == "" {
 		return text

@@ -33,13 +33,13 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	alone, err := b.Alone(m.Task, nil)
+	network, err := b.Alone(m.Task, nil)
 	if err != nil {
 		return nil, err
 	}
 
 	base := &Model{Name: infer.BaseName, IsFull: true, BaseBits: m.BaseBits, loader: m.loader}
-	base.use(alone)
+	base.use(network)
 
 	base.Input = m.Input.Or(m.Network.PortableInput())
 	base.Network.Input = base.Input
@@ -64,8 +64,8 @@ func baseStartsTrained(ctx context.Context, m *Model) bool {
 	return err == nil && StartsTrained(m.Task, dir)
 }
 
-// StartsTrained reports whether the base model in dir can do a task without training. That is the case if the
-// task needs no head, or if it ranks by a single output and the model has such a head.
+// StartsTrained reports whether the base model in dir can do a task without training. Every model can do a task that
+// needs no head. A task that ranks texts by a score, such as reranking, needs a base model with a regression head.
 func StartsTrained(task tasks.Task, dir string) bool {
 	if !task.HasHead() {
 		return true
@@ -73,8 +73,8 @@ func StartsTrained(task tasks.Task, dir string) bool {
 	return !task.HasLabels() && model.IsRegression(dir)
 }
 
-// Untuned returns the model that m's training started from: the run's init_from, or else the base model. The
-// model is closed with m. If it cannot do m's task, the error is an [OtherTaskError].
+// Untuned returns the model that m's training started from: the run's init_from, or else the base model. Closing m
+// also closes the returned model. If that model cannot do m's task, the error is an [OtherTaskError].
 func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	name := cmp.Or(m.InitFrom, m.BaseName)
 	if name == "" {
@@ -110,7 +110,8 @@ func hasTrainedHead(dir string) bool {
 // OtherTaskError says that the model from which a training started cannot do the task of that training.
 type OtherTaskError struct{ error }
 
-// predictAlike reports whether two models have the same task, and the same classes or the same scale of numbers.
+// predictAlike reports whether the predictions of two models are comparable. The models must have the same task.
+// Classifiers must also have the same classes, in any order, and regression models the same scaling of their targets.
 func predictAlike(m, other *Model) bool {
 	if other.Task != m.Task {
 		return false
@@ -121,9 +122,11 @@ func predictAlike(m, other *Model) bool {
 	return slices.Equal(slices.Sorted(slices.Values(m.Labels)), slices.Sorted(slices.Values(other.Labels)))
 }
 
-// NetworkAtStart returns the network at step 0 of a training with the settings s. If m is an adapter, the network
-// shares the weights in base. If m is a full model, its base model is opened. That model is quantized as s says
-// if s comes from a recipe, and otherwise as in m's training.
+// NetworkAtStart returns the network as it is before the first step of a training with the settings s.
+//
+// If m is an adapter, the network shares the frozen weights in base. If m is a full model, training has changed those
+// weights, so the original base model is opened instead. hasRecipe says that s comes from a recipe, which then
+// determines the quantization of that base model. Otherwise the quantization is m.BaseBits.
 func NetworkAtStart(ctx context.Context, m *Model, base *infer.Base, s model.Settings, hasRecipe bool) (_ *infer.Model, err error) {
 	if name := cmp.Or(s.BaseModel, m.BaseName); m.IsFull && name != "" {
 		bits := m.BaseBits
@@ -143,8 +146,8 @@ func NetworkAtStart(ctx context.Context, m *Model, base *infer.Base, s model.Set
 	return base.AtStart(s)
 }
 
-// ForTask returns a copy of a full model that is set up for another task. If the model has no head for that task,
-// the copy gets a random one.
+// ForTask returns a copy of a full model that is set up for a different task. If the model has no head for that task,
+// the copy gets a randomly initialized head.
 func ForTask(m *Model, task tasks.Task, labels []string) (*Model, error) {
 	network, err := m.Network.Alone(task, labels)
 	if err != nil {

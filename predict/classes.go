@@ -25,7 +25,7 @@ func (classPredictor) decode(_ schema.Input, logits []float64, labels []string) 
 	return Prediction{Class: labels[floats.MaxIdx(logits)], Probabilities: p, Outputs: logits}
 }
 
-// decide chooses between two classes.
+// decide predicts the second of two classes if its log-odds exceed cutoff, and otherwise the first class.
 func (classPredictor) decide(p *Prediction, labels []string, cutoff float64) {
 	p.Class = labels[0]
 	if p.Outputs[1]-p.Outputs[0] > cutoff {

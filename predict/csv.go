@@ -18,10 +18,11 @@ func writeCSV(w io.Writer, lines [][]string) error {
 	return csv.NewWriter(w).WriteAll(escaped)
 }
 
-// signedNumber matches cells such as -1, +0,5 and -3%, and a sign alone, which may be the name of a class.
+// signedNumber matches harmless cells that begin like a formula: numbers such as -1, +0,5 and -3%, and a lone + or -,
+// which may be the name of a class.
 var signedNumber = regexp.MustCompile(`^[+-]([\d.,]+([eE][+-]?\d+)?%?)?$`)
 
-// escapeFormula puts an apostrophe before a text that a spreadsheet would run. See
+// escapeFormula puts an apostrophe before a text that a spreadsheet would run as a formula. See
 // https://owasp.org/www-community/attacks/CSV_Injection.
 func escapeFormula(cell string) string {
 	text := strings.TrimSpace(cell)

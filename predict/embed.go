@@ -23,13 +23,14 @@ type Embedder struct{ model *Model }
 func (m *Model) Embedder() Embedder { return Embedder{model: m} }
 
 // Embed returns a unit vector for each text, as [texts][width], and the total number of tokens. It applies the
-// model's sentence-transformers modules and default prompt, or else mean pooling. It fails if the model cannot
-// embed, or if a text is empty or too long.
+// model's sentence-transformers modules and default prompt. A model without such modules uses mean pooling. Embed
+// fails if the model cannot embed, or if a text is empty or too long.
 func (e Embedder) Embed(ctx context.Context, texts ...string) (vectors [][]float64, tokens int, err error) {
 	return e.EmbedWithPrompt(ctx, "", texts...)
 }
 
-// EmbedWithPrompt embeds texts after one of the model's named prompts, such as "query" or "document".
+// EmbedWithPrompt is like Embed, but prefixes each text with one of the model's named prompts, such as "query" or
+// "document". An empty name selects the default prompt.
 func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts ...string) (vectors [][]float64, tokens int, err error) {
 	m := e.model
 	if err := e.open(); err != nil {
@@ -47,7 +48,8 @@ func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts 
 	inputs := schema.Texts(prompted...)
 	limit := m.embedder.context
 	if m.Task.Output() == tasks.Vector {
-		// sentence-transformers would truncate a longer text, and so give another vector.
+		// Refuse a text above the model's configured length. sentence-transformers would truncate it, and so compute
+		// a different vector.
 		limit = m.Input.Limit(limit)
 	}
 	examples, cut, err := data.TokenizeInputs(m.embedder.task, m.embedder.tok, limit, job.InputFormat{}, inputs)
@@ -124,13 +126,13 @@ func normalized(x []float32) []float64 {
 // Shorten truncates an embedding to n dimensions, and normalizes it again. The model must have been trained with
 // matryoshka_dims.
 func (e Embedder) Shorten(vector []float64, n int) ([]float64, error) {
-	switch least := e.model.Input.MinDimensions; {
+	switch minDimensions := e.model.Input.MinDimensions; {
 	case n == len(vector):
 		return vector, nil
-	case least == 0:
+	case minDimensions == 0:
 		return nil, fmt.Errorf("%d; this model has %d", n, len(vector))
-	case n < least || n > len(vector):
-		return nil, fmt.Errorf("%d; this model was trained for %d to %d", n, least, len(vector))
+	case n < minDimensions || n > len(vector):
+		return nil, fmt.Errorf("%d; this model was trained for %d to %d", n, minDimensions, len(vector))
 	}
 
 	scale := 1 / max(floats.Norm(vector[:n], 2), minNorm)

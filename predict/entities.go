@@ -17,7 +17,7 @@ import (
 // aggregation_strategy="first". If the labels do not mark entities, as with parts of speech, each word is an
 // Entity.
 type Entity struct {
-	Type        string  `json:"type"` // PER for the labels B-PER and I-PER
+	Type        string  `json:"type"` // the label without its prefix, such as PER for B-PER and I-PER
 	Text        string  `json:"text"`
 	Start       int     `json:"start"`       // offset in the input, in characters (not bytes)
 	End         int     `json:"end"`         // offset after the last character

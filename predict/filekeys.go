@@ -11,42 +11,51 @@ import (
 	"carillon/job"
 )
 
-// withKeysOf returns d with the file keys of o, which are the keys that say how a file is parsed. The keys
-// columns and header are not copied, because a new file with another order of columns would go unnoticed.
-func withKeysOf(d, o job.Dataset) job.Dataset {
-	d.DsType = o.DsType
-	d.Delimiter = o.Delimiter
-	d.QuoteChar = o.QuoteChar
-	d.Encoding = o.Encoding
-	d.LabelPosition = o.LabelPosition
-	d.Field = o.Field
+// withFileKeysOf returns d with the file keys of source. File keys are the recipe keys of a dataset that configure
+// the file's parser, such as delimiter and encoding.
+//
+// The recipe keys "columns" and "header" are not copied. They assign names to columns by position, so a file whose
+// columns are in a different order would be misread without an error.
+func withFileKeysOf(d, source job.Dataset) job.Dataset {
+	d.DsType = source.DsType
+	d.Delimiter = source.Delimiter
+	d.QuoteChar = source.QuoteChar
+	d.Encoding = source.Encoding
+	d.LabelPosition = source.LabelPosition
+	d.Field = source.Field
 	return d
 }
 
-// fileKeys returns a line of YAML for each file key that d sets.
-func fileKeys(d job.Dataset) []string { return withKeysOf(job.Dataset{}, d).Lines() }
+// fileKeys returns a line of YAML, such as "encoding: latin1", for each file key that d sets.
+func fileKeys(d job.Dataset) []string { return withFileKeysOf(job.Dataset{}, d).Lines() }
 
-// WithFileKeys returns d with the keys that the training file was parsed with, such as delimiter, unless d sets
-// its own. The keys are used only if they make most records usable, and no fewer than automatic detection does.
-// The encoding is used only for a file that is not Unicode.
+// WithFileKeys returns d with the parser settings of the training file, such as its delimiter, if they suit d's file.
+// It returns d unchanged if d has parser settings of its own, or a different file extension.
+//
+// It tries three ways to parse the file, and chooses the one that gives the most usable records. The earlier one wins
+// a tie:
+//
+//  1. The training file's settings without its encoding, in case the new file is Unicode.
+//  2. All of the training file's settings.
+//  3. Automatic detection. This is also the fallback if no way makes more than half of the records usable.
 func (r Reader) WithFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
 	sameFormat := records.Extension(d.Path) == records.Extension(r.File.Path)
 	if fileKeys(d) != nil || fileKeys(r.File) == nil || !sameFormat {
 		return d
 	}
 
-	same := withKeysOf(d, r.File)
-	unicode := same
-	unicode.Encoding = ""
+	asTrained := withFileKeysOf(d, r.File)
+	withoutEncoding := asTrained
+	withoutEncoding.Encoding = ""
 
 	best := d
-	most := 0.5
-	for _, candidate := range []job.Dataset{unicode, same, d} {
-		if fraction := r.usableFraction(ctx, candidate); fraction > most {
+	fractionToBeat := 0.5
+	for _, candidate := range []job.Dataset{withoutEncoding, asTrained, d} {
+		if fraction := r.usableFraction(ctx, candidate); fraction > fractionToBeat {
 			best = candidate
-			most = fraction
+			fractionToBeat = fraction
 		}
-		if most == 1 {
+		if fractionToBeat == 1 {
 			break
 		}
 	}
@@ -57,7 +66,7 @@ func (r Reader) WithFileKeys(ctx context.Context, d job.Dataset) job.Dataset {
 	return best
 }
 
-// usableFraction returns the fraction of a dataset's records that parse like the records of the training file.
+// usableFraction reads a dataset, and returns the fraction of its records that can be parsed and pass isUsable.
 func (r Reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
 	inputs := d.InputColumns()
 	if inputs == nil {
@@ -65,29 +74,39 @@ func (r Reader) usableFraction(ctx context.Context, d job.Dataset) float64 {
 	}
 
 	usable := 0
-	all := 0
+	total := 0
 	for row, err := range records.Read(ctx, r.Env.Hub(), d) {
-		all++
+		total++
 		if err != nil {
 			continue
 		}
-
-		lacks := func(name string) bool { return !schema.HasField([]records.Record{row}, name) }
-		guessedEncoding := r.File.Encoding != "" && row.File != nil && row.File.GuessedEncoding
-
-		// In a line without a label, a word of the text would be taken for the label.
-		losesWord := r.File.LabelPosition != "" && !r.hasLabel(row)
-
-		if !slices.ContainsFunc(inputs, lacks) && !guessedEncoding && !losesWord {
+		if r.isUsable(row, inputs) {
 			usable++
 		}
-
 	}
 
-	return float64(usable) / float64(max(1, all))
+	return float64(usable) / float64(max(1, total))
 }
 
-// hasLabel reports whether the label of a line is a number, or names one of the model's classes.
+// isUsable reports whether a record contains all input columns, and shows no sign of wrong parser settings.
+func (r Reader) isUsable(row records.Record, inputColumns []string) bool {
+	for _, name := range inputColumns {
+		if !schema.HasField([]records.Record{row}, name) {
+			return false
+		}
+	}
+
+	// Prefer the training file's explicit encoding to one that the parser had to guess.
+	if r.File.Encoding != "" && row.File != nil && row.File.GuessedEncoding {
+		return false
+	}
+
+	// With label_position, the parser splits a label off each line. If the new file is unlabeled, that would remove
+	// a word of the text, so check that the word is a plausible label.
+	return r.File.LabelPosition == "" || r.hasLabel(row)
+}
+
+// hasLabel reports whether the field "label" of a parsed line is a number, or names one of the model's classes.
 func (r Reader) hasLabel(line records.Record) bool {
 	cell := records.Text(line.Fields["label"])
 	labels, _ := schema.SeparatorOf(map[string]int{cell: 1}).Labels(cell)

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"carillon/data/chat"
-	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/job"
 	"carillon/model/infer"
@@ -18,7 +17,8 @@ import (
 // Generator answers prompts and conversations with a model.
 type Generator struct{ model *Model }
 
-// Generator returns the model's generator. Any model can Reply, but only a language model generates text.
+// Generator returns the model's generator. [Generator.Reply] works with any model. The methods that generate text
+// need a language model.
 func (m *Model) Generator() Generator { return Generator{model: m} }
 
 // Complete formats a text as in training, and generates an answer. A text that is already in the model's format,
@@ -55,7 +55,7 @@ func (g Generator) rawRequest(p Prompt) infer.Request {
 	return infer.Request{Model: g.model.Network, Prompt: p.Text, PromptIDs: p.IDs}
 }
 
-// Continue continues a prompt as it is, without the template of the training.
+// Continue generates the continuation of a raw prompt. Unlike Complete, it never applies a template.
 func (g Generator) Continue(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
 	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
@@ -71,7 +71,8 @@ func (g Generator) Chat(ctx context.Context, c chat.Conversation, config infer.G
 	return g.answerOne(ctx, infer.Request{Model: g.model.Network, Conversation: c}, config)
 }
 
-// Echo returns a prompt as an answer: its text, and with config.Logprobs the log-probability of each token.
+// Echo implements the parameter "echo" of OpenAI's completions. It generates nothing, and returns the prompt's own
+// text. With config.Logprobs, it also returns the log-probability of each token of the prompt.
 func (g Generator) Echo(ctx context.Context, p Prompt, config infer.GenerationConfig) (infer.Answer, error) {
 	if err := g.model.CheckGenerates(); err != nil {
 		return infer.Answer{}, err
@@ -99,8 +100,8 @@ type Reply struct {
 var ErrNoChat = errors.New("was not trained on conversations")
 
 // Reply answers a conversation. A single user message, with an optional system message, is formatted as in
-// training. More messages, or tools, need a model that [Generator.Chats]. A model that generates no text replies
-// with its prediction for the last message.
+// training. A longer conversation, or one with tools, requires that [Generator.Chats] is true. A model that
+// generates no text, such as a classifier, replies with its prediction for the last message.
 func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.GenerationConfig) (r Reply, err error) {
 	m := g.model
 	if err := m.CheckOpen(); err != nil {
@@ -124,7 +125,8 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 		return r, job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
 	}
 
-	// Only a chat template can render several messages, their extra fields, or tools.
+	// Pass the conversation straight to the chat template if it is more than one plain message. Do the same if the
+	// user has already filled in the dataset template, which must not be applied twice.
 	isPlain := isSingle && len(c.Messages[len(c.Messages)-1].Fields) == 0 && len(c.Tools) == 0
 	if chats && (!isPlain || g.fillsColumnTemplate(text)) {
 		r.Answer, err = g.answerOne(ctx, infer.Request{Model: m.Network, Conversation: c}, config)
@@ -135,7 +137,8 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 	return r, err
 }
 
-// replyWithPrediction replies with the predicted class or labels, or else with the description of the prediction.
+// replyWithPrediction predicts for the last message. A text classifier replies with the names of the predicted class
+// or labels. Other models reply with the text of Model.Describe.
 func (g Generator) replyWithPrediction(ctx context.Context, messages []chat.Message, config infer.GenerationConfig) (r Reply, err error) {
 	m := g.model
 	switch {
@@ -187,6 +190,7 @@ func (g Generator) answerInput(ctx context.Context, in schema.Input, o Options) 
 		return infer.Answer{}, job.BadInput(fmt.Errorf("%s: %s", g.model.Name, problem))
 	}
 
+	// Trim the start of the streamed text, so that it matches the returned text.
 	if onText := o.OnText; onText != nil {
 		isFirst := true
 		o.OnText = func(i int, text string) {
@@ -215,13 +219,14 @@ func (g Generator) answerOne(ctx context.Context, r infer.Request, config infer.
 	return answers[0], nil
 }
 
-// gap is a placeholder that shows where a template inserts the user's text.
-const gap = "\x00"
+// wildcard stands for the user's text in a rendered template, which turns the template into a pattern.
+const wildcard = "\x00"
 
-// fillsColumnTemplate reports whether a text could be the output of the model's column template.
+// fillsColumnTemplate reports whether a text looks like the training data's template with its columns filled in. For
+// example, "Review: good" fills the template "Review: {text}".
 func (g Generator) fillsColumnTemplate(text string) bool {
-	format := g.model.Input.ColumnTemplate().Fill(func(string) string { return gap })
-	return fills(format, text)
+	pattern := g.model.Input.ColumnTemplate().Fill(func(string) string { return wildcard })
+	return matchesPattern(pattern, text)
 }
 
 // isPrompt reports whether a text is already in the model's prompt format.
@@ -232,17 +237,20 @@ func (g Generator) isPrompt(text string) bool {
 		return slices.ContainsFunc(tok.Encode(text, nil), tok.IsSpecial)
 	}
 
-	alone, _ := schema.Input{Text: gap}.Prompt(m.Input)
-	withInput, _ := schema.Input{Text: gap, Record: records.Record{Fields: map[string]any{"input": gap}}}.Prompt(m.Input)
+	// An Alpaca prompt has two forms: with and without the field "input".
+	in := schema.Input{Text: wildcard}
+	withoutInput, _ := in.Prompt(m.Input)
+	in.Record.Fields = map[string]any{"input": wildcard}
+	withInput, _ := in.Prompt(m.Input)
 
 	text = strings.TrimPrefix(text, m.Input.SourcePrefix)
-	return fills(alone, text) || fills(withInput, text) || g.fillsColumnTemplate(text)
+	return matchesPattern(withoutInput, text) || matchesPattern(withInput, text) || g.fillsColumnTemplate(text)
 }
 
-// fills reports whether a text matches a format, in which each gap matches anything. A format that has only gaps
-// and spaces matches no text.
-func fills(format, text string) bool {
-	parts := strings.Split(format, gap)
+// matchesPattern reports whether a text matches a pattern, in which each wildcard matches any substring. It returns
+// false for a pattern that consists only of wildcards and spaces, because a match would prove nothing.
+func matchesPattern(pattern, text string) bool {
+	parts := strings.Split(pattern, wildcard)
 	if strings.TrimSpace(strings.Join(parts, "")) == "" {
 		return false
 	}

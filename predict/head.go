@@ -22,7 +22,7 @@ import (
 )
 
 // head computes the raw outputs for each input: logits, a number or an embedding. For token classification, the
-// logits of all words are concatenated. cut says which inputs were truncated.
+// logits of all words are concatenated. The result cut[i] is true if input i was truncated.
 type head interface {
 	outputs(ctx context.Context, env run.Env, inputs []schema.Input, format job.InputFormat) (all [][]float64, cut []bool, err error)
 }
@@ -45,7 +45,7 @@ func finiteOutputs(ctx context.Context, m *Model, inputs []schema.Input) ([][]fl
 
 func notFinite(x float64) bool { return math.IsNaN(x) || math.IsInf(x, 0) }
 
-// headFor returns the head that a task needs.
+// headFor wraps h in a taggingHead for token classification, and returns h itself for all other tasks.
 func headFor(task tasks.Task, h *tokenHead) head {
 	if task.HasHead() && !task.PerText() {
 		return taggingHead{tokenHead: h}
@@ -53,18 +53,18 @@ func headFor(task tasks.Task, h *tokenHead) head {
 	return h
 }
 
-// tokenHead is a head on a model that reads tokens.
+// tokenHead implements head for a neural network: it tokenizes the inputs, and runs them in batches.
 type tokenHead struct {
 	task      tasks.Task // set only for an embedder
 	tok       *tokenizer.Tokenizer
 	context   int // the model's context length
-	maxTokens int // the length above which a text is refused, or 0
+	maxTokens int // the token count above which a text is refused; 0 means no limit
 
-	// compute runs a batch, and returns the same number of values for each row.
+	// compute runs a batch, and returns a flat [rows, values] matrix. It calls yield to let other requests use the device.
 	compute func(in shard.Batch, yield func() error) ([]float32, error)
-	// finish turns the computed values of a text or a word into outputs.
+	// finish post-processes the values of one text or word, for example by normalizing an embedding.
 	finish func(row []float32) []float64
-	// cache replaces compute, unless it is nil.
+	// cache, if it is not nil, supplies the values instead of compute.
 	cache *feature.Cache
 }
 
@@ -89,7 +89,8 @@ func (h *tokenHead) outputs(ctx context.Context, env run.Env, inputs []schema.In
 	return all, cut, nil
 }
 
-// eachRow computes the rows in batches. It calls use with each row's index, its values, and its length in the batch.
+// eachRow runs the network on the rows, in batches. It calls use with each row's index, its computed values, and its
+// length in tokens, including any padding.
 func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Example, use func(i int, values []float32, length int)) error {
 	if h.cache != nil {
 		encoded, err := h.cache.Encode(ctx, rows)
@@ -111,8 +112,9 @@ func (h *tokenHead) eachRow(ctx context.Context, env run.Env, rows []shard.Examp
 			return err
 		}
 
+		width := len(flat) / in.Rows
 		for r, i := range batch {
-			use(i, flat[r*len(flat)/in.Rows:][:len(flat)/in.Rows], in.Len)
+			use(i, flat[r*width:][:width], in.Len)
 		}
 		done += len(batch)
 	}
@@ -150,9 +152,9 @@ func (h taggingHead) outputs(ctx context.Context, env run.Env, inputs []schema.I
 	}
 
 	all := make([][]float64, len(inputs))
-	for i, own := range byInput {
-		all[i] = slices.Concat(byRow[:len(own)]...)
-		byRow = byRow[len(own):]
+	for i, inputRows := range byInput {
+		all[i] = slices.Concat(byRow[:len(inputRows)]...)
+		byRow = byRow[len(inputRows):]
 	}
 	return all, make([]bool, len(inputs)), nil
 }

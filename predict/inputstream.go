@@ -18,7 +18,7 @@ import (
 type InputStream struct {
 	inputs  iter.Seq2[schema.Input, error] // ends after its first error
 	count   int                            // the number of inputs, or 0 if it is unknown
-	columns []string                       // the fields of all records, or nil if every record has the same
+	columns []string                       // the union of the records' field names; nil if all records have the same fields
 }
 
 // StreamTexts returns a stream of texts.
@@ -61,11 +61,11 @@ func StreamLines(name string, r io.Reader) InputStream {
 }
 
 // StreamFile returns a stream of the inputs that ReadInputs would return. It reads the file once to count the
-// records and to find their fields. The stream reads it again, as long as ctx lasts, so the file must not be a
-// pipe.
+// records and to find their fields. The stream then reads the file a second time, so the file must not be a pipe,
+// and ctx must stay valid until the stream ends.
 //
-// A record that cannot be read is an error if it is in the first chunk. A later one is a warning, and the stream
-// fails there.
+// StreamFile fails if a record in the first chunk cannot be read. For an unreadable record in a later chunk, it emits
+// a warning, and returns a stream that fails when it reaches that record.
 func (r Reader) StreamFile(ctx context.Context, d job.Dataset) (InputStream, error) {
 	d = r.WithFileKeys(ctx, d)
 

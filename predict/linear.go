@@ -16,11 +16,11 @@ import (
 // FeatureFunc returns a row of features for each input, or for each word in token classification.
 type FeatureFunc func(inputs []schema.Input) (linear.Rows, error)
 
-// NewLinear returns a model that applies a linear classifier to features. It has the task and the labels of like,
-// and is closed with like.
-func NewLinear(like *Model, name string, features FeatureFunc, classifier *feature.Classifier) *Model {
+// NewLinear returns a model that applies a linear classifier to features. It takes its task and labels from parent.
+// Closing parent also closes the new model.
+func NewLinear(parent *Model, name string, features FeatureFunc, classifier *feature.Classifier) *Model {
 	head := linearHead{features: features, classifier: classifier}
-	return &Model{Name: name, Task: like.Task, Labels: like.Labels, loader: like.loader, head: head}
+	return &Model{Name: name, Task: parent.Task, Labels: parent.Labels, loader: parent.loader, head: head}
 }
 
 // linearHead is a linear model on any features.
@@ -49,8 +49,8 @@ func (h linearHead) outputs(_ context.Context, _ run.Env, inputs []schema.Input,
 	return all, make([]bool, len(inputs)), nil
 }
 
-// OpenFrozen returns the embeddings of settings.BaseModel as features for m's task. The features are available
-// until ctx ends or the caller closes the returned encoder.
+// OpenFrozen opens settings.BaseModel as a frozen encoder, and returns a function that computes its embeddings as
+// features for m's task. The function works until ctx ends or the caller closes the returned io.Closer.
 func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format job.InputFormat) (FeatureFunc, io.Closer, error) {
 	base, err := m.loader.openBase(ctx, settings.BaseModel, m.BaseBits)
 	if err != nil {
@@ -87,7 +87,7 @@ func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format j
 }
 
 // WithFeatureCache returns a copy of m that caches the embeddings of its texts in dir, if m is a classifier of the
-// method feature. Otherwise it returns m.
+// method "feature". Otherwise it returns m.
 func WithFeatureCache(m *Model, dir string) *Model {
 	if m.cached == nil {
 		return m

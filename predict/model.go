@@ -21,7 +21,7 @@ type Model struct {
 	Dir      string          // the directory with the model's files
 	IsFull   bool            // false for an adapter or a linear classifier
 	BaseName string          // the model that this one was trained from, if it is known
-	BaseBits int             // the bits to which the base model is quantized, or 0
+	BaseBits int             // bits per weight of a quantized base model; 0 if it is not quantized
 	InitFrom string          // the recipe's init_from, if the model was opened as a run
 	Task     tasks.Task      // the recipe's task_type
 	Labels   []string        // the names of a classifier's classes
@@ -30,10 +30,10 @@ type Model struct {
 	Run      *run.Run // the run whose directory contains the model, or nil
 	Training Training // zero if the run is unknown
 
-	StoredThreshold float64 // the threshold in the model's files, or 0
-	CustomThreshold float64 // the threshold that WithThreshold has set, or 0
+	StoredThreshold float64 // the decision threshold in the model's files; 0 if there is none
+	CustomThreshold float64 // the override from WithThreshold; 0 if there is none
 
-	// AtStepZero is set if the model has the weights from which its run started, which are DPO's reference model.
+	// AtStepZero is set if the model has its run's initial weights. For DPO, such a model is its own reference model.
 	AtStepZero bool
 
 	// Network is the neural network. It is nil for a linear classifier.
@@ -41,12 +41,12 @@ type Model struct {
 
 	loader   *loader
 	head     head                  // computes logits, numbers or embeddings
-	cached   func(dir string) head // returns a head that caches embeddings; only for the method feature
-	embedder *tokenHead            // set for an embedding model, and otherwise by the first Embed
+	cached   func(dir string) head // returns a head that caches embeddings in dir; nil unless the method is "feature"
+	embedder *tokenHead            // computes embeddings; created on first use, except for an embedding model
 	modules  sentence.Modules      // the embedder's sentence-transformers modules
-	weights  *infer.Base           // nil unless this is a full model
-	base     *infer.Base           // nil unless this is an adapter or a classifier on a base model
-	noHead   error                 // the reason if the model can only embed
+	weights  *infer.Base           // a full model's own weights; nil for other models
+	base     *infer.Base           // the base model of an adapter or a linear classifier; nil for other models
+	noHead   error                 // why the model can only embed; nil if it can also predict
 
 	// onEvent, if it is set, receives the events of a prediction instead of the loader's Env.
 	onEvent func(run.Event)
@@ -77,7 +77,8 @@ func (m *Model) use(network *infer.Model) {
 				return err
 			}
 
-			// Another request may have loaded its adapter in the meantime, so this model's is loaded again.
+			// While this request yielded the device, a different request may have swapped in its own adapter.
+			// Session swaps this model's adapter back in.
 			_, err := network.Session()
 			return err
 		})
@@ -100,7 +101,8 @@ func (m *Model) use(network *infer.Model) {
 	m.head = headFor(m.Task, h)
 }
 
-// IsAdapter reports whether the model is an adapter. The garbage collector frees an adapter's own weights.
+// IsAdapter reports whether the model is an adapter. An adapter can be dropped without closing it: the garbage
+// collector frees its weights, and its base model stays loaded.
 func (m *Model) IsAdapter() bool { return m.Network != nil && !m.IsFull }
 
 // Close frees the model, and all models that were opened with it.

@@ -1,10 +1,11 @@
 // Package predict opens trained and published models, and applies them to new texts. Package eval scores the
 // predictions.
 //
-// [Open] takes a run, an adapter, a full model, a classifier of the method feature or a bag of words, on disk or
-// on the Hugging Face Hub. The model's own files give its task, the names of its classes, and how a record
+// [Open] takes a run, an adapter, a full model, a classifier of the method "feature" or a bag-of-words classifier, on
+// disk or on the Hugging Face Hub. The model's own files give its task, the names of its classes, and how a record
 // becomes its input. Every [Model] predicts. Its [Generator] completes prompts and chats, its [Embedder] embeds
-// texts, and its [Reader] reads inputs from files. A [Prober] records outputs that a copy can be verified against.
+// texts, and its [Reader] reads inputs from files. A [Prober] records the model's outputs for test inputs, so that a
+// copy of the model can be verified later.
 //
 // Texts are truncated to the length that the user set for training, or else to the model's own limit, and their
 // predictions are marked. A model or a file that cannot be used causes a *job.InputError.
@@ -39,7 +40,7 @@ type NamedModel struct {
 	Path string // anything that Open takes
 }
 
-// Open opens a model by its directory, file or name on the hub.
+// Open opens a model by its directory, its file, or its name on the Hugging Face Hub.
 func Open(ctx context.Context, env run.Env, name string) (*Model, error) {
 	all, err := OpenAll(ctx, env, OpenOptions{}, []NamedModel{{Path: name}})
 	if err != nil {
@@ -108,7 +109,7 @@ type loader struct {
 	closed  bool
 
 	takesHeadless   bool // whether a model without a head is opened, for embedding only
-	maxPromptTokens int  // the length above which a text is refused, or 0
+	maxPromptTokens int  // the token count above which a text is refused; 0 means no limit
 }
 
 func newLoader(env run.Env) *loader {
@@ -118,7 +119,7 @@ func newLoader(env run.Env) *loader {
 // baseKey identifies a loaded model.
 type baseKey struct {
 	dir  string
-	bits int // the bits of quantization, or 0
+	bits int // bits per quantized weight; 0 without quantization
 }
 
 // open finds out what kind of model a path names, and opens the model.
@@ -128,7 +129,8 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 		return nil, err
 	}
 
-	// A run's path to its base model is preferred, because it stays valid if both directories move.
+	// Prefer the base model path in the run's recipe to the path in the adapter's files. The recipe's path stays
+	// valid if the run and the base model are moved together.
 	if r, err := run.Open(a.Path); err == nil {
 		if recipe, err := r.Settings(); err == nil {
 			spec := recipe.Spec()
@@ -137,7 +139,7 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 		}
 	}
 	if r := run.Around(m.Dir); r != nil {
-		followRun(m, r)
+		attachRun(m, r)
 	}
 
 	switch inspect.KindOf(m.Dir) {
@@ -154,8 +156,8 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 		a.Path, run.RecordFile, hub.AdviceForPath(m.Dir)))
 }
 
-// followRun records the run that trained m, so that new records are read like the run's own.
-func followRun(m *Model, r *run.Run) {
+// attachRun copies into m the settings of the run that trained it, so that new data is read like the training data.
+func attachRun(m *Model, r *run.Run) {
 	m.Run = r
 
 	recipe, _ := r.Settings() // An unreadable recipe counts as empty.
@@ -238,28 +240,29 @@ func (l *loader) close() (err error) {
 }
 
 func (l *loader) openFull(ctx context.Context, m *Model) error {
-	b, err := l.openBase(ctx, m.Dir, l.quantized(m, l.options.BaseBits))
+	b, err := l.openBase(ctx, m.Dir, l.chooseBits(m, l.options.BaseBits))
 	if err != nil {
 		return err
 	}
 	m.weights = b
 
-	alone, err := b.Alone(l.options.Task, nil)
-	if err != nil && !l.takesHeadless {
-		// A published embedding model has a pooling module instead of a head.
-		if modules, _ := sentence.Read(m.Dir); modules.Pooling != "" {
-			alone, err = b.Alone(tasks.Embedding, nil)
+	network, err := b.Alone(l.options.Task, nil)
+	if err != nil {
+		if l.takesHeadless {
+			m.noHead = job.BadInput(noHeadError(m, err))
+			return nil
+		}
+
+		// A published embedding model has a pooling module instead of a head, so try to open it for embedding.
+		if modules, _ := sentence.Read(m.Dir); modules.Pooling == "" {
+			return job.BadInput(err)
+		}
+		if network, err = b.Alone(tasks.Embedding, nil); err != nil {
+			return job.BadInput(err)
 		}
 	}
-	if err != nil && l.takesHeadless {
-		m.noHead = job.BadInput(noHeadError(m, err))
-		return nil
-	}
-	if err != nil {
-		return job.BadInput(err)
-	}
 
-	m.use(alone)
+	m.use(network)
 	if m.StoredThreshold, err = export.ReadThreshold(m.Dir); err != nil {
 		return job.BadInput(err)
 	}
@@ -278,8 +281,8 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	return nil
 }
 
-// noHeadError says why a model can only embed texts. Published encoders usually lack a head, so the cause, which
-// names tensors, is given only for other models.
+// noHeadError explains why a model can only embed texts. cause is the error from loading its head, and names tensors.
+// The message omits cause for a pretrained encoder, where a missing head is normal.
 func noHeadError(m *Model, cause error) error {
 	kind, err := model.KindOf(m.Dir)
 
@@ -290,9 +293,9 @@ func noHeadError(m *Model, cause error) error {
 	return fmt.Errorf("%s gives only embeddings until it is tuned: %w", m.Name, cause)
 }
 
-// quantized returns the bits to which m's base model is quantized now, given the bits of m's training. It tells
-// the user if the training was quantized.
-func (l *loader) quantized(m *Model, bits int) int {
+// chooseBits returns the bits per weight with which to load m's base model: the given bits, or 0 (no quantization)
+// with OpenOptions.Unquantized. If bits is not 0, it also emits a note that tells the user which weights are used.
+func (l *loader) chooseBits(m *Model, bits int) int {
 	if bits > 0 {
 		l.note(m, job.BaseNote(bits, l.options.Unquantized))
 	}
@@ -302,7 +305,7 @@ func (l *loader) quantized(m *Model, bits int) int {
 	return bits
 }
 
-// note emits a note once, with the model's name if the user has named several.
+// note emits a note about m, unless it was emitted before. If several models are open, it prefixes m's name.
 func (l *loader) note(m *Model, text string) {
 	if l.several {
 		text = m.Name + ": " + text
@@ -319,16 +322,16 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 
-	b, err := l.baseOf(ctx, m, info.Base, info.BaseBits)
+	b, err := l.attachBase(ctx, m, info.Base, info.BaseBits)
 	if err != nil {
 		return err
 	}
-	with, err := b.WithAdapter(m.Name, m.Dir)
+	network, err := b.WithAdapter(m.Name, m.Dir)
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 
-	m.use(with)
+	m.use(network)
 	m.StoredThreshold = info.Threshold
 	return nil
 }
@@ -336,16 +339,16 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 // ErrNoBase means that the base model which an adapter names cannot be opened.
 var ErrNoBase = errors.New("its base model cannot be opened")
 
-// baseOf opens the base model of an adapter or a classifier. named and bits are the base model and the
-// quantization that m's files record. A base model that the user or the run names takes precedence.
-func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (*infer.Base, error) {
-	m.BaseBits = l.quantized(m, bits)
-	given := l.base != ""
-	l.base = cmp.Or(l.base, m.BaseName, named)
+// attachBase opens the base model of an adapter or a classifier, and records it in m. storedName and storedBits come
+// from m's files. A base model that the user or the run's recipe names takes precedence over storedName.
+func (l *loader) attachBase(ctx context.Context, m *Model, storedName string, storedBits int) (*infer.Base, error) {
+	m.BaseBits = l.chooseBits(m, storedBits)
+	isOverridden := l.base != ""
+	l.base = cmp.Or(l.base, m.BaseName, storedName)
 	m.BaseName = l.base
 
 	b, err := l.openBase(ctx, l.base, m.BaseBits)
-	if _, isInput := errors.AsType[*job.InputError](err); isInput && !given {
+	if _, isInput := errors.AsType[*job.InputError](err); isInput && !isOverridden {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
 	}
 
@@ -353,17 +356,17 @@ func (l *loader) baseOf(ctx context.Context, m *Model, named string, bits int) (
 	return b, err
 }
 
-// openClassifier opens a linear classifier of the method feature, with its base model as the encoder.
+// openClassifier opens a linear classifier of the method "feature", with its base model as the encoder.
 func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 	c, err := feature.Load(m.Dir)
-	if err == nil && !c.Task.HasHead() {
-		err = fmt.Errorf("task_type is %q; expected a classification or regression task", c.Task)
-	}
 	if err != nil {
 		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
 	}
+	if !c.Task.HasHead() {
+		return job.BadInput(fmt.Errorf("classifier %s: task_type is %q; expected a classification or regression task", m.Name, c.Task))
+	}
 
-	b, err := l.baseOf(ctx, m, c.Base, c.BaseBits)
+	b, err := l.attachBase(ctx, m, c.Base, c.BaseBits)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ type Prediction struct {
 
 	Words     []string  // the words of the input, for token_cls
 	Entities  []Entity  // the spans of words that Labels mark, for token_cls
-	Value     float64   // the number of a regression, a relevance, a reward or a similarity
+	Value     float64   // a regression's output, or a relevance, reward or similarity score
 	Vector    []float64 // an embedding, normalized to a unit vector
 	Answer    string    // a language model's answer
 	Reasoning string    // the reasoning that preceded the answer
@@ -54,7 +54,7 @@ func (m *Model) Describe(p Prediction) string {
 type Options struct {
 	// Chat treats each text as a user's message, whatever the model was trained on.
 	Chat bool
-	// NoChat continues each text, even if the model was trained on conversations or instructions.
+	// NoChat treats each text as a raw prompt, even if the model was trained on conversations or instructions.
 	NoChat bool
 	// System is the system message for inputs that have none. The default is the system message of the training.
 	System string
@@ -67,8 +67,8 @@ func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, err
 	return m.PredictInputs(ctx, schema.Texts(texts...), Options{})
 }
 
-// PredictInputs returns a prediction for each input. An input that the model cannot take is marked as left out.
-// If that applies to all inputs, the error is a *NoUsableInputError.
+// PredictInputs returns a prediction for each input. An unusable input, such as an empty text, gets a prediction
+// with LeftOut set. If all inputs are unusable, the error is a *NoUsableInputError.
 func (m *Model) PredictInputs(ctx context.Context, inputs []schema.Input, o Options) ([]Prediction, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err

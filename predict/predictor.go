@@ -36,7 +36,7 @@ var predictors = map[tasks.Task]predictor{
 	tasks.Similarity: cosinePredictor{},
 }
 
-// predictorOf returns the predictor of a task. A model with an unknown task is refused when it is opened.
+// predictorOf returns the predictor of a task. It panics for an unknown task, which Open has already refused.
 func predictorOf(task tasks.Task) predictor {
 	p, ok := predictors[task]
 	if !ok {
@@ -51,18 +51,19 @@ func Formatted(ctx context.Context, m *Model, inputs []schema.Input) ([]Predicti
 	return predictorOf(m.Task).predict(ctx, m, inputs, Options{})
 }
 
-// decoder is the predictor of a task with a classification or regression head. It embeds withHead.
+// decoder turns the outputs of a classification or regression head into a prediction. The predictors of these tasks
+// implement it, and get their predict method by embedding withHead.
 type decoder interface {
 	decode(in schema.Input, outputs []float64, labels []string) Prediction
 }
 
-// Decode turns the outputs of a classification or regression head into a prediction. If the model has a
-// threshold, [Decide] completes the prediction.
+// Decode turns the outputs of a classification or regression head into a prediction. It applies no decision
+// threshold: call [Decide] afterwards if the model has one.
 func Decode(task tasks.Task, in schema.Input, outputs []float64, labels []string) Prediction {
 	return predictorOf(task).(decoder).decode(in, outputs, labels)
 }
 
-// withHead implements predict for every decoder.
+// withHead is embedded in the predictors that implement decoder. It runs the model's head, and decodes the outputs.
 type withHead struct{}
 
 func (withHead) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) ([]Prediction, error) {

@@ -16,14 +16,14 @@ import (
 	"carillon/shard"
 )
 
-// Probe is an input in a model's format, with the model's outputs.
+// Probe is a test input in a model's format, with the model's outputs for it. Probes are stored in verify.json.
 type Probe struct {
 	Text     string   `json:"text,omitempty"`
 	Text2    string   `json:"text2,omitempty"`
 	Words    []string `json:"words,omitempty"`
 	Messages []Turn   `json:"messages,omitempty"` // a conversation, which replaces Text
 
-	Kwargs job.Kwargs `json:"chat_template_kwargs,omitempty"` // what another program needs to render Messages
+	Kwargs job.Kwargs `json:"chat_template_kwargs,omitempty"` // the chat template's variables for rendering Messages
 
 	// Outputs are the logits of a classifier, a number, an embedding, or a language model's mean loss on the
 	// tokens of the input.
@@ -36,7 +36,7 @@ type Turn struct {
 	Content string `json:"content"`
 }
 
-// defaultTexts are the default probes. They come from no dataset, so a model can be published with them.
+// defaultTexts are the inputs of the default probes. They come from no dataset, so publishing them leaks no data.
 var defaultTexts = []string{
 	"Who are you?",
 	"What is a bell for?",
@@ -76,7 +76,8 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, 
 	return probes, nil
 }
 
-// defaultProbes puts one of defaultTexts into each column that a model reads.
+// defaultProbes returns a probe for each of defaultTexts. If the model reads several columns, the following texts
+// fill the other columns.
 func defaultProbes(format job.InputFormat) (probes []Probe) {
 	for i, text := range defaultTexts {
 		in := schema.Input{Text: text}
@@ -125,7 +126,8 @@ type Prober struct {
 	Probes []Probe
 }
 
-// Outputs returns the probes with the model's outputs. They all have one shape, so at most one program is compiled.
+// Outputs returns a copy of the probes with the model's outputs. The probes are padded to one shape, so at most one
+// program is compiled.
 func (p Prober) Outputs(ctx context.Context) ([]Probe, error) {
 	if err := p.Model.CheckOpen(); err != nil {
 		return nil, err
@@ -159,12 +161,14 @@ func (p Prober) logits(ctx context.Context) ([][]float64, error) {
 	return outputs, err
 }
 
-// losses returns a language model's mean loss on the tokens of each probe. An encoder-decoder model has its input
-// as the target. The rows are padded as in an evaluation, so that the same compiled programs serve.
+// losses returns a language model's mean loss on the tokens of each probe. For an encoder-decoder model, the probe is
+// both input and target. The rows are padded to a power of two, as in an evaluation, to reuse its compiled programs.
 func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
+	const minLength = 16
+
 	m := p.Model
 	rows := make([]shard.Example, len(p.Probes))
-	length := 16
+	length := minLength
 	for i, r := range p.requests() {
 		tokens, err := r.Tokens()
 		if err != nil {
@@ -231,7 +235,7 @@ func (p Prober) Follow(ctx context.Context, texts []string, n int, margin float6
 	return p.Model.Network.Follow(ctx, p.requests(), texts, n, margin)
 }
 
-// Room returns how many tokens a language model can add to the longest probe.
+// Room returns how many tokens a language model can generate after the longest probe, before its context is full.
 func (p Prober) Room() (int, error) {
 	if err := p.Model.CheckGenerates(); err != nil {
 		return 0, err

@@ -12,7 +12,8 @@ import (
 	"carillon/run"
 )
 
-// Reader reads inputs from files in the same way as a model's training data was read. The model need not exist yet.
+// Reader reads inputs from files in the same way as a model's training data was read. It needs only the settings
+// below, so it can also be used before the model is trained.
 type Reader struct {
 	Env    run.Env
 	Task   tasks.Task
@@ -27,7 +28,8 @@ func (m *Model) Reader() Reader {
 }
 
 // ReadInputs reads the inputs in a file. It takes them from the columns that d names, or else from the columns of
-// the training data, or else from a column with a common name such as text. The template of the training applies.
+// the training data, or else from a column with a common name such as "text". If the training data had a template,
+// the columns are formatted with it.
 func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, error) {
 	d = r.WithFileKeys(ctx, d)
 	rows, err := schema.ReadRecords(ctx, r.Env.Hub(), d)
@@ -43,7 +45,7 @@ func (r Reader) ReadInputs(ctx context.Context, d job.Dataset) ([]schema.Input, 
 }
 
 // fileParser returns the parser for a file with count records, and tells the user how the file is read. rows is a
-// sample of the records that has all their fields.
+// sample of the records, in which every field of the file occurs.
 func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*schema.InputParser, error) {
 	for _, note := range records.Notes(rows) {
 		r.Env.Note(note)
@@ -54,10 +56,10 @@ func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*sc
 
 	parser, err := r.parser(rows, d)
 
-	// If the file lacks the only column of the training data, a column with a common name may replace it.
+	// If the model was trained on a single column, and the file lacks it, look for a common name such as "text".
 	mayGuess := d.InputColumns() == nil && len(r.Input.Columns()) == 1
 	if errors.Is(err, schema.ErrNoText) && mayGuess {
-		d, _ = r.inputsOf(d) // The same call has succeeded in parser.
+		d, _ = r.inputsOf(d) // This cannot fail, because r.parser has just made the same call.
 		d.Input = nil
 		d.Template = ""
 		if usual, errUsual := schema.NewInputParser(rows, d); errUsual == nil {
@@ -77,7 +79,7 @@ func (r Reader) Inputs(rows []records.Record, d job.Dataset) ([]schema.Input, er
 	return parser.Inputs(rows), nil
 }
 
-// parser returns the parser for d's input, or else for the columns of the training data.
+// parser returns a parser for the input columns that d names. The default is the columns of the training data.
 func (r Reader) parser(rows []records.Record, d job.Dataset) (*schema.InputParser, error) {
 	d.Input = d.InputColumns()
 	asTrained, err := r.inputsOf(d)
@@ -89,7 +91,8 @@ func (r Reader) parser(rows []records.Record, d job.Dataset) (*schema.InputParse
 	return parser, job.BadInput(err)
 }
 
-// inputsOf returns d with the input columns and the template of the training data, unless d has its own.
+// inputsOf fills in d's input columns and template from the training data. If d names different columns, they replace
+// the training columns in the template. If d has its own template, its columns and template are kept.
 func (r Reader) inputsOf(d job.Dataset) (job.Dataset, error) {
 	if r.Task == tasks.TokenCls {
 		d.Type = schema.TypeTokenCls

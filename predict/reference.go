@@ -21,8 +21,8 @@ import (
 // referenceVersion is the version of the format of a Reference.
 const referenceVersion = 1
 
-// Reference is what a model is verified against. It is stored in the model's directory
-// (run/FORMAT.md#verifyjson-version-1).
+// Reference is the content of verify.json in a model's directory: the file hashes and the expected outputs against
+// which a copy of the model is verified (run/FORMAT.md#verifyjson-version-1).
 type Reference struct {
 	Version int               `json:"version"`
 	Files   map[string]string `json:"files"`                 // the SHA-256 of each file, by its path with slashes
@@ -37,7 +37,7 @@ type Reference struct {
 // ErrNoReference means that a model was stored without a Reference.
 var ErrNoReference = errors.New("has no " + hub.ReferenceFile)
 
-// ReadReference reads the reference of the model in dir.
+// ReadReference reads verify.json in a model's directory.
 func ReadReference(dir string) (Reference, error) {
 	path := filepath.Join(dir, hub.ReferenceFile)
 	text, err := bounded.ReadFile(path, bounded.Config)
@@ -60,7 +60,7 @@ func parseReference(text []byte) (r Reference, err error) {
 		return r, err
 	}
 
-	// A reference has either probes, or the reason why it has none.
+	// Exactly one of Probes and NoProbes must be set.
 	hasProbes := len(r.Probes) > 0
 	hasReason := r.NoProbes != ""
 
@@ -95,7 +95,8 @@ func (p Prober) WriteReference(ctx context.Context) (err error) {
 	return r.write(m.Dir)
 }
 
-// WriteHashes writes a reference without probes for a model that could not be run, and says why.
+// WriteHashes writes a verify.json with file hashes but no probes, for a model that could not be run. The error that
+// prevented the run is stored in NoProbes.
 func WriteHashes(dir string, why error) error { return Reference{NoProbes: why.Error()}.write(dir) }
 
 func (r Reference) write(dir string) (err error) {
@@ -115,7 +116,7 @@ func (r Reference) write(dir string) (err error) {
 	return durable.WriteFile(filepath.Join(dir, hub.ReferenceFile), append(text, '\n'), 0o644)
 }
 
-// HashFiles returns the SHA-256 of each file below dir, by its path. It skips the reference itself, and hidden
+// HashFiles returns the SHA-256 of each file below dir, by its path. It skips verify.json itself, and hidden
 // directories such as .git.
 func HashFiles(dir string) (map[string]string, error) {
 	sums := map[string]string{}

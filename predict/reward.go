@@ -10,7 +10,7 @@ import (
 	"carillon/shard"
 )
 
-// rewardPredictor gives each input's second text a reward, as an answer to the first text.
+// rewardPredictor runs a reward model. It scores each input's Text2 as the answer to the prompt in Text.
 type rewardPredictor struct{ relevancePredictor }
 
 func (rewardPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
@@ -37,8 +37,8 @@ func (rewardPredictor) predict(ctx context.Context, m *Model, inputs []schema.In
 	return all, nil
 }
 
-// Rewards returns a reward model's output for each answer of the examples, as [answers][1]. It skips an example
-// that the model cannot take, and gives the reason in leftOut, which has an element for each example.
+// Rewards returns a reward model's output for each answer of the examples, as [answers][1]. Unusable examples are
+// skipped, and have no entry in rewards. leftOut[i] is the reason why example i was skipped, or "" if it was scored.
 func Rewards(ctx context.Context, m *Model, examples []schema.Example) (rewards [][]float64, leftOut []string, err error) {
 	h := m.head.(*tokenHead)
 	groups, leftOut, err := TokenizeGroups(ctx, m, examples, cmp.Or(h.maxTokens, h.context))

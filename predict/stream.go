@@ -31,9 +31,9 @@ type Chunk struct {
 }
 
 // PredictStream predicts for any number of inputs, one chunk at a time. It passes each chunk to write, and
-// reports its progress. A language model that samples uses the next seed for each chunk.
+// reports its progress. The sampling seed is incremented after each chunk.
 //
-// If an input cannot be read, those before it are still written. If the model can take none of the inputs,
+// If an input cannot be read, the predictions for the earlier inputs are still written. If all inputs are unusable,
 // nothing is written.
 func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options, write func(Chunk) error) error {
 	if err := m.CheckOpen(); err != nil {
@@ -66,8 +66,9 @@ func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options
 	return nil
 }
 
-// chunksOf yields the inputs of a stream in chunks, and then its error, if it has one. The first chunk grows
-// until it has an input that the model can take.
+// chunksOf yields the inputs of a stream in chunks, and finally the stream's error, if any. The first chunk is held
+// back, and may grow beyond the usual size, until it contains a usable input. A stream without any usable input thus
+// yields only an error.
 func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input, error] {
 	return func(yield func([]schema.Input, error) bool) {
 		var chunk []schema.Input
@@ -91,16 +92,15 @@ func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input,
 			}
 		}
 
-		switch {
-		case len(chunk) == 0:
-		case anyUsable:
+		if len(chunk) > 0 && anyUsable {
 			if !yield(chunk, nil) {
 				return
 			}
-		case failure == nil:
-			failure = noUsableInput(m, chunk[0], o)
 		}
 
+		if len(chunk) > 0 && !anyUsable && failure == nil {
+			failure = noUsableInput(m, chunk[0], o)
+		}
 		if failure != nil {
 			yield(nil, failure)
 		}
@@ -108,12 +108,12 @@ func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input,
 }
 
 // forChunk returns a copy of the model that reports progress within a chunk as progress within the whole stream.
-// The chunk has size inputs, done inputs precede it, and the stream has total inputs.
-func forChunk(m *Model, done, size, total int) *Model {
+// offset is the index of the chunk's first input, chunkLen its number of inputs, and streamLen the stream's number.
+func forChunk(m *Model, offset, chunkLen, streamLen int) *Model {
 	inChunk := *m
 	inChunk.onEvent = func(event run.Event) {
 		if p, isProgress := event.(run.Progress); isProgress {
-			event = run.Progress{What: p.What, Done: done + size*p.Done/max(1, p.Total), Total: total}
+			event = run.Progress{What: p.What, Done: offset + chunkLen*p.Done/max(1, p.Total), Total: streamLen}
 		}
 		m.Env().Emit(event)
 	}

@@ -16,7 +16,7 @@ import (
 type Table struct {
 	records []records.Record
 	added   [][]Field // the fields that are added to each record
-	columns []string  // the fields of all records of the stream, if the table is a chunk
+	columns []string  // the field names of the whole stream, if the table is one of its chunks
 }
 
 // Field is a named value in a row of a Table.
@@ -25,7 +25,7 @@ type Field struct {
 	Value any
 }
 
-// Add appends a record, with the fields that are written after its own.
+// Add appends a record. The given fields are written after the record's original fields.
 func (t *Table) Add(record records.Record, fields []Field) {
 	t.records = append(t.records, record)
 	t.added = append(t.added, fields)
@@ -55,8 +55,8 @@ func Fields(task tasks.Task, p Prediction, labels []string) (all []Field) {
 	return all
 }
 
-// labelColumns holds the probabilities of labels. JSON has them as one object, and CSV has a column for each
-// label in inCSV.
+// labelColumns holds the probability of each label. JSON output contains all of them in one object. CSV output gets a
+// column "probability_LABEL" for each label in inCSV, and omits the other labels.
 type labelColumns struct {
 	inCSV []string
 	each  map[string]json.Number
@@ -73,6 +73,7 @@ func (t Table) flat() Table {
 			columns, ok := f.Value.(labelColumns)
 			if !ok {
 				flat.added[i] = append(flat.added[i], f)
+				continue
 			}
 			for _, label := range columns.inCSV {
 				flat.added[i] = append(flat.added[i], Field{Name: "probability_" + label, Value: columns.each[label]})
@@ -126,14 +127,14 @@ func (t Table) WriteCSV(w io.Writer) error {
 	return writeCSV(w, append([][]string{header}, lines...))
 }
 
-// cells returns the table as text, with a cell for each column in each line. The header begins with earlier,
-// which is the header of the previous chunks.
-func (t Table) cells(earlier []string) (header []string, lines [][]string) {
+// cells returns the table as a CSV header and lines of equal length. previousHeader is the header of the chunks that
+// were already written. Its columns keep their positions, and new columns follow them.
+func (t Table) cells(previousHeader []string) (header []string, lines [][]string) {
 	t = t.flat()
 	rows := t.rows()
 
 	places := map[string]int{}
-	for _, name := range slices.Concat(earlier, t.columns, t.header(rows)) {
+	for _, name := range slices.Concat(previousHeader, t.columns, t.header(rows)) {
 		if _, known := places[name]; !known {
 			places[name] = len(header)
 			header = append(header, name)
@@ -150,21 +151,25 @@ func (t Table) cells(earlier []string) (header []string, lines [][]string) {
 	return header, lines
 }
 
-// header returns the names of the records' own fields, then those that predictions add.
+// header returns the names of the records' original fields, followed by the names of the added fields.
 func (t Table) header(rows [][]Field) []string {
-	var own, added []string
+	var original, added []string
 	for i, row := range rows {
-		for k, f := range row {
-			list := &own
-			if k >= len(row)-len(t.added[i]) {
-				list = &added
-			}
-			if !slices.Contains(*list, f.Name) {
-				*list = append(*list, f.Name)
-			}
+		firstAdded := len(row) - len(t.added[i])
+		original = appendNewNames(original, row[:firstAdded])
+		added = appendNewNames(added, row[firstAdded:])
+	}
+	return append(original, added...)
+}
+
+// appendNewNames appends each field's name, unless names already contains it.
+func appendNewNames(names []string, fields []Field) []string {
+	for _, f := range fields {
+		if !slices.Contains(names, f.Name) {
+			names = append(names, f.Name)
 		}
 	}
-	return append(own, added...)
+	return names
 }
 
 // cellOf returns a value as text: JSON for anything but a string or a number.
@@ -188,20 +193,26 @@ func writeObject(w io.Writer, fields []Field) error {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 
+	encode := func(value any) error {
+		if err := e.Encode(value); err != nil {
+			return err
+		}
+		b.Truncate(b.Len() - 1) // Remove the line break that Encode has appended.
+		return nil
+	}
+
 	b.WriteByte('{')
 	for i, f := range fields {
 		if i > 0 {
 			b.WriteByte(',')
 		}
 
-		for k, part := range []any{f.Name, f.Value} {
-			if err := e.Encode(part); err != nil {
-				return err
-			}
-			b.Truncate(b.Len() - 1) // Encode has appended a line break.
-			if k == 0 {
-				b.WriteByte(':')
-			}
+		if err := encode(f.Name); err != nil {
+			return err
+		}
+		b.WriteByte(':')
+		if err := encode(f.Value); err != nil {
+			return err
 		}
 	}
 

@@ -16,8 +16,8 @@ import (
 // TableFile is a CSV or JSON Lines file that is written one Chunk at a time. The file is valid after each chunk,
 // and in the end it has the same bytes as a single Table of all records.
 //
-// Until Finish the file has the name PartialPath, so that it neither replaces an earlier result nor is mistaken
-// for a complete one.
+// The file is written under PartialPath, and Finish renames it. An unfinished file therefore neither replaces an
+// earlier result nor is mistaken for a complete one.
 type TableFile struct {
 	path    string
 	partial string
@@ -25,13 +25,13 @@ type TableFile struct {
 	header  []string // the columns so far, for a CSV file
 }
 
-// NewTableFile returns a file that has CSV if its name ends in .csv, and otherwise JSON Lines. The first Append
-// creates it.
+// NewTableFile returns a TableFile that writes CSV if path ends in .csv, and otherwise JSON Lines. The first Append
+// creates the file.
 func NewTableFile(path string) *TableFile {
 	extension := filepath.Ext(path)
 	stem := strings.TrimSuffix(path, extension) + ".partial"
 
-	// An existing partial file is kept. It has the predictions of an interrupted run, or may even be this run's input.
+	// Never overwrite a partial file. It holds the predictions of an interrupted run, and may even be this run's input.
 	partial := stem + extension
 	for n := 2; ; n++ {
 		if _, err := os.Lstat(partial); err != nil {
@@ -100,8 +100,9 @@ func (f *TableFile) write(text []byte) error {
 	return file.Close()
 }
 
-// widen rewrites a CSV file with more columns, which are empty. A column such as text_cut exists only if a record
-// needs it, and there are few such columns.
+// widen rewrites the CSV file under a longer header, and pads the existing records with empty cells. This is needed
+// when a later chunk is the first to use an optional column, such as text_cut. There are few optional columns, so
+// the file is rarely rewritten.
 func (f *TableFile) widen(header []string) error {
 	narrow, err := os.Open(f.PartialPath())
 	if err != nil {
@@ -151,6 +152,7 @@ func copyPadded(to io.Writer, from io.Reader, n int) error {
 			return err
 		}
 
+		// After an odd number of quotes, the line break is inside a quoted cell.
 		quotes += strings.Count(line, `"`)
 		endsRecord := quotes%2 == 0
 

@@ -20,7 +20,7 @@ func (m *Model) Threshold() float64 {
 	return cmp.Or(m.CustomThreshold, m.StoredThreshold, job.DefaultThreshold)
 }
 
-// WithThreshold returns a copy of the model with another threshold. The model's files do not change.
+// WithThreshold returns a copy of the model with a different decision threshold. The model's files do not change.
 func (m *Model) WithThreshold(threshold float64) (*Model, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (m *Model) StoreThreshold(threshold float64) error {
 	return nil
 }
 
-// decider is the predictor of a task whose models may have a threshold.
+// decider applies a decision threshold. The predictors of binary and multi-label classifiers implement it.
 type decider interface {
 	// decide sets the class or the labels of a decoded prediction. cutoff is the logit of the threshold.
 	decide(p *Prediction, labels []string, cutoff float64)

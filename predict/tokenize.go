@@ -21,8 +21,9 @@ func Tokenize(ctx context.Context, m *Model, examples []schema.Example) ([]data.
 	})
 }
 
-// TokenizeGroups returns the group of rows of each example that fits into limit tokens. leftOut has an element for
-// each example: the reason why it was skipped, or "".
+// TokenizeGroups tokenizes examples that consist of several rows, such as a chosen and a rejected answer. It returns
+// one group of rows for each usable example of at most limit tokens. leftOut[i] is the reason why example i was
+// skipped, or "" if it has a group.
 func TokenizeGroups(
 	ctx context.Context, m *Model, examples []schema.Example, limit int,
 ) (groups []shard.Example, leftOut []string, _ error) {
@@ -48,7 +49,7 @@ func TokenizeGroups(
 func Pad(m *Model, row shard.Example, length, target int) shard.Batch {
 	task := m.Task
 	if task.ComparesAnswers() {
-		// The row is a single answer, not a group.
+		// A preference task would expect a group of answers. This row is a single answer, so pad it as ordinary text.
 		task = tasks.CausalLM
 	}
 

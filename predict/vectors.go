@@ -16,7 +16,7 @@ import (
 // embeddingPredictor predicts an embedding for a text.
 type embeddingPredictor struct{}
 
-// predict embeds each text after the default prompt.
+// predict prefixes each text with the model's default prompt, and embeds it.
 func (embeddingPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, _ Options) (all []Prediction, _ error) {
 	prompts := m.Embedder().Prompts()
 	inputs = slices.Clone(inputs)
@@ -82,7 +82,7 @@ type TextSet struct {
 	numbers map[[2]string]int // the index in Texts, by prompt and text
 }
 
-// Add adds a text with its prompt, unless the set has that pair, and returns the text's index.
+// Add returns the index of a text with its prompt. It adds the pair if the set does not contain it yet.
 func (t *TextSet) Add(prompt, text string) int {
 	if t.numbers == nil {
 		t.numbers = map[[2]string]int{}
