@@ -23,7 +23,8 @@ type Training struct {
 // Advise says what to try if the model has collapsed, is no better than the trivial baseline, or misses a rare class.
 // Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
-	// Without a reward signal, neither more steps nor another learning rate help. run.NoSignal has the advice.
+	// Without a reward signal, neither more steps nor a different learning rate help. The warning run.NoSignal
+	// already says what to do.
 	if _, lacks := t.Curve.LacksSignal(); lacks {
 		return nil
 	}
@@ -62,8 +63,8 @@ func (t Training) Advise() *run.Advice {
 	return try("Try another learning rate", fmt.Sprintf("learning_rate=%.2g", t.otherRate()))
 }
 
-// adviseAfterCollapse returns nil unless the result is a collapsed model. Tasks that are judged by their loss get no
-// such advice, because max_loss_increase already exports their best checkpoint.
+// adviseAfterCollapse returns advice if the run has exported a model whose loss fell and then rose again, and otherwise
+// nil. A task that is judged by its loss needs no advice, because max_loss_increase exports its best checkpoint.
 func (t Training) adviseAfterCollapse() *run.Advice {
 	collapse, ok := t.Curve.Collapse()
 	if !ok || t.Spec.TaskType.IsJudgedByLoss() || t.Spec.LoadBestModelAtEnd {
@@ -80,7 +81,7 @@ func (t Training) adviseAfterCollapse() *run.Advice {
 		}
 	}
 
-	// The same job takes the same steps, so it is sure to pass the good checkpoint again.
+	// Training is deterministic, so a repeated run reaches the same good checkpoint, and can export it.
 	return &run.Advice{
 		Text: fmt.Sprintf("%s: its validation loss was %.4f after step %d, and is %.4f now. A lower learning_rate may prevent this. "+
 			"To repeat the run and export its best checkpoint", collapsed, collapse.Best, collapse.Step, collapse.Last),
@@ -91,8 +92,8 @@ func (t Training) adviseAfterCollapse() *run.Advice {
 // fewSteps is the number of steps below which the loss is not expected to fall.
 const fewSteps = 20
 
-// doubt returns a sentence if the model is not clearly better than its baseline, and otherwise "". A model without a
-// baseline is in doubt if its training loss has not fallen.
+// doubt returns a sentence that says why the model seems not to have learned, or "" if it has learned. The model must
+// be clearly better than its baseline. If there is no baseline, its training loss must have fallen.
 func (t Training) doubt() string {
 	if t.Scores != nil && t.Scores.Main().Baseline != "" {
 		headline := t.Scores.Main()
@@ -142,14 +143,15 @@ func (t Training) missedClass() (label string, missed bool) {
 	return "", false
 }
 
-// wasTooShort reports whether the run had too few steps to judge its learning rate. A rate near the default needs
-// recipe.MinSteps.
+// wasTooShort reports whether too few steps, and not the learning rate, are the likely reason why nothing was learned.
+// A learning rate near the default needs at least recipe.MinSteps steps.
 func (t Training) wasTooShort() bool {
 	if t.rateIsFarTooLow() || t.hasDiverged() {
 		return false
 	}
 
-	hasUsualRate := t.Spec.LearningRate < 2.5*t.defaultRate() // With little data, the default rate is doubled.
+	// The factor is above 2 because the planner doubles the default rate for small datasets.
+	hasUsualRate := t.Spec.LearningRate < 2.5*t.defaultRate()
 	return t.Steps < fewSteps || (hasUsualRate && t.Steps < recipe.MinSteps)
 }
 
@@ -159,8 +161,8 @@ func (t Training) defaultRate() float64 {
 
 func (t Training) rateIsFarTooLow() bool { return t.Spec.LearningRate < t.defaultRate()/2 }
 
-// otherRate returns the learning rate to try if nothing was learned. That is the default if the recipe's rate is far
-// below it and the model has not diverged, and otherwise a lower rate.
+// otherRate returns the learning rate to try if nothing was learned. A rate that is far too low is raised to the
+// default. Any other rate, or one with which the model has diverged, is lowered.
 func (t Training) otherRate() float64 {
 	if t.rateIsFarTooLow() && !t.hasDiverged() {
 		return t.defaultRate()

@@ -33,7 +33,7 @@ func comparisonLines(s metrics.Scores) []string {
 	return nil
 }
 
-// fittedLines returns the scores of the linear models.
+// fittedLines describes the scores of the linear baselines, which are fitted to TF-IDF features or frozen embeddings.
 func fittedLines(s metrics.Scores) []string {
 	var scores []string
 	examples := 0
@@ -60,7 +60,7 @@ func fittedLines(s metrics.Scores) []string {
 
 func canSaveTFIDF(task tasks.Task) bool { return task == tasks.SeqCls }
 
-// verdictLines returns the verdict, if there is one.
+// verdictLines returns the sentence that compares the model with its strongest baseline, or nil if there is none.
 func verdictLines(s metrics.Scores) []string {
 	if s.Verdict() == "" {
 		return nil

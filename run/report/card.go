@@ -12,6 +12,7 @@ import (
 
 	"carillon/internal/hub"
 	"carillon/internal/model/inspect"
+	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
 	"carillon/model/export"
@@ -39,21 +40,15 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 		base = "" // The base model is a local directory, which is of no use to readers.
 	}
 
-	input, _ := export.ReadInputFormat(dir) // inspect.Open has already read this file.
-	library := "transformers"
+	input, _ := export.ReadInputFormat(dir) // This cannot fail, because inspect.Open has already read the file.
+	library := libraryFor(r, task, input)
+
 	what := "A model"
-	if r.Kind == inspect.Adapter {
-		library = "peft"
+	switch r.Kind {
+	case inspect.Adapter:
 		what = "An adapter of method " + r.Method
-	}
-	switch {
-	case r.Kind == inspect.Classifier:
-		library = "carillon"
+	case inspect.Classifier:
 		what = "A classifier"
-	case r.Method == "adapter":
-		library = "adapters"
-	case task.Output() == tasks.Vector, input.Embeddings > 0:
-		library = "sentence-transformers"
 	}
 
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
@@ -115,6 +110,21 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	return b.String(), nil
 }
 
+// libraryFor returns the name of the library that loads a model, for the card's field library_name.
+func libraryFor(r inspect.Report, task tasks.Task, input job.InputFormat) string {
+	switch {
+	case r.Kind == inspect.Classifier:
+		return "carillon"
+	case r.Method == "adapter":
+		return "adapters"
+	case task.Output() == tasks.Vector, input.Embeddings > 0:
+		return "sentence-transformers"
+	case r.Kind == inspect.Adapter:
+		return "peft"
+	}
+	return "transformers"
+}
+
 // recipeAndScores returns the recipe of the run in dir, and its scores as text. Both are empty if dir is not a run.
 func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 	r, err := run.Open(dir)
@@ -126,8 +136,8 @@ func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 		saved = settings
 	}
 	if trained, err := recipe.DecodeSpec(r.Origin.Spec); err == nil && trained.HeadLearningRate > 0 {
-		// The saved recipe has an automatically chosen rate only as a comment. With cannot fail, because the run
-		// has trained with this rate.
+		// The saved recipe mentions an automatic head_learning_rate only in a comment, so set it explicitly for the card.
+		// The call cannot fail, because the run has trained with this rate.
 		saved, _ = saved.With(fmt.Sprint("head_learning_rate=", trained.HeadLearningRate))
 	}
 
@@ -140,7 +150,7 @@ func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 	return saved, ""
 }
 
-// settingsOf returns a recipe's text without names of files and machines.
+// settingsOf returns a recipe as YAML for publication, without the keys that name files or count machines.
 func settingsOf(r recipe.Recipe) (string, error) {
 	if strings.HasSuffix(r.Spec().ChatTemplate, ".jinja") {
 		r = r.Without("chat_template")

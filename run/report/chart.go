@@ -29,7 +29,8 @@ var (
 	inks = []color.Color{blue, orange, green, purple, red, gray}
 )
 
-// font is the typeface that the layout is computed for. Few machines have it, but Arial and Helvetica are as wide.
+// font is the typeface that the layout is computed for. Few machines have it, so the SVG falls back to Arial and
+// Helvetica, whose characters have the same widths.
 const font = "Liberation Sans"
 
 // Chart is a plot of measurements.
@@ -90,7 +91,8 @@ func (c Chart) draw(width vg.Length) ([]byte, error) {
 			ink = inks[colored%len(inks)]
 			colored++
 		}
-		if err := s.draw(p, ink, c.Names == nil); err != nil {
+		isJoined := c.Names == nil
+		if err := s.draw(p, ink, isJoined); err != nil {
 			return nil, err
 		}
 	}
@@ -114,7 +116,8 @@ func (c Chart) layOut(p *plot.Plot) {
 		p.X.Tick.Marker = ticks
 	}
 
-	// Charts with their own ticks show rising curves. On the right, a dot of the legend would look like a curve's end.
+	// The charts that set Ticks show rising curves, which end at the top right. Put their legend on the left, so that
+	// its dots are not mistaken for data.
 	p.Legend.Left = c.Ticks != nil
 
 	height := p.Y.Max - p.Y.Min
@@ -207,7 +210,7 @@ func (c Chart) render(p *plot.Plot, width vg.Length) ([]byte, error) {
 	if len(c.machines.rows) == 0 {
 		p.Draw(area)
 	} else {
-		// A plot paints only its own background.
+		// The plot fills only its own area, so paint the background of the machine panel too.
 		canvas.SetColor(p.BackgroundColor)
 		canvas.Fill(area.Path())
 		c.machines.drawUnder(p, area)

@@ -50,7 +50,8 @@ func movingMean(points []Point, n int) []Point {
 	return means
 }
 
-// objectiveLines compares the first and the last tenth of the steps by each metric of the objective.
+// objectiveLines returns a line "NAME: from 0.5000 to 0.8000" for each metric in Metrics.Objective. The numbers are
+// the means over the first and the last tenth of the steps.
 func objectiveLines(steps run.Curve) (lines []string) {
 	if len(steps) == 0 {
 		return nil

@@ -24,12 +24,12 @@ type Section struct {
 	Text     []string // paragraphs
 	Warnings []string
 	Chart    *Chart // shown only on the HTML page
-	Picture  string // the name of a file for the Chart, beside the page
+	Picture  string // if set, Chart is also saved beside the page, as an SVG file with this name
 	Table    *Table
 	Notes    []string // footnotes
 }
 
-// Table is a table with headings. Its first Texts columns hold text, and the others hold numbers.
+// Table is a table with headings. Texts is the number of leading columns that hold text. The others hold numbers.
 type Table struct {
 	Head  []string
 	Rows  [][]string
@@ -84,7 +84,7 @@ func (d Document) String() string {
 	return strings.Join(sections, "\n")
 }
 
-// Write writes the document as a page that needs no other file, and its pictures beside it.
+// Write writes the document as a self-contained HTML page. It also saves each chart that has a Picture name.
 func (d Document) Write(path string) error {
 	var page bytes.Buffer
 	if err := pages.ExecuteTemplate(&page, "document.html", d); err != nil {

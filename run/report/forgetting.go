@@ -13,7 +13,7 @@ import (
 	"carillon/run"
 )
 
-// forgettingLines returns a line for each watched file.
+// forgettingLines returns a line of scores for each watched file, which is one that the recipe key "watch" names.
 func forgettingLines(r run.Record) (lines []string) {
 	for _, f := range r.Forgetting {
 		lines = append(lines, fmt.Sprintf("forgetting on %s: %s", watchedName(f), Forgotten(f)))
@@ -28,13 +28,13 @@ func watchedName(f run.Forgetting) string {
 	return filepath.Base(f.File)
 }
 
-// ownScores are the metrics besides the loss that are shown for a watched file, if its task has them.
-var ownScores = []string{metrics.Accuracy, metrics.MacroF1, metrics.EntityF1, metrics.MAE, metrics.ExactMatch, metrics.RougeL}
+// watchedMetrics are shown for a watched file besides the loss, as far as the task measures them.
+var watchedMetrics = []string{metrics.Accuracy, metrics.MacroF1, metrics.EntityF1, metrics.MAE, metrics.ExactMatch, metrics.RougeL}
 
 // Forgotten says in one line how a model has changed on a watched file.
 func Forgotten(f run.Forgetting) string {
 	var parts []string
-	for _, key := range ownScores {
+	for _, key := range watchedMetrics {
 		if _, ok := f.Values[key]; ok {
 			parts = append(parts, metrics.Named(key).Name+" "+beforeAndAfter(key, f))
 		}
@@ -59,7 +59,8 @@ func signedChange(c metrics.Estimate) string {
 	return fmt.Sprintf("%+.3f", c.Value)
 }
 
-// quantizationNote says whether a change includes the loss from quantizing the base model, and how large that is.
+// quantizationNote returns a suffix that says how much of the change in loss comes from quantizing the base model, as
+// far as that is known. It returns "" if the base model is not quantized.
 func quantizationNote(f run.Forgetting) string {
 	switch u := f.Unquantized; {
 	case f.BaseBits == 0:
@@ -82,7 +83,7 @@ func beforeAndAfter(key string, f run.Forgetting) string {
 	return m.Format(f.Values[key])
 }
 
-// omissionNote counts the records that were truncated or left out.
+// omissionNote returns a suffix such as "; 3 of 50 records truncated", or "" if all records were measured in full.
 func omissionNote(f run.Forgetting) (text string) {
 	for _, why := range slices.Sorted(maps.Keys(f.LeftOut)) {
 		text += fmt.Sprintf("; %d of %d records left out: %s", f.LeftOut[why], f.Records, why)
@@ -98,7 +99,7 @@ func omissionNote(f run.Forgetting) (text string) {
 func ForgettingWarning(objective job.Objective, tuning job.Tuning, watchLimit float64, f run.Forgetting) string {
 	limit := watchLimit
 	if objective.TaskType.HasHead() && !objective.TaskType.HasClasses() {
-		// This loss depends on the scale of the targets, so the limit is relative to the earlier loss.
+		// A regression's loss depends on the scale of its targets, so make the limit relative to the loss before training.
 		limit *= f.Before[metrics.Loss]
 	}
 	if f.LossChange == nil || f.LossChange.Value <= limit {
@@ -117,7 +118,7 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	}
 
 	if objective.TaskType.ComparesAnswers() {
-		// These tasks can replay only records of their own kind.
+		// A preference task cannot mix ordinary text into its data, so replay is not an option.
 		all = append(all, "lower the learning rate")
 	} else {
 		all = append(all, "replay such data during training")

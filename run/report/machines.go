@@ -32,6 +32,7 @@ const (
 	maxNodeRows   = 32 // Further nodes share one row.
 	maxNameLength = 16 // Names with more characters are shortened.
 	rowHeight     = vg.Length(16)
+	gap           = 10 // the space beside a label, in points
 )
 
 // symbols are the marks of the events, in the order of the legend.
@@ -109,7 +110,7 @@ func spanOf(joined run.TimelineEvent, later run.Timeline, lastStep uint64) stepS
 		}
 	}
 
-	// The job may have gone back to a checkpoint from before the join.
+	// After a rollback to an older checkpoint, the end can precede the join. The span is then empty.
 	return stepSpan{from: joined.Step, to: max(joined.Step, end)}
 }
 
@@ -123,8 +124,6 @@ func (m machinePanel) height() vg.Length {
 
 // drawUnder draws the plot of the loss on the upper part of a canvas, and the panel under it.
 func (m machinePanel) drawUnder(loss *plot.Plot, canvas draw.Canvas) {
-	const gap = 10
-
 	text := loss.Y.Tick.Label
 	text.Font.Size = 10
 
@@ -165,8 +164,12 @@ func (m machinePanel) drawUnder(loss *plot.Plot, canvas draw.Canvas) {
 		}
 	}
 
-	// The legend is one line, which ends where the axis does.
-	at := vg.Point{X: area.Max.X, Y: rowHeight * 3 / 4}
+	drawLegend(canvas, text, area.Max.X, isUsed)
+}
+
+// drawLegend draws the symbols whose labels are in isUsed, on one line that ends at rightEdge.
+func drawLegend(canvas draw.Canvas, text draw.TextStyle, rightEdge vg.Length, isUsed map[string]bool) {
+	at := vg.Point{X: rightEdge, Y: rowHeight * 3 / 4}
 	for _, symbol := range slices.Backward(symbols) {
 		if isUsed[symbol.label] {
 			canvas.FillText(text, at, symbol.label)
@@ -177,7 +180,7 @@ func (m machinePanel) drawUnder(loss *plot.Plot, canvas draw.Canvas) {
 	}
 }
 
-// shortName omits the middle of a long name, because the names of machines differ at either end.
+// shortName omits the middle of a long name, because machine names tend to differ in their prefix or their suffix.
 func shortName(name string) string {
 	letters := []rune(name)
 	if len(letters) <= maxNameLength {

@@ -22,7 +22,7 @@ type Preview struct {
 	Sampled   []run.SampledGroup // graded answers, if the task has graders
 }
 
-// warnings returns the warnings about the data, and one more if all answers to each prompt have the same reward.
+// warnings returns the warnings about the data. It adds run.NoSignal if no prompt's sampled answers differ in reward.
 func (p Preview) warnings() []string {
 	all := append([]string{}, p.Report.Warnings()...)
 	hasSignal := func(g run.SampledGroup) bool { return slices.Min(g.Rewards) < slices.Max(g.Rewards) }
@@ -76,9 +76,9 @@ func rowHead(task tasks.Task, row data.PreviewRow) string {
 
 // rowLabels is what a preview shows of a row's labels.
 type rowLabels struct {
-	summary    string         // the end of the row's heading
+	summary    string         // a suffix for the row's heading, such as ", 12 with loss"
 	json       map[string]any // fields for the row's JSON object
-	inText     bool           // whether the tokens of the row's text may have a loss
+	inText     bool           // whether to mark which tokens of the text count in the loss
 	targetName string         // the heading of PreviewRow.Target
 }
 
@@ -108,7 +108,7 @@ func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
 	case tasks.Number:
 		l = rowLabels{summary: fmt.Sprintf(", value %g", float32(row.Value)), json: map[string]any{"value": row.Value}}
 	case tasks.Vector:
-		// All these tasks have groups, which are handled above.
+		// Embedding tasks have several rows per example, so the check of HasGroups above has handled them.
 	}
 	return l
 }
@@ -209,8 +209,8 @@ func (p palette) row(task tasks.Task, row data.PreviewRow) string {
 	return b.String()
 }
 
-// text returns a segment as text. With showLoss, it marks the spans of tokens with and without a loss. That is not
-// wanted for a text without a loss per token, such as one that is classified.
+// text returns a segment as text. If showLoss is set, it marks which tokens count in the loss. A classifier's input,
+// for example, has no loss per token, and is shown without marks.
 func (p palette) text(segment data.Segment, showLoss bool) string {
 	var b strings.Builder
 	for i := 0; i < len(segment); {

@@ -81,7 +81,7 @@ func PooledNote(dir string) string {
 // loadingCode returns the lines of Python that open a result with its library.
 func loadingCode(library string, task tasks.Task, name, base string, r inspect.Report) string {
 	if r.Multimodal && !task.HasHead() {
-		// AutoModelForCausalLM may choose a class whose modules have other names.
+		// Avoid AutoModelForCausalLM, which may choose a class whose module names differ from those in the saved weights.
 		const load = "from transformers import AutoModelForImageTextToText\n\nmodel = AutoModelForImageTextToText.from_pretrained(%q)\n"
 		if library != "peft" {
 			return fmt.Sprintf(load, name)
@@ -95,6 +95,7 @@ func loadingCode(library string, task tasks.Task, name, base string, r inspect.R
 	headArgs := ""
 	switch task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
+		// A language model's head needs no arguments.
 	case tasks.Vector:
 		return fmt.Sprintf("from sentence_transformers import SentenceTransformer\n\nmodel = SentenceTransformer(%q)\n", name)
 	case tasks.ClassSet:

@@ -67,7 +67,8 @@ func baselineLine(s metrics.Scores) string {
 	return line
 }
 
-// Remarks returns the baseline's scores, and a line for each way in which records were not measured in full.
+// Remarks returns lines about the baselines' scores, the decision threshold, and any records that were skipped or
+// truncated.
 func Remarks(s metrics.Scores) (lines []string) {
 	if s.Unknown.Records > 0 {
 		lines = append(lines, unknownLine(s))
@@ -224,7 +225,8 @@ func otherScores(s metrics.Scores) []string {
 
 		switch {
 		case key == metrics.Loss && w.LossPer == "":
-			// This loss is a regression error or a negated reward instead of a cross-entropy, and is not shown.
+			// Skip a loss that is not a cross-entropy, such as a regression error or a negated reward.
+			continue
 		case key == metrics.Loss:
 			all = append(all, fmt.Sprintf("%s %s nats per %s", m.Name, m.Format(x), w.LossPer))
 		case key == metrics.Accuracy && w.Accuracy != "":
@@ -261,7 +263,8 @@ func unknownLine(s metrics.Scores) string {
 		s.Unknown.Records, s.Records, label, english.Plural(len(s.Unknown.Labels), label, ""), metrics.QuoteSome(s.Unknown.Labels))
 }
 
-// Details returns the lines that follow a headline: the other scores, what they leave out, and the verdict.
+// Details returns the lines that follow the main score: the other scores, the Remarks, and the verdict on whether the
+// model beats its baselines.
 func Details(s metrics.Scores) []string {
 	return slices.Concat(otherScores(s), answerLines(s), Remarks(s), verdictLines(s))
 }

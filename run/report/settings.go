@@ -13,7 +13,7 @@ import (
 // genericNames are names of files that say nothing about their data.
 var genericNames = []string{"train", "training", "data", "dataset"}
 
-// title returns the job's name. A generic name is prefixed with the name of the data's directory.
+// title returns the job's name. A generic name is prefixed with the data's directory, as in "reviews/train".
 func title(r *run.Run) string {
 	name, _, _ := strings.Cut(string(r.Job), "@")
 	if !slices.Contains(genericNames, name) {
@@ -33,7 +33,8 @@ func title(r *run.Run) string {
 	return filepath.Join(filepath.Base(dataDir), name)
 }
 
-// settings returns the keys that the user has set, and then the automatic ones with their reasons.
+// settings returns a table of the recipe keys that the user has set, followed by the automatically chosen settings
+// with their reasons.
 func settings(r run.Record) *Table {
 	t := &Table{Head: []string{"key", "value", "why"}, Texts: 3}
 
