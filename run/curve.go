@@ -31,7 +31,7 @@ func (c Curve) Ends() (first, last float64) {
 	return c.meanLoss(0, 0.1), c.meanLoss(0.9, 1)
 }
 
-// HasRisen reports whether the model is much worse at the end than at its start.
+// HasRisen reports whether the training loss is more than 30 % higher at the end than at the start.
 func (c Curve) HasRisen() bool {
 	first, last := c.Ends()
 	return last-first > (muchHigher-1)*math.Abs(first) // The loss can be negative if it is a negated reward.
@@ -39,20 +39,22 @@ func (c Curve) HasRisen() bool {
 
 // Collapse describes a run whose model has lost much of what it had learned.
 type Collapse struct {
-	// Step is the step with the lowest validation loss, or 0 if no evaluation has seen the model at its best.
+	// Step is the step with the lowest validation loss. It is 0 if the collapse shows only in the training loss.
 	Step uint64
-	// Best and Last are validation losses, or training losses if Step is 0.
+	// Best and Last are the lowest and the final validation loss. If Step is 0, they are training losses.
 	Best, Last float64
 }
 
-// Collapse reports whether the training loss has fallen and then risen again. A rising validation loss alone is no
-// evidence, because it also rises when a classifier grows confident. It is only used to confirm a rise of the
-// training loss, which could be the noise of a few batches.
+// Collapse reports whether the training loss has fallen and then risen again.
+//
+// Such a rise could be the noise of a few batches, so it needs confirmation: either the validation loss has also
+// fallen and risen, or a long run ends near its first loss. A rising validation loss alone is no evidence, because it
+// also rises when a classifier grows confident.
 func (c Curve) Collapse() (Collapse, bool) {
 	const (
-		startSteps = 5    // the first steps, in which a model learns little
-		clearRise  = 0.25 // a rise that counts, relative to the first loss
-		learned    = 0.8  // the loss of a model that has learned, relative to the first loss
+		startSteps = 5    // the number of steps over which the first loss is averaged
+		clearRise  = 0.25 // the smallest significant rise, as a fraction of the first loss
+		learned    = 0.8  // the fraction of the first loss below which a model has learned something
 	)
 
 	if len(c) == 0 {

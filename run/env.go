@@ -18,7 +18,8 @@ type Env struct {
 	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
-	// AllowPrograms runs the grader programs that a run or a server's client names. Those of the user's own recipe always run.
+	// AllowPrograms permits grader programs from untrusted recipes: the recipe in a run's directory, or a request to
+	// the server. The grader programs in the user's own recipe always run.
 	AllowPrograms bool `json:",omitempty"`
 	// OnEvent receives the events, and may be nil. Several goroutines may call it at once.
 	OnEvent func(Event) `json:"-"`
@@ -34,7 +35,8 @@ func (e Env) Emit(event Event) {
 // Note emits a Note.
 func (e Env) Note(text string) { e.Emit(Note{Text: text}) }
 
-// Detail emits a Note for logs and verbose output. Other output shows only the summary, which may be empty.
+// Detail emits a Note whose text appears only in logs and verbose output. Normal output shows summary instead, or
+// nothing if summary is empty.
 func (e Env) Detail(text, summary string) {
 	e.Emit(Note{Text: text, IsDetail: true, Summary: summary})
 }
@@ -44,7 +46,7 @@ func (e Env) Progress(what string, done, total int) {
 	e.Emit(Progress{What: what, Done: done, Total: total})
 }
 
-// Write emits a Note, for packages that write their messages line by line.
+// Write implements io.Writer. It emits each call's text as one Note.
 func (e Env) Write(line []byte) (int, error) {
 	e.Note(strings.TrimSuffix(string(line), "\n"))
 	return len(line), nil
@@ -73,8 +75,8 @@ func (e Env) Locate(ctx context.Context, names ...*string) (err error) {
 	return nil
 }
 
-// TrainingOptions returns the options for a backend that trains. They forbid a silent fallback to another backend,
-// which would give a job other bits.
+// TrainingOptions returns the options for a backend that trains. They forbid an automatic fallback, such as from XLA to
+// pure Go, which would change the bits of the job's result.
 func (e Env) TrainingOptions(threads int) backend.Options {
 	o := e.BackendOptions(threads)
 	o.RequireXLA = true
@@ -85,7 +87,8 @@ func (e Env) TrainingOptions(threads int) backend.Options {
 func (e Env) BackendOptions(threads int) backend.Options {
 	o := backend.Options{Name: e.Backend, Threads: threads, Devices: e.Devices, Offline: e.Offline, Progress: e}
 
-	// Without a prober, the backend tries no GPU or TPU, and reports why.
+	// The backend tests GPUs and TPUs in a child process, `carillon probe`. If this program cannot start itself, the
+	// backend skips those devices, and reports why.
 	if self, err := subprocess.Self(); err == nil {
 		o.Prober = []string{self, "probe"}
 	}

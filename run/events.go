@@ -13,7 +13,7 @@ type Event interface{ isEvent() }
 type Note struct {
 	Text     string
 	IsDetail bool   // whether Text is only for logs and verbose output
-	Summary  string // what other output shows instead of a detail, if anything
+	Summary  string // what normal output shows instead of Text if IsDetail is set; may be empty
 }
 
 // Warning says that the result may not be what the user wants. A run keeps its warnings in its Record.
@@ -39,7 +39,7 @@ type Status struct {
 	Step           *train.Metrics // the newest step; nil before the first
 	ValidationLoss *float64       // loss of the newest evaluation
 	ValidationStep uint64         // step of the newest evaluation
-	Unit           string         // what Step counts as tokens: "tokens", or "examples" if each has one label
+	Unit           string         // the unit of Step.Tokens: "tokens", or "examples" if each example has one label
 	Members        []string       // the nodes that train
 	Nodes          []string       // name and state of each node, or only the state if there is one node
 	Activities     []string       // the nodes that evaluate, save, or fetch the state, each with its progress
@@ -55,7 +55,7 @@ type RosterChanged struct {
 	Reason string
 }
 
-// Stopping says that the run drops its step, and saves the last finished one.
+// Stopping says that the run abandons the current step, and saves a checkpoint of the last finished step.
 type Stopping struct{ Reason string }
 
 func (Note) isEvent()          {}

@@ -7,15 +7,15 @@ import (
 	"carillon/metrics"
 )
 
-// Forgetting compares a run's result on a watched file with the model that training started from: the adapter of
-// init_from, or else the base model.
+// Forgetting measures how much worse a model has become on a watched file, which is one that the recipe key "watch"
+// names. It compares the run's result with the starting model: the adapter of init_from, or else the base model.
 type Forgetting struct {
 	File     string         `json:"file,omitempty"` // a path, or job.WatchGeneral
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // the records that were measured
-	Tokens   int            `json:"tokens,omitempty"`   // a language model's tokens that have a loss
+	Tokens   int            `json:"tokens,omitempty"`   // the number of tokens that count in a language model's loss
 	Cut      int            `json:"cut,omitempty"`      // the examples that were truncated
-	LeftOut  map[string]int `json:"left_out,omitempty"` // the other records, by reason
+	LeftOut  map[string]int `json:"left_out,omitempty"` // the number of skipped records, by reason
 	Before   metrics.Values `json:"before,omitempty"`   // the starting model's scores; nil if it had a new head
 	Drift                   // the result's scores
 	Curve    []Drift        `json:"curve,omitempty"` // the scores by step; nil if only the result was measured
@@ -38,23 +38,23 @@ type Drift struct {
 	Step       uint64            `json:"step,omitempty"`
 	Values     metrics.Values    `json:"metrics,omitempty"`
 	LossChange *metrics.Estimate `json:"loss_change,omitempty"` // the loss minus the starting model's; nil if that is unknown
-	KL         *metrics.Estimate `json:"kl,omitempty"`          // KL(before ‖ state) of a language model, in nats per token
+	KL         *metrics.Estimate `json:"kl,omitempty"`          // KL(starting model ‖ checkpoint) of a language model, in nats per token
 }
 
 // Forgets returns the largest growth of the loss on a watched file, or nil if none was measured.
-func (r Record) Forgets() (most *float64) {
+func (r Record) Forgets() (largest *float64) {
 	for _, f := range r.Forgetting {
 		if f.LossChange == nil {
 			continue
 		}
-		if most == nil || f.LossChange.Value > *most {
-			most = new(f.LossChange.Value)
+		if largest == nil || f.LossChange.Value > *largest {
+			largest = new(f.LossChange.Value)
 		}
 	}
-	return most
+	return largest
 }
 
-// watchedFiles returns the files that a recipe names in watch.
+// watchedFiles returns the files in the recipe key "watch".
 func watchedFiles(spec job.Spec) (all []job.Dataset) {
 	for _, file := range spec.Watched() {
 		all = append(all, job.Dataset{Path: file})
@@ -62,7 +62,7 @@ func watchedFiles(spec job.Spec) (all []job.Dataset) {
 	return all
 }
 
-// absoluteWatch returns the value of the recipe key watch, with absolute paths.
+// absoluteWatch returns the value of the recipe key "watch", with absolute paths.
 func absoluteWatch(spec job.Spec) string {
 	files := spec.Watched()
 	if spec.Watch == "" || len(files) == 0 {

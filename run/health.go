@@ -16,9 +16,10 @@ import (
 type Health struct {
 	// Weighted means that the classes have weights, so a step's loss varies with its number of rare examples.
 	Weighted bool
-	// Classifies means that a rising validation loss shows no overfitting: see tasks.Task.IsJudgedByLoss.
+	// Classifies turns off the warning about overfitting, because a classifier's validation loss can rise while its
+	// accuracy still improves. See tasks.Task.IsJudgedByLoss.
 	Classifies bool
-	// ExportsBest means that the result is the best checkpoint, at least if the last one is clearly worse.
+	// ExportsBest means that the job already exports its best checkpoint if it overfits, so no warning suggests that.
 	ExportsBest bool
 
 	step        uint64    // last step seen
@@ -39,16 +40,18 @@ const (
 	// healthWindow is the number of steps over which the training loss is averaged.
 	healthWindow = 20
 
-	// These thresholds are relative to the first training loss.
-	muchHigher  = 1.3  // Above this loss, the model is worse than at its start.
-	jump        = 0.6  // After this rise from the lowest loss, most of what was learned is lost.
-	hardlyLower = 0.95 // Above this loss, the curve is flat.
+	// These thresholds are multiples of the first training loss.
+	muchHigher  = 1.3  // A loss above 1.3*first means that the model is worse than at its start.
+	jump        = 0.6  // A loss above lowest + 0.6*first means that most of what was learned is lost.
+	hardlyLower = 0.95 // A loss that stays above 0.95*first is flat.
 
-	// A model overfits after risingTooLong evaluations above clearlyWorse times its lowest validation loss.
+	// An evaluation is clearly worse if its loss exceeds the lowest validation loss by 10 %. After three such
+	// evaluations without a new minimum, the model counts as overfitting.
 	clearlyWorse  = 1.1
 	risingTooLong = 3
 
-	// minReward is the smallest scale against which a falling reward is judged. Smaller changes are mostly noise.
+	// A falling reward is reported when it has dropped by more than jump*max(|highest|, minReward). The lower bound
+	// keeps noise from causing a warning if the rewards are near 0.
 	minReward = 0.25
 )
 
@@ -109,7 +112,7 @@ func (h *Health) window() int {
 
 // judge returns a warning about the mean loss of the last steps, or "".
 func (h *Health) judge(mean float64, steps uint64) string {
-	// The first loss is unknown if the run was resumed, or if only some of its steps are seen.
+	// The checks below compare with the first loss. Skip them if the first steps were not seen, as in a resumed run.
 	missedStart := h.firstUntil > 2*uint64(h.window())
 	if h.jumped || missedStart {
 		return ""

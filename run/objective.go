@@ -7,11 +7,12 @@ import (
 	"carillon/metrics"
 )
 
-// NoSignal ends the warning about groups of sampled answers that have no gradient.
+// NoSignal is the end of the warning that GRPO cannot learn. If all sampled answers to a prompt get the same reward,
+// their advantages are 0, and so is the gradient.
 const NoSignal = "all answers have the same reward, so there is no signal to learn from: check the graders, " +
 	"add one that gives partial credit, raise max_completion_length or num_generations, or train on some right answers first"
 
-// ObjectiveMeans returns the mean of a metric of the objective in the first and in the last tenth of the steps.
+// ObjectiveMeans returns the mean of Metrics.Objective[name] over the first tenth and over the last tenth of the steps.
 func (c Curve) ObjectiveMeans(name string) (first, last float64) {
 	n := min(len(c), max(1, len(c)/10))
 	for i := range n {
@@ -21,7 +22,8 @@ func (c Curve) ObjectiveMeans(name string) (first, last float64) {
 	return first, last
 }
 
-// LacksSignal returns the fraction of the prompts whose sampled answers all had the same reward, and whether that is nearly all.
+// LacksSignal returns the fraction of GRPO's prompts whose sampled answers all had the same reward, and whether that
+// fraction exceeds 95 %.
 func (c Curve) LacksSignal() (fraction float64, lacks bool) {
 	for _, m := range c {
 		fraction += m.Objective["frac_reward_zero_std"] / float64(len(c))
@@ -29,14 +31,15 @@ func (c Curve) LacksSignal() (fraction float64, lacks bool) {
 	return fraction, fraction > 0.95
 }
 
-// ObjectiveWarnings warns if sampled answers gave hardly any signal, or if the chosen answers have become less
-// likely. It compares the validation scores before and after training if both exist. Otherwise it compares the first
-// and the last steps, with a wider margin because their examples differ.
+// ObjectiveWarnings warns if GRPO had hardly any reward signal, or if preference training has made the chosen answers
+// less likely.
 func (r Record) ObjectiveWarnings(c Curve) []string {
 	if withoutSignal, lacks := c.LacksSignal(); lacks {
 		return []string{fmt.Sprintf("for %.0f %% of the prompts, %s", 100*withoutSignal, NoSignal)}
 	}
 
+	// Log-probabilities are negative, so a factor above 1 lowers the bound. The validation scores are preferred. The
+	// first and the last training steps see different examples, so comparing them needs a wider margin.
 	before, after := c.ObjectiveMeans(metrics.ChosenLogP)
 	hasFallen := len(c) >= healthWindow && after < muchHigher*before
 	if r.Scores != nil && r.BaseScores != nil {

@@ -20,7 +20,7 @@ type Record struct {
 	Error   string          `json:"error,omitempty"` // why the run has failed
 	Task    tasks.Task      `json:"task_type"`
 	Method  string          `json:"method"`
-	Recipe  json.RawMessage `json:"recipe"` // the keys that the user has set
+	Recipe  json.RawMessage `json:"recipe"` // the recipe keys that the user has set
 	// Sources has each setting, and where its value came from.
 	Sources []recipe.Setting `json:"settings,omitempty"`
 	// TrackingID identifies the run in experiment trackers. A resumed run keeps it.
@@ -42,16 +42,16 @@ type Record struct {
 	Steps        uint64   `json:"steps"`                   // number of finished and saved steps
 	EarlyStopped bool     `json:"early_stopped,omitempty"` // the validation loss stopped improving
 	BestStep     uint64   `json:"best_step,omitempty"`     // the exported step, if the validation set chose it
-	Choice       *Choice  `json:"choice,omitempty"`        // the candidates, if a metric other than the loss chose BestStep
+	Choice       *Choice  `json:"choice,omitempty"`        // the scored checkpoints, if a metric other than the loss chose BestStep
 	Loss         *float64 `json:"loss,omitempty"`          // training loss per token or example, in the last step
 	Threshold    float64  `json:"threshold,omitempty"`     // decision threshold that the export stores
-	// ValidationLoss is the loss in Scores. If the result was not evaluated, or is an embedding model or a
-	// reranker, it is the nodes' own measurement.
+	// ValidationLoss is normally the loss in Scores. It is the loss that the nodes measured during training if there are
+	// no Scores, and also for embedding models and rerankers.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 
-	Scores         *metrics.Scores `json:"scores,omitempty"`        // the result on the validation examples
-	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`   // the untuned base, if it can do the task
-	NotEvaluated   string          `json:"not_evaluated,omitempty"` // why validation examples have no Scores
+	Scores         *metrics.Scores `json:"scores,omitempty"`        // the trained model's scores on the validation set
+	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`   // the base model's scores, if it can do the task
+	NotEvaluated   string          `json:"not_evaluated,omitempty"` // why Scores is nil although there is a validation set
 	Forgetting     []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
 	Samples        []Sample        `json:"samples,omitempty"`       // a language model's answers
 	Mistakes       []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
@@ -59,16 +59,16 @@ type Record struct {
 	BaselineAdvice *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
 	Warnings       []string        `json:"warnings,omitempty"`
 
-	// CrossValidation is the score of the recipe on all records, if its folds were trained too.
+	// CrossValidation is the recipe's cross-validated score. It is nil unless the run was part of a cross-validation.
 	CrossValidation *metrics.Headline `json:"cross_validation,omitempty"`
 
 	Ended           time.Time `json:"ended,omitzero"`
 	Seconds         float64   `json:"seconds"` // time from the start to the export
 	FirstStep       float64   `json:"first_step_seconds,omitempty"`
-	TokensPerSecond float64   `json:"tokens_per_second,omitempty"` // tokens, or examples if each has one label
+	TokensPerSecond float64   `json:"tokens_per_second,omitempty"` // examples per second if each example has one label
 	BytesPerStep    float64   `json:"bytes_per_step,omitempty"`    // mean traffic that one node sends
 	PeakBytes       int64     `json:"peak_bytes,omitempty"`        // highest peak memory of a node
-	Rosters         []string  `json:"rosters,omitempty"`           // the reason for each roster
+	Rosters         []string  `json:"rosters,omitempty"`           // why each roster of nodes was formed
 
 	Origin Origin `json:"origin,omitzero"`
 	Files  Files  `json:"files"`
@@ -78,7 +78,7 @@ type Record struct {
 type Origin struct {
 	Programs    []string          `json:"programs,omitempty"`    // versions of the program that began and resumed the run
 	Backend     string            `json:"backend,omitempty"`     // the backend of a local run, such as cpu/amd64
-	Fingerprint string            `json:"fingerprint,omitempty"` // fingerprint of the first nodes' backend
+	Fingerprint string            `json:"fingerprint,omitempty"` // hash of the test batch's output on the job's first nodes
 	XLAFlags    string            `json:"xla_flags,omitempty"`   // the user's XLA flags (backend.FlagsEnv)
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
@@ -132,7 +132,8 @@ type SampledGroup struct {
 type Advice struct {
 	Text string   `json:"text"`
 	Set  []string `json:"set"` // changes of the recipe: key=value
-	// Command has the arguments of another command, if the advice is not to train again.
+	// Command holds the arguments of a `carillon` command to run, such as ["serve", MODEL]. It is nil if the advice is
+	// to train again with Set.
 	Command []string `json:"command,omitempty"`
 }
 

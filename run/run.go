@@ -54,7 +54,7 @@ func ExportDir(spec job.Spec) string {
 	return "adapter"
 }
 
-// StoreOf returns the store of a job on this machine.
+// StoreOf returns where a local job keeps its checkpoints: the recipe's store, or else a subdirectory of the run.
 func StoreOf(saving job.Saving) string {
 	return cmp.Or(saving.Store, filepath.Join(saving.OutputDir, StoreDir))
 }
@@ -68,7 +68,7 @@ func FeatureCache(spec job.Spec) string {
 	return filepath.Join(StoreOf(spec.Saving), "features")
 }
 
-// IsFitted reports whether the run had no steps: see [job.Spec.IsFitted].
+// IsFitted reports whether the run fitted a linear model in one process, without steps. See [job.Spec.IsFitted].
 func (r Record) IsFitted() bool {
 	return job.IsFitted(r.Method, r.Task)
 }
@@ -215,8 +215,9 @@ func (r *Run) Settings() (recipe.Recipe, error) {
 	return saved.With(append(r.movedPaths(saved.Spec()), "output_dir="+r.Dir)...)
 }
 
-// movedPaths returns recipe changes for the absolute paths that no longer exist, as after moving a project. Each
-// change restores the path as the user wrote it.
+// movedPaths repairs a recipe after its project has been moved. The saved recipe contains absolute paths. For each
+// that no longer exists, movedPaths returns a change "key=value" that restores the path as the user wrote it, which
+// may be relative.
 func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 	var written struct {
 		Base  string          `json:"base_model"`
@@ -319,7 +320,7 @@ func absoluteDir(name string) string {
 func withAbsolutePaths(datasets []job.Dataset) []job.Dataset {
 	datasets = slices.Clone(datasets)
 	for i, d := range datasets {
-		// A path that is not on disk may be a name on the Hub.
+		// Leave a path unchanged if it is not on disk, because it may name a dataset on the Hugging Face Hub.
 		if path, err := filepath.Abs(d.Path); err == nil && isOnDisk(d) {
 			datasets[i].Path = path
 		}

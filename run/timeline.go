@@ -25,7 +25,7 @@ type TimelineEvent struct {
 	Roster job.RosterNumber `json:"roster,omitzero"` // the roster with which the event takes effect, if any
 	Node   job.NodeID       `json:"node,omitempty"`
 	Name   string           `json:"name,omitempty"` // the node's name, which it keeps when it is restarted
-	Text   string           `json:"text,omitempty"` // a sentence about a roster or a leader
+	Text   string           `json:"text,omitempty"` // a description of a change of roster or leader
 }
 
 // TimelineEventKind says what has happened.
@@ -60,15 +60,15 @@ func (t Timeline) Members() []TimelineEvent {
 	return members
 }
 
-// AlignedWith returns a copy of the timeline in which each roster's events have the step at which the roster really
-// began to train, because the leader announces a planned roster some steps early. Events keep their step if the curve
-// lacks the beginning of their roster.
+// AlignedWith returns a copy of the timeline with corrected steps. The leader announces a planned roster some steps
+// before it takes effect, so the recorded step of its events is too early. The curve shows which roster trained each
+// step, and so gives the real step. An event is unchanged if the curve lacks the switch to its roster.
 func (t Timeline) AlignedWith(curve Curve) Timeline {
 	begins := map[job.RosterNumber]uint64{}
 	for i := 1; i < len(curve); i++ {
-		before := curve[i-1]
-		if curve[i].Roster != before.Roster && curve[i].Step == before.Step+1 {
-			begins[curve[i].Roster] = before.Step
+		previous := curve[i-1]
+		if curve[i].Roster != previous.Roster && curve[i].Step == previous.Step+1 {
+			begins[curve[i].Roster] = previous.Step
 		}
 	}
 
@@ -110,7 +110,7 @@ func (r *Run) AppendToTimeline(events []TimelineEvent) error {
 
 	var text bytes.Buffer
 	if endsInsideLine(file) {
-		// A crash has truncated the last line.
+		// A crash has truncated the last line. End that line, so that it does not corrupt the next event.
 		text.WriteByte('\n')
 	}
 	for _, event := range events {
