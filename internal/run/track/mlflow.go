@@ -15,8 +15,8 @@ import (
 	"carillon/run"
 )
 
-// idTag is the tag with the run's TrackingID. Runs are found by it, and not by MLflow's own id, so that none is created
-// twice if a response is lost or this process is killed.
+// idTag is the MLflow tag that holds the run's TrackingID. MLflow's own id is known only from the response that creates
+// a run, and that response can be lost. Looking runs up by this tag keeps a retry from creating a duplicate.
 const idTag = "carillon.tracking_id"
 
 // mlflowRun is a run on an MLflow server.
@@ -100,8 +100,8 @@ func (m *mlflowRun) open(ctx context.Context) (lastSteps, error) {
 	return steps, nil
 }
 
-// find returns the MLflow run to report to, and creates it if necessary. If the configuration names an MLflow run that
-// is already used, for example by the first trial of a sweep, find nests a run inside it.
+// find returns the MLflow run to report to, and creates it if necessary. The configuration may name an MLflow run to
+// which a different Carillon run already reports, such as the first trial of a sweep. find then uses a child run of it.
 func (m *mlflowRun) find(ctx context.Context) (mlflow.Run, error) {
 	config := m.config
 
@@ -137,8 +137,9 @@ func (m *mlflowRun) findOrCreate(ctx context.Context, experimentID string, tags 
 	return found, err
 }
 
-// compareParams returns the parameters that are not logged yet. MLflow cannot change a parameter, so one that a resumed
-// run has changed, such as max_steps, becomes a tag.
+// compareParams compares the settings with the parameters that MLflow already has. It returns the missing settings as
+// params. MLflow's parameters are immutable, so it returns the changed settings as tags. A resumed run can change
+// max_steps, for example.
 func (m *mlflowRun) compareParams(logged mlflow.Pairs) (params, tags mlflow.Pairs) {
 	for _, setting := range m.settings {
 		value := shorten(setting.Text())

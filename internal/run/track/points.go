@@ -23,7 +23,7 @@ type point struct {
 	time  time.Time
 }
 
-// lastSteps has the last step of each metric, by its name.
+// lastSteps maps the name of each metric to the last step for which it has a value.
 type lastSteps map[string]uint64
 
 // advance returns the points that come after the last step of their metric, and records their steps.
@@ -37,8 +37,10 @@ func (l lastSteps) advance(points []point) (later []point) {
 	return later
 }
 
-// stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard. A
-// step records only its duration, so its time is counted back from now. No time is before earliest.
+// stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard.
+//
+// A step records its duration, but no timestamp. The last step therefore gets the time now, and the earlier steps are
+// dated by subtracting durations. All timestamps are clamped to at least earliest.
 func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point) {
 	var secondsAgo float64
 	for _, m := range steps {
@@ -74,8 +76,9 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 	return points
 }
 
-// scorePoints returns the task's metrics. The result's metrics have their own prefix, because the result need not be
-// the last checkpoint, and trackers compare runs by the last value of a metric.
+// scorePoints returns the scores of the evaluated checkpoints under "eval/", and the scores of the exported model under
+// "result/". Trackers compare runs by the last value of a metric. Under "eval/", that is the value of the last
+// checkpoint, which need not be the exported one.
 func scorePoints(r run.Record, now time.Time) (points []point) {
 	add := func(prefix string, step uint64, values metrics.Values) {
 		for _, key := range slices.Sorted(maps.Keys(values)) {
@@ -99,7 +102,7 @@ func scorePoints(r run.Record, now time.Time) (points []point) {
 
 var forbiddenInNames = regexp.MustCompile(`[^\pL\pN_/ -]`)
 
-// metricName returns a name that MLflow accepts. It is needed because users name their graders.
+// metricName replaces the characters that MLflow rejects. They can occur in the names that users give to graders.
 func metricName(name string) string {
 	return path.Clean(forbiddenInNames.ReplaceAllString(name, "_"))
 }

@@ -12,13 +12,13 @@ import (
 	"carillon/run"
 )
 
-// tracker is the record of one run in one experiment tracker. A call that fails may still have taken effect, so open
-// is called again after each error.
+// tracker writes one run to one experiment tracker. A call that fails may still have taken effect, so the queue calls
+// open again after each error, to learn what was stored.
 type tracker interface {
 	// name returns the tracker's name for messages.
 	name() string
-	// open finds the record, or creates it with the hyperparameters. It returns the last stored step of each metric,
-	// in a map that is not nil.
+	// open finds the run in the tracker, or creates it with its hyperparameters. It returns the last stored step of
+	// each metric. On success, the map must not be nil.
 	open(ctx context.Context) (lastSteps, error)
 	// write appends points.
 	write(ctx context.Context, points []point) error
@@ -36,7 +36,8 @@ const (
 	minPause = time.Second
 	maxPause = 30 * time.Second
 
-	// At the end of a run, a tracker has answerTimeout to show that it works, and then drainTimeout to take the rest.
+	// At the end of a run, finish waits up to answerTimeout for the pending points to be written. If the tracker's last
+	// call has succeeded, it waits up to drainTimeout longer.
 	answerTimeout = 2 * time.Second
 	drainTimeout  = 8 * time.Second
 )
@@ -47,7 +48,7 @@ var errTooSlow = errors.New("it has not answered in time")
 type queue struct {
 	env     run.Env
 	tracker tracker
-	written lastSteps // the steps that the tracker has, or nil if it must be opened
+	written lastSteps // the last stored step of each metric; nil if the tracker must be opened first
 
 	mu      sync.Mutex
 	pending []point
@@ -73,16 +74,23 @@ func (q *queue) add(points []point) {
 	q.pending = append(q.pending, points...)
 }
 
-// nextBatch removes the given number of confirmed points, and returns up to batchSize of the remaining ones.
-func (q *queue) nextBatch(confirmed int) []point {
+// nextBatch returns up to batchSize of the oldest pending points, without removing them.
+func (q *queue) nextBatch() []point {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	q.pending = q.pending[confirmed:]
 	return q.pending[:min(len(q.pending), batchSize)]
 }
 
-// finish waits for one last attempt to write everything.
+// confirm removes the n oldest pending points, which the tracker has stored.
+func (q *queue) confirm(n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.pending = q.pending[n:]
+}
+
+// finish tells the queue's goroutine that the run has ended, and gives it a limited time to write the pending points.
 func (q *queue) finish(record run.Record) {
 	q.ended <- record
 
@@ -107,16 +115,18 @@ func (q *queue) run(ctx context.Context) {
 
 	record := q.flushUntilEnd(ctx)
 
-	err := q.flush(ctx)
-	if err == nil {
-		err = q.tracker.end(ctx, record)
+	const incomplete = "lacks a part of this run; resuming the run adds it, even if it has finished"
+	if err := q.flush(ctx); err != nil {
+		q.warn(incomplete, err)
+		return
 	}
-	if err != nil {
-		q.warn("lacks a part of this run; resuming the run adds it, even if it has finished", err)
+	if err := q.tracker.end(ctx, record); err != nil {
+		q.warn(incomplete, err)
 	}
 }
 
-// flushUntilEnd writes the points as they come, and returns the record that finish was given. It warns only once.
+// flushUntilEnd flushes periodically until finish is called, and returns the record that was passed to finish. After
+// an error, it retries with exponential backoff. Only the first error causes a warning.
 func (q *queue) flushUntilEnd(ctx context.Context) run.Record {
 	pause := minPause
 	hasWarned := false
@@ -153,13 +163,14 @@ func (q *queue) flush(ctx context.Context) error {
 		}
 	}
 
-	for batch := q.nextBatch(0); len(batch) > 0; batch = q.nextBatch(len(batch)) {
+	for batch := q.nextBatch(); len(batch) > 0; batch = q.nextBatch() {
 		err := q.call(ctx, func(ctx context.Context) error {
 			return q.tracker.write(ctx, q.written.advance(batch))
 		})
 		if err != nil {
 			return err
 		}
+		q.confirm(len(batch))
 	}
 	return nil
 }

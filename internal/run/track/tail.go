@@ -33,8 +33,8 @@ func (t *tail) read() []train.Metrics {
 	return lines
 }
 
-// readLines returns the lines from an offset, as far as they can be read, and the offset of the last of them. It returns
-// no error: the file may be half written, and one that stays unreadable is an error when the run ends.
+// readLines parses the lines from offset up to the first unreadable one, and also returns the offset of the last parsed
+// line. It ignores errors, because the file may be half written. A lasting problem is reported when the run ends.
 func readLines(path string, offset int64) (lines []train.Metrics, last int64) {
 	file, err := os.Open(path)
 	if err != nil {

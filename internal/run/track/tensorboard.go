@@ -27,7 +27,8 @@ func newTensorBoard(r *run.Run) *tensorBoard {
 
 func (*tensorBoard) name() string { return "TensorBoard's event file" }
 
-// open cuts off an incomplete last event, at which TensorBoard would stop reading. It replaces the file of another run.
+// open prepares the event file for appending. It truncates an incomplete last event, at which TensorBoard would stop
+// reading. If the file is missing, or belongs to a run with a different id, it starts a new file.
 func (b *tensorBoard) open(context.Context) (lastSteps, error) {
 	data, err := os.ReadFile(b.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -57,5 +58,5 @@ func (b *tensorBoard) write(_ context.Context, points []point) error {
 	return errors.Join(err, file.Close())
 }
 
-// end does nothing, because TensorBoard shows no state beside a run's curves.
+// end does nothing, because TensorBoard does not show whether a run has finished or failed.
 func (*tensorBoard) end(context.Context, run.Record) error { return nil }

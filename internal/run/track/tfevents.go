@@ -155,6 +155,7 @@ func firstRecord(records []byte) (data message, ok bool) {
 		return nil, false
 	}
 
+	// Encoding the data again and comparing the bytes verifies both checksums.
 	data = records[headerBytes:][:length]
 	return data, bytes.HasPrefix(records, appendRecord(nil, data))
 }

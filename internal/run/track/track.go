@@ -1,13 +1,14 @@
 // Package track shows a run in experiment trackers while it trains: always in TensorBoard, and in MLflow on request.
 //
 // A Reporter follows the run's metrics.jsonl, turns its lines into points, and queues them for each tracker. A goroutine
-// per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later ones. Steps
-// that a resumed job repeats have the same bits, unless it mixes backends, so nothing is taken back.
+// per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later steps.
+// Stored points are never replaced: a resumed job repeats some steps, but computes the same values for them, unless it
+// mixes backends.
 //
-// A tracker's error is a warning, and the writing is tried again. Training never waits for a tracker, and Finish waits
-// for a limited time. A resumed run writes what is still missing.
+// A tracker's error causes a warning and a retry. Training never waits for a tracker, and Finish waits for a limited
+// time. A resumed run writes the points that are still missing.
 //
-// Only the process that waits for a job reports it, with its own credentials. Nodes and coordinators know no tracker.
+// The client process that waits for a job does all reporting, so nodes and coordinators need no tracker credentials.
 package track
 
 import (
@@ -27,8 +28,9 @@ import (
 // pollInterval is the time between two reads of metrics.jsonl.
 const pollInterval = time.Second
 
-// NewID returns a TrackingID for a run, whose Identity must be set. A job with a store of its own can be resumed
-// without its directory, so its id is derived from the store, its name and its identity. Any other id is random.
+// NewID returns a TrackingID for a run, whose Identity must be set. The id is normally random, and kept in run.json.
+// A job whose recipe sets "store" can be resumed without run.json, and must get the same id again. Its id is therefore
+// a hash of the store, the job's name and its identity.
 func NewID(r run.Record, spec job.Spec) string {
 	seed := rand.Text()
 	if spec.Store != "" && !r.IsFitted() {
