@@ -18,7 +18,7 @@ import (
 	"carillon/internal/bounded"
 )
 
-// Dir is the open weights of a Hugging Face directory, or one file of tensors.
+// Dir gives access to the tensors of a Hugging Face model directory, or of a single safetensors file.
 // It is safe for concurrent use until it is closed.
 type Dir struct {
 	tensors []Info
@@ -52,20 +52,19 @@ func OpenDir(dir string) (*Dir, error) {
 	d := &Dir{}
 	found := map[string]string{} // the file of each tensor
 	for _, name := range names {
-		before := len(d.tensors)
+		firstNew := len(d.tensors)
 		if err := d.add(filepath.Join(dir, name)); err != nil {
 			return nil, errors.Join(err, d.Close())
 		}
-		for _, t := range d.tensors[before:] {
+		for _, t := range d.tensors[firstNew:] {
 			found[t.Name] = name
 		}
 	}
 
-	err = d.index()
-	if err == nil {
-		err = checkIndex(fileOf, found)
+	if err := d.index(); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), d.Close())
 	}
-	if err != nil {
+	if err := checkIndex(fileOf, found); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", dir, err), d.Close())
 	}
 	return d, nil
@@ -152,7 +151,7 @@ func checkNotPickled(dir string) error {
 	return nil
 }
 
-// add maps a file and checks it.
+// add maps a file into memory, validates it, and adds its tensors to d.
 func (d *Dir) add(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -260,7 +259,7 @@ func Decode(file []byte) ([]Tensor, error) {
 	return tensors, nil
 }
 
-// Float32 fills dst, which has the tensor's number of elements, with its values.
+// Float32 converts the named tensor's values to float32, into dst. len(dst) must equal its number of elements.
 func (d *Dir) Float32(name string, dst []float32) error {
 	t, err := d.tensor(name)
 	if err != nil {

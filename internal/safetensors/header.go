@@ -15,24 +15,24 @@ import (
 // DType is how the elements of a tensor are stored.
 type DType string
 
-// The types that Float32 reads and Write writes. Others may be in a file; their
-// sizes are checked too.
+// These are the types that Dir.Float32 reads and Write writes. A file may also contain tensors of other types, whose
+// sizes are validated, but whose values cannot be converted.
 const (
 	F32  DType = "F32"
 	F16  DType = "F16"
 	BF16 DType = "BF16"
 )
 
-// Float reports whether Float32 reads the type.
+// Float reports whether t is F32, F16 or BF16.
 func (t DType) Float() bool { return t == F32 || t == F16 || t == BF16 }
 
-// sizes has the bytes per element.
+// sizes maps each type to its bytes per element.
 var sizes = map[DType]int64{
 	"F64": 8, F32: 4, F16: 2, BF16: 2, "F8_E4M3": 1, "F8_E5M2": 1,
 	"I64": 8, "I32": 4, "I16": 2, "I8": 1, "U64": 8, "U32": 4, "U16": 2, "U8": 1, "BOOL": 1,
 }
 
-// Info is a tensor of a file.
+// Info describes a tensor in a file.
 type Info struct {
 	Name  string
 	DType DType
@@ -42,7 +42,8 @@ type Info struct {
 	verbatim bool
 }
 
-// Verbatim marks a tensor of an open file, so that WriteEach copies its bytes, whatever its type and values.
+// Verbatim returns a copy of t for which WriteEach copies the stored bytes, without converting or checking them. The
+// tensor's file must stay open until then.
 func (t Info) Verbatim() Info {
 	t.verbatim = true
 	return t
@@ -85,12 +86,12 @@ func parse(b []byte) ([]Info, error) {
 	}
 
 	n := binary.LittleEndian.Uint64(b)
-	if n > maxHeader && n <= uint64(len(b)-8) {
-		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
-	}
 	if n > uint64(len(b)-8) {
 		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is truncated or not a safetensors file",
 			n, len(b)-8)
+	}
+	if n > maxHeader {
+		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
 	}
 
 	entries, err := parseHeader(b[8 : 8+n])

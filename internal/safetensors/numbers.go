@@ -37,9 +37,11 @@ func FromFloat16(h uint16) float32 {
 	case 0: // zero and denormals: frac * 2^-24
 		f := float32(frac) * (1.0 / (1 << 24))
 		return math.Float32frombits(math.Float32bits(f) | sign)
-	case 0x1f:
+	case 0x1f: // infinity and NaN
 		return math.Float32frombits(sign | 0xff<<23 | frac<<13)
 	}
+
+	// Change the exponent's bias from 15 to 127.
 	return math.Float32frombits(sign | (exp+112)<<23 | frac<<13)
 }
 
@@ -80,6 +82,7 @@ func checkFloats(t DType, values []float32) error {
 			return fmt.Errorf("element %d is %v: only finite numbers are written", i, f)
 		}
 
+		// Without the sign bit, infinity is 0x7c00 in F16, and 0x7f80 in BF16.
 		overflows := (t == F16 && ToFloat16(f)&0x7fff == 0x7c00) || (t == BF16 && toBFloat16(f)&0x7fff == 0x7f80)
 		if overflows {
 			return fmt.Errorf("element %d is %v, more than %s holds; save it as another type", i, f, t)

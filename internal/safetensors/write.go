@@ -17,9 +17,8 @@ type Tensor struct {
 	Data  []float32
 }
 
-// Write writes the tensors as one file of type t. Equal tensors give equal bytes, in
-// whatever order they come. Numbers that are not finite, or too large for t, are errors
-// before anything is written.
+// Write writes the tensors as one file with the element type t. The output does not depend on the order of the
+// tensors. If a number is not finite, or too large for t, Write fails before it has written anything.
 func Write(w io.Writer, t DType, tensors []Tensor) error {
 	if !t.Float() {
 		return fmt.Errorf("type %q: expected F32, F16 or BF16", t)
@@ -54,10 +53,10 @@ func Write(w io.Writer, t DType, tensors []Tensor) error {
 	return nil
 }
 
-// WriteEach writes tensors with the names, shapes and types of infos as one file. value
-// fills dst with the numbers of one tensor at a time, so that only one is in memory.
-// Numbers that are not finite, or too large for the type, are errors.
-func WriteEach(w io.Writer, infos []Info, value func(t Info, dst []float32) error) error {
+// WriteEach writes the tensors that infos describes as one file. It calls fill to get the numbers of one tensor at a
+// time, so that only one tensor is in memory. It fails if a number is not finite, or too large for the tensor's type.
+func WriteEach(w io.Writer, infos []Info, fill func(t Info, dst []float32) error) error {
+	// The widest types come first, which keeps every tensor aligned to its element size.
 	infos = slices.SortedFunc(slices.Values(infos), func(a, b Info) int {
 		return cmp.Or(cmp.Compare(sizes[b.DType], sizes[a.DType]), cmp.Compare(a.Name, b.Name))
 	})
@@ -80,7 +79,7 @@ func WriteEach(w io.Writer, infos []Info, value func(t Info, dst []float32) erro
 		}
 
 		data = slices.Grow(data[:0], t.Size())[:t.Size()]
-		if err := value(t, data); err != nil {
+		if err := fill(t, data); err != nil {
 			return err
 		}
 		if err := checkFloats(t.DType, data); err != nil {
