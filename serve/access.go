@@ -35,18 +35,18 @@ func newAccess(c Config) (*access, error) {
 	return a, nil
 }
 
-// admit returns a request's key, and an error if the key lacks the needed role. A server on loopback needs no key,
-// as long as none was ever created.
+// admit returns a request's API key, and an error if the key lacks the needed role. A server on loopback admits
+// requests without an API key until the first key is created.
 func (a *access) admit(r *http.Request, needed keys.Role) (keys.Key, error) {
 	if needed == keys.Anyone {
 		return keys.Key{}, nil
 	}
 
 	all, err := a.keys.List()
-	key := keys.Of(all, secretOf(r))
 	if err != nil {
-		return key, err
+		return keys.Key{}, err
 	}
+	key := keys.Of(all, secretOf(r))
 
 	if a.crossOrigin.Check(r) != nil {
 		return key, httperr.New(http.StatusForbidden, "cross_origin",
@@ -87,7 +87,7 @@ func (a *access) allowOrigin(h http.Header, r *http.Request) (isPreflight bool) 
 	return r.Method == http.MethodOptions
 }
 
-// secretOf returns a request's key: a bearer token, or a browser's password.
+// secretOf returns the secret of a request's API key: the bearer token, or the Basic Auth password from a browser.
 func secretOf(r *http.Request) string {
 	if _, password, ok := r.BasicAuth(); ok {
 		return password

@@ -45,25 +45,26 @@ type message struct {
 	} `json:"tool_calls,omitempty"`
 }
 
-// UnmarshalJSON implements json.Unmarshaler. It ignores the fields that clients repeat from an earlier response.
+// UnmarshalJSON implements json.Unmarshaler. It ignores unknown fields, because clients send the messages of earlier
+// responses back with all their fields.
 func (m *message) UnmarshalJSON(text []byte) error {
 	type plain message
-	var with struct {
+	var extended struct {
 		*plain
 		Type         string
 		Audio        any
 		FunctionCall any `json:"function_call"`
 	}
-	with.plain = (*plain)(m)
-	if err := json.Unmarshal(text, &with); err != nil {
+	extended.plain = (*plain)(m)
+	if err := json.Unmarshal(text, &extended); err != nil {
 		return err
 	}
 
 	switch {
-	case with.Audio != nil || with.FunctionCall != nil:
+	case extended.Audio != nil || extended.FunctionCall != nil:
 		return httperr.Unsupported("messages", "this server supports neither audio nor function_call: use text, and tool_calls")
-	case with.Type != "" && with.Type != "message":
-		return httperr.Unsupported("input", "an item has the type %.40q; expected only messages", with.Type)
+	case extended.Type != "" && extended.Type != "message":
+		return httperr.Unsupported("input", "an item has the type %.40q; expected only messages", extended.Type)
 	case !slices.Contains(roles, m.Role):
 		return httperr.Invalid("messages", "role %.40q; expected one of %q", m.Role, roles)
 	}
@@ -97,7 +98,7 @@ func (c *content) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// conversationOf parses messages and tools in the same way as those of a training example.
+// conversationOf converts a request's messages and tools, with the same parser that reads training examples.
 func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Conversation, err error) {
 	if len(messages) == 0 {
 		return c, httperr.Invalid("messages", "missing; expected at least one")
@@ -189,7 +190,7 @@ func replyTo(conversation carillon.Conversation) answerFunc {
 // chatFormatter formats the choices of a chat completion, one after the other.
 type chatFormatter struct {
 	stream bool
-	begun  bool // whether the first chunk of the current choice, which has the role, was sent
+	begun  bool // whether a chunk of the current choice was sent; only the first chunk names the role
 }
 
 // choice implements completionFormat.choice.
@@ -204,10 +205,12 @@ func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 	if !f.begun {
 		m["role"] = "assistant"
 	}
-	f.begun = r == nil
 	if r == nil {
+		// More chunks of this choice will follow.
+		f.begun = true
 		return choice
 	}
+	f.begun = false
 
 	var calls []object
 	for i, c := range r.Calls {
@@ -225,7 +228,7 @@ func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 	if r.Logprobs != nil {
 		var logprobs []object
 		for _, l := range r.Logprobs[:r.Tokens] {
-			logprobs = append(logprobs, chatLogprob(l, true))
+			logprobs = append(logprobs, chatLogprobWithTop(l))
 		}
 		choice["logprobs"] = object{"content": logprobs, "refusal": nil}
 	}
@@ -235,14 +238,18 @@ func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 	return choice
 }
 
-func chatLogprob(l carillon.Logprob, withTop bool) object {
-	o := object{"token": l.Token, "logprob": finite(l.Logprob), "bytes": nil}
-	if withTop {
-		top := []object{}
-		for _, other := range l.Top {
-			top = append(top, chatLogprob(other, false))
-		}
-		o["top_logprobs"] = top
+func chatLogprob(l carillon.Logprob) object {
+	return object{"token": l.Token, "logprob": finite(l.Logprob), "bytes": nil}
+}
+
+// chatLogprobWithTop formats a token's log-probability, together with the most likely tokens at its position.
+func chatLogprobWithTop(l carillon.Logprob) object {
+	top := []object{}
+	for _, other := range l.Top {
+		top = append(top, chatLogprob(other))
 	}
+
+	o := chatLogprob(l)
+	o["top_logprobs"] = top
 	return o
 }

@@ -91,7 +91,9 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 	return s.writeCompletion(out, r, format, g)
 }
 
-// completeOne continues a prompt. A text is put into the template that the model was trained with, unless it is echoed.
+// completeOne generates one choice for a prompt. A text prompt is normally formatted with the model's training template.
+// Token ids and echoed prompts are used as they are. If echo is set, the result begins with the prompt. If onlyEcho is
+// set too, nothing is generated.
 func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
 	a carillon.Answer, err error,
 ) {
@@ -157,7 +159,7 @@ type completionFormat struct {
 	choice func(text string, r *predict.Reply) object
 }
 
-// writeCompletion answers with one object, or with a stream of them.
+// writeCompletion generates the choices, and sends them as one JSON object or as a stream of server-sent events.
 func (s *Server) writeCompletion(out *stream, r *http.Request, c completionFormat, g generation) error {
 	head := object{"id": c.idPrefix + rand.Text(), "object": c.kind, "created": time.Now().Unix(), "model": c.Model}
 	withHead := func(choices ...object) object {
@@ -198,7 +200,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completionForma
 	for i, reply := range replies {
 		choices = append(choices, withReasoning(c.choiceAt(i, reply.Text, &reply), reply.Reasoning))
 		if reply.PromptCut {
-			head["text_cut"] = true // /v1/predict has the same field.
+			head["text_cut"] = true // This extension reports a truncated prompt, as in /v1/predict.
 		}
 	}
 	return writeJSON(out.w, http.StatusOK, withHead(choices...))
@@ -222,7 +224,8 @@ func (c completionFormat) choiceAt(index int, text string, r *predict.Reply) obj
 	return choice
 }
 
-// withReasoning puts reasoning beside the text of a choice, in the field that llama.cpp and DeepSeek use.
+// withReasoning adds the field "reasoning_content" beside the text of a choice, as llama.cpp and DeepSeek do. It
+// modifies the choice, and returns it.
 func withReasoning(choice object, reasoning string) object {
 	if reasoning == "" {
 		return choice

@@ -9,21 +9,21 @@ import (
 	"sync"
 )
 
-// maxConnections bounds the memory and the descriptors of clients that are silent or idle.
+// maxConnections bounds the memory and the file descriptors that idle clients can tie up.
 const maxConnections = 512
 
-// connections limits the number of open connections. At the limit, it closes a connection without an admitted request
-// for each new one. There always is such a connection, because maxRequests is smaller than maxConnections.
+// connections limits the number of open connections. At the limit, each new connection evicts one that is not busy with
+// an authorized request. There always is one to evict, because maxRequests is smaller than maxConnections.
 type connections struct {
-	mu       sync.Mutex // guards the fields below, and those of each connection
+	mu       sync.Mutex // guards the fields below, and the fields of each connection
 	open     map[net.Conn]*connection
 	accepted uint64
 }
 
 type connection struct {
 	address string
-	number  uint64 // the position in the order of acceptance
-	busy    bool   // whether the connection has an admitted request
+	number  uint64 // a sequence number; lower is older
+	busy    bool   // whether an authorized request is in progress
 }
 
 type connectionKey struct{}
@@ -84,7 +84,7 @@ func (cs *connections) onState(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// setBusy sets whether the connection of a request must stay open.
+// setBusy marks a request's connection as busy, which protects it from eviction, or clears the mark.
 func (cs *connections) setBusy(r *http.Request, busy bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()

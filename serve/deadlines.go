@@ -34,24 +34,24 @@ func limitBody(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if r.ContentLength != 0 {
-		body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), end: time.Now().Add(timeout)}
+		body := &timedBody{ReadCloser: r.Body, control: http.NewResponseController(w), deadline: time.Now().Add(timeout)}
 		body.extend()
 		r.Body = body
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, size)
 }
 
-// nextDeadline returns the deadline for the next read or write, which is never after end. Callers ignore the error
-// of setting it, which occurs only if the connection is closed.
-func nextDeadline(end time.Time) time.Time {
-	return time.Now().Add(min(stallTime, time.Until(end)))
+// nextDeadline returns the deadline for the next read or write: stallTime from now, but not after finalDeadline.
+// Callers ignore the error from setting a deadline, which occurs only if the connection is closed.
+func nextDeadline(finalDeadline time.Time) time.Time {
+	return time.Now().Add(min(stallTime, time.Until(finalDeadline)))
 }
 
-// timedBody is a body that must neither stall nor miss its deadline.
+// timedBody is a request body whose reads fail if the client stalls, or if the whole body misses the deadline.
 type timedBody struct {
 	io.ReadCloser
-	control *http.ResponseController
-	end     time.Time
+	control  *http.ResponseController
+	deadline time.Time
 }
 
 // Read implements io.Reader. At the end of the body, net/http removes the deadline.
@@ -63,13 +63,13 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *timedBody) extend() { _ = b.control.SetReadDeadline(nextDeadline(b.end)) }
+func (b *timedBody) extend() { _ = b.control.SetReadDeadline(nextDeadline(b.deadline)) }
 
-// timedWriter is a response that must neither stall nor miss its deadline.
+// timedWriter is a response writer whose writes fail if the client stalls, or if the whole response misses the deadline.
 type timedWriter struct {
 	http.ResponseWriter
-	end    time.Time
-	status int // 0 until something is written
+	deadline time.Time
+	status   int // 0 until something is written
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
@@ -97,5 +97,5 @@ func (w *timedWriter) Write(p []byte) (written int, err error) {
 }
 
 func (w *timedWriter) extend() {
-	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(nextDeadline(w.end))
+	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(nextDeadline(w.deadline))
 }

@@ -16,7 +16,7 @@ import (
 	"carillon/train"
 )
 
-// This file has the objects of https://platform.openai.com/docs/api-reference/files and .../fine-tuning.
+// This file implements https://platform.openai.com/docs/api-reference/files and .../fine-tuning.
 
 // defaultPage is the length of a page of jobs, events or checkpoints, unless a request sets it.
 const defaultPage = 20
@@ -40,8 +40,8 @@ func (s *Server) upload(r *http.Request) (any, error) {
 
 func (s *Server) listFiles(r *http.Request) (any, error) {
 	var all []object
-	for _, f := range s.jobs.Files.List() {
-		if cmp.Or(r.URL.Query().Get("purpose"), jobs.Purpose) == jobs.Purpose {
+	if purpose := r.URL.Query().Get("purpose"); purpose == "" || purpose == jobs.Purpose {
+		for _, f := range s.jobs.Files.List() {
 			all = append(all, fileObject(f))
 		}
 	}
@@ -63,7 +63,7 @@ func (s *Server) fileContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer content.Close()
 
-	// A browser must not render the file as one of the server's pages.
+	// Force a download. If a browser rendered an uploaded HTML file, it would have the server's origin.
 	w.Header().Set("Content-Type", "application/octet-stream")
 	http.ServeContent(w, r, "", f.Created, content)
 	return nil
@@ -71,7 +71,10 @@ func (s *Server) fileContent(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) deleteFile(r *http.Request) (any, error) {
 	id := r.PathValue("id")
-	return deletedObject("file", id), s.jobs.Queue.DeleteFile(id)
+	if err := s.jobs.Queue.DeleteFile(id); err != nil {
+		return nil, err
+	}
+	return deletedObject("file", id), nil
 }
 
 // deletedObject returns the response to a successful deletion.
@@ -204,7 +207,10 @@ func (s *Server) changeJob(verb string) func(*http.Request) (any, error) {
 
 func (s *Server) deleteJob(r *http.Request) (any, error) {
 	id := r.PathValue("id")
-	return deletedObject("fine_tuning.job", id), s.jobs.Queue.Delete(r.Context(), id)
+	if err := s.jobs.Queue.Delete(r.Context(), id); err != nil {
+		return nil, err
+	}
+	return deletedObject("fine_tuning.job", id), nil
 }
 
 func (s *Server) download(w http.ResponseWriter, r *http.Request) error {

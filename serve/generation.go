@@ -25,7 +25,7 @@ type sampling struct {
 	MaxTokens         *float64          `json:"max_tokens"` // a float, because some clients write 16.0
 	MaxCompletion     *float64          `json:"max_completion_tokens"`
 	MaxOutput         *float64          `json:"max_output_tokens"`
-	Temperature       float64           `json:"temperature"` // 0 by default, as for predict
+	Temperature       float64           `json:"temperature"` // 0 (greedy) by default, as in `carillon predict`
 	TopP              *float64          `json:"top_p"`
 	TopK              int               `json:"top_k"`              // an extension of vLLM
 	RepetitionPenalty float64           `json:"repetition_penalty"` // an extension of vLLM
@@ -47,7 +47,8 @@ const (
 	maxLogprobs    = 1 << 17 // log-probabilities in a response, including the top tokens
 )
 
-// tokenLimit returns max_tokens under any of its names. It returns -1 for no limit, which llama.cpp's clients also send.
+// tokenLimit returns the value of max_completion_tokens, max_output_tokens or max_tokens. It returns -1 for no limit:
+// if none is set, or if the client has sent -1, as llama.cpp's clients do.
 func (p sampling) tokenLimit() (int, error) {
 	n := cmp.Or(p.MaxCompletion, p.MaxOutput, p.MaxTokens, new(-1.0))
 	if p.MaxTokens != nil && *p.MaxTokens != *n {
@@ -104,7 +105,7 @@ func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 	return c, job.BadInput(c.Check())
 }
 
-// answerFunc computes one choice.
+// answerFunc generates the choice with the given index. A choice is one of the completions in a response.
 type answerFunc func(ctx context.Context, m *predict.Model, choice int, c carillon.GenerationConfig) (predict.Reply, error)
 
 // generation describes the choices that a request asks for. They are computed one after the other.
@@ -114,11 +115,14 @@ type generation struct {
 	choices int
 	answer  answerFunc
 
-	// These functions return the events of a stream. If onEnd is nil, nothing is streamed.
+	// These callbacks format server-sent events: for a piece of text, a piece of reasoning, and the end of a choice.
+	// They are all nil if the response is not streamed.
 	onText      func(choice int, text string) []object
 	onReasoning func(choice int, text string) []object // may be nil
 	onEnd       func(choice int, r predict.Reply) []object
 }
+
+func (g generation) isStreamed() bool { return g.onEnd != nil }
 
 func (g generation) check() error {
 	if g.choices < 1 || g.choices > maxChoices {
@@ -130,7 +134,7 @@ func (g generation) check() error {
 	return nil
 }
 
-// generate computes the choices. The request's context ends if the client disconnects, and with it the computation.
+// generate computes the choices, and sends their events to out if g is streamed. It stops if the client disconnects.
 func (s *Server) generate(r *http.Request, out *stream, g generation) (replies []predict.Reply, err error) {
 	if err := g.check(); err != nil {
 		return nil, err
@@ -141,7 +145,7 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 		for i := range g.choices {
 			config := g.config
 			config.Seed += uint64(i)
-			if g.onEnd != nil {
+			if g.isStreamed() {
 				config.OnText = func(_ int, text string) { out.send(ctx, g.onText(i, text)...) }
 			}
 			if g.onReasoning != nil {
@@ -165,7 +169,7 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 			s.monitor.tokens.WithLabelValues("generated").Add(float64(reply.Tokens))
 
 			replies = append(replies, reply)
-			if g.onEnd != nil {
+			if g.isStreamed() {
 				out.send(ctx, g.onEnd(i, reply)...)
 			}
 		}
@@ -177,14 +181,15 @@ func (s *Server) generate(r *http.Request, out *stream, g generation) (replies [
 // streamBuffer is the number of events by which the model may get ahead of the client.
 const streamBuffer = 16
 
-// stream writes server-sent events in a goroutine of its own, so that a slow reader does not keep the device.
+// stream writes server-sent events in a separate goroutine, so that a slow client does not block the GPU or CPU that
+// all requests share.
 type stream struct {
 	w       http.ResponseWriter
 	events  chan []byte   // nil until the first event is sent
 	written chan struct{} // closed when all events are written
 }
 
-// send queues events. If an event has a field "type", that is also its name, as in the Responses API.
+// send queues events. An event's field "type", if any, is repeated in an "event:" line, as in the Responses API.
 func (s *stream) send(ctx context.Context, events ...object) {
 	for _, e := range events {
 		var text []byte
@@ -197,7 +202,8 @@ func (s *stream) send(ctx context.Context, events ...object) {
 	}
 }
 
-// sendText queues an encoded event. If the buffer is full, it releases the device while it waits.
+// sendText queues an encoded event, and starts the stream on the first call. If the buffer is full, it lets other
+// requests compute while it waits.
 func (s *stream) sendText(ctx context.Context, text []byte) {
 	if s.events == nil {
 		s.w.Header().Set("Content-Type", "text/event-stream")
@@ -243,7 +249,8 @@ func (s *Server) streaming(handle func(*stream, *http.Request) error) handler {
 	}
 }
 
-// finite returns a log-probability that JSON can hold. OpenAI has the same lowest value.
+// finite converts a log-probability for JSON, which has neither NaN nor infinity. NaN becomes null, and other values
+// are clamped to at least -9999, as at OpenAI.
 func finite(logprob float64) any {
 	if math.IsNaN(logprob) {
 		return nil

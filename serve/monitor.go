@@ -29,12 +29,13 @@ type monitor struct {
 	seconds  *prometheus.HistogramVec
 	tokens   *prometheus.CounterVec
 
-	// The logs have separate limits, so that a flood of requests without a key cannot hide the refusals of a key.
+	// Refusals with and without an API key have separate rate limits, so that a flood of anonymous requests cannot
+	// push the refusals of known clients out of the log.
 	withKey    refusalLog
 	withoutKey refusalLog
 }
 
-// refusalLog keeps a flood of refused requests from filling the disk.
+// refusalLog rate-limits the log lines about refused requests, so that a flood of them cannot fill the disk.
 type refusalLog struct {
 	limit   *rate.Limiter
 	skipped atomic.Int64
@@ -85,7 +86,7 @@ func (m *monitor) observe(route string, status int, began time.Time) {
 	m.seconds.WithLabelValues(route).Observe(time.Since(began).Seconds())
 }
 
-// logRefusal logs a refused request. It leaves the message out, which may quote the client's data.
+// logRefusal logs a refused request. It omits the error's message, which may quote the client's data.
 func (m *monitor) logRefusal(r *http.Request, e httperr.Error) {
 	log := &m.withoutKey
 	key := keys.In(r.Context()).Name

@@ -13,13 +13,14 @@ import (
 // maxPage is the maximum page size of a list.
 const maxPage = 10_000
 
-// pageOf returns the page of a list that a request selects with the parameters "after" and "limit". items has the
-// oldest first. The page has the newest first, unless "order" is "asc". known lists the route's other parameters.
-func pageOf(r *http.Request, items []object, defaultLimit int, known ...string) (any, error) {
+// pageOf returns the page of a list that a request selects with the query parameters "after" and "limit". items must be
+// sorted oldest first. The page is sorted newest first, unless "order" is "asc". Any further query parameter is an
+// error, unless it is in otherParams.
+func pageOf(r *http.Request, items []object, defaultLimit int, otherParams ...string) (any, error) {
 	query := r.URL.Query()
 	for name := range query {
 		family, _, _ := strings.Cut(name, "[")
-		if !slices.Contains(append(known, "after", "limit", "order"), family) {
+		if !slices.Contains(append(otherParams, "after", "limit", "order"), family) {
 			return nil, httperr.Invalid(name, "this server does not support it")
 		}
 	}
@@ -45,25 +46,30 @@ func pageOf(r *http.Request, items []object, defaultLimit int, known ...string) 
 	}
 
 	items, err := itemsAfter(items, query.Get("after"), direction)
-	return listOf(items[:min(limit, len(items))], limit < len(items)), err
+	if err != nil {
+		return nil, err
+	}
+
+	hasMore := limit < len(items)
+	return listOf(items[:min(limit, len(items))], hasMore), nil
 }
 
-// itemsAfter returns the items that follow an id, even if its item has been deleted. Ids end with a number, which
-// rises along the list if direction is 1, and falls if it is -1.
-func itemsAfter(items []object, after string, direction int) ([]object, error) {
-	if after == "" || items == nil {
+// itemsAfter returns the items that follow the cursor, which is an id. Ids end with a number, so it compares them
+// instead of searching, and works even if the cursor's item was deleted. direction is 1 if the ids ascend, or else -1.
+func itemsAfter(items []object, cursor string, direction int) ([]object, error) {
+	if cursor == "" || items == nil {
 		return items, nil
 	}
 
 	first := items[0]["id"].(string)
 	prefix := first[:strings.LastIndex(first, "-")+1]
-	if !strings.HasPrefix(after, prefix) {
-		return nil, httperr.Invalid("after", "%.80q; expected an id of this list", after)
+	if !strings.HasPrefix(cursor, prefix) {
+		return nil, httperr.Invalid("after", "%.80q; expected an id of this list", cursor)
 	}
 
 	return slices.DeleteFunc(items, func(item object) bool {
 		id := item["id"].(string)
-		order := cmp.Or(cmp.Compare(len(id), len(after)), cmp.Compare(id, after))
+		order := cmp.Or(cmp.Compare(len(id), len(cursor)), cmp.Compare(id, cursor))
 		return direction*order <= 0
 	}), nil
 }

@@ -36,7 +36,10 @@ func (s *Server) getModel(r *http.Request) (any, error) {
 
 func (s *Server) deleteModel(r *http.Request) (any, error) {
 	id := r.PathValue("id")
-	return deletedObject("model", id), s.jobs.Queue.DeleteModel(r.Context(), id)
+	if err := s.jobs.Queue.DeleteModel(r.Context(), id); err != nil {
+		return nil, err
+	}
+	return deletedObject("model", id), nil
 }
 
 // maxInputs is how many texts a request may have. LangChain sends up to 1,000.
@@ -50,7 +53,7 @@ func checkInputs(n int) error {
 }
 
 // embed implements https://platform.openai.com/docs/api-reference/embeddings/create.
-func (s *Server) embed(r *http.Request) (answer any, err error) {
+func (s *Server) embed(r *http.Request) (any, error) {
 	var request struct {
 		Model      string            `json:"model"`
 		Input      oneOrMany[string] `json:"input"`
@@ -72,9 +75,15 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 		return nil, err
 	}
 
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
+	var data []object
+	var totalTokens int
+	err := s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
 		vectors, tokens, err := m.Embedder().EmbedWithPrompt(ctx, request.PromptName, request.Input...)
-		var data []object
+		if err != nil {
+			return err
+		}
+		totalTokens = tokens
+
 		for i, v := range vectors {
 			v, err := m.Embedder().Shorten(v, cmp.Or(request.Dimensions, len(v)))
 			if err != nil {
@@ -82,19 +91,18 @@ func (s *Server) embed(r *http.Request) (answer any, err error) {
 			}
 			data = append(data, object{"object": "embedding", "index": i, "embedding": encodeVector(v, request.Format)})
 		}
-
-		answer = object{
-			"object": "list",
-			"model":  request.Model,
-			"data":   data,
-			"usage":  object{"prompt_tokens": tokens, "total_tokens": tokens},
-		}
-		return err
+		return nil
 	})
-	return answer, err
+	if err != nil {
+		return nil, err
+	}
+
+	usage := object{"prompt_tokens": totalTokens, "total_tokens": totalTokens}
+	return object{"object": "list", "model": request.Model, "data": data, "usage": usage}, nil
 }
 
-// encodeVector converts a vector to float32. For the format base64 it returns the bytes, which JSON encodes that way.
+// encodeVector converts a vector to float32. For the format "base64" it returns a []byte, which encoding/json writes
+// in base64.
 func encodeVector(v []float64, format string) any {
 	short := make([]float32, len(v))
 	for i, x := range v {
@@ -107,8 +115,8 @@ func encodeVector(v []float64, format string) any {
 	return short
 }
 
-// predict returns the predictions for texts or records, in the JSON format of "carillon predict".
-func (s *Server) predict(r *http.Request) (answer any, err error) {
+// predict returns the predictions for texts or records, in the JSON format of `carillon predict`.
+func (s *Server) predict(r *http.Request) (any, error) {
 	var request struct {
 		Model     string                     `json:"model"`
 		Input     oneOrMany[json.RawMessage] `json:"input"`
@@ -122,7 +130,7 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 	}
 
 	var lines bytes.Buffer
-	err = s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
+	err := s.models.Use(r.Context(), request.Model, func(ctx context.Context, m *predict.Model) error {
 		inputs, err := inputsOf(m, request.Input)
 		if err != nil {
 			return err
@@ -139,15 +147,18 @@ func (s *Server) predict(r *http.Request) (answer any, err error) {
 		}
 		return m.Table(inputs, all).WriteJSON(&lines)
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	var data []json.RawMessage
 	for line := range bytes.Lines(lines.Bytes()) {
 		data = append(data, line)
 	}
-	return object{"object": "list", "model": request.Model, "data": data}, err
+	return object{"object": "list", "model": request.Model, "data": data}, nil
 }
 
-// inputsOf returns the inputs of items that are all texts, or all records.
+// inputsOf converts JSON values to a model's inputs. They must be all strings (texts), or all objects (records).
 func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error) {
 	texts := make([]string, len(items))
 	rows := make([]records.Record, len(items))

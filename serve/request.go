@@ -14,12 +14,13 @@ import (
 	"carillon/serve/internal/httperr"
 )
 
-// ignored are the parameters of OpenAI, vLLM, llama.cpp and Ollama that cannot change an answer.
-var ignored = strings.Fields(`user metadata store service_tier safety_identifier prompt_cache_key prompt_cache_retention prediction
+// ignoredParams are the parameters of OpenAI, vLLM, llama.cpp and Ollama that cannot change a model's output.
+var ignoredParams = strings.Fields(`user metadata store service_tier safety_identifier prompt_cache_key prompt_cache_retention prediction
 	keep_alive cache_prompt request_id`)
 
-// neutral has parameters that this server lacks, each with its no-op values. Any other value is an error.
-var neutral = map[string][]string{
+// noOpValues lists parameters that some or all routes do not implement, each with the JSON values that have no effect.
+// Such a route accepts these values, and rejects all others.
+var noOpValues = map[string][]string{
 	"best_of":              {"1"},
 	"logit_bias":           {"{}"},
 	"frequency_penalty":    {"0"},
@@ -51,7 +52,7 @@ var neutral = map[string][]string{
 }
 
 // decode reads a request's JSON body into a struct. A parameter without a field in the struct is an error, unless it
-// is null, ignored or neutral.
+// is null, or ignoredParams or noOpValues allow it.
 func decode(r *http.Request, into any) error {
 	body, err := io.ReadAll(r.Body)
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
@@ -84,16 +85,16 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 
 	err := decodeField(name, text, into)
 	if err != nil {
-		// Unknown fields are allowed if they are null. Removing them is only the fallback, because it changes the
-		// order of the keys, which chat templates preserve.
+		// The value may contain unknown fields that are null, which are allowed, so try again without them. This is
+		// not the first attempt because it sorts the keys of objects, and a chat template renders them in their order.
 		err = decodeField(name, withoutNulls(parse(text)), into)
 	}
 	if err == nil {
 		return nil
 	}
 
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return httperr.Invalid(name, "%.40s is of the wrong type or range", wrong.Value)
+	if typeErr, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return httperr.Invalid(name, "%.40s is of the wrong type or range", typeErr.Value)
 	}
 	if _, isOurs := errors.AsType[*httperr.Error](err); isOurs {
 		return err
@@ -109,18 +110,18 @@ func decodeField(name string, value, into any) error {
 	return d.Decode(into)
 }
 
-// checkUnknown checks a parameter that the route does not read. It returns an error if the value could change the answer.
+// checkUnknown checks a parameter that the route does not read. It fails if ignoring the value could change the output.
 func checkUnknown(name string, text json.RawMessage) error {
-	switch values, isNeutral := neutral[name]; {
-	case slices.Contains(ignored, name), slices.Contains(values, canonical(text)):
+	switch values, hasNoOp := noOpValues[name]; {
+	case slices.Contains(ignoredParams, name), slices.Contains(values, canonical(text)):
 		return nil
-	case isNeutral:
+	case hasNoOp:
 		return httperr.Unsupported(name, "not supported by this server: set it to %s, or omit it", strings.Join(values, " or "))
 	}
 	return httperr.Unsupported(fmt.Sprintf("%.100s", name), "this server does not support %.100q", name)
 }
 
-// parse returns the value of valid JSON, with exact numbers.
+// parse decodes JSON that is known to be valid. It keeps numbers as json.Number, so that they are not rounded.
 func parse(text []byte) (value any) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
@@ -128,11 +129,16 @@ func parse(text []byte) (value any) {
 	return value
 }
 
-// withoutNulls removes the fields that are null, at any depth.
+// withoutNulls deletes the fields that are null, at any depth. It modifies the value in place, and returns it.
 func withoutNulls(value any) any {
 	switch v := value.(type) {
 	case object:
-		maps.DeleteFunc(v, func(_ string, field any) bool { return withoutNulls(field) == nil })
+		for name, field := range v {
+			if field == nil {
+				delete(v, name)
+			}
+			withoutNulls(field)
+		}
 	case []any:
 		for _, item := range v {
 			withoutNulls(item)

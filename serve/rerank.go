@@ -12,7 +12,7 @@ import (
 	"carillon/serve/internal/httperr"
 )
 
-// ranked is a document in the answer of rerank.
+// ranked is a document in the response of /v1/rerank.
 type ranked struct {
 	Index     int     `json:"index"`
 	Score     float64 `json:"relevance_score"` // the sigmoid of the logit

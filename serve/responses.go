@@ -35,7 +35,7 @@ func (in *responseInput) UnmarshalJSON(text []byte) error {
 	}
 
 	for _, item := range items {
-		// Clients send a whole earlier output back. As with OpenAI, the model does not read the reasoning of earlier turns.
+		// Clients send all items of an earlier response back. Skip its reasoning, which OpenAI also hides from the model.
 		var typed struct{ Type string }
 		if json.Unmarshal(item, &typed) == nil && typed.Type == "reasoning" {
 			continue
@@ -140,7 +140,7 @@ func (f *responseFormatter) response(r *predict.Reply) object {
 
 	output := []object{f.item(r)}
 	if r.Reasoning != "" {
-		// The reasoning comes last, because a stream has announced the message as the first item.
+		// The reasoning comes last, because the streamed events have already given the message output_index 0.
 		content := []object{{"type": "reasoning_text", "text": r.Reasoning}}
 		output = append(output, object{"id": "rs_" + f.id, "type": "reasoning", "summary": []object{}, "content": content})
 	}
@@ -157,7 +157,7 @@ func (f *responseFormatter) response(r *predict.Reply) object {
 		o["incomplete_details"] = object{"reason": "max_output_tokens"}
 	}
 	if r.PromptCut {
-		o["text_cut"] = true // /v1/predict has the same field.
+		o["text_cut"] = true // This extension reports a truncated prompt, as in /v1/predict.
 	}
 	return o
 }

@@ -18,7 +18,7 @@ import (
 // handler answers a request. If it returns an error after it has written, the connection is aborted.
 type handler func(http.ResponseWriter, *http.Request) error
 
-// route is a URL pattern with its handler, and the role that a key needs for it.
+// route is a URL pattern with its handler, and the role that an API key needs for it.
 type route struct {
 	pattern string
 	role    keys.Role
@@ -60,7 +60,7 @@ func (s *Server) routes() []route {
 		{"GET /{$}", keys.Look, s.pages.Runs},
 		{"GET /page.js", keys.Look, s.pages.Script},
 		{"GET /runs/{id}", keys.Look, s.pages.Run},
-		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes the data.
+		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes the data, so keys.Look is not enough.
 		{"GET /runs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /runs/{id}", keys.Train, s.pages.Change},
 		{"GET /compare", keys.Look, s.pages.Compare},
@@ -92,14 +92,14 @@ func (s *Server) handler() http.Handler {
 		defer s.handling.RUnlock()
 
 		timeout := max(transferTime, s.config.RequestTimeout+stallTime)
-		timed := &timedWriter{ResponseWriter: w, end: time.Now().Add(timeout)}
+		timed := &timedWriter{ResponseWriter: w, deadline: time.Now().Add(timeout)}
 
 		// net/http flushes its buffer after the handler returns, which needs a new deadline.
 		defer timed.extend()
 
 		limitBody(w, r)
 		setSafeHeaders(w.Header())
-		if s.access.allowOrigin(w.Header(), r) {
+		if isPreflight := s.access.allowOrigin(w.Header(), r); isPreflight {
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
@@ -108,11 +108,12 @@ func (s *Server) handler() http.Handler {
 	})
 }
 
-// serveRoute checks a request's key, calls the route's handler, and reports any error to the client.
+// serveRoute checks a request's API key, calls the route's handler, and reports any error to the client.
 func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
 	began := time.Now()
 	defer func() { s.monitor.observe(rt.pattern, w.status, began) }()
 
+	// The client is identified even if it is refused, because the refusal is logged with the name of its API key.
 	key, err := s.access.admit(r, rt.role)
 	client := addressOf(r.RemoteAddr)
 	if key.Name != "" {
@@ -151,7 +152,8 @@ func closeAfterResponse(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
 }
 
-// handleAdmitted calls a handler while the request holds a slot, and its connection is protected from being closed.
+// handleAdmitted calls the handler of an authorized request. Meanwhile, the request counts towards maxRequests, and its
+// connection cannot be evicted.
 func (s *Server) handleAdmitted(w http.ResponseWriter, r *http.Request, handle handler) error {
 	free, err := s.requests.Take(r.Context())
 	if err != nil {
@@ -165,8 +167,8 @@ func (s *Server) handleAdmitted(w http.ResponseWriter, r *http.Request, handle h
 	return handle(w, r)
 }
 
-// queued returns a handler that holds one of the slots for model requests, from reading the request to writing the
-// response. The request times out after Config.RequestTimeout.
+// queued wraps a handler that runs a model. Each request counts towards maxModelRequests until its response is written,
+// and times out after Config.RequestTimeout.
 func (s *Server) queued(handle handler) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		free, err := s.modelRequests.Take(r.Context())
@@ -185,10 +187,10 @@ func unknownRoute(_ http.ResponseWriter, r *http.Request) error {
 	return httperr.New(http.StatusNotFound, "unknown_url", "this server has no %s %.200s", r.Method, r.URL.Path)
 }
 
-// asJSON returns a handler that sends the result of answer as JSON.
-func asJSON(answer func(*http.Request) (any, error)) handler {
+// asJSON returns a handler that calls makeBody, and sends the result as JSON.
+func asJSON(makeBody func(*http.Request) (any, error)) handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		value, err := answer(r)
+		value, err := makeBody(r)
 		if err != nil {
 			return err
 		}
@@ -217,7 +219,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusTooManyRequests:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusConflict:
-		// OpenAI's clients retry a conflict by default.
+		// OpenAI's clients retry a conflict by default, which would only fail again.
 		w.Header().Set("X-Should-Retry", "false")
 	}
 
@@ -235,7 +237,7 @@ func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 		err = httperr.New(http.StatusRequestTimeout, "timeout",
 			"the request has taken more than %v, which is the limit", s.config.RequestTimeout)
 	case r.Context().Err() != nil:
-		// The client may still be listening.
+		// A stalled request also ends the context. Its client may still be listening, so send a proper error.
 		err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
 	}
 

@@ -47,27 +47,27 @@ import (
 // Config describes a server.
 type Config struct {
 	Listen string // host:port
-	Dir    string // the directory for uploads, jobs and keys
+	Dir    string // the directory for uploads, jobs and API keys
 
-	// Models are served, and can be fine-tuned. For a run, the same holds for its base model.
+	// Models can be queried and fine-tuned. If one of them is a run, its base model is offered too.
 	Models []carillon.NamedModel
 
 	Cluster     *client.Client   // nil if jobs run on this machine
 	Certificate *tls.Certificate // nil for plain HTTP, which is allowed only on loopback
 
 	AllowedOrigins []string // origins of web pages that may use the API, such as http://localhost:3000
-	AllowedHosts   []string // names besides localhost under which a server without keys answers
+	AllowedHosts   []string // Host headers besides localhost that a server without API keys accepts
 
 	// A limit of 0 selects the default.
 	MaxPromptTokens int
 	MaxNewTokens    int
-	RequestTimeout  time.Duration // the time limit for a model's answer, and for a preview
+	RequestTimeout  time.Duration // the time limit for an inference request, and for a job's preview
 	JobMemory       int64         // bytes of memory for a job; by default, 60 % of the machine's memory
 	JobDisk         int64         // bytes for the files of a job; by default, a quarter of the disk
 	UploadDisk      int64         // bytes for all uploads; by default, a quarter of the disk
 }
 
-// The defaults of Config. The memory for a prompt grows with the square of its length.
+// These are the defaults of Config. Prompts are limited because their memory grows with the square of their length.
 const (
 	DefaultMaxPromptTokens = 4096
 	DefaultMaxNewTokens    = 2048
@@ -136,7 +136,7 @@ func Listen(ctx context.Context, env carillon.Env, c Config) (s *Server, err err
 	return s, nil
 }
 
-// listen opens the port. An address that is not on loopback requires a certificate and a key.
+// listen opens the port. An address that is not on loopback requires a certificate and an API key.
 func (s *Server) listen(c Config) error {
 	address, err := net.ResolveTCPAddr("tcp", c.Listen)
 	if err != nil {
@@ -217,7 +217,8 @@ func (s *Server) URL() string {
 	return s.scheme + "://" + address.String()
 }
 
-// Serve answers requests and trains jobs until ctx ends. It then saves a job that runs on this machine, and returns nil.
+// Serve answers requests and trains jobs until ctx ends. It then waits for a locally running job to save a checkpoint,
+// and returns nil.
 func (s *Server) Serve(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	web := &http.Server{

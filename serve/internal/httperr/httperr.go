@@ -57,7 +57,7 @@ func Busy(format string, args ...any) error {
 	return New(http.StatusTooManyRequests, "rate_limit_exceeded", format+"; try again later", args...)
 }
 
-// causes are the errors that have a code of their own.
+// causes maps the errors of other packages to a specific HTTP status and error code.
 var causes = []struct {
 	err    error
 	status int
@@ -70,7 +70,7 @@ var causes = []struct {
 	{syscall.ENOSPC, http.StatusInsufficientStorage, "disk_full"},
 }
 
-// Of returns any error as an Error. Bad input is the client's fault, and all else the server's.
+// Of converts any error to an Error. A *job.InputError gets the status 400, and an unknown error gets 500.
 func Of(err error) Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return *e
