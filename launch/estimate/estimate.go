@@ -3,7 +3,8 @@
 // Package launch predicts the memory, and package steptime the time.
 // docs/cluster/large-models.md lists what is measured and what is assumed.
 //
-// A job that does not fit has an estimate and a *launch.TooLargeError. Nothing is written, and no device is opened.
+// For a job that does not fit into memory, Of returns both the estimate and a *launch.TooLargeError. The package
+// writes nothing, and only MeasureLoRALane uses a device.
 package estimate
 
 import (
@@ -28,10 +29,10 @@ type Estimate struct {
 	Steps    uint64
 	Tokens   int // tokens per step, including padding
 
-	// BusyLanes is the smallest number of lanes that fits into memory and keeps the devices busy for busyEnough of a
-	// step, or 0 if there is none.
+	// BusyLanes is the smallest number of lanes that fits into memory and keeps the devices busy for 80 % of a step
+	// (busyEnough). It is 0 if no number of lanes does both.
 	BusyLanes int
-	// BusyMemory is the bytes that a host needs with BusyLanes, after two machines are lost.
+	// BusyMemory is the host memory, in bytes, that each remaining machine needs for BusyLanes after two are lost.
 	BusyMemory int64
 
 	Save     steptime.Save
@@ -82,39 +83,41 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	return e, j.plan.AdviseLength(check(j.plan), p, check)
 }
 
-// saves returns the number of checkpoints in a job of that many steps, including the final one.
-func saves(keys job.Saving, steps uint64, stepSeconds float64) int {
-	// within counts the checkpoints in a stretch of n steps whose last step is saved. Each checkpoint restarts the clock
-	// of save_minutes.
-	within := func(n uint64) int {
-		if keys.SaveMinutes == 0 {
+// saves returns the number of checkpoints that a job saves, including the final one.
+func saves(saving job.Saving, steps uint64, stepSeconds float64) int {
+	// savesIn counts the checkpoints in n consecutive steps: one every save_minutes, and one after the last step.
+	// Each checkpoint restarts the save_minutes timer, so each interval of save_steps can be counted separately.
+	savesIn := func(n uint64) int {
+		if saving.SaveMinutes == 0 {
 			return int(min(n, 1))
 		}
-		return int(math.Ceil(float64(n) / math.Ceil(60*keys.SaveMinutes/stepSeconds)))
+		stepsPerSave := math.Ceil(60 * saving.SaveMinutes / stepSeconds)
+		return int(math.Ceil(float64(n) / stepsPerSave))
 	}
 
-	every := uint64(keys.SaveSteps)
-	if every == 0 {
-		return within(steps)
+	interval := uint64(saving.SaveSteps)
+	if interval == 0 {
+		return savesIn(steps)
 	}
-	return int(steps/every)*within(every) + within(steps%every)
+	return int(steps/interval)*savesIn(interval) + savesIn(steps%interval)
 }
 
 // Hours is the time of all steps and checkpoints, without startup, evaluations and lost machines.
 func (e Estimate) Hours() float64 {
-	saving := float64(e.Saves-1)*e.Save.Pause + e.Save.Seconds // Nothing runs beside the last checkpoint.
+	// Training continues while a checkpoint is stored, so only the final checkpoint costs its full duration.
+	saving := float64(e.Saves-1)*e.Save.Pause + e.Save.Seconds
 	return (float64(e.Steps)*e.Step.Seconds() + saving) / 3600
 }
 
-// Cost is the price of all machines for Hours.
+// Cost is the price of renting all machines for e.Hours().
 func (e Estimate) Cost() float64 { return e.Hours() * float64(e.Machines.Count) * e.Machines.Price }
 
-// setup is a job on its machines.
+// setup combines a job with the machines that it would run on.
 type setup struct {
 	steptime.Machines
 	job  *plan.Plan
 	plan launch.MemoryPlan
-	lane []cost.Bucket
+	lane []cost.Bucket // the work of one lane, by gradient bucket
 }
 
 func (j setup) step() steptime.Step { return j.plan.StepTime(j.job, j.lane, j.Machines) }
@@ -132,7 +135,8 @@ func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 		return j, err
 	}
 
-	m.Cores = cmp.Or(m.Cores, 12*m.Devices)
+	const defaultCoresPerDevice = 12
+	m.Cores = cmp.Or(m.Cores, defaultCoresPerDevice*m.Devices)
 
 	j = setup{Machines: m, job: p, plan: launch.NewMemoryPlan(p.Spec, p.Base)}
 	j.plan.Nodes = m.Count
@@ -160,14 +164,14 @@ func (j setup) busyLanes() (lanes int, memory int64) {
 	return 0, 0
 }
 
-// whatToRent maps the resource that limits a step to advice.
+// whatToRent holds the advice for each resource that can be the bottleneck of a step.
 var whatToRent = map[string]string{
 	steptime.Link:     "rent a faster link, or fewer machines",
 	steptime.Summing:  "rent more cores",
 	steptime.Updating: "rent more cores, or fewer devices",
 }
 
-// remedy names the setting that gives idle devices more to do.
+// remedy returns advice on how to keep the devices busier. busyLanes is Estimate.BusyLanes.
 func (j setup) remedy(busyLanes int) string {
 	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
 	lanes := j.plan.Lanes

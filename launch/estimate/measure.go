@@ -14,17 +14,17 @@ import (
 	"carillon/shard"
 )
 
-// Lane is a measurement of one lane's forward and backward pass on a device, beside the estimates for it.
+// Lane holds the measured and the predicted cost of one lane's forward and backward pass on a device.
 type Lane struct {
-	Time, Roofline         time.Duration // Roofline is 0 if steptime does not know the device.
+	Time, Roofline         time.Duration // measured time and its lower bound, which is 0 for an unknown device
 	FLOPs                  float64
 	Programs, Downloads    int64 // how many programs and downloads the host waited for
 	Activations, Predicted int64 // measured and predicted peak bytes, including the libraries' workspaces
 	Gradient               []float32
 }
 
-// MeasureLoRALane measures a causal language model's job on a device, with a batch of its longest length. It trains LoRA
-// of rank 8 in place of the job's method, because a recipe refuses LoRA on random weights.
+// MeasureLoRALane measures one lane of a causal language model on a device, with the job's longest batch. It replaces
+// the job's method with LoRA of rank 8. The caller cannot do that, because a recipe refuses LoRA on random weights.
 func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
 	settings := model.SettingsOf(spec)
 	settings.Method = "lora"
@@ -60,7 +60,8 @@ func (l *Lane) run(device *backend.Backend, s *model.Session, batching job.Batch
 	batch := shard.Batch{Rows: batching.MicroBatchSize, Len: batching.LongestBucket(), Tokens: ones, Labels: ones, Mask: ones}
 	l.Gradient = make([]float32, s.Size())
 
-	l.Time, err = backend.MedianTime(9, func() error {
+	const repetitions = 9
+	l.Time, err = backend.MedianTime(repetitions, func() error {
 		device.Offload().ResetPeak()
 		before := device.Offload().Stats()
 		_, err := s.Gradient(batch, rng.Key{}, l.Gradient)

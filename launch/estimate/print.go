@@ -34,7 +34,7 @@ func (e Estimate) String() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// phase lists the resources of a phase.
+// phase formats the duration of a phase, followed by the time for which each resource is busy.
 func phase(p steptime.Phase) string {
 	var texts []string
 	for _, r := range p.Resources {

@@ -45,7 +45,7 @@ func newTraffic(keys job.AllReduce, lanes, parameters, nodes int) (t Traffic, er
 	return t, nil
 }
 
-// String says what a step sends.
+// String describes the bytes that are sent per step.
 func (t Traffic) String() string {
 	if t.Bytes == 0 {
 		return "nothing, with one node"
@@ -60,7 +60,7 @@ const (
 	leastZoneCost = 1    // the cost of a job in US dollars below which there is no warning
 )
 
-// zoneCost returns the US dollars of a step whose nodes are spread evenly over the zones.
+// zoneCost returns the price of one step's traffic in US dollars, if the nodes are spread evenly over the zones.
 func (t Traffic) zoneCost() float64 {
 	if t.Nodes < 2 {
 		return 0
@@ -68,13 +68,14 @@ func (t Traffic) zoneCost() float64 {
 
 	pairs := 0 // pairs of a sender and a receiver in different zones
 	for zone := range zones {
-		here := (t.Nodes + zone) / zones
-		pairs += here * (t.Nodes - here)
+		inZone := (t.Nodes + zone) / zones
+		pairs += inZone * (t.Nodes - inZone)
 	}
 	return float64(pairs) * t.Bytes / float64(t.Nodes-1) / 1e9 * zonePrice
 }
 
-// Warning says what the traffic would cost between zones, or is "" if that is little. stepSeconds is 0 if it is not known.
+// Warning says what the job's traffic would cost if its machines were in different availability zones. It returns ""
+// if the cost is negligible. Pass 0 for stepSeconds if the duration of a step is unknown.
 func (t Traffic) Warning(stepSeconds float64) string {
 	all := t.zoneCost() * float64(t.Steps)
 	if all < leastZoneCost {
