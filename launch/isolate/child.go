@@ -16,8 +16,8 @@ import (
 	"carillon/job"
 )
 
-// Command is the main function of a Worker's child. The process must exit when Command returns, because the work may
-// still be running.
+// Command is the main function of the child process that a Worker starts. The process must exit when Command returns,
+// because the goroutine that handles the request may still be running.
 func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) error {
 	var r request
 	if err := json.NewDecoder(stdin).Decode(&r); err != nil {
@@ -55,11 +55,11 @@ func (r request) answer(ctx context.Context, s *sender) (answer reply) {
 	return answer
 }
 
-// awaitLimit returns when the heap of this process is too large, or too much was spilled to disk. The parent would notice
-// the heap only late, and cannot count the spilled bytes.
+// awaitLimit blocks until this process exceeds MaxMemory or MaxSpill, and returns the error for that limit. The child
+// checks these limits itself, because the parent polls the memory less often, and cannot count the spilled bytes.
 func (w Worker) awaitLimit() error {
 	if w.MaxMemory > 0 {
-		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // Collect garbage before it reaches the limit.
+		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // Collect garbage early, so that it does not trigger the limit.
 	}
 
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}

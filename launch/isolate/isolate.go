@@ -3,8 +3,9 @@
 // A Worker starts a child, sends it one request, and passes its events on. The child monitors its own heap and what it
 // spills to disk. The parent monitors the memory of the child and its nodes, and the size of their directories.
 //
-// A small file can need any amount of memory or disk: a compressed one, or a table with millions of columns. That ends the child,
-// and is a *job.InputError. A child that ends without a reply is ErrCrashed. The child ends when its parent does.
+// A small file can need any amount of memory or disk, for example if it is compressed, or has millions of columns. A
+// child that exceeds a limit is stopped, and the caller gets a *job.InputError. If the child exits without a reply, the
+// caller gets ErrCrashed. The child exits when its parent does.
 package isolate
 
 import (
@@ -26,7 +27,7 @@ import (
 	"carillon/run"
 )
 
-// Verb is the first argument of the child.
+// Verb is the subcommand that starts the child process: `carillon worker`.
 const Verb = "worker"
 
 // Worker runs requests in child processes. A limit of 0 means no limit.
@@ -40,11 +41,11 @@ type Worker struct {
 	MaxDisk int64
 	// MaxSpill limits the bytes of text that the child may move from memory to disk.
 	MaxSpill int64
-	// MaxClasses limits a classifier's classes, because the run's record has a count for each pair of classes.
+	// MaxClasses limits a classifier's number of classes, because the stored confusion matrix grows with its square.
 	MaxClasses int
 }
 
-// A Worker wraps these errors.
+// The errors that a Worker returns may wrap these errors. Test for them with errors.Is.
 var (
 	ErrCrashed   = errors.New("the process has crashed")
 	ErrDiskLimit = errors.New("of disk space, which is the limit")
@@ -77,7 +78,7 @@ const (
 // ErrDiscard can be given as the cause when a context is cancelled. The run then stops at once, without saving.
 var ErrDiscard = errors.New("the run is discarded")
 
-// run starts a child for a request, and returns its reply. The files in runDir count for MaxDisk.
+// run starts a child for a request, and returns the child's reply. The files in runDir count toward MaxDisk.
 func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(Planned)) (reply, error) {
 	r.Worker = w
 	program, err := subprocess.Self()
@@ -99,6 +100,7 @@ func (w Worker) run(ctx context.Context, r request, runDir string, onPlan func(P
 	}
 	_ = child.WriteStdin(string(line) + "\n") // This fails only if the child has ended.
 
+	// If the context is cancelled during training, give the child time to save a checkpoint before killing it.
 	exceeded := w.monitor(ctx, child, runDir)
 	maySave := exceeded == nil && out.started.Load() && !errors.Is(context.Cause(ctx), ErrDiscard)
 	if maySave {

@@ -19,19 +19,19 @@ import (
 	"carillon/run"
 )
 
-// Preview is the first dataset of a recipe as a table, and what a job would do with it.
+// Preview shows the first records of a recipe's first dataset, and how the job would train on that data.
 type Preview struct {
-	// OverLimit says that the preview failed because of its own limits, so the job may still work.
+	// OverLimit is true if the preview exceeded its limit on memory or columns. Training may still succeed.
 	OverLimit bool
 
 	Columns []string
 	Rows    [][]string // the first records, with shortened cells
 
-	Roles             map[string]guess.Role // by column
+	Roles             map[string]guess.Role // the role of each column, by name
 	Task              tasks.Task            // "" if the recipe cannot be trained; the fields below are then empty
 	Train, Validation int                   // the numbers of examples
-	Labels            []data.LabelCount     // at most previewLabels
-	MoreLabels        int
+	Labels            []data.LabelCount     // the first labels, up to previewLabels
+	MoreLabels        int                   // the number of labels that Labels omits
 	Notes, Warnings   []string
 
 	Epochs, LearningRate float64
@@ -47,7 +47,7 @@ const (
 	previewRunes   = 200 // characters in a cell or a column's name
 )
 
-// Preview plans a recipe. If there is an error, the preview holds what was found before it.
+// Preview plans a recipe without training it. After an error, the returned preview may be partly filled.
 func (w Worker) Preview(ctx context.Context, recipe recipe.Recipe) (Preview, error) {
 	r, err := w.run(ctx, request{Preview: &recipe}, "", nil)
 	r.Preview.OverLimit = r.Preview.OverLimit || errors.Is(err, errMemoryLimit)
@@ -98,12 +98,12 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 	return err
 }
 
-// readRows reads the first records. It leaves their errors to the plan, which knows which of them matter.
+// readRows fills Columns and Rows from the first records of a dataset. It stops at an unreadable record.
 func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) error {
 	var rows []records.Record
 	for r, err := range records.Read(ctx, env.Hub(), d) {
 		if err != nil {
-			break
+			break // plan.Make decides whether this error matters.
 		}
 		if len(rows) == previewRows {
 			break
@@ -139,7 +139,7 @@ func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) erro
 	return nil
 }
 
-// cellText returns a value as text, and a list of messages with a line for each.
+// cellText formats a value for a table cell. A conversation gets one "role: content" line per message.
 func cellText(value any) string {
 	list, isList := value.([]any)
 	if !isList {

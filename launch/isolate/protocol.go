@@ -19,7 +19,7 @@ import (
 	"carillon/run"
 )
 
-// request is the line that the child reads. One of its pointers is set.
+// request is the JSON line that the child reads from stdin. Exactly one of Preview, Train and Merge is set.
 type request struct {
 	Worker  Worker
 	Preview *recipe.Recipe `json:",omitempty"`
@@ -27,7 +27,8 @@ type request struct {
 	Merge   *merge         `json:",omitempty"`
 }
 
-// message is a line that the child writes, after messageMark. Its libraries may write other lines.
+// message is a JSON line that the child sends to its parent. The line starts with messageMark, which distinguishes it
+// from anything that a library prints.
 type message struct {
 	Type    string          `json:",omitempty"` // the name of Event's Go type
 	Event   json.RawMessage `json:",omitempty"`
@@ -49,7 +50,7 @@ type wireError struct {
 	Code              errcode.Code
 	BadInput, Stopped bool
 	OutOfMemory       bool
-	Changes           []string // the changes of a *job.Fixable
+	Changes           []string // the suggested recipe changes, if the error is a *job.Fixable
 }
 
 func encodeError(err error) *wireError {
@@ -108,12 +109,13 @@ func (s *sender) send(m message) error {
 func (s *sender) sendEvent(e run.Event) {
 	text, err := json.Marshal(e)
 	if err != nil {
-		return // The event is a status whose loss is not finite, which the run's error reports.
+		// JSON cannot encode a status whose loss is NaN or infinite. Drop it, because the run's error reports that loss.
+		return
 	}
 	_ = s.send(message{Type: reflect.TypeOf(e).Name(), Event: text}) // This fails only if the parent is gone.
 }
 
-// eventTypes has a value of each type of run.Event.
+// eventTypes lists a zero value of each event type, so that the receiver can decode an event by its type's name.
 var eventTypes = []run.Event{
 	run.Note{}, run.Warning{}, run.Progress{}, run.Started{}, run.Status{}, run.Saved{}, run.RosterChanged{}, run.Stopping{},
 }
@@ -158,8 +160,13 @@ func (r *receiver) handle(m message) {
 	}
 
 	for _, zero := range eventTypes {
-		event := reflect.New(reflect.TypeOf(zero))
-		if m.Type == reflect.TypeOf(zero).Name() && json.Unmarshal(m.Event, event.Interface()) == nil {
+		eventType := reflect.TypeOf(zero)
+		if eventType.Name() != m.Type {
+			continue
+		}
+
+		event := reflect.New(eventType)
+		if err := json.Unmarshal(m.Event, event.Interface()); err == nil {
 			r.env.Emit(event.Elem().Interface().(run.Event))
 		}
 	}

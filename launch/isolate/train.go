@@ -22,8 +22,8 @@ type Job struct {
 	// Multiplier scales the learning rate that would otherwise be chosen. 0 means 1.
 	Multiplier float64
 
-	// Cluster, unless it is nil, receives the job, and Train returns after submitting it. A job that is Planned.Fitted
-	// is then only planned.
+	// Cluster is where the job is submitted, or nil to train locally. Train does not wait for a submitted job.
+	// A job that cannot run in a cluster (Planned.Fitted) is planned, but not submitted.
 	Cluster *client.Target
 	// Owner is the job's owner in Cluster: see client.Client.For.
 	Owner string
@@ -31,16 +31,17 @@ type Job struct {
 	Attach bool
 }
 
-// Planned is what was chosen for a job, before it trains.
+// Planned holds the settings that were chosen for a job. Train reports them before training starts.
 type Planned struct {
-	Recipe    recipe.Recipe // the recipe to resume with, which has the multiplied learning rate
+	Recipe    recipe.Recipe // the recipe for resuming the job, with Job.Multiplier applied
 	Epochs    float64
 	BatchSize int  // examples of a step
-	Fitted    bool // whether the method runs without nodes, and so not in a cluster
+	Fitted    bool // whether the method only fits a linear model, which cannot be done in a cluster
 }
 
 // Train plans, trains and evaluates a job as launch.Train does, and saves its predictions. The result is in the recipe's
-// output_dir. A full disk is objstore.ErrFull. The job is somebody else's, so it may not use this process's access to MLflow.
+// output_dir. If the disk is full, the error matches objstore.ErrFull. Train refuses a recipe that reports to MLflow,
+// because an untrusted job must not use the credentials of this process.
 func (w Worker) Train(ctx context.Context, j Job, onPlan func(Planned)) error {
 	if problem := recipe.RemoteProblem("report_to", j.Recipe.Spec()); problem != "" {
 		return job.BadInput(errors.New("report_to: " + problem))
@@ -100,6 +101,7 @@ func (j Job) plan(ctx context.Context, env run.Env, runner launch.Runner) (*plan
 		return plan.Make(ctx, env, j.Recipe)
 	}
 
+	// Plan the job once without events, to find the learning rate that the multiplier applies to.
 	quiet := env
 	quiet.OnEvent = nil
 	unscaled, err := plan.Make(ctx, quiet, j.Recipe)
