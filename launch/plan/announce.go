@@ -10,7 +10,7 @@ import (
 	"carillon/run"
 )
 
-// Chosen lists the settings that were chosen for this data and model.
+// Chosen lists the settings whose values were chosen automatically for this dataset and model.
 func (p *Plan) Chosen() []recipe.Setting {
 	return slices.DeleteFunc(slices.Clone(p.Settings), func(s recipe.Setting) bool { return !s.Chosen })
 }
@@ -31,7 +31,7 @@ func (p *Plan) Announce(env run.Env) {
 	p.AnnounceSettings(env)
 }
 
-// AnnounceSettings emits what the job does with its models, and a table of the automatic settings.
+// AnnounceSettings emits the notes about the recipe and the models, and a table of the automatic settings.
 func (p *Plan) AnnounceSettings(env run.Env) {
 	for _, text := range p.notes {
 		env.Note(text)
@@ -63,7 +63,7 @@ func (p *Plan) DescribeSettings() string {
 	return "all settings, and where they came from:" + table(rows)
 }
 
-// table returns the rows in aligned columns. Each is indented, and begins a new line.
+// table formats the rows in aligned columns. Each row is indented, and preceded by a newline.
 func table(rows [][]string) string {
 	var cells strings.Builder
 	for _, row := range rows {

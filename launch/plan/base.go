@@ -18,8 +18,8 @@ import (
 	"carillon/model"
 )
 
-// readPooling reads the base model's sentence-transformers modules for a classifier of whole texts, unless the recipe
-// sets pooling: none.
+// readPooling reads how the base model pools hidden states into an embedding (its sentence-transformers modules), so
+// that a text classifier can build on that embedding. It does nothing for other tasks, or with pooling: none.
 func (p *Plan) readPooling() error {
 	if !p.Spec.TaskType.LabelsTexts() || p.Spec.Pooling == job.NoPooling {
 		return nil
@@ -27,16 +27,8 @@ func (p *Plan) readPooling() error {
 
 	p.facts.Base.HasHead = model.IsTuned(p.Spec.BaseModel)
 	modules, err := sentence.Read(p.Spec.BaseModel)
-	switch {
-	case err == nil:
-	case p.Spec.IsFitted() && p.Recipe.Has("pooling"):
-		return nil
-	case p.Spec.IsFitted():
-		return fmt.Errorf("%w; set pooling to use only its transformer", err)
-	case p.facts.Base.HasHead: // The modules are those of a cross-encoder.
-		return nil
-	default:
-		return fmt.Errorf("%w; set pooling: none to use only its transformer", err)
+	if err != nil {
+		return p.modulesError(err)
 	}
 
 	p.facts.Base.Pooling = modules.Pooling
@@ -45,7 +37,7 @@ func (p *Plan) readPooling() error {
 	}
 
 	if p.Spec.Input.Embeddings > 0 {
-		return p.followModules()
+		return p.adoptModules()
 	}
 	if modules.Pooling != "" && !job.MethodNamed(p.Spec.Method).KeepsArchitecture() {
 		p.notes = append(p.notes, fmt.Sprintf("with method %s the classifier has transformers' head, not the base model's %s pooling; "+
@@ -54,10 +46,26 @@ func (p *Plan) readPooling() error {
 	return nil
 }
 
-// comparesEmbeddings reports whether scored pairs should train the cosine of the base model's embeddings. A new head would have to
-// learn from a few examples what that model knows already.
+// modulesError adds advice to an error from reading the sentence-transformers modules. It returns nil if the job does
+// not need the modules.
+func (p *Plan) modulesError(err error) error {
+	switch {
+	case p.Spec.IsFitted() && p.Recipe.Has("pooling"):
+		return nil
+	case p.Spec.IsFitted():
+		return fmt.Errorf("%w; set pooling to use only its transformer", err)
+	case p.facts.Base.HasHead: // The base model is a cross-encoder, which needs no pooling.
+		return nil
+	default:
+		return fmt.Errorf("%w; set pooling: none to use only its transformer", err)
+	}
+}
+
+// comparesEmbeddings reports whether the score of a text pair should be predicted as the cosine similarity of the two
+// embeddings. For an embedding model that is better than a new regression head, which would have to learn from a few
+// examples what the model already knows.
 func (p *Plan) comparesEmbeddings() bool {
-	modules, _ := sentence.Read(p.Spec.BaseModel) // readPooling reports an error.
+	modules, _ := sentence.Read(p.Spec.BaseModel) // readPooling reports this error later.
 	isEmbeddingModel := modules.Pooling != "" && !p.Spec.ReinitWeights
 	hasHead := modules.HasClassifier || p.facts.Adapter.HasHead || model.IsTuned(p.Spec.BaseModel)
 	mayPool := job.MethodNamed(p.Spec.Method).KeepsArchitecture() && p.Spec.Pooling != job.NoPooling
@@ -65,8 +73,8 @@ func (p *Plan) comparesEmbeddings() bool {
 	return isEmbeddingModel && !hasHead && mayPool
 }
 
-// followModules reads the pooling and the prompts of an embedding model's base.
-func (p *Plan) followModules() error {
+// adoptModules adopts the pooling and the prompts from the base model's sentence-transformers configuration.
+func (p *Plan) adoptModules() error {
 	modules, err := sentence.Read(p.Spec.BaseModel)
 	if err != nil {
 		return err
@@ -80,7 +88,10 @@ func (p *Plan) followModules() error {
 	return nil
 }
 
-// inspectBase reads the shapes and the hash of the base model. It lets LoRA train and save a pooler that the base model lacks.
+// inspectBase sets p.Base, which includes the shapes and the hash of the base model.
+//
+// If the task needs a pooler layer that the base model lacks, LoRA must train and save a new one. That changes the
+// trainable parameters, so inspectBase then inspects the model a second time.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := model.SettingsOf(p.Spec)
 	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // The shapes then come from config.json alone.
@@ -102,7 +113,7 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	return p.inspectBase(ctx)
 }
 
-// pooler returns the name of the base model's pooler in modules_to_save.
+// pooler returns the module name of the base model's pooler layer, as lora.modules_to_save would list it.
 func (p *Plan) pooler() string {
 	path := model.Traits(p.Spec.BaseModel).Pooler
 	return path[strings.LastIndex(path, ".")+1:]
@@ -112,17 +123,17 @@ func (p *Plan) savesPooler() bool {
 	return p.Spec.LoRA != nil && slices.Contains(p.Spec.LoRA.ModulesToSave, p.pooler())
 }
 
-// noteBase notes what the job leaves out of the base model, and what it adds.
+// noteBase adds notes and warnings about the layers of the base model that the job ignores, replaces or adds.
 func (p *Plan) noteBase() {
-	takesHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead()
-	if p.Base.HeadNote != "" && !takesHead {
+	usesAdapterHead := p.Init.File != "" && p.Init.Note == "" && p.Spec.TaskType.HasHead()
+	if p.Base.HeadNote != "" && !usesAdapterHead {
 		p.notes = append(p.notes, p.Base.HeadNote)
 	}
 	if sentence.HasHead(p.Spec.BaseModel) && !p.runsModules() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
 	}
 
-	// A task that runs the modules has already failed with this error.
+	// An unsupported module is only worth a warning here. If the task needed it, planning would have failed earlier.
 	if err := sentence.CheckClasses(p.Spec.BaseModel); err != nil {
 		p.warn("the job uses only the base model's transformer: " + err.Error())
 	}
@@ -134,13 +145,13 @@ func (p *Plan) noteBase() {
 	}
 }
 
-// runsModules reports whether the job runs the base model's modules of sentence-transformers.
+// runsModules reports whether the job uses the base model's sentence-transformers modules, such as pooling and Dense.
 func (p *Plan) runsModules() bool {
 	modules, err := sentence.Read(p.Spec.BaseModel)
 	return err == nil && p.Spec.Pooling == modules.Pooling
 }
 
-// warn adds a warning to the data report. The plan must have its data.
+// warn adds a warning to the data report. It requires p.HasData().
 func (p *Plan) warn(text string) {
 	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
 }

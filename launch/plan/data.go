@@ -34,7 +34,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		return err
 	}
 
-	// For some records the base model decides the task.
+	// Some datasets fit several tasks. Choose the task that suits the base model.
 	switch first := p.corpus.Sources()[0]; {
 	case first.Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel):
 		p.facts.Data.Task = tasks.Reranker
@@ -50,7 +50,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	}
 
 	if p.Spec.TaskType.Output() == tasks.Vector {
-		return p.followModules()
+		return p.adoptModules()
 	}
 	if err := p.readPooling(); err != nil {
 		return err
@@ -60,11 +60,11 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	case task == tasks.Regression:
 		p.facts.Data.TargetScale = p.corpus.TargetScale(headHasBias(p.Spec))
 		p.facts.Base.OtherHead, err = needsNewHead(p.Spec, p.facts.Data.TargetScale, env)
+		if err != nil {
+			return err
+		}
 	case task.HasClasses():
 		p.facts.Base.Labels = labelsAtStart(p.Spec)
-	}
-	if err != nil {
-		return err
 	}
 	return p.matchPooledHead()
 }
@@ -73,13 +73,14 @@ func headHasBias(spec job.Spec) bool {
 	return spec.Input.Embeddings > 0 || model.HeadHasBias(spec.BaseModel, spec.TaskType)
 }
 
-// startsFromPooledHead reports whether the base model has a classifier on embeddings that the job could continue.
+// startsFromPooledHead reports whether the base model comes with a pooled head (a classifier on its sentence embeddings)
+// that the job could train further.
 func startsFromPooledHead(spec job.Spec) bool {
 	return spec.Input.Embeddings > 0 && spec.InitFrom == "" && !spec.ReinitWeights && sentence.HasClassifier(spec.BaseModel)
 }
 
-// matchPooledHead decides whether the job keeps the base model's classifier on embeddings. It does so only if the
-// classifier's input, labels and unit match the job's.
+// matchPooledHead decides whether the job keeps or replaces the base model's pooled head. The head is kept only if it
+// was trained with the same pooling, task and labels as the job, and for a regression with a similar target scale.
 func (p *Plan) matchPooledHead() error {
 	if !startsFromPooledHead(p.Spec) {
 		return nil
@@ -90,16 +91,23 @@ func (p *Plan) matchPooledHead() error {
 
 	s := p.Spec
 	base, err := export.ReadPooledClassifier(s.BaseModel)
+	if err != nil {
+		return err
+	}
+
 	sameInput := base.Pooling == s.Pooling && base.Input.Embeddings == s.Input.Embeddings
 	sameOutput := base.TaskType == s.TaskType && slices.Equal(base.Labels, s.Labels)
 	sameUnit := s.TaskType != tasks.Regression || s.TargetScale.Near(base.Input.Unit)
 
 	p.facts.Base.OtherHead = !sameInput || !sameOutput || !sameUnit
-	return err
+	return nil
 }
 
-// needsNewHead reports whether a regression must not keep the head that it starts from: one in another unit takes
-// long to unlearn. If the unit is unknown, only an adapter's head is kept, because init_from asks to continue.
+// needsNewHead reports whether a regression must replace the trained head of its base model or adapter. A head that
+// predicts on a different scale, such as dollars instead of star ratings, would take long to retrain.
+//
+// If the head's scale is unknown, a base model's head is replaced. An adapter's head is kept, because init_from asks
+// to continue its training, and needsNewHead emits a warning.
 func needsNewHead(spec job.Spec, scale job.Scale, env run.Env) (bool, error) {
 	if spec.InitFrom == "" {
 		if spec.ReinitWeights || !model.IsRegression(spec.BaseModel) {
@@ -110,17 +118,21 @@ func needsNewHead(spec job.Spec, scale job.Scale, env run.Env) (bool, error) {
 	}
 
 	info, _, err := export.Open(spec.InitFrom)
-	if err == nil && info.TaskType.Output() == tasks.Number && info.Input.Unit == (job.Scale{}) {
+	if err != nil {
+		return false, err
+	}
+
+	if info.TaskType.Output() == tasks.Number && info.Input.Unit == (job.Scale{}) {
 		env.Emit(run.Warning{
 			Text: "init_from: the adapter does not say in which unit it predicts, and its head is kept; " +
 				"if your targets have another unit, omit init_from",
 		})
 		return false, nil
 	}
-	return !scale.Near(info.Input.Unit), err
+	return !scale.Near(info.Input.Unit), nil
 }
 
-// labelsAtStart returns the labels of the head that a job starts from, or nil.
+// labelsAtStart returns the class labels of the init_from adapter, or else of the base model. It may return nil.
 func labelsAtStart(spec job.Spec) []string {
 	if spec.ReinitWeights {
 		return nil
@@ -146,7 +158,8 @@ func hasNewClassifier(spec job.Spec) bool {
 	return !model.KeepsHead(model.SettingsOf(spec))
 }
 
-// measure finds the facts about the base model and the examples that the learning rate, the batch and the lengths depend on.
+// measure collects facts about the base model and the examples, such as their sizes. The default learning rate, batch
+// size and sequence lengths are derived from these facts.
 func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	if err := model.CheckTask(p.Spec.BaseModel, p.Spec.TaskType); err != nil {
 		return err
@@ -191,7 +204,8 @@ func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokeni
 	return model.Traits(spec.BaseModel).Causal && hasEOS && tok.JoinsPairs(), nil
 }
 
-// describeRows finds the facts that are known only after tokenizing. None of them changes a row.
+// describeRows collects the facts that are known only after tokenizing. They do not affect tokenization, so the data
+// need not be tokenized again.
 func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 	report := p.Report()
 	facts := &p.facts.Tokens
@@ -209,7 +223,7 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 		return nil
 	}
 
-	// The memory that the model needs depends on the rows of a group.
+	// The loss compares several rows of each example. Their number affects the memory estimate, so compute it again.
 	if err := p.resolve(); err != nil {
 		return err
 	}
@@ -224,9 +238,11 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 
 	m := data.Model{Tokenizer: tok, VocabSize: p.Base.Vocab, ContextLength: p.Base.Context}
 	p.tokenized, err = p.corpus.Tokenize(ctx, p.Spec, m, env)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case p.Spec.LoadBestModelAtEnd && p.Report().Validation == 0:
 		return errors.New("load_best_model_at_end: true needs validation examples; set val_set_size or test_datasets")
 	case p.Spec.TracksBest() && p.Report().Validation == 0:
@@ -238,29 +254,30 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 	return nil
 }
 
-// checkDropped refuses a new job that would lose many examples to a default length.
+// checkDropped returns an error if the default length limits would drop many examples as too long.
 func (p *Plan) checkDropped(context.Context, run.Env) error {
 	return p.Report().CheckDropped(p.Recipe, p.Base.Context-p.Base.VirtualTokens-p.Spec.MaxCompletionLength)
 }
 
-// HasData reports whether the data was read. A plan that continues a checkpoint reads it only when it is asked for.
+// HasData reports whether the plan holds the tokenized data. That is true after Make. After Continue or FreeData, it
+// is false until WriteShard is called.
 func (p *Plan) HasData() bool { return p.tokenized != nil }
 
-// FreeData drops the records and their tokens. Like a plan that continues a checkpoint, the plan then reads them when they are
-// asked for. Copies of the plan keep theirs.
+// FreeData releases the records and their tokens. Corpus and WriteShard read them again if necessary. Copies of the
+// plan are not affected.
 func (p *Plan) FreeData() {
 	p.corpus = nil
 	p.tokenized = nil
 }
 
-// Report describes the data. The plan must have its data.
+// Report describes the data. It requires p.HasData().
 func (p *Plan) Report() data.Report {
 	report := p.tokenized.Report
 	report.TrainsOnAll = p.Recipe.Has("val_set_size") && !p.Spec.HasValidation()
 	return report
 }
 
-// Steps returns the number of the job's steps, or 0 for a method that runs none. The plan must have its data.
+// Steps returns the number of training steps, or 0 if the method only fits a linear model. It requires p.HasData().
 func (p *Plan) Steps() uint64 {
 	if p.Spec.IsFitted() {
 		return 0
@@ -268,8 +285,8 @@ func (p *Plan) Steps() uint64 {
 	return p.Spec.TotalSteps(p.Report().EpochRows())
 }
 
-// Preview returns the first n rows as the model will see them. The last is a validation row, if there is one. The plan
-// must have its data.
+// Preview returns the first n rows as the model will see them. The last row comes from the validation set, if there
+// is one. Preview requires p.HasData().
 func (p *Plan) Preview(n int) []data.PreviewRow { return p.tokenized.Preview(n) }
 
 // Corpus returns the examples, and reads them first if necessary.
@@ -304,5 +321,5 @@ func (p *Plan) WriteShard(ctx context.Context, env run.Env, path string) (shard.
 	return p.tokenized.Write(path)
 }
 
-// Rows yields each row of the tokenized data, with the file and line of its examples. The plan must have its data.
+// Rows yields each row of the tokenized data, with the file and line of its examples. It requires p.HasData().
 func (p *Plan) Rows() iter.Seq2[shard.Example, []string] { return p.tokenized.Rows() }

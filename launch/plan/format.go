@@ -28,7 +28,7 @@ func (p *Plan) readFormat(context.Context, run.Env) (err error) {
 	return err
 }
 
-// noteFormat warns if the job's input format differs from the one that its model has learned. The plan must have its data.
+// noteFormat warns if the model was trained with a different input format than the job uses. It requires p.HasData().
 func (p *Plan) noteFormat() {
 	start := "the base model"
 	if p.Spec.InitFrom != "" {
@@ -47,8 +47,8 @@ func (p *Plan) noteFormat() {
 }
 
 // hasUntrainedEnd reports whether the chat template ends a turn with a token that the job cannot learn to generate
-// (recipe.Base.UntrainedEnd). Only the EOS token is assumed to be trained. Other stop tokens are no evidence, because
-// every export lists the end-of-turn token among them.
+// (recipe.Base.UntrainedEnd). The EOS token is assumed to be trained. The model's other stop tokens are not, because
+// an exported model always lists its end-of-turn token as a stop token, whether or not it has learned that token.
 func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	if p.Spec.TaskType.Output() != tasks.NextTokens {
 		return false
@@ -64,8 +64,10 @@ func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	return ok && end != eos && model.CannotLearnToken(model.SettingsOf(p.Spec), end)
 }
 
-// templateAsSaved returns the recipe's chat_template as a new job would save it: the text of a file, or of a template
-// that had to be fixed. saved is the template in the job's checkpoint, which shows whether an untrained end was replaced.
+// templateAsSaved converts the recipe's chat_template to the form that a checkpoint stores, so that a resumed job can
+// compare the two. A file name is replaced by the file's text, and a template that does not end its answers is repaired.
+//
+// saved is the template in the checkpoint. It shows whether the job replaced an untrained end-of-turn token with EOS.
 func (p *Plan) templateAsSaved(saved string) (template string, err error) {
 	template = p.Spec.ChatTemplate
 	if strings.HasSuffix(template, ".jinja") {

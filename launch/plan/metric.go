@@ -14,7 +14,7 @@ func (p *Plan) Metric() metrics.Metric {
 	return metrics.Named(cmp.Or(p.Spec.MetricForBestModel, metrics.Usual(p.Spec.TaskType, p.Spec.Labels).Key))
 }
 
-// checkMetric refuses a metric that the job cannot have.
+// checkMetric returns an error if metric_for_best_model is not computed for the job's task and data.
 func (p *Plan) checkMetric() error {
 	s := p.Spec
 	keys := slices.DeleteFunc(metrics.KeysFor(s.TaskType, s.Labels), func(key string) bool {

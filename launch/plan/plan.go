@@ -1,11 +1,11 @@
-// Package plan makes a job ready to train. It is the one place where a recipe, its data and its base model meet, so
-// training, submitting, previewing and comparing accept and refuse the same jobs.
+// Package plan makes a job ready to train, by checking its recipe, its data and its base model against each other.
+// Training, submitting, previewing and comparing all use this package, so they accept and refuse the same jobs.
 //
 // Make fetches the models, reads the data, finds the task, chooses the automatic settings, checks the method against the
 // base model, and tokenizes. Continue takes all that from a checkpoint instead, and reads no data.
 //
-// Settings come from the recipe. recipe.Resolve chooses the unset ones from the facts that this package collects, and
-// never from the machines that will train.
+// This package collects facts about the data and the model. recipe.Resolve derives from them the settings that the
+// recipe leaves unset. These settings never depend on the machines that will train.
 //
 // A problem with the recipe, the data or the model is a *job.InputError. Nothing is written, except to the download cache.
 package plan
@@ -37,37 +37,37 @@ type Plan struct {
 	Spec     job.Spec           // all settings, with local directories for the models
 	Settings []recipe.Setting   // where each value of Spec came from
 	Base     model.Facts        // facts about the base model with the method applied
-	Init     export.InitWeights // the adapter of init_from, unless the plan continues a checkpoint
-	Resume   bool               // the job may have checkpoints, and continues from the newest one
+	Init     export.InitWeights // the weights of the init_from adapter; not loaded for a resumed job
+	Resume   bool               // whether the job continues from its newest checkpoint, if it has any
 
-	// ReadingBytes is the measured memory that this process allocated to read and tokenize the data. It is only reported.
+	// ReadingBytes is the memory that this process allocated to read and tokenize the data. It affects no setting.
 	ReadingBytes int64
 
-	facts           recipe.Facts // what Spec was resolved with
+	facts           recipe.Facts // the facts about data and model from which Spec's defaults are derived
 	baseTemplate    string       // the base model's own chat template
-	weightsOptional bool         // see MakePreview
-	noWeights       error        // see CheckWeights
+	weightsOptional bool         // whether missing base weights are only a warning, as in MakePreview
+	noWeights       error        // the error for missing base weights, or nil if they exist
 	corpus          *data.Corpus // nil until the data is read
 	tokenized       *data.Tokenized
 	notes           []string // notes for the user about the recipe and the models
 }
 
-// Make makes the plan of a new job.
+// Make plans a new job.
 func Make(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
-	return makeNew(ctx, env, r, false)
+	return newPlan(r).build(ctx, env)
 }
 
 // MakePreview makes the plan of a new job, but only warns if the base model has no weights. A plan without weights shows
 // the data and the settings, and cannot be trained.
 func MakePreview(ctx context.Context, env run.Env, r recipe.Recipe) (*Plan, error) {
-	return makeNew(ctx, env, r, true)
+	p := newPlan(r)
+	p.weightsOptional = true
+	return p.build(ctx, env)
 }
 
-func makeNew(ctx context.Context, env run.Env, r recipe.Recipe, weightsOptional bool) (*Plan, error) {
-	p := newPlan(r)
-	p.weightsOptional = weightsOptional
-
-	// Each stage learns facts that the next one needs.
+// build runs all stages of planning a new job, and returns the completed plan.
+func (p *Plan) build(ctx context.Context, env run.Env) (*Plan, error) {
+	// Each stage adds to p.facts. Spec is recomputed after each stage, so that the next stage sees the new defaults.
 	stages := []func(context.Context, run.Env) error{
 		p.locate,
 		p.readAdapter,
@@ -136,7 +136,8 @@ func newPlan(r recipe.Recipe) *Plan {
 	return p
 }
 
-// With returns a copy of the plan with changes to keys that are outside the job's identity, such as nodes or store.
+// With returns a copy of the plan with recipe changes applied, such as "nodes=4". It returns an error if a change
+// would affect the trained weights.
 func (p *Plan) With(changes ...string) (*Plan, error) {
 	changed := *p
 
@@ -155,7 +156,7 @@ func (p *Plan) With(changes ...string) (*Plan, error) {
 }
 
 // SpecWithLength returns the spec that the recipe would have with a shorter sequence_len. The data is not measured again, so the
-// spec is good only for predictions.
+// spec is suitable for estimating memory, but not for training.
 func (p *Plan) SpecWithLength(length int) (job.Spec, error) {
 	shorter, err := p.Recipe.With(fmt.Sprint("sequence_len=", length))
 	if err != nil {
@@ -166,8 +167,8 @@ func (p *Plan) SpecWithLength(length int) (job.Spec, error) {
 	return spec, err
 }
 
-// ForRun returns a copy of the plan for one run, which pauses after the step pauseAfter unless that is 0. The base model
-// and the probes get absolute paths, so that the nodes and the result find them from any directory.
+// ForRun returns a copy of the plan that is ready to launch. The paths in base_model and probes become absolute, so
+// that they are valid in any working directory. Training pauses after step pauseAfter; 0 means no pause.
 func (p *Plan) ForRun(pauseAfter uint64) (*Plan, error) {
 	base, err := filepath.Abs(p.Spec.BaseModel)
 	if err != nil {
@@ -189,7 +190,7 @@ func (p *Plan) ForRun(pauseAfter uint64) (*Plan, error) {
 	return located.With(changes...)
 }
 
-// resolve makes the spec for the facts that are known so far.
+// resolve recomputes p.Spec and p.Settings from the recipe and the facts that are known so far.
 func (p *Plan) resolve() (err error) {
 	p.Spec, p.Settings, err = recipe.Resolve(p.Recipe, p.facts)
 	return err
@@ -219,7 +220,8 @@ func (p *Plan) locate(ctx context.Context, env run.Env) (err error) {
 		return err
 	}
 
-	// Only an adapter on the Hub is located. A local directory may be gone, because a resumed job does not need it.
+	// Fetch the init_from adapter only if it is on the Hugging Face Hub. A local directory is not checked here, because
+	// a resumed job no longer needs it, and the user may have deleted it.
 	if _, isName := hub.ParseName(hub.Model, p.Spec.InitFrom); isName {
 		p.facts.Adapter.Dir = p.Spec.InitFrom
 		if err := env.Locate(ctx, &p.facts.Adapter.Dir); err != nil {
@@ -291,7 +293,8 @@ func (p *Plan) inspect(ctx context.Context) error {
 	return nil
 }
 
-// loadInit reads the adapter that init_from names, if any, and makes its hash a part of the job.
+// loadInit loads the weights of the init_from adapter, if any. It records their hash, so that jobs that start from
+// different adapters count as different jobs.
 func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	// Without the base model's weights there is no hash to check the adapter against.
 	if p.noWeights != nil {
@@ -314,7 +317,7 @@ func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
 	return err
 }
 
-// Trainables lists the trained parameters, in the order of the flat vector.
+// Trainables lists the trainable tensors, in the order in which they appear in the flat parameter vector.
 func (p *Plan) Trainables() (params []checkpoint.Param) {
 	for _, t := range p.Base.Trainables {
 		params = append(params, checkpoint.Param{Name: t.Name, Shape: t.Shape})

@@ -12,7 +12,8 @@ import (
 	"carillon/job/recipe"
 )
 
-// Commented returns a short recipe of a plan: its chosen settings, each with a comment, and then the user's other keys.
+// Commented returns the plan as a short YAML recipe. The main automatic settings come first, with comments that
+// explain them, followed by the other settings that the user wrote.
 func (p *Plan) Commented() ([]byte, error) {
 	values := map[string]any{
 		"Spec":     p.Spec,
