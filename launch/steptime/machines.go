@@ -30,7 +30,7 @@ type Device struct {
 	Name          string
 	Kind          string  // the kind of backend
 	Memory        float64 // bytes
-	BF16, Float32 float64 // FLOP/s. TF32 is off, so float32 has no tensor cores
+	BF16, Float32 float64 // peak FLOP/s; Float32 is the rate without tensor cores, because TF32 is off
 	Bandwidth     float64 // memory bandwidth in bytes per second
 }
 
@@ -62,7 +62,7 @@ var knownDevices = []Device{
 // launchSeconds is the time for starting a kernel.
 const launchSeconds = 2e-6
 
-// Roofline returns a lower bound of a kernel's seconds, from its arithmetic or its memory traffic (Williams et
+// Roofline returns a lower bound for a kernel's time in seconds, from its FLOPs and its memory traffic (Williams et
 // al., 2009, https://doi.org/10.1145/1498765.1498785).
 func (d Device) Roofline(k cost.Kernel) float64 {
 	peak := d.Float32
@@ -90,8 +90,8 @@ func ParseDevices(text string) (count int, d Device, err error) {
 	return count, knownDevices[i], nil
 }
 
-// DeviceOf returns the device whose name is a word of model, such as "NVIDIA H100 80GB HBM3". If there are several
-// variants, it returns the one whose memory is closest to the given bytes.
+// DeviceOf finds the known device in a product name, such as "NVIDIA H100 80GB HBM3". If the device comes with several
+// memory sizes, DeviceOf returns the variant that is closest to memory, which is in bytes.
 func DeviceOf(model string, memory int64) (found Device, ok bool) {
 	words := strings.FieldsFunc(strings.ReplaceAll(model, "RTX ", "RTX"), func(r rune) bool { return r == ' ' || r == '-' })
 	distance := func(d Device) float64 { return math.Abs(d.Memory - float64(memory)) }

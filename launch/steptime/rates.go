@@ -14,12 +14,12 @@ const (
 	copyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
 	waitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
 	linkFraction     = 0.9   // the fraction of a link's bits that carry data
-	memoryRate       = 2e9   // host memory bandwidth per core in bytes per second, counted for at least 25 cores
-	maxSendRate      = 3.6e9 // bytes per second that the goroutines of all channels send
-	maxStoreRate     = 2.8e9 // bytes per second that a machine stores: 32 requests at the 85 to 90 MB/s that AWS gives for one
+	memoryRate       = 2e9   // host memory bandwidth per core in bytes per second; smaller hosts count as 25 cores
+	maxSendRate      = 3.6e9 // bytes per second that a machine can send on all its all-reduce connections
+	maxStoreRate     = 2.8e9 // bytes per second that a machine uploads to S3: 32 parallel requests of 85 to 90 MB/s
 )
 
-// hostWork is the cost of a pass on the host, for each parameter or byte.
+// hostWork is what a processing stage costs on the host's CPU, per parameter (for sendWork, per byte).
 type hostWork struct {
 	seconds float64 // time on one core
 	bytes   float64 // memory traffic, both reads and writes
@@ -28,11 +28,11 @@ type hostWork struct {
 // The time of snapshotWork is assumed. The others were measured: quantizeWork and sendWork on an AMD Zen 4, and the
 // rest as docs/results.md#host-work describes.
 var (
-	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}  // for each lane that the host quantizes
-	addWork      = hostWork{seconds: 0.5e-9, bytes: 2.5} // for each device's sum
-	packWork     = hostWork{seconds: 7.4e-9, bytes: 18}  // requantizing, packing and the norm
+	quantizeWork = hostWork{seconds: 1.1e-9, bytes: 12}  // quantizing one lane's gradient
+	addWork      = hostWork{seconds: 0.5e-9, bytes: 2.5} // adding one device's quantized gradient
+	packWork     = hostWork{seconds: 7.4e-9, bytes: 18}  // requantizing, bit packing and the gradient norm
 	updateWork   = hostWork{seconds: 16e-9, bytes: 28}   // unpacking, AdamW, the hashes and the conversion to bfloat16
-	sendWork     = hostWork{seconds: 5e-9}               // for each byte that is sent, with TLS
+	sendWork     = hostWork{seconds: 5e-9}               // sending one byte over TLS
 	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 12}  // hashing the state for a checkpoint, or copying it
 )
 
@@ -65,12 +65,13 @@ func (m Machines) rates() rates {
 	return r
 }
 
-// host returns the seconds of n units of work, which the cores or the memory limit.
+// host returns the seconds that w takes for n parameters or bytes. The cores or the memory bandwidth are the bottleneck.
 func (r rates) host(w hostWork, n float64) float64 {
 	return n * max(w.seconds/r.cores, w.bytes/r.memory)
 }
 
-// device returns the seconds of a lane's work. fill is the batch's tokens as a fraction of the longest batch's.
+// device returns the seconds that w takes on a device. w is the work for the longest batch, and fill scales it to the
+// average batch (Job.Fill).
 func (r rates) device(w cost.Work, fill float64) float64 {
 	seconds := float64(w.Programs) * r.program
 	for _, k := range w.Kernels {
@@ -107,7 +108,8 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 	}
 
 	if j.QuantizesOnDevice {
-		// One program joins a lane's float32 gradients in the weights' precision, one finds the exponents, and one quantizes.
+		// Each lane runs three more programs. They concatenate its float32 gradients and convert them to the precision
+		// of the weights, find the exponents, and quantize. Their time depends on the bytes that they read and write.
 		program := func(bytes float64) float64 { return r.program + r.kernel(cost.Kernel{Bytes: bytes}) }
 		gradient := float64(b.WeightBytes)
 		sum := size * float64(devicequant.SumBytes(j.Quantizer, int(lanes)))
@@ -130,9 +132,11 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 	return s
 }
 
-// usualShare returns the fraction of allreduce.MaxBytesSent that a dense gradient takes. That bound reserves one bit for
-// the single largest integer, and one for each doubling of the job's lanes. In practice, a sum of independent lanes grows
-// only with the square root of their number.
+// usualShare returns the typical traffic of a dense gradient, as a fraction of allreduce.MaxBytesSent.
+//
+// MaxBytesSent assumes the worst case: an extra bit that only the largest possible integer needs, and log2(lanes) bits
+// for carries. In practice the extra bit is unused, and a sum of independent lanes grows with √lanes, so it needs only
+// half as many carry bits.
 func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
 	partial, finished := q.SumBits()
 	doublings := bits.Len(uint(lanesOfMachine) - 1)

@@ -7,7 +7,7 @@ type Save struct {
 	Bytes   int64
 	Seconds float64 // the time until all machines have stored their shares
 	Pause   float64 // the time for which training stands still
-	Notice  float64 // the shortest preemption notice that loses no finished step: an update may have to end first
+	Notice  float64 // the preemption notice needed to finish an optimizer update and then save
 }
 
 // SaveOf returns the cost of a checkpoint, given the number of trainable parameters and the time of a step.
@@ -23,7 +23,7 @@ func SaveOf(parameters int, step Step, m Machines) Save {
 
 	snapshot := r.host(snapshotWork, float64(parameters))
 	if s.Bytes > checkpoint.LargeState {
-		// The state is stored in place, so the next update waits for it.
+		// A large state is uploaded without a copy, so the next optimizer update must wait until the upload has ended.
 		s.Pause = snapshot + max(0, storing-(step.Seconds()-step.Update))
 	} else {
 		snapshot *= 2 // A small state is copied as well as hashed.

@@ -1,7 +1,8 @@
 // Package steptime computes how long a training step takes on machines with GPUs or TPUs.
 //
-// It follows the pipeline of train/step.go bucket by bucket, and a test compares it with that code's timeline. The time of each
-// stage comes from the model's graphs, a device's data sheet, and the rates in rates.go (docs/cluster/large-models.md).
+// It simulates the pipeline of train/step.go for each gradient bucket, and a test compares it with that code's timeline.
+// The time of each stage comes from the model's graphs, a device's data sheet, and the rates in rates.go
+// (docs/cluster/large-models.md).
 package steptime
 
 import (
@@ -48,9 +49,9 @@ type Phase struct {
 
 // Step is the time of a step.
 type Step struct {
-	Forward  Phase   // begins with the update of the step before
-	Backward Phase   // ends with the last all-reduce
-	Update   float64 // the seconds of Forward in which the state changes
+	Forward  Phase   // the previous step's optimizer update, and the forward pass
+	Backward Phase   // the backward pass and the all-reduce
+	Update   float64 // the seconds of Forward that the optimizer update takes
 	Busy     float64 // the fraction of the step in which an average device computes, 0 to 1
 }
 
@@ -82,7 +83,7 @@ func (r rates) step(j Job) Step {
 		return sum
 	}
 
-	// A device waits for most of what it evicts, and of what it fetches again.
+	// Offloaded bytes are copied to the host and back. The device waits for most of that, so add it to both phases.
 	offloading := float64(j.Offloaded) / r.copy
 
 	lanes := float64(r.lanesOfDevice(j))
@@ -97,10 +98,10 @@ func (r rates) step(j Job) Step {
 		{Name: Copies, Seconds: upload + offloading},
 		{Name: Updating, Seconds: update},
 	}
-	if streams := j.QuantizesOnDevice && len(buckets) > 1; streams {
+	if j.QuantizesOnDevice && len(buckets) > 1 {
 		s.Forward.Seconds = streamedForward(buckets) + offloading
 	} else {
-		firstLane := forward / lanes // Only the first lane runs beside the uploads.
+		firstLane := forward / lanes // Only the first lane overlaps with the uploads.
 		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane + offloading
 	}
 
@@ -121,10 +122,12 @@ func (r rates) step(j Job) Step {
 	return s
 }
 
-// streamedForward returns the seconds from the start of an update to the end of the forward pass that follows it (engine.Update).
+// streamedForward returns the seconds from the start of an optimizer update to the end of the next forward pass, if the
+// two overlap (engine.Update). The device prefetches one bucket ahead, so it can start on bucket i only after the host
+// has updated bucket i+1.
 func streamedForward(buckets []stages) float64 {
-	updated := buckets[0].update
-	var began, ended float64 // when the previous bucket's forward pass began and ended
+	updated := buckets[0].update // when the host has updated the buckets that are needed so far
+	var began, ended float64     // when the previous bucket's forward pass began and ended
 
 	for i, b := range buckets {
 		if i+1 < len(buckets) {
@@ -141,6 +144,7 @@ func streamedForward(buckets []stages) float64 {
 }
 
 // pipelinedBackward returns the seconds from the start of the backward pass to the end of the last all-reduce (train/step.go).
+// While the device computes a bucket, the buckets that it has finished are downloaded and all-reduced in the background.
 func pipelinedBackward(buckets []stages) float64 {
 	var now float64
 	var background float64 // when the background download and all-reduce end
