@@ -1,7 +1,7 @@
 // Package mlflow is a client for the part of MLflow's REST API that logs runs
 // (https://mlflow.org/docs/latest/api_reference/rest-api.html).
 //
-// No request is repeated, because one that has failed may still have taken effect. Errors contain no credentials.
+// Failed requests are not retried, because they may still have taken effect. Errors contain no credentials.
 package mlflow
 
 import (
@@ -89,7 +89,7 @@ func (c *Client) call(ctx context.Context, method, endpoint string, body []byte,
 
 	if response.StatusCode != http.StatusOK {
 		refusal := &responseError{status: response.StatusCode}
-		_ = json.Unmarshal(text, refusal) // A gateway answers without JSON.
+		_ = json.Unmarshal(text, refusal) // An error from a proxy may not be JSON. The status is then enough.
 		return fmt.Errorf("%s: %w", address, refusal)
 	}
 

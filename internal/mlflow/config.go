@@ -22,8 +22,8 @@ type Config struct {
 	Tags           map[string]string // for every run
 }
 
-// FromEnvironment reads the variables of MLflow's Python client, and the MLFLOW_TAGS of transformers. It sends no
-// request. An error names the variable that is wrong.
+// FromEnvironment reads the same environment variables as MLflow's Python client, and also MLFLOW_TAGS, which Hugging
+// Face transformers defines. It sends no request. An error names the variable that is invalid.
 func FromEnvironment() (*Config, error) {
 	client, err := newClient()
 	if err != nil {
@@ -56,7 +56,7 @@ func newClient() (*Client, error) {
 	}
 
 	user := server.User
-	server.User = nil // The address appears in error messages.
+	server.User = nil // Remove the credentials, because the address appears in error messages.
 	if name := os.Getenv("MLFLOW_TRACKING_USERNAME"); name != "" {
 		user = url.UserPassword(name, os.Getenv("MLFLOW_TRACKING_PASSWORD"))
 	}

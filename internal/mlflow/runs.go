@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The limits of a server.
+// These are the limits that an MLflow server enforces.
 const (
 	MaxValueBytes = 6000 // bytes in the value of a parameter
 	MaxMetrics    = 1000 // metrics in one request
@@ -30,7 +30,7 @@ const (
 	Killed   Status = "KILLED"
 )
 
-// Run is a run as the server has it.
+// Run is an MLflow run, as the server returns it.
 type Run struct {
 	Info RunInfo `json:"info"`
 	Data RunData `json:"data"`
@@ -104,7 +104,7 @@ func (c *Client) GetRun(ctx context.Context, id string) (Run, error) {
 // ErrNoRun is the error of FindRun if no run has the tag.
 var ErrNoRun = errors.New("no run has the tag")
 
-// FindRun returns the newest run of an experiment that has a tag, and is not deleted. The tag must not contain quotes.
+// FindRun returns the experiment's newest run with the given tag, ignoring deleted runs. The tag must not contain quotes.
 func (c *Client) FindRun(ctx context.Context, experimentID string, tag Pair) (Run, error) {
 	request := map[string]any{
 		"experiment_ids": []string{experimentID},
@@ -151,7 +151,7 @@ func (c *Client) LogMetrics(ctx context.Context, runID string, metrics []Metric)
 	return logBatches(ctx, c, runID, "metrics", metrics, MaxMetrics)
 }
 
-// LogParams adds parameters to a run. The server refuses another value for a parameter that the run has.
+// LogParams adds parameters to a run. The server refuses to change the value of an existing parameter.
 func (c *Client) LogParams(ctx context.Context, runID string, params Pairs) error {
 	return logBatches(ctx, c, runID, "params", params, maxPairs)
 }
