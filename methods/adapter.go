@@ -12,7 +12,7 @@ import (
 	"carillon/nn"
 )
 
-// AdapterName is the adapter's name in AdapterHub's keys.
+// AdapterName is the name of the adapter within its tensor names, which follow AdapterHub's format.
 const AdapterName = "carillon"
 
 // Adapter trains small feed-forward networks, bottlenecks, between the frozen sublayers
@@ -92,11 +92,11 @@ func orDefault(set *bool, otherwise bool) bool {
 	return *set
 }
 
-// Trains returns true for a classifier's head, under its own name: AdapterHub saves it in
-// a file beside the adapter's.
+// Trains returns true for the parameters of a classification head. They keep their original names, because
+// AdapterHub saves the head in a separate file.
 func (Adapter) Trains(name string) (string, bool) { return name, InHead(name) }
 
-// Residual adds the outputs of sublayer and bottleneck to the stream.
+// Residual adds the outputs of a sublayer and of its bottleneck to the residual stream.
 func (a Adapter) Residual(p nn.Params, r nn.Residual) *Node {
 	sum := Add(r.X, r.A)
 	layer := p.Layer()
@@ -192,7 +192,7 @@ func layerNorm(p nn.Params, key string, x *Node) *Node {
 	return nn.LayerNormWith(x, weight, bias, 1e-5)
 }
 
-// initWeights are the initial values of a bottleneck's weights.
+// initWeights maps each value of init_weights to the initializers of the down and up projections.
 var initWeights = map[string]struct {
 	down func(in int) nn.Init
 	up   nn.Init

@@ -8,7 +8,7 @@ import (
 	"carillon/nn"
 )
 
-// BitFit trains the biases of the model and a classifier's head, under their own names
+// BitFit trains the model's biases and its classification head, and saves them under their original names
 // (Ben Zaken et al., 2022, https://arxiv.org/abs/2106.10199).
 type BitFit struct{}
 

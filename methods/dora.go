@@ -9,11 +9,11 @@ import (
 	"carillon/nn"
 )
 
-// magnitudeSuffix ends the key of the magnitude vector m.
+// magnitudeSuffix is the suffix of the tensor name of DoRA's magnitude vector.
 const magnitudeSuffix = ".lora_magnitude_vector"
 
-// doraLinear is a linear layer whose weight W' has trained row magnitudes m [out] and row
-// directions that LoRA corrects (DoRA: Liu et al., 2024,
+// doraLinear applies a linear layer whose weight W' is split into a magnitude and a direction for each row. The
+// magnitudes m [out] are trained directly, and the directions with LoRA (DoRA: Liu et al., 2024,
 // https://arxiv.org/abs/2402.09353, equation 5):
 //
 //	W' = m/|W + s·B·A| · (W + s·B·A)

@@ -6,9 +6,11 @@ import (
 	"carillon/nn"
 )
 
-// feature trains only the output layer of a language model, separately from the token
-// embeddings if they are tied. For a task with a head it trains nothing, and a session
-// refuses it: package feature fits a classifier to the frozen model's outputs.
+// feature trains only the output layer of a language model. If that layer is tied to the token embeddings, it trains
+// an untied copy.
+//
+// For other tasks, such as classification, it selects no parameters. Such a job runs no training steps, and fits a
+// linear model to the frozen model's outputs instead.
 type feature struct{ languageModel bool }
 
 func init() { register("feature", newFeature) }

@@ -9,14 +9,15 @@ import (
 	"carillon/nn"
 )
 
-// Full trains parameters of the model under their own names: all of them, or those that
-// regular expressions select, and a classifier's head.
+// Full trains the model's own parameters: all of them by default, or else the classification head and the parameters
+// that match unfrozen_parameters.
 //
-// With a layer decay the learning rate shrinks by that factor from each layer to the one
-// below it (Howard and Ruder, 2018, https://arxiv.org/abs/1801.06146, section 3.2): of L
-// layers, numbered from 0, layer i has decay^(L-i) times the rate, the embeddings
-// decay^(L+1) times, and parameters after the layers the full rate. L counts the layers up to
-// the highest trained one.
+// Layer-wise decay multiplies the learning rate by these factors (Howard and Ruder, 2018,
+// https://arxiv.org/abs/1801.06146, section 3.2), where layer L-1 is the highest trained layer:
+//
+//	embeddings            decay^(L+1)
+//	layer i, from 0       decay^(L-i)
+//	after the last layer  1
 type Full struct {
 	unfrozen []*expression // patterns of the parameters to train; nil trains all
 	decay    float64       // layer-wise learning rate decay; 0 and 1 disable it
@@ -38,8 +39,8 @@ func newFull(settings Settings) (nn.Method, error) {
 	return f, nil
 }
 
-// Trains returns true for the head and for names that an expression matches from their
-// start.
+// Trains returns true for the classification head, and for parameters whose name starts with a match of
+// unfrozen_parameters. Without that setting, it returns true for all parameters.
 func (f Full) Trains(name string) (string, bool) {
 	named := func(e *expression) bool { return e.matches(name) }
 	return name, f.unfrozen == nil || InHead(name) || slices.ContainsFunc(f.unfrozen, named)
@@ -60,7 +61,7 @@ func (f Full) Check(_, parameters []string) error {
 	return nil
 }
 
-// expressionText returns the expression as the recipe has it.
+// expressionText returns the regular expression as the user wrote it, without the anchor that newFull adds.
 func expressionText(e *expression) string {
 	return strings.TrimSuffix(strings.TrimPrefix(e.String(), "^(?:"), ")")
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// peftPrefix starts the keys of PEFT's adapters.
+// peftPrefix is the prefix of the tensor names in a PEFT adapter file.
 const peftPrefix = "base_model.model."
 
 // HeadModules are the modules of classification heads. Every method trains them, because

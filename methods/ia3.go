@@ -65,8 +65,8 @@ func (m IA3) Check(modules, _ []string) error {
 	return m.targets.check(modules)
 }
 
-// Linear scales a targeted layer. The default targets are the keys and values, with the queries if one layer computes all
-// three, and the down projection.
+// Linear scales the inputs or outputs of a targeted layer. The default targets are the key, value and down projections.
+// A fused query-key-value projection is scaled as a whole.
 func (m IA3) Linear(p nn.Params, l nn.Linear) *Node {
 	key := peftPrefix + p.Path() + ".ia3_l"
 	named := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)

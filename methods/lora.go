@@ -66,7 +66,8 @@ func (l LoRA) Trains(name string) (string, bool) {
 	return peftPrefix + name, l.trainsWhole(name) || trainedBias
 }
 
-// TrainsApart is a marker method: modules_to_save that share a weight are untied.
+// TrainsApart is a marker method. It declares that tied modules in modules_to_save, such as the embeddings and
+// lm_head, are trained as separate copies.
 func (LoRA) TrainsApart() {}
 
 // trainsWhole reports whether a parameter belongs to a module that is fully trained: one
@@ -80,7 +81,7 @@ func inModule(name, module string) bool { return strings.Contains(name, module+"
 
 // TrainsBias returns true for the biases that the setting Bias selects.
 func (l LoRA) TrainsBias(path string) (string, bool) {
-	target := l.targets.changesLinear(path, false)
+	target := l.targets.selects(path)
 	switch {
 	case l.trainsWhole(path + ".bias"):
 		return peftPrefix + path + ".bias", true
@@ -108,7 +109,7 @@ func (l LoRA) Check(modules, parameters []string) error {
 		return nil
 	}
 
-	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.changesLinear(path, false) })
+	changed := slices.DeleteFunc(slices.Clone(modules), func(path string) bool { return !l.targets.selects(path) })
 	return errors.Join(
 		l.targets.checkExclusions(modules),
 		l.targets.checkLayers(changed),
@@ -117,14 +118,15 @@ func (l LoRA) Check(modules, parameters []string) error {
 	)
 }
 
-// checkSaved refuses modules_to_save without parameters.
+// checkSaved returns an error if an entry of modules_to_save matches no module that has parameters.
 func (l LoRA) checkSaved(modules, parameters []string) error {
-	// A classifier that PEFT has saved may name the head modules of other families, and must still load.
+	// PEFT may list head modules in a saved classifier that exist only in other architectures. Skip the check, so that
+	// such an adapter still loads.
 	if !l.refuseUnmatched && slices.ContainsFunc(parameters, InHead) {
 		return nil
 	}
 
-	// A tied output layer is a module without a parameter of its own, so give every module a weight.
+	// A tied output layer has no parameter of its own, but is a valid entry. Pretend that every module has a weight.
 	for _, path := range modules {
 		parameters = append(parameters, path+".weight")
 	}
@@ -139,7 +141,7 @@ func (l LoRA) checkSaved(modules, parameters []string) error {
 	return nil
 }
 
-// moduleNames returns the distinct last path components of the parameters' modules.
+// moduleNames returns the distinct short names of the parameters' modules, such as q_proj for "layers.0.q_proj.weight".
 func moduleNames(parameters []string) []string {
 	modules := make([]string, len(parameters))
 	for i, name := range parameters {
@@ -206,8 +208,8 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	return Add(y, nn.MatT(MulScalar(low, l.Scale(path)), b))  // [..., out]
 }
 
-// checkedRank returns the rank for a weight, and panics if the rank is larger than both of its
-// dimensions. One may be smaller, because a DeltaNet has layers with a single output for each head.
+// checkedRank returns the rank for a weight [out, in], and panics if it exceeds max(in, out). The limit is not
+// min(in, out), because a DeltaNet has very narrow layers, with a single output for each head.
 func (l LoRA) checkedRank(path string, in, out int) int {
 	r := l.Rank(path)
 	key := "lora.r"

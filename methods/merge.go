@@ -12,7 +12,7 @@ import (
 // alone gives the same outputs.
 type Merger interface {
 	// Merge folds the trained tensors that belong to the base parameter w into its values, in place, and
-	// returns the keys of the tensors that it has used. inOut is true if the base model stores linear
+	// returns the names of the tensors that it has used. inOut is true if the base model stores linear
 	// weights as [in, out].
 	Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error)
 }
@@ -136,13 +136,14 @@ func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetens
 	}
 
 	byInput := m.feedForward.has(path)
+	if isBias && byInput {
+		return nil, nil
+	}
 	if isBias {
 		inOut = true // As in an [in, out] weight, the last axis of a bias is the outputs.
-		if byInput {
-			return nil, nil
-		}
 	}
 
+	// The first axis holds the inputs of an [in, out] weight, and the outputs of an [out, in] weight.
 	onFirstAxis := byInput == inOut
 	axis := len(w.Shape) - 1
 	if onFirstAxis {

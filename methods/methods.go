@@ -1,9 +1,10 @@
 // Package methods holds the fine-tuning methods, one file each: which parameters a method
 // trains, its formula, and how it changes a model through the hooks of package nn.
 //
-// A method is a plain struct made from its Settings. It has no state and knows no
-// model. A new method is a file here, which calls register, and a row in job.Methods. New
-// refuses invalid settings; the error names the key and the expected value. Whether a
+// A method is a plain, stateless struct that is made from its Settings and works with any model. To add a method,
+// write a file here that calls register, and add a row to job.Methods.
+//
+// New refuses invalid settings, with an error that names the recipe key and the expected value. Whether a
 // method fits a model is checked when the model's graph has been built (nn.Checker).
 package methods
 
@@ -25,8 +26,8 @@ type Settings struct {
 	Labels       []string // the names of the classes, with which a prompt can be initialized
 	LearningRate float64  // the job's peak rate; only training needs it
 
-	// RefuseUnmatched refuses a pattern, an exclusion or a layer that matches no module. It is for a recipe's own settings: PEFT
-	// saves adapters with such entries, and those must load.
+	// RefuseUnmatched makes it an error if a pattern, an exclusion or a layer number matches no module. Set it for
+	// settings from a recipe. Leave it off for a saved adapter, because PEFT saves such entries without complaint.
 	RefuseUnmatched bool
 }
 

@@ -15,13 +15,13 @@ import (
 //
 //	attention(q, [P_k; k], [P_v; v]),  P_k, P_v [H, N, hd] for each layer
 //
-// All are one tensor [N, 2·L·H·hd], which holds for each virtual token the key of layer
-// 0, its value, the key of layer 1, … The tokens' positions start at N; the prefix has no
-// positions (keys are not rotated). With Projection a network computes the tensor from N
-// rows (embedding → tanh → tensor), and the network is trained. (Li and Liang, 2021,
+// The prefixes are stored as one tensor [N, 2·L·H·hd], for L layers with H heads of size hd. Each row has 2L slots:
+// the key of layer 0, the value of layer 0, the key of layer 1, and so on. The positions of the real tokens start
+// at N, and the prefix gets no rotary embedding. With Projection, a small trained network computes the tensor
+// (embedding → linear → tanh → linear). (Li and Liang, 2021,
 // https://arxiv.org/abs/2101.00190; names, shapes and order as in PEFT.)
 //
-// In a model with an encoder only the decoder's self-attention has a prefix. Its layer i
+// In an encoder-decoder model, only the decoder's self-attention has a prefix. Decoder layer i
 // uses the slots 4i and 4i+1 mod 2L, where L is the number of encoder layers. That is how PEFT reads its files.
 type Prefix struct {
 	N          int
@@ -61,7 +61,7 @@ func (m Prefix) Input(_ nn.Params, s nn.Sequence) nn.Sequence {
 
 // KeysValues returns the prefixes of all blocks [2·layers, N·H·hd].
 func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
-	// Only the decoder of an encoder-decoder model has layers before it.
+	// A stack that does not start at layer 0 is the decoder of an encoder-decoder model.
 	decoder := s.First > 0
 
 	d := s.KVHeads * s.HeadDim

@@ -11,7 +11,7 @@ import (
 	"carillon/nn"
 )
 
-// promptKey is the key of the tensor of a prompt or a prefix.
+// promptKey is the name under which the tensor of a prompt or a prefix is saved.
 const promptKey = "prompt_embeddings"
 
 // Prompt trains N rows that go before the token embeddings, as if the text had N more
@@ -19,11 +19,11 @@ const promptKey = "prompt_embeddings"
 //
 //	x = [prompt; E[ids]],  prompt [N, d]
 //
-// The tokens' positions follow the prompt's, and the prompt has no labels. In a model
-// with an encoder only the encoder reads the prompt. (Lester et al., 2021,
-// https://arxiv.org/abs/2104.08691; names, shapes and initial values as in PEFT, whose
-// file for a model with an encoder has 2N rows, the second half unused. Initial values
-// from class labels as in section 3.2 of the paper.)
+// The positions of the real tokens start at N, and the prompt has no labels. In an encoder-decoder model only the
+// encoder reads the prompt, but the tensor has 2N rows to match PEFT's files. The second half is unused.
+//
+// See Lester et al., 2021, https://arxiv.org/abs/2104.08691. Initialization from class labels follows its section 3.2.
+// Names, shapes and the other initial values are as in PEFT.
 type Prompt struct {
 	N      int
 	Init   string   // random, sample_vocab, text or class_labels
@@ -159,7 +159,7 @@ func randomTokens(b nn.Base, key rng.Key, n int) []int32 {
 	return ids
 }
 
-// textTokens returns n ids of a text, which it truncates or repeats.
+// textTokens tokenizes a text, and truncates or repeats the tokens so that there are exactly n.
 func textTokens(b nn.Base, text string, n int) ([]int32, error) {
 	tokens, err := b.Tokens(text, true)
 	if err != nil {
@@ -176,7 +176,7 @@ func textTokens(b nn.Base, text string, n int) ([]int32, error) {
 	return ids, nil
 }
 
-// headKey reports whether a parameter belongs to a classifier's head, and returns its key in PEFT's files for
+// headKey reports whether a parameter belongs to a classifier's head, and returns its tensor name in PEFT's files for
 // prompt tuning and prefix tuning.
 func headKey(name string) (key string, ok bool) {
 	return "base_model." + name, InHead(name)

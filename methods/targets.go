@@ -34,7 +34,7 @@ type selection struct {
 	expression *expression
 }
 
-// newSelection parses the list that a recipe gives for key.
+// newSelection parses a list of modules from a recipe. key is the list's recipe key, for error messages.
 func newSelection(key string, list []string) (selection, error) {
 	i := slices.IndexFunc(list, IsExpression)
 	if i < 0 {
@@ -57,12 +57,12 @@ func IsExpression(s string) bool { return strings.ContainsAny(s, `\*+?()[]{}|^$`
 // time. Only tests change it.
 var matchTimeout = time.Second
 
-// expression is a regular expression for module or parameter names. An untrusted adapter can
-// have one that takes hours, so after the first timeout nothing more is matched.
+// expression is a regular expression for module or parameter names. An untrusted adapter can contain an expression
+// that takes hours to match, so all matching stops after the first timeout.
 type expression struct {
 	*regexp2.Regexp
-	key     string
-	tooSlow *atomic.Bool // shared by all expressions of the key
+	key     string       // the recipe key, for error messages
+	tooSlow *atomic.Bool // set after a timeout; shared by all expressions of the recipe key
 }
 
 func compile(key, text string, tooSlow *atomic.Bool) (*expression, error) {
@@ -131,12 +131,21 @@ func newTargets(key string, include, exclude, saved []string, layers []int) (t t
 	return t, nil
 }
 
-// changesLinear reports whether a linear layer is a target.
-func (t targets) changesLinear(path string, head bool) bool {
+// changesLinear reports whether a linear layer is a target. AllLinear does not cover a language model's head, so the
+// head is a target only if it is named.
+func (t targets) changesLinear(path string, isLMHead bool) bool {
+	if isLMHead {
+		return t.has(path)
+	}
+	return t.selects(path)
+}
+
+// selects reports whether a module is a target, either by its name or through AllLinear.
+func (t targets) selects(path string) bool {
 	if t.has(path) {
 		return true
 	}
-	return t.include.isAllLinear() && !head && t.allowed(path) && t.inLayers(path)
+	return t.include.isAllLinear() && t.allowed(path) && t.inLayers(path)
 }
 
 // has reports whether a module is a target by its name.
@@ -159,6 +168,7 @@ func (t targets) allowed(path string) bool {
 	})
 }
 
+// layerNumber captures the 3 in a path such as "model.layers.3.mlp.up_proj".
 var layerNumber = regexp.MustCompile(`^.*?\.[^.]*\.(\d+)\.`)
 
 // layerIn returns the layer number in a module's path.
@@ -185,7 +195,7 @@ func (t targets) inLayers(path string) bool {
 func (t targets) check(modules []string) error {
 	namesErr := t.checkNames(modules)
 
-	// A timeout takes precedence, because it explains why nothing matches.
+	// Check for a timeout only now, because checkNames does the matching. A timeout explains why nothing has matched.
 	if err := t.include.expression.err(); err != nil {
 		return err
 	}
@@ -205,7 +215,7 @@ func (t targets) checkNames(modules []string) error {
 		}
 	}
 
-	if !slices.ContainsFunc(modules, func(path string) bool { return t.changesLinear(path, false) }) {
+	if !slices.ContainsFunc(modules, t.selects) {
 		return t.noTargetError(modules)
 	}
 	return nil
@@ -226,7 +236,7 @@ func (t targets) checkExclusions(modules []string) error {
 	return nil
 }
 
-// checkLayers returns an error if one of the selected layers has none of the changed modules.
+// checkLayers returns an error if a layer in layers_to_transform contains no target. changed lists the targets' paths.
 func (t targets) checkLayers(changed []string) error {
 	for _, layer := range t.layers {
 		isInLayer := func(path string) bool {
@@ -263,8 +273,8 @@ func (t targets) noTargetError(modules []string) error {
 		t.key, t.include.names, lastParts(modules))
 }
 
-// layersOf returns the path of a module in the last layer (or of any module), and the
-// number of layers.
+// layersOf returns an example of a module path for error messages, and the number of layers. The example is from the
+// last layer, if the paths have layer numbers.
 func layersOf(modules []string) (path string, n int) {
 	path = modules[0]
 	for _, m := range modules {
@@ -304,8 +314,8 @@ type pattern[T any] struct {
 	value      T
 }
 
-// newPatterns parses a table of the recipe. If several expressions match a module, the
-// first in alphabetical order counts, as in PEFT's files.
+// newPatterns parses rank_pattern or alpha_pattern. If several patterns match a module, the first in alphabetical
+// order applies, as in PEFT's files.
 func newPatterns[T any](key string, table map[string]T) (patterns[T], error) {
 	var all patterns[T]
 	tooSlow := new(atomic.Bool)
@@ -319,17 +329,17 @@ func newPatterns[T any](key string, table map[string]T) (patterns[T], error) {
 	return all, nil
 }
 
-// valueFor returns the value for a module, or otherwise if no expression matches.
-func (p patterns[T]) valueFor(path string, otherwise T) T {
+// valueFor returns the value of the first pattern that matches a module, or defaultValue if none does.
+func (p patterns[T]) valueFor(path string, defaultValue T) T {
 	for _, q := range p {
 		if q.expression.matches(path) {
 			return q.value
 		}
 	}
-	return otherwise
+	return defaultValue
 }
 
-// check returns an error if a pattern matches none of the changed modules.
+// check returns an error if a pattern matches no target module. changed lists the targets' paths.
 func (p patterns[T]) check(changed []string) error {
 	for _, q := range p {
 		if slices.ContainsFunc(changed, q.expression.matches) {
