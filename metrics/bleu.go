@@ -14,8 +14,8 @@ import (
 func corpusBLEU(answers []string, references [][]string) float64 {
 	tokenize := bleuTokenizer(references)
 
-	const longest = 4
-	var same, all [longest]int // the matching n-grams and all n-grams of the answers, by n-1
+	const maxOrder = 4
+	var matches, totals [maxOrder]int // n-gram counts of the answers: unigrams at index 0, bigrams at 1, and so on
 	length := 0
 	referenceLength := 0
 
@@ -28,32 +28,32 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 
 		length += len(a)
 		referenceLength += closestLength(len(a), refs)
-		for n := range longest {
-			same[n] += clippedCount(a, refs, n+1)
-			all[n] += max(0, len(a)-n)
+		for n := range maxOrder {
+			matches[n] += clippedCount(a, refs, n+1)
+			totals[n] += max(0, len(a)-n)
 		}
 	}
 
 	logs := 0.0
 	smooth := 1.0
-	for n := range longest {
+	for n := range maxOrder {
 		switch {
-		case same[0] == 0 || all[n] == 0:
+		case matches[0] == 0 || totals[n] == 0:
 			return 0
-		case same[n] == 0:
+		case matches[n] == 0:
 			smooth *= 2
-			logs += math.Log(1 / (smooth * float64(all[n])))
+			logs += math.Log(1 / (smooth * float64(totals[n])))
 		default:
-			logs += math.Log(float64(same[n]) / float64(all[n]))
+			logs += math.Log(float64(matches[n]) / float64(totals[n]))
 		}
 	}
 
 	brevity := min(0, 1-float64(referenceLength)/float64(length))
-	return 100 * math.Exp(brevity+logs/longest)
+	return 100 * math.Exp(brevity+logs/maxOrder)
 }
 
-// bleuTokenizer returns tokens13a. If most references are in a script without spaces, it also separates the
-// characters of such scripts, much as sacreBLEU does if the target language is Chinese.
+// bleuTokenizer chooses the tokenizer, which is normally tokens13a. If most references use a script without spaces,
+// each character of such a script becomes a token, much as in sacreBLEU's tokenizer for Chinese.
 func bleuTokenizer(references [][]string) func(string) []string {
 	unspaced := 0
 	for _, texts := range references {
@@ -77,7 +77,8 @@ func closestLength(n int, references [][]string) int {
 	return len(closest)
 }
 
-// clippedCount counts an answer's n-grams, each at most as often as one reference has it.
+// clippedCount counts the n-grams of an answer that occur in a reference. The count of each n-gram is clipped to its
+// highest count in any single reference.
 func clippedCount(answer []string, references [][]string, n int) (sum int) {
 	limits := map[string]int{}
 	for _, r := range references {
@@ -97,13 +98,13 @@ func clippedCount(answer []string, references [][]string, n int) (sum int) {
 var (
 	entities  = strings.NewReplacer("&quot;", `"`, "&amp;", "&", "&lt;", "<", "&gt;", ">")
 	splits13a = []struct {
-		at *regexp.Regexp
-		by string
+		pattern     *regexp.Regexp
+		replacement string
 	}{
-		{regexp.MustCompile("([{-~[-` -&(-+:-@/])"), " $1 "},
-		{regexp.MustCompile(`([^0-9])([.,])`), "$1 $2 "},
-		{regexp.MustCompile(`([.,])([^0-9])`), " $1 $2"},
-		{regexp.MustCompile(`([0-9])(-)`), "$1 $2 "},
+		{regexp.MustCompile("([{-~[-` -&(-+:-@/])"), " $1 "}, // ASCII punctuation except . , - and '
+		{regexp.MustCompile(`([^0-9])([.,])`), "$1 $2 "},     // a period or comma after a non-digit
+		{regexp.MustCompile(`([.,])([^0-9])`), " $1 $2"},     // a period or comma before a non-digit
+		{regexp.MustCompile(`([0-9])(-)`), "$1 $2 "},         // a hyphen after a digit
 	}
 )
 
@@ -114,7 +115,7 @@ func tokens13a(text string) []string {
 	text = " " + entities.Replace(text) + " "
 
 	for _, s := range splits13a {
-		text = s.at.ReplaceAllString(text, s.by)
+		text = s.pattern.ReplaceAllString(text, s.replacement)
 	}
 	return strings.Fields(text)
 }

@@ -2,7 +2,7 @@
 // rouge-score for texts.
 //
 // Everything here is a pure function of true and predicted values. A metric that is not defined,
-// such as the precision of a class that was never predicted, is NaN. Scores leaves it out.
+// such as the precision of a class that was never predicted, is NaN. The type Values omits such metrics.
 package metrics
 
 import "math"

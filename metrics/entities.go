@@ -28,20 +28,25 @@ func MarkEntities(labels []string) bool {
 func Entities(tags []string) (all []Span) {
 	open := false // whether the last entity may continue
 	for i, tag := range tags {
+		if tag == outside {
+			open = false
+			continue
+		}
+
 		prefix, typ := splitTag(tag)
-		switch {
-		case tag == outside:
-		case open && all[len(all)-1].Type == typ && strings.Contains("IEL", prefix):
+		continuesEntity := open && all[len(all)-1].Type == typ && strings.Contains("IEL", prefix)
+		if continuesEntity {
 			all[len(all)-1].To++
-		default:
+		} else {
 			all = append(all, Span{Type: typ, From: i, To: i + 1})
 		}
-		open = tag != outside && strings.Contains("BI", prefix)
+		open = strings.Contains("BI", prefix)
 	}
 	return all
 }
 
-// splitTag returns the letter before the hyphen, and the type after it. As in seqeval, a letter alone has the type _.
+// splitTag splits a tag such as "B-PER" into "B" and "PER". A bare "PER" gets the prefix "I". As in seqeval, a bare "B"
+// gets the type "_".
 func splitTag(tag string) (prefix, typ string) {
 	prefix, typ, _ = strings.Cut(tag, "-")
 	if len(prefix) != 1 || !strings.Contains("BIESLU", prefix) {

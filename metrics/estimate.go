@@ -23,16 +23,17 @@ func (m Metric) Describe(e Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", m.Format(e.Value), m.Format(e.Low), m.Format(e.High))
 }
 
-// JackknifeMargin returns half the width of a statistic's 95 % confidence interval. Its argument has the
-// statistic's value with each block of the data left out in turn (Kott, The delete-a-group jackknife, Journal of
-// Official Statistics 17, 2001).
-func JackknifeMargin(without []float64) float64 {
-	return Margin(without) * float64(max(0, len(without)-1))
+// JackknifeMargin returns half the width of a statistic's 95 % confidence interval. replicates[i] is the statistic
+// computed without block i of the data (Kott, The delete-a-group jackknife, Journal of Official Statistics 17, 2001).
+func JackknifeMargin(replicates []float64) float64 {
+	return Margin(replicates) * float64(max(0, len(replicates)-1))
 }
 
-// Around returns the estimate for a value with a margin, measured on n examples. A proportion gets Wilson's
-// interval for the effective sample size that gives this margin, at most n (Korn and Graubard, Survey Methodology
-// 24, 1998). That interval stays between 0 and 1, and is not empty if all examples are right.
+// Around returns the estimate value ± margin for a score that was measured on n examples.
+//
+// A proportion gets Wilson's interval instead, which stays between 0 and 1, and has a positive width even if all
+// examples are right. It uses the effective sample size that the margin implies, but at most n (Korn and Graubard,
+// Survey Methodology 24, 1998).
 func (m Metric) Around(value, margin float64, n int) Estimate {
 	if !m.isFraction {
 		return m.clip(Estimate{Value: value, Low: value - margin, High: value + margin})
@@ -47,9 +48,11 @@ func (m Metric) Around(value, margin float64, n int) Estimate {
 	return Estimate{Value: value, Low: min(low, value), High: max(high, value)}
 }
 
-// OverFolds returns the score of all folds' records together, with an interval that is at least as wide as
-// Student's t over the folds. The mean of the folds would hide a class that only some of them have (Forman and
-// Scholz, Apples-to-apples in cross-validation studies, 2010).
+// OverFolds returns the estimate of a cross-validation. pooled is the score of all folds' records together. OverFolds
+// widens its interval, if necessary, to the margin of Student's t over the scores of the single folds.
+//
+// It does not average the folds, because that would hide a class that occurs in only some of them (Forman and Scholz,
+// Apples-to-apples in cross-validation studies, 2010).
 func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 	margin := Margin(folds)
 	return m.clip(Estimate{

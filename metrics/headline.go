@@ -14,17 +14,17 @@ import (
 type Headline struct {
 	Metric string `json:"metric"`
 	Estimate
-	Examples int       `json:"examples"`         // the number of measured examples, or of answers for a metric of answers
+	Examples int       `json:"examples"`         // the number of scored examples, or of generated answers (Metric.OfAnswers)
 	Right    *int      `json:"right,omitempty"`  // the number of right predictions, if the metric is a classifier's accuracy
-	Groups   int       `json:"groups,omitempty"` // the number of independent clusters, if there are fewer than Examples
+	Groups   int       `json:"groups,omitempty"` // the number of clusters of related examples; 0 if all are independent
 	Seeds    []float64 `json:"seeds,omitempty"`  // the score for each seed, if Value is their mean
 
-	Baseline      string   `json:"baseline,omitempty"` // the description of a constant answer or of the untuned model, or ""
+	Baseline      string   `json:"baseline,omitempty"` // a description such as `always answering "yes"`; "" without a baseline
 	BaselineValue float64  `json:"baseline_value"`
 	Standing      Standing `json:"standing,omitempty"` // Better, Unclear, NoBetter or FarWorse than the baseline
 }
 
-// Main returns the Headline. If s has none, Main builds a headline with only the value of the task's usual metric.
+// Main returns s.Headline. If that is nil, it returns the task's default metric, without an interval or a baseline.
 func (s Scores) Main() Headline {
 	if s.Headline != nil {
 		return *s.Headline
@@ -35,7 +35,7 @@ func (s Scores) Main() Headline {
 	return Headline{Metric: key, Estimate: Estimate{Value: x, Low: x, High: x}, Examples: s.Examples}
 }
 
-// FirstOf returns the first key that has a value, or "".
+// FirstOf returns the first of the given metric keys that v contains, or "".
 func (v Values) FirstOf(keys ...string) string {
 	for _, key := range keys {
 		if _, ok := v[key]; ok {
@@ -69,7 +69,7 @@ func (h Headline) String() string {
 	return line
 }
 
-// sample says what the score was measured on.
+// sample describes what the score was measured on, such as "57 of 60 examples right".
 func (h Headline) sample() string {
 	text := h.examples()
 	if h.Right != nil {
@@ -91,7 +91,7 @@ func (h Headline) examples() string {
 // marks describe a trained model that is not clearly better than its baseline.
 var marks = map[Standing]string{Unclear: "may have learned nothing", NoBetter: "has learned nothing", FarWorse: "has diverged"}
 
-// Mark returns a few words for a trained model that is not clearly better than its baseline, and else "".
+// Mark returns a warning, such as "has learned nothing", or "" if the model is clearly better than its baseline.
 func (h Headline) Mark() string {
 	mark := marks[h.Standing]
 	if mark != "" && h.Seeds != nil {
@@ -100,7 +100,7 @@ func (h Headline) Mark() string {
 	return mark
 }
 
-// Doubt returns the Mark as a sentence with its reason, or "".
+// Doubt returns the warning of Mark as a full sentence with a reason, or "" if there is no warning.
 func (h Headline) Doubt() string {
 	evidence := h.examples()
 	if h.Groups > 0 {
@@ -122,8 +122,9 @@ func (h Headline) Doubt() string {
 }
 
 // Lead returns by how much h is better than another headline of the same metric, and whether that is significant
-// at p = 0.05. It combines the facing halves of the two intervals (Newcombe, 1998, method 10), as for independent
-// samples. On the same records a paired test can find a smaller difference.
+// at p = 0.05. The difference must exceed √(a² + b²), where a and b are the margins by which the two intervals reach
+// toward each other (Newcombe, 1998, method 10). This assumes independent samples. If both models were scored on the
+// same records, a paired test is more sensitive.
 func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 	gain = Named(h.Metric).Gain(h.Value, other.Value)
 	if h.Value < other.Value {

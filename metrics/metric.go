@@ -67,7 +67,7 @@ var all = []Metric{
 
 func unbounded(key string) Metric { return Metric{Key: key, Name: key, unbounded: true} }
 
-// Named returns the metric with a key. An unknown metric has its key as its name, and higher values count as better.
+// Named looks up a metric by its Key. For an unknown key, it returns a metric of that name for which higher is better.
 func Named(key string) Metric {
 	if i := slices.IndexFunc(all, func(m Metric) bool { return m.Key == key }); i >= 0 {
 		return all[i]
@@ -120,7 +120,7 @@ func (v Values) Only(m Metric) Values {
 	return only
 }
 
-// KeysFor returns the keys of the metrics that a model with a task and these labels can have, the usual one first.
+// KeysFor returns the keys of the metrics that apply to a task with these labels. The default metric comes first.
 func KeysFor(task tasks.Task, labels []string) []string {
 	hasNoEntities := slices.Contains(task.Metrics(), EntityF1) && !MarkEntities(labels)
 	return slices.DeleteFunc(task.Metrics(), func(key string) bool {

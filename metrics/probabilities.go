@@ -19,7 +19,8 @@ func AveragePrecision(scores []float64, isPositive []bool) float64 {
 	}
 	slices.Sort(positives)
 
-	// reaching[k] counts the examples that score at least as high as exactly k positives.
+	// Each positive's score is a threshold. reaching[k] counts the examples whose score reaches exactly the k lowest
+	// thresholds, so the sum of reaching[k+1:] is the number of examples that are predicted positive at positives[k].
 	reaching := make([]int, len(positives)+1)
 	for _, x := range scores {
 		reached := sort.Search(len(positives), func(k int) bool { return positives[k] > x })

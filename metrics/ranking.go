@@ -11,7 +11,7 @@ import (
 const minRelevantGain = 0.5
 
 // OfRanking returns the ranking metrics of one query, given the score and the gain (0 to 1) of each document. It
-// returns nil if no document is relevant, which takes a gain of at least 0.5.
+// returns nil if no document is relevant, that is, if all gains are below 0.5.
 //
 // Each metric is the mean over all orders of tied documents, as in scikit-learn's nDCG (McSherry and Najork,
 // 2008, "Computing information retrieval performance measures efficiently in the presence of tied scores").

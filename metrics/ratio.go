@@ -4,7 +4,7 @@ package metrics
 type Term struct {
 	Sum, Weight float64
 
-	// Cluster is equal for records that depend on each other. A record without a cluster is independent.
+	// Cluster is an ID that statistically dependent records share. It is "" for an independent record.
 	Cluster string
 }
 
@@ -30,8 +30,8 @@ func (r Ratio) Value() float64 {
 // (Cochran, Sampling Techniques, 1977, section 2.11 and chapter 9).
 func (r Ratio) Influence() []float64 { return r.InfluenceOnDifference(nil) }
 
-// InfluenceOnDifference returns how far each cluster moves the difference of r and other. A cluster may have
-// records in both.
+// InfluenceOnDifference returns how far each cluster moves r.Value() - other.Value(). A cluster may have records in
+// both ratios.
 func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
 	index := map[string]int{}
 	add := func(terms Ratio, sign float64) {
@@ -50,7 +50,7 @@ func (r Ratio) InfluenceOnDifference(other Ratio) (all []float64) {
 	return all
 }
 
-// Estimate returns the ratio with its 95 % confidence interval, which has no width with fewer than two clusters.
+// Estimate returns the ratio with its 95 % confidence interval. With fewer than two clusters, Low and High equal Value.
 func (r Ratio) Estimate() Estimate {
 	value := r.Value()
 	influence := r.Influence()

@@ -21,7 +21,7 @@ const (
 	Matthews = "matthews"
 	ROCAUC   = "auc" // two classes only
 
-	AvgPrecision     = "average_precision" // for the second of two classes, or the mean over the labels of multi_label
+	AvgPrecision     = "average_precision" // binary: for class 1; multi_label: the mean over the labels
 	CalibrationError = "calibration_error"
 
 	MicroF1   = "micro_f1"  // for multi_label
@@ -42,7 +42,8 @@ const (
 	Recall1    = "recall_at_1"
 	Recall10   = "recall_at_10" // the fraction of the relevant documents that are among the first ten
 
-	// The names are TRL's, except LikelierChosen: how often the chosen answer is more probable than the rejected one.
+	// These names follow TRL. LikelierChosen, which TRL lacks, is the fraction of pairs whose chosen answer is more
+	// probable than the rejected answer.
 	RewardAccuracy = "rewards/accuracies"
 	RewardMargin   = "rewards/margins"
 	ChosenLogP     = "logps/chosen"
@@ -86,15 +87,15 @@ type Scores struct {
 
 	// These fields are set for an embedding model or a reranker.
 	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the TF-IDF baseline
-	Documents float64 `json:"documents,omitempty"` // the mean number of documents that a query ranks
+	Documents float64 `json:"documents,omitempty"` // the mean number of documents that are ranked per query
 
-	// These fields are set for a classifier. In Confusion, and in the Tallies of a multi-label model,
-	// Unknown.Labels follow Labels.
+	// These fields are set for a classifier. Confusion is indexed by Labels followed by Unknown.Labels. The Tallies
+	// of a multi-label model use the same order.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
 	Threshold float64   `json:"threshold,omitempty"` // the decision threshold of a binary or multi-label model
-	// CrossFitted means that Threshold was chosen on these records, so each record was decided by a threshold
-	// that was chosen without it.
+	// CrossFitted is true if Threshold was tuned on these records. To avoid optimistic scores, each record was then
+	// classified with a threshold that was tuned on other records only.
 	CrossFitted bool `json:"cross_fitted,omitempty"`
 	// Tallies has a tally for each of Labels, and replaces Confusion for multi_label and token_cls. For named
 	// entities, Labels are the entity types.
@@ -105,18 +106,19 @@ type Scores struct {
 	Answers    int    `json:"answers,omitempty"`     // different prompts that were answered
 	CutAnswers int    `json:"cut_answers,omitempty"` // answers that reached the length limit
 	CopyInput  Values `json:"copy_input,omitempty"`  // the metrics of answers that only repeat their prompts
-	// FirstSentence has the metrics of answers that are their prompt's first sentence, if some prompt has several.
+	// FirstSentence holds the metrics of a baseline that answers with the first sentence of each prompt. It is set
+	// only if some prompt has several sentences.
 	FirstSentence Values `json:"first_sentence,omitempty"`
 }
 
-// Baseline says how good the predictions in a column of the data are.
+// Baseline holds the scores of existing predictions, which the user has supplied in a column of the dataset.
 type Baseline struct {
 	Column   string `json:"column"`
 	Examples int    `json:"examples"` // the number of measured records with a value in the column
 	Values   Values `json:"metrics"`
 }
 
-// SetInterval adds the interval of a metric, unless it is empty.
+// SetInterval records the confidence interval of a metric. It ignores an interval of zero width.
 func (s Scores) SetInterval(key string, e Estimate) {
 	if e.Low < e.High {
 		s.Intervals[key] = [2]float64{e.Low, e.High}
@@ -131,8 +133,8 @@ func (s Scores) Class(i int) (Score, []int) {
 	return s.Confusion.Class(i), s.Confusion[i][:len(s.Labels)]
 }
 
-// ExampleLoss returns the loss of one example: the cross-entropy of a classifier's logits for the class target, in
-// nats, or the squared error of a regression's only output.
+// ExampleLoss returns the loss of one example. For a classifier, outputs are logits, target is the class index, and
+// the loss is the cross-entropy in nats. For a regression, which has a single output, the loss is the squared error.
 func ExampleLoss(outputs []float64, target float64) float64 {
 	if len(outputs) == 1 {
 		return (outputs[0] - target) * (outputs[0] - target)

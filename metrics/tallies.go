@@ -53,7 +53,8 @@ func (all Tallies) MacroF1() float64 {
 	return meanF1(len(all), func(i int) Score { return all[i].Score() })
 }
 
-// BestConstant returns the indexes of the labels that give the best micro F1 if they are predicted for all n texts.
+// BestConstant returns the best constant prediction for n texts: the indexes of the labels that maximize the micro F1
+// if every text is given all of them.
 func (all Tallies) BestConstant(n int) (best []int) {
 	order := make([]int, len(all))
 	for i := range order {
@@ -75,13 +76,14 @@ func (all Tallies) BestConstant(n int) (best []int) {
 }
 
 // LabelSetLoss returns the loss of one text with several labels: the mean of the labels' binary cross-entropies, in
-// nats. has says for each logit whether the text has its label.
-func LabelSetLoss(logits []float64, has []bool) (sum float64) {
-	for i, wrong := range logits {
-		if has[i] {
-			wrong = -wrong
+// nats. hasLabel[i] says whether label i applies to the text.
+func LabelSetLoss(logits []float64, hasLabel []bool) (sum float64) {
+	for i, z := range logits {
+		if hasLabel[i] {
+			z = -z
 		}
-		sum += max(wrong, 0) + math.Log1p(math.Exp(-math.Abs(wrong)))
+		// This is log(1 + exp(z)) in a form that cannot overflow.
+		sum += max(z, 0) + math.Log1p(math.Exp(-math.Abs(z)))
 	}
 	return sum / float64(len(logits))
 }

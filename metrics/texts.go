@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// OfTexts compares answers with their references, of which each has one or more. All but BLEU are means over the
-// answers, from 0 to 1, and take an answer's best reference.
+// OfTexts scores generated answers against one or more reference texts each. BLEU is computed over the whole corpus.
+// The other metrics score each answer from 0 to 1 against its best reference, and average over the answers.
 //
 // ExactMatch and TokenF1 ignore case, punctuation and articles (SQuAD: Rajpurkar et al., 2016,
 // https://arxiv.org/abs/1606.05250). ROUGE is the F1 of common words, of pairs of words, and of the longest common
 // subsequence (Lin, 2004, https://aclanthology.org/W04-1013).
 //
-// Unlike the original programs, these scores read all scripts, and keep the sign of a number. ExactMatch and
+// Unlike the original implementations, these support non-Latin scripts, and keep the sign of a number. ExactMatch and
 // TokenF1 also keep the punctuation inside a number, so that 1/2 is not 12.
 func OfTexts(answers []string, references [][]string) Values {
 	sums := Values{}
@@ -53,10 +53,10 @@ func OfPair(answer, reference string) Values {
 	return v
 }
 
-// f1 returns the F1 of two lists with a and b items, which share same items. It is 0 if they share none.
-func f1(same, a, b int) float64 { return fraction(2*same, max(1, a+b)) }
+// f1 returns the F1 of two lists, given the size of their overlap and their lengths. It is 0 if they do not overlap.
+func f1(overlap, lenA, lenB int) float64 { return fraction(2*overlap, max(1, lenA+lenB)) }
 
-// ngrams counts the sequences of n words.
+// ngrams returns how often each n-gram occurs in words, and the total number of n-grams.
 func ngrams(words []string, n int) (counts map[string]int, all int) {
 	counts = map[string]int{}
 	for i := 0; i+n <= len(words); i++ {
@@ -66,28 +66,28 @@ func ngrams(words []string, n int) (counts map[string]int, all int) {
 	return counts, all
 }
 
-// common returns how many sequences of n words a and b have in common, and how many each has.
-func common(a, b []string, n int) (same, ofA, ofB int) {
-	inA, ofA := ngrams(a, n)
-	inB, ofB := ngrams(b, n)
+// common returns the number of n-grams that two texts share, and the total number of n-grams in each text.
+func common(a, b []string, n int) (overlap, totalA, totalB int) {
+	inA, totalA := ngrams(a, n)
+	inB, totalB := ngrams(b, n)
 	for words, count := range inA {
-		same += min(count, inB[words])
+		overlap += min(count, inB[words])
 	}
-	return same, ofA, ofB
+	return overlap, totalA, totalB
 }
 
 // longestCommon returns the length of the longest common subsequence.
 func longestCommon(a, b []string) int {
 	row := make([]int, len(b)+1)
 	for _, x := range a {
-		before := 0 // the value in the previous row and the previous column
+		diagonal := 0 // the value in the previous row and the previous column
 		for k, y := range b {
 			above := row[k+1]
 			row[k+1] = max(row[k+1], row[k])
 			if x == y {
-				row[k+1] = before + 1
+				row[k+1] = diagonal + 1
 			}
-			before = above
+			diagonal = above
 		}
 	}
 	return row[len(b)]

@@ -62,11 +62,11 @@ type Comparison struct {
 	FittedTo int          `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
 }
 
-// MinGroups is the smallest number of independent clusters that can show a difference. With five, chance alone
-// puts one side ahead in all of them once in sixteen times.
+// MinGroups is the smallest number of independent clusters of examples that can give a significant difference. Even a
+// model that wins on five clusters out of five reaches only p = 2/2⁵ = 0.0625 in a two-sided sign test.
 const MinGroups = 6
 
-// Decided returns the comparison with its Standing.
+// Decided returns a copy of c whose Standing is computed from the scores, the margin and the number of clusters.
 func (c Comparison) Decided() Comparison {
 	switch gain := c.Gain(); {
 	case c.Groups < MinGroups || max(gain, -gain) <= c.Margin:
@@ -82,8 +82,8 @@ func (c Comparison) Decided() Comparison {
 // Gain returns by how much the model is ahead of the baseline. It is negative if the model is behind.
 func (c Comparison) Gain() float64 { return Named(c.Metric).Gain(c.Model, c.Baseline) }
 
-// StrongestFirst orders comparisons by their standing, and then by the model's lead. So a model that beats the
-// first baseline beats all of them, which needs no correction for multiple tests (Berger, 1982,
+// StrongestFirst orders comparisons so that the baseline against which the model does worst comes first. A model that
+// beats this baseline beats all of them. That claim needs no correction for multiple tests (Berger, 1982,
 // intersection-union test).
 func StrongestFirst(a, b Comparison) int {
 	order := []Standing{Worse, Unclear, Better}
@@ -127,7 +127,7 @@ func (s Scores) Verdict() string {
 	return s.Strongest().String()
 }
 
-// Fitted returns the comparisons with linear models, or nil.
+// Fitted returns the comparisons whose baseline is a linear model that was fitted to the training set, or nil.
 func (s Scores) Fitted() (fitted []Comparison) {
 	for _, c := range s.Comparisons {
 		if c.FittedTo > 0 {
@@ -137,8 +137,8 @@ func (s Scores) Fitted() (fitted []Comparison) {
 	return fitted
 }
 
-// KeepFittedBaselines copies the comparisons from a run's recorded scores, if s repeats that evaluation. A later
-// evaluation cannot compute them, because only training fits the linear baselines. recorded may be nil.
+// KeepFittedBaselines copies the comparisons that were recorded after training into s, if s is a repetition of that
+// evaluation. Otherwise s would lack the linear baselines, which are fitted only during training. recorded may be nil.
 func (s *Scores) KeepFittedBaselines(recorded *Scores) {
 	if recorded == nil || recorded.Fitted() == nil {
 		return

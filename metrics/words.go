@@ -9,8 +9,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// FoldNumerals replaces the digits of all scripts, their separators and the variants of the minus sign with those
-// of ASCII.
+// FoldNumerals converts the digits of all scripts to ASCII, for example "٤٢" to "42". It also converts variants of the
+// minus sign, the fraction slash, and the decimal and thousands separators.
 func FoldNumerals(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch r {
@@ -28,7 +28,7 @@ func FoldNumerals(text string) string {
 			return r
 		}
 
-		// Unicode has its decimal digits in runs from 0 to 9.
+		// Unicode encodes each set of digits consecutively from 0 to 9. Sets can be adjacent, hence the modulo.
 		zero := r
 		for unicode.IsDigit(zero - 1) {
 			zero--
@@ -37,7 +37,7 @@ func FoldNumerals(text string) string {
 	}, text)
 }
 
-// spacedSign matches a minus and a space before a number, where no operand precedes them.
+// spacedSign matches a unary minus that a space separates from its number, as in "x = - 31" but not in "x - 31".
 var spacedSign = regexp.MustCompile(`((?:^|[=<>≤≥({\[]|(?:^|\s)\$|####) *)- (\d|\\[a-z])`)
 
 // JoinSigns turns "- 31" and "x = - 31", which are common in LaTeX, into "-31" and "x = -31".
@@ -63,22 +63,23 @@ func addSpaces(text string) string {
 }
 
 var (
-	// A hyphen is a sign if it comes before a number, its currency or a LaTeX command, and not after a word.
+	// signedNumber matches a hyphen that is a minus sign, as in -5, -$5 and -\pi, but not in covid-19.
 	signedNumber = regexp.MustCompile(`(^|[^\pL\pN-])-(?:\p{Sc}?(\d)|\\([a-z]))`)
-	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)
-	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`)
+	barePoint    = regexp.MustCompile(`(^|[\s(=\p{Sc}-])\.(\d)`)   // a decimal point without a leading zero, as in .5
+	thousands    = regexp.MustCompile(`\b[1-9]\d{0,2}(,\d{3})+\b`) // a number such as 1,234,567
 
 	// The signs in A+, AB-, C# and < 2 carry meaning. They are replaced by symbols that do not count as punctuation.
 	keptSigns = regexp.MustCompile(`\pL\d*(\++|[#-])($|[\s.,;:!?)"'*])|[<>]=? ?−?\d`)
 	arrows    = strings.NewReplacer("->", "", "=>", "") // Arrows count as punctuation.
 	asSymbols = strings.NewReplacer("+", "＋", "-", "−", "#", "♯", "<=", "≤", ">=", "≥", "<", "＜", ">", "＞")
 
-	// These patterns match the output of normalize, in which only the signs of numbers are written as −.
-	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)
-	squadPart = regexp.MustCompile(`−?\d+([.,/:]\d+)*|[^\d\pP[:punct:]]+`)
+	// These patterns apply to the output of normalize, which writes the minus sign of a number as − (U+2212).
+	rougeWord = regexp.MustCompile(`−?[\pL\pM\pN]+`)                       // a run of letters and digits
+	squadPart = regexp.MustCompile(`−?\d+([.,/:]\d+)*|[^\d\pP[:punct:]]+`) // a number such as 1/2, or text without punctuation
 )
 
-// normalize returns a text in lower case, with spaces between its words, ASCII digits, 0.5 for .5, and − for each sign.
+// normalize prepares a text for comparison. It converts to lower case and ASCII digits, separates the characters of
+// scripts without spaces, and turns .5 into 0.5. It writes minus signs as − (U+2212), to tell them from hyphens.
 func normalize(text string) string {
 	text = addSpaces(FoldNumerals(strings.ToLower(norm.NFC.String(text))))
 	text = barePoint.ReplaceAllString(JoinSigns(text), "${1}0.${2}")
@@ -90,8 +91,9 @@ func rougeWords(text string) []string {
 	return rougeWord.FindAllString(normalize(text), -1)
 }
 
-// squadWords returns the words of an answer and its reference without case, punctuation and articles. If the
-// reference has nothing else, as "A" or "+" has, both keep their articles or their punctuation.
+// squadWords returns the words of an answer and its reference without case, punctuation and articles. Two exceptions
+// keep the reference from becoming empty. If it is only punctuation, such as "+", both texts are just split at spaces.
+// If it is only articles, such as "A", both texts keep their articles.
 func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
 	ofAnswer = withoutPunctuation(answer)
 	ofReference = withoutPunctuation(reference)
@@ -108,8 +110,8 @@ func squadWords(answer, reference string) (ofAnswer, ofReference []string) {
 
 func isArticle(word string) bool { return word == "a" || word == "an" || word == "the" }
 
-// withoutPunctuation returns the words of a text with only the punctuation that changes the value of a number or
-// a grade.
+// withoutPunctuation returns the normalized words of a text. It removes punctuation, except where that would change
+// the meaning, as in 1.5, 1/2 or A+.
 func withoutPunctuation(text string) []string {
 	text = thousands.ReplaceAllStringFunc(normalize(text), func(number string) string {
 		return strings.ReplaceAll(number, ",", "")
