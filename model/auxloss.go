@@ -15,12 +15,13 @@ import (
 	"carillon/shard"
 )
 
-// lossTerm is a loss that a language model minimizes besides its task's:
+// lossTerm is an auxiliary loss, such as a KL penalty. With it, a language model minimizes:
 //
 //	task's loss per token + weight · term's loss per token
 //
-// Each batch of the task is followed by one general text (see generaltexts.go), in a pass of its own and
-// without dropout. The term adds to the gradient only: the loss that a session returns is the task's.
+// The term is computed on a "general text", which the base model has generated (generaltexts.go). For each training
+// batch, one such text runs in a separate pass without dropout. The term affects only the gradient, and is not
+// included in the reported loss.
 type lossTerm struct {
 	weight func(Settings) float64 // A weight of 0 turns the term off.
 	// loss returns the loss [B, T] at each position, given the logits [B, T, V] of the model and of the base model.
@@ -39,13 +40,13 @@ var lossTerms = []lossTerm{
 type terms struct {
 	weights []float64   // the weight of each of lossTerms
 	shape   shard.Batch // the batch shape of a general text
-	base    *Session    // the model without the method
+	base    *Session    // a session for the unmodified base model
 
 	// texts returns the general texts. The first call moves the base model to the device, and generates them.
 	texts func() ([]shard.Batch, error)
 }
 
-// addTerms gives a session the terms that the settings ask for, if any. It moves nothing to the device.
+// addTerms sets up the auxiliary loss terms that the settings enable, if any. It moves nothing to the device.
 func (s *Session) addTerms(settings Settings) error {
 	all := &terms{}
 	isOn := false
@@ -83,8 +84,8 @@ func (s *Session) addTerms(settings Settings) error {
 func (t *terms) keys() (keys []programKey) {
 	if t == nil {
 		return nil
-
 	}
+
 	for i, weight := range t.weights {
 		if weight > 0 {
 			key := t.base.task.key(programKey{kind: gradients}, t.shape)
@@ -115,7 +116,8 @@ func (b *Backward) openTerms(batch shard.Batch, random rng.Key) error {
 		return err
 	}
 
-	// The step divides the gradient by the task's token count, so scale the term to the token count of the batch.
+	// The step later divides the whole gradient by the number of target tokens in the training batches. Scale the term
+	// as if the general text had as many tokens as this batch, so that it also ends up as a mean per token.
 	batch.Task = s.task.name
 	ratio := float64(batch.Predicted()) / float64(text.Predicted())
 
@@ -134,14 +136,15 @@ func (b *Backward) openTerm(key programKey, text shard.Batch, baseLogits compute
 		return err
 	}
 
-	term := newBackward(r, b.once)
+	term := newBackward(r, b.scope)
 	b.terms = append(b.terms, term)
 
 	r.fixed = append(r.fixed, baseLogits)
 	return r.upload([]float32{factor}, shapes.Make(dtypes.Float32, 1))
 }
 
-// logitsFor returns the base model's logits [B, T, V] of a batch. They stay on the device until the owner is closed.
+// logitsFor returns the base model's logits [B, T, V] for a batch. The buffer belongs to the given pass, and stays on
+// the device until that pass is closed.
 func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, err error) {
 	err = t.base.runBatch(programKey{kind: allLogits}, in, make([]uint32, in.Rows), func(r *pass) error {
 		all, err := r.outputs()
@@ -156,7 +159,7 @@ func (t *terms) logitsFor(owner *pass, in shard.Batch) (logits compute.Buffer, e
 	return logits, err
 }
 
-// termLoss returns the loss of a term's pass, times its factor.
+// termLoss builds the graph of an auxiliary loss term: its sum over the labeled tokens, multiplied by in.factor.
 func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	s := b.session
 	key := b.key
@@ -169,7 +172,6 @@ func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	labels := Slice(s.task.head().predicted(seq, in.inputs), AxisRange(), text)
 
 	return Mul(objectives.SumLabeled(tokenLosses, labels), Reshape(in.factor))
-
 }
 
 // addTerms adds the memory of the terms' passes, which are open at the same time as the task's pass.

@@ -19,24 +19,35 @@ import (
 type Backward struct {
 	*pass
 	at        cursor                 // how far the forward pass has run
-	buckets   int                    // buckets remaining
-	visits    int                    // units remaining
+	buckets   int                    // the number of gradient buckets that are still to be computed
+	visits    int                    // the number of units whose backward pass has not run yet
 	loss      float32                // the batch's loss, known after the first call of Next
 	dy        []compute.Buffer       // the output gradient of the next unit to process
-	pending   map[int][]packGradient // partial gradients of packs shared with an earlier unit, by pack
+	pending   map[int][]packGradient // partial gradients of tied parameters, by pack index; see emitGradients
 	downloads downloads              // the queued downloads of the loss and the gradients
-	terms     []*Backward            // the passes of the loss terms, or of the other batches of StartRows
+	terms     []*Backward            // more passes that add to the gradient: auxiliary losses, or batches of StartRows
 }
+
+// passScope says how much of the model a pass runs.
+type passScope uint8
+
+const (
+	// wholeModel runs every block and every loss chunk.
+	wholeModel passScope = iota
+	// eachProgramOnce skips the blocks and loss chunks whose program has already run. The result is useless for
+	// training, but it is a quick test of what a device computes.
+	eachProgramOnce
+)
 
 // Start runs the forward pass of a batch and of the recipe's loss terms. dropout is the random key for dropout.
 // The zero key turns dropout off.
 func (s *Session) Start(in shard.Batch, dropout rng.Key) (*Backward, error) {
-	return s.start(in, dropout, false)
+	return s.start(in, dropout, wholeModel)
 }
 
-// start implements Start. If once is set, it runs only the first of the blocks that share a program.
-func (s *Session) start(in shard.Batch, dropout rng.Key, once bool) (*Backward, error) {
-	b, err := s.open(in, dropout, once)
+// start opens a pass with the given scope, and runs its forward half.
+func (s *Session) start(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
+	b, err := s.open(in, dropout, scope)
 	if err != nil {
 		return nil, err
 	}
@@ -50,11 +61,11 @@ func (s *Session) start(in shard.Batch, dropout rng.Key, once bool) (*Backward, 
 // Open prepares the pass of a batch without running it, so it reads no trainable parameter. The caller must
 // run Forward through the last bucket before it calls Next.
 func (s *Session) Open(in shard.Batch, dropout rng.Key) (*Backward, error) {
-	return s.open(in, dropout, false)
+	return s.open(in, dropout, wholeModel)
 }
 
-func (s *Session) open(in shard.Batch, dropout rng.Key, once bool) (*Backward, error) {
-	b, err := s.openTask(in, dropout, once)
+func (s *Session) open(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
+	b, err := s.openTask(in, dropout, scope)
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +76,8 @@ func (s *Session) open(in shard.Batch, dropout rng.Key, once bool) (*Backward, e
 	return b, nil
 }
 
-// openTask prepares the pass for the task's loss alone. The pass holds s.mu for reading until it is closed.
-func (s *Session) openTask(in shard.Batch, dropout rng.Key, once bool) (*Backward, error) {
+// openTask prepares a pass without the auxiliary loss terms. The pass holds s.mu for reading until it is closed.
+func (s *Session) openTask(in shard.Batch, dropout rng.Key, scope passScope) (*Backward, error) {
 	if err := s.checkInput(in); err != nil {
 		return nil, err
 	}
@@ -78,11 +89,11 @@ func (s *Session) openTask(in shard.Batch, dropout rng.Key, once bool) (*Backwar
 		return nil, err
 	}
 
-	return newBackward(r, once), nil
+	return newBackward(r, scope), nil
 }
 
-func newBackward(r *pass, once bool) *Backward {
-	r.once = once
+func newBackward(r *pass, scope passScope) *Backward {
+	r.scope = scope
 	return &Backward{
 		pass:      r,
 		at:        r.begin(),
@@ -92,8 +103,9 @@ func newBackward(r *pass, once bool) *Backward {
 	}
 }
 
-// Forward continues the forward pass through the units of a gradient bucket. These units read the parameters
-// up to that bucket, and a device prefetches from the next bucket. The model's last unit runs only in Next.
+// Forward continues the forward pass through the units of a gradient bucket. The parameters must be up to date through
+// that bucket, and on a device also in the following bucket, which is prefetched. Forward never runs the model's last
+// unit, because Next runs it together with its backward pass.
 func (b *Backward) Forward(bucket int) error {
 	end := b.session.units.last(b.key.kind)
 	if buckets := b.session.trainables.buckets; bucket+1 < len(buckets) {
@@ -113,8 +125,8 @@ func (b *Backward) Forward(bucket int) error {
 // runForward runs the whole forward pass.
 func (b *Backward) runForward() error { return b.Forward(b.buckets - 1) }
 
-// Next computes the gradient of the next bucket. It passes the gradient to add in pieces that must be summed,
-// each with its offset in the bucket. The pieces are in the backend's memory, so add must not retain them.
+// Next computes the gradient of the next bucket. It calls add for each piece of the gradient, with the piece's offset in
+// the bucket. Pieces may overlap, and must be summed. They are in the backend's memory, so add must not retain them.
 //
 // Next returns the loss of the batch, summed over its labeled tokens (for a classifier, over its rows). The
 // loss terms add to the gradient only.
@@ -124,25 +136,27 @@ func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err er
 	return b.nextOfAll(toHost(&b.downloads, addInBucket))
 }
 
-// nextOfAll gives the gradients of the next bucket to take: the task's, then those of the loss terms.
-func (b *Backward) nextOfAll(take gradientSink) (loss float32, err error) {
-	err = b.next(take)
-	for i := 0; err == nil && i < len(b.terms); i++ {
-		err = b.terms[i].next(take)
+// nextOfAll computes the next bucket's gradients for b and then for each of b.terms, and passes them to sink.
+func (b *Backward) nextOfAll(sink gradientSink) (loss float32, err error) {
+	for _, r := range append([]*Backward{b}, b.terms...) {
+		if err = r.next(sink); err != nil {
+			break
+		}
 	}
+
 	err = b.downloads.finish(err)
 	return b.loss, err
 }
 
-// next runs the backward pass of b alone through the next bucket, and passes the gradients to take.
-func (b *Backward) next(take gradientSink) error {
+// next runs the backward pass through the next bucket, and passes the gradients to sink. It ignores b.terms.
+func (b *Backward) next(sink gradientSink) error {
 	defer backend.Computing()()
 
 	b.buckets--
 	isFirstCall := b.buckets == len(b.session.trainables.buckets)-1
 	if isFirstCall {
 		b.prefetchNext()
-		if err := b.last(b.dy, take); err != nil {
+		if err := b.backwardLast(b.dy, sink); err != nil {
 			return err
 		}
 	}
@@ -150,17 +164,16 @@ func (b *Backward) next(take gradientSink) error {
 	for b.hasNext() {
 		b.visits--
 		b.prefetchNext()
-		if err := b.unit(b.visited[b.visits], take); err != nil {
+		if err := b.backwardUnit(b.visited[b.visits], sink); err != nil {
 			return err
 		}
 	}
 	return nil
-
 }
 
-// hasNext reports whether another unit belongs to the current bucket.
+// hasNext reports whether the current bucket still has a unit whose backward pass must run.
 func (b *Backward) hasNext() bool {
-	return b.visits > 0 && !before(b.visited[b.visits-1].unit, b.session.trainables.buckets[b.buckets].unit)
+	return b.visits > 0 && !runsBefore(b.visited[b.visits-1].unit, b.session.trainables.buckets[b.buckets].unit)
 }
 
 // prefetchNext prefetches the weights and the saved activations of the next unit. At the end of a bucket it
@@ -177,66 +190,77 @@ func (b *Backward) prefetchNext() {
 func (b *Backward) Close() error {
 	defer b.session.mu.RUnlock()
 
-	// An interrupted pass may have left a prefetch, which reads the host's parameters.
+	// If the pass was interrupted, a prefetch may still be reading the parameters in host memory. Wait for it, because
+	// the parameters may change as soon as the lock is released.
 	if d := b.session.model.device; d != nil && b.buckets > 0 {
 		d.AwaitCopies()
 	}
 	return errors.Join(b.closeTerms(), b.close())
 }
 
-// last runs the last unit forward and backward on x. If the unit runs several times, the program adds up the
-// gradients.
-func (b *Backward) last(x []compute.Buffer, take gradientSink) error {
+// backwardLast runs the last unit, which computes the loss, forward and backward on its input x.
+func (b *Backward) backwardLast(x []compute.Buffer, sink gradientSink) error {
 	u := b.session.units.last(b.key.kind)
 	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.units.wanted(u, len(x))}
 
-	p, losses, sums, err := b.sumChunks(key, x)
+	// If the device runs out of memory, the partial sums are lost. The device then lowers its budget, so start over.
+	result, err := b.sumChunks(key, x)
 	for errors.Is(err, offload.ErrDonationLost) {
-		p, losses, sums, err = b.sumChunks(key, x)
+		result, err = b.sumChunks(key, x)
 	}
 	if err != nil {
 		return err
 	}
 
-	// The loss of an auxiliary term is not reported, and the loss of groups is computed on the host.
+	// Download only a loss that Next reports. That excludes auxiliary terms, and losses that the host computes (rows.go).
 	reportsLoss := b.key.term == 0 && !b.session.task.name.HasGroups()
 	if reportsLoss {
-		for i := range losses {
-			loss := b.take(losses[i : i+1])[0]
+		for i := range result.losses {
+			loss := b.take(result.losses[i : i+1])[0]
 			if err := b.downloads.addScalar(&b.loss, loss); err != nil {
 				return err
 			}
 		}
 	}
 
-	b.dy = sums[:key.wanted]
-	return errors.Join(b.drop(x...), b.fetch(u, p, sums[key.wanted:], take))
+	b.dy = result.gradients[:key.wanted]
+	dropErr := b.drop(x...)
+	return errors.Join(dropErr, b.emitGradients(u, result.program, result.gradients[key.wanted:], sink))
 }
 
-// sumChunks runs the last unit for each chunk of the loss. It returns the loss of each chunk, and the gradients
-// summed over all chunks.
-func (b *Backward) sumChunks(key unitKey, x []compute.Buffer) (p *program, losses, sums []compute.Buffer, err error) {
-	if sums, err = b.zeros(b.session.sumShapes(key, backend.ShapesOf(x))); err != nil {
-		return nil, nil, nil, err
+// chunkSums is the result of running the last unit on all chunks of the loss.
+type chunkSums struct {
+	program   *program
+	losses    []compute.Buffer // the loss of each chunk
+	gradients []compute.Buffer // summed over the chunks: first for the unit's inputs, then for its packs
+}
+
+// sumChunks runs the gradient program of the last unit on each chunk of the loss (see lossChunks).
+func (b *Backward) sumChunks(key unitKey, x []compute.Buffer) (chunkSums, error) {
+	zeros, err := b.zeros(b.session.sumShapes(key, backend.ShapesOf(x)))
+	if err != nil {
+		return chunkSums{}, err
 	}
 
-	err = b.eachChunk(x, func() (err error) {
-		var all []compute.Buffer
-		previous := sums
-		p, all, err = b.execute(key, b.site, values[compute.Buffer]{in: x, dy: previous})
-		if err == nil {
-			losses = append(losses, all[0])
-			sums = all[1:]
+	sums := chunkSums{gradients: zeros}
+	err = b.eachChunk(x, func() error {
+		previous := sums.gradients
+		p, outputs, err := b.execute(key, b.site, values[compute.Buffer]{in: x, dy: previous})
+		if err != nil {
+			return errors.Join(err, b.drop(previous...))
 		}
-		return errors.Join(err, b.drop(previous...))
-	})
 
-	return p, losses, sums, err
+		sums.program = p
+		sums.losses = append(sums.losses, outputs[0])
+		sums.gradients = outputs[1:]
+		return b.drop(previous...)
+	})
+	return sums, err
 }
 
-// unit computes a unit's input gradient from its output gradient. An input that the blocks of
-// a stack share has one gradient, which accumulates over the blocks.
-func (b *Backward) unit(v visit, take gradientSink) error {
+// backwardUnit runs the backward pass of one unit. It replaces b.dy with the gradients of the unit's inputs. If all
+// blocks of a stack read the same input, such as the encoder's output, its gradient accumulates from block to block.
+func (b *Backward) backwardUnit(v visit, sink gradientSink) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.units.wanted(v.unit, len(v.in))}
 
 	// The gradients of the shared inputs start at zero in the last block of a stack, which runs first.
@@ -254,25 +278,27 @@ func (b *Backward) unit(v visit, take gradientSink) error {
 
 	b.dy = all[:key.wanted]
 	dropErr := b.drop(append(dy, v.saved()...)...)
-	return errors.Join(dropErr, b.fetch(v.unit, p, all[key.wanted:], take))
+	return errors.Join(dropErr, b.emitGradients(v.unit, p, all[key.wanted:], sink))
 }
 
-// fetch passes the gradients of a unit's packs to take. A pack that several units share belongs to the bucket
-// of the first of them, so its gradients are held back until the backward pass reaches that unit.
-func (b *Backward) fetch(u nn.Unit, p *program, outputs []compute.Buffer, take gradientSink) (err error) {
+// emitGradients passes the gradients of a unit's parameter packs to sink.
+//
+// A tied parameter is read by several units, such as the embeddings and the head. It belongs to the gradient bucket of
+// the earliest of these units, so its gradients wait in b.pending until the backward pass reaches that unit.
+func (b *Backward) emitGradients(u nn.Unit, p *program, outputs []compute.Buffer, sink gradientSink) (err error) {
 	for k, i := range p.packs {
 		g := packGradient(outputs[:p.packOutputs[k]])
 		outputs = outputs[p.packOutputs[k]:]
 
 		pack := b.session.trainables.packs[i]
 		b.pending[i] = append(b.pending[i], g)
-		if !pack.last(u) {
+		if !pack.isFirstReadBy(u) {
 			b.park(g...)
 			continue
 		}
 
 		for _, g := range b.pending[i] {
-			err = errors.Join(err, take(pack, b.take(g)))
+			err = errors.Join(err, sink(pack, b.take(g)))
 		}
 		delete(b.pending, i)
 	}

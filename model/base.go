@@ -32,16 +32,16 @@ func (b baseValues) Weight(name string) (data []float32, err error) {
 	return data, err
 }
 
-// Tokens encodes a text with the tokenizer in the model's directory. If special is set, it adds the special
+// Tokens encodes a text with the tokenizer in the model's directory. If addSpecial is true, it adds the special
 // tokens around the text.
-func (b baseValues) Tokens(text string, special bool) ([]int32, error) {
+func (b baseValues) Tokens(text string, addSpecial bool) ([]int32, error) {
 	tok, err := OpenTokenizer(b.model.dir)
 	if err != nil {
 		return nil, err
 	}
 
 	ids := tok.Encode(text, nil)
-	if special {
+	if addSpecial {
 		ids = tok.AddSpecialTokens(ids, nil)
 	}
 	return ids, tok.Err()
@@ -90,7 +90,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 	return all, err
 }
 
-// run opens a pass of the unmodified model on a single row of ids, and calls use with that pass.
+// run opens a pass of the unmodified model on a single row of ids, and hands the pass to the callback.
 func (b baseValues) run(kind programKind, ids []int32, use func(*pass) error) error {
 	s, err := b.model.frozenSession(sentence.Modules{Pooling: nn.NoPooling}, false)
 	if err != nil {

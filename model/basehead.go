@@ -49,7 +49,8 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 	return replacedHead
 }
 
-// classifierFor returns the base model's pooled head, or nil if a task with a pooled head starts with a new one.
+// classifierFor returns the classifier that the base model applies to its sentence embeddings (its pooled head). It
+// returns nil if the job needs a new classifier, for example because the number of classes differs.
 func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, error) {
 	ignoresBaseHead := settings.NewHead || settings.ReinitWeights || settings.InitFrom != ""
 	if !t.modules.HasClassifier || ignoresBaseHead {
@@ -59,15 +60,16 @@ func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, 
 	c, err := sentence.ReadClassifier(m.dir)
 	if err != nil {
 		return nil, err
-
 	}
+
 	if len(c.Bias) != t.outputs || c.Inputs() != t.vectorWidth(m.config.Width) {
 		return nil, nil
 	}
 	return c, nil
 }
 
-// vectorWidth returns the length of a row's embedding vector, given the hidden size of the transformer.
+// vectorWidth returns the length of a row's embedding, given the hidden size of the transformer. For a row with a pair
+// of texts, it returns the length of the pair's combined features.
 func (t task) vectorWidth(transformer int) int {
 	if t.packed {
 		return sentence.PairWidth(t.modules.Width(transformer))
@@ -75,7 +77,7 @@ func (t task) vectorWidth(transformer int) int {
 	return t.modules.Width(transformer)
 }
 
-// fromBaseClassifier returns the initial values of a parameter, or nil unless it belongs to the base model's pooled head.
+// fromBaseClassifier returns the values of the named parameter in t.baseClassifier, or nil if it is not there.
 func (t task) fromBaseClassifier(name string) []float32 {
 	if t.baseClassifier == nil {
 		return nil
@@ -89,8 +91,8 @@ func (t task) fromBaseClassifier(name string) []float32 {
 	return nil
 }
 
-// sameClasses reports whether two lists of one length can name the same classes: the names are equal apart from
-// case, or one list has only numbers.
+// sameClasses reports whether two label lists of equal length can name the same classes. Case is ignored, and
+// placeholder names such as LABEL_0 match any names.
 func sameClasses(a, b []string) bool {
 	return slices.EqualFunc(a, b, strings.EqualFold) || numbered(a) || numbered(b)
 }
@@ -105,8 +107,8 @@ func numbered(labels []string) bool {
 	return true
 }
 
-// checkOrder returns an error if the task has the labels of the base model's own task in a different order,
-// which would prevent it from reusing the head.
+// checkOrder returns an error if the job lists the same labels as the base model, but in a different order. The job
+// could then not reuse the trained head.
 func (t task) checkOrder(own task) error {
 	sorted := func(labels []string) []string { return slices.Sorted(slices.Values(labels)) }
 	isReordered := !slices.Equal(t.labels, own.labels) && slices.Equal(sorted(t.labels), sorted(own.labels))
@@ -152,7 +154,8 @@ func (m *Model) missingPooler(decls []nn.Decl) (missing []nn.Decl) {
 	return missing
 }
 
-// NewPooler returns the parameters of the pooler that a task needs, if the files of the model in dir lack them.
+// NewPooler returns default values for the pooler layer, if the task needs one and the weights in dir lack it.
+// Otherwise it returns nil.
 func NewPooler(dir string, name tasks.Task, labels []string) (all []safetensors.Tensor, err error) {
 	m, err := openForGraphs(dir, Options{})
 	if err != nil {

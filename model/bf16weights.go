@@ -14,7 +14,7 @@ import (
 type bf16Weights struct {
 	mu    sync.Mutex
 	flat  []bfloat16.BFloat16 // allocated on first use
-	fresh map[[2]int]bool     // the offset and size of each pack that is up to date
+	fresh map[[2]int]bool     // the packs that are up to date, by offset and size
 }
 
 // invalidate notes that the float32 parameters have changed.
@@ -37,15 +37,15 @@ func (h *bf16Weights) memory(size int) []bfloat16.BFloat16 {
 	return h.flat
 }
 
-// of returns the values of a pack in bfloat16. It converts them from flat if they are out of date.
-func (h *bf16Weights) of(p pack, flat []float32) []bfloat16.BFloat16 {
+// values returns the values of a pack in bfloat16. It converts them from flat if they are out of date.
+func (h *bf16Weights) values(p pack, flat []float32) []bfloat16.BFloat16 {
 	half := h.memory(len(flat))[p.from:][:p.size()]
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
 	if key := [2]int{p.from, p.size()}; !h.fresh[key] {
-		precision.ToBFloat16(half, p.of(flat, 0))
+		precision.ToBFloat16(half, p.slice(flat, 0))
 		h.fresh[key] = true
 	}
 	return half

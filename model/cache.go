@@ -11,12 +11,17 @@ import (
 	"carillon/nn"
 )
 
-// stepInputs is how many numbers a generation step takes for each row: the token, its
-// position, and the row of the last step whose text it extends.
-const stepInputs = 3
+// A generation step takes these numbers for each row of the batch.
+const (
+	stepToken    = iota // the newest token
+	stepPosition        // the position of that token
+	stepParent          // in beam search, the row of the previous step that this row continues
 
-// row returns input i of a generation step (see stepInputs) for all rows, as int32 [B].
-func (in runNodes) row(i int) *Node { return Squeeze(Slice(in.step, AxisElem(i)), 0) }
+	stepInputs // the number of inputs
+)
+
+// stepInput returns one input of a generation step, such as stepToken, for all rows, as int32 [B].
+func (in runNodes) stepInput(i int) *Node { return Squeeze(Slice(in.step, AxisElem(i)), 0) }
 
 // useCache makes a block read and write its KV cache. It returns nil for programs without a cache.
 //
@@ -33,27 +38,29 @@ func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurre
 		return cache
 	}
 
-	// Only these tensors differ between the beams of a prompt, so only they are reordered with the beams.
-	own := slices.Clone(cached[:min(2, len(cached))])
+	// Reorder the self-attention cache or the recurrent state with the beams. The cross-attention cache is the same for
+	// all beams of a prompt, so it stays as it is.
+	perBeam := slices.Clone(cached[:min(2, len(cached))])
 	if key.beams > 1 {
-		for i := range own {
-			own[i] = Gather(own[i], ExpandDims(in.row(2), -1))
+		for i := range perBeam {
+			perBeam[i] = Gather(perBeam[i], ExpandDims(in.stepInput(stepParent), -1))
 		}
 	}
 
 	if recurrent {
-		cache.Recurrent = own
-		cache.Slot = in.row(1)
+		cache.Recurrent = perBeam
+		cache.Slot = in.stepInput(stepPosition)
 		return cache
 	}
 
-	cache.SelfAttention = own
+	cache.SelfAttention = perBeam
 	cache.CrossAttention = cached[2:]
-	cache.Slot = AddScalar(in.row(1), int32(cached[0].Shape().Dim(2)-key.slots))
+	virtualTokens := cached[0].Shape().Dim(2) - key.slots
+	cache.Slot = AddScalar(in.stepInput(stepPosition), int32(virtualTokens))
 	return cache
 }
 
-// isRecurrent reports whether a block has a state instead of keys and values.
+// isRecurrent reports whether a block keeps a recurrent state instead of a KV cache.
 func (m *Model) isRecurrent(layer int) bool {
 	all := m.arch.Describe().Recurrent
 	return all != nil && layer != nn.Between && all[layer]
@@ -93,8 +100,8 @@ func repeatRows(x *Node, n int) *Node {
 
 // stepHidden returns the hidden states [B, 1, d] of a generation step's tokens.
 func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *Node {
-	token := ExpandDims(in.row(0), 1)
-	position := ExpandDims(in.row(1), 1)
+	token := ExpandDims(in.stepInput(stepToken), 1)
+	position := ExpandDims(in.stepInput(stepPosition), 1)
 	if t.hasDecoder {
 		return arch.(families.EncoderDecoder).Decode(p, token, nil, nn.Sequence{Mask: in.mask})
 	}
@@ -102,7 +109,7 @@ func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *
 	s := nn.Sequence{X: arch.Embed(p, token), Tokens: token, Positions: position, Mask: OnesLike(token)}
 	s = nn.ChangeInputs(p, s)
 
-	// The cache already holds the method's virtual tokens.
+	// Drop the virtual tokens that the method has prepended, because the KV cache already holds them.
 	virtual := s.X.Shape().Dim(1) - 1
 	s.X = Slice(s.X, AxisRange(), AxisRange(virtual))
 	s.Positions = Slice(s.Positions, AxisRange(), AxisRange(virtual))
@@ -110,13 +117,13 @@ func (t task) stepHidden(arch families.Architecture, p nn.Params, in runNodes) *
 	return arch.Hidden(p, s)
 }
 
-// growCache pads the KV cache of self-attention to the next doubledLength, if the newest tokens do not fit.
+// growCache enlarges the KV cache of self-attention to the next power of two, if the newest tokens do not fit.
 func (b *textBatch) growCache() error {
 	needed := int(slices.Max(b.positions)) + 1
 	if needed <= b.slots {
 		return nil
-
 	}
+
 	added := b.session.doubledLength(needed) - b.slots
 	for layer, block := range b.cache {
 		if b.session.model.isRecurrent(layer) {

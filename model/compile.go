@@ -15,13 +15,13 @@ import (
 	"carillon/nn"
 )
 
-// programCache compiles the programs of a session when they are first needed, and keeps up to maxProgramSets.
+// programCache compiles the programs of a session on first use. It is an LRU cache of up to maxProgramSets sets.
 type programCache struct {
 	session *Session
 	mu      sync.Mutex // guards the fields below
 	uses    uint64     // the number of lookups so far, which orders the sets by last use
 	sets    map[programKey]*programSet
-	numbers map[[2]uint32]compute.Buffer // the buffers that the method number has returned
+	numbers map[[2]uint32]compute.Buffer // the device buffers that programCache.number has created
 }
 
 func newProgramCache(s *Session) *programCache {
@@ -32,7 +32,7 @@ func newProgramCache(s *Session) *programCache {
 type programSet struct {
 	mu       sync.Mutex
 	programs map[unitKey]*program
-	blocks   map[blockProgram]int // the first block with each program
+	blocks   map[blockProgram]int // for each distinct program, the index of the first block that uses it
 	lastUse  uint64               // the value of programCache.uses at the last lookup; guarded by programCache.mu
 }
 
@@ -69,13 +69,19 @@ func (c *programCache) programSet(key programKey) *programSet {
 // that receives batches of many shapes reaches the limit.
 const maxProgramSets = 64
 
-// limitPrograms frees the least recently used programs beyond maxProgramSets, unless a program is running.
+// limitPrograms evicts the least recently used program sets until maxProgramSets remain. It does nothing while the
+// session is in use, because the programs may be running.
 func (s *Session) limitPrograms() {
 	c := s.programs
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if len(c.sets) <= maxProgramSets || !s.mu.TryLock() {
+	if len(c.sets) <= maxProgramSets {
+		return
+	}
+
+	// A running pass holds s.mu for reading.
+	if !s.mu.TryLock() {
 		return
 	}
 	defer s.mu.Unlock()
@@ -96,9 +102,9 @@ func (c *programCache) findProgram(set *programSet, key unitKey, v values[comput
 
 	// A block that has the same forward program as an earlier block also shares that block's gradient program.
 	forward := set.programs[unitKey{programKey: key.programKey, Unit: key.Unit}]
-	if forward != nil && forward.like != key.Layer {
+	if forward != nil && forward.firstBlock != key.Layer {
 		first := key
-		first.Layer = forward.like
+		first.Layer = forward.firstBlock
 		shared, err := c.findProgram(set, first, v)
 		if err != nil {
 			return nil, err
@@ -110,7 +116,7 @@ func (c *programCache) findProgram(set *programSet, key unitKey, v values[comput
 			packOutputs: shared.packOutputs,
 			donated:     shared.donated,
 			frozen:      forward.frozen,
-			like:        forward.like,
+			firstBlock:  forward.firstBlock,
 		}
 		return set.programs[key], nil
 	}
@@ -120,20 +126,21 @@ func (c *programCache) findProgram(set *programSet, key unitKey, v values[comput
 		return nil, err
 	}
 
-	p.like = c.firstLike(set, key, p)
+	p.firstBlock = c.firstBlockWith(set, key, p)
 	set.programs[key] = p
 	return p, nil
 }
 
-// firstLike returns the first block of the stack whose program is equal to p, the program for key.
-func (c *programCache) firstLike(set *programSet, key unitKey, p *program) int {
+// firstBlockWith returns the index of the first block in key's stack whose forward program is identical to p. If no
+// such block is known, it registers and returns key.Layer.
+func (c *programCache) firstBlockWith(set *programSet, key unitKey, p *program) int {
 	if c.session.model.engine == nil || key.gradient || key.Layer == nn.Between {
 		return key.Layer
 	}
 
 	b := blockProgram{
 		stack:       key.Stack,
-		hasGradient: !before(key.Unit, c.session.units.lowest),
+		hasGradient: !runsBefore(key.Unit, c.session.units.lowest),
 		id:          c.session.model.engine.ProgramID(p.executable),
 	}
 	if b.id == 0 {
@@ -172,16 +179,16 @@ func (c *programCache) compile(key unitKey, v values[compute.Buffer]) (*program,
 // free frees the compiled programs.
 func (set *programSet) free() {
 	for key, p := range set.programs {
-		// A gradient program may have borrowed the executable of an earlier block.
-		ownsExecutable := !key.gradient || p.like == key.Layer
+		// A gradient program may share the executable of an earlier block. Free each executable only once.
+		ownsExecutable := !key.gradient || p.firstBlock == key.Layer
 		if ownsExecutable {
 			p.executable.Finalize()
 		}
 	}
 }
 
-// number returns the buffer for a program's "number" input. It holds the index of the block in its stack (or of
-// the loss chunk), and the unit's first dropout site. The buffer is cached on the device.
+// number returns the buffer for a program's "number" input: the index of the block or loss chunk, and of its first
+// dropout site. These are inputs instead of constants, so that blocks can share a program. The buffer is cached.
 func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -199,7 +206,7 @@ func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 	return b, nil
 }
 
-// close frees all programs and numbers.
+// close frees all programs and cached buffers.
 func (c *programCache) close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,8 +22,8 @@ type Completion struct {
 	Ended    bool      // whether a stop token ended the answer
 }
 
-// Sampling says how Sample continues prompts. The programs depend only on its sizes, so all nodes run the same
-// programs.
+// Sampling configures Session.Sample. It fixes the batch shape regardless of the actual prompts, so that all nodes
+// run the same programs.
 type Sampling struct {
 	Prompts, Length int          // the padded shape of the batch: number of prompts, and tokens per prompt
 	Answers         int          // answers per prompt
@@ -33,7 +33,8 @@ type Sampling struct {
 	Yield           func() error // see decoding.Config
 }
 
-// Sampling returns the sampling settings of a lane or an evaluation batch whose prompts are padded to length.
+// Sampling returns the settings for sampling from prompts that are padded to length. Training samples NumGenerations
+// answers per prompt. An evaluation fills the same number of rows with more prompts, and one answer for each.
 func (s Settings) Sampling(length int, evaluation bool) Sampling {
 	c := Sampling{
 		Prompts:   s.MicroBatchSize,
@@ -50,7 +51,8 @@ func (s Settings) Sampling(length int, evaluation bool) Sampling {
 	return c
 }
 
-// Sample returns the answers to the first prompt, then to the second, and so on. It reads each prompt once.
+// Sample generates c.Answers answers for each prompt, and returns them ordered by prompt. The answers to a prompt
+// share one prefill.
 func (s *Session) Sample(prompts [][]int32, c Sampling) (all []Completion, err error) {
 	err = s.sample(prompts, c, func(row int, logProbs []float32) (token int32, more bool) {
 		if row == len(all) {
@@ -92,7 +94,7 @@ func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, log
 		return err
 	}
 
-	// Unlike beams, sampled answers never change rows, so the steps need not reorder the cache.
+	// The prefill has copied each prompt to c.Answers rows. These rows are independent, so turn off beam reordering.
 	b.beams = 1
 
 	tokens := make([]int32, len(b.positions))

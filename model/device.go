@@ -22,7 +22,7 @@ import (
 // weights and saved activations in advance.
 func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
 	s := r.session
-	if s.model.device == nil || r.once {
+	if s.model.device == nil || r.scope == eachProgramOnce {
 		return
 	}
 
@@ -37,7 +37,7 @@ func (r *pass) prefetch(u nn.Unit, saved ...compute.Buffer) {
 	s.model.device.Prefetch(append(next, saved...))
 }
 
-// park tells the device that the buffers are not needed until later in the backward pass.
+// park marks buffers as the first to offload if device memory runs short, because they are not needed for a while.
 func (r *pass) park(all ...compute.Buffer) {
 	if d := r.session.model.device; d != nil {
 		d.Park(all)
@@ -67,8 +67,8 @@ func UseSmallBuckets() (restore func()) {
 	}
 }
 
-// QuantizesOnDevice reports whether training must use Keep and devicequant.Quantize, instead of Next and the host's
-// quantizer. The answer depends only on the model, the method and the kind of backend, so all nodes agree.
+// QuantizesOnDevice reports whether gradients are quantized on the device (Backward.Keep and devicequant.Quantize)
+// or on the host (Backward.Next). This depends only on the model, the method and the kind of backend, so all nodes agree.
 func (s *Session) QuantizesOnDevice() bool {
 	return backend.IsDevice(s.model.backendKind) && s.trainables.size > hostQuantizationLimit
 }
@@ -91,7 +91,6 @@ func (b *Backward) Keep() (g *devicequant.Lane, loss float32, err error) {
 		offsets = append(offsets, pack.from-bucket.from)
 		return nil
 	})
-
 	if err != nil {
 		return nil, loss, errors.Join(err, backend.Free(pieces...))
 	}
@@ -124,7 +123,7 @@ func joinPieces(pieces []*Node, offsets []int) *Node {
 	return Concatenate(all, 0)
 }
 
-// CheckQuantizer returns an error if the device quantizes gradients to other integers than q does on the host.
+// CheckQuantizer returns an error if quantizing on the device gives different integers than q gives on the host.
 func (s *Session) CheckQuantizer(q allreduce.Quantizer) error {
 	return try(func() error { return s.quantizer().Check(q, s.task.bf16) })
 }
@@ -132,11 +131,14 @@ func (s *Session) CheckQuantizer(q allreduce.Quantizer) error {
 // checkDevice returns an error if the task asks for bf16 or flash attention, and the backend or the model does
 // not support it.
 func (m *Model) checkDevice(t task, o outline) error {
-	switch obstacle := o.params.FlashObstacle(); {
-	case t.flash && obstacle != "":
+	if obstacle := o.params.FlashObstacle(); t.flash && obstacle != "" {
 		return fmt.Errorf("flash_attention is true, but %s; set it to false", obstacle)
-	case m.backendKind == "":
-		// The backend has not been chosen yet.
+	}
+	if m.backendKind == "" {
+		return nil // The backend has not been chosen yet.
+	}
+
+	switch {
 	case t.bf16 && !backend.IsDevice(m.backendKind):
 		return fmt.Errorf("bf16 is true, and the backend is %s; use %s or %s: bf16 is slower elsewhere",
 			m.backendKind, backend.CUDA, backend.TPU)
@@ -146,7 +148,7 @@ func (m *Model) checkDevice(t task, o outline) error {
 	return nil
 }
 
-// checkPadding rejects padding before a row's last token, which flash attention would attend to.
+// checkPadding requires right padding if flash attention is on, because flash attention cannot mask other padding.
 func (t task) checkPadding(in shard.Batch) error {
 	if !t.flash {
 		return nil

@@ -19,11 +19,11 @@ type Drift struct {
 	KL              float64 // the Kullback-Leibler divergence KL(other ‖ model)
 }
 
-// driftTokens is the number of tokens whose logits exist at once in DriftFrom.
+// driftTokens is the number of tokens whose logits runHead computes at a time, which bounds their memory.
 const driftTokens = 32
 
-// DriftFrom compares the session with another one of the same vocabulary. states and otherStates [n, d] are their
-// HiddenStates at the same n positions, and labels [n] the tokens that follow there.
+// DriftFrom compares the predictions of two sessions that have the same vocabulary. states and otherStates [n, d] are
+// their HiddenStates at the same n positions. labels [n] holds the true next token at each position.
 func (s *Session) DriftFrom(other *Session, states, otherStates []float32, labels []int32) (d Drift, err error) {
 	width := s.model.config.Width
 	sizesMatch := len(states) == len(labels)*width && len(otherStates) == len(states)
@@ -51,7 +51,8 @@ func (s *Session) DriftFrom(other *Session, states, otherStates []float32, label
 	return d, nil
 }
 
-// runHead runs the head on the first driftTokens states, padded if there are fewer.
+// runHead runs the language model's head on the first driftTokens hidden states, and pads them if there are fewer.
+// k is headLogits or headDrift. Only headDrift uses labels and otherLogits.
 func (s *Session) runHead(k programKind, states []float32, labels []int32, otherLogits []float32) (out []float32, err error) {
 	c := s.model.config
 	x := make([]float32, driftTokens*c.Width)
@@ -79,7 +80,6 @@ func (s *Session) runHead(k programKind, states []float32, labels []int32, other
 		}
 	}
 	return r.numbers()
-
 }
 
 // driftNode returns the three fields of Drift as a vector, for logits [n, V].

@@ -31,7 +31,8 @@ type download struct {
 // compared with its transfer time.
 const joinLimit = 32 << 20
 
-// add takes ownership of the buffers. It calls use with their elements and frees them, at the latest in flush.
+// add queues buffers for download, and takes ownership of them. The callback receives their elements during this call,
+// or during a later call of add or flush. The buffers are then freed.
 func (d *downloads) add(buffers []compute.Buffer, use func(words [][]uint32)) (err error) {
 	next := download{buffers: buffers, use: use}
 	if d.model.device == nil {
@@ -63,7 +64,7 @@ func (d *downloads) limit() int64 {
 	return joinLimit
 }
 
-// finish flushes the queue or, after an error, only frees it.
+// finish flushes the queue if err is nil. Otherwise it frees the queued buffers without downloading them.
 func (d *downloads) finish(err error) error {
 	if err == nil {
 		return d.flush()

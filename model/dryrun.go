@@ -27,9 +27,9 @@ type builtProgram struct {
 	runs     int  // how often one lane runs the program
 }
 
-// eachProgram builds the programs of a pass without compiling them, and calls look for each. It returns the size
+// eachProgram builds the programs of a pass without compiling them, and calls fn for each. It returns the size
 // in bytes of all activations that are saved for the backward pass.
-func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
+func (d dryRun) eachProgram(fn func(builtProgram)) (kept int64) {
 	s := d.session
 	key := d.key
 
@@ -37,7 +37,7 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 	enter := func(u nn.Unit) {
 		v := values[shapes.Shape]{in: in}
 		last := u == s.units.last(key.kind)
-		hasGradient := !before(u, s.units.lowest)
+		hasGradient := !runsBefore(u, s.units.lowest)
 
 		forwardRuns := 1
 		if last {
@@ -51,7 +51,7 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 		}
 
 		outputs, keeps := d.build(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) {
-			look(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: forwardRuns})
+			fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: forwardRuns})
 		})
 
 		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
@@ -69,13 +69,15 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 
 		if hasGradient {
 			d.build(back, v, func(g *Graph, all []*Node) {
-				look(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: runs})
+				fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: runs})
 			})
 		}
 
 		for _, shape := range append(outputs, keeps...) {
 			kept += int64(shape.ByteSize())
 		}
+
+		// The outputs replace the first inputs. The remaining inputs are shared by all blocks of the stack.
 		in = append(outputs, in[min(len(in), len(outputs)):]...)
 	}
 
@@ -83,21 +85,21 @@ func (d dryRun) eachProgram(look func(builtProgram)) (kept int64) {
 		for layer := nn.Between; layer < l.Count; layer++ {
 			enter(nn.Unit{Stack: i, Layer: layer})
 		}
-		in = in[:1]
+		in = in[:1] // Only the hidden states leave a stack.
 	}
 	enter(s.units.last(key.kind))
 	return kept
 }
 
-// build builds the graph of a unit, and passes it to look. For a forward program, it returns the shapes of the
+// build builds the graph of a unit, and passes it to fn. For a forward program, it returns the shapes of the
 // unit's outputs and of its saved activations.
-func (d dryRun) build(key unitKey, v values[shapes.Shape], look func(*Graph, []*Node)) (outputs, kept []shapes.Shape) {
+func (d dryRun) build(key unitKey, v values[shapes.Shape], fn func(*Graph, []*Node)) (outputs, kept []shapes.Shape) {
 	g := NewGraph(d.session.model.compute, "memory")
 	p := &program{}
 	defer g.Finalize()
 
 	all := d.session.build(g, key, v, p)
-	look(g, all)
+	fn(g, all)
 
 	var outputShapes []shapes.Shape
 	for _, x := range all {
@@ -118,7 +120,7 @@ func LaneCost(kind string, settings Settings) (buckets []cost.Bucket, err error)
 
 		bucketOf := func(u nn.Unit) *cost.Bucket {
 			i := 0
-			for i+1 < len(t.buckets) && !before(u, t.buckets[i+1].unit) {
+			for i+1 < len(t.buckets) && !runsBefore(u, t.buckets[i+1].unit) {
 				i++
 			}
 			return &buckets[i]

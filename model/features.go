@@ -19,8 +19,8 @@ import (
 // for concurrent use.
 type Encoder struct{ session *Session }
 
-// Encoder returns an encoder that pools the hidden states of a text into one vector. pooling takes the values of
-// the recipe key. If it is the embedding model's own pooling, the model's Dense layers are applied afterwards.
+// Encoder returns an encoder that pools the hidden states of a text into one vector. pooling is a name as in a recipe,
+// such as "mean" or "cls". If an embedding model was trained with that pooling, its Dense layers are applied afterwards.
 // An encoder-decoder model runs only its encoder. format says whether a row is a pair of separately encoded texts.
 func (m *Model) Encoder(pooling string, format job.InputFormat) (*Encoder, error) {
 	modules, err := m.modulesWith(pooling)
@@ -28,7 +28,8 @@ func (m *Model) Encoder(pooling string, format job.InputFormat) (*Encoder, error
 		return nil, err
 	}
 
-	s, err := m.frozenSession(modules, format.Embeddings == 2)
+	pairs := format.Embeddings == 2
+	s, err := m.frozenSession(modules, pairs)
 	return &Encoder{session: s}, err
 }
 
@@ -38,7 +39,7 @@ func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 		return sentence.Modules{}, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
 	}
 
-	// A read error is reported only where the model's own pooling is looked up.
+	// Unreadable modules are no error here, because the caller has chosen the pooling, which also works without them.
 	own, err := sentence.Read(m.dir)
 	isOwnPooling := err == nil && own.Pooling == pooling
 	if !isOwnPooling {
@@ -51,9 +52,10 @@ func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 // Width returns the length of a vector.
 func (e *Encoder) Width() int { return e.session.task.vectorWidth(e.session.model.config.Width) }
 
-// frozenSession returns a session for the hidden states of the unchanged model, or of its encoder.
+// frozenSession returns a session that applies modules to the hidden states of the unmodified model. An encoder-decoder
+// model runs only its encoder. If pairs is true, each row holds two texts that are encoded separately.
 func (m *Model) frozenSession(modules sentence.Modules, pairs bool) (*Session, error) {
-	// Masked language modelling is the task of a bare encoder.
+	// The session needs some task, although it builds no head. Use the default task of an encoder.
 	t := task{name: tasks.MaskedLM}.forArchitecture(m.arch)
 	t.hasDecoder = false
 	t.modules = modules

@@ -15,19 +15,20 @@ import (
 	"carillon/shard"
 )
 
-// Fingerprints identifies the bits that the device of each session computes. Nodes with equal fingerprints can
-// train together. The sessions must share their Memory, and run concurrently.
+// Fingerprints returns a hash of what each session's device computes, and an error for each session. Nodes with equal
+// fingerprints can train together. The sessions must share their parameters (NewSessionBeside). They run concurrently.
 //
 // A fingerprint is the SHA-256 of the losses and gradients of a test batch of each length, computed with nonzero
 // trainable parameters derived from seed. target is the length of the decoder's rows, if there is a decoder.
-// As a side effect the programs for all lengths are compiled, up to workers at a time. Afterwards the trainable
-// parameters have their Initial values again.
+//
+// As a side effect, the programs for all lengths are compiled. The workers argument limits how many compile in
+// parallel. Afterwards the trainable parameters are reset to their initial values.
 func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint64, workers int) ([][sha256.Size]byte, []error) {
 	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	sums := make([][sha256.Size]byte, len(all))
 	errs := make([]error, len(all))
 
-	// Perturb the parameters in place, because they may fill half of the memory.
+	// Perturb the parameters in place, because a copy of them may not fit into memory.
 	err := all[0].Reset()
 	perturb(all[0].trainables.flat, key)
 	for i, s := range all {
@@ -89,7 +90,7 @@ func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]b
 // hashGradient hashes the gradient and the loss of a batch. It runs each distinct program once, and skips the
 // blocks that repeat a program.
 func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
-	b, err := t.session.start(in, t.key, true)
+	b, err := t.session.start(in, t.key, eachProgramOnce)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +119,7 @@ func perturb(flat []float32, key rng.Key) {
 }
 
 // input returns a batch of random rows with different amounts of padding. The first half of each row has no
-// loss. With packing, each half is a segment.
+// loss. With sample packing, the two halves are separate examples.
 func (t testBatch) input(length int) shard.Batch {
 	key := t.key
 	rows := t.rows

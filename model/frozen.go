@@ -19,35 +19,35 @@ type bufferKey struct {
 	format precision.Format
 }
 
-// formatOf returns the format of a frozen parameter on the device. half says whether the job uses bf16.
-func (m *Model) formatOf(d nn.Decl, half bool) precision.Format {
+// formatOf returns the format in which the device stores a frozen parameter. bf16 is the job's setting of that name.
+func (m *Model) formatOf(d nn.Decl, bf16 bool) precision.Format {
 	switch quantized := precision.Quantized(m.options.Bits); {
 	case quantized != nil && d.InBlock && d.Key == "":
 		return quantized
-	case half && d.Matrix:
+	case bf16 && d.Matrix:
 		return precision.BFloat16
 	}
 	return precision.Float32
 }
 
-// moveFrozen moves frozen parameters to the device, where all sessions share them. Only one of them is in memory as
-// float32 at a time.
-func (m *Model) moveFrozen(decls []nn.Decl, half bool) error {
+// moveFrozen moves frozen parameters to the device, where all sessions share them. It reads and converts one parameter
+// at a time, so that the host never needs a float32 copy of the whole model.
+func (m *Model) moveFrozen(decls []nn.Decl, bf16 bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	missing := slices.DeleteFunc(slices.Clone(decls), func(d nn.Decl) bool {
-		isOnDevice := m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}] != nil
+		isOnDevice := m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, bf16)}] != nil
 		isTrained := d.Key != ""
 		return isOnDevice || isTrained || d.PerToken
 	})
-	if m.canShare(half) {
+	if m.canShare(bf16) {
 		missing, m.shareErr = m.viewFrozen(missing)
 	}
 
 	return m.read(missing, func(r reader) error {
 		for _, d := range missing {
-			if err := m.move(r, d, m.formatOf(d, half)); err != nil {
+			if err := m.move(r, d, m.formatOf(d, bf16)); err != nil {
 				return err
 			}
 		}
@@ -64,7 +64,7 @@ func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 
 	all := append([]*Model{m}, m.replicas...)
 	return parallel.Each(len(all), len(all), func(i int) error {
-		if i > 0 {
+		if i > 0 { // all[0] is m, which the caller has locked.
 			all[i].mu.Lock()
 			defer all[i].mu.Unlock()
 		}
@@ -111,12 +111,12 @@ func (m *Model) toDevice(flat any, shape shapes.Shape) (compute.Buffer, error) {
 	return m.compute.BufferFromFlatData(0, flat, shape)
 }
 
-// frozen returns the buffers of a base parameter, if moveFrozen has moved it to the device.
-func (m *Model) frozen(d nn.Decl, half bool) []compute.Buffer {
+// frozen returns the device buffers of a frozen parameter, or nil if moveFrozen has not moved it there.
+func (m *Model) frozen(d nn.Decl, bf16 bool) []compute.Buffer {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, half)}]
+	return m.buffers[bufferKey{name: d.Name, format: m.formatOf(d, bf16)}]
 }
 
 // ParamsIn returns the parameters of the model in dir.
@@ -130,7 +130,8 @@ func ParamsIn(dir string, opts Options) ([]nn.Decl, error) {
 	return m.params, nil
 }
 
-// NewBuffers returns the tensors of the model in dir that no method trains, with their initial values. It reads only config.json.
+// NewBuffers returns the initial values of the model's buffers, in PyTorch's sense of tensors that are never trained.
+// It reads only the config.json in dir.
 func NewBuffers(dir string) (all []safetensors.Tensor, err error) {
 	params, err := ParamsIn(dir, Options{ReinitWeights: true})
 	for _, d := range params {

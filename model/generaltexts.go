@@ -11,9 +11,10 @@ import (
 	"carillon/shard"
 )
 
-// The loss terms keep a model close to its base model on general texts. On the task's own texts, they would
-// slow down learning and prevent little forgetting. The base model generates the general texts itself, so they
-// need no dataset and cover what the model knows (Liu et al., 2023, https://arxiv.org/abs/2305.17888, section 2.1).
+// Auxiliary loss terms, such as the KL penalty, keep a model close to its base model on "general texts", which are
+// unrelated to the training data. A penalty on the training data would slow down learning, and prevent little
+// forgetting. The base model generates the general texts itself, so they need no dataset, and cover what the model
+// knows (Liu et al., 2023, https://arxiv.org/abs/2305.17888, section 2.1).
 
 // openings holds the prompts of the general texts, one per line.
 //
@@ -48,7 +49,7 @@ func (t *terms) generateTexts(n int, seed uint64) ([]shard.Batch, error) {
 	return texts, err
 }
 
-// openingTokens returns n openings, truncated to fit a general text.
+// openingTokens tokenizes n prompts from openings.txt, and truncates them to fit into a general text.
 func (t *terms) openingTokens(n int) (all [][]int32, err error) {
 	tok, err := OpenTokenizer(t.base.model.dir)
 	if err != nil {

@@ -16,8 +16,8 @@ const (
 	generateStep = 16
 )
 
-// Generate continues each prompt, or answers it if the model has a decoder, until
-// StopToken or MaxNewTokens. It returns only the new tokens.
+// Generate generates tokens for each prompt until it reaches StopToken or MaxNewTokens, and returns only the new
+// tokens. In an encoder-decoder model, the prompt is the encoder's input.
 func (s *Session) Generate(prompts [][]int32, c decoding.Config) ([][]int32, error) {
 	rows := max(1, min(len(prompts), generateRows/c.Beams()))
 	g := generation{session: s, config: c, rows: rows}
@@ -157,7 +157,8 @@ func (g generation) roundUp(n int) int {
 	return min(job.PaddedLength(multiple), g.session.Context())
 }
 
-// newSearches returns a search for each prompt. first is the index of the first prompt.
+// newSearches returns the decoding state for each prompt of a batch. first is the index of prompts[0] among all
+// prompts that were passed to Generate.
 func (g generation) newSearches(prompts [][]int32, first int) []decoding.Search {
 	searches := make([]decoding.Search, len(prompts))
 	for i, text := range prompts {

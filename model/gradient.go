@@ -36,15 +36,15 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 	return loss, errors.Join(err, b.Close())
 }
 
-// Loss returns the loss of a batch, summed as Gradient does, without dropout and noise.
-// It runs Gradient's programs: a session that trains has compiled them already.
+// Loss returns the summed loss of a batch like Gradient, but without dropout and noise. It reuses the programs of
+// Gradient, so a session that trains need not compile anything.
 func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 	return s.LossYielding(in, nil)
 }
 
 // LossYielding works like Loss, but calls yield before each block (see decoding.Config.Yield).
 func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32, err error) {
-	b, err := s.openTask(in, rng.Key{}, false)
+	b, err := s.openTask(in, rng.Key{}, wholeModel)
 	if err != nil {
 		return 0, err
 	}
@@ -55,7 +55,8 @@ func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32
 	}
 
 	defer backend.Computing()()
-	err = b.downloads.finish(b.last(b.dy, discard))
+	err = b.backwardLast(b.dy, discard)
+	err = b.downloads.finish(err)
 	return b.loss, errors.Join(err, b.Close())
 }
 
@@ -97,7 +98,7 @@ func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss flo
 	return loss, outputs, err
 }
 
-// dropoutInput returns the program's dropout input: the key, and 1 if dropout is on.
+// dropoutInput encodes a program's dropout input: the two words of the random key, then 1 if dropout is on or 0 if not.
 func dropoutInput(key rng.Key) []uint32 {
 	if key == (rng.Key{}) {
 		return []uint32{0, 0, 0}
@@ -120,9 +121,9 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 	return s.firstOutput(programKey{kind: allLogits}, in, nil)
 }
 
-// EachLogits calls use with the logits [vocabulary] after each token of a text, in order. use must not retain
+// EachLogits calls fn with the logits [vocabulary] after each token of a text, in order. fn must not retain
 // the logits. The model must be decoder-only. yield works like decoding.Config.Yield, and may be nil.
-func (s *Session) EachLogits(text []int32, yield func() error, use func(position int, logits []float32)) error {
+func (s *Session) EachLogits(text []int32, yield func() error, fn func(position int, logits []float32)) error {
 	if !s.task.name.Generates() || s.task.hasDecoder {
 		return errors.New("only a model without an encoder predicts the tokens of a prompt")
 	}
@@ -151,7 +152,7 @@ func (s *Session) EachLogits(text []int32, yield func() error, use func(position
 		}
 
 		for i := range min(driftTokens, len(text)-at) {
-			use(at+i, logits[i*vocab:][:vocab])
+			fn(at+i, logits[i*vocab:][:vocab])
 		}
 		if yield != nil {
 			if err := yield(); err != nil {
@@ -172,7 +173,7 @@ func (s *Session) firstOutput(k programKey, in shard.Batch, yield func() error) 
 	return out, err
 }
 
-// key completes the key of a program with the shape of a batch.
+// key returns the given programKey with the batch's dimensions filled in.
 func (t task) key(key programKey, in shard.Batch) programKey {
 	key.rows = in.Rows
 	key.len = in.Len
@@ -182,9 +183,9 @@ func (t task) key(key programKey, in shard.Batch) programKey {
 	return key
 }
 
-// runBatch checks a batch, opens a pass for it, and calls use with the pass. extra holds the dropout input or
-// the positions of the wanted logits (see runNodes).
-func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use func(*pass) error) error {
+// runBatch checks a batch, opens a pass for it, and calls fn with the pass. For a gradient pass, extra is the result of
+// dropoutInput. For other passes it holds one position per row, at which a prefill computes the logits.
+func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, fn func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
 	}
@@ -197,7 +198,7 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use fun
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(r), r.close())
+	return errors.Join(fn(r), r.close())
 }
 
 // startBatch opens a pass, and moves a batch to the device. The caller must hold s.mu for reading until the
@@ -205,7 +206,7 @@ func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, use fun
 func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*pass, error) {
 	r := s.newPass(key)
 
-	// The caller may reuse the batch before the backward pass.
+	// Copy the tokens, because the caller may overwrite the batch before the backward pass reads them.
 	r.tokens = slices.Clone(in.Tokens)
 
 	if err := r.uploadBatch(in, extra); err != nil {
@@ -239,7 +240,7 @@ func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
 	}
 
 	if r.key.kind == gradients && s.task.name.HasGroups() {
-		// All weights are 1 until SetWeights replaces them.
+		// The gradient of the loss with respect to the outputs is not known yet. Upload ones until SetWeights sets it.
 		shape := s.rowOutputsShape(r.key)
 		return r.upload(slices.Repeat([]float32{1}, shape.Size()), shape)
 	}

@@ -22,8 +22,8 @@ var TokenizerFiles = []string{
 	"tokenizer_config.json", "vocab.json", "vocab.txt",
 }
 
-// Files lists the files of a model directory that a job depends on, sorted by name. Weights
-// that nothing reads are left out, because only some copies of a model have them.
+// Files lists the files of a model directory that a job depends on, sorted by name. It omits weight files that are
+// never loaded, so that copies of a model with and without those files get the same hash.
 func Files(dir string, opts Options) ([]string, error) {
 	names := append(slices.Clone(TokenizerFiles), "config.json")
 	if !opts.ReinitWeights {
@@ -46,7 +46,7 @@ func Files(dir string, opts Options) ([]string, error) {
 	return slices.DeleteFunc(names, missing), nil
 }
 
-// HashDir returns the base hash of a model directory: SHA-256 over lines "name sha256\n"
+// HashDir returns the hash that identifies a base model: SHA-256 over lines "name sha256\n"
 // of its configuration, tokenizer files and weights, sorted by name. Missing files are
 // left out. With ReinitWeights the last line names the seed instead of the weights.
 func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {

@@ -15,13 +15,13 @@ import (
 	"carillon/shard"
 )
 
-// head is the part of a session that depends on its task's tasks.Output: which targets a batch has, how they reach the
-// graph, and what the model outputs for them.
+// head collects the behavior that depends on what a task predicts (tasks.Output): how the targets of a batch are
+// checked and passed to the graph, and how the model computes its outputs.
 type head struct {
 	// check rejects a batch with invalid labels or targets. vocab is the size of the model's vocabulary.
 	check func(t task, in shard.Batch, vocab int) error
 
-	// rowTarget returns a row's only target as the graph reads it. It is nil if a row does not have exactly one.
+	// rowTarget converts a row's target for the graph. It is set only for tasks with exactly one target per row.
 	rowTarget func(t task, target int32) int32
 	// labelSets says that the targets are passed as a separate input, inputs.labelSets.
 	labelSets bool
@@ -101,11 +101,11 @@ func (t task) head() head {
 		}
 	}
 
-	// taskOf has rejected unknown tasks.
+	// This is unreachable, because taskOf rejects unknown tasks.
 	return head{}
 }
 
-// checkTokens rejects labels outside the vocabulary, and packed rows whose segments are out of order.
+// checkTokens rejects labels outside the vocabulary, and packed rows whose examples are numbered out of order.
 func (t task) checkTokens(in shard.Batch, vocab int) error {
 	return errors.Join(checkLabels(in.Labels, in.Len, vocab), t.checkSegments(in))
 }
@@ -232,7 +232,7 @@ func (t task) checkLabelSets(in shard.Batch, _ int) error {
 	return nil
 }
 
-// labelScores returns the logits [B, labels] of each row, and which labels it has.
+// labelScores returns the logits [B, labels] of a multi-label classifier, and the targets, which are 0 or 1.
 func (t task) labelScores(h headInputs) (outputs, targets *Node) {
 	outputs = t.textScores(h)
 	return outputs, h.batch.labelSets

@@ -11,22 +11,23 @@ import (
 	"carillon/nn"
 )
 
-// This file implements nn.Params.TokenRows. A frozen embedding table stays in its memory-mapped file, and a
-// program receives only the rows for its tokens.
+// This file implements nn.Params.TokenRows, which keeps a frozen embedding table off the device. The table stays in its
+// memory-mapped file. The host looks up the rows for a batch's tokens, and passes only those to the program.
 
 // rowsShape returns the shape of the table rows that a pass looks up. A generation step has one token per text.
 func rowsShape(key programKey, table nn.Decl) shapes.Shape {
 	return shapes.Make(dtypes.Float32, key.rows, max(key.len, 1), table.Shape[1])
 }
 
-// hostRows returns the program's input for the rows of a table.
+// hostRows adds a program input for the looked-up rows of a table. It leaves a nil placeholder in program.frozen, which
+// pass.execute fills for each batch.
 func (b *unitGraph) hostRows(table nn.Decl) *Node {
 	b.program.hostTable = &table
 	b.program.frozen = append(b.program.frozen, nil)
 	return Parameter(b.graph, "rows", rowsShape(b.key.programKey, table))
 }
 
-// hostRows moves the rows of the pass's tokens to the device.
+// hostRows looks up the pass's tokens in a table, and uploads these rows to the device.
 func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
 	m := r.session.model
 	width := table.Shape[1]
@@ -44,7 +45,7 @@ func (r *pass) hostRows(table nn.Decl) (compute.Buffer, error) {
 // readRow reads one row of a table into dst. The first call opens the model's files.
 func (m *Model) readRow(table nn.Decl, row int, dst []float32) (err error) {
 	if m.options.ReinitWeights {
-		// Only benchmarks freeze random weights.
+		// There is no file to read, so draw the row at random. Only benchmarks use a frozen table with random weights.
 		table.Init(rng.NewKey(m.options.Seed, rng.ForInit, rng.HashName(table.Name)+uint64(row)), dst)
 		return nil
 	}

@@ -28,8 +28,7 @@ func (s *Session) checkShape(key programKey) error {
 	return nil
 }
 
-// Context returns the length of the longest row that the session takes: the model's
-// context less the method's virtual tokens.
+// Context returns the maximum length of a row in tokens: the model's context length minus the method's virtual tokens.
 func (s *Session) Context() int { return s.model.config.Context - s.task.virtualTokens(s.method) }
 
 // virtualTokens returns how many positions of the context the method occupies. It returns 0 for an
@@ -99,7 +98,8 @@ func indexOutside(labels []int32, n int) int {
 	})
 }
 
-// checkSegments rejects packed rows whose segments are not numbered in order.
+// checkSegments checks the mask of packed rows. The mask numbers the examples (segments) of a row, as in 1 1 2 2 2 0,
+// where 0 is padding. These numbers must not decrease.
 func (t task) checkSegments(in shard.Batch) error {
 	if !t.packed {
 		return nil
@@ -137,7 +137,7 @@ func (t task) batch(in shard.Batch) []int32 {
 	return all
 }
 
-// targetsOrNone returns the batch's targets. If the batch has none, it returns n times nn.IgnoreIndex.
+// targetsOrNone returns the batch's targets. If the batch has none, it returns n copies of nn.IgnoreIndex.
 func targetsOrNone(in shard.Batch, n int) []int32 {
 	if in.Targets == nil {
 		return slices.Repeat([]int32{nn.IgnoreIndex}, n)

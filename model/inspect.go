@@ -21,12 +21,12 @@ import (
 // Facts describes a base model and a method. The facts are found without running the model.
 type Facts struct {
 	Config
-	Hash          [sha256.Size]byte // the base hash
+	Hash          [sha256.Size]byte // the hash of the base model's files; see HashDir
 	Trainables    []Param           // the tensors that the method trains, in flat order
 	TrainableSize int               // the number of trainable parameters
 	Total         int               // the number of all parameters, including those that the method and the head add
 	TotalBytes    int64             // the size of all parameters without bf16, as in an evaluation
-	VirtualTokens int               // positions of the context that the method takes
+	VirtualTokens int               // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory            // the memory that a gradient needs
 	CouldFlash    bool              // whether the model and the recipe allow flash attention
 	HeadNote      string            // a message about what happens to the base model's task head, or ""
@@ -69,8 +69,8 @@ func architectureIn(dir string) (families.Architecture, error) {
 	return arch, err
 }
 
-// ReadArchitecture parses the config.json in dir. If the configuration ties the head to the embeddings, but the
-// weights contain a different head, it unties them where the family allows that.
+// ReadArchitecture parses the config.json in dir. Some models set tie_word_embeddings, although their weights contain a
+// head that differs from the embeddings. ReadArchitecture then turns the setting off, if the family supports that.
 func ReadArchitecture(dir string) (modelType string, arch families.Architecture, err error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "config.json"), bounded.Config)
 	if err != nil {
@@ -123,8 +123,8 @@ func OwnTask(dir string) tasks.Task {
 	return ""
 }
 
-// CheckTask returns an error if no model with the architecture of the one in dir can do the task. It reads only config.json,
-// and leaves it to Inspect to report a model that is not supported.
+// CheckTask returns an error if the architecture of the model in dir cannot do the task, such as causal_lm with BERT.
+// It returns nil for an unreadable or unsupported model, because Inspect reports that.
 func CheckTask(dir string, name tasks.Task) error {
 	arch, _ := architectureIn(dir)
 	if arch == nil || name == "" {
@@ -141,7 +141,7 @@ func CheckTask(dir string, name tasks.Task) error {
 // IsRegression reports whether the model in dir predicts one number.
 func IsRegression(dir string) bool { return OwnTask(dir).Output() == tasks.Number }
 
-// IsTuned reports whether the model in dir has a head other than a language model's.
+// IsTuned reports whether the model in dir has a task head, such as a classifier, instead of a language model head.
 func IsTuned(dir string) bool {
 	arch, _ := architectureIn(dir)
 	return arch != nil && (ownTask(arch).outputs > 0 || arch.Describe().OtherHead != "")
@@ -195,9 +195,9 @@ func inspect(settings Settings, kind string) (f Facts, err error) {
 	return f, err
 }
 
-// inspectWith returns all facts except the hash and the memory. If the job has a method, it calls look with a
+// inspectWith returns all facts except the hash and the memory. If the job has a method, it calls fn with a
 // session that can build graphs but not run them.
-func inspectWith(settings Settings, kind string, look func(*Session) error) (f Facts, err error) {
+func inspectWith(settings Settings, kind string, fn func(*Session) error) (f Facts, err error) {
 	m, err := openForGraphs(settings.BaseModel, settings.Options())
 	if err != nil {
 		return f, err
@@ -207,7 +207,7 @@ func inspectWith(settings Settings, kind string, look func(*Session) error) (f F
 	f.Config = m.config
 	m.backendKind = kind
 	if settings.Method != "" {
-		err = f.declare(m, settings, look)
+		err = f.declare(m, settings, fn)
 	}
 	return f, err
 }
@@ -226,8 +226,8 @@ func openForGraphs(dir string, opts Options) (*Model, error) {
 	return m, err
 }
 
-// declare finds the parameters that a job's method trains.
-func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) error {
+// declare applies the job's method to the model, fills in the facts that depend on it, and calls fn with the session.
+func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) error {
 	method, err := methods.New(settings.ForMethod())
 	if err != nil {
 		return err
@@ -265,7 +265,7 @@ func (f *Facts) declare(m *Model, settings Settings, look func(*Session) error) 
 		}
 	}
 
-	return look(s)
+	return fn(s)
 }
 
 // OpenTokenizerFor opens the tokenizer in dir, and checks that all its tokens are in the model's vocabulary.

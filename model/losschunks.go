@@ -22,7 +22,7 @@ var (
 )
 
 // lossChunks returns the number of chunks that a unit runs in, and the tokens per chunk. x is the shape
-// [B, T, d] of the unit's input.
+// [B, T, d] of the unit's input. Only the last unit of a language model is chunked. For other units it returns 1, 0.
 func (s *Session) lossChunks(key programKey, u nn.Unit, x shapes.Shape) (chunks, size int) {
 	computesLoss := u == s.units.last(key.kind) && (key.kind == gradients || key.kind == lossOnly)
 	isLanguageLoss := s.task.outputs == 0 && key.term == 0
@@ -44,8 +44,8 @@ func (s *Session) lossChunks(key programKey, u nn.Unit, x shapes.Shape) (chunks,
 type lossChunk struct {
 	// first is the index of the chunk's first token in the flattened batch, as int32.
 	first *Node
-	// rows holds the indices of the chunk's tokens, as int32 [size, 1]. In the last chunk they may start before
-	// first, so that all chunks have the same size.
+	// rows holds the indices of the chunk's tokens, as int32 [size, 1]. All chunks have the same size, so the last one
+	// may overlap its predecessor: 10 tokens in chunks of 4 give 0-3, 4-7 and 6-9, where the last chunk has first = 8.
 	rows *Node
 }
 
@@ -68,19 +68,19 @@ func (b *unitGraph) newLossChunk(number *Node, in []*Node) *lossChunk {
 	return &lossChunk{first: first, rows: rows}
 }
 
-// of returns the chunk's rows [1, size, d] of x [B, T, d].
-func (l *lossChunk) of(x *Node) *Node {
+// gather returns the chunk's rows [1, size, d] of x [B, T, d].
+func (l *lossChunk) gather(x *Node) *Node {
 	return ExpandDims(Gather(Reshape(x, -1, x.Shape().Dim(2)), l.rows), 0)
 }
 
-// labels returns the chunk's labels [1, size] out of all [B, T]. It masks the overlap with the previous chunk.
+// labels selects the chunk's labels [1, size] from the batch's labels [B, T]. It masks the overlap with the previous chunk.
 func (l *lossChunk) labels(all *Node) *Node {
 	mine := GreaterOrEqual(Squeeze(l.rows, 1), l.first)
 	labels := Gather(Reshape(all, -1), l.rows)
 	return ExpandDims(Where(mine, labels, Scalar(all.Graph(), dtypes.Int32, nn.IgnoreIndex)), 0)
 }
 
-// addTo adds the chunk's rows [1, size, d] to all [B, T, d].
+// addTo adds a chunk's values [1, size, d] to the values of the whole batch [B, T, d], at the chunk's positions.
 func (l *lossChunk) addTo(all, chunk *Node) *Node {
 	dims := all.Shape().Dimensions
 	size := chunk.Shape().Dim(1)
@@ -95,14 +95,14 @@ func (l *lossChunk) addTo(all, chunk *Node) *Node {
 	return Add(all, Reshape(Where(inside, rows, ZerosLike(rows)), dims...))
 }
 
-// sum adds the chunk's gradients to the sums over the earlier chunks. The first wanted gradients belong to the
-// unit's inputs, and the rest to its packs.
-func (l *lossChunk) sum(before, chunk []*Node, wanted int) []*Node {
+// sum adds the chunk's gradients to the totals of the earlier chunks. The first numInputs gradients belong to the
+// unit's inputs, and the rest to its parameter packs.
+func (l *lossChunk) sum(totals, chunk []*Node, numInputs int) []*Node {
 	for i := range chunk {
-		if i < wanted {
-			chunk[i] = l.addTo(before[i], chunk[i])
+		if i < numInputs {
+			chunk[i] = l.addTo(totals[i], chunk[i])
 		} else {
-			chunk[i] = Add(before[i], chunk[i])
+			chunk[i] = Add(totals[i], chunk[i])
 		}
 	}
 	return chunk
@@ -128,7 +128,7 @@ func (s *Session) sumShapes(key unitKey, in []shapes.Shape) (all []shapes.Shape)
 // eachChunk calls run for each chunk of the loss, with r.chunk set to its index. x is the last unit's input.
 func (r *pass) eachChunk(x []compute.Buffer, run func() error) error {
 	chunks := 1
-	if len(x) > 0 && !r.once {
+	if len(x) > 0 && r.scope == wholeModel {
 		chunks, _ = r.session.lossChunks(r.key, r.session.units.last(r.key.kind), backend.ShapesOf(x)[0])
 	}
 

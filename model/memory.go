@@ -14,7 +14,7 @@ import (
 	"carillon/shard"
 )
 
-// Memory is the device memory that a gradient takes, in bytes.
+// Memory is the device memory that computing one lane's gradient needs, in bytes.
 type Memory struct {
 	Frozen      int64          // frozen parameters
 	Trained     int64          // the device's copy of the trainable parameters
@@ -67,7 +67,7 @@ func (s *Session) longestBatch(settings Settings) programKey {
 	})
 }
 
-// measure adds the memory of a run: each unit's saved activations, and the largest peak of one unit's programs.
+// measure estimates the memory of a pass: the saved activations of all units, plus the workspace of the largest program.
 func (m *Memory) measure(s *Session, key programKey) {
 	var maxFused, maxUnfused int64
 	m.Kept = dryRun{session: s, key: key}.eachProgram(func(p builtProgram) {
@@ -91,9 +91,8 @@ func (m *Memory) measure(s *Session, key programKey) {
 	m.Unfused = m.Kept + maxUnfused
 }
 
-// workspace returns the memory that a program needs besides its inputs. On the CPU it leaves out the outputs of
-// a forward program, which Memory.Kept counts. It includes the outputs of a gradient program, which are freed
-// after they have been copied.
+// workspace returns the memory that a program needs besides its inputs: its intermediate results and its outputs.
+// On the CPU, the outputs of a forward program are left out, because Memory.Kept already counts them.
 func (p builtProgram) workspace(backendKind string) int64 {
 	nodes := p.graph.Nodes()
 	outputs := cost.Bytes(p.outputs)
@@ -113,8 +112,8 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	return cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU).Peak() + outputs
 }
 
-// addGroups adds the memory of a task with groups: a lane's additional passes, the KV cache for sampling, and
-// the reference parameters.
+// addGroups adds the memory for a loss that compares several rows, as in DPO or GRPO: a lane's additional passes, the
+// KV cache for sampling, and the parameters of the reference model.
 func (m *Memory) addGroups(s *Session, settings Settings) {
 	more := int64(settings.Passes().Max-1) * m.Kept
 	m.Kept += more
@@ -125,7 +124,8 @@ func (m *Memory) addGroups(s *Session, settings Settings) {
 	if settings.TaskType.Example() == tasks.Prompt {
 		tokens := settings.MicroBatchSize * settings.NumGenerations * slices.Max(settings.Passes().Lengths)
 		width := cmp.Or(stack.KVHeads*stack.HeadDim, s.model.config.Width)
-		m.Activations = max(m.Activations, 4*2*int64(tokens)*int64(stack.Count*width))
+		kvCache := 4 * 2 * int64(tokens) * int64(stack.Count*width) // keys and values in float32
+		m.Activations = max(m.Activations, kvCache)
 	}
 
 	if settings.TaskType.Groups().Reference {

@@ -5,7 +5,8 @@
 // A Model is a directory and its frozen parameters on the device. A Session applies a fine-tuning method to a
 // model, for one task: Upload sets the trainable parameters, and Gradient runs one batch. Other packages see only
 // flat []float32 vectors, names and shapes. The flat vector holds the trainable tensors in the order in which
-// the model uses them, each in its file's layout.
+// the model uses them, each laid out as in its safetensors file. On the device, that vector is split into buffers
+// that are called packs.
 //
 // A pass runs the model as a sequence of units (nn.Unit), each with its own program. A unit is a transformer
 // block, or the layers before or after a stack of blocks. Programs are compiled on the first use of each batch
@@ -25,8 +26,8 @@
 //
 // # Errors
 //
-// A directory whose tensors do not fit its configuration is refused, and the error names
-// all of them. Panics of GoMLX while it builds a graph are returned as errors. A
+// If the tensors of a directory do not fit its configuration, the error names every mismatch.
+// Panics of GoMLX while it builds a graph are returned as errors. A
 // non-finite loss or gradient is returned as a result, and the caller decides how to handle it.
 package model
 
@@ -77,14 +78,14 @@ type Config struct {
 // Model is a base model. It is safe for concurrent use.
 type Model struct {
 	compute     compute.Backend
-	backendKind string            // "" if the model only builds graphs for any backend
-	device      *offload.Device   // compute as a device with its own memory, or nil on the CPU
-	programs    *backend.Programs // the programs that do not belong to a unit
-	engine      *backend.Backend  // the owner of compute; nil if the model only builds graphs
+	backendKind string            // such as backend.CUDA; "" if no backend has been chosen
+	device      *offload.Device   // the memory manager of a GPU or TPU; nil on the CPU
+	programs    *backend.Programs // helper programs, for example for concatenating buffers
+	engine      *backend.Backend  // the backend that m.compute belongs to; nil if the model only builds graphs
 	config      Config
 	arch        families.Architecture
 	options     Options
-	hash        func() ([sha256.Size]byte, error) // the base hash, computed on first use
+	hash        func() ([sha256.Size]byte, error) // the result of HashDir, computed on first use
 	params      []nn.Decl                         // parameters that the files hold
 	dir         string
 	replicas    []*Model          // the same model on other devices, see LoadOn
@@ -97,11 +98,13 @@ type Model struct {
 	shareErr error                          // why ShareDir could not be used
 }
 
-// Load opens the Hugging Face directory dir: config.json and safetensors files. Each
-// tensor must be a parameter of the model or of one of its family's heads, a copy of a
-// tied parameter, or known to be unused. Each parameter of the model and its own head
-// must exist in its shape. The error names all tensors that break these rules. Values are
-// read, and checked for NaN, when a Session first needs them.
+// Load opens a Hugging Face model directory, which contains config.json and safetensors files.
+//
+// The files must contain every parameter that the configuration implies, with the right shape. They may also contain
+// heads for other tasks, copies of tied parameters, and tensors that are known to be unused. The error names every
+// tensor that is missing, unknown or of the wrong shape.
+//
+// The values are read, and checked for NaN, when a Session first needs them.
 func Load(be *backend.Backend, dir string, opts Options) (*Model, error) {
 	m, err := open(be.Compute(), dir, opts)
 	if err != nil {
@@ -172,7 +175,7 @@ func open(be compute.Backend, dir string, opts Options) (_ *Model, err error) {
 // Config describes the model.
 func (m *Model) Config() Config { return m.config }
 
-// Hash returns the base hash, see HashDir. The first call reads all files.
+// Hash returns the hash that identifies the base model (see HashDir). The first call reads all files.
 func (m *Model) Hash() ([sha256.Size]byte, error) { return m.hash() }
 
 // Close frees the parameters on the device. The sessions of the model must not be used

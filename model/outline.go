@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,7 +26,7 @@ func outlineOf(be compute.Backend, arch families.Architecture, method nn.Method,
 	return outlineOfGraph(be, method, t, func(p nn.Params, in inputs) { t.loss(arch, p, in) })
 }
 
-// outlineOfGraph builds a graph on a task's inputs without running it.
+// outlineOfGraph builds a graph for a batch of one token, and records what it declares. The graph is never compiled.
 func outlineOfGraph(be compute.Backend, method nn.Method, t task, build func(nn.Params, inputs)) (o outline, err error) {
 	g := NewGraph(be, "outline")
 	defer g.Finalize()
@@ -63,7 +62,10 @@ func (m *Model) outline(method nn.Method, t task) (outline, error) {
 	if err := m.checkTrainable(o.decls); err != nil {
 		return o, err
 	}
-	return o, cmp.Or(m.checkHead(t, o.decls), m.checkDevice(t, o))
+	if err := m.checkHead(t, o.decls); err != nil {
+		return o, err
+	}
+	return o, m.checkDevice(t, o)
 }
 
 // checkVirtualTokens rejects prefix tuning or prompt tuning if the model does not support it.
@@ -84,13 +86,14 @@ func checkVirtualTokens(method nn.Method, traits nn.Traits) error {
 	return nil
 }
 
-// checkClass rejects a job whose result no class of transformers could load.
+// checkClass rejects a job if Hugging Face transformers has no model class for its architecture and task, and so could
+// not load the result.
 func (m *Model) checkClass(settings Settings) error {
 	if settings.TaskType == "" || settings.TaskType.Generates() || job.IsFitted(settings.Method, settings.TaskType) {
 		return nil
 	}
 	if settings.Input.Embeddings > 0 {
-		// The result is exported as a model without a head.
+		// The classifier is exported separately from the transformer, so no class with a head is needed.
 		return nil
 	}
 
@@ -115,7 +118,8 @@ func (m *Model) checkTrainable(decls []nn.Decl) error {
 		}
 	}
 
-	if total > 4*float64(m.config.Parameters)+1<<24 {
+	const allowance = 1 << 24 // A tiny model may have an adapter that is much larger than itself.
+	if total > 4*float64(m.config.Parameters)+allowance {
 		return fmt.Errorf(
 			"the method would train %.0f parameters, but the model has only %d; reduce the rank or size in the method's settings",
 			total, m.config.Parameters)

@@ -53,7 +53,7 @@ func batchSlice(x *Node, i int) *Node {
 type runNodes struct {
 	inputs
 	dropout *Node // uint32 [3]: see nn.NewParams; nil without gradients
-	at      *Node // uint32 [B]: position of the logits that are wanted
+	at      *Node // uint32 [B]: the position in each row at which a prefill computes the logits
 	step    *Node // a generation step's inputs, int32 [stepInputs, B]
 	states  *Node // the hidden states for headLogits and headDrift [n, d]
 

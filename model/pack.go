@@ -34,8 +34,8 @@ type packedTensor struct {
 	size   int
 }
 
-// packsOf sorts trainable parameters by the units that read them, and distributes them over packs.
-// users returns the units that read a parameter.
+// packsOf sorts decls in place by the units that read them, and distributes the parameters over packs. The users
+// function must return the units that read the named parameter.
 func packsOf(decls []nn.Decl, users func(name string) []nn.Unit) (packs []pack) {
 	hasOwnPack := func(d nn.Decl) bool { return d.Size() > packLimit || len(users(d.Name)) != 1 }
 
@@ -89,12 +89,12 @@ func (p *pack) add(decl, size int) {
 
 func (p pack) size() int { return p.shape.Size() }
 
-// of returns the pack's values in vector, which holds the flat vector from index begin on.
-func (p pack) of(vector []float32, begin int) []float32 { return vector[p.from-begin:][:p.size()] }
+// slice returns the pack's part of vector. offset is the index of vector[0] in the whole flat vector.
+func (p pack) slice(vector []float32, offset int) []float32 { return vector[p.from-offset:][:p.size()] }
 
-// last reports whether u is the last unit of the backward pass that adds to the pack's gradient: the
-// first one that reads the pack.
-func (p pack) last(u nn.Unit) bool { return firstOf(p.users) == u }
+// isFirstReadBy reports whether u is the first unit of the forward pass that reads the pack. The pack's gradient is
+// complete after the backward pass of that unit.
+func (p pack) isFirstReadBy(u nn.Unit) bool { return firstOf(p.users) == u }
 
 // firstOf returns the unit that runs first.
 func firstOf(units []nn.Unit) nn.Unit { return slices.MinFunc(units, compareUnits) }
@@ -117,13 +117,13 @@ var (
 	bucketSize        = 1 << 22
 )
 
-// bucketsOf divides the flat vector between units, into buckets of at least size elements. The last bucket may be
+// bucketsOf splits the flat vector at unit boundaries, into buckets of at least size elements. The last bucket may be
 // smaller. The buckets depend only on the model and the method, so they are the same on all nodes.
 func bucketsOf(packs []pack, size int) (buckets []bucket) {
 	for i, p := range packs {
 		unit := firstOf(p.users)
 		isFull := i > 0 && p.from-buckets[len(buckets)-1].from >= size
-		startsUnit := i > 0 && !packs[i-1].last(unit)
+		startsUnit := i > 0 && !packs[i-1].isFirstReadBy(unit)
 		if i == 0 || (isFull && startsUnit) {
 			buckets = append(buckets, bucket{from: p.from, unit: unit})
 		}
@@ -139,7 +139,7 @@ func parallelCopy(dst, src []float32) {
 	parallel.Chunks(min(len(dst), len(src)), chunk, func(from, to int) { copy(dst[from:to], src[from:to]) })
 }
 
-// split returns the nodes of the tensors in a pack's node.
+// split slices a pack's graph node into one node for each of its tensors.
 func (p pack) split(node *Node, decls []nn.Decl) []*Node {
 	hasTensorShape := len(p.tensors) == 1 && node.Rank() != 1 && node.Rank() == len(decls[p.tensors[0].decl].Shape)
 	if hasTensorShape {

@@ -35,7 +35,7 @@ func toHost(d *downloads, add adder) gradientSink {
 	return func(p pack, g packGradient) error {
 		return d.add(g, func(words [][]uint32) {
 			values := as[float32](words[0])
-			if len(words) == 1 {
+			if len(words) == 1 { // The gradient is dense.
 				add(p.from, values)
 				return
 			}
@@ -54,8 +54,8 @@ func toHost(d *downloads, add adder) gradientSink {
 // discard is a gradientSink that frees the gradient without reading it.
 func discard(_ pack, g packGradient) error { return backend.Free(g...) }
 
-// onlyLookup returns the node that looks up rows of a pack's table (nn.Embedding), if nothing else in the graph reads
-// the table. Otherwise it returns nil.
+// onlyLookup returns the embedding lookup (nn.Embedding) that reads a table, if it is the table's only reader. The
+// table's gradient can then be sparse. Otherwise onlyLookup returns nil.
 func onlyLookup(table *Node) *Node {
 	if table.Type() != NodeTypeParameter || table.Rank() != 2 {
 		return nil
@@ -81,13 +81,13 @@ func onlyLookup(table *Node) *Node {
 }
 
 // wantedOf returns the nodes to differentiate for a pack, and a function that turns their gradients into the
-// program's outputs (see packGradient). byRows allows a sparse gradient.
-func (b *unitGraph) wantedOf(p pack, byRows bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
+// program's outputs (see packGradient). The gradient is dense unless allowSparse is true.
+func (b *unitGraph) wantedOf(p pack, allowSparse bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
 	for _, x := range p.tensors {
 		wanted = append(wanted, b.trained[b.session.trainables.decls[x.decl].Key])
 	}
 
-	if lookup := onlyLookup(wanted[0]); byRows && lookup != nil {
+	if lookup := onlyLookup(wanted[0]); allowSparse && lookup != nil {
 		sparse := func(gradients []*Node) []*Node { return []*Node{gradients[0], lookup.Inputs()[1]} }
 		return []*Node{lookup}, sparse
 	}

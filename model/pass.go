@@ -16,29 +16,32 @@ import (
 
 // pass runs the model's units one after the other, each as its own program. All blocks of equal shape therefore
 // need only one compilation, and gradients exist for only one unit at a time.
+//
+// Each dropout operation in a pass has a sequence number, its "site", which selects its random numbers.
 type pass struct {
 	session *Session
 	key     programKey
 	trained *trainables             // the session's trainable parameters, or their reference copy
 	fixed   []compute.Buffer        // the inputs that all programs share
 	tokens  []int32                 // the tokens of the batch, or of a generation step
-	live    map[compute.Buffer]bool // buffers that close frees
-	site    uint32                  // dropout sites so far
-	visited []visit                 // units whose gradient may be wanted
+	live    map[compute.Buffer]bool // the buffers that the pass owns, and frees when it is closed
+	site    uint32                  // the next unused dropout site
+	visited []visit                 // the units that have run forward, recorded for the backward pass
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
 	chunk   int                     // the index of the current loss chunk, see lossChunks
-	once    bool                    // whether to run only the first of the blocks that share a program
+	scope   passScope               // whether repeated programs are skipped
 	yield   func() error            // see decoding.Config; may be nil
 }
 
 // visit holds the forward-pass values that a unit's gradient needs.
 type visit struct {
 	unit     nn.Unit
-	site     uint32 // the first dropout site
-	in, kept []compute.Buffer
+	site     uint32           // the first dropout site
+	in, kept []compute.Buffer // the unit's inputs, and its saved activations
 }
 
-// saved returns the values that no other unit needs.
+// saved returns the buffers that only this unit's backward pass needs: its input hidden states and its saved
+// activations. The other inputs are shared by all blocks of the stack.
 func (v visit) saved() []compute.Buffer { return slices.Concat(v.in[:min(1, len(v.in))], v.kept) }
 
 func (s *Session) newPass(key programKey) *pass {
@@ -57,7 +60,7 @@ func (r *pass) upload(flat any, shape shapes.Shape) error {
 	return nil
 }
 
-// close frees all buffers but those that the caller has taken.
+// close frees all buffers that the pass still owns.
 func (r *pass) close() error {
 	return backend.Free(slices.Collect(maps.Keys(r.live))...)
 }
@@ -86,7 +89,7 @@ func (r *pass) last(x []compute.Buffer) ([]compute.Buffer, error) {
 	return all, err
 }
 
-// numbers runs all units, and returns the first output of the last one.
+// numbers runs all units, and downloads the first output of the last unit.
 func (r *pass) numbers() ([]float32, error) {
 	all, err := r.outputs()
 	if err != nil {
@@ -114,13 +117,14 @@ func (r *pass) forward() ([]compute.Buffer, error) {
 	return at.x, err
 }
 
-// advance runs the units from the cursor up to, but not including, end.
-func (r *pass) advance(at *cursor, end nn.Unit) (err error) {
+// advance runs the units from the cursor up to, but not including, stopAt.
+func (r *pass) advance(at *cursor, stopAt nn.Unit) (err error) {
 	done := backend.Computing()
 	defer func() { done() }()
 
-	for before(at.unit, end) {
+	for runsBefore(at.unit, stopAt) {
 		if r.yield != nil {
+			// The callback may block, so release the session, and do not count this thread as busy meanwhile.
 			done()
 			r.session.unlocked(func() { err = r.yield() })
 			done = backend.Computing()
@@ -134,14 +138,16 @@ func (r *pass) advance(at *cursor, end nn.Unit) (err error) {
 			return err
 		}
 
-		// The blocks of a stack share all inputs but the first.
 		next := r.session.units.after(at.unit)
 		switch {
 		case next.Layer == nn.Between:
+			// The stack ends, and only the hidden states leave it.
 			at.x = y[:1]
 		case at.unit.Layer == nn.Between:
+			// A stack begins. y holds the hidden states, followed by the inputs that all its blocks share.
 			at.x = y
 		default:
+			// The next block gets new hidden states, and the same shared inputs.
 			at.x = append(y, at.x[1:]...)
 		}
 		at.unit = next
@@ -152,12 +158,12 @@ func (r *pass) advance(at *cursor, end nn.Unit) (err error) {
 // enter runs one unit forward, and saves its KV cache or the activations for its gradient.
 func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 	v := values[compute.Buffer]{in: in}
-	if r.once && u.Layer != nn.Between {
+	if r.scope == eachProgramOnce && u.Layer != nn.Between {
 		p, err := r.session.programs.program(unitKey{programKey: r.key, Unit: u}, v)
 		if err != nil {
 			return nil, err
 		}
-		if p.like != u.Layer {
+		if p.firstBlock != u.Layer {
 			// An earlier block has already run this program, so pass the input through.
 			return slices.Clip(in[:1]), nil
 		}
@@ -206,8 +212,8 @@ func (r *pass) drop(all ...compute.Buffer) error {
 	return backend.Free(r.take(all)...)
 }
 
-// execute runs a unit's forward program or gradient program. The caller must still free all buffers in v,
-// including the donated ones.
+// execute runs a unit's forward program or gradient program. The caller must still free all buffers in v, even those
+// whose memory the program has reused for an output (buffer donation).
 func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*program, []compute.Buffer, error) {
 	p, err := r.session.programs.program(key, v)
 	if err != nil {

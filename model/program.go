@@ -64,12 +64,12 @@ type unitKey struct {
 	programKey
 	nn.Unit
 	gradient bool
-	wanted   int // in a gradient program: how many of values.in need a gradient
+	wanted   int // in a gradient program: the number of leading inputs (values.in) that need a gradient
 }
 
-// values are a unit's inputs besides the batch and the parameters: buffers, shapes, or nodes.
+// values holds a unit's inputs other than the batch and the parameters. T is a buffer, a shape or a graph node.
 type values[T any] struct {
-	in    []T // see nn.UnitBuilder
+	in    []T // the hidden states, followed by the inputs that all blocks of the stack share
 	cache []T // in a generation step: the KV cache
 	kept  []T // in a gradient program: the saved outputs of linear layers
 	dy    []T // in a gradient program: the gradient of each of the unit's outputs
@@ -94,21 +94,27 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 	}
 }
 
-// program is the compiled code of a unit. Its inputs are the batch, the unit's number and its first
-// dropout site (uint32 [2]), values, the packs, and the frozen parameters. A forward program returns
-// the unit's outputs, the KV cache, and the activations kept for the gradient. A gradient program returns
-// the loss (last unit only), the gradients of values.in, and the gradients of the packs.
+// program is the compiled code of a unit. Its inputs are, in order:
+//
+//   - the batch (runNodes)
+//   - the index of the block, and of its first dropout site (programCache.number)
+//   - the results of other programs (values.all)
+//   - the packs of trainable parameters
+//   - the frozen parameters
+//
+// A forward program returns the unit's outputs, the KV cache, and the activations that are saved for the backward pass.
+// A gradient program returns the loss (last unit only), the gradients of values.in, and the gradients of the packs.
 type program struct {
 	executable  compute.Executable
 	packs       []int            // indices of the packs that the program reads
 	packOutputs []int            // in a gradient program: the number of outputs for each pack, see packGradient
 	frozen      []compute.Buffer // the frozen parameters; a nil entry stands for the rows of hostTable
-	hostTable   *nn.Decl
-	donated     []int  // the indices in values.all of the inputs that an output replaces
-	outputs     int    // number of the unit's own outputs, without cache and kept
-	cached      int    // number of outputs for the KV cache
-	dropouts    uint32 // number of dropout sites
-	like        int    // the first block of the stack with an equal program
+	hostTable   *nn.Decl         // an embedding table that stays on the host (hosttable.go), or nil
+	donated     []int            // the indices in values.all of the inputs whose memory an output reuses
+	outputs     int              // number of outputs, not counting the KV cache and saved activations
+	cached      int              // number of outputs for the KV cache
+	dropouts    uint32           // number of dropout sites
+	firstBlock  int              // index of the first block in the stack that has an identical program
 }
 
 // unitGraph is the graph of a unit's program while it is built.
@@ -117,7 +123,7 @@ type unitGraph struct {
 	graph   *Graph
 	key     unitKey
 	program *program         // the record of the graph's inputs and outputs
-	trained map[string]*Node // the unit's trainable tensors, by key
+	trained map[string]*Node // the unit's trainable tensors, by nn.Decl.Key
 }
 
 // build builds the graph of a unit's program, records its inputs in p, and returns its outputs. Blocks of equal
@@ -143,13 +149,14 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
 
-	// With groups, the last unit runs forward only to read its outputs, so it saves no activations.
+	// If the host computes the loss (rows.go), the last unit has a forward program just to produce the outputs. Its
+	// gradient program repeats that work, so there is no need to save activations.
 	onlyReadsOutputs := s.task.name.HasGroups() && key.Unit == s.units.last(key.kind)
 	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !onlyReadsOutputs
 
 	in.chunk = b.newLossChunk(number, v.in)
 	if in.chunk != nil {
-		u.In = []*Node{in.chunk.of(v.in[0])}
+		u.In = []*Node{in.chunk.gather(v.in[0])}
 	}
 
 	outputs := u.Build(params, func() []*Node { return b.outputs(params, in) })
@@ -187,7 +194,7 @@ func (b *unitGraph) aliasOutputs(v values[*Node], inputs []*Node, first int, out
 	return outputs
 }
 
-// numberShape is the shape of a unit's number and first dropout site.
+// numberShape is the shape of a program's "number" input; see programCache.number.
 var numberShape = shapes.Make(dtypes.Uint32, 2)
 
 // parameter returns the node of a parameter: a trainable tensor, or a new input for a frozen one.
@@ -249,7 +256,7 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	key := b.key
 	p := b.program
 
-	// The last unit has the loss. Other units differentiate the sum of outputs·dy, a vector-Jacobian product.
+	// The last unit differentiates the loss. Other units differentiate the sum of outputs·dy, a vector-Jacobian product.
 	loss := outputs[0]
 	if len(v.dy) == 0 {
 		all = append(all, loss)
@@ -261,13 +268,14 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	}
 
 	// The last unit and Backward.Keep add gradients on the device, so they need dense gradients.
-	byRows := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice()
+	allowSparse := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice()
 
+	// Differentiate with respect to the inputs, and then the packs. The nodes of pack k are wrt[ends[k]:ends[k+1]].
 	wrt := slices.Clone(v.in[:key.wanted])
 	ends := []int{key.wanted}
 	var finish []func([]*Node) []*Node
 	for _, i := range p.packs {
-		wanted, f := b.wantedOf(s.trainables.packs[i], byRows)
+		wanted, f := b.wantedOf(s.trainables.packs[i], allowSparse)
 		wrt = append(wrt, wanted...)
 		finish = append(finish, f)
 		ends = append(ends, len(wrt))

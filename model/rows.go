@@ -18,8 +18,9 @@ import (
 	"carillon/shard"
 )
 
-// For a task with groups, a pass pauses after its forward half. The caller reads the outputs y, computes the
-// loss, and sets the weights w = d loss / d y. The backward half then differentiates the sum of w·y.
+// Some losses compare a group of rows, such as the chosen and the rejected answer in DPO. They are computed on the
+// host, so a pass pauses after its forward half. The caller reads the outputs y, computes the loss, and sets the
+// weights w = d loss / d y. The backward half then differentiates the sum of w·y.
 
 // rowOutputsShape returns the shape of y: [B, outputs], or [B, T] for the log-probability of the token after each position.
 func (s *Session) rowOutputsShape(key programKey) shapes.Shape {
@@ -42,12 +43,13 @@ func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
 		return y
 	}
 	if in.chunk != nil {
-		w = Squeeze(in.chunk.of(ExpandDims(w, -1)), 2)
+		w = Squeeze(in.chunk.gather(ExpandDims(w, -1)), 2)
 	}
 	return ReduceAllSum(Mul(w, y))
 }
 
-// promptTokens returns the number of virtual tokens that have hidden states.
+// promptTokens returns the number of virtual tokens that precede a row's hidden states. It is 0 for prefix tuning,
+// whose virtual tokens exist only as attention keys and values.
 func (s *Session) promptTokens() int {
 	if _, isPrefix := s.method.(nn.KeysValues); isPrefix {
 		return 0
@@ -78,6 +80,7 @@ func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func()
 		outputs = append(outputs, y)
 	}
 
+	// The first pass runs and closes the others.
 	passes[0].terms = passes[1:]
 	return passes[0], outputs, nil
 }
@@ -103,7 +106,7 @@ func (s *Session) ReferenceOutputs(batches []shard.Batch, yield func() error) (o
 }
 
 // KeepReference saves a copy of the current trainable parameters as the reference model. The sessions must share
-// their Memory, and must not run a program meanwhile.
+// their parameters (NewSessionBeside), and must not run a program meanwhile.
 func KeepReference(all ...*Session) (err error) {
 	for _, s := range all {
 		t := s.trainables
@@ -148,7 +151,7 @@ func (s *Session) forwardRows(
 	r.site = site
 	r.yield = yield
 
-	b = newBackward(r, false)
+	b = newBackward(r, wholeModel)
 	if err := b.runForward(); err != nil {
 		return nil, nil, errors.Join(err, r.close())
 	}
@@ -160,7 +163,7 @@ func (s *Session) forwardRows(
 	return b, y, nil
 }
 
-// readOutputs runs the last unit forward, and returns y.
+// readOutputs runs the last unit forward, and downloads the outputs y of all rows, without virtual tokens.
 func (b *Backward) readOutputs() ([]float32, error) {
 	defer backend.Computing()()
 
@@ -172,7 +175,7 @@ func (b *Backward) readOutputs() ([]float32, error) {
 
 	all := make([]float32, b.key.rows*(skipped+width))
 	err := b.eachChunk(b.dy, func() error {
-		outputs, err := b.pass.last(b.dy)
+		outputs, err := b.last(b.dy)
 		if err != nil {
 			return err
 		}

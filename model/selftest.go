@@ -12,7 +12,7 @@ import (
 
 // SelfTest returns a hash of the loss and the gradient of a test batch. It runs the job's programs with fixed
 // values in place of the trainable parameters, which it neither reads nor changes. A healthy device therefore
-// returns the same hash at every step. No other method of the session may run meanwhile.
+// returns the same hash at every step. The session must not be used concurrently with SelfTest.
 func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, err error) {
 	key := rng.NewKey(seed, rng.ForFingerprint, uint64(rows))
 	weights, free, err := s.trainables.testWeights(key)
@@ -58,7 +58,7 @@ func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free fu
 		p.from = 0
 		var b compute.Buffer
 		if t.pin != nil {
-			b, err = t.model.engine.View(p.of(test.flat, 0), p.shape)
+			b, err = t.model.engine.View(p.slice(test.flat, 0), p.shape)
 		} else {
 			b, err = test.packBuffer(p)
 		}

@@ -49,9 +49,9 @@ func (m *Model) NewSession(settings Settings) (*Session, error) {
 	return m.NewSessionBeside(nil, settings)
 }
 
-// NewSessionBeside creates a session on an additional device. The new session shares the Memory of first, the
-// session on the first device. If first is nil, it works like NewSession.
-func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, error) {
+// NewSessionBeside creates a session on an additional device. It shares the host copy of the trainable parameters
+// (Session.Memory) with primary, the session on the first device. If primary is nil, it works like NewSession.
+func (m *Model) NewSessionBeside(primary *Session, settings Settings) (*Session, error) {
 	method, err := methods.New(settings.ForMethod())
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, e
 		return nil, err
 	}
 
-	s, err := m.sessionFor(method, task, settings.Seed, first)
+	s, err := m.sessionFor(method, task, settings.Seed, primary)
 	if err != nil {
 		return nil, err
 	}
@@ -70,8 +70,8 @@ func (m *Model) NewSessionBeside(first *Session, settings Settings) (*Session, e
 }
 
 // sessionFor creates a session, and moves its parameters to the device. The session shares the trainable
-// parameters of beside, or initializes its own if beside is nil.
-func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Session) (*Session, error) {
+// parameters of the primary session. If primary is nil, it allocates and initializes them.
+func (m *Model) sessionFor(method nn.Method, t task, seed uint64, primary *Session) (*Session, error) {
 	o, err := m.outline(method, t)
 	if err != nil {
 		return nil, err
@@ -87,9 +87,9 @@ func (m *Model) sessionFor(method nn.Method, t task, seed uint64, beside *Sessio
 		return nil, err
 	}
 
-	if beside != nil {
-		s.trainables.flat = beside.trainables.flat
-		s.trainables.half = beside.trainables.half
+	if primary != nil {
+		s.trainables.flat = primary.trainables.flat
+		s.trainables.half = primary.trainables.half
 		return s, s.trainables.renew()
 	}
 

@@ -82,9 +82,9 @@ func aligned(n int) int {
 	return (n + backend.ViewAlignment - 1) / backend.ViewAlignment * backend.ViewAlignment
 }
 
-// canShare reports whether the frozen parameters can be mapped. half says whether the job uses bf16.
-func (m *Model) canShare(half bool) bool {
-	isFloat32 := !half && m.options.Bits == 0
+// canShare reports whether the frozen parameters can be used directly from the shared file, which stores float32.
+func (m *Model) canShare(bf16 bool) bool {
+	isFloat32 := !bf16 && m.options.Bits == 0
 	canView := m.engine != nil && m.engine.CanView()
 	return m.options.ShareDir != "" && isFloat32 && canView
 }
@@ -98,8 +98,8 @@ func (m *Model) ShareError() error {
 	return m.shareErr
 }
 
-// viewFrozen creates buffers in the mapped memory, and returns the parameters that are
-// not in the file. The caller must hold m.mu.
+// viewFrozen creates buffers for frozen parameters that point into the shared file, without copying. It returns the
+// parameters that the caller must still load, even after an error. The caller must hold m.mu.
 func (m *Model) viewFrozen(decls []nn.Decl) (rest []nn.Decl, err error) {
 	if len(decls) == 0 {
 		return nil, m.shareErr
@@ -161,13 +161,14 @@ func (m *Model) mapShared() (*sharedWeights, error) {
 		return nil, err
 	}
 
-	before, _ := os.Stat(path)
+	oldInfo, _ := os.Stat(path)
 	s, err := l.open(path)
 	if err != nil {
 		// Writing needs the exclusive lock, so give up the shared lock meanwhile.
 		unlockErr := lock.Unlock()
-		writeErr := m.replaceShared(l, path, lock, before)
-		if err := errors.Join(unlockErr, writeErr, lock.RLock()); err != nil {
+		writeErr := m.replaceShared(l, path, lock, oldInfo)
+		relockErr := lock.RLock()
+		if err := errors.Join(unlockErr, writeErr, relockErr); err != nil {
 			return nil, fmt.Errorf("write the weights for all processes of this machine: %w", err)
 		}
 		s, err = l.open(path)
@@ -178,15 +179,16 @@ func (m *Model) mapShared() (*sharedWeights, error) {
 }
 
 // replaceShared deletes all files of shared weights, and writes the file for this model. It does nothing if
-// another process has written the file meanwhile. before describes the file that the caller saw, or is nil.
-func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, before fs.FileInfo) error {
+// another process has written the file meanwhile. oldInfo describes the damaged file that the caller found, and is nil
+// if the file was missing.
+func (m *Model) replaceShared(l layout, path string, lock *flock.Flock, oldInfo fs.FileInfo) error {
 	if err := lock.Lock(); err != nil {
 		return err
 	}
 	defer lock.Unlock()
 
-	now, err := os.Stat(path)
-	wasReplaced := err == nil && (before == nil || !os.SameFile(now, before))
+	info, err := os.Stat(path)
+	wasReplaced := err == nil && (oldInfo == nil || !os.SameFile(info, oldInfo))
 	if wasReplaced {
 		return nil
 	}

@@ -23,7 +23,7 @@ type task struct {
 	outputs        int                  // the head's outputs: one for each class, 1 for a regression, 0 for a language model
 	weights        []float32            // the loss weight of each class, or nil for equal weights
 	scale          job.Scale            // the standardization of a regression's targets
-	newHead        bool                 // whether to replace the base model's regression head, whose unit may differ
+	newHead        bool                 // whether to replace the base model's regression head, whose target scale may differ
 	bias           []float32            // the initial bias of a new head, or nil for zeros
 	headRate       float64              // multiplier of the output layer's learning rate; with 0 the method decides
 	packed         bool                 // whether rows hold several examples that do not attend to each other
@@ -32,9 +32,9 @@ type task struct {
 	flash          bool                 // whether causal attention uses cuDNN's flash attention where possible
 	recompute      bool                 // gradient checkpointing: each block is recomputed in the backward pass
 	hasDecoder     bool                 // whether the model has an encoder and a decoder
-	segmentIDs     bool                 // whether the mask holds segment numbers even without packing (token types)
+	segmentIDs     bool                 // whether the mask also carries token type ids, as for BERT's text pairs
 	modules        sentence.Modules     // the modules that turn hidden states into an embedding vector
-	pooledHead     bool                 // whether a classifier on that vector replaces the family's own head
+	pooledHead     bool                 // whether the head is a linear layer on the embedding, instead of transformers' head
 	baseClassifier *sentence.Classifier // the base model's pooled head, if the task starts from it
 	smoothing      float64              // label_smoothing_factor
 	temperature    float64              // the sampling temperature, or 0 if the task does not sample
@@ -42,7 +42,7 @@ type task struct {
 	baseHead       headUse              // what happens to the base model's head
 }
 
-// ownTask returns the task that a base model was made for, by its configuration.
+// ownTask returns the task that a base model was trained for, according to its config.json.
 func ownTask(arch families.Architecture) task {
 	classifier, ok := arch.(families.Classifier)
 	if !ok || len(classifier.Classes()) == 0 {
@@ -111,7 +111,9 @@ func taskOf(settings Settings, arch families.Architecture) (task, error) {
 	if t.name.Example() == tasks.Prompt {
 		t.temperature = settings.Temperature
 		for _, length := range settings.LengthBuckets {
-			t.samplings = append(t.samplings, settings.Sampling(length, false), settings.Sampling(length, true))
+			training := settings.Sampling(length, false)
+			evaluation := settings.Sampling(length, true)
+			t.samplings = append(t.samplings, training, evaluation)
 		}
 	}
 
@@ -253,16 +255,16 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 	name := t.name
 	switch {
 	case name.HasGroups() && !name.Generates():
-		// The loss compares rows, so a single row has none.
+		// The loss compares several rows, and the host computes it (rows.go). Return zero as a placeholder.
 		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
 	case name.HasGroups():
-		// A generating model is evaluated like any other language model.
+		// For tasks such as DPO and GRPO, the loss of a single row is the ordinary next-token loss.
 		name = tasks.CausalLM
 	}
 
 	objective, err := objectives.Of(name)
 	if err != nil {
-		// GoMLX also panics while it builds a graph, and try turns the panic into an error.
+		// Graph-building code reports errors by panicking, as GoMLX does. The function try recovers them.
 		panic(err)
 	}
 

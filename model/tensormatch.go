@@ -22,7 +22,8 @@ type fileParams struct {
 
 // fileParamsOf returns the parameters that files of an architecture may hold.
 func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams, err error) {
-	// Embedding models keep the class of the masked language model that they were tuned from, but not its head.
+	// The config.json of an embedding model may still name the masked language model that it was tuned from, although
+	// its files no longer contain that head.
 	own := ownTask(arch)
 	mayLackHead := own.name == tasks.MaskedLM || arch.Describe().Bare || arch.Describe().OtherHead != ""
 	if p.required, err = declaredParams(be, arch, own, mayLackHead); err != nil {
@@ -44,7 +45,8 @@ func fileParamsOf(be compute.Backend, arch families.Architecture) (p fileParams,
 			return p, err
 		}
 
-		// Parameters whose shape depends on the number of classes are not the base model's.
+		// Accept the parts of a classification head that do not depend on the number of classes, such as the pooler.
+		// They are the parameters that have the same shape for two classes and for three.
 		for _, d := range two {
 			if contains(three, d) {
 				p.optional = append(p.optional, d)
@@ -80,12 +82,12 @@ func contains(decls []nn.Decl, d nn.Decl) bool {
 
 // tensorMatch assigns the tensors of a base model's files to parameters.
 type tensorMatch struct {
-	traits  nn.Traits
-	params  map[string]nn.Decl // parameter name -> declaration
-	tensors map[string]string  // parameter -> tensor
-	unused  map[string]string  // tensor -> why no parameter needs it
-	copies  map[string]string  // tensor -> the tied parameter that it repeats
-	wrong   []string           // a message for each mismatch
+	traits     nn.Traits
+	params     map[string]nn.Decl // parameter name -> declaration
+	tensors    map[string]string  // parameter -> tensor
+	unused     map[string]string  // tensor -> why no parameter needs it
+	copies     map[string]string  // tensor -> the tied parameter that it repeats
+	mismatches []string           // a message for each mismatch
 }
 
 // match assigns tensors to parameters. Its error names every unmatched tensor and parameter.
@@ -106,13 +108,16 @@ func (p fileParams) match(arch families.Architecture, tensors []safetensors.Info
 	}
 
 	for _, d := range p.required {
-		if m.tensors[d.Name] == "" && !m.useCopy(d, tensors) {
+		if m.tensors[d.Name] != "" {
+			continue
+		}
+		if !m.useCopy(d, tensors) {
 			m.refuse("tensor %s is missing", d.Name)
 		}
 	}
 
-	if len(m.wrong) > 0 {
-		return nil, fmt.Errorf("its tensors do not fit config.json: %s", strings.Join(m.wrong, "; "))
+	if len(m.mismatches) > 0 {
+		return nil, fmt.Errorf("its tensors do not fit config.json: %s", strings.Join(m.mismatches, "; "))
 	}
 	return m, nil
 }
@@ -151,11 +156,11 @@ func (m *tensorMatch) check(t safetensors.Info, d nn.Decl) {
 }
 
 func (m *tensorMatch) refuse(format string, args ...any) {
-	m.wrong = append(m.wrong, fmt.Sprintf(format, args...))
+	m.mismatches = append(m.mismatches, fmt.Sprintf(format, args...))
 }
 
-// useCopy assigns a tied copy to a missing parameter, and reports whether it found one. Files may hold only one
-// of several tied tensors. The language model head does not count as a copy.
+// useCopy fills in a missing parameter with a tensor that is tied to it, and reports whether it found one. This is
+// needed because files may store tied tensors under just one of their names. It never uses the language model head.
 func (m *tensorMatch) useCopy(d nn.Decl, tensors []safetensors.Info) bool {
 	i := slices.IndexFunc(tensors, func(t safetensors.Info) bool {
 		return m.traits.Copies[m.traits.ParamName(t.Name)] == d.Name

@@ -69,17 +69,17 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	}()
 
 	tokens := make([]int32, len(b.positions))
-	from := make([]int32, len(b.positions))
+	parentRows := make([]int32, len(b.positions))
 	logits, err := b.prefill()
 	for err == nil {
 		// Release the session, because a callback may block until a client reads the text.
 		var more bool
-		b.session.unlocked(func() { more = b.add(searches, logits, tokens, from) })
+		b.session.unlocked(func() { more = b.add(searches, logits, tokens, parentRows) })
 		if !more {
 			break
 		}
 
-		logits, err = b.step(tokens, from)
+		logits, err = b.step(tokens, parentRows)
 	}
 
 	for _, search := range searches {
@@ -88,9 +88,9 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	return texts, err
 }
 
-// add lets the unfinished searches choose the next tokens, and the rows that they
-// extend. It reports whether any search is unfinished.
-func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, from []int32) (more bool) {
+// add passes the logits to each unfinished search. For each row r, it stores the chosen token in tokens[r], and the row
+// that this token continues in parentRows[r]. It reports whether any search is still unfinished.
+func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, parentRows []int32) (more bool) {
 	size := b.beams * len(logits) / len(b.positions)
 	for i, search := range searches {
 		if search.Done() {
@@ -101,7 +101,7 @@ func (b *textBatch) add(searches []decoding.Search, logits []float32, tokens, fr
 		firstRow := i * b.beams
 		for k := range chosen {
 			tokens[firstRow+k] = chosen[k]
-			from[firstRow+k] = int32(firstRow) + parents[k]
+			parentRows[firstRow+k] = int32(firstRow) + parents[k]
 		}
 		more = more || !search.Done()
 	}
@@ -131,8 +131,9 @@ func (b *textBatch) prefill() ([]float32, error) {
 	return b.run(r)
 }
 
-// step reads one token of each row, after moving row from[r]'s text to row r.
-func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
+// step feeds one token to each row, and returns the logits [rows, V] of the next tokens. In beam search, row r
+// continues the text of row parentRows[r].
+func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 	for r := range b.positions {
 		b.positions[r]++
 	}
@@ -140,6 +141,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 		return nil, err
 	}
 
+	// A step only needs to know whether there are several beams, so all beam counts above 1 get the same key.
 	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
 	for _, shape := range backend.ShapesOf(b.mask) {
 		key.len = shape.Dim(1)
@@ -147,7 +149,7 @@ func (b *textBatch) step(tokens, from []int32) ([]float32, error) {
 
 	r := b.session.newPass(key)
 	r.tokens = tokens
-	inputs := slices.Concat(tokens, b.positions, from)
+	inputs := slices.Concat(tokens, b.positions, parentRows)
 	if err := r.upload(inputs, shapes.Make(dtypes.Int32, stepInputs, len(b.positions))); err != nil {
 		return nil, err
 	}

@@ -34,9 +34,9 @@ type trainables struct {
 
 	// Session.mu guards the fields below and their memory.
 	weights []compute.Buffer // one device buffer per pack
-	flat    []float32        // see Session.Memory
-	half    *bf16Weights     // the bfloat16 copy of flat, shared by the same sessions
-	pin     *runtime.Pinner  // pins flat if weights are views of it; otherwise nil
+	flat    []float32        // all trainable parameters in host memory; see Session.Memory
+	half    *bf16Weights     // a bfloat16 copy of t.flat; the sessions of all devices share both
+	pin     *runtime.Pinner  // pins t.flat if the buffers point directly into it; nil if they are copies
 }
 
 // layOut arranges the trainable parameters of an outline into packs and buckets. It does not allocate their values.
@@ -94,12 +94,13 @@ func (s *Session) Initial() []float32 {
 	return flat
 }
 
-// Reset uploads the Initial values.
+// Reset sets the trainable parameters to their initial values (see Initial).
 func (s *Session) Reset() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	return errors.Join(s.trainables.readInitial(s.trainables.flat), s.trainables.renew())
+	err := s.trainables.readInitial(s.trainables.flat)
+	return errors.Join(err, s.trainables.renew())
 }
 
 // readInitial fills flat with the Initial values.
@@ -113,7 +114,7 @@ func (t *trainables) readInitial(flat []float32) error {
 		for i, d := range t.decls {
 			dst := flat[t.params[i].Offset:][:d.Size()]
 			key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
-			kept := t.fromBase(d, dst)
+			pretrained := t.fromBase(d, dst)
 
 			switch {
 			case d.InitFromBase != nil:
@@ -123,16 +124,16 @@ func (t *trainables) readInitial(flat []float32) error {
 			case t.task.fromBaseClassifier(d.Name) != nil:
 				copy(dst, t.task.fromBaseClassifier(d.Name))
 				methods.UnfoldScale(d.Name, dst, t.task.scale)
-			case kept == nil && methods.IsOutputBias(d.Name):
+			case pretrained == nil && methods.IsOutputBias(d.Name):
 				copy(dst, t.task.bias)
-			case kept == nil:
+			case pretrained == nil:
 				d.Init(key, dst)
 			default:
-				if err := r.value(d, kept); err != nil {
+				if err := r.value(d, pretrained); err != nil {
 					return err
 				}
 
-				// The base model's head predicts in the unit of the targets, but training uses standardized targets.
+				// A saved regression head predicts on the targets' original scale. Convert it to standardized targets.
 				methods.UnfoldScale(d.Name, dst, t.task.scale)
 			}
 		}
@@ -140,8 +141,8 @@ func (t *trainables) readInitial(flat []float32) error {
 	})
 }
 
-// Upload sets the trainable parameters to flat, which must have Size elements. flat may be the session's Memory.
-// Any other slice is copied. After an error the parameters are undefined.
+// Upload sets the trainable parameters to flat, which must have Size elements. Passing s.Memory() avoids a copy.
+// After an error the parameters are undefined.
 func (s *Session) Upload(flat []float32) error {
 	if len(flat) != s.trainables.size {
 		return fmt.Errorf("upload %d trainables, expected %d", len(flat), s.trainables.size)
@@ -156,9 +157,9 @@ func (s *Session) Upload(flat []float32) error {
 	return s.trainables.renew()
 }
 
-// Unload frees the device's copy of the trainable parameters, so that Memory can change without an Upload. Each
-// pack is then uploaded when a pass needs or prefetches it. By that time Memory must hold the pack's new values,
-// and the function from Converter must have been called for them.
+// Unload frees the device's copy of the trainable parameters, so that the caller can update s.Memory() while the next
+// forward pass is already running. Each parameter is uploaded again when a pass first needs or prefetches it. By then
+// the caller must have written its new values, and converted them to bfloat16 if necessary (see Converter).
 func (s *Session) Unload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,8 +167,8 @@ func (s *Session) Unload() error {
 	return s.trainables.replaceBuffers()
 }
 
-// Converter returns the function that refreshes a range of the host's bfloat16 copy of Memory, or nil if there is no such copy.
-// Ranges may be converted concurrently.
+// Converter returns a function that converts s.Memory()[from:to] into the host's bfloat16 copy of the parameters. The
+// function may be called concurrently for different ranges. Converter returns nil if no parameter uses bfloat16.
 func (s *Session) Converter() func(from, to int) {
 	t := s.trainables
 	if !slices.ContainsFunc(t.packs, func(p pack) bool { return t.formatOf(p) == precision.BFloat16 }) {
@@ -178,7 +179,7 @@ func (s *Session) Converter() func(from, to int) {
 	return func(from, to int) { precision.ToBFloat16(half[from:to], t.flat[from:to]) }
 }
 
-// renew replaces the buffers of the trainable parameters after Memory has changed, unless they are views of it.
+// renew updates the device buffers after t.flat has changed. Buffers that point directly into t.flat need no update.
 func (t *trainables) renew() error {
 	if t.pin != nil {
 		return nil
@@ -201,7 +202,7 @@ func (t *trainables) replaceBuffers() error {
 	return nil
 }
 
-// packBuffer returns a buffer with a pack's values. A device fetches them when a program needs them.
+// packBuffer returns a buffer with a pack's values. On a GPU or TPU, the upload is deferred until a program needs them.
 func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
 	m := t.model
 	f := t.formatOf(p)
@@ -210,9 +211,9 @@ func (t *trainables) packBuffer(p pack) (compute.Buffer, error) {
 		case m.options.NoValues:
 			return nil
 		case f == precision.BFloat16:
-			return t.half.of(p, t.flat)
+			return t.half.values(p, t.flat)
 		}
-		return p.of(t.flat, 0)
+		return p.slice(t.flat, 0)
 	}
 
 	shape := f.Shapes(p.shape.Dimensions)[0]
@@ -258,7 +259,7 @@ func (t *trainables) allocate() error {
 
 	for i, p := range t.packs {
 		var err error
-		if t.weights[i], err = t.model.engine.View(p.of(t.flat, 0), p.shape); err != nil {
+		if t.weights[i], err = t.model.engine.View(p.slice(t.flat, 0), p.shape); err != nil {
 			return fmt.Errorf("share the memory of trainables: %w", oneLine{error: err})
 		}
 	}
@@ -278,8 +279,8 @@ func alignedVector(size int) []float32 {
 // afterwards, and must not run a program in between.
 func (s *Session) Memory() []float32 { return s.trainables.flat }
 
-// ReadBack downloads a trainable tensor from the device. If the device stores it in bfloat16, each value that is
-// the correct rounding of the host's value is returned as the host's float32, so only corrupted values differ.
+// ReadBack downloads a trainable tensor from the device, so that it can be compared with the host's copy. Rounding to
+// bfloat16 does not show up as a difference: for each correctly rounded value, ReadBack returns the host's float32.
 func (s *Session) ReadBack(name string) ([]float32, error) {
 	i := slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == name })
 	if i < 0 {
@@ -311,7 +312,7 @@ func (t *trainables) readPack(k int) ([]float32, error) {
 		return backend.Download[float32](t.weights[k])
 	}
 
-	all := slices.Clone(t.packs[k].of(t.flat, 0))
+	all := slices.Clone(t.packs[k].slice(t.flat, 0))
 	half := make([]bfloat16.BFloat16, len(all))
 	err := t.weights[k].ToFlatData(half)
 	for i, x := range half {
@@ -333,7 +334,7 @@ func (t *trainables) packsOf(u nn.Unit) (all []int) {
 }
 
 // fromBase returns the part of dst that is initialized with the base model's values. That is all of dst for a
-// pretrained parameter, nil for a new one, and the last row for a widened head.
+// pretrained parameter, and nil for a new one. If a head grows from one output to two (widenedHead), it is the last row.
 func (t *trainables) fromBase(d nn.Decl, dst []float32) []float32 {
 	i := slices.IndexFunc(t.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
 	isNewHead := t.task.baseHead == replacedHead && methods.InHead(d.Name)

@@ -45,20 +45,21 @@ func (us units) after(u nn.Unit) nn.Unit {
 	return nn.Unit{Stack: u.Stack + 1, Layer: nn.Between}
 }
 
-// wanted returns how many of a unit's n inputs need a gradient. A block always returns
-// the gradient of its hidden states, so that all blocks of a stack have the same program.
+// wanted returns how many of a unit's n inputs need a gradient, counted from the first input. An input needs one only
+// if a trainable parameter comes before it. As an exception, a block always computes the gradient of its first input,
+// the hidden states, so that all blocks of a stack can share one program.
 func (us units) wanted(u nn.Unit, n int) int {
 	isBlock := u.Layer != nn.Between
 	stackStart := nn.Unit{Stack: u.Stack, Layer: nn.Between}
 
 	switch {
-	case !isBlock && !before(us.lowest, u):
+	case !isBlock && !runsBefore(us.lowest, u):
 		return 0
-	case isBlock && before(stackStart, us.lowest):
+	case isBlock && runsBefore(stackStart, us.lowest):
 		return 1
 	}
 	return n
 }
 
-// before reports whether unit a runs before unit b.
-func before(a, b nn.Unit) bool { return compareUnits(a, b) < 0 }
+// runsBefore reports whether unit a comes before unit b in the forward pass.
+func runsBefore(a, b nn.Unit) bool { return compareUnits(a, b) < 0 }

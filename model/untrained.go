@@ -8,12 +8,12 @@ import (
 )
 
 const (
-	// duplicateDistance is the largest distance between the rows of two untrained tokens, relative to their norm.
+	// duplicateDistance is the distance, relative to the norm, up to which two tokens' rows in the head count as equal.
 	// In Granite 4 and SmolLM2, unused tokens are within 0.001 of each other. Tokens that were learned only in
 	// instruction tuning are more than 0.1 away from any other token.
 	duplicateDistance = 0.05
-	// duplicateWindow is the number of rows that are compared on each side of a token, and at the end of the
-	// vocabulary, where reserved tokens usually are.
+	// duplicateWindow limits the search for a duplicate to this many tokens on each side of a token, and this many at
+	// the end of the vocabulary, where reserved tokens usually are.
 	duplicateWindow = 256
 )
 
@@ -67,23 +67,25 @@ func (s Settings) trainsHead(name string) bool {
 // hasNearDuplicate reports whether a row of a matrix [vocabulary, width] is nearly equal to another one.
 func hasNearDuplicate(files *safetensors.Dir, matrix safetensors.Info, row int) bool {
 	rows := matrix.Shape[0]
-	own := make([]float32, matrix.Shape[1])
-	other := make([]float32, matrix.Shape[1])
-
-	if row >= rows || files.Row(matrix.Name, row, own) != nil {
+	target := make([]float32, matrix.Shape[1])
+	if row >= rows || files.Row(matrix.Name, row, target) != nil {
 		return false
 	}
 
-	// other is still zero, so this distance is the squared norm of own.
-	limit := duplicateDistance * duplicateDistance * squaredDistance(own, other)
+	origin := make([]float32, len(target))
+	limit := duplicateDistance * duplicateDistance * squaredDistance(target, origin)
 
+	candidate := make([]float32, len(target))
 	for i := range rows {
 		inWindow := max(i-row, row-i) <= duplicateWindow || i >= rows-duplicateWindow
 		if i == row || !inWindow {
 			continue
 		}
 
-		if files.Row(matrix.Name, i, other) == nil && squaredDistance(own, other) <= limit {
+		if err := files.Row(matrix.Name, i, candidate); err != nil {
+			continue
+		}
+		if squaredDistance(target, candidate) <= limit {
 			return true
 		}
 	}

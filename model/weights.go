@@ -58,7 +58,7 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 	}
 
 	for i, x := range dst {
-		if isFinite := x-x == 0; !isFinite {
+		if x-x != 0 { // x is NaN or infinite.
 			return fmt.Errorf("base model %s: tensor %s: element %d is %v; expected a finite number",
 				hub.Portable(r.model.dir), tensor, i, x)
 		}
@@ -102,7 +102,7 @@ func (m *tensorMatch) checkCopies(files *safetensors.Dir) error {
 	for _, name := range slices.Sorted(maps.Keys(m.copies)) {
 		original := m.tensors[m.copies[name]]
 		if original == "" {
-			// The copy belongs to a head that the files lack.
+			// The files lack the original, which belongs to an optional head, so there is nothing to compare.
 			continue
 		}
 
@@ -138,7 +138,7 @@ func hasOwnHead(dir string, t nn.Traits) bool {
 // ErrNoWeights matches the error for a model whose directory lacks a weight file.
 var ErrNoWeights = errors.New("it has no weights")
 
-// minLayerTensors is less than the number of tensors in a layer of any family.
+// minLayerTensors is a lower bound for the number of tensors per layer, in all model families.
 const minLayerTensors = 4
 
 // checkDepth rejects a configuration with far more layers than the files can hold. It runs before the graph is
