@@ -17,9 +17,12 @@ const (
 	q8_0 kind = 8
 )
 
-// blocks says for each type how many numbers share a block, and its size in bytes. The layouts follow ggml-quants.c
-// in llama.cpp.
+// blocks gives, for each element type, the number of values in one block and the block's size in bytes. The
+// layouts follow ggml-quants.c in llama.cpp.
 var blocks = map[kind]struct{ numbers, bytes int }{f32: {1, 4}, f16: {1, 2}, q8_0: {32, 34}}
+
+// maxFloat16 is the largest finite float16 value.
+const maxFloat16 = 65504
 
 // encode converts x to the bytes of a tensor of the given type.
 func encode(to kind, x []float32) (data []byte, err error) {
@@ -33,7 +36,7 @@ func encode(to kind, x []float32) (data []byte, err error) {
 			continue
 		}
 
-		if v > 65504 || v < -65504 {
+		if v > maxFloat16 || v < -maxFloat16 {
 			return nil, fmt.Errorf("the value %v is too large for f16; use q8_0", v)
 		}
 		data = binary.LittleEndian.AppendUint16(data, safetensors.ToFloat16(v))

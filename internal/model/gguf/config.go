@@ -41,20 +41,22 @@ type config struct {
 	decoder.Model
 	arch architecture
 
-	// llama.cpp knows two kinds of layers. Every period-th layer has the attention settings in full, and all others have
-	// those in first.
+	// llama.cpp supports one pattern of layers: every period-th layer uses full attention, and the layers in
+	// between use a sliding window. A period of 1 means that all layers are alike.
 	period int
-	first  decoder.Attention
-	full   decoder.Attention
+	first  decoder.Attention // the attention settings of layer 0
+	full   decoder.Attention // the attention settings of every period-th layer
 }
 
-// readConfig reads the configuration of the model in dir, and refuses what llama.cpp would compute differently.
+// readConfig reads the configuration of the model in dir. It returns an error if llama.cpp would compute
+// different outputs for this configuration.
 func readConfig(dir string) (c config, err error) {
 	modelType, parsed, err := model.ReadArchitecture(dir)
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", dir, err)
 	}
 
+	// A multimodal model has two model types: its own, and that of its text model. Both must be supported.
 	c.Model, _ = parsed.(decoder.Model)
 	c.arch = architectures[c.ModelType]
 	if outer, ok := architectures[modelType]; !ok || outer != c.arch {
@@ -62,6 +64,7 @@ func readConfig(dir string) (c config, err error) {
 			dir, modelType, strings.Join(slices.Sorted(maps.Keys(architectures)), ", "))
 	}
 
+	// Only Gemma 3 alternates between kinds of layers. Its period ends at the first layer without a sliding window.
 	layers := c.Attention()
 	c.period = 1
 	for c.arch == gemma3 && c.period < len(layers) && layers[c.period-1].Window > 0 {
@@ -78,16 +81,17 @@ func readConfig(dir string) (c config, err error) {
 
 // check returns an error for the settings that llama.cpp would ignore.
 func (c config) check() error {
-	var wrong nn.ConfigCheck
+	var problems nn.ConfigCheck
 	oneOf := func(key, value string, allowed []string) {
-		wrong.Refuse(!slices.Contains(allowed, value), "%s is %q; expected one of %q", key, value, allowed)
+		problems.Refuse(!slices.Contains(allowed, value), "%s is %q; expected one of %q", key, value, allowed)
 	}
 
 	oneOf("hidden_act", c.HiddenAct, strings.Fields(c.arch.activations))
 	oneOf("rope_type", c.full.Rope.RopeType, strings.Fields(c.arch.ropeTypes))
-	wrong.Refuse(!c.Causal, "is_causal or use_bidirectional_attention makes attention bidirectional; expected a causal model")
-	wrong.Refuse(c.AttentionBias && c.arch != llama, "attention_bias is true; expected false")
-	wrong.Refuse(c.period > 1 && c.first.Rope.RopeType != "default", "rope_parameters scales sliding_attention; expected rope_type default")
+	problems.Refuse(!c.Causal, "is_causal or use_bidirectional_attention makes attention bidirectional; expected a causal model")
+	problems.Refuse(c.AttentionBias && c.arch != llama, "attention_bias is true; expected false")
+	problems.Refuse(c.period > 1 && c.first.Rope.RopeType != "default",
+		"rope_parameters scales sliding_attention; expected rope_type default")
 
 	for i, l := range c.Attention() {
 		switch full := (i+1)%c.period == 0; {
@@ -100,15 +104,16 @@ func (c config) check() error {
 
 	switch r := c.full.Rope; r.RopeType {
 	case "yarn":
-		wrong.Refuse(!reflect.DeepEqual(c.full.Rotary, c.plainRotary("yarn")),
+		problems.Refuse(!reflect.DeepEqual(c.full.Rotary, c.plainRotary("yarn")),
 			"rope_type yarn has its own attention_factor, beta_fast, beta_slow, mscale or truncate; expected their defaults")
 	case "longrope", "su":
-		wrong.Refuse(len(r.LongFactor) != len(r.ShortFactor), "long_factor is %v; expected %d numbers", r.LongFactor, len(r.ShortFactor))
+		problems.Refuse(len(r.LongFactor) != len(r.ShortFactor), "long_factor is %v; expected %d numbers", r.LongFactor, len(r.ShortFactor))
 	}
-	return wrong.Err()
+	return problems.Err()
 }
 
-// plainRotary returns the model's rotary embedding with a rope_type whose options have their defaults.
+// plainRotary returns the rotary embedding that the model would have with the given rope_type, if the options
+// specific to that type, such as YaRN's beta_fast, had their default values.
 func (c config) plainRotary(ropeType string) nn.Rotary {
 	r := c.full.Rope
 	plain := nn.RopeConfig{
@@ -123,7 +128,7 @@ func (c config) plainRotary(ropeType string) nn.Rotary {
 	return rotary
 }
 
-// describe adds the model's sizes.
+// describe adds the model's hyperparameters to the metadata.
 func (c config) describe(m *metadata) {
 	add := func(key string, value any) { m.add(c.arch.name+"."+key, value) }
 
@@ -161,8 +166,8 @@ func (c config) describe(m *metadata) {
 	}
 }
 
-// describeRopeScaling adds the scaling of the rotary embeddings. For the types that need them, it returns tensors with a
-// divisor for each frequency.
+// describeRopeScaling adds the RoPE scaling to the metadata. For rope_type llama3 and longrope, GGUF stores a
+// divisor for each frequency in extra tensors, which describeRopeScaling returns.
 func (c config) describeRopeScaling(m *metadata) []tensor {
 	add := func(key string, value any) { m.add(c.arch.name+".rope.scaling."+key, value) }
 

@@ -18,7 +18,7 @@ import (
 
 const (
 	templateFile    = "chat_template.jinja"
-	templateKey     = "tokenizer.chat_template" // the default template's key; other templates append ".NAME"
+	templateKey     = "tokenizer.chat_template" // metadata key of the default template; other templates append ".NAME"
 	defaultTemplate = "default"
 )
 
@@ -28,8 +28,8 @@ type namedTemplate struct {
 	Template string `json:"template"`
 }
 
-// readTemplates returns a directory's chat templates by name. As in transformers, files replace inConfig, the value in
-// tokenizer_config.json.
+// readTemplates returns a directory's chat templates by name. inConfig is the value of chat_template in
+// tokenizer_config.json. As in transformers, it is ignored if the directory contains template files.
 func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, error) {
 	all, err := readTemplateFiles(dir)
 	if err != nil {
@@ -77,14 +77,18 @@ func readTemplateFiles(dir string) (map[string]string, error) {
 	return all, nil
 }
 
+// notInKey matches the characters of a template's name that become "_" in its metadata key.
 var notInKey = regexp.MustCompile(`[^A-Za-z0-9]`)
 
 // describeTemplates adds chat templates under the keys that llama.cpp's converter gives them.
 func describeTemplates(m *metadata, all map[string]string) error {
 	var others []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if all[name] == "" {
+			continue
+		}
+
 		switch inKey := notInKey.ReplaceAllString(name, "_"); {
-		case all[name] == "":
 		case name == defaultTemplate:
 			m.add(templateKey, all[name])
 		case inKey == "" || slices.Contains(others, inKey):

@@ -38,7 +38,8 @@ var moduleNames = map[nn.Role]string{
 const norms = nn.AttentionNorm | nn.PostAttentionNorm | nn.QueryNorm | nn.KeyNorm | nn.FeedForwardNorm | nn.PostFeedForwardNorm |
 	nn.FinalNorm
 
-// tensors lists the parameters of the model in dir, whose weights are in files.
+// tensors returns a GGUF tensor for each parameter of the model in dir. The values are read from files on demand.
+// Matrices get the requested type, or f16 if their rows cannot be divided into whole quantization blocks.
 func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []tensor, err error) {
 	params, err := model.ParamsIn(dir, model.Options{})
 	if err != nil {
@@ -76,7 +77,7 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 	return all, nil
 }
 
-// vector returns a tensor that is not a parameter.
+// vector returns a one-dimensional float32 tensor with the given values.
 func vector(name string, values []float64) tensor {
 	x := make([]float32, len(values))
 	for i, v := range values {
@@ -96,6 +97,7 @@ func (c config) convert(d nn.Decl, x []float32) []float32 {
 	case c.arch == llama && d.Role.Has(nn.Query|nn.Key):
 		return swapHalves(x, d.Shape[0], d.Shape[0]/c.full.HeadDim)
 	case c.OffsetNorm() && d.Role.Has(norms):
+		// The model's norm multiplies by 1 + w, whereas llama.cpp multiplies by the stored weight.
 		scale := float32(1)
 		if d.Role == nn.QueryNorm {
 			scale = c.queryScale()
@@ -107,11 +109,14 @@ func (c config) convert(d nn.Decl, x []float32) []float32 {
 	return x
 }
 
-// queryScale returns the factor of Gemma 3's queries that makes up for query_pre_attn_scalar, which llama.cpp guesses from the
-// model's sizes. It is 1 for Google's models.
+// queryScale returns a correction factor for Gemma 3's queries. llama.cpp does not read query_pre_attn_scalar, but
+// guesses it from the model's sizes. Scaling the queries by this factor restores the model's true attention scale.
+// For Google's own models the guess is right, and the factor is 1.
 func (c config) queryScale() float32 {
+	const layersOf27B = 62
+
 	guess := c.full.HeadDim
-	if c.Depth == 62 { // Gemma 3 27B
+	if c.Depth == layersOf27B {
 		guess = c.Width / c.Heads
 	}
 	return float32(c.full.Scale * math.Sqrt(float64(guess)))

@@ -15,8 +15,8 @@ import (
 const (
 	normalToken  = 1
 	unknownToken = 2
-	controlToken = 3 // special
-	userToken    = 4 // added, but not special
+	controlToken = 3 // a special token
+	userToken    = 4 // an added token that is not special
 	unusedToken  = 5
 	byteToken    = 6 // such as <0x0A>
 )
@@ -36,7 +36,8 @@ const (
 
 type object = map[string]any
 
-// byteLevel returns the pre-tokenizer that maps bytes to GPT-2's alphabet. With split, it first splits as GPT-2 does.
+// byteLevel returns the pre-tokenizer that maps bytes to GPT-2's alphabet. If split is true, the pre-tokenizer
+// first splits the text with GPT-2's regular expression.
 func byteLevel(split bool) object {
 	return object{"type": "ByteLevel", "add_prefix_space": false, "trim_offsets": true, "use_regex": split}
 }
@@ -48,7 +49,7 @@ func splitBy(expression string) object {
 	return sequence(split, byteLevel(false))
 }
 
-// preTokenizers are the values of tokenizer.ggml.pre, and what they mean in a tokenizer.json.
+// preTokenizers maps each value of tokenizer.ggml.pre to the equivalent pre_tokenizer of a tokenizer.json.
 var preTokenizers = map[string]object{
 	"gpt-2":     byteLevel(true),
 	"llama-bpe": splitBy(llama3Split),
@@ -58,7 +59,7 @@ var preTokenizers = map[string]object{
 	"smollm":    sequence(object{"type": "Digits", "individual_digits": true}, byteLevel(true)),
 }
 
-// tokenizerFile is the part of a tokenizer.json that a GGUF file has, too.
+// tokenizerFile holds the fields of a tokenizer.json that the export needs.
 type tokenizerFile struct {
 	Added []struct {
 		ID      int    `json:"id"`
@@ -79,8 +80,8 @@ type tokenizerFile struct {
 	} `json:"model"`
 }
 
-// describeTokenizer adds the tokenizer and the chat templates. size is the model's vocab_size, which may exceed the
-// number of the tokenizer's tokens.
+// describeTokenizer adds the tokenizer and the chat templates to the metadata.
+// size is the model's vocab_size, which may exceed the number of the tokenizer's tokens.
 func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
 	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
@@ -157,31 +158,37 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
 }
 
+// phi3Name matches the model names that llama.cpp treats as Phi-3.
 var phi3Name = regexp.MustCompile(`(?i)(phi)-?3`)
 
-// describeName adds the model's name. GGUF has no key for tokens that strip whitespace. llama.cpp strips it after special tokens
-// if the name matches phi3Name, and then fails unless the vocabulary has Phi-3's tokens.
+// describeName adds the model's name to the metadata.
+//
+// The name affects tokenization. GGUF cannot express that a token strips the whitespace after it (rstrip), so
+// llama.cpp enables this for the special tokens of any model whose name contains "phi3" or "phi-3". It then fails
+// unless the vocabulary contains Phi-3's special tokens. describeName therefore breaks up an accidental match in
+// the name, and appends "(Phi-3)" only if the tokenizer needs the stripping and has those tokens.
 func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
 	name = phi3Name.ReplaceAllString(name, "$1 3")
 
-	var left, right bool
+	var stripsLeft, stripsRight bool
 	for _, a := range f.Added {
-		left = left || a.LStrip
-		right = right || a.RStrip
+		stripsLeft = stripsLeft || a.LStrip
+		stripsRight = stripsRight || a.RStrip
 	}
 
 	missing := func(token string) bool { return !slices.Contains(tokens, token) }
 	hasPhi3Tokens := !slices.ContainsFunc([]string{"<unk>", "<s>", "</s>", "<|endoftext|>"}, missing)
-	if right && !left && hasPhi3Tokens {
+	if stripsRight && !stripsLeft && hasPhi3Tokens {
 		name += " (Phi-3)"
-	} else if left || right {
+	} else if stripsLeft || stripsRight {
 		m.note("llama.cpp keeps the whitespace next to special tokens, which this tokenizer strips")
 	}
 	m.add("general.name", name)
 }
 
-// describeSpace records whether SentencePiece prepends a space to a text. If so, llama.cpp also adds one after each
-// special token, so it cannot match a tokenizer that adds only the first (legacy: false in transformers).
+// describeSpace records whether the SentencePiece tokenizer prepends a space to a text. If it does, llama.cpp also
+// adds a space after each special token. llama.cpp therefore cannot reproduce a tokenizer that adds a space only at
+// the very start (legacy: false in transformers), and the user gets a note.
 func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	has := func(word string) bool { return strings.Contains(string(f.PreTokenizer), `"`+word+`"`) }
 	normalizerPrepends := strings.Contains(string(f.Normalizer), `"Prepend"`)
@@ -202,12 +209,16 @@ func (f tokenizerFile) describeSpace(m *metadata, chat bool) {
 	m.add("tokenizer.ggml.add_space_prefix", space)
 }
 
-// merges returns the merges as "a b"; newer files have ["a", "b"].
+// merges returns each BPE merge as the string "a b". It also accepts the form ["a", "b"] of newer files.
 func (f tokenizerFile) merges() []string {
 	all := make([]string, len(f.Model.Merges))
 	for i, raw := range f.Model.Merges {
+		if err := json.Unmarshal(raw, &all[i]); err == nil {
+			continue
+		}
+
 		var pair []string
-		if json.Unmarshal(raw, &all[i]) != nil && json.Unmarshal(raw, &pair) == nil {
+		if err := json.Unmarshal(raw, &pair); err == nil {
 			all[i] = strings.Join(pair, " ")
 		}
 	}
@@ -266,32 +277,23 @@ func signature(raw json.RawMessage) string {
 	return text
 }
 
-// describeRoles adds the special tokens by role, and the chat template.
+// describeRoles adds the IDs of the BOS, EOS, unknown and padding tokens to the metadata, and the chat templates.
 func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) error {
 	var config map[string]json.RawMessage
 	if err := readJSON(dir, "tokenizer_config.json", &config); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 
-	text := func(key string) string {
-		var s string
-		var token struct{ Content string }
-		if json.Unmarshal(config[key], &s) != nil && json.Unmarshal(config[key], &token) == nil {
-			s = token.Content
-		}
-		return s
-	}
-
 	roles := []struct{ key, name string }{{"bos_token", "bos"}, {"eos_token", "eos"}, {"unk_token", "unknown"}, {"pad_token", "padding"}}
 	for _, role := range roles {
-		token := text(role.key)
+		token := specialTokenText(config[role.key])
 		if id := slices.Index(tokens, token); id >= 0 && token != "" {
 			m.add("tokenizer.ggml."+role.name+"_token_id", id)
 		}
 	}
 
-	// Without add_bos_token, the post-processor shows whether the token is added.
-	bos := text("bos_token")
+	// If add_bos_token is missing, assume that the BOS token is added if the post-processor mentions it.
+	bos := specialTokenText(config["bos_token"])
 	addBOS := string(config["add_bos_token"]) == "true"
 	if config["add_bos_token"] == nil {
 		addBOS = bos != "" && strings.Contains(string(f.Post), `"`+bos+`"`)
@@ -300,4 +302,19 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 
 	templates, err := readTemplates(dir, config["chat_template"])
 	return errors.Join(err, describeTemplates(m, templates))
+}
+
+// specialTokenText returns the text of a special token in tokenizer_config.json, which is written either as "<s>"
+// or as {"content": "<s>"}. It returns "" for any other value.
+func specialTokenText(value json.RawMessage) string {
+	var text string
+	if err := json.Unmarshal(value, &text); err == nil {
+		return text
+	}
+
+	var token struct{ Content string }
+	if err := json.Unmarshal(value, &token); err != nil {
+		return ""
+	}
+	return token.Content
 }

@@ -1,7 +1,8 @@
 // Package gguf writes a Hugging Face model directory as one file for llama.cpp, with weights, configuration, tokenizer and
 // chat templates (https://github.com/ggml-org/ggml/blob/master/docs/gguf.md). It does not read such files.
 //
-// Sizes come from the parsed decoder, and tensors are named by their roles. A setting that llama.cpp would ignore is refused.
+// The hyperparameters come from package decoder, and each tensor's GGUF name follows from its nn.Role. A setting
+// that llama.cpp would ignore is an error.
 package gguf
 
 import (
@@ -22,7 +23,7 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Types are the types of weights that Write makes.
+// Types lists the values that Options.Weights accepts.
 var Types = []string{"f16", "q8_0"}
 
 // weightTypes maps each of Types to the type of the matrices, and to the value of general.file_type.
@@ -200,10 +201,10 @@ func write(m *metadata, dir, path string, o Options) error {
 func readJSON(dir, name string, into any) error {
 	path := filepath.Join(dir, name)
 	text, err := bounded.ReadFile(path, 1<<30)
-	if err == nil {
-		err = json.Unmarshal(text, into)
-	}
 	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
