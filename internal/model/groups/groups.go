@@ -1,11 +1,13 @@
-// Package groups runs a lane of a task whose examples are groups of rows (tasks.Groups).
+// Package groups computes one lane (micro-batch) of a task whose loss compares several rows, such as the chosen
+// and the rejected answer in DPO. The rows of one example form a group; see tasks.Groups.
 //
-// A lane takes its rows from the shard, or samples and grades them. It sorts the rows by length, divides them
-// into batches, and runs the forward half of a pass for each batch. The task's objectives.GroupLoss computes the
-// weights, which are the gradient of the loss with respect to the outputs. The backward half starts from those.
-// If the loss compares all lanes, the lane waits in between while the caller gathers the outputs.
+// A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. It sorts the rows by
+// length, divides them into batches, and runs the forward pass of each batch to get the outputs y. The task's
+// objectives.GroupLoss then computes w = d loss / d y on the host. This package calls w the weights, because the
+// backward pass differentiates the weighted sum w·y. With in-batch negatives the loss needs the outputs of all
+// lanes, so the caller gathers them between the two passes.
 //
-// An error from yield or from a grader does not indicate a faulty device.
+// Errors may come from the caller's yield function or from a grader. Do not treat those as a fault of the device.
 package groups
 
 import (
@@ -42,17 +44,18 @@ type Lane struct {
 	batches  []shard.Batch
 	counters allreduce.Counters
 	backward *model.Backward // nil if there are no batches, and after Free
-	weighted bool            // whether the weights of backward are set
+	weighted bool            // whether backward.SetWeights has been called
 }
 
-// Forward runs the forward half of a lane. It also computes the loss, unless the loss needs the other lanes. The
-// zero dropout key marks a validation batch. yield is called before each block of the model, and an error from
-// it ends the lane.
+// Forward runs the forward pass of a lane. It also computes the loss, except for a task with in-batch negatives,
+// which needs BatchLoss. dropout is the random key for dropout; pass the zero value for a validation batch. yield
+// is called before each block of the model, and an error from it aborts the lane.
 func (o Objective) Forward(s *model.Session, b *shard.Batch, dropout rng.Key, yield func() error) (l *Lane, err error) {
 	task := o.Settings.TaskType.Groups()
 	l = &Lane{session: s, dropout: dropout, groups: groupsOf(b)}
 	if o.Settings.TaskType.Example() == tasks.Prompt {
-		if l.groups, err = o.Sample(s, b, dropout == rng.Key{}, yield); err != nil {
+		evaluation := dropout == rng.Key{}
+		if l.groups, err = o.Sample(s, b, evaluation, yield); err != nil {
 			return nil, err
 		}
 	}
@@ -160,7 +163,8 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 	return groups, err
 }
 
-// layOut puts the rows that can have a gradient into batches, the longest first.
+// layOut divides the rows into batches, the longest rows first. It skips a group of sampled answers whose rewards
+// are all equal, because its gradient is zero.
 func (l *Lane) layOut(settings model.Settings) {
 	for _, g := range l.groups {
 		if settings.TaskType.Example() != tasks.Prompt || g.HasSignal() {
@@ -168,7 +172,8 @@ func (l *Lane) layOut(settings model.Settings) {
 		}
 	}
 
-	// A device that quantizes must hold a gradient for each lane, even if the gradient is zero.
+	// A device that quantizes the gradients itself needs a gradient for every lane, even one of zeros. So if all
+	// groups were skipped, compute the first one anyway.
 	isTraining := l.dropout != rng.Key{}
 	if l.rows == nil && l.session.QuantizesOnDevice() && isTraining {
 		l.rows = rowsOf(l.groups[0])
@@ -185,22 +190,24 @@ func (l *Lane) layOut(settings model.Settings) {
 	}
 }
 
-// eachRow calls use with each row and the row's slice of values. values has the shape of the passes' outputs.
+// eachRow calls use with each row and that row's part of values. values holds one flattened [rows, width] matrix
+// for each batch.
 func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []float32)) {
 	for i, r := range l.rows {
 		batchSize := l.batches[0].Rows
 		batch := values[i/batchSize]
 		width := len(batch) / batchSize
-		own := batch[i%batchSize*width:][:width]
+		rowValues := batch[i%batchSize*width:][:width]
 
 		if l.session.Task().Generates() {
 			// Each token of the answer is predicted at the position before it.
-			own = own[r.Start-1 : len(r.Tokens)-1]
+			rowValues = rowValues[r.Start-1 : len(r.Tokens)-1]
 		}
-		use(r, own)
+		use(r, rowValues)
 	}
 }
 
+// loss returns the loss and the metrics of groups, and sets the Gradient of their rows.
 func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
 	sums := objectives.OfGroups(o.Settings.Objective, groups)
 
@@ -214,7 +221,8 @@ func (o Objective) loss(groups []objectives.Group) (c allreduce.Counters) {
 	return c
 }
 
-// BatchLoss computes a loss that compares all lanes, from the Outputs of each lane's batch. It returns each lane's weights.
+// BatchLoss computes a loss with in-batch negatives, given the batch and the Lane.Outputs of every lane. For each
+// lane it returns the gradient with respect to those outputs, to be passed to Lane.SetWeights.
 func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]float32, allreduce.Counters) {
 	lanes := make([][]objectives.Group, len(batches))
 	for i, y := range outputs {
