@@ -12,8 +12,8 @@ import (
 	"carillon/model/export"
 )
 
-// describeAdapter describes an adapter. If it is of an unsupported kind, the report has
-// what can be read of it.
+// describeAdapter fills in the report for an adapter. For an unsupported adapter it sets r.Problem, and still
+// fills in the fields that it can read.
 func describeAdapter(r *Report) error {
 	r.Kind = Adapter
 	r.setProblem(r.readWeights())
@@ -61,7 +61,7 @@ func describeAdapter(r *Report) error {
 	return err
 }
 
-// describeClassifier describes a classifier of method feature.
+// describeClassifier fills in the report for a classifier that was trained with `method: feature`.
 func describeClassifier(r *Report) error {
 	r.Kind = Classifier
 	r.Method = "feature"

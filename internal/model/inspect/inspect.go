@@ -1,5 +1,5 @@
-// Package inspect describes a directory: an adapter, a base model, a classifier of method
-// feature, or the output of a run.
+// Package inspect describes a directory: an adapter, a base model, a classifier that was trained with
+// `method: feature`, or the output of a run.
 //
 // Open recognises each kind by a file that it must have, and reports what its files say:
 // the method, the base model, the tensors, and the hashes that identify them in jobs and
@@ -26,8 +26,8 @@ import (
 const (
 	Adapter    = "adapter"
 	Model      = "model"
-	Classifier = "classifier"   // a classifier that method feature has trained
-	Words      = "bag of words" // a classifier without a language model; reported as a Classifier with this Method
+	Classifier = "classifier"   // a classifier that was trained with `method: feature`
+	Words      = "bag of words" // a classifier without a language model; its Report has Kind Classifier and Method Words
 	Run        = "run"
 )
 
@@ -64,8 +64,8 @@ type Report struct {
 	Labels []string   `json:"labels,omitempty"`
 	// Threshold is the decision threshold that is stored with a classifier.
 	Threshold float64 `json:"threshold,omitempty"`
-	// Section is the section of the adapter's method in a recipe, or a classifier's
-	// feature.json.
+	// Section holds an adapter's hyperparameters in the form of a recipe's section for the method, such as `lora:`.
+	// For a classifier it holds the contents of feature.json.
 	Section json.RawMessage `json:"section,omitempty"`
 	// InitSHA256 is the init_sha256 of a job that starts from the adapter.
 	InitSHA256 string `json:"init_sha256,omitempty"`
@@ -92,11 +92,11 @@ type Report struct {
 
 	Jobs []Job `json:"jobs,omitempty"` // a run's jobs
 
-	// Problem says why the directory cannot be used here.
+	// Problem says why Carillon cannot load the directory. It is empty if there is no problem.
 	Problem string `json:"problem,omitempty"`
 }
 
-// Tensor is one of the weights as it is stored.
+// Tensor describes a tensor in a weights file.
 type Tensor struct {
 	Name  string `json:"name"`
 	Type  string `json:"dtype"`
@@ -170,7 +170,7 @@ func (r *Report) addWeights(path string) (err error) {
 	return nil
 }
 
-// setProblem records why a directory cannot be used; the first reason stays.
+// setProblem stores err in r.Problem, unless err is nil or an earlier problem is already recorded.
 func (r *Report) setProblem(err error) {
 	if err != nil && r.Problem == "" {
 		r.Problem = err.Error()

@@ -15,8 +15,8 @@ import (
 	"carillon/model/export"
 )
 
-// describeModel describes a model. If its family is not supported, the report has what its
-// configuration and its files say.
+// describeModel fills in the report for a model. For an unsupported model family it sets r.Problem, and still
+// fills in the fields that it can read from config.json and the weights files.
 func describeModel(r *Report) error {
 	r.Kind = Model
 	r.setProblem(r.readWeights())
@@ -43,8 +43,8 @@ func describeModel(r *Report) error {
 	return nil
 }
 
-// readModel adds what package model finds in the configuration and the tensors. A
-// directory without weights is assumed to be for training from scratch.
+// readModel adds the model's sizes, task, labels and hash to the report. A directory without weights is not a
+// problem, because it can be used for training from scratch.
 func (r *Report) readModel() {
 	fromScratch := r.SHA256 == "" && r.Problem == "" && !r.pickled()
 	settings := model.Settings{Model: job.Model{BaseModel: r.Dir, ReinitWeights: fromScratch}}

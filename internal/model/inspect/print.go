@@ -69,7 +69,8 @@ func (r Report) Print(out io.Writer) error {
 // maxItems is how many items of a list are printed.
 const maxItems = 8
 
-// compact returns a JSON object without spaces, and with its lists cut to maxItems. It returns "" for other text.
+// compact returns a JSON object without spaces, and with its lists cut to maxItems. It returns "" if text is not
+// a JSON object.
 func compact(text json.RawMessage) string {
 	var keys map[string]any
 	if json.Unmarshal(text, &keys) != nil {
