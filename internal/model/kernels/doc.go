@@ -4,7 +4,7 @@
 // processor, the shapes and the number of threads. These kernels do not, and give the same bits with
 // AVX2, AVX-512 and NEON, on any number of threads.
 //
-// A third kernel dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster.
+// The package also has a kernel that dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster.
 //
 // # Exact definitions
 //

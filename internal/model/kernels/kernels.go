@@ -66,10 +66,12 @@ func Register(api unsafe.Pointer) error {
 	return nil
 }
 
-// AddBatches adds change to the number of batches being computed, from which a matmul knows how many threads are idle.
+// AddBatches adds change, such as 1 or -1, to the count of batches that this process is computing. Each batch
+// occupies one thread, so the matmul kernel uses the count to work out how many idle threads can help it.
 func AddBatches(change int) { C.carillon_count(C.long(change)) }
 
-// A Call is a custom call of XLA with operands in row-major order. Its one attribute is Sizes.
+// A Call describes an XLA custom call to one of the kernels. Its operands are in row-major order, and Sizes is
+// passed to the kernel as the call's only attribute.
 type Call struct {
 	Target string
 	Sizes  []int
