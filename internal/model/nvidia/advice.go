@@ -8,8 +8,8 @@ import (
 
 const freeMemory = "end the programs that nvidia-smi lists, or choose another GPU with CUDA_VISIBLE_DEVICES"
 
-// fixes say what to do about the messages of the driver, the dynamic loader, NVIDIA's libraries and XLA. The first match counts,
-// so causes come before their symptoms.
+// fixes maps error messages of the driver, the dynamic loader, NVIDIA's libraries and XLA to advice for the user.
+// The first match wins, so list the message of a root cause before the messages that it can lead to.
 var fixes = []struct {
 	message *regexp.Regexp
 	fix     string

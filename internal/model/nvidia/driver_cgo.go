@@ -126,7 +126,7 @@ func (d driver) memory(device C.int) (free, total int64, err error) {
 	}
 	defer d.call("cuDevicePrimaryCtxRelease_v2", func(f unsafe.Pointer) C.int { return C.call_i(f, device) })
 
-	// XLA remembers which context it has made current for a thread, so the thread must get that one back.
+	// Restore the thread's CUDA context afterwards, because XLA caches which context is current on each thread.
 	var previous unsafe.Pointer
 	if err := d.call("cuCtxGetCurrent", func(f unsafe.Pointer) C.int { return C.call_p(f, unsafe.Pointer(&previous)) }); err != nil {
 		return 0, 0, err
@@ -147,7 +147,7 @@ func (d driver) setCurrent(context unsafe.Pointer) error {
 	return d.call("cuCtxSetCurrent", func(f unsafe.Pointer) C.int { return C.call_p(f, context) })
 }
 
-// get calls a function whose only argument is its result.
+// get calls a driver function whose only argument is a pointer to an int result, such as cuDeviceGetCount.
 func (d driver) get(name string, result *C.int) error {
 	return d.call(name, func(f unsafe.Pointer) C.int { return C.call_p(f, unsafe.Pointer(result)) })
 }

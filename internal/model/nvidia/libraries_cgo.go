@@ -35,11 +35,11 @@ var libraries = []string{
 	"cudnn/lib/libcudnn.so.9",
 }
 
-// Preload loads the libraries in dir, the directory "nvidia" of the wheels. The dynamic loader searches LD_LIBRARY_PATH before
-// a library's own search path, but before both it takes a library that is loaded already. So another CUDA on the machine
-// cannot be mixed with this one.
+// Preload loads NVIDIA's libraries from dir, the "nvidia" directory of the unpacked wheels. Without this, the
+// dynamic loader would prefer a different CUDA installation in LD_LIBRARY_PATH, and mix the two versions. A library
+// that is already loaded takes precedence over any search path.
 //
-// It returns the libraries that dir lacks, for which the loader searches as usual. The error has the loader's message.
+// Preload returns the libraries that are missing from dir. The loader will search for those as usual.
 func Preload(dir string) (missing []string, err error) {
 	if err := checkComplete(filepath.Join(dir, "cu13/bin/ptxas")); err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ type Machine struct {
 	GPUs        []GPU
 }
 
-// The memory of a GPU that is not for tensors, in bytes.
+// These constants estimate the GPU memory that is not available for tensors, in bytes.
 const (
 	contextBytes = 500_000_000   // a CUDA context, on the largest GPUs
 	libraryBytes = 1_000_000_000 // the code and the handles of cuBLAS and cuDNN, and compiled programs
@@ -38,14 +38,14 @@ const (
 // Usable returns how many bytes of the free memory may hold tensors.
 func (g GPU) Usable() int64 { return max(g.Free-libraryBytes, g.Free*2/3) }
 
-// memory says how much of the memory is free, and who has the rest.
+// memory describes the GPU's free and occupied memory, for messages.
 func (g GPU) memory() string {
 	return fmt.Sprintf("%s of its %s are free; other programs and CUDA's context hold %s",
 		humanize.Bytes(uint64(g.Free)), humanize.Bytes(uint64(g.Total)), humanize.Bytes(uint64(g.Total-g.Free)))
 }
 
-// Selection is the GPUs that a process uses. They are of one model, because a compiled program runs only on the model that
-// it was compiled for, and models differ in their bits.
+// Selection holds the GPUs that a process uses. They are all of the same GPU model, such as L4. A compiled program
+// runs only on the GPU model that it was compiled for, and different GPU models do not give bit-identical results.
 type Selection struct {
 	GPUs   []GPU
 	Unused []string // a sentence for each other GPU, with the reason
@@ -80,14 +80,14 @@ func (s Selection) Notes() []string {
 type Criteria struct {
 	CUDA13 bool // the driver and the GPUs must support CUDA 13
 
-	// Occupied also accepts a GPU with less than half the free memory of the emptiest one. By default, such a GPU
-	// is assumed to be in use by somebody else.
+	// By default, a GPU with less than half the free memory of the emptiest GPU is skipped, because somebody else
+	// is probably using it. If Occupied is set, such a GPU is selected too.
 	Occupied bool
 }
 
-// Select chooses the working GPUs of the model that has the most memory in total. The choice of model must not
-// depend on the free memory, because a resumed job needs the model that it began on. If no GPU is usable, the
-// error says what is wrong with each.
+// Select chooses the GPU model whose working GPUs have the most memory in total, and returns those GPUs. It
+// compares total memory and not free memory, because a resumed job must get the GPU model that it began on. If no
+// GPU is usable, the error says what is wrong with each.
 func (m Machine) Select(c Criteria) (Selection, error) {
 	if c.CUDA13 && m.CUDAVersion < 13000 {
 		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
@@ -112,18 +112,11 @@ func (m Machine) Select(c Criteria) (Selection, error) {
 
 	var s Selection
 	for _, g := range m.GPUs {
-		err := g.problem(c.CUDA13)
-		switch {
-		case err != nil:
-		case g.Name != best.Name:
-			err = fmt.Errorf("its model is %s, and all GPUs of a node must be of one model; CUDA_VISIBLE_DEVICES selects others", g.Name)
-		case g.Free < best.Free/2 && !c.Occupied:
-			err = errors.New("only " + g.memory())
-		default:
-			s.GPUs = append(s.GPUs, g)
+		if err := c.checkGPU(g, best); err != nil {
+			s.Unused = append(s.Unused, fmt.Sprintf("device %d is not used: %v", g.Number, err))
 			continue
 		}
-		s.Unused = append(s.Unused, fmt.Sprintf("device %d is not used: %v", g.Number, err))
+		s.GPUs = append(s.GPUs, g)
 	}
 
 	if len(s.GPUs) == 0 {
@@ -132,10 +125,26 @@ func (m Machine) Select(c Criteria) (Selection, error) {
 	return s, nil
 }
 
+// checkGPU returns an error if g cannot train together with the best GPU.
+func (c Criteria) checkGPU(g, best GPU) error {
+	if err := g.problem(c.CUDA13); err != nil {
+		return err
+	}
+	if g.Name != best.Name {
+		return fmt.Errorf("its model is %s, and all GPUs of a node must be of one model; CUDA_VISIBLE_DEVICES selects others", g.Name)
+	}
+	if g.Free < best.Free/2 && !c.Occupied {
+		return errors.New("only " + g.memory())
+	}
+	return nil
+}
+
 // problem returns why the GPU cannot be used, regardless of the other GPUs, or nil.
 func (g GPU) problem(cuda13 bool) error {
-	if err := checkCapability(g.Name, g.Capability); err != nil && cuda13 {
-		return err
+	if cuda13 {
+		if err := checkCapability(g.Name, g.Capability); err != nil {
+			return err
+		}
 	}
 	if g.Err != nil {
 		return g.Err

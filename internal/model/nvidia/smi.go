@@ -25,7 +25,7 @@ type SMIDevice struct {
 	Driver     string
 }
 
-// smiTimeout limits nvidia-smi, which hangs if a GPU does.
+// smiTimeout limits how long nvidia-smi may run, because a hung GPU makes it hang too.
 const smiTimeout = 20 * time.Second
 
 // List returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It returns none if nvidia-smi is
@@ -68,7 +68,8 @@ func parseList(text string) (all []SMIDevice) {
 
 var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
 
-// DriverVersion returns the version of the kernel module in the system under root, or "" if it is not known.
+// DriverVersion returns the version of NVIDIA's kernel module, or "" if it is not known. root is the directory
+// that contains sys and proc, normally "/".
 func DriverVersion(root string) string {
 	// gVisor has only the file in /proc.
 	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} {
@@ -80,11 +81,11 @@ func DriverVersion(root string) string {
 	return ""
 }
 
-// brokenDriver matches the errors of nvidia-smi that CUDA would get, too.
+// brokenDriver matches the errors of nvidia-smi that mean that CUDA will fail too.
 var brokenDriver = regexp.MustCompile(`version mismatch|couldn't communicate with the NVIDIA driver`)
 
-// Check returns an error if the pinned CUDA plugin is known not to work with the driver of the system under root, or with
-// all of its GPUs. It saves the user a download of 2 GB.
+// Check returns an error if the pinned CUDA plugin cannot work on this machine: the driver is broken or too old,
+// or every GPU is too old. This saves the user a useless download of 2 GB. root is passed to DriverVersion.
 func Check(ctx context.Context, root string) error {
 	gpus, err := List(ctx)
 	if err != nil && brokenDriver.MatchString(err.Error()) {
