@@ -29,14 +29,16 @@ type AllocatorStats struct {
 // Unlimited stands for the stats of an allocator that has no limit, or does not report its state.
 var Unlimited = AllocatorStats{Free: math.MaxInt64, LargestBlock: math.MaxInt64}
 
-// The BFC allocator rounds an allocation up to the alignment. It hands out a whole free block if what would remain is smaller than
-// both the allocation and maxInternalFragmentation (tsl::BFCAllocator::FindChunkPtr). Both are in bytes.
+// These constants mirror tsl::BFCAllocator::FindChunkPtr, and are in bytes. The allocator rounds each request up to
+// a multiple of alignment. It splits a free block only if the remainder is at least min(request,
+// maxInternalFragmentation). Otherwise the request gets the whole block, and the remainder is wasted.
 const (
 	alignment                = 256
 	maxInternalFragmentation = 128 << 20
 )
 
-// InternalFragmentation returns the most bytes that the allocator may add to an allocation, beyond its alignment.
+// InternalFragmentation returns the maximum number of bytes that the allocator wastes on an allocation of the
+// given size, not counting alignment.
 func InternalFragmentation(allocation int64) int64 { return min(allocation, maxInternalFragmentation) }
 
 // blockFor returns how large a free block must be for the allocations to succeed in any order.
@@ -68,7 +70,7 @@ func (d *Device) allocatorStats() AllocatorStats {
 	return d.options.Allocator.Stats()
 }
 
-// hasBlock reports whether that many contiguous bytes are free.
+// hasBlock reports whether the allocator has a contiguous free block of the given size.
 func (d *Device) hasBlock(bytes int64) bool { return d.allocatorStats().LargestBlock >= bytes }
 
 // checkFree returns an error if a set of allocations is certain to fail, given their total and largest size in bytes.
@@ -83,8 +85,9 @@ func (d *Device) checkFree(sum, largest int64) error {
 		format(sum), format(largest), format(s.Free), format(s.LargestBlock))
 }
 
-// compact evicts all buffers, including the pinned inputs of a program, which may fragment the pool. It then waits
-// until a block of that many bytes is free, or the device is empty. The caller must also hold d.running.
+// compact defragments the device's memory by evicting all buffers, even pinned ones. It then waits until a block
+// of the given size is free, or the device is empty. The caller must also hold d.running, so that no program is
+// using the buffers.
 func (d *Device) compact(bytes int64) error {
 	d.awaitCopiesLocked()
 	for b := range d.resident {
@@ -104,8 +107,9 @@ const (
 	longWait  = 5 * time.Second       // used if nothing is left to evict
 )
 
-// awaitBlock waits until a block of that many bytes is free, or the device is empty. XLA frees a buffer only when another thread
-// has seen the end of the last copy or program that used it.
+// awaitBlock waits until a block of the given size is free, the device is empty, or the timeout has passed. The
+// wait is needed after an eviction, because XLA frees buffers asynchronously: one of its threads must first see
+// that the last copy or program that used the buffer has finished.
 func (d *Device) awaitBlock(bytes int64, timeout time.Duration) {
 	deadline := time.Now().Add(timeout)
 	for !d.hasBlock(bytes) && d.allocatorStats().InUse > 0 && time.Now().Before(deadline) {

@@ -1,7 +1,8 @@
 package offload
 
 // budget limits the bytes in use on a device. It shrinks when an allocation fails. The cause, such as another
-// process, may be temporary, so the budget grows again after a number of programs that doubles with each failure.
+// process, may be temporary, so the budget then grows back in small steps. The interval between the steps is
+// counted in program executions, and doubles with each failure (exponential backoff).
 type budget struct {
 	bytes       int64 // the current budget; 0 means no limit
 	limit       int64 // the largest budget; 0 means no limit
@@ -9,14 +10,19 @@ type budget struct {
 	sinceChange int   // programs since the last change
 }
 
-// firstBackoff is the backoff after the first failure. A few lanes run about that many programs.
-const firstBackoff = 256
+const (
+	firstBackoff = 256 // about as many program executions as a few lanes need
+	maxBackoff   = 1 << 24
 
-// lower shrinks the budget after an allocation has failed with that many bytes in use.
+	// unlimitedBytes exceeds the memory of any device. A budget that grows beyond it is reset to its limit.
+	unlimitedBytes = 1 << 50
+)
+
+// lower sets the budget to 7/8 of the bytes that were in use when an allocation failed.
 func (b *budget) lower(used int64) {
 	b.bytes = max(1, used-used/8)
 	b.sinceChange = 0
-	b.backoff = min(max(firstBackoff, 2*b.backoff), 1<<24)
+	b.backoff = min(max(firstBackoff, 2*b.backoff), maxBackoff)
 }
 
 // ran counts a finished program, and raises a lowered budget once the backoff has passed.
@@ -30,7 +36,7 @@ func (b *budget) ran() {
 	b.sinceChange = 0
 
 	exceedsLimit := b.limit > 0 && b.bytes > b.limit
-	if exceedsLimit || b.bytes > 1<<50 {
+	if exceedsLimit || b.bytes > unlimitedBytes {
 		b.bytes = b.limit
 	}
 }

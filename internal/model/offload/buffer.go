@@ -8,12 +8,12 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// role says what a buffer holds. Lower roles are evicted first.
+// role is a buffer's eviction priority. Buffers with a lower role are evicted first.
 type role uint8
 
 const (
-	none    role = iota // the role of no buffer, so evicting up to it evicts nothing
-	parked              // results that are not needed for a while
+	none    role = iota // below every buffer's role; as the upTo argument of a method, it forbids eviction
+	parked              // results that are not needed soon, such as activations saved for the backward pass
 	weights             // a model's weights
 	working             // all other inputs and results
 )
@@ -93,10 +93,10 @@ func (d *Device) copyToHost(b *buffer, flat any) error {
 
 // In the methods below, d.mu is held.
 
-// fits reports whether that many more bytes are within the budget.
+// fits reports whether the given number of additional bytes stays within the budget.
 func (d *Device) fits(bytes int64) bool { return d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes }
 
-// hasRoom reports whether that many more bytes fit, and a contiguous block is free.
+// hasRoom reports whether the additional bytes stay within the budget, and a contiguous block of the given size is free.
 func (d *Device) hasRoom(bytes, block int64) bool { return d.fits(bytes) && d.hasBlock(block) }
 
 func (d *Device) reserve(bytes int64) {
@@ -130,7 +130,7 @@ func (d *Device) load(b *buffer, upTo role) error {
 	return nil
 }
 
-// admit notes that a buffer is on the device.
+// admit records onDevice as the device's copy of b, and counts its memory as used.
 func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	d.clock++
 	b.onDevice = onDevice
@@ -144,7 +144,8 @@ func (d *Device) admit(b *buffer, onDevice compute.Buffer) {
 	}
 }
 
-// makeRoom evicts buffers whose role is at most upTo, until hasRoom is true or no such buffer is left.
+// makeRoom evicts buffers whose role is at most upTo, until hasRoom(bytes, block) is true. Running out of such
+// buffers is not an error, so the caller has to check whether enough memory was freed.
 func (d *Device) makeRoom(bytes, block int64, upTo role) error {
 	if len(d.resident) > 0 && !d.hasBlock(block) {
 		if err := d.evictWindow(block, upTo); err != nil {
@@ -188,7 +189,8 @@ func evictsBefore(a, b *buffer) bool {
 	return a.lastUse > b.lastUse
 }
 
-// evict takes a buffer off the device. The host keeps its copy, so that it is downloaded only once.
+// evict moves a buffer from the device to the host. The host's copy is kept even after the next upload, so evicting
+// the buffer again needs no download.
 func (d *Device) evict(b *buffer) error {
 	if b.host == nil {
 		flat := reflect.MakeSlice(reflect.SliceOf(b.shape.DType.GoType()), b.shape.Size(), b.shape.Size()).Interface()

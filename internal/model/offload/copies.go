@@ -28,8 +28,8 @@ func (d *Device) Record(r *timeline.Recorder) {
 
 func (d *Device) span(name string) (end func()) { return d.timeline.Begin(d.process, name) }
 
-// Borrow copies a buffer of a Device to the host. T must be the buffer's type. The elements are valid until release is called,
-// which lets the next copy reuse their memory, so that a step makes no garbage.
+// Borrow downloads a buffer of a Device into reusable host memory. T must be the buffer's element type. The values
+// are valid until release is called. The next Borrow then reuses the memory, which avoids allocations in each step.
 func Borrow[T any](b compute.Buffer) (values []T, release func(), err error) {
 	ours := b.(*buffer)
 
@@ -39,7 +39,9 @@ func Borrow[T any](b compute.Buffer) (values []T, release func(), err error) {
 	}
 
 	values = unsafe.Slice((*T)(unsafe.Pointer(&(*memory)[0])), ours.shape.Size())
-	return values, func() { ours.device.staging.Store(memory) }, b.ToFlatData(values)
+	release = func() { ours.device.staging.Store(memory) }
+	err = b.ToFlatData(values)
+	return values, release, err
 }
 
 // Read copies a buffer of a Device to the host, and calls use with its elements, which are valid only during the call.
@@ -100,8 +102,9 @@ func missing(all []*buffer) []*buffer {
 	return slices.DeleteFunc(slices.Clone(all), func(b *buffer) bool { return b.onDevice != nil || b.uploading || b.host == nil })
 }
 
-// awaitRoom waits until an operation can proceed: either no copy is running, or none of its inputs is in transit
-// and its inputs and allocations fit without an eviction.
+// awaitRoom waits until running copies cannot interfere with an operation that has these inputs and allocations.
+// If everything fits without an eviction, it waits only for the uploads of the inputs. Otherwise it waits for all
+// copies, because eviction must not run concurrently with them.
 func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 	for d.isCopying() {
 		arrived := !slices.ContainsFunc(inputs, func(b *buffer) bool { return b.uploading })
@@ -116,7 +119,7 @@ func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 func (d *Device) uploadInBackground(all []*buffer) {
 	idle := len(d.uploads) == 0
 	for _, b := range all {
-		if !b.uploading { // A buffer may be named twice.
+		if !b.uploading { // The list may contain a buffer twice.
 			b.uploading = true
 			d.reserve(b.size())
 			d.uploads = append(d.uploads, b)
@@ -128,7 +131,8 @@ func (d *Device) uploadInBackground(all []*buffer) {
 	}
 }
 
-// runUploads empties the queue, and takes d.mu itself. It ignores errors: the program that needs the buffer will get them again.
+// runUploads uploads the queued buffers. Unlike the other methods here, it locks d.mu itself. It ignores a failed
+// upload, because the program that needs the buffer repeats the upload, and reports the error.
 func (d *Device) runUploads() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

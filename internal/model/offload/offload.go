@@ -3,25 +3,28 @@
 //
 // # Eviction
 //
-// A Device wraps a compute backend. Before a program runs, it makes room for the program's inputs, outputs and
-// temporary memory. Buffers are evicted in this order:
+// A Device wraps a compute backend. Before a compiled program runs, the Device evicts buffers to the host until the
+// program's inputs, outputs and temporary memory fit. Buffers are evicted in this order:
 //
-//  1. Parked results, the oldest first. The backward pass needs those last.
-//  2. Weights, starting with those that the host also has, and then with the most recently used. A model's blocks
-//     run in a cycle, so this keeps the same blocks on the device, and streams the others.
-//  3. Other results, the oldest first.
+//  1. Results that the caller has passed to Park, such as activations saved for the backward pass. The oldest go
+//     first, because the backward pass needs them last.
+//  2. Weights. Those with a copy on the host go first, because they need no download. Among equals, the most
+//     recently used go first. A model's blocks run in a cycle, so this keeps a fixed set of blocks on the device,
+//     and streams the others.
+//  3. All other buffers, the least recently used first.
 //
-// If the free memory is fragmented, the cheapest run of neighboring buffers is evicted instead. If the program's
-// own inputs are in the way, all buffers are evicted, and the inputs are uploaded again side by side.
+// If the free memory is fragmented, the Device instead evicts adjacent buffers, chosen so that the fewest bytes have
+// to be copied. If the program's own inputs cause the fragmentation, it evicts all buffers, and uploads the inputs
+// again side by side.
 //
-// The caller says which buffers are weights, which are parked, and which are needed next (Prefetch). Uploads and
-// downloads overlap with running programs.
+// The caller creates weights with Weights or Move, and names the buffers that it needs next with Prefetch. Uploads
+// and downloads overlap with running programs.
 //
 // # Failure
 //
-// If the device is out of memory although the buffers should fit, for example because of another process, the
-// Device uses less for a while, and tries again. It returns the error only when nothing is left to evict. A program
-// with donated inputs is never repeated here: see ErrDonationLost.
+// An allocation can fail although the buffers should fit, for example because of another process. The Device then
+// lowers its memory budget for a while, and tries again. It returns the error only when nothing is left to evict.
+// It cannot retry a program with donated inputs, which the program may have overwritten: see ErrDonationLost.
 package offload
 
 import (
@@ -77,7 +80,7 @@ type Stats struct {
 	Compactions         int64 // how often all buffers were evicted because of fragmentation
 }
 
-// headroom is the part of a device's memory, 1/32, that is left for alignment and the programs' code.
+// A Device leaves 1/headroom of the memory unused, for alignment and for the code of the programs.
 const headroom = 32
 
 // Options describe a device of a backend.
@@ -88,7 +91,7 @@ type Options struct {
 
 	// Temporary returns the bytes that a program of the backend needs besides its inputs and outputs.
 	Temporary func(compute.Executable) int64
-	// Allocator is nil if all free memory can be used for any allocation.
+	// Allocator lets the Device detect fragmentation. If it is nil, the Device assumes that there is none.
 	Allocator Allocator
 	// Explain adds the cause and the fix to an error of the backend. It may be nil.
 	Explain func(error) error
@@ -108,7 +111,7 @@ func New(be compute.Backend, o Options) *Device {
 	return d
 }
 
-// explain returns an error of the backend with its cause, or nil for nil.
+// explain applies Options.Explain to an error of the backend. It returns nil if err is nil.
 func (d *Device) explain(err error) error {
 	if err == nil || d.options.Explain == nil {
 		return err
@@ -144,13 +147,15 @@ func (d *Device) NewSharedBuffer(compute.DeviceNum, shapes.Shape) (compute.Buffe
 	return nil, nil, errors.ErrUnsupported
 }
 
-// BufferFromFlatData implements compute.Backend. It does not keep flat.
+// BufferFromFlatData implements compute.Backend. It keeps no reference to flat, so the caller may reuse that slice.
 func (d *Device) BufferFromFlatData(_ compute.DeviceNum, flat any, shape shapes.Shape) (compute.Buffer, error) {
 	b := &buffer{device: d, shape: shape, role: working, host: func() any { return flat }}
-	return b, d.upload(b, func() { b.host = nil })
+	err := d.upload(b, func() { b.host = nil })
+	return b, err
 }
 
-// upload brings a buffer to the device, and calls done before the buffer can be evicted again.
+// upload copies a buffer to the device. It calls done at the end with d.mu still held, so that no eviction can
+// happen in between.
 func (d *Device) upload(b *buffer, done func()) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -165,7 +170,9 @@ func (d *Device) upload(b *buffer, done func()) error {
 	}
 
 	if !d.hasBlock(b.size()) {
-		// A running program is in the way, or XLA has not freed the evicted buffers yet.
+		// Eviction has not freed a large enough block: a running program still holds memory, or XLA has not freed
+		// the evicted buffers yet. Wait for the program to finish, and defragment the memory if that does not help.
+		// d.mu is released meanwhile, because d.running must be locked first.
 		d.mu.Unlock()
 		d.running.Lock()
 		defer d.running.Unlock()
@@ -182,8 +189,9 @@ func (d *Device) upload(b *buffer, done func()) error {
 	return d.explain(d.retry(b.size(), func() error { return d.load(b, working) }))
 }
 
-// Weights returns a buffer for weights that the host keeps. They are uploaded whenever a program needs them and the device
-// lacks them. values returns them, a slice of shape's type, and must return the same until the buffer is finalized.
+// Weights returns a buffer for weights that stay available on the host. They are uploaded whenever a program needs
+// them and they are not on the device. The function values returns them as a slice of shape's element type. Its
+// result must not change until the buffer is finalized.
 func (d *Device) Weights(shape shapes.Shape, values func() any) compute.Buffer {
 	return &buffer{device: d, shape: shape, role: weights, host: values}
 }
@@ -197,8 +205,12 @@ func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 	b := &buffer{device: d, shape: shape, role: weights, host: func() any { return flat }}
 	d.awaitCopiesLocked()
 
+	if !d.hasRoom(b.size(), b.size()) {
+		return b
+	}
+
 	// If the upload fails, the first program that needs the weights repeats it, and reports the error.
-	if d.hasRoom(b.size(), b.size()) && d.load(b, none) == nil {
+	if err := d.load(b, none); err == nil {
 		b.host = nil
 	}
 	return b
@@ -213,8 +225,9 @@ func (d *Device) Park(results []compute.Buffer) {
 	}
 }
 
-// Prefetch names buffers to upload while the next program runs, as far as there is room. That program waits for
-// the uploads only if other buffers have to be evicted.
+// Prefetch schedules buffers for upload while the next program runs. If they fit, they are uploaded in the
+// background. If other buffers must be evicted for them, the program's Execute returns only after the uploads.
+// Buffers that still do not fit are skipped.
 func (d *Device) Prefetch(all []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -244,7 +257,9 @@ func (d *Device) retry(need int64, attempt func() error) error {
 		}
 
 		_, donated := err.(afterDonation)
-		if d.isCopying() { // A buffer that is being copied could not be evicted, and may be freed soon.
+		if d.isCopying() {
+			// Buffers cannot be evicted while they are being copied. Wait for the copies, and if possible retry
+			// without lowering the budget.
 			d.awaitCopiesLocked()
 			if !donated {
 				continue

@@ -24,25 +24,27 @@ func (b builder) Compile() (compute.Executable, error) {
 		return nil, b.device.explain(err)
 	}
 
-	p := &program{Executable: x, device: b.device, allocations: []int64{b.device.options.Temporary(x)}}
+	p := &program{Executable: x, device: b.device, temporaryBytes: b.device.options.Temporary(x)}
 	for _, shape := range x.Outputs() {
-		p.allocations = append(p.allocations, int64(shape.ByteSize()))
+		p.outputBytes = append(p.outputBytes, int64(shape.ByteSize()))
 	}
 	return p, nil
 }
 
-// program is an executable that makes room for itself.
+// program wraps an executable. Before each execution it uploads the inputs, and evicts other buffers as needed.
 type program struct {
 	compute.Executable
-	device      *Device
-	allocations []int64 // the bytes of its temporary memory, and of each output
+	device         *Device
+	temporaryBytes int64   // size of the scratch memory
+	outputBytes    []int64 // size of each output
 }
 
 // Unwrap returns the backend's own executable.
 func (p *program) Unwrap() compute.Executable { return p.Executable }
 
-// Execute implements compute.Executable. Each donated input must be aliased with an output. If the program runs out of
-// memory, it may have changed them: the error is then ErrDonationLost.
+// Execute implements compute.Executable. donate[i] lets the program overwrite input i, and the program must have
+// been compiled to reuse that input's memory for an output. If such a program runs out of memory, its donated
+// inputs may already be overwritten, so Execute returns ErrDonationLost instead of retrying.
 func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.DeviceNum) (outputs []compute.Buffer, err error) {
 	d := p.device
 	in := asBuffers(inputs)
@@ -54,20 +56,14 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	unpin := d.pin(in)
 	defer unpin()
 
-	c := call{program: p, in: in, donate: donate, allocations: slices.Clone(p.allocations)}
-	var inputBytes int64
-	for i, b := range in {
-		inputBytes += b.size()
-
-		// An output of the same size reuses the memory of a donated input.
-		if donate != nil && donate[i] {
-			if j := slices.Index(c.allocations[1:], b.size()); j >= 0 {
-				c.allocations[1+j] = 0
-			}
-		}
-	}
+	c := call{program: p, in: in, donate: donate, allocations: p.allocationSizes(in, donate)}
 	for _, size := range c.allocations {
 		c.bytes += size
+	}
+
+	var inputBytes int64
+	for _, b := range in {
+		inputBytes += b.size()
 	}
 
 	err = d.retry(inputBytes+c.bytes, func() error {
@@ -77,11 +73,27 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	return outputs, d.explain(err)
 }
 
+// allocationSizes returns the size in bytes of each allocation that an execution makes. An output that reuses the
+// memory of a donated input counts as 0. Such outputs are matched with the inputs by their size.
+func (p *program) allocationSizes(inputs []*buffer, donate []bool) []int64 {
+	outputBytes := slices.Clone(p.outputBytes)
+	for i, b := range inputs {
+		if donate == nil || !donate[i] {
+			continue
+		}
+		if j := slices.Index(outputBytes, b.size()); j >= 0 {
+			outputBytes[j] = 0
+		}
+	}
+	return append([]int64{p.temporaryBytes}, outputBytes...)
+}
+
 // ErrDonationLost is wrapped by the error of a program with donated inputs that has run out of memory. The Device
 // has lowered its budget, so the caller can compute those inputs again, and repeat the program.
 var ErrDonationLost = errors.New("a donated input is lost")
 
-// afterDonation is the error of a program that cannot be repeated with the same inputs.
+// afterDonation wraps the error of a program that was started with donated inputs. It tells Device.retry not to
+// run the program again, because those inputs may be overwritten.
 type afterDonation struct{ error }
 
 // call is one execution of a program.
@@ -94,7 +106,7 @@ type call struct {
 	bytes       int64   // sum of the allocations
 }
 
-// pin keeps buffers from being evicted, until unpin is called.
+// pin marks buffers as just used, and protects them from eviction until unpin is called.
 func (d *Device) pin(all []*buffer) (unpin func()) {
 	for _, b := range all {
 		d.clock++
@@ -109,7 +121,7 @@ func (d *Device) pin(all []*buffer) (unpin func()) {
 	}
 }
 
-// prepare brings the inputs to the device, and makes room for the outputs and the temporary memory.
+// prepare uploads the inputs, and evicts other buffers until the outputs and the temporary memory fit.
 func (c call) prepare() error {
 	d := c.program.device
 	d.awaitRoom(c.in, c.allocations)
@@ -122,11 +134,9 @@ func (c call) prepare() error {
 		return nil
 	}
 
-	all := slices.Clone(c.allocations)
-	for _, b := range c.in {
-		all = append(all, b.size())
-	}
-	if err := d.compact(blockFor(all...)); err != nil {
+	// The inputs themselves may be fragmenting the memory. Evict everything, and upload them again side by side.
+	sizes := slices.Concat(c.allocations, sizesOf(c.in))
+	if err := d.compact(blockFor(sizes...)); err != nil {
 		return err
 	}
 
@@ -138,8 +148,8 @@ func (c call) prepare() error {
 	return d.checkFree(c.bytes, slices.Max(c.allocations))
 }
 
-// place uploads the missing inputs and makes room for the allocations, without moving the inputs that are already
-// on the device. It returns false if no free block is large enough.
+// place uploads the missing inputs, and evicts other buffers to free a block for c.allocations. Inputs that are
+// already on the device stay at their addresses. place returns false if it cannot free a large enough block.
 func (c call) place() (bool, error) {
 	d := c.program.device
 
@@ -178,10 +188,10 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	}
 
 	outputs, err := c.run(onDevice)
-	if err != nil && slices.Contains(c.donate, true) {
-		return nil, afterDonation{error: err}
-	}
 	if err != nil {
+		if slices.Contains(c.donate, true) {
+			return nil, afterDonation{error: err}
+		}
 		return nil, err
 	}
 
@@ -191,7 +201,7 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	for i, donated := range c.donate {
 		if donated {
 			c.in[i].host = nil
-			_ = d.release(c.in[i]) // The backend has consumed the buffer.
+			_ = d.release(c.in[i]) // The program has consumed the device's copy, so only the bookkeeping matters.
 		}
 	}
 
@@ -203,8 +213,13 @@ func (c call) attempt() ([]compute.Buffer, error) {
 	return outputs, nil
 }
 
-// run executes the program, and prefetches meanwhile. It releases d.mu while the program runs, but only after the
-// program has allocated its memory, which an upload could otherwise take.
+// run executes the program, and meanwhile prefetches the buffers for the next one. d.mu is held on entry and on
+// return.
+//
+// d.mu should be unlocked while the program runs, so that other goroutines can copy buffers. But if it were
+// unlocked too early, an upload could take the memory that prepare has just freed for the program. The backend
+// allocates that memory inside Execute, which blocks this goroutine. So run hands the locked mutex to a second
+// goroutine, which waits until the program has allocated its memory, prefetches, and then unlocks d.mu.
 func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 	d := c.program.device
 	d.reserve(c.bytes)
@@ -218,6 +233,7 @@ func (c call) run(inputs []compute.Buffer) ([]compute.Buffer, error) {
 		d.mu.Unlock()
 	})
 
+	// Take d.mu back when the program and the second goroutine have both finished.
 	defer func() {
 		close(ended)
 		prefetching.Wait()
@@ -246,8 +262,9 @@ func (d *Device) awaitLaunch(ended <-chan struct{}) {
 	}
 }
 
-// prefetch loads the next buffers, as far as parked results and weights can make room. It stops at an error, which
-// the program that needs the buffer will get again. d.mu is held.
+// prefetch uploads the buffers that were passed to Prefetch. To fit them, it may evict weights, and results that
+// were passed to Park. It gives up silently on an error, because the program that needs the buffer repeats the
+// upload, and reports the error. d.mu is held.
 func (d *Device) prefetch() {
 	next := d.next
 	d.next = nil
@@ -262,11 +279,13 @@ func (d *Device) prefetch() {
 		d.uploadInBackground(wanted)
 		return
 	}
+
+	// Buffers have to be evicted first, which must not happen during a copy.
 	if d.isCopying() {
 		return
 	}
 
-	// Evicting is safe only now, while the running program's inputs are pinned.
+	// Evict and upload synchronously. The inputs of the running program are pinned now, so they cannot be evicted.
 	for _, b := range wanted {
 		size := b.size()
 		if err := d.makeRoom(size, size, weights); err != nil {

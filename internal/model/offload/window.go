@@ -7,27 +7,29 @@ import (
 	"slices"
 )
 
-// placed is the address range of a resident buffer. A window is a run of neighboring buffers.
+// placed describes the address range that a buffer occupies on the device.
 type placed struct {
-	start, end int64 // addresses; end includes what the allocator may have added
+	start, end int64 // addresses; the end includes any padding that the allocator may have added
 	cost       int64 // cost of evicting the buffer
 	fixed      bool  // whether the buffer must stay on the device
 }
 
-// cheapestWindow returns the neighbors all[from:to] whose eviction frees a block of that many bytes at the least cost. all is sorted
-// by address, and its first and last element are fixed. ok is false if there is no such window.
+// cheapestWindow uses a sliding window to find the adjacent buffers all[from:to] that are cheapest to evict, and
+// whose eviction frees a block of the given size. ok is false if there are none. The slice must be sorted by
+// address, and must begin and end with a fixed sentinel that marks the boundary of the memory pool.
 //
 // Evicting by age alone would leave small holes between the remaining buffers, and free a large block only when
 // nearly all are gone (Zhang et al., 2023, https://arxiv.org/abs/2311.00591, section 3).
 func cheapestWindow(all []placed, bytes int64) (from, to int, ok bool) {
-	least := int64(math.MaxInt64)
+	bestCost := int64(math.MaxInt64)
 	var cost int64 // total cost of all[left:right]
 
 	left := 1
 	for right := 1; right < len(all); right++ {
+		// Evicting all[left:right] frees everything between its two neighbors. Shrink the window while that is enough.
 		for left <= right && all[right].start-all[left-1].end >= bytes {
-			if cost < least {
-				least = cost
+			if cost < bestCost {
+				bestCost = cost
 				from = left
 				to = right
 				ok = true
@@ -36,6 +38,7 @@ func cheapestWindow(all []placed, bytes int64) (from, to int, ok bool) {
 			left++
 		}
 
+		// Extend the window. It must not contain a fixed buffer, so start again behind one.
 		cost += all[right].cost
 		if all[right].fixed {
 			left = right + 1
@@ -45,14 +48,15 @@ func cheapestWindow(all []placed, bytes int64) (from, to int, ok bool) {
 	return from, to, ok
 }
 
-// evictionCost is proportional to the bytes that are copied because a buffer is evicted.
+// evictionCost returns the bytes that evicting the buffer causes to be copied: a later upload, and a download if
+// the host has no copy.
 func (b *buffer) evictionCost() int64 {
 	copies := int64(1)
 	if b.host == nil {
 		copies++
 	}
 	if b.role == working {
-		// The buffer is needed soon, so the device would have to wait for its upload.
+		// Count the copies twice, because the buffer is needed soon, and the device would stall on its upload.
 		copies *= 2
 	}
 	return copies * b.size()
@@ -64,8 +68,9 @@ func (d *Device) evictWindow(block int64, upTo role) error {
 	buffers := slices.SortedFunc(maps.Keys(d.resident), func(a, b *buffer) int { return cmp.Compare(a.address, b.address) })
 	stats := d.allocatorStats()
 
-	// A preallocated pool starts at the lowest address seen so far. A growing pool has several regions, so the ends
-	// and gaps computed here can be wrong. The caller then goes on evicting.
+	// Add a sentinel at each end of the allocator's pool. This assumes one preallocated region that starts at the
+	// lowest address seen so far. A pool that grows on demand has several regions, so the eviction may fail to free
+	// the block. That is harmless, because makeRoom then evicts more buffers.
 	all := []placed{{start: d.firstAddress, end: d.firstAddress, fixed: true}}
 	for _, b := range buffers {
 		all = append(all, placed{
@@ -81,6 +86,8 @@ func (d *Device) evictWindow(block int64, upTo role) error {
 	if !ok {
 		return nil
 	}
+
+	// The indices are shifted by one because of the first sentinel.
 	for _, b := range buffers[from-1 : to-1] {
 		if err := d.evict(b); err != nil {
 			return err
