@@ -10,7 +10,8 @@ import (
 	"carillon/internal/parallel"
 )
 
-// block is how many consecutive numbers of a quantized tensor share a scale. The last block is filled with zeros.
+// block is the number of consecutive values that share a scale in a quantized tensor. A tensor's last block is
+// padded with zeros.
 const block = 64
 
 func blocksOf(n int) int { return (n + block - 1) / block }
@@ -27,15 +28,15 @@ const minMagnitude = 1e-30
 
 // eachBlock calls do for each block of x, on all cores. It passes the block's index, its largest magnitude, and
 // its values divided by that magnitude.
-func eachBlock(x []float32, do func(b int, largest float32, unit *[block]float32)) {
+func eachBlock(x []float32, do func(b int, largest float32, normalized *[block]float32)) {
 	parallel.Chunks(blocksOf(len(x)), chunk/block, func(from, to int) {
-		var unit [block]float32
+		var normalized [block]float32
 		for b := from; b < to; b++ {
-			n := copy(unit[:], x[b*block:])
-			clear(unit[n:])
+			n := copy(normalized[:], x[b*block:])
+			clear(normalized[n:])
 
-			largest := normalize(&unit)
-			do(b, largest, &unit)
+			largest := normalize(&normalized)
+			do(b, largest, &normalized)
 		}
 	})
 }
@@ -62,10 +63,10 @@ func normalize(x *[block]float32) float32 {
 
 // roundBlocks replaces each value of x with the result of expand, which receives the value normalized to [-1, 1]
 // and the largest magnitude of its block.
-func roundBlocks(x []float32, expand func(unit, largest float32) float32) {
-	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
+func roundBlocks(x []float32, expand func(normalized, largest float32) float32) {
+	eachBlock(x, func(b int, largest float32, normalized *[block]float32) {
 		for i := range min(block, len(x)-b*block) {
-			x[b*block+i] = expand(unit[i], largest)
+			x[b*block+i] = expand(normalized[i], largest)
 		}
 	})
 }
@@ -78,8 +79,9 @@ func fromBlocks(x *Node, dims []int) *Node {
 	return StopGradient(Reshape(x, dims...))
 }
 
-// int8Format has the levels -127 to 127, times a block's largest magnitude / 127: block-wise absmax quantization
-// (Dettmers et al., 2023, https://arxiv.org/abs/2305.14314, equation 1). Activations are not quantized, unlike in LLM.int8().
+// int8Format is block-wise absmax quantization (Dettmers et al., 2023, https://arxiv.org/abs/2305.14314, equation 1).
+// A value is stored as a code from -127 to 127, and stands for code·absmax/127, where absmax is the largest
+// magnitude in its block. Activations are not quantized, unlike in LLM.int8().
 type int8Format struct{}
 
 func (int8Format) Shapes(dims []int) []shapes.Shape { return blockShapes(dims, dtypes.Int8, block) }
@@ -88,21 +90,25 @@ func (int8Format) Encode(x []float32) []any {
 	codes := make([]int8, blocksOf(len(x))*block)
 	scales := make([]float32, blocksOf(len(x)))
 
-	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
+	eachBlock(x, func(b int, largest float32, normalized *[block]float32) {
 		scales[b] = largest / math.MaxInt8
-		for i, v := range unit {
+		for i, v := range normalized {
 			codes[b*block+i] = int8Code(v)
 		}
 	})
 	return []any{codes, scales}
 }
 
-func int8Code(unit float32) int8 { return int8(math.RoundToEven(float64(unit) * math.MaxInt8)) }
+func int8Code(normalized float32) int8 {
+	return int8(math.RoundToEven(float64(normalized) * math.MaxInt8))
+}
 
 func (int8Format) Decode(stored []*Node, dims []int) *Node {
 	return fromBlocks(Mul(ConvertDType(stored[0], dtypes.Float32), stored[1]), dims)
 }
 
 func (int8Format) Round(x []float32) {
-	roundBlocks(x, func(unit, largest float32) float32 { return float32(int8Code(unit)) * (largest / math.MaxInt8) })
+	roundBlocks(x, func(normalized, largest float32) float32 {
+		return float32(int8Code(normalized)) * (largest / math.MaxInt8)
+	})
 }

@@ -6,12 +6,13 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// nf4Format is QLoRA's NormalFloat4, without double quantization: the nearest of 16 levels, times a block's largest
-// magnitude (Dettmers et al., 2023, https://arxiv.org/abs/2305.14314, section 3). Byte i of a block has the code of
-// number i in its low half, and that of number i+32 in its high half.
+// nf4Format is QLoRA's NormalFloat4, without double quantization (Dettmers et al., 2023,
+// https://arxiv.org/abs/2305.14314, section 3). A value is stored as a 4-bit code, and stands for nf4Levels[code]
+// times the largest magnitude in its block. Byte i of a block holds code i in its low four bits, and code i+32 in
+// its high four bits.
 type nf4Format struct{}
 
-// nf4Levels are quantiles of the normal distribution (appendix E).
+// nf4Levels are quantiles of the normal distribution, from appendix E of the QLoRA paper.
 var nf4Levels = [16]float32{
 	-1, -0.6961928009986877, -0.5250730514526367, -0.39491748809814453,
 	-0.28444138169288635, -0.18477343022823334, -0.09105003625154495, 0,
@@ -27,20 +28,20 @@ func (nf4Format) Encode(x []float32) []any {
 	codes := make([]uint8, blocksOf(len(x))*halfBlock)
 	scales := make([]float32, blocksOf(len(x)))
 
-	eachBlock(x, func(b int, largest float32, unit *[block]float32) {
+	eachBlock(x, func(b int, largest float32, normalized *[block]float32) {
 		scales[b] = largest
 		for i := range halfBlock {
-			codes[b*halfBlock+i] = nf4Code(unit[i]) | nf4Code(unit[halfBlock+i])<<4
+			codes[b*halfBlock+i] = nf4Code(normalized[i]) | nf4Code(normalized[halfBlock+i])<<4
 		}
 	})
 	return []any{codes, scales}
 }
 
 // nf4Code returns the index of the nearest level, by binary search. A tie goes to the lower level.
-func nf4Code(unit float32) (code uint8) {
+func nf4Code(normalized float32) (code uint8) {
 	for step := uint8(8); step > 0; step /= 2 {
 		var above uint8
-		if 2*unit > nf4Levels[(code+step-1)%16]+nf4Levels[(code+step)%16] {
+		if 2*normalized > nf4Levels[(code+step-1)%16]+nf4Levels[(code+step)%16] {
 			above = step
 		}
 		code += above
@@ -68,7 +69,8 @@ type hasKernel interface {
 	UseExpansionKernel(y, codes, scales, levels *Node) error
 }
 
-// choose returns the levels that the low bits of codes index. It selects bit by bit, because lookups are slow on a TPU.
+// choose returns levels[code % len(levels)] for each code. It uses a binary tree of Where operations, one layer for
+// each bit, because a Gather is slow on a TPU.
 func choose(codes *Node, levels []float32) *Node {
 	if len(levels) == 1 {
 		return BroadcastToDims(Const(codes.Graph(), levels[0]), codes.Shape().Dimensions...)
@@ -80,5 +82,5 @@ func choose(codes *Node, levels []float32) *Node {
 }
 
 func (nf4Format) Round(x []float32) {
-	roundBlocks(x, func(unit, largest float32) float32 { return nf4Levels[nf4Code(unit)] * largest })
+	roundBlocks(x, func(normalized, largest float32) float32 { return nf4Levels[nf4Code(normalized)] * largest })
 }

@@ -1,5 +1,6 @@
-// Package precision stores weights in fewer bits. The host encodes them once, and a block's program expands them to
-// float32 each time it runs, to exactly the numbers that Round gives on the host.
+// Package precision stores weights in fewer bits. The host encodes them once, and the compiled program of a
+// transformer block decodes them to float32 each time it runs. Format.Round computes exactly the same decoded
+// values on the host.
 package precision
 
 import (
@@ -11,7 +12,7 @@ import (
 	"carillon/internal/parallel"
 )
 
-// A Format is a way to store a float32 tensor, as one or more tensors. Formats can be compared.
+// A Format stores a float32 tensor as one or more tensors, such as codes and scales. Formats can be compared with ==.
 type Format interface {
 	// Shapes returns the shapes of the stored tensors.
 	Shapes(dims []int) []shapes.Shape
@@ -19,7 +20,7 @@ type Format interface {
 	Encode(x []float32) []any
 	// Decode returns the float32 tensor with these dimensions.
 	Decode(stored []*Node, dims []int) *Node
-	// Round replaces the numbers of x by those that Decode would give.
+	// Round replaces each value of x by the result of encoding and decoding it.
 	Round(x []float32)
 }
 
@@ -31,7 +32,7 @@ var (
 	NF4      Format = nf4Format{}  // 4.5 bits per value
 )
 
-// Quantized returns the format with 8 or 4 bits, or else nil.
+// Quantized returns Int8 for 8 bits, NF4 for 4 bits, and nil for any other number.
 func Quantized(bits int) Format {
 	switch bits {
 	case 8:
