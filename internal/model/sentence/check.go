@@ -29,7 +29,8 @@ func CheckClasses(dir string) error {
 	return nil
 }
 
-// CheckReranker returns an error if a reranker on the model in dir would lose the model's own way to read or score a pair.
+// CheckReranker returns an error if the model in dir cannot be the base model of a reranker. That is the case if
+// it formats or scores a query-document pair in an unsupported way, which fine-tuning would silently drop.
 func CheckReranker(dir string) error {
 	err := CheckClasses(dir)
 	if err == nil {

@@ -81,8 +81,8 @@ const PairFeaturesInPython = "torch.cat([u, v, (u - v).abs(), 20 * (u * v).sum(-
 
 // pairFeatures returns a classifier's input [B, PairWidth(d)] for two embeddings [B, d]. It consists of the
 // normalized u and v, |u - v| (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3), and their
-// cosine. Embedding models are trained on the cosine, so it is scaled as in that training, and centered on a
-// typical value for related texts. This makes the head learn from the cosine first.
+// cosine. The cosine enters as 20·cos - 15: embedding models are trained with a scale of 20, and 15/20 is a typical
+// cosine of related texts. The large scale makes the head learn from the cosine first.
 func pairFeatures(u, v *Node) *Node {
 	u = normalize(u)
 	v = normalize(v)

@@ -15,7 +15,7 @@ import (
 	"carillon/nn"
 )
 
-// Dense is a linear layer after the pooling, with an activation. No method trains it.
+// Dense is a linear layer with an activation, which follows the pooling. It stays frozen in all fine-tuning methods.
 type Dense struct {
 	In         int    `json:"in_features"`
 	Out        int    `json:"out_features"`
@@ -41,14 +41,14 @@ func readDense(dir, subdir string) (Dense, error) {
 		return d, fmt.Errorf("%s: %w", file, err)
 	}
 
-	var wrong nn.ConfigCheck
+	var problems nn.ConfigCheck
 	_, known := activations[path.Ext(d.Activation)]
-	wrong.Refuse(!known, "activation_function is %.80q; expected Identity, Tanh, ReLU, GELU or SiLU of torch.nn", d.Activation)
-	wrong.Size("out_features", d.Out, 1, 1<<16)
-	wrong.Keys(fields, nn.FieldsOf(d), nn.Keys{
+	problems.Refuse(!known, "activation_function is %.80q; expected Identity, Tanh, ReLU, GELU or SiLU of torch.nn", d.Activation)
+	problems.Size("out_features", d.Out, 1, 1<<16)
+	problems.Keys(fields, nn.FieldsOf(d), nn.Keys{
 		Neutral: `module_input_name="sentence_embedding" module_output_name="sentence_embedding" use_residual=false`,
 	})
-	if err := wrong.Err(); err != nil {
+	if err := problems.Err(); err != nil {
 		return d, fmt.Errorf("%s: %w", file, err)
 	}
 

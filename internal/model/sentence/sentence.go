@@ -1,8 +1,8 @@
-// Package sentence reads the files in which sentence-transformers describes an embedding model: what follows the transformer,
-// and the prompts for its texts.
+// Package sentence reads and writes the files in which sentence-transformers describes an embedding model. They
+// list the modules that follow the transformer, and the prompts that are prepended to the input texts.
 //
 // A model is a Transformer, a Pooling, any number of Dense layers, and optionally Normalize. Any other module, order or option
-// is an error, because the vectors would not be the model's.
+// is an error, because ignoring it would give wrong embeddings.
 package sentence
 
 import (
@@ -27,7 +27,7 @@ import (
 type Modules struct {
 	Pooling       string            `json:"-"` // a key of nn.Poolings
 	Dense         []Dense           `json:"-"`
-	HasClassifier bool              `json:"-"`       // a Classifier follows; it is not part of the embedding
+	HasClassifier bool              `json:"-"`       // whether a Classifier is stored with the model
 	Prompts       map[string]string `json:"prompts"` // texts that go before an input, by name
 	DefaultPrompt string            `json:"default_prompt_name"`
 	LowerCase     bool              `json:"do_lower_case"`
@@ -56,8 +56,8 @@ func Read(dir string) (m Modules, err error) {
 	return m, nil
 }
 
-// ReadWith reads the modules of the model in dir, and replaces their pooling. If pooling is "", the model keeps
-// its own pooling, or gets mean pooling if it has none.
+// ReadWith reads the modules of the model in dir, and overrides the pooling mode. If pooling is "", the model's
+// own mode is kept, and defaults to "mean".
 func ReadWith(dir, pooling string) (Modules, error) {
 	m, err := Read(dir)
 	ownPooling := m.Pooling
@@ -91,6 +91,7 @@ func (m *Modules) read(dir string) error {
 	}
 	m.HasClassifier = HasClassifier(dir)
 
+	// Without modules.json, the model may still have a pooling configuration.
 	if list == nil {
 		if err := m.readPooling(dir, hub.PoolingFile); !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -106,6 +107,7 @@ func (m *Modules) read(dir string) error {
 		return fmt.Errorf("%s lists %.200s; expected Transformer, Pooling, and optionally Dense and Normalize", hub.ModulesFile, order)
 	}
 
+	// Skip the first module, which is the Transformer.
 	for _, entry := range list[1:] {
 		if err := m.readModule(dir, entry); err != nil {
 			return err
@@ -128,16 +130,16 @@ func checkOptions(dir string) error {
 		var options nn.Fields
 		_ = readJSON(dir, file, &options)
 
-		var wrong nn.ConfigCheck
-		wrong.Keys(options, nn.FieldsOf(Modules{}), otherOptions)
-		if err := wrong.Err(); err != nil {
+		var problems nn.ConfigCheck
+		problems.Keys(options, nn.FieldsOf(Modules{}), otherOptions)
+		if err := problems.Err(); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}
 	}
 	return nil
 }
 
-// HasHead reports whether the model in dir has modules with weights after its transformer, whether they are supported or not.
+// HasHead reports whether the model in dir lists a Dense module. It also works for models that Read rejects.
 func HasHead(dir string) bool {
 	// The error is ignored, because most models have no such file.
 	var list []module
@@ -189,10 +191,11 @@ func (m *Modules) readPooling(dir, file string) (err error) {
 	return nil
 }
 
-// modeNames turns the names of sentence-transformers, such as cls_token, mean_tokens and lasttoken, into ours.
+// modeNames translates the pooling modes of sentence-transformers to keys of nn.Poolings, such as mean_tokens to mean.
 var modeNames = strings.NewReplacer("_tokens", "", "_token", "", "token", "")
 
-// poolingOf reads the keys of a Pooling. Old files have a key for each mode, new ones name the modes in pooling_mode.
+// poolingOf returns the pooling mode in the config.json of a Pooling module. Old files contain
+// "pooling_mode_mean_tokens": true, and new files contain "pooling_mode": "mean".
 func poolingOf(keys map[string]any) (string, error) {
 	var modes []string
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
@@ -223,7 +226,8 @@ func (m Modules) Prepare(promptName, text string) (string, error) {
 	return job.Prompts{LowerCase: m.LowerCase}.Apply(prompt, text), nil
 }
 
-// Roles returns the prompts of encode_query, encode_document and encode in sentence-transformers.
+// Roles returns the prompts for queries, for documents and for other texts. sentence-transformers applies them in
+// its methods encode_query, encode_document and encode.
 func (m Modules) Roles() job.Prompts {
 	p := m.Prompts
 	return job.Prompts{
@@ -234,7 +238,7 @@ func (m Modules) Roles() job.Prompts {
 	}
 }
 
-// WithPrompts returns the modules with a recipe's prompts in place of their own. Prompts that are not Custom change nothing.
+// WithPrompts returns a copy of m whose prompts are replaced by a recipe's. If p.Custom is false, it returns m unchanged.
 func (m Modules) WithPrompts(p job.Prompts) Modules {
 	if !p.Custom {
 		return m

@@ -14,7 +14,8 @@ import (
 	"carillon/internal/hub"
 )
 
-// modeKeys maps each pooling to the suffix of its key pooling_mode_*, which all versions of sentence-transformers read.
+// modeKeys maps each pooling mode to the suffix of its JSON key pooling_mode_*. Write uses these old keys, because
+// all versions of sentence-transformers can read them.
 var modeKeys = map[string]string{
 	"cls":           "cls_token",
 	"mean":          "mean_tokens",
@@ -24,12 +25,12 @@ var modeKeys = map[string]string{
 	"last":          "lasttoken",
 }
 
-// Write writes the files of sentence-transformers to dir, and copies the Dense layers from the directory from.
-// The transformer has the hidden size width, and reads up to maxLength tokens.
+// Write writes the files of sentence-transformers to dir, and copies the Dense layers from sourceDir. width is the
+// transformer's hidden size, and maxLength is its longest input, in tokens.
 //
-// The last module is Normalize, or the classifier if it is not nil. A classifier of pairs is stored too, but is not
-// listed as a module.
-func (m Modules) Write(dir, from string, width, maxLength int, classifier *Classifier) (err error) {
+// classifier may be nil. A classifier of single texts replaces Normalize as the last module in modules.json. A
+// classifier of pairs is stored without being listed there, because its input is not a single embedding.
+func (m Modules) Write(dir, sourceDir string, width, maxLength int, classifier *Classifier) (err error) {
 	roles := m.Roles()
 	prompts := map[string]string{}
 	maps.Copy(prompts, m.Prompts)
@@ -53,7 +54,7 @@ func (m Modules) Write(dir, from string, width, maxLength int, classifier *Class
 	for _, d := range m.Dense {
 		add("Dense", d.subdir)
 		for _, file := range d.files() {
-			content, errRead := bounded.ReadFile(filepath.Join(from, file), bounded.Config+4*int64(width*d.Out))
+			content, errRead := bounded.ReadFile(filepath.Join(sourceDir, file), bounded.Config+4*int64(width*d.Out))
 			err = errors.Join(err, errRead, writeFile(dir, file, content))
 		}
 		width = d.Out
