@@ -62,8 +62,7 @@ func (m manifest) createFiles(dir string) error {
 	return nil
 }
 
-// fetchPieces fills the files in dir, with as many concurrent requests as a checkpoint of the model's size gets. The first
-// error cancels the other requests.
+// fetchPieces downloads all pieces concurrently into the files in dir. The first error cancels the other requests.
 func (m manifest) fetchPieces(ctx context.Context, store objstore.Store, dir string, progress Progress) error {
 	total := m.size()
 
@@ -112,12 +111,13 @@ func (p piece) fetch(ctx context.Context, store objstore.Store, path string, off
 	// Reporting damage takes another request. It must wait until the download is closed, because a store limits
 	// the number of open requests.
 	if damage != "" {
-		return damaged(ctx, store, checkpoint.ModelPieceKey(p.SHA256), damage)
+		return reportDamage(ctx, store, checkpoint.ModelPieceKey(p.SHA256), damage)
 	}
 	return out.Close()
 }
 
-// download copies the piece's object to w. damage says how the object differs from the piece, or is "".
+// download copies the piece from the store to w. If the stored object has the wrong size or hash, download returns
+// a description of the mismatch as damage, and no error.
 func (p piece) download(ctx context.Context, store objstore.Store, w io.Writer) (damage string, err error) {
 	key := checkpoint.ModelPieceKey(p.SHA256)
 	body, info, err := store.Get(ctx, key, 0, -1)

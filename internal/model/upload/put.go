@@ -14,11 +14,11 @@ import (
 	"carillon/objstore"
 )
 
-// Model is a base model on this machine, divided into the objects that a store keeps of it.
+// Model is a local base model that has been split into pieces and hashed, ready for upload to an object store.
 type Model struct {
 	dir      string
 	manifest manifest
-	text     []byte // the manifest's text
+	text     []byte // the manifest, encoded as JSON
 }
 
 // Read hashes the named files of a model's directory.
@@ -43,7 +43,7 @@ func Read(dir string, names []string) (m Model, err error) {
 // Hash returns the SHA-256 in hex that names the model in a store.
 func (m Model) Hash() string { return objstore.SHA256(m.text) }
 
-// Keys returns the keys of the model's objects.
+// Keys returns the object keys of the model's manifest and of all its pieces.
 func (m Model) Keys() []string {
 	keys := []string{checkpoint.ModelKey(m.Hash())}
 	for _, f := range m.manifest.Files {
@@ -71,7 +71,7 @@ func (m Model) Put(ctx context.Context, store objstore.Store, progress Progress)
 	return inputs.Put(ctx, store, checkpoint.ModelKey(m.Hash()), bytes.NewReader(m.text), int64(len(m.text)))
 }
 
-// put stores the piece at an offset of a file. It reads the piece only if the store needs it.
+// put uploads the piece, which begins at offset in the file at path. It does nothing if the piece is already stored.
 func (p piece) put(ctx context.Context, store objstore.Store, path string, offset int64) error {
 	key := checkpoint.ModelPieceKey(p.SHA256)
 	stored, err := inputs.Stored(ctx, store, key, p.Size)
@@ -89,7 +89,7 @@ func (p piece) put(ctx context.Context, store objstore.Store, path string, offse
 	return inputs.Put(ctx, store, key, bytes.NewReader(data), p.Size)
 }
 
-// read returns the piece at an offset of a file, which must still have the piece's hash.
+// read reads the piece from the file at path. It returns an error if the bytes have changed since they were hashed.
 func (p piece) read(path string, offset int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -93,8 +93,8 @@ func eachPiece(path string, fn func([]byte) error) error {
 	}
 }
 
-// Get returns the directory in cache with the model of that hash, which it fetches if it
-// is missing or truncated.
+// Get returns the local directory of the model with the given hash, inside the cache directory. It first downloads
+// the model if a file is missing or has the wrong size.
 func Get(ctx context.Context, store objstore.Store, hash, cache string, progress Progress) (dir string, err error) {
 	return withCopy(ctx, store, hash, cache, func(m manifest, dir string) error {
 		if m.hasSizes(dir) {
@@ -105,8 +105,8 @@ func Get(ctx context.Context, store objstore.Store, hash, cache string, progress
 	})
 }
 
-// Recheck reads the copy of a model in cache. If it is damaged, Recheck removes it and returns
-// an error that says so.
+// Recheck verifies the hashes of a cached model. If the copy is damaged, Recheck removes it, so that the next Get
+// downloads it again, and returns an error.
 func Recheck(ctx context.Context, store objstore.Store, hash, cache string) error {
 	_, err := withCopy(ctx, store, hash, cache, func(m manifest, dir string) error {
 		err := m.verify(dir)
@@ -120,8 +120,8 @@ func Recheck(ctx context.Context, store objstore.Store, hash, cache string) erro
 	return err
 }
 
-// withCopy calls do with a model's manifest and its directory in cache, which no other process
-// changes meanwhile.
+// withCopy calls do with a model's manifest and the directory of its cached copy. It holds a file lock meanwhile,
+// so that no other process changes the directory.
 func withCopy(
 	ctx context.Context, store objstore.Store, hash, cache string, do func(m manifest, dir string) error,
 ) (dir string, err error) {
@@ -160,19 +160,19 @@ func (m manifest) hasSizes(dir string) bool {
 // verify reads all files and compares the hashes of their pieces.
 func (m manifest) verify(dir string) error {
 	for _, f := range m.Files {
-		left := f.Pieces
+		remaining := f.Pieces
 		err := eachPiece(filepath.Join(dir, f.Name), func(data []byte) error {
-			if len(left) == 0 || objstore.SHA256(data) != left[0].SHA256 {
+			if len(remaining) == 0 || objstore.SHA256(data) != remaining[0].SHA256 {
 				return fmt.Errorf("%s has different contents", f.Name)
 			}
-			left = left[1:]
+			remaining = remaining[1:]
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 
-		if len(left) > 0 {
+		if len(remaining) > 0 {
 			return fmt.Errorf("%s is truncated", f.Name)
 		}
 	}
@@ -199,7 +199,7 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 		return m, err
 	}
 	if got := objstore.SHA256(text); got != hash {
-		return m, damaged(ctx, store, checkpoint.ModelKey(hash), "its SHA-256 is "+got)
+		return m, reportDamage(ctx, store, checkpoint.ModelKey(hash), "its SHA-256 is "+got)
 	}
 
 	if err := json.Unmarshal(text, &m); err != nil {
@@ -217,7 +217,8 @@ func readManifest(ctx context.Context, store objstore.Store, hash string) (m man
 	return m, nil
 }
 
-// damaged reports an object of the store as damaged, and returns an error that says how.
-func damaged(ctx context.Context, store objstore.Store, key, how string) error {
+// reportDamage marks an object in the store as damaged, so that the next Put replaces it. It returns an error that
+// describes the damage.
+func reportDamage(ctx context.Context, store objstore.Store, key, how string) error {
 	return inputs.ReportDamage(ctx, store, key, fmt.Errorf("%s is damaged: %s", key, how))
 }
