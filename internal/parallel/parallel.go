@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// Chunks divides [0, n) into chunks of size elements (the last may be shorter), calls do
-// for each, on all cores, and waits for them. A core takes the next chunk when it has
-// finished one, so chunks may take different times.
+// Chunks divides [0, n) into chunks of the given size, of which the last may be shorter. It calls do for each chunk,
+// on all cores, and waits for the calls. A core takes the next chunk as soon as it is free, which balances the load
+// if some chunks take longer than others.
 func Chunks(n, size int, do func(from, to int)) {
 	var next atomic.Int64
 	workers := min(runtime.GOMAXPROCS(0), (n+size-1)/size)
