@@ -36,8 +36,8 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	return a, err
 }
 
-// Alone returns the base model without an adapter. If task is empty, the model uses the task that it was made
-// for. If it has no head for the given task and labels, it gets a random head.
+// Alone returns the base model without an adapter. An empty task selects the task that the model's directory
+// records. If the model has no head for the task and the labels, it gets a randomly initialized head.
 func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	recorded, err := export.ReadTask(b.dir)
 	if err != nil {
@@ -64,18 +64,19 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 	return &Model{Base: b, name: BaseName, slot: slot, Input: input}, err
 }
 
-// AtStart returns the model at step 0 of a job on this base model. It has the job's init_from adapter, or else
-// the initial values of the job's method. It samples at the job's temperature.
-func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
-	of.BaseModel = b.dir
-	if of.Tuning, err = export.InheritSection(of.Tuning, b.dir); err != nil {
+// AtStart returns the model as it is at step 0 of the job with the given settings. Its trainable parameters come
+// from the job's init_from adapter if there is one, and otherwise are the method's initial values. The model
+// samples at the job's temperature.
+func (b *Base) AtStart(training model.Settings) (_ *Model, err error) {
+	training.BaseModel = b.dir
+	if training.Tuning, err = export.InheritSection(training.Tuning, b.dir); err != nil {
 		return nil, err
 	}
 
-	settings := model.Settings{Objective: job.Objective{TaskType: of.TaskType, Temperature: of.Temperature}}
-	if of.InitFrom != "" || job.MethodNamed(of.Method).ChangesOutput {
-		settings.Tuning = of.Tuning
-		settings.Seed = of.Seed
+	settings := model.Settings{Objective: job.Objective{TaskType: training.TaskType, Temperature: training.Temperature}}
+	if training.InitFrom != "" || job.MethodNamed(training.Method).ChangesOutput {
+		settings.Tuning = training.Tuning
+		settings.Seed = training.Seed
 		settings.BaseModel = b.dir
 	}
 
@@ -83,7 +84,7 @@ func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
 	if a.slot, err = b.slotFor(settings); err != nil {
 		return nil, err
 	}
-	if of.InitFrom == "" {
+	if training.InitFrom == "" {
 		return a, nil
 	}
 
@@ -93,11 +94,11 @@ func (b *Base) AtStart(of model.Settings) (_ *Model, err error) {
 	}
 
 	// Check that init_from is still the adapter that the job started from.
-	if _, err := export.LoadInitWeights(of, hash, a.params()); err != nil {
+	if _, err := export.LoadInitWeights(training, hash, a.params()); err != nil {
 		return nil, err
 	}
 
-	_, tensors, err := export.OpenOn(of.InitFrom, b.dir)
+	_, tensors, err := export.OpenOn(training.InitFrom, b.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -113,9 +114,9 @@ func (a *Model) params() (all []checkpoint.Param) {
 	return all
 }
 
-// checkBase returns an error if an adapter was trained on another base model. It compares the base hash that the
-// adapter records, or else the hash of the directory that the adapter names. If neither exists, it accepts the
-// adapter, and only the shapes of the tensors are checked later.
+// checkBase returns an error if an adapter was trained on a different base model. If the adapter records the hash
+// of its base model, that hash must be b's. Otherwise, if the adapter names a local directory as its base model,
+// that directory must have b's hash. For any other adapter, no hashes are compared.
 func (b *Base) checkBase(info export.AdapterInfo) error {
 	if info.BaseSHA256 != "" {
 		ours, err := b.model.Hash()
@@ -125,6 +126,7 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 		return info.CheckBase(b.dir, ours)
 	}
 
+	// The adapter records no hash, so CheckBase ignores the one passed here, and runs only its other checks.
 	if err := info.CheckBase(b.dir, [32]byte{}); err != nil {
 		return err
 	}
@@ -152,7 +154,7 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 	return nil
 }
 
-// flatten copies tensors into the session's flat order.
+// flatten concatenates tensors into one vector, in the order of the session's trainable parameters.
 func (a *Model) flatten(tensors []safetensors.Tensor) ([]float32, error) {
 	offsets := map[string]int{}
 	for _, p := range a.session().Params() {

@@ -20,8 +20,8 @@ type Base struct {
 	slots map[string]*slot
 }
 
-// slot is a session that adapters with the same configuration use in turn: their tensors
-// have the same names and shapes, so the programs compiled for one serve all.
+// slot holds a session that is shared by all adapters with the same configuration, and loads one of them at a
+// time. Their tensors have the same names and shapes, so they can all use the same compiled programs.
 type slot struct {
 	session *model.Session
 	loaded  *Model // the model whose trainable parameters are in the session, or nil

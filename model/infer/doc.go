@@ -5,6 +5,7 @@
 // the same results as it would alone, to the last bit. An adapter's directory records what was trained, and how
 // a text is turned into a prompt.
 //
-// An adapter for another base model is refused, provided that it records the base hash or names a base directory
-// that exists on this machine. If an adapter's tensors do not fit the model, the error names them.
+// An adapter that was trained on a different base model is refused. This check needs the adapter to record the
+// hash of its base model, or to name a base directory that exists on this machine. If an adapter's tensors do not
+// fit the model, the error names them.
 package infer

@@ -18,15 +18,17 @@ func (r Request) Tokens() ([]int32, error) {
 // Fit says how closely a text matches a model's greedy output.
 type Fit struct {
 	Fits   bool    `json:"fits"`
-	Tokens int     `json:"tokens"`             // the number of tokens that fit
-	Gap    float64 `json:"gap"`                // the largest distance of such a token's logit from the best logit
+	Tokens int     `json:"tokens"`             // the number of leading tokens that match
+	Gap    float64 `json:"gap"`                // the maximum of (best logit - token's logit) over the matching tokens
 	Wanted string  `json:"expected,omitempty"` // after a mismatch: the text so far, with the model's next token
 }
 
-// Follow checks whether texts, one per request, could be this model's greedy answers in an inference engine that
-// rounds differently. Each of a text's first n tokens must have a logit within margin of the best logit. The model
-// is fed the tokens of the text (teacher forcing), so the check continues after a near tie. A text may end only
-// where the model would end it.
+// Follow verifies the greedy answers of a different inference engine, such as llama.cpp, against this model. texts
+// holds that engine's answer to each request.
+//
+// Engines round differently, so they may break a near tie differently. Follow therefore feeds the model the text's
+// own tokens (teacher forcing), and requires each of the first n to have a logit within margin of the best logit.
+// Where a text ends, a stop token must be within the margin.
 func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, n int, margin float64) (fits []Fit, err error) {
 	prompts := make([]prompt, len(requests))
 	all := make([]follower, len(requests))
@@ -54,7 +56,7 @@ func (a *Model) Follow(ctx context.Context, requests []Request, texts []string, 
 	return fits, err
 }
 
-// follower chooses the tokens that spell a text.
+// follower replaces the sampler during Follow. At each step it picks the token that continues the given text.
 type follower struct {
 	Fit
 	model  *Model
@@ -76,7 +78,7 @@ func (f *follower) next(logits []float32) int32 {
 	token, ok := f.choose(logits, logits[best])
 	if !ok {
 		f.Fits = false
-		f.Wanted = f.with(best)
+		f.Wanted = f.textWith(best)
 		return best
 	}
 
@@ -86,53 +88,60 @@ func (f *follower) next(logits []float32) int32 {
 	return token
 }
 
-// choose returns the token within the margin that continues the text best. A tie goes to the higher logit.
-func (f *follower) choose(logits []float32, top float32) (token int32, ok bool) {
-	most := 0
+// choose returns the token with the best match score among those whose logit is within f.margin of bestLogit. A
+// tie goes to the higher logit. ok is false if none of them continues the text.
+func (f *follower) choose(logits []float32, bestLogit float32) (token int32, ok bool) {
+	bestMatch := mismatch
 	for id, logit := range logits {
-		if float64(top-logit) > f.margin {
+		if float64(bestLogit-logit) > f.margin {
 			continue
 		}
 
 		match := f.match(int32(id))
-		winsTie := match == most && logit > logits[token]
-		if match > most || winsTie {
+		winsTie := match == bestMatch && logit > logits[token]
+		if match > bestMatch || winsTie {
 			token = int32(id)
-			most = match
+			bestMatch = match
 		}
 	}
-	return token, most > 0
+	return token, bestMatch > mismatch
 }
 
-// match scores how well a token continues the text. The score is 0 for a mismatch, and 1 if only the visible
-// characters match. An exact match scores higher, the more of the text it covers.
-func (f *follower) match(token int32) int {
-	spelled := f.with(token)
+// These are the scores of follower.match.
+const (
+	mismatch     = 0
+	visibleMatch = 1 // the texts match only after the function visible has cleaned them
+	exactMatch   = 2 // the number of matching bytes is added, so that a longer token wins
+)
 
-	// A token may end in the middle of a character.
+// match scores how well a token continues the text. Higher is better.
+func (f *follower) match(token int32) int {
+	spelled := f.textWith(token)
+
+	// A token may end in the middle of a UTF-8 character, so ignore an incomplete last character.
 	whole := strings.TrimRight(spelled, "\uFFFD")
 
 	switch {
 	case slices.Contains(f.stops, token):
 		if visible(f.spell(f.chosen)) != visible(f.text) {
-			return 0
+			return mismatch
 		}
-		return 2 + len(f.text)
+		return exactMatch + len(f.text)
 	case strings.HasPrefix(f.text, whole):
-		return 2 + len(whole)
+		return exactMatch + len(whole)
 	case strings.HasPrefix(visible(f.text), visible(spelled)):
-		return 1
+		return visibleMatch
 	}
-	return 0
+	return mismatch
 }
 
-// with returns the text of the chosen tokens and one more.
-func (f *follower) with(token int32) string {
+// textWith decodes the tokens chosen so far, followed by token.
+func (f *follower) textWith(token int32) string {
 	return valid(f.spell(append(slices.Clip(f.chosen), token)))
 }
 
-// spell decodes tokens without the special ones. If the reasoning's opening tag consists of a special token and a
-// word, spell removes that word too.
+// spell decodes tokens, and skips special tokens. Some models open their reasoning with a tag that consists of a
+// special token followed by an ordinary word. If the tokens start with such a tag, spell drops the word too.
 func (f *follower) spell(tokens []int32) string {
 	tok := f.model.tok
 	text := tok.DecodeText(tokens)
@@ -146,7 +155,7 @@ func (f *follower) spell(tokens []int32) string {
 	return text
 }
 
-// valid replaces each byte that is not part of a character by U+FFFD, as JSON does.
+// valid replaces each byte that is not valid UTF-8 by U+FFFD, as encoding/json does.
 func valid(text string) string { return string([]rune(text)) }
 
 var unseen = strings.NewReplacer("<think>", "", "</think>", "", "\uFFFD", "")

@@ -14,13 +14,16 @@ import (
 	"carillon/model"
 )
 
-// GenerationConfig says how texts are continued, or answered by a model with a decoder.
+// GenerationConfig holds the options for text generation.
 type GenerationConfig struct {
 	// MaxNewTokens is the maximum number of tokens to generate. If it is 0, the limit is the length of the longest
-	// answer in training, or else DefaultLength, or else 64, and at most what fits into the model's context.
-	MaxNewTokens, DefaultLength int
-	// UpTo replaces MaxNewTokens if it is positive. With UpTo, a full context ends the answer instead of causing
-	// an error.
+	// answer that the model was trained on, reduced to what fits into the model's context.
+	MaxNewTokens int
+	// DefaultLength stands in for the length of the longest training answer, if the model does not record it.
+	// 0 means 64 tokens.
+	DefaultLength int
+	// UpTo, if positive, is used instead of MaxNewTokens. They differ if the context is too short for that many
+	// tokens: MaxNewTokens causes an error, whereas UpTo is reduced to fit.
 	UpTo         int
 	Logprobs     bool     // whether answers include log-probabilities
 	TopLogprobs  int      // the number of most probable tokens to list at each position
@@ -28,7 +31,8 @@ type GenerationConfig struct {
 	StopStrings  []string // strings that end an answer, and are not part of it
 	decoding.Strategy
 
-	// ChatTemplateKwargs are added to those that the model was trained with. It is an error if the template never reads one.
+	// ChatTemplateKwargs are variables for the chat template, in addition to those that the model was trained with.
+	// A variable that the template never reads is an error.
 	ChatTemplateKwargs job.Kwargs
 
 	// OnText, if set, is called with the prompt's index and each piece of the answer, as soon as the piece is final.
@@ -37,8 +41,8 @@ type GenerationConfig struct {
 	// OnReasoning, if set, is called in the same way with the reasoning that precedes an answer.
 	OnReasoning func(prompt int, text string)
 
-	// KeepUnparsedCalls leaves tool calls in the text if the chat template does not write them as JSON. Otherwise tools are an
-	// error with such a template.
+	// KeepUnparsedCalls applies to chat templates whose tool calls are not JSON, and so cannot be parsed. If it is
+	// set, the calls remain in the answer's text. Otherwise a conversation with tools is an error.
 	KeepUnparsedCalls bool
 
 	choose func(prompt int, logits []float32) int32 // see decoding.Config.Choose
@@ -63,7 +67,7 @@ type PromptError = model.PromptError
 // ErrTooLong matches the error for a text that has more tokens than the model accepts.
 var ErrTooLong = model.ErrTooLong
 
-// prompt is a tokenized request, with the rules for ending and parsing its answer.
+// prompt is a tokenized request, with the stop tokens and formats that are needed to end and parse its answer.
 type prompt struct {
 	tokens    []int32
 	stops     []int32 // tokens that end the answer, and are left out of its text
@@ -72,37 +76,37 @@ type prompt struct {
 	reasoning job.ReasoningTags
 }
 
-// isEndedBy reports whether the last of the added tokens ends the answer.
+// isEndedBy reports whether the generated tokens end with a stop token.
 func (p prompt) isEndedBy(added []int32) bool { return slices.Contains(p.stops, added[len(added)-1]) }
 
-// prompt tokenizes a text, and adds the special tokens that training examples have. A text that the model
-// continues gets only the leading special tokens.
+// prompt tokenizes a text, and adds the same special tokens as in training. For a decoder-only model it adds only
+// the leading ones, such as BOS, because the model has to continue the text.
 func (a *Model) prompt(text string) prompt {
 	tokens := a.tok.Encode(text, nil)
-	around := a.tok.AddSpecialTokens(tokens, nil)
+	withSpecial := a.tok.AddSpecialTokens(tokens, nil)
 
 	if a.isSeq2Seq() {
-		excess := min(len(tokens), max(0, len(around)-a.Input.Limit(a.Context())))
+		excess := min(len(tokens), max(0, len(withSpecial)-a.Input.Limit(a.Context())))
 		kept := a.Input.TruncationSide.Truncate(tokens, len(tokens)-excess)
 		return prompt{tokens: a.tok.AddSpecialTokens(kept, nil), stops: a.stopTokens(), cut: excess > 0}
 	}
 
-	// Count the leading special tokens, by wrapping an id that is not a token.
+	// Count the leading special tokens: add the special tokens around a dummy ID, and see where that ID ends up.
 	const marker = -1
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
 
 	// A text that a chat template has rendered already starts with the special tokens.
-	hasFront := front <= len(tokens) && slices.Equal(tokens[:front], around[:front])
+	hasFront := front <= len(tokens) && slices.Equal(tokens[:front], withSpecial[:front])
 	if hasFront {
 		return prompt{tokens: tokens, stops: a.stopTokens()}
 	}
-	return prompt{tokens: around[:front+len(tokens)], stops: a.stopTokens()}
+	return prompt{tokens: withSpecial[:front+len(tokens)], stops: a.stopTokens()}
 }
 
-// isSeq2Seq reports whether the model has a decoder that answers prompts.
+// isSeq2Seq reports whether this is an encoder-decoder model, such as T5.
 func (a *Model) isSeq2Seq() bool { return a.session().Task() == tasks.Seq2SeqLM }
 
-// generate answers prompts. They run in batches, all padded to one length, so that one program serves them.
+// generate answers prompts in batches. All batches are padded to the same length, to reuse one compiled program.
 func (a *Model) generate(ctx context.Context, prompts []prompt, config GenerationConfig) ([]Answer, error) {
 	if err := cmp.Or(ctx.Err(), a.tok.Err()); err != nil {
 		return nil, err
@@ -157,7 +161,8 @@ func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32,
 	return [][]int32{added}, err
 }
 
-// yield returns a decoding.Config.Yield that lets other requests run, and then loads the model's adapter again.
+// yield returns a decoding.Config.Yield that lets other requests run. They may load a different adapter into the
+// shared session, so the function then restores this model's adapter.
 func (a *Model) yield(ctx context.Context) func() error {
 	return func() error {
 		if err := timeslice.Yield(ctx); err != nil {
@@ -203,7 +208,7 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 		}
 
 		if config.NumBeams > 1 {
-			// added is one of several candidates, which the streamer has not seen.
+			// The streamer does not see the candidates of a beam search, so look for the stop strings here.
 			_, text := chat.NewReasoningParser(a.tok, prompts[i].reasoning, prompts[i].tokens).Decode(added)
 			_, found := cutAtStop(text, config.StopStrings)
 			return found

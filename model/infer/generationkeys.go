@@ -27,7 +27,8 @@ func (c *GenerationConfig) Keys() []string {
 	return slices.Sorted(maps.Keys(c.fields()))
 }
 
-// Set applies a change of the form key=value, such as top_p=0.9. Each stop_strings adds one text.
+// Set applies a change of the form key=value, such as top_p=0.9. stop_strings=TEXT appends to the list of stop
+// strings, so it may be repeated.
 func (c *GenerationConfig) Set(change string) (err error) {
 	key, value, _ := strings.Cut(change, "=")
 	if value == "" {

@@ -17,7 +17,8 @@ type Logprob struct {
 	Top     []Logprob // the most probable tokens at this position, best first
 }
 
-// logprobOf returns a token's Logprob under logits [vocabulary], and lists the top most probable tokens in it.
+// logprobOf returns a token's Logprob, given the logits of the whole vocabulary. top is the number of most
+// probable tokens to list in Logprob.Top.
 func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 	largest := float64(slices.Max(logits))
 	sum := 0.0
@@ -33,13 +34,13 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 		}
 	}
 
-	of := func(id int32) Logprob {
+	logprob := func(id int32) Logprob {
 		return Logprob{Token: a.tokenText(id), Logprob: float64(logits[id]) - largest - strictmath.Log(sum)}
 	}
 
-	l := of(token)
+	l := logprob(token)
 	for _, id := range best {
-		l.Top = append(l.Top, of(id))
+		l.Top = append(l.Top, logprob(id))
 	}
 	return l
 }
@@ -55,7 +56,8 @@ func (a *Model) tokenText(id int32) string {
 	return alone
 }
 
-// Echo returns the prompt of a request as an answer: its text, and with config.Logprobs the Logprob of each token.
+// Echo returns the prompt of a request in the form of an Answer, like the echo option of OpenAI's completions API.
+// If config.Logprobs is set, the Answer includes the Logprob of each token of the prompt.
 func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, error) {
 	a := r.Model
 	p, err := r.prompt(0, config)
@@ -85,8 +87,8 @@ func (r Request) Echo(ctx context.Context, config GenerationConfig) (Answer, err
 	return echo, err
 }
 
-// TextOffsets returns the index of the character at which each token of Logprobs begins. A token may hold only
-// some of a character's bytes.
+// TextOffsets returns the index of the character at which each token of Logprobs begins. A token that begins in
+// the middle of a UTF-8 character gets the index of that character.
 func (a Answer) TextOffsets() (offsets []int) {
 	begun := 0 // the number of characters that have begun so far
 	for _, l := range a.Logprobs {

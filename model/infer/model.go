@@ -15,7 +15,7 @@ type Model struct {
 	*Base
 	name       string // the adapter's name, for messages
 	slot       *slot
-	trainables []float32 // the adapter's parameters in flat order, or nil for the method's initial values
+	trainables []float32 // the adapter's parameters as one vector; nil means the method's initial values
 
 	Input job.InputFormat // format of the data that the adapter, or else the full model, was trained on
 }
@@ -33,8 +33,8 @@ func (a *Model) Name() string { return a.name }
 // because it may hold another adapter.
 func (a *Model) session() *model.Session { return a.slot.session }
 
-// Session returns the session with this model's adapter in it. It is valid until another model of the
-// same base is used.
+// Session loads this model's adapter into the shared session, and returns the session. The adapter stays loaded
+// only until a different Model of the same Base is used.
 func (a *Model) Session() (*model.Session, error) {
 	slot := a.slot
 	isLoaded := slot.loaded == a || (slot.initial && a.trainables == nil)

@@ -57,21 +57,22 @@ func (r Request) CheckEcho(maxTokens int) error {
 	return r.checkLength(len(p.tokens), 0, maxTokens)
 }
 
-// checkLength checks that a prompt of n tokens fits the limits, and leaves room tokens for its answer.
-func (r Request) checkLength(n, room, maxTokens int) error {
+// checkLength checks that a prompt of n tokens has at most maxTokens, and that it fits into the model's context
+// together with an answer of answerTokens.
+func (r Request) checkLength(n, answerTokens, maxTokens int) error {
 	context := r.Model.Context()
 	isSeq2Seq := r.Model.isSeq2Seq()
 	hasInputLimit := maxTokens > 0 && (maxTokens < context || isSeq2Seq)
-	exceedsContext := n > context || (!isSeq2Seq && n+room > context)
+	exceedsContext := n > context || (!isSeq2Seq && n+answerTokens > context)
 
 	switch {
 	case n == 0:
 		return &PromptError{Reason: "is empty"}
 	case hasInputLimit && n > maxTokens:
-		// LiteLLM recognizes this error and the next by their words.
+		// Keep the wording of this error and the next one, because LiteLLM recognizes them by their text.
 		return &PromptError{Reason: fmt.Sprintf("has %d tokens; the maximum input length is %d", n, maxTokens), TooLong: true}
 	case exceedsContext:
-		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, room, context)
+		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, answerTokens, context)
 		return &PromptError{Reason: reason, TooLong: true}
 	}
 	return nil
@@ -107,7 +108,7 @@ func batchRequests(requests []Request, config GenerationConfig) (prompts []promp
 // training answers.
 const usualAnswerLength = 64
 
-// answerLength returns the most tokens that a prompt's answer may have.
+// answerLength returns the maximum number of tokens to generate for a prompt.
 func (a *Model) answerLength(p prompt, config GenerationConfig) int {
 	if config.MaxNewTokens > 0 && config.UpTo == 0 {
 		return config.MaxNewTokens
@@ -162,7 +163,12 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 	if r.Messages == nil {
 		return a.prompt(a.Input.WithSourcePrefix(r.Prompt)), nil
 	}
+	return r.chatPrompt(number, config)
+}
 
+// chatPrompt renders the request's conversation with the chat template, and tokenizes it.
+func (r Request) chatPrompt(number int, config GenerationConfig) (prompt, error) {
+	a := r.Model
 	format := a.Input
 	format.ChatTemplate = cmp.Or(config.ChatTemplate, format.ChatTemplate)
 
@@ -187,11 +193,11 @@ func (r Request) prompt(number int, config GenerationConfig) (prompt, error) {
 	return p, nil
 }
 
-// stopTokens returns the tokens that end the continuation of a text. A model that was tuned on conversations also stops at the end of
-// a turn, as its export does.
+// stopTokens returns the stop tokens for a plain-text prompt. A model that was tuned on conversations also stops
+// at its end-of-turn token, so that it behaves like the exported model.
 func (a *Model) stopTokens() []int32 {
 	if a.Input.IsChat() {
-		// A plain text needs no template, so an error is ignored.
+		// A plain-text prompt works without the template, so on an error fall back to the tokenizer's stop tokens.
 		if t, err := a.openChat(a.Input); err == nil {
 			return t.StopTokens()
 		}

@@ -42,7 +42,7 @@ func (s *textStreamer) add(reasoning, text string) {
 	s.addText(text)
 }
 
-// addText adds text, and emits what is final.
+// addText appends text to the pending text, and emits all of it that cannot be part of a stop string.
 func (s *textStreamer) addText(text string) {
 	if s.stopped {
 		return
@@ -69,7 +69,7 @@ func (s *textStreamer) partialStop() (n int) {
 	return n
 }
 
-// emit emits text, which is the start of pending.
+// emit moves text, which must be a prefix of s.pending, to the output.
 func (s *textStreamer) emit(text string) {
 	s.pending = s.pending[len(text):]
 	s.text.WriteString(text)
