@@ -51,17 +51,18 @@ func Distances(p Params, t, n int) *Node {
 		// In a generation step the new token's key is at c.Slot, and the slots after it are empty.
 		b := c.Slot.Shape().Dim(0)
 		slots := c.SelfAttention[0].Shape().Dim(2)
-		own := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
-		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(own, b, 1, n))
+		ownKey := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
+		return Sub(Iota(p.b.graph, shapes.Make(dtypes.Int32, b, 1, n), 2), BroadcastToDims(ownKey, b, 1, n))
 	}
 
 	square := shapes.Make(dtypes.Int32, 1, t, n)
 	return Sub(AddScalar(Iota(p.b.graph, square, 2), int32(t-n)), Iota(p.b.graph, square, 1))
 }
 
-// HideLater returns the bias [B or 1, 1, t, n] for attention at these Distances: 0 for a token and the
-// keys before it, a large negative number for later ones. With a window (not 0), a token attends to at most
-// window keys, its own included (Jiang et al., 2023, https://arxiv.org/abs/2310.06825).
+// HideLater returns the causal attention bias [B or 1, 1, t, n] for the result of Distances. The bias is 0 for a
+// token's own key and earlier keys, and a large negative number for later keys. A positive window selects
+// sliding-window attention: a token then sees at most that many keys, including its own (Jiang et al., 2023,
+// https://arxiv.org/abs/2310.06825).
 func HideLater(distances *Node, window int) *Node {
 	seen := LessOrEqual(distances, ZerosLike(distances))
 	if window > 0 {
@@ -70,21 +71,21 @@ func HideLater(distances *Node, window int) *Node {
 	return hideUnless(seen, 0)
 }
 
-// hideUnless returns the bias [B, 1, T, lead+n] for attention: 0 for the first lead keys, and where
-// seen [B, T, n] is true; a large negative number for the others.
-func hideUnless(seen *Node, lead int) *Node {
-	g := seen.Graph()
-	dims := seen.Shape().Dimensions
-	bias := Where(seen, Scalar(g, dtypes.Float32, 0), Scalar(g, dtypes.Float32, maskValue))
-	if lead > 0 {
-		bias = Concatenate([]*Node{Zeros(g, shapes.Make(dtypes.Float32, dims[0], dims[1], lead)), bias}, 2)
+// hideUnless converts the boolean mask visible [B, T, n] into an attention bias [B, 1, T, prefixLen+n]: 0 for true,
+// and maskValue for false. It prepends prefixLen keys that are always visible.
+func hideUnless(visible *Node, prefixLen int) *Node {
+	g := visible.Graph()
+	dims := visible.Shape().Dimensions
+	bias := Where(visible, Scalar(g, dtypes.Float32, 0), Scalar(g, dtypes.Float32, maskValue))
+	if prefixLen > 0 {
+		bias = Concatenate([]*Node{Zeros(g, shapes.Make(dtypes.Float32, dims[0], dims[1], prefixLen)), bias}, 2)
 	}
 	return ExpandDims(bias, 1)
 }
 
 // causalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
 // it hides later keys, padding, and the other segments of a packed row. The first n-t keys
-// are a method's prefix.
+// come from prefix tuning.
 func causalMask(p Params, s Sequence, t, n, window int) *Node {
 	later := HideLater(Distances(p, t, n), window)
 	if s.Mask == nil {
@@ -94,14 +95,14 @@ func causalMask(p Params, s Sequence, t, n, window int) *Node {
 	return Add(later, PaddingMask(s, n-t))
 }
 
-// PaddingMask returns the bias [B, 1, 1, lead+T] for attention to all tokens: 0 for the
-// first lead keys and for tokens, a large negative number for padding. For packed rows it is
-// [B, 1, T, lead+T], and hides the other segments too.
-func PaddingMask(s Sequence, lead int) *Node {
+// PaddingMask returns an attention bias [B, 1, 1, prefixLen+T] that hides padding. The first prefixLen keys come
+// from prefix tuning, and are always visible. For packed rows the bias is [B, 1, T, prefixLen+T], and also hides
+// the other examples in the row.
+func PaddingMask(s Sequence, prefixLen int) *Node {
 	if s.Packed {
-		return hideUnless(Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1)), lead)
+		return hideUnless(Equal(ExpandDims(s.Mask, -1), ExpandDims(s.Mask, 1)), prefixLen)
 	}
-	return hideUnless(ExpandDims(GreaterThan(s.Mask, ZerosLike(s.Mask)), 1), lead)
+	return hideUnless(ExpandDims(GreaterThan(s.Mask, ZerosLike(s.Mask)), 1), prefixLen)
 }
 
 // Attention returns softmax(scale·q·kᵀ + bias)·v [B, H, T, hd] for q [B, H, T, hd], k and
@@ -114,7 +115,7 @@ func Attention(q, k, v, bias *Node, scale float64) *Node {
 	return Scores{Scale: scale}.attention(q, k, v, bias)
 }
 
-// Scores says how self-attention scores the keys.
+// Scores holds the options for computing attention scores.
 type Scores struct {
 	Scale  float64 // the factor of q·kᵀ
 	Cap    float64 // limit for soft capping, which applies before the mask; 0: none
@@ -127,13 +128,14 @@ func (sc Scores) attention(q, k, v, bias *Node) *Node {
 		return sc.attend(MulScalar(q, sc.Scale), k, v, bias, "t")
 	}
 
-	// The bias is grouped too. With a reshape between the matmul and the bias, XLA would store the bias for every head.
+	// Reshape the bias to match the grouped queries, instead of reshaping the scores to match the bias. With a
+	// reshape between the matmul and the addition, XLA would store a copy of the bias for every head.
 	y := sc.attend(groupHeads(MulScalar(q, sc.Scale), kv), k, v, groupHeads(bias, kv), "gt")
 	return Reshape(y, q.Shape().Dimensions...)
 }
 
-// attend computes attention for queries that are already scaled. rows names the axes of q between the key head and
-// the last axis: "t", or "gt" for grouped queries.
+// attend computes attention for queries that are already scaled. rows holds the einsum letters of q's middle axes:
+// "t" for q [B, H, T, hd], or "gt" for grouped queries [B, KV, H/KV, T, hd].
 func (sc Scores) attend(q, k, v, bias *Node, rows string) *Node {
 	queryAxes := "bh" + rows + "d"
 	scoreAxes := "bh" + rows + "s"

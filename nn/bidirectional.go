@@ -11,24 +11,25 @@ import (
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	t := q.Shape().Dim(2)
 	bias := PaddingMask(s, 0)
+	spansManyWindows := sc.Window > 1 && t > 6*sc.Window
 
 	switch {
-	case sc.Window > 1 && t > 6*sc.Window && !s.Packed:
+	case spansManyWindows && !s.Packed:
 		return sc.banded(s, q, k, v)
 	case s.isLong():
-		return newBlockwise(s, k, sc, false).apply(q, k, v)
+		return newBlockwise(s, k, sc, bidirectionalMasking).apply(q, k, v)
 	case sc.Window > 0 && t > sc.Window:
 		bias = Add(bias, sc.hideFar(Distances(p, t, t)))
 	}
 	return sc.attention(q, k, v, bias)
 }
 
-// hideFar returns the bias [1, 1, t, n] that hides the keys outside the window, for distances [1, t, n].
+// hideFar returns the bias [1, 1, t, n] that hides the keys outside the sliding window, for distances [1, t, n].
 func (sc Scores) hideFar(distances *Node) *Node {
 	return hideUnless(LessThan(Abs(distances), Const(distances.Graph(), int32(sc.Window))), 0)
 }
 
-// banded computes bidirectional attention for rows that are much longer than the window. Each chunk of queries
+// banded computes sliding-window attention for rows that are much longer than the window. Each chunk of queries
 // attends to its own chunk of keys and to the two neighbors, so time and memory grow linearly (Beltagy et al., 2020,
 // https://arxiv.org/abs/2004.05150).
 func (sc Scores) banded(s Sequence, q, k, v *Node) *Node {
@@ -70,7 +71,7 @@ type RelativeBias struct {
 // Of returns the bias [B, H, t, n] for Distances [B, t, n], from a table [Buckets, H].
 func (r RelativeBias) Of(table, distances *Node) *Node {
 	n := distances.Shape().Dim(2)
-	rows := make([]int32, 2*n-1) // the table row for each distance from 1-n on
+	rows := make([]int32, 2*n-1) // rows[i] is the bucket of the distance i+1-n
 	for i := range rows {
 		rows[i] = int32(r.Bucket(i + 1 - n))
 	}

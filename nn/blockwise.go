@@ -9,10 +9,12 @@ import (
 	"carillon/job"
 )
 
-// isLong reports whether the rows get blockwise attention. A method's virtual tokens do not count.
+// isLong reports whether the rows are long enough to need blockwise attention. The virtual tokens of prompt tuning
+// do not count toward the length.
 func (s Sequence) isLong() bool { return s.Tokens.Shape().Dim(1) > job.MaxDenseAttention }
 
-// blockSize returns how many queries of a row of t tokens attend at a time. The bits depend on it.
+// blockSize returns the number of queries in a block, for a row of t tokens. Changing it changes the rounding, and
+// so the trained weights.
 //
 // The blocks are unrolled, because a GPU waits for the host in each iteration of a loop. Each block therefore adds
 // compile time, and 16 blocks are a good compromise. The upper limit keeps the memory of very long rows linear in t.
@@ -36,9 +38,15 @@ type blockwise struct {
 	Scores
 	causal   bool
 	size     int   // number of queries in a block
-	prefix   int   // number of keys that a method has put before the tokens' keys
+	prefix   int   // number of keys that prefix tuning has put before the tokens' keys
 	segments *Node // float32 [B, prefix+T]; a token attends only to its own segment, and to the prefix
 }
+
+// These constants name the values of newBlockwise's causal argument.
+const (
+	causalMasking        = true
+	bidirectionalMasking = false
+)
 
 // newBlockwise returns the attention of a sequence to the keys k [B, KV, prefix+T, hd].
 func newBlockwise(s Sequence, k *Node, sc Scores, causal bool) blockwise {
@@ -102,17 +110,19 @@ func (a blockwise) forward(q, k, v *Node) (y, logSumExp *Node) {
 	return Concatenate(outputs, -2), Concatenate(logSumExps, -2)
 }
 
-// backward returns the gradients of forward's inputs, for its results and the gradient dy of y.
+// backward returns the gradients of q, k and v. y and logSumExp are the results of the forward pass, and dy is the
+// gradient of y.
 //
-// Here the scores have a row for each key, not for each query. Two of the three matmuls that read them sum over the
-// queries, and a CPU sums faster along a row.
+// The scores are transposed here, with the queries on the last axes. Two of the three matmuls that read the scores
+// sum over the queries, and a CPU sums contiguous values faster.
 func (a blockwise) backward(q, k, v, y, logSumExp, dy *Node) (dq, dk, dv *Node) {
 	q = OptimizationBarrier(q)
 	k = OptimizationBarrier(k)
 	v = OptimizationBarrier(v)
 	dy = OptimizationBarrier(dy)
 
-	// The gradient of softmax subtracts the sum of weights·dWeights over the keys. That equals this shorter sum.
+	// The gradient of softmax needs Σ weights·dWeights over all keys. That equals Σ y·dy over the head's width, which
+	// is cheaper (D in Dao's algorithm 2).
 	mean := ReduceAndKeep(Mul(y, dy), ReduceSum, -1)
 
 	var dQueries []*Node
@@ -151,7 +161,7 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	g := scores.Graph()
 	rows := a.segments.Shape().Dim(0)
 
-	// along puts some columns of x [B, n] on one axis of the scores.
+	// along reshapes x[:, from:to] so that it lies on the named axis of the scores, and broadcasts over the others.
 	along := func(axis string, x *Node, from, to int) *Node {
 		dims := []int{rows, 1, 1, 1, 1}
 		dims[strings.Index(axes, axis)] = to - from
@@ -160,7 +170,7 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	ofKeys := func(x *Node) *Node { return along("s", x, b.keys.from, b.keys.to) }
 	ofQueries := func(x *Node) *Node { return b.inTurn(along("t", x, a.prefix+b.queries.from, a.prefix+b.queries.to)) }
 
-	// The barrier stores the positions, which a CPU reads faster than it computes them.
+	// The barrier makes XLA store the positions in memory. On a CPU, reading them is faster than recomputing them.
 	positions := OptimizationBarrier(Iota(g, a.segments.Shape(), 1))
 	key := ofKeys(positions)
 	query := ofQueries(positions)
@@ -179,8 +189,9 @@ func (a blockwise) hide(b attentionBlock, scores *Node, axes string) *Node {
 	return Where(BroadcastToDims(seen, scores.Shape().Dimensions...), scores, Scalar(g, dtypes.Float32, maskValue))
 }
 
-// blocks divides the queries into blocks. Each block gets only the range of keys that is within the window of one
-// of its queries and, if the attention is causal, not after its last query.
+// blocks divides the queries into blocks, and finds the range of keys that each block needs. A sliding window
+// excludes the keys that are too far from all of the block's queries. Causal attention excludes the keys after the
+// block's last query.
 func (a blockwise) blocks() []attentionBlock {
 	t := a.segments.Shape().Dim(1) - a.prefix
 
@@ -212,13 +223,14 @@ type attentionBlock struct {
 	zero          *Node // a scalar 0 that depends on the results passed to waitFor
 }
 
-// waitFor makes all that the block reads depend on some results. Otherwise a compiler may begin all blocks at once, or keep the
-// scores of the forward pass for the backward pass, and the memory would be quadratic again.
+// waitFor forces the compiler to compute the given results before this block, by adding a fake dependency to the
+// block's inputs. Otherwise the compiler may start all blocks at once, or keep the scores of the forward pass for
+// the backward pass. Either would make the memory quadratic in the length of the row.
 func (b *attentionBlock) waitFor(results ...*Node) {
 	b.zero = SchedulingBarrier(ScalarZero(results[0].Graph(), dtypes.Float32), results...)
 }
 
-// inTurn returns x, with a dependency on the results that the block waits for.
+// inTurn returns x + 0, where the zero depends on the results that were passed to waitFor.
 func (b *attentionBlock) inTurn(x *Node) *Node { return Add(x, b.zero) }
 
 // queryRows returns the block's rows of x [..., T, n].
@@ -226,7 +238,8 @@ func (b *attentionBlock) queryRows(x *Node) *Node {
 	return b.inTurn(SliceAxis(x, -2, AxisRange(b.queries.from, b.queries.to)))
 }
 
-// forEachKey returns the block's part [B, KV, 1, G, t] of x [B, KV, G, T, 1], which has a number for each query.
+// forEachKey takes x [B, KV, G, T, 1], which holds one value per query, and selects the block's t queries. The
+// result is [B, KV, 1, G, t], so that it broadcasts over the keys of the transposed scores.
 func (b *attentionBlock) forEachKey(x *Node) *Node {
 	return ExpandDims(SliceAxis(Squeeze(x, -1), -1, AxisRange(b.queries.from, b.queries.to)), 2)
 }

@@ -8,14 +8,14 @@ import (
 	"carillon/internal/flash"
 )
 
-// flashState is what a graph knows about flash attention.
+// flashState records whether a graph should use flash attention, and whether it can.
 type flashState struct {
 	on       bool   // whether UseFlashAttention was called
 	asked    bool   // whether the graph has a causal self-attention
 	obstacle string // why flash attention cannot be used, or ""
 }
 
-// maxFlashWidth is the largest width of a head that cuDNN takes on all GPUs that have its flash attention.
+// maxFlashWidth is the largest head dimension that cuDNN's flash attention supports on every GPU on which it runs.
 const maxFlashWidth = 128
 
 // UseFlashAttention makes CausalAttention use flash attention where it can. Rows must then be padded on the right.
@@ -33,10 +33,10 @@ func (p Params) FlashObstacle() string {
 }
 
 // CausalAttention is a decoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of
-// the same tokens. It adds the KV cache and the method's prefix.
+// the same tokens. The queries also attend to the keys in the KV cache, and to those of prefix tuning.
 //
-// Generation, and rows that are longer than the window, never use flash attention. Without it, long rows get blockwise
-// attention.
+// It uses flash attention if that is enabled and supported, except during generation and for rows that are longer
+// than the sliding window. Otherwise long rows get blockwise attention, and short rows get dense attention.
 func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	k, v = SelfCache(p, k, v)
 	t := q.Shape().Dim(2)
@@ -55,7 +55,7 @@ func CausalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	}
 
 	if s.isLong() {
-		return newBlockwise(s, k, sc, true).apply(q, k, v)
+		return newBlockwise(s, k, sc, causalMasking).apply(q, k, v)
 	}
 	return sc.attention(q, k, v, causalMask(p, s, t, k.Shape().Dim(2), sc.Window))
 }

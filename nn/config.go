@@ -20,9 +20,9 @@ const (
 // ConfigCheck collects what is wrong with a config.json.
 type ConfigCheck struct{ problems []string }
 
-// Refuse adds an error if wrong is true.
-func (c *ConfigCheck) Refuse(wrong bool, format string, args ...any) {
-	if wrong {
+// Refuse records a problem with the formatted message if isInvalid is true.
+func (c *ConfigCheck) Refuse(isInvalid bool, format string, args ...any) {
+	if isInvalid {
 		c.problems = append(c.problems, fmt.Sprintf(format, args...))
 	}
 }
@@ -32,9 +32,9 @@ func (c *ConfigCheck) Size(key string, value, minSize, maxSize int) {
 	c.Refuse(value < minSize || value > maxSize, "%s is %d; it must be between %d and %d", key, value, minSize, maxSize)
 }
 
-// Multiple refuses a size that is not a multiple of another one.
-func (c *ConfigCheck) Multiple(key string, value int, of string, n int) {
-	c.Refuse(n > 0 && value%n != 0, "%s %d is not a multiple of %s %d", key, value, of, n)
+// Multiple refuses a value that is not a multiple of divisor. key and divisorKey are their names in config.json.
+func (c *ConfigCheck) Multiple(key string, value int, divisorKey string, divisor int) {
+	c.Refuse(divisor > 0 && value%divisor != 0, "%s %d is not a multiple of %s %d", key, value, divisorKey, divisor)
 }
 
 // Epsilon refuses the epsilon of a norm outside of (0, 1).
@@ -58,7 +58,7 @@ func (c *ConfigCheck) Err() error {
 // Fields are the keys and values of a JSON object.
 type Fields map[string]json.RawMessage
 
-// FieldsOf returns the fields of a struct, or of a json.RawMessage that holds an object. Other values have none.
+// FieldsOf returns the JSON fields of a struct or a json.RawMessage. It returns nil if the value is not a JSON object.
 func FieldsOf(object any) (f Fields) {
 	text, _ := json.Marshal(object)
 	_ = json.Unmarshal(text, &f)
@@ -80,7 +80,8 @@ type Keys struct {
 	Neutral  string // key=value, or key=value|value: keys that change no output if they have one of these JSON values
 }
 
-// commonKeys may be in the config.json of every family. The base model's dropout is never applied.
+// commonKeys are accepted in the config.json of every family. They include the dropout rates, because Carillon
+// never applies the base model's dropout.
 var commonKeys = Keys{
 	Harmless: `model_type _* *_version *dtype *_token_id *_token_ids *_token_index *dropout* *_pdrop label2id exported_by
 		name_or_path model_name auto_map custom_pipelines tokenizer_class processor_class finetuning_task task_specific_params prefix
@@ -94,12 +95,13 @@ var commonKeys = Keys{
 		tie_encoder_decoder=false pruned_heads={}|null quantization_config=null compression_config=null per_layer_config={}|null`,
 }
 
-// Keys refuses each key of config that could change the outputs unnoticed. A key is accepted if it is in read, or if
-// commonKeys or others list it as harmless, or as neutral with its value.
-func (c *ConfigCheck) Keys(config, read Fields, others ...Keys) {
+// Keys refuses each key of config that Carillon would ignore, although it might change the model's outputs. It
+// accepts the keys in parsed, which the caller reads itself. It also accepts the keys that commonKeys or ignorable
+// list: a Harmless key with any value, and a Neutral key with one of its listed values.
+func (c *ConfigCheck) Keys(config, parsed Fields, ignorable ...Keys) {
 	var harmless []string
 	neutral := map[string][]string{}
-	for _, keys := range append([]Keys{commonKeys}, others...) {
+	for _, keys := range append([]Keys{commonKeys}, ignorable...) {
 		harmless = append(harmless, strings.Fields(keys.Harmless)...)
 		for entry := range strings.FieldsSeq(keys.Neutral) {
 			key, values, _ := strings.Cut(entry, "=")
@@ -114,22 +116,23 @@ func (c *ConfigCheck) Keys(config, read Fields, others ...Keys) {
 			return ok
 		}
 
-		switch {
-		case read[key] != nil || slices.ContainsFunc(harmless, matches):
-			// Any value is accepted.
-		case neutral[key] != nil:
-			value := canonical(config[key])
-			c.Refuse(!slices.Contains(neutral[key], value), "%s is %.80s, which is not supported; expected %s", key, value, neutral[key][0])
-		default:
-			unknown = append(unknown, key+" is "+canonical(config[key]))
+		if parsed[key] != nil || slices.ContainsFunc(harmless, matches) {
+			continue
 		}
+
+		value := canonical(config[key])
+		if neutral[key] == nil {
+			unknown = append(unknown, key+" is "+value)
+			continue
+		}
+		c.Refuse(!slices.Contains(neutral[key], value), "%s is %.80s, which is not supported; expected %s", key, value, neutral[key][0])
 	}
 
 	c.Refuse(unknown != nil, "unknown keys may change what the model computes: %.400s; if they do not, remove them in a copy of the model",
 		strings.Join(unknown, ", "))
 }
 
-// canonical returns a JSON value without white space, and with 1 for 1.0.
+// canonical re-encodes a JSON value, so that equal values have equal text. For example, [ 1.0 ] becomes [1].
 func canonical(text json.RawMessage) string {
 	var value any
 	if json.Unmarshal(text, &value) == nil {

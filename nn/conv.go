@@ -2,9 +2,9 @@ package nn
 
 import . "github.com/gomlx/gomlx/core/graph"
 
-// CausalConv applies the causal depthwise convolution at p, whose weight is [d, 1, kernelSize], to x [B, T, d]. A token reads
-// only tokens of its own segment, and no padding. The convolution is a sum of shifted products, because XLA's own would
-// choose the order of its additions by the processor.
+// CausalConv applies the causal depthwise convolution of module p to x [B, T, d]. Its weight is [d, 1, kernelSize].
+// A token never reads padding, or a different example of a packed row. The convolution is written as a sum of
+// shifted products, because XLA's convolution adds in an order that depends on the processor.
 func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Node {
 	t := x.Shape().Dim(1)
 	d := x.Shape().Dim(2)
@@ -14,8 +14,8 @@ func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Nod
 	padded := PadZeros(x, 1, kernelSize-1, 0)
 	switch {
 	case cache.stepping():
-		padded = Concatenate([]*Node{cache.Recurrent[0], x}, 1)
-		cache.Recurrent[0] = SliceAxis(padded, 1, AxisRange(1))
+		padded = Concatenate([]*Node{cache.Recurrent[convInputs], x}, 1)
+		cache.Recurrent[convInputs] = SliceAxis(padded, 1, AxisRange(1))
 	case cache != nil:
 		// Prefill saves the inputs of each prompt's last tokens. Prompts are padded on the right.
 		var last []*Node

@@ -11,9 +11,10 @@ func customGradient(x *Node, forward func(x *Node) []*Node, back func(y, dy []*N
 // customGradients returns forward(x) for several inputs, with hand-written gradients. back[i] returns the gradient
 // for x[i].
 //
-// GoMLX lets a single node define its own gradient. So each x passes through such a node,
-// and so does each output, whose node records its gradient. Gradients are computed from
-// later to earlier nodes, so all outputs' gradients are recorded before x's is needed.
+// GoMLX supports custom gradients only on identity nodes, so every input and every output is wrapped in one. The
+// identity node of an output records the incoming gradient in dy. The identity node of an input discards the
+// automatic gradient, and calls back[i] instead. Autodiff visits the nodes in reverse order of their creation, so
+// dy is complete before the first input needs it.
 func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y, dy []*Node) *Node) []*Node {
 	var y, dy []*Node
 	used := false // whether a gradient for x has read dy
@@ -53,7 +54,8 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 func withGradients(y *Node, x []*Node, back func(dy *Node) []*Node) *Node {
 	g := y.Graph()
 
-	// GoMLX asks only for the gradients of nodes that the result depends on. A branch that is never taken links it to each x.
+	// GoMLX computes gradients only for nodes that the result depends on. So make the result depend on each x,
+	// through a branch of Where that is never taken.
 	var dx []*Node
 	link := ScalarZero(g, y.DType())
 	for i := range x {
@@ -69,8 +71,7 @@ func withGradients(y *Node, x []*Node, back func(dy *Node) []*Node) *Node {
 }
 
 // unbind returns x[:, i] for each i of x [A, n, ...], like torch.unbind(x, 1). Its
-// gradient is written by hand: the derived one would add n full-size tensors of mostly
-// zeros.
+// gradient is written by hand, because autodiff would add n full-size tensors of mostly zeros.
 func unbind(x *Node) []*Node {
 	forward := func(x *Node) []*Node {
 		slices := make([]*Node, x.Shape().Dim(1))

@@ -17,11 +17,12 @@ type DeltaRule struct {
 	Decay, Beta *Node // [B, H, T, 1]; Decay is at most 0
 }
 
-// Apply returns the outputs [B, H, T, dv]. Padding leaves the state unchanged. In generation it must follow a CausalConv.
+// Apply returns the outputs [B, H, T, dv]. Padding leaves the state unchanged. During generation, the block must
+// call CausalConv first, because Apply stores its state after the convolution's entry in KVCache.Recurrent.
 func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 	cache := p.b.cache
 	if cache.stepping() {
-		y, cache.Recurrent[1] = r.step(cache.Recurrent[1])
+		y, cache.Recurrent[deltaRuleState] = r.step(cache.Recurrent[deltaRuleState])
 		return y
 	}
 
@@ -64,8 +65,9 @@ func (r DeltaRule) step(state *Node) (y, next *Node) {
 	return matmul32(r.Q, next), next
 }
 
-// chunkSize returns the chunk length for a row of t tokens, a power of two. The bits depend on it. The loop over
-// the chunks is unrolled, so long rows get larger chunks to limit the compile time.
+// chunkSize returns the chunk length for a row of t tokens, a power of two. Changing it changes the rounding, and
+// so the trained weights. The loop over the chunks is unrolled, so long rows get larger chunks to limit the compile
+// time.
 func chunkSize(t int) int {
 	const (
 		usual     = 64
@@ -99,8 +101,8 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	seen := LogicalAnd(earlier, Equal(segments, asRow(segments)))
 	continues := Equal(segments, SliceAxis(PadZeros(last(segments), 1, 1, 0), 1, AxisRange(0, n)))
 
-	// Compute the decay between two tokens, since the chunk's start, and until its end. No exponent is positive, so
-	// none overflows.
+	// Compute three decay factors: between each pair of tokens, from the chunk's start to each token, and from each
+	// token to the chunk's end. All exponents are at most 0, so Exp cannot overflow.
 	total := ReduceAndKeep(masked(seen, BroadcastToDims(asRow(r.Decay), h, n, c, c)), ReduceSum, -1)
 	between := masked(seen, Exp(masked(seen, Sub(total, asRow(total)))))
 	sinceStart := masked(continues, Exp(total))
@@ -129,8 +131,9 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	return Add(fromState, fromChunk), state
 }
 
-// invertUnitLower returns (I + a)⁻¹ for the part of a [H, N, C, C] below the diagonal. It joins the inverses of blocks on the
-// diagonal, two at a time. The shorter (I − a)(I + a²)(I + a⁴)… loses all precision if keys are similar.
+// invertUnitLower returns (I + L)⁻¹, where L is the strictly lower triangle of a [H, N, C, C]. It uses block matrix
+// inversion, and doubles the size of the inverted diagonal blocks in each round. The product
+// (I − L)(I + L²)(I + L⁴)… would be shorter, but loses all precision if the keys are similar.
 func invertUnitLower(a *Node) *Node {
 	g := a.Graph()
 	c := a.Shape().Dim(3)

@@ -1,6 +1,11 @@
 // Package nn holds the layers of the models, and the hooks through which a fine-tuning
 // method changes a model.
 //
+// # Shapes
+//
+// In the comments, B is the batch size, T the number of tokens in a row, d the hidden size, and V the size of the
+// vocabulary. H is the number of query heads, KV the number of key-value heads, and hd the dimension of a head.
+//
 // # How a graph gets its parameters
 //
 // A model is a function that builds a graph. It asks Params for each parameter by its
@@ -9,10 +14,10 @@
 //
 // # Units
 //
-// Each block of a model becomes a program of its own, and so does what lies before a stack of
-// blocks or after the last one (Blocks, UnitBuilder). Blocks of equal shape have equal programs,
-// so a deep model compiles as quickly as a shallow one. Therefore a block may use only its
-// inputs, its parameters, and what follows from the batch.
+// A model is compiled in pieces, called units (see Blocks and UnitBuilder). Each transformer block is a unit. The
+// layers before, between and after the stacks of blocks form the other units. Blocks of equal shape share one
+// compiled program, so a deep model compiles as quickly as a shallow one. For this to work, a block may use only
+// its inputs, its own parameters, and nodes that are computed from the batch alone.
 //
 // # How a method changes a model
 //

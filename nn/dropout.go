@@ -19,6 +19,7 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 		return x
 	}
 
+	// A unit counts its dropouts from 0, so add the number of dropouts in the units before it.
 	site := constUint32(p.b.graph, p.b.dropouts)
 	if u := p.b.unit; u != nil {
 		site = Add(site, element(u.Number, 1))
@@ -26,20 +27,24 @@ func (p Params) Dropout(x *Node, rate float64) *Node {
 	p.b.dropouts++
 
 	g := p.b.graph
-	on := element(p.b.dropout, 2)
+	on := p.dropoutEnabled()
 	threshold := Mul(on, constUint32(g, uint32(math.Round(rate*(1<<32)))))
 	kept := GreaterOrEqual(randomBits(p.b.dropout, site, x.Shape()), threshold)
 	scale := AddScalar(MulScalar(ConvertDType(on, dtypes.Float32), 1/(1-rate)-1), 1.0)
 	return Where(kept, Mul(x, scale), ZerosLike(x))
 }
 
-// WhileTraining returns a float32 scalar that is x while the program's dropout is on, and otherwise 0. It returns
+// dropoutEnabled returns a uint32 scalar that is 1 if the program runs with dropout, and 0 otherwise.
+// p.b.dropout must not be nil.
+func (p Params) dropoutEnabled() *Node { return element(p.b.dropout, 2) }
+
+// WhileTraining returns a float32 scalar that is x when the program runs with dropout, and 0 otherwise. It returns
 // nil if the scalar would always be 0.
 func (p Params) WhileTraining(x float64) *Node {
 	if x == 0 || p.b.dropout == nil {
 		return nil
 	}
-	return MulScalar(ConvertDType(element(p.b.dropout, 2), dtypes.Float32), x)
+	return MulScalar(ConvertDType(p.dropoutEnabled(), dtypes.Float32), x)
 }
 
 // Dropouts returns the number of dropouts in the graph so far.
@@ -77,14 +82,13 @@ func constUint32(g *Graph, w uint32) *Node { return Const(g, w) }
 // element returns x[i] as a scalar.
 func element(x *Node, i int) *Node { return Squeeze(Slice(x, AxisElem(i)), 0) }
 
-// noiseSite is the upper half of the random indices that Noise uses. No dropout has this number.
+// noiseSite is the upper 32 bits of the random indices that Noise uses. Dropout layers put their number there,
+// counting from 0, so they never share random numbers with Noise.
 const noiseSite = 1<<32 - 1
 
-// Noise returns the embeddings s.X [B, T, d], with noise if the program's dropout is on:
-// uniform in ±alpha/√(L·d), where L is the number of tokens in the row, or in a packed
-// row in the token's segment (NEFTune: Jain et al., 2023,
-// https://arxiv.org/abs/2310.05914). Element i uses key.Uniform(noiseSite<<32|i), where
-// key is an input of the program.
+// Noise adds NEFTune noise to the embeddings s.X [B, T, d], if the program runs with dropout (Jain et al., 2023,
+// https://arxiv.org/abs/2310.05914). The noise is uniform in ±alpha/√(L·d), where L is the number of tokens in the
+// example. Element i uses key.Uniform(noiseSite<<32|i), where key is the rng.Key that the program gets as an input.
 func (p Params) Noise(s Sequence, alpha float64) *Node {
 	if p.b.dropout == nil {
 		return s.X
@@ -92,7 +96,7 @@ func (p Params) Noise(s Sequence, alpha float64) *Node {
 
 	g := s.X.Graph()
 	d := s.X.Shape().Dim(2)
-	on := ConvertDType(element(p.b.dropout, 2), dtypes.Float32)
+	on := ConvertDType(p.dropoutEnabled(), dtypes.Float32)
 
 	// The top 24 random bits give a uniform number in [-1, 1).
 	bits := randomBits(p.b.dropout, constUint32(g, noiseSite), s.X.Shape())
@@ -104,8 +108,8 @@ func (p Params) Noise(s Sequence, alpha float64) *Node {
 	return Add(s.X, Mul(uniform, width))
 }
 
-// tokenCounts returns the number of tokens in each row, or in each token's segment, at
-// least 1: float32 [B, 1 or T, 1].
+// tokenCounts returns the number of tokens in each row as float32 [B, 1, 1]. For packed rows it returns the length
+// of each token's example as [B, T, 1]. All counts are at least 1.
 func tokenCounts(s Sequence) *Node {
 	var counted *Node // [B, 1 or T, T]
 	if s.Packed {

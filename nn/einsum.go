@@ -17,8 +17,8 @@ func (p Params) UseBF16() Params {
 	return p
 }
 
-// factor prepares x as an operand of a matmul, by converting it to bfloat16 if the graph uses that. If x was just
-// converted from bfloat16, XLA removes both conversions.
+// factor converts an operand of a matmul to bfloat16, if UseBF16 was called for the graph. If x was just converted
+// from bfloat16, XLA removes both conversions.
 func factor(x *Node) *Node {
 	if x.Graph().GetNodeByAlias(bf16Alias) == nil {
 		return x
@@ -29,8 +29,8 @@ func factor(x *Node) *Node {
 // einsum multiplies a and b, and sums over the axes that out lacks, like torch.einsum. Each letter names an axis,
 // so einsum(x, y, "td", "sd", "ts") is x·yᵀ. Batch axes, which are in a, b and out, must come first in out.
 //
-// The gradients are written by hand. The derived ones would transpose whole weight gradients, and would not round
-// their operands to bfloat16.
+// The gradients are written by hand. Autodiff would transpose whole weight gradients, and would not round
+// the operands to bfloat16.
 func einsum(a, b *Node, left, right, out string) *Node {
 	return einsumOf(factor, a, b, left, right, out)
 }

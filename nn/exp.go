@@ -24,7 +24,7 @@ func softmaxExp(x *Node) *Node {
 	n := Floor(x)
 	f := Sub(x, n)
 
-	// 2⁻ⁿ is written into the exponent of a float32. For the lowest n, that gives infinity.
+	// Build the float32 2⁻ⁿ by writing its exponent bits. The lowest n gives infinity, so that the result is 0.
 	bits := ConvertDType(MulScalar(AddScalar(n, -exponentBias), -(1<<mantissaBits)), dtypes.Int32)
 
 	// 2ᶠ is the minimax polynomial of degree 5, in Estrin's scheme.
@@ -33,6 +33,7 @@ func softmaxExp(x *Node) *Node {
 	low := Add(linear(1, 0.6931513), Mul(square, linear(0.24016444, 0.055799946)))
 	high := Mul(Square(square), linear(0.009016981, 0.001867153))
 
-	// Divide, because XLA would recompute a multiplication for each consumer of the result. See materialize.
+	// Divide by 2⁻ⁿ instead of multiplying by 2ⁿ. XLA computes a division once, but would repeat a multiplication
+	// for each consumer of the result. See materialize.
 	return Div(Add(low, high), Bitcast(bits, dtypes.Float32))
 }

@@ -65,13 +65,15 @@ var computedHeads = []string{
 	"CausalLM", "MaskedLM", "PreTraining", "ConditionalGeneration", "SequenceClassification", "TokenClassification",
 }
 
-// Other describes a head that no task computes, such as that of BertForQuestionAnswering. It is "" for all other models.
-// A job can start from such a model, and leaves the head out.
+// Other returns a description of the model's head if Carillon does not support it, for example
+// "BertForQuestionAnswering", and "" otherwise. A job can still start from such a model, and drops the head.
 func (h Head) Other() string {
 	for _, class := range h.Architectures {
 		_, purpose, ok := strings.Cut(class, "For")
+		isUnsupported := (ok && !slices.Contains(computedHeads, purpose)) || strings.HasSuffix(class, "DoubleHeadsModel")
+
 		switch {
-		case ok && !slices.Contains(computedHeads, purpose), strings.HasSuffix(class, "DoubleHeadsModel"):
+		case isUnsupported:
 			return class
 		case h.classifies() && !h.problemFits():
 			return fmt.Sprintf("%s with %d labels", cmp.Or(h.ProblemType, class), h.count())
@@ -80,8 +82,8 @@ func (h Head) Other() string {
 	return ""
 }
 
-// Classes returns the names of a classifier's classes by number: one name for a
-// regression, none for other models. Missing names are Hugging Face's LABEL_0 and so on.
+// Classes returns the names of a classifier's classes, by index. A regression model has one name, and a model
+// without a supported classification head has none. Missing names default to LABEL_0 and so on, as in transformers.
 func (h Head) Classes() []string {
 	if !h.classifies() || h.Other() != "" {
 		return nil
@@ -114,7 +116,7 @@ func (h Head) name(i int) (name string) {
 	return name
 }
 
-// Bare reports whether the only class is a model without a head.
+// Bare reports whether config.json names exactly one architecture, and that one has no head, such as BertModel.
 func (h Head) Bare() bool {
 	if len(h.Architectures) != 1 {
 		return false

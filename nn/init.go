@@ -7,7 +7,7 @@ import (
 	"carillon/job/rng"
 )
 
-// Init fills dst with a parameter's initial value, which follows from key.
+// Init fills dst with a parameter's initial value. Any random numbers are derived from key.
 type Init func(key rng.Key, dst []float32)
 
 // Zero is the initial value 0.
@@ -80,12 +80,12 @@ type Base interface {
 	Tokens(text string, special bool) ([]int32, error)
 	// Embeddings returns the token embeddings [T, d] of ids.
 	Embeddings(ids []int32) ([]float32, error)
-	// KeysValues returns the keys and values of each layer's attention for the text ids:
-	// [T, 2·layers, H, hd], with layer l at 2l and 2l+1.
+	// KeysValues runs the base model on the tokens ids, and returns its attention keys and values
+	// [T, 2·layers, H, hd]. The keys of layer l are at index 2l, and its values at 2l+1.
 	KeysValues(ids []int32) ([]float32, error)
 }
 
-// CopyOf starts a parameter with the values of a base parameter.
+// CopyOf returns an initializer that copies the named parameter of the base model.
 func CopyOf(name string) InitFromBase {
 	return func(b Base, _ rng.Key, dst []float32) error {
 		values, err := b.Weight(name)

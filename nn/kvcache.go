@@ -13,21 +13,27 @@ type KVCache struct {
 	// Slot (int32 [B]) is the index in SelfAttention of each row's new token. It is nil during
 	// prefill, when the block sets SelfAttention and CrossAttention.
 	Slot *Node
-	// SelfAttention has the keys, then the values [B, KV, slots, hd], without those that a
-	// method adds.
+	// SelfAttention holds two tensors [B, KV, slots, hd]: the keys and the values. It does not include the keys and
+	// values of prefix tuning.
 	SelfAttention []*Node
-	// CrossAttention has the keys, then the values [B, H, S, hd] of the encoder's output.
+	// CrossAttention holds two tensors [B, H, S, hd]: the keys and the values of the encoder's output.
 	CrossAttention []*Node
-	// Recurrent is what a block without attention keeps instead, whatever the length of the text: the last inputs of its
-	// CausalConv, and then the state of its DeltaRule, if it has one.
+	// Recurrent is the fixed-size cache of a block without attention. It holds the last inputs of the block's
+	// CausalConv, followed by the state of its DeltaRule, if the block has one.
 	Recurrent []*Node
 }
+
+// These are the indices in KVCache.Recurrent.
+const (
+	convInputs     = 0
+	deltaRuleState = 1
+)
 
 // WithCache makes the graph's attention read and update the cache k.
 func (p Params) WithCache(k *KVCache) { p.b.cache = k }
 
-// CrossCache returns the keys and values [B, H, S, hd] of a block's cross-attention: from the
-// cache, or else from compute.
+// CrossCache returns the keys and values [B, H, S, hd] of a block's cross-attention. A generation step reads them
+// from the cache. Any other graph calls compute, and stores the result in the cache if there is one.
 func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
 	cache := p.b.cache
 	if cache.stepping() {
@@ -41,11 +47,11 @@ func CrossCache(p Params, compute func() (k, v *Node)) (keys, values *Node) {
 	return keys, values
 }
 
-// stepping reports whether the graph is that of a generation step. c may be nil.
+// stepping reports whether the graph decodes one new token per row, as opposed to prefill or training. c may be nil.
 func (c *KVCache) stepping() bool { return c != nil && c.Slot != nil }
 
-// update adds the keys and values k and v [B, KV, T, hd] of new tokens. It returns them during
-// prefill, and later all cached ones.
+// update adds the keys k and values v [B, KV, T, hd] of new tokens to the cache, and returns all cached keys and
+// values.
 func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 	if c.Slot != nil {
 		k = c.write(c.SelfAttention[0], k)
@@ -55,20 +61,20 @@ func (c *KVCache) update(k, v *Node) (keys, values *Node) {
 	return k, v
 }
 
-// write puts x [B, KV, 1, hd] into the new tokens' slots of all [B, KV, slots, hd].
-func (c *KVCache) write(all, x *Node) *Node {
-	g := all.Graph()
-	dims := all.Shape().Dimensions
+// write returns cached [B, KV, slots, hd] with x [B, KV, 1, hd] stored at each row's c.Slot.
+func (c *KVCache) write(cached, x *Node) *Node {
+	g := cached.Graph()
+	dims := cached.Shape().Dimensions
 
-	// The Go backend cannot update a slice, so it selects the slots with a mask.
+	// The Go backend lacks DynamicUpdateSlice, so select the slots with a mask instead.
 	if !g.Backend().Capabilities().Operations[compute.OpTypeDynamicUpdateSlice] {
 		at := BroadcastToDims(Reshape(c.Slot, dims[0], 1, 1, 1), dims...)
-		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), all)
+		return Where(Equal(Iota(g, shapes.Make(dtypes.Int32, dims...), 2), at), BroadcastToDims(x, dims...), cached)
 	}
 
 	zero := Const(g, int32(0))
 	for row := range dims[0] {
-		all = DynamicUpdateSlice(all, Slice(x, AxisElem(row)), []*Node{Const(g, int32(row)), zero, element(c.Slot, row), zero})
+		cached = DynamicUpdateSlice(cached, Slice(x, AxisElem(row)), []*Node{Const(g, int32(row)), zero, element(c.Slot, row), zero})
 	}
-	return all
+	return cached
 }

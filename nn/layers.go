@@ -9,13 +9,13 @@ import (
 )
 
 // Embedding returns the rows of table [V, d] at ids (int32 [B, T]): [B, T, d]. All ids
-// must be in the table; engines clamp others silently.
+// must be in the table, because backends silently clamp an id that is out of range.
 func Embedding(table, ids *Node) *Node {
 	return Gather(table, ExpandDims(ids, -1))
 }
 
-// LayerNorm gives each row of x [..., d] mean 0 and variance 1, multiplies it by the
-// weight and adds the bias at p (Ba et al., 2016, https://arxiv.org/abs/1607.06450).
+// LayerNorm normalizes each row of x [..., d] to mean 0 and variance 1, and then applies the weight and the bias of
+// module p (Ba et al., 2016, https://arxiv.org/abs/1607.06450).
 func LayerNorm(p Params, x *Node, epsilon float64) *Node {
 	d := x.Shape().Dim(-1)
 	return LayerNormWith(x, p.Vector("weight", One, d), p.Vector("bias", Zero, d), epsilon)
@@ -42,14 +42,14 @@ func Standardize(x *Node, epsilon float64) *Node {
 	return customGradient(x, forward, backward)[0]
 }
 
-// RMSNorm gives each row of x [..., d] the mean square 1 and multiplies it by the weight
-// at p (Zhang and Sennrich, 2019, https://arxiv.org/abs/1910.07467).
+// RMSNorm applies RMSNormalize to x [..., d], and multiplies the result by the weight of module p (Zhang and
+// Sennrich, 2019, https://arxiv.org/abs/1910.07467).
 func RMSNorm(p Params, x *Node, epsilon float64) *Node {
 	gain := p.Vector("weight", One, x.Shape().Dim(-1))
 	return MulVector(RMSNormalize(x, epsilon), gain)
 }
 
-// RMSNormalize gives each row of x the mean square 1.
+// RMSNormalize returns x / √(mean(x²) + epsilon), with the mean taken over the last axis.
 func RMSNormalize(x *Node, epsilon float64) *Node {
 	var scale *Node // [..., 1]
 	forward := func(x *Node) []*Node {
@@ -81,7 +81,8 @@ var activations = map[string]func(*Node) *Node{
 	"tanh":              Tanh,
 }
 
-// Activate applies the activation function with a Hugging Face name, which ConfigCheck has accepted.
+// Activate applies an activation function, given by its Hugging Face name. Validate the name with
+// ConfigCheck.Activation first.
 func Activate(name string, x *Node) *Node { return activations[name](x) }
 
 // geluTanh is GELU in its tanh approximation (Hendrycks and Gimpel, 2016,
@@ -119,7 +120,7 @@ func normalDistribution(x *Node) (cdf, pdf *Node) {
 	return Where(LessThan(x, ZerosLike(x)), tail, OneMinus(tail)), pdf
 }
 
-// silu is x times its logistic function.
+// silu returns x·sigmoid(x).
 func silu(x *Node) *Node { return Mul(x, Logistic(x)) }
 
 func relu(x *Node) *Node { return Max(x, ZerosLike(x)) }

@@ -2,7 +2,7 @@ package nn
 
 import . "github.com/gomlx/gomlx/core/graph"
 
-// Linear is a linear layer as a method sees it: y = x·W + bias.
+// Linear describes a linear layer y = x·W + bias and its input, for a fine-tuning method that changes the layer.
 type Linear struct {
 	X       *Node // [..., In]
 	W       *Node // [In, Out] if InOut, else [Out, In]
@@ -13,7 +13,7 @@ type Linear struct {
 	Name    string // the name of parameter W
 }
 
-// Apply returns the layer's output [..., Out] for an input [..., In], without the method.
+// Apply returns the output [..., Out] of the unmodified base layer, for an input [..., In].
 func (m Linear) Apply(x *Node) *Node {
 	var y *Node
 	if m.InOut {
@@ -53,7 +53,7 @@ func LinearOf(p Params, x *Node, out int, bias bool, std float64) *Node {
 	return applyLinear(p, m)
 }
 
-// applyLinear applies a linear layer, which the method may change.
+// applyLinear applies a linear layer, including any change that the fine-tuning method makes to it.
 func applyLinear(p Params, m Linear) *Node {
 	p.b.modules = append(p.b.modules, p.path)
 	m.Role = p.role

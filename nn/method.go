@@ -10,15 +10,15 @@ import (
 // VirtualTokens, Residuals, Rates or Checker. Before the first step the model must
 // give the base model's outputs, unless the method's paper says otherwise.
 type Method interface {
-	// Trains reports whether the method trains a parameter of the base model, and the key
-	// under which the parameter is saved.
+	// Trains reports whether the method trains the named parameter of the base model. If so, it also returns the
+	// state-dict key under which the parameter is saved.
 	Trains(name string) (key string, ok bool)
 }
 
-// Checker is a method that does not fit every model.
+// Checker is implemented by a method that must validate its settings against the model.
 type Checker interface {
-	// Check returns an error if the method does not fit a model with these linear layers and
-	// embeddings (their paths) and these parameters (their names).
+	// Check returns an error if the method cannot be applied to the model. modules lists the paths of the model's
+	// linear layers and embeddings, and parameters lists the names of its parameters.
 	Check(modules, parameters []string) error
 }
 
@@ -35,7 +35,7 @@ type Apart interface{ TrainsApart() }
 // Biases is a method that trains the biases of some linear layers.
 type Biases interface {
 	// TrainsBias reports whether the method trains the bias of the linear layer at path,
-	// and the key under which the bias is saved.
+	// and returns the state-dict key under which the bias is saved.
 	TrainsBias(path string) (key string, ok bool)
 }
 
@@ -129,8 +129,8 @@ func ChangeInputs(p Params, s Sequence) Sequence {
 	return s
 }
 
-// SelfCache adds k and v [B, KV, T, hd] to the block's KV cache, if there is one, and returns all
-// keys and values, with the method's prefix in front.
+// SelfCache adds k and v [B, KV, T, hd] to the block's KV cache, if there is one. It returns all keys and values
+// that the block attends to, starting with those of prefix tuning.
 func SelfCache(p Params, k, v *Node) (keys, values *Node) {
 	if p.b.cache != nil {
 		k, v = p.b.cache.update(k, v)
@@ -156,7 +156,7 @@ func AddResidual(p Params, r Residual) *Node {
 	return materialize(p, Add(r.X, r.A))
 }
 
-// materialize returns x, and makes the engine store it, and its gradient, in memory once.
+// materialize returns x, and forces XLA to compute x and its gradient only once, and to store them in memory.
 //
 // XLA on the CPU recomputes sums and products of tensors for each operation that reads
 // them. The residual stream is such a sum, and each block reads it several times: block n
@@ -171,7 +171,7 @@ func materialize(p Params, x *Node) *Node {
 	}
 
 	if p.b.one == nil {
-		on := element(p.b.dropout, 2) // 0 or 1
+		on := p.dropoutEnabled()
 		p.b.one = ConvertDType(Max(on, OnesLike(on)), dtypes.Float32)
 	}
 

@@ -48,7 +48,7 @@ type builder struct {
 	source   func(Decl) *Node
 	nodes    map[string]*Node
 	modules  []string // paths of the linear layers and embeddings so far
-	dropout  *Node    // uint32 [3]: random key, and 1 if dropout is on; nil: none
+	dropout  *Node    // uint32 [3]: two words of an rng.Key, then 1 or 0 for dropout on or off; may be nil
 	dropouts uint32   // number of dropout sites so far
 	one      *Node    // the divisor that materialize uses; nil until it is needed
 	cache    *KVCache // set for text generation
@@ -62,9 +62,9 @@ type builder struct {
 	added  []*Node           // the keys and values that the method adds in the current block
 }
 
-// NewParams starts a graph's parameters. source returns the node that holds a parameter's
-// value; it is called once for each name. dropout, which may be nil, is a uint32 [3]: a
-// rng.Key, and 1 (dropout on) or 0 (off).
+// NewParams returns the Params of a graph's root module. source is called once for each parameter, and returns the
+// node that holds its value. dropout is a uint32 [3]: the two words of an rng.Key, followed by 1 to enable dropout
+// or 0 to disable it. If dropout is nil, the graph contains no dropout.
 func NewParams(g *Graph, m Method, source func(Decl) *Node, dropout *Node) Params {
 	return Params{
 		b: &builder{
@@ -93,7 +93,7 @@ func (p Params) In(path ...any) Params {
 	return p.As(0)
 }
 
-// Weight returns a parameter of the base model, named below this module.
+// Weight returns a parameter of the base model. name is relative to this module's path.
 func (p Params) Weight(name string, init Init, shape ...int) *Node {
 	return p.modelParam(Decl{Name: p.In(name).path, Shape: shape, Init: init, Decay: true})
 }
@@ -118,8 +118,8 @@ func (p Params) inBlock() bool {
 	return p.b.at.Layer != Between
 }
 
-// Vector returns a bias or a norm's parameter of the base model: a Weight without weight
-// decay (the rule of Hugging Face's Trainer).
+// Vector returns a bias or a norm's parameter of the base model. Unlike a Weight it gets no weight decay, as in
+// Hugging Face's Trainer.
 func (p Params) Vector(name string, init Init, size int) *Node {
 	return p.modelParam(Decl{Name: p.In(name).path, Shape: []int{size}, Init: init})
 }
@@ -135,6 +135,7 @@ func (p Params) Buffer(name string, init Init, shape ...int) *Node {
 func (p Params) TokenRows(tokens *Node, init Init, vocab, width int) *Node {
 	x := p.modelParam(Decl{Name: p.In("weight").path, Shape: []int{vocab, width}, Init: init, Decay: true, PerToken: true})
 	if x.Rank() == 3 {
+		// The source function has already looked up the rows.
 		return x
 	}
 	return Embedding(x, tokens)

@@ -50,8 +50,8 @@ const NoPooling = "none"
 // isToken returns 1 for each token and 0 for padding, float32 [B, T].
 func isToken(mask *Node) *Node { return ConvertDType(MinScalar(mask, int32(1)), dtypes.Float32) }
 
-// weightedSum returns the sum [B, d] of x [B, T, d] times weights [B, T], and the sum of the weights [B, 1], or 1 for
-// a row without tokens.
+// weightedSum returns Σ weights·x [B, d] and Σ weights [B, 1], for x [B, T, d] and weights [B, T]. The second sum
+// is at least 1, so that it can be a divisor even for a row without tokens.
 func weightedSum(x, weights *Node) (sum, total *Node) {
 	sum = ReduceSum(Mul(x, ExpandDims(weights, -1)), 1)
 	total = ExpandDims(MaxScalar(ReduceSum(weights, 1), float32(1)), -1)

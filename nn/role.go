@@ -1,7 +1,8 @@
 package nn
 
-// Role says what a module does in its model, whatever the family calls it. A fused projection has several roles, in the order
-// of its outputs: Query|Key|Value, or Gate|Up. Modules that no method or exporter asks about have none.
+// Role identifies a module's function, independently of the name that a model family gives it. It is a bit set: a
+// fused projection has the roles Query|Key|Value or Gate|Up, and its outputs are in that order. Only modules that a
+// fine-tuning method or an exporter needs to find have a role. For all others it is 0.
 type Role uint32
 
 // The roles of modules.
@@ -27,7 +28,7 @@ const (
 // Has reports whether r includes one of the roles.
 func (r Role) Has(roles Role) bool { return r&roles != 0 }
 
-// As returns the module with a role, which its parameters and Linear then carry.
+// As returns a copy of p with the given role. The role is passed on to the module's Decl.Role and Linear.Role.
 func (p Params) As(role Role) Params {
 	p.role = role
 	return p

@@ -16,9 +16,10 @@ type Rotary struct {
 // Angles returns the cosines and sines [B, 1, T, r/2] of positions (int32 [B, T], up to
 // twice the context).
 //
-// A device's own cosine is inexact for large angles. So each position is written with three digits, and the
-// digits' cosines and sines are looked up in tables computed in float64, and combined by the angle addition
-// formulas. Three digits keep the tables small, which matters because each block's program contains them.
+// A device's own cosine is inexact for large angles, so the values come from tables that are computed in float64.
+// A table of all positions would be too large, because each block's program contains it. Each position is therefore
+// split into three digits, d₀ + d₁·base + d₂·base². The three terms are looked up in three small tables, and
+// combined by the angle addition formulas.
 func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 	g := positions.Graph()
 	b := positions.Shape().Dim(0)

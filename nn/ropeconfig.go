@@ -34,7 +34,7 @@ type RopeConfig struct {
 	Llama4ScalingBeta             float64   `json:"llama_4_scaling_beta"` // β of Ministral 3's query scaling
 }
 
-// ropeTypes change the default rotary embedding, by their rope_type.
+// ropeTypes maps each rope_type to the function that applies its scaling to the default rotary embedding.
 var ropeTypes = map[string]func(RopeConfig, *Rotary) error{
 	"default":      func(RopeConfig, *Rotary) error { return nil },
 	"linear":       RopeConfig.linear,
@@ -48,7 +48,7 @@ var ropeTypes = map[string]func(RopeConfig, *Rotary) error{
 // name returns the kind of scaling.
 func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default") }
 
-// Rotary returns the rotary embedding for heads of a size, in a model with a context of that many tokens.
+// Rotary returns the rotary embedding for the given head dimension and context length, in tokens.
 func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
 	scale := ropeTypes[r.name()]
 	width := int(float64(headDim) * r.PartialRotaryFactor)
@@ -87,8 +87,8 @@ func (r RopeConfig) linear(rotary *Rotary) error {
 	return nil
 }
 
-// proportional keeps the pairs and frequencies of the whole head, and leaves the slowest pairs unrotated (Barbero et al., 2025,
-// https://arxiv.org/abs/2410.06205).
+// proportional is p-RoPE (Barbero et al., 2025, https://arxiv.org/abs/2410.06205). The frequencies are computed for
+// the whole head. The highest partial_rotary_factor of them are kept, and the others are set to zero.
 func (r RopeConfig) proportional(rotary *Rotary) error {
 	clear(rotary.Frequencies[int(float64(len(rotary.Frequencies))*r.PartialRotaryFactor):])
 	return r.linear(rotary)
@@ -102,8 +102,9 @@ func (r RopeConfig) blend(frequency, kept float64) float64 {
 	return float64(kept*frequency) + (1-kept)*frequency/r.Factor
 }
 
-// llama3 is Llama 3.1's scaling. It divides frequencies with fewer than low_freq_factor waves in the original context by
-// factor, keeps those with more than high_freq_factor waves, and interpolates between.
+// llama3 is Llama 3.1's scaling. It depends on how many full rotations a frequency makes within the original
+// context. Below low_freq_factor rotations, the frequency is divided by the scaling factor. Above high_freq_factor
+// it is unchanged. In between, it is interpolated.
 func (r RopeConfig) llama3(rotary *Rotary) error {
 	if !(r.LowFreqFactor > 0 && r.HighFreqFactor > r.LowFreqFactor) {
 		return fmt.Errorf("rope_type llama3 has low_freq_factor %v and high_freq_factor %v; expected 0 < low < high",
@@ -150,8 +151,9 @@ func (r RopeConfig) yarn(rotary *Rotary) error {
 	return nil
 }
 
-// longRoPE is LongRoPE (Ding et al., 2024, https://arxiv.org/abs/2402.13753) within the original context. Beyond it transformers
-// switches to long_factor by the longest row of a batch, so that a text's result would depend on its neighbours.
+// longRoPE is LongRoPE (Ding et al., 2024, https://arxiv.org/abs/2402.13753) with short_factor only, and limits the
+// context to its original length. Longer texts are not supported: transformers switches a whole batch to
+// long_factor if one row is longer, which makes a text's result depend on the other texts in its batch.
 func (r RopeConfig) longRoPE(rotary *Rotary) error {
 	if len(r.ShortFactor) != len(rotary.Frequencies) || slices.Min(r.ShortFactor) <= 0 {
 		return fmt.Errorf("short_factor is %v; expected %d positive numbers", r.ShortFactor, len(rotary.Frequencies))
@@ -180,17 +182,19 @@ type RopeKeys struct {
 	RopeScaling    Fields `json:"rope_scaling"`
 }
 
-// ignoredInRope lists the keys that have no effect on text. M-RoPE only changes the positions of images.
+// ignoredInRope lists the keys of rope_parameters that do not affect text inputs. M-RoPE only changes the
+// positions of image tokens.
 var ignoredInRope = Keys{Harmless: "mrope_section mrope_interleaved max_position_embeddings finetuned"}
 
-// Rope returns the configuration for a type of layer. defaults has the values from the other keys of config.json.
+// Rope returns the RoPE configuration for a type of layer. defaults holds the values of top-level keys in
+// config.json, such as rope_theta, which rope_parameters and rope_scaling override.
 func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error) {
 	parameters, err := k.parametersOf(layerType)
 	if err != nil {
 		return defaults, err
 	}
 
-	newer, err := defaults.with(parameters)
+	newer, err := defaults.overriddenBy(parameters)
 	if err != nil {
 		return newer, err
 	}
@@ -198,7 +202,7 @@ func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error
 		return newer, nil
 	}
 
-	older, err := defaults.with(k.RopeScaling)
+	older, err := defaults.overriddenBy(k.RopeScaling)
 	if err != nil {
 		return older, err
 	}
@@ -209,8 +213,8 @@ func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error
 	return older, nil
 }
 
-// WithoutScaling returns the keys without rope_scaling, for layers to which that key does not apply. If
-// rope_parameters is set, it must be given by layer type.
+// WithoutScaling returns a copy of k without rope_scaling, for layers to which the scaling does not apply. It returns
+// an error if rope_parameters is one object for all layers, instead of an object for each layer type.
 func (k RopeKeys) WithoutScaling() (RopeKeys, error) {
 	if len(k.RopeParameters) > 0 && !k.byLayerType() {
 		return k, fmt.Errorf("rope_parameters is for all layers; expected objects for %s and %s", FullAttention, SlidingAttention)
@@ -223,18 +227,18 @@ func (k RopeKeys) byLayerType() bool {
 }
 
 // parametersOf returns the rope_parameters of a type of layer.
-func (k RopeKeys) parametersOf(layerType string) (own Fields, err error) {
+func (k RopeKeys) parametersOf(layerType string) (parameters Fields, err error) {
 	if !k.byLayerType() {
 		return k.RopeParameters, nil
 	}
-	if json.Unmarshal(k.RopeParameters[layerType], &own) != nil || own == nil {
+	if json.Unmarshal(k.RopeParameters[layerType], &parameters) != nil || parameters == nil {
 		return nil, fmt.Errorf("rope_parameters has no object for the layers with %s", layerType)
 	}
-	return own, nil
+	return parameters, nil
 }
 
-// with returns r with the values of fields.
-func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
+// overriddenBy returns a copy of r in which the given JSON fields are set. An unknown field is an error.
+func (r RopeConfig) overriddenBy(fields Fields) (RopeConfig, error) {
 	var check ConfigCheck
 	check.Keys(fields, FieldsOf(r), ignoredInRope)
 	err := fields.Decode(&r)
@@ -248,7 +252,7 @@ func (r RopeConfig) with(fields Fields) (RopeConfig, error) {
 }
 
 // ForVersion4 translates rope_parameters, which transformers 4 ignores, into the keys that version 4 reads. The
-// arguments are the family's keys for the theta of full and of sliding attention.
+// arguments name the keys in which version 4 expects theta for full and for sliding attention, such as "rope_theta".
 func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	// Errors are ignored here, because Rope reports them.
 	full, _ := k.parametersOf(FullAttention)
@@ -263,7 +267,7 @@ func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	delete(scaling, "rope_theta")
 	delete(scaling, "partial_rotary_factor")
 
-	r, _ := RopeConfig{}.with(full)
+	r, _ := RopeConfig{}.overriddenBy(full)
 	if r.ShortFactor != nil {
 		// Phi-3 accepts only the type and the factors in rope_scaling.
 		const original = "original_max_position_embeddings"

@@ -13,9 +13,11 @@ type Layers struct {
 	KVHeads, HeadDim int // shape of the keys and values; 0 if a method cannot add a prefix to them
 }
 
-// Blocks returns the output of a stack of blocks for x [B, T, d]. block gets the number of a block in
-// the stack, x, and shared. It may use parameters, and nodes that are computed from the batch
-// alone; all else must be in shared, because each block can become a program of its own.
+// Blocks applies a stack of transformer blocks to x [B, T, d], and returns the last block's output. The callback
+// builds one block, given its index in the stack and its inputs: the hidden states, followed by the shared nodes.
+//
+// Each block may be compiled as a separate program. So the callback may capture only nodes that are computed from
+// the batch alone. A node that depends on parameters outside the block must be passed in shared.
 func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node, shared ...*Node) *Node {
 	in := append([]*Node{x}, shared...)
 	if m, ok := p.b.method.(KeysValues); ok && s.KVHeads > 0 {
@@ -36,7 +38,8 @@ func Blocks(p Params, s Layers, block func(layer int, in []*Node) *Node, x *Node
 	return in[0]
 }
 
-// enterBlock builds a block.
+// enterBlock builds one block. With prefix tuning, the last input holds the prefixes of the whole stack. enterBlock
+// removes that input, and keeps this block's part of it for SelfCache.
 func (p Params) enterBlock(s Layers, layer int, block func(int, []*Node) *Node, in []*Node) *Node {
 	p.b.layer = s.First + layer
 	p.b.added = nil
@@ -48,12 +51,12 @@ func (p Params) enterBlock(s Layers, layer int, block func(int, []*Node) *Node, 
 	return block(layer, slices.Clone(in))
 }
 
-// addedKeysValues selects the keys and values [1, N, KVHeads, HeadDim] of one block from all
-// [2·Layers, N·KVHeads·HeadDim], which a method has added for the whole stack.
-func (p Params) addedKeysValues(s Layers, layer int, all *Node) []*Node {
+// addedKeysValues returns the keys and values [1, N, KVHeads, HeadDim] that prefix tuning adds to one block.
+// prefixes [2·Layers, N·KVHeads·HeadDim] holds them for the whole stack.
+func (p Params) addedKeysValues(s Layers, layer int, prefixes *Node) []*Node {
 	first := MulScalar(p.layerNode(layer), int32(2))
 	pair := Concatenate([]*Node{Reshape(first, 1), Reshape(AddScalar(first, int32(1)), 1)}, 0)
-	rows := Embedding(all, pair)
+	rows := Embedding(prefixes, pair)
 	return unbind(Reshape(rows, 1, 2, -1, s.KVHeads, s.HeadDim))
 }
 
@@ -72,8 +75,8 @@ func (p Params) OfLayer(layer int, all *Node) *Node {
 	return customGradient(all, forward, backward)[0]
 }
 
-// layerNode returns the number of a block in its stack, int32. It is an input of the program, so
-// that equal blocks have equal programs.
+// layerNode returns the index of a block in its stack, as an int32 scalar. If the block is compiled separately, the
+// index is an input instead of a constant, so that all blocks of the same shape can share one program.
 func (p Params) layerNode(layer int) *Node {
 	if p.b.unit == nil {
 		return Const(p.b.graph, int32(layer))

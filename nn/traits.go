@@ -8,38 +8,39 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Traits are a model's properties besides its graph. Each family's Model contains them.
+// Traits holds the sizes, capabilities and tensor names of a model. Each family's Model embeds it.
 type Traits struct {
 	Context      int   // longest sequence, in tokens
 	Depth, Heads int   // number of layers, including a decoder's, and attention heads per layer
 	EncoderDepth int   // layers of the encoder, if there is a decoder too
-	KVHeads      int   // heads for keys and values in the first layer; 0: Heads
+	KVHeads      int   // key-value heads in the first layer; 0 means the same as Heads
 	Causal       bool  // a token attends only to those before it, so that the model can continue a text
 	Bare         bool  // config.json describes a model without a head
 	DecoderStart int32 // first token of the decoder's input, if there is a decoder
 
 	TokenHead string // module of the linear layer that classifies each token; "": the family has none
 	OtherHead string // description of the base model's head if no task supports it, or ""
-	Pooler    string // module before the head, with a [Width, Width] layer that an encoder's files may lack; "": none
+	Pooler    string // [Width, Width] module before the head, such as BERT's pooler, or ""; the files may lack its weights
 	ScoreBias bool   // the head for whole texts has a bias
 	Conv1D    bool   // the blocks' linear layers store their weights as [in, out]
 
 	Recurrent []bool // whether each layer has a recurrent state instead of a KV cache; may be nil
-	NoPrefix  string // why a method cannot add keys and values, or ""
-	NoPrompt  string // why a method cannot add input embeddings, or ""
-	HostTable string // the module in Root whose table stays on the host while it is frozen, see Params.TokenRows; "": none
+	NoPrefix  string // why the model does not support prefix tuning; "" if it does
+	NoPrompt  string // why the model does not support prompt tuning; "" if it does
+	HostTable string // submodule of Root with an embedding table that stays in host memory (see Params.TokenRows), or ""
 	Version4  Fields // the keys to add to config.json, so that transformers 4 reads it as version 5 does
 	Tokens
 	Names
 }
 
-// NoCacheInTransformers is a reason for NoPrefix.
+// NoCacheInTransformers is a value for Traits.NoPrefix.
 const NoCacheInTransformers = "transformers gives its attention no KV cache, so PEFT could not run the result"
 
 // Describe returns the traits.
 func (t Traits) Describe() Traits { return t }
 
-// TiedTo returns the parameter that a tensor of a file is a copy of, or "".
+// TiedTo returns the name of the parameter that a stored tensor duplicates, or "" if it duplicates none. For
+// example, a tied LM head duplicates the token embeddings.
 func (t Traits) TiedTo(tensor string) string {
 	if t.Tied && t.ParamName(tensor) == t.LMHead+".weight" {
 		return t.Table + ".weight"
@@ -47,7 +48,7 @@ func (t Traits) TiedTo(tensor string) string {
 	return t.Copies[t.ParamName(tensor)]
 }
 
-// UnusedReason returns why no graph needs a tensor, or "".
+// UnusedReason explains why a stored tensor can be ignored. It returns "" if the tensor is not known to be unused.
 func (t Traits) UnusedReason(tensor string) string {
 	top := func(name string) string { return strings.Split(name, ".")[0] }
 	known := []string{top(t.Table), top(t.LMHead), top(t.Pooler), "encoder", "decoder"}
@@ -57,7 +58,7 @@ func (t Traits) UnusedReason(tensor string) string {
 	return t.UnusedAs(tensor).Reason
 }
 
-// Tokens is a table of token embeddings, and a language model's head over it.
+// Tokens describes a model's token embedding table and its LM head.
 type Tokens struct {
 	Table, LMHead        string  // module paths of the table and the head
 	Vocab, Width         int     // the table is [Vocab, Width]
@@ -96,8 +97,9 @@ func (t Tokens) Logits(p Params, x *Node) *Node {
 	return softCap(Scale(logits, t.LogitScale), t.LogitCap)
 }
 
-// weight returns the weight [V, d] that module uses, which is stored under the module owner. If the weight is
-// shared and the method unties weights (see Apart), a trained module gets a copy of its own.
+// weight returns the matrix [V, d] for module. owner is the module under whose name the matrix is stored, and
+// differs from module if their weights are tied. If the fine-tuning method unties weights (see Apart), each
+// trained module gets its own copy of a tied matrix.
 func (t Tokens) weight(p Params, module, owner string) *Node {
 	d := Decl{
 		Name:   p.In(owner, "weight").path,
@@ -122,12 +124,12 @@ func (t Tokens) weight(p Params, module, owner string) *Node {
 // Names maps the tensor names in a family's files to parameter names.
 type Names struct {
 	Root   string            // module of the model without its head
-	Below  []string          // submodules of Root, with which the names begin in files without a head
-	Copies map[string]string // tensors that files may hold as well, and the parameter that each repeats
+	Below  []string          // submodules of Root; files without a head omit Root, so their names begin with these
+	Copies map[string]string // maps the name of a duplicate tensor to the parameter that it duplicates
 	Unused []UnusedTensors
 
-	// OtherRoots are prefixes to strip from tensor names, outermost first. Other classes of transformers use them
-	// for Root, or for a module around Root and the head.
+	// OtherRoots are prefixes to strip from tensor names, outermost first. They occur in files that were saved from
+	// a different class of transformers, which renames Root or wraps the whole model in an outer module.
 	OtherRoots []string
 	// Multimodal says that the files also hold models for images or sound, which are listed in Unused.
 	Multimodal bool
@@ -143,7 +145,7 @@ type UnusedTensors struct {
 // oldNames maps a norm's parameter names in old files to the current names.
 var oldNames = strings.NewReplacer(".LayerNorm.gamma", ".LayerNorm.weight", ".LayerNorm.beta", ".LayerNorm.bias")
 
-// ParamName returns the parameter that a tensor holds.
+// ParamName translates the name of a tensor in a weights file to the name of the parameter in the graph.
 func (n Names) ParamName(tensor string) string {
 	for _, root := range n.OtherRoots {
 		tensor = strings.TrimPrefix(tensor, root+".")

@@ -9,23 +9,25 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// A Unit is a part of a model's graph that becomes a program of its own: a block of a stack, or
-// what lies before a stack or after the last one.
+// A Unit is a part of a model's graph that is compiled as a separate program. It is either one transformer block,
+// or all the layers before, between or after the stacks of blocks.
 type Unit struct{ Stack, Layer int }
 
-// Between is the Layer of a unit that is not a block. Such a unit ends where the stack with its number begins.
+// Between is the Layer of a unit that is not a block. Unit{n, Between} holds the layers before stack n. In a model
+// with one stack, Unit{0, Between} thus holds the embeddings, and Unit{1, Between} holds the head.
 const Between = -1
 
 // UnitBuilder builds one unit of a model's graph. The code of all earlier units runs too, but gets zeros in place
 // of parameters. The unit must not use any node that depends on those zeros.
 type UnitBuilder struct {
 	Unit
-	First  int     // number of the graph's first stack; a part of the model may be built alone
+	First  int     // index of the first stack that the code builds; not 0 if it starts in the middle of the model
 	In     []*Node // for a block: x and its stack's shared inputs; for other units: the previous stack's outputs
-	Number *Node   // uint32 [2]: the block's number in its stack, and its first dropout site
+	Number *Node   // uint32 [2]: the block's index in its stack, and the number of dropouts before the unit
 
-	// If Keep is set, Build appends expensive results, such as the outputs of linear layers, to Kept. Otherwise
-	// Kept may hold their saved values, which are then used instead of being recomputed.
+	// Keep is set for a forward program that saves its expensive results, such as the outputs of linear layers.
+	// Build appends those results to Kept. For the backward program, leave Keep false and put the saved values in
+	// Kept. If Kept is empty, the backward program recomputes them.
 	Keep bool
 	Kept []*Node
 
@@ -35,8 +37,9 @@ type UnitBuilder struct {
 	reused int            // number of nodes of Kept used so far
 }
 
-// Build runs build, which is the code of the whole model, until the unit ends. It returns the unit's outputs: the
-// result of a block, the inputs of the next stack, or, after the last stack, the results of build.
+// Build calls build, which builds the whole model, and stops it at the end of the unit. It returns the unit's
+// outputs. A block returns its hidden states, a unit before a stack returns the inputs of that stack, and the last
+// unit returns the results of build.
 func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
 	p.b.graph.AttachState(unitKey{}, u)
 	p.b.unit = u
@@ -61,22 +64,27 @@ func (u *UnitBuilder) Build(p Params, build func() []*Node) (outputs []*Node) {
 // unitEnd holds a unit's outputs. It is the panic value that leaves the model's code at the end of the unit.
 type unitEnd []*Node
 
-// enterStack replaces a stack of blocks. If the unit ends before or inside the stack, it panics with the unit's
-// outputs. If the unit follows the stack, it returns the unit's input. Otherwise it returns a placeholder.
+// enterStack is called by Blocks instead of building a whole stack. If the unit ends here, enterStack leaves the
+// model's code by panicking with a unitEnd, which Build recovers.
 func (u *UnitBuilder) enterStack(p Params, s Layers, block func(int, []*Node) *Node, in []*Node) *Node {
 	stack := u.stack
 	u.stack++
 
 	switch {
 	case u.Stack == stack && u.Layer == Between:
+		// The unit precedes this stack, so the stack's inputs are its outputs.
 		panic(unitEnd(in))
 	case u.Stack == stack:
+		// The unit is one block of this stack.
 		u.active = true
 		panic(unitEnd{p.enterBlock(s, u.Layer, block, slices.Clone(u.In))})
 	case u.Stack == stack+1 && u.Layer == Between:
+		// The unit follows this stack, so its input stands for the stack's output.
 		u.active = true
 		return u.In[0]
 	}
+
+	// The unit comes later, and will not use this placeholder.
 	return in[0]
 }
 
@@ -122,13 +130,14 @@ func Keep(x *Node) *Node {
 		u.Kept = append(u.Kept, x)
 		return x
 	case u.reused == len(u.Kept):
+		// No saved value is left, so x is recomputed.
 		return x
 	}
 
 	kept := u.Kept[u.reused]
 	u.reused++
 
-	// The branch that is never taken lets the gradient flow to x.
+	// Use the saved value. x stays in the untaken branch of Where, so that the gradient still flows to it.
 	forward := func(x *Node) []*Node { return []*Node{Where(Const(x.Graph(), true), kept, x)} }
 	backward := func(_, dy []*Node) *Node { return dy[0] }
 	return customGradient(x, forward, backward)[0]
