@@ -17,7 +17,8 @@ func init() {
 }
 
 // classLoss is the cross-entropy. With label smoothing ε, its target is (1-ε)·onehot + ε/C (Szegedy et al., 2016,
-// https://arxiv.org/abs/1512.00567, section 7). An example has the weight of its own class in both terms.
+// https://arxiv.org/abs/1512.00567, section 7). With class weights, an example's whole loss, including the
+// smoothing term, is multiplied by the weight of its true class.
 func classLoss(in Inputs) *Node {
 	loss := CrossEntropy(in.Outputs, in.Targets, in.ClassWeights)
 	if in.LabelSmoothing == nil {
@@ -36,7 +37,7 @@ func CrossEntropy(logits, target *Node, weights []float32) *Node {
 	return sumByClass(nll, target, weights)
 }
 
-// sumByClass adds up the losses [...] that have a target, each times the weight of its class.
+// sumByClass returns Σ weights[target]·loss over the positions whose target is not IgnoreIndex. weights may be nil.
 func sumByClass(losses, target *Node, weights []float32) *Node {
 	g := losses.Graph()
 	if weights != nil {

@@ -57,8 +57,9 @@ func normalized(loss GroupLoss, o job.Objective, groups []Group, n int) Sums {
 	return s
 }
 
-// inBatchNegatives lets each anchor find its positives among the documents of all groups (Henderson et al., 2017,
-// https://arxiv.org/abs/1705.00652, section 4.4; MultipleNegativesRankingLoss in sentence-transformers).
+// inBatchNegatives is the contrastive loss of Henderson et al., 2017 (https://arxiv.org/abs/1705.00652, section 4.4;
+// MultipleNegativesRankingLoss in sentence-transformers). The first row of a group is the anchor, and the other
+// rows are its documents. Each anchor must score its positives higher than the other documents of all groups.
 func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 	var documents []Row
 	for _, g := range groups {
@@ -70,7 +71,8 @@ func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 	hits := make([]float64, len(groups))
 	slopes := make([][]float64, len(groups))
 
-	// The first pass writes the anchors' gradients and the second the documents', so no row has two writers.
+	// The first loop writes the gradients of the anchors, and the second loop those of the documents. Thus no two
+	// goroutines write to the same row.
 	parallel.Chunks(len(groups), 1, func(i, _ int) {
 		anchor := groups[i].Rows[0]
 		logits := make([]float64, len(documents))
@@ -96,8 +98,10 @@ func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 	return s
 }
 
-// relevances labels every document of the batch for every anchor, as [anchors][documents]. It masks the false
-// negatives: documents whose text is the anchor or a positive of any group with the same anchor or class.
+// relevances labels every document of the batch for every anchor, as [anchors][documents].
+//
+// It masks false negatives. Two groups are related if they share the anchor text or the class, so a group is also
+// related to itself. A document is a false negative if its text equals the anchor or a positive of a related group.
 func relevances(groups []Group) [][]relevance {
 	// Number the texts from 1, so that equal texts have the same number.
 	numbers := map[string]int{}
@@ -113,11 +117,12 @@ func relevances(groups []Group) [][]relevance {
 	}
 
 	all := make([][]relevance, len(groups))
-	for i, own := range groups {
+	for i, current := range groups {
+		// Mask the anchors and positives of the related groups.
 		byText := make([]relevance, len(numbers)+1)
 		for k, g := range groups {
 			sameAnchor := texts[k][0] == texts[i][0]
-			sameClass := own.Class != 0 && g.Class == own.Class
+			sameClass := current.Class != 0 && g.Class == current.Class
 			if !sameAnchor && !sameClass {
 				continue
 			}
@@ -129,6 +134,7 @@ func relevances(groups []Group) [][]relevance {
 			}
 		}
 
+		// Label each document by its text, except for the positives of the current group.
 		for k, g := range groups {
 			for row := 1; row < len(g.Rows); row++ {
 				label := byText[texts[k][row]]
@@ -157,7 +163,7 @@ func squaredCosineError(_ job.Objective, groups []Group) (s Sums) {
 	return s
 }
 
-// dot returns the dot product of a with the beginning of b.
+// dot returns the dot product of a and b[:len(a)].
 func dot(a, b []float64) (total float64) {
 	for i, x := range a {
 		total += float64(x * b[i])
@@ -165,7 +171,7 @@ func dot(a, b []float64) (total float64) {
 	return total
 }
 
-// addScaled adds factor·x to the beginning of dst.
+// addScaled adds factor·x to dst[:len(x)].
 func addScaled(dst []float64, factor float64, x []float64) {
 	for i, v := range x {
 		dst[i] += float64(factor * v)

@@ -18,9 +18,10 @@ type Group struct {
 // Row is a row of a group, with what the model has computed for it.
 type Row struct {
 	shard.Row
-	// Outputs has the row's embedding, its score, or the log-probability of each token of its answer.
+	// Outputs holds the row's embedding, its score, or the log-probability of each answer token, depending on the task.
 	Outputs []float64
-	// Reference has the tokens' log-probabilities under the model at step 0, or under the sampler for GRPO.
+	// Reference holds the log-probabilities of the answer tokens under the reference model, which is the model at
+	// step 0. For GRPO it holds the log-probabilities with which the tokens were sampled.
 	Reference []float64
 	// Gradient is the derivative of the loss with respect to Outputs. The loss adds to it, and the backward pass
 	// starts from it.
@@ -109,7 +110,7 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 		return 0, slopes, hit
 	}
 
-	var total, pull float64
+	var total, negativesSlope float64
 	for i, label := range labels {
 		if label == negative {
 			slopes[i] = strictmath.Exp(logits[i] - top[negative])
@@ -117,20 +118,21 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 		}
 	}
 
-	// Each positive competes with the log-sum-exp of the negatives. pull is the derivative with respect to that sum.
+	// The loss of a positive is −ln σ(logit − L), where L is the log-sum-exp of the negatives. negativesSlope is the
+	// derivative of the loss with respect to L.
 	for i, label := range labels {
 		if label == positive {
-			one, slope := logistic(logits[i] - top[negative] - strictmath.Log(total))
-			loss += one / count[positive]
+			term, slope := logistic(logits[i] - top[negative] - strictmath.Log(total))
+			loss += term / count[positive]
 			slopes[i] = slope / count[positive]
-			pull -= slopes[i]
+			negativesSlope -= slopes[i]
 		}
 	}
 
-	// The negatives share the pull in proportion to their softmax.
+	// Apply the chain rule. The derivative of L with respect to the negative logits is their softmax.
 	for i, label := range labels {
 		if label == negative {
-			slopes[i] *= pull / total
+			slopes[i] *= negativesSlope / total
 		}
 	}
 	return loss, slopes, hit

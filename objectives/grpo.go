@@ -13,17 +13,18 @@ func init() {
 	registerGroups(tasks.GRPO, grpo)
 }
 
-// maxRatio truncates the importance weights.
+// maxRatio is the upper limit of the importance ratio: a token's probability in training, divided by its
+// probability during sampling.
 const maxRatio = 2
 
 // grpo is the policy gradient with advantages relative to the group (Shao et al., 2024,
 // https://arxiv.org/abs/2402.03300, section 4.1), averaged over all tokens of the step (Yu et al., 2025,
-// https://arxiv.org/abs/2503.14476, section 3.3). Each batch of samples gives one update, so nothing is clipped.
-// If the sampler's log-probabilities differ from the trainer's, as they do on a GPU, their ratio corrects the
-// gradient.
+// https://arxiv.org/abs/2503.14476, section 3.3). Each batch of samples is used for only one update, so PPO's
+// clipping is not needed. On a GPU, sampling and training compute slightly different log-probabilities, and the
+// importance ratio corrects the gradient for that.
 //
-// The policy loss itself is always near zero, so Sums.Loss is minus the mean reward. A group whose rewards are
-// all equal needs no Outputs.
+// The policy loss is always near zero and shows no progress, so Sums.Loss reports minus the mean reward instead. A
+// group whose rewards are all equal has no gradient, so its Outputs may be nil.
 func grpo(o job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
 		n := float64(len(g.Rows))
@@ -43,6 +44,7 @@ func grpo(o job.Objective, groups []Group) (s Sums) {
 			squares += float64((float64(r.Target) - mean) * (float64(r.Target) - mean))
 		}
 
+		// The advantage is the reward, standardized within the group.
 		for _, r := range g.Rows {
 			advantage := (float64(r.Target) - mean) / (math.Sqrt(squares/max(n-1, 1)) + 1e-4)
 			for i, logP := range r.Outputs {

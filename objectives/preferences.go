@@ -47,8 +47,8 @@ func ofPairs(loss func(o job.Objective, chosen, rejected *answer) float64) Group
 	}
 }
 
-// supervised returns the answer's cross-entropy per token, times a weight, and adds its derivative to a.slope.
-func (a *answer) supervised(weight float64) float64 {
+// addSupervised returns weight times the answer's mean cross-entropy, and adds the derivative to a.slope.
+func (a *answer) addSupervised(weight float64) float64 {
 	a.slope -= weight / a.tokens
 	return -weight * a.logP / a.tokens
 }
@@ -62,7 +62,8 @@ func dpo(o job.Objective, c, r *answer) float64 {
 	loss, slope := logistic(c.reward - r.reward)
 	c.slope = float64(o.Beta * slope)
 	r.slope = -c.slope
-	return loss + c.supervised(o.RPOAlpha)
+	supervised := c.addSupervised(o.RPOAlpha)
+	return loss + supervised
 }
 
 // simPO rewards the mean log-probability of an answer (Meng et al., 2024, https://arxiv.org/abs/2405.14734,
@@ -80,10 +81,14 @@ func simPO(o job.Objective, c, r *answer) float64 {
 // orpo adds the odds ratio to the supervised loss (Hong et al., 2024, https://arxiv.org/abs/2403.07691, equations
 // 6 and 7).
 func orpo(o job.Objective, c, r *answer) float64 {
-	logOdds := func(a *answer) (odds, others float64) {
-		a.reward = o.Beta * a.logP / a.tokens
-		others = max(1-strictmath.Exp(a.logP/a.tokens), 1e-7) // In float32 an answer's probability can round to 1.
-		return a.logP/a.tokens - strictmath.Log(others), others
+	c.reward = o.Beta * c.logP / c.tokens
+	r.reward = o.Beta * r.logP / r.tokens
+
+	// logOdds returns ln(p/(1-p)) and 1-p, where p is the geometric mean of the tokens' probabilities.
+	logOdds := func(a *answer) (odds, complement float64) {
+		// In float32, p can round to 1. The lower limit keeps the logarithm finite.
+		complement = max(1-strictmath.Exp(a.logP/a.tokens), 1e-7)
+		return a.logP/a.tokens - strictmath.Log(complement), complement
 	}
 
 	chosen, notChosen := logOdds(c)
@@ -92,5 +97,6 @@ func orpo(o job.Objective, c, r *answer) float64 {
 
 	c.slope = o.Beta * slope / (notChosen * c.tokens)
 	r.slope = -o.Beta * slope / (notRejected * r.tokens)
-	return float64(o.Beta*loss) + c.supervised(1)
+	supervised := c.addSupervised(1)
+	return float64(o.Beta*loss) + supervised
 }

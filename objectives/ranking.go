@@ -30,12 +30,13 @@ func ranking(groups []Group, lossType string) (s Sums) {
 		loss, slopes, hit := softmaxLoss(scores, labels)
 		n := float64(len(g.Rows))
 		if lossType != job.SoftmaxLoss {
+			// Replace the loss by the binary cross-entropy, −ln σ(score) + (1 − target)·score, and keep only hit.
 			loss = 0
 			for i, r := range g.Rows {
-				ifRight, slope := logistic(scores[i])
-				wrong := 1 - float64(r.Target)
-				loss += (ifRight + float64(wrong*scores[i])) / n
-				slopes[i] = (slope + wrong) / n
+				positiveLoss, slope := logistic(scores[i])
+				complement := 1 - float64(r.Target)
+				loss += (positiveLoss + float64(complement*scores[i])) / n
+				slopes[i] = (slope + complement) / n
 			}
 		}
 
