@@ -1,7 +1,8 @@
-// Package grader gives sampled answers their rewards, as a recipe's graders say.
+// Package grader computes the rewards of sampled answers for reinforcement learning, with the graders of a recipe.
+// Most graders compare an answer with a reference, which is the correct answer in the prompt's dataset record.
 //
-// A score is a pure function of the answer and its record, so that a repeated step gives the same bits. A grader that cannot
-// give one returns an error, never a score of 0. The caller decides whether a user's program may run.
+// A score is a pure function of the answer and its record, so that a repeated step gives the same bits. A grader
+// that fails returns an error, never a score of 0. The caller decides whether a user's program may run.
 package grader
 
 import (
@@ -64,7 +65,7 @@ var (
 	}
 )
 
-// Field returns the column that a built-in grader reads, or "".
+// Field returns the dataset column that holds a grader's reference answers, or "" if the grader needs none.
 func Field(g job.Grader) string {
 	if comparisons[g.Type] == nil {
 		return ""
@@ -123,9 +124,9 @@ func (s Set) scores(g job.Grader, answers []Answer, yield func() error) (scores 
 	return scores, nil
 }
 
-// visibleText returns the part of an answer or a reference that a grader reads. The text still starts with the
-// reasoning if the chat template does not know the reasoning tags. That reasoning is removed, unless the grader
-// is a program or its pattern looks for the tags.
+// visibleText removes leading reasoning, such as <think>...</think>, from an answer or a reference. An answer still
+// contains its reasoning here if the chat template does not know the tags. Grader programs get the text unchanged,
+// and so do graders whose pattern looks for the tags.
 func visibleText(g job.Grader, text string) string {
 	if g.Type == job.ProgramGrader || g.ReasoningTags().Open != "" {
 		return text
@@ -141,9 +142,9 @@ func patternOf(g job.Grader) (*regexp.Regexp, error) {
 	return regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
 }
 
-// gradedPart returns the pattern's last non-empty match in an answer, or the first submatch of that match. The
-// last match counts because a model may take back what it has said. Without a match, gradedPart returns the
-// whole answer and false.
+// gradedPart returns the pattern's last non-empty match in an answer. The last match counts because a model may
+// correct itself. If the pattern has capture groups, only the text of the first is returned. If the pattern does
+// not match, gradedPart returns the whole answer and false.
 func gradedPart(pattern *regexp.Regexp, answer string) (part string, matched bool) {
 	matches := pattern.FindAllStringSubmatch(answer, -1)
 	if matches == nil {
@@ -151,9 +152,13 @@ func gradedPart(pattern *regexp.Regexp, answer string) (part string, matched boo
 	}
 
 	for _, match := range slices.Backward(matches) {
-		if match[0] != "" {
-			return match[min(1, len(match)-1)], true
+		if match[0] == "" {
+			continue
 		}
+		if len(match) > 1 {
+			return match[1], true
+		}
+		return match[0], true
 	}
 	return "", true
 }
@@ -167,7 +172,7 @@ func compare(g job.Grader, part, reference string) float64 {
 	return comparisons[g.Type](part, reference)
 }
 
-// builtIn returns the score of each answer, for the best of its references.
+// builtIn scores each answer with a built-in grader. If a record has several references, the highest score counts.
 func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
 	scores := make([]float64, len(answers))
 	for i, a := range answers {
@@ -185,8 +190,8 @@ func builtIn(g job.Grader, answers []Answer) ([]float64, error) {
 	return scores, nil
 }
 
-// References returns the references in a record with which a grader compares answers. It returns nil if the
-// grader needs none, and an error if the grader cannot use them.
+// References returns the reference answers in a dataset record. It returns nil if the grader needs no reference,
+// and an error if a reference is missing or does not suit the grader.
 func References(g job.Grader, record json.RawMessage) (references []string, err error) {
 	if Field(g) == "" {
 		return nil, nil
@@ -219,7 +224,7 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		}
 		references = append(references, text)
 
-		// A column of floats has 43.0 for 43.
+		// A column of floats stores the integer 43 as 43.0, so accept both spellings.
 		if whole, ok := strings.CutSuffix(string(value), ".0"); ok {
 			references = append(references, whole)
 		}

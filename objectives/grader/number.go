@@ -11,7 +11,8 @@ import (
 	"carillon/metrics"
 )
 
-// notations rewrite the various ways to write a number to the plain one. They apply in this order.
+// notations rewrite currency, LaTeX and spaced forms of numbers to plain digits, in this order. Each comment shows
+// an example of the input.
 var notations = []struct {
 	pattern *regexp.Regexp
 	plain   string
@@ -29,9 +30,12 @@ var notations = []struct {
 var (
 	vulgarFraction = regexp.MustCompile(`\d?[¼-¾⅐-⅞]`)
 
-	// spacedThousands matches 1 000, but no part of a list such as 0.5 100 or 12 345 67.
+	// spacedThousands matches a number with spaces between its thousands, such as 1 000. It does not match a list of
+	// numbers, such as 0.5 100 or 12 345 67.
 	spacedThousands = regexp.MustCompile(`^[1-9]\d{0,2}(?: \d{3})+(?:[.,]\d+)?$`)
-	spacedNumerals  = regexp.MustCompile(`[A-Za-z]?\d+(?:[ .,:/]\d+)+`)
+
+	// spacedNumerals matches a whole run of digits and separators, which is then tested with spacedThousands.
+	spacedNumerals = regexp.MustCompile(`[A-Za-z]?\d+(?:[ .,:/]\d+)+`)
 
 	// numeral matches digits and the separators between them. A minus after a word or a digit is not a sign.
 	numeral = regexp.MustCompile(`(?:\B-)?(?:\d+ \d+/)?\d+(?:[.,:/]\d+)*(?:[eE][-+]?\d{1,3}\b)?`)
@@ -48,8 +52,9 @@ var (
 	fraction     = regexp.MustCompile(`^(?:(\d+) )?(\d+/\d+)$`)                              // 1 1/2
 )
 
-// lastNumber returns the last number in a text, in canonical form. A numeral without a value, such as 9:30, is
-// returned as it is. The result is "" if there is no number, or if the last one is a part of an expression.
+// lastNumber returns the last number in a text in canonical form, such as "1/2" for 0.50. Digits that cannot be
+// evaluated, such as 9:30, are returned unchanged. The result is "" if there is no number, or if the last number is
+// only an operand, as in x/2.
 func lastNumber(text string) string {
 	before, number, after := cutLastNumeral(text)
 
@@ -115,7 +120,7 @@ func spellFraction(text string) string {
 }
 
 // valueOf returns the value of a numeral without a sign. It accepts a fraction only in lowest terms, because
-// otherwise a model could answer a division by repeating it.
+// otherwise a model could answer "What is 84/2?" with "84/2".
 func valueOf(digits string) (value *big.Rat, ok bool) {
 	switch {
 	case decimalPoint.MatchString(digits), scientific.MatchString(digits):

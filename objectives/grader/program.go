@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	maxProgramBytes = 64 << 10 // A program's text is sent with the job's recipe.
+	maxProgramBytes = 64 << 10 // The limit is small, because a program's text is sent with the job's recipe.
 	maxOutputBytes  = 1 << 20
 	maxScore        = 1e3
 )
@@ -28,7 +28,7 @@ const (
 // programTimeout limits one run of a program, which grades the answers of one lane. Only tests change it.
 var programTimeout = 5 * time.Minute
 
-// WithPrograms returns the graders with the text of each program in place of the name of its file.
+// WithPrograms returns a copy of graders in which each Program that is a file name is replaced by the file's contents.
 func WithPrograms(graders []job.Grader) ([]job.Grader, error) {
 	graders = slices.Clone(graders)
 	for i, g := range graders {
@@ -56,8 +56,8 @@ func readScript(path string) (string, error) {
 	return string(text), nil
 }
 
-// runTwice runs a program on the answers, and again in reverse order. That finds most programs that are not pure functions
-// before they make two nodes disagree.
+// runTwice runs a program on the answers, and again in reverse order. It returns an error if the scores differ.
+// This catches most nondeterministic programs before they make two nodes disagree.
 func runTwice(program string, answers []Answer, yield func() error) ([]float64, error) {
 	scores, err := run(program, answers, yield)
 	if err != nil {

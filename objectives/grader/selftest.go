@@ -18,8 +18,9 @@ type Record struct {
 // maxCompared limits the number of distinct references that are compared with each other.
 const maxCompared = 300
 
-// SelfTest grades the references of the records as if they were answers. It returns warnings if a reference does not get the
-// full score, or if a wrong answer would. It runs no program, and returns an error only if Grade would.
+// SelfTest checks that a grader suits the dataset, by grading the reference answers as if the model had written
+// them. It returns a warning if a reference does not get the full score, and one if a wrong answer would get it.
+// It does not run grader programs. An error means that Grade would fail on these records too.
 func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 	pattern, err := patternOf(g)
 	if err != nil {
@@ -30,7 +31,8 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 		total, failed int
 		firstFailure  string
 
-		// distinct has only the first reference of each record, because its other references are right, too.
+		// These references serve as wrong answers for each other. Only the first reference of each record is used,
+		// because two references of the same record are both correct.
 		distinct []string
 	)
 	for _, record := range records {
@@ -45,7 +47,7 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 				distinct = append(distinct, reference)
 			}
 
-			// A reference need not have the tags that the pattern looks for.
+			// If the pattern does not match, grade the whole reference. It need not have the format required of answers.
 			part, _ := gradedPart(pattern, reference)
 			if got := compare(g, part, reference); got < 1 {
 				failed++
@@ -66,8 +68,8 @@ func SelfTest(g job.Grader, records []Record) (warnings []string, err error) {
 	return warnings, nil
 }
 
-// wrongAnswer describes a wrong answer that a grader of type contains accepts, or returns "". The references
-// must be distinct, and records is the number of records that they come from.
+// wrongAnswer describes a wrong answer that a "contains" grader would accept, such as "142" for the reference "42".
+// It returns "" if it finds none. The references must be distinct, and records is the size of their dataset.
 func wrongAnswer(g job.Grader, references []string, records int) string {
 	for _, long := range references {
 		for _, short := range references {
@@ -77,6 +79,7 @@ func wrongAnswer(g job.Grader, references []string, records int) string {
 		}
 	}
 
+	// If a few references recur like class labels, an answer that lists them all is always accepted.
 	const maxLabels = 20
 	n := len(references)
 	areLabels := n > 1 && n <= min(maxLabels, records/2)
