@@ -48,7 +48,7 @@ func (s instrumentedStore) PutIfAbsent(ctx context.Context, key string, r io.Rea
 	return err
 }
 
-// Get is reported when its reader is closed.
+// Get calls the observer when the returned reader is closed, so that the duration includes the download.
 func (s instrumentedStore) Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error) {
 	start := time.Now()
 	r, info, err := s.Store.Get(ctx, key, off, n)
@@ -106,7 +106,8 @@ func (s instrumentedStore) Remove(ctx context.Context, key string) error {
 	return err
 }
 
-// Counted returns a store that calls received whenever n more bytes of an object have arrived, from the goroutine that reads it.
+// Counted returns a store that reports download progress. After each read from an object, it calls received with
+// the number of bytes, on the reading goroutine.
 func Counted(s Store, received func(n int)) Store {
 	return counted{Store: s, received: received}
 }

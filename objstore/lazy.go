@@ -6,7 +6,8 @@ import (
 	"io"
 )
 
-// Lazy returns a store that calls open when it is first used, and again at each call until that has succeeded.
+// Lazy returns a store that calls open when it is first used. If open fails, the call returns ErrTemporary, and
+// the next call tries again.
 func Lazy(open func(context.Context) (Store, error)) Store {
 	return &lazy{open: open, turn: make(chan struct{}, 1)}
 }
@@ -28,7 +29,7 @@ func (l *lazy) opened(ctx context.Context) (Store, error) {
 	if l.store == nil {
 		store, err := l.open(ctx)
 		if err != nil {
-			// The cause is not wrapped: an ErrNotExist in it says nothing about the caller's object.
+			// Do not wrap the cause. If it were ErrNotExist, the caller would conclude that its object is missing.
 			return nil, fmt.Errorf("%w: %v", ErrTemporary, err)
 		}
 		l.store = store

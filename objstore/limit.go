@@ -25,7 +25,7 @@ func LimitConcurrency(n int64, s Store) Store {
 }
 
 // RateLimit returns a store that makes at most perSecond calls of s per second, with bursts of
-// up to as many calls. A List counts as one call, even if the server needs several pages.
+// up to perSecond calls. A List counts as one call, even if the server needs several pages.
 func RateLimit(perSecond float64, s Store) Store {
 	limit := rate.NewLimiter(rate.Limit(perSecond), max(1, int(perSecond)))
 	return limitedStore{Store: s, acquire: limit.Wait, release: func() {}}
@@ -63,7 +63,7 @@ func (s limitedStore) Remove(ctx context.Context, key string) error {
 	return s.do(ctx, func() error { return s.Store.Remove(ctx, key) })
 }
 
-// List holds no slot while fn runs, because fn may call the store too.
+// List collects all keys and releases its slot before it calls fn. Otherwise an fn that calls the store could deadlock.
 func (s limitedStore) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	var keys []string
 	err := s.do(ctx, func() error {

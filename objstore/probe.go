@@ -19,18 +19,20 @@ type Promise struct {
 	Err  error // nil if the store behaves as required
 }
 
-// Probe tests the behaviour that checkpoints rely on, and returns the results in the order
-// of the tests. Documentation is not enough: some servers accept conditional requests and
-// ignore the condition, some only under concurrent requests, and then a checkpoint is lost.
+// Probe tests the behaviour that checkpoints rely on, and returns the results in the order of the tests. A server's
+// documentation cannot be trusted here. Some servers accept conditional writes but ignore the condition, either
+// always or under concurrent requests, and that can lose a checkpoint.
 // Probe writes about 9 MB under "store-check/" and removes them.
-func Probe(ctx context.Context, s Store) []Promise { return probe(ctx, s, true) }
+func Probe(ctx context.Context, s Store) []Promise { return probe(ctx, s) }
 
 // ProbeDir runs the tests of Probe on a directory. It skips the large object, because only buckets treat
 // large objects differently.
-func ProbeDir(ctx context.Context, s Store) []Promise { return probe(ctx, s, false) }
+func ProbeDir(ctx context.Context, s Store) []Promise { return probe(ctx, s, largeObjectTest) }
 
-func probe(ctx context.Context, s Store, withLarge bool) []Promise {
-	const large = "an existing object of 8 MiB is not overwritten"
+const largeObjectTest = "an existing object of 8 MiB is not overwritten"
+
+// probe runs all tests, except those whose names are in skip.
+func probe(ctx context.Context, s Store, skip ...string) []Promise {
 	p := prober{Store: s, prefix: "store-check/" + rand.Text() + "/"}
 
 	var all []Promise
@@ -46,10 +48,10 @@ func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 		{"of concurrent swaps, one succeeds", p.raceSwap},
 		{"a range of bytes can be read", p.ranged},
 		{"a listing is complete and in order", p.list},
-		{large, p.large},
+		{largeObjectTest, p.large},
 		{"a removed object is gone", p.remove},
 	} {
-		if tt.name == large && !withLarge {
+		if slices.Contains(skip, tt.name) {
 			continue
 		}
 
@@ -63,9 +65,10 @@ func probe(ctx context.Context, s Store, withLarge bool) []Promise {
 	return all
 }
 
-// Broken returns an error that names the broken promises, or nil. If a test ended with
-// ErrTemporary, it returns that error: the store's behaviour is then unknown. It also returns
-// errors.ErrUnsupported alone, because the other failures follow from it.
+// Broken returns an error that lists the failed tests of a Probe, or nil if all have passed.
+//
+// Some errors are returned alone, without the list. After ErrTemporary or a cancellation, the store's behaviour is
+// unknown. After errors.ErrUnsupported, the other failures are only its consequences.
 func Broken(all []Promise) error {
 	var errs []error
 	for _, p := range all {

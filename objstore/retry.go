@@ -165,8 +165,8 @@ func (s retryStore) Get(ctx context.Context, key string, off, n int64) (r io.Rea
 	}, info, nil
 }
 
-// resumingReader reads a range of an object with as many Gets as necessary. (Only HEAD ever
-// changes; it is small, and ReadAll reads it again from the start.)
+// resumingReader reads a range of an object. After a temporary error, it requests the rest with a new Get. If the
+// object has been replaced in between, the read fails with ErrStale, and ReadAll starts again from the beginning.
 type resumingReader struct {
 	ctx      context.Context
 	s        retryStore

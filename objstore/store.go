@@ -7,9 +7,9 @@
 // Instrument wrap any of them. Probe tests a store in use. Keys are paths with slashes; no
 // key is a parent directory of another.
 //
-// A call that fails either changed nothing, or took effect and lost its reply. Callers
-// therefore repeat a PutIfAbsent and treat ErrExist as success, because keys are derived from
-// the content. They put a nonce into the values that they swap.
+// A call that fails either changed nothing, or took effect and lost its reply. A caller can safely repeat a
+// PutIfAbsent and treat ErrExist as success, because object keys are derived from the content. For CompareAndSwap,
+// callers put a nonce into the value, so that they can recognize their own write after a lost reply.
 //
 // Package checkpoint decides what may be overwritten or removed, and in which order.
 package objstore
@@ -31,7 +31,7 @@ import (
 var (
 	ErrExist    = errors.New("object exists")                         // PutIfAbsent: the key is taken
 	ErrNotExist = errors.New("object does not exist")                 // Get: the key is unknown
-	ErrStale    = errors.New("object has changed")                    // CompareAndSwap: the object has another tag
+	ErrStale    = errors.New("object has changed")                    // CompareAndSwap: the object has a different ETag
 	ErrFull     = errcode.New(errcode.StoreFull, "the store is full") // a person must free space
 
 	// ErrTemporary means that a retry may succeed. The failed call may have taken effect.
@@ -61,9 +61,9 @@ type Store interface {
 	// reader. If there is no object, it returns ErrNotExist.
 	Get(ctx context.Context, key string, off, n int64) (io.ReadCloser, Info, error)
 
-	// CompareAndSwap replaces the object if its tag is still old ("": there is no
-	// object), and returns the new tag. Otherwise it changes nothing and returns ErrStale.
-	// If the object with the tag old was removed, a store may create it instead, as MinIO does.
+	// CompareAndSwap replaces the object if its ETag equals old, and returns the new ETag. Otherwise it changes
+	// nothing and returns ErrStale. An empty old requires that the object does not exist. If the object has been
+	// removed since the caller read its ETag, some stores, such as MinIO, create it again instead of failing.
 	CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error)
 
 	// List calls fn for each key that starts with prefix, in order. If fn returns an
@@ -111,14 +111,13 @@ func CheckSwap(ctx context.Context, key string, value []byte) error {
 	return CheckCall(ctx, key)
 }
 
-// SHA256 returns the SHA-256 of an object in hex: its tag in some stores, and a part of many
-// keys.
+// SHA256 returns the SHA-256 of value in hex. Some stores use it as the ETag, and many object keys contain it.
 func SHA256(value []byte) string {
 	sum := sha256.Sum256(value)
 	return hex.EncodeToString(sum[:])
 }
 
-// PutOnce stores an object whose key determines its content, unless it is stored already.
+// PutOnce stores a content-addressed object. If the key exists, the object has the same content, so that is no error.
 func PutOnce(ctx context.Context, s Store, key string, data []byte) error {
 	err := s.PutIfAbsent(ctx, key, bytes.NewReader(data), int64(len(data)))
 	if errors.Is(err, ErrExist) {
