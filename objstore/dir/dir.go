@@ -56,7 +56,8 @@ func Open(path string) (*Store, error) {
 	if err := createRoot(root); err != nil {
 		return nil, s.explain("open store", err)
 	}
-	return s, s.explain("open store", s.sweep())
+	err = s.sweep()
+	return s, s.explain("open store", err)
 }
 
 // The store keeps its own files under these names.
@@ -70,7 +71,7 @@ func (s *Store) path(key string) string {
 	return filepath.Join(s.root, filepath.FromSlash(key))
 }
 
-// sweep creates the directory for temporary files, and removes those of killed processes.
+// sweep creates the directory for temporary files, and removes stale files that killed processes have left in it.
 func (s *Store) sweep() error {
 	root, err := os.OpenRoot(s.root)
 	if err != nil {
@@ -152,8 +153,8 @@ func (s *Store) Get(ctx context.Context, key string, off, n int64) (io.ReadClose
 	return r, info, err
 }
 
-// openRange returns n bytes of f from off. A file up to MaxSwap is read whole first, so
-// that its tag belongs to the returned bytes.
+// openRange returns a reader for n bytes of f, starting at off. A file of up to MaxSwap bytes is read into memory
+// first, so that its ETag is computed from the same bytes that are returned.
 func openRange(f *os.File, key string, off, n int64) (io.ReadCloser, objstore.Info, error) {
 	stat, err := f.Stat()
 	if err != nil {
@@ -282,11 +283,14 @@ func (s *Store) keys(prefix string) (keys []string, err error) {
 	}
 
 	err = filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case isNotExist(err):
+		if isNotExist(err) {
 			return nil
-		case err != nil:
+		}
+		if err != nil {
 			return err
+		}
+
+		switch {
 		case path != top && strings.HasPrefix(d.Name(), "."):
 			if d.IsDir() {
 				return fs.SkipDir

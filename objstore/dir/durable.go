@@ -40,7 +40,7 @@ func fillAndSync(ctx context.Context, f *os.File, fill func(io.Writer) error) er
 	return ctx.Err()
 }
 
-// maxPublishAttempts limits how often publish creates a directory that a Remove deletes again.
+// maxPublishAttempts limits how often publish retries when a concurrent Remove deletes the object's empty directory.
 const maxPublishAttempts = 16
 
 // publish calls link to give a temporary file the object's name, and syncs the directory.

@@ -81,7 +81,8 @@ func mkdirAll(root *os.Root, name string) error {
 	return durable.Sync(parent)
 }
 
-// mkdirShared creates a directory under a hidden name, sets its permissions, and only then renames it.
+// mkdirShared creates a directory under a hidden name, sets its permissions, and only then renames it. Other
+// accounts thus never see the directory before they can write to it.
 func mkdirShared(root *os.Root, name string) error {
 	hidden := filepath.Join(filepath.Dir(name), ".new-"+rand.Text())
 	if err := root.Mkdir(hidden, 0o777); err != nil {
