@@ -35,7 +35,7 @@ var remoteStores = map[string]func(address string) (remoteStore, error){
 }
 
 // Env names the environment variables with the endpoints and credentials of remote stores.
-// carillon launch passes them on to other machines.
+// `carillon launch` passes them on to other machines.
 var Env = s3.Env
 
 // parse returns the remote store at an address.
@@ -46,7 +46,7 @@ func parse(address string) (remoteStore, error) {
 		}
 	}
 
-	// The rest of the address may contain credentials.
+	// Quote only the scheme in the error, because the rest of the address may contain credentials.
 	scheme, _, _ := strings.Cut(address, "://")
 	return remoteStore{}, fmt.Errorf("address starts with %s://; expected a folder, or an address that starts with %s",
 		scheme, strings.Join(slices.Sorted(maps.Keys(remoteStores)), " or "))
@@ -72,7 +72,7 @@ func Interactive(ctx context.Context, address string) (objstore.Store, error) {
 	return openRetrying(ctx, address, interactiveTimeout)
 }
 
-// openRetrying opens a store and, if it is a bucket, retries a first call until timeout.
+// openRetrying opens a store. For a bucket it also sends a test request, which it retries until the timeout.
 func openRetrying(ctx context.Context, address string, timeout time.Duration) (objstore.Store, error) {
 	if IsLocal(address) {
 		return dir.Open(address)
