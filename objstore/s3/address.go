@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Address is a place in a bucket. Its text form is a URL:
+// Address identifies a bucket, a key prefix in it, and the options for connecting. Its text form is a URL:
 //
 //	s3://BUCKET[/PREFIX][?endpoint=URL&region=NAME&path_style=BOOL&sse=AES256|aws:kms&sse_kms_key_id=ID&requests_per_second=N]
 //
@@ -36,8 +36,7 @@ const Scheme = "s3://"
 
 var addressKeys = []string{"endpoint", "region", "path_style", "sse", "sse_kms_key_id", "requests_per_second"}
 
-// ParseAddress parses an address. Errors do not contain all of it, because people put secrets
-// into URLs.
+// ParseAddress parses an address. Its errors never quote the whole text, because people put secrets into URLs.
 func ParseAddress(text string) (Address, error) {
 	u, err := url.Parse(text)
 	switch {

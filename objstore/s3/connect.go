@@ -42,22 +42,26 @@ func connect(a Address) (*Store, error) {
 		Region:       set.region,
 		Transport:    transport,
 		BucketLookup: a.lookup(set.endpoint != awsEndpoint),
-		// Retrying is left to objstore.Retry. After a lost reply, the library would report its own
-		// successful write as a conflict.
+		// Make a single attempt, and leave retries to objstore.Retry. If the library retried a conditional write
+		// after a lost reply, it would report its own successful write as a conflict.
 		MaxRetries: 1,
 	})
 	s.core = minio.Core{Client: client}
 	return s, err
 }
 
-// lookup says whether the bucket's name goes into the path or into the host name. Servers
-// other than AWS rarely have a host name for each bucket.
+// lookup says whether the bucket's name goes into the path or into the host name. For servers other than AWS the
+// default is the path, because they rarely have a host name for each bucket.
 func (a Address) lookup(notAWS bool) minio.BucketLookupType {
-	switch {
-	case a.PathStyle == nil && notAWS, a.PathStyle != nil && *a.PathStyle:
-		return minio.BucketLookupPath
-	case a.PathStyle != nil:
+	if a.PathStyle != nil {
+		if *a.PathStyle {
+			return minio.BucketLookupPath
+		}
 		return minio.BucketLookupDNS
+	}
+
+	if notAWS {
+		return minio.BucketLookupPath
 	}
 	return minio.BucketLookupAuto
 }

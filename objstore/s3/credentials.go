@@ -22,13 +22,13 @@ type source struct {
 	credentials.Provider
 }
 
-// chain tries the sources in the order of AWS's own tools, and uses the first that has
-// credentials until they expire. (The library's own chain does not report why the others had
-// none.) The lock of credentials.Credentials guards it.
+// chain tries the sources in the same order as AWS's own tools, and uses the first credentials that it finds until
+// they expire. It replaces minio-go's chain, which does not report why each source has failed. It needs no mutex,
+// because credentials.Credentials holds its own lock while it calls the chain.
 type chain struct {
 	sources []source
 	current credentials.Provider
-	last    credentials.Value // the credentials that current returned last
+	last    credentials.Value // the most recently retrieved credentials
 }
 
 var _ credentials.Provider = (*chain)(nil)
@@ -46,7 +46,7 @@ func newChain() *chain {
 	return c
 }
 
-// hasRole reports whether to request credentials of a role. AWS_EC2_METADATA_DISABLED avoids
+// hasRole reports whether to request the credentials of an IAM role. AWS_EC2_METADATA_DISABLED avoids
 // the wait for a timeout on machines without a metadata service.
 func hasRole() bool {
 	roleEnv := []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"}
@@ -109,8 +109,8 @@ func (c *chain) RetrieveWithCredContext(cc *credentials.CredContext) (credential
 	return credentials.Value{}, fmt.Errorf("cannot renew the credentials for the store: %s", strings.Join(reasons, "; "))
 }
 
-// reason says why a source has no credentials. It hides a parser's error, which quotes the
-// line: that may contain a secret.
+// reason says why a source has no credentials. It hides parse errors, because they quote a line of the credentials
+// file, which may contain a secret.
 func (s source) reason(err error) string {
 	_, isFile := s.Provider.(*credentials.FileAWSCredentials)
 	switch {

@@ -22,8 +22,9 @@ var (
 	errRange    = errors.New("the range is outside of the object")     // HTTP status 416
 )
 
-// explain adds the operation to an error, wraps the error of package objstore that callers
-// check for, and says what to do if a person must act.
+// explain prefixes an error with the operation, and translates it to an error of package objstore, such as
+// ErrNotExist. If a person must act, the message says what to do. If the server reports an expired token, explain
+// also invalidates the cached credentials.
 func (s *Store) explain(ctx context.Context, op string, err error) error {
 	if err == nil {
 		return nil
@@ -85,8 +86,8 @@ func (s *Store) explainConnection(op string, err error) error {
 	return fmt.Errorf("%s: %w: %w", op, objstore.ErrTemporary, err)
 }
 
-// hasNoMessage reports whether this is the response to a HEAD, which has no body, with status
-// 400: AWS sends that for an expired token. (The library uses the status as the code.)
+// hasNoMessage reports whether r is a 400 response without a body, for which minio-go uses the status as the error
+// code. AWS answers an HTTP HEAD request in this way if the session token has expired.
 func hasNoMessage(r minio.ErrorResponse) bool {
 	return r.StatusCode == http.StatusBadRequest && strings.HasPrefix(r.Code, "400")
 }

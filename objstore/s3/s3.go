@@ -36,7 +36,7 @@ var _ objstore.Store = (*Store)(nil)
 // maxObject is the largest object that one PUT can carry, in bytes (Amazon S3's limit).
 const maxObject = 5 << 30
 
-// Store is a place in a bucket.
+// Store keeps objects under a key prefix in an S3 bucket.
 type Store struct {
 	address      Address
 	endpoint     string // URL in use
@@ -120,8 +120,8 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 }
 
 // statFirstSize is the size above which PutIfAbsent checks first whether the object exists.
-// That avoids sending the bytes for nothing, and a server that refuses them halfway closes
-// the connection, so that its response is lost.
+// The check saves a useless upload. It also gives a reliable answer: a server that rejects a large body halfway
+// closes the connection, so the client would never see why.
 const statFirstSize = 64 << 10
 
 // mustBeAbsent returns objstore.ErrExist if the object exists.
@@ -150,10 +150,11 @@ func (s *Store) CompareAndSwap(ctx context.Context, key, old string, value []byt
 	return tag, err
 }
 
-// storedPerSecond is how many bytes per second a slow server stores.
+// storedPerSecond is the assumed write speed of a slow server, in bytes per second. It extends the timeout of a PUT.
 const storedPerSecond = 32 << 20
 
-// put sends one PUT on the condition that the object's tag is old ("": there is no object).
+// put sends one PUT on the condition that the object's ETag equals old. An empty old requires that the object does
+// not exist. sum is the SHA-256 of the body.
 func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64, sum []byte, old string) (tag string, err error) {
 	opts := minio.PutObjectOptions{
 		DisableContentSha256: true, // The checksum header below takes its place.
@@ -171,7 +172,7 @@ func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64
 		w.timeout += time.Duration(size/storedPerSecond) * time.Second
 
 		body := &putBody{watchdog: w, r: io.LimitReader(r, size)}
-		defer body.end()
+		defer body.detach()
 
 		info, err := s.core.PutObject(ctx, s.address.Bucket, s.key(key), body, size, "", "", opts)
 		tag = info.ETag
@@ -243,7 +244,7 @@ func (s *Store) List(ctx context.Context, prefix string, fn func(key string) err
 				return o.Err
 			}
 
-			// An object with an invalid key was not written by this package.
+			// Skip objects with invalid keys, which some other program must have written.
 			if key := strings.TrimPrefix(o.Key, top); objstore.CheckKey(key) == nil {
 				keys = append(keys, key)
 			}

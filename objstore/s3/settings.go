@@ -13,8 +13,8 @@ import (
 // awsEndpoint is the default endpoint.
 const awsEndpoint = "https://s3.amazonaws.com"
 
-// settings come from the address, the environment variables of AWS's own tools, and their
-// config file.
+// settings are the connection settings. They come from the Address, the AWS_* environment variables and
+// ~/.aws/config, in this order of precedence.
 type settings struct{ endpoint, region, caBundle string }
 
 // complete returns the address's settings. Missing ones are taken from the environment and the config file.
@@ -31,7 +31,7 @@ func (a Address) complete() (settings, error) {
 	}
 
 	if s.endpoint != "" && !strings.HasSuffix(s.endpoint, ".amazonaws.com") {
-		// Other servers accept this region. On AWS, the library looks up the bucket's region.
+		// Servers other than AWS accept us-east-1 as a default. AWS needs none, because minio-go looks up the region.
 		s.region = cmp.Or(s.region, "us-east-1")
 	}
 	s.endpoint = cmp.Or(s.endpoint, awsEndpoint)

@@ -57,13 +57,15 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// putBody is the body of a PUT. It is not an io.Seeker, so that the library does not send it
-// again by itself. If the server responds early, the transport may continue to read it after
-// the call has returned; end prevents that, because the next attempt uses the same reader.
+// putBody is the body of a PUT. It is not an io.Seeker, so that minio-go cannot send it again by itself.
+//
+// If the server responds early, the HTTP transport may keep reading the body after the request has returned. That
+// would take bytes from the next attempt, which uses the same underlying reader. So each attempt calls detach when
+// it is done.
 type putBody struct {
 	watchdog *watchdog
 	mu       sync.Mutex // guards r, and is held during a read
-	r        io.Reader  // nil after end
+	r        io.Reader  // nil after detach
 }
 
 func (b *putBody) Read(p []byte) (int, error) {
@@ -77,8 +79,8 @@ func (b *putBody) Read(p []byte) (int, error) {
 	return b.r.Read(p)
 }
 
-// end makes further reads fail.
-func (b *putBody) end() {
+// detach waits for a running Read, and makes all further reads fail.
+func (b *putBody) detach() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.r = nil
