@@ -9,10 +9,10 @@ import (
 
 // addedToken is a token that is found in the text before it is split into words.
 type addedToken struct {
-	id          int32
-	text        string // normalized, if it is searched in normalized text
-	left, right bool   // lstrip, rstrip: also matches the white space on that side
-	singleWord  bool   // single_word: matches only if no letter or digit is next to it
+	id             int32
+	text           string // normalized, if it is searched in normalized text
+	lstrip, rstrip bool   // the match includes the white space to the left, or to the right
+	singleWord     bool   // single_word: matches only if no letter or digit is next to it
 }
 
 // matcher finds added tokens in text: the leftmost match, and of those the longest.
@@ -49,8 +49,8 @@ type found struct {
 	next     int // where the search continues
 }
 
-// find returns the first added token in text[at:]. The match does not extend into
-// text[:done].
+// find returns the first added token in text[at:]. The caller has already encoded text[:done], so a token with
+// lstrip takes no white space from there.
 func (m *matcher) find(text string, done, at int) (found, bool) {
 	for len(m.tokens) > 0 && at < len(text) {
 		n := m.skip(text[at:])
@@ -105,10 +105,10 @@ func (a *addedToken) strippedRange(text string, done, at int) (from, to int) {
 	from = at
 	to = at + len(a.text)
 
-	if a.left {
+	if a.lstrip {
 		from = max(done, len(strings.TrimRightFunc(text[:at], unicode.IsSpace)))
 	}
-	if a.right {
+	if a.rstrip {
 		to = len(text) - len(strings.TrimLeftFunc(text[to:], unicode.IsSpace))
 	}
 

@@ -56,7 +56,6 @@ func fromAlphabet(s string) (string, error) {
 			return "", fmt.Errorf("%q contains %q, which is not in GPT-2's byte alphabet (a space is written %q)", s, r, "Ġ")
 		}
 		b = append(b, c)
-
 	}
 	return string(b), nil
 }

@@ -83,10 +83,9 @@ func (b bertNormalizer) appendASCII(out []byte, c byte) []byte {
 	switch {
 	case b.lower && 'A' <= c && c <= 'Z':
 		c += 'a' - 'A'
-	case !b.clean:
-	case c == '\t', c == '\n', c == '\r':
+	case b.clean && (c == '\t' || c == '\n' || c == '\r'):
 		c = ' '
-	case c < ' ', c == 0x7f:
+	case b.clean && (c < ' ' || c == 0x7f):
 		return out
 	}
 	return append(out, c)

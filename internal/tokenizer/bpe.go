@@ -7,10 +7,11 @@ import (
 	"sync"
 )
 
-// byteBPE is byte-level BPE: it starts with one token for each byte of a word, and merges
-// the adjacent pair that is first in the list of merges until no pair is in the list. A byte
-// without a token (SmolLM has 21 of them) becomes the unknown token, or is dropped if the model has none.
-// With fuse_unk, adjacent unknown bytes become a single unknown token.
+// byteBPE is byte-level BPE. It starts with one token for each byte of a word, and repeatedly merges the adjacent
+// pair with the lowest rank in the list of merges.
+//
+// A vocabulary may lack tokens for some bytes (SmolLM lacks 21). Such a byte becomes the unknown token, or is
+// dropped if the model has none. With fuse_unk, adjacent unknown bytes become a single unknown token.
 type byteBPE struct {
 	ids          map[string]int32 // token ids, keyed by the token's bytes
 	bytes        [256]int32       // the id of each single byte, or none
@@ -62,7 +63,8 @@ func newByteBPE(f *fileModel) (*byteBPE, error) {
 	return m, err
 }
 
-// mergeTable reads the merges. A merged token is written without the prefix of its second part.
+// mergeTable builds the table of the model's merges. The second token of a pair loses its
+// continuing_subword_prefix: "un" and "##able" merge into "unable".
 func (f *fileModel) mergeTable() (*mergeTable, error) {
 	table := newMergeTable(len(f.Merges))
 	prefix := valueOr(f.ContinuingSubwordPrefix, "")
@@ -111,9 +113,9 @@ func (m *byteBPE) encode(word string, dst []int32) []int32 {
 
 // chain is a word during merging: a doubly linked list of tokens.
 //
-// A heap holds the pairs that can be merged, by (rank, place), so merging a word of n bytes
-// takes O(n log n). A merged token takes the left one's place. Entries of the heap whose
-// tokens have changed since are skipped.
+// A token's place is its index in links. A heap holds the pairs that can be merged, ordered by (rank, place), so
+// merging a word of n bytes takes O(n log n). A merged token takes the place of the pair's left token. This makes
+// the heap entries of the neighbouring pairs stale, and they are skipped when they are popped.
 type chain struct {
 	merges  *mergeTable
 	links   []link
@@ -175,7 +177,7 @@ type candidate struct {
 
 func (c candidate) place() int32 { return int32(c.priority) }
 
-// offer adds the pair that starts at place, if it can be merged.
+// offer pushes the pair that starts at place onto the heap, if the pair can be merged.
 func (w *chain) offer(place int32) {
 	if place < 0 || w.links[place].right < 0 {
 		return

@@ -27,19 +27,19 @@ func (f *file) build() (*Tokenizer, error) {
 		wordCache: map[string][]int32{},
 	}
 
-	bytes, err := t.setComponents(f)
+	isByteBPE, err := t.setComponents(f)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := t.setTokens(f, bytes); err != nil {
+	if err := t.setTokens(f, isByteBPE); err != nil {
 		return nil, err
 	}
 	if err := t.Err(); err != nil {
 		return nil, err
 	}
 
-	if t.model, err = newModel(f.Model, bytes); err != nil {
+	if t.model, err = newModel(f.Model, isByteBPE); err != nil {
 		return nil, err
 	}
 	t.chunker, _ = t.model.(chunker)
@@ -47,7 +47,7 @@ func (f *file) build() (*Tokenizer, error) {
 	return t, t.template.check(size)
 }
 
-// size returns the number of ids.
+// size validates the tokens, and returns the vocabulary size: the largest id plus one.
 func (f *file) size() (int, error) {
 	if err := f.Model.Vocab.check(f.Model.Type == "BPE"); err != nil {
 		return 0, err
@@ -72,13 +72,13 @@ func (f *file) size() (int, error) {
 	return last + 1, nil
 }
 
-// setComponents creates the steps before and after the model. It returns whether the model
-// gets bytes, which the file writes in GPT-2's alphabet.
-func (t *Tokenizer) setComponents(f *file) (bytes bool, err error) {
+// setComponents creates the normalizers, the pre-tokenizers, the post-processor and the decoder. It reports
+// whether the pre-tokenizers make the model a byte-level BPE.
+func (t *Tokenizer) setComponents(f *file) (isByteBPE bool, err error) {
 	if t.normalizers, err = newNormalizers(f.Normalizer.withRole("normalizer")); err != nil {
 		return false, err
 	}
-	if t.preTokenizers, bytes, err = newPreTokenizers(f.PreTokenizer.withRole("pre_tokenizer"), f.Model.Type); err != nil {
+	if t.preTokenizers, isByteBPE, err = newPreTokenizers(f.PreTokenizer.withRole("pre_tokenizer"), f.Model.Type); err != nil {
 		return false, err
 	}
 	if t.template, err = newTemplate(f.PostProcessor.withRole("post_processor")); err != nil {
@@ -88,18 +88,18 @@ func (t *Tokenizer) setComponents(f *file) (bytes bool, err error) {
 		return false, err
 	}
 
-	t.keepInvalidUTF8 = bytes || f.Normalizer.mentions(byteLevel) || f.PreTokenizer.mentions(byteLevel)
+	t.keepInvalidUTF8 = isByteBPE || f.Normalizer.mentions(byteLevel) || f.PreTokenizer.mentions(byteLevel)
 	handlesUnknown := t.keepInvalidUTF8 || f.Model.UnkToken != nil || f.Model.ByteFallback
 	if f.Model.Type == "BPE" && !handlesUnknown {
 		return false, unsupportedError("pre_tokenizer", f.PreTokenizer.name(),
 			byteLevel+`, or a model with "unk_token" or "byte_fallback" (characters without a token would be lost)`)
 	}
 
-	return bytes, nil
+	return isByteBPE, nil
 }
 
 // setTokens fills in the table of tokens and the added tokens.
-func (t *Tokenizer) setTokens(f *file, bytes bool) error {
+func (t *Tokenizer) setTokens(f *file, isByteBPE bool) error {
 	for _, a := range f.AddedTokens {
 		if old := t.tokens[a.ID]; old.name != "" && old.name != a.Content {
 			return fmt.Errorf("added_tokens: %q and %q share id %d", old.name, a.Content, a.ID)
@@ -112,16 +112,17 @@ func (t *Tokenizer) setTokens(f *file, bytes bool) error {
 		t.ids[a.Content] = int32(a.ID)
 	}
 
-	alphabet := f.Decoder != nil && f.Decoder.Type == byteLevel
-	if err := t.setVocab(f.Model.Vocab.ids, bytes, alphabet); err != nil {
+	hasByteDecoder := f.Decoder != nil && f.Decoder.Type == byteLevel
+	if err := t.setVocab(f.Model.Vocab.ids, isByteBPE, hasByteDecoder); err != nil {
 		return err
 	}
 	return t.setAdded(f.AddedTokens)
 }
 
-// setVocab sets the names and texts of the vocabulary's tokens. If bytes is set, all names must be in GPT-2's
-// alphabet. If alphabet is set, the text of such a name is the bytes that it stands for.
-func (t *Tokenizer) setVocab(vocab map[string]int, bytes, alphabet bool) error {
+// setVocab sets the name and the text of each token of the vocabulary. Byte-level BPE requires all names to be in
+// GPT-2's alphabet. For a ByteLevel decoder, the text is decoded in advance: the name "Ġthe" gets the text " the".
+// For other decoders, the text equals the name.
+func (t *Tokenizer) setVocab(vocab map[string]int, isByteBPE, hasByteDecoder bool) error {
 	// The names are sorted, so that a file with several errors always reports the same one.
 	for _, name := range slices.Sorted(maps.Keys(vocab)) {
 		id := vocab[name]
@@ -135,9 +136,9 @@ func (t *Tokenizer) setVocab(vocab map[string]int, bytes, alphabet bool) error {
 		case tok.added:
 			// Added tokens are not written in GPT-2's alphabet.
 			continue
-		case !inAlphabet && bytes:
+		case !inAlphabet && isByteBPE:
 			return fmt.Errorf("model.vocab: token %w", err)
-		case !inAlphabet || !alphabet:
+		case !inAlphabet || !hasByteDecoder:
 			text = name
 		default:
 			t.ids[text] = int32(id)
@@ -150,8 +151,8 @@ func (t *Tokenizer) setVocab(vocab map[string]int, bytes, alphabet bool) error {
 	return nil
 }
 
-// setAdded creates the matchers of the added tokens. "normalized" tokens are normalized
-// themselves and searched in normalized text. If two have the same text, a special one is used.
+// setAdded creates the matchers of the added tokens. A token with the option "normalized" is itself normalized,
+// and is searched for in the normalized text. If two tokens have the same text, a special token takes precedence.
 func (t *Tokenizer) setAdded(list []fileAdded) error {
 	defer t.recoverLimit()
 
@@ -180,8 +181,8 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 			found[pass] = append(found[pass], addedToken{
 				id:         int32(a.ID),
 				text:       text,
-				left:       a.LStrip,
-				right:      a.RStrip,
+				lstrip:     a.LStrip,
+				rstrip:     a.RStrip,
 				singleWord: a.SingleWord,
 			})
 		}

@@ -7,10 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// charBPE is BPE over characters, as in SentencePiece: it starts with one token for each
-// character of a word. A character without a token becomes one token for each of its bytes
-// (byte_fallback), else the unknown token. With fuse_unk, adjacent unknown characters are one
-// unknown token. Without an unknown token they are dropped.
+// charBPE is BPE over characters, as in SentencePiece: it starts with one token for each character of a word.
+//
+// With byte_fallback, a character outside the vocabulary becomes one token for each of its bytes. Otherwise it
+// becomes the unknown token, or is dropped if the model has none. With fuse_unk, adjacent unknown characters
+// become a single unknown token.
 type charBPE struct {
 	ids              map[string]int
 	merges           *mergeTable
@@ -68,9 +69,9 @@ func (m *charBPE) setUnknown(name *string) error {
 	return nil
 }
 
-// isSplittable reports whether splitting a word before each space mark that follows another
-// character gives the same ids: no merge may cross such a place, and no option may depend on
-// the whole word.
+// isSplittable reports whether a word can be cut before each run of space marks without changing its ids, so that
+// "▁a▁▁b" can be encoded as "▁a" and "▁▁b". This requires that no merge crosses such a cut, and that no option
+// depends on the whole word.
 func (m *charBPE) isSplittable(f *fileModel) bool {
 	_, hasMark := m.ids[spaceMark]
 	needsWholeWord := m.ignoreMerges || m.continuingPrefix != "" || m.wordSuffix != ""
@@ -130,7 +131,13 @@ func (m *charBPE) split(word string, w *chain) {
 			continue
 		}
 
-		if m.fallBack(name, w) || m.unknown < 0 {
+		if m.hasByteTokens(name) {
+			for i := range len(name) {
+				w.add(m.bytes[name[i]])
+			}
+			continue
+		}
+		if m.unknown < 0 {
 			continue
 		}
 
@@ -157,8 +164,8 @@ func (m *charBPE) name(word string, from, to int) string {
 	return name
 }
 
-// fallBack adds a token for each byte of a character, if every one has a token.
-func (m *charBPE) fallBack(name string, w *chain) bool {
+// hasByteTokens reports whether byte fallback is on, and each byte of name has a token.
+func (m *charBPE) hasByteTokens(name string) bool {
 	if m.bytes == nil {
 		return false
 	}
@@ -166,10 +173,6 @@ func (m *charBPE) fallBack(name string, w *chain) bool {
 		if m.bytes[name[i]] < 0 {
 			return false
 		}
-	}
-
-	for i := range len(name) {
-		w.add(m.bytes[name[i]])
 	}
 	return true
 }

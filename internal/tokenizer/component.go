@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// component is a step before or after the model: a type and its options.
+// component is a normalizer, pre-tokenizer, post-processor or decoder as tokenizer.json describes it.
 type component struct {
 	role    string // "normalizer", "pre_tokenizer", "post_processor" or "decoder"
 	depth   int    // number of enclosing Sequences
@@ -42,9 +42,9 @@ func (p *component) withRole(role string) *component {
 // byteLevel is the type that converts bytes to GPT-2's alphabet and back.
 const byteLevel = "ByteLevel"
 
-// read decodes the options into the struct that into points to. It returns an error for an
-// option without a field.
-func (p *component) read(into any) error {
+// read decodes the options into the struct that dst points to. It returns an error for an
+// option that the struct has no field for.
+func (p *component) read(dst any) error {
 	var options map[string]json.RawMessage
 	if err := json.Unmarshal(p.options, &options); err != nil {
 		return err
@@ -58,7 +58,7 @@ func (p *component) read(into any) error {
 
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
+	if err := d.Decode(dst); err != nil {
 		return p.wrapError(optionError(err))
 	}
 	return nil
@@ -95,8 +95,8 @@ func (p *component) unsupported(want string) error {
 	return unsupportedError(p.role, p.Type, want)
 }
 
-// flatten returns the component, or the components of a Sequence, including nested Sequences.
-// field is the option that lists them.
+// flatten expands a Sequence, and the Sequences nested in it, into a flat list. Any other component becomes a list
+// of one. field is the JSON key of a Sequence's children, such as "normalizers".
 func (p *component) flatten(field string) ([]*component, error) {
 	if p == nil {
 		return nil, nil

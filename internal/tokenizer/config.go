@@ -50,7 +50,7 @@ type specialTokensFile struct {
 	roles map[string]json.RawMessage
 }
 
-// roles are the keys of special tokens in files.
+// roles are the JSON keys under which the configuration files name the special tokens.
 var roles = []string{"bos_token", "eos_token", "unk_token", "sep_token", "pad_token", "cls_token", "mask_token"}
 
 func readConfig(dir, class string) (*config, error) {
@@ -99,9 +99,11 @@ func (c *config) findClass(fallback string) string {
 	return strings.TrimSuffix(cmp.Or(c.tokens.Class, class, fallback), "Fast")
 }
 
-// template returns the chat template: the content of chat_template.jinja, else the string in
-// tokenizer_config.json, else the entry named "default" of the list there, else the string in a processor's
-// chat_template.json.
+// template returns the chat template from the first of these sources that exists:
+//
+//  1. The file chat_template.jinja.
+//  2. chat_template in tokenizer_config.json. If that is a list, the entry named "default" is used.
+//  3. The file chat_template.json, which the processors of transformers write.
 func (c *tokenizerConfig) template(dir string) (string, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, "chat_template.jinja"), bounded.Config)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -215,21 +217,21 @@ func (c *config) addTokens(f *file) error {
 	return nil
 }
 
-// add appends a to the added tokens. If known lists the indexes of added tokens with the same text, a replaces
-// them instead.
-func (f *file) add(a fileAdded, known []int) error {
-	id, ok := f.Model.Vocab.ids[a.Content]
-	for _, i := range known {
+// add appends tok to the added tokens. sameText lists the indexes of the added tokens that already have tok's text.
+// If there are any, tok replaces them instead.
+func (f *file) add(tok fileAdded, sameText []int) error {
+	id, ok := f.Model.Vocab.ids[tok.Content]
+	for _, i := range sameText {
 		id = f.AddedTokens[i].ID
 		ok = true
-		f.AddedTokens[i] = a
+		f.AddedTokens[i] = tok
 	}
-	if ok && id != a.ID {
-		return fmt.Errorf("%q has id %d here, but in %s id %d", a.Content, a.ID, FileName, id)
+	if ok && id != tok.ID {
+		return fmt.Errorf("%q has id %d here, but in %s id %d", tok.Content, tok.ID, FileName, id)
 	}
 
-	if len(known) == 0 {
-		f.AddedTokens = append(f.AddedTokens, a)
+	if len(sameText) == 0 {
+		f.AddedTokens = append(f.AddedTokens, tok)
 	}
 	return nil
 }
@@ -276,7 +278,7 @@ func (n specialTokensFile) tokens() (all []fileAdded) {
 	}
 
 	for _, raw := range list {
-		// A token that is written as a string has no options, and Unmarshal leaves a unchanged.
+		// Unmarshal fails for a token that is written as a plain string, which then keeps the default options.
 		a := fileAdded{Content: tokenText(raw)}
 		json.Unmarshal(raw, &a)
 		if a.Content != "" {

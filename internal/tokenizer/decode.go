@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// decodeStep is one step of decoding a text. It passes its results to the emit function that it
-// was started with. Decode and Stream use the same steps, so that they give the same text.
+// decodeStep is one stage of the decoding pipeline. It receives pieces of text, at first one for each token, and
+// passes its output to the emit function that it was started with. Decode and Stream use the same steps, so that
+// they give the same text.
 type decodeStep interface {
 	push(piece string)
 	end() // called after the last piece
@@ -18,8 +19,8 @@ type decodeStep interface {
 // startDecoder starts a decoder for one text.
 type startDecoder func(emit func(string)) decodeStep
 
-// newDecoder creates the decoder in a file. Without one, it puts spaces between the pieces. A
-// single ByteLevel decoder changes nothing, because its pieces are already converted to bytes.
+// newDecoder creates the decoder that p describes. If p is nil, the decoder joins the pieces with spaces. A
+// ByteLevel decoder outside a Sequence has nothing to do, because setVocab has already converted the tokens to bytes.
 func newDecoder(p *component) (startDecoder, error) {
 	if p == nil {
 		return func(emit func(string)) decodeStep { return &spacedStep{emit: emit} }, nil
@@ -42,6 +43,8 @@ func newDecoder(p *component) (startDecoder, error) {
 		}
 		starts = append(starts, start)
 
+		// Fuse and ByteLevel join all pieces into one, which would hold back a Stream's output until the end.
+		// Skip the join if the remaining steps do not need it.
 		if p.Type != "Fuse" && p.Type != byteLevel {
 			continue
 		}
@@ -49,13 +52,13 @@ func newDecoder(p *component) (startDecoder, error) {
 		if !inParts {
 			starts = append(starts, func(emit func(string)) decodeStep { return &fuseStep{emit: emit} })
 		}
-
 	}
+
 	return newDecodeSequence(starts), nil
 }
 
-// canWorkOnParts reports whether steps give the same text if the pieces before them are not joined. Then a Stream
-// can show the text as it comes.
+// canWorkOnParts reports whether steps can process a text part by part, with the same result as if they got it in
+// one piece.
 func canWorkOnParts(steps []*component) bool {
 	return !slices.ContainsFunc(steps, func(p *component) bool { return p.Type != "Strip" && p.Type != "Fuse" })
 }
@@ -174,7 +177,7 @@ func (s *spacedStep) push(piece string) {
 func (s *spacedStep) end() {}
 
 // byteFallbackStep turns a run of tokens such as <0x0A> into text. If the bytes are not valid
-// UTF-8, each becomes U+FFFD. So it emits a run only at its end.
+// UTF-8, each becomes U+FFFD. The step therefore buffers a run until it has ended.
 type byteFallbackStep struct {
 	emit func(string)
 	run  []byte

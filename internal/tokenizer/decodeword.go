@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// metaspaceStep replaces space marks by spaces. In the first piece it removes them, if encoding
-// adds one before a text.
+// metaspaceStep replaces space marks ("▁") by spaces. If encoding prepends a mark to each text, the marks of the
+// first piece are removed instead: "▁a", "▁b" becomes "a b".
 type metaspaceStep struct {
 	emit  func(string)
 	mark  string
@@ -93,12 +93,12 @@ var tidyRules = [][2]string{
 }
 
 // suffixStep replaces the suffix at the end of a word ("</w>") by a space, and removes it from
-// the last piece. So it emits each piece when the next one arrives.
+// the last piece. It cannot know in advance which piece is the last, so its output lags by one piece.
 type suffixStep struct {
-	emit   func(string)
-	suffix string
-	last   string
-	have   bool
+	emit    func(string)
+	suffix  string
+	last    string
+	hasLast bool
 }
 
 func newSuffixStep(p *component) (startDecoder, error) {
@@ -115,26 +115,27 @@ func newSuffixStep(p *component) (startDecoder, error) {
 func (s *suffixStep) push(piece string) {
 	s.flush(" ")
 	s.last = piece
-	s.have = true
+	s.hasLast = true
 }
 
 func (s *suffixStep) end() { s.flush("") }
 
 func (s *suffixStep) flush(space string) {
-	if s.have {
+	if s.hasLast {
 		s.emit(strings.ReplaceAll(s.last, s.suffix, space))
 	}
-	s.have = false
+	s.hasLast = false
 }
 
-// stripStep removes a character at the start of a piece, up to start times, and at its end, up
-// to stop times. A fused piece arrives in parts, so it holds back characters that may be at
-// the end.
+// stripStep trims a character from both ends of each piece.
+//
+// After a Fuse, the whole text counts as one piece, although it arrives in parts. The step then holds back the
+// trailing characters of each part, and emits them only if more text follows.
 type stripStep struct {
 	emit        func(string)
-	content     string // one character
-	start, stop int
-	fused       bool
+	content     string // the character to trim
+	start, stop int    // maximum number of characters to trim at the start, and at the end
+	fused       bool   // the pieces are parts of a single one
 
 	front int // number of characters still to remove at the start
 	held  int // number of characters held back

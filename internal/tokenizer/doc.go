@@ -19,9 +19,11 @@
 // tokenizer_config.json and the other files beside tokenizer.json define the special tokens
 // and the chat template. For some classes they override tokenizer.json, as in transformers
 // 4.57 (config.go): add_bos_token and add_eos_token for Llama, do_lower_case for BERT,
-// add_prefix_space for ByteLevel. Truncation and padding are ignored, because the recipe sets
-// the lengths, and so is clean_up_tokenization_spaces, which would change a model's output.
-// In files that transformers 5 has saved, tokenizer.json says which special tokens a text gets.
+// add_prefix_space for ByteLevel. In files that transformers 5 has saved, tokenizer.json says
+// which special tokens a text gets.
+//
+// Truncation and padding are ignored, because the recipe sets the lengths.
+// clean_up_tokenization_spaces is ignored, because it would change a model's output.
 //
 // # Text that is not UTF-8
 //

@@ -4,7 +4,7 @@ import (
 	"unicode/utf8"
 )
 
-// edge says what comes before a section of text.
+// edge says what precedes a section of text. It decides whether the section gets a prefix space.
 type edge uint8
 
 const (
@@ -43,23 +43,21 @@ func (t *Tokenizer) encode(text string, at edge, dst []int32) []int32 {
 	return t.encodePass(raw, text, at, dst)
 }
 
-// The passes over a text: raw finds added tokens in the original text, normalized normalizes
-// the sections between them and finds other added tokens there, and plain splits the rest
-// into words.
+// Encoding makes three passes. Each pass hands the sections between the tokens that it finds to the next pass.
 const (
-	raw = iota
-	normalized
-	plain
+	raw        = iota // finds added tokens in the original text
+	normalized        // normalizes a section, and finds the added tokens that have the option "normalized"
+	plain             // splits a section into words, and encodes them
 )
 
 // encodePass appends the ids of a section of text. It starts with the given pass.
 func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []int32 {
 	switch pass {
 	case normalized:
-		before := len(text)
+		originalLen := len(text)
 		for _, n := range t.normalizers {
 			text = n(text, at)
-			checkGrowth(before, len(text))
+			checkGrowth(originalLen, len(text))
 		}
 	case plain:
 		return t.preTokenize(t.preTokenizers, text, at, dst)
@@ -89,19 +87,19 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 	}
 
 	s := steps[0]
-	if s.before != nil {
-		text = s.before(text, at)
+	if s.rewrite != nil {
+		text = s.rewrite(text, at)
 	}
 
-	if s.all != nil {
-		for _, w := range s.all(text) {
+	if s.allWords != nil {
+		for _, w := range s.allWords(text) {
 			dst = t.preTokenize(steps[1:], text[w[0]:w[1]], at.from(w[0]), dst)
 		}
 		return dst
 	}
 
 	for from := 0; from < len(text); {
-		n := s.next(text[from:])
+		n := s.nextWord(text[from:])
 		switch {
 		case n < 0:
 			// The next -n bytes belong to no word.

@@ -65,9 +65,8 @@ type translation struct {
 	depth int // nesting depth of character classes
 }
 
-// translate converts an expression from Oniguruma syntax to regexp2 syntax: \w
-// includes every letter, mark and digit, and classes may contain classes. It returns an error
-// for syntax that it cannot convert.
+// translate converts an expression from Oniguruma syntax to regexp2 syntax. It spells out Oniguruma's \w, and
+// flattens nested character classes: [a[bc]] becomes [abc]. It returns an error for syntax that it cannot convert.
 func translate(expr string) (string, error) {
 	t := &translation{expr: expr}
 	for t.at < len(expr) {
@@ -126,7 +125,7 @@ func (t *translation) escape(rest string) error {
 
 	c := rest[1]
 	isLiteral := ascii[c&0x7f] != letter && ascii[c&0x7f] != number
-	isShared := strings.IndexByte("dDsSpPrntfvaeux", c) >= 0
+	isSameInBoth := strings.IndexByte("dDsSpPrntfvaeux", c) >= 0
 	isAnchor := strings.IndexByte("bBAz", c) >= 0 && t.depth == 0
 
 	switch {
@@ -136,7 +135,7 @@ func (t *translation) escape(rest string) error {
 		t.out.WriteString("[" + wordClass + "]")
 	case c == 'W' && t.depth == 0:
 		t.out.WriteString("[^" + wordClass + "]")
-	case isLiteral, isShared, isAnchor:
+	case isLiteral, isSameInBoth, isAnchor:
 		t.take(2)
 		return nil
 	default:

@@ -25,7 +25,7 @@ const FileName = "tokenizer.json"
 // The special tokens depend on the tokenizer's class, which old files do not name. class is the default for
 // such files, for example "BertTokenizer", or "" if it is unknown. model.OpenTokenizer supplies it.
 func Open(dir, class string) (*Tokenizer, error) {
-	path, data, names, err := findFile(dir, class)
+	src, err := findSource(dir, class)
 	if err != nil {
 		return nil, err
 	}
@@ -35,22 +35,22 @@ func Open(dir, class string) (*Tokenizer, error) {
 		return nil, err
 	}
 
-	f, err := parseFile(data)
+	f, err := parseFile(src.data)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", src.path, err)
 	}
 
-	c.model = names
+	c.model = src.specialTokens
 	if err := c.applyTo(f); err != nil {
 		return nil, err
 	}
 
 	t, err := f.build()
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("%s: %w", src.path, err)
 	}
 
-	t.source = data
+	t.source = src.data
 	t.chatTemplate = c.chat
 	return t, c.setSpecialTokens(t)
 }
@@ -60,40 +60,49 @@ func VocabularyFiles() []string {
 	return append([]string{FileName, bertVocab, bpeMerges}, sentencePieceNames...)
 }
 
-// findFile returns the content of a directory's tokenizer.json. If there is none, it converts the SentencePiece
-// model or the files of a slow tokenizer. names holds the special tokens of a SentencePiece model, by role.
-func findFile(dir, class string) (path string, data []byte, names map[string]string, err error) {
-	path = filepath.Join(dir, FileName)
-	data, err = bounded.ReadFile(path, maxFile)
+// sourceFile is a tokenizer.json that was read from a directory, or converted from other files in it.
+type sourceFile struct {
+	path          string // the file to name in errors
+	data          []byte
+	specialTokens map[string]string // special tokens of a SentencePiece model, by role; nil for other formats
+}
+
+// findSource returns a directory's tokenizer.json. If there is none, it converts the SentencePiece model, or the
+// vocabulary files of one of transformers' slow (pure Python) tokenizers.
+func findSource(dir, class string) (sourceFile, error) {
+	path := filepath.Join(dir, FileName)
+	data, err := bounded.ReadFile(path, maxFile)
 	if err == nil {
-		return path, data, nil, nil
+		return sourceFile{path: path, data: data}, nil
 	}
-	missing := errors.Is(err, fs.ErrNotExist)
 
-	for _, name := range sentencePieceNames {
-		other := filepath.Join(dir, name)
-		if _, statErr := os.Stat(other); missing && statErr == nil {
-			data, names, err = sentencePieceFile(other, class)
-			return other, data, names, err
+	if errors.Is(err, fs.ErrNotExist) {
+		for _, name := range sentencePieceNames {
+			modelPath := filepath.Join(dir, name)
+			if _, err := os.Stat(modelPath); err == nil {
+				data, specialTokens, err := sentencePieceFile(modelPath, class)
+				return sourceFile{path: modelPath, data: data, specialTokens: specialTokens}, err
+			}
 		}
-	}
 
-	if missing && hasSlowFiles(dir) {
-		var c tokenizerConfig
-		if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
-			return path, nil, nil, err
+		if hasSlowFiles(dir) {
+			var c tokenizerConfig
+			if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
+				return sourceFile{}, err
+			}
+			data, err := slowFile(dir, cmp.Or(c.Class, class))
+			return sourceFile{path: path, data: data}, err
 		}
-		data, err := slowFile(dir, cmp.Or(c.Class, class))
-		return path, data, nil, err
-	}
 
-	if _, statErr := os.Stat(dir); statErr != nil {
-		err = statErr
-	} else if missing {
 		err = fmt.Errorf("%s has no %s, %s; copy the tokenizer's files from the original model, "+
 			"or write them with tokenizer.save_pretrained", dir, FileName, strings.Join(sentencePieceNames, " or "))
 	}
-	return path, nil, nil, fmt.Errorf("open tokenizer: %w", err)
+
+	// If the directory itself is the problem, report that instead.
+	if _, statErr := os.Stat(dir); statErr != nil {
+		err = statErr
+	}
+	return sourceFile{}, fmt.Errorf("open tokenizer: %w", err)
 }
 
 func parseFile(data []byte) (*file, error) {

@@ -32,10 +32,11 @@ var (
 // recover from it; see Err.
 type limitError struct{ error }
 
-// checkGrowth panics if a step makes a text too long: a few steps that double it would fill the memory.
-func checkGrowth(from, to int) {
-	if to > 256+maxGrowth*from {
-		err := fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", to, from, maxGrowth)
+// checkGrowth panics with a limitError if normalizing or decoding has made a text too long. Otherwise a file
+// could exhaust the memory with a chain of replacements that each double the text.
+func checkGrowth(oldLen, newLen int) {
+	if newLen > 256+maxGrowth*oldLen {
+		err := fmt.Errorf("the tokenizer produces %d bytes from a text of %d; the limit is a factor of %d", newLen, oldLen, maxGrowth)
 		panic(limitError{error: err})
 	}
 }

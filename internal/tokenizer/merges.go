@@ -8,9 +8,8 @@ type pair struct{ left, right int32 }
 // merge is the token that a pair becomes, and its rank: the lowest rank is merged first.
 type merge struct{ rank, id int32 }
 
-// mergeTable is a hash table from pairs to merges. Most of the time of merging is spent in
-// lookups, and most pairs have no merge. So at most half of the slots are used, and a lookup
-// usually reads a single cache line.
+// mergeTable is a hash table from pairs to merges, with linear probing. BPE spends most of its time in lookups,
+// and most of them miss. The table is therefore at most half full, so that a lookup usually reads one cache line.
 type mergeTable struct {
 	slots []mergeSlot // the length is a power of two
 	shift int         // right shift that turns a 64-bit hash into a slot index

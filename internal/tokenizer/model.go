@@ -14,13 +14,12 @@ type model interface {
 	encode(word string, dst []int32) []int32
 }
 
-// newModel creates the model in a file. bytes means that its tokens are bytes in GPT-2's
-// alphabet (byte-level BPE).
-func newModel(f *fileModel, bytes bool) (model, error) {
+// newModel creates the model that f describes. isByteBPE selects byte-level BPE instead of BPE over characters.
+func newModel(f *fileModel, isByteBPE bool) (model, error) {
 	switch {
 	case f.Dropout != nil && *f.Dropout != 0:
 		return nil, fmt.Errorf(`model option "dropout" %v is not supported: ids must not be random`, *f.Dropout)
-	case f.Type == "BPE" && bytes:
+	case f.Type == "BPE" && isByteBPE:
 		return newByteBPE(f)
 	case f.Type == "BPE":
 		return newCharBPE(f)
@@ -49,7 +48,7 @@ type fileModel struct {
 }
 
 // olderType infers the type of a model whose file does not name it, as with BERT, RoBERTa, GPT-2 and T5 on
-// the hub. Like the tokenizers library, it takes the first type that the fields fit.
+// the Hugging Face Hub. Like the tokenizers library, it takes the first type that the fields fit.
 func (f *fileModel) olderType() string {
 	switch {
 	case f.Vocab.pieces != nil:
@@ -60,8 +59,8 @@ func (f *fileModel) olderType() string {
 	return "BPE"
 }
 
-// fileVocab is a vocabulary. For BPE and WordPiece it has the ids of the tokens. For Unigram it
-// has pieces with scores, whose indexes are the ids, and ids as well.
+// fileVocab is the vocabulary of a tokenizer.json. BPE and WordPiece write it as an object that maps tokens to ids.
+// Unigram writes a list of [piece, score], in which a piece's index is its id. The field ids is set in both cases.
 type fileVocab struct {
 	ids    map[string]int
 	pieces []filePiece
@@ -125,8 +124,10 @@ func (v *fileVocab) check(isBPE bool) error {
 		if size > maxVocabText {
 			return fmt.Errorf("model.vocab: the tokens have more than %d MiB together, the limit", maxVocabText>>20)
 		}
-		if err := checkToken(name); err != nil && !isBPE {
-			return fmt.Errorf("model.vocab: %w", err)
+		if !isBPE {
+			if err := checkToken(name); err != nil {
+				return fmt.Errorf("model.vocab: %w", err)
+			}
 		}
 		if id < 0 || id >= maxVocab {
 			return fmt.Errorf("model.vocab: token %q has id %d, expected 0 to %d", name, id, maxVocab-1)

@@ -92,7 +92,8 @@ func lowercase(text string) string {
 	return strings.ToLower(text)
 }
 
-// stripAccents removes marks. It does not decompose letters; files have NFD before it.
+// stripAccents removes combining marks. It leaves a precomposed letter such as "é" unchanged, so tokenizers
+// run NFD first.
 func stripAccents(text string) string {
 	if isASCII(text) {
 		return text

@@ -13,8 +13,9 @@ func (t *Tokenizer) JoinsPairs() bool {
 	return slices.Index(ids, second) == slices.Index(ids, first)+1
 }
 
-// FileWithSeparatedPairs returns a tokenizer.json that puts the EOS token between the texts of a pair if the tokenizer
-// JoinsPairs, and otherwise gives the same tokens. It is an error if the EOS token is needed and missing.
+// FileWithSeparatedPairs returns a tokenizer.json in which a token separates the two texts of a pair. If the
+// tokenizer already has a separator, the file is returned unchanged. Otherwise the EOS token is inserted into the
+// template for pairs, and a missing EOS token is an error.
 func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
 	if !t.JoinsPairs() {
 		return t.source, nil

@@ -11,18 +11,30 @@ import (
 	"github.com/rivo/uniseg"
 )
 
-// charsmap is SentencePiece's table of replacements. It has a double-array trie over the bytes
-// of the replaced text; its values are offsets into a list of replacements that end with a
-// zero byte. A unit of the trie has 32 bits. A leaf has its value, with the top bit set.
-// Another node has the offset of its children (bits 10 to 30, in units of 256 if bit 9 is
-// set), whether one of them is a leaf (bit 8), and the byte that leads to it (bits 0 to 7).
-// (https://github.com/google/sentencepiece, normalizer.cc; darts-clone)
+// charsmap is SentencePiece's table of replacements (https://github.com/google/sentencepiece, normalizer.cc). A
+// double-array trie in the format of darts-clone maps a byte sequence to the offset of its replacement in texts.
+// Each replacement ends with a zero byte.
+//
+// A node of the trie, called a unit, has 32 bits. In a leaf, bit 31 is set, and the other bits are the offset in
+// texts. An inner node consists of:
+//
+//	bits 0-7    the byte that leads to the node
+//	bit 8       set if one of its children is a leaf
+//	bit 9       set if the following offset must be multiplied by 256
+//	bits 10-30  the offset of its children
 type charsmap struct {
-	units []uint32
-	texts []byte
-	ascii [utf8.RuneSelf]string // replacement of each ASCII character
-	moved [utf8.RuneSelf]bool   // whether the replacement differs from the character
+	units   []uint32
+	texts   []byte
+	ascii   [utf8.RuneSelf]string // replacement of each ASCII character
+	changed [utf8.RuneSelf]bool   // whether the replacement differs from the character
 }
+
+// These masks select the fields of a unit of a charsmap's trie.
+const (
+	unitLabel   = 0xff
+	unitHasLeaf = 1 << 8
+	unitIsLeaf  = 1 << 31
+)
 
 // newPrecompiled returns a normalizer that replaces text with a charsmap. Like the tokenizers
 // library, it splits the text into grapheme clusters. For a cluster of less than six bytes it
@@ -74,7 +86,7 @@ func newCharsmap(data []byte) (*charsmap, error) {
 	for c := range m.ascii {
 		m.ascii[c] = string(rune(c))
 		if to, ok := m.find(m.ascii[c]); ok {
-			m.moved[c] = to != m.ascii[c]
+			m.changed[c] = to != m.ascii[c]
 			m.ascii[c] = to
 		}
 	}
@@ -92,13 +104,13 @@ func (m *charsmap) find(text string) (string, bool) {
 		}
 
 		u := m.units[at]
-		if u&(1<<31|0xff) != uint32(text[i]) {
+		if u&(unitIsLeaf|unitLabel) != uint32(text[i]) {
 			// The unit is a leaf, or belongs to another byte.
 			return "", false
 		}
 
 		at = m.children(at, u)
-		if u>>8&1 == 1 {
+		if u&unitHasLeaf != 0 {
 			return m.text(at)
 		}
 	}
@@ -118,7 +130,7 @@ func (m *charsmap) text(at uint32) (string, bool) {
 		return "", false
 	}
 
-	place := int(m.units[at] &^ (1 << 31))
+	place := int(m.units[at] &^ unitIsLeaf)
 	if place >= len(m.texts) || !utf8.RuneStart(m.texts[place]) {
 		return "", false
 	}
@@ -156,7 +168,7 @@ func (m *charsmap) normalize(text string) string {
 // unchanged returns how many bytes at the start of text need no change.
 func (m *charsmap) unchanged(text string) int {
 	n := 0
-	for n < len(text) && m.alone(text, n) && !m.moved[text[n]] {
+	for n < len(text) && m.alone(text, n) && !m.changed[text[n]] {
 		n++
 	}
 	return n

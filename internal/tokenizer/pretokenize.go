@@ -7,36 +7,35 @@ import (
 	"unicode/utf8"
 )
 
-// preTokenizer splits a section of text into words, or each word of the step before into
-// smaller ones. It has either next or all.
+// preTokenizer splits a section of text into words. In a sequence of pre-tokenizers, each one splits the words of
+// its predecessor further. Exactly one of nextWord and allWords is set.
 type preTokenizer struct {
-	before func(text string, at edge) string // changes the text first; may be nil
-	next   splitter                          // returns one word after the other
-	all    func(text string) [][]int         // returns all words at once, as [from, to)
+	rewrite  func(text string, at edge) string // changes the text before it is split; may be nil
+	nextWord splitter                          // returns one word after the other
+	allWords func(text string) [][]int         // returns all words at once, as [from, to)
 }
 
 // splitter returns the length in bytes of the first word of a text that is not empty. A
 // negative result -n means that the first n bytes belong to no word.
 type splitter func(text string) int
 
-// newPreTokenizers creates the pre-tokenizers of a file, given the type of its model. bytes reports that the
-// words reach the model as raw bytes instead of in GPT-2's alphabet, which is the case if the model is BPE
-// and the last step is ByteLevel.
-func newPreTokenizers(p *component, model string) (steps []preTokenizer, bytes bool, err error) {
+// newPreTokenizers creates the pre-tokenizers that p describes, given the type of the model. isByteBPE reports
+// that the model is BPE and the last step is ByteLevel. Such a model gets its words as raw bytes, which saves the
+// conversion to GPT-2's alphabet.
+func newPreTokenizers(p *component, model string) (steps []preTokenizer, isByteBPE bool, err error) {
 	list, err := p.flatten("pretokenizers")
 	if err != nil {
 		return nil, false, err
 	}
 
 	for i, p := range list {
-		last := i == len(list)-1 && model == "BPE"
 		if p.Type == byteLevel {
-			s, err := newByteLevel(p, last)
+			isByteBPE = i == len(list)-1 && model == "BPE"
+			s, err := newByteLevel(p, isByteBPE)
 			if err != nil {
 				return nil, false, err
 			}
 			steps = append(steps, s...)
-			bytes = last
 			continue
 		}
 
@@ -47,7 +46,7 @@ func newPreTokenizers(p *component, model string) (steps []preTokenizer, bytes b
 		steps = append(steps, s)
 	}
 
-	return steps, bytes, nil
+	return steps, isByteBPE, nil
 }
 
 func newPreTokenizer(p *component) (preTokenizer, error) {
@@ -55,11 +54,11 @@ func newPreTokenizer(p *component) (preTokenizer, error) {
 	case "Split":
 		return newSplit(p)
 	case "BertPreTokenizer":
-		return preTokenizer{next: bertWord}, p.read(&struct{}{})
+		return preTokenizer{nextWord: bertWord}, p.read(&struct{}{})
 	case "Whitespace":
-		return preTokenizer{next: wordOrSigns}, p.read(&struct{}{})
+		return preTokenizer{nextWord: wordOrSigns}, p.read(&struct{}{})
 	case "WhitespaceSplit":
-		return preTokenizer{next: untilSpace}, p.read(&struct{}{})
+		return preTokenizer{nextWord: untilSpace}, p.read(&struct{}{})
 	case "Punctuation":
 		return newPunctuation(p)
 	case "Digits":
@@ -71,9 +70,9 @@ func newPreTokenizer(p *component) (preTokenizer, error) {
 		"ByteLevel, Split, BertPreTokenizer, Whitespace, WhitespaceSplit, Punctuation, Digits, Metaspace or a Sequence of them")
 }
 
-// newByteLevel splits with GPT-2's expression, unless use_regex is false. It converts the words
-// to GPT-2's alphabet, unless it is the last step.
-func newByteLevel(p *component, last bool) ([]preTokenizer, error) {
+// newByteLevel returns the steps of a ByteLevel pre-tokenizer. The first step applies the options add_prefix_space
+// and use_regex. The second converts the words to GPT-2's alphabet, and is omitted if keepRawBytes is set.
+func newByteLevel(p *component, keepRawBytes bool) ([]preTokenizer, error) {
 	var o struct {
 		byteLevelOptions
 		UseRegex *bool `json:"use_regex"`
@@ -83,24 +82,24 @@ func newByteLevel(p *component, last bool) ([]preTokenizer, error) {
 	}
 
 	useRegex := valueOr(o.UseRegex, true)
-	if last && !o.AddPrefixSpace && !useRegex {
+	if keepRawBytes && !o.AddPrefixSpace && !useRegex {
 		return nil, nil
 	}
 
-	split := preTokenizer{next: whole}
+	split := preTokenizer{nextWord: whole}
 	if o.AddPrefixSpace {
-		split.before = prefixSpace
+		split.rewrite = prefixSpace
 	}
 	if useRegex {
-		split.next = gpt2
+		split.nextWord = gpt2
 	}
-	if last {
+	if keepRawBytes {
 		return []preTokenizer{split}, nil
 	}
 
 	convert := preTokenizer{
-		before: func(text string, _ edge) string { return toAlphabet(text) },
-		next:   whole,
+		rewrite:  func(text string, _ edge) string { return toAlphabet(text) },
+		nextWord: whole,
 	}
 	return []preTokenizer{split, convert}, nil
 }
@@ -113,8 +112,8 @@ func prefixSpace(text string, at edge) string {
 	return " " + text
 }
 
-// newMetaspace replaces spaces by a mark, adds a mark before the text, and splits before each
-// mark.
+// newMetaspace returns a pre-tokenizer that replaces spaces by a mark, prepends a mark to the text, and splits
+// before each mark: "a b" becomes "▁a", "▁b". Options can turn off the prepending and the splitting.
 func newMetaspace(p *component) (preTokenizer, error) {
 	o, err := p.metaspace()
 	if err != nil {
@@ -123,8 +122,8 @@ func newMetaspace(p *component) (preTokenizer, error) {
 
 	mark := o.Replacement
 	scheme := o.PrependScheme
-	s := preTokenizer{next: whole}
-	s.before = func(text string, at edge) string {
+	s := preTokenizer{nextWord: whole}
+	s.rewrite = func(text string, at edge) string {
 		text = strings.ReplaceAll(text, " ", mark)
 		noPrefix := at == joined || scheme == "never" || (scheme == "first" && at != front)
 		if noPrefix || strings.HasPrefix(text, mark) {
@@ -134,7 +133,7 @@ func newMetaspace(p *component) (preTokenizer, error) {
 	}
 
 	if valueOr(o.Split, true) {
-		s.next = func(text string) int {
+		s.nextWord = func(text string) int {
 			skip := 0
 			if strings.HasPrefix(text, mark) {
 				skip = len(mark)
@@ -158,9 +157,9 @@ func newDigits(p *component) (preTokenizer, error) {
 	}
 
 	if o.Individual {
-		return preTokenizer{next: func(text string) int { return splitIsolated(text, isNumber) }}, nil
+		return preTokenizer{nextWord: func(text string) int { return splitIsolated(text, isNumber) }}, nil
 	}
-	return preTokenizer{next: func(text string) int { return splitContiguous(text, isNumber) }}, nil
+	return preTokenizer{nextWord: func(text string) int { return splitContiguous(text, isNumber) }}, nil
 }
 
 // newPunctuation splits at punctuation marks.
@@ -173,7 +172,7 @@ func newPunctuation(p *component) (preTokenizer, error) {
 	}
 
 	if o.Behavior == isolated {
-		return preTokenizer{next: func(text string) int { return splitIsolated(text, isPunctuation) }}, nil
+		return preTokenizer{nextWord: func(text string) int { return splitIsolated(text, isPunctuation) }}, nil
 	}
 
 	join, ok := behaviors[o.Behavior]
@@ -185,7 +184,7 @@ func newPunctuation(p *component) (preTokenizer, error) {
 		marks := runeMatches(text, isPunctuation)
 		return join(pieces(text, marks, false))
 	}
-	return preTokenizer{all: split}, nil
+	return preTokenizer{allWords: split}, nil
 }
 
 // isPunctuation reports whether r is punctuation in Unicode 8, or an ASCII symbol.
@@ -196,10 +195,10 @@ func isPunctuation(r rune) bool {
 	return isPunct8(r)
 }
 
-// runeMatches returns the range of each rune that matches.
-func runeMatches(text string, matches func(rune) bool) (found [][]int) {
+// runeMatches returns the byte range [from, to) of each rune of text for which isMatch returns true.
+func runeMatches(text string, isMatch func(rune) bool) (found [][]int) {
 	for i, r := range text {
-		if matches(r) {
+		if isMatch(r) {
 			found = append(found, []int{i, i + utf8.RuneLen(r)})
 		}
 	}

@@ -32,7 +32,7 @@ func (p filePattern) finder() (finder, error) {
 	return nil, errors.New(`option "pattern": expected {"String": "some text"} or {"Regex": "an expression"}`)
 }
 
-// newReplacer returns a function that replaces each match by content, without expanding $.
+// newReplacer returns a function that replaces each match of pattern with the literal string content.
 func newReplacer(pattern filePattern, content string) (func(string) string, error) {
 	find, err := pattern.finder()
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+	"strings"
 )
 
 // parseScore parses a score of a Unigram vocabulary with the rounding of the tokenizers
@@ -37,27 +38,29 @@ func parseScore(text []byte) (float64, bool) {
 	return f, !math.IsInf(f, 0)
 }
 
-// splitNumber returns the digits of a JSON number as an integer (as many as fit into a
-// uint64), the power of ten to multiply it by, and the text after the e.
+// splitNumber splits a JSON number, ignoring its sign: "-1.25e3" gives the digits 125, the exponent -2 and the
+// rest "3". Digits that do not fit into a uint64 are dropped.
 func splitNumber(number string) (digits uint64, exponent int, rest string) {
-	full := false
-	fraction := 0
+	number = strings.TrimPrefix(number, "-")
+
+	var full, inFraction bool
 	for i := range len(number) {
-		switch c := number[i]; {
-		case c == '.':
-			fraction = 1
-		case c == 'e' || c == 'E':
+		switch c := number[i]; c {
+		case '.':
+			inFraction = true
+		case 'e', 'E':
 			return digits, exponent, number[i+1:]
-		case c == '-':
 		default:
 			d := uint64(c - '0')
 			overflows := digits > math.MaxUint64/10 || (digits == math.MaxUint64/10 && d > math.MaxUint64%10)
 			full = full || overflows
-			if !full {
+			if full {
+				exponent++ // Dropping a digit divides by ten.
+			} else {
 				digits = digits*10 + d
-				exponent -= fraction
-			} else if fraction == 0 {
-				exponent++
+			}
+			if inFraction {
+				exponent--
 			}
 		}
 	}

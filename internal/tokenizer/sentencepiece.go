@@ -86,8 +86,8 @@ func readSPConfig(dir string) (spConfig, error) {
 	return c, nil
 }
 
-// readJSON decodes a JSON file. A missing file is not an error, and leaves into unchanged.
-func readJSON(path string, into any) error {
+// readJSON decodes a JSON file into dst. A missing file is not an error, and leaves dst unchanged.
+func readJSON(path string, dst any) error {
 	data, err := bounded.ReadFile(path, bounded.Config)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -96,13 +96,13 @@ func readJSON(path string, into any) error {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 
-	if err := unmarshal(data, into); err != nil {
+	if err := unmarshal(data, dst); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-// file converts the model like transformers does for its class.
+// file converts the model to a tokenizer.json, as transformers does for the tokenizer's class.
 func (m *spModel) file(c spConfig) (*spFile, error) {
 	class, err := m.class(c)
 	if err != nil {

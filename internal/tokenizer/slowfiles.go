@@ -86,7 +86,7 @@ func slowFile(dir, class string) (data []byte, err error) {
 	})
 }
 
-// specialEntries returns the added tokens for special tokens that the vocabulary has.
+// specialEntries returns the added_tokens entries that declare tokens as special. It skips tokens outside vocab.
 func specialEntries(vocab map[string]int, tokens ...string) []map[string]any {
 	all := []map[string]any{}
 	for _, token := range tokens {

@@ -13,7 +13,8 @@ func (t *Tokenizer) EOS() (int32, bool) { return t.role("eos_token") }
 // PAD returns the id of the padding token, if there is one.
 func (t *Tokenizer) PAD() (int32, bool) { return t.role("pad_token") }
 
-// Padding returns the token that pads a classifier's rows in transformers: the padding token, or else the end of text.
+// Padding returns the token with which a classifier's input is padded in transformers: the padding token, or the
+// EOS token if there is none.
 func (t *Tokenizer) Padding() (int32, bool) {
 	if id, ok := t.PAD(); ok {
 		return id, true
@@ -21,8 +22,8 @@ func (t *Tokenizer) Padding() (int32, bool) {
 	return t.EOS()
 }
 
-// StopTokens returns the tokens that end a generated text: the end of text, and then each other eos_token_id of
-// generation_config.json, or else of config.json.
+// StopTokens returns the tokens that end a generated text: first the EOS token, then the other ids that
+// eos_token_id lists. That setting comes from generation_config.json, or from config.json if it is missing there.
 func (t *Tokenizer) StopTokens() []int32 { return slices.Clone(t.stopTokens) }
 
 // UNK returns the id of the unknown token, if there is one.
@@ -50,7 +51,7 @@ func (t *Tokenizer) ChatTemplate() string { return t.chatTemplate }
 
 // setSpecialTokens sets the special token of each role, from the first source that defines it:
 // tokenizer_config.json, special_tokens_map.json, the SentencePiece model, config.json (by
-// id), the tokenizer's class. Some classes also replace the template.
+// id), the tokenizer's class. For some classes it also replaces the post-processor: see setTemplate.
 func (c *config) setSpecialTokens(t *Tokenizer) error {
 	for _, role := range roles {
 		id, ok, err := c.role(t, role)
@@ -66,7 +67,8 @@ func (c *config) setSpecialTokens(t *Tokenizer) error {
 		return err
 	}
 
-	// transformers 5 saves add_bos_token and add_eos_token only as the post-processor of tokenizer.json.
+	// transformers 5 omits add_bos_token and add_eos_token, and saves their effect in the post-processor of
+	// tokenizer.json. The defaults of the class must not replace such a post-processor.
 	inFile := c.tokens.Backend == "tokenizers" && c.model == nil && c.tokens.AddBOS == nil && c.tokens.AddEOS == nil
 	if family := families[c.class]; family.template && !inFile {
 		return c.setTemplate(t, family)
@@ -108,7 +110,7 @@ func (c *config) setStopTokens(t *Tokenizer) error {
 	return nil
 }
 
-// parseIDs parses an id or a list of ids. A missing value and null have none.
+// parseIDs parses an id or a list of ids. It returns an empty list for a missing value and for null.
 func parseIDs(raw json.RawMessage) (ids []int, ok bool) {
 	if len(raw) == 0 || json.Unmarshal(raw, &ids) == nil {
 		return ids, true
@@ -148,7 +150,8 @@ func (c *config) role(t *Tokenizer, role string) (int32, bool, error) {
 	return id, ok, nil
 }
 
-// roleID parses an id, or a list of ids, of which it returns the first. -1 means none.
+// roleID parses a field of config.json such as eos_token_id. If the value is a list, its first id is used. The
+// result is false if the field is missing, null or -1.
 func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return 0, false, nil
@@ -168,8 +171,7 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 	return int32(ids[0]), true, nil
 }
 
-// setTemplate replaces the template of tokenizer.json, for classes that use add_bos_token and
-// add_eos_token instead.
+// setTemplate replaces the post-processor of tokenizer.json with one that follows add_bos_token and add_eos_token.
 func (c *config) setTemplate(t *Tokenizer, f family) error {
 	// flagged returns the special token of a role if its flag is set.
 	flagged := func(role, flag string, set bool) ([]int32, error) {
@@ -183,17 +185,17 @@ func (c *config) setTemplate(t *Tokenizer, f family) error {
 		return []int32{id}, nil
 	}
 
-	before, err := flagged("bos_token", "add_bos_token", valueOr(c.tokens.AddBOS, f.bos))
+	bos, err := flagged("bos_token", "add_bos_token", valueOr(c.tokens.AddBOS, f.bos))
 	if err != nil {
 		return err
 	}
-	after, err := flagged("eos_token", "add_eos_token", valueOr(c.tokens.AddEOS, false))
+	eos, err := flagged("eos_token", "add_eos_token", valueOr(c.tokens.AddEOS, false))
 	if err != nil {
 		return err
 	}
 
-	single := []slot{{text: specialIDs, ids: before}, {text: 0}, {text: specialIDs, ids: after}}
-	second := []slot{{text: specialIDs, ids: before}, {text: 1}, {text: specialIDs, ids: after}}
+	single := []slot{{text: specialIDs, ids: bos}, {text: 0}, {text: specialIDs, ids: eos}}
+	second := []slot{{text: specialIDs, ids: bos}, {text: 1}, {text: specialIDs, ids: eos}}
 	t.template = template{single: single, pair: slices.Concat(single, second)}
 	return nil
 }
@@ -201,9 +203,9 @@ func (c *config) setTemplate(t *Tokenizer, f family) error {
 // family holds the properties of a tokenizer class.
 type family struct {
 	tokens   map[string]string // default special tokens by role
-	template bool              // add_bos_token and add_eos_token replace the template
+	template bool              // add_bos_token and add_eos_token replace the post-processor
 	bos      bool              // default of add_bos_token
-	bert     bool              // do_lower_case and similar settings override the normalizer's
+	bert     bool              // do_lower_case and similar settings override the options of BertNormalizer
 }
 
 var (

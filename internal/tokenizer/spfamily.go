@@ -8,8 +8,8 @@ import (
 )
 
 // llama converts the model like transformers does for LlamaTokenizer: BPE with byte fallback.
-// With legacy, the default, a space mark is added before each section of text between special
-// tokens; without it, only before the first.
+// If the setting "legacy" is true, which is the default, a space mark ("▁") is added before each section of text
+// between special tokens. Otherwise only the first section gets one.
 func (m *spModel) llama(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
 	if err := m.checkSettings(classLlama, spBPE, spNormalizer{prefix: prefix, extra: false, escape: true}); err != nil {
@@ -22,10 +22,10 @@ func (m *spModel) llama(c spConfig) (*spFile, error) {
 	}
 
 	f := &spFile{Model: bpe, Decoder: llamaDecoder(prefix)}
-	if valueOr(c.Legacy, true) {
+	if legacy := valueOr(c.Legacy, true); legacy {
 		f.Normalizer = llamaNormalizer(prefix)
 	} else {
-		f.PreTokenizer = spMetaspace(prefix, false)
+		f.PreTokenizer = spMetaspace(prefix, legacy)
 		f.PreTokenizer["split"] = false
 	}
 
@@ -114,20 +114,20 @@ func (m *spModel) t5Normalizer() object {
 }
 
 // spMetaspace returns a Metaspace component. If prefix is set, it adds a space mark before the first section
-// of a text. If always is set too, it adds one before every section.
-func spMetaspace(prefix, always bool) object {
+// of a text. If legacy is set too, it adds one before every section.
+func spMetaspace(prefix, legacy bool) object {
 	scheme := "first"
 	switch {
 	case !prefix:
 		scheme = "never"
-	case always:
+	case legacy:
 		scheme = "always"
 	}
 	return object{"type": "Metaspace", "replacement": spaceMark, "prepend_scheme": scheme, "split": true}
 }
 
-// checkSettings returns an error if the model has a setting that the class ignores: the ids would differ
-// from those in the model's training.
+// checkSettings returns an error if the SentencePiece model's settings differ from what the tokenizer class
+// assumes. The converted tokenizer would then give different ids than the language model was trained with.
 func (m *spModel) checkSettings(class string, model uint64, want spNormalizer) error {
 	have := m.normalizer
 	switch {
@@ -148,21 +148,21 @@ func (m *spModel) checkSettings(class string, model uint64, want spNormalizer) e
 	return nil
 }
 
-// add sets the added tokens: control pieces, the unknown piece, user-defined pieces, further
-// tokens, and those in the configuration.
-func (f *spFile) add(m *spModel, c spConfig, further []string) error {
+// add fills in f.Added from three sources: the model's control, unknown and user-defined pieces, extraTokens (such
+// as T5's <extra_id_0>), and added_tokens_decoder in tokenizer_config.json.
+func (f *spFile) add(m *spModel, c spConfig, extraTokens []string) error {
 	added := map[int]fileAdded{}
 	for id, p := range m.pieces {
 		if p.kind == spControl || p.kind == spUnknown || p.kind == spUser {
 			added[id] = fileAdded{ID: id, Content: p.text, Special: p.kind != spUser}
 		}
 	}
-	for i, name := range further {
+	for i, name := range extraTokens {
 		id := len(m.pieces) + i
 		added[id] = fileAdded{ID: id, Content: name, Special: true}
 	}
 
-	if err := c.addTo(added, m, len(m.pieces)+len(further)); err != nil {
+	if err := c.addTo(added, m, len(m.pieces)+len(extraTokens)); err != nil {
 		return fmt.Errorf("tokenizer_config.json: added_tokens_decoder: %w", err)
 	}
 
@@ -172,8 +172,8 @@ func (f *spFile) add(m *spModel, c spConfig, further []string) error {
 	return nil
 }
 
-// addTo adds the tokens of the configuration, which have more options than the model's. New
-// ones must have consecutive ids, starting at size.
+// addTo copies the tokens of added_tokens_decoder into the map added. They replace the entries with the same id,
+// because they also carry options such as lstrip. New tokens must have consecutive ids, starting at size.
 func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 	ids := make([]int, 0, len(c.Added))
 	for key := range c.Added {
@@ -204,8 +204,8 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 	return nil
 }
 
-// template sets the post-processor. first and second list the items of the two texts: $A, $B or
-// a token. secondType is the type id of the second text.
+// template sets the post-processor. first is the template for a single text, such as ["<s>", "$A"], where $A stands
+// for the text. For a pair, second follows it, with $B for the second text and secondType as the token type id.
 func (f *spFile) template(first, second []string, secondType int) error {
 	tokens := object{}
 	single, err := f.items(first, 0, tokens)

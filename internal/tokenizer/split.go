@@ -12,7 +12,7 @@ func whole(text string) int { return len(text) }
 //
 //	's|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+
 //
-// A byte that is not valid UTF-8 counts as a sign.
+// A byte that is not valid UTF-8 counts as neither letter, number nor space.
 func gpt2(text string) int {
 	if n := contraction(text); n > 0 {
 		return n
@@ -101,9 +101,9 @@ func run(text string, n int, k kind) int {
 	return n
 }
 
-// spaces returns the length of a word that starts with white space, whose first rune has n
-// bytes. The last of several spaces belongs to the next word, or is a word itself if it is not
-// an ordinary space.
+// spaces returns the length of the first word of a text that starts with a white space rune of n bytes. If other
+// text follows a run of white space, the run's last rune is split off. An ASCII space then joins the next word, so
+// "   a" becomes "  ", " a". Other white space stands alone, so "\n\na" becomes "\n", "\n", "a".
 func spaces(text string, n int) int {
 	end := n
 	last := 0 // start of the run's last space
@@ -119,7 +119,7 @@ func spaces(text string, n int) int {
 	switch {
 	case end == len(text): // \s+(?!\S)
 		return end
-	case last > 0: // \s+(?!\S), one space given back
+	case last > 0: // \s+(?!\S) matches all but the last space
 		return last
 	case text[0] == ' ': // a single space before another character
 		k, size := kindAt(text[1:])

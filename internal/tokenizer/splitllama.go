@@ -39,7 +39,8 @@ func contractionAnyCase(text string) int {
 		return 0
 	}
 
-	switch text[1] | 0x20 {
+	const lowerCaseBit = 0x20
+	switch text[1] | lowerCaseBit {
 	case 's', 't', 'm', 'd':
 		return 2
 	}
@@ -47,7 +48,7 @@ func contractionAnyCase(text string) int {
 	if len(text) < 3 {
 		return 0
 	}
-	switch [2]byte{text[1] | 0x20, text[2] | 0x20} {
+	switch [2]byte{text[1] | lowerCaseBit, text[2] | lowerCaseBit} {
 	case [2]byte{'r', 'e'}, [2]byte{'v', 'e'}, [2]byte{'l', 'l'}:
 		return 3
 	}
@@ -79,8 +80,8 @@ func newlines(text string, n int) int {
 	return n
 }
 
-// lines returns the length of a word that starts with white space: up to and including the last
-// line end, or, without a line end, the same as in GPT-2's expression.
+// lines returns the length of the first word of a text that starts with a run of white space. If the run contains
+// line breaks, the word ends after the last one. Otherwise the run is split as in GPT-2's expression.
 func lines(text string) int {
 	end := 0
 	last := 0 // start of the run's last space
@@ -103,5 +104,5 @@ func lines(text string) int {
 	case end == len(text) || last == 0: // \s+(?!\S), \s+
 		return end
 	}
-	return last // \s+(?!\S), one space given back
+	return last // \s+(?!\S) matches all but the last space
 }

@@ -38,7 +38,7 @@ func newSplit(p *component) (preTokenizer, error) {
 	matchesAreWords := o.Behavior == isolated || (o.Behavior == "Removed" && o.Invert)
 	if o.Pattern.Regex != nil && matchesAreWords {
 		if next, ok := expressions[*o.Pattern.Regex]; ok {
-			return preTokenizer{next: next}, nil
+			return preTokenizer{nextWord: next}, nil
 		}
 	}
 
@@ -50,7 +50,7 @@ func newSplit(p *component) (preTokenizer, error) {
 	split := func(text string) [][]int {
 		return join(pieces(text, find(text), o.Invert))
 	}
-	return preTokenizer{all: split}, nil
+	return preTokenizer{allWords: split}, nil
 }
 
 // piece is a part of a text: a match, or the text between two matches.
@@ -59,7 +59,8 @@ type piece struct {
 	match    bool
 }
 
-// pieces returns the matches and the text between them. invert swaps the two.
+// pieces cuts text into the matches and the gaps between them. If invert is set, the gaps are marked as matches
+// instead.
 func pieces(text string, matches [][]int, invert bool) []piece {
 	list := make([]piece, 0, 2*len(matches)+1)
 	done := 0
@@ -78,8 +79,14 @@ func pieces(text string, matches [][]int, invert bool) []piece {
 	return list
 }
 
-// behaviors turn pieces into words. A match is a word, is removed, belongs to the word before or
-// after it, or forms one word with adjacent matches.
+// behaviors maps each value of the option "behavior" to a function that turns pieces into words. Splitting "a--b"
+// at "-" gives:
+//
+//	Isolated            a, -, -, b
+//	Removed             a, b
+//	Contiguous          a, --, b
+//	MergedWithPrevious  a-, -, b
+//	MergedWithNext      a, -, -b
 var behaviors = map[string]func([]piece) [][]int{
 	isolated: func(list []piece) [][]int {
 		return joinIf(list, func(_, _ piece) bool { return false })
@@ -103,10 +110,10 @@ var behaviors = map[string]func([]piece) [][]int{
 	},
 }
 
-// joinIf returns the pieces as words, and joins a piece to the one before it if joins says so.
-func joinIf(list []piece, joins func(a, b piece) bool) (words [][]int) {
+// joinIf returns the byte ranges of the words. Adjacent pieces belong to one word if shouldJoin returns true for them.
+func joinIf(list []piece, shouldJoin func(a, b piece) bool) (words [][]int) {
 	for i, p := range list {
-		if i > 0 && joins(list[i-1], p) {
+		if i > 0 && shouldJoin(list[i-1], p) {
 			words[len(words)-1][1] = p.to
 		} else {
 			words = append(words, []int{p.from, p.to})

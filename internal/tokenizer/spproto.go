@@ -181,19 +181,19 @@ type spField struct {
 	bytes  []byte // a string or a message
 }
 
-// spMessage calls do with each field of a nested message, and adds the name to errors.
-func spMessage(name string, f spField, do func(spField) error) error {
+// spMessage calls visit with each field of a nested message, and adds the message's name to errors.
+func spMessage(name string, f spField, visit func(spField) error) error {
 	if f.bytes == nil {
 		return fmt.Errorf("%s: expected a message", name)
 	}
-	if err := spFields(f.bytes, do); err != nil {
+	if err := spFields(f.bytes, visit); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
 }
 
-// spFields calls do with each field of a message, in order.
-func spFields(data []byte, do func(spField) error) error {
+// spFields calls visit with each field of a message, in order.
+func spFields(data []byte, visit func(spField) error) error {
 	for at := 0; at < len(data); {
 		number, kind, n := protowire.ConsumeTag(data[at:])
 		if n < 0 {
@@ -207,7 +207,7 @@ func spFields(data []byte, do func(spField) error) error {
 		}
 		at += n
 
-		if err := do(f); err != nil {
+		if err := visit(f); err != nil {
 			return err
 		}
 	}

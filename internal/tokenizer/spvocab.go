@@ -10,13 +10,13 @@ import (
 	"unicode/utf8"
 )
 
-// unigram returns the pieces as a Unigram model, with further tokens of score 0.
-func (m *spModel) unigram(further []string) object {
-	vocab := make([][2]any, 0, len(m.pieces)+len(further))
+// unigram returns the pieces as a Unigram model. It appends extraTokens, with a score of 0.
+func (m *spModel) unigram(extraTokens []string) object {
+	vocab := make([][2]any, 0, len(m.pieces)+len(extraTokens))
 	for _, p := range m.pieces {
 		vocab = append(vocab, [2]any{p.text, float64(p.score)})
 	}
-	for _, name := range further {
+	for _, name := range extraTokens {
 		vocab = append(vocab, [2]any{name, 0.0})
 	}
 	return object{"type": "Unigram", "unk_id": m.trainer.unk, "vocab": vocab, "byte_fallback": false}
@@ -60,11 +60,12 @@ type spMerge struct {
 	leftRunes, rightRunes int
 }
 
-// merges derives the list of merges, which a SentencePiece model does not have: it merges the
-// pair whose result has the highest score. So each way to split a piece into two pieces is a
-// merge, and the merges are sorted by the score of the result. For equal scores (such as those
-// of all special tokens), the longer left side is first, then the longer right side, then the
-// order of the pieces.
+// merges derives the list of merges that tokenizer.json needs. SentencePiece stores no such list, and instead always
+// merges the pair whose result has the highest score. Each way to split a piece into two pieces is therefore a
+// merge, and the merges are sorted by the score of the result.
+//
+// Scores can be equal, for example among special tokens. Ties go to the longer left side, then to the longer right
+// side, then to the piece with the lower id.
 func (m *spModel) merges() ([][2]string, error) {
 	ids := make(map[string]int, len(m.pieces))
 	for id, p := range m.pieces {

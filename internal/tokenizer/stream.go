@@ -27,7 +27,8 @@ func (s *Stream) begin() {
 func (s *Stream) Push(id int32) string {
 	defer s.t.recoverLimit()
 
-	if piece, ok := s.t.piece(id, true); ok {
+	const skipSpecial = true
+	if piece, ok := s.t.piece(id, skipSpecial); ok {
 		s.decoder.push(piece)
 	}
 	return s.take(len(s.text) - incompleteRuneLen(s.text))

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// template says where the special tokens are for one text and for two.
+// template is the post-processor. It places special tokens around a single text, as in [CLS] A [SEP], and around a
+// pair of texts, as in [CLS] A [SEP] B [SEP].
 type template struct {
 	single, pair []slot
 }
@@ -49,7 +50,7 @@ func fill(dst []int32, slots []slot, texts ...[]int32) []int32 {
 }
 
 // newTemplate creates the template from a file's "post_processor". Only one component may add
-// tokens. ByteLevel adds none: it changes offsets.
+// tokens. ByteLevel is skipped, because it only changes character offsets, which this package does not compute.
 func newTemplate(p *component) (template, error) {
 	parts, err := p.flatten("processors")
 	if err != nil {
@@ -91,7 +92,7 @@ func newProcessor(p *component) (template, error) {
 	return template{}, p.unsupported("TemplateProcessing, BertProcessing, RobertaProcessing, ByteLevel or a Sequence of them")
 }
 
-// templateSlot is a slot in a file.
+// templateSlot is the JSON form of a slot. One of its two fields is set.
 type templateSlot struct {
 	Sequence     *templatePlace
 	SpecialToken *templatePlace
@@ -99,7 +100,7 @@ type templateSlot struct {
 
 type templatePlace struct {
 	ID     string `json:"id"`
-	TypeID int32  `json:"type_id"` // ignored: package data finds the second text itself
+	TypeID int32  `json:"type_id"` // ignored, because package data works out where the second text starts
 }
 
 // templateTokens are the special tokens of a template, by name.
@@ -207,7 +208,7 @@ func newRobertaProcessing(p *component) (template, error) {
 
 func specialSlot(id int32) slot { return slot{text: specialIDs, ids: []int32{id}} }
 
-// surround returns the first text between two special tokens.
+// surround returns the template that puts a single text between two special tokens.
 func surround(before, after int32) []slot {
 	return []slot{specialSlot(before), {text: 0}, specialSlot(after)}
 }

@@ -81,13 +81,17 @@ type chunker interface {
 
 // encodeWord appends the ids of one word, in chunks if the model supports it.
 func (t *Tokenizer) encodeWord(word string, dst []int32) []int32 {
-	for t.chunker != nil && len(word) > 0 {
+	if word == "" {
+		return dst
+	}
+	if t.chunker == nil {
+		return t.encodeCached(word, dst)
+	}
+
+	for word != "" {
 		n := t.chunker.firstChunk(word)
 		dst = t.encodeCached(word[:n], dst)
 		word = word[n:]
-	}
-	if len(word) > 0 {
-		dst = t.encodeCached(word, dst)
 	}
 	return dst
 }
@@ -118,7 +122,7 @@ func (t *Tokenizer) cacheWord(word string, ids []int32) {
 	if len(t.wordCache) >= maxWords {
 		clear(t.wordCache)
 	}
-	// The copy of the word lets the garbage collector free the whole text.
+	// The word is a substring of the input. Clone it, so that the cache does not keep the whole input alive.
 	t.wordCache[strings.Clone(word)] = append([]int32(nil), ids...)
 }
 

@@ -51,7 +51,7 @@ func TestSplitMatchesTheExpressions(t *testing.T) {
 			for _, m := range found {
 				want = append(want, text[m[0]:m[1]])
 			}
-			if got := wordsOf([]preTokenizer{{next: next}}, text); err != nil || !slices.Equal(got, want) {
+			if got := wordsOf([]preTokenizer{{nextWord: next}}, text); err != nil || !slices.Equal(got, want) {
 				t.Errorf("%s: %q: %q, want %q, err %v", expr, text, got, want, err)
 			}
 		}

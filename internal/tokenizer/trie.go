@@ -48,11 +48,11 @@ func newTrie(ids map[string]int) *trie {
 	return t
 }
 
-// span is a range of sorted names with the same first depth bytes.
+// span is the range [from, to) of the sorted token names that share a prefix. depth is the prefix's length in bytes.
 type span struct{ from, to, depth int }
 
-// child returns the names that have one more byte in common with the first name of s. All names of s must be
-// longer than s.depth.
+// child returns the span of the first child of s: the leading names that also agree in the byte after the shared
+// prefix. All names of s must be longer than s.depth.
 func (s span) child(names []string) span {
 	n, _ := slices.BinarySearchFunc(names[s.from:s.to], names[s.from][s.depth], func(name string, c byte) int {
 		if name[s.depth] <= c {
@@ -71,6 +71,8 @@ func (t *trie) step(n int32, c byte) int32 {
 	return t.search(n, c)
 }
 
+// search returns the child of node n for the byte c, or none. It bisects the children until a few are left, and
+// then scans those.
 func (t *trie) search(n int32, c byte) int32 {
 	from := t.first[n]
 	to := t.first[n+1]

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/text/unicode/rangetable"
 )
 
-// The components of the tokenizers library use different Unicode versions, and models were
-// trained with the ids that these give. Go's own tables follow Unicode 15.
+// Each component of Hugging Face's tokenizers library follows its own Unicode version, whereas Go's tables follow
+// Unicode 15. This file emulates the library's versions, so that a model gets the ids that it was trained with.
 
 // BERT's components use the character categories of Unicode 8. Newer characters are neither
 // punctuation, marks nor control characters. Few characters have changed their category since.
@@ -53,8 +53,8 @@ var assigned9 = rangetable.Assigned("9.0.0")
 
 func isNewer9(r rune) bool { return r >= 0x80 && !unicode.Is(assigned9, r) }
 
-// form returns a function that converts text to a Unicode normalization form (UAX #15). Text
-// that is normalized by the newer tables is also normalized by the Unicode 9 tables.
+// form returns a function that converts text to a normalization form (UAX #15) of Unicode 9. Text that is already
+// normal by Go's newer tables is also normal in Unicode 9, so it is returned unchanged.
 func form(f norm.Form) func(string) string {
 	return func(text string) string {
 		if isASCII(text) || f.IsNormalString(text) {

@@ -14,8 +14,8 @@ import (
 // than every piece. Adjacent unknown characters become one unknown token, or, with byte
 // fallback, one token for each byte.
 //
-// As in the tokenizers library, scores are added from left to right in float64, and the first
-// of equal sums is used. This decides near ties.
+// As in the tokenizers library, scores are added from left to right in float64, and among equal sums the first
+// one found wins. Both details matter when two splits score almost the same.
 type unigram struct {
 	pieces       *trie
 	ids          map[string]int
@@ -153,8 +153,8 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 	return dst
 }
 
-// unknowns appends the ids of a run of unknown characters. The run can be a piece itself, with a
-// lower score than the unknown characters.
+// unknowns appends the ids of a run of unknown characters. The run as a whole may be in the vocabulary, and have
+// lost the search because of its low score. In that case its own id is used.
 func (m *unigram) unknowns(text string, dst []int32) []int32 {
 	if id, ok := m.ids[text]; ok {
 		return append(dst, int32(id))
