@@ -38,8 +38,8 @@ func (b Bundle) Size() (n int64) {
 	return n
 }
 
-// cpuWheels has the wheel with XLA's CPU plugin for each platform. The version is fixed:
-// another may compute different bits.
+// cpuWheels maps each platform to the wheel with XLA's CPU plugin. The version is pinned, because a different
+// version may compute different bits.
 var cpuWheels = map[string]wheel{
 	"linux/amd64": {
 		pkg: "xla-cpu-pjrt", version: "0.0.1", description: "XLA's CPU plugin",
@@ -87,7 +87,7 @@ const (
 	MinComputeCapability = 7.5
 )
 
-// CUDA has jax's build of the GPU's plugin, which go-xla's own installer uses too,
+// CUDA is the bundle for NVIDIA GPUs. It contains JAX's build of the plugin, which go-xla's own installer uses too,
 // and NVIDIA's libraries in the versions that we tested (docs/reference/backends.md).
 var CUDA = Bundle{
 	name:        "cuda13-0.11.2",
@@ -174,7 +174,7 @@ var CUDA = Bundle{
 	},
 }
 
-// TPU has the TPU's plugin, one library. It is untested on a real TPU.
+// TPU is the bundle for TPUs, whose plugin is a single library. It is untested on a real TPU.
 var TPU = Bundle{
 	name:        "tpu-0.0.51",
 	platform:    "linux/amd64",

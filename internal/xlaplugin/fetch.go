@@ -46,11 +46,15 @@ func (in Installer) fetch(ctx context.Context, w wheel, file string) error {
 func (in Installer) wheelURL(ctx context.Context, w wheel) (string, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, in.timeout, errors.New("the download stalled"))
 	defer cancel()
+
 	url, err := in.lookUp(ctx, w)
-	if cause := context.Cause(ctx); err != nil && cause != nil {
-		err = cause
+	if err != nil {
+		if cause := context.Cause(ctx); cause != nil {
+			return "", cause
+		}
+		return "", err
 	}
-	return url, err
+	return url, nil
 }
 
 // lookUp asks the public package registry for the wheel's URL. go-xla's query cannot be cancelled, so if ctx ends
@@ -88,8 +92,8 @@ func queryRegistry(w wheel) (string, error) {
 	return addressOf(info, w)
 }
 
-// addressOf finds the wheel's URL in the registry's answer. A file with its name but
-// another hash is an error.
+// addressOf finds the wheel's URL in the registry's package information. It returns an error if the registry's
+// hash of the file differs from the pinned one.
 func addressOf(info *installer.PipPackageInfo, w wheel) (string, error) {
 	for _, r := range info.Releases[w.version] {
 		if r.Filename != w.name {

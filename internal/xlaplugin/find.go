@@ -35,10 +35,18 @@ func ownerOf(path string) int64 {
 // SystemDir returns the directory of system-wide plugins: PREFIX/lib/carillon/xla for PREFIX/bin/carillon.
 func SystemDir() (string, error) {
 	lib, _, err := libDir()
-	if program, _ := os.Executable(); err == nil && filepath.Base(filepath.Dir(program)) != "bin" {
-		err = fmt.Errorf("%s is not in a folder named bin, such as /usr/local/bin", program)
+	if err != nil {
+		return "", err
 	}
-	return filepath.Join(lib, "carillon", "xla"), err
+	program, err := os.Executable()
+	if err != nil {
+		return "", err
+	}
+
+	if filepath.Base(filepath.Dir(program)) != "bin" {
+		return "", fmt.Errorf("%s is not in a folder named bin, such as /usr/local/bin", program)
+	}
+	return filepath.Join(lib, "carillon", "xla"), nil
 }
 
 // Find returns the bundle's library if it is installed with its pinned hash, and otherwise "". It writes nothing. It looks
@@ -55,7 +63,8 @@ func (b Bundle) Find(dirs ...string) string {
 		}
 	}
 
-	// Only a single library is taken from pip, because the versions of its dependencies would not be checked.
+	// Use pip's copy only for a bundle that is a single library. For other bundles, nothing would check which
+	// versions of the dependencies pip has installed.
 	if isTrusted && b.libraryOnly {
 		return b.findInPython(lib)
 	}

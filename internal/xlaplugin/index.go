@@ -20,8 +20,8 @@ const IndexEnv = "PIP_INDEX_URL"
 // maxPageSize limits an index's list of a package's files, in bytes.
 const maxPageSize = 16 << 20
 
-// index is the address of a package index with the simple repository API (PEP 503). It may have a user and a password, or
-// a token as the user. Those are sent as a header, so that no error shows them.
+// index is the URL of a package index with the simple repository API (PEP 503). The URL may contain credentials, as
+// user:password@ or token@. They are moved to an HTTP header, so that error messages with a URL do not leak them.
 type index string
 
 // header returns the HTTP header for a request to an address. Like pip, it also sends the index's credentials for

@@ -26,7 +26,7 @@ import (
 	"carillon/internal/filesystem"
 )
 
-// Source says where wheels come from. The zero value is the index of IndexEnv, or else the public one.
+// Source says where wheels come from. The zero value selects the index that PIP_INDEX_URL names, or else PyPI.
 type Source struct {
 	Offline bool   // use no network
 	Folder  string // a directory with the wheels, which implies Offline; "": look in the bundle's own directory
@@ -39,7 +39,7 @@ type Installer struct {
 	dir      string
 	offline  bool
 	wheelDir string // the directory of wheels from the Source, or ""
-	index    index  // the package index; "" means the public one
+	index    index  // the package index; "" means PyPI
 	lookUp   func(context.Context, wheel) (url string, err error)
 	timeout  time.Duration
 	progress io.Writer
@@ -79,7 +79,7 @@ func (in Installer) wheelPath(w wheel) string {
 	return filepath.Join(cmp.Or(in.wheelDir, in.dir), w.name)
 }
 
-// HaveWheels reports whether there are copies of all wheels.
+// HaveWheels reports whether all wheels are on the local disk, so that Run needs no network.
 func (in Installer) HaveWheels() bool { return len(in.missingWheels()) == 0 }
 
 func (in Installer) missingWheels() []wheel {
@@ -93,7 +93,7 @@ func (in Installer) missingWheels() []wheel {
 // wheels in the cache, else from the network. Several processes may call it at once: one fetches, the
 // others wait. An interrupted call leaves no plugin behind.
 func (in Installer) Run(ctx context.Context) (string, error) {
-	// The usual case takes no lock: a bundle appears by rename, complete or not at all.
+	// Checking needs no lock, because an installation becomes visible atomically, by a rename.
 	if in.Check() == nil {
 		return in.libraryPath(), nil
 	}
@@ -190,9 +190,9 @@ func (in Installer) lock(ctx context.Context) (unlock func(), err error) {
 	return func() { _ = l.Close() }, nil
 }
 
-// install unpacks all wheels into a partial directory, checks the library there and moves the
-// result into place. The caller holds the lock. The partial directory has a fixed name: the
-// next installation continues a killed one, so leftovers do not fill the disk.
+// install unpacks all wheels into a staging directory, checks the library there, and moves the result into place.
+// The caller must hold the lock. The staging directory has a fixed name, so that an interrupted installation is
+// resumed by the next one, and leftovers do not fill the disk.
 func (in Installer) install(ctx context.Context) error {
 	partial := in.site() + ".part"
 	if len(in.wheels) > 1 {

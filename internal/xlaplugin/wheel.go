@@ -10,8 +10,8 @@ import (
 	"carillon/internal/download"
 )
 
-// A wheel is one published file, pinned by its hash. A plugin's wheel also names the
-// library inside it.
+// A wheel is a published Python package file, pinned by its hash. The fields about the library are set only for the
+// wheel that contains the plugin itself.
 type wheel struct {
 	pkg, version string
 	description  string // the package's contents, for messages
@@ -28,9 +28,8 @@ type wheel struct {
 
 func (w wheel) requirement() string { return w.pkg + "==" + w.version }
 
-// check returns nil if the file at path is the wheel's library, by size and hash, and
-// fs.ErrNotExist, wrapped, if there is no file. It reads the file once, at memory speed if
-// it is cached.
+// check verifies the size and hash of the plugin's library at path. If the file is missing, the error wraps
+// fs.ErrNotExist.
 func (w wheel) check(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
