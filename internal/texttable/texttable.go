@@ -29,7 +29,8 @@ func Align(s string) string {
 	for i, row := range rows {
 		last := len(row) - 1
 
-		// End the columns that this row lacks, and measure those that it begins.
+		// A column keeps its width for as long as consecutive rows have a cell in it. Forget the widths of the
+		// columns that this row lacks, and measure the columns that start in this row.
 		widths = widths[:min(len(widths), last)]
 		for column := len(widths); column < last; column++ {
 			widths = append(widths, columnWidth(rows[i:], column))

@@ -1,10 +1,10 @@
 // Package timeslice lets long computations take turns. A scheduler puts a Turn into a context, and a computation calls Yield
-// wherever another one may run. Without a Turn, nothing waits.
+// wherever it can be interrupted. If the context has no Turn, Yield and Block never wait for one.
 package timeslice
 
 import "context"
 
-// Turn is the right to compute.
+// Turn is a computation's handle on the scheduler. Like a lock, it is held while the computation runs.
 type Turn interface {
 	// IsOver reports whether the time slice has ended.
 	IsOver() bool
@@ -30,7 +30,7 @@ func Yield(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Block lets other computations run until wait returns.
+// Block calls wait, a blocking operation, and releases the turn meanwhile so that other computations can run.
 func Block(ctx context.Context, wait func()) {
 	if t, ok := ctx.Value(key{}).(Turn); ok {
 		t.Release()

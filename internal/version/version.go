@@ -28,7 +28,8 @@ var program = sync.OnceValue(func() string {
 	return fromModule(info.Main.Version)
 })
 
-// fromModule converts the module version that Go has recorded. A pseudo-version ends with a hyphen and the commit.
+// fromModule converts the module version that Go has recorded to the form that Program returns. For example, the
+// pseudo-version "v0.0.0-20260101120000-525a634d01ab" becomes "0.1.0+525a634d01ab".
 func fromModule(recorded string) string {
 	if strings.TrimSuffix(recorded, "+dirty") == "v"+release {
 		return strings.TrimPrefix(recorded, "v")

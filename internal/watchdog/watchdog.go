@@ -1,9 +1,9 @@
-// Package watchdog ends the wait for a call to a device that does not return.
+// Package watchdog puts a time limit on calls to a device, such as a GPU, so that a hung call does not block forever.
 //
 // Each call runs in its own goroutine, while the caller counts seconds. It counts the ticks of a timer, so no time
 // passes while the process is paused or the machine sleeps. After the first full step, the limit is 20 times the
 // slowest call so far, and at least a minute. Until then it is derived from the step time of other nodes, or is an
-// hour if that is unknown. Compile time counts only towards that hour.
+// hour if that is unknown. Compile time does not count towards the limit, but a call that compiles for an hour fails too.
 //
 // A call that exceeds its limit returns ErrHung, and so does every later one. The goroutine is abandoned, because a
 // call into a device's driver cannot be interrupted, so the process must exit. The leader decides whether the
@@ -41,7 +41,7 @@ type Watchdog struct {
 
 	mu          sync.Mutex // guards the fields below
 	running     int        // number of calls in progress
-	most        load       // the maxima of all calls that have returned
+	peak        load       // the maximum of each field over all calls that have returned
 	calibrated  bool
 	knownLength int           // longest row length that has been through a whole step
 	stepTime    time.Duration // duration of a step on other nodes
@@ -61,7 +61,7 @@ func (w *Watchdog) Calibrate() {
 	defer w.mu.Unlock()
 
 	w.calibrated = true
-	w.knownLength = w.most.length
+	w.knownLength = w.peak.length
 }
 
 // Expect sets the duration of a step on other nodes, or 0 if it is unknown. It determines the limit until the
@@ -88,26 +88,26 @@ func (w *Watchdog) Run(length int, call func(progress func()) error) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 
-	own := load{length: length}
-	var lastProgress time.Duration // value of own.took when call last reported progress
+	current := load{length: length}
+	var lastProgress time.Duration // value of current.took when call last reported progress
 
 	for waited := tick; ; waited += tick {
 		select {
 		case err := <-done:
-			w.end(own)
+			w.end(current)
 			return err
 		case <-ticker.C:
 		}
 
 		if w.Compiling == nil || !w.Compiling() {
-			own.took += tick
+			current.took += tick
 		}
 		if progressed.Swap(false) {
-			lastProgress = own.took
+			lastProgress = current.took
 			waited = 0
 		}
 
-		if err := w.check(&own, lastProgress, waited); err != nil {
+		if err := w.check(&current, lastProgress, waited); err != nil {
 			return err
 		}
 		if w.Waiting != nil {
@@ -128,15 +128,16 @@ func (w *Watchdog) end(l load) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.most = load{
-		length:  max(w.most.length, l.length),
-		running: max(w.most.running, l.running, w.running),
-		took:    max(w.most.took, l.took),
+	w.peak = load{
+		length:  max(w.peak.length, l.length),
+		running: max(w.peak.running, l.running, w.running),
+		took:    max(w.peak.took, l.took),
 	}
 	w.running--
 }
 
-// check returns an error if a call has exceeded its limit. waited includes the time for compiling.
+// check updates l.running, and tests whether the call has exceeded its limit. If so, it records the error for all
+// later calls, and returns it. waited is the time since the call's last progress, including compile time.
 func (w *Watchdog) check(l *load, lastProgress, waited time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,11 +161,12 @@ func (w *Watchdog) limit(l load) time.Duration {
 		return max(minFirstLimit, slack*w.stepTime)
 	}
 
-	// Scale the limit if the load exceeds any so far. The cost of attention is quadratic in the length.
-	usual := slack * (w.most.took + tick)
-	longer := max(1, float64(l.length)/float64(max(1, w.knownLength)))
-	more := max(1, float64(l.running)/float64(max(1, w.most.running)))
-	scaled := float64(usual) * longer * longer * more
+	// Allow more time if the rows are longer, or more calls run at once, than ever before. The length counts twice,
+	// because the cost of attention is quadratic in it.
+	usual := slack * (w.peak.took + tick)
+	lengthRatio := max(1, float64(l.length)/float64(max(1, w.knownLength)))
+	concurrencyRatio := max(1, float64(l.running)/float64(max(1, w.peak.running)))
+	scaled := float64(usual) * lengthRatio * lengthRatio * concurrencyRatio
 
 	ceiling := float64(max(firstLimit, usual))
 	return max(minLimit, time.Duration(min(scaled, ceiling)))

@@ -24,7 +24,7 @@ func Bubble(t *testing.T, test func(*testing.T)) {
 
 var bubbles bubbleCount
 
-// bubbleCount counts the bubbles of parallel tests.
+// bubbleCount counts the bubbles that parallel tests are running, and keeps GOMAXPROCS at 1 until the last one ends.
 type bubbleCount struct {
 	mu      sync.Mutex
 	n       int

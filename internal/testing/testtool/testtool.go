@@ -29,11 +29,10 @@ func Build(t testing.TB, module, pkg string) string {
 	t.Helper()
 
 	program, err := build(module, pkg)
-	switch {
-	case err == nil:
-	case os.Getenv(requiredEnv) != "":
-		t.Fatalf("build %s for the tests: %v", path.Base(pkg), err)
-	default:
+	if err != nil {
+		if os.Getenv(requiredEnv) != "" {
+			t.Fatalf("build %s for the tests: %v", path.Base(pkg), err)
+		}
 		t.Skipf("%s is not available: %v", path.Base(pkg), err)
 	}
 	return program
@@ -99,7 +98,7 @@ func SkipWithout(t testing.TB, what, why string) {
 	t.Skipf("%s is not available: %s", what, why)
 }
 
-// LongEnv is an environment variable. If it is set, the long tests run, too. make check and CI set it.
+// LongEnv is an environment variable. If it is set, the long tests run, too. `make check` and CI set it.
 const LongEnv = "CARILLON_LONG_TESTS"
 
 // WithLongTests reports whether LongEnv is set.

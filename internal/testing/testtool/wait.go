@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// This file bounds the waits of tests with real sockets or processes. go test's own timeout runs no cleanup, so it
-// leaves processes behind, and it hides the other tests' results. Any other test can run in a Bubble, where time is
-// virtual and a deadlock is reported at once.
+// This file puts timeouts on the waits of tests with real sockets or processes. The timeout of `go test` is no
+// substitute: it runs no cleanup, so it leaves processes behind, and it hides the other tests' results. Tests without
+// sockets or processes can run in a Bubble, where time is virtual and a deadlock is reported at once.
 
-// started is about when go test's timeout began.
+// started approximates the start of the test binary, from which `go test -timeout` counts.
 var started = time.Now()
 
-// cleanupTime is how long before go test's timeout every wait ends.
+// cleanupTime is reserved for cleanup functions: every wait ends this long before `go test` would time out.
 const cleanupTime = 15 * time.Second
 
-// Limit returns how long a test may wait for one thing: half of go test's -timeout, which is five minutes by default,
-// or an hour if there is no timeout. It is less if the timeout is near.
+// Limit returns the timeout for a single wait in a test. It is half of `go test -timeout`, so five minutes by
+// default, and shrinks as that deadline approaches. If `go test` has no timeout, Limit is an hour.
 func Limit(t testing.TB) time.Duration {
 	timeout := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration)
 

@@ -15,7 +15,7 @@ import (
 
 // Write writes a byte-level BPE tokenizer into dir, as GPT-2's. It has size tokens: the 256 bytes, merges of the
 // most frequent pairs in text (Sennrich et al., 2016, https://arxiv.org/abs/1508.07909), and the special tokens,
-// of which the first ends a text.
+// of which the first is the EOS token.
 func Write(dir, text string, size int, special ...string) error {
 	names, words := alphabet(text)
 	merges := [][2]string{}
@@ -41,9 +41,11 @@ func Write(dir, text string, size int, special ...string) error {
 	)
 }
 
-var word = regexp.MustCompile(` ?\pL+| ?\pN+| ?[^\s\pL\pN]+|\s+`)
+// wordPattern matches a run of letters, digits, symbols or spaces. It is a simplified form of GPT-2's expression.
+var wordPattern = regexp.MustCompile(` ?\pL+| ?\pN+| ?[^\s\pL\pN]+|\s+`)
 
-// alphabet returns GPT-2's names of the bytes, and the words of a text as indexes into them.
+// alphabet returns the 256 single-byte tokens as GPT-2 spells them (a space is "Ġ"). It also splits text into
+// words, and returns each word as a list of indexes into names.
 func alphabet(text string) (names []string, words [][]int) {
 	printable := func(b int) bool { return (b > 32 && b < 127) || (b > 160 && b != 173) }
 
@@ -66,7 +68,7 @@ func alphabet(text string) (names []string, words [][]int) {
 		}
 	}
 
-	for i, w := range word.FindAllString(text, -1) {
+	for i, w := range wordPattern.FindAllString(text, -1) {
 		words = append(words, nil)
 		for _, b := range []byte(w) {
 			words[i] = append(words[i], ids[b])
