@@ -26,7 +26,7 @@ type ParamGroup struct {
 // AdamW is Adam with decoupled weight decay (Loshchilov and Hutter, 2019,
 // https://arxiv.org/abs/1711.05101, algorithm 2), as PyTorch computes it:
 //
-//	w <- w - lr·λ·w                      if the group has weight decay; lr is the group's
+//	w <- w - lr·λ·w                      if the ParamGroup has weight decay; lr includes its Rate
 //	m <- β1·m + (1-β1)·g
 //	v <- β2·v + (1-β2)·g²
 //	w <- w - lr/(1-β1ᵗ) · m / (√v/√(1-β2ᵗ) + ε)
@@ -37,15 +37,18 @@ type AdamW struct {
 	Groups       []ParamGroup // in order, not overlapping; elements in no group have no weight decay
 }
 
-// constants are the factors of an update for all elements of a group.
+// constants are the scalars of AdamW's formulas for one step and one parameter group.
 type constants struct {
-	clip, keep     float32 // gradient factor; 1 - lr·λ
-	b1, c1, b2, c2 float32 // β, 1-β
-	step, root     float32 // lr/(1-β1ᵗ); √(1-β2ᵗ)
-	eps            float32
+	clip   float32 // factor by which clipping scales the gradient
+	keep   float32 // 1 - lr·λ
+	b1, c1 float32 // β1 and 1-β1
+	b2, c2 float32 // β2 and 1-β2
+	step   float32 // lr/(1-β1ᵗ)
+	root   float32 // √(1-β2ᵗ)
+	eps    float32
 }
 
-// update holds the factors of an update for all elements.
+// update holds the scalars of one optimizer step, from which forGroup derives the constants of each parameter group.
 type update struct {
 	constants         // factors for elements that are in no group
 	lr, decay float64 // lr and λ
@@ -69,7 +72,7 @@ func (a *AdamW) newUpdate(updates uint64, lr, clip float64) update {
 	return u
 }
 
-// forGroup returns the factors for a group.
+// forGroup returns the constants for a parameter group, with its learning rate and weight decay.
 func (u *update) forGroup(g ParamGroup) constants {
 	c := u.constants
 	lr := u.lr
@@ -110,8 +113,9 @@ func (a *AdamW) Updater(w, m, v []float32, updates uint64, lr, clip float64) fun
 	}
 }
 
-// eachGroup calls do for ranges that cover [from, to), with the factors of each.
-func (a *AdamW) eachGroup(u update, from, to int, do func(c constants, from, to int)) {
+// eachGroup splits [from, to) at the boundaries of the parameter groups, and calls fn with each part and its
+// constants. A part may be empty.
+func (a *AdamW) eachGroup(u update, from, to int, fn func(c constants, from, to int)) {
 	first := sort.Search(len(a.Groups), func(i int) bool { return a.Groups[i].To > from })
 
 	at := from
@@ -119,15 +123,15 @@ func (a *AdamW) eachGroup(u update, from, to int, do func(c constants, from, to 
 		if group.From >= to {
 			break
 		}
-		do(u.constants, at, max(at, group.From))
-		do(u.forGroup(group), max(at, group.From), min(to, group.To))
+		fn(u.constants, at, max(at, group.From))
+		fn(u.forGroup(group), max(at, group.From), min(to, group.To))
 		at = min(to, group.To)
 	}
-	do(u.constants, at, to)
+	fn(u.constants, at, to)
 }
 
-// apply updates the elements [from, to). Without weight decay keep is 1, so one loop is
-// enough.
+// apply updates the elements [from, to). Parameters without weight decay need no special case, because c.keep is 1
+// for them.
 func (c *constants) apply(w, g, m, v []float32, from, to int) {
 	if from >= to {
 		return

@@ -3,6 +3,7 @@ package optim
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"carillon/internal/strictmath"
 	"carillon/job"
@@ -19,16 +20,14 @@ type Schedule struct {
 // NewSchedule returns the schedule of a recipe: constant, linear or cosine, each after a
 // linear warm-up.
 func NewSchedule(s job.Optimization) (Schedule, error) {
-	switch s.LRScheduler {
-	case "constant", "linear", "cosine":
-	default:
+	if !slices.Contains([]string{"constant", "linear", "cosine"}, s.LRScheduler) {
 		return Schedule{}, fmt.Errorf("lr_scheduler %q: expected constant, linear or cosine", s.LRScheduler)
 	}
 
 	return Schedule{kind: s.LRScheduler, peak: s.LearningRate, ratio: s.WarmupRatio, warmup: s.WarmupSteps}, nil
 }
 
-// At returns the learning rate of a step (counted from 0) of total, with the formulas of
+// At returns the learning rate of a step, counted from 0, in a job of total steps. It uses the formulas of
 // transformers' get_scheduler.
 func (s Schedule) At(step, total uint64) float64 {
 	warmup := s.warmupSteps(total)

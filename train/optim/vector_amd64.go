@@ -3,8 +3,8 @@ package optim
 import "golang.org/x/sys/cpu"
 
 // Most of the work of an update is two divisions and a square root. AVX computes eight
-// values at once. The bits are the same, because the operations and their order are, and
-// IEEE 754 defines the result of each.
+// values at once. It gives the same bits as the plain Go loops, because it performs the same operations in the same
+// order, and IEEE 754 defines the result of each.
 
 // useAVX reports whether this CPU has AVX. Tests change it.
 var useAVX = cpu.X86.HasAVX
@@ -23,8 +23,9 @@ func (c *constants) applyVectors(w, g, m, v []float32) int {
 
 // divideVectors divides a prefix of g by d with AVX, and returns its length.
 //
-// It divides in float32, which is three times as fast. If d is a float32, the result is the same, because float64 has more than
-// twice as many digits plus two (Figueroa, 1995, https://doi.org/10.1145/221332.221334).
+// It divides in float32, which is three times as fast as float64. If d is exactly a float32, this gives the same bits
+// as dividing in float64 and rounding to float32. The double rounding is harmless, because the significands have 53
+// and 24 bits, and 53 >= 2·24+2 (Figueroa, 1995, https://doi.org/10.1145/221332.221334).
 func divideVectors(g []float32, d float64) int {
 	n := len(g) &^ 7
 	isFloat32 := float64(float32(d)) == d
