@@ -27,9 +27,11 @@ const (
 	equalLane = 10 * time.Millisecond
 )
 
-// relativeTo returns how many times slower p is than other. Lanes differ in length, and a device's time may be
-// anything from constant to proportional to that length. A difference therefore counts only to the extent that
-// both the time per lane and the time per token show it.
+// relativeTo returns how many times slower p is than other, or 1 if they count as equal or one is unknown.
+//
+// Lanes differ in length, and a device's time may be anything from constant to proportional to that length, so
+// neither the time per lane nor the time per token is a fair measure alone. Of the two ratios, the one closer to 1
+// is used. If they disagree about which node is slower, the result is 1.
 func (p Pace) relativeTo(other Pace) float64 {
 	if !p.isKnown() || !other.isKnown() || math.Abs(p.Lane-other.Lane) < equalLane.Seconds() {
 		return 1
@@ -62,7 +64,7 @@ func typicalPace(nodes []Heartbeat) Pace {
 	return known[(len(known)-1)/2]
 }
 
-// Balance remembers the changes of the roster that were made for speed.
+// Balance records when the lanes were last reassigned to match the nodes' speeds, so that this is not done too often.
 type Balance struct {
 	Time       time.Time `json:"time"`                 // time of the last change
 	Count      int       `json:"count"`                // number of changes in a row, each within calmBalance of the previous one
@@ -70,9 +72,9 @@ type Balance struct {
 }
 
 const (
-	// A change must shorten the step by a factor of smallGain. Unless it gains largeGain, it must also wait for a
-	// back-off period, which doubles with each change from firstPause to maxPause. A straggler always waits for
-	// that period before it rejoins.
+	// Lanes are reassigned at once if that speeds up a step by a factor of largeGain. A speedup of only smallGain
+	// must wait for a back-off period, which doubles with each reassignment (see backOff). A straggler always waits
+	// for that period before it rejoins.
 	smallGain = 1.1
 	largeGain = 1.5
 	// calmBalance is the time without a change after which the back-off is reset.
@@ -124,18 +126,18 @@ func (v *view) rebalance() (Roster, string) {
 	}
 
 	helping, slow, replacements := v.splitOffSlow()
-	before := v.stepTime(v.cur.Members)
-	after := v.stepTime(v.withLanes(helping))
-	afterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
+	currentTime := v.stepTime(v.cur.Members)
+	newTime := v.stepTime(v.withLanes(helping))
+	timeAfterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
 
-	gainIsModest := before < largeGain*after
-	replacingHelps := len(slow) > 0 && afterJoins <= before
-	isBetter := before >= smallGain*after || replacingHelps
+	gainIsModest := currentTime < largeGain*newTime
+	replacingHelps := len(slow) > 0 && timeAfterJoins <= currentTime
+	isBetter := currentTime >= smallGain*newTime || replacingHelps
 	if gainIsModest && (!isBetter || v.cur.Balance.isPaused(v.now)) {
 		return v.cur, ""
 	}
 
-	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", min(after, afterJoins), before)
+	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", min(newTime, timeAfterJoins), currentTime)
 	if len(slow) > 0 {
 		why += "; too slow to help: " + strings.Join(namesOf(slow), ", ")
 	}
@@ -186,12 +188,12 @@ func (v *view) helps(b Heartbeat) bool {
 	if v.cur.Balance.isPaused(v.now) {
 		return false
 	}
-	if !b.Pace.isKnown() { // The node has been restarted.
+	if !b.Pace.isKnown() { // The node has been restarted, so it gets a new chance.
 		return true
 	}
 
-	with := v.withLanes(append(slices.Clone(v.alive), b))
-	return v.stepTime(v.withLanes(v.alive)) >= smallGain*v.stepTime(with)
+	enlarged := v.withLanes(append(slices.Clone(v.alive), b))
+	return v.stepTime(v.withLanes(v.alive)) >= smallGain*v.stepTime(enlarged)
 }
 
 func namesOf(nodes []Heartbeat) (names []string) {

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// compatible returns the largest set of nodes of which no two are kept apart, so a node that fails with many
-// others is left out. If two nodes fail only with each other, the later one, which is the newer, is left out.
+// compatible returns the largest subset of nodes that can train together. Two nodes conflict, and are kept apart for
+// a while, if all-reduces between them have failed repeatedly (see Failure). A node with many conflicts is therefore
+// left out. If two nodes conflict only with each other, the newer one, which is later in the list, is left out.
 func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 	if !slices.ContainsFunc(v.failures.all, func(f Failure) bool { return f.keepsApart(v.now) }) {
 		return nodes
@@ -65,25 +66,26 @@ func (s nodeSet) common(other nodeSet) (n int) {
 const maxBranches = 1000
 
 // largest returns the largest subset of nodes without a conflict (a maximum independent set). It branches on the
-// node with the most conflicts: either that node is left out, or all its neighbors are. Ties go to the node with
-// the most failures on the current roster, which recent counts, so that a node that reaches nobody cannot drive
-// out the others one by one.
-func (p conflictGraph) largest(nodes, recent []int, branches *int) []int {
+// node with the most conflicts: either that node is left out, or all its neighbors are.
+//
+// recentFailures counts each node's failures on the current roster, and breaks ties. Otherwise a node that reaches
+// nobody could drive out the others one by one. branches is the remaining budget of the search.
+func (p conflictGraph) largest(nodes, recentFailures []int, branches *int) []int {
 	set := newNodeSet(len(p))
 	for _, i := range nodes {
 		set.add(i)
 	}
 
 	worst := -1
-	most := 0
+	maxConflicts := 0
 	for _, i := range nodes {
 		n := p[i].common(set)
 		if n == 0 {
 			continue
 		}
-		if n > most || (n == most && recent[i] >= recent[worst]) {
+		if n > maxConflicts || (n == maxConflicts && recentFailures[i] >= recentFailures[worst]) {
 			worst = i
-			most = n
+			maxConflicts = n
 		}
 	}
 	if worst < 0 {
@@ -91,12 +93,12 @@ func (p conflictGraph) largest(nodes, recent []int, branches *int) []int {
 	}
 
 	*branches--
-	withoutWorst := p.largest(without(nodes, func(i int) bool { return i == worst }), recent, branches)
-	if most == 1 || *branches < 0 {
+	withoutWorst := p.largest(without(nodes, func(i int) bool { return i == worst }), recentFailures, branches)
+	if maxConflicts == 1 || *branches < 0 {
 		return withoutWorst
 	}
 
-	withWorst := p.largest(without(nodes, p[worst].has), recent, branches)
+	withWorst := p.largest(without(nodes, p[worst].has), recentFailures, branches)
 	if len(withWorst) > len(withoutWorst) {
 		return withWorst
 	}

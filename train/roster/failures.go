@@ -51,8 +51,8 @@ func (f Failure) keepsApart(now time.Time) bool {
 	return ago >= 0 && ago < f.pause()
 }
 
-// isOver reports whether the failure no longer counts. The nodes may need a while to come
-// together again after the pause.
+// isOver reports whether the failure can be forgotten. The pause counts twice, because after its end the two nodes
+// may need a while to get into the same roster again.
 func (f Failure) isOver(now time.Time, step uint64) bool {
 	return now.Sub(f.Time) > 2*f.pause()+calmTime && step >= f.Step+calmSteps
 }
@@ -86,7 +86,6 @@ func (all Failures) MarshalJSON() ([]byte, error) {
 	}
 
 	return json.Marshal(merged)
-
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -107,7 +106,7 @@ func (all *Failures) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-// failureIndex finds the failure of two nodes.
+// failureIndex is a list of failures that can be looked up by the names of the two nodes, in either order.
 type failureIndex struct {
 	all    []Failure
 	byPair map[[2]string]int // index into all for each pair of names; built on first use
@@ -182,7 +181,7 @@ func (v *view) fits(b Heartbeat, members []Heartbeat) bool {
 	})
 }
 
-// maxReasons is how many reasons KeptOut gives.
+// maxReasons is the maximum number of reasons that KeptOut lists.
 const maxReasons = 4
 
 // KeptOut explains why a ready node is not in cur: it is too slow, or the connection to or from certain members

@@ -29,8 +29,8 @@ type slot struct {
 const slowMargin = 1.1
 
 // deal assigns the lanes to the workers, at most limit to each. Each lane goes to the device that would finish it
-// first. The examples of a step get shorter from lane to lane, so equal devices take turns in snake order,
-// starting with the last device.
+// first. The examples of a step get shorter from lane to lane, so equal devices take turns in snake order to
+// even out their work: three devices get the lanes in the order 2, 1, 0, 0, 1, 2.
 func deal(lanes, limit int, workers []worker) [][]int {
 	out := make([][]int, len(workers))
 	slots := slotsOf(workers)
@@ -45,7 +45,7 @@ func deal(lanes, limit int, workers []worker) [][]int {
 	isFull := func(s *slot) bool { return len(out[s.worker]) >= limit }
 
 	for lane := 0; lane < lanes; {
-		// All devices that would finish another lane first get one in this round.
+		// Each of the devices that tie for the earliest finish gets one lane in this round.
 		earliest := slices.MinFunc(slots, func(a, b *slot) int { return cmp.Compare(finish(a), finish(b)) })
 		first := finish(earliest)
 		round := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return finish(s) > first })
@@ -69,8 +69,8 @@ func deal(lanes, limit int, workers []worker) [][]int {
 	return out
 }
 
-// slotsOf lists each worker's first device, then each second one, and so on. So among equal workers, every one gets a lane
-// before any gets two.
+// slotsOf lists the first device of every worker, then the second device of every worker, and so on. This order gives
+// every one of several equal workers a lane before any of them gets two.
 func slotsOf(workers []worker) (slots []*slot) {
 	maxDevices := 0
 	for _, w := range workers {
@@ -99,8 +99,8 @@ func devicesOf(members []Member) (n int) {
 	return n
 }
 
-// efficiency returns the fraction of a step that equal nodes spend computing the lanes. For the rest of it, nodes
-// with fewer lanes wait for those with more.
+// efficiency returns the mean utilization of equally fast nodes, of which those with fewer lanes wait for the others.
+// For example, 4 lanes on 3 nodes take as long as 6 would, so the efficiency is 4/6.
 func efficiency(lanes, nodes int) float64 {
 	lanesPerNode := ceilDiv(lanes, nodes)
 	return float64(lanes) / float64(nodes*lanesPerNode)
@@ -146,5 +146,6 @@ func Advice(lanes int, members []Member) string {
 // Devices returns how many devices the members have. A node on a CPU counts as one.
 func (r Roster) Devices() int { return devicesOf(r.Members) }
 
-// MaxMembers returns the size of a job's largest roster: each member needs a lane. A maxNodes of 0 means no other limit.
+// MaxMembers returns the size of a job's largest roster. It is at most lanes, because each member needs a lane, and
+// at most maxNodes, unless that is 0.
 func MaxMembers(lanes, maxNodes int) int { return min(cmp.Or(maxNodes, lanes), lanes) }

@@ -18,7 +18,7 @@ type Heartbeat struct {
 	Devices     int              // number of GPUs or TPU chips; 0 counts as 1
 	Roster      job.RosterNumber // the node's current roster
 	Step        uint64           // steps done
-	Failed      bool             // an all-reduce failed on Roster, or on its base if the node is not a member
+	Failed      bool             // an all-reduce failed on Roster or, if the node is not a member, on the preceding roster
 	Stalled     bool             // the all-reduce failed because the suspects made no progress
 	Ready       bool             // the node can train
 	Leaving     bool             // the node wants to leave
@@ -28,7 +28,7 @@ type Heartbeat struct {
 	JoinAfter   uint64           // step after which a drill lets the node join
 	Suspects    []job.NodeID     // nodes that may have caused the failure
 	Fingerprint string           // fingerprint of the compute backend, or "" if it is not known yet
-	Following   job.RosterNumber // the roster that a joining node has (nearly) caught up with
+	Following   job.RosterNumber // the roster whose members this joining node has (nearly) caught up with; zero if none
 	Unreachable []job.NodeID     // members that do not answer this node, if it follows a roster
 	NeedsPause  time.Duration    // how long the members must pause for the node to catch up; 0 if they need not
 
@@ -41,11 +41,11 @@ type Heartbeat struct {
 
 // Policy is what a job requires of its rosters.
 type Policy struct {
-	Incarnation      uint32        // the ledger's incarnation
+	Incarnation      uint32        // the ledger's claim on the job, which becomes part of each roster number
 	Saved            uint64        // the step of the newest checkpoint
 	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
-	MinNodes         int           // how many nodes are enough after JoinWait; fewer run no step
+	MinNodes         int           // how many nodes are enough to start after JoinWait; a smaller roster does not train
 	MaxNodes         int           // size of the largest roster, at most Lanes; 0 means Lanes
 	Fingerprint      string        // backend fingerprint that all members must have; "" allows any
 	HeartbeatTimeout time.Duration // a node without a heartbeat for longer is lost
@@ -62,7 +62,7 @@ type Policy struct {
 //     After JoinWait, MinNodes are enough. Only the job's first roster also waits for nodes
 //     that are still preparing, for a while.
 //  2. If all living members have finished, no roster is needed. If the job waits for a checkpoint
-//     that none of them can store, a forced roster with another node follows.
+//     that none of them can store, a forced roster adds a node that may be able to.
 //  3. If a member is lost, a forced roster without it follows. A member is lost if its
 //     connection broke, if it ended with an error, or if no heartbeat came for HeartbeatTimeout
 //     (for SuspectTimeout if another member suspects it). A member is also lost if it has not
@@ -80,7 +80,7 @@ type Policy struct {
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
 //     planned roster replaces it (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 //     If an all-reduce failed on a node that it leaves out, a forced roster follows.
-//  8. If a node cannot catch up, a planned roster of the same members follows, who pause for it
+//  8. If a joining node cannot catch up, a planned roster makes the current members pause for it
 //     (cluster/PROTOCOL.md#the-members-pause-once).
 //  9. If another assignment of the lanes would shorten a step, a planned roster follows.
 func Next(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (next Roster, reason string) {
@@ -148,7 +148,7 @@ func (v *view) begin() (Roster, string) {
 // hangs must not hold up the others, and one that is slow can join later.
 const preparingWait = 5 * time.Minute
 
-// joinWait is how long MinNodes nodes wait for more.
+// joinWait returns how long to wait for more nodes, once MinNodes nodes are ready.
 func (v *view) joinWait() time.Duration {
 	if v.cur.Number.IsZero() && v.isPreparing() {
 		return preparingWait
@@ -213,9 +213,9 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 	return r
 }
 
-// Released reports whether a node outside cur that wants to leave may exit: all members of
-// cur have sent a heartbeat from it, so none will ask the node for a handshake, a sum or a
-// state any more (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
+// Released reports whether a leaving node may exit. The node must not be in cur, and all members must have reported
+// that they have switched to cur. Until then, a member may still ask the node for a handshake, a gradient sum or the
+// state (cluster/PROTOCOL.md#v6-a-leaver-stays-until-released).
 func Released(id job.NodeID, cur Roster, heartbeats []Heartbeat) bool {
 	if cur.Has(id) {
 		return false

@@ -9,14 +9,15 @@ import (
 
 // This file decides when the members pause for a node that cannot catch up (cluster/PROTOCOL.md#the-members-pause-once).
 
-// Pause remembers a pause, so that no joiner can stall the job again and again.
+// Pause records that the members stopped training to let a joining node catch up. The roster remembers the last
+// pause, so that joiners cannot stall the job again and again.
 type Pause struct {
-	For     job.NodeID    `json:"for"`
+	For     job.NodeID    `json:"for"`              // the joiner
 	Time    time.Time     `json:"time"`             // when the pause was granted
 	Limit   time.Duration `json:"limit"`            // how long the pause may last
 	Members int           `json:"members"`          // how many nodes paused
-	Joined  bool          `json:"joined,omitempty"` // a later roster included the node For
-	Wasted  int           `json:"wasted,omitempty"` // number of preceding pauses in a row that gained no lasting member
+	Joined  bool          `json:"joined,omitempty"` // the joiner has since become a member
+	Wasted  int           `json:"wasted,omitempty"` // number of earlier pauses in a row whose joiner did not join, or did not stay
 }
 
 const (
@@ -29,8 +30,9 @@ const (
 	maxWasted        = 6
 )
 
-// next returns the pause that node b gets after p, and its remaining time, which is 0 if b gets no pause now.
-func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, left time.Duration) {
+// next decides whether the joiner b gets a pause, given that p was the last one. It returns the pause and its
+// remaining time. If b gets no pause now, it returns p and 0.
+func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining time.Duration) {
 	if b.NeedsPause <= 0 || b.NeedsPause > maxJoinPause {
 		return p, 0
 	}
@@ -49,6 +51,7 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, left time
 		next.Wasted = min(max(0, p.Wasted)+1, maxWasted)
 	}
 
+	// If the last pause has made the roster larger, the next one may follow at once.
 	hasGrown := next.Wasted == 0 && members > p.Members
 	if !hasGrown && ago < (joinPauseSpacing*p.Limit)<<next.Wasted {
 		return p, 0
@@ -60,19 +63,20 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, left time
 // is allowed one.
 func (v *view) pauseFor(candidates []Heartbeat) (_ Roster, ok bool) {
 	for _, b := range candidates {
-		pause, left := v.cur.LastPause.next(v.now, b, len(v.alive))
+		pause, remaining := v.cur.LastPause.next(v.now, b, len(v.alive))
 		isGranted := pause == v.cur.LastPause && v.cur.PauseLimit > 0
-		if left == 0 || isGranted {
+		if remaining == 0 || isGranted {
 			continue
 		}
 		if len(b.Unreachable) > 0 || !v.isWelcome(b, v.alive) {
 			continue
 		}
 
-		r := v.newRoster(v.alive, fmt.Sprintf("%s cannot catch up, so the members pause for at most %v", b.Name, left.Round(time.Second)))
+		why := fmt.Sprintf("%s cannot catch up, so the members pause for at most %v", b.Name, remaining.Round(time.Second))
+		r := v.newRoster(v.alive, why)
 		r.Kind = Planned
 		r.LastPause = pause
-		r.PauseLimit = left
+		r.PauseLimit = remaining
 		return r, true
 	}
 	return Roster{}, false

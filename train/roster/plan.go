@@ -10,8 +10,8 @@ import (
 	"carillon/job"
 )
 
-// onReplacedPlan returns a member that has switched from cur's base to a planned roster which
-// cur has replaced.
+// onReplacedPlan returns a member that is on a planned roster which the leader has since replaced. For example, the
+// leader replaces plan 5 by plan 6, both based on roster 4, while the member is already switching from 4 to 5.
 func (v *view) onReplacedPlan() (Heartbeat, bool) {
 	i := slices.IndexFunc(v.alive, func(b Heartbeat) bool {
 		return v.cur.Base.Less(b.Roster) && b.Roster.Less(v.cur.Number) && !v.cur.IsJoiner(b.ID)
@@ -88,16 +88,18 @@ func (v *view) isWelcome(b Heartbeat, members []Heartbeat) bool {
 // maxPlanSteps is the number of steps after which a planned roster stops waiting for a joiner that is behind.
 const maxPlanSteps = 20
 
-// lostJoiners returns a reason for each joiner of the planned roster cur that cannot join soon.
+// lostJoiners checks the new members of a pending planned roster, and returns a reason for each that cannot join soon.
 func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
-	for _, m := range v.cur.Members[len(v.members):] {
+	joiners := v.cur.Members[len(v.members):]
+	for _, m := range joiners {
 		isJoiner := func(b Heartbeat) bool { return b.ID == m.ID }
-		i := slices.IndexFunc(candidates, isJoiner)
 		hasFinished := slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool { return isJoiner(b) && b.Finished })
+		if hasFinished {
+			continue // The other members are about to finish too, so the plan need not be replaced.
+		}
 
+		i := slices.IndexFunc(candidates, isJoiner)
 		switch {
-		case hasFinished:
-			// The other members are about to finish, too.
 		case i < 0:
 			why = append(why, m.Name+" cannot join any more")
 		case len(candidates[i].Unreachable) > 0:

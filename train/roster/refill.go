@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// This file has the rules for rosters whose members run no steps. A planned roster begins after a step, so these
-// rules make forced ones.
+// This file replaces rosters that have stopped training, because they are too small or cannot store a checkpoint. The
+// replacement is always a forced roster: a planned one would begin only after a step, which never comes.
 
 // refill replaces a roster that waits for more members, once enough nodes are ready or a member leaves
 // (cluster/PROTOCOL.md#a-job-waits-below-min-nodes).

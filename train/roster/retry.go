@@ -18,8 +18,8 @@ func (v *view) failed() []Heartbeat {
 	return out
 }
 
-// retry makes a roster of the same members, or leaves out some that repeatedly fail
-// together.
+// retry makes the forced roster that follows a failed all-reduce. It keeps the same members, but separates nodes
+// between which all-reduces have failed repeatedly.
 func (v *view) retry(failed []Heartbeat) (Roster, string) {
 	if wait := v.waitForReports(failed); wait != "" {
 		return v.cur, wait
@@ -31,7 +31,7 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, and no node is lost", failed[0].Name))
 	}
 
-	// Replacing a member by the spares that conflict with it may give a larger roster.
+	// A single member may be keeping out several spares that cannot reach it. Swap them in if that gives a larger roster.
 	withSpares := v.compatible(slices.Concat(v.alive, v.spares()))
 	if size := min(len(withSpares), v.maxMembers()); size > len(members) {
 		members = withSpares[:size]
@@ -42,8 +42,8 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 // reportTime is how long the leader waits for the other members to report a failed all-reduce.
 const reportTime = 300 * time.Millisecond
 
-// waitForReports says what is still missing before a new roster can follow a failed all-reduce: a
-// heartbeat of each suspect, or time for the others to report whom they suspect.
+// waitForReports returns the reason to delay the new roster after a failed all-reduce, or "" if there is none. The
+// leader waits for a new heartbeat from each suspect, and gives the other members time to report their own suspects.
 func (v *view) waitForReports(failed []Heartbeat) string {
 	for _, f := range failed {
 		for _, id := range f.Suspects {
@@ -62,7 +62,7 @@ func (v *view) waitForReports(failed []Heartbeat) string {
 	return ""
 }
 
-// spares returns the candidates that are at most two steps behind.
+// spares returns the nodes that may join, and are at most two steps behind the members.
 func (v *view) spares() []Heartbeat {
 	return slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return b.Step+2 < v.step })
 }

@@ -10,8 +10,8 @@
 // predecessor, called its base, and starts after a step that rank 0 announces. If one of its
 // new members turns out to be lost before that, another planned roster replaces it.
 //
-// Nodes that cannot reach each other fail together. The rosters remember that (Failure), so
-// that the fewest possible nodes stay out, and are tried again later.
+// If two nodes cannot reach each other, every roster with both of them fails. The rosters remember such pairs
+// (Failure), leave out as few nodes as possible, and try those nodes again later.
 //
 // Lanes are assigned by the measured speed of the nodes (Pace). A node that is too slow to help becomes a spare.
 package roster
@@ -49,7 +49,8 @@ type Roster struct {
 	Balance  Balance  `json:"balance,omitzero"`
 	Failures Failures `json:"failures,omitempty"` // which nodes could not train together
 
-	// PauseLimit is the longest time for which the members pause for LastPause.For before their first step.
+	// PauseLimit is the longest time for which the members delay their first step, so that the joiner named in
+	// LastPause can catch up. Zero means that they do not pause.
 	PauseLimit time.Duration `json:"pause_limit,omitempty"`
 	LastPause  Pause         `json:"last_pause,omitzero"`
 }

@@ -9,7 +9,7 @@ import (
 	"carillon/job"
 )
 
-// view holds the input of Next, and the facts that the rules derive from it.
+// view holds the arguments of Next, and facts that are derived from them, such as which members are alive.
 type view struct {
 	now        time.Time
 	cur        Roster
@@ -129,14 +129,15 @@ func (v *view) lostReason(b Heartbeat) string {
 	return ""
 }
 
-// suspectReason says why a member that another one suspects counts as lost, or "" if it does not. by may be nil.
-func (v *view) suspectReason(b Heartbeat, by *Heartbeat) string {
+// suspectReason says why the suspected member b counts as lost, or "" if it does not. accuser is the member that
+// blames b for a failed all-reduce, or nil if there is none.
+func (v *view) suspectReason(b Heartbeat, accuser *Heartbeat) string {
 	switch {
-	case by == nil:
+	case accuser == nil:
 		return ""
 	case !v.isRecent(b):
-		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", by.Name, v.now.Sub(b.LastSeen).Seconds())
-	case v.hasTimedOut(by) && b.Roster != v.cur.Number:
+		return fmt.Sprintf("%s suspects it, last seen %.1f s ago", accuser.Name, v.now.Sub(b.LastSeen).Seconds())
+	case v.hasTimedOut(accuser) && b.Roster != v.cur.Number:
 		return fmt.Sprintf("it makes no progress, and has not begun roster %v", v.cur.Number)
 	}
 	return ""
@@ -145,14 +146,14 @@ func (v *view) suspectReason(b Heartbeat, by *Heartbeat) string {
 // isRecent reports whether a node's last heartbeat is so recent that it counts as alive even if it is suspected.
 func (v *view) isRecent(b Heartbeat) bool { return v.now.Sub(b.LastSeen) <= v.policy.SuspectTimeout }
 
-// minMembers is the smallest number of members that run steps.
+// minMembers returns how many members a roster needs in order to train.
 func (v *view) minMembers() int { return max(1, min(v.policy.MinNodes, v.maxMembers())) }
 
 // maxMembers is the largest number of members. Further nodes are spares.
 func (v *view) maxMembers() int { return MaxMembers(v.policy.Lanes, v.policy.MaxNodes) }
 
-// candidates returns the nodes outside cur that may join now, sorted by name. One that has done
-// the last step is only needed if no member is left that can save it.
+// candidates returns the nodes that are not members and may join now, sorted by name. A node that has finished the
+// job's last step is a candidate only if no member is alive, because it is then needed to save the final checkpoint.
 func (v *view) candidates() []Heartbeat {
 	var out []Heartbeat
 	for _, b := range v.heartbeats {
@@ -170,14 +171,15 @@ func (v *view) candidates() []Heartbeat {
 	return out
 }
 
-// isDue reports whether a drill lets a node join: the job has reached its JoinAfter, or all members are lost.
+// isDue reports whether it is time for a node to join. A drill can delay this until step b.JoinAfter. The delay is
+// ignored if all members are lost, because the job would never reach that step.
 func (v *view) isDue(b Heartbeat) bool {
 	allLost := len(v.alive) == 0 && len(v.lost) > 0
 	return b.JoinAfter <= v.step || allLost
 }
 
-// failedLeaver returns a node that has left the base of cur after its all-reduce failed. The members may still
-// be waiting for it in that all-reduce.
+// failedLeaver returns a leaving node whose last all-reduce failed, and which has already switched to the planned
+// roster that leaves it out. The remaining members may still be waiting for it in that all-reduce.
 func (v *view) failedLeaver() (Heartbeat, bool) {
 	for _, b := range v.heartbeats {
 		if v.planned && b.Failed && b.Roster == v.cur.Number && !v.cur.Has(b.ID) {
