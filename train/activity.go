@@ -13,7 +13,8 @@ type Activity struct {
 	done, total int64
 }
 
-// Begin begins an activity of total units, such as bytes. Call end when it is over.
+// Begin starts an activity, and returns the function that ends it. done and total give its initial progress in any
+// unit, such as bytes.
 func (a *Activity) Begin(what string, done, total int64) (end func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -14,7 +14,8 @@ type background struct {
 	err error // the first fatal error, or else the first error
 }
 
-// newBackground also returns a context for the tasks and for the caller's own work. The first error cancels it.
+// newBackground returns a background without tasks, and a context for the tasks and for the caller's own work. The
+// first error cancels the context.
 func newBackground(ctx context.Context) (context.Context, *background) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return ctx, &background{cancel: cancel}

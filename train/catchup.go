@@ -46,37 +46,39 @@ func newCatchUp(cfg Config, s *saving, m *membership, l *liveness, activity *Act
 	}
 }
 
-// withWaitingMembers catches up with the members of r that are furthest ahead. They wait for this node.
+// withWaitingMembers catches up with the members of r that are furthest ahead. It is for a node that is itself a
+// member of r, so the others run no steps meanwhile.
 func (c *catchUp) withWaitingMembers(ctx context.Context, r roster.Roster, handshakes []handshake) error {
 	newest, from := newestMembers(r, handshakes)
 	c.fetcher.dropSlicesAfter(newest.Step)
 
-	return c.with(ctx, from, newest)
+	return c.withMembers(ctx, from, newest)
 }
 
-// with brings this node to step to.Step, which all the given members have reached. It replays the missed
+// withMembers brings this node to target.Step, which the given members have reached. It replays the missed
 // gradient sums if the members still have them, and otherwise fetches their full state.
-func (c *catchUp) with(ctx context.Context, from []roster.Member, to handshake) error {
-	before := c.replica.step()
+func (c *catchUp) withMembers(ctx context.Context, from []roster.Member, target handshake) error {
+	startStep := c.replica.step()
 
-	err := c.replayMissedSums(ctx, from, to)
+	err := c.replayMissedSums(ctx, from, target)
 	if errors.Is(err, errNotKept) {
-		c.membership.fallBehind() // Fetching the full state takes a long time.
+		// Fetching the full state takes a long time, so tell the leader not to expect this node soon.
+		c.membership.fallBehind()
 		err = c.replaceState(func(into State) (State, [32]byte, error) {
 			return c.fetcher.fetchState(ctx, from, into)
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("catch up from step %d to %d: %w", before, to.Step, err)
+		return fmt.Errorf("catch up from step %d to %d: %w", startStep, target.Step, err)
 	}
 
 	state := c.replica.state
-	if state.Step == to.Step && state.hexDigest() != to.Digest {
-		return fatal(&divergenceError{Step: to.Step, A: c.self, B: to.Node, DigestA: state.hexDigest(), DigestB: to.Digest})
+	if state.Step == target.Step && state.hexDigest() != target.Digest {
+		return fatal(&divergenceError{Step: target.Step, A: c.self, B: target.Node, DigestA: state.hexDigest(), DigestB: target.Digest})
 	}
 
 	c.reporter.Changed()
-	c.log.Info("caught up", "from", before, "step", state.Step)
+	c.log.Info("caught up", "from", startStep, "step", state.Step)
 	return nil
 }
 
@@ -118,8 +120,8 @@ func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
 	return nil
 }
 
-// restore replaces this node's state by the newest checkpoint, whose step must be at least saved.
-func (c *catchUp) restore(ctx context.Context, saved uint64) error {
+// restore replaces this node's state by the newest checkpoint. It fails if that checkpoint is older than minStep.
+func (c *catchUp) restore(ctx context.Context, minStep uint64) error {
 	c.fetcher.partial = nil // The checkpoint overwrites the memory of a partly fetched state.
 
 	err := c.replaceState(func(into State) (s State, hash [32]byte, err error) {
@@ -127,8 +129,8 @@ func (c *catchUp) restore(ctx context.Context, saved uint64) error {
 		if err != nil {
 			return s, hash, err
 		}
-		if s.Step < saved {
-			return s, hash, fmt.Errorf("it is from step %d, expected %d", s.Step, saved)
+		if s.Step < minStep {
+			return s, hash, fmt.Errorf("it is from step %d, expected %d", s.Step, minStep)
 		}
 		return s, checkpoint.StateHash(s.W, s.M, s.V), nil
 	})
@@ -143,7 +145,8 @@ func (c *catchUp) restore(ctx context.Context, saved uint64) error {
 // replaceState calls fill to build a new state in the memory of the current one. fill also returns the state's
 // hash. While it runs, and after an error, the node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (c *catchUp) replaceState(fill func(into State) (State, [32]byte, error)) error {
-	c.replica.setRecord(nil) // The other nodes reported that step long ago.
+	// Drop the pending record of the old state's step, which the other nodes reported long ago.
+	c.replica.setRecord(nil)
 
 	if old := c.replica.state; !old.isEmpty() {
 		if err := c.saving.replaceState(old.emptied(), [32]byte{}); err != nil {

@@ -225,7 +225,7 @@ func TestFetchedStateMustHaveTheDigestOfTheHello(t *testing.T) {
 	peers := []roster.Member{{ID: "n2"}}
 
 	c := catchUpAlone(t)
-	if err := c.with(t.Context(), peers, handshake{Step: 7, Digest: state.hexDigest()}); err != nil {
+	if err := c.withMembers(t.Context(), peers, handshake{Step: 7, Digest: state.hexDigest()}); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.replica.current(); got.hash != hash || got.state.Step != 7 {
@@ -233,7 +233,7 @@ func TestFetchedStateMustHaveTheDigestOfTheHello(t *testing.T) {
 	}
 
 	var diverged *divergenceError
-	if err := catchUpAlone(t).with(t.Context(), peers, handshake{Step: 7, Digest: "other"}); !errors.As(err, &diverged) {
+	if err := catchUpAlone(t).withMembers(t.Context(), peers, handshake{Step: 7, Digest: "other"}); !errors.As(err, &diverged) {
 		t.Errorf("got %v, want a divergenceError", err)
 	}
 }

@@ -46,7 +46,8 @@ type collectives struct {
 // newCollectives returns the collectives of the next step.
 func (t *Trainer) newCollectives(mesh Mesh, r roster.Roster) *collectives {
 	step := t.replica.step() + 1
-	memory := t.updater.reserve(t.server.sumMemory(step, mesh.Size() == 1))
+	alone := mesh.Size() == 1
+	memory := t.updater.reserve(t.server.sumMemory(step, alone))
 
 	return &collectives{
 		cfg:        &t.cfg,
@@ -74,26 +75,27 @@ func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error 
 	c.mesh.Begin(c.step, gatherRound)
 	c.cfg.maybeKill(c.step, job.DuringGather)
 
-	ctx, cancel := c.liveness.untilStalled(ctx, memberTimeout) // The others may still compute.
+	ctx, cancel := c.liveness.untilStalled(ctx, memberTimeout) // The long timeout lets slower members finish their lanes.
 	defer cancel()
 	return allreduce.AllGather(ctx, c.mesh, outputs, lanes)
 }
 
-// round returns the round in which a bucket's exponents are exchanged. Its all-reduce is in the next one.
+// round returns the round number, for Mesh.Begin, in which a bucket's exponents are exchanged. Buckets are processed
+// from last to first, so the last bucket has round 1. A bucket's all-reduce uses the following round.
 func (c *collectives) round(bucket int) uint32 { return uint32(c.updater.buckets.Count() - bucket) }
 
 // agree replaces exps by the largest exponents of all nodes. It also records the sum of the nodes' counters,
 // and rank 0's directive.
-func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, own allreduce.Counters, proposed directive) error {
+func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, local allreduce.Counters, proposed directive) error {
 	defer c.cfg.Timeline.Begin(hostProcess, exponentsSpan)()
 
 	c.cfg.maybeKill(c.step, "")
 	c.mesh.Begin(c.step, c.round(bucket))
 
-	ctx, cancel := c.liveness.untilStalled(ctx, memberTimeout) // The others may still compute.
+	ctx, cancel := c.liveness.untilStalled(ctx, memberTimeout) // The long timeout lets slower members finish their lanes.
 	defer cancel()
 
-	counters, announced, err := allreduce.Agree(ctx, c.mesh, exps, own, proposed.encode())
+	counters, announced, err := allreduce.Agree(ctx, c.mesh, exps, local, proposed.encode())
 	if err != nil {
 		return err
 	}

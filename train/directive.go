@@ -16,8 +16,8 @@ type directive struct {
 	Switch    job.RosterNumber    // planned roster to switch to after this step, or zero
 }
 
-// An encoded directive is: version, algorithm, flags (1 byte each), incarnation, count (4
-// bytes each).
+// An encoded directive consists of the version, the algorithm and the flags (1 byte each), followed by
+// Switch.Incarnation and Switch.Count (4 bytes each, little-endian).
 const (
 	directiveVersion = 1
 	directiveSize    = 1 + 1 + 1 + 4 + 4

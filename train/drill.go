@@ -8,11 +8,12 @@ import (
 	"time"
 )
 
-// holdTimeout is how long a drill waits for its joiner, which has to start and to compile
-// on a busy machine.
+// holdTimeout is how long rank 0 waits for a node that a drill adds. It is generous, because that node has to start
+// and compile the model on a busy machine.
 const holdTimeout = 5 * time.Minute
 
-// drill lets rank 0 wait for the nodes that a drill adds. Otherwise a short job could end without them.
+// drill makes rank 0 wait for the nodes that a drill, a scripted test of failures and joins, adds to the job.
+// Otherwise a short job could end before they have joined.
 type drill struct {
 	holdAfter  []uint64 // Config.HoldAfter
 	membership *membership
@@ -40,7 +41,8 @@ func (d *drill) awaitJoiner(ctx context.Context, rank int, step uint64) error {
 		fatal(fmt.Errorf("drill: no node has joined after step %d within %v", step, holdTimeout)))
 	defer cancel()
 
-	// An earlier order may refer to a planned roster that a forced one has since replaced.
+	// Forget any earlier order to continue. It may refer to a planned roster that a forced roster has since
+	// replaced, so the leader must give it again.
 	d.continueAfter.Store(0)
 	d.holding.Store(step)
 	defer d.holding.Store(0)

@@ -56,9 +56,10 @@ func (t *Trainer) reportFailure(ctx context.Context, err error) error {
 	return nil
 }
 
-// afterFailure handles the error that ended training, and returns the error for Run. If a device has failed or
-// hangs, the state on the host is intact, so it is offered to the leader. If the gradient is not finite, the
-// devices are tested, because a faulty one may be the cause.
+// afterFailure handles the error that ended training, and returns the error for Run.
+//
+// If a device has failed or hangs, the state in host memory is still intact, so it is made available for an
+// emergency checkpoint. If the gradient is not finite, the devices are tested, because a faulty one may be the cause.
 func (t *Trainer) afterFailure(err error) error {
 	var followUpErr error
 	switch code := errcode.Of(err); {
@@ -66,7 +67,7 @@ func (t *Trainer) afterFailure(err error) error {
 		if t.membership.isMember() {
 			t.replica.report()
 		}
-		followUpErr = t.saving.saveAnyway(-1, 0)
+		followUpErr = t.saving.saveAnyway(noRank, 0)
 	case errors.Is(err, allreduce.ErrNotFinite):
 		followUpErr = t.health.test()
 	}

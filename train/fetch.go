@@ -26,8 +26,8 @@ type fetcher struct {
 	applyTime time.Duration // Limits.ApplyTime
 	window    requestWindow
 
-	received   atomic.Int64 // bytes of sums and slices
-	needsPause atomic.Int64 // Following.NeedsPause
+	received   atomic.Int64 // total bytes received, of gradient sums and state slices
+	needsPause atomic.Int64 // the time.Duration that Status reports as Following.NeedsPause
 }
 
 // proof identifies a state, so that a node can verify the copy that it has fetched or computed.
@@ -44,6 +44,13 @@ const (
 	answerVersion = 2
 	answerHeader  = 1 + 8 + 32 + 32 + 8
 )
+
+// dataAnswer is a decoded answer to a request for a gradient sum or a slice of the state.
+type dataAnswer struct {
+	at    proof
+	data  []byte
+	total int64 // size in bytes of the whole sum or slice, of which data may be a chunk
+}
 
 // encodeAnswer encodes an answer with at most chunkSize bytes of data, from offset off.
 func encodeAnswer(at proof, data []byte, off int64) []byte {
@@ -63,14 +70,11 @@ func encodeAnswer(at proof, data []byte, off int64) []byte {
 	return append(b, chunk...)
 }
 
-// request sends a request to a member, and decodes its answer. total is the size of all the
-// data, of which the answer may be a part.
-func (f *fetcher) request(
-	ctx context.Context, peer roster.Member, verb string, request any,
-) (at proof, data []byte, total int64, err error) {
+// request sends a request for data to a member, and decodes its answer.
+func (f *fetcher) request(ctx context.Context, peer roster.Member, verb string, request any) (dataAnswer, error) {
 	payload, err := json.Marshal(request)
 	if err != nil {
-		return at, nil, 0, err
+		return dataAnswer{}, err
 	}
 
 	// The timeout is long, because the network may be slow. If the peer dies, ctx ends earlier.
@@ -79,35 +83,37 @@ func (f *fetcher) request(
 
 	b, err := f.links.Request(ctx, peer, verb, payload)
 	if err != nil {
-		return at, nil, 0, err
+		return dataAnswer{}, err
 	}
 	f.liveness.noteAnswer(peer.ID)
 
 	if len(b) < answerHeader || b[0] != answerVersion {
-		return at, nil, 0, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d",
+		return dataAnswer{}, fmt.Errorf("fetch a %s from %v: its answer of %d bytes is not of version %d",
 			verb, peer.ID, len(b), answerVersion)
 	}
 
-	at = proof{
-		step:      binary.LittleEndian.Uint64(b[1:]),
-		digest:    [32]byte(b[9:]),
-		stateHash: [32]byte(b[41:]),
+	answer := dataAnswer{
+		at: proof{
+			step:      binary.LittleEndian.Uint64(b[1:]),
+			digest:    [32]byte(b[9:]),
+			stateHash: [32]byte(b[41:]),
+		},
+		total: int64(binary.LittleEndian.Uint64(b[73:])),
+		data:  b[answerHeader:],
 	}
-	total = int64(binary.LittleEndian.Uint64(b[73:]))
-	data = b[answerHeader:]
 
-	if len(data) > 0 {
+	if len(answer.data) > 0 {
 		f.liveness.work.Add(1)
-		f.received.Add(int64(len(data)))
+		f.received.Add(int64(len(answer.data)))
 	}
-	return at, data, total, nil
+	return answer, nil
 }
 
 // chunkSize is the number of bytes of a gradient sum in one answer. It is well below the message size limit, and
 // small enough not to delay heartbeats.
 const chunkSize = 512 << 10
 
-// sumRequest asks for a chunk of a finished sum.
+// sumRequest asks for the chunk of a step's encoded gradient sum that starts at the byte offset Off.
 type sumRequest struct {
 	Step uint64 `json:"step"`
 	Off  int64  `json:"off"`
@@ -122,8 +128,9 @@ type fetchedSum struct {
 	canonical []byte
 }
 
-// eachSum calls apply for the sums of the steps first to last, in order. It fetches the next sum meanwhile, so a node keeps up
-// as long as neither the transfer nor the update alone takes longer than a step.
+// eachSum calls apply for the gradient sum of each step in [first, last], in order. It prefetches the next sum
+// while apply runs. A node therefore keeps up with the members if the transfer and the update each take less time
+// than a step, even if together they take more.
 func (f *fetcher) eachSum(ctx context.Context, from []roster.Member, first, last uint64, apply func(fetchedSum) error) error {
 	var fetching errgroup.Group
 	ctx, cancel := context.WithCancel(ctx)
@@ -166,40 +173,46 @@ func (f *fetcher) parse(sum fetchedSum) (*gradientSum, error) {
 
 // fetchSum fetches the encoded gradient sum of a step and the proof of the resulting state, trying each member in
 // turn. The error is errNotKept only if no member has the sum any more.
-func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (at proof, canonical []byte, err error) {
-	err = errNotKept
+func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint64) (proof, []byte, error) {
+	failure := errNotKept
 	for _, peer := range from {
-		at, canonical, failed := f.fetchCanonical(ctx, peer, from, step)
-		if failed == nil {
+		at, canonical, err := f.fetchCanonical(ctx, peer, from, step)
+		if err == nil {
 			return at, canonical, nil
 		}
-		if errors.Is(err, errNotKept) {
-			err = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, failed)
+
+		// Keep the first error that is not errNotKept, because that member may still have the sum.
+		if errors.Is(failure, errNotKept) {
+			failure = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, err)
 		}
 	}
 
-	return at, nil, err
+	return proof{}, nil, failure
 }
 
 // fetchCanonical fetches an encoded gradient sum. The first chunk comes from peer, and gives the total size. The
 // other chunks are requested concurrently from all members, so that no single member is slowed down much.
 func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []roster.Member, step uint64) (proof, []byte, error) {
+	first, err := f.request(ctx, peer, verbSum, sumRequest{Step: step, Off: 0})
+	if err != nil {
+		return proof{}, nil, err
+	}
+
+	at := first.at
+	total := first.total
 	maxSize := int64(f.updater.size())*5 + 1<<20 // This is an upper bound for any valid sum.
-	at, first, total, err := f.request(ctx, peer, verbSum, sumRequest{Step: step, Off: 0})
 	switch {
-	case err != nil:
-		return at, nil, err
 	case total == 0 && at.step < step:
 		return at, nil, fmt.Errorf("it is still at step %d", at.step)
 	case total == 0:
 		return at, nil, errNotKept
-	case at.step != step || total > maxSize || int64(len(first)) != min(total, chunkSize):
-		return at, nil, fmt.Errorf("an answer with %d of %d bytes of step %d does not fit", len(first), total, at.step)
+	case at.step != step || total > maxSize || int64(len(first.data)) != min(total, chunkSize):
+		return at, nil, fmt.Errorf("an answer with %d of %d bytes of step %d does not fit", len(first.data), total, at.step)
 	}
 
 	canonical := make([]byte, total)
-	copy(canonical, first)
-	if len(first) == len(canonical) {
+	copy(canonical, first.data)
+	if len(first.data) == len(canonical) {
 		return at, canonical, nil
 	}
 
@@ -215,6 +228,7 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 		}
 		chunk := canonical[request.Off:min(request.Off+chunkSize, total)]
 
+		// Ask the members in turn, and fall back to peer, which has served the first chunk.
 		other := all[int(i)%len(all)]
 		err := f.fetchChunk(ctx, other, request, chunk)
 		if err != nil && other.ID != peer.ID {
@@ -222,8 +236,9 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 		}
 		if err != nil {
 			fail(err)
+			return false
 		}
-		return err == nil
+		return true
 	})
 
 	return at, canonical, context.Cause(ctx)
@@ -231,11 +246,14 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 
 // fetchChunk fills chunk with a part of a sum.
 func (f *fetcher) fetchChunk(ctx context.Context, peer roster.Member, request sumRequest, chunk []byte) error {
-	_, data, _, err := f.request(ctx, peer, verbSum, request)
-	if err == nil && len(data) != len(chunk) {
+	answer, err := f.request(ctx, peer, verbSum, request)
+	if err != nil {
+		return err
+	}
+	if len(answer.data) != len(chunk) {
 		return errNotKept
 	}
 
-	copy(chunk, data)
-	return err
+	copy(chunk, answer.data)
+	return nil
 }

@@ -167,7 +167,7 @@ func TestHalfAStateIsNotUsed(t *testing.T) {
 			t.Errorf("its activity is %q", activity)
 		}
 
-		_, _, _, err := fresh.trainer.catchUp.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState, sliceRequest{To: 4})
+		_, err := fresh.trainer.catchUp.fetcher.request(t.Context(), roster.Member{ID: late.id}, verbState, sliceRequest{To: 4})
 		if err == nil || !strings.Contains(err.Error(), "this node is fetching it, too") {
 			t.Errorf("got %v, want a refusal to serve half a state", err)
 		}

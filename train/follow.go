@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// followTimeout limits the handshakes of a follower. It is short, so that the follower does not miss steps
-	// because one member does not answer.
+	// followTimeout is the timeout for the handshakes of a node that follows the members' steps in order to join.
+	// It is short, so that one silent member does not make the node miss steps.
 	followTimeout = time.Second
 	// retryDelay is how long a node waits after errTooSlow before it fetches the state again.
 	retryDelay = time.Minute
@@ -150,7 +150,7 @@ func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake
 	newest, from := sources(r, others)
 	behind := newest.Step > mine.Step || (newest.hasState() && !mine.hasState())
 	if behind && len(f.Unreachable) == 0 {
-		err = j.catchUp.with(ctx, from, newest)
+		err = j.catchUp.withMembers(ctx, from, newest)
 	}
 
 	if err == nil && silent.none() && !j.replica.state.isEmpty() {
@@ -168,14 +168,16 @@ func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake
 		ctx, cancel := context.WithTimeout(ctx, retryDelay)
 		defer cancel()
 
-		// Retry early on a new roster, because it may pause for this node.
+		// Retry early if a new roster arrives, because its members may pause to let this node catch up.
 		_ = j.changes.await(ctx, func() bool { return j.superseded(r) })
 	}
 	return err
 }
 
-// sources returns the handshake with the highest step, and the members to fetch from while they train. These are
-// the members at that step, and rank 0 if it is one step behind: it holds a pause only while it gets requests.
+// sources returns the handshake with the highest step, and the members to fetch from, which are those at that step.
+//
+// Rank 0 is included even if it is one step behind. When the members pause for a joiner, rank 0 ends the pause once
+// it gets no more requests from the joiner (see pauseForJoiner), so it must be among the sources.
 func sources(r roster.Roster, others []handshake) (newest handshake, from []roster.Member) {
 	newest, from = newestMembers(r, others)
 	if len(from) > 0 && others[0].hasState() && others[0].Step+1 == newest.Step {

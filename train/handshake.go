@@ -25,7 +25,7 @@ type handshake struct {
 	Identity  string           `json:"identity"`
 	Step      uint64           `json:"step"`
 	Digest    string           `json:"digest"`    // "" if the node's state is empty
-	Evaluated uint64           `json:"evaluated"` // last step with a finished evaluation
+	Evaluated uint64           `json:"evaluated"` // last step whose evaluation on the validation set has finished
 	Final     uint64           `json:"final"`     // the job's last step, as far as this node knows
 	Saved     uint64           `json:"saved"`     // step of the newest checkpoint, as far as this node knows
 	Work      uint64           `json:"work"`      // counter that rises while the node fetches or computes
@@ -121,11 +121,13 @@ func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Du
 
 		wg.Go(func() {
 			b, err := g.links.Request(ctx, m, verbHandshake, mine)
-			if err == nil {
-				err = json.Unmarshal(b, &answers[i])
-			}
-			errs[i] = err
 			if err != nil {
+				errs[i] = err
+				return
+			}
+
+			if err := json.Unmarshal(b, &answers[i]); err != nil {
+				errs[i] = err
 				answers[i] = handshake{}
 			}
 		})
@@ -138,9 +140,10 @@ func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Du
 	return answers, errs
 }
 
-// requestRoster sends a heartbeat at once if this node does not know a roster. The answer brings the roster.
+// requestRoster triggers an immediate heartbeat if this node has not yet received roster n. The leader's reply to
+// the heartbeat contains the roster.
 func (g *greeter) requestRoster(n job.RosterNumber) {
-	if g.membership.shouldAskFor(n) {
+	if isNew := g.membership.noteRosterNumber(n); isNew {
 		g.reporter.Changed()
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // A wrong gradient reaches all nodes through the all-reduce, so equal digests do not rule out a faulty device.
-// Each node therefore repeats its test batch at checkpoints
+// At checkpoints, each node therefore repeats its test batch, a fixed input whose correct result is known
 // (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
 
 // badMemory returns the error for a state that no longer matches its hash.
@@ -18,8 +18,8 @@ func badMemory(step uint64) error {
 	return fatal(fmt.Errorf("%w: the state of step %d has changed in its memory", engine.ErrWrongResults, step))
 }
 
-// health decides when this node's devices run their test batch. Only the trainer's goroutine uses it, except for setOrders and
-// for reading untested.
+// health decides when this node's devices run their test batch. Only the trainer's goroutine uses it, but any
+// goroutine may call setOrders or read the field untested.
 type health struct {
 	runTest  func() error // runs the test batch on each device
 	marks    func() saveMarks
@@ -37,15 +37,16 @@ func (h *health) setOrders(o Orders) {
 	}
 }
 
-// noteWork records that this node's devices compute for a step, or for its evaluation.
+// noteWork marks a step as untested. Call it before the devices compute the step or its evaluation.
 func (h *health) noteWork(step uint64) {
 	if first := h.untested.Load(); first == 0 || step < first {
 		h.untested.Store(step)
 	}
 }
 
-// testDue reports whether the test batch should run now: this node has untested work, and either a checkpoint
-// waits for the test or the node is no longer a member. After the order to stop, testAfterStop runs it instead.
+// testDue reports whether the test batch should run now. The devices must have computed something since their last
+// test. The test is then due if a checkpoint that includes this work is waiting for it, or if the node is no longer
+// a member. It is never due after the order to stop, because testAfterStop handles that case.
 func (h *health) testDue() bool {
 	untested := h.untested.Load()
 	testThrough := h.testThrough.Load()

@@ -39,16 +39,16 @@ type liveness struct {
 	answered     sync.Map             // job.NodeID to the time.Time of its last answer
 }
 
-// monitorMembers pings the members of r until stop is called, and calls lost for each one that stops answering.
+// monitorMembers pings the members of r until stop is called, and calls onLost for each one that stops answering.
 // The bytes that mesh sends count as this node's progress.
-func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mesh, lost func(job.NodeID, error)) (stop func()) {
+func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mesh, onLost func(job.NodeID, error)) (stop func()) {
 	l.mesh.Store(&mesh)
 
 	ctx, cancel := context.WithCancel(ctx)
 	var monitors sync.WaitGroup
 	for _, m := range r.Members {
 		if m.ID != l.self {
-			monitors.Go(func() { l.monitorMember(ctx, m, lost) })
+			monitors.Go(func() { l.monitorMember(ctx, m, onLost) })
 		}
 	}
 
@@ -58,7 +58,7 @@ func (l *liveness) monitorMembers(ctx context.Context, r roster.Roster, mesh Mes
 	}
 }
 
-func (l *liveness) monitorMember(ctx context.Context, m roster.Member, lost func(job.NodeID, error)) {
+func (l *liveness) monitorMember(ctx context.Context, m roster.Member, onLost func(job.NodeID, error)) {
 	var progress []byte
 	var silent silence
 
@@ -67,16 +67,17 @@ func (l *liveness) monitorMember(ctx context.Context, m roster.Member, lost func
 		pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 		answer, err := l.links.Request(pingCtx, m, verbPing, nil)
 		cancel()
+		answered := err == nil
 
-		if err == nil && !bytes.Equal(answer, progress) {
+		if answered && !bytes.Equal(answer, progress) {
 			progress = answer
 			l.peerProgress.Add(1)
 		}
 
 		// On a slow link, a data transfer may delay the ping, but it also shows that the member is alive.
-		silent.update(asked, err == nil || l.answeredSince(m.ID, asked))
+		silent.update(asked, answered || l.answeredSince(m.ID, asked))
 		if silent.isLong() && ctx.Err() == nil {
-			lost(m.ID, errSilent)
+			onLost(m.ID, errSilent)
 			return
 		}
 
@@ -154,13 +155,13 @@ const (
 	unreachableTimeout = 8 * time.Second
 )
 
-// update records the outcome of a request that was sent at the time asked.
-func (s *silence) update(asked time.Time, answered bool) {
+// update records whether a request was answered.
+func (s *silence) update(sentAt time.Time, answered bool) {
 	switch {
 	case answered:
 		*s = silence{}
 	case s.rounds == 0:
-		*s = silence{rounds: 1, since: asked}
+		*s = silence{rounds: 1, since: sentAt}
 	default:
 		s.rounds++
 	}
@@ -178,9 +179,9 @@ type silences map[job.NodeID]silence
 func (s silences) update(r roster.Roster, self job.NodeID, sent time.Time, others []handshake) {
 	for i, m := range r.Members {
 		if m.ID != self {
-			was := s[m.ID]
-			was.update(sent, others[i].Node != "")
-			s[m.ID] = was
+			entry := s[m.ID]
+			entry.update(sent, others[i].Node != "")
+			s[m.ID] = entry
 		}
 	}
 }

@@ -12,8 +12,9 @@ import (
 )
 
 // Run trains on one roster after another. It returns nil when the job's last step is saved, or when this node has
-// left and was released. After an order to stop, it saves the state, tests the devices, and waits to be released.
-// It returns an error when ctx ends, or after a failure that a new roster cannot fix.
+// left the job and the leader has allowed it to exit (Orders.Released). After an order to stop, Run saves the state,
+// tests the devices, and waits for that permission. It returns an error when ctx ends, or after a failure that a
+// new roster cannot fix.
 func (t *Trainer) Run(ctx context.Context) error {
 	defer t.engine.DropLanes()
 
@@ -42,7 +43,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 
 // stopOnOrder waits for the order to stop, or for the end of ctx. On the order, it cancels the current work and
 // saves the state (cluster/PROTOCOL.md#saving-comes-first). It waits neither for other nodes nor for a running
-// lane, which may take minutes. This is safe, because only an update changes the state.
+// lane, which may take minutes. This is safe, because lanes only read the state: only the optimizer changes it.
 func (t *Trainer) stopOnOrder(ctx context.Context, cancelWork context.CancelCauseFunc) error {
 	mustStop := func() bool { return t.saving.current().stop }
 	if t.changes.await(ctx, mustStop) != nil {
@@ -56,12 +57,16 @@ func (t *Trainer) stopOnOrder(ctx context.Context, cancelWork context.CancelCaus
 	return t.saving.saveLast(r.Rank(t.cfg.Self), len(r.Members))
 }
 
-// saveOnOrder follows Orders.SaveNow until ctx ends (cluster/PROTOCOL.md#a-second-notice-saves). If saving
-// fails, it cancels the current work.
+// saveOnOrder saves a checkpoint, without interrupting the running step, whenever Orders.SaveNow asks for one
+// (cluster/PROTOCOL.md#a-second-notice-saves). It runs until ctx ends. If saving fails, it cancels the current work.
 func (t *Trainer) saveOnOrder(ctx context.Context, cancelWork context.CancelCauseFunc) error {
 	isDue := func() bool { return t.saving.isUrgent() && t.membership.isMember() }
 
-	for t.changes.await(ctx, isDue) == nil {
+	for {
+		if t.changes.await(ctx, isDue) != nil {
+			return nil // The work has ended.
+		}
+
 		r := t.membership.roster()
 		err := t.saving.saveIfUrgent(r.Rank(t.cfg.Self), len(r.Members))
 		if errors.Is(err, errStopped) {
@@ -72,7 +77,6 @@ func (t *Trainer) saveOnOrder(ctx context.Context, cancelWork context.CancelCaus
 			return err
 		}
 	}
-	return nil
 }
 
 // runRosters trains on one roster after another, until this node has nothing more to do.
@@ -207,8 +211,8 @@ func (t *Trainer) betweenSteps(ctx context.Context, mesh Mesh, r roster.Roster) 
 	return t.health.testIfDue()
 }
 
-// saveFirst saves the state before the first step of a roster that has shrunk, because the remaining members may
-// run out of memory in that step.
+// saveFirst saves the state before the first step of a roster that has shrunk. The remaining members get more lanes
+// each, and may run out of memory in that step.
 func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) error {
 	if err := t.betweenSteps(ctx, mesh, r); err != nil {
 		return err

@@ -14,13 +14,16 @@ import (
 
 // membership knows which roster this node is on, which one follows, and what has failed. It decides when the work on a
 // roster ends. It sends no message and never waits, and is safe for concurrent use.
+//
+// A forced roster takes effect at once. A planned roster names its predecessor, called its base, and takes effect
+// after a step that rank 0 announces.
 type membership struct {
 	self    job.NodeID
 	step    func() uint64 // returns this node's step; it is called with mu held
 	changes *signal
 
 	mu         sync.Mutex               // guards the fields below
-	current    roster.Roster            // does not always include this node
+	current    roster.Roster            // the roster that this node is on, as a member or as a spare
 	forced     roster.Roster            // the highest forced roster so far
 	planned    roster.Roster            // the highest planned roster so far
 	lastAsked  job.RosterNumber         // the last roster that this node has asked the coordinators for
@@ -38,7 +41,7 @@ type attempt struct {
 	announced    job.RosterNumber        // the planned roster that rank 0 has announced
 	failed       bool                    // an all-reduce has failed on this node
 	stalled      bool                    // the all-reduce failed because the suspects made no progress
-	suspects     []job.NodeID            // the members that this node suspects
+	suspects     []job.NodeID            // the members that may have caused the failure
 }
 
 // abort ends the work on the roster.
@@ -84,8 +87,8 @@ func (m *membership) setOrders(o Orders) {
 		return
 	}
 
-	// If the others have switched rosters after a failed all-reduce, only the release tells this node that its own
-	// all-reduce will never finish.
+	// A leaving node may still be waiting in an all-reduce that the other members have abandoned for a new roster.
+	// Nothing else would tell it so, so abort the all-reduce when the leader releases the node.
 	if released {
 		m.attempt.abort(fmt.Errorf("this node is released: %w", errSuperseded))
 	}
@@ -141,27 +144,30 @@ func (m *membership) offer(r roster.Roster) {
 	m.changes.wake()
 }
 
-// missedBase reports whether this node never received the base roster of p. In that case the base does not
-// include this node, because all its members confirmed it before p was planned. The caller must hold m.mu.
+// missedBase reports whether this node never received the base of the planned roster p. If so, the node has been
+// dropped from the roster without knowing it: the leader plans p only after all members of the base have confirmed
+// the base. The caller must hold m.mu.
 func (m *membership) missedBase(p roster.Roster) bool {
 	return m.current.Number.Less(p.Base) && m.forced.Number.Less(p.Base)
 }
 
-// next returns the roster that this node must now switch to or follow, or the zero Roster if there is none. over
-// reports that this node has nothing more to do. complete says whether the job's last step is saved.
-func (m *membership) next(complete bool) (r roster.Roster, over bool) {
+// next returns the roster that this node must now switch to or follow, or the zero Roster if there is none. The
+// second result is true if this node has nothing more to do.
+func (m *membership) next(lastStepSaved bool) (r roster.Roster, over bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	member := m.current.Has(m.self)
-	over = complete || m.released
-
-	switch p := m.planned; {
-	case m.current.Number.Less(m.forced.Number):
+	if m.current.Number.Less(m.forced.Number) {
 		return m.forced, false
-	case !m.current.Number.Less(p.Number):
-		// The planned roster is outdated.
-	case m.isOnBase(p):
+	}
+
+	member := m.current.Has(m.self)
+	over = lastStepSaved || m.released
+	p := m.planned
+	isPending := m.current.Number.Less(p.Number)
+
+	switch {
+	case isPending && m.isOnBase(p):
 		// A member switches when rank 0 has announced the switch, or at once if its all-reduce failed
 		// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). A newer planned roster takes the place of the
 		// announced one.
@@ -169,11 +175,12 @@ func (m *membership) next(complete bool) (r roster.Roster, over bool) {
 		if isAnnounced || m.attempt.failed {
 			return p, false
 		}
-	case over:
-		// The planned roster does not need this node.
-	case p.Has(m.self) || !member || m.missedBase(p):
-		// This node joins, or only learns which nodes train now.
-		return p, false
+	case isPending && !over:
+		// This node does not train on the base, so it waits for no announcement. It either joins p, or only takes
+		// note of which nodes train now.
+		if p.Has(m.self) || !member || m.missedBase(p) {
+			return p, false
+		}
 	}
 
 	if !over && !member && m.follows {
@@ -215,9 +222,11 @@ func (m *membership) enter(ctx context.Context, r roster.Roster) (_ context.Cont
 	return ctx, func() { cancel(errDone) }
 }
 
-// standBy makes r, which does not include this node, the current roster. If r is planned and this node's
-// all-reduce failed on its base, the node keeps reporting the failure: it sends no handshake on r, so the others
-// would not learn of it.
+// standBy makes r, which does not include this node, the current roster.
+//
+// If this node leaves through a planned roster after its all-reduce has failed, its heartbeats keep reporting the
+// failure. The other members may still be waiting for it in that all-reduce. It sends them no handshake on r, so
+// only the leader can end their wait, with a forced roster.
 func (m *membership) standBy(r roster.Roster) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -306,17 +315,17 @@ func (m *membership) beginTraining() bool {
 	return true
 }
 
-// shouldAskFor reports whether roster n is newer than all that this node knows. It returns true at most once
-// for each roster.
-func (m *membership) shouldAskFor(n job.RosterNumber) bool {
+// noteRosterNumber records that another node has mentioned roster n. It reports whether n is newer than any roster
+// that this node has received or noted, so it returns true at most once for each roster.
+func (m *membership) noteRosterNumber(n job.RosterNumber) (isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	unknown := m.lastAsked.Less(n) && m.forced.Number.Less(n) && m.planned.Number.Less(n)
-	if unknown {
+	isNew = m.lastAsked.Less(n) && m.forced.Number.Less(n) && m.planned.Number.Less(n)
+	if isNew {
 		m.lastAsked = n
 	}
-	return unknown
+	return isNew
 }
 
 // fail records that an all-reduce has failed on the current roster.

@@ -21,7 +21,7 @@ type Metrics struct {
 	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the target tokens of the validation set
 }
 
-// NewMetrics turns the sums of a record into means.
+// NewMetrics converts a step's Record, whose losses are totals, to Metrics, whose losses are means per token.
 func NewMetrics(r Record) Metrics {
 	m := Metrics{
 		StepInfo: r.StepInfo,
@@ -34,7 +34,6 @@ func NewMetrics(r Record) Metrics {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.EvalCounters != nil {
-
 		m.EvalLoss = new(r.EvalCounters.MeanLoss())
 	}
 

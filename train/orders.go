@@ -21,7 +21,8 @@ type Orders struct {
 	SaveNow uint64
 	// TestThrough tells the node to run its test batch if it has untested work from this step or an earlier one.
 	TestThrough uint64
-	// Saved is the step of the newest checkpoint whose evaluation, if due, is recorded.
+	// Saved is the step of the newest committed checkpoint. A checkpoint of a step with an evaluation counts only
+	// once the result of that evaluation is recorded.
 	Saved uint64
 	// Final is the job's last step, which early stopping lowers. Zero leaves it unchanged.
 	Final uint64
@@ -31,7 +32,8 @@ type Orders struct {
 	Follow bool
 	// StepTime is the duration of a recent step on any node, or 0 if it is unknown.
 	StepTime time.Duration
-	// ContinueAfter ends a drill's wait after this step: the joiner is in the newest roster, or is a spare.
+	// ContinueAfter lets rank 0 continue if it is waiting after this step for a node that a drill adds (see
+	// Status.Holding). The leader sets it once the new node is in the newest roster, or has become a spare.
 	ContinueAfter uint64
 }
 
@@ -49,7 +51,8 @@ func (t *Trainer) SetOrders(o Orders) {
 // ones. A forced roster cancels the current all-reduce.
 func (t *Trainer) Offer(r roster.Roster) {
 	isNew := t.membership.roster().Number.Less(r.Number)
-	if isNew && r.Has(t.cfg.Self) { // The roster may arrive before the orders.
+	if isNew && r.Has(t.cfg.Self) {
+		// The roster may arrive before Orders.Saved, so take the step of the newest checkpoint from it.
 		t.saving.learn(0, r.Saved)
 	}
 
@@ -62,8 +65,8 @@ type Status struct {
 	Step   uint64
 	Digest [32]byte
 
-	// Failed means that an all-reduce has failed on this node: on Roster or, if the node is not a member, on the
-	// roster's base.
+	// Failed means that an all-reduce has failed on this node while it was on Roster. If the node is not a member of
+	// Roster, the failure happened on the preceding roster.
 	Failed bool
 	// Stalled means that the all-reduce failed because the suspects made no progress.
 	Stalled bool
@@ -98,8 +101,8 @@ func (t *Trainer) Status() Status {
 		status.Pace = *pace
 	}
 
-	// The node trains meanwhile, so the order matters. Step must not be older than Roster, and Untested must not be older
-	// than Step, or the leader would take an untested step for a tested one.
+	// The node keeps training during these reads, so their order matters: first Roster, then Step, then Untested.
+	// If Untested were read before Step, a step that ran in between would look to the leader as if it were tested.
 	t.membership.describe(&status)
 	t.saving.describe(&status)
 	status.Untested = t.health.untested.Load()

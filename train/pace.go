@@ -13,10 +13,12 @@ import (
 // (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
 
 const (
-	// A measurement is the fastest of paceSteps or more steps over at least paceTime. Noise only ever adds time.
+	// Each step gives one sample of the speed. A measurement lasts for at least paceSteps samples and paceTime. Its
+	// result is the fastest sample, because noise only ever adds time.
 	paceSteps = 3
 	paceTime  = 5 * time.Second
-	// The pace is the fastest of the last paceHistory measurements, unless the node has become clearSlowdown times slower.
+	// The reported pace is the fastest of the last paceHistory measurements. A measurement that is clearSlowdown times
+	// slower than that discards the history, so that a real slowdown shows at once.
 	paceHistory   = 3
 	clearSlowdown = 2.5
 	// spareInterval is the time between the samples of a spare that was too slow to train.
@@ -42,7 +44,8 @@ func (m *paceMeter) add(now time.Time, member roster.Member, timing engine.Timin
 	lane := timing.Took.Seconds() / float64(member.Rounds())
 	sample := roster.Pace{Lane: lane, Token: lane * float64(timing.Lanes) / float64(timing.Tokens)}
 
-	// Start over if the number of lanes has changed, because cores share few lanes less efficiently than many.
+	// Start over if the number of lanes has changed. The old samples are not comparable, because a CPU uses its cores
+	// less efficiently with few lanes than with many.
 	if len(member.Lanes) != len(m.member.Lanes) {
 		*m = paceMeter{}
 	}
@@ -111,7 +114,7 @@ func (t *Trainer) measureSpare(ctx context.Context) error {
 		return nil
 	}
 
-	// One round of lanes is enough, and a roster may need this node at any time.
+	// Run only as many lanes as the engine computes at once, because a new roster may need this node at any time.
 	member := t.meter.member
 	member.Lanes = member.Lanes[:min(len(member.Lanes), t.engine.Concurrency())]
 

@@ -7,11 +7,13 @@ import (
 	"carillon/train/roster"
 )
 
-// A node that cannot catch up asks for a pause. The leader grants it with a roster, and rank 0 carries it out
+// A joining node that cannot catch up while the members train asks them to pause. The leader grants the pause with
+// a new roster, and rank 0 carries it out by delaying its next step
 // (cluster/PROTOCOL.md#the-members-pause-once).
 
 const (
-	// A node asks for a pause if fetching the state would take longer than maxFetchTime, as judged after minFetchTime.
+	// A node asks for a pause if it expects fetching the state to take longer than maxFetchTime. It first measures
+	// the transfer for minFetchTime.
 	minFetchTime = 30 * time.Second
 	maxFetchTime = 4 * time.Minute
 	// idlePause is how long a pause lasts after the joiner's last request. The joiner hashes the state in that time.
@@ -21,8 +23,8 @@ const (
 // transfer measures the data that a node has received since it began to fetch the state.
 type transfer struct {
 	elapsed  time.Duration
-	received int64 // bytes of slices and sums
-	state    int64 // bytes of slices
+	received int64 // bytes of the state, and of the gradient sums of the steps that ran meanwhile
+	state    int64 // bytes of the state alone
 }
 
 // timeFor estimates how long the given number of bytes would take if the link carried nothing else. The result
@@ -33,8 +35,10 @@ func (t transfer) timeFor(bytes int64) time.Duration {
 }
 
 // neededPause returns how long the members would have to pause to send the missing bytes of the state. It returns
-// 0 if the transfer will finish soon anyway, or if a pause would not halve its time: a pause idles all members,
-// whereas waiting idles only this node.
+// 0, for no pause, if the transfer will finish soon anyway.
+//
+// A pause helps by freeing the link from gradient sums, but it idles all members. The result is therefore also 0
+// unless gradient sums make up most of the traffic, so that a pause at least halves the remaining time.
 func (t transfer) neededPause(missing int64) time.Duration {
 	if missing == 0 || t.elapsed < minFetchTime {
 		return 0
@@ -49,8 +53,9 @@ func (t transfer) neededPause(missing int64) time.Duration {
 	return t.timeFor(missing)
 }
 
-// pauseForJoiner delays rank 0's first step on r, for which all members wait. The pause ends when a planned roster can be
-// announced, when the joiner has stopped fetching, or after r.PauseLimit, so it needs no leader.
+// pauseForJoiner delays rank 0's first step on r, and thereby pauses all members. The pause ends when the next
+// planned roster is ready, when the joiner has stopped fetching, or after r.PauseLimit. Rank 0 decides this itself,
+// so the pause ends even if there is no leader.
 func (t *Trainer) pauseForJoiner(ctx context.Context, r roster.Roster) error {
 	defer t.activity.Begin("pausing for "+r.LastPause.For.Name(), 0, 0)()
 

@@ -31,7 +31,8 @@ type replica struct {
 	unreported *Record // the last step's record, until it is reported
 }
 
-// snapshot is a replica at one moment. It shares the replica's vectors, which change only while the server is paused.
+// snapshot is a copy of a replica's fields at one moment. The weights and moments are shared, not copied. They
+// change only while the stateServer is paused.
 type snapshot struct {
 	state     State
 	hash      [32]byte        // checkpoint.StateHash of state
@@ -119,7 +120,7 @@ func (r *replica) repeatEvaluationAfter(step uint64) {
 	r.evaluated = min(r.evaluated, step)
 }
 
-// setRecord keeps a step's record until report is called. With nil, there is nothing to report.
+// setRecord keeps a step's record until report is called. Passing nil discards the pending record.
 func (r *replica) setRecord(rec *Record) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,11 +11,18 @@ import (
 	"carillon/shard"
 )
 
-// errStopped says that the state must not change any more.
+// errStopped says that the node has been ordered to stop, so its training state must not change any more.
 var errStopped = errors.New("the job is stopped")
 
-// saving decides which states are saved and which one is the last, and gives them to the Saver. Every change of the state goes
-// through changeState, so no checkpoint sees half an update. It is safe for concurrent use.
+// noRank is the rank of a node that is assigned no share of a checkpoint.
+const noRank = -1
+
+// saving decides which steps get a checkpoint and which step is the job's last, and passes the states to the Saver.
+// Each member stores a share of a checkpoint's chunks, which depends on its rank and on the size of the roster. The
+// leader commits the checkpoint once all chunks are stored.
+//
+// Every change of the state goes through changeState, so no checkpoint sees half an update. saving is safe for
+// concurrent use.
 type saving struct {
 	spec      job.Spec
 	steps     uint64 // Config.Steps
@@ -24,8 +31,8 @@ type saving struct {
 	reporter  Reporter
 	replica   *replica
 	changes   *signal
-	work      *atomic.Uint64 // raised for each piece that is stored while an update waits
-	endPasses func()         // ends the passes that still read the parameters
+	work      *atomic.Uint64 // liveness.work; raised while an update waits for the Saver, so that the wait counts as progress
+	endPasses func()         // ends the forward and backward passes that still read the weights
 
 	stateLock chan struct{} // held while the state changes, or is passed to the Saver
 
@@ -36,7 +43,7 @@ type saving struct {
 // saveMarks records which checkpoints the coordinators and rank 0 have ordered, and which ones are done.
 type saveMarks struct {
 	final        uint64 // the job's last step
-	saved        uint64 // Orders.Saved
+	saved        uint64 // step of the newest committed checkpoint (Orders.Saved)
 	savedLocally uint64 // the last step whose state the Saver got
 	saveFrom     uint64 // rank 0 has to announce a checkpoint of this step or a later one
 	saveNow      uint64 // Orders.SaveNow
@@ -86,9 +93,9 @@ func (s *saving) mark(change func(*saveMarks)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	before := s.marks
+	old := s.marks
 	change(&s.marks)
-	if s.marks != before {
+	if s.marks != old {
 		s.changes.wake()
 	}
 }
@@ -145,13 +152,15 @@ func (s *saving) isNeeded(m saveMarks, step uint64) bool {
 	return step == m.final || s.isReadLater(step)
 }
 
-// isReadLater reports whether the state after a step may be the best one, or is evaluated after training.
+// isReadLater reports whether the checkpoint of a step may be loaded after training, either as the best checkpoint
+// or for an evaluation.
 func (s *saving) isReadLater(step uint64) bool {
 	return step > 0 && (s.spec.CountsForBest(step, s.steps) || s.spec.KeepsState(step, s.steps))
 }
 
-// mayContinue reports whether the next step may begin. A state that is read later must be saved first: the coordinators commit
-// only the newest complete checkpoint, so a later one must not overtake it.
+// mayContinue reports whether the next step may begin. If the current step's checkpoint may be loaded after
+// training, it must be committed first. The coordinators commit only the newest complete checkpoint, so they would
+// skip this one if a later checkpoint were complete earlier.
 func (s *saving) mayContinue() bool {
 	step := s.replica.step()
 	return s.current().saved >= step || !s.isReadLater(step)
@@ -182,15 +191,17 @@ func (s *saving) saveIfDue(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, needed) })
 }
 
-// saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. Rank -1 has no share, and
+// saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. With noRank, it
 // only makes the state available to the leader.
 func (s *saving) saveAnyway(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, true) })
 }
 
-// isUrgent reports whether the state must be saved now, concurrently with the running step. A due evaluation must
-// finish first, because no state is saved twice. A needed checkpoint is left to saveIfDue, since no step starts
-// before it is saved.
+// isUrgent reports whether Orders.SaveNow requires the state to be saved now, concurrently with the running step.
+//
+// There are two exceptions. If the state's evaluation is due, it must finish first, because its result cannot be
+// added to the checkpoint later. If the job requires this checkpoint anyway (see isNeeded), saveIfDue saves it
+// before another step starts.
 func (s *saving) isUrgent() bool {
 	m := s.current()
 	now := s.replica.current()
@@ -213,8 +224,11 @@ func (s *saving) saveIfUrgent(rank, size int) error {
 	})
 }
 
-// awaitStored waits until the Saver has stored a state that is too large to copy. It returns at once for a needed
-// checkpoint, which must remain available to the Saver: no step starts until that is committed.
+// awaitStored waits until the Saver no longer reads the state. This takes time only if the state was too large to
+// copy, and is being uploaded in place.
+//
+// It returns at once if the job requires the checkpoint (see isNeeded), because Saver.Release might abandon it. No
+// step starts before such a checkpoint is committed anyway.
 func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
@@ -266,26 +280,27 @@ func (s *saving) save(rank, size int, needed bool) error {
 	return fatal(err)
 }
 
-// withState calls use while nothing else changes or saves the state, unless this node has to stop.
-func (s *saving) withState(use func() error) error {
+// withState calls fn with stateLock held. After the order to stop, it returns errStopped instead.
+func (s *saving) withState(fn func() error) error {
 	s.stateLock <- struct{}{}
 	defer func() { <-s.stateLock }()
 
 	if s.current().stop {
 		return errStopped
 	}
-	return use()
+	return fn()
 }
 
-// changeState calls change when the state may change: neither a pass nor the Saver reads it any more. After the order to stop,
-// it returns errStopped instead.
+// changeState calls change with exclusive access to the state. It first ends the devices' passes, and waits until
+// the Saver no longer reads the state. After the order to stop, it returns errStopped instead.
 func (s *saving) changeState(change func() error) error {
 	s.endPasses()
 
 	return s.withState(func() error {
 		s.saver.Release(func() { s.work.Add(1) })
 
-		// The order may have arrived while the Saver stored this state, which must then be the last one.
+		// The order to stop may have arrived during Release. The job must then end with the state that was just
+		// stored, so do not change it.
 		if s.current().stop {
 			return errStopped
 		}
@@ -293,7 +308,7 @@ func (s *saving) changeState(change func() error) error {
 	})
 }
 
-// replaceState gives the replica another state, which may be from an earlier step.
+// replaceState gives the replica a different state, which may be from an earlier step.
 func (s *saving) replaceState(state State, hash [32]byte) error {
 	return s.changeState(func() error {
 		s.mark(func(m *saveMarks) { m.savedLocally = min(m.savedLocally, state.Step) })

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// keptBytes is about how much memory the kept sums may use: enough for sixteen sums of an
-	// adapter, or for one of a large model in full fine-tuning.
+	// A node keeps the gradient sums of its last steps for nodes that have missed them. keptBytes is about how much
+	// memory they may use: enough for sixteen sums of an adapter, or for one of a large model in full fine-tuning.
 	keptBytes = 64 << 20
-	// sumsForJoiners is the minimum number of sums that a node keeps while another one follows it. The
-	// follower fetches a sum while the next step runs, and may be a little late.
+	// sumsForJoiners is the minimum number of sums to keep while another node is catching up in order to join. The
+	// joiner fetches a sum while the next step runs, and may be a little late.
 	sumsForJoiners = 3
-	// joinerSteps is the number of steps for which a node counts as a follower after its last request.
+	// joinerSteps is the number of steps after a joiner's last request for which sumsForJoiners still applies.
 	joinerSteps = 20
 )
 
@@ -58,7 +58,8 @@ type finishedSum struct {
 	proof     // identifies the state that results from the sum
 }
 
-// publish sets the state to serve. sum is the canonical sum that led to it, or nil.
+// publish sets the state to serve. sum is the encoded gradient sum of the step that produced the state, or nil if
+// there is no new sum to keep.
 func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,8 +130,13 @@ func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, erro
 	timeout := time.After(resumeTimeout)
 	for {
 		answer, resumed, err := s.slice(from, req)
-		if resumed == nil || !req.Wait {
-			return answer, err
+		if err != nil {
+			return nil, err
+		}
+
+		isPaused := resumed != nil
+		if !isPaused || !req.Wait {
+			return answer, nil
 		}
 
 		select {
@@ -141,7 +147,8 @@ func (s *stateServer) answerState(from job.NodeID, payload []byte) ([]byte, erro
 	}
 }
 
-// slice returns the answer to req. During a pause it also returns s.resumed.
+// slice returns the encoded answer to req. While the server is paused, the answer is empty, and resumed is a channel
+// that is closed when the pause ends. Otherwise resumed is nil.
 func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, resumed chan struct{}, _ error) {
 	member := s.roster().Has(from)
 	s.mu.Lock()
@@ -158,10 +165,11 @@ func (s *stateServer) slice(from job.NodeID, req sliceRequest) (answer []byte, r
 		return nil, nil, fmt.Errorf("request for the state from %v: this node is fetching it, too", from)
 	case s.resumed != nil:
 		return encodeAnswer(proof{}, nil, 0), s.resumed, nil
-	case !member:
-		s.noteJoiner()
 	}
 
+	if !member {
+		s.noteJoiner()
+	}
 	return encodeAnswer(s.proof, s.state.encodeSlice(req.From, req.To), 0), nil, nil
 }
 

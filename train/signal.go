@@ -24,7 +24,8 @@ func (s *signal) wake() {
 	}
 }
 
-// next returns a channel that the next wake closes. Call it before reading what may change.
+// next returns a channel that the next wake closes. Call it before checking a condition, so that a change right
+// after the check is not missed.
 func (s *signal) next() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()

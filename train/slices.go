@@ -17,10 +17,10 @@ import (
 	"carillon/train/roster"
 )
 
-// A node that needs the full state gets it in slices, while the others train. Each slice is
-// from the step that its sender had finished. After each step, the node also gets the step's
-// sum, and applies it to the slices that it has. So it never has to catch up afterwards,
-// however large the state is (cluster/PROTOCOL.md#a-joiner-listens).
+// A node that needs the full training state fetches it in slices, which are ranges of the weights and of AdamW's
+// moments. The members keep training meanwhile, so the slices come from different steps. After each step, the node
+// also fetches that step's gradient sum, and applies the update to the slices that it already has. It is therefore
+// up to date when the last slice arrives, however large the state is (cluster/PROTOCOL.md#a-joiner-listens).
 
 const (
 	// maxSlice is the maximum number of parameters in one answer. With their moments they take 384 KiB, which is
@@ -37,12 +37,16 @@ type sliceRequest struct {
 	Wait bool `json:"wait"` // wait if the server is paused, instead of getting an empty answer
 }
 
+// encodedSliceSize returns the size in bytes of an encoded slice of n parameters: a uint64, and three float32 for
+// each parameter.
+func encodedSliceSize(n int) int { return 8 + 12*n }
+
 // encodeSlice encodes the number of updates, and the elements [from, to) of the parameters
 // and both moments.
 func (s *State) encodeSlice(from, to int) []byte {
 	n := to - from
-	b := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+12*n), s.Updates)
-	b = b[:cap(b)]
+	b := make([]byte, encodedSliceSize(n))
+	binary.LittleEndian.PutUint64(b, s.Updates)
 
 	for i, vector := range [][]float32{s.W, s.M, s.V} {
 		floatbytes.Put(b[8+4*n*i:], vector[from:to])
@@ -55,11 +59,11 @@ type partialState struct {
 	State              // Step and Updates are those of the oldest slice
 	sliceSize int      // elements per slice; the last slice may be shorter
 	proof     proof    // identifies the newest state that a peer has reported
-	measured  transfer // last attempt that received enough to estimate the link speed
+	measured  transfer // the last measurement that covers enough bytes to estimate the link speed
 	mu        sync.Mutex
 	steps     []int64 // each slice's step, or missing
 	arrived   int     // number of slices that have arrived
-	stepping  bool    // the sum of the step after Step is being applied
+	stepping  bool    // the gradient sum of step Step+1 is being applied
 }
 
 // missing stands in for the step of a slice that has not arrived.
@@ -93,13 +97,13 @@ func (p *partialState) isComplete() bool {
 	return !slices.ContainsFunc(p.steps, func(step int64) bool { return step != int64(p.proof.step) })
 }
 
-// add copies slice i from a peer's answer. It ignores a slice that is older than the others,
-// because the sums that it lacks were applied already.
+// add copies slice i from a peer's answer. It ignores a slice that is older than the others, because the gradient
+// sums that would bring it up to date have already been consumed. Such a slice is fetched again later.
 func (p *partialState) add(i int, at proof, data []byte) error {
 	from, to := p.bounds(i)
 	n := to - from
-	if len(data) != 8+12*n {
-		return fmt.Errorf("a slice of %d elements has %d bytes, expected %d", n, len(data), 8+12*n)
+	if len(data) != encodedSliceSize(n) {
+		return fmt.Errorf("a slice of %d elements has %d bytes, expected %d", n, len(data), encodedSliceSize(n))
 	}
 
 	p.mu.Lock()
@@ -153,8 +157,9 @@ func (p *partialState) beginStep() rangeUpdater {
 	}
 }
 
-// endStep records that the sum has been applied to all slices that lacked it. at identifies the resulting state.
-func (p *partialState) endStep(at proof, updated bool) {
+// endStep records that the gradient sum has been applied to all slices that lacked it. result identifies the new
+// state. updated is false if the step had no target tokens, so that the optimizer skipped it.
+func (p *partialState) endStep(result proof, updated bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -169,14 +174,14 @@ func (p *partialState) endStep(at proof, updated bool) {
 	if updated {
 		p.Updates++
 	}
-	p.noteProof(at)
+	p.noteProof(result)
 }
 
 // fetchState fetches the state of the given members, which may continue training, and returns it with its hash.
-// It reuses the memory of the empty state into. After an error, the next call resumes the transfer.
-func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into State) (_ State, hash [32]byte, _ error) {
+// It reuses the memory of dst, which must be an empty state. After an error, the next call resumes the transfer.
+func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst State) (_ State, hash [32]byte, _ error) {
 	if f.partial == nil {
-		f.partial = newPartialState(into, f.sliceSize)
+		f.partial = newPartialState(dst, f.sliceSize)
 	}
 	p := f.partial
 	defer f.activity.Begin("fetching the state", int64(p.arrived), int64(len(p.steps)))()
@@ -193,7 +198,10 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, into Sta
 	}
 
 	p.Digest = p.proof.digest
-	p.EvalDue = true // The nodes that have this state's evaluation may die.
+
+	// The result of the state's evaluation is not transferred, and the nodes that know it may die. Treat any
+	// evaluation of this step as not yet done.
+	p.EvalDue = true
 	return p.State, hash, nil
 }
 
@@ -204,7 +212,7 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 	began := time.Now()
 	receivedBefore := f.received.Load()
 	arrivedBefore := p.arrived
-	sliceBytes := int64(8 + 12*min(p.sliceSize, len(p.W)))
+	sliceBytes := int64(encodedSliceSize(min(p.sliceSize, len(p.W))))
 
 	for !p.isComplete() {
 		var err error
@@ -213,6 +221,7 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 		} else {
 			err = f.fetchSlices(ctx, from, p)
 		}
+		// Measure the link even after an error, because the estimate of the pause below needs its speed.
 
 		soFar := transfer{
 			elapsed:  time.Since(began),
@@ -249,8 +258,9 @@ func (f *fetcher) dropSlicesAfter(step uint64) {
 	}
 }
 
-// fetchSlices fetches missing slices from up to minRequests members concurrently. It stops when the members begin
-// an all-reduce, which is the time to fetch the previous step's sum, or when they are two steps ahead.
+// fetchSlices fetches missing slices from up to minRequests members concurrently. It returns early when it is time
+// to fetch a gradient sum instead: when the members begin an all-reduce, during which they serve no slices, or when
+// they are two steps ahead of p.
 func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *partialState) error {
 	wanted := make(chan int, len(p.steps))
 	for _, i := range p.missingSlices() {
@@ -268,15 +278,17 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 		// Only a worker's first request waits for the end of an all-reduce.
 		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, isFirst)
-		if err == nil {
-			answered.Store(true)
+		if err != nil {
+			if isFirst {
+				errs[worker] = err
+			}
+			return false
 		}
-		if err == nil && !more {
+
+		answered.Store(true)
+		if !more {
 			// Stop all workers. Otherwise a few members would serve all the remaining slices.
 			enough.Store(true)
-		}
-		if isFirst {
-			errs[worker] = err
 		}
 		return more
 	})
@@ -287,19 +299,19 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 	return errors.Join(errs...)
 }
 
-// fetchSlice fetches slice i from a member, unless that member's server is paused. It reports whether
-// this is a good time for another slice.
+// fetchSlice fetches slice i from a member, and reports whether the caller should go on to the next slice. The
+// result is false if the member's server is paused and has sent nothing, or if the member is two steps ahead of p.
 func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (more bool, err error) {
 	from, to := p.bounds(i)
-	at, data, _, err := f.request(ctx, peer, verbState, sliceRequest{From: from, To: to, Wait: wait})
+	answer, err := f.request(ctx, peer, verbState, sliceRequest{From: from, To: to, Wait: wait})
 	if err != nil {
 		return false, err
 	}
-	if len(data) == 0 {
+	if len(answer.data) == 0 {
 		return false, nil
 	}
 
-	if err := p.add(i, at, data); err != nil {
+	if err := p.add(i, answer.at, answer.data); err != nil {
 		return false, fmt.Errorf("fetch the state of %v: %w", peer.ID, err)
 	}
 	f.activity.Add(1)
@@ -311,7 +323,7 @@ func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partial
 	if p.stepping {
 		applied++
 	}
-	return at.step <= applied+1, nil
+	return answer.at.step <= applied+1, nil
 }
 
 // applyNewSums applies the sums up to the newest step that a member has reported. To keep the link busy, it
@@ -324,7 +336,7 @@ func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *par
 	return f.eachSum(ctx, from, p.Step+1, last, func(fetched fetchedSum) error {
 		change := p.beginStep()
 		if fetched.at.step == last {
-			// An error can be ignored, because complete requests the missing slices again.
+			// An error can be ignored, because fetcher.complete requests the missing slices again.
 			fetching.Go(func() { _ = f.fetchSlices(ctx, from, p) })
 		}
 

@@ -56,6 +56,7 @@ type StepInfo struct {
 	BytesSent    uint64           `json:"bytes_sent"`  // bytes that this node sent in this step
 	Roster       job.RosterNumber `json:"roster"`
 	Nodes        int              `json:"nodes"`
-	// Objective has the job.Objective.StepMetrics of a task with groups, and the reward of sampled answers.
+	// Objective holds the additional metrics of a task whose loss compares several rows, by name (see
+	// job.Objective.StepMetrics). In reinforcement learning, it includes the reward of the sampled answers.
 	Objective map[string]float64 `json:"objective,omitempty"`
 }

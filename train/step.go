@@ -10,8 +10,9 @@ import (
 
 // step runs one training step on roster r, and returns rank 0's directive.
 //
-// The state is unchanged until stage 5. If a node dies before that, the next roster repeats the step, or fetches
-// the gradient sum from a member that has it. A fatalError means that repeating the step would fail again.
+// A step has five numbered stages, of which only the last, the optimizer's update, changes the state. If a node dies
+// before that, the next roster repeats the step, or fetches the gradient sum from a member that has it. A fatalError
+// means that repeating the step would fail again.
 func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directive, error) {
 	defer t.cfg.Timeline.Begin(hostProcess, StepSpan)()
 
@@ -56,6 +57,7 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		counters, err := lanes.Backward(ctx, bucket)
 		nodes.computing += time.Since(began)
 
+		// Wait for the download and the all-reduce of the earlier buckets. An error of Backward cancels them.
 		if err := background.wait(engineError(err)); err != nil {
 			return err
 		}
@@ -90,8 +92,9 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 
 // update is stage 5: it runs the optimizer. All nodes have the same integers, so they get the same bits.
 //
-// Meanwhile the devices may begin the forward pass of the next step. That step's gradient, checkpoints and joiners
-// all wait until the whole update has passed its hash check
+// The devices may begin the next step's forward pass on nextLanes while later layers are still being updated. The
+// update also checks the state's hash, to detect bad memory. Until that check has passed, nothing that depends on
+// the new weights leaves this node: no gradient, no checkpoint, and no state for a joiner
 // (cluster/PROTOCOL.md#the-forward-pass-follows-the-update).
 func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []int) error {
 	if nodes.step == t.saving.current().final || t.saving.isEvaluationStep(nodes.step) {
@@ -113,7 +116,7 @@ func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []in
 		return nil
 	})
 
-	// The state is unlocked first, so that an emergency checkpoint never waits for a device.
+	// Wait for the devices only after changeState has returned, so that an emergency checkpoint never waits for them.
 	deviceErr := fatal(devices.End())
 	if err != nil {
 		return err

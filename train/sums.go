@@ -16,7 +16,7 @@ import (
 )
 
 // gradientSum is the all-reduced gradient of a step. It is built bucket by bucket, from last to first. Only its
-// canonical encoding is kept, which takes a quarter of the memory of the integers or the mean gradient.
+// canonical encoding, the bit-packed integers, is kept. That takes a quarter of the memory of int32 or float32 values.
 type gradientSum struct {
 	step      uint64
 	counters  allreduce.Counters
@@ -28,7 +28,7 @@ type gradientSum struct {
 // lengthSize is the size in bytes of the length that precedes each encoded bucket.
 const lengthSize = 8
 
-// updater builds and parses sums, and applies them to a state. All its loops over the parameters run on all cores.
+// updater builds and parses gradient sums, and applies them to a state. Its loops over the parameters use all cores.
 type updater struct {
 	quantizer   allreduce.Quantizer
 	adam        optim.AdamW
@@ -42,7 +42,8 @@ type updater struct {
 	exps [2][]byte
 }
 
-// BufferSizes returns how many integers a Trainer holds for its even and for its odd gradient buckets.
+// BufferSizes returns the lengths of a Trainer's two int32 buffers for quantized gradients. The buckets with an even
+// index share the first buffer, and those with an odd index the second.
 func BufferSizes(buckets engine.Buckets) (sizes [2]int) {
 	for bucket := range buckets.Count() {
 		sizes[bucket%2] = max(sizes[bucket%2], buckets.Size(bucket))
@@ -83,7 +84,7 @@ func (u *updater) newSum(step uint64, canonical []byte) *gradientSum {
 // reserve returns a buffer for the largest possible encoded sum, reusing b if possible. Growing the buffer bucket
 // by bucket would temporarily double its memory. The operating system allocates only the pages that are written.
 func (u *updater) reserve(b []byte) []byte {
-	// One extra bit per value covers the exponents, widths and counters.
+	// One extra bit per value is enough for the encoding's metadata: exponents, bit widths and counters.
 	_, bits := u.quantizer.SumBits()
 	maxSize := (bits + 1) * u.size() / 8
 
@@ -179,9 +180,9 @@ func (g *gradientSum) norm() float64 {
 // do concurrently.
 type rangeUpdater func(from, to int, update func(from, to int))
 
-// apply applies the optimizer's update to s, dequantizing the gradient as it goes. It calls change once for each
-// bucket's range, in order. devices may be nil.
-func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change rangeUpdater) {
+// apply applies the optimizer's update to s, dequantizing the gradient as it goes. It calls updateRange once for each
+// bucket, in order. If devices is not nil, it is told which weights have changed.
+func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, updateRange rangeUpdater) {
 	tokens := float64(g.counters[allreduce.Tokens])
 	clip := optim.ClipFactor(g.norm(), u.maxGradNorm)
 	adam := u.adam.Updater(s.W, s.M, s.V, s.Updates, u.schedule.At(s.Step, u.steps), clip)
@@ -189,7 +190,7 @@ func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change
 	for bucket, packed := range g.buckets {
 		first := u.buckets[bucket]
 
-		change(first, u.buckets[bucket+1], func(from, to int) {
+		updateRange(first, u.buckets[bucket+1], func(from, to int) {
 			if tokens == 0 { // A step without target tokens changes nothing.
 				return
 			}
@@ -205,14 +206,14 @@ func (u *updater) apply(s *State, g *gradientSum, devices *engine.Update, change
 	}
 }
 
-// updateState applies a gradient sum to s, and returns the new hash of its vectors. It fails if their old hash is
-// not before, which means that a bit has flipped in memory (cluster/PROTOCOL.md#a-node-checks-its-own-state).
-func (u *updater) updateState(s *State, before [32]byte, g *gradientSum, devices *engine.Update) ([32]byte, error) {
+// updateState applies a gradient sum to s, and returns the new hash of its vectors. It fails if their old values do
+// not match oldHash, which means that a bit has flipped in memory (cluster/PROTOCOL.md#a-node-checks-its-own-state).
+func (u *updater) updateState(s *State, oldHash [32]byte, g *gradientSum, devices *engine.Update) ([32]byte, error) {
 	old := checkpoint.NewStateHasher(s.W, s.M, s.V)
 	next := checkpoint.NewStateHasher(s.W, s.M, s.V)
 	u.apply(s, g, devices, updateAndHash(old, next, len(s.W)))
 
-	if old.Sum() != before {
+	if old.Sum() != oldHash {
 		return [32]byte{}, badMemory(s.Step)
 	}
 	return next.Sum(), nil

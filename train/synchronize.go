@@ -21,7 +21,7 @@ const (
 )
 
 const (
-	// stallTimeout is how long the members may make no progress towards the same state. The total time is not
+	// stallTimeout is how long synchronizing, or an all-reduce, may go without any progress. The total time is not
 	// limited, because a large state takes long on a slow network. A dead member is noticed earlier, by its
 	// missing heartbeats.
 	stallTimeout = time.Minute
@@ -37,7 +37,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	ctx, cancel := t.liveness.untilStalled(ctx, stallTimeout)
 	defer cancel()
 
-	var before []handshake
+	var previous []handshake
 	for {
 		changed := t.changes.next()
 		mine := t.greeter.handshake(r.Number)
@@ -45,16 +45,16 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 
 		cause := context.Cause(ctx)
 		if errors.Is(cause, allreduce.ErrStalled) {
-			// This round was cut short, so judge the members by the previous one.
-			return blameStall(mine, r, before)
+			// The timeout has cut this round of handshakes short, so use the previous round to find the suspects.
+			return blameStall(mine, r, previous)
 		}
 		if cause != nil {
 			return cause
 		}
 
-		if !slices.Equal(others, before) {
+		if !slices.Equal(others, previous) {
 			t.liveness.peerProgress.Add(1)
-			before = others
+			previous = others
 		}
 
 		next, err := nextSyncAction(mine, r.Rank(t.cfg.Self), others)
@@ -90,7 +90,8 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	}
 }
 
-// prepare computes some more lanes of the next step, while other members catch up. It reports whether there were any.
+// prepare uses the time in which other members catch up to compute some lanes of the next step in advance. It
+// returns false if there was nothing left to compute.
 func (t *Trainer) prepare(ctx context.Context, r roster.Roster) (more bool, err error) {
 	if r.Waits || t.saving.finished() {
 		return false, nil
@@ -104,7 +105,7 @@ func (t *Trainer) prepare(ctx context.Context, r roster.Roster) (more bool, err 
 	return more, engineError(err)
 }
 
-// blameStall returns an error that suspects the members that are missing or behind.
+// blameStall returns the error for a stalled synchronization. It names the missing or lagging members as suspects.
 func blameStall(mine handshake, r roster.Roster, others []handshake) error {
 	errs := []error{fmt.Errorf("hello on roster %v: %w for %v", r.Number, allreduce.ErrStalled, stallTimeout)}
 	newest, _ := newestMembers(r, handshakesOn(r.Number, others))

@@ -47,8 +47,8 @@ import (
 // Mesh connects this node with the other members of one roster.
 type Mesh interface {
 	allreduce.Mesh
-	// Begin starts a round of a step: the gatherRound, those of the gradient buckets, and then the
-	// evaluationRound. Messages of earlier rounds are dropped.
+	// Begin starts a round of messages within a step, and drops the messages of earlier rounds. The rounds are
+	// numbered in order: gatherRound, the rounds of the gradient buckets, and evaluationRound.
 	Begin(step uint64, round uint32)
 	// BytesSent returns how many bytes this mesh has sent so far.
 	BytesSent() uint64
@@ -66,9 +66,9 @@ const evaluationRound = math.MaxUint32
 // Links connects this node with others. Implementations are safe for concurrent use. A slow
 // or dead peer never blocks a call for longer than its ctx.
 type Links interface {
-	// Form connects this node with all members of r. It calls broken when the connection to
+	// Form connects this node with all members of r. It calls onBroken when the connection to
 	// one of them breaks.
-	Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (Mesh, error)
+	Form(ctx context.Context, r roster.Roster, onBroken func(job.NodeID, error)) (Mesh, error)
 	// Request sends a request (at most a few hundred bytes) to the handler that a member
 	// has for verb, and returns the answer (at most 1 MiB).
 	Request(ctx context.Context, to roster.Member, verb string, payload []byte) ([]byte, error)
@@ -86,13 +86,15 @@ type Reporter interface {
 
 // Saver stores checkpoints.
 type Saver interface {
-	// Save copies the state, and stores this node's share of it (number rank of size) in the
-	// background; rank -1 has no share. Without memory for another copy, a needed checkpoint
-	// replaces an older one, and any other is skipped. The same state may be saved again.
+	// Save copies the state, and stores this node's share of its chunks in the background. The chunks are divided
+	// by rank among a roster of the given size; rank -1 has no share. The same state may be saved again.
+	//
+	// If there is no memory for another copy, the checkpoint is normally skipped. If needed is true, it evicts an
+	// older copy instead.
 	Save(s *State, rank, size int, needed bool) error
 	// Release blocks until the state of the last Save may be modified. A state that is too large to copy is stored
-	// in place, and Release calls stored after each piece. It abandons the checkpoint if the store is down.
-	Release(stored func())
+	// in place, and Release calls onStored after each piece. It abandons the checkpoint if the store is down.
+	Release(onStored func())
 }
 
 // Param is a trainable tensor: elements [Offset, Offset+Size) of the flat vector.
@@ -122,9 +124,9 @@ type Config struct {
 	Reporter Reporter
 	Saver    Saver
 
-	// Restore loads the newest checkpoint into the memory of an empty state, or the initial state if nothing is saved. It is
-	// called if no member has a later state. It calls received whenever more bytes have come.
-	Restore func(ctx context.Context, into State, received func()) (State, error)
+	// Restore loads the newest checkpoint, or the initial state if nothing is saved, into the memory of the empty
+	// state dst. It is called if no member has a later state. It must call onProgress whenever data arrives.
+	Restore func(ctx context.Context, dst State, onProgress func()) (State, error)
 
 	// These fields configure drills (see job.Drill). Kill is called in phase KillDuring of step KillAt, unless that
 	// is 0. After each step in HoldAfter, rank 0 waits for a new node.
@@ -140,7 +142,7 @@ type Config struct {
 // Limits let tests treat a small model like a large one. A zero value selects the default.
 type Limits struct {
 	SliceSize int // parameters in a slice of a fetched state
-	KeptSums  int // finished sums that a node keeps for others
+	KeptSums  int // gradient sums that a node keeps for nodes that missed them
 
 	ApplyTime time.Duration // artificial delay before a fetched sum is applied
 }

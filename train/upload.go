@@ -7,7 +7,8 @@ const readBackEvery = 50
 
 // upload copies the parameters to the devices, unless they have them. Its errors are fatal.
 func (t *Trainer) upload() error {
-	if t.replica.onDevice == t.replica.state.Digest { // This is also true of an empty state.
+	// This also skips an empty state, for which both digests are zero.
+	if t.replica.onDevice == t.replica.state.Digest {
 		return nil
 	}
 

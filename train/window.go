@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// minRequests is how many requests for data are in flight on a slow link. More would delay the pings and the next sum.
+	// minRequests is the number of concurrent requests on a slow link. More would queue up, and delay the pings and
+	// the transfer of the next gradient sum.
 	minRequests = 8
 	// maxRequests is enough to fill a link of 10 Gbit/s with a round trip of 80 ms.
 	maxRequests = 256
@@ -22,9 +23,11 @@ type requestWindow struct {
 	extra   int           // the workers beyond minRequests
 }
 
-// run starts minRequests numbered workers, and more while the link has room. Each worker calls request, which
-// makes one request, until it returns false. An extra worker inherits the number of the one that started it.
-// isFirst is true in the first call of each of the initial workers.
+// run calls request from concurrent workers, and waits for them. Each call makes one request, and a worker ends
+// when its call returns false.
+//
+// run starts minRequests workers, numbered from 0. isFirst is true in the first call of each of them. While round
+// trips stay short, a worker starts extra workers, which share its number and end when the link is congested.
 func (w *requestWindow) run(request func(worker int, isFirst bool) (more bool)) {
 	var workers sync.WaitGroup
 	var work func(number int, isExtra bool)
@@ -56,8 +59,11 @@ func (w *requestWindow) run(request func(worker int, isFirst bool) (more bool)) 
 	workers.Wait()
 }
 
-// observe takes the round trip of a request, and reports whether the window has grown by a worker, or is too large. The window
-// doubles in each round trip, so the two thresholds are more than a factor of two apart.
+// observe records the round-trip time of a request. If the link has room, it grows the window by one worker, which
+// the caller must start. Otherwise it reports whether the link is congested.
+//
+// The window grows below 1.5 times the fastest round trip, and the link counts as congested above 4 times. The gap
+// is more than a factor of two, because a growing window doubles in each round trip.
 func (w *requestWindow) observe(roundTrip time.Duration) (grown, congested bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
