@@ -47,7 +47,7 @@ func LoadRecipe(path string) (Recipe, error) { return recipe.Load(path) }
 
 // NewRecipe returns a recipe that fine-tunes a base model on a dataset with LoRA. base is a directory, or a name
 // on the Hugging Face Hub. [NewPlan] chooses the task, the columns that data does not name, and all other
-// settings. To set a key yourself, call the recipe's With method.
+// settings. To choose a setting yourself, call the recipe's With method.
 func NewRecipe(base string, data Dataset) Recipe { return recipe.New(base, data) }
 
 // NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a
@@ -64,7 +64,7 @@ func PreviewPlan(ctx context.Context, env Env, recipe Recipe) (*Plan, error) {
 
 // SampleAnswers lets you test the graders of a reinforcement learning (GRPO) job before training. It samples
 // answers to n training prompts from the model that the plan starts from, and grades them. It returns nil if the
-// plan has another task, or if its base model has no weights.
+// plan is not a GRPO job, or if its base model has no weights.
 func SampleAnswers(ctx context.Context, env Env, p *Plan, n int) ([]run.SampledGroup, error) {
 	corpus, err := p.Corpus(ctx, env)
 	if err != nil {
@@ -106,8 +106,8 @@ func EstimateOn(p *Plan, m Machines) (Estimate, error) { return estimate.Of(p, m
 // OpenRun reads the record of a run from its directory.
 func OpenRun(dir string) (*Run, error) { return run.Open(dir) }
 
-// Evaluate evaluates models on the same records, and returns a report for each model. e.Data names a data file,
-// or a run or a recipe whose validation set is used. If it names a run, that run's model is evaluated too.
+// Evaluate evaluates models on the same records, and returns a report for each model. e.Data names a data file, a
+// recipe or a run. For a recipe or a run, its validation set is used. A run's own model is evaluated too.
 func Evaluate(ctx context.Context, env Env, e Evaluation) ([]Report, error) { return e.Run(ctx, env) }
 
 // MeasureForgetting compares each language model with its base model on the records of e.Data. It reports the
@@ -130,8 +130,8 @@ func Pull(ctx context.Context, env Env, name string) (dir string, err error) {
 	return env.Hub().Locate(ctx, name)
 }
 
-// Push uploads the run's result, adapter or model in dir to a repository on the Hugging Face Hub, and returns its
-// URL. repository has the form USER/NAME. If dir has no model card, Push generates one.
+// Push uploads a model to a repository on the Hugging Face Hub, and returns its URL. dir is the directory of a run,
+// an adapter or a full model. repository has the form USER/NAME. If dir has no model card, Push generates one.
 //
 // Unless public is true, Push creates a private repository, and refuses to upload to a public one.
 func Push(ctx context.Context, env Env, dir, repository string, public bool) (url string, err error) {

@@ -67,8 +67,8 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 // Predict returns a prediction for each text: a class, labels, a number, an embedding or an answer. It formats
 // the texts as the training did.
 //
-// If the model cannot take a text, such as an empty one, the prediction's LeftOut field says why. If it can take
-// none of the texts, the error is a [*NoUsableInputError].
+// If a text is unusable, for example because it is empty, its prediction's LeftOut field says why. If all texts are
+// unusable, the error is a [*NoUsableInputError].
 func (m *Model) Predict(ctx context.Context, texts ...string) ([]Prediction, error) {
 	return m.opened.Predict(ctx, texts...)
 }
@@ -118,8 +118,8 @@ func (m *Model) PredictStream(ctx context.Context, inputs InputStream, o Predict
 	return m.opened.PredictStream(ctx, inputs, o, write)
 }
 
-// StreamFile returns the records of a file as inputs for [Model.PredictStream]. It uses the columns of the
-// training data, unless d names others. The file is read twice, so it must not be a pipe.
+// StreamFile returns the records of a file as inputs for [Model.PredictStream]. If d names no columns, it reads the
+// columns that the model was trained on. The file is read twice, so it must not be a pipe.
 func (m *Model) StreamFile(ctx context.Context, d Dataset) (InputStream, error) {
 	return m.opened.Reader().StreamFile(ctx, d)
 }

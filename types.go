@@ -22,7 +22,7 @@ import (
 // These types describe a job.
 type (
 	// Recipe is a job's configuration as the user wrote it, without defaults. Its With method returns a copy with
-	// other keys, as in With("learning_rate=1e-4").
+	// some settings changed, as in With("learning_rate=1e-4").
 	Recipe = recipe.Recipe
 	// Dataset names a data file or a dataset on the Hugging Face Hub, and optionally the columns to use.
 	Dataset = job.Dataset
@@ -93,7 +93,7 @@ type (
 	InputStream = predict.InputStream
 	// Chunk holds consecutive inputs of a stream, with their predictions.
 	Chunk = predict.Chunk
-	// NoUsableInputError says that a model can take none of its inputs.
+	// NoUsableInputError says that all inputs for a model are unusable, for example because they are empty.
 	NoUsableInputError = predict.NoUsableInputError
 
 	// Message is a turn of a conversation.
@@ -169,7 +169,7 @@ var (
 	ErrNoCheckpoints = launch.ErrNoCheckpoints
 	// ErrWhichJob means that a store has several jobs, and none was named.
 	ErrWhichJob = launch.ErrWhichJob
-	// ErrNeedsFormat means that an export needs another format than [Native].
+	// ErrNeedsFormat means that the requested export is not possible in the format [Native].
 	ErrNeedsFormat = launch.ErrNeedsFormat
 	// ErrNeedsOut means that an export needs an output directory.
 	ErrNeedsOut = launch.ErrNeedsOut
@@ -190,7 +190,7 @@ var (
 	ErrNotFinite = allreduce.ErrNotFinite
 	// ErrStoreFull means that a checkpoint does not fit into the store.
 	ErrStoreFull = objstore.ErrFull
-	// ErrOtherBackend means that a node's backend computes different bits, and the recipe does not set the key mixed.
+	// ErrOtherBackend means that a node's backend computes different bits, and the recipe does not set "mixed: true".
 	ErrOtherBackend = leader.ErrOtherBackend
 	// ErrDamagedCheckpoint means that the job's state cannot be restored. [Resume] continues from an older checkpoint.
 	ErrDamagedCheckpoint = leader.ErrDamagedCheckpoint
@@ -199,7 +199,7 @@ var (
 	ErrDataChanged = eval.ErrDataChanged
 	// ErrNoBase means that the base model of an adapter cannot be opened.
 	ErrNoBase = predict.ErrNoBase
-	// ErrNoReference means that a model cannot be verified, because it was stored without hashes and probes.
+	// ErrNoReference means that a model cannot be verified, because it was stored without hashes and expected outputs.
 	ErrNoReference = predict.ErrNoReference
 	// ErrNoChat means that a model can answer only a single message, not a conversation.
 	ErrNoChat = predict.ErrNoChat
