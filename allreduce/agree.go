@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// MaxDirective is the maximum size of rank 0's directive, in bytes.
+// MaxDirective is the maximum size of a directive, in bytes. A directive is an instruction that rank 0 sends to all
+// ranks with a step, such as "save a checkpoint".
 const MaxDirective = 64 << 10
 
 // fanOutRanks is the largest number of ranks for which each rank sends all its exponents to every other rank.
@@ -22,7 +23,7 @@ const fanOutRanks = 8
 // An exponent of 255 means that a gradient is not finite. Dequantize then returns the same
 // error on every rank.
 //
-// A message is the counters, one byte for each block and, from rank 0, the directive.
+// A message consists of the counters and one exponent byte per block. Rank 0 appends its directive.
 func Agree(ctx context.Context, m Mesh, exps []byte, counters Counters, directive []byte) (Counters, []byte, error) {
 	if m.Rank() != 0 {
 		directive = nil
@@ -109,8 +110,8 @@ func (a *agreement) fanOut(ctx context.Context, m Mesh) error {
 	})
 }
 
-// twoShot sends each piece of the exponents to its owner, with the counters and the
-// directive. The owner sends the maxima to all ranks.
+// twoShot splits the exponents into one piece per rank, and sends each piece to the rank that owns it, with the
+// counters and the directive. Each owner then sends the maxima of its piece to all ranks.
 func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	piece := func(r int) (from, to int) {
 		return r * len(a.exps) / m.Size(), (r + 1) * len(a.exps) / m.Size()
@@ -144,7 +145,7 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	})
 }
 
-// setMaxima sets the exponents of blocks [from, to) to those that their owner sent.
+// setMaxima sets the exponents of blocks [from, to) to the maxima in msg, which comes from the blocks' owner.
 func (a *agreement) setMaxima(msg []byte, from, to int) error {
 	if len(msg) != to-from {
 		return fmt.Errorf("%d bytes, expected %d exponents", len(msg), to-from)

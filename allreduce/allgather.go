@@ -12,7 +12,7 @@ import (
 // one hop. values holds a slice for each lane, with the same lengths on all ranks. lanes lists the lanes of each
 // rank. Nothing is quantized or added, so the result does not depend on which rank has which lane.
 //
-// A message is the float32 values of the sender's lanes, in the order of its list.
+// A message consists of the float32 values of the sender's lanes, in the order of lanes[sender].
 func AllGather(ctx context.Context, m Mesh, values [][]float32, lanes [][]int) error {
 	if m.Size() == 1 {
 		return nil
@@ -26,13 +26,13 @@ func AllGather(ctx context.Context, m Mesh, values [][]float32, lanes [][]int) e
 	}
 
 	// If this rank has no values, its message stays nil and is not sent.
-	var own []byte
+	var outgoing []byte
 	for _, lane := range lanes[m.Rank()] {
-		own = append(own, floatbytes.Of(values[lane])...)
+		outgoing = append(outgoing, floatbytes.Of(values[lane])...)
 	}
 
 	senders := slices.DeleteFunc(others(m), func(rank int) bool { return sizes[rank] == 0 })
-	return exchange(ctx, m, Hop{Phase: PhaseOutputs}, toAll(m, own), senders, slices.Max(sizes), func(rank int, msg []byte) error {
+	return exchange(ctx, m, Hop{Phase: PhaseOutputs}, toAll(m, outgoing), senders, slices.Max(sizes), func(rank int, msg []byte) error {
 		if len(msg) != sizes[rank] {
 			return fmt.Errorf("%d bytes, expected %d for the lanes %v", len(msg), sizes[rank], lanes[rank])
 		}

@@ -11,8 +11,9 @@ import (
 	"carillon/internal/parallel"
 )
 
-// Packed is a finished sum in its canonical form: the exponents of all blocks, the present blocks packed, and the counters.
-// The digest covers this form, and nodes that are behind fetch it. It does not depend on the algorithm or the number of nodes.
+// Packed is the result of an all-reduce in its canonical encoding: the exponents of all blocks, the bit-packed values of
+// the present blocks (exponent != 0), and the counters. These bytes do not depend on the algorithm or the number of
+// nodes. They are hashed into the training state's digest, and a node that has missed a step fetches them.
 //
 // Packed blocks differ in size, so an index lets each core start at its own range. A Packed is safe for
 // concurrent use as long as the underlying bytes do not change.
@@ -33,7 +34,7 @@ const indexStride = 128
 func Pack(dst []byte, exps []byte, sum []int32, counters Counters) ([]byte, Packed) {
 	mustMatch("sum", len(sum), len(exps))
 
-	// The sizes come first, so that each core can pack its blocks straight into their place.
+	// Compute the offsets first, so that each core can pack its blocks directly into dst.
 	index := make([]int, (len(exps)+indexStride-1)/indexStride+1)
 	parallel.Chunks(len(exps), indexStride, func(from, to int) {
 		size := 0
@@ -137,7 +138,8 @@ func (p Packed) checkTight(from, to int) error {
 	return nil
 }
 
-// onAllCores calls do for ranges that cover all blocks, and returns the error of the first range that has one.
+// onAllCores splits the blocks into ranges, and calls do for them in parallel. If several calls fail, it returns the
+// error of the lowest range.
 func (p Packed) onAllCores(do func(from, to int) error) error {
 	errs := make([]error, len(p.index))
 	parallel.Chunks(len(p.exps), indexStride, func(from, to int) {
@@ -190,38 +192,40 @@ var tiles = sync.Pool{New: func() any { return new(tile) }}
 //
 //	float32(s) * 2^(E-126-(b-1))
 //
-// Results below 2^-126 become zero. The floats are not stored. Instead, use is called concurrently with a few whole
-// blocks at a time and the index of their first value. It may modify g, but must not retain it. Runs of absent
-// blocks may be skipped.
+// s is an integer of the sum, E its block's exponent, and b is q.Bits(). Results below 2^-126 become zero.
+//
+// The floats are not stored. Instead, visit is called concurrently with a few whole blocks g, and the index of g[0]
+// in the vector. It may modify g, but must not retain it. Runs of absent blocks may be skipped.
 //
 // If an exponent is 255 or a value does not fit into a float32, the error wraps ErrNotFinite and names the first such block.
-func (q Quantizer) Dequantize(p Packed, use func(from int, g []float32)) error {
+func (q Quantizer) Dequantize(p Packed, visit func(from int, g []float32)) error {
 	return p.onAllCores(func(from, to int) error {
 		return q.dequantizeTiles(p, from, to, func(first, next int, g []float32) {
 			if presentBlocks(p.exps[first:next]) > 0 {
-				use(first*Block, g)
+				visit(first*Block, g)
 			}
 		})
 	})
 }
 
-// DequantizeRange converts the values [from, to) to floats, and passes them to use in order, on the caller's
+// DequantizeRange converts the values [from, to) to floats, and calls visit with them in order, on the caller's
 // goroutine. It skips no values, and the range may begin and end within a block. It panics on values for which
 // Dequantize returns an error.
-func (q Quantizer) DequantizeRange(p Packed, from, to int, use func(from int, g []float32)) {
+func (q Quantizer) DequantizeRange(p Packed, from, to int, visit func(from int, g []float32)) {
 	err := q.dequantizeTiles(p, from/Block, Blocks(to), func(first, next int, g []float32) {
 		offset := first * Block
 		begin := max(from, offset)
 		end := min(to, next*Block)
-		use(begin, g[begin-offset:end-offset])
+		visit(begin, g[begin-offset:end-offset])
 	})
 	if err != nil {
 		panic(err)
 	}
 }
 
-// dequantizeTiles converts the blocks [from, to), and calls use for each tile, which has the blocks [first, next).
-func (q Quantizer) dequantizeTiles(p Packed, from, to int, use func(first, next int, g []float32)) error {
+// dequantizeTiles converts the blocks [from, to) to floats, one tile at a time. It calls visit with each tile's range
+// of blocks [first, next) and its floats g.
+func (q Quantizer) dequantizeTiles(p Packed, from, to int, visit func(first, next int, g []float32)) error {
 	floats := tiles.Get().(*tile)
 	defer tiles.Put(floats)
 
@@ -242,7 +246,7 @@ func (q Quantizer) dequantizeTiles(p Packed, from, to int, use func(first, next 
 			}
 		}
 
-		use(first, next, g)
+		visit(first, next, g)
 	}
 	return nil
 }

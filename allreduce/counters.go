@@ -17,7 +17,8 @@ const (
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
 
-	// Only tasks with groups set the following counters. Their loss and metrics are sums over the groups.
+	// The following counters are set only by tasks whose loss compares a group of rows, such as a chosen and a rejected
+	// answer. Loss and the metrics are then sums over all groups.
 	Groups      = 6
 	FirstMetric = 8 // the first of job.Objective.StepMetrics, in the units of Loss
 )
@@ -25,11 +26,10 @@ const (
 // countersSize is the size of encoded Counters in bytes.
 const countersSize = 8 * len(Counters{})
 
-// lossScale is a loss of 1 in the units of Loss.
+// lossScale is the fixed-point scale of the Loss counter: counter = loss * lossScale.
 const lossScale = 1 << 20
 
-// maxFixedPointLoss limits one lane's loss to 2^30, so that the sum of maxLanes cannot
-// overflow.
+// maxFixedPointLoss limits one lane's loss to 2^30, so that the sum over maxLanes lanes cannot overflow an int64.
 const maxFixedPointLoss = 1 << 50
 
 // FixedPointLoss converts one lane's summed loss to an integer: loss * 2^20, rounded to
@@ -50,7 +50,8 @@ func (c *Counters) AddLoss(loss float32) {
 	c[Loss] += FixedPointLoss(loss)
 }
 
-// MeanLoss returns the loss per group if there are groups, and otherwise per token. It returns 0 if there are neither.
+// MeanLoss returns c[Loss] / c[Groups] as a plain loss, or c[Loss] / c[Tokens] if c[Groups] is 0. It returns 0 if
+// both counts are 0.
 func (c Counters) MeanLoss() float64 {
 	if c[Groups] != 0 {
 		return meanLoss(c[Loss], c[Groups])
@@ -58,7 +59,7 @@ func (c Counters) MeanLoss() float64 {
 	return meanLoss(c[Loss], c[Tokens])
 }
 
-// Metrics returns the means of the metrics with these names, or nil if there are no groups.
+// Metrics maps names[i] to the mean per group of the counter FirstMetric+i. It returns nil if c[Groups] is 0.
 func (c Counters) Metrics(names []string) map[string]float64 {
 	if c[Groups] == 0 {
 		return nil
@@ -71,7 +72,7 @@ func (c Counters) Metrics(names []string) map[string]float64 {
 	return means
 }
 
-// MarshalJSON leaves the metrics out, unless there are groups.
+// MarshalJSON encodes the counters as an array. It omits the metrics if c[Groups] is 0, because they are unused.
 func (c Counters) MarshalJSON() ([]byte, error) {
 	if c[Groups] == 0 {
 		return json.Marshal(c[:FirstMetric])
@@ -111,8 +112,8 @@ func parseCounters(b []byte) (c Counters) {
 	return c
 }
 
-// appendCanonical encodes the counters that end a canonical sum: first the metrics, if there are groups, and
-// then the other counters.
+// appendCanonical appends the counters as they are stored at the end of a Packed: the metrics come first, followed by
+// c[:FirstMetric]. The metrics are omitted if c[Groups] is 0.
 func (c Counters) appendCanonical(dst []byte) []byte {
 	all := c.append(make([]byte, 0, countersSize))
 	if c[Groups] != 0 {
@@ -123,22 +124,28 @@ func (c Counters) appendCanonical(dst []byte) []byte {
 
 // cutCounters is the inverse of appendCanonical. rest is nil if b is too short.
 func cutCounters(b []byte) (rest []byte, c Counters) {
-	var all [countersSize]byte
+	const (
+		baseSize    = 8 * FirstMetric
+		metricsSize = countersSize - baseSize
+	)
+	var encoded [countersSize]byte
+
+	if len(b) < baseSize {
+		return nil, c
+	}
+	rest = b[:len(b)-baseSize]
+	copy(encoded[:baseSize], b[len(rest):])
 
 	// The counters at the very end tell whether metrics precede them.
-	for _, part := range [][]byte{all[:8*FirstMetric], all[8*FirstMetric:]} {
-		if len(b) < len(part) {
-			return nil, c
-		}
-
-		copy(part, b[len(b)-len(part):])
-		b = b[:len(b)-len(part)]
-
-		c = parseCounters(all[:])
-		if c[Groups] == 0 {
-			break
-		}
+	c = parseCounters(encoded[:])
+	if c[Groups] == 0 {
+		return rest, c
 	}
 
-	return b, c
+	if len(rest) < metricsSize {
+		return nil, c
+	}
+	metricsStart := len(rest) - metricsSize
+	copy(encoded[baseSize:], rest[metricsStart:])
+	return rest[:metricsStart], parseCounters(encoded[:])
 }

@@ -7,8 +7,8 @@ type DeviceSum struct {
 	Int32 []int32
 }
 
-// SumDevices sets sum to the sum of the devices' sums, on all cores. It reads and writes each vector once. The devices' vectors
-// have at least len(sum) values, and sum may be one of them.
+// SumDevices adds up the devices' vectors element-wise, on all cores, and stores the result in sum. Each vector must
+// have at least len(sum) values, and may alias sum. Every value is read or written only once.
 func SumDevices(sum []int32, devices ...DeviceSum) {
 	inParallel(Blocks(len(sum)), func(from, to int) {
 		var memory [tileBlocks * Block]int32
@@ -26,7 +26,7 @@ func SumDevices(sum []int32, devices ...DeviceSum) {
 	})
 }
 
-// addTo adds the len(total) values that start at offset to total.
+// addTo adds d's values [offset, offset+len(total)) to total.
 func (d DeviceSum) addTo(total []int32, offset int) {
 	switch {
 	case d.Int16 != nil:

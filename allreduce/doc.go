@@ -15,7 +15,7 @@
 //
 // # Algorithms
 //
-// The present blocks are divided into one piece for each rank, which is called its owner.
+// The present blocks are divided into N pieces, and each of the N ranks owns one piece.
 //   - Ring passes partial sums to the next rank N-1 times, then finished pieces N-1 times. It
 //     has the fewest bytes in flight.
 //   - TwoShot sends each piece directly to its owner, which sends the finished piece to all.

@@ -25,7 +25,7 @@ func (g *Gradient) Reset(n, capacity int) {
 	clear(g.exps)
 }
 
-// Add adds x to the values that start at index at. A block of only denormal numbers counts as zero.
+// Add adds x to g[at : at+len(x)]. A block of only denormal numbers counts as zero.
 func (g *Gradient) Add(at int, x []float32) {
 	first := at / Block
 	inParallel(Blocks(at+len(x))-first, func(from, to int) {
@@ -35,7 +35,7 @@ func (g *Gradient) Add(at int, x []float32) {
 	})
 }
 
-// addToBlocks adds x to the values that start at index at. These must begin in block from and end in block to-1.
+// addToBlocks adds x to g[at : at+len(x)]. That range must touch exactly the blocks [from, to).
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	switch {
 	case presentBlocks(g.exps[from:to]) == 0:

@@ -73,17 +73,18 @@ type Mesh interface {
 	// ID returns the ID of a rank's node, for error messages.
 	ID(rank int) job.NodeID
 
-	// Exchange sends out[r] to each rank r, unless it is nil, and returns one message from
-	// each rank in from; the other elements of in are nil. len(out) and len(in) are Size,
-	// and no message is empty. Sends and receives run concurrently, so ranks that all call
-	// Exchange cannot deadlock. Exchanges on different channels may run at the same time.
+	// Exchange sends each non-nil out[r] to rank r, and receives one message from each rank
+	// listed in the argument from. in[r] is the message of rank r, or nil if r is not listed.
+	// len(out) and len(in) equal Size(), and no message is empty. Sends and receives run
+	// concurrently, so ranks that all call Exchange cannot deadlock. Exchanges on different
+	// channels may run at the same time.
 	//
 	// The caller may modify out once Exchange has returned. The received messages are valid
 	// until the next exchange on the hop's channel begins.
 	//
 	// The error wraps a PeerError for each suspected rank, and ctx's error if ctx ends first.
-	// A rank that sends more than limit bytes is suspected. If ctx's deadline has passed, or its
-	// cause is ErrStalled, so are the ranks that Exchange was waiting for.
+	// A rank that sends more than limit bytes is suspected. The ranks that Exchange is still
+	// waiting for are also suspected if ctx ends with its deadline or with the cause ErrStalled.
 	Exchange(ctx context.Context, hop Hop, out [][]byte, from []int, limit int) (in [][]byte, err error)
 }
 

@@ -135,11 +135,13 @@ func (p pieces) setPacked(sum []int32, exps []byte, r int, msg []byte) error {
 
 	inParallel(to-from, func(first, next int) {
 		for b := from + first; b < from+next; b++ {
-			switch {
-			case p.agreed[b] == absent:
-			case exps[b] == absent:
+			if p.agreed[b] == absent {
+				continue
+			}
+
+			if exps[b] == absent {
 				clear(block(sum, b))
-			default:
+			} else {
 				unpackBlock(block(sum, b), msg[at[b-from]:at[b-from+1]], set)
 			}
 		}
@@ -190,8 +192,8 @@ func packedBlockSize(msg []byte, n int) (int, error) {
 	return size, nil
 }
 
-// sizeHint estimates the size of piece r in bytes. It is ten bits for each value, as for
-// the sum of eight lanes in q8.
+// sizeHint estimates the packed size of piece r in bytes. It assumes ten bits per value, which is typical for the
+// sum of eight lanes in q8.
 func (p pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/8) }
 
 // maxPartial returns the size of the longest message that packPartial makes of piece r. It is
@@ -252,7 +254,8 @@ const (
 	add int32 = -1
 )
 
-// unpackBlock sets s, at most Block values, to those in the packed block msg, or adds them.
+// unpackBlock decodes the packed block msg into s, which has at most Block values. Depending on mode, it overwrites
+// s or adds to it.
 func unpackBlock(s []int32, msg []byte, mode int32) {
 	w := int(msg[0])
 	src := msg[1:]

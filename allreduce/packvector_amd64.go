@@ -1,8 +1,8 @@
 package allreduce
 
-// Eight values of w bits are w bytes. AVX2 packs and unpacks them at once. It writes and reads
-// 16 bytes at a time, so the last values of a block are left to the plain loops, unless
-// there is more memory after them.
+// Eight values of w bits occupy exactly w bytes, and the AVX2 code packs or unpacks them at once. It
+// accesses 16 bytes at a time, which may reach beyond the block. If the buffer is too short for that,
+// the scalar loops in pack.go handle the block's last values.
 
 // packVectors packs a prefix of s with w bits per value, and returns the length of the prefix. It may
 // overwrite all of dst.
@@ -34,16 +34,16 @@ func unpackVectors(s []int32, src []byte, w int, mode int32) int {
 	return 8 * n
 }
 
-// place says where eight values of one width lie in their bytes.
+// place holds the byte shuffle and the shifts with which unpackAVX2 extracts eight packed values of one bit width.
 type place struct {
-	bytes [32]byte  // offsets of each value's four bytes; relative to half for values 4 to 7
+	bytes [32]byte  // offsets of each value's four bytes; for values 4 to 7, relative to place.half
 	left  [8]uint32 // left shift that moves each value to the top of its four bytes
 	right uint32    // right shift that then extends the sign
 	half  uint64    // offset of the first byte of value 4
 	size  uint64    // size of the eight values in bytes
 }
 
-// places holds the place for each width up to 25 bits, at which a value still spans at most four bytes.
+// places is indexed by the bit width. It ends at 25 bits, because a wider value can span more than four bytes.
 var places = func() (all [26]place) {
 	for w := 1; w < len(all); w++ {
 		p := &all[w]
@@ -70,7 +70,7 @@ var places = func() (all [26]place) {
 //go:noescape
 func packAVX2(dst *byte, values *int32, n, w int)
 
-// unpackAVX2 unpacks 8n values, and reads p.size(n-1) + p.half + 16 bytes. n must be positive.
+// unpackAVX2 unpacks 8n values, and reads p.size*(n-1) + p.half + 16 bytes. n must be positive.
 //
 //go:noescape
 func unpackAVX2(values *int32, src *byte, n int, p *place, mode int32)

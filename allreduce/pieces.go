@@ -6,8 +6,8 @@ import (
 )
 
 // pieces says how a vector is divided among the ranks. Each rank owns consecutive blocks,
-// and all own the same number of present blocks, or one more. partition computes it from
-// the agreed exponents, so all ranks get the same result without a message.
+// and the present blocks (exponent != 0) are spread as evenly as possible. The division depends
+// only on the exponents from Agree, so all ranks compute the same pieces without communicating.
 type pieces struct {
 	agreed        []byte   // the exponents from Agree, before Requantize changes them
 	bounds        []int    // piece r is blocks [bounds[r], bounds[r+1])

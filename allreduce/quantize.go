@@ -13,7 +13,7 @@ import (
 // for a float32. All ranks get this error at the same step, before the update.
 var ErrNotFinite = errcode.New(errcode.NotFinite, "gradient is not finite")
 
-// Codec names a way to quantize gradients. It changes the job's bits.
+// Codec names a way to quantize gradients. Different codecs give different trained weights.
 type Codec string
 
 // These codecs are the values of a recipe's `compression` key.
@@ -73,7 +73,7 @@ type Lane struct {
 	Gradient []float32
 	Noise    rng.Key // rng.NewKey(seed, rng.ForRounding, step, lane)
 
-	// exps optionally holds the lane's own exponents. Blocks that are absent in it count as zero.
+	// exps optionally holds the exponents of this lane alone. If exps[b] is 0, block b counts as zero and is not read.
 	exps []byte
 }
 
@@ -85,15 +85,16 @@ type Lane struct {
 // value's index (q8), or 1/2. Blocks with exponent 0 or 255 become zero. All vectors have
 // the same length, and len(exps) is Blocks(len(sum)).
 func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
-	q.add(sum, exps, lanes, true)
+	q.add(sum, exps, lanes, set)
 }
 
 // AddLanes quantizes the lanes as SumLanes does, and adds them to the values already in sum.
 func (q Quantizer) AddLanes(sum []int32, exps []byte, lanes ...Lane) {
-	q.add(sum, exps, lanes, false)
+	q.add(sum, exps, lanes, add)
 }
 
-func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
+// add quantizes the lanes into sum. As in unpackBlock, mode says whether to overwrite sum or to add to it.
+func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, mode int32) {
 	mustMatch("sum", len(sum), len(exps))
 	for _, l := range lanes {
 		mustMatch("gradient", len(l.Gradient), len(exps))
@@ -103,7 +104,7 @@ func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, fromZero bool) {
 		// The lanes are the inner loop, so that a block's sum stays in the cache.
 		for b := from; b < to; b++ {
 			s := block(sum, b)
-			if fromZero {
+			if mode == set {
 				clear(s)
 			}
 			if exps[b] == absent || exps[b] == notFinite {
@@ -131,9 +132,9 @@ func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, firs
 	}
 }
 
-// addNoisy adds floor(x * 2^k + u) in float32. To multiply by 2^k it adds k to the exponent
-// field, which is exact if x and x * 2^k are normal. Other values (see lowestNormal) count
-// as zero, and floor(0 + u) is 0.
+// addNoisy adds floor(g[i] * 2^k + u) to sum[i], where u is uniform noise in [0, 1). It computes in float32, and
+// multiplies by 2^k by adding k to the exponent field. That is exact for normal floats. A value that is denormal
+// before or after the scaling counts as zero, and is skipped because floor(0 + u) is 0.
 func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 	sum = sum[:len(g)]
 	shift := uint32(k) << 23
@@ -146,7 +147,7 @@ func addNoisy(sum []int32, k int, g []float32, noise rng.Key, first uint64) {
 	}
 }
 
-// addNearest adds floor(x * 2^k + 1/2) in float32.
+// addNearest adds floor(g[i] * 2^k + 1/2) to sum[i]. It computes in float32.
 func addNearest(sum []int32, k int, g []float32) {
 	sum = sum[:len(g)]
 	shift := uint32(k) << 23
@@ -159,8 +160,7 @@ func addNearest(sum []int32, k int, g []float32) {
 	}
 }
 
-// addNearest64 adds floor(x * 2^k + 1/2) in float64, where 2^k and the product
-// are exact.
+// addNearest64 adds floor(g[i] * 2^k + 1/2) to sum[i]. It computes in float64, where 2^k and the product are exact.
 func addNearest64(sum []int32, k int, g []float32) {
 	sum = sum[:len(g)]
 	scale := math.Ldexp(1, k)
@@ -173,8 +173,8 @@ func addNearest64(sum []int32, k int, g []float32) {
 
 const exponentField = 0xff << 23
 
-// lowestNormal returns the largest exponent field, not shifted down, for which x or x * 2^k
-// is not a normal float32.
+// lowestNormal returns the underflow threshold for scaling by 2^k: neither x nor x * 2^k is zero or denormal if
+// Float32bits(x)&exponentField is greater than the result.
 func lowestNormal(k int) uint32 { return uint32(max(0, -k)) << 23 }
 
 // floor returns the largest integer <= x, without a branch on the sign of x. x - trunc(x)

@@ -2,9 +2,9 @@ package allreduce
 
 import "context"
 
-// ringReduce passes partial sums to the next rank. At hop h a rank sends piece rank-1-h,
-// and receives piece rank-2-h and adds it to its own values. At the last hop that is the
-// piece that it owns.
+// ringReduce is the reduce-scatter phase of the ring. At hop h, rank r sends its partial sum of piece r-1-h to the
+// next rank. It receives piece r-2-h from the previous rank, and adds it to its own values. After the last hop,
+// rank r has the complete sum of piece r. All indices are modulo the number of ranks.
 func ringReduce(ctx context.Context, m Mesh, p pieces, sum []int32) error {
 	for h := range m.Size() - 1 {
 		send := ringRank(m, -1-h)
@@ -37,6 +37,7 @@ func ringGather(ctx context.Context, m Mesh, p pieces, sum []int32, exps []byte)
 		receive := ringRank(m, -1-h)
 		var next []byte
 		err := ringHop(ctx, m, Hop{Phase: PhaseGather, N: uint16(h)}, msg, p.maxFinal(receive), func(_ int, in []byte) error {
+			// Copy the message to forward it, because the next exchange invalidates the received bytes.
 			next = append(p.messages[receive][:0], in...)
 			p.messages[receive] = next
 			return p.setFinal(sum, exps, receive, in)
@@ -50,8 +51,8 @@ func ringGather(ctx context.Context, m Mesh, p pieces, sum []int32, exps []byte)
 	return nil
 }
 
-// ringHop sends msg to the next rank, unless it is nil. Unless limit is 0, it also receives a
-// message of at most limit bytes from the previous rank, and calls handle with it.
+// ringHop sends msg to the next rank, receives at most limit bytes from the previous rank, and calls handle with
+// them. A nil msg skips the send, and a limit of 0 skips the receive.
 func ringHop(ctx context.Context, m Mesh, hop Hop, msg []byte, limit int, handle func(int, []byte) error) error {
 	if msg == nil && limit == 0 {
 		return nil

@@ -15,19 +15,19 @@ const Channels = 8
 // split into segments only as far as this minimum allows.
 const PieceBlocks = 1 << 10
 
-// growthRounds is the number of segments per channel beyond which segments grow in size instead of in number. A
-// vector of medium size thus keeps small pieces, which stay in a core's cache, and at most half of a larger vector
-// is held in message buffers at a time.
+// growthRounds is the preferred number of segments per channel. Up to this number, a longer vector gets more
+// segments, which are small enough to stay in a core's cache. Beyond it, the segments grow instead, up to
+// maxSegmentBlocks. With two segments per channel, at most half of the vector is in message buffers at a time.
 const growthRounds = 2
 
-// maxSegmentBlocks is the size to which segments grow: 4 Mi values. It limits the memory of a node's messages, and what a
-// coordinator buffers for a node that it relays.
+// maxSegmentBlocks is the size to which segments grow: 4 Mi values. It bounds the message buffers of a node, and of a
+// coordinator that relays a node's traffic.
 const maxSegmentBlocks = 1 << 14
 
 // segmentCount returns the number of segments for a vector with that many present blocks. A channel waits for a round trip
 // in each of its segments, so their size decides how much data is in flight. The Mesh's flow control reduces that on a slow link.
 //
-// All ranks must get the same number, so a change needs a new wire.Version. It does not change the sum.
+// All ranks must compute the same number, so increment wire.Version if you change the formula. The sum is not affected.
 func segmentCount(present, ranks int) int {
 	const maxRoundBlocks = Channels * maxSegmentBlocks
 

@@ -66,18 +66,22 @@ var algorithms = [...]struct {
 	FanOut:  {reduce: fanOutReduce, gather: fanOutGather},
 }
 
-// choose returns the fastest algorithm for a vector with the given number of present values. FanOut saves a hop, but sends and adds up
-// more. Ring was never clearly faster than TwoShot, and has more hops (BenchmarkSum of package wire).
+// maxFanOutValues is the number of values that a rank may send in total before TwoShot is preferred to FanOut.
+const maxFanOutValues = 1 << 15
+
+// choose returns the fastest algorithm for a vector with the given number of values in present blocks. FanOut saves a
+// hop, but sends more data. Ring is never chosen: it has more hops than TwoShot, and was never clearly faster
+// (BenchmarkSum of package wire).
 func choose(ranks, values int) Algorithm {
-	if values*(ranks-1) <= 1<<15 {
+	if values*(ranks-1) <= maxFanOutValues {
 		return FanOut
 	}
 	return TwoShot
 }
 
 // exchange makes one hop: it sends the messages in out, and calls handle with each message
-// that it receives, of at most limit bytes. If handle returns an error, the message's sender
-// is to blame.
+// that it receives, of at most limit bytes. An error from handle is wrapped in a PeerError that
+// names the message's sender.
 func exchange(ctx context.Context, m Mesh, hop Hop, out [][]byte, from []int, limit int, handle func(rank int, msg []byte) error) error {
 	in, err := m.Exchange(ctx, hop, out, from, limit)
 	if err != nil {

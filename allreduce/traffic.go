@@ -1,8 +1,8 @@
 package allreduce
 
-// MaxBytesSent returns the most bytes that a rank sends in Agree and Sum for a vector of n values, on average over the
-// ranks, and without the directive and the mesh's own headers. Real gradients take less: absent blocks are not sent, and
-// few blocks need all of SumBits.
+// MaxBytesSent returns an upper bound on the bytes that the average rank sends in Agree and Sum for a vector of n
+// values. It excludes the directive and the Mesh's headers. Real gradients take less, because all-zero blocks are not
+// sent, and most blocks are narrower than Quantizer.SumBits.
 func MaxBytesSent(alg Algorithm, q Quantizer, ranks, n int) float64 {
 	others := float64(ranks - 1)
 	blocks := float64(Blocks(n))

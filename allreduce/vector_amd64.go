@@ -21,8 +21,8 @@ type constants struct {
 	mask                uint32 // the noise bits to keep (shiftNoisy)
 }
 
-// constantsAt returns the constants for the indices that start at first. The indices must share their high 32
-// bits, as those of one block do.
+// constantsAt returns the constants that generate the noise for the indices first, first+1, and so on. These indices
+// must share their high 32 bits, which is true within one block.
 func constantsAt(noise rng.Key, first uint64) constants {
 	const golden = 0x9E3779B9 // as in rng.Key.Uint32
 	return constants{
@@ -82,7 +82,7 @@ func extremesVectors(s []int32) (low, high int32, n int) {
 }
 
 // dequantizeVectors does the work of dequantizeBlock for the first n values, and returns
-// their largest exponent field, not shifted down.
+// the maximum of Float32bits(x)&exponentField over the results x.
 func dequantizeVectors(dst []float32, sum []int32, f1, f2 float32) (top uint32, n int) {
 	n = len(sum) &^ 7
 	if !useAVX2 || n == 0 {
