@@ -18,7 +18,7 @@ const (
 	Tokenizer = 128 << 20
 	// SentencePiece is the limit for a model of SentencePiece.
 	SentencePiece = 32 << 20
-	// Words is the limit for a bag of words. It is more than the weights of a hundred classes take.
+	// Words is the limit for the file of a bag-of-words classifier. It is enough for the weights of a hundred classes.
 	Words = 1 << 30
 )
 
@@ -35,7 +35,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 
-	// The size is only a hint, because a link can lead to an endless device.
+	// The reported size is only a hint, because path may be a symlink to a device such as /dev/zero.
 	b := bytes.NewBuffer(make([]byte, 0, min(info.Size(), limit)+bytes.MinRead))
 	if _, err := b.ReadFrom(io.LimitReader(f, limit+1)); err != nil {
 		return nil, err
