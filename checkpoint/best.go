@@ -8,8 +8,8 @@ import (
 	"carillon/job"
 )
 
-// BestSoFar is the best evaluation of a job so far (see job.Spec.TracksBest). It depends
-// only on the evaluations and their order, because it compares integers.
+// BestSoFar tracks the evaluation with the lowest validation loss (see job.Spec.TracksBest). Losses are compared as
+// fixed-point integers, so every node picks the same evaluation.
 type BestSoFar struct {
 	Step  uint64 `json:"step"`           // step of the newest evaluation considered, or 0 if there is none
 	Best  Eval   `json:"best"`           // the lowest validation loss; the earliest if several are equal
@@ -39,10 +39,12 @@ func (e Eval) better(other Eval) bool {
 	return e.Counters[allreduce.Loss] < other.Counters[allreduce.Loss]
 }
 
-// ExportsBest reports whether a job whose newest checkpoint is m exports the checkpoint that m.BestSoFar names
-// instead of m. That is always so with load_best_model_at_end. Otherwise m must be clearly worse: it has more
-// non-finite losses, or its mean loss is higher by more than max_loss_increase. The mean loss is ignored if the job
-// is judged by another metric, which may have improved.
+// ExportsBest reports whether the job's result is its best checkpoint (m.BestSoFar) instead of its newest one, m.
+// That is the case if any of these holds:
+//   - The recipe sets load_best_model_at_end.
+//   - m has more non-finite losses than the best checkpoint.
+//   - m's mean loss exceeds the best one by more than max_loss_increase. This does not apply to a job that is judged
+//     by a different metric, because that metric may have improved.
 func (m Manifest) ExportsBest() (bool, error) {
 	if m.BestSoFar == nil {
 		return false, nil

@@ -30,8 +30,8 @@ type Report struct {
 // Info describes a checkpoint that has a manifest.
 type Info struct {
 	Generation, Step uint64
-	Manifest         string // key of the manifest
-	Identity         string // the job's identity
+	Manifest         string // object key of the manifest
+	Identity         string // hash of the job's settings that affect the weights
 	Digest           string
 	Size             int64 // the state's size, in bytes
 }
@@ -84,7 +84,7 @@ func checkOneJob(id job.ID, all []Info) error {
 // storedCheckpoint lists the objects of one checkpoint, which may be incomplete.
 type storedCheckpoint struct {
 	generation, step  uint64
-	manifests, chunks []string // keys
+	manifests, chunks []string // object keys
 }
 
 // scan lists a job's checkpoints, complete or not, by generation and step.
@@ -171,7 +171,7 @@ func damageOf(ctx context.Context, store objstore.Store, m Manifest) iter.Seq2[s
 			return
 		}
 
-		if err := m.checkHashes(state.hashes(), true); err != nil {
+		if err := m.checkHashes(state.hashes(), weightsAndMoments); err != nil {
 			yield(m.key, err)
 		}
 	}

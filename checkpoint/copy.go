@@ -7,21 +7,23 @@ import (
 	"carillon/objstore"
 )
 
-// Copy makes the checkpoint m the newest checkpoint of the job id in the store to, which may be the same as from.
-// It verifies every chunk, and does not modify the source. The copy has no fingerprint, so any backend may
-// continue from it. No node may be training the job id.
-func Copy(ctx context.Context, from objstore.Store, m Manifest, to objstore.Store, id job.ID) error {
-	head, err := Claim(ctx, to, id, Head{Ledger: "copy", Term: 1})
+// Copy copies the checkpoint m from src to dst, and makes it the newest checkpoint of the job with the given ID. That
+// job must not be training. The two stores may be the same.
+//
+// Copy verifies every chunk, and does not modify the original. The copy has no fingerprint, so any backend may
+// continue from it.
+func Copy(ctx context.Context, src objstore.Store, m Manifest, dst objstore.Store, id job.ID) error {
+	head, err := Claim(ctx, dst, id, Head{Ledger: "copy", Term: 1})
 	if err != nil {
 		return err
 	}
 
 	err = eachChunk(ctx, m, func(ctx context.Context, i int, r Range) error {
 		chunk := make([]byte, r.To-r.From)
-		if err := readChunk(ctx, from, m, i, chunk); err != nil {
+		if err := readChunk(ctx, src, m, i, chunk); err != nil {
 			return err
 		}
-		_, err := PutChunk(ctx, to, id, m.Generation, m.Step, chunk)
+		_, err := PutChunk(ctx, dst, id, m.Generation, m.Step, chunk)
 		return err
 	})
 	if err != nil {
@@ -31,6 +33,6 @@ func Copy(ctx context.Context, from objstore.Store, m Manifest, to objstore.Stor
 	m.Job = id
 	m.Incarnation = head.Incarnation
 	m.Fingerprint = ""
-	_, err = Commit(ctx, to, head, m)
+	_, err = Commit(ctx, dst, head, m)
 	return err
 }

@@ -13,8 +13,9 @@ import (
 // HashBlock is how many elements of each vector StateHasher hashes together: 1 MiB.
 const HashBlock = 1 << 18
 
-// StateHash returns the hash of a state: XXH3-128 of each block of the parameters w, then
-// of each of the moments m, then v (float32, little-endian), and SHA-256 over these hashes.
+// StateHash returns the hash of the parameters w and the optimizer's moments m and v. It hashes each block of
+// HashBlock values (float32, little-endian) with XXH3-128, and returns the SHA-256 of the concatenated block hashes
+// of w, m and v, in that order.
 func StateHash(w, m, v []float32) [32]byte {
 	h := NewStateHasher(w, m, v)
 	parallel.Chunks(len(w), HashBlock, h.HashRange)
@@ -39,8 +40,8 @@ func NewStateHasher(w, m, v []float32) *StateHasher {
 	}
 }
 
-// HashRange hashes the elements [from, to) of all three vectors. They must be one block;
-// only the last may be shorter. Blocks may be hashed concurrently.
+// HashRange hashes the elements [from, to) of all three vectors. The range must be exactly one block: HashBlock
+// elements, or fewer at the end of the vectors. Blocks may be hashed concurrently.
 func (h *StateHasher) HashRange(from, to int) {
 	for k, vector := range h.vectors {
 		h.hashes[k*h.blocks+from/HashBlock] = hashBlock(vector[from:to])
@@ -68,16 +69,18 @@ func InitialDigest(identity, base, data [32]byte, params []float32) [32]byte {
 	return [32]byte(h.Sum(nil))
 }
 
-// sumPiece is the number of bytes of a canonical sum that are hashed together. The pieces are hashed on all cores.
+// sumPiece is the size in bytes of the pieces into which NextDigest splits an encoded gradient, to hash them in parallel.
 // They are small because Go cannot preempt SHA-256's assembly: a garbage collection would stall all goroutines
 // until the hash is done, including those that send heartbeats.
 const sumPiece = 1 << 20
 
-// NextDigest returns a function that computes the digest after a step from the hash of the
-// new state. The digest also covers the previous digest and the step's sum in canonical form.
-// That sum is hashed in the background, so it must not change until the function has
-// returned.
-func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
+// NextDigest starts to compute the digest after a step, and returns a function that finishes it:
+//
+//	SHA-256(prevDigest || SHA-256 of each piece of canonical || stateHash)
+//
+// canonical is the step's all-reduced gradient from allreduce.Pack. It is hashed in the background, so it must not
+// change until the returned function has returned.
+func NextDigest(prevDigest [32]byte, canonical []byte) func(stateHash [32]byte) [32]byte {
 	pieces := make([]byte, (len(canonical)+sumPiece-1)/sumPiece*sha256.Size)
 	hashed := make(chan struct{})
 	go func() {
@@ -90,6 +93,6 @@ func NextDigest(before [32]byte, canonical []byte) func(stateHash [32]byte) [32]
 
 	return func(stateHash [32]byte) [32]byte {
 		<-hashed
-		return sha256.Sum256(slices.Concat(before[:], pieces, stateHash[:]))
+		return sha256.Sum256(slices.Concat(prevDigest[:], pieces, stateHash[:]))
 	}
 }

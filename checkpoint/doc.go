@@ -5,7 +5,7 @@
 //
 // A state (parameters and moments, see EncodeState) is split into chunks of a fixed size. Any
 // node that has the state may store a chunk, under <job>/<generation>-<step>/<sha256>. When
-// all chunks are stored, Commit stores the manifest, whose name has its own hash, and moves
+// all chunks are stored, Commit stores the manifest, whose name contains its hash, and moves
 // <job>/HEAD to it by compare-and-swap. Only the checkpoint that HEAD names counts as
 // saved. checkpoint/FORMAT.md defines the bytes.
 //

@@ -45,11 +45,19 @@ func sumOfBlocks(hashes [][16]byte) [32]byte {
 	return [32]byte(all.Sum(nil))
 }
 
-// checkHashes returns an ErrDamaged if the values that were read are not the manifest's. It compares the moments only if
-// they were read.
-func (m Manifest) checkHashes(got Hashes, withMoments bool) error {
+// statePart says how much of a state is read and verified.
+type statePart int
+
+const (
+	weightsOnly statePart = iota
+	weightsAndMoments
+)
+
+// checkHashes compares the hashes of the values that were read with the hashes in the manifest. It returns
+// ErrDamaged if they differ in the given part of the state.
+func (m Manifest) checkHashes(got Hashes, part statePart) error {
 	want := m.Hashes
-	if got.Weights == want.Weights && (!withMoments || got.State == want.State) {
+	if got.Weights == want.Weights && (part == weightsOnly || got.State == want.State) {
 		return nil
 	}
 	return damagef("checkpoint %s is damaged: its values do not have the hash of the state that was saved; "+

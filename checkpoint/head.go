@@ -22,27 +22,27 @@ var (
 	ErrOutdated = errors.New("HEAD already names a newer checkpoint")
 )
 
-// Head names the newest checkpoint of a job. (Incarnation, Term) never decreases, nor does
-// (Generation, Step).
+// Head is the content of a job's HEAD object, which points to the newest checkpoint. The pair (Incarnation, Term) is
+// the writer's fencing token, and (Generation, Step) identifies the checkpoint. Neither pair may decrease.
 type Head struct {
 	Version     int    `json:"version"`
 	Ledger      string `json:"ledger,omitempty"`         // random id of the ledger that has claimed the job
-	Incarnation uint64 `json:"incarnation"`              // increases when another ledger claims the job, and when HEAD goes back
-	Term        uint64 `json:"term"`                     // raft term of the leader that wrote it
+	Incarnation uint64 `json:"incarnation"`              // increases when a different ledger claims the job, and with each rollback
+	Term        uint64 `json:"term"`                     // Raft term of the leader that wrote HEAD
 	Generation  uint64 `json:"generation"`               // number of rollbacks so far
-	Step        uint64 `json:"step"`                     // step of the checkpoint that it names
-	Manifest    string `json:"manifest"`                 // key of the manifest; "" if nothing is saved yet
+	Step        uint64 `json:"step"`                     // step of the checkpoint
+	Manifest    string `json:"manifest"`                 // object key of the manifest; "" if nothing is saved yet
 	EvalDue     bool   `json:"evaluation_due,omitempty"` // copy of Manifest.EvalDue
 	Nonce       string `json:"nonce"`                    // random value by which a writer recognizes its own write
 }
 
-// String returns the numbers that order heads.
+// String formats the incarnation, term, generation and step for error messages.
 func (h Head) String() string {
 	return fmt.Sprintf("incarnation %d term %d generation %d step %d", h.Incarnation, h.Term, h.Generation, h.Step)
 }
 
-// IsClaimedByOther reports whether HEAD belongs to a ledger other than the given one. That ledger's
-// incarnation may even be lower, if a user has deleted the job's directory in between.
+// IsClaimedByOther reports whether HEAD belongs to a ledger other than the given one. Comparing incarnations is not
+// enough to detect that, because they restart at 1 if a user deletes the job's directory.
 func (h Head) IsClaimedByOther(ledger string) bool {
 	return h.Ledger != "" && h.Ledger != ledger
 }
@@ -53,7 +53,7 @@ func MayExist(ctx context.Context, store objstore.Store, id job.ID) bool {
 	return !errors.Is(err, objstore.ErrNotExist)
 }
 
-// ReadHead returns HEAD and its tag. The error is objstore.ErrNotExist if there is none.
+// ReadHead returns HEAD and its ETag for a compare-and-swap. The error is objstore.ErrNotExist if there is no HEAD.
 func ReadHead(ctx context.Context, store objstore.Store, id job.ID) (Head, string, error) {
 	b, tag, err := objstore.ReadAll(ctx, store, HeadKey(id))
 	if err != nil {
@@ -81,15 +81,13 @@ func parseHead(b []byte) (h Head, err error) {
 	return h, nil
 }
 
-// maxRefusedSwaps is how often the store may refuse a swap although HEAD's tag has not
-// changed.
+// maxRefusedSwaps limits the retries of a compare-and-swap that the store refuses although HEAD's ETag is unchanged.
 const maxRefusedSwaps = 10
 
-// moveHead replaces HEAD by what next returns for the current one, by compare-and-swap. If
-// another writer was faster, it calls next again. If the reply to a swap was lost, it
-// recognizes its own write by the nonce. next returns the same head if there is nothing to
-// do.
-func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(now Head) (Head, error)) (Head, error) {
+// moveHead replaces HEAD with update(current HEAD), by compare-and-swap. If another writer was faster, it reads HEAD
+// again and retries. If the reply to a successful swap was lost, it recognizes its own write by the nonce. update
+// returns its argument to leave HEAD unchanged.
+func moveHead(ctx context.Context, store objstore.Store, id job.ID, update func(current Head) (Head, error)) (Head, error) {
 	var random [16]byte
 	rand.Read(random[:]) // never fails (crypto/rand)
 	nonce := hex.EncodeToString(random[:])
@@ -97,74 +95,78 @@ func moveHead(ctx context.Context, store objstore.Store, id job.ID, next func(no
 	lastTag := ""
 	refused := 0
 	for {
-		now, tag, err := ReadHead(ctx, store, id)
+		current, tag, err := ReadHead(ctx, store, id)
 		if err != nil && !errors.Is(err, objstore.ErrNotExist) {
 			return Head{}, err
 		}
-		if now.Nonce == nonce {
-			return now, nil
+		if current.Nonce == nonce {
+			return current, nil
 		}
 
-		to, err := next(now)
+		next, err := update(current)
 		if err != nil {
-			return now, err
+			return current, err
 		}
-		if to == now {
-			return now, nil
+		if next == current {
+			return current, nil
 		}
 
-		to.Version = Version
-		to.Nonce = nonce
-		b, err := json.Marshal(to)
+		next.Version = Version
+		next.Nonce = nonce
+		b, err := json.Marshal(next)
 		if err != nil {
 			return Head{}, fmt.Errorf("%s: %w", HeadKey(id), err)
 		}
 
 		_, err = store.CompareAndSwap(ctx, HeadKey(id), tag, b)
-		switch {
-		case err == nil:
-			return to, nil
-		case !errors.Is(err, objstore.ErrStale):
+		if err == nil {
+			return next, nil
+		}
+		if !errors.Is(err, objstore.ErrStale) {
 			return Head{}, err
-		case tag != lastTag:
+		}
+
+		if tag != lastTag {
 			lastTag = tag
-			refused = 1
-		case refused == maxRefusedSwaps:
+			refused = 0
+		}
+		if refused == maxRefusedSwaps {
 			// HEAD has not changed, so the refusals are not caused by another writer.
 			return Head{}, fmt.Errorf("%s: the store returns the tag %q but refuses to swap with it; check if a proxy changes ETags",
 				HeadKey(id), tag)
-		default:
-			refused++
 		}
+		refused++
 	}
 }
 
-// Claim takes over a job's HEAD for the ledger that by names. The incarnation in HEAD increases
-// above both the old one and by.Incarnation (the first is 1), and HEAD still names the same
-// checkpoint. Leaders of other ledgers get ErrDeposed from now on. If the ledger already owns
-// HEAD, Claim changes nothing, and a leader whose successor has claimed it gets
-// ErrDeposed.
-func Claim(ctx context.Context, store objstore.Store, id job.ID, by Head) (Head, error) {
-	return moveHead(ctx, store, id, func(now Head) (Head, error) {
-		if by.Ledger != "" && now.Ledger == by.Ledger {
-			if now.Term > by.Term {
-				return now, fmt.Errorf("claim HEAD at %v in term %d: %w", now, by.Term, ErrDeposed)
+// Claim takes over a job's HEAD for the ledger claimant.Ledger, so that leaders of other ledgers get ErrDeposed from
+// now on. It sets HEAD's incarnation to one more than the maximum of the old incarnation and claimant.Incarnation.
+// HEAD still points to the same checkpoint.
+//
+// If the ledger already owns HEAD, Claim changes nothing. It then returns ErrDeposed if HEAD was written in a later
+// term than claimant.Term.
+func Claim(ctx context.Context, store objstore.Store, id job.ID, claimant Head) (Head, error) {
+	return moveHead(ctx, store, id, func(current Head) (Head, error) {
+		if claimant.Ledger != "" && current.Ledger == claimant.Ledger {
+			if current.Term > claimant.Term {
+				return current, fmt.Errorf("claim HEAD at %v in term %d: %w", current, claimant.Term, ErrDeposed)
 			}
-			return now, nil
+			return current, nil
 		}
 
-		now.Incarnation = max(now.Incarnation, by.Incarnation) + 1
-		now.Ledger = by.Ledger
-		now.Term = by.Term
-		return now, nil
+		current.Incarnation = max(current.Incarnation, claimant.Incarnation) + 1
+		current.Ledger = claimant.Ledger
+		current.Term = claimant.Term
+		return current, nil
 	})
 }
 
-// Commit makes m the newest checkpoint of its job. It checks that all chunks are stored
-// (else the error is a *MissingError), stores the manifest, and moves HEAD to it. leader
-// has the ledger, incarnation and term of the caller; its other fields are ignored. ErrDeposed and
-// ErrOutdated say that m must not become HEAD. It is not an error to commit the same checkpoint
-// again, even in another term.
+// Commit makes m the newest checkpoint of its job. It checks that all chunks are stored, stores the manifest, and
+// moves HEAD to it. The argument leader identifies the caller by Ledger, Incarnation and Term; its other fields
+// are ignored.
+//
+// The error is a *MissingError if chunks are missing, and ErrDeposed or ErrOutdated if m must not become HEAD.
+// Committing the same checkpoint again is not an error, even in a later term.
 func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) (Head, error) {
 	m.Version = Version
 	m.StateVersion = stateVersion
@@ -179,33 +181,33 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	next.Manifest = key
 	next.EvalDue = m.EvalDue
 
-	now, _, err := ReadHead(ctx, store, m.Job)
+	current, _, err := ReadHead(ctx, store, m.Job)
 	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
 		return Head{}, err
 	}
 
-	move := func(now Head) (Head, error) {
-		if err := next.checkFollows(now); err != nil {
-			return now, err
+	update := func(current Head) (Head, error) {
+		if err := next.checkFollows(current); err != nil {
+			return current, err
 		}
 
-		saved, err := m.alreadySaved(ctx, store, now, key)
+		saved, err := m.alreadySaved(ctx, store, current, key)
 		if err != nil {
-			return now, err
+			return current, err
 		}
 		if saved {
-			return now, nil
+			return current, nil
 		}
 		return next, nil
 	}
 
 	// Check that HEAD would move before writing anything.
-	to, err := move(now)
+	planned, err := update(current)
 	if err != nil {
-		return now, err
+		return current, err
 	}
-	if to == now {
-		return now, nil
+	if planned == current {
+		return current, nil
 	}
 
 	if err := checkStored(ctx, store, m); err != nil {
@@ -215,32 +217,34 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 		return Head{}, err
 	}
 
-	moved, err := moveHead(ctx, store, m.Job, move)
+	moved, err := moveHead(ctx, store, m.Job, update)
 	if err != nil {
 		return moved, err
 	}
 
-	// If m completes the evaluation of the same checkpoint, the previous manifest is obsolete. A failure to
-	// remove it is harmless, because it differs only by the missing evaluation.
-	sameCheckpoint := path.Dir(now.Manifest) == path.Dir(key)
-	if now.EvalDue && moved.Manifest == key && sameCheckpoint {
-		_ = store.Remove(ctx, now.Manifest)
+	// A checkpoint that was saved before its evaluation is committed again once the evaluation is done. Remove the
+	// first manifest then. A failure is harmless, because the two differ only by the evaluation.
+	sameCheckpoint := path.Dir(current.Manifest) == path.Dir(key)
+	if current.EvalDue && moved.Manifest == key && sameCheckpoint {
+		_ = store.Remove(ctx, current.Manifest)
 	}
 	return moved, nil
 }
 
-// alreadySaved reports whether HEAD names m already, or the same state in another manifest
-// (saved before a ledger was lost). It returns false if m adds an evaluation that the stored manifest
-// lacks. A different state at the same step is an error, because the same job gives the same bits.
-func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now Head, key string) (bool, error) {
-	if now.Manifest == "" || now.Generation != m.Generation || now.Step != m.Step {
+// alreadySaved reports whether committing m is unnecessary, because HEAD already points to its state. HEAD may point
+// to a different manifest of that state, which an earlier ledger wrote. If m adds an evaluation that this manifest
+// lacks, m does not count as saved.
+//
+// A different digest at the same step is an error, because training is deterministic.
+func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, current Head, key string) (bool, error) {
+	if current.Manifest == "" || current.Generation != m.Generation || current.Step != m.Step {
 		return false, nil
 	}
-	if now.Manifest == key {
+	if current.Manifest == key {
 		return true, nil
 	}
 
-	other, err := readManifest(ctx, store, now.Manifest)
+	other, err := readManifest(ctx, store, current.Manifest)
 	if err != nil {
 		return false, err
 	}
@@ -253,16 +257,16 @@ func (m Manifest) alreadySaved(ctx context.Context, store objstore.Store, now He
 	return !addsEvaluation, nil
 }
 
-// checkFollows returns an error if h must not replace now.
-func (h Head) checkFollows(now Head) error {
-	olderLeader := cmp.Or(cmp.Compare(h.Incarnation, now.Incarnation), cmp.Compare(h.Term, now.Term)) < 0
-	olderCheckpoint := cmp.Or(cmp.Compare(h.Generation, now.Generation), cmp.Compare(h.Step, now.Step)) < 0
+// checkFollows returns ErrDeposed or ErrOutdated if h must not replace the current HEAD.
+func (h Head) checkFollows(current Head) error {
+	olderLeader := cmp.Or(cmp.Compare(h.Incarnation, current.Incarnation), cmp.Compare(h.Term, current.Term)) < 0
+	olderCheckpoint := cmp.Or(cmp.Compare(h.Generation, current.Generation), cmp.Compare(h.Step, current.Step)) < 0
 
 	switch {
-	case now.IsClaimedByOther(h.Ledger) || olderLeader:
-		return fmt.Errorf("move HEAD from %v to %v: %w", now, h, ErrDeposed)
+	case current.IsClaimedByOther(h.Ledger) || olderLeader:
+		return fmt.Errorf("move HEAD from %v to %v: %w", current, h, ErrDeposed)
 	case olderCheckpoint:
-		return fmt.Errorf("move HEAD from %v to %v: %w", now, h, ErrOutdated)
+		return fmt.Errorf("move HEAD from %v to %v: %w", current, h, ErrOutdated)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func Ranges(size int64) []Range {
 	return all
 }
 
-// ChunksOfRank returns the indices of the chunks that a rank stores in a roster of size nodes.
+// ChunksOfRank returns the indices of the chunks that a rank uploads. They are dealt round-robin to the ranks [0, size).
 func ChunksOfRank(chunks, rank, size int) []int {
 	var mine []int
 	for i := rank; i < chunks; i += max(size, 1) {
@@ -36,7 +36,7 @@ func ChunksOfRank(chunks, rank, size int) []int {
 	return mine
 }
 
-// HeadKey returns the key of HEAD, the only object of a job that is ever replaced.
+// HeadKey returns the object key of HEAD, the only object of a job that is ever replaced.
 func HeadKey(id job.ID) string { return string(id) + "/HEAD" }
 
 // ShardKey returns the key of a tokenized dataset, given its hash in hex.
@@ -69,7 +69,7 @@ func keyPrefix(id job.ID, generation, step uint64) string {
 	return string(id) + "/" + Name(generation, step) + "/"
 }
 
-// Name returns a checkpoint's name, which is part of its keys.
+// Name returns a checkpoint's name, such as "0-0000000050". It is part of the checkpoint's object keys.
 func Name(generation, step uint64) string {
 	return fmt.Sprintf("%d-%010d", generation, step)
 }
@@ -77,9 +77,16 @@ func Name(generation, step uint64) string {
 // parseName is the inverse of Name.
 func parseName(name string) (generation, step uint64, ok bool) {
 	g, s, _ := strings.Cut(name, "-")
-	generation, gerr := strconv.ParseUint(g, 10, 64)
-	step, serr := strconv.ParseUint(s, 10, 64)
-	return generation, step, gerr == nil && serr == nil && Name(generation, step) == name
+	generation, err := strconv.ParseUint(g, 10, 64)
+	if err != nil {
+		return 0, 0, false
+	}
+	step, err = strconv.ParseUint(s, 10, 64)
+	if err != nil {
+		return 0, 0, false
+	}
+
+	return generation, step, Name(generation, step) == name
 }
 
 // manifestHash returns the hash in a manifest's key.

@@ -11,8 +11,8 @@ import (
 	"carillon/objstore"
 )
 
-// KeepPolicy says which checkpoints Prune keeps. It always keeps the one that HEAD names,
-// and all that are not below it.
+// KeepPolicy says which checkpoints Prune keeps. Regardless of the policy, Prune keeps the checkpoint that HEAD
+// points to, and all newer ones.
 type KeepPolicy struct {
 	Last   int               // number of newest checkpoints to keep, including HEAD's; 0 keeps all
 	Every  uint64            // keep checkpoints whose step is a multiple of this; 0: ignored
@@ -20,14 +20,15 @@ type KeepPolicy struct {
 	Pinned []string          // names to keep; Prune adds the pins in the store and the best checkpoint
 }
 
-// Prune removes all checkpoints below HEAD that keep does not protect, and the chunks of
-// those that were never finished. It first calls logRemoval with their names, which makes a
-// ledger entry. These checkpoints are never restored or written again, so Prune may be
-// interrupted at any point. If logRemoval fails, Prune removes nothing.
+// Prune removes the checkpoints that are older than HEAD and not protected by the policy. It also removes the chunks
+// of older checkpoints that were never finished.
+//
+// Prune first passes their names to logRemoval, which records them in the ledger, and removes nothing if that fails.
+// A recorded checkpoint is never restored or written again, so Prune may be interrupted at any point.
 func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy, logRemoval func(names []string) error) error {
 	head, _, err := ReadHead(ctx, store, id)
 	if errors.Is(err, objstore.ErrNotExist) {
-		return nil // Without a HEAD, no checkpoint is below it.
+		return nil // Only checkpoints older than HEAD are removed.
 	}
 	if err != nil {
 		return err
@@ -71,8 +72,7 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 	return nil
 }
 
-// withPins adds the checkpoints with a pin in the store, and the best one, which the newest
-// manifest names.
+// withPins returns k with more names in Pinned: the checkpoints that are pinned in the store, and the job's best one.
 func (k KeepPolicy) withPins(ctx context.Context, store objstore.Store, id job.ID, head Head) (KeepPolicy, error) {
 	pins, err := Pins(ctx, store, id)
 	if err != nil {
@@ -94,7 +94,7 @@ func (k KeepPolicy) withPins(ctx context.Context, store objstore.Store, id job.I
 	return k, nil
 }
 
-// removable returns the checkpoints to remove, in the order of stored.
+// removable returns the checkpoints to remove. Both the argument and the result are sorted from oldest to newest.
 func (k KeepPolicy) removable(stored []*storedCheckpoint, head Head) []*storedCheckpoint {
 	var remove []*storedCheckpoint
 	newer := 0 // complete checkpoints that are newer than c

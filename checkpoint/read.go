@@ -16,11 +16,13 @@ import (
 	"carillon/objstore"
 )
 
-// LargeState is the size in bytes above which a state is not copied for checkpoints, and more chunks are transferred concurrently.
+// LargeState is the size in bytes above which a training state counts as large. Nodes upload a large state without
+// first copying it in memory, and transfer more of its chunks concurrently.
 const LargeState = 4 << 30
 
-// Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes ChunkSize bytes
-// of memory. Hashing and encrypting limit a small machine first; we assume that a core keeps four requests busy.
+// Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes
+// ChunkSize bytes of memory. For a large state, the limit is four requests per core, because hashing and encryption
+// make the CPU the bottleneck on a small machine.
 func Concurrency(size int64) int {
 	if size > LargeState {
 		return min(objstore.MaxTransferRequests, 4*runtime.NumCPU())
@@ -124,8 +126,8 @@ func Find(ctx context.Context, store objstore.Store, id job.ID, name string) (Ma
 	return readManifest(ctx, store, stored[i].manifests[0])
 }
 
-// readManifest reads and verifies a manifest. If it is missing, the error is not
-// objstore.ErrNotExist, because that means "nothing is saved".
+// readManifest reads and verifies a manifest. A missing manifest gives ErrDamaged. It must not give
+// objstore.ErrNotExist, which callers take to mean that the job has saved nothing yet.
 func readManifest(ctx context.Context, store objstore.Store, key string) (Manifest, error) {
 	b, _, err := objstore.ReadAll(ctx, store, key)
 	if errors.Is(err, objstore.ErrNotExist) {
@@ -137,11 +139,17 @@ func readManifest(ctx context.Context, store objstore.Store, key string) (Manife
 	return parseManifest(key, b)
 }
 
-// ReadVectors fills w, m and v with the state of a checkpoint, and returns the number of updates. It
-// verifies every byte that it reads, and needs no memory for the encoded state. If m and v are nil, it reads only the chunks of w.
+// ReadVectors reads a checkpoint into the parameters w and the optimizer's moments m and v, and returns the number of
+// optimizer updates. It verifies every byte that it reads, and buffers only a few chunks. Pass nil for m and v to
+// read only the parameters.
 func ReadVectors(ctx context.Context, store objstore.Store, manifest Manifest, w, m, v []float32) (updates uint64, err error) {
 	if err := manifest.validate(); err != nil {
 		return 0, err
+	}
+
+	part := weightsAndMoments
+	if m == nil {
+		part = weightsOnly
 	}
 
 	buffers := sync.Pool{New: func() any {
@@ -151,7 +159,7 @@ func ReadVectors(ctx context.Context, store objstore.Store, manifest Manifest, w
 	weightsEnd := stateHeader + 4*int64(len(w))
 
 	err = eachChunk(ctx, manifest, func(ctx context.Context, i int, r Range) error {
-		if m == nil && r.From >= weightsEnd {
+		if part == weightsOnly && r.From >= weightsEnd {
 			return nil
 		}
 
@@ -179,7 +187,7 @@ func ReadVectors(ctx context.Context, store objstore.Store, manifest Manifest, w
 		return 0, err
 	}
 
-	return updates, manifest.checkHashes(HashesOf(w, m, v), m != nil)
+	return updates, manifest.checkHashes(HashesOf(w, m, v), part)
 }
 
 // eachChunk calls read for each chunk of a checkpoint, several at the same time. It returns a *MissingError with all

@@ -22,11 +22,12 @@ type Recovered struct {
 // ErrMoved says that another process moved HEAD at the same time.
 var ErrMoved = errors.New("HEAD was moved by another process; stop the job first")
 
-// Recover verifies the newest checkpoint of a job. If it is damaged, Recover moves HEAD
-// back to the newest intact one before it, or to the start if there is none, with a new
-// incarnation and generation, and returns what was lost. It returns nil if nothing is
-// damaged. The error is objstore.ErrNotExist if the job has saved nothing, and wraps
-// ErrMoved if another process saves.
+// Recover verifies the newest checkpoint of a job, and returns nil if it is intact. If it is damaged, Recover rolls
+// HEAD back to the newest intact checkpoint, or to step 0 if there is none, and describes the rollback. HEAD gets a new
+// incarnation and generation.
+//
+// The error wraps objstore.ErrNotExist if the job has saved nothing, and ErrMoved if another process moves HEAD
+// in the meantime.
 //
 // Call it only while no node trains the job. Nodes that are still training it must restart.
 func Recover(ctx context.Context, store objstore.Store, id job.ID) (*Recovered, error) {
@@ -68,9 +69,11 @@ func (r *Recovered) String() string {
 	return fmt.Sprintf("the checkpoint %s is damaged (%v): %s: %d STEPS ARE LOST and will be repeated", r.From, r.Damage, to, r.Lost)
 }
 
-// checkHead returns HEAD, and what is wrong with the checkpoint that it names. It rereads a
-// damaged checkpoint twice, because it may have been corrupted in transit, or pruned after
-// HEAD had moved.
+// checkHead reads HEAD, and verifies the checkpoint that it points to. damage is nil if that checkpoint is intact,
+// and err is set if it could not be verified.
+//
+// A checkpoint counts as damaged only after three failed reads under the same HEAD. A single read may have been
+// corrupted in transit, or the checkpoint may have been pruned because HEAD has moved on.
 func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head, damage, err error) {
 	for tries := 0; tries < 2; {
 		now, _, err := ReadHead(ctx, store, id)
@@ -88,17 +91,20 @@ func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head,
 			tries = 0
 		}
 
-		_, damage = verify(ctx, store, head.Manifest)
-		if !errors.Is(damage, ErrDamaged) {
-			return head, nil, damage
+		_, err = verify(ctx, store, head.Manifest)
+		if !errors.Is(err, ErrDamaged) {
+			return head, nil, err
 		}
+		damage = err
 	}
 	return head, damage, nil
 }
 
-// DiscardFrom removes the current generation's checkpoints at and after step, because their states may be wrong. Then
-// it moves HEAD from head to the newest intact checkpoint before that step, or to the start, with a new incarnation and
-// generation. It returns that checkpoint's step. If it is interrupted, HEAD is at worst damaged, which Recover fixes.
+// DiscardFrom rolls back a job whose states may be wrong from the given step on. It removes the current generation's
+// checkpoints of that step and later ones. Then it points HEAD at the newest intact earlier checkpoint, or at step 0,
+// with a new incarnation and generation, and returns HEAD's new step. The argument head must be the current HEAD.
+//
+// If DiscardFrom is interrupted, HEAD may point to a removed checkpoint. Recover repairs that.
 func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head, step uint64) (uint64, error) {
 	stored, err := scan(ctx, store, id)
 	if err != nil {
@@ -121,9 +127,9 @@ func DiscardFrom(ctx context.Context, store objstore.Store, id job.ID, head Head
 	return m.Step, restoreFrom(ctx, store, head, m)
 }
 
-// RestoreTo moves HEAD to any checkpoint of a job, with a new incarnation and generation,
-// which the job's ledger reads from HEAD. The checkpoint gets a pin and keeps it, because
-// another process may still be pruning on the basis of the previous HEAD.
+// RestoreTo points HEAD at the checkpoint m, with a new incarnation and generation. The job's leader polls HEAD, and
+// continues from there. The checkpoint is pinned and stays pinned, because a concurrent Prune that has read the
+// previous HEAD could otherwise remove it.
 func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	if err := Pin(ctx, store, m.Job, m.Name()); err != nil {
 		return err
@@ -136,8 +142,8 @@ func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	return restoreFrom(ctx, store, now, m)
 }
 
-// restoreFrom moves HEAD to the checkpoint m, provided that HEAD still equals previous. If m is pruned
-// concurrently, it moves HEAD back.
+// restoreFrom points HEAD at the checkpoint m, provided that HEAD has not changed since the caller read it as
+// previous. If m turns out to have been pruned in the meantime, restoreFrom undoes the move and returns an error.
 func restoreFrom(ctx context.Context, store objstore.Store, previous Head, m Manifest) error {
 	moved, err := replaceHead(ctx, store, m.Job, previous, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
 	if err != nil {
@@ -154,9 +160,9 @@ func restoreFrom(ctx context.Context, store objstore.Store, previous Head, m Man
 	return nil
 }
 
-// replaceHead points HEAD at to.Manifest, which may be empty, in a new incarnation and generation. It returns
-// ErrMoved unless HEAD still equals previous.
-func replaceHead(ctx context.Context, store objstore.Store, id job.ID, previous, to Head) (Head, error) {
+// replaceHead points HEAD at target.Manifest, which may be empty, in a new incarnation and generation. It returns
+// ErrMoved if the current HEAD differs from the argument previous.
+func replaceHead(ctx context.Context, store objstore.Store, id job.ID, previous, target Head) (Head, error) {
 	return moveHead(ctx, store, id, func(now Head) (Head, error) {
 		if now != previous {
 			return now, fmt.Errorf("job %s: HEAD has changed from %v to %v: %w", id, previous, now, ErrMoved)
@@ -167,9 +173,9 @@ func replaceHead(ctx context.Context, store objstore.Store, id job.ID, previous,
 			Incarnation: now.Incarnation + 1,
 			Term:        now.Term,
 			Generation:  now.Generation + 1,
-			Step:        to.Step,
-			Manifest:    to.Manifest,
-			EvalDue:     to.EvalDue,
+			Step:        target.Step,
+			Manifest:    target.Manifest,
+			EvalDue:     target.EvalDue,
 		}, nil
 	})
 }
@@ -184,8 +190,8 @@ func parseManifestKey(key string) (name string, step uint64, err error) {
 	return "", 0, fmt.Errorf("HEAD names %q, which is not the key of a manifest", key)
 }
 
-// newestIntact returns the newest intact checkpoint before a step. If there is none, the
-// manifest has only the job, step 0 and no key.
+// newestIntact returns the newest intact checkpoint before a step. If there is none, it returns Manifest{Job: id},
+// which stands for the start of the job.
 func newestIntact(ctx context.Context, store objstore.Store, id job.ID, step uint64) (Manifest, error) {
 	stored, err := scan(ctx, store, id)
 	if err != nil {
@@ -222,8 +228,8 @@ func verify(ctx context.Context, store objstore.Store, key string) (Manifest, er
 	return m, nil
 }
 
-// confirmMissing checks an error that reports an object as missing. If the store still lists the object, the
-// answer came from a proxy, and the result wraps objstore.ErrTemporary. Other errors are returned unchanged.
+// confirmMissing guards against a false "not found", such as a proxy may send. If err says that an object is missing,
+// but the store still lists it, the result wraps objstore.ErrTemporary instead. Otherwise it returns err.
 func confirmMissing(ctx context.Context, store objstore.Store, key string, err error) error {
 	var missing *MissingError
 	if !errors.As(err, &missing) && !errors.Is(err, errNoManifest) {

@@ -19,8 +19,8 @@ const stateHeader = 16
 // StateSize returns the size in bytes of an encoded state with n trainable parameters.
 func StateSize(n int) int64 { return stateHeader + 3*4*int64(n) }
 
-// EncodeState appends a state to dst: version, updates, and the vectors w, m and v, all
-// little-endian.
+// EncodeState appends a training state to dst: the format version, the number of optimizer updates, the parameters w,
+// and the optimizer's moments m and v, all little-endian.
 func EncodeState(dst []byte, w, m, v []float32, updates uint64) []byte {
 	dst = slices.Grow(dst, int(StateSize(len(w))))
 	dst = binary.LittleEndian.AppendUint64(dst, stateVersion)

@@ -12,7 +12,8 @@ import (
 	"carillon/objstore"
 )
 
-// Holder protects the inputs of one submission from Prune. It is not safe for concurrent use.
+// Holder protects the inputs of one submission from Prune. It stores holds: small objects that list the inputs in use.
+// It is not safe for concurrent use.
 type Holder struct {
 	Store    objstore.Store
 	Job      job.ID
@@ -20,10 +21,10 @@ type Holder struct {
 	Steps    uint64            // the job's total steps
 	Note     func(text string) // receives a message for the user if Hold must wait
 
-	holds []string // keys of the holds to release
+	holds []string // object keys of the holds that Release removes
 }
 
-// Hold protects the inputs with these keys. If a Prune is removing one of them, Hold waits for it to finish.
+// Hold protects the inputs with these object keys. If a Prune is removing one of them, Hold waits for it to finish.
 // The caller must therefore upload the inputs after Hold has returned, even if they were stored before.
 func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 	head, _, err := checkpoint.ReadHead(ctx, h.Store, h.Job)
@@ -39,7 +40,7 @@ func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 		After:    head.Manifest,
 	}
 
-	// Record the key first, because a write that fails may still have taken effect.
+	// Remember the hold for Release before writing it, because a write that fails may still have taken effect.
 	h.holds = append(h.holds, hold.key)
 	if err := hold.write(ctx, h.Store); err != nil {
 		return fmt.Errorf("protect the job's inputs from pruning: %w", err)
@@ -48,7 +49,7 @@ func (h *Holder) Hold(ctx context.Context, keys ...string) error {
 	return h.awaitPrune(ctx, keys)
 }
 
-// Adopt takes over the holds of the process that has submitted the job.
+// Adopt takes over all stored holds of the job, so that Release removes them even if another process wrote them.
 func (h *Holder) Adopt(ctx context.Context) (err error) {
 	h.holds, err = listKeys(ctx, h.Store, string(h.Job)+"/holds/", holdKey)
 	return err
@@ -69,7 +70,7 @@ const (
 // ErrPruning is wrapped by Hold's error if a Prune does not finish, possibly because it was killed.
 var ErrPruning = errors.New("if none is running, unlock the store")
 
-// awaitPrune waits until no announcement names one of the keys.
+// awaitPrune waits while a running Prune may remove one of the inputs with these object keys.
 func (h *Holder) awaitPrune(ctx context.Context, keys []string) error {
 	for waited := time.Duration(0); waited < pruneTimeout; waited += pruneCheckInterval {
 		announced, err := isAnnounced(ctx, h.Store, keys)
@@ -130,6 +131,6 @@ func hasFinished(ctx context.Context, store objstore.Store, hold record) (bool, 
 	}
 
 	stoppedEarly := m.BestSoFar != nil && spec.StopsEarly(m.BestSoFar.Since)
-	last := m.Step >= hold.Steps || stoppedEarly
-	return last && m.Identity == hold.Identity && m.Key() != hold.After, nil
+	isLastStep := m.Step >= hold.Steps || stoppedEarly
+	return isLastStep && m.Identity == hold.Identity && m.Key() != hold.After, nil
 }

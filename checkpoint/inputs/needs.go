@@ -18,8 +18,11 @@ type needs struct {
 	endedHolds []string        // keys of the holds that have ended
 }
 
-// readNeeds finds the inputs that holds and manifests name. It reads the holds first: a job stores its manifest
-// before its hold is released, so at least one of the two is seen. Holds of the jobs in released count as ended.
+// readNeeds finds the inputs that are in use: those listed by a checkpoint's manifest or by a submission's hold (see
+// Holder). The holds of the jobs in the list released are ignored.
+//
+// The holds must be read first. A job stores a manifest before it releases its hold, so in this order at least one
+// of the two is seen.
 func readNeeds(ctx context.Context, store objstore.Store, released []job.ID) (needs, error) {
 	n := needs{inputs: map[string]bool{}}
 	err := n.addHolds(ctx, store, released)
@@ -43,21 +46,18 @@ func (n *needs) addHolds(ctx context.Context, store objstore.Store, released []j
 		if err != nil {
 			return err
 		}
-		n.addHold(hold, finished || slices.Contains(released, hold.job()))
+
+		if finished || slices.Contains(released, hold.job()) {
+			n.endedHolds = append(n.endedHolds, hold.key)
+			continue
+		}
+
+		addAll(n.inputs, hold.Inputs)
+		if !slices.Contains(n.holding, hold.job()) {
+			n.holding = append(n.holding, hold.job())
+		}
 	}
 	return nil
-}
-
-func (n *needs) addHold(hold record, ended bool) {
-	if ended {
-		n.endedHolds = append(n.endedHolds, hold.key)
-		return
-	}
-
-	addAll(n.inputs, hold.Inputs)
-	if !slices.Contains(n.holding, hold.job()) {
-		n.holding = append(n.holding, hold.job())
-	}
 }
 
 // addManifest adds the inputs that a resumed job reads from the store. The base model is not among them,
@@ -72,7 +72,8 @@ func (n *needs) addManifest(m checkpoint.Manifest) error {
 	return nil
 }
 
-// DataKeys returns the keys of a job's shard and of its initial adapter, by their hashes in hex. initHash is "" without an adapter.
+// DataKeys returns the object keys of a job's tokenized dataset and initial adapter, given their hashes in hex.
+// initHash is "" if the job starts without an adapter.
 func DataKeys(dataHash, initHash string) []string {
 	keys := []string{checkpoint.ShardKey(dataHash)}
 	if initHash != "" {

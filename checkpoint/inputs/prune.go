@@ -16,10 +16,11 @@ type PruneOptions struct {
 	// DryRun reports what would be removed, and changes nothing.
 	DryRun bool
 
-	// Release lists jobs that the user knows to be neither queued nor running. Their holds are ended.
+	// Release lists jobs that the user knows to be neither queued nor running. Prune removes their holds (see Holder).
 	Release []job.ID
 
-	// Unlock removes all announcements. Set it only if no other Prune is running.
+	// Unlock removes the announcements that killed Prunes have left, which block submissions. Set it only if no other
+	// Prune is running.
 	Unlock bool
 }
 
@@ -110,22 +111,23 @@ func (n needs) unused(ctx context.Context, store objstore.Store) (all []Object, 
 	return all, nil
 }
 
-// announceAndRemove announces the removal of the unused inputs, reads the needs again, and removes the inputs
-// that are still unused.
+// announceAndRemove removes unused inputs without racing with a submission. It first stores an announcement that
+// lists them, which makes new submitters of these inputs wait. It then checks again which inputs are needed, and
+// removes the rest.
 func announceAndRemove(ctx context.Context, store objstore.Store, unused []Object) (p Pruned, err error) {
 	announcement := record{key: newAnnouncementKey()}
 	for _, o := range unused {
 		announcement.Inputs = append(announcement.Inputs, o.Key)
 	}
 
-	// A write that is cancelled could take effect later, so no write is cancelled.
+	// Never cancel a write: it could still take effect after the announcement has been removed.
 	writeCtx := context.WithoutCancel(ctx)
 	defer func() { err = errors.Join(err, store.Remove(writeCtx, announcement.key)) }()
 	if err := announcement.write(writeCtx, store); err != nil {
 		return p, err
 	}
 
-	// No job counts as released here: one that has a hold now has been submitted again.
+	// PruneOptions.Release no longer applies. Those holds are removed, so any hold now is from a new submission.
 	n, err := readNeeds(ctx, store, nil)
 	if err != nil {
 		return p, err
@@ -145,7 +147,8 @@ func announceAndRemove(ctx context.Context, store objstore.Store, unused []Objec
 	return p, nil
 }
 
-// checkAnnounced returns an error if an announcement is gone, because then no submitter waits.
+// checkAnnounced returns an error if this Prune's announcement was removed. Submitters then no longer wait, so it is
+// unsafe to continue.
 func checkAnnounced(ctx context.Context, store objstore.Store, key string) error {
 	_, exists, err := stat(ctx, store, key)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"carillon/objstore"
 )
 
-// ReportKey returns the key of the empty object that reports an input as damaged. No job's name
-// begins with an underscore.
+// ReportKey returns the key of the empty object that marks an input as damaged. It cannot collide with a job's
+// objects, because no job's name begins with an underscore.
 func ReportKey(key string) string { return "_damaged/" + key }
 
 // ReportDamage notes in the store that an input is damaged, so that the next Put replaces it. It
@@ -38,8 +38,8 @@ func Stored(ctx context.Context, store objstore.Store, key string, size int64) (
 	return !reported, nil
 }
 
-// Put stores the first size bytes of content as an input, unless it is Stored already. It replaces a
-// damaged input; a false report only costs one download.
+// Put stores the first size bytes of content as an input, unless it is Stored already. If the input was reported as
+// damaged, Put downloads it, and replaces it if it really differs from content.
 func Put(ctx context.Context, store objstore.Store, key string, content io.ReaderAt, size int64) error {
 	stored, err := Stored(ctx, store, key, size)
 	if err != nil {

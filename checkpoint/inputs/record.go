@@ -16,10 +16,11 @@ import (
 // version is the version of the format of holds and announcements.
 const version = 1
 
-// record is a hold, or Prune's announcement of a removal. Both list inputs.
+// record is a stored list of inputs. It is either a hold, which lists the inputs that a submission needs, or an
+// announcement, which lists the inputs that a Prune is about to remove.
 type record struct {
 	Version int      `json:"version"`
-	Inputs  []string `json:"inputs"` // keys
+	Inputs  []string `json:"inputs"` // object keys
 
 	// Only a hold has the following fields. They are used to tell whether its job has finished.
 	Identity string `json:"identity,omitempty"`
@@ -29,7 +30,7 @@ type record struct {
 	key string // the record's own key in the store
 }
 
-// pruneDir holds the announcements. No job's name begins with an underscore.
+// pruneDir holds the announcements. It cannot collide with a job's directory: no job's name begins with an underscore.
 const pruneDir = "_prune/"
 
 // These patterns match the keys of inputs and records in full, because a job may be named "models" or "shards".
