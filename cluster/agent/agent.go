@@ -1,9 +1,9 @@
-// Package agent offers a machine to a cluster: it runs one node process with all of its GPUs or
-// TPU chips, or any number on its cores, for one job after another.
+// Package agent offers a machine to a cluster, and runs its node processes for one job after another. A machine
+// with GPUs or TPU chips runs one node that uses all of them. A CPU machine can run several nodes.
 //
-// The agent opens and tests its devices, and sends heartbeats without a job to the coordinators. The replies name its
-// job; the agent starts a child process for each device, and tells them to leave when it gets another
-// job. The children use the machine's certificate.
+// The agent opens and tests its devices, and sends heartbeats to the coordinators. The leader's replies assign a job.
+// The agent starts a child process for each Device, and tells the children to leave when the assignment changes. The
+// children use the machine's certificate.
 //
 // # Failure
 //
@@ -13,9 +13,9 @@
 //
 // # Leaving
 //
-// SIGTERM, a cloud's notice and "carillon cluster nodes drain" all have the same effect: every child is told to
-// leave, the other nodes take over its lanes after a step, and the agent ends when all children have ended. If
-// all machines leave, their nodes save the last finished step instead.
+// SIGTERM, a cloud's preemption notice and `carillon cluster nodes drain` all have the same effect: every child is
+// told to leave, the other nodes take over its lanes after a step, and the agent ends when all children have ended.
+// If all machines leave, their nodes save the last finished step instead.
 package agent
 
 import (
@@ -48,7 +48,7 @@ type Config struct {
 	Name         string    // the machine's name
 	Coordinators []string  // the coordinators' URLs; empty: the addresses in Token
 	Token        string    // join token, if there is no certificate yet
-	TLS          pki.Files // files of a certificate that the user renews; empty: the agent's own in Dir
+	TLS          pki.Files // a certificate that the user renews; if empty, the agent manages one in Dir
 	Dir          string    // directory for the certificate, shards and base models
 	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
 	Listen       string    // host:port of the first device; the others use the next ports. "": see Run
@@ -70,7 +70,7 @@ type agent struct {
 	cfg        Config
 	id         job.NodeID
 	log        *slog.Logger
-	identity   *pki.Identity // nil on loopback
+	identity   *pki.Identity // nil in a cluster without TLS, which runs only on loopback
 	control    *wire.Control
 	out        *lineWriter
 	supervisor *Supervisor
@@ -91,8 +91,8 @@ const (
 	lockFile = "lock"     // locked while the agent runs
 )
 
-// Run offers the machine to the cluster until the machine has left. It leaves when a reason arrives on leave,
-// when the cloud announces an interruption, or when a user drains it.
+// Run offers the machine to the cluster until the machine has left. It leaves when the caller sends a reason on the
+// leave channel, when the cloud announces a preemption, or when a user drains it.
 //
 // If Listen is empty, a machine with a certificate listens on all addresses, at wire.NodePort and the ports
 // after it. A machine without one listens on any free port of loopback.
@@ -162,7 +162,7 @@ func (a *agent) lock() (unlock func(), err error) {
 	return unlock, durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
 }
 
-// forwardNotices passes the cloud's notices, and the first reason that arrives on leave, to the supervisor.
+// forwardNotices passes the cloud's preemption notices, and the caller's request to leave, to the supervisor.
 func (a *agent) forwardNotices(ctx context.Context, leave <-chan string) {
 	go spot.Monitor(ctx, a.cfg.Cloud, func(n spot.Notice) {
 		a.log.Warn("notice", "notice", n.String())
@@ -261,7 +261,12 @@ func (a *agent) deviceNames() (names []string) {
 // sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
 func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
 	hb.Host, _ = os.Hostname()
-	hb.Log = a.out.lastLines(hb.Submission == "")
+	if hb.Submission == "" {
+		// The machine is idle. Drop the previous job's output, so that it is not reported for the next job.
+		a.out.clearTail()
+	} else {
+		hb.Log = a.out.lastLines()
+	}
 	hb.Program = version.Program()
 	if a.hasExternalCert() {
 		hb.Expires = a.identity.Expires()

@@ -30,8 +30,9 @@ func (a *agent) certFiles() pki.Files {
 	return pki.FilesIn(a.certDir())
 }
 
-// loadIdentity returns the machine's certificate: the user's, or the one that it got
-// with a token, now or at an earlier start. It is nil on loopback, where none is needed.
+// loadIdentity returns the machine's certificate. It prefers the user's files, then a certificate from an earlier
+// start, and otherwise requests one with the join token. Without any of these it returns nil, which works only on
+// loopback.
 func (a *agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 	if a.hasExternalCert() {
 		return pki.Load(a.cfg.TLS)
@@ -39,32 +40,47 @@ func (a *agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 
 	dir := a.certDir()
 	id, err := pki.Load(pki.FilesIn(dir))
-	isOwn := err == nil && id.Name().Name == a.cfg.Name && a.certMatchesToken()
-
-	switch {
-	case isOwn:
-		a.identity = id
-		if time.Now().Before(id.Expires()) {
-			return id, nil
+	if err != nil {
+		switch {
+		case a.cfg.Token != "":
+			return a.requestIdentity(ctx)
+		case errors.Is(err, fs.ErrNotExist):
+			return nil, nil
 		}
-		return id, a.rejoin(ctx) // The identity reloads the new files by itself.
-	case a.cfg.Token != "":
-		bundle, err := a.joinWithToken(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if err := bundle.Save(dir); err != nil {
-			return nil, err
-		}
-		a.log.Info("joined", "machine", a.cfg.Name)
-		return pki.Load(pki.FilesIn(dir))
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, nil
-	case err != nil:
 		return nil, err
 	}
-	return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon cluster ca token)",
-		dir, id.Name())
+
+	isForThisMachine := id.Name().Name == a.cfg.Name && a.certMatchesToken()
+	if !isForThisMachine {
+		if a.cfg.Token != "" {
+			return a.requestIdentity(ctx)
+		}
+		return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon cluster ca token)",
+			dir, id.Name())
+	}
+
+	a.identity = id
+	if time.Now().Before(id.Expires()) {
+		return id, nil
+	}
+
+	// Replace the expired certificate. id stays usable, because it reloads the new files by itself.
+	err = a.rejoin(ctx)
+	return id, err
+}
+
+// requestIdentity requests a new certificate with the join token, saves it, and loads it.
+func (a *agent) requestIdentity(ctx context.Context) (*pki.Identity, error) {
+	bundle, err := a.joinWithToken(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := bundle.Save(a.certDir()); err != nil {
+		return nil, err
+	}
+
+	a.log.Info("joined", "machine", a.cfg.Name)
+	return pki.Load(pki.FilesIn(a.certDir()))
 }
 
 // certMatchesToken reports whether the certificate belongs to the token's cluster, or there is
@@ -84,7 +100,7 @@ func (a *agent) joinWithToken(ctx context.Context) (pki.CertBundle, error) {
 		return pki.CertBundle{}, err
 	}
 
-	// The names that the previous cluster has revoked do not apply to another cluster.
+	// If the token is for a different cluster, the saved list of revoked certificates no longer applies.
 	if !a.certMatchesToken() {
 		_ = os.Remove(a.revokedPath())
 	}
@@ -96,7 +112,7 @@ func (a *agent) joinWithOldCert(ctx context.Context) (pki.CertBundle, error) {
 	return a.join(ctx, a.identity.AnonymousTLS(), coordinator.JoinRequest{Cert: a.identity.Chain()})
 }
 
-// join requests a certificate without presenting one. The private key never leaves the machine.
+// join requests a certificate over a connection without a client certificate. The private key never leaves the machine.
 func (a *agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.JoinRequest) (bundle pki.CertBundle, err error) {
 	j.Machine = a.cfg.Name
 	if j.Request, err = pki.CreateCertificateRequest(a.certDir()); err != nil {
@@ -121,15 +137,19 @@ func (a *agent) join(ctx context.Context, tlsConfig *tls.Config, j coordinator.J
 	return bundle, err
 }
 
-// requestJoin asks until a coordinator answers, and logs why none does.
+// requestJoin repeats the join request until a coordinator accepts or refuses it, or ctx ends.
 func (a *agent) requestJoin(ctx context.Context, c *wire.Control, payload []byte) ([]byte, error) {
 	for {
 		requestCtx, cancel := context.WithTimeoutCause(ctx, noAnswerTimeout, fmt.Errorf("no answer within %v", noAnswerTimeout))
 		answer, err := c.Join(requestCtx, payload)
 		cancel()
-		if err == nil || wire.IsRemote(err) || ctx.Err() != nil {
-			return answer, err
+		if err == nil {
+			return answer, nil
 		}
+		if wire.IsRemote(err) || ctx.Err() != nil {
+			return nil, err
+		}
+
 		a.log.Warn("no coordinator answers; trying again", "error", err)
 	}
 }
@@ -180,7 +200,7 @@ func renewalDue(now, renewed time.Time) bool {
 	return age < 0 || age >= renewInterval
 }
 
-// renew gets the next certificate, over the agent's own connection if there is one.
+// renew renews the certificate over the agent's existing connection. If that fails, it falls back to rejoin.
 func (a *agent) renew(ctx context.Context) error {
 	connected, cancel := context.WithTimeout(ctx, renewRetry)
 	defer cancel()
@@ -194,8 +214,8 @@ func (a *agent) renew(ctx context.Context) error {
 	return a.rejoin(ctx)
 }
 
-// rejoin gets the next certificate when the coordinators refuse connections with the present one, as they do
-// once it has expired by their clocks. It authenticates with the old key or, if that is refused, with the token.
+// rejoin renews a certificate with which the machine can no longer connect, such as an expired one. It authenticates
+// with the old certificate's private key. If the coordinators refuse that, it uses the join token.
 func (a *agent) rejoin(ctx context.Context) error {
 	bundle, err := a.joinWithOldCert(ctx)
 	if wire.IsRemote(err) && a.cfg.Token != "" {

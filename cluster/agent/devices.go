@@ -27,7 +27,7 @@ func parseDevices(text, root string) ([]Device, error) {
 
 	switch {
 	case text == "all":
-		// An accelerator is named explicitly, so that a failure to open it is an error.
+		// Name the accelerator instead of using backend.Auto, so that a failure to open it is not hidden by a fallback.
 		kind := backend.Accelerator(root)
 		return []Device{{Name: cmp.Or(kind, backend.CPU), Backend: cmp.Or(kind, backend.Auto)}}, nil
 

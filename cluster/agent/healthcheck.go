@@ -6,9 +6,11 @@ import (
 	"time"
 )
 
-// healthCheck repeats the device test between jobs, from a node's failure until the test passes. Without it, a broken machine
-// would never reach MaxFailing if its jobs are shorter than that. The check never changes the machine's Offer, because offers
-// decide a new job's device kind, and so its bits.
+// healthCheck retests the devices between jobs after a node has failed, until the test passes. Without it, a broken
+// machine whose jobs are all short would never fail for MaxFailing in a row, and so would never leave.
+//
+// A failed test does not withdraw the hardware that the machine reports (its Offer). The leader chooses a new job's
+// kind of device from those reports, and a different kind would change the trained weights.
 type healthCheck struct {
 	due          time.Time  // when the next test is due; zero if none is needed
 	result       chan error // nil unless a test runs
@@ -18,7 +20,8 @@ type healthCheck struct {
 // isRunning reports whether a test uses the devices. No node may start meanwhile.
 func (h *healthCheck) isRunning() bool { return h.result != nil }
 
-// checkHealth starts a test that is due, or takes its result. It must not be called while nodes use the devices.
+// checkHealth starts the device test in the background if it is due, or polls the running test for its result. It
+// must not be called while nodes use the devices.
 func (s *Supervisor) checkHealth(ctx context.Context) {
 	h := &s.health
 	isDue := !h.due.IsZero() && !time.Now().Before(h.due)

@@ -16,17 +16,22 @@ import (
 // jobRun is this machine's work on one job: a node for each device.
 type jobRun struct {
 	job      wire.JobInfo
-	leave    func() // stops restarting nodes, and tells the running ones to leave
-	kill     func()
-	deadline *time.Timer   // calls kill; nil: the nodes have no time limit. Used only by Run
+	leave    func()        // stops restarting nodes, and tells the running ones to leave
+	kill     func()        // kills all nodes at once
 	done     chan struct{} // closed when all nodes have ended
 	failures failures
 	liveness liveness
-	hadError atomic.Bool // a node has ended with an error; unlike failures, this includes the restart after a hang
-	forgiven int         // the value of failures.count when the leader last found no fault; used only by Run
+
+	// hadError is set once a node has exited with an error, so that the devices are tested after the job. A node that
+	// restarts after a hang sets it too, although that is not counted as a failure.
+	hadError atomic.Bool
+
+	// Only Supervisor.Run uses the fields below.
+	killTimer           *time.Timer // kills the nodes when it fires; nil while they have no time limit
+	failuresBeforeBlame int         // how often nodes had failed before the leader began to blame this machine
 }
 
-// finishTimeout is how long nodes may take to end after their job. Then they are killed.
+// finishTimeout is how long nodes with nothing to save may take to exit, once told to leave. Then they are killed.
 const finishTimeout = 10 * time.Second
 
 // startJob starts a node for each device.
@@ -43,7 +48,7 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 		failures: failures{counts: make([]int, len(s.cfg.Devices))},
 	}
 
-	// Run waits for this goroutine through run.done.
+	// Supervisor.Run waits for this goroutine through run.done.
 	go func() {
 		defer close(run.done)
 		defer kill()
@@ -61,15 +66,18 @@ func (s *Supervisor) startJob(ctx context.Context, info wire.JobInfo) *jobRun {
 	return run
 }
 
-// limit starts a timer that kills the nodes after finishTimeout, if isOver is set and no timer runs yet.
-// If isOver is not set, limit cancels the timer.
-func (run *jobRun) limit(isOver bool) {
-	switch {
-	case isOver && run.deadline == nil:
-		run.deadline = time.AfterFunc(finishTimeout, run.kill)
-	case !isOver && run.deadline != nil:
-		run.deadline.Stop()
-		run.deadline = nil
+// startKillTimer kills the nodes after finishTimeout. It does not restart a timer that is already running.
+func (run *jobRun) startKillTimer() {
+	if run.killTimer == nil {
+		run.killTimer = time.AfterFunc(finishTimeout, run.kill)
+	}
+}
+
+// stopKillTimer cancels the timer of startKillTimer, if there is one.
+func (run *jobRun) stopKillTimer() {
+	if run.killTimer != nil {
+		run.killTimer.Stop()
+		run.killTimer = nil
 	}
 }
 
@@ -139,11 +147,11 @@ func (s *Supervisor) nodeName(i int) string {
 	return fmt.Sprintf("%s%s%d", s.cfg.ID.Name(), wire.DeviceSeparator, i)
 }
 
-// failures counts how often the nodes of a job have failed on this machine. A node that cannot
-// start, or is killed for lack of memory, sends no heartbeat that says so.
+// failures counts how often the nodes of a job have failed on this machine. The agent reports these counts to the
+// leader, because a node that cannot start, or is killed for lack of memory, cannot report that itself.
 type failures struct {
 	mu     sync.Mutex // guards the fields below
-	counts []int      // failures by device, since the job's last new step
+	counts []int      // failures by device, since the job last made progress
 	total  int        // failures of all devices, since the job began
 	last   error
 	step   uint64 // the job's highest step so far
@@ -173,7 +181,8 @@ func (f *failures) count() int {
 	return f.total
 }
 
-// report returns the lowest failure count of any device, and the last error.
+// report returns how often every device's node has failed since the job last made progress, and the last error. The
+// count is the minimum over the devices, so it is 0 as long as one of them has not failed.
 func (f *failures) report() (count int, last error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

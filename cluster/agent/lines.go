@@ -16,17 +16,21 @@ type lineWriter struct {
 	tail string // the last lines, at most maxTail bytes
 }
 
-// maxTail is small, because every heartbeat repeats the tail.
+// maxTail is how many bytes of recent output are kept. It is small, because they are sent with every heartbeat.
 const maxTail = 4 << 10
 
-// lastLines returns the tail. An idle machine clears the tail, so that the next job does not get old lines.
-func (l *lineWriter) lastLines(isIdle bool) string {
+// lastLines returns the most recent output.
+func (l *lineWriter) lastLines() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if isIdle {
-		l.tail = ""
-	}
 	return l.tail
+}
+
+// clearTail forgets the most recent output.
+func (l *lineWriter) clearTail() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tail = ""
 }
 
 // withPrefix returns a writer for one child's output; each line gets the child's name.

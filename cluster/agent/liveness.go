@@ -15,8 +15,9 @@ const frozenTimeout = 2 * time.Minute
 
 var errFrozen = errcode.New(errcode.MachineFault, fmt.Sprintf("its node sent no heartbeat for %v, and was killed", frozenTimeout))
 
-// liveness finds frozen nodes, whose own watchdog is frozen with them. It counts replies instead of time, so that a machine which was
-// suspended or cut off as a whole keeps its nodes.
+// liveness kills node processes that are frozen as a whole, so that their own watchdog cannot act. Each reply of the
+// leader lists the nodes whose heartbeats it receives, and liveness counts the replies that omit a node. It does not
+// measure time, because it would then kill healthy nodes after the machine was suspended or disconnected.
 type liveness struct {
 	mu    sync.Mutex                // guards nodes
 	nodes map[string]*monitoredNode // by name

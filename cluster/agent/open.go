@@ -76,7 +76,7 @@ func (o *opening) set(offer schedule.Offer, err error) {
 	o.failures++
 }
 
-// report fills in the offer, or why there is none.
+// report adds the machine's hardware to a heartbeat. If the devices are not open yet, it adds the last error instead.
 func (o *opening) report(hb *wire.MachineHeartbeat) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -26,7 +26,8 @@ func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	}
 
 	p, err := a.startNode(s, spec)
-	if errors.Is(err, backend.ErrFlashAttention) { // The device works for other jobs.
+	if errors.Is(err, backend.ErrFlashAttention) {
+		// Do not blame the machine: its device still works for jobs without flash attention.
 		return err
 	}
 	if err != nil {
@@ -108,8 +109,8 @@ func (a *agent) addressArgs(i int) (args []string, err error) {
 	return args, nil
 }
 
-// nodeArgs returns a node's subcommand and flags. Each start puts another coordinator
-// first, because the previous one may be why the node ended.
+// nodeArgs returns a node's subcommand and flags. It rotates the list of coordinators at each restart, in case the
+// first coordinator has caused the node to exit.
 func (a *agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
 	address, err := a.addressArgs(s.Device)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"carillon/internal/durable"
 )
 
-// revokedPath returns the file with the names of revoked certificates. A process that starts
-// must know them: the first coordinator that answers may be a revoked one.
+// revokedPath returns the file that lists the revoked certificates. The list must survive a restart, or the agent
+// could connect to a revoked coordinator before it learns of the revocation.
 func (a *agent) revokedPath() string { return filepath.Join(a.cfg.Dir, "revoked") }
 
 // loadRevoked loads the revoked names that this machine knew when it last ran.
@@ -20,13 +20,15 @@ func (a *agent) loadRevoked() {
 	}
 }
 
-// addRevoked adds names that a coordinator has sent, and ends the connections to revoked
-// coordinators.
+// addRevoked adds certificate names from a coordinator's reply to the revocation list, and saves the list if it has
+// changed. It then closes the connections to revoked coordinators.
 func (a *agent) addRevoked(names []string) {
 	if a.identity == nil {
 		return
 	}
-	if a.identity.AddRevoked(names) {
+
+	changed := a.identity.AddRevoked(names)
+	if changed {
 		all := strings.Join(a.identity.RevokedNames(), "\n")
 		if err := durable.WriteFile(a.revokedPath(), []byte(all+"\n"), 0o600); err != nil {
 			a.log.Warn("cannot save the list of revoked certificates", "error", err)

@@ -27,16 +27,17 @@ type SupervisorConfig struct {
 	// OpenDevices tests the devices, and returns what the machine can offer.
 	OpenDevices func(context.Context) (schedule.Offer, error)
 
-	// MaxFailing is how long the machine stays while its devices do not open, or the leader finds it at fault.
-	// Zero means no limit.
+	// MaxFailing is how long the machine may be unable to train before it leaves the cluster. Zero means no limit.
+	// It is unable to train if its devices do not open, or if the leader refuses it or blames it for failing nodes.
 	MaxFailing time.Duration
 
 	// RunNode runs a node until it has ended, and kills it when ctx ends. The error is
 	// node.ErrRestart if the node only needs a restart.
 	RunNode func(context.Context, NodeStart) error
 
-	// TrimCache makes room on the disk between two jobs, while no node runs. next may be zero.
-	TrimCache func(next wire.JobInfo)
+	// TrimCache evicts old datasets and models from the disk cache, except those of nextJob. It is called before and
+	// after each job, while no node runs. After a job, nextJob is the zero value.
+	TrimCache func(nextJob wire.JobInfo)
 
 	Log *slog.Logger
 }
@@ -51,9 +52,9 @@ type NodeStart struct {
 	Started func()          // called by RunNode once the process has started; heartbeats are then expected
 }
 
-// Supervisor runs a machine's nodes for one job after another. It knows neither processes nor
-// certificates, so that the simulation can run it in memory. Call Run once. The other methods are
-// safe for concurrent use.
+// Supervisor runs a machine's nodes for one job after another. It reaches processes and the network only through the
+// functions in its SupervisorConfig, so that test/sim can run it in memory. Call Run once. The other methods are safe
+// for concurrent use.
 type Supervisor struct {
 	cfg     SupervisorConfig
 	leaving context.Context // ends when the machine must leave
@@ -63,7 +64,7 @@ type Supervisor struct {
 
 	// Only Run uses the fields below.
 	run           *jobRun   // nil between jobs
-	refusal       string    // the refusal in the leader's last reply, or ""
+	refusal       string    // why the leader currently refuses this machine, or ""
 	failingSince  time.Time // zero unless the machine is failing
 	failure       error     // the error that Run returns once the machine has left
 	nameConflicts int       // number of consecutive replies that say that another machine has this name
@@ -78,7 +79,7 @@ func NewSupervisor(cfg SupervisorConfig) *Supervisor {
 	return s
 }
 
-// Leave tells all nodes to leave. Run returns when they have, however long they need to save
+// Leave tells all nodes to leave the job. Run returns once they have exited, however long their last checkpoint takes
 // (cluster/PROTOCOL.md#saving-comes-first).
 func (s *Supervisor) Leave(reason string) {
 	if s.leaving.Err() == nil {
@@ -87,8 +88,8 @@ func (s *Supervisor) Leave(reason string) {
 	}
 }
 
-// AtRisk says that the machine may soon be taken away. The next heartbeat reports it, and the job
-// is saved.
+// AtRisk records that the cloud may soon preempt this machine. The next heartbeat tells the leader, which then
+// requests a checkpoint.
 func (s *Supervisor) AtRisk() { s.atRisk.Store(true) }
 
 const (
@@ -98,13 +99,13 @@ const (
 	heartbeatTimeout = time.Second
 )
 
-// Run sends heartbeats and works on the job that the replies name, until the machine has left. When
-// ctx ends, it kills the nodes. It returns an error if the machine has left after MaxFailing.
+// Run sends heartbeats and works on the job that the leader assigns, until the machine has left the cluster. When ctx
+// ends, it kills the nodes. It returns an error if the machine has left because of MaxFailing or a name conflict.
 func (s *Supervisor) Run(ctx context.Context) error {
 	defer s.openers.Wait()
-	opening, stopOpening := context.WithCancel(ctx)
+	openCtx, stopOpening := context.WithCancel(ctx)
 	defer stopOpening()
-	s.openers.Go(func() { s.open(opening) })
+	s.openers.Go(func() { s.open(openCtx) })
 
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
@@ -116,22 +117,22 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			s.run = nil
 		}
 		if s.run == nil {
-			s.checkHealth(opening)
+			s.checkHealth(openCtx)
 		}
 
-		left := s.run == nil && s.leaving.Err() != nil
+		// A machine that has left sends one last heartbeat to tell the leader.
+		hasLeft := s.run == nil && s.leaving.Err() != nil
 		hb := s.newHeartbeat()
-		reply, ok := s.sendHeartbeat(ctx, hb)
+		reply, answered := s.sendHeartbeat(ctx, hb)
 		devicesReady := hb.Offer.Kind != "" && !s.health.isRunning()
-		if ok && devicesReady {
-			s.follow(ctx, reply)
+		if answered && devicesReady {
+			s.followAssignment(ctx, reply)
 		}
-		if left {
+		if hasLeft {
 			return s.failure
 		}
 
-		cannotOpen := hb.Offer.Kind == "" && hb.Error != ""
-		s.noteFailing(hb, s.failsAgain(reply) || reply.Refused != "" || cannotOpen)
+		s.leaveIfFailing(hb, reply)
 
 		select {
 		case <-tick.C:
@@ -144,23 +145,25 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	}
 }
 
-// failsAgain reports whether the leader finds the machine at fault, and its nodes have failed at least twice
-// since. One crash is not enough, because the next node may merely be slow to start.
-func (s *Supervisor) failsAgain(reply wire.MachineReply) bool {
-	if s.run == nil {
-		return false
+// minBlamedFailures is how often nodes must fail while the leader blames this machine, before the machine counts as
+// failing. One crash is not enough, because the next node may merely be slow to start.
+const minBlamedFailures = 2
+
+// leaveIfFailing tracks for how long the machine has been unable to train, and makes it leave after MaxFailing. Such
+// a machine costs money, and only a replacement can help.
+func (s *Supervisor) leaveIfFailing(hb wire.MachineHeartbeat, reply wire.MachineReply) {
+	blamedFailures := 0
+	if s.run != nil {
+		count := s.run.failures.count()
+		if !reply.Failing {
+			s.run.failuresBeforeBlame = count
+		}
+		blamedFailures = count - s.run.failuresBeforeBlame
 	}
 
-	count := s.run.failures.count()
-	if !reply.Failing {
-		s.run.forgiven = count
-	}
-	return count-s.run.forgiven >= 2
-}
+	cannotOpen := hb.Offer.Kind == "" && hb.Error != ""
+	isFailing := blamedFailures >= minBlamedFailures || reply.Refused != "" || cannotOpen
 
-// noteFailing makes the machine leave once it has been failing for MaxFailing. Such a machine costs money, and
-// only a replacement can help.
-func (s *Supervisor) noteFailing(hb wire.MachineHeartbeat, isFailing bool) {
 	switch {
 	case !isFailing || s.cfg.MaxFailing == 0:
 		s.failingSince = time.Time{}
@@ -171,7 +174,7 @@ func (s *Supervisor) noteFailing(hb wire.MachineHeartbeat, isFailing bool) {
 	}
 }
 
-// giveUp makes the machine leave, and Run return an error.
+// giveUp makes the machine leave the cluster, and sets the error that Run then returns.
 func (s *Supervisor) giveUp(why error) {
 	s.failure = fmt.Errorf("this machine has been unable to train for %v: %w", s.cfg.MaxFailing, why)
 	s.Leave(s.failure.Error())
@@ -201,7 +204,8 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 	return hb
 }
 
-// sendHeartbeat returns the leader's reply, if there is one.
+// sendHeartbeat sends a heartbeat, and reports whether the leader has replied. It makes the machine leave if the reply
+// says that a user has drained it, or if its name stays taken.
 func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
@@ -210,11 +214,13 @@ func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat
 	if reply.Drain {
 		s.Leave("drained by a user")
 	}
-	if err == nil {
-		s.noteRefusal(reply.Refused)
-		s.noteNameConflict(reply)
+	if err != nil {
+		return reply, false
 	}
-	return reply, err == nil
+
+	s.noteRefusal(reply.Refused)
+	s.noteNameConflict(reply)
+	return reply, true
 }
 
 // noteRefusal logs why the leader refuses this machine, once. The machine stays: the next leader may accept it.
@@ -245,20 +251,34 @@ func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
 	}
 }
 
-// follow starts the assigned job, after the nodes of the previous one have left.
-func (s *Supervisor) follow(ctx context.Context, reply wire.MachineReply) {
-	switch current := reply.Job; {
-	case s.run == nil:
-		if current != nil && s.leaving.Err() == nil {
-			s.run = s.startJob(ctx, *current)
+// followAssignment starts the job that the leader has assigned. If a different job is still running, it tells that
+// job's nodes to leave, and a later call starts the new job.
+func (s *Supervisor) followAssignment(ctx context.Context, reply wire.MachineReply) {
+	assigned := reply.Job
+	if s.run == nil {
+		if assigned != nil && s.leaving.Err() == nil {
+			s.run = s.startJob(ctx, *assigned)
 		}
-	case current == nil || current.ID != s.run.job.ID || current.Submission != s.run.job.Submission:
-		s.run.leave()
-		s.run.limit(!reply.HandOver)
-	default:
-		// This call can cancel a running time limit, but never starts one.
-		s.run.limit(!reply.HandOver && s.run.deadline != nil)
-		s.run.failures.noteStep(reply.Step)
-		s.run.liveness.observe(reply.Alive)
+		return
 	}
+
+	isReassigned := assigned == nil || assigned.ID != s.run.job.ID || assigned.Submission != s.run.job.Submission
+	if isReassigned {
+		s.run.leave()
+
+		// HandOver means that the nodes may still have to save a checkpoint, so they get no time limit.
+		if reply.HandOver {
+			s.run.stopKillTimer()
+		} else {
+			s.run.startKillTimer()
+		}
+		return
+	}
+
+	// The timer can be running here if the job was taken from this machine, and then assigned to it again.
+	if reply.HandOver {
+		s.run.stopKillTimer()
+	}
+	s.run.failures.noteStep(reply.Step)
+	s.run.liveness.observe(reply.Alive)
 }
