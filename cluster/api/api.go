@@ -2,8 +2,8 @@
 // answer them. All payloads are JSON.
 package api
 
-// These verbs are the queries of users, each with its request and its answer. Every coordinator answers
-// VerbMetrics and VerbLostLogs. Only the leader answers the others.
+// These verbs name the read-only requests. Their comments have the form "request -> reply". Every coordinator
+// answers VerbMetrics and VerbLostLogs. Only the leader answers the others.
 const (
 	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> Status
 	VerbJobs     = "jobs"     // -> []JobSummary
@@ -14,7 +14,8 @@ const (
 	VerbLostLogs = "lost"     // a job's id as JSON -> []LostLog
 )
 
-// These verbs are the orders of users, each with its JSON payload. The leader answers them, and each can be repeated.
+// These verbs name the orders: the requests that change something. Their comments give the JSON payload. Only the
+// leader answers them, and all are idempotent.
 const (
 	VerbSubmit  = "submit"  // wire.JobInfo
 	VerbStop    = "stop"    // StopRequest

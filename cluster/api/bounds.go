@@ -12,9 +12,11 @@ import (
 	"carillon/cluster/ledger"
 )
 
-// Every field of a request is untrusted. The coordinators keep it in memory and in the ledger, and repeat it in their answers.
+// This file limits every field of a user's request. Requests are untrusted, and the coordinators keep their fields in
+// memory and in the ledger, and repeat them in replies.
 
-// bound limits the value of a number, or the length of a string or a list. The zero bound is for fields that only the leader sets.
+// bound limits the value of a number, or the length of a string or a list. The zero bound allows only the zero value,
+// which keeps users from setting fields that are reserved for the leader.
 type bound struct{ min, max int64 }
 
 var (
@@ -25,7 +27,7 @@ var (
 	timeLimit = bound{max: int64(10 * 365 * 24 * time.Hour)}
 )
 
-// bounds has the bound of each field of a request, except for structs and bools. A field without a row must be zero.
+// bounds maps "Type.Field" to the field's bound. Structs and bools need no entry. Any other unlisted field must be zero.
 var bounds = map[string]bound{
 	"": name, // a request that is only a string
 

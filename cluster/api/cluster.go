@@ -36,7 +36,7 @@ func (s ClusterStatus) CoordinatorID(want string) (string, error) {
 	return "", fmt.Errorf("there is no coordinator %s; available: %s", want, strings.Join(ids, ", "))
 }
 
-// Details are the part of a coordinator's report that is only for users.
+// Details describe a coordinator's installation. They are shown to users, and affect no decision.
 type Details struct {
 	Program string    `json:"program"`                      // the version of the coordinator's program
 	Expires time.Time `json:"certificate_expires,omitzero"` // zero without a certificate

@@ -22,10 +22,10 @@ type Machine struct {
 	History []Assignment `json:"history"` // the machine's last jobs under this leader, oldest first
 
 	Program string    `json:"program"`                      // the version of the machine's program
-	Expires time.Time `json:"certificate_expires,omitzero"` // zero if the machine has no certificate, or renews it by itself
+	Expires time.Time `json:"certificate_expires,omitzero"` // zero without a certificate, or if the agent renews it
 }
 
-// States of machines, besides those that they report themselves.
+// The leader assigns these states to machines. Otherwise a machine reports its own state, such as "idle" or "working".
 const (
 	StateLeft        = "left"
 	StateLost        = "lost"

@@ -16,11 +16,11 @@ type Status struct {
 	State        job.State             `json:"state,omitempty"`     // "": no job was submitted
 	Step         uint64                `json:"step"`                // the highest step that a node has finished
 	Steps        uint64                `json:"steps"`               // the job's number of steps
-	Record       *train.Record         `json:"record,omitempty"`    // the newest record
-	Evaluated    *train.Record         `json:"evaluated,omitempty"` // the newest record with an evaluation
+	Record       *train.Record         `json:"record,omitempty"`    // metrics of the newest step
+	Evaluated    *train.Record         `json:"evaluated,omitempty"` // metrics of the newest step with an evaluation
 	RecordedStep uint64                `json:"recorded_step"`       // the last step in metrics.jsonl
 	Roster       roster.Roster         `json:"roster"`
-	Waiting      string                `json:"waiting,omitempty"` // why there is no new roster
+	Waiting      string                `json:"waiting,omitempty"` // what the job is waiting for, if anything
 	Ending       bool                  `json:"ending,omitempty"`  // whether the job will end without further steps
 	Advice       string                `json:"advice,omitempty"`
 	Slowest      string                `json:"slowest,omitempty"`    // the member with the longest NodeStatus.Compute, if there are several
@@ -31,7 +31,7 @@ type Status struct {
 	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
 	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
-	Fired        []job.Drill           `json:"fired"`           // drills that killed a coordinator or put a node into a roster
+	Fired        []job.Drill           `json:"fired"`           // the scripted coordinator kills and node joins that have happened
 	Errors       []string              `json:"errors"`
 	RunTime      float64               `json:"run_seconds"`
 	OutOfTime    bool                  `json:"out_of_time,omitempty"` // whether the job's time limit has passed

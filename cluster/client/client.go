@@ -1,7 +1,7 @@
 // Package client is a user's connection to a cluster: one method for each request that the coordinators answer.
 //
 // A request goes to the leader, and is repeated while a new leader is elected. Metrics asks all coordinators,
-// because each has the steps that it wrote as the leader.
+// because each one stores only the metrics of the steps during which it was the leader.
 //
 // A request without an answer ends with ErrNoAnswer. It may still have been carried out, but every request can
 // safely be repeated.
@@ -31,7 +31,7 @@ import (
 // Client sends a user's requests to the coordinators. It is safe for concurrent use.
 type Client struct {
 	control      *wire.Control
-	user         *pki.Identity // nil on loopback
+	user         *pki.Identity // nil in a cluster without TLS, which runs only on loopback
 	coordinators string
 	sender       wire.Sender
 }
@@ -39,7 +39,8 @@ type Client struct {
 // handshakeTimeout leaves time for a user who is far away, or whose tunnel opens only when it is used.
 const handshakeTimeout = 3 * time.Second
 
-// Dial starts to connect to coordinators: host or host:port, separated by commas. user is nil on loopback.
+// Dial starts to connect to the coordinators, a comma-separated list of host or host:port. user is the client's
+// certificate. It is nil for a cluster without TLS, which runs only on loopback.
 func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 	urls, err := wire.HubURLs(coordinators)
 	if err != nil {
@@ -66,7 +67,7 @@ func Dial(coordinators string, user *pki.Identity) (*Client, error) {
 // Target has what another process on this machine needs to connect to the same cluster as the same user.
 type Target struct {
 	Coordinators string
-	User         *pki.Files // nil on loopback
+	User         *pki.Files // nil in a cluster without TLS
 }
 
 // Target returns the client's coordinators and the files of its certificate.
@@ -125,7 +126,7 @@ func (c *Client) Jobs(ctx context.Context) ([]api.JobSummary, error) {
 
 // Forget takes a job that has ended off the list.
 func (c *Client) Forget(ctx context.Context, id job.ID) error {
-	// The leader accepts an unknown job, so Status is asked first to report it.
+	// VerbForget succeeds for an unknown job. Ask for the status first, so that a wrong ID gives an error.
 	if _, err := c.Status(ctx, id); err != nil {
 		return err
 	}
@@ -207,12 +208,15 @@ func (c *Client) send(ctx context.Context, limit time.Duration, request func(con
 	defer cancel()
 
 	err := request(ctx)
+	if err == nil {
+		return nil
+	}
 	if remote, ok := errors.AsType[*wire.RemoteError](err); ok {
 		return remote
 	}
 
 	// An expired certificate explains the failure. It may have expired since Dial.
-	if _, expired := c.user.CheckExpiry(time.Now()); err != nil && expired != nil {
+	if _, expired := c.user.CheckExpiry(time.Now()); expired != nil {
 		return expired
 	}
 	return err
@@ -243,8 +247,9 @@ func plainName(name string) string {
 // User returns the owner of the jobs that the client submits.
 func (c *Client) User() string { return c.sender.User }
 
-// For returns a client that shares c's connections and acts in another user's name. The user stays the same if
-// name is empty, or if c has a certificate that is not a server's.
+// For returns a client that shares c's connections and acts on behalf of the named user. That requires a certificate
+// with the role pki.Server, or a cluster without certificates. Otherwise, or if name is empty, the new client acts
+// for the same user as c.
 func (c *Client) For(name string) *Client {
 	other := *c
 	if name != "" && (c.user == nil || c.sender.Certificate.Role == pki.Server) {
@@ -253,9 +258,11 @@ func (c *Client) For(name string) *Client {
 	return &other
 }
 
-// Resolve returns the id of the job that a name refers to. That is the user's own job of that name, if there is
-// one, and otherwise the name itself. An empty name refers to the user's only open job, or to their last job if
-// none is open. It stays empty if the user has no job.
+// Resolve returns the ID of the job that a name refers to. If the user owns a job of that name, that job is meant.
+// Any other name is taken as a full ID.
+//
+// An empty name refers to the user's open job, and is an error if they have several. Without an open job it refers to
+// their last one. The result is empty if the user has no job at all.
 func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 	all, err := c.Jobs(ctx)
 	if err != nil {
@@ -340,12 +347,16 @@ func (c *Client) Audit(ctx context.Context) ([]ledger.Action, error) {
 	return ask[[]ledger.Action](ctx, c, answerTimeout, api.VerbAudit, nil)
 }
 
-// StopAll stops those of the jobs that are open, and waits until they have ended. It keeps trying during elections.
+// StopAll stops the given jobs, and waits until all have ended. It keeps trying during elections.
 func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) error {
 	for tick := time.Tick(500 * time.Millisecond); ctx.Err() == nil; <-tick {
 		all, err := c.Jobs(ctx)
+		if err != nil {
+			continue // There may be no leader at the moment.
+		}
+
 		all = slices.DeleteFunc(all, func(j api.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
-		if err == nil && len(all) == 0 {
+		if len(all) == 0 {
 			return nil
 		}
 

@@ -63,7 +63,8 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 		switch {
 		case slices.ContainsFunc(listed, isPresent):
 			lastListed = time.Now()
-		case len(listed) > 0 || time.Since(lastListed) > listTimeout: // A new leader's list is empty at first.
+		case len(listed) > 0 || time.Since(lastListed) > listTimeout:
+			// An unlisted machine counts as gone only after listTimeout, because a new leader's list is empty at first.
 			return nil
 		}
 

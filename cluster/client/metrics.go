@@ -20,7 +20,7 @@ import (
 func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
 	lines := map[uint64]train.Metrics{}
 	var partial error
-	for more := true; more; {
+	for {
 		payload, err := json.Marshal(api.MetricsRequest{Job: id, After: after})
 		if err != nil {
 			return nil, err
@@ -32,9 +32,14 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 		}
 		partial = cmp.Or(partial, err)
 
-		if more, err = mergeMetrics(lines, answers, &after); err != nil {
+		completeThrough, err := mergeMetrics(lines, answers, after)
+		if err != nil {
 			return nil, err
 		}
+		if completeThrough == 0 {
+			break
+		}
+		after = completeThrough
 	}
 
 	all := slices.SortedFunc(maps.Values(lines), func(a, b train.Metrics) int { return cmp.Compare(a.Step, b.Step) })
@@ -48,32 +53,30 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 // steps that it wrote may then be missing from the result.
 var ErrPartial = errors.New("not every coordinator answers: steps may be missing")
 
-// mergeMetrics adds the answers of several coordinators to lines. It sets after to the step up
-// to which all answers are complete, and reports whether there may be more.
-func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, after *uint64) (more bool, err error) {
-	reached := uint64(0)
+// mergeMetrics adds one page of metrics from each coordinator to lines. The pages begin after afterStep, and may end
+// at different steps. It returns the earliest of these ends, from which the next request must continue, or 0 if no
+// page contains a new step.
+func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, afterStep uint64) (completeThrough uint64, err error) {
 	for _, a := range answers {
 		last := uint64(0)
 		for line := range strings.Lines(string(a)) {
 			var m train.Metrics
 			if err := json.Unmarshal([]byte(line), &m); err != nil {
-				return false, fmt.Errorf("metrics: %w", err)
+				return 0, fmt.Errorf("metrics: %w", err)
 			}
 			lines[m.Step] = m
 			last = m.Step
 		}
 
-		if last > *after && (reached == 0 || last < reached) {
-			reached = last // This coordinator may have more lines after that step.
+		if last > afterStep && (completeThrough == 0 || last < completeThrough) {
+			completeThrough = last
 		}
 	}
 
-	more = reached > *after
-	*after = max(*after, reached)
-	return more, nil
+	return completeThrough, nil
 }
 
-// LostLogs returns the last lines of a job's lost machines, from the coordinators that answer.
+// LostLogs returns the last log lines of the machines that a job has lost. Unreachable coordinators are skipped.
 func (c *Client) LostLogs(ctx context.Context, id job.ID) (all []api.LostLog) {
 	// The error is dropped, because Metrics already reports coordinators that do not answer.
 	answers, _ := c.control.RequestAll(ctx, wire.Users, api.VerbLostLogs, fmt.Appendf(nil, "%q", id))
