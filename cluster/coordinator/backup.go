@@ -42,7 +42,8 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 		began := time.Now()
 		if err := c.writeBackup(ctx, term, state); err != nil {
 			text := fmt.Sprintf("the ledger cannot be backed up: %v", err)
-			if c.backupError.Swap(&text) == nil && ctx.Err() == nil {
+			previous := c.backupError.Swap(&text)
+			if previous == nil && ctx.Err() == nil {
 				c.log.Error(text)
 			}
 			delay = backupRetryDelay
@@ -56,7 +57,8 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 	}
 }
 
-// writeBackup replaces this ledger's backups. A leader that was deposed meanwhile removes none, because they may be newer.
+// writeBackup stores a new backup, and removes this ledger's other backups. If this coordinator is no longer the
+// leader, it removes nothing, because its successor may have written a newer backup.
 func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger.State) error {
 	older, err := backup.List(ctx, c.cfg.Store)
 	if err != nil {
@@ -72,7 +74,8 @@ func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger
 	var warning *string
 	for _, key := range older {
 		if !backup.Replaces(state, key) {
-			// This ledger may have begun while the store was not mounted, and so have missed the backup.
+			// Keep the backup of a different ledger, and warn. The current ledger may have been created by mistake,
+			// while the store was not mounted and that backup was not visible.
 			warning = new(fmt.Sprintf("the store has a backup of another ledger, %s; recover that one, or delete it", key))
 			continue
 		}
@@ -81,7 +84,8 @@ func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger
 		}
 	}
 
-	if c.foreignBackup.Swap(warning) == nil && warning != nil {
+	previous := c.foreignBackup.Swap(warning)
+	if previous == nil && warning != nil {
 		c.log.Error(*warning)
 	}
 	return nil

@@ -25,8 +25,8 @@ type JoinRequest struct {
 	Request []byte `json:"request"`        // certificate signing request, DER
 }
 
-// join issues a certificate to a machine that has no valid one. Only the leader is sure
-// to know all revocations.
+// join issues a certificate to a machine that has no valid one. Followers redirect the request to the leader, because
+// they may not know all revocations yet.
 func (c *Coordinator) join(payload []byte) ([]byte, error) {
 	var j JoinRequest
 	if err := json.Unmarshal(payload, &j); err != nil {
@@ -113,7 +113,7 @@ func (c *Coordinator) checkMachineName(machine string) error {
 	return pki.CheckName(machine)
 }
 
-// revoke answers VerbRevoke: the certificates of a name, or a token, are refused from now on.
+// revoke answers VerbRevoke. It permanently revokes the certificates of "ROLE/NAME", or the join token "token/ID".
 func (c *Coordinator) revoke(u leader.User, name string) error {
 	if name == (pki.Name{Role: pki.Admin, Name: u.Name}).String() {
 		return fmt.Errorf("%s is your own certificate; revoke it with that of another administrator", name)
@@ -126,10 +126,15 @@ func (c *Coordinator) revoke(u leader.User, name string) error {
 	return c.leader.ProposeFor(u, "revoke "+name, ledger.Entry{Revoke: &ledger.Revoke{Name: name}})
 }
 
-// applyRevocations makes this coordinator refuse the revoked names of the ledger, and
-// closes their connections.
+// applyRevocations makes this coordinator refuse the certificates that the ledger lists as revoked, and closes the
+// connections that use them.
 func (c *Coordinator) applyRevocations() {
-	if c.cfg.Identity != nil && c.cfg.Identity.AddRevoked(c.ledger.State().Revoked) {
+	if c.cfg.Identity == nil {
+		return
+	}
+
+	changed := c.cfg.Identity.AddRevoked(c.ledger.State().Revoked)
+	if changed {
 		c.hub.CloseRevoked()
 		c.ledger.CloseRevoked()
 	}

@@ -21,14 +21,15 @@ import (
 	"carillon/job"
 )
 
-// ClusterConfig tells a coordinator of a cluster how to find the others. Its directory
-// keeps its id: the name and some random characters. A coordinator that lost its directory
-// is therefore a new voter, which replaces the old one of that name.
+// ClusterConfig tells a coordinator how to find the other coordinators of its cluster.
+//
+// A coordinator's Raft ID is Name plus a random suffix, and is stored in its directory. A coordinator that has lost
+// its directory therefore joins as a new voter, and replaces the old voter of the same name.
 type ClusterConfig struct {
 	Name      string
-	Listen    string   // host:port of the hub; raft listens on the next port
+	Listen    string   // host:port of the embedded NATS server; Raft listens on the next port
 	Advertise string   // host at which the others reach this one
-	Join      []string // URLs of the first coordinators, this one included
+	Join      []string // NATS URLs of the cluster's initial coordinators, including this one
 }
 
 // FindAdvertise sets Advertise to the address from which this machine reaches one of the other coordinators. It
@@ -46,15 +47,15 @@ func (k *ClusterConfig) FindAdvertise() error {
 
 	for _, other := range k.Join {
 		host, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
-		own, err := wire.OutboundIP(other)
+		localIP, err := wire.OutboundIP(other)
 		if err != nil {
 			continue
 		}
 
-		ip := net.ParseIP(own)
-		isOtherMachine := own != host && ip != nil && !ip.IsLoopback()
+		ip := net.ParseIP(localIP)
+		isOtherMachine := localIP != host && ip != nil && !ip.IsLoopback()
 		if isOtherMachine {
-			k.Advertise = own
+			k.Advertise = localIP
 			return nil
 		}
 	}
@@ -82,8 +83,8 @@ const peerTimeout = 2 * time.Second
 // discoverInterval is how often a starting coordinator looks for the others.
 const discoverInterval = 500 * time.Millisecond
 
-// ledgerConfig returns the ledger's configuration. A new coordinator of a cluster first
-// waits for the others; one that has a ledger already knows them.
+// ledgerConfig returns the configuration for ledger.Open. At the first start of a cluster's coordinator, it blocks
+// until it has found the other coordinators. At later starts, the stored ledger already lists them.
 func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 	if c.cfg.Cluster == nil {
 		lc := ledger.Config{ID: c.cfg.ID, Dir: c.cfg.Dir, Identity: c.cfg.Identity, Log: c.log}
@@ -106,6 +107,9 @@ func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 		return lc, err
 	}
 
+	c.self = ledger.Peer{ID: lc.ID, Addr: lc.Addr}
+	c.servePeerInfo()
+
 	switch {
 	case recovered != nil:
 		lc.Recovered = recovered
@@ -116,8 +120,7 @@ func (c *Coordinator) ledgerConfig(ctx context.Context) (ledger.Config, error) {
 	return lc, err
 }
 
-// ownLedgerConfig returns the part of the configuration that does not depend on the
-// other coordinators. It also starts telling them who this one is.
+// ownLedgerConfig returns the part of the configuration that does not depend on the other coordinators.
 func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 	cluster := c.cfg.Cluster
 	lc = ledger.Config{Dir: ledgerDir(c.cfg.Dir), Identity: c.cfg.Identity, Log: c.log}
@@ -132,7 +135,11 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 		return lc, err
 	}
 
-	c.self = ledger.Peer{ID: lc.ID, Addr: lc.Addr}
+	return lc, nil
+}
+
+// servePeerInfo starts answering verbPeerInfo, so that the other coordinators can discover this one.
+func (c *Coordinator) servePeerInfo() {
 	hadLedger := hasLedger(c.cfg.Dir)
 	c.hub.HandleFrom(wire.Voters, verbPeerInfo, func([]byte) ([]byte, error) {
 		info := peerInfo{Peer: c.self, Protocol: c.cfg.protocol, HasLedger: hadLedger}
@@ -144,7 +151,6 @@ func (c *Coordinator) ownLedgerConfig() (lc ledger.Config, err error) {
 		}
 		return json.Marshal(info)
 	})
-	return lc, nil
 }
 
 // idFile is the file in the coordinator's directory that holds its id.
@@ -161,12 +167,11 @@ func loadOrCreateID(dir, name string) (string, error) {
 		return "", err
 	}
 
-	// A power failure can leave a new file empty. The ledger has a second copy of the id.
+	// A power failure can leave a new file empty. In that case, use the copy of the ID in the ledger.
 	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir)))
 	switch {
 	case id == "" && ledger.HasState(ledgerDir(dir)):
-		// Under a new id, the votes of this ledger could count twice.
-
+		// Do not create a new ID: the same Raft log would then belong to two voters, and could be counted twice.
 		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: "+
 			"write this coordinator's id into the file, as carillon cluster coordinators list shows it (%s-...); "+
 			"or move %s away, and this coordinator joins as a new one", path, name, dir)
@@ -184,8 +189,9 @@ func loadOrCreateID(dir, name string) (string, error) {
 	return id, durable.WriteFile(path, []byte(id+"\n"), 0o600)
 }
 
-// waitForPeers waits until all coordinators are there, and returns them as the first
-// voters. If they have a ledger already, it returns none: they add this one as a voter.
+// waitForPeers blocks until this coordinator can become part of a Raft cluster. For a new cluster, it waits for all
+// coordinators, and returns them as the voters to bootstrap Raft with. If the cluster already exists, it asks the
+// leader to add this coordinator, and returns an empty list, because nothing must be bootstrapped.
 func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
 	if err != nil {
@@ -200,9 +206,9 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 			return nil, err
 		}
 
-		voters, err := c.tryToJoin(ctx, others, peers)
+		admitted, err := c.tryToJoin(ctx, others, peers)
 		if err == nil {
-			return voters, nil
+			return admitted.bootstrapVoters, nil
 		}
 		if err.Error() != logged {
 			logged = err.Error()
@@ -218,17 +224,27 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	return nil, errRecovering
 }
 
-// tryToJoin makes one attempt to find the first voters, or to join an existing ledger. The error says what this
-// coordinator waits for.
-func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) ([]ledger.Peer, error) {
+// admission is the result of a successful tryToJoin.
+type admission struct {
+	bootstrapVoters []ledger.Peer // all voters of a new cluster; empty if the cluster already exists
+}
+
+// joinedExisting is the admission to a cluster that already exists.
+var joinedExisting = admission{}
+
+// tryToJoin makes one attempt to form a new cluster with the discovered peers, or to join their existing one. An
+// error means that the caller should retry, and says what is still missing.
+func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) (admission, error) {
 	var voters []ledger.Peer
 	var withLedger []string
 	for _, p := range peers {
 		if p.Protocol != c.cfg.protocol {
-			return nil, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q", p.ID, p.Protocol, c.cfg.protocol)
+			return admission{}, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q",
+				p.ID, p.Protocol, c.cfg.protocol)
 		}
-		if slices.Contains(p.Voters, c.self.ID) { // This coordinator was added before, but died before it learned of that.
-			return nil, nil
+		if slices.Contains(p.Voters, c.self.ID) {
+			// This coordinator became a voter at an earlier start, but died before it had stored the ledger.
+			return joinedExisting, nil
 		}
 
 		voters = append(voters, p.Peer)
@@ -237,21 +253,25 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 		}
 	}
 
-	switch {
-	case len(withLedger) > 0:
+	if len(withLedger) > 0 {
 		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self); err != nil {
-			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
+			return admission{}, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
 				"run carillon cluster coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
 		}
-		return nil, nil
-	case len(voters) != len(c.cfg.Cluster.Join):
-		return nil, fmt.Errorf("%d of %d coordinators found", len(voters), len(c.cfg.Cluster.Join))
+		return joinedExisting, nil
 	}
-	return voters, c.checkNoBackup(ctx)
+
+	if len(voters) != len(c.cfg.Cluster.Join) {
+		return admission{}, fmt.Errorf("%d of %d coordinators found", len(voters), len(c.cfg.Cluster.Join))
+	}
+	if err := c.checkNoBackup(ctx); err != nil {
+		return admission{}, err
+	}
+	return admission{bootstrapVoters: voters}, nil
 }
 
-func (c *Coordinator) dialCoordinators(hubs ...string) (*wire.Control, error) {
-	cc := wire.ControlConfig{Coordinators: hubs, Log: c.log}
+func (c *Coordinator) dialCoordinators(urls ...string) (*wire.Control, error) {
+	cc := wire.ControlConfig{Coordinators: urls, Log: c.log}
 	if c.cfg.Identity != nil {
 		cc.TLS = c.cfg.Identity.ClientTLS(pki.Coordinator)
 	}
@@ -293,8 +313,9 @@ func (c *Coordinator) requestPeer(ctx context.Context, others *wire.Control, ver
 	return others.RequestAs(ctx, wire.Voters, verb, payload)
 }
 
-// ensureVoter keeps this coordinator a voter, under its present address, until ctx ends.
-// It returns an error if this coordinator was removed from the cluster, has another protocol, or must restart.
+// ensureVoter checks every second that this coordinator is a Raft voter at its current address. If it is not, it
+// asks the leader to make it one. It runs until ctx ends, or returns an error if the coordinator must exit: because it
+// was removed, has a different protocol version than the majority, or must restart for a recovery.
 func (c *Coordinator) ensureVoter(ctx context.Context) error {
 	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
 	if err != nil {
@@ -325,7 +346,10 @@ func (c *Coordinator) ensureVoter(ctx context.Context) error {
 		}
 
 		answer, err := c.requestPeer(ctx, others, verbAddVoter, c.self)
-		if err == nil && string(answer) == removedAnswer {
+		if err != nil {
+			continue // Try again at the next tick.
+		}
+		if string(answer) == removedAnswer {
 			return fmt.Errorf("coordinator %s was removed from the cluster; to join again, start it with an empty directory", c.self.ID)
 		}
 	}
@@ -336,13 +360,18 @@ func (c *Coordinator) votes() bool {
 	return slices.Contains(c.ledger.Voters(), c.self) && c.ledger.Leader() != ""
 }
 
-// removedAnswer is the answer to a coordinator that was removed.
+// removedAnswer is the reply to verbAddVoter if the sender has been removed from the cluster.
 const removedAnswer = "removed"
 
-// addNonvoter answers verbAddNonvoter. A voter with the same name or address as the new coordinator has died and
-// lost its directory, so it is removed first.
+// addNonvoter answers verbAddNonvoter: it starts to replicate the ledger to a new coordinator. If an existing member
+// has the same name or address, that coordinator has lost its directory and got a new ID. Its old ID is removed first.
 func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
-	return nil, c.changeVoters(payload, func(p ledger.Peer) error {
+	var p ledger.Peer
+	if err := json.Unmarshal(payload, &p); err != nil {
+		return nil, err
+	}
+
+	err := c.asLeader(func() error {
 		for _, old := range c.ledger.Servers() {
 			hasSameName := job.NodeID(old.ID).Name() == job.NodeID(p.ID).Name()
 			if old.ID != p.ID && (old.Addr == p.Addr || hasSameName) {
@@ -355,27 +384,29 @@ func (c *Coordinator) addNonvoter(payload []byte) ([]byte, error) {
 
 		return c.ledger.AddNonvoter(p)
 	})
+	return nil, err
 }
 
-// addVoter answers verbAddVoter: it gives a nonvoter its vote, or a voter its new
-// address.
-func (c *Coordinator) addVoter(payload []byte) (answer []byte, err error) {
-	err = c.changeVoters(payload, func(p ledger.Peer) error {
+// errNotMember says that a coordinator is neither a voter nor a nonvoter.
+var errNotMember = errors.New("not a member of the cluster")
+
+// addVoter answers verbAddVoter: it promotes a nonvoter to a voter, or updates a voter's address.
+func (c *Coordinator) addVoter(payload []byte) ([]byte, error) {
+	var p ledger.Peer
+	if err := json.Unmarshal(payload, &p); err != nil {
+		return nil, err
+	}
+
+	err := c.asLeader(func() error {
 		if !slices.ContainsFunc(c.ledger.Servers(), func(s ledger.Peer) bool { return s.ID == p.ID }) {
-			answer = []byte(removedAnswer)
-			return nil
+			return errNotMember
 		}
 
 		c.log.Info("coordinator votes", "id", p.ID, "raft", p.Addr)
 		return c.ledger.AddVoter(p)
 	})
-	return answer, err
-}
-
-func (c *Coordinator) changeVoters(payload []byte, change func(ledger.Peer) error) error {
-	var p ledger.Peer
-	if err := json.Unmarshal(payload, &p); err != nil {
-		return err
+	if errors.Is(err, errNotMember) {
+		return []byte(removedAnswer), nil
 	}
-	return c.asLeader(func() error { return change(p) })
+	return nil, err
 }

@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// jobGauge is a metric of each open job. Its label is job_id, because Prometheus uses "job" for what it scrapes.
+// jobGauge is a metric of each open job. Its label is job_id, because Prometheus reserves "job" for the scrape target.
 type jobGauge struct {
 	desc  *prometheus.Desc
 	value func(scrape) (value float64, known bool)
@@ -70,7 +70,7 @@ var (
 	usageDesc    = prometheus.NewDesc("carillon_device_seconds_total", "Device time of an owner's jobs.", []string{"owner"}, nil)
 )
 
-// These states are reported even if they are empty, so that a query gives 0 instead of no data.
+// These states are exported even if no job or machine is in them, so that a query gives 0 instead of no data.
 var (
 	noJobs = map[job.State]int{
 		job.Queued: 0, job.Held: 0, job.Waiting: 0, job.Running: 0, job.Stopping: 0, job.Finished: 0, job.Failed: 0,

@@ -12,8 +12,9 @@ import (
 	"carillon/objstore/open"
 )
 
-// Command runs a coordinator that carillon train starts. It ends only when stdin closes: if a signal
-// reaches all processes of the run, it still has to commit the last checkpoint. It logs to stderr.
+// Command runs a coordinator as a child process of `carillon train`, and logs to stderr. It ignores the cancellation
+// of ctx, and ends only when stdin closes: a signal may reach all processes of the run at once, and the coordinator
+// must stay to commit the nodes' last checkpoint.
 func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer) error {
 	cfg := Config{Log: slog.New(slog.NewTextHandler(stderr, nil))}
 	flags := flag.NewFlagSet("coordinator", flag.ContinueOnError)

@@ -22,16 +22,16 @@ import (
 type Peer struct {
 	ID   string
 	Raft string // host:port of its raft listener
-	NATS string // host:port of its hub
+	NATS string // host:port of its embedded NATS server (wire.Hub)
 }
 
-// Config configures a coordinator. Set Peers for coordinators on this machine (carillon
-// train), or Cluster for a cluster's coordinators.
+// Config configures a coordinator. Set Peers if all coordinators run on this machine, as for `carillon train`.
+// Otherwise set Cluster.
 type Config struct {
 	ID       string // the ID of one of Peers; after a restart, use the same ID with the same Dir
 	Peers    []Peer // all coordinators, this one included: one, three or five
 	Cluster  *ClusterConfig
-	Identity *pki.Identity // nil: only on loopback, and nothing is encrypted
+	Identity *pki.Identity // nil disables TLS, which is allowed only on loopback
 	Issuer   *pki.Issuer   // nil: the coordinator issues no certificates
 
 	Permanent bool // see leader.Config; a permanent cluster also keeps a backup of its ledger in the store
@@ -39,7 +39,7 @@ type Config struct {
 	Dir              string // the ledger's directory
 	Store            objstore.Store
 	StoreAddr        string        // the store's address, which users ask for
-	OutputDir        string        // directory of metrics.jsonl; with Cluster, of one metrics file for each job
+	OutputDir        string        // directory of metrics.jsonl or, if Cluster is set, of each job's metrics file
 	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
 	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: two seconds
 	Patience         time.Duration // a leader that cannot serve for longer steps down; 0: DefaultPatience
@@ -60,7 +60,7 @@ type Coordinator struct {
 	hub          *wire.Hub
 	ledger       *ledger.Ledger
 	leader       *leader.Leader
-	openedLedger atomic.Pointer[ledger.Ledger] // the same as ledger; safe for handlers that start before Open has set it
+	openedLedger atomic.Pointer[ledger.Ledger] // the ledger field again, for handlers that may run before Open has set it
 	self         ledger.Peer                   // this coordinator as a voter; set only with Config.Cluster
 
 	gaveUp        atomic.Pointer[resignation] // the last resignation; nil if there was none, or the coordinator has led again since
@@ -70,8 +70,7 @@ type Coordinator struct {
 	reports       map[string]receivedReport   // the coordinators' reports, by id
 }
 
-// Open starts listening and joins the other voters. With Config.Cluster it waits for
-// them.
+// Open starts listening, and joins the Raft cluster. At the first start with Config.Cluster, it waits for its peers.
 func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	c := &Coordinator{cfg: cfg, reports: map[string]receivedReport{}}
 	hubConfig := wire.HubConfig{Listen: c.peer(cfg.ID).NATS, Identity: cfg.Identity, AllowJoin: cfg.Issuer != nil}
@@ -256,10 +255,10 @@ func (c *Coordinator) pollLedger(ctx context.Context) error {
 	return c.ledger.Err()
 }
 
-// leaderAddr returns the URL of the leader's hub, or "" if it is not known.
+// leaderAddr returns the URL of the leader's NATS server, or "" if it is not known.
 func (c *Coordinator) leaderAddr() string {
 	id := c.ledger.Leader()
-	// Raft still names this coordinator while it is becoming the leader, or is stepping down.
+	// Never redirect to this coordinator itself. Raft names it as the leader while it is taking over or stepping down.
 	if id == "" || id == c.cfg.ID || id == c.self.ID {
 		return ""
 	}
@@ -268,8 +267,13 @@ func (c *Coordinator) leaderAddr() string {
 		return "nats://" + p.NATS
 	}
 	for _, v := range c.ledger.Voters() {
-		if hub, err := wire.OffsetPort(v.Addr, -1); v.ID == id && err == nil {
-			return "nats://" + hub
+		if v.ID != id {
+			continue
+		}
+
+		// The NATS server listens on the port before Raft's.
+		if addr, err := wire.OffsetPort(v.Addr, -1); err == nil {
+			return "nats://" + addr
 		}
 	}
 	return ""

@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// A coordinator does not renew its own certificate. Open connections keep working after the expiry, so without a
-// warning it would be noticed only at the next restart.
+// This file warns before a coordinator's certificate expires, because coordinators do not renew their own. Open
+// connections keep working with an expired certificate, so nobody would otherwise notice until the next restart.
 
 // expiryWarnings names the coordinators whose certificates expire soon, or have expired.
 func (c *Coordinator) expiryWarnings(now time.Time) (out []string) {

@@ -15,7 +15,7 @@ import (
 // Raft replaces a leader that is silent. It does not notice one that no node can reach, whose
 // disk hangs, or that waits for a lock. So the coordinators tell each other which machines
 // reach them and what is wrong with them, and a leader steps down if another coordinator
-// would serve better. The rules are pure functions, like the leader's.
+// would serve better.
 
 // report is what a coordinator tells the others about itself.
 type report struct {
@@ -26,11 +26,11 @@ type report struct {
 	api.Details
 }
 
-// successor returns the coordinator that should lead instead of me, and why. It returns nil if
-// none would serve better: leadership must not flap.
-func successor(me report, others []report) (best *report, why string) {
+// successor returns the coordinator that should replace the current leader, and why. It returns nil if none would
+// serve strictly better, so that leadership does not flap between equals.
+func successor(current report, others []report) (best *report, why string) {
 	for _, r := range others {
-		reason := r.servesBetter(me)
+		reason := r.servesBetter(current)
 		if reason != "" && (best == nil || r.compare(*best) > 0) {
 			best = &r
 			why = reason
@@ -39,15 +39,17 @@ func successor(me report, others []report) (best *report, why string) {
 	return best, why
 }
 
-// servesBetter returns why r should lead instead of me, or "". Machines send heartbeats to a
-// follower only if they cannot reach the leader.
-func (r report) servesBetter(me report) string {
-	lost := slices.DeleteFunc(slices.Clone(r.Heard), func(m string) bool { return slices.Contains(me.Heard, m) })
+// servesBetter returns why r should replace the current leader, or "".
+func (r report) servesBetter(current report) string {
+	// Machines send heartbeats to a follower only if they cannot reach the leader. So a machine that only r hears
+	// from is cut off from the leader.
+	cutOff := slices.DeleteFunc(slices.Clone(r.Heard), func(m string) bool { return slices.Contains(current.Heard, m) })
+
 	switch {
-	case len(lost) > 0 && len(r.Reached) > len(me.Heard):
-		return fmt.Sprintf("%s can reach other coordinators, but not this one", strings.Join(lost, ", "))
-	case me.Fault != "" && r.Fault == "" && len(r.Reached) >= len(me.Heard):
-		return me.Fault
+	case len(cutOff) > 0 && len(r.Reached) > len(current.Heard):
+		return fmt.Sprintf("%s can reach other coordinators, but not this one", strings.Join(cutOff, ", "))
+	case current.Fault != "" && r.Fault == "" && len(r.Reached) >= len(current.Heard):
+		return current.Fault
 	}
 	return ""
 }
@@ -75,22 +77,24 @@ const (
 	backOffMemory = 10 * time.Minute
 )
 
-// mustResign reports whether the leader must step down now. The wait doubles after each resignation, in case a
-// change of the leader does not help.
-func (t *tenure) mustResign(now time.Time, unfit bool, patience time.Duration) bool {
+// update records whether the leader is unfit, which means that another coordinator would serve better. Once that has
+// lasted for the duration patience, it counts a resignation and returns true. The wait doubles after each
+// resignation, in case a change of the leader does not help.
+func (t *tenure) update(now time.Time, unfit bool, patience time.Duration) (mustResign bool) {
 	if now.Sub(t.resigned) > backOffMemory {
 		t.times = 0
 	}
 
-	switch {
-	case !unfit:
+	if !unfit {
 		t.unfitSince = time.Time{}
-	case t.unfitSince.IsZero():
+		return false
+	}
+	if t.unfitSince.IsZero() {
 		t.unfitSince = now
 	}
 
 	wait := patience << min(t.times, maxBackOff)
-	if !unfit || now.Sub(t.unfitSince) < wait {
+	if now.Sub(t.unfitSince) < wait {
 		return false
 	}
 
@@ -118,15 +122,16 @@ func (c *Coordinator) supervise(ctx context.Context) {
 			c.gaveUp.Store(nil)
 		}
 
-		to, why := successor(c.ownReport(now), c.otherReports(now))
-		isUnfit := to != nil && c.ledger.Elected()
-		if !t.mustResign(now, isUnfit, c.cfg.Patience) {
+		next, why := successor(c.ownReport(now), c.otherReports(now))
+		isUnfit := next != nil && c.ledger.Elected()
+		mustResign := t.update(now, isUnfit, c.cfg.Patience)
+		if !mustResign {
 			continue
 		}
 
-		c.log.Warn("this coordinator is stepping down", "to", to.ID, "why", why)
+		c.log.Warn("this coordinator is stepping down", "to", next.ID, "why", why)
 		c.gaveUp.Store(&resignation{at: now, term: term, why: why})
-		c.ledger.Resign(to.ID)
+		c.ledger.Resign(next.ID)
 	}
 }
 
@@ -162,14 +167,14 @@ func (c *Coordinator) ownReport(now time.Time) report {
 	return r
 }
 
-// stallReason returns why this coordinator can do nothing at all, or "": its disk cannot be
-// written, or the leader's loop has not run for longer than any of its work may take.
+// stallReason returns why this coordinator can do nothing at all, or "". Either its disk cannot be written, or the
+// main loop of its leader.Leader has been stuck for twice Config.Patience.
 func (c *Coordinator) stallReason(now time.Time) string {
 	if err := c.ledger.DiskError(c.cfg.Patience); err != nil {
 		return err.Error()
 	}
-	if still := now.Sub(c.leader.Health().At); still > 2*c.cfg.Patience {
-		return fmt.Sprintf("it has been stalled for %v; restart it", still.Round(time.Second))
+	if stalledFor := now.Sub(c.leader.Health().At); stalledFor > 2*c.cfg.Patience {
+		return fmt.Sprintf("it has been stalled for %v; restart it", stalledFor.Round(time.Second))
 	}
 	return ""
 }

@@ -73,14 +73,14 @@ func TestLeaderResignsMoreAndMoreRarely(t *testing.T) {
 	var leader tenure
 	start := time.Now()
 	for now := time.Duration(0); now < time.Minute; now += time.Second {
-		if leader.mustResign(start.Add(now), true, 2*time.Second) {
+		if leader.update(start.Add(now), true, 2*time.Second) {
 			at = append(at, now/time.Second)
 		}
 	}
 	if want := []time.Duration{2, 7, 16, 33, 50}; !slices.Equal(at, want) {
 		t.Errorf("it resigns after %d s, want %d", at, want)
 	}
-	if leader.mustResign(start.Add(time.Hour), false, time.Second) || leader.times != 0 {
+	if leader.update(start.Add(time.Hour), false, time.Second) || leader.times != 0 {
 		t.Errorf("after an hour it remembers %d resignations", leader.times)
 	}
 }

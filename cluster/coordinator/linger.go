@@ -8,16 +8,17 @@ import (
 // lingerInterval is how often a coordinator that was told to end looks whether machines are still connected.
 const lingerInterval = 100 * time.Millisecond
 
-// lingering returns a context that outlasts asked until no machine is connected, but at most by Config.Linger.
-// Machines that were told to leave at the same moment need a leader to save. stop ends the context at once.
-func (c *Coordinator) lingering(asked context.Context) (ctx context.Context, stop func()) {
+// lingering returns a context that delays the shutdown. After parent has ended, it lasts until no machine is connected,
+// but at most for Config.Linger. Machines that are shut down together with the coordinator need it to commit their
+// last checkpoint. Calling stop ends the context without that delay.
+func (c *Coordinator) lingering(parent context.Context) (ctx context.Context, stop func()) {
 	if c.cfg.Linger == 0 {
-		return asked, func() {}
+		return parent, func() {}
 	}
 
-	ctx, cancel := context.WithCancel(context.WithoutCancel(asked))
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	done := make(chan struct{})
-	unregister := context.AfterFunc(asked, func() {
+	unregister := context.AfterFunc(parent, func() {
 		defer close(done)
 		defer cancel()
 		c.awaitNoMachines(ctx)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file has the probes for Kubernetes. Neither depends on the object store.
+// This file has the liveness and readiness probes for Kubernetes. Neither depends on the object store.
 
 // probe answers with status 200, or with 503 and the problem.
 func probe(problem func() string) http.HandlerFunc {

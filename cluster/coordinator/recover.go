@@ -19,25 +19,26 @@ import (
 	"carillon/objstore"
 )
 
-// This file recovers a ledger that has lost its majority (docs/cluster/recovery.md). An administrator leaves the state in one
-// coordinator's directory. At its next start that coordinator becomes the only voter of a new ledger, which the others join.
+// This file recovers a ledger after a majority of the coordinators has lost it (docs/cluster/recovery.md). An
+// administrator's command calls Recover, which writes a copy of the state to recovered.json in one coordinator's
+// directory. At its next start, that coordinator becomes the only voter of a new ledger, which the others join.
 
 // Source is a copy of the ledger from which it can be recovered.
 type Source struct {
-	backup.Backup // A Time of zero means the coordinator's own directory.
-	Where         string
+	backup.Backup        // Time is zero if the copy is from the coordinator's own directory.
+	Where         string // a directory, or an object key in the store
 }
 
 // FindSources returns the copies of the ledger in a coordinator's directory and in the store, the newest first.
 // refused has an error for each copy that cannot be used. store may be nil, and id is nil in a cluster without
 // certificates.
 func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.Identity) (found []Source, refused []error) {
-	if own := ledgerDir(dir); ledger.HasState(own) {
-		state, err := ledger.ReadState(own)
+	if path := ledgerDir(dir); ledger.HasState(path) {
+		state, err := ledger.ReadState(path)
 		if err != nil {
-			refused = append(refused, fmt.Errorf("%s: %w", own, err))
+			refused = append(refused, fmt.Errorf("%s: %w", path, err))
 		} else {
-			found = append(found, Source{Backup: backup.Backup{State: state}, Where: own})
+			found = append(found, Source{Backup: backup.Backup{State: state}, Where: path})
 		}
 	}
 	if store == nil {
@@ -61,13 +62,13 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 	for _, s := range found {
 		revoked = append(revoked, s.State.Revoked...)
 	}
-	found = slices.DeleteFunc(found, func(s Source) bool {
-		isRevoked := slices.Contains(revoked, s.Signer.String())
-		if isRevoked {
+	isRevoked := func(s Source) bool { return slices.Contains(revoked, s.Signer.String()) }
+	for _, s := range found {
+		if isRevoked(s) {
 			refused = append(refused, fmt.Errorf("%s: its signer, %s, is revoked", s.Where, s.Signer))
 		}
-		return isRevoked
-	})
+	}
+	found = slices.DeleteFunc(found, isRevoked)
 
 	slices.SortStableFunc(found, func(a, b Source) int {
 		return cmp.Or(b.State.Clock.Compare(a.State.Clock), cmp.Compare(b.State.Revision, a.State.Revision))
@@ -75,16 +76,16 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 	return found, refused
 }
 
-// Recover leaves a state in a coordinator's directory, with which that coordinator begins a new ledger at its
-// next start. A running coordinator exits. The new ledger supersedes the copies in seen.
-func Recover(dir string, state ledger.State, seen []Source) error {
+// Recover writes state to a coordinator's directory. That coordinator exits if it is running, and creates a new ledger
+// from the state at its next start. The backups among sources are removed once the new ledger has its own.
+func Recover(dir string, state ledger.State, sources []Source) error {
 	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
 		return fmt.Errorf("no coordinator has been started with the directory %s: %w", dir, err)
 	}
 
 	state = state.Recovered()
 	state.Superseded = nil
-	for _, s := range seen {
+	for _, s := range sources {
 		state.Superseded = append(state.Superseded, s.Where)
 	}
 
@@ -96,7 +97,7 @@ func Recover(dir string, state ledger.State, seen []Source) error {
 		return err
 	}
 
-	// The file is readable by all, because the administrator may have another account than the coordinator.
+	// The file is readable by all, because the administrator and the coordinator may run as different users.
 	return durable.WriteFile(recoveryPath(dir), data, 0o644)
 }
 
@@ -113,7 +114,7 @@ func isRecovering(dir string) bool {
 // hasLedger reports whether the coordinator of a directory has been a part of a cluster.
 func hasLedger(dir string) bool { return ledger.HasState(ledgerDir(dir)) || isRecovering(dir) }
 
-// beginRecovery returns the state that an administrator has left, and moves the old voter's files aside.
+// beginRecovery returns the state that Recover has written, and moves the old ledger and ID file to a subdirectory.
 func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) {
 	path := recoveryPath(c.cfg.Dir)
 	data, err := os.ReadFile(path)
@@ -144,8 +145,8 @@ func (c *Coordinator) beginRecovery(ctx context.Context) (*ledger.State, error) 
 	return &state, nil
 }
 
-// awaitEmptyMajority waits until this coordinator and those without a ledger are a majority. The old ledger can then elect no
-// leader, even if the silent coordinators still have it.
+// awaitEmptyMajority waits until this coordinator and the coordinators with empty directories form a majority. That
+// rules out a split brain: any unreachable coordinators that still have the old ledger are too few to elect a leader.
 func (c *Coordinator) awaitEmptyMajority(ctx context.Context) error {
 	others, err := c.dialCoordinators(c.cfg.Cluster.Join...)
 	if err != nil {
@@ -177,7 +178,7 @@ func (c *Coordinator) awaitEmptyMajority(ctx context.Context) error {
 	}
 }
 
-// endRecovery removes the administrator's file once the new ledger has its state.
+// endRecovery removes recovered.json. Call it once the new ledger has stored the recovered state.
 func (c *Coordinator) endRecovery() error {
 	if err := os.Remove(recoveryPath(c.cfg.Dir)); err != nil {
 		return err

@@ -59,10 +59,10 @@ func (c *Coordinator) otherReports(now time.Time) (out []report) {
 	return out
 }
 
-// exchangeReports exchanges reports with the coordinator at a hub until ctx ends. Each hub gets its own
-// connection, so that a coordinator that does not answer delays no other.
-func (c *Coordinator) exchangeReports(ctx context.Context, hub string) {
-	other, err := c.dialCoordinators(hub)
+// exchangeReports exchanges reports with the coordinator at url until ctx ends. Each coordinator gets its own
+// connection, so that an unresponsive one does not delay the others.
+func (c *Coordinator) exchangeReports(ctx context.Context, url string) {
+	other, err := c.dialCoordinators(url)
 	if err != nil {
 		c.log.Error("connect to another coordinator", "error", err)
 		return
@@ -116,8 +116,8 @@ func (c *Coordinator) ownDetails() api.Details {
 	return d
 }
 
-// details returns what the ledger's coordinators have reported last, by id. Old reports count too: an expired certificate may be
-// why no newer one has come.
+// details returns each coordinator's last reported version and certificate expiry, by ID. It includes stale reports,
+// because an expired certificate may be the very reason why a coordinator has stopped reporting.
 func (c *Coordinator) details() map[string]api.Details {
 	all := map[string]api.Details{c.voterID(): c.ownDetails()}
 	servers := c.ledger.Servers()

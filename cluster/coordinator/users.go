@@ -29,11 +29,12 @@ func (c *Coordinator) handleOrders() {
 	handleOrder(c, api.VerbRevoke, pki.Admin, c.revoke)
 }
 
-// handleOrder registers the handler of an order. If needed is pki.Admin, only administrators may give the order.
-func handleOrder[T any](c *Coordinator, verb string, needed pki.Role, do func(leader.User, T) error) {
+// handleOrder registers the handler of an order, which is a user's request that changes something. If requiredRole is
+// pki.Admin, only administrators may send it.
+func handleOrder[T any](c *Coordinator, verb string, requiredRole pki.Role, do func(leader.User, T) error) {
 	c.hub.HandleOrder(verb, func(from wire.Sender, payload []byte) error {
 		role := from.Certificate.Role
-		if needed == pki.Admin && role != needed {
+		if requiredRole == pki.Admin && role != requiredRole {
 			return fmt.Errorf("only an administrator may %s, and this certificate is for %s; "+
 				"use carillon cluster ca issue to create one with the role admin", verb, from.Certificate)
 		}

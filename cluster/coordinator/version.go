@@ -17,7 +17,7 @@ import (
 // (cluster/PROTOCOL.md#one-version-at-a-time).
 var protocol = fmt.Sprintf("ledger %d, messages %d, jobs %d", ledger.Version, wire.Version, recipe.IdentityFormat)
 
-// checkProtocol returns an error if a majority of the coordinators has another protocol than this one.
+// checkProtocol returns an error if a majority of the coordinators has a different protocol version than this one.
 func (c *Coordinator) checkProtocol(peers []peerInfo) error {
 	others := slices.DeleteFunc(slices.Clone(peers), func(p peerInfo) bool { return p.Protocol == c.cfg.protocol })
 	if 2*len(others) <= len(c.cfg.Cluster.Join) {
