@@ -22,7 +22,7 @@ import (
 	"carillon/objstore"
 )
 
-// prefix begins the keys of all backups. No job's id begins with an underscore.
+// prefix begins the object keys of all backups. It cannot collide with a job's ID, which never begins with an underscore.
 const prefix = "_ledger/"
 
 // Backup is a ledger's state at some time.

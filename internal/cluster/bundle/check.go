@@ -13,7 +13,8 @@ import (
 	"carillon/objstore/open"
 )
 
-// Hosts and stores become part of units and of a script that root runs, so they must not need quotes.
+// Host names and store addresses are inserted unquoted into systemd units and into a script that root runs. These
+// patterns restrict them to characters that are safe there.
 var (
 	hostPattern   = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
 	dirPattern    = regexp.MustCompile(`^(/[\w.@+=-]+)+/?$`)

@@ -42,7 +42,7 @@ func machineName(host string) string {
 	return name
 }
 
-// writeHost writes the secrets, the environment and the unit for each role of a host, and the script that installs them.
+// writeHost writes the secrets, the environment file and the systemd unit for each role of a host, and an install script.
 func (c cluster) writeHost(dir string, authority *pki.Authority, host string) error {
 	values := hostValues{
 		Host:  host,
@@ -109,12 +109,14 @@ func (v hostValues) render(dir, name string, mode os.FileMode) error {
 	return durable.WriteFile(filepath.Join(dir, name), text.Bytes(), mode)
 }
 
-// addProgram copies the program to dir. It shares the copy of the earlier bundles, if the file system has hard links.
+// addProgram copies the executable to dir. To save space, it hard-links the copy in an earlier bundle if it can.
 func addProgram(dir, program string, earlier []string) error {
 	const name = "carillon"
 
-	if len(earlier) > 0 && os.Link(filepath.Join(earlier[0], name), filepath.Join(dir, name)) == nil {
-		return nil
+	if len(earlier) > 0 {
+		if err := os.Link(filepath.Join(earlier[0], name), filepath.Join(dir, name)); err == nil {
+			return nil
+		}
 	}
 
 	content, err := os.ReadFile(program)
