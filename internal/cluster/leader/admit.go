@@ -7,18 +7,20 @@ import (
 	"carillon/internal/errcode"
 )
 
-// This file decides which nodes may take part in a job. Its rules are pure, like the rules in decide.go.
+// This file decides which nodes may take part in a job. Its functions are pure (see decide.go).
 
 // mayTrain reports whether a node may be in a roster.
 func (v *view) mayTrain(hb wire.NodeHeartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
 
-// speaksForJob reports whether a node's steps, evaluations and chunks count
+// speaksForJob reports whether the leader trusts the steps, evaluations and checkpoint chunks that a node reports. It
+// trusts only current and former members that are neither outdated nor refused
 // (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }
 
-// isOver reports whether a node has to exit, although nothing is wrong with it. Its machine may start a new node.
+// isOver reports whether a node has to exit, although nothing is wrong with it: the job was rolled back, or the node
+// has stopped and the job continues. Its machine may start a new node.
 func (v *view) isOver(hb wire.NodeHeartbeat) bool {
 	return v.isOutdated(hb) || (hb.Stopped && v.job.Stop == nil)
 }

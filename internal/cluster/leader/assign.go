@@ -13,15 +13,15 @@ import (
 	"carillon/job"
 )
 
-// scheduler is a leader's memory of which machine works for which job. Leader.mu guards it.
+// scheduler records which machine works for which job. Leader.mu guards it.
 type scheduler struct {
 	at      time.Time                       // time of the last schedule
 	cluster schedule.Cluster                // the jobs and machines of the last schedule
 	history map[job.NodeID][]api.Assignment // the last maxAssignments assignments of each machine
 
-	// assigned has the assignments of the live machines. It is replaced, never modified, so that a view can refer to it.
+	// assigned holds the current job of each live machine. It is copy-on-write, because views read it without the lock.
 	assigned map[job.NodeID]api.Assignment
-	// hardware lists the different hardware that this term has seen, the newest first.
+	// hardware lists the distinct machine types seen in this Raft term, the newest first.
 	hardware []schedule.Hardware
 }
 

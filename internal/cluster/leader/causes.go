@@ -13,7 +13,7 @@ import (
 )
 
 // This file distinguishes a faulty job from faulty machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its
-// rules are pure, like those in decide.go.
+// functions are pure (see decide.go).
 
 // cause classifies the error of a node by its origin.
 type cause int
@@ -24,7 +24,7 @@ const (
 	causeUnclear                     // the job or the infrastructure; see machinesToBlameJob
 )
 
-// machinesToBlameJob is how many machines must fail before an unclear error counts as the job's.
+// machinesToBlameJob is how many machines must fail with causeUnclear before the job is blamed instead of them.
 const machinesToBlameJob = 3
 
 func causeOf(code errcode.Code) cause {
@@ -38,7 +38,8 @@ func causeOf(code errcode.Code) cause {
 	}
 }
 
-// evidenceAgainstJob returns the machines whose failures, if they all fail, show that the job is at fault.
+// evidenceAgainstJob filters out the machines whose start failures say nothing about the job. It always drops those
+// with an infrastructure error. If fewer than machinesToBlameJob remain, it also drops those with an unclear error.
 func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 	causeOn := func(m *machineState) cause {
 		_, err := v.failedStartsOf(m)
@@ -56,8 +57,8 @@ func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 }
 
 // failOnRepeatedFault ends a job if the devices of machinesToBlameJob machines have failed in the same way, and
-// the job has made no progress since. It withdraws these strikes, so that a faulty job does not quarantine one
-// machine after another.
+// the job has made no progress since. It clears these failures (strikes) from the machines' records, so that a faulty
+// job does not get one machine after another quarantined.
 func failOnRepeatedFault(v *view) decision {
 	if len(v.strikes) < machinesToBlameJob || !v.isClaimed() {
 		return decision{}
@@ -99,7 +100,7 @@ func failOnRepeatedFault(v *view) decision {
 	return decision{}
 }
 
-// failOnFullStore ends a job that cannot save, unless the cluster is permanent.
+// failOnFullStore fails a job if a node reports that the store is full. A permanent cluster waits for space instead.
 func failOnFullStore(v *view) decision {
 	if v.permanent {
 		return decision{}
@@ -113,8 +114,8 @@ func failOnFullStore(v *view) decision {
 	return decision{}
 }
 
-// failWithoutMachines ends a job that has saved what it can, and has too few machines left. A permanent cluster
-// waits for new machines instead.
+// failWithoutMachines fails a job whose remaining machines cannot provide min_nodes nodes. It first waits until the
+// finished steps are saved. A permanent cluster waits for new machines instead.
 func failWithoutMachines(v *view) decision {
 	isStarting := len(v.job.History) == 0 && v.now.Sub(v.memory.jobSince) < driverWait
 	if v.permanent || len(v.machines) == 0 || isStarting {
@@ -124,7 +125,8 @@ func failWithoutMachines(v *view) decision {
 	nodes := 0
 	for _, m := range v.fittingMachines() {
 		failed, _ := v.failedStartsOf(m)
-		// A machine that has just left still counts, because the signal that ended it may also stop the job.
+		// A machine that has just left still counts. The signal that ended it may be about to stop the job as well,
+		// and the job should then end as stopped, not as failed.
 		isThere := m.isPresent(v.now) || v.now.Sub(m.lastSeen) < returnTimeout
 		if isThere && failed < maxFailedStarts {
 			nodes += max(m.hardware().Nodes, len(m.heartbeat.Devices))

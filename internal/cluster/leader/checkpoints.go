@@ -12,11 +12,12 @@ import (
 	"carillon/job"
 )
 
-// If chunks of a checkpoint are missing, and no node has been uploading for holderTimeout, the leader divides
-// them among the holders: the nodes that have a copy of the state. It does the same if no upload has finished
-// for storingTimeout, because the store may not be answering the node that uploads.
+// These timeouts decide when the leader reassigns the missing chunks of a checkpoint to its holders, the nodes that
+// have a copy of the state.
 const (
-	holderTimeout  = 2 * time.Second
+	// holderTimeout applies when no node reports an upload in progress.
+	holderTimeout = 2 * time.Second
+	// storingTimeout applies when nodes are uploading, but no chunk is finished. The store may not be answering them.
 	storingTimeout = time.Minute
 )
 
@@ -39,7 +40,7 @@ type pendingCheckpoint struct {
 	firstSeen time.Time                // when a node first reported the checkpoint
 	storedAt  time.Time                // when the last new chunk was reported
 	idleSince time.Time                // when a node last reported an upload in progress
-	shares    map[job.NodeID][]int     // the missing chunks that each holder has yet to be asked for
+	shares    map[job.NodeID][]int     // reassigned chunks by node, until the reply to its next heartbeat
 	dividedAt time.Time                // when the missing chunks were last divided into shares
 }
 
@@ -65,8 +66,7 @@ func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, 
 	return isNew
 }
 
-// maxPending is how many checkpoints the leader keeps track of. While the store is down, none
-// becomes complete.
+// maxPending limits the pending checkpoints, which would otherwise pile up while the store is down.
 const maxPending = 16
 
 // get returns a checkpoint, and adds it if it is new. If there are too many, it drops the one with the lowest step.
@@ -91,7 +91,8 @@ func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheck
 	return ps[key]
 }
 
-// add adds a reported chunk, and reports whether it is new.
+// add records a node's report of a stored chunk, and reports whether it is new. The index wire.FullState is not a
+// chunk: it says that the node holds the whole state, and carries the state's size, hashes and evaluation.
 func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) {
 	if c.Index == wire.FullState {
 		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
@@ -135,7 +136,8 @@ func (ps pendingCheckpoints) newest(ok func(*pendingCheckpoint) bool) (best *pen
 	return best
 }
 
-// testThrough returns the newest step whose checkpoint waits for the nodes' test batches, or 0.
+// testThrough returns the step through which the nodes must verify their devices with a test batch. That is the step
+// of the newest pending checkpoint, or 0 if there is none. Emergency checkpoints need no test, and are skipped.
 func (ps pendingCheckpoints) testThrough(isEmergency func(step uint64) bool) uint64 {
 	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isEmergency(p.step) }); p != nil {
 		return p.step
@@ -153,14 +155,15 @@ func (p *pendingCheckpoint) missing() (chunks []int) {
 	return chunks
 }
 
-// setLost notes that the chunks with some indices are not in the store. recorded has all chunks as the ledger
-// lists them. A chunk that a node has replaced since does not count as lost.
-func (p *pendingCheckpoint) setLost(chunks []int, recorded []checkpoint.Chunk) {
+// setLost marks the chunks with the given indices as missing from the store, so that they are requested again.
+// inLedger is the checkpoint's chunk list in the ledger. A chunk that has since been reported with a different hash is
+// not marked, because it has already been replaced.
+func (p *pendingCheckpoint) setLost(chunks []int, inLedger []checkpoint.Chunk) {
 	p.lost = map[int]bool{}
 	p.requested = false
 	p.dividedAt = time.Time{}
 	for _, i := range chunks {
-		p.lost[i] = p.chunks[i].SHA256 == recorded[i].SHA256
+		p.lost[i] = p.chunks[i].SHA256 == inLedger[i].SHA256
 	}
 }
 
@@ -214,10 +217,11 @@ func (v *view) uploaders(key checkpointKey) []job.NodeID {
 	return all
 }
 
-// wanted lists the chunks that node id must store, because their own nodes have not stored them, or because the
-// store has lost them. The chunks belong to the newest state that has holders, and are divided among these. A
-// lost chunk is requested once after each setLost.
-func (ps pendingCheckpoints) wanted(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
+// takeShare returns the extra chunks that a node must upload, and removes them from the checkpoint's shares.
+//
+// If the upload of the newest checkpoint with holders is stuck, takeShare first divides its missing and lost chunks
+// among these holders. A lost chunk is requested only once after each setLost.
+func (ps pendingCheckpoints) takeShare(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
 	isStuck := func(p *pendingCheckpoint) bool {
 		return min(now.Sub(p.idleSince), now.Sub(p.dividedAt)) >= holderTimeout
 	}

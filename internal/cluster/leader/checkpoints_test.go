@@ -76,7 +76,7 @@ func TestLivingHoldersTakeTurnsWithMissingChunks(t *testing.T) {
 		asked job.NodeID
 	}{{0, ""}, {holderTimeout, "a"}, {2 * holderTimeout, "c"}, {3 * holderTimeout, "a"}} {
 		for _, id := range []job.NodeID{"a", "b", "c"} {
-			step, chunks := ps.wanted(start.Add(tt.after), id, living)
+			step, chunks := ps.takeShare(start.Add(tt.after), id, living)
 			want := id == tt.asked
 			isAsked := step == 5 && slices.Equal(chunks, []int{1})
 			if isAsked != want || (!want && len(chunks) > 0) {
@@ -97,7 +97,7 @@ func TestNobodyStoresWhatAnotherNodeIsStoring(t *testing.T) {
 	isAskedWithin := func(d time.Duration) bool {
 		for end := now.Add(d); now.Before(end); now = now.Add(time.Second) {
 			ps.addHeartbeat(now, wire.NodeHeartbeat{ID: "b", Chunks: storing}, 0, 0)
-			if _, chunks := ps.wanted(now, "a", living); len(chunks) > 0 {
+			if _, chunks := ps.takeShare(now, "a", living); len(chunks) > 0 {
 				return true
 			}
 		}
@@ -128,7 +128,7 @@ func TestLostChunkIsRequestedAgain(t *testing.T) {
 	for range 2 {
 		p.setLost([]int{1}, p.entry().Chunks)
 		for _, want := range [][]int{{1}, nil} {
-			if _, chunks := ps.wanted(start.Add(holderTimeout), "a", living); !slices.Equal(chunks, want) {
+			if _, chunks := ps.takeShare(start.Add(holderTimeout), "a", living); !slices.Equal(chunks, want) {
 				t.Errorf("a is asked for %d, want %d", chunks, want)
 			}
 		}
@@ -152,7 +152,7 @@ func TestHoldersShareTheMissingChunks(t *testing.T) {
 	header[0].Storing = true
 
 	for i, id := range holders {
-		if _, chunks := ps.wanted(now, id, func(checkpointKey) []job.NodeID { return holders }); !slices.Equal(chunks, []int{i}) {
+		if _, chunks := ps.takeShare(now, id, func(checkpointKey) []job.NodeID { return holders }); !slices.Equal(chunks, []int{i}) {
 			t.Errorf("%s is asked for %d, want chunk %d", id, chunks, i)
 		}
 		ps.addHeartbeat(now, wire.NodeHeartbeat{ID: id, Chunks: header}, 0, 0)

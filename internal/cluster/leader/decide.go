@@ -12,11 +12,11 @@ import (
 	"carillon/train/roster"
 )
 
-// This file holds the leader's rules. They are pure: no clock, no lock, no log. To add
-// one, write a function, name it in rules, and add a row to the table of decide_test.go.
-// The orders that the leader gives in its replies to heartbeats, and does not record, are in heartbeat.go.
+// This file holds the leader's decision rules. A rule is a pure function from a view of a job to a decision: it reads
+// no clock, takes no lock and does not log. To add one, list it in the variable rules, and add a case to decide_test.go.
+// Instructions to nodes that need no ledger entry are decided in heartbeat.go.
 
-// view is all that a decision depends on. The rules do not modify it.
+// view is a read-only snapshot of all that the leader knows about a job, its nodes and the machines.
 type view struct {
 	now              time.Time
 	job              *ledger.Job
@@ -40,31 +40,31 @@ type leaderMemory struct {
 	storeOpened  bool      // whether HEAD was read, and this ledger has claimed the store
 	headRead     time.Time // when HEAD was read last
 	headChanged  time.Time // when this leader first saw HEAD at savedStep
-	savedStep    uint64    // step of the checkpoint that HEAD names
+	savedStep    uint64    // step of the checkpoint that HEAD points to
 	evalDue      bool      // whether the checkpoint of savedStep lacks its evaluation
 	verifiedStep uint64    // step of the checkpoint that the leader has verified last
 
 	lastSave      time.Time // when a checkpoint was last requested or saved
 	saveFrom      uint64    // Rank 0 is asked for a checkpoint of this step or a later one.
-	emergencyFrom uint64    // first step whose checkpoint is urgent, because machines are about to go
+	emergencyFrom uint64    // first step whose checkpoint is urgent, because machines are about to be preempted
 	saveNow       uint64    // All members are asked to save this step at once.
 	lastNotice    time.Time // when a member with a large state was last asked to leave
 
-	rollback  lasting      // A node computes wrong results, and the job has not gone back yet.
-	followers []job.NodeID // see roster.Followers
-	stopping  lasting      // The job is being stopped.
-	unwritten lasting      // Some steps are not in metrics.jsonl yet.
+	rollback  lasting      // how long a rollback has been due, because a node computes wrong results
+	followers []job.NodeID // nodes that are catching up in order to join; see roster.Followers
+	stopping  lasting      // how long the job has been stopping
+	unwritten lasting      // how long metrics.jsonl has been behind without progress
 	machines  machineHistory
-	struck    []job.NodeID // the last strikes that this leader has recorded, which may have been cleared since
+	struck    []job.NodeID // IDs of recently recorded strikes, so that a cleared one is not recorded again
 
-	// hasLostHead is set together with fault if the checkpoints belong to another run, so that no rollback is possible.
+	// hasLostHead is true if the job's HEAD belongs to a different run. The job then fails without a rollback.
 	hasLostHead bool
 	// fault says why the job must end. It is nil if the job can continue.
 	fault error
 }
 
-// settledStep returns savedStep, or the step before it if that checkpoint lacks its evaluation. Nodes are told
-// only this step, so they evaluate such a checkpoint, and save it again.
+// settledStep returns the step that nodes are told is saved. It is savedStep, or savedStep-1 if that checkpoint lacks
+// its evaluation. The lower number makes the nodes evaluate the step and save it again.
 func (m leaderMemory) settledStep() uint64 {
 	if m.evalDue {
 		return m.savedStep - 1
@@ -174,8 +174,8 @@ func endWhenComplete(v *view) decision {
 // isClaimed reports whether the ledger has claimed the job's HEAD, and this leader has read it.
 func (v *view) isClaimed() bool { return v.job.Incarnation > 0 && v.memory.storeOpened }
 
-// lastStep returns the step after which the job is complete; 0 if that is not known yet. Early
-// stopping makes an evaluation's step the last one, so it is the same in every run.
+// lastStep returns the step after which the job is complete, or 0 if that is not known yet. With early stopping it is
+// the step of the evaluation that has triggered the stop, so the result does not depend on timing.
 func (v *view) lastStep() uint64 {
 	if best := v.job.BestSoFar; v.job.Incarnation > 0 && v.spec.StopsEarly(best.Since) {
 		return best.Step
@@ -183,8 +183,8 @@ func (v *view) lastStep() uint64 {
 	return v.spec.LastStep(v.job.Info.Steps)
 }
 
-// countEvaluation records the next evaluation that counts for choosing the best state. No evaluation counts
-// after an early stop.
+// countEvaluation records a new evaluation in the ledger, which tracks the best checkpoint and early stopping.
+// Evaluations after an early stop are ignored.
 func countEvaluation(v *view) decision {
 	best := v.job.BestSoFar
 	if v.job.Incarnation == 0 || v.spec.StopsEarly(best.Since) {
@@ -201,15 +201,15 @@ func countEvaluation(v *view) decision {
 	return decision{}
 }
 
-// canCommit reports whether HEAD may move to the checkpoint of an evaluated step. If the evaluation
-// counts for the best state, the ledger must record it first. That does not delay a new leader for long, because
-// each heartbeat contains the node's last evaluation.
+// canCommit reports whether HEAD may move to the checkpoint of an evaluated step. The manifest names the best
+// checkpoint so far, so an evaluation that could change it must be in the ledger first (see countEvaluation). The wait
+// is short even after an election, because each heartbeat repeats the node's last evaluation.
 func canCommit(j *ledger.Job, s job.Spec, step uint64) bool {
 	return !s.CountsForBest(step, j.Info.Steps) || j.BestSoFar.Step >= step
 }
 
-// awaitIntactCheckpoint starts no roster while the leader looks for a checkpoint from which
-// its members can start.
+// awaitIntactCheckpoint holds back new rosters while the newest checkpoint is damaged, and the storeWorker is looking
+// for an intact one.
 func awaitIntactCheckpoint(v *view) decision {
 	if !v.needsOlderCheckpoint() {
 		return decision{}

@@ -12,9 +12,9 @@ import (
 	"carillon/train/roster"
 )
 
-// This file describes a job to the scheduler. Its rules are pure, like those in decide.go.
+// This file describes a job to the scheduler. Its functions are pure (see decide.go).
 
-// machineHistory is what the leader has seen of a job's machines. Its map is replaced, never modified.
+// machineHistory is what the leader has seen of a job's machines. Its map is copy-on-write.
 type machineHistory struct {
 	problems map[job.NodeID]problem // keyed by machine, including machines that now work for other jobs
 	startup  time.Duration          // the longest time that a node of the job took to become ready; 0: not measured
@@ -98,7 +98,7 @@ func (v *view) observeMachines() machineHistory {
 
 // problemOf returns the problem of an assigned machine, or 0 if it has none, and whether it has a node that is ready.
 func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
-	// A single crash must not give the machine to another job.
+	// Require repeated failures, so that the job does not lose a machine after a single crash.
 	failsAgain := v.isFailing(m) && m.heartbeat.Failures >= maxFailures
 	neverStarts := v.machineError(m) != "" && m.heartbeat.FailedStarts >= maxFailedStarts
 	if failsAgain || neverStarts {
@@ -127,7 +127,7 @@ func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
 	return 0, true
 }
 
-// lastSignOf returns when a machine was assigned, or last had a node that was ready.
+// lastSignOf returns the time of the last heartbeat from a ready node on m, or of m's assignment if that is later.
 func (v *view) lastSignOf(m *machineState) time.Time {
 	last := v.assigned[m.heartbeat.ID].Since
 	for _, n := range v.nodes {
@@ -138,21 +138,22 @@ func (v *view) lastSignOf(m *machineState) time.Time {
 	return last
 }
 
-// needs returns the job's requirements for machines, without restricting the pool.
+// needs returns the job's requirements for machines. It leaves Needs.Pool empty, for the caller to set.
 func (v *view) needs() schedule.Needs {
 	s := &v.spec
-	most := max(1, roster.MaxMembers(s.Lanes, s.MaxNodes))
+	maxNodes := max(1, roster.MaxMembers(s.Lanes, s.MaxNodes))
 	return schedule.Needs{
 		Lanes:      s.Lanes,
-		MinNodes:   max(1, min(s.MinNodes, most)),
-		MaxNodes:   most,
+		MinNodes:   max(1, min(s.MinNodes, maxNodes)),
+		MaxNodes:   maxNodes,
 		DeviceKind: s.DeviceKind,
 		Memory:     v.job.Scheduling.Memory,
 	}
 }
 
-// pool returns the pool of machines that has trained the job, or the best pool for a new job. The choice
-// determines the job's bits, so it does not depend on which machines are idle or silent.
+// pool returns the pool that the job's machines must belong to, or "" for any. A pool is a class of machines that
+// compute bitwise equal results, such as "cpu". A job that has trained keeps its pool, and a new job gets the one
+// with the most capacity. Busy and briefly silent machines count too, so that the result does not depend on timing.
 func (v *view) pool() string {
 	if v.spec.Mixed {
 		return ""

@@ -1,8 +1,9 @@
-// Package leader runs a cluster's jobs: it receives the nodes' heartbeats, decides, and moves HEAD. It knows
-// neither raft nor NATS, so package coordinator runs it on real ones, and test/sim in memory.
-// Its decisions are pure functions, which decide.go lists. Other packages have further rules: roster
-// decides which nodes train next, schedule shares the machines among the jobs, ledger validates the
-// decisions, and checkpoint defines the order of writes.
+// Package leader runs a cluster's jobs: it receives the nodes' heartbeats, chooses rosters, and commits checkpoints.
+// It reaches Raft and NATS only through interfaces, so that test/sim can run it in memory.
+//
+// Its decisions are pure functions, which decide.go lists. They rely on other packages: roster decides which nodes
+// train next, schedule shares the machines among the jobs, ledger validates the decisions, and checkpoint defines the
+// order of writes.
 //
 // Each coordinator runs a Leader, which only listens until raft elects that coordinator. All
 // nodes send heartbeats to the elected one, which answers each from memory. At every event, and
@@ -11,8 +12,8 @@
 // applied it. Every coordinator that applies a roster publishes it. The work at the object store
 // (storeWorker) and at the metrics file (metricsWorker) may hang, so each has its own goroutine.
 //
-// carillon train, carillon launch and a permanent cluster run the same rules. With Config.Permanent, jobs wait
-// for repairs, and drills are refused.
+// `carillon train`, `carillon launch` and a permanent cluster all use this package. With Config.Permanent, jobs wait
+// for broken machines to be repaired instead of failing, and scripted failures (drills) are refused.
 //
 // # Failure
 //

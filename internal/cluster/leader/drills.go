@@ -9,7 +9,7 @@ import (
 	"carillon/train/roster"
 )
 
-// This file holds the leader's rules for drills, which rehearse failures.
+// This file handles drills: failures and joins that a user has scripted with --drill, to test fault tolerance.
 
 // fireDrill records that a drill that kills the coordinator is due. The leader then kills itself. A drill is due
 // as soon as the preceding step is done, so that the leader dies during the drill's step.
@@ -33,7 +33,7 @@ func fireDrill(v *view) decision {
 	return decision{}
 }
 
-// firedDrills returns the drills that have killed a coordinator, and those whose joiner is or was a member.
+// firedDrills returns the drills that have happened: coordinator kills, and joins whose node has entered a roster.
 func firedDrills(j *ledger.Job) []job.Drill {
 	fired := slices.Clone(j.Fired)
 	for _, d := range j.Info.Drills {
@@ -52,9 +52,11 @@ func hasMemberNamed(r roster.Roster, name string) bool {
 	return slices.ContainsFunc(r.Members, func(m roster.Member) bool { return m.Name == name })
 }
 
-// holdsForJoiner reports whether rank 0 must keep waiting for a node that a drill adds after a step. The wait
-// ends when that node is a member or, if all lanes are taken, is ready as a spare. If the step is repeated after
-// the node has joined and died, rank 0 does not wait for it again.
+// holdsForJoiner reports whether rank 0 must keep waiting after a step, because a drill lets a node join there. The
+// wait ends when each such node
+//   - is a member, or
+//   - is ready, but stays a spare because all lanes are taken, or
+//   - has already joined and died, which happens if the step is being repeated.
 func (v *view) holdsForJoiner(step uint64) bool {
 	var names []string
 	for _, d := range v.job.Info.Drills {
@@ -82,5 +84,6 @@ func (v *view) holdsForJoiner(step uint64) bool {
 		}
 	}
 
+	// If no joining node is known yet, wait for its first heartbeat.
 	return len(names) == 0
 }

@@ -9,13 +9,14 @@ import (
 	"carillon/internal/errcode"
 )
 
-// This file holds the leader's rules for devices that fail, hang or compute wrongly. They are pure, like those in decide.go.
+// This file decides what happens when devices fail, hang or compute wrong results. Its functions are pure (see decide.go).
 
 // trains reports whether a node is alive and has not failed.
 func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Error == "" }
 
-// wrongNode returns the node that may have corrupted the earliest step, or nil.
-func (v *view) wrongNode() (first *nodeState) {
+// corruptingNode returns a node whose wrong results may have corrupted the training state, or nil. If there are
+// several, it returns the one that affects the earliest step.
+func (v *view) corruptingNode() (first *nodeState) {
 	for _, n := range v.nodes {
 		if hb := &n.heartbeat; v.mayHaveCorrupted(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
 			first = n
@@ -24,7 +25,8 @@ func (v *view) wrongNode() (first *nodeState) {
 	return first
 }
 
-// mayHaveCorrupted reports whether a node has computed for the job's present state, and has then turned out to compute wrongly.
+// mayHaveCorrupted reports whether a node was caught computing wrong results, and has contributed to steps since its
+// last passed test. hb.Untested is the first of these steps, or 0 if there is none.
 func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
 	return hb.ErrorCode == errcode.WrongResults && hb.Untested > 0 && v.speaksForJob(*hb)
 }
@@ -33,9 +35,10 @@ func (v *view) mayHaveCorrupted(hb *wire.NodeHeartbeat) bool {
 // reads the checkpoint to which the job goes back.
 const rollbackTimeout = 15 * time.Minute
 
-// awaitRollback decides nothing while the storeWorker moves HEAD back before a step that may be wrong.
+// awaitRollback holds back further decisions while the storeWorker rolls back steps that may be corrupted. It fails the
+// job after rollbackTimeout, unless the cluster is permanent.
 func awaitRollback(v *view) decision {
-	n := v.wrongNode()
+	n := v.corruptingNode()
 	switch {
 	case n == nil || v.memory.hasLostHead:
 		return decision{}
@@ -46,10 +49,11 @@ func awaitRollback(v *view) decision {
 	return decision{reason: fmt.Sprintf("%s computes wrong results: going back before step %d", n.heartbeat.Name, n.heartbeat.Untested)}
 }
 
-// isTestedOrExempt reports whether the members have passed their tests for a step, or its checkpoint is an emergency one
+// isTestedOrExempt reports whether the checkpoint of a step can be trusted enough to commit it. Normally all members
+// must first pass a test batch. An emergency checkpoint, or one that a failed node is saving, does not wait for that
 // (cluster/PROTOCOL.md#a-checkpoint-waits-for-the-test-batch).
 func (v *view) isTestedOrExempt(step uint64) bool {
-	if v.wrongNode() != nil {
+	if v.corruptingNode() != nil {
 		return false
 	}
 
@@ -57,7 +61,7 @@ func (v *view) isTestedOrExempt(step uint64) bool {
 	return v.isEmergency(step) || slices.ContainsFunc(v.nodes, isOffered) || v.havePassed(step)
 }
 
-// havePassed reports whether the members have tested their devices since their work for a step.
+// havePassed reports whether every healthy member has computed the given step, and has passed a test batch since.
 func (v *view) havePassed(step uint64) bool {
 	return !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
 		hb := &n.heartbeat
@@ -66,7 +70,7 @@ func (v *view) havePassed(step uint64) bool {
 	})
 }
 
-// isEmergency reports whether the checkpoint of a step saves the work of machines that are about to go.
+// isEmergency reports whether the checkpoint of a step is urgent, because the job is stopping or machines may be preempted.
 func (v *view) isEmergency(step uint64) bool {
 	if v.job.Stop != nil {
 		return true
@@ -125,7 +129,8 @@ func (v *view) hasUntriedMachine(step uint64) bool {
 	return slices.ContainsFunc(v.eligibleMachines(), func(m *machineState) bool { return !tried[m.name] && v.machineError(m) == "" })
 }
 
-// holdsUnsavedState reports whether a node whose device has failed offers a state that neither HEAD nor a healthy node has.
+// holdsUnsavedState reports whether a failed node must stay to save its state. That is so if it can still upload the
+// state, and neither the store nor a healthy node has one as new.
 func (v *view) holdsUnsavedState(failed *nodeState) bool {
 	hb := &failed.heartbeat
 	canSaveNewStep := hb.StoreError == "" && hb.Step > v.memory.savedStep
@@ -142,7 +147,8 @@ func (v *view) holdsUnsavedState(failed *nodeState) bool {
 	return offersState && !slices.ContainsFunc(v.nodes, isHealthyHolder)
 }
 
-// awaitEmergencyCheckpoint starts no roster from an older checkpoint while a failed node saves its state.
+// awaitEmergencyCheckpoint holds back new rosters while a failed node saves its state. They would otherwise start from
+// an older checkpoint.
 func awaitEmergencyCheckpoint(v *view) decision {
 	return decision{reason: v.savingFailedNode()}
 }

@@ -12,26 +12,33 @@ import (
 	"carillon/objstore"
 )
 
-// This file keeps the ledger consistent with HEAD. The leader moves HEAD forward. A user, another
-// ledger, or a damaged checkpoint may also move it: cluster/PROTOCOL.md#the-ledger-follows-head.
+// This file keeps the ledger consistent with HEAD, the object in the store that points to a job's newest checkpoint.
+// Normally the leader moves HEAD forward. But a user may restore an older checkpoint, a different cluster may claim the
+// job, or a damaged checkpoint may force a rollback (cluster/PROTOCOL.md#the-ledger-follows-head).
 
 // headInterval is how often the leader reads HEAD.
 const headInterval = 2 * time.Second
 
-// syncHead claims HEAD for this ledger after a submission, and polls it from then on. It moves HEAD back if the
-// newest checkpoint is damaged and no node has a newer state, or if a node computes wrong results.
+// syncHead claims the HEAD of a newly submitted job, and afterwards polls it for changes by others. It also rolls
+// the job back in two cases:
+//   - A node has computed wrong results.
+//   - The newest checkpoint is damaged, and no node still has its state or a newer one.
 func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	if j.Incarnation == 0 {
 		return w.claimHead(ctx, j)
 	}
 
 	v := w.view(j)
-	wrong := v.wrongNode()
-	if wrong == nil && v.needsOlderCheckpoint() {
-		return w.goBack(ctx, j)
-	}
-	if wrong == nil && v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval {
-		return nil
+	culprit := v.corruptingNode()
+	if culprit == nil {
+		if v.needsOlderCheckpoint() {
+			return w.recoverFromDamage(ctx, j)
+		}
+
+		wasReadRecently := v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval
+		if wasReadRecently {
+			return nil
+		}
 	}
 
 	head, err := w.readHead(ctx, j)
@@ -40,17 +47,18 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 	}
 
 	if w.hasMoved(j, head) {
-		return w.headMoved(ctx, j, head)
+		return w.handleMovedHead(ctx, j, head)
 	}
-	if wrong != nil {
-		return w.rollBack(ctx, j, head, wrong)
+	if culprit != nil {
+		return w.rollBack(ctx, j, head, culprit)
 	}
 
 	w.setHead(head)
 	return nil
 }
 
-// readHead returns HEAD. If somebody has removed it, the next checkpoint creates it again.
+// readHead reads HEAD from the store. If somebody has deleted it, readHead returns a HEAD without a checkpoint instead
+// of an error, because the next checkpoint creates the object again.
 func (w storeWorker) readHead(ctx context.Context, j *ledger.Job) (checkpoint.Head, error) {
 	head, _, err := checkpoint.ReadHead(ctx, w.l.cfg.Store, j.ID)
 	if errors.Is(err, objstore.ErrNotExist) {
@@ -67,9 +75,9 @@ func (w storeWorker) hasMoved(j *ledger.Job, head checkpoint.Head) bool {
 	return head.Incarnation > uint64(j.Incarnation) || head.IsClaimedByOther(w.writer(j).Ledger)
 }
 
-// headMoved handles a HEAD that this ledger has not written. If another ledger has claimed
-// it, the job continues there and ends here.
-func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoint.Head) error {
+// handleMovedHead handles a HEAD that somebody else has written. After a user's restore, the job continues from the restored
+// checkpoint. If a different ledger has claimed HEAD, that ledger now owns the job, and the job fails in this cluster.
+func (w storeWorker) handleMovedHead(ctx context.Context, j *ledger.Job, head checkpoint.Head) error {
 	if !head.IsClaimedByOther(w.writer(j).Ledger) {
 		return w.followHead(ctx, j, "")
 	}
@@ -79,55 +87,60 @@ func (w storeWorker) headMoved(ctx context.Context, j *ledger.Job, head checkpoi
 	return nil
 }
 
-// loseHead ends a job whose HEAD belongs to another run.
+// loseHead fails a job because its HEAD belongs to a different run.
 func (w storeWorker) loseHead(why error) {
 	w.fail(why)
 	w.l.locked(func() { w.memory.hasLostHead = true })
 }
 
-// writer returns the fields of HEAD that say who writes it.
+// writer returns this leader's fencing token for writes to HEAD: its ledger's ID, the job's incarnation and the Raft term.
 func (w storeWorker) writer(j *ledger.Job) checkpoint.Head {
 	return checkpoint.Head{Ledger: w.l.cfg.Ledger.State().ID, Incarnation: uint64(j.Incarnation), Term: w.term}
 }
 
-// claimHead takes over HEAD from the ledger that had the job before, if any. It does not claim the HEAD of a
-// different job with the same name, because that job may be running.
+// claimHead takes over HEAD from the ledger that had the job before, if any. If the store holds a different job with
+// the same name, claimHead fails this job instead, because the other one may be running.
 func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
 	if errors.Is(err, objstore.ErrTemporary) {
 		return fmt.Errorf("open the store: %w", err)
 	}
-	if err == nil && w.isOtherJob(j, m) {
-		return nil
+	// Other errors, such as a missing or damaged checkpoint, do not prevent the claim. followHead handles them.
+	if err == nil {
+		if w.failIfOtherJob(j, m) {
+			return nil
+		}
 	}
 
-	by := w.writer(j)
-	by.Incarnation = uint64(j.Roster.Number.Incarnation) // A reopened job continues its roster numbers.
-	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, by); err != nil {
+	// Roster numbers begin with the incarnation, and must keep increasing if the job was resubmitted. So claim an
+	// incarnation above the last roster's.
+	claimant := w.writer(j)
+	claimant.Incarnation = uint64(j.Roster.Number.Incarnation)
+	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant); err != nil {
 		return fmt.Errorf("claim the store: %w", err)
 	}
 	return w.followHead(ctx, j, "")
 }
 
-// isOtherJob reports whether a checkpoint belongs to a different job, and if so ends this job
+// failIfOtherJob fails the job if the checkpoint m belongs to a different job with the same name
 // (cluster/PROTOCOL.md#a-checkpoint-belongs-to-one-job).
-func (w storeWorker) isOtherJob(j *ledger.Job, m checkpoint.Manifest) bool {
-	err := m.CheckIdentity(j.Info.Identity)
-	if err != nil {
+func (w storeWorker) failIfOtherJob(j *ledger.Job, m checkpoint.Manifest) (failed bool) {
+	if err := m.CheckIdentity(j.Info.Identity); err != nil {
 		w.loseHead(err)
+		return true
 	}
-	return err != nil
+	return false
 }
 
-// followHead makes the ledger continue from the checkpoint that HEAD names. If that checkpoint is damaged, HEAD
-// first goes back to an intact one.
+// followHead records in the ledger that the job continues from the checkpoint that HEAD points to. If its manifest is
+// damaged, HEAD is first rolled back to an intact checkpoint. reason explains a rollback to the user, and may be empty.
 func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason string) error {
 	head, err := w.readHead(ctx, j)
 	if err != nil {
 		return err
 	}
 	if head.IsClaimedByOther(w.writer(j).Ledger) {
-		return w.headMoved(ctx, j, head)
+		return w.handleMovedHead(ctx, j, head)
 	}
 
 	claim := ledger.Claim{
@@ -136,26 +149,39 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 		Moved:       j.Incarnation > 0,
 		Reason:      reason,
 	}
+
 	m, err := checkpoint.Latest(ctx, w.l.cfg.Store, j.ID)
-	switch {
-	case errors.Is(err, checkpoint.ErrDamaged):
-		return w.goBack(ctx, j)
-	case err == nil && m.Key() != head.Manifest:
-		return errors.New("HEAD has moved while it was read")
-	case err == nil && w.isOtherJob(j, m):
-		return nil
-	case err == nil:
-		claim.Name = m.Name()
-		claim.Step = m.Step
-		claim.BestSoFar = m.BestSoFar
-		claim.EvalDue = m.EvalDue
-		claim.Fingerprint = m.Fingerprint
-		claim.Mixed = m.Mixed
-	case !errors.Is(err, objstore.ErrNotExist):
+	if errors.Is(err, checkpoint.ErrDamaged) {
+		return w.recoverFromDamage(ctx, j)
+	}
+	if errors.Is(err, objstore.ErrNotExist) {
+		// Nothing is saved, so the job starts at step 0.
+		return w.recordClaim(ctx, j, head, claim)
+	}
+	if err != nil {
 		return fmt.Errorf("open the store: %w", err)
 	}
 
-	// Record HEAD first, because the rules rely on it as soon as the ledger has the claim.
+	if m.Key() != head.Manifest {
+		return errors.New("HEAD has moved while it was read")
+	}
+	if w.failIfOtherJob(j, m) {
+		return nil
+	}
+
+	claim.Name = m.Name()
+	claim.Step = m.Step
+	claim.BestSoFar = m.BestSoFar
+	claim.EvalDue = m.EvalDue
+	claim.Fingerprint = m.Fingerprint
+	claim.Mixed = m.Mixed
+	return w.recordClaim(ctx, j, head, claim)
+}
+
+// recordClaim adds the claim of HEAD to the ledger, and resets the leader's list of uploaded chunks.
+func (w storeWorker) recordClaim(ctx context.Context, j *ledger.Job, head checkpoint.Head, claim ledger.Claim) error {
+	// Update the cached HEAD first. The leader's main loop acts on the claim as soon as Raft has applied it, and would
+	// otherwise see a stale saved step.
 	w.setHead(head)
 	if !w.l.propose(ctx, w.jobState, ledger.Entry{Claim: &claim}) {
 		return errors.New("the ledger did not accept the claim of the store")
@@ -164,35 +190,37 @@ func (w storeWorker) followHead(ctx context.Context, j *ledger.Job, reason strin
 	if claimed := w.job(); claimed != nil && claimed.WentBack != j.WentBack {
 		w.log.Error(claimed.WentBack)
 	}
-	w.l.locked(w.forgetChunks) // The next heartbeats repeat the chunks that are still valid.
+	w.l.locked(w.forgetChunks) // The nodes report the chunks that are still valid again.
 	return nil
 }
 
-// ErrDamagedCheckpoint ends a job that has lost its state, if no machine can restart its nodes from an older checkpoint.
+// ErrDamagedCheckpoint fails a job whose newest checkpoint is damaged, when it cannot be rolled back automatically. A
+// rollback needs new nodes, and a local run has no agents that could start them.
 var ErrDamagedCheckpoint = errcode.New(errcode.DamagedCheckpoint,
 	"the newest checkpoint is damaged, and no node has its state; resume the job, which goes back to the newest intact one")
 
-// goBack verifies the newest checkpoint. If it is damaged, HEAD goes back to the newest
-// intact one, and the ledger follows.
-func (w storeWorker) goBack(ctx context.Context, j *ledger.Job) error {
+// recoverFromDamage verifies the newest checkpoint. If it is damaged, it points HEAD at the newest intact one, and
+// records that in the ledger.
+func (w storeWorker) recoverFromDamage(ctx context.Context, j *ledger.Job) error {
 	if !w.view(j).canGetNodes && len(j.Roster.Members) > 0 {
 		w.fail(ErrDamagedCheckpoint)
 		return nil
 	}
 
-	back, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)
+	rollback, err := checkpoint.Recover(ctx, w.l.cfg.Store, j.ID)
 	if err != nil {
 		return fmt.Errorf("look for the newest intact checkpoint: %w", err)
 	}
-	if back == nil {
+	if rollback == nil {
+		// The checkpoint is intact after all. Remember that, so that it is not verified again.
 		w.l.locked(func() { w.memory.verifiedStep = w.memory.savedStep })
 		return nil
 	}
 
-	return w.followHead(ctx, j, back.Damage.Error())
+	return w.followHead(ctx, j, rollback.Damage.Error())
 }
 
-// setHead updates the leader's memory from HEAD.
+// setHead caches HEAD's step, drops the pending checkpoints up to that step, and wakes the leader's main loop.
 func (w storeWorker) setHead(head checkpoint.Head) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()

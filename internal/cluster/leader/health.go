@@ -20,8 +20,8 @@ func (l *Leader) Health() Health { return *l.health.Load() }
 // storePatience is how long a leader's requests to the object store may fail before it reports a fault.
 const storePatience = 15 * time.Second
 
-// fault returns why this leader cannot serve, or "". l.mu is held.
-func (l *Leader) fault(now time.Time) string {
+// checkHealth records errors for work that hangs, and returns why this leader cannot serve, or "". l.mu is held.
+func (l *Leader) checkHealth(now time.Time) string {
 	if l.term == nil {
 		return ""
 	}
@@ -33,6 +33,8 @@ func (l *Leader) fault(now time.Time) string {
 		if !s.isActive || j == nil || j.End != nil {
 			continue
 		}
+
+		l.noteHangingWork(now, s)
 		faults = append(faults, l.faultWith(now, s))
 
 		e, failed := s.errors[topicStore]
@@ -44,22 +46,22 @@ func (l *Leader) fault(now time.Time) string {
 		}
 	}
 
-	// If the store works for one job, the errors of the others are caused by their own objects.
+	// Store errors count against this leader only if the store works for no job. Otherwise they are specific to some
+	// jobs' objects, and a different leader would not help.
 	if !storeWorks {
 		faults = append(faults, storeFaults...)
 	}
 	return cmp.Or(faults...)
 }
 
-// faultWith returns the error that the work for a job has had with this coordinator's ledger or disk, or "".
-// l.mu is held.
+// faultWith returns a job's current error in writing to this coordinator's ledger or metrics file, or "". l.mu is held.
 func (l *Leader) faultWith(now time.Time, s *jobState) string {
-	l.noteHangingWork(now, s)
 	if e, failed := s.errors[topicLedger]; failed {
 		return e.text
 	}
 
-	if l.cfg.MetricsFile != "" { // Another coordinator would write to the same file.
+	// If all coordinators share one metrics file, a different leader would have the same error.
+	if l.cfg.MetricsFile != "" {
 		return ""
 	}
 	if e, failed := s.errors[topicMetrics]; failed && now.Sub(e.since) > l.cfg.Patience {

@@ -48,29 +48,37 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	}
 
 	hb.Name = hb.ID.Name()
-	before := l.nodes.record(now, j, hb)
+	previous := l.nodes.record(now, j, hb)
 	reply.Revoked = state.Revoked
 
 	mayHaveMissedJob := hb.Submission != "" && l.mayBeDeposed(now) && state.BySubmission(hb.Submission) == nil
 	reply.Leader = l.isElected() && !mayHaveMissedJob
-	if !reply.Leader { // This coordinator's ledger may be behind.
+	if !reply.Leader {
+		// Give no instructions, because this coordinator's ledger may be out of date.
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
 
-	switch {
-	case len(state.Jobs) == 0 && hb.Submission == "": // The node was started before its job was submitted.
-	case j == nil || j.End != nil || !isOfJob(&hb, j):
+	if len(state.Jobs) == 0 && hb.Submission == "" {
+		// The node was started before its job was submitted, and has to wait.
+		return reply
+	}
+	if j == nil || j.End != nil || !isOfJob(&hb, j) {
 		reply.Over = true
 		reply.Recorded = math.MaxUint64
-	case l.term.stateOf(j).isActive:
-		s := l.term.stateOf(j)
-		v := l.view(now, s, j)
-		l.addReport(v, s, before.heartbeat, hb, &reply)
-		l.fillOrders(v, s, hb, &reply)
-		if newsOf(&before.heartbeat) != newsOf(&hb) {
-			l.wakeFor(s)
-		}
+		return reply
+	}
+
+	s := l.term.stateOf(j)
+	if !s.isActive {
+		return reply
+	}
+
+	v := l.view(now, s, j)
+	l.addReport(v, s, previous.heartbeat, hb, &reply)
+	l.fillOrders(v, s, hb, &reply)
+	if newsOf(&previous.heartbeat) != newsOf(&hb) {
+		l.wakeFor(s)
 	}
 	return reply
 }
@@ -107,8 +115,9 @@ func isOfJob(hb *wire.NodeHeartbeat, j *ledger.Job) bool {
 // isElected reports whether this coordinator leads, as far as it knows. l.mu is held.
 func (l *Leader) isElected() bool { return l.term != nil && l.term.number == l.cfg.Ledger.Term() }
 
-// mayBeDeposed reports whether another leader may have begun or assigned jobs while this one was stalled. Until raft has had the
-// time to depose this leader, it must not say that such a job is over: the nodes would exit with unsaved steps. l.mu is held.
+// mayBeDeposed reports whether this leader has stalled so recently that it may have been replaced without knowing it.
+// A new leader may have started jobs that are missing from this one's ledger. So, until Raft has had time to depose it,
+// this leader must not tell nodes that an unknown job is over: they would exit with unsaved steps. l.mu is held.
 func (l *Leader) mayBeDeposed(now time.Time) bool {
 	return l.hasStalled(now) || now.Sub(l.wokeAt) < deposeTime
 }
@@ -118,11 +127,12 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
 }
 
-// addReport adds the records and stored chunks of a heartbeat, if the node speaks for the job.
-// l.mu is held.
-func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
+// addReport takes the step metrics and the uploaded checkpoint chunks from a heartbeat, if its sender is trusted (see
+// speaksForJob). previous is the sender's previous heartbeat. l.mu is held.
+func (l *Leader) addReport(v *view, s *jobState, previous, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	if !v.speaksForJob(hb) {
-		// A stopped node is exempt, because it may have been a member of a roster that was emptied since.
+		// A report from a node that was never a member is counted as refused. A stopped node's report is only
+		// ignored, because it may have been a member of a roster that was emptied since.
 		hasReport := len(hb.Records)+len(hb.Chunks) > 0
 		if hasReport && !v.job.HasTrained(hb.ID) && !hb.Stopped {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
@@ -134,12 +144,14 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, 
 		return
 	}
 
-	hasNotice := hb.Leaving && !before.Leaving && !hb.GaveUp
+	hasNotice := hb.Leaving && !previous.Leaving && !hb.GaveUp
 	if hasNotice && hb.LargeState && v.job.Roster.Has(hb.ID) {
 		s.memory.noteNotice(v.now, hb.Step)
 	}
 
-	s.setFault(s.records.addHeartbeat(hb))
+	if err := s.records.addHeartbeat(hb); err != nil {
+		s.setFault(err)
+	}
 	if len(hb.Records) > 0 || s.records.eval.Step > s.records.evalAdded {
 		wake(s.metricsCh)
 	}
@@ -150,8 +162,8 @@ func (l *Leader) addReport(v *view, s *jobState, before, hb wire.NodeHeartbeat, 
 
 	reply.ChunkEpoch = s.chunkEpoch
 	isNew := s.checkpoints.addHeartbeat(v.now, hb, v.job.Generation, s.memory.settledStep())
-	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != before.Untested || hb.Step != before.Step)
-	if isNew || mayBeTested || hb.Error != before.Error {
+	mayBeTested := len(s.checkpoints) > 0 && (hb.Untested != previous.Untested || hb.Step != previous.Step)
+	if isNew || mayBeTested || hb.Error != previous.Error {
 		wake(s.storeCh)
 	}
 }
@@ -179,15 +191,15 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 		reply.Roster = &j.Roster // cluster/PROTOCOL.md#v2-repeat-a-lost-roster
 	}
 
-	// A roster is foreign if it is ahead of the ledger's. That of an earlier incarnation is not: the next roster
-	// replaces it.
+	// If the node's roster number is higher than the ledger's, a different ledger has issued it. A roster from an
+	// earlier incarnation is not reported as foreign, because the next roster replaces it anyway.
 	reply.Foreign = j.Incarnation > 0 && hb.Roster.Incarnation >= j.Incarnation && j.Roster.Number.Less(hb.Roster)
 	reply.KeptOut = roster.KeptOut(v.now, j.Roster, v.rosterHeartbeat(l.nodes.byID[hb.ID]))
 	reply.Released = v.isReleased(l.nodes.byID[hb.ID])
 	reply.Follow = slices.Contains(s.memory.followers, hb.ID)
 
 	reply.TestThrough = s.checkpoints.testThrough(v.isEmergency)
-	reply.WantStep, reply.WantChunks = s.checkpoints.wanted(v.now, hb.ID, v.uploaders)
+	reply.WantStep, reply.WantChunks = s.checkpoints.takeShare(v.now, hb.ID, v.uploaders)
 
 	if hb.Holding > 0 {
 		reply.HoldAfter = hb.Holding
@@ -230,8 +242,8 @@ func (v *view) saveDue() bool {
 	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
 }
 
-// stepOf returns the last step that a node has done. A node that never trained can have no newer
-// state than the last checkpoint.
+// stepOf returns the last step that a node has finished. If the node was never a member, its claim is not trusted
+// beyond the step of the last checkpoint.
 func (v *view) stepOf(hb *wire.NodeHeartbeat) uint64 {
 	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
 		return hb.Step
@@ -276,14 +288,15 @@ func (v *view) rosterHeartbeat(n *nodeState) roster.Heartbeat {
 		CannotStore:  hb.AwaitsSave && hb.StoreError != "",
 	}
 
-	if v.canGetNodes { // Otherwise the nodes share one host, and moving lanes does not help.
+	// Balance the lanes by speed only in a cluster. The nodes of a local run share one host, where it would not help.
+	if v.canGetNodes {
 		b.Pace = hb.Pace
 	}
 	return b
 }
 
-// newJobInfo returns what a node must know of a job. Until the leader has checked the job's
-// checkpoints, that is only enough to compile.
+// newJobInfo returns what a node must know of a job. Until the leader has claimed the job's HEAD, the result omits the
+// data and the identity, so the node can compile the model, but cannot train yet.
 func newJobInfo(j *ledger.Job) *wire.JobInfo {
 	i := j.Info
 	info := &wire.JobInfo{

@@ -12,13 +12,13 @@ import (
 	"carillon/job"
 )
 
-// machineState is what a coordinator knows of a machine. Like a nodeState it is never modified, only replaced.
+// machineState is what a coordinator knows of a machine. It is immutable: a change creates a new copy.
 type machineState struct {
 	name         string
 	heartbeat    wire.MachineHeartbeat // the newest heartbeat
 	lastSeen     time.Time
 	disconnected bool // The connection broke after lastSeen.
-	unheard      bool // Only the ledger lists the machine, and lastSeen is when the leader began to expect it.
+	unheard      bool // The machine is known only from the ledger. lastSeen is then the time of machineTable.expect.
 	draining     bool // A user has told the machine to leave.
 }
 
@@ -50,8 +50,8 @@ func (m *machineState) err() error {
 	return errcode.New(m.heartbeat.ErrorCode, m.name+": "+m.heartbeat.Error)
 }
 
-// machineTable has a coordinator's machines, one for each name, sorted by name. It is replaced at each change, so that a view can
-// refer to it.
+// machineTable lists the machines that a coordinator knows, one for each name, sorted by name. It is copy-on-write,
+// because views read it without the lock.
 type machineTable []*machineState
 
 func (t machineTable) search(name string) (int, bool) {
@@ -98,7 +98,8 @@ func (t *machineTable) change(id job.NodeID, change func(*machineState)) {
 	}
 }
 
-// expect adds the ledger's machines that a new leader has not heard from.
+// expect adds a placeholder for each machine that the ledger lists, but that has sent no recent heartbeat. A new leader
+// thus counts these machines until they report, or until absenceTimeout passes.
 func (t *machineTable) expect(now time.Time, inventory map[job.NodeID]schedule.Offer) {
 	for id, offer := range inventory {
 		m := newMachineState(now, wire.MachineHeartbeat{ID: id, Offer: offer})

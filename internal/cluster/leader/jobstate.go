@@ -22,7 +22,7 @@ type jobState struct {
 	submission string
 	term       uint64
 	log        *slog.Logger
-	done       chan struct{}      // closed by end
+	done       chan struct{}      // closed when end() is called
 	end        func()             // lets the workers finish their current work, and then return
 	cancel     context.CancelFunc // ends the workers at once
 	storeCh    chan struct{}      // wakes the storeWorker
@@ -35,10 +35,10 @@ type jobState struct {
 
 	// Leader.mu guards the fields below.
 	isActive    bool    // whether the job's workers were started
-	noStore     lasting // The leader is waiting for its first read of HEAD.
+	noStore     lasting // how long the leader has been waiting for its first read of HEAD
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
-	chunkEpoch  uint64 // changes whenever checkpoints is reset; see wire.NodeReply
+	chunkEpoch  uint64 // changes when forgetChunks is called; see wire.NodeReply
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic
@@ -74,9 +74,10 @@ func (t *term) stateOf(j *ledger.Job) *jobState {
 	return s
 }
 
-// activeJobs assigns the machines, and returns the jobs for which there may be something to decide. Queued jobs
-// that have never run stay inactive, except the oldest, so they cause no requests to the store.
-func (l *Leader) activeJobs(ctx context.Context) map[*jobState]*ledger.Job {
+// updateJobs ends the workers of jobs that have ended, assigns the machines, and starts the workers of jobs that need
+// them. It returns the active jobs, whose workers run. Of the queued jobs that have never run, only the oldest open
+// job is active, so that a long queue causes no requests to the store.
+func (l *Leader) updateJobs(ctx context.Context) map[*jobState]*ledger.Job {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -145,7 +146,7 @@ func (s *jobState) forgetChunks() {
 	s.chunkEpoch = max(s.chunkEpoch+1, uint64(time.Now().UnixNano()))
 }
 
-// isOf reports whether s is the state of j. A reopened job counts as a new job, so its old faults are forgotten.
+// isOf reports whether s belongs to j's current submission. A resubmitted job gets a new state, without the old faults.
 func (s *jobState) isOf(j *ledger.Job) bool {
 	return s.id == j.ID && s.submission == j.Submission
 }
@@ -208,7 +209,7 @@ func (s *jobState) whyUnclaimed(j *ledger.Job) string {
 	return ""
 }
 
-// setFault makes the leader end the job, unless it has another reason already. Leader.mu is held.
+// setFault makes the leader fail the job with the given error. Only the first error is kept. Leader.mu is held.
 func (s *jobState) setFault(why error) {
 	if s.memory.fault == nil {
 		s.memory.fault = why

@@ -14,8 +14,9 @@ import (
 	"carillon/train/roster"
 )
 
-// This file chooses the machines of a new job (cluster/PROTOCOL.md#a-job-takes-the-best-kind-of-machine). Its rules are
-// pure, like those in decide.go.
+// This file chooses the kind of machine, such as a GPU model, on which a new job trains
+// (cluster/PROTOCOL.md#a-job-takes-the-best-kind-of-machine). Kinds that compute bitwise equal results form a pool: all
+// CPUs do, for example. The functions here are pure (see decide.go).
 
 // kindWait is how long a new job waits for a node of the best kind of machine, while one of another kind is ready.
 const kindWait = 5 * time.Minute
@@ -40,7 +41,7 @@ func bestKind(machines machineTable) string {
 	return largest(offers)
 }
 
-// bestOf partitions nodes by a key, and returns the key with the largest total capacity.
+// bestOf groups the nodes by key(node), such as their kind, and returns the key of the group with the most capacity.
 func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
 	offers := map[string]offer{}
 	for _, n := range nodes {
@@ -90,7 +91,8 @@ func (v *view) eligibleMachines() machineTable {
 func (v *view) workingMachines() machineTable {
 	working := v.fittingMachines().where(func(m *machineState) bool {
 		count, err := v.failedStartsOf(m)
-		// A fault such as a full disk must not move the job to another pool, which would change its bits.
+		// A machine with a repairable fault, such as a full disk, still counts. Otherwise the job could start in a
+		// different pool, and give different weights.
 		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob
 		hasFailed := (count >= maxFailedStarts && !awaitsRepair) || (count > 0 && m.isOpening())
 		return !hasFailed && m.isPresent(v.now)
@@ -115,8 +117,9 @@ func (v *view) fitsRecipe(kind string) bool {
 	return kind == "" || job.AcceptsDeviceKind(v.spec.DeviceKind, kind)
 }
 
-// setFingerprint records the backend fingerprint that all nodes of the job must match, unless the job's checkpoint has
-// one. If more nodes may come, it does so only when the first roster can start.
+// setFingerprint chooses the backend fingerprint that all nodes of a new job must match: the one with the most
+// capacity among the ready nodes. A resumed job already has the fingerprint of its checkpoint. In a cluster, the
+// choice waits until the first roster can start, so that the first node to be ready does not decide alone.
 func setFingerprint(v *view) decision {
 	if v.job.Fingerprint.Hash != "" || v.job.Incarnation == 0 || v.spec.Lanes == 0 {
 		return decision{}
@@ -143,7 +146,8 @@ func setFingerprint(v *view) decision {
 	return decision{entry: &ledger.Entry{Fingerprint: f}, reason: reason}
 }
 
-// recordKind adds the kind of device to a fingerprint that is from a checkpoint.
+// recordKind records which kind of device a resumed job trains on. A checkpoint stores only the fingerprint's hash, so
+// the kind is taken from a member with that hash.
 func recordKind(v *view) decision {
 	f := v.job.Fingerprint
 	if f.Kind != "" || f.Hash == "" {
@@ -172,8 +176,8 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 
 	working := v.workingMachines()
 	best := bestKind(working)
-	isBest := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
-	if !slices.ContainsFunc(ready, isBest) {
+	isOfBestKind := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
+	if !slices.ContainsFunc(ready, isOfBestKind) {
 		waited := v.now.Sub(slices.MinFunc(ready, readyFirst).readySince)
 		if len(working) > 0 && !v.spec.Mixed && waited < kindWait {
 			return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
@@ -181,7 +185,7 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 		best = bestOf(ready, kindOf)
 	}
 
-	return slices.DeleteFunc(ready, func(n *nodeState) bool { return !isBest(n) }), ""
+	return slices.DeleteFunc(ready, func(n *nodeState) bool { return poolOf(n) != schedule.Pool(best) }), ""
 }
 
 func readyFirst(a, b *nodeState) int { return a.readySince.Compare(b.readySince) }

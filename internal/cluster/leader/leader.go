@@ -48,7 +48,7 @@ type Config struct {
 	OutputDir   string // directory of the jobs' metrics files
 	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
-	LeaderAddr       func() string // returns the URL of the elected coordinator's hub, or ""
+	LeaderAddr       func() string // returns the NATS URL of the elected coordinator, or ""
 	Kill             func()        // how a drill kills this coordinator
 	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: defaultHeartbeatTimeout
 	Patience         time.Duration // how long the ledger and the disk may take to answer
@@ -61,7 +61,7 @@ const (
 	defaultHeartbeatTimeout = 2 * time.Second
 	// suspectTimeout replaces defaultHeartbeatTimeout for a member that another member suspects.
 	suspectTimeout = time.Second
-	// joinWait is how long an incomplete set of nodes waits for more.
+	// joinWait is how long a roster with fewer nodes than requested is delayed, in case more become ready.
 	joinWait = 10 * time.Second
 	// tickInterval is how often the leader decides when nothing happens.
 	tickInterval = 50 * time.Millisecond
@@ -96,7 +96,7 @@ type Leader struct {
 type term struct {
 	number    uint64
 	since     time.Time
-	notedAt   time.Time            // when the clock was last recorded
+	notedAt   time.Time            // when the ledger's clock was last advanced; see clockInterval
 	jobs      map[job.ID]*jobState // see stateOf
 	scheduler scheduler
 	log       *slog.Logger
@@ -193,7 +193,8 @@ func (l *Leader) housekeep(now time.Time) {
 	if l.hasStalled(now) {
 		l.wokeAt = now
 	}
-	l.health.Store(&Health{At: now, Fault: l.fault(now), Heard: l.heardMachines(now)})
+	fault := l.checkHealth(now)
+	l.health.Store(&Health{At: now, Fault: fault, Heard: l.heardMachines(now)})
 
 	l.keepLostLogs(now, &state)
 	l.nodes.removeStale(now, state.Jobs)
@@ -209,7 +210,6 @@ func (l *Leader) publish() {
 	state := l.cfg.Ledger.State()
 	published := map[string]job.RosterNumber{}
 	for _, j := range state.OpenJobs() {
-
 		published[j.Submission] = j.Roster.Number
 		if len(j.Roster.Members) == 0 || !l.published[j.Submission].Less(j.Roster.Number) {
 			continue
@@ -222,8 +222,9 @@ func (l *Leader) publish() {
 	l.published = published
 }
 
-// lead does the leader's work, and reports whether this coordinator is elected and has a job. Only
-// Run changes l.term, so it may read that without the lock.
+// lead makes the next decision for each active job, and proposes them to the ledger. It reports whether this
+// coordinator is elected and has an active job. It reads l.term without the lock, because only its own goroutine
+// (Run's) writes that field.
 func (l *Leader) lead(ctx context.Context) (busy bool) {
 	number := l.cfg.Ledger.Term()
 	if l.term != nil && l.term.number != number {
@@ -243,9 +244,10 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 		proposals.Go(func() { _ = l.commit(ctx, *e) }) // After an error, the next iteration tries again.
 	}
 
-	for s, j := range l.activeJobs(ctx) {
+	for s, j := range l.updateJobs(ctx) {
 		busy = true
-		isUnchanged := !s.hasNews.Swap(false) && s.decidedOn == j
+		hasNews := s.hasNews.Swap(false)
+		isUnchanged := !hasNews && s.decidedOn == j
 		if isUnchanged && time.Now().Before(s.nextTick) {
 			continue
 		}
@@ -282,10 +284,11 @@ func (l *Leader) clock(now time.Time) time.Time {
 	return base.clock.Add(now.Sub(base.began))
 }
 
-// clockInterval is how often the leader records the ledger's clock. An election loses at most this much of a job's run time.
+// clockInterval is how often the leader writes the time to the ledger. The next leader continues the clock from there,
+// so at most this much of a job's run time before an election goes uncounted.
 const clockInterval = 30 * time.Second
 
-// upkeep returns the next entry that advances the ledger's clock or updates its inventory, or nil.
+// upkeep returns the next entry that advances the ledger's clock or updates its list of machines, or nil.
 func (l *Leader) upkeep() *ledger.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -327,7 +330,7 @@ func (l *Leader) oldestJob() *ledger.Job {
 // jobByID returns a job of the ledger, or nil.
 func (l *Leader) jobByID(id job.ID) *ledger.Job { return l.cfg.Ledger.State().Jobs[id] }
 
-// view returns the inputs of the leader's rules. l.mu is held.
+// view returns a snapshot of a job for decide. l.mu is held.
 func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 	v := &view{
 		now:              now,
@@ -349,8 +352,8 @@ func (l *Leader) view(now time.Time, s *jobState, j *ledger.Job) *view {
 	return v
 }
 
-// canGetNodes reports whether a machine could start nodes, now or later. That is false for carillon train, which
-// starts its nodes itself, and has no machines. l.mu is held.
+// canGetNodes reports whether a machine's agent could start new nodes, now or later. That is false for a local run:
+// `carillon train` starts its nodes itself, without agents. l.mu is held.
 func (l *Leader) canGetNodes(now time.Time) bool {
 	return l.cfg.Permanent || slices.ContainsFunc(l.machines, func(m *machineState) bool { return m.isPresent(now) })
 }
@@ -361,7 +364,7 @@ func (l *Leader) decideNext(s *jobState, j *ledger.Job) decision {
 	l.locked(func() {
 		v = l.view(time.Now(), s, j)
 		s.memory.unwritten.update(v.now, s.records.isBehind(v))
-		s.memory.rollback.update(v.now, v.wrongNode() != nil)
+		s.memory.rollback.update(v.now, v.corruptingNode() != nil)
 		s.memory.stopping.update(v.now, j.Stop != nil)
 		v.memory = s.memory
 	})
@@ -415,9 +418,9 @@ func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	}
 }
 
-// propose adds an entry about a job to the ledger, and reports whether it was applied. An
-// entry that is void or comes too late is harmless: the leader then decides again on
-// the newer state.
+// propose adds an entry about a job to the ledger, and reports whether it was applied. The ledger rejects an entry
+// that was decided on an outdated state (ledger.ErrVoid), or by a deposed leader. That is not recorded as an error,
+// because the current leader simply decides again.
 func (l *Leader) propose(ctx context.Context, s *jobState, e ledger.Entry) bool {
 	e.Job = s.id
 	e.Submission = s.submission

@@ -3,6 +3,7 @@ package leader
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"slices"
 
@@ -58,7 +59,7 @@ func (l *reportLimits) isValidChunk(j *ledger.Job, c wire.StoredChunk) bool {
 	if l.stateSize > 0 && c.Size != l.stateSize {
 		return false
 	}
-	hashesFit := len(c.Hashes.State)+len(c.Hashes.Weights) <= 4*sha256.Size
+	hashesFit := len(c.Hashes.State)+len(c.Hashes.Weights) <= 2*hex.EncodedLen(sha256.Size)
 	return c.Size > 0 && c.Size <= maxSize && hashesFit
 }
 
@@ -79,8 +80,8 @@ func stateSize(j *ledger.Job) int64 {
 	return checkpoint.StateSize(total)
 }
 
-// The bounds of answers to users, in bytes. A message has at most 2 MiB, and JSON escaping can expand a
-// byte to six.
+// These constants limit the parts of a reply to a user, in bytes. They keep the reply within the 2 MiB of a message,
+// although JSON escaping can expand one byte to six.
 const (
 	maxNameSize   = 100       // a host's name, or a state
 	maxDetailSize = 200       // an error in a list of nodes or jobs

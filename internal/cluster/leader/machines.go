@@ -22,25 +22,27 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 
-	before := l.machines.byID(hb.ID)
+	previous := l.machines.byID(hb.ID)
 	m, nameErr := l.recordMachine(now, &state, hb)
 	reply := wire.MachineReply{Revoked: state.Revoked, Leader: l.isElected()}
 
-	present := state.BySubmission(hb.Submission)
+	reportedJob := state.BySubmission(hb.Submission)
 	if reply.Leader && hb.Submission != "" && l.mayBeDeposed(now) {
-		reply.Leader = present != nil && present == l.term.scheduler.jobOf(&state, &hb)
+		// A leader that may have been replaced answers only if that leaves the machine with its current job.
+		reply.Leader = reportedJob != nil && reportedJob == l.term.scheduler.jobOf(&state, &hb)
 	}
 	if !reply.Leader {
 		reply.LeaderAddr = l.cfg.LeaderAddr()
 		return reply
 	}
 
-	if present != nil {
-		s := l.term.stateOf(present)
-		l.view(now, s, present).describeWork(m, &reply)
+	if reportedJob != nil {
+		s := l.term.stateOf(reportedJob)
+		l.view(now, s, reportedJob).describeWork(m, &reply)
 
-		isNewlyAtRisk := hb.AtRisk && (before == nil || !before.heartbeat.AtRisk)
-		if isNewlyAtRisk && hasMemberOn(present, m.name) {
+		// Request an emergency checkpoint when a member's machine first reports that it may be preempted.
+		isNewlyAtRisk := hb.AtRisk && (previous == nil || !previous.heartbeat.AtRisk)
+		if isNewlyAtRisk && hasMemberOn(reportedJob, m.name) {
 			s.memory.saveFrom = reply.Step + 1
 			s.memory.emergencyFrom = reply.Step + 1
 		}
@@ -55,7 +57,7 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 	case health.isQuarantined:
 		reply.Refused = health.quarantine
 	case j != nil && j.Incarnation > 0:
-		// A machine gets its job only after the claim of the store, so the queue waits while the store is down.
+		// A machine gets its job only once the leader has claimed the job's HEAD, so no job starts while the store is down.
 		reply.Job = newJobInfo(j)
 	}
 	return reply
@@ -68,14 +70,16 @@ func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.Machi
 	}
 	m := newMachineState(now, hb)
 
-	switch old := l.machines.named(m.name); {
-	case old == nil:
-	case old.heartbeat.ID == hb.ID:
-		m.draining = old.draining
-	case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
-		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
-	default:
-		l.keepLog(state, old)
+	if old := l.machines.named(m.name); old != nil {
+		switch {
+		case old.heartbeat.ID == hb.ID:
+			m.draining = old.draining
+		case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
+			return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
+		default:
+			// The machine's agent has restarted under a new ID.
+			l.keepLog(state, old)
+		}
 	}
 
 	l.machines.put(m)
@@ -114,8 +118,11 @@ func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 	})
 
 	// A page has at least one machine, however large, because an empty page ends the list.
-	kept, _ := fit(out)
-	return out[:max(len(kept), min(1, len(out)))], err
+	page, _ := fit(out)
+	if len(page) == 0 && len(out) > 0 {
+		page = out[:1]
+	}
+	return page, err
 }
 
 // describeMachine describes a machine with the job that it reports. l.mu is held.
@@ -200,7 +207,7 @@ func noMachineError(name string, known machineTable) error {
 
 // Drain tells a machine to leave, with the reply to its next heartbeat.
 func (l *Leader) Drain(u User, name string) error {
-	isNew := false // Clients repeat the request, and only the first one is recorded.
+	wasDraining := false
 	err := l.asLeader(func(now time.Time) error {
 		live := l.liveMachines(now)
 		m := live.named(name)
@@ -208,12 +215,17 @@ func (l *Leader) Drain(u User, name string) error {
 			return noMachineError(name, live)
 		}
 
-		isNew = !m.draining
+		wasDraining = m.draining
 		l.machines.change(m.heartbeat.ID, func(m *machineState) { m.draining = true })
 		return nil
 	})
-	if !isNew {
+	if err != nil {
 		return err
+	}
+
+	// Clients repeat the request. Add only the first one to the audit log.
+	if wasDraining {
+		return nil
 	}
 	return l.Record(u, "", "drain "+name)
 }
@@ -232,7 +244,8 @@ func (l *Leader) Clear(u User, name string) error {
 	return l.ProposeFor(u, "clear "+name, ledger.Entry{Clear: &ledger.Clear{Machine: name}})
 }
 
-// keepLostLogs takes the logs from the last heartbeats of lost machines, which the table soon forgets. l.mu is held.
+// keepLostLogs moves the log lines in the last heartbeats of lost machines to l.lostLogs, where they outlive the
+// machines' entries in l.machines. l.mu is held.
 func (l *Leader) keepLostLogs(now time.Time, state *ledger.State) {
 	for _, m := range l.machines {
 		if m.heartbeat.Log != "" && !m.alive(now, l.cfg.HeartbeatTimeout) {
@@ -249,7 +262,9 @@ const maxLostLogs = 256
 func (l *Leader) keepLog(state *ledger.State, m *machineState) {
 	hb := &m.heartbeat
 	j := state.BySubmission(hb.Submission)
-	isLost := m.disconnected || l.isElected() // A follower expects no heartbeats.
+
+	// Only the leader gets heartbeats, so on a follower, silence does not show that a machine is lost.
+	isLost := m.disconnected || l.isElected()
 	if j == nil || hb.Log == "" || !isLost {
 		return
 	}

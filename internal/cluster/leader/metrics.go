@@ -47,21 +47,28 @@ func openMetricsLog(path string) (*metricsLog, error) {
 // lockTimeout is how long another leader may take to write.
 const lockTimeout = time.Second
 
-// withLock calls fn while no other process can write. It does not wait forever: a process
-// that was stopped keeps its lock.
+// withLock calls fn with an exclusive lock on the file. It gives up after lockTimeout, because a suspended process
+// could hold the lock forever.
 func (l *metricsLog) withLock(fn func() error) error {
 	fd := int(l.f.Fd())
-	for began := time.Now(); ; time.Sleep(lockTimeout / 100) {
-		switch err := syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB); {
-		case err == nil:
-			defer syscall.Flock(fd, syscall.LOCK_UN)
-			return fn()
-		case !errors.Is(err, syscall.EWOULDBLOCK):
+	began := time.Now()
+	for {
+		err := syscall.Flock(fd, syscall.LOCK_EX|syscall.LOCK_NB)
+		if err == nil {
+			break
+		}
+		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return err
-		case time.Since(began) > lockTimeout:
+		}
+
+		if time.Since(began) > lockTimeout {
 			return errors.New("another process has locked the file")
 		}
+		time.Sleep(lockTimeout / 100)
 	}
+	defer syscall.Flock(fd, syscall.LOCK_UN)
+
+	return fn()
 }
 
 // lastLineSize is an upper bound on the length of a line, in bytes.
@@ -98,13 +105,13 @@ func (l *metricsLog) readLastStep() error {
 	return l.f.Truncate(l.size)
 }
 
-// lacks reports whether the last line is for the evaluation's step but lacks its loss.
+// lacks reports whether the file's last line is for step e.Step, but has no validation loss yet.
 func (l *metricsLog) lacks(e checkpoint.Eval) bool {
 	return e.Step > 0 && l.last.Step == e.Step && l.last.EvalLoss == nil
 }
 
-// append writes the records of steps that are not in the file yet, and returns the
-// file's last step. It adds the evaluation to its step's line, if that is the last one or a new one.
+// append writes the records of steps that are not in the file yet, and returns the file's last step. It also adds the
+// validation loss of e to the line of e.Step. Of the existing lines, only the last one can be rewritten for that.
 func (l *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, error) {
 	err := l.withLock(func() error {
 		// If the size has changed, another leader has written to the file.
@@ -136,7 +143,7 @@ func (l *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, 
 	return l.last.Step, err
 }
 
-// write writes lines at an offset of the file. The line of the evaluation's step gets its loss.
+// write writes lines at an offset of the file. It adds the validation loss of e to the line of e.Step.
 func (l *metricsLog) write(at int64, lines []train.Metrics, e checkpoint.Eval) error {
 	var text bytes.Buffer
 	for _, m := range lines {

@@ -11,8 +11,8 @@ import (
 	"carillon/job"
 )
 
-// nodeState is what a coordinator knows of a node. It is never modified, only
-// replaced, so that a view can refer to it.
+// nodeState is what a coordinator knows of a node. It is immutable, because views read it without the lock. A change
+// creates a new copy.
 type nodeState struct {
 	heartbeat    wire.NodeHeartbeat // the newest heartbeat
 	lastSeen     time.Time          // when that heartbeat arrived
@@ -41,9 +41,9 @@ func newNodeTable(timeout time.Duration) nodeTable {
 	return nodeTable{byID: map[job.NodeID]*nodeState{}, timeout: timeout}
 }
 
-// record stores a node's newest heartbeat, and returns the node's state before it. j may be nil.
-func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (before nodeState) {
-	// The jobState keeps the records. The table keeps only one, to show that the node has some to report.
+// record stores a node's newest heartbeat, and returns the node's previous state. j is nil if the job is unknown.
+func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (previous nodeState) {
+	// The step metrics are buffered in jobState.records. Keep just one here, as a sign that the node is still sending some.
 	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))])
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
@@ -58,24 +58,24 @@ func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) 
 	hb.Host = wire.Shorten(hb.Host, maxNameSize)
 	hb.State = wire.Shorten(hb.State, maxNameSize)
 
-	before, _ = t.lookup(nil, hb.ID)
-	n := before
-	if hb.Ready && !before.heartbeat.Ready {
+	previous, _ = t.lookup(nil, hb.ID)
+	n := previous
+	if hb.Ready && !previous.heartbeat.Ready {
 		n.readySince = now
 	}
-	hadFailed := before.heartbeat.Failed && before.heartbeat.Roster == hb.Roster
+	hadFailed := previous.heartbeat.Failed && previous.heartbeat.Roster == hb.Roster
 	if hb.Failed && !hadFailed {
 		n.failedSince = now
 	}
-	if hasTrained && hb.RefusedCount > before.heartbeat.RefusedCount {
-		t.refused += hb.RefusedCount - before.heartbeat.RefusedCount
+	if hasTrained && hb.RefusedCount > previous.heartbeat.RefusedCount {
+		t.refused += hb.RefusedCount - previous.heartbeat.RefusedCount
 	}
 
 	n.heartbeat = hb
 	n.lastSeen = now
 	n.disconnected = false
 	t.put(&n)
-	return before
+	return previous
 }
 
 // put adds a node, or replaces its state.
@@ -90,8 +90,8 @@ func (t *nodeTable) put(n *nodeState) {
 	}
 }
 
-// membersIn returns those ids that are members of the job's roster. Any node may have sent the list, so no more
-// ids are read than the roster has members. j may be nil.
+// membersIn returns the IDs that belong to members of the job's roster. The list is untrusted, so it is first
+// truncated to the size of the roster. j may be nil.
 func membersIn(j *ledger.Job, ids []job.NodeID) (members []job.NodeID) {
 	if j == nil || len(ids) == 0 {
 		return nil
@@ -114,8 +114,8 @@ func memberSet(j *ledger.Job) map[job.NodeID]bool {
 	return isMember
 }
 
-// lookup returns a copy of the state of a node that has sent a heartbeat, or is a member of j's
-// roster. j may be nil.
+// lookup returns a copy of a node's state. For a member of j's roster that has sent no heartbeat yet, it builds a
+// placeholder from the roster. j may be nil.
 func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known bool) {
 	if old := t.byID[id]; old != nil {
 		return *old, true
@@ -147,7 +147,9 @@ func (t *nodeTable) expectMembers(now time.Time, j *ledger.Job) {
 	for _, m := range j.Roster.Members {
 		t.change(j, m.ID, func(n *nodeState) {
 			n.lastSeen = now
-			if n.disconnected { // The node may have connected to another coordinator since.
+			if n.disconnected {
+				// The node may have died, or only moved to another coordinator. Backdate lastSeen, so that it counts
+				// as lost after reconnectTimeout.
 				n.lastSeen = now.Add(reconnectTimeout - t.timeout)
 				n.disconnected = false
 			}
@@ -205,8 +207,8 @@ func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
 
 func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }
 
-// forgetIf removes the nodes for which gone is true.
-func (t *nodeTable) forgetIf(gone func(*nodeState) bool) {
-	maps.DeleteFunc(t.byID, func(_ job.NodeID, n *nodeState) bool { return gone(n) })
-	t.sorted = slices.DeleteFunc(t.sorted, gone)
+// forgetIf removes the nodes for which shouldForget returns true.
+func (t *nodeTable) forgetIf(shouldForget func(*nodeState) bool) {
+	maps.DeleteFunc(t.byID, func(_ job.NodeID, n *nodeState) bool { return shouldForget(n) })
+	t.sorted = slices.DeleteFunc(t.sorted, shouldForget)
 }

@@ -2,10 +2,12 @@ package leader
 
 import "time"
 
-// The last machines of a fleet cannot store a large state within their termination notice. So all members begin
-// to save when a second machine gets its notice (cluster/PROTOCOL.md#a-second-notice-saves).
+// A cloud may preempt all machines of a job, one after another. The last few would not have time to upload a large
+// state alone. So all members save a checkpoint as soon as a second machine gets its preemption notice
+// (cluster/PROTOCOL.md#a-second-notice-saves).
 
-// noticeWindow is the longest notice that a cloud gives. Two notices within this time may begin the loss of all machines.
+// noticeWindow is the longest warning that a cloud gives before a preemption. Two notices within this time trigger the
+// checkpoint.
 const noticeWindow = 2 * time.Minute
 
 // noteNotice records that a member with a large state was asked to leave after a step.
@@ -23,8 +25,9 @@ func (m *leaderMemory) noteNotice(now time.Time, step uint64) {
 	}
 }
 
-// urgentStep returns the step that all members must save at once (NodeReply.SaveNow), or 0. The order may reach
-// some members only after their next update. All members must then save that later step.
+// urgentStep returns the step that all members must save at once (NodeReply.SaveNow), or 0. A member may get that
+// instruction only after it has finished the next step, and then saves that one. All chunks must be of the same step,
+// so the result rises to the newest step that any member has begun to save.
 func (m leaderMemory) urgentStep(now time.Time, pending pendingCheckpoints) uint64 {
 	if m.saveNow <= m.savedStep || now.Sub(m.lastNotice) >= noticeWindow {
 		return 0

@@ -15,7 +15,7 @@ import (
 type User struct {
 	Name  string
 	Admin bool   // whether the user may change the jobs of others
-	Via   string // the server that speaks for the user, if any
+	Via   string // certificate name of the server that acts on the user's behalf, or ""
 }
 
 // mayChange returns an error unless the user owns a job, or is an administrator. j is nil if the job is not listed.
@@ -46,7 +46,9 @@ func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
 
 	e.User = u.Name
 	e.Action = wire.Shorten(action, maxNameSize)
-	e.Admin = u.Admin && u.Via == "" // The limits also bind users who come through a server.
+
+	// A server may change any job, but is not exempt from the users' limits as an administrator is.
+	e.Admin = u.Admin && u.Via == ""
 	if u.Via != "" {
 		e.Action += ", through " + u.Via
 	}
@@ -59,8 +61,8 @@ func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
 	return nil
 }
 
-// Record adds an action that is carried out outside the ledger to the audit log. id may be "". Otherwise the
-// user must be allowed to change that job.
+// Record adds an action, such as draining a machine, to the audit log, and changes nothing else in the ledger. If id
+// is not empty, the user must be allowed to change that job.
 func (l *Leader) Record(u User, id job.ID, action string) error {
 	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
 }

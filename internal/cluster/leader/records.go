@@ -26,13 +26,15 @@ type records struct {
 	last      *train.Record           // the record of the highest step
 	evaluated *train.Record           // the record of the highest step with an evaluation
 
-	// eval is the newest evaluation. It arrives without a record if the job was stopped before it had evaluated that step.
+	// eval is the newest evaluation. It is kept apart from the records, because it may arrive after its step's record:
+	// a job that was stopped before an evaluation runs it when it is resumed.
 	eval checkpoint.Eval
 	// evalAdded is the step of the newest evaluation that the metricsWorker has handled.
 	evalAdded uint64
 	// stepSeconds is the duration of a recent step.
 	stepSeconds float64
-	// discardAfter is set by a rollback. The steps after it may be wrong, and must be removed from the file.
+	// discardAfter is the step to which the job was rolled back, until the later steps have been removed from the file.
+	// Otherwise it is nil.
 	discardAfter *uint64
 	// digests has the state digests of at least the last keptDigests steps.
 	digests map[uint64]digestReport
@@ -58,7 +60,7 @@ func newRecords() records {
 	return records{pending: map[uint64]train.Record{}, digests: map[uint64]digestReport{}}
 }
 
-// addHeartbeat adds what a heartbeat reports. It returns the fault if two nodes have
+// addHeartbeat adds the step records and the evaluation in a heartbeat. It returns an error if two nodes report
 // different digests for the same step.
 func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 	for _, rec := range hb.Records {
@@ -182,7 +184,8 @@ func (w metricsWorker) run(path string) {
 		})
 
 		if len(due) > 0 || file.lacks(eval) {
-			w.note(file.append(due, eval))
+			lastStep, err := file.append(due, eval)
+			w.note(lastStep, err)
 		}
 		w.l.locked(func() { w.records.evalAdded = eval.Step })
 	}
@@ -210,17 +213,20 @@ func (l *Leader) metricsPath(j *ledger.Job) string {
 	return filepath.Join(l.cfg.OutputDir, fmt.Sprintf("%s.%s.jsonl", j.ID, j.FirstSubmission))
 }
 
-// removeOldMetrics removes the files of the jobs that have left a cluster's list. Only an elected
-// coordinator writes such files, and only it knows the whole list.
+// removeOldMetrics deletes the metrics files of jobs that are no longer in the ledger. Call it only on the leader,
+// because a follower's ledger may lack the newest jobs.
 func (l *Leader) removeOldMetrics() {
-	if l.cfg.MetricsFile != "" { // The directory belongs to a user.
+	if l.cfg.MetricsFile != "" {
+		// The directory is a user's output directory, in which nothing may be deleted.
 		return
 	}
 
 	files, _ := fs.Glob(os.DirFS(l.cfg.OutputDir), "*.*.jsonl") // The pattern is valid.
 	for _, name := range files {
 		stem := strings.TrimSuffix(name, ".jsonl")
-		id := strings.TrimSuffix(stem, filepath.Ext(stem)) // The owner's name may have dots.
+
+		// The name is ID.SUBMISSION.jsonl. Cut at the last dot, because the owner's name in the ID may contain dots.
+		id := strings.TrimSuffix(stem, filepath.Ext(stem))
 		path := filepath.Join(l.cfg.OutputDir, name)
 		if j := l.jobByID(job.ID(id)); j == nil || l.metricsPath(j) != path {
 			_ = os.Remove(path) // After an error, the next job tries again.

@@ -22,7 +22,7 @@ import (
 	"carillon/train"
 )
 
-// This file answers what users ask about jobs. Each request can be repeated. If this coordinator
+// This file answers the users' requests about jobs. All requests are idempotent. If this coordinator
 // is not elected, the error is a *wire.NotLeaderError.
 
 // asLeader calls answer with l.mu held, if this coordinator is elected.
@@ -71,17 +71,18 @@ func noJobError(id job.ID) error {
 	return fmt.Errorf("%w %s; carillon jobs list shows all jobs", api.ErrNoJob, id)
 }
 
-// Submit creates a job, or adds to what is known of it. A job that has ended is resumed.
+// Submit creates a job. Submitting an open job again fills in fields that were missing, such as the dataset's hash.
+// Submitting a job that has ended resumes it.
 func (l *Leader) Submit(u User, info wire.JobInfo) error {
 	if err := l.checkSubmission(info); err != nil {
 		return err
 	}
 
 	info.Store = cmp.Or(l.cfg.StoreAddr, info.Store)
-	before := l.jobByID(info.ID)
-	hasEnded := before != nil && before.End != nil
+	existing := l.jobByID(info.ID)
+	hasEnded := existing != nil && existing.End != nil
 	s := &ledger.Submit{
-		NewSteps: hasEnded && info.Steps > 0 && info.Steps != before.Info.Steps,
+		NewSteps: hasEnded && info.Steps > 0 && info.Steps != existing.Info.Steps,
 		Spec:     info.Spec,
 		Identity: info.Identity,
 		DataHash: info.DataHash,
@@ -99,7 +100,7 @@ func (l *Leader) Submit(u User, info wire.JobInfo) error {
 
 // open adds a submission to the ledger.
 func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error {
-	before := l.jobByID(id)
+	existing := l.jobByID(id)
 	s.Ledger = rand.Text()
 	if err := l.ProposeFor(u, action, ledger.Entry{Job: id, Submit: s}); err != nil {
 		return err
@@ -107,11 +108,13 @@ func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error 
 
 	l.locked(func() {
 		if l.term != nil && l.term.jobs[id] != nil {
-			wake(l.term.jobs[id].storeCh) // The job may have its identity now.
+			// The storeWorker waits for the job's identity, which this submission may have added.
+			wake(l.term.jobs[id].storeCh)
 		}
 
-		// Forget the nodes of an earlier run that never learned their submission. They would count for the new one.
-		if before != nil && before.End != nil {
+		// A node that reports no submission ID matches every submission of its job. Forget such nodes when the job is
+		// reopened, so that leftovers of the previous run do not count for the new one.
+		if existing != nil && existing.End != nil {
 			l.nodes.forgetIf(func(n *nodeState) bool { return n.heartbeat.Job == id && n.heartbeat.Submission == "" })
 		}
 	})
@@ -132,7 +135,7 @@ func (l *Leader) checkSubmission(info wire.JobInfo) error {
 			cur.ID, l.cfg.OutputDir, info.ID)
 	}
 
-	// Machines use these hashes in paths.
+	// Machines use these hashes in file paths, so allow nothing but hex digits.
 	for _, hash := range []string{info.Identity, info.DataHash, info.BaseHash, info.Model} {
 		if strings.Trim(hash, "0123456789abcdef") != "" {
 			return fmt.Errorf("submission: hash %q: expected lowercase hexadecimal digits", hash)
@@ -276,8 +279,8 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 // maxMetricsBytes limits the size of one answer of Metrics.
 const maxMetricsBytes = 512 << 10
 
-// Metrics returns the lines that this coordinator has written while it was elected. It need not
-// be elected now.
+// Metrics returns one page of this coordinator's metrics file for a job, as JSON Lines. The file covers only the steps
+// during which this coordinator was the leader, so followers answer too.
 func (l *Leader) Metrics(r api.MetricsRequest) ([]byte, error) {
 	j := l.listedJob(r.Job)
 	if j == nil {

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// This file holds the leader's rule for a job that no machine can start.
+// This file decides when to give up a job that no machine can start.
 
 const (
 	// maxFailedStarts is how often the nodes of each machine must fail before a cluster gives up a job.
 	maxFailedStarts = 3
-	// maxFailedRestarts is that limit for a job that has already trained. So many failures take about an hour, in
-	// which better machines may come.
+	// maxFailedRestarts replaces maxFailedStarts for a job that has already trained. That many failures take about an
+	// hour, which leaves time for working machines to join.
 	maxFailedRestarts = 100
 	// maxFailedMachines is how many failing machines are enough to give up a job, even if the cluster has more.
 	maxFailedMachines = 8
@@ -20,8 +20,8 @@ const (
 	driverWait = time.Minute
 )
 
-// failOnStartErrors ends the job if its nodes fail or are refused while none trains. If no other
-// nodes can come, one failed node is enough. Otherwise a machine may be at fault, so all must have failed.
+// failOnStartErrors fails a job whose nodes cannot start, or are refused. In a local run, one such node is enough. In
+// a cluster, a single machine may be at fault, so all eligible machines must have failed repeatedly.
 func failOnStartErrors(v *view) decision {
 	if !v.canGetNodes {
 		return v.fail(v.firstStartError())
@@ -33,6 +33,7 @@ func failOnStartErrors(v *view) decision {
 		return decision{}
 	}
 
+	// The job is at fault, so clear the failures that it has caused from the machines' records.
 	d := v.fail(why)
 	for _, strikes := range v.strikes {
 		for _, s := range strikes {

@@ -192,8 +192,8 @@ func (v *view) errors() (all []string) {
 	return append(all, slices.Sorted(maps.Values(byMachine))...)
 }
 
-// skipsCheckpoints reports whether a node has skipped a checkpoint since the last saved one, although
-// the store answers it.
+// skipsCheckpoints reports whether a node has skipped a checkpoint since the last saved one, because its previous
+// upload was still running. Nodes with a store error do not count, because that error is reported instead.
 func (v *view) skipsCheckpoints() bool {
 	return slices.ContainsFunc(v.nodes, func(n *nodeState) bool {
 		return v.speaksForJob(n.heartbeat) && n.heartbeat.SkippedCheckpoint > v.memory.savedStep && n.heartbeat.StoreError == ""
@@ -215,7 +215,7 @@ func (v *view) nodeStatuses() (out []api.NodeStatus) {
 		out = append(out, v.nodeStatus(n))
 	}
 
-	// The conversion to uint sorts the nodes that are not members, whose rank is -1, last.
+	// Non-members have the rank -1. Comparing the ranks as uint sorts them last.
 	slices.SortStableFunc(out, func(a, b api.NodeStatus) int {
 		return cmp.Or(cmp.Compare(uint(a.Rank), uint(b.Rank)), cmp.Compare(a.ID, b.ID))
 	})

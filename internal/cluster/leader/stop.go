@@ -9,7 +9,7 @@ import (
 	"carillon/internal/cluster/wire"
 )
 
-// This file holds the leader's rules for a job that stops before its end
+// This file decides how a job stops before its last step
 // (cluster/PROTOCOL.md#saving-comes-first). Each node saves on its own, so saving needs no roster.
 
 // stopAtTimeLimit stops a job whose run time has reached its limit.
@@ -23,8 +23,8 @@ func stopAtTimeLimit(v *view) decision {
 	return decision{entry: &ledger.Entry{Stop: &ledger.Stop{Reason: why}}, reason: why}
 }
 
-// suspendWhenAllLost returns a job to the queue if its members have gone without saving, and no machines replace them. Its owner is
-// then no longer charged.
+// suspendWhenAllLost returns a job to the queue if none of its nodes has sent a heartbeat for returnTimeout. The lost
+// devices then no longer count toward its owner's usage.
 func suspendWhenAllLost(v *view) decision {
 	mayReturn := func(n *nodeState) bool { return v.now.Sub(n.lastSeen) < returnTimeout }
 	if !v.canGetNodes || len(v.job.Roster.Members) == 0 || slices.ContainsFunc(v.nodes, mayReturn) {
@@ -41,8 +41,9 @@ func stopWhenAllLeave(v *view) decision {
 	return decision{entry: &ledger.Entry{Stop: &ledger.Stop{Reason: ledger.AllLeave}}, reason: ledger.AllLeave}
 }
 
-// allLeave reports whether a node that has trained was asked to leave, and no member stays to take
-// over. A member that gives up, because it reaches no other machine for instance, is replaced instead.
+// allLeave reports whether the job is about to lose its state: a node that holds the state was asked to leave, and no
+// healthy member stays. Nodes that leave on their own (GaveUp), such as after network failures, are ignored, because
+// the job should replace them instead of stopping.
 func (v *view) allLeave() (asked bool) {
 	for _, n := range v.nodes {
 		hb := n.heartbeat
@@ -91,8 +92,8 @@ func endWhenStopped(v *view) decision {
 	}
 }
 
-// lastTestTimeout is how long a stopped job whose checkpoint is saved waits for its nodes' test batches. A node must first
-// finish the batch that it has begun.
+// lastTestTimeout is how long a stopped job waits for its nodes to test their devices, once its checkpoint is saved.
+// It includes time for a node to finish the computation that was under way.
 const lastTestTimeout = 5 * time.Second
 
 // afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If a
@@ -120,7 +121,7 @@ func (v *view) afterLastTests(d decision) decision {
 // steps. The node may only be on a busy machine.
 const returnTimeout = 30 * time.Second
 
-// unsaved says what the end of a stopped job waits for, or "".
+// unsaved returns why a stopped job cannot end yet, or "" if all its finished steps are saved.
 func (v *view) unsaved() string {
 	saved := v.job.SavedStep()
 	if v.job.Incarnation > 0 && v.memory.lacks(v.job.LastCheckpoint) {
@@ -143,7 +144,8 @@ func (v *view) unsaved() string {
 			continue
 		}
 
-		// Until one member has stopped, the silent members may still be training together.
+		// A silent member may still be training with the others. Once any member has stopped, that is impossible,
+		// because a step needs all members.
 		mayBeTraining := v.alive(n) || (isMember && !oneHasStopped)
 		if !hb.Stopped && mayBeTraining {
 			return fmt.Sprintf("%s has not stopped yet", hb.Name)

@@ -50,14 +50,14 @@ func (w storeWorker) remembered() (m leaderMemory) {
 	return m
 }
 
-// view returns the inputs of the leader's rules.
+// view returns a snapshot of the job, its nodes and the machines.
 func (w storeWorker) view(j *ledger.Job) (v *view) {
 	w.l.locked(func() { v = w.l.view(time.Now(), w.jobState, j) })
 	return v
 }
 
-// noteError stores an error of the store; nil clears it. The work is tried again,
-// but only a permanent cluster waits until a person has made room in a full store.
+// noteError records the current error of the store, or clears it if err is nil. Failed work is retried. The exception
+// is a full store, which fails the job unless the cluster is permanent.
 func (w storeWorker) noteError(err error) {
 	w.l.locked(func() { w.setError(topicStore, err) })
 	if errors.Is(err, objstore.ErrFull) && !w.l.cfg.Permanent {
@@ -71,16 +71,17 @@ func (w storeWorker) fail(why error) {
 	w.l.wakeFor(w.jobState)
 }
 
-// sync does what is due at the store, in this order: read HEAD, go back if the newest
-// checkpoint is damaged, finish the checkpoint of an earlier leader, save what is complete.
-// A checkpoint that cannot be finished does not hold up the next one.
+// sync does the work that is due at the store, in this order:
+//  1. Read HEAD, and roll back if necessary.
+//  2. Commit a checkpoint that is already in the ledger, which an earlier leader may have left unfinished.
+//  3. Add newly completed checkpoints to the ledger, and commit them.
 func (w storeWorker) sync(ctx context.Context) error {
 	j := w.job()
 	if j == nil || j.Info.Identity == "" {
 		return nil
 	}
 	// After a fault, the only work left is a rollback.
-	if w.remembered().fault != nil && w.view(j).wrongNode() == nil {
+	if w.remembered().fault != nil && w.view(j).corruptingNode() == nil {
 		return nil
 	}
 
@@ -88,17 +89,18 @@ func (w storeWorker) sync(ctx context.Context) error {
 		return err
 	}
 
-	err := w.commitNewest(ctx)
+	// A checkpoint that cannot be committed must not block a newer one, so only the last commit's error is returned.
+	lastErr := w.commitNewest(ctx)
 	for {
 		next := w.completeCheckpoint()
 		if next == nil || ctx.Err() != nil {
-			return err
+			return lastErr
 		}
 
 		if !w.l.propose(ctx, w.jobState, ledger.Entry{Checkpoint: next}) {
-			return err // The entry is void, or there is another leader.
+			return lastErr // The ledger has rejected the entry, or this coordinator is no longer the leader.
 		}
-		err = w.commitNewest(ctx)
+		lastErr = w.commitNewest(ctx)
 	}
 }
 
@@ -141,18 +143,8 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 
 	began := time.Now()
 	head, err := checkpoint.Commit(ctx, w.l.cfg.Store, w.writer(j), manifestOf(j))
-	var missing *checkpoint.MissingError
-	switch {
-	case errors.Is(err, checkpoint.ErrOutdated):
-		w.setHead(head)
-		return nil
-	case errors.Is(err, checkpoint.ErrDeposed) && w.hasMoved(j, head):
-		return w.headMoved(ctx, j, head)
-	case errors.As(err, &missing) && !w.requestAgain(j, missing.Chunks):
-		w.log.Error("checkpoint abandoned: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
-		return w.followHead(ctx, j, "")
-	case err != nil:
-		return fmt.Errorf("save step %d: %w", j.LastCheckpoint.Step, err)
+	if err != nil {
+		return w.handleCommitError(ctx, j, head, err)
 	}
 
 	w.setHead(head)
@@ -160,7 +152,28 @@ func (w storeWorker) commitNewest(ctx context.Context) error {
 	return w.prune(ctx, j)
 }
 
-// lacks reports whether HEAD has yet to move to a complete checkpoint, which may be nil.
+// handleCommitError reacts to an error of checkpoint.Commit, which has found the given HEAD. It returns nil if the
+// commit need not be retried.
+func (w storeWorker) handleCommitError(ctx context.Context, j *ledger.Job, head checkpoint.Head, err error) error {
+	if errors.Is(err, checkpoint.ErrOutdated) {
+		w.setHead(head)
+		return nil
+	}
+	if errors.Is(err, checkpoint.ErrDeposed) && w.hasMoved(j, head) {
+		return w.handleMovedHead(ctx, j, head)
+	}
+
+	if missing, ok := errors.AsType[*checkpoint.MissingError](err); ok {
+		if !w.requestAgain(j, missing.Chunks) {
+			w.log.Error("checkpoint abandoned: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
+			return w.followHead(ctx, j, "")
+		}
+	}
+	return fmt.Errorf("save step %d: %w", j.LastCheckpoint.Step, err)
+}
+
+// lacks reports whether the ledger's checkpoint c still has to be committed to the store: it is newer than HEAD, or
+// adds the evaluation that HEAD's checkpoint is missing. c may be nil.
 func (m leaderMemory) lacks(c *ledger.Checkpoint) bool {
 	if c == nil || len(c.Chunks) == 0 {
 		return false
@@ -170,8 +183,8 @@ func (m leaderMemory) lacks(c *ledger.Checkpoint) bool {
 	return c.Step > m.savedStep || addsEval
 }
 
-// requestAgain notes that chunks of the newest complete checkpoint are not in the store,
-// although nodes have reported them. It returns false if no node has the state any more.
+// requestAgain asks the nodes to upload chunks of the newest checkpoint again, because the store has lost them. It
+// returns false if that is impossible, because no node has the state any more.
 func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()

@@ -11,16 +11,16 @@ import (
 	"carillon/job"
 )
 
-// This file records the failures of machines, and derives their health (cluster/PROTOCOL.md#health-belongs-to-the-machine).
-// Its rules are pure, like those in decide.go.
+// This file records the failures of machines in the ledger, where they are called strikes, and derives the machines'
+// health from them (cluster/PROTOCOL.md#health-belongs-to-the-machine). Its functions are pure (see decide.go).
 
 const (
-	// wholeNode stands for all devices of a node, or for its host.
+	// wholeNode is the device index of a strike that concerns all devices of a node, or its host.
 	wholeNode = -1
 	// maxFailures is how many strikes make a machine unreliable, and after how many hangs a job leaves out a device.
 	maxFailures = 2
-	// maxStruck bounds leaderMemory.struck. It exceeds the number of old failures that the table of nodes can
-	// report again.
+	// maxStruck is how many recorded strikes the leader remembers (leaderMemory.struck). It must exceed the number of
+	// failed nodes whose last heartbeat is still kept, or a cleared strike could be recorded again.
 	maxStruck = 4096
 )
 
@@ -58,7 +58,7 @@ func (v *view) reportedStrikes() (strikes []ledger.Strike) {
 
 	for _, m := range v.machines {
 		hb := &m.heartbeat
-		// A node does not report these failures itself.
+		// A node that crashes or cannot start sends no heartbeat, so these failures come from the machine's agent.
 		isUnreported := hb.ErrorCode == errcode.MachineFault || hb.ErrorCode == errcode.Crashed
 		if isUnreported && hb.Submission == v.job.Submission && v.machineError(m) != "" {
 			id := job.NodeID(fmt.Sprintf("%s/%s/%d", hb.ID, hb.Submission, min(hb.Failures, maxFailures)))
@@ -68,7 +68,7 @@ func (v *view) reportedStrikes() (strikes []ledger.Strike) {
 	return strikes
 }
 
-// agentOf returns the present id of a machine, or "".
+// agentOf returns the ID of the agent process on the named machine, or "". The ID changes when the agent restarts.
 func (v *view) agentOf(name string) job.NodeID {
 	if m := v.machines.named(name); m != nil {
 		return m.heartbeat.ID
@@ -148,7 +148,8 @@ func (v *view) leftOut(name string) (devices []int, why string) {
 	return devices, why
 }
 
-// leftOutError returns why a new node must not take part, or nil. The node that has reported the fault may still have to save.
+// leftOutError returns an error if a starting node must not join the job, because all its devices are excluded (see
+// leftOut). A node that is already running is never refused here, because it may still have to save its state.
 func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	if hb.Ready {
 		return nil
