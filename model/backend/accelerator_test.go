@@ -70,12 +70,17 @@ func withGPU(t *testing.T, file string) backend.Options {
 	return backend.OnSystem(root, backend.Options{Prober: []string{os.Args[0]}, Offline: true, CacheDir: cacheWithoutCUDA(t)})
 }
 
-// cacheWithoutCUDA returns a cache with only the CPU's plugin. The user's may have the CUDA plugin, which would be preferred.
+// cacheWithoutCUDA returns a cache with only the CPU's plugin. The user's cache may contain the CUDA plugin, which
+// would be preferred to the test's plugin.
 func cacheWithoutCUDA(t *testing.T) string {
 	t.Helper()
 	cache := t.TempDir()
-	installed := filepath.Dir(fakePlugin(t))
+	if !backend.HasXLA() {
+		// This build uses no plugins, and fakePlugin would skip the test.
+		return cache
+	}
 
+	installed := filepath.Dir(fakePlugin(t))
 	link := filepath.Join(cache, "xla", filepath.Base(installed))
 	if err := errors.Join(os.Mkdir(filepath.Dir(link), 0o755), os.Symlink(installed, link)); err != nil {
 		t.Fatal(err)
