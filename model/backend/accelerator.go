@@ -59,7 +59,8 @@ var tpu = accelerator{
 	bundle:   xlaplugin.TPU,
 }
 
-// check returns an error if the machine has such a device, and the pinned plugin cannot run on it.
+// check returns an error if the machine has an NVIDIA GPU on which the pinned plugin cannot run. The pinned plugin is
+// the version that Carillon installs. Other kinds of device have no such check.
 func (d accelerator) check(ctx context.Context, o Options) error {
 	if d.kind == CUDA && d.present(o.root) {
 		return nvidia.Check(ctx, o.root)
@@ -76,9 +77,9 @@ func acceleratorOf(kind string) (accelerator, bool) {
 	return accelerator{}, false
 }
 
-// chooseDevice returns the device to open, after testing it. For Auto it may return none;
-// reasons says why the devices that the machine has are not used. If o names a device that
-// is not available, it returns an error.
+// chooseDevice selects a GPU or TPU, and tests it. The zero Choice means that the host should compute instead, and
+// reasons explains each device that Auto has skipped. A device that o names explicitly is never skipped: if it is
+// unavailable, chooseDevice returns an error.
 func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, err error) {
 	if d, ok := acceleratorOf(o.Name); ok {
 		c, err := o.prepare(ctx, d)
@@ -97,12 +98,13 @@ func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, 
 		}
 
 		c, err := o.prepare(ctx, d)
-		switch {
-		case err == nil:
+		if err == nil {
 			return c, reasons, nil
-		case ctx.Err() != nil:
+		}
+		if ctx.Err() != nil {
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, ctx.Err())
-		case errors.Is(err, ErrFlashAttention), o.RequireXLA && errors.Is(err, ErrDeviceTest):
+		}
+		if errors.Is(err, ErrFlashAttention) || (o.RequireXLA && errors.Is(err, ErrDeviceTest)) {
 			// Do not fall back, because no other backend gives this job's bits.
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, err)
 		}
@@ -145,7 +147,8 @@ func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	return c, nil
 }
 
-// findPlugin returns the path of the device's plugin.
+// findPlugin returns the path of the device's plugin. In order of preference, that is the file that the user has
+// named, the pinned plugin in the cache, a plugin in go-xla's search path, or a new installation of the pinned plugin.
 func (o Options) findPlugin(ctx context.Context, d accelerator) (string, error) {
 	if err := noXLA(); err != nil {
 		return "", err
@@ -158,8 +161,8 @@ func (o Options) findPlugin(ctx context.Context, d accelerator) (string, error) 
 	}
 
 	pinned := o.installed(d.bundle)
-	if own := installedPlugin(d, pluginDirs(os.Getenv)); pinned == "" && own != "" {
-		return own, nil
+	if inSearchPath := installedPlugin(d, pluginDirs(os.Getenv)); pinned == "" && inSearchPath != "" {
+		return inSearchPath, nil
 	}
 	if err := d.check(ctx, o); err != nil {
 		return "", err
@@ -179,8 +182,8 @@ func (o Options) findPlugin(ctx context.Context, d accelerator) (string, error) 
 	return in.Run(ctx)
 }
 
-// pluginFile checks a plugin's file and returns its absolute path without links. go-xla
-// would take a relative path for a plugin's name.
+// pluginFile checks a plugin's file, and returns its absolute path with symbolic links resolved. go-xla would
+// mistake a relative path for the name of a plugin.
 func pluginFile(file string) (string, error) {
 	if file == "" {
 		return "", errors.New("the file name is missing")
@@ -230,8 +233,11 @@ func pluginDirs(getenv func(string) string) []string {
 // installedPlugin returns the first plugin for the device in dirs, or "". It ignores relative directories.
 func installedPlugin(d accelerator, dirs []string) string {
 	for _, dir := range dirs {
+		if !filepath.IsAbs(dir) {
+			continue
+		}
 		for _, file := range d.files {
-			if path, err := pluginFile(filepath.Join(dir, file)); err == nil && filepath.IsAbs(dir) {
+			if path, err := pluginFile(filepath.Join(dir, file)); err == nil {
 				return path
 			}
 		}
@@ -250,8 +256,8 @@ func hidesGPUs() bool {
 	return set && (visible == "" || visible == "-1")
 }
 
-// tpuDeviceIDs are the PCI device ids of TPUs. The vendor id is not enough, because Google's other devices,
-// such as network cards, have it too.
+// tpuDeviceIDs are the PCI device IDs of TPUs. The vendor ID is not enough, because Google's other devices,
+// such as network cards, share it.
 var tpuDeviceIDs = []string{"0x0027", "0x0056", "0x005e", "0x0062", "0x0063", "0x006f", "0x0076"}
 
 const googleVendor = "0x1ae0"

@@ -17,7 +17,7 @@
 // sets all of them in the process's environment before it opens the plugin, and logs what it
 // overrides. On the CPU, package kernels computes the matmuls and sums, and XLA's other loops compile to the
 // same code on all processors. So x86-64 with AVX2 and FMA gives the same bits as arm64, with any number of
-// threads. For other machines, the model's fingerprint tells whether two of them compute identically.
+// threads. Other machines may differ: compare their fingerprints, which hash the model's output on a test batch.
 //
 // A device is tested first: a separate process (Options.Prober) opens the plugin, runs one
 // graph three times under the same flags and compares the results with the Go backend's.
@@ -26,10 +26,10 @@
 //
 // # Failure
 //
-// With a name other than "auto", Open opens that backend or returns an error. With "auto"
-// and without Options.RequireXLA, Open falls back to the next kind, and Why says in one line what was
-// wrong with the better ones and how to get them. A damaged library in the cache is
-// downloaded again, or is an error with Options.Offline; it is never loaded. Nothing is
+// With a name other than "auto", Open opens that backend or returns an error. With "auto", Open falls back to the
+// next kind of backend, unless Options.RequireXLA is set. Choice.Why then says in one line what was wrong with the
+// faster backends, and how to get them. A damaged library in the cache is never loaded: it is
+// downloaded again, or is an error with Options.Offline. Nothing is
 // written to standard output.
 //
 // This package uses private fields of XLA, go-xla and GoMLX. Read UPGRADING.md before changing their versions.
@@ -55,7 +55,7 @@ import (
 
 // The kinds of backend, which are also the names that Options.Name takes.
 const (
-	Auto = "auto" // the first of the others that can be opened
+	Auto = "auto" // the first of CUDA, TPU, CPU and Go that can be opened
 	CUDA = "cuda" // XLA on an NVIDIA GPU
 	TPU  = "tpu"  // XLA on a TPU
 	CPU  = "cpu"  // XLA on the host's cores
@@ -70,9 +70,12 @@ func IsDevice(kind string) bool { return kind == CUDA || kind == TPU || kind == 
 // HasXLA reports whether this build can open XLA's plugins.
 func HasXLA() bool { return noXLA() == nil }
 
+// maxThreads is the largest valid Options.Threads.
+const maxThreads = 256
+
 // ShareOfCores divides this machine's cores among several processes, and returns the Options.Threads for each.
 func ShareOfCores(processes int) int {
-	return min(1+(runtime.GOMAXPROCS(0)-1)/max(1, processes), 256)
+	return min(1+(runtime.GOMAXPROCS(0)-1)/max(1, processes), maxThreads)
 }
 
 // Options say which backend to open and where its files are. The zero value opens the
@@ -84,26 +87,26 @@ type Options struct {
 
 	Threads  int          // how many cores XLA uses, 1 to 256; 0 means all
 	Batches  int          // how many batches the caller expects to run at the same time; it changes only the speed
-	Devices  []int        // the numbers of the devices to use; nil: all that pass the device test
+	Devices  []int        // indices of the devices to use; nil means all that pass the device test
 	Memory   int64        // limit on each device's memory, in bytes; 0 means the value of MemoryEnv, or else no limit
 	CacheDir string       // where plugins and compiled programs are stored; "" means diskcache.Root
 	Offline  bool         // use what is installed, never the network
 	Progress io.Writer    // progress messages while a plugin is downloaded or tested; nil: none
 	Log      *slog.Logger // logger for warnings, such as overridden environment variables; may be nil
 
-	// RequireXLA keeps Auto from falling back if this build's CPU plugin cannot be installed or opened, or if a
-	// device with a plugin fails its test. A fallback would silently change a job's bits.
+	// RequireXLA turns two of Auto's fallbacks into errors: when the CPU plugin cannot be installed or opened, and when
+	// a device fails its test. A fallback would silently change a job's bits. A build without XLA still falls back.
 	RequireXLA bool
-	// Preallocate takes the usable memory of each GPU at once, as one pool. Otherwise the pool grows in regions that never merge, so
-	// an allocation can fail although much is free (jax-ml/jax#788).
+	// Preallocate reserves the usable memory of each GPU up front, as one pool. Otherwise the pool grows in regions that
+	// never merge, so an allocation can fail although much memory is free (jax-ml/jax#788).
 	Preallocate bool
 
-	Source     xlaplugin.Source // where plugins come from; its Offline is ignored
+	Source     xlaplugin.Source // where plugins come from; Options.Offline overrides Source.Offline
 	PluginDir  string           // the only directory to use for plugins; by default they are under CacheDir
 	ProgramDir string           // the directory for compiled programs; by default they are under CacheDir
 
-	// Prober is the command line, without arguments, of a process that runs ProbeCommand
-	// to test a device. Without a Prober, a device can be opened only if Tried is set.
+	// Prober is the command that starts the device test in a child process, which must call ProbeCommand. The test's
+	// flags are appended to it. If Prober is empty, opening a device requires Tried.
 	Prober []string
 	// Tried skips the device test, because the parent process has already run it.
 	Tried bool
@@ -125,27 +128,27 @@ type Backend struct {
 	devices []*Backend // one Backend for each device; nil on the host
 }
 
-// A Choice is a backend that can be opened here.
+// A Choice describes a backend that can be opened on this machine.
 type Choice struct {
 	Kind     string // CUDA, TPU, CPU, Go or FakeGPU
 	Device   string // the model of a GPU or TPU, if it was tested or opened
-	Devices  []int  // the numbers of the devices that are used; nil on the host
-	Memory   int64  // the bytes of a device that may be used; 0: not known
+	Devices  []int  // indices of the devices that are used; nil on the host
+	Memory   int64  // usable bytes of each device; 0 if unknown
 	Name     string // the Options.Name that opens exactly this backend in another process
 	Why      string // one line on why this backend was chosen and, after a fallback, how to get a better one
 	Threads  int    // the cores that XLA uses, if it computes on the host
 	Fallback bool   // whether Auto had to skip XLA, or a device that the machine has
 
 	Exclusive bool     // only one process at a time can open the devices
-	Unused    []string // the reason why each of the remaining devices is not used
+	Unused    []string // a reason for each of the machine's devices that is not in Devices
 	Notes     []string // what the user should know about the devices, such as the memory that other programs hold
 }
 
 // Platform names the kind of backend and of processor, such as "cpu/amd64".
 func (c Choice) Platform() string { return c.Kind + "/" + runtime.GOARCH }
 
-// DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits,
-// and so do the two kinds of CPU.
+// DeviceKind names the hardware, such as "cuda NVIDIA A10G" or "cpu amd64". Machines of one kind compute the same bits.
+// "cpu amd64" and "cpu arm64" also agree with each other.
 func (c Choice) DeviceKind() string {
 	if c.Kind == FakeGPU {
 		return FakeGPU
@@ -153,8 +156,8 @@ func (c Choice) DeviceKind() string {
 	return c.Kind + " " + cmp.Or(c.Device, runtime.GOARCH)
 }
 
-// SharedBy returns the choice for each of several processes that share the devices, with its part of a GPU's
-// memory. It returns an error if that many processes cannot use the devices at once.
+// SharedBy returns a copy of c for one of several processes that share the devices: Memory is reduced to that
+// process's share of a GPU. It returns an error if that many processes cannot use the devices at once.
 func (c Choice) SharedBy(processes int) (Choice, error) {
 	n := int64(processes)
 	reserve := (n - 1) * nvidia.ProcessBytes
@@ -250,19 +253,19 @@ func Open(ctx context.Context, o Options) (*Backend, error) {
 	}
 
 	be, err := openDevice(o, c)
-	switch {
-	case err == nil:
+	if err == nil {
 		return be, nil
-	case o.Name != Auto || o.RequireXLA:
+	}
+	if o.Name != Auto || o.RequireXLA {
 		return nil, fmt.Errorf("open the %s backend: %w", c.Kind, err)
 	}
 
 	return openHost(ctx, o, append(reasons, notUsed(c.Kind, err)))
 }
 
-// Choose returns what Open would open, without opening a device in this process. Other
-// processes on this machine open the same with Choice.Name as their Options.Name, and may
-// set Tried for a device.
+// Choose returns what Open would open, without opening a device in this process. Other processes on this machine
+// can open that backend by passing Choice.Name as Options.Name. They may set Options.Tried, because Choose has
+// already tested the device.
 func Choose(ctx context.Context, o Options) (Choice, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -296,23 +299,32 @@ func openHost(ctx context.Context, o Options, reasons []string) (*Backend, error
 	}
 
 	be, err := openCPU(ctx, o)
-	switch {
-	case err == nil && o.Name == FakeGPU:
+	if err != nil {
+		return fallBackToGo(ctx, o, err, reasons)
+	}
+	if o.Name == FakeGPU {
 		return be.fakeGPU(o)
-	case err == nil:
-		be.choice.Why = strings.Join(append([]string{be.choice.Why}, reasons...), "; ")
-		be.choice.Fallback = len(reasons) > 0
-		return be, nil
+	}
+
+	be.choice.Why = strings.Join(append([]string{be.choice.Why}, reasons...), "; ")
+	be.choice.Fallback = len(reasons) > 0
+	return be, nil
+}
+
+// fallBackToGo opens the Go backend after XLA's CPU plugin has failed with cpuErr. It returns an error if o allows
+// no fallback.
+func fallBackToGo(ctx context.Context, o Options, cpuErr error, reasons []string) (*Backend, error) {
+	switch {
 	case ctx.Err() != nil:
 		return nil, fmt.Errorf("open the cpu backend: %w", ctx.Err())
 	case o.Name != Auto:
-		return nil, fmt.Errorf("open the %s backend: %w", o.Name, err)
+		return nil, fmt.Errorf("open the %s backend: %w", o.Name, cpuErr)
 	case o.RequireXLA && HasXLA():
-		return nil, fmt.Errorf("%w: %w", ErrNoXLA, err)
+		return nil, fmt.Errorf("%w: %w", ErrNoXLA, cpuErr)
 	}
 
-	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(err)}, reasons...)
-	be, err = openGo(o, strings.Join(reasons, "; "))
+	reasons = append([]string{"go: XLA, about 20 times faster, is not available: " + oneLine(cpuErr)}, reasons...)
+	be, err := openGo(o, strings.Join(reasons, "; "))
 	if err != nil {
 		return nil, err
 	}
@@ -333,7 +345,7 @@ func (o Options) withDefaults() (Options, error) {
 	if err != nil {
 		return o, err
 	}
-	if o.Threads < 1 || o.Threads > 256 {
+	if o.Threads < 1 || o.Threads > maxThreads {
 		return o, fmt.Errorf("threads %d is out of range; use 1 to 256", o.Threads)
 	}
 

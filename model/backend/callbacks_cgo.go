@@ -37,7 +37,8 @@ func carillonExecute(args unsafe.Pointer) unsafe.Pointer {
 	return processRegistry.execute((*executeRequest)(args))
 }
 
-// carillonLog takes a message that C or C++ code writes to stderr, and reports whether to hide it.
+// carillonLog receives a message that C or C++ code writes to stderr, and records it in pluginLog if it is an error.
+// It returns true if the message should not be printed.
 //
 //export carillonLog
 func carillonLog(text *C.char, size C.size_t) C.bool {

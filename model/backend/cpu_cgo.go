@@ -37,7 +37,7 @@ var cpuFlags = []xlaFlag{
 }
 
 // sameCodeFlags holds, by GOARCH, the flags that make XLA's own loops give the same bits on every processor.
-// Without them, LLVM fuses multiplications and additions as it likes. For matmuls and sums, see type ordered.
+// Without them, LLVM fuses multiplications and additions as it likes. Matmuls and sums are handled in ordered_cgo.go.
 var sameCodeFlags = map[string][]xlaFlag{
 	"amd64": {
 		{name: "xla_cpu_max_isa", value: "AVX", reason: "all processors run the same code, which has no fused multiply-adds"},
@@ -53,8 +53,9 @@ var sameCodeFlags = map[string][]xlaFlag{
 	},
 }
 
-// sameMath forbids rsqrtps, an approximation that Intel and AMD compute differently. It also forbids ending a loop with a
-// vector of two numbers: XLA has no exp or log of that width, and would call the C library's.
+// sameMath holds two compiler options. The first forbids rsqrtps, an approximation that Intel and AMD compute
+// differently. The second keeps LLVM from vectorizing the remainder of a loop with a width of two: XLA has no exp or
+// log of that width, and would call those functions in the C library, which differs between machines.
 const sameMath = "xla_cpu_disable_platform_dependent_math,-enable-epilogue-vectorization=false"
 
 // serialLoops keeps XLA from parallelizing its loops. It is set if every thread has a batch of its own.
@@ -64,7 +65,7 @@ var serialLoops = xlaFlag{
 	reason: "splitting a loop across threads would only disturb their batches",
 }
 
-// Computing counts a thread as busy with a batch until done is called. Idle threads help with the matmuls.
+// Computing marks one thread as busy with a batch until done is called. Only idle threads help with other threads' matmuls.
 func Computing() (done func()) {
 	kernels.AddBatches(1)
 	return func() { kernels.AddBatches(-1) }
@@ -76,7 +77,7 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	path, err := o.install(ctx, accelerator{}, bundle)
+	path, err := o.install(ctx, bundle)
 	if err != nil {
 		return nil, err
 	}
@@ -103,20 +104,20 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 		asyncOffset: bundle.AsyncOffset(),
 	}
 
-	// Ask for no more devices than needed, because XLA's pool has a thread for each.
+	// Ask for no more CPU devices than needed, because XLA's thread pool has a thread for each device.
 	be, err := c.open(path, "", pjrt.NamedValuesMap{"cpu_device_count": int64(o.fakeGPUs)})
 	if err != nil {
 		return nil, err
 	}
 
 	b := &Backend{compute: be, choice: Choice{Kind: CPU, Name: CPU, Threads: o.Threads}}
-	with := "no AVX2: its bits differ from those of other processors"
+	instructions := "no AVX2: its bits differ from those of other processors"
 	if isa != nil {
 		isa.Use()
 		b.compute = ordered{Backend: be}
-		with = isa.Name
+		instructions = isa.Name
 	}
-	b.choice.Why = fmt.Sprintf("cpu: XLA with %s and %s, plugin %s", english.Plural(o.Threads, "thread", ""), with, path)
+	b.choice.Why = fmt.Sprintf("cpu: XLA with %s and %s, plugin %s", english.Plural(o.Threads, "thread", ""), instructions, path)
 	return b, nil
 }
 

@@ -15,15 +15,15 @@ import (
 	"carillon/internal/model/offload"
 )
 
-// OnDevice wraps the first device of the caller's own compute backend in a Backend. The device's memory is used
-// as a cache of c.Memory bytes. log must not be nil.
+// OnDevice returns a Backend for the first device of a compute backend that the caller has opened. Package offload
+// keeps at most c.Memory bytes on that device. log must not be nil.
 func OnDevice(device compute.Backend, c Choice, log *slog.Logger) *Backend {
 	c.Devices = []int{0}
 	return onDevices(c, log, func(int, *offload.Options) compute.Backend { return device })
 }
 
-// onDevices returns the Backend for c.Devices, each of which gets a cache of c.Memory bytes. backendOf returns
-// the compute backend for a device number, and may change the options of that device's cache.
+// onDevices returns the Backend for c.Devices. Package offload keeps at most c.Memory bytes on each device.
+// backendOf returns the compute backend for a device number, and may modify that device's offload options.
 func onDevices(c Choice, log *slog.Logger, backendOf func(number int, o *offload.Options) compute.Backend) *Backend {
 	var all []*Backend
 	for _, number := range c.Devices {
@@ -58,7 +58,7 @@ func (b *Backend) Offload() *offload.Device {
 	return d
 }
 
-// usable validates and returns the device numbers in o.Devices. If there are none, it returns all count devices.
+// usable returns o.Devices, after checking that each number is below count. An empty o.Devices means all devices.
 func (o Options) usable(count int) ([]int, error) {
 	for _, number := range o.Devices {
 		if number < 0 || number >= count {

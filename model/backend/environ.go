@@ -53,8 +53,8 @@ func (d accelerator) settings(threads int, plugin string, environ []string) []se
 	return append(withFlags(settings(threads, environ), flags), d.env...)
 }
 
-// FlagsEnv is the environment variable with the user's own flags for XLA. They may change the bits, so they are part of the
-// fingerprint, and of the key of compiled programs.
+// FlagsEnv is the environment variable with the user's own flags for XLA. The flags may change the bits, so they are
+// part of the backend's fingerprint, and of the cache key of compiled programs.
 const FlagsEnv = "CARILLON_XLA_FLAGS"
 
 // UserFlags returns the flags in FlagsEnv, separated by single spaces.
@@ -70,7 +70,7 @@ func checkUserFlags() error {
 	return nil
 }
 
-// XLAFlags returns the user's flags, if they apply to this backend.
+// XLAFlags returns the user's flags for XLA, or "" for the Go backend, which ignores them.
 func (c Choice) XLAFlags() string {
 	if c.Kind == Go {
 		return ""
@@ -78,7 +78,8 @@ func (c Choice) XLAFlags() string {
 	return UserFlags()
 }
 
-// withFlags sets XLA_FLAGS in the settings, and returns them. The user's flags replace those of the same name.
+// withFlags writes flags into the XLA_FLAGS entry of the settings, in place, and returns the settings. It adds the
+// user's flags, each of which overrides a flag of the same name.
 func withFlags(all []setting, flags []xlaFlag) []setting {
 	isSetByUser := func(f xlaFlag) bool { return strings.Contains(" "+UserFlags(), " --"+f.name+"=") }
 	flags = slices.DeleteFunc(slices.Clone(flags), isSetByUser)
@@ -116,8 +117,8 @@ func cudaToolkitDir(plugin string) string {
 // report the first one's settings as overridden. Guarded by openMu.
 var applied = map[string]string{}
 
-// setEnvironment applies the settings to this process and those that it starts, and logs
-// the user's values that it overrides.
+// setEnvironment applies the settings to this process, whose children inherit them. It logs a warning whenever it
+// overrides a value that the user has set.
 func setEnvironment(all []setting, log *slog.Logger) error {
 	for _, s := range all {
 		old := os.Getenv(s.name)
@@ -141,12 +142,11 @@ func (s setting) apply() error {
 	return os.Setenv(s.name, s.value)
 }
 
-// An xlaFlag is an XLA flag and the reason why it is set. FLAGS.md has the same
-// table.
+// An xlaFlag is an XLA flag and the reason why it is set. FLAGS.md documents the flags.
 type xlaFlag struct{ name, value, reason string }
 
 // cudaFlags make a GPU give the same bits in every run and process. XLA aborts a process
-// whose XLA_FLAGS has an unknown flag; the device test reports that as the reason.
+// whose XLA_FLAGS contains an unknown flag. The device test then fails, and quotes XLA's message.
 //
 // The device test also checks that the flags work and that the numbers are right under them:
 // XLA's deterministic scatter has given wrong values before.

@@ -13,8 +13,9 @@ import (
 	"github.com/gomlx/compute/gobackend"
 )
 
-// ballast raises the size of the heap at which garbage is collected. The Go backend allocates for each operation, so
-// with a small model the collector would take a third of the time. Its pages are never touched, and take no memory.
+// ballast is an unused allocation that makes the garbage collector run less often. The Go backend allocates for each
+// operation, so with a small model the collector would take a third of the time. The ballast's pages are never
+// touched, so they take no physical memory.
 var ballast = sync.OnceValue(func() []byte { return make([]byte, 32<<20) })
 
 // openGo opens GoMLX's Go backend with an unlimited pool of workers.

@@ -10,7 +10,8 @@ import (
 	"carillon/internal/model/nvidia"
 )
 
-// selectGPUs chooses the GPUs to open, loads NVIDIA's libraries for a plugin, and notes in c what the user should know.
+// selectGPUs chooses the GPUs to open, and loads the NVIDIA libraries that came with the plugin. It sets c.Devices,
+// c.Exclusive, c.Notes and c.Unused.
 func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) {
 	machine, err := nvidia.QueryDevices(o.Devices)
 	if err != nil {
@@ -45,7 +46,7 @@ func (o Options) selectGPUs(c *Choice, plugin string) (nvidia.Selection, error) 
 	return selection, err
 }
 
-// gpuOptions returns go-xla's options for a client that has the selected GPUs.
+// gpuOptions returns the go-xla options that restrict a PJRT client to the selected GPUs, and size its memory pool.
 func (o Options) gpuOptions(selection nvidia.Selection) string {
 	var numbers []int
 	for _, g := range selection.GPUs {
@@ -55,7 +56,8 @@ func (o Options) gpuOptions(selection nvidia.Selection) string {
 	fullest := selection.Fullest()
 	pool := fullest.Usable()
 	if o.Preallocate {
-		// Only a preallocated pool is capped. A growing one needs room beyond o.Memory, which package offload enforces.
+		// Cap only a preallocated pool. A pool that grows on demand fragments, and needs room beyond o.Memory. Package
+		// offload still keeps the buffers within o.Memory.
 		pool = lesserLimit(pool, o.Memory)
 	}
 	if o.Preallocate && pool < o.Memory/10*9 {

@@ -13,20 +13,23 @@ import (
 )
 
 // Install returns the path of the pinned plugin for o.Name, and installs it first if needed. Auto means the CPU
-// plugin. The machine need not have the device. If it has one that cannot run the plugin, nothing is downloaded.
+// plugin. The machine need not have the device. If its GPU cannot run the plugin, Install fails before downloading.
 func Install(ctx context.Context, o Options) (path string, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
 	}
 	if d, ok := acceleratorOf(o.Name); ok {
-		return o.install(ctx, d, d.bundle)
+		if err := d.check(ctx, o); err != nil {
+			return "", err
+		}
+		return o.install(ctx, d.bundle)
 	}
 
 	b, err := xlaplugin.CPU(runtime.GOOS, runtime.GOARCH)
 	if err != nil {
 		return "", err
 	}
-	return o.install(ctx, accelerator{}, b)
+	return o.install(ctx, b)
 }
 
 // CheckXLA installs the CPU plugin if o.Name is Auto and this build has XLA. If that fails, it returns the error
@@ -41,28 +44,25 @@ func CheckXLA(ctx context.Context, o Options) error {
 	return nil
 }
 
-// InstallFor returns the plugin of a bundle for a kind of device, which it installs first if needed, and sets this
-// process's environment as Open does for that device. It is for compiling without a device.
+// InstallFor prepares this process to compile for a kind of device that the machine need not have. It installs the
+// bundle if needed, sets the environment variables that Open would set for that device, and returns the plugin's path.
 func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options) (plugin string, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
 	}
-	if plugin, err = o.install(ctx, accelerator{}, b); err != nil {
+	if plugin, err = o.install(ctx, b); err != nil {
 		return "", err
 	}
 
 	d, _ := acceleratorOf(kind)
 	openMu.Lock()
 	defer openMu.Unlock()
-	return plugin, setEnvironment(d.settings(o.Threads, plugin, os.Environ()), o.Log)
+	err = setEnvironment(d.settings(o.Threads, plugin, os.Environ()), o.Log)
+	return plugin, err
 }
 
-// install returns the path of a bundle's verified library, and installs the bundle first if needed. It checks
-// that d can run the plugin; pass the zero value to skip that check.
-func (o Options) install(ctx context.Context, d accelerator, b xlaplugin.Bundle) (string, error) {
-	if err := d.check(ctx, o); err != nil {
-		return "", err
-	}
+// install returns the path of a bundle's verified library, and installs the bundle first if needed.
+func (o Options) install(ctx context.Context, b xlaplugin.Bundle) (string, error) {
 	if path := o.installed(b); path != "" {
 		return path, nil
 	}
@@ -78,7 +78,7 @@ func (o Options) install(ctx context.Context, d accelerator, b xlaplugin.Bundle)
 // works with read-only directories.
 func (o Options) installed(b xlaplugin.Bundle) string {
 	if o.PluginDir != "" {
-		// Installer.Run will look in that directory.
+		// Only o.PluginDir may be used, so skip the caches. Installer.Run finds a plugin that is already there.
 		return ""
 	}
 

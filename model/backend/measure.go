@@ -14,7 +14,7 @@ import (
 	"carillon/internal/model/offload"
 )
 
-// MedianTime returns the median time of several runs of f, after one more to warm up.
+// MedianTime calls f once to warm up, and returns the median duration of the given number of further calls.
 func MedianTime(runs int, f func() error) (time.Duration, error) {
 	var all []time.Duration
 	for range runs + 1 {
@@ -46,7 +46,8 @@ func MeasureCopies(device *Backend, size int) (up, down float64, err error) {
 	}
 
 	downTime, err := MedianTime(5, func() error { return b.ToFlatData(values) })
-	return float64(size) / upTime.Seconds(), float64(size) / downTime.Seconds(), errors.Join(err, b.Finalize())
+	err = errors.Join(err, b.Finalize())
+	return float64(size) / upTime.Seconds(), float64(size) / downTime.Seconds(), err
 }
 
 // MeasureWaits returns how long the host waits for a program that computes nothing, and for the download of one number.
@@ -70,19 +71,20 @@ func MeasureWaits(device *Backend) (program, download time.Duration, err error) 
 	return program, download, errors.Join(err, Free(zero...))
 }
 
-// ExhaustMemory tries to allocate twice the memory of a backend's first device. It returns the text of the
-// device's error, or "" if the allocation succeeds. err is set if package offload would not recognize that
-// error, or if the device does not work afterwards.
+// ExhaustMemory provokes an out-of-memory error, by allocating twice the memory of a backend's first device.
+// refusal is the text of that error, or "" if the allocation succeeds. err is set if offload.IsOutOfMemory does not
+// recognize the error, or if the device no longer works afterwards.
 func ExhaustMemory(device *Backend) (refusal string, err error) {
 	// Bypass package offload, which would refuse the allocation without trying it.
 	programs := NewPrograms(device.Offload().Backend)
 	defer programs.Close()
 
+	// Allocate a row of 4,096 bytes for every 2,048 bytes of memory.
 	outputs, err := programs.Run("too large", nil, zeros(int(device.choice.Memory/2048), 1024))
-	switch {
-	case err == nil:
+	if err == nil {
 		return "", Free(outputs...)
-	case !offload.IsOutOfMemory(err):
+	}
+	if !offload.IsOutOfMemory(err) {
 		return "", fmt.Errorf("this error is not recognized: %w", err)
 	}
 

@@ -24,8 +24,9 @@ func (o ordered) Builder(name string) compute.Builder {
 	return orderedBuilder{Builder: o.Backend.Builder(name)}
 }
 
-// UseExpansionKernel computes y with kernels.Expansion instead of its graph operations, which must give the same
-// values. XLA's own loop for those operations takes half as long as the matmuls of a short text.
+// UseExpansionKernel speeds up the dequantization of a weight. y must be the graph that computes the weight from its
+// codes, scales and levels, and is replaced with kernels.Expansion, which gives the same values. With XLA's own
+// loop, dequantizing takes half as long as the matmuls of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
 	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
 }
@@ -58,7 +59,8 @@ func (f orderedFunction) DotGeneral(
 	}
 
 	matmul := kernels.MatMul(a.batch, a.free, b.free, a.summed, a.summedFirst, !b.summedFirst)
-	return result, replace(result, matmul, a.value, b.value)
+	err = replace(result, matmul, a.value, b.value)
+	return result, err
 }
 
 // ReduceSum implements compute.Function. Without axes, it sums over all of them.
@@ -84,11 +86,13 @@ func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value,
 		return nil, err
 	}
 	if !a.summedFirst {
+		// The kernel expects [batch, summed, free], so view [batch, free, summed] as [batch*free, summed, 1].
 		a.batch *= a.free
 		a.free = 1
 	}
 
-	return result, replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
+	err = replace(result, kernels.Sum(a.batch, a.summed, a.free), a.value)
+	return result, err
 }
 
 // shape returns the shape of x. It ignores errors, because an earlier operation has validated x.
@@ -107,7 +111,8 @@ func (f orderedFunction) areFloat32(values ...compute.Value) bool {
 	return true
 }
 
-// operand is a tensor that lies in memory as [batch, free, summed] or, with summedFirst, [batch, summed, free].
+// An operand is a tensor whose axes are merged into three: the batch axes, the axes that are summed over, and the
+// remaining free axes. Its layout is [batch, summed, free] if summedFirst is set, and otherwise [batch, free, summed].
 type operand struct {
 	value               compute.Value
 	batch, free, summed int
@@ -142,11 +147,11 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 	return a, err
 }
 
-// typedFFI is the api_version of custom calls that use XLA's machineDependent function interface.
+// typedFFI is the api_version of custom calls that use XLA's foreign function interface.
 const typedFFI = 4
 
-// replace points a node that was just created at the result of a custom call. XLA then removes the node's
-// original operation as dead code.
+// replace modifies a newly created node, so that a custom call to a kernel computes its value. XLA then removes the
+// node's original operation as dead code.
 func replace(node compute.Value, call kernels.Call, operands ...compute.Value) error {
 	hloOf := func(node compute.Value) **stablehlo.Value { return field[*stablehlo.Value](node, "value") }
 	var inputs []*stablehlo.Value
@@ -154,7 +159,7 @@ func replace(node compute.Value, call kernels.Call, operands ...compute.Value) e
 		inputs = append(inputs, *hloOf(x))
 	}
 
-	rowMajor := make([][]int, len(inputs))
+	rowMajor := make([][]int, len(inputs)) // A nil layout means row-major.
 	outputs, err := stablehlo.CustomCallV2(call.Target, "", inputs, rowMajor, []xlashapes.Shape{(*hloOf(node)).Shape()}, rowMajor[:1])
 	if err != nil {
 		return err

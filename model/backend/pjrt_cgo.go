@@ -98,9 +98,9 @@ type plugin struct {
 // plugins holds the open plugins of this process by path. It is guarded by openMu.
 var plugins = map[string]*plugin{}
 
-// openPlugin loads a plugin, and registers it with go-xla so that the calls to create a client and to compile or
-// free a program go through the registry. go-xla itself cannot cache compiled programs. With forDevice, the calls
-// to run a program go through the registry too.
+// openPlugin loads a plugin, and gives go-xla a copy of its API with hooks, because go-xla cannot cache compiled
+// programs itself. The hooks redirect three calls to processRegistry: creating a client, compiling a program and
+// freeing a program. If forDevice is set, running a program is redirected too.
 func openPlugin(path string, forDevice bool) (*plugin, error) {
 	if p, ok := plugins[path]; ok {
 		return p, nil
@@ -121,7 +121,7 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	}
 
 	api := C.api_of(get)
-	execute := C.int(-1)
+	execute := C.int(-1) // A negative index means no hook.
 	if forDevice {
 		execute = loadedExecute
 	}
@@ -137,7 +137,7 @@ func openPlugin(path string, forDevice bool) (*plugin, error) {
 	return plugins[path], nil
 }
 
-// create calls PJRT_Client_Create. Like compile and free, it takes PJRT's arguments, and returns PJRT's error or nil.
+// create calls PJRT_Client_Create with args, which points to that function's C struct. failure is a PJRT_Error, or nil.
 func (p *plugin) create(args unsafe.Pointer) (client, failure unsafe.Pointer) {
 	failure = C.call(p.api, clientCreate, args)
 	return (*C.create_args)(args).client, failure
@@ -162,7 +162,7 @@ func (p *plugin) compile(r *compileRequest) unsafe.Pointer {
 	return C.call(p.api, clientCompile, unsafe.Pointer(r))
 }
 
-// loadedIn returns the program in the arguments of PJRT_LoadedExecutable_Destroy.
+// loadedIn returns the handle of the program that a call to PJRT_LoadedExecutable_Destroy is about to free.
 func loadedIn(args unsafe.Pointer) unsafe.Pointer { return (*C.destroy_args)(args).object }
 
 func (p *plugin) free(args unsafe.Pointer) unsafe.Pointer { return C.call(p.api, loadedDestroy, args) }
@@ -170,12 +170,12 @@ func (p *plugin) free(args unsafe.Pointer) unsafe.Pointer { return C.call(p.api,
 // executeRequest holds the arguments of PJRT_LoadedExecutable_Execute.
 type executeRequest C.execute_args
 
-// launch allocates a program's memory and starts it. go-xla then waits for its end.
+// launch allocates a program's memory and starts the program. It does not wait for the result; go-xla does.
 func (p *plugin) launch(r *executeRequest) unsafe.Pointer {
 	return C.call(p.api, loadedExecute, unsafe.Pointer(r))
 }
 
-// load deserializes a program as the result of a compile request, and reports whether it succeeded.
+// load deserializes a compiled program, and stores its handle in r, as compile would. It reports whether it succeeded.
 func (p *plugin) load(r *compileRequest, data []byte) bool {
 	var pinned runtime.Pinner
 	defer pinned.Unpin()
@@ -221,7 +221,8 @@ func (p *plugin) describe(device *pjrt.Device) (model string, memory int64) {
 	}
 
 	m := C.memory_args{device: handle}
-	if call(p, deviceMemoryStats, &m) && bool(m.limit.is_set) {
+	ok := call(p, deviceMemoryStats, &m)
+	if ok && bool(m.limit.is_set) {
 		memory = int64(m.limit.value)
 	}
 	return model, memory
@@ -247,7 +248,8 @@ func (a *allocator) Address(b compute.Buffer) int64 {
 // Stats returns the allocator's state. Memory that it may still take from the driver counts as free.
 func (a *allocator) Stats() offload.AllocatorStats {
 	m := C.memory_args{device: a.device}
-	if !call(a.plugin, deviceMemoryStats, &m) || !bool(m.largest_free_block.is_set && m.limit.is_set && m.pool.is_set) {
+	ok := call(a.plugin, deviceMemoryStats, &m)
+	if !ok || !bool(m.largest_free_block.is_set && m.limit.is_set && m.pool.is_set) {
 		return offload.Unlimited
 	}
 
@@ -258,7 +260,8 @@ func (a *allocator) Stats() offload.AllocatorStats {
 	}
 }
 
-// call fills in the size field with which args begins, calls a PJRT function, and reports whether it succeeded.
+// call calls a PJRT function, which writes its results into args, and reports whether it succeeded. Every PJRT
+// argument struct begins with its own size, which call fills in.
 func call[Args any](p *plugin, function C.int, args *Args) bool {
 	*(*C.size_t)(unsafe.Pointer(args)) = C.size_t(unsafe.Sizeof(*args))
 	failure := C.call(p.api, function, unsafe.Pointer(args))
@@ -268,7 +271,7 @@ func call[Args any](p *plugin, function C.int, args *Args) bool {
 	return failure == nil
 }
 
-// cBytes returns C's memory as a slice.
+// cBytes returns a slice that points to C memory, without copying it.
 func cBytes(p *C.char, size C.size_t) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(p)), int(size))
 }

@@ -45,7 +45,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	options := deviceOptions
 	hasGPUs := false
 
-	// The user's own plugin may not need libcuda, so a missing driver is reported only if the plugin fails.
+	// A plugin that the user supplies may work without NVIDIA's driver. Report a missing driver only if opening fails.
 	var noDriver error
 
 	if d.kind == CUDA {
@@ -75,7 +75,8 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	}
 	multiplyAsOnCUDA(be)
 
-	// The client has the selected GPUs, or else all devices.
+	// inClient maps the PJRT client's device indices to the machine's device numbers. The two differ if only some of the
+	// GPUs were selected.
 	inClient := c.Devices
 	if !hasGPUs {
 		inClient = sequence(be.NumDevices())
@@ -120,8 +121,8 @@ func multiplyAsOnCUDA(be *xla.Backend) {
 	*field[string](p, "name") = CUDA
 }
 
-// Absent returns a go-xla backend that has no plugin. It builds the StableHLO that a GPU or TPU would get (see
-// ProgramText), but can neither compile programs nor hold buffers.
+// Absent returns a go-xla backend for a device that the machine does not have, and loads no plugin. The backend builds
+// the StableHLO that a GPU or TPU would get (see ProgramText), but can neither compile programs nor hold buffers.
 func Absent() compute.Backend {
 	be := &xla.Backend{}
 	*field[*pjrt.Plugin](be, "plugin") = &pjrt.Plugin{}
@@ -131,7 +132,7 @@ func Absent() compute.Backend {
 	return be
 }
 
-// ProgramText returns a program's StableHLO and output shapes. b must be a finished builder of the Absent backend.
+// ProgramText returns a program's StableHLO and output shapes. b must come from Absent, and its outputs must be set.
 func ProgramText(b compute.Builder) (text []byte, outputs []shapes.Shape, err error) {
 	for _, node := range *field[[]*xla.Node](b.Main(), "outputs") {
 		outputs = append(outputs, *field[shapes.Shape](node, "shape"))

@@ -41,7 +41,7 @@ func (b *Backend) CanView() bool {
 		hasField[xla.Buffer, *xla.Backend]("backend")
 }
 
-// View returns a buffer of a shape that uses the memory of x, without a copy. x must be
+// View returns a buffer with the given shape that shares the memory of x. x must be
 // pinned or outside of Go's heap, start at a multiple of ViewAlignment, and not change
 // until the buffer is finalized.
 func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) {
@@ -69,8 +69,8 @@ func (b *Backend) View(x []float32, shape shapes.Shape) (compute.Buffer, error) 
 	return buffer, nil
 }
 
-// ProgramID returns a number that executables share if their programs are equal and compiled
-// once. It is 0 if that is not known.
+// ProgramID identifies the compiled program behind an executable. Executables with identical graphs share one
+// compiled program, and so have the same ID. 0 means that the ID is unknown.
 func (b *Backend) ProgramID(x compute.Executable) uintptr {
 	switch x := innermost(x).(type) {
 	case externalExecutable:
@@ -111,7 +111,7 @@ func loadedOf(x *xla.Executable) *pjrt.LoadedExecutable {
 	return *field[*pjrt.LoadedExecutable](x, "exec")
 }
 
-// hasField reports whether a struct has a field of a name and type.
+// hasField reports whether Struct has a field with the given name and the type Field.
 func hasField[Struct, Field any](name string) bool {
 	f, ok := reflect.TypeFor[Struct]().FieldByName(name)
 	return ok && f.Type == reflect.TypeFor[Field]()
@@ -138,5 +138,5 @@ func Alias(parameter *graph.Node, output int) bool {
 	return true
 }
 
-// valueOf returns the backend's value of a node.
+// valueOf returns the compute.Value that a GoMLX node wraps.
 func valueOf(x *graph.Node) compute.Value { return (*field[[]compute.Value](x, "outputOps"))[0] }

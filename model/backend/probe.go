@@ -30,7 +30,7 @@ const probeTimeout = 3 * time.Minute
 type TestResult struct {
 	Error  string   `json:"error,omitempty"`  // why the device must not be used, or ""
 	Device string   `json:"device"`           // the device's model, as the plugin reports it
-	Memory int64    `json:"memory"`           // the bytes that XLA may allocate on a device; 0: not known
+	Memory int64    `json:"memory"`           // the bytes that XLA may allocate on a device; 0 if unknown
 	Passed []int    `json:"passed"`           // the numbers of the devices that may be used
 	Failed []string `json:"failed,omitempty"` // the reason for each device that has failed the test
 	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to the largest value of its tensor
@@ -61,7 +61,7 @@ func (o Options) Test(ctx context.Context, name string) (TestResult, error) {
 		return result, err
 	}
 
-	// A TPU has no flash attention to test. Package model reports that to the user.
+	// Skip the test of flash attention on a TPU, which lacks it. Package model tells the user if a recipe asks for it.
 	if !o.FlashAttention || strings.HasPrefix(name, TPU) {
 		return result, nil
 	}
@@ -131,7 +131,7 @@ func (p probeProcess) run(ctx context.Context) (TestResult, error) {
 }
 
 // parseProbeResult returns the result that a finished probe process has printed. If there is none, the
-// error has the most informative line of stderr.
+// error quotes the most informative line of stderr.
 func parseProbeResult(stdout, stderr []byte, exitErr error) (TestResult, error) {
 	if exitErr != nil {
 		return TestResult{}, fmt.Errorf("its trial ended with %w%s", exitErr, crashLine(stderr))
@@ -149,7 +149,7 @@ func parseProbeResult(stdout, stderr []byte, exitErr error) (TestResult, error) 
 // runtime.
 var crashLines = regexp.MustCompile(`(?m)^(F\d{4} .*|.*Unknown flags? in XLA_FLAGS.*|panic: .*|fatal error: .*|SIG[A-Z]+: .*)$`)
 
-// crashLine returns ": " and the most informative line about a crash, or "".
+// crashLine returns a suffix for an error message, such as ": panic: out of memory", or "" if stderr is empty.
 func crashLine(stderr []byte) string {
 	line := strings.TrimSpace(string(stderr))
 	if match := crashLines.FindString(line); match != "" {

@@ -19,8 +19,8 @@ const (
 	flashWidth   = 64
 )
 
-// tryFlashAttention returns an error unless flash attention and its gradient give the same bits in each run, and are
-// near those of plain attention in float32.
+// tryFlashAttention tests flash attention and its gradients. They must give the same bits in every run, and be close
+// to the results of plain attention in float32.
 func tryFlashAttention(b compute.Backend) error {
 	fused, plain, err := runAttentions(b)
 	if err != nil {
@@ -41,11 +41,12 @@ func runAttentions(b compute.Backend) (fused, plain [][]probeOutput, err error) 
 func plainAttention(q, k, v *Node, scale float64) *Node {
 	scores := MulScalar(Einsum("bhtd,bhsd->bhts", q, flash.RepeatHeads(k, flashHeads)), scale)
 	square := shapes.Make(dtypes.Int32, scores.Shape().Dimensions...)
-	seen := LessOrEqual(Iota(q.Graph(), square, 3), Iota(q.Graph(), square, 2))
-	return Einsum("bhts,bhsd->bhtd", MaskedSoftmax(scores, seen, -1), flash.RepeatHeads(v, flashHeads))
+	causalMask := LessOrEqual(Iota(q.Graph(), square, 3), Iota(q.Graph(), square, 2))
+	return Einsum("bhts,bhsd->bhtd", MaskedSoftmax(scores, causalMask, -1), flash.RepeatHeads(v, flashHeads))
 }
 
-// withGradients returns the graph of an attention's output, and its gradients for an output gradient dy.
+// withGradients returns a graph function that computes y = attention(q, k, v), followed by the gradients of
+// sum(y*dy) with respect to q, k and v.
 func withGradients(attention func(q, k, v *Node, scale float64) *Node) func(q, k, v, dy *Node) []*Node {
 	return func(q, k, v, dy *Node) []*Node {
 		heads := func(x *Node) *Node { return Reshape(x, flashRows, -1, flashLen, flashWidth) }
@@ -68,11 +69,11 @@ func flashInputs() []any {
 }
 
 func flashOutputs() []probeOutput {
-	const half = 3e-2 // bfloat16 has 8 significant bits.
+	const tolerance = 3e-2 // bfloat16 has only 8 significant bits.
 	return []probeOutput{
-		{name: "the attention's output", tolerance: half},
-		{name: "the gradient of the queries", tolerance: half},
-		{name: "the gradient of the keys", tolerance: half},
-		{name: "the gradient of the values", tolerance: half},
+		{name: "the attention's output", tolerance: tolerance},
+		{name: "the gradient of the queries", tolerance: tolerance},
+		{name: "the gradient of the keys", tolerance: tolerance},
+		{name: "the gradient of the values", tolerance: tolerance},
 	}
 }

@@ -15,15 +15,17 @@ import (
 	"carillon/internal/floatbytes"
 )
 
-// The probe graph is independent of any model. It has the operations that fine-tuning needs and that devices are
-// known to get wrong: an embedding lookup with repeated rows, including row 0, whose gradient is a scatter;
-// matmuls in float32 and bfloat16; attention; sums and maxima.
+// These are the dimensions of the probe graph, which the device test runs. The graph is independent of any model. It
+// contains the operations that fine-tuning needs and that devices are known to get wrong:
+//   - an embedding lookup with repeated rows, including row 0 (the lookup's gradient is a scatter),
+//   - matmuls in float32 and bfloat16,
+//   - attention, sums and maxima.
 const (
 	probeRows   = 8   // sequences
 	probeLen    = 32  // tokens per sequence
 	probeWidth  = 64  // numbers per token
 	probeHidden = 256 // numbers per token in the hidden layer
-	probeVocab  = 96  // rows of the table
+	probeVocab  = 96  // rows of the embedding table
 )
 
 // probeRuns is how often the compiled probe graph runs; each run must give the same bits.
@@ -143,9 +145,8 @@ func RunTestGraphs(b *Backend) error {
 	return err
 }
 
-// compareOutputs compares the outputs of several runs with want. worst is the largest
-// relative error of the float32 outputs. It is an error if an output is too far off or if the runs
-// differ.
+// compareOutputs returns an error if an output differs from want by more than its tolerance, or if the runs differ
+// from each other in any bit. worst is the largest relative error of the outputs that are computed in float32.
 func compareOutputs(runs [][]probeOutput, want []probeOutput) (worst float64, err error) {
 	for i, got := range runs[0] {
 		diff := relativeError(got.values, want[i].values)
@@ -153,6 +154,8 @@ func compareOutputs(runs [][]probeOutput, want []probeOutput) (worst float64, er
 			return diff, fmt.Errorf("its results are wrong: %s is off by %.0e of its largest value, more than %.0e",
 				got.name, diff, got.tolerance)
 		}
+
+		// Only outputs that are computed in bfloat16 have a larger tolerance.
 		if got.tolerance < 1e-3 {
 			worst = max(worst, diff)
 		}

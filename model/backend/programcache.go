@@ -21,15 +21,15 @@ const (
 	// programsLimit is how many bytes of programs the cache keeps.
 	programsLimit = 4 << 30
 	// compileTimeout is how long a process waits for another one that compiles the same
-	// program. Then it compiles the program itself: the other one may have been stopped.
+	// program. After that it compiles the program itself, because the other process may have been suspended.
 	compileTimeout = 2 * time.Minute
 )
 
-// programCache keeps compiled programs, so that the next process starts at once. They are
-// native code: the cache takes them only from files that nobody but this user can write.
+// programCache stores compiled programs on disk, so that later processes need not compile them. The programs are
+// native code, so the cache reads only files that no other user can write.
 type programCache struct {
 	dir       string
-	commonKey string // the part of the key that all programs share: plugin, settings and processor
+	commonKey string // the part of the cache key that all programs share: plugin, settings and processor
 }
 
 // cachedProgram is a program's file in the cache. It holds the program's SHA-256, followed by the program.
@@ -45,7 +45,8 @@ func (c programCache) file(program, options []byte) cachedProgram {
 	return cachedProgram{path: filepath.Join(c.dir, hex.EncodeToString(h.Sum(nil)))}
 }
 
-// lock makes other processes wait that want to compile the same program.
+// lock takes a file lock, so that only one process compiles the program while the others wait. After a failure or a
+// timeout, the caller continues without the lock.
 func (p cachedProgram) lock() (unlock func()) {
 	if err := os.MkdirAll(filepath.Dir(p.path), 0o700); err != nil {
 		return func() {} // Without the directory there is no cache to lock.
@@ -75,7 +76,6 @@ func (p cachedProgram) read() []byte {
 
 	diskcache.Touch(p.path)
 	return program
-
 }
 
 // write stores a compiled program, and trims the cache to its limits. Trimming needs no lock, because a program

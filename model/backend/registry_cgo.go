@@ -25,7 +25,7 @@ type registry struct {
 	mu               sync.Mutex                    // guards the fields below
 	clients          map[unsafe.Pointer]*client    // clients by PJRT handle
 	shared           map[programID]unsafe.Pointer  // PJRT handles of the loaded programs
-	users            map[unsafe.Pointer][]*client  // an element for each reference to a shared program
+	users            map[unsafe.Pointer][]*client  // reference counts: a program's client is listed once for each reference
 	allocators       map[unsafe.Pointer]*allocator // allocators by device handle
 	machineDependent []string                      // the result of MachineDependent
 }
@@ -36,7 +36,7 @@ type client struct {
 	cache programCache
 	onCPU bool // whether the plugin is the pinned CPU plugin
 
-	asyncOffset int // see runOnCaller; 0 unless the plugin's hash is known
+	asyncOffset int // the offset for runOnCaller, or 0 if it is not known for this plugin
 }
 
 // programID names a program in this process.
@@ -85,7 +85,7 @@ func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (*
 	return be, nil
 }
 
-// create creates the client that is being opened. It returns PJRT's error, or nil.
+// create handles PJRT_Client_Create, and associates the new handle with reg.opening. It returns PJRT's error, or nil.
 func (reg *registry) create(args unsafe.Pointer) unsafe.Pointer {
 	handle, failure := reg.opening.create(args)
 	if failure != nil {
@@ -107,8 +107,8 @@ func (reg *registry) clientOf(handle unsafe.Pointer) *client {
 	return reg.clients[handle]
 }
 
-// compile finds a program in this process or in the cache, or compiles it. It returns PJRT's
-// error, or nil.
+// compile handles PJRT_Client_Compile. It reuses a program that this process has already loaded, or else loads the
+// program from the disk cache, or else compiles it. It returns PJRT's error, or nil.
 func (reg *registry) compile(r *compileRequest) unsafe.Pointer {
 	reg.compiling.Add(1)
 	defer reg.compiling.Add(-1)
@@ -124,11 +124,13 @@ func (reg *registry) compile(r *compileRequest) unsafe.Pointer {
 		return nil
 	}
 
-	if data := file.read(); data != nil && c.load(r, data) {
-		reg.loaded.Add(1)
-		reg.share(id, r.loaded)
-		reg.audit(c, data)
-		return nil
+	if data := file.read(); data != nil {
+		if c.load(r, data) {
+			reg.loaded.Add(1)
+			reg.share(id, r.loaded)
+			reg.audit(c, data)
+			return nil
+		}
 	}
 
 	if failure := c.compile(r); failure != nil {
@@ -163,7 +165,7 @@ func (reg *registry) share(id programID, loaded unsafe.Pointer) {
 	reg.users[loaded] = []*client{id.client}
 }
 
-// allocatorOf returns the allocator of one of the client's devices.
+// allocatorOf creates and registers the allocator for one of the client's devices.
 func (c *client) allocatorOf(device *pjrt.Device) *allocator {
 	a := &allocator{plugin: c.plugin, device: handleOf(device), launched: make(chan struct{}, 1)}
 
@@ -173,7 +175,8 @@ func (c *client) allocatorOf(device *pjrt.Device) *allocator {
 	return a
 }
 
-// execute launches a program, and tells its device's allocator. It returns PJRT's error, or nil.
+// execute launches a program, and then signals on the allocator's Launched channel that the program has allocated its
+// memory. It returns PJRT's error, or nil.
 func (reg *registry) execute(r *executeRequest) unsafe.Pointer {
 	reg.mu.Lock()
 	c := reg.users[r.loaded][0]
@@ -208,7 +211,7 @@ func (reg *registry) free(args unsafe.Pointer) unsafe.Pointer {
 }
 
 // programCache returns the user's cache of compiled programs. The dependencies, such as the plugin and its
-// flags, become part of each program's key.
+// flags, become part of each program's cache key.
 func (o Options) programCache(dependencies ...any) programCache {
 	c := programCache{dir: o.ProgramDir, commonKey: fmt.Sprintln(dependencies...)}
 	if c.dir != "" {

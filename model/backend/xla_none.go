@@ -14,10 +14,10 @@ import (
 	"carillon/internal/xlaplugin"
 )
 
-// openCPU returns why this build has no XLA.
+// openCPU returns an error that says why this build has no XLA.
 func openCPU(context.Context, Options) (*Backend, error) { return nil, noXLA() }
 
-// openDevice returns why this build has no XLA.
+// openDevice returns an error that says why this build has no XLA.
 func openDevice(Options, Choice) (*Backend, error) { return nil, noXLA() }
 
 func temporaryBytes(compute.Executable) int64 { return 0 }
@@ -40,7 +40,7 @@ func (b *Backend) View([]float32, shapes.Shape) (compute.Buffer, error) {
 	return nil, errors.ErrUnsupported
 }
 
-// ProgramID returns 0: only XLA compiles equal programs once.
+// ProgramID returns 0, which means unknown, because this build has no XLA.
 func (b *Backend) ProgramID(compute.Executable) uintptr { return 0 }
 
 // Alias returns false, because this build has no XLA.

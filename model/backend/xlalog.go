@@ -14,8 +14,9 @@ import (
 	"carillon/internal/model/nvidia"
 )
 
-// xlaLog keeps the errors that XLA logs. Often only the log has the cause: if cuBLAS finds no memory, XLA returns
-// "Failed to initialize BLASLT support". XLA also logs errors that it recovers from, so they are shown only with a failure.
+// xlaLog keeps the errors that XLA logs, because the error that XLA returns often omits the cause. For example, if
+// cuBLAS runs out of memory, XLA returns only "Failed to initialize BLASLT support". XLA also logs errors that it
+// recovers from, so the log is shown only when a call fails.
 type xlaLog struct {
 	printsErrors atomic.Bool // the user has asked for XLA's log
 
@@ -68,7 +69,7 @@ func (l *xlaLog) take() (messages []string) {
 	return messages
 }
 
-// explain adds to a plugin's error the errors that XLA has logged since the previous call, and the fix if one is known.
+// explain appends XLA's recent log messages to a plugin's error, and empties the log. It adds advice for known errors.
 func (l *xlaLog) explain(err error) error {
 	isKnown := func(message string) bool { return strings.Contains(err.Error(), message) }
 

@@ -35,22 +35,28 @@ import (
 // logLevelEnv is the environment variable with the lowest severity that XLA logs. go-xla sets it to 3, fatal, if it is not set.
 const logLevelEnv = "TF_CPP_MIN_LOG_LEVEL"
 
+// These are values of logLevelEnv.
+const (
+	logLevelError = "2"
+	logLevelFatal = "3"
+)
+
 // pluginLog receives the errors that the plugins of this process log.
 var pluginLog = &xlaLog{}
 
 var captureStderr = sync.OnceFunc(func() { C.capture_stderr() })
 
-// captureXLAErrors makes a plugin that is opened before restore is called log its errors to pluginLog. If the user has asked for XLA's
-// log, it is printed as well.
+// captureXLAErrors sends the errors that a plugin logs to pluginLog. Call it before opening the plugin, and call
+// restore afterwards. If the user has asked for XLA's log by setting logLevelEnv, the errors are printed as well.
 func captureXLAErrors() (restore func()) {
 	captureStderr()
 
 	level := os.Getenv(logLevelEnv)
-	if level != "3" {
+	if level != logLevelFatal {
 		pluginLog.printsErrors.Store(true)
 		return func() {}
 	}
 
-	_ = os.Setenv(logLevelEnv, "2") // Setenv fails only for an invalid name.
+	_ = os.Setenv(logLevelEnv, logLevelError) // Setenv fails only for an invalid name.
 	return func() { _ = os.Setenv(logLevelEnv, level) }
 }
