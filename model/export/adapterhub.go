@@ -21,7 +21,7 @@ const (
 	hubWeightsFile    = "adapter.safetensors"
 	hubHeadFile       = "model_head.safetensors"
 	hubHeadConfigFile = "head_config.json"
-	hubVersion        = "adapters.1.3.0" // the version that has this format
+	hubVersion        = "adapters.1.3.0" // the version of AdapterHub's library whose format is written
 )
 
 func init() {
@@ -133,8 +133,8 @@ const otherLayers = "default"
 func (f factors) MarshalJSON() ([]byte, error) {
 	if len(f.each) == 0 {
 		return json.Marshal(f.all)
-
 	}
+
 	keys := map[string]float64{otherLayers: f.all}
 	maps.Copy(keys, f.each)
 	return json.Marshal(keys)
@@ -162,7 +162,7 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 		return "", err
 	}
 
-	c, err := a.hub(bottlenecks)
+	c, err := a.adapterHubConfig(bottlenecks)
 	if err != nil {
 		return "", err
 	}
@@ -206,8 +206,8 @@ func writeConfig(path string, config any) error {
 	return os.WriteFile(path, text, 0o644)
 }
 
-// hub returns the contents of adapter_config.json.
-func (a AdapterInfo) hub(tensors []safetensors.Tensor) (c hubConfig, err error) {
+// adapterHubConfig returns the contents of AdapterHub's adapter_config.json.
+func (a AdapterInfo) adapterHubConfig(tensors []safetensors.Tensor) (c hubConfig, err error) {
 	if a.Bottleneck == nil {
 		return c, fmt.Errorf("the job has no section bottleneck")
 	}
@@ -241,8 +241,8 @@ func (a AdapterInfo) classSuffix(modelType string) string {
 	return a.TaskType.HF().Class
 }
 
-// hubHead returns the contents of head_config.json for the model's own head, which has no
-// name. The task must have a head.
+// hubHead returns the contents of AdapterHub's head_config.json. The task must have a head. The keys config and name
+// are null, which marks the head of a transformers class, as opposed to one of AdapterHub's own heads.
 func (a AdapterInfo) hubHead(c hubConfig) hubHeadConfig {
 	c.Config = nil
 	c.Name = nil
@@ -282,7 +282,8 @@ func bottleneckOf(b job.Bottleneck, width int) *bottleneckConfig {
 	return c
 }
 
-// reductionFactorFor returns the reduction factor that gives a bottleneck this size. AdapterHub computes width // factor.
+// reductionFactorFor returns a factor with floor(width / factor) = size, which is how AdapterHub computes the size of
+// a bottleneck.
 func reductionFactorFor(width, size int) float64 {
 	if width%size == 0 {
 		return float64(width / size)

@@ -67,12 +67,20 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 	return c, AdapterInfo{Settings: settings, Base: c.ModelName}, nil
 }
 
-// checkBottleneckKeys returns an error for an unknown key, unless its value is empty.
+// checkBottleneckKeys rejects unknown options in AdapterHub's adapter_config.json. It ignores empty ones, such as null.
 func checkBottleneckKeys(data []byte) error {
-	var c struct{ Config map[string]json.RawMessage }
+	// Encoding a configuration lists the known options, except for "architecture", which is omitted when empty.
+	encoded, err := json.Marshal(bottleneckConfig{})
+	if err != nil {
+		return err
+	}
 	var known map[string]any
-	ours, err := json.Marshal(bottleneckConfig{})
-	if err = errors.Join(err, json.Unmarshal(ours, &known), json.Unmarshal(data, &c)); err != nil {
+	if err := json.Unmarshal(encoded, &known); err != nil {
+		return err
+	}
+
+	var c struct{ Config map[string]json.RawMessage }
+	if err := json.Unmarshal(data, &c); err != nil {
 		return err
 	}
 
@@ -103,8 +111,8 @@ func taskFromClass(modelType, class string) tasks.Task {
 	return ""
 }
 
-// renameHubTensors gives AdapterHub's tensors the names that Carillon trains. AdapterHub stores the norm before a bottleneck
-// under two names, and the copy in adapter_down is dropped.
+// renameHubTensors converts AdapterHub's tensor names to Carillon's. AdapterHub stores the layer norm before a
+// bottleneck under two names, so the duplicate, adapter_down.0, is dropped.
 func renameHubTensors(tensors []safetensors.Tensor, c hubConfig) (out []safetensors.Tensor, err error) {
 	family, ok := families.ByModelType[c.ModelType]
 	if !ok {
@@ -121,7 +129,7 @@ func renameHubTensors(tensors []safetensors.Tensor, c hubConfig) (out []safetens
 			continue
 		}
 
-		// AdapterHub's own classes add a prefix to T5, whose names have no root.
+		// T5's parameter names have no common prefix, but AdapterHub's own classes add "transformer." to them.
 		if family.Root == "" {
 			place = strings.TrimPrefix(place, "transformer.")
 		}
@@ -131,7 +139,8 @@ func renameHubTensors(tensors []safetensors.Tensor, c hubConfig) (out []safetens
 	return out, nil
 }
 
-// openHubHead reads a classifier's head, and sets the task and the labels.
+// openHubHead reads a classifier's head from an AdapterHub directory, and sets the task and the labels in settings.
+// It returns no tensors if there is no such head.
 func openHubHead(dir string, settings *Settings) ([]safetensors.Tensor, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, hubHeadConfigFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {

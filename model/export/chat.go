@@ -35,7 +35,7 @@ func writeChatTemplate(dir string, settings Settings) error {
 	return os.WriteFile(filepath.Join(dir, chatTemplateFile), []byte(text), 0o644)
 }
 
-// readChatTemplate returns the chat template of the adapter in dir, or "" if it uses that of its base model.
+// readChatTemplate returns the chat template of the adapter in dir, or "" if it uses the base model's template.
 func readChatTemplate(dir string) (string, error) {
 	text, err := bounded.ReadFile(filepath.Join(dir, chatTemplateFile), bounded.Config)
 	if errors.Is(err, os.ErrNotExist) {
@@ -54,9 +54,11 @@ func withoutChatTemplate(format job.InputFormat) job.InputFormat {
 	return format
 }
 
-// writeModelTemplate writes the chat template of the full model in dir, which must already have its tokenizer files.
-// chat_template_kwargs become the template's defaults. A processor's chat_template.json is converted and removed,
-// because tokenizers and GGUF do not read that file, and processors prefer it to the trained template.
+// writeModelTemplate writes chat_template.jinja for the full model in dir, which must already contain the tokenizer's
+// files. The recipe's chat_template_kwargs become the template's defaults.
+//
+// A multimodal base model may keep its template in chat_template.json. That file is converted and removed: tokenizers
+// and GGUF do not read it, and transformers' processors would prefer it to the template that was used in training.
 func writeModelTemplate(dir string, settings Settings) error {
 	processorFile := filepath.Join(dir, "chat_template.json")
 	kwargs := settings.Input.ChatTemplateKwargs
@@ -75,7 +77,7 @@ func writeModelTemplate(dir string, settings Settings) error {
 		return err
 	}
 
-	// A template that cannot be opened was not used by the job, and stays as it is.
+	// If the template cannot be opened, the job cannot have used it, so write it unchanged.
 	text := tok.ChatTemplate()
 	if t, err := chat.Open("", tok); err == nil {
 		text = t.TextWithDefaults(kwargs)
@@ -88,10 +90,14 @@ func writeModelTemplate(dir string, settings Settings) error {
 // copyNamedTemplates copies the base model's additional chat templates, such as the one for tools. It copies none if
 // the model was trained with the recipe's own template.
 func copyNamedTemplates(dir, baseDir string, settings Settings) error {
+	if settings.Input.ChatTemplate != "" {
+		return nil
+	}
+
 	from := filepath.Join(baseDir, hub.TemplatesDir)
 	to := filepath.Join(dir, hub.TemplatesDir)
 	entries, err := os.ReadDir(from)
-	if settings.Input.ChatTemplate != "" || errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
@@ -120,7 +126,7 @@ func copyNamedTemplates(dir, baseDir string, settings Settings) error {
 func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
 
 // writeStopTokens adds the end-of-turn token to the stop tokens of the language model in dir. Without it, transformers
-// and vLLM keep generating after the answer, because a base model's end-of-text token is a different one.
+// and vLLM keep generating after the assistant's reply, because a base model stops only at its end-of-text token.
 func writeStopTokens(dir string) error {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
@@ -132,14 +138,14 @@ func writeStopTokens(dir string) error {
 
 	turns, err := chat.Open("", tok)
 	if err != nil {
-		return nil // This is the base model's own template, which the job did not use.
+		return nil // The job cannot have used a template that fails to open, so there is no token to add.
 	}
 
 	config, err := readConfig(dir)
 	if err != nil {
 		return err
 	}
-	end, ok := turns.EndOfTurn()
+	endOfTurn, ok := turns.EndOfTurn()
 	if !ok {
 		return nil
 	}
@@ -160,11 +166,11 @@ func writeStopTokens(dir string) error {
 		}
 		stops = parseTokenIDs(generation[endOfTextKey])
 	}
-	if slices.Contains(stops, end) {
+	if slices.Contains(stops, endOfTurn) {
 		return nil
 	}
 
-	generation[endOfTextKey], _ = json.Marshal(append(stops, end))
+	generation[endOfTextKey], _ = json.Marshal(append(stops, endOfTurn))
 	return writeConfig(path, generation)
 }
 

@@ -34,29 +34,29 @@ func checkHead(task tasks.Task, head []safetensors.Tensor) error {
 }
 
 // headTask infers the task and the labels from the shape of a head. As in transformers, one output means regression,
-// and the labels are LABEL_0, LABEL_1 and so on. named is the task in the adapter's configuration.
-func headTask(named tasks.Task, head []safetensors.Tensor) (task tasks.Task, labels []string, err error) {
+// and the labels are LABEL_0, LABEL_1 and so on. configTask is the task in the adapter's configuration.
+func headTask(configTask tasks.Task, head []safetensors.Tensor) (task tasks.Task, labels []string, err error) {
 	if err := checkHead(tasks.SeqCls, head); err != nil {
 		return "", nil, err
 	}
 
 	n := lastLayer(head).Shape[0]
-	if n == 1 && named != tasks.TokenCls {
+	if n == 1 && configTask != tasks.TokenCls {
 		return tasks.Regression, nil, nil
 	}
 
 	for i := range n {
 		labels = append(labels, fmt.Sprintf("LABEL_%d", i))
 	}
-	if named == tasks.TokenCls {
-		return named, labels, nil
+	if configTask == tasks.TokenCls {
+		return configTask, labels, nil
 	}
 	return tasks.SeqCls, labels, nil
 }
 
-// settingsOn returns the adapter's settings on the base model in dir. PEFT's format stores neither the names of the
-// labels nor whether the task is multi-label. If the adapter has no metadata file, both come from the base model, as in
-// transformers, provided that its head has the same kind and size.
+// settingsOn completes the adapter's settings from the base model in dir. PEFT's format stores neither the names of
+// the labels nor whether the task is multi-label. An adapter without carillon.json therefore inherits both from the
+// base model, as in transformers. This applies only if the two heads have the same kind and size.
 func (a AdapterInfo) settingsOn(dir string) Settings {
 	// An unreadable configuration is reported when the model is loaded.
 	var base nn.Head
@@ -91,9 +91,8 @@ func splitHead(tensors []safetensors.Tensor) (head, rest []safetensors.Tensor) {
 	return head, rest
 }
 
-// lastLayer returns a tensor of a head's last layer, which has a row for each output.
-// RoBERTa's is classifier.out_proj, after classifier.dense; DistilBERT's is classifier,
-// after pre_classifier.
+// lastLayer returns a tensor of a head's last layer, whose first dimension is the number of outputs. Some heads have
+// two layers: classifier.dense and classifier.out_proj in RoBERTa, pre_classifier and classifier in DistilBERT.
 func lastLayer(head []safetensors.Tensor) safetensors.Tensor {
 	for _, module := range []string{".classifier.out_proj.", ".classifier.", ".score."} {
 		for _, t := range head {
@@ -128,7 +127,7 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 		purpose = settings.TaskType.HF().Class
 	}
 
-	// These keys describe the base model's head.
+	// Remove the entries that describe the base model's head.
 	for _, key := range []string{"id2label", "label2id", "num_labels", "_num_labels", "problem_type"} {
 		delete(config, key)
 	}

@@ -10,10 +10,11 @@ import (
 	"carillon/model"
 )
 
-// takeCopies moves the copies of frozen base weights from tensors to a.copies. PEFT saves such copies if the adapter
-// targets the token embeddings or the head, or if tokens were added to the base model.
+// takeCopies stores the copies of frozen base weights in a.copies, and returns the remaining tensors. PEFT saves such
+// copies if the adapter targets the token embeddings or the head, or if tokens were added to the base model.
 func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Tensor {
-	return slices.DeleteFunc(tensors, func(t safetensors.Tensor) bool {
+	var trained []safetensors.Tensor
+	for _, t := range tensors {
 		key := strings.TrimPrefix(t.Name, peftPrefix)
 		name, isBaseLayer := strings.CutSuffix(key, ".base_layer.weight")
 		if !isBaseLayer {
@@ -24,18 +25,19 @@ func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Ten
 		isEmbedding := key == name+".weight" && slices.Contains(embeddingLayers, module)
 		isFrozenEmbedding := isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
 
-		isCopy := isBaseLayer || isFrozenEmbedding
-		if isCopy {
+		if isBaseLayer || isFrozenEmbedding {
 			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
+		} else {
+			trained = append(trained, t)
 		}
-		return isCopy
-	})
+	}
+	return trained
 }
 
 // embeddingLayers are the modules that PEFT saves in full automatically (its EMBEDDING_LAYER_NAMES).
 var embeddingLayers = []string{"embed_tokens", "lm_head"}
 
-// checkCopies returns an error if the copies differ from the base model in dir.
+// checkCopies returns an error if the frozen weights that PEFT saved with the adapter differ from the base model in dir.
 func (a AdapterInfo) checkCopies(dir string) (err error) {
 	if len(a.copies) == 0 {
 		return nil

@@ -8,10 +8,10 @@
 // result. That file contains no time, path or version, so the same job gives the same hash wherever it ran. A
 // directory is written under a temporary name, and atomically replaces an earlier export of the same name.
 //
-// Open converts an adapter of either library to a recipe's keys and to the tensor names that Carillon trains.
+// Open reads an adapter of either library, and converts its configuration and tensor names to Carillon's.
 // LoadInitWeights turns the adapter into the initial weights of a job with init_from.
 //
 // An export fails, and leaves its directory untouched, if a value is not finite or too large for its type, or if the
-// directory holds anything but an earlier export. If an adapter uses an unsupported option, the error names the key.
-// An adapter for another base model is detected by the recorded base hash, or else by tensors that do not fit.
+// directory holds anything but an earlier export. If an adapter uses an unsupported option, the error names it.
+// An adapter for a different base model is detected by the recorded base hash, or else by tensors that do not fit.
 package export

@@ -62,10 +62,9 @@ func addFormat(method, peftType string, write writer, read reader) {
 	}
 }
 
-// Adapter writes an adapter to dir, in the format of the library that has the method:
-// PEFT, or AdapterHub for bottlenecks. tensors are all that the method trained, including
-// a classifier's head. It returns the SHA-256 of the weights file in hex. Adapters are
-// float32.
+// Adapter writes an adapter to dir in float32. Bottlenecks are written in AdapterHub's format, and all other methods
+// in PEFT's. tensors must contain every trained parameter, including a classifier's head. It returns the SHA-256 of
+// the weights file in hex.
 func Adapter(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	write, ok := writers[a.Method]
 	if !ok {
@@ -104,7 +103,7 @@ func NewAdapterInfo(settings Settings, base, baseDir string) (AdapterInfo, error
 }
 
 // Open reads an adapter's directory in PEFT's or AdapterHub's format. It returns the configuration, and the tensors as
-// float32 under the names that Carillon trains. If the adapter uses an unsupported option, the error names the key.
+// float32 under Carillon's parameter names. If the adapter uses an unsupported option, the error names it.
 func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	data, err := bounded.ReadFile(filepath.Join(dir, adapterConfigFile), bounded.Config)
 	if err != nil {
@@ -126,8 +125,8 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 	return info, tensors, nil
 }
 
-// readModules reads the pooling of an embedding model's adapter. For a classifier on an embedding model, it also
-// appends the head to tensors.
+// readModules reads the sentence-transformers files of an embedding model's adapter, and sets a.Pooling. For a
+// classifier on an embedding model, it also appends the head to tensors. Other adapters are left unchanged.
 func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
 	switch {
 	case a.Input.Embeddings > 0:
@@ -197,7 +196,7 @@ func (r reader) open(dir string, config []byte) (AdapterInfo, []safetensors.Tens
 		return AdapterInfo{}, nil, err
 	}
 
-	// PEFT's state_dict() puts the adapter's name into the keys, whereas save_pretrained does not.
+	// Remove the adapter's name, "default", which PEFT's state_dict() includes in tensor names and save_pretrained omits.
 	for i := range tensors {
 		tensors[i].Name = strings.Replace(tensors[i].Name, ".default", "", 1)
 	}
@@ -225,6 +224,7 @@ func (a AdapterInfo) writePEFT(dir string, config any, tensors []safetensors.Ten
 		return "", err
 	}
 
+	// Carillon names a base model as name@commit, whereas PEFT stores the commit in a separate field.
 	if name, commit := hub.SplitRevision(a.Base); commit != "" {
 		text = bytes.Replace(text, []byte(a.Base), []byte(name), 1)
 		text = bytes.Replace(text, []byte(`"revision": null`), []byte(`"revision": "`+commit+`"`), 1)
@@ -273,8 +273,8 @@ func encode(config any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// checkEarlierAdapter returns an error if Adapter did not write dir: other libraries
-// write their version into the configuration, and no newline at its end.
+// checkEarlierAdapter returns an error unless dir holds an adapter that Carillon has exported. Other libraries are
+// recognized by their adapter_config.json, which contains peft_version or lacks a final newline.
 func checkEarlierAdapter(dir string) error {
 	files := adapterFiles
 	if _, err := os.Stat(filepath.Join(dir, metadataFile)); err == nil {
@@ -308,15 +308,15 @@ var adapterFiles = []string{
 	adapterConfigFile, adapterWeightsFile, hubWeightsFile, hubHeadConfigFile, hubHeadFile, metadataFile, chatTemplateFile,
 }
 
-// readWeights reads an adapter's weights file. If there is a pickle instead, the error
-// says how to convert it.
-func readWeights(dir, name, pickle, how string) ([]safetensors.Tensor, error) {
+// readWeights reads the safetensors file with the given name. If dir contains only the pickle file, the error
+// recommends saveCall, the Python call that saves safetensors.
+func readWeights(dir, name, pickle, saveCall string) ([]safetensors.Tensor, error) {
 	tensors, err := readTensors(filepath.Join(dir, name))
 	if errors.Is(err, os.ErrNotExist) {
 		if _, err := os.Stat(filepath.Join(dir, pickle)); err == nil {
 			return nil, fmt.Errorf(
 				"there is no %s, and %s is a pickle, which can execute arbitrary code and is not loaded; save the adapter again with %s",
-				name, pickle, how)
+				name, pickle, saveCall)
 		}
 	}
 	return tensors, err

@@ -29,8 +29,8 @@ const configFile = "config.json"
 // copiedFiles are the files of a base model that an export copies, if they exist.
 var copiedFiles = slices.Concat(model.TokenizerFiles, hub.ProcessorFiles, []string{generationFile})
 
-// An export marks its config.json with the key exportedBy. When transformers saves such a model again, it keeps the
-// mark and adds its own version, and the directory no longer counts as an export.
+// An export marks its config.json with "exported_by": "carillon", so that a later export may replace it. When
+// transformers saves the model again, it keeps the mark but adds transformers_version. Such a model is never replaced.
 const (
 	exportedBy   = "exported_by"
 	exporterName = "carillon"
@@ -49,7 +49,8 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
 	}
 
-	config, err := fullConfig(baseDir, settings, false)
+	const untied = false
+	config, err := fullConfig(baseDir, settings, untied)
 	if err != nil {
 		return "", err
 	}
@@ -182,9 +183,11 @@ func readConfig(dir string) (map[string]json.RawMessage, error) {
 	}
 
 	var config map[string]json.RawMessage
-	err = json.Unmarshal(data, &config)
-	if isObject := err == nil && config != nil; !isObject {
+	if err := json.Unmarshal(data, &config); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s is not a JSON object", path), err)
+	}
+	if config == nil {
+		return nil, fmt.Errorf("%s is not a JSON object", path)
 	}
 	return config, nil
 }
@@ -204,7 +207,7 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 		}
 	}
 
-	// Only a decoder gets a pad token. In RoBERTa, a different one would shift the positions.
+	// Set a pad token only for a decoder. RoBERTa derives its position IDs from pad_token_id, which must not change.
 	traits := model.Traits(baseDir)
 	readsLastToken := settings.TaskType.HasHead() && traits.Causal
 	if readsLastToken {
@@ -213,6 +216,8 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 
 	baseIsUntied := traits.MayUntie && !traits.Tied && traits.HeadScale == 0
 	setWeightKeys(config, settings, untied || baseIsUntied)
+
+	// A multimodal model keeps the settings of its text model in text_config.
 	if text := nn.FieldsOf(config["text_config"]); text != nil {
 		setWeightKeys(text, settings, untied || !traits.Tied)
 		maps.Copy(text, traits.Version4)
@@ -229,9 +234,9 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 	return encode(config)
 }
 
-// setWeightKeys sets the keys that say how the weights are stored.
+// setWeightKeys records in config the weights' dtype and, if untied is set, that the head has its own weight.
 func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
-	// The newer key takes precedence, so it is updated too if the configuration has it.
+	// Newer versions of transformers prefer newerKey to key, so update both if config contains newerKey.
 	set := func(key, newerKey, value string) {
 		config[key] = json.RawMessage(value)
 		if config[newerKey] != nil {
@@ -246,7 +251,7 @@ func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
 	}
 }
 
-// copyFiles copies those of copiedFiles that exist from baseDir to dir.
+// copyFiles copies the files in copiedFiles from baseDir to dir. It skips missing files.
 func copyFiles(dir, baseDir string) error {
 	for _, name := range copiedFiles {
 		var text bytes.Buffer
@@ -254,10 +259,11 @@ func copyFiles(dir, baseDir string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err == nil {
-			err = os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644)
-		}
 		if err != nil {
+			return fmt.Errorf("copy %s of the base model: %w", name, err)
+		}
+
+		if err := os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644); err != nil {
 			return fmt.Errorf("copy %s of the base model: %w", name, err)
 		}
 	}

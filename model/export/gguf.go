@@ -19,9 +19,9 @@ import (
 // Modelfile is the name of Ollama's description of a model.
 const Modelfile = "Modelfile"
 
-// GGUF adds a GGUF file for llama.cpp and a Modelfile for Ollama to the directory of a full model. weights is one of
-// gguf.Types. It returns the path of the GGUF file, and the notes of gguf.Write.
-func GGUF(dir, weights string) (path string, notes []string, err error) {
+// GGUF adds a GGUF file for llama.cpp and a Modelfile for Ollama to the directory of a full model. weightType is one
+// of gguf.Types. It returns the path of the GGUF file, and notes for the user about the conversion.
+func GGUF(dir, weightType string) (path string, notes []string, err error) {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
 		return "", nil, err
@@ -41,8 +41,8 @@ func GGUF(dir, weights string) (path string, notes []string, err error) {
 		}
 	}
 
-	path = filepath.Join(dir, "model-"+weights+".gguf")
-	if notes, err = gguf.Write(dir, path, gguf.Options{Weights: weights, Chat: input.IsChat()}); err != nil {
+	path = filepath.Join(dir, "model-"+weightType+".gguf")
+	if notes, err = gguf.Write(dir, path, gguf.Options{Weights: weightType, Chat: input.IsChat()}); err != nil {
 		return "", nil, err
 	}
 
@@ -50,11 +50,12 @@ func GGUF(dir, weights string) (path string, notes []string, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	return path, notes, durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
+	err = durable.WriteFile(filepath.Join(dir, Modelfile), []byte(text), 0o644)
+	return path, notes, err
 }
 
-// modelfileOf returns Ollama's description of a model (https://docs.ollama.com/modelfile). Its template is the model's chat
-// template for one question, which Ollama repeats for each turn.
+// modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its default system message,
+// chat template and stop token.
 func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (string, error) {
 	text := "FROM ./" + file + "\n"
 	if usualSystem != "" && !strings.Contains(usualSystem, `"""`) { // A Modelfile cannot escape triple quotes.
@@ -69,8 +70,24 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (str
 		return "", err
 	}
 
-	// Render a conversation of placeholders, and cut out the text between them. The text before a question depends on
-	// what precedes it: nothing, a system message or an answer.
+	template, err := ollamaTemplate(t, tok)
+	if err != nil {
+		return "", err
+	}
+	if template == "" {
+		return text, nil
+	}
+
+	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", template)
+	if endOfTurn, ok := t.EndOfTurn(); ok {
+		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(endOfTurn))
+	}
+	return text, nil
+}
+
+// ollamaTemplate translates a Jinja chat template to Ollama's Go template. It renders a conversation of placeholders,
+// and extracts the markup between them. It returns "" for a template that alters the text of the messages.
+func ollamaTemplate(t *chat.Template, tok *tokenizer.Tokenizer) (string, error) {
 	const (
 		system   = "SYSTEMTEXT"
 		question = "QUESTIONTEXT"
@@ -89,32 +106,32 @@ func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (str
 		return "", err
 	}
 
-	first, rest, _ := strings.Cut(all, question)
-	answered, rest, _ := strings.Cut(rest, answer)
-	later, after, ok := strings.Cut(rest, next)
+	opening, rest, _ := strings.Cut(all, question)
+	beforeAnswer, rest, _ := strings.Cut(rest, answer)
+	afterAnswer, userSuffix, ok := strings.Cut(rest, next)
 	if !ok {
-		return text, nil // The template alters the messages, so it cannot be translated.
+		return "", nil
 	}
 
-	// Some templates add the generation prompt only to the last question.
-	if !strings.HasPrefix(answered, after) {
-		after = "{{ if eq (len (slice $.Messages $i)) 1 }}" + after + "{{ else }}" + answered + "{{ end }}"
+	// Some templates add the generation prompt only to the last user message.
+	if !strings.HasPrefix(beforeAnswer, userSuffix) {
+		userSuffix = "{{ if eq (len (slice $.Messages $i)) 1 }}" + userSuffix + "{{ else }}" + beforeAnswer + "{{ end }}"
 	}
 
-	before := "{{ if eq $i 0 }}" + first + "{{ else }}" + later + "{{ end }}"
-	start := ""
-	if with, err := render(chat.Message{Role: "system", Content: system}, user); err == nil {
-		head, rest, _ := strings.Cut(with, system)
-		middle, _, _ := strings.Cut(rest, question)
-		start = `{{ if eq .Role "system" }}` + head + "{{ .Content }}{{ end }}"
-		before = "{{ if eq $i 0 }}" + first + "{{ else if and $.System (eq $i 1) }}" + middle + "{{ else }}" + later + "{{ end }}"
+	// The markup before a user message depends on what precedes it: nothing, a system message or the assistant's
+	// reply. Rendering fails if the template does not support system messages.
+	userPrefix := "{{ if eq $i 0 }}" + opening
+	systemTurn := ""
+	if withSystem, err := render(chat.Message{Role: "system", Content: system}, user); err == nil {
+		beforeSystem, rest, _ := strings.Cut(withSystem, system)
+		afterSystem, _, _ := strings.Cut(rest, question)
+		systemTurn = `{{ if eq .Role "system" }}` + beforeSystem + "{{ .Content }}{{ end }}"
+		userPrefix += "{{ else if and $.System (eq $i 1) }}" + afterSystem
 	}
+	userPrefix += "{{ else }}" + afterAnswer + "{{ end }}"
 
-	plain := "{{ range $i, $_ := .Messages }}" + start + `{{ if eq .Role "user" }}` + before + "{{ .Content }}" + after +
+	template := "{{ range $i, $_ := .Messages }}" + systemTurn +
+		`{{ if eq .Role "user" }}` + userPrefix + "{{ .Content }}" + userSuffix +
 		`{{ else if eq .Role "assistant" }}{{ .Content }}{{ end }}{{ end }}`
-	text += fmt.Sprintf("TEMPLATE \"\"\"%s\"\"\"\n", plain)
-	if end, ok := t.EndOfTurn(); ok {
-		text += fmt.Sprintf("PARAMETER stop %q\n", tok.Token(end))
-	}
-	return text, nil
+	return template, nil
 }

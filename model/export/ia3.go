@@ -31,7 +31,7 @@ func init() {
 	addFormat("ia3", "IA3", writeIA3, reader{parse: parseIA3, check: checkIA3})
 }
 
-// checkIA3 returns an error if the tensors are not those of an IA3 adapter.
+// checkIA3 returns an error if the tensors do not form an IA3 adapter.
 func checkIA3(a AdapterInfo, tensors []safetensors.Tensor) error {
 	_, _, err := a.ia3Targets(tensors)
 	return err
@@ -41,7 +41,7 @@ const ia3Suffix = ".ia3_l"
 
 // writeIA3 writes an IA3 adapter to dir in PEFT's format. Each target has a tensor
 // <path>.ia3_l with a factor for each output, [out, 1], or for each input, [1, in]. A
-// classifier also has its head.
+// classifier's head is stored in the same file.
 func writeIA3(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	outputs, inputs, err := a.ia3Targets(tensors)
 	if err != nil {

@@ -31,8 +31,8 @@ type InitWeights struct {
 	Note string
 }
 
-// InheritSection returns tuning with the section that configures its method. If the recipe leaves it out, the section comes
-// from the init_from adapter. baseDir is the base model's directory.
+// InheritSection fills in the method's recipe section, such as lora, from the init_from adapter. A section that the
+// recipe already contains is kept. baseDir is the base model's directory.
 func InheritSection(tuning job.Tuning, baseDir string) (job.Tuning, error) {
 	if tuning.InitFrom == "" {
 		return tuning, nil
@@ -46,7 +46,7 @@ func InheritSection(tuning job.Tuning, baseDir string) (job.Tuning, error) {
 	return tuning.WithSectionsOf(info.Tuning), nil
 }
 
-// OpenInitFrom opens the init_from adapter, which must be of the job's method.
+// OpenInitFrom opens the init_from adapter, which must use the same method as the job.
 func OpenInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := openRenamed(tuning.InitFrom, baseDir)
 	if err != nil {
@@ -61,7 +61,10 @@ func OpenInitFrom(tuning job.Tuning, baseDir string) (AdapterInfo, []safetensors
 
 // LoadInitWeights returns a job's initial weights, from its init_from adapter. The adapter must have all of the job's
 // trainable parameters in the same shapes, and its configuration must agree with the recipe's. base is the hash of the
-// job's base model. If a classifier's head is missing, or is for other classes or another unit, the job gets a new one.
+// job's base model.
+//
+// A classifier's head is the exception. The job starts with a new head if the adapter has none, or if the adapter's
+// head predicts different classes, or regression targets on a different scale.
 func LoadInitWeights(settings model.Settings, base [sha256.Size]byte, trainables []checkpoint.Param) (InitWeights, error) {
 	if settings.InitFrom == "" {
 		return InitWeights{}, nil
@@ -123,75 +126,82 @@ func EncodeInitFile(tensors []safetensors.Tensor) (file, sum string, err error) 
 func matchHead(
 	settings model.Settings, from Settings, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) ([]safetensors.Tensor, []checkpoint.Param, string) {
-	theirs, adapter := splitHead(tensors)
-	inHead := func(p checkpoint.Param) bool { return methods.InHead(p.Name) }
-	others := slices.DeleteFunc(slices.Clone(trainables), inHead)
-	ours := slices.DeleteFunc(slices.Clone(trainables), func(p checkpoint.Param) bool { return !inHead(p) })
+	adapterHead, tensorsWithoutHead := splitHead(tensors)
+	var jobHead, trainablesWithoutHead []checkpoint.Param
+	for _, p := range trainables {
+		if methods.InHead(p.Name) {
+			jobHead = append(jobHead, p)
+		} else {
+			trainablesWithoutHead = append(trainablesWithoutHead, p)
+		}
+	}
 
 	samePooling := from.Input.Embeddings == 0 || from.Pooling == settings.Pooling
 	sameInput := from.Input.Embeddings == settings.Input.Embeddings && samePooling
-	if CheckFit(theirs, ours) == nil && sameLabels(from.Labels, settings.Labels) && sameInput && !settings.NewHead {
+	sameShapes := CheckFit(adapterHead, jobHead) == nil
+	if sameShapes && sameLabels(from.Labels, settings.Labels) && sameInput && !settings.NewHead {
 		return tensors, trainables, ""
 	}
 
 	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
 		settings.InitFrom, from.Labels, settings.Labels)
 	switch {
-	case len(theirs) == 0:
+	case len(adapterHead) == 0:
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", settings.InitFrom)
-	case len(ours) == 0:
+	case len(jobHead) == 0:
 		note = fmt.Sprintf("the head of %s is not used: the job has none", settings.InitFrom)
 	case !sameInput:
 		note = fmt.Sprintf("the head of %s is not used: it is for another pooling, or another number of texts", settings.InitFrom)
 	case settings.NewHead && from.TaskType.Output() == tasks.Number:
 		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", settings.InitFrom)
 	}
-	return adapter, others, note
+	return tensorsWithoutHead, trainablesWithoutHead, note
 }
 
-// sameLabels reports whether a head with the labels theirs can predict the labels ours. A placeholder such as LABEL_0
-// matches any name.
-func sameLabels(theirs, ours []string) bool {
-	for i := range theirs {
-		if len(theirs) != len(ours) {
-			return false
-		}
-		if theirs[i] != ours[i] && theirs[i] != fmt.Sprintf("LABEL_%d", i) {
+// sameLabels reports whether a head with headLabels can predict wantLabels. A placeholder such as LABEL_0 matches any
+// name, and a head without labels always matches.
+func sameLabels(headLabels, wantLabels []string) bool {
+	if len(headLabels) > 0 && len(headLabels) != len(wantLabels) {
+		return false
+	}
+
+	for i, label := range headLabels {
+		if label != wantLabels[i] && label != fmt.Sprintf("LABEL_%d", i) {
 			return false
 		}
 	}
 	return true
 }
 
-// CheckFit returns an error that says how tensors differ from the trained parameters.
+// CheckFit returns nil if tensors and trainables have the same names and shapes. Otherwise the error lists differences.
 func CheckFit(tensors []safetensors.Tensor, trainables []checkpoint.Param) error {
 	given := make(map[string]safetensors.Tensor, len(tensors))
 	for _, t := range tensors {
 		given[t.Name] = t
 	}
 
-	var wrong []string
+	var problems []string
 	for _, p := range trainables {
 		t, ok := given[p.Name]
 		delete(given, p.Name)
 		if !ok {
-			wrong = append(wrong, p.Name+" is missing")
+			problems = append(problems, p.Name+" is missing")
 		} else if !slices.Equal(t.Shape, p.Shape) {
-			wrong = append(wrong, fmt.Sprintf("%s is %v, expected %v", p.Name, t.Shape, p.Shape))
+			problems = append(problems, fmt.Sprintf("%s is %v, expected %v", p.Name, t.Shape, p.Shape))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
-		wrong = append(wrong, name+" is not trained")
+		problems = append(problems, name+" is not trained")
 	}
 
 	const maxListed = 3
-	if more := len(wrong) - maxListed; more > 0 {
-		wrong = append(wrong[:maxListed], fmt.Sprintf("and %d more", more))
+	if more := len(problems) - maxListed; more > 0 {
+		problems = append(problems[:maxListed], fmt.Sprintf("and %d more", more))
 	}
-	if wrong == nil {
+	if problems == nil {
 		return nil
 	}
-	return fmt.Errorf("%s", strings.Join(wrong, "; "))
+	return fmt.Errorf("%s", strings.Join(problems, "; "))
 }
 
 // checkSameSection returns an error if the same tensors would compute different results under the job's configuration
@@ -203,7 +213,7 @@ func checkSameSection(ours, theirs job.Tuning, tensors []safetensors.Tensor) err
 	case ours.Bottleneck != nil && theirs.Bottleneck != nil:
 		return checkSameBottleneck(*ours.Bottleneck, *theirs.Bottleneck)
 	}
-	return nil // For the other methods, the tensors determine the result.
+	return nil // The other methods have no options that change what given tensors compute.
 }
 
 func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error {
@@ -250,8 +260,8 @@ func checkSameBottleneck(ours, theirs job.Bottleneck) error {
 	return nil
 }
 
-// bottleneckKeys converts a section to AdapterHub's keys, without sizes, layers and
-// initial values.
+// bottleneckKeys converts a recipe's bottleneck section to AdapterHub's options, for comparison. It clears the sizes
+// and layers, which CheckFit compares, and the initialization, which does not matter once there are weights.
 func bottleneckKeys(b job.Bottleneck) (keys map[string]json.RawMessage, err error) {
 	c := bottleneckOf(b, 1)
 	c.ReductionFactor = factors{}

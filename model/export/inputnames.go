@@ -11,8 +11,8 @@ import (
 	"carillon/model"
 )
 
-// writeInputNames keeps the tokenizer of the decoder in dir from returning token_type_ids. transformers' generic
-// tokenizer class returns them by default, and GPT-2 would then add their embeddings, unlike in training.
+// writeInputNames sets model_input_names in a decoder's tokenizer_config.json, to exclude token_type_ids. transformers'
+// generic tokenizer class returns those IDs by default, and GPT-2 would then add their embeddings, unlike in training.
 func writeInputNames(dir, baseDir string) error {
 	const key = "model_input_names"
 	path := filepath.Join(dir, "tokenizer_config.json")

@@ -18,26 +18,27 @@ import (
 	"carillon/nn"
 )
 
-// Scaled describes a model whose weights are base + scale x (result - base): WiSE-FT (Wortsman et al. 2022, "Robust
-// fine-tuning of zero-shot models", equation 1). The head keeps the result's values if the base model has no head, or
-// has one for other classes or another unit.
+// Scaled describes a model whose weights are base + scale*(fineTuned - base): WiSE-FT (Wortsman et al. 2022, "Robust
+// fine-tuning of zero-shot models", equation 1). The head is interpolated only if the base model's head predicts the
+// same classes, or regression targets on the same scale. Otherwise it keeps its fine-tuned values.
 type Scaled struct {
 	SHA256   string   // the hash of the weights, in hex
-	Unscaled []string // the parameters that keep the result's values
+	Unscaled []string // the parameters that keep their fine-tuned values
 }
 
-// scaler moves a result's parameters towards the base model's. A nil scaler leaves them as they are.
+// scaler interpolates between fine-tuned parameters and the base model's parameters. A nil scaler changes nothing.
 type scaler struct {
 	scale float64
-	// sameHead says that the base model's head predicts the same classes, the same unit, or a score without a unit.
+	// sameHead is true if the heads can be interpolated: both predict the same classes, regression targets on the same
+	// scale, or a ranking score.
 	sameHead bool
-	// unscaled collects the parameters that keep the result's values.
+	// unscaled collects the parameters that keep their fine-tuned values.
 	unscaled []string
 	// adjust converts the base model's stored values to those that training started from. It may be nil.
 	adjust func(name string, x []float32)
 }
 
-func newScaler(scale float64, baseDir string, task tasks.Task, labels []string, unit job.Scale) (*scaler, error) {
+func newScaler(scale float64, baseDir string, task tasks.Task, labels []string, targetUnit job.Scale) (*scaler, error) {
 	if !(scale >= 0 && scale <= 1) {
 		return nil, fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", scale)
 	}
@@ -47,12 +48,16 @@ func newScaler(scale float64, baseDir string, task tasks.Task, labels []string, 
 		return &scaler{scale: scale, sameHead: sameClasses}, nil
 	}
 
-	from, err := ReadInputFormat(baseDir)
-	sameUnit := unit != (job.Scale{}) && unit.Near(from.Unit)
-	return &scaler{scale: scale, sameHead: task.HasGroups() || sameUnit}, err
+	baseFormat, err := ReadInputFormat(baseDir)
+	if err != nil {
+		return nil, err
+	}
+
+	sameUnit := targetUnit != (job.Scale{}) && targetUnit.Near(baseFormat.Unit)
+	return &scaler{scale: scale, sameHead: task.HasGroups() || sameUnit}, nil
 }
 
-// apply interpolates dst, the result's values of a parameter, in place. inBase is the parameter's name in base, or ""
+// apply interpolates dst, the fine-tuned values of a parameter, in place. inBase is the parameter's name in base, or ""
 // if base lacks it. Each product is rounded before it is added, so that all machines give the same bits.
 func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase string) error {
 	if s == nil || s.scale == 1 {
@@ -80,8 +85,8 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 }
 
 // ScaleModel interpolates between the base model in baseDir and the full model in resultDir, which was trained from it,
-// and writes the model to dir. scale is in [0, 1]: see Scaled. Data types, configuration and tokenizer are those of the
-// result. Apart from their heads, both models must have the same parameters.
+// and writes the model to dir. scale is in [0, 1]: see Scaled. Data types, configuration and tokenizer come from
+// resultDir. Apart from their heads, both models must have the same parameters.
 func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err error) {
 	if sameDir(dir, baseDir) || sameDir(dir, resultDir) {
 		return out, fmt.Errorf("%s is the directory of the base model or of the result; name another one", dir)
@@ -111,7 +116,8 @@ func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err 
 	return out, err
 }
 
-// unscaledIn returns Scaled.Unscaled for the model that was written to dir.
+// unscaledIn lists the parameters of the model in dir that were not interpolated. That includes the head of a
+// classifier on an embedding model, which is stored in a separate file.
 func (s *scaler) unscaledIn(dir string) []string {
 	if s.scale < 1 && sentence.HasClassifier(dir) {
 		return append(s.unscaled, sentence.HeadModule+".bias", sentence.HeadModule+".weight")
@@ -119,7 +125,7 @@ func (s *scaler) unscaledIn(dir string) []string {
 	return s.unscaled
 }
 
-// writeBetween writes the scaled weights of a full model, and returns their hash.
+// writeBetween writes the interpolated weights of a full model to dir, and returns their hash.
 func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err error) {
 	traits, err := model.ReadTraits(baseDir)
 	if err != nil {
@@ -161,7 +167,7 @@ func (s *scaler) writeBetween(dir, baseDir, resultDir string) (sum string, err e
 	})
 }
 
-// counterpart returns the name in base of a result's tensor, or "" for a new head or pooler.
+// counterpart returns the base model's name for a fine-tuned tensor, or "" for a new head or pooler.
 func counterpart(base *safetensors.Dir, traits nn.Traits, t safetensors.Info) (string, error) {
 	name := traits.ParamName(t.Name)
 	all := base.Tensors()
@@ -171,7 +177,7 @@ func counterpart(base *safetensors.Dir, traits nn.Traits, t safetensors.Info) (s
 		i = slices.IndexFunc(all, func(b safetensors.Info) bool { return traits.TiedTo(b.Name) == name })
 	}
 	if original := traits.TiedTo(t.Name); i < 0 && original != "" {
-		// The result has untied the tensor from its original.
+		// Fine-tuning has untied this tensor. In the base model, it still shares the original's values.
 		i = slices.IndexFunc(all, func(b safetensors.Info) bool { return traits.ParamName(b.Name) == original })
 	}
 
@@ -186,20 +192,20 @@ func counterpart(base *safetensors.Dir, traits nn.Traits, t safetensors.Info) (s
 		name, t.Shape)
 }
 
-// copyAllButWeights copies the tokenizer, templates, modules, configuration and metadata of the model in from to dir.
-func copyAllButWeights(dir, from string) error {
-	if err := copyFiles(dir, from); err != nil {
+// copyAllButWeights copies a model's tokenizer, templates, modules, configuration and metadata from srcDir to dir.
+func copyAllButWeights(dir, srcDir string) error {
+	if err := copyFiles(dir, srcDir); err != nil {
 		return err
 	}
-	if err := copyNamedTemplates(dir, from, Settings{}); err != nil {
+	if err := copyNamedTemplates(dir, srcDir, Settings{}); err != nil {
 		return err
 	}
-	if err := copyModules(dir, from); err != nil {
+	if err := copyModules(dir, srcDir); err != nil {
 		return err
 	}
 
 	for _, name := range []string{configFile, metadataFile} {
-		text, err := bounded.ReadFile(filepath.Join(from, name), bounded.Config)
+		text, err := bounded.ReadFile(filepath.Join(srcDir, name), bounded.Config)
 		if name == metadataFile && errors.Is(err, os.ErrNotExist) {
 			continue
 		}
@@ -213,19 +219,19 @@ func copyAllButWeights(dir, from string) error {
 	return nil
 }
 
-// copyModules copies the modules of sentence-transformers that a full model has.
-func copyModules(dir, from string) error {
-	classifier, err := ReadPooledClassifier(from)
+// copyModules copies a full model's sentence-transformers modules, such as its pooling, from srcDir to dir.
+func copyModules(dir, srcDir string) error {
+	classifier, err := ReadPooledClassifier(srcDir)
 	if err != nil {
 		return err
 	}
 	if classifier.TaskType != "" {
-		return writeEmbeddingModules(dir, from, classifier)
+		return writeEmbeddingModules(dir, srcDir, classifier)
 	}
 
-	m, err := metadataIn(from)
+	m, err := metadataIn(srcDir)
 	if err != nil {
 		return err
 	}
-	return writeModules(dir, from, Settings{TaskType: m.Task, Input: m.InputFormat})
+	return writeModules(dir, srcDir, Settings{TaskType: m.Task, Input: m.InputFormat})
 }

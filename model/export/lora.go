@@ -18,7 +18,7 @@ const (
 	adapterWeightsFile = "adapter_model.safetensors"
 )
 
-// peftPrefix starts the keys of an adapter's tensors, because PEFT wraps the model.
+// peftPrefix starts the names of an adapter's tensors, because PEFT wraps the model.
 const peftPrefix = "base_model.model."
 
 func init() {
@@ -56,7 +56,7 @@ type loraConfig struct {
 	UseRSLoRA         bool               `json:"use_rslora"`
 }
 
-// peftDefaults are the other keys that PEFT 0.21 writes, so that an exported configuration looks like PEFT's own.
+// peftDefaults are the remaining options that PEFT 0.21 writes, so that an exported configuration looks like PEFT's own.
 // peft_version is left out, because PEFT is not the writer.
 var peftDefaults = map[string]any{
 	"alora_invocation_tokens": nil, "arrow_config": nil, "corda_config": nil, "ensure_weight_tying": false,
@@ -67,7 +67,7 @@ var peftDefaults = map[string]any{
 	"use_qalora": false, "velora_config": nil,
 }
 
-// MarshalJSON adds the other keys that PEFT writes.
+// MarshalJSON adds peftDefaults.
 func (c loraConfig) MarshalJSON() ([]byte, error) {
 	type plain loraConfig
 	return encodeSorted(plain(c), peftDefaults)
@@ -114,9 +114,8 @@ func (l *layers) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// writeLoRA writes a LoRA adapter to dir in PEFT's format. The tensors have PEFT's keys
-// and shapes. They hold each adapted module's weights, the biases and modules that are trained
-// beside them, and a classifier's head.
+// writeLoRA writes a LoRA adapter to dir in PEFT's format. The tensors must have PEFT's names and shapes. Besides the
+// LoRA matrices, they include any trained biases, the modules_to_save and a classifier's head.
 func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	byModule, err := a.loraTensors(tensors)
 	if err != nil {
@@ -152,7 +151,7 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 		UseRSLoRA:         l.UseRSLoRA,
 	}
 
-	// A multimodal model needs full paths too, because its towers have modules of the same names.
+	// A multimodal model needs full paths too, because a short name such as q_proj would also match its vision tower.
 	if slices.Contains(l.TargetModules, methods.AllLinear) || a.traits.Multimodal {
 		c.TargetModules = adapted
 		c.ExcludeModules = nil
@@ -190,8 +189,8 @@ func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tenso
 	return append(list, methods.HeadModules...)
 }
 
-// loraTensors returns the LoRA tensors by module path and key suffix. It returns an error if a tensor is missing, has
-// the wrong shape, or would not be trained by LoRA.
+// loraTensors indexes the LoRA tensors by module path, and then by suffix, such as "lora_A.weight". It returns an error
+// if a tensor is missing, has the wrong shape, or would not be trained by LoRA.
 func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[string]safetensors.Tensor, error) {
 	method, err := methods.New(a.forMethod())
 	if err != nil {
@@ -209,12 +208,13 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 
 	byModule := map[string]map[string]safetensors.Tensor{}
 	for _, t := range tensors {
-		path, end, ok := splitLoRAKey(t.Name)
+		path, suffix, isLoRA := splitLoRAKey(t.Name)
 		switch {
-		case ok && byModule[path] == nil:
-			byModule[path] = map[string]safetensors.Tensor{end: t}
-		case ok:
-			byModule[path][end] = t
+		case isLoRA:
+			if byModule[path] == nil {
+				byModule[path] = map[string]safetensors.Tensor{}
+			}
+			byModule[path][suffix] = t
 		case !isTrained(l, t.Name):
 			return nil, fmt.Errorf("tensor %q does not belong to a LoRA adapter with bias %q and modules_to_save %q",
 				t.Name, l.Bias, l.ModulesToSave)
@@ -229,25 +229,25 @@ func (a AdapterInfo) loraTensors(tensors []safetensors.Tensor) (map[string]map[s
 	return byModule, nil
 }
 
-// loraSuffixes are the suffixes of the keys of LoRA tensors.
+// loraSuffixes are the possible endings of a LoRA tensor's name.
 var loraSuffixes = []string{"lora_A.weight", "lora_B.weight", "lora_embedding_A", "lora_embedding_B", "lora_magnitude_vector"}
 
-// splitLoRAKey splits a tensor's key into the module's path and one of loraSuffixes.
-func splitLoRAKey(key string) (path, end string, ok bool) {
+// splitLoRAKey splits a tensor's name in PEFT into the module's path and one of loraSuffixes.
+func splitLoRAKey(key string) (path, suffix string, ok bool) {
 	path, ok = strings.CutPrefix(key, peftPrefix)
 	if !ok {
 		return "", "", false
 	}
 
-	for _, end := range loraSuffixes {
-		if path, ok := strings.CutSuffix(path, "."+end); ok {
-			return path, end, true
+	for _, suffix := range loraSuffixes {
+		if path, ok := strings.CutSuffix(path, "."+suffix); ok {
+			return path, suffix, true
 		}
 	}
 	return "", "", false
 }
 
-// isTrained reports whether a method trains the model's own parameter with this key.
+// isTrained reports whether key is PEFT's name for a parameter that l trains in full, such as a bias or a head.
 func isTrained(l methods.LoRA, key string) bool {
 	name, hasPrefix := strings.CutPrefix(key, peftPrefix)
 	if path, ok := strings.CutSuffix(name, ".base_layer.bias"); ok {
@@ -257,7 +257,6 @@ func isTrained(l methods.LoRA, key string) bool {
 
 	trainedKey, ok := l.Trains(name)
 	return hasPrefix && ok && trainedKey == key
-
 }
 
 // checkLoRATensors returns an error if the tensors of a module are incomplete or have the wrong shapes.

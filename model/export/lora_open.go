@@ -10,15 +10,14 @@ import (
 	"carillon/methods"
 )
 
-// unsupportedKeys are the keys that change what an adapter computes in ways that are not
-// supported.
+// unsupportedKeys are PEFT's LoRA options that change what an adapter computes, and that Carillon does not implement.
 var unsupportedKeys = []string{
 	"alora_invocation_tokens", "arrow_config", "kasa_config", "layer_replication",
 	"layers_pattern", "lora_bias", "monteclora_config", "target_parameters",
 	"trainable_token_indices", "use_bdlora", "use_qalora", "velora_config",
 }
 
-// emptyValues are the values that mean the same as no key.
+// emptyValues are the JSON values that leave an option unset.
 var emptyValues = map[string]bool{"": true, "null": true, "false": true, "{}": true, "[]": true, `""`: true}
 
 // plainInit lists the values of init_lora_weights that leave the base model's weights unchanged. The others (pissa,
@@ -49,7 +48,7 @@ func parseLoRA(data []byte) (AdapterInfo, error) {
 	return c.info()
 }
 
-// info converts the configuration to a recipe's keys.
+// info converts PEFT's configuration to a recipe's settings.
 func (c loraConfig) info() (AdapterInfo, error) {
 	task, err := taskFromPEFT(c.TaskType)
 	if err != nil {

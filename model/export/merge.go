@@ -29,7 +29,7 @@ type MergeOptions struct {
 }
 
 // MergeScaled merges the adapter in adapterDir into the base model in baseDir, and writes a Hugging Face model to dir.
-// The merged weights are rounded once. scale is in [0, 1]: see Scaled.
+// Each weight is rounded to its dtype only after merging. scale is in [0, 1], and 1 is a plain merge: see Scaled.
 //
 // Adapters that change more than weights (prompts, prefixes, bottlenecks) cannot be merged. An adapter that was trained on a
 // quantized base is merged into the quantized values.
@@ -53,15 +53,18 @@ func MergeScaled(dir, baseDir, adapterDir string, scale float64, o MergeOptions)
 		return out, err
 	}
 
+	wrap := func(err error) error { return fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err) }
 	hash, err := model.HashDir(baseDir, model.Options{})
-	if err == nil {
-		err = info.CheckBase(baseDir, hash)
-	}
-	if err == nil {
-		out.SHA256, err = mergeWeights(dir, baseDir, settings, tensors, shardSize, s)
-	}
 	if err != nil {
-		return out, fmt.Errorf("merge %s into %s: %w", adapterDir, baseDir, err)
+		return out, wrap(err)
+	}
+	if err := info.CheckBase(baseDir, hash); err != nil {
+		return out, wrap(err)
+	}
+
+	out.SHA256, err = mergeWeights(dir, baseDir, settings, tensors, shardSize, s)
+	if err != nil {
+		return out, wrap(err)
 	}
 
 	out.Unscaled = s.unscaledIn(dir)
@@ -78,22 +81,23 @@ type merger struct {
 	// method merges the trained tensors. If it is nil, they replace the base model's tensors.
 	method  methods.Merger
 	trained map[string]safetensors.Tensor
-	used    map[string]bool // the keys of trained that were merged
+	used    map[string]bool // the names of the trained tensors that have been merged so far
 
 	// tensors maps a parameter's name to the name of its tensor in base.
 	tensors map[string]string
-	// pooler holds the tensors from model.NewPooler.
+	// pooler holds the pooler's initial values, if the classifier needs a pooler that the base model's files lack.
 	pooler []safetensors.Tensor
-	// untied names the head's weight if the base model ties it to the token embeddings, and training has separated the two.
+	// untied is the name of the language model head's weight, if training has separated it from the token embeddings
+	// to which the base model ties it. Otherwise it is "".
 	untied string
 
-	// quantized lists the parameters that were quantized to format during training.
+	// quantized lists the parameters that were quantized during training, and format says how.
 	quantized []string
 	format    precision.Format
 }
 
 // mergeWeights merges the trained tensors into the base model's weights, either by the method's formula or by replacing
-// them. If the settings have no SaveDtype, the weights keep the base model's types. s may be nil.
+// them. If the settings have no SaveDtype, the weights keep the base model's types. A nil s means no interpolation.
 func mergeWeights(dir, baseDir string, settings Settings, trained []safetensors.Tensor, maxSize int64, s *scaler) (sum string, err error) {
 	base, err := safetensors.OpenDir(baseDir)
 	if err != nil {
@@ -154,7 +158,7 @@ func newMerger(
 		m.trained[t.Name] = t
 	}
 
-	infos, err := m.list(baseDir, settings)
+	infos, err := m.planTensors(baseDir, settings)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -164,7 +168,7 @@ func newMerger(
 		}
 		infos[i].DType = storedType(settings, t.Name, t.DType)
 
-		// A multimodal model keeps the names in the base model's files, to match the towers that are copied.
+		// Keep a multimodal model's original tensor names, to match its vision tower, which is copied verbatim.
 		if m.traits.Multimodal && t.Name != m.untied {
 			infos[i].Name = cmp.Or(m.tensors[t.Name], t.Name)
 		}
@@ -188,15 +192,18 @@ func (m *merger) readBase(baseDir string, settings Settings) (err error) {
 	}
 
 	params, err := model.ParamsIn(baseDir, model.Options{})
+	if err != nil {
+		return err
+	}
 	for _, d := range params {
 		if d.InBlock {
 			m.quantized = append(m.quantized, d.Name)
 		}
 	}
-	return err
+	return nil
 }
 
-// keptTensors returns the tensors that no graph reads and that an export copies, such as those of a vision tower.
+// keptTensors returns the tensors that Carillon does not use but copies into an export, such as a vision tower.
 func keptTensors(files *safetensors.Dir, traits nn.Traits) (kept []safetensors.Info) {
 	for _, t := range files.Tensors() {
 		if traits.UnusedAs(t.Name).Kept {
@@ -206,8 +213,9 @@ func keptTensors(files *safetensors.Dir, traits nn.Traits) (kept []safetensors.I
 	return kept
 }
 
-// list returns the parameters to write, with their types in the base model.
-func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.Info, err error) {
+// planTensors returns the parameters to write, with their types in the base model. It sets m.tensors, m.untied and
+// m.pooler.
+func (m *merger) planTensors(baseDir string, settings Settings) (infos []safetensors.Info, err error) {
 	traits := m.traits
 	if traits.OtherHead != "" && m.task == "" {
 		return nil, fmt.Errorf("the adapter names no task, and the base model's head (%s) is not supported", traits.OtherHead)
@@ -223,7 +231,7 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 			continue
 		}
 
-		// A tied copy is skipped, unless the files hold the parameter only under the copy's name.
+		// Write tied weights once, under the original's name, even if the files contain only the copy.
 		if original := traits.TiedTo(t.Name); original != "" {
 			if holds(original) || m.tensors[original] != "" {
 				continue
@@ -238,7 +246,7 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 		return nil, fmt.Errorf("%s has no parameters", baseDir)
 	}
 
-	// A tied head gets its own weight if training has changed it or the token embeddings separately.
+	// Untie the head from the token embeddings if training has made the two differ.
 	_, ownHead := m.trained[traits.LMHead+".weight"]
 	adapted := !traits.Bare && m.changes(traits.Table, traits.LMHead)
 	unties := traits.Tied && (ownHead || adapted)
@@ -268,8 +276,8 @@ func (m *merger) list(baseDir string, settings Settings) (infos []safetensors.In
 	return infos, nil
 }
 
-// inOldHead reports whether a parameter of the base model belongs to a head that the job has replaced by one of
-// another shape, or has not used.
+// inOldHead reports whether a parameter belongs to the base model's classifier head, and must be dropped. That is
+// the case if the job has trained no head, or a head of a different shape.
 func (m *merger) inOldHead(name string, shape []int) bool {
 	trained, ok := m.replacement(name)
 	sameShape := ok && slices.Equal(trained.Shape, shape)
@@ -295,13 +303,13 @@ func dtypeName(infos []safetensors.Info) string {
 		sizes[t.DType] += t.Size()
 	}
 
-	most := "float32"
+	commonest := "float32"
 	for _, name := range slices.Sorted(maps.Keys(dtypes)) {
-		if name != "" && sizes[dtypes[name]] > sizes[dtypes[most]] {
-			most = name
+		if name != "" && sizes[dtypes[name]] > sizes[dtypes[commonest]] {
+			commonest = name
 		}
 	}
-	return most
+	return commonest
 }
 
 // value fills dst with a parameter's merged values.
@@ -320,7 +328,7 @@ func (m *merger) value(t safetensors.Info, dst []float32) error {
 	return nil
 }
 
-// load fills dst with a parameter's values before the method's formula is applied.
+// load fills dst with a parameter's values before the adapter's update is applied.
 func (m *merger) load(t safetensors.Info, dst []float32) error {
 	if trained, ok := m.replacement(t.Name); ok {
 		if !slices.Equal(trained.Shape, t.Shape) {
@@ -345,8 +353,8 @@ func (m *merger) load(t safetensors.Info, dst []float32) error {
 	return nil
 }
 
-// foldTiedScale multiplies an untied head's weight by the factor that the model applied to the input of the tied head.
-// A scale of 0 means that there is no such factor.
+// foldTiedScale multiplies the weight of a newly untied head by scale. T5 scales the head's input only while the head
+// is tied, so the factor must move into the weight. A scale of 0 means that the model has no such factor.
 func foldTiedScale(weight []float32, scale float64) {
 	if scale == 0 {
 		return
@@ -356,7 +364,7 @@ func foldTiedScale(weight []float32, scale float64) {
 	}
 }
 
-// applyMethod changes a parameter's values by the method's formula, if it has one.
+// applyMethod applies the adapter's update to dst, such as W + scale*B·A for LoRA, and then interpolates with m.scaler.
 func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	if m.method == nil {
 		return nil
@@ -374,7 +382,7 @@ func (m *merger) applyMethod(t safetensors.Info, dst []float32) error {
 	return m.scaler.apply(dst, t.Name, m.base, m.tensors[t.Name])
 }
 
-// quantize gives a parameter of the base model the values that it had during training.
+// quantize rounds x in place if the parameter was quantized during training, so that it has the values that training used.
 func (m *merger) quantize(name string, x []float32) {
 	if slices.Contains(m.quantized, name) {
 		m.format.Round(x)

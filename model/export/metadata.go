@@ -33,10 +33,10 @@ type metadata struct {
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // whether an adapter is a multi-label classifier
 	Threshold  float64  `json:"threshold,omitempty"`   // see job.Objective
-	// Task is set only if the head and MultiLabel suggest another task with the same output.
+	// Task is set only if the head does not imply the task. For example, a reranker's head looks like a regression's.
 	Task tasks.Task `json:"task_type,omitempty"`
 	job.InputFormat
-	Mixed bool `json:"not_reproducible,omitempty"` // as in the manifest
+	Mixed bool `json:"not_reproducible,omitempty"` // whether the job was trained on mixed hardware
 }
 
 // writeModelMetadata writes the metadata of a full model, unless all settings have their defaults.
@@ -54,7 +54,8 @@ func writeModelMetadata(dir, baseDir string, settings Settings) error {
 		return nil
 	}
 
-	if settings.head.layer != nil { // Other classifiers have their labels in config.json.
+	// Only a classifier on an embedding model needs its labels here. Other classifiers store them in config.json.
+	if settings.head.layer != nil {
 		m.Labels = settings.Labels
 	}
 	if !settings.ReinitWeights {
@@ -63,7 +64,7 @@ func writeModelMetadata(dir, baseDir string, settings Settings) error {
 	return writeConfig(filepath.Join(dir, metadataFile), m)
 }
 
-// taskToRecord returns the result's task, or "" if a reader would assume it anyway, from the head and the model's class.
+// taskToRecord returns the task to store in the metadata, or "" if the model's class and head already imply it.
 func taskToRecord(settings Settings) tasks.Task {
 	switch settings.TaskType {
 	case tasks.CausalLM, tasks.MaskedLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.MultiLabel, tasks.TokenCls, tasks.Regression:
@@ -88,19 +89,19 @@ func Labels(dir string) []string {
 	return model.Classes(dir)
 }
 
-// ReadInputFormat returns the input format with which the model or adapter in dir was trained. It is empty for the
-// results of other programs.
+// ReadInputFormat returns the input format with which the model or adapter in dir was trained. The format is empty
+// if Carillon did not write dir.
 func ReadInputFormat(dir string) (job.InputFormat, error) {
 	m, err := metadataIn(dir)
 	return m.InputFormat, err
 }
 
-// ReadLearnedFormat returns the input format with which the adapter in adapterDir was trained, or that of the model in
-// baseDir if adapterDir is "".
+// ReadLearnedFormat returns the input format, including the chat template, with which the adapter in adapterDir was
+// trained. If adapterDir is "", it returns the input format of the full model in baseDir.
 func ReadLearnedFormat(baseDir, adapterDir string) (job.InputFormat, error) {
 	if adapterDir == "" {
 		format, err := ReadInputFormat(baseDir)
-		format.ChatTemplateKwargs = "" // They have become the defaults of the model's own template.
+		format.ChatTemplateKwargs = "" // The export has built these arguments into the model's template.
 		return format, err
 	}
 
@@ -113,20 +114,20 @@ func ReadLearnedFormat(baseDir, adapterDir string) (job.InputFormat, error) {
 	return format, err
 }
 
-// ReadBase returns the model that the full model in dir was trained from, or "" if that is unknown, and the bits to which
-// it was quantized during training.
+// ReadBase returns the name of the base model that the full model in dir was trained from, or "" if it is unknown.
+// bits is the base model's quantization during training, see job.Model.BaseBits.
 func ReadBase(dir string) (name string, bits int, err error) {
 	m, err := metadataIn(dir)
 	return m.BaseName, m.BaseBits, err
 }
 
-// ReadThreshold returns the threshold of the model or adapter in dir, or 0 if it stores none.
+// ReadThreshold returns the decision threshold of the classifier in dir, or 0 if it stores none.
 func ReadThreshold(dir string) (float64, error) {
 	m, err := metadataIn(dir)
 	return m.Threshold, err
 }
 
-// WriteThreshold changes the threshold of an export.
+// WriteThreshold changes the decision threshold of the exported classifier in dir.
 func WriteThreshold(dir string, threshold float64) error {
 	m, err := metadataIn(dir)
 	if err != nil {
@@ -182,7 +183,7 @@ func (a AdapterInfo) writeMetadata(dir string) error {
 	})
 }
 
-// readMetadata adds the metadata of an adapter, if it has any.
+// readMetadata updates the adapter's settings from the chat template and the metadata in dir. Both files are optional.
 func (a *AdapterInfo) readMetadata(dir string) error {
 	template, err := readChatTemplate(dir)
 	if err != nil {
@@ -199,11 +200,11 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	}
 
 	m, err := parseMetadata(data)
-	if err == nil && len(m.Labels) > 0 && a.TaskType.HasClasses() && len(m.Labels) != len(a.Labels) {
-		err = fmt.Errorf("%d labels for a head of %d", len(m.Labels), len(a.Labels))
-	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", metadataFile, err)
+	}
+	if len(m.Labels) > 0 && a.TaskType.HasClasses() && len(m.Labels) != len(a.Labels) {
+		return fmt.Errorf("%s: %d labels for a head of %d", metadataFile, len(m.Labels), len(a.Labels))
 	}
 
 	a.BaseBits = m.BaseBits
@@ -228,7 +229,9 @@ func decodeMetadata(data []byte) (m metadata, err error) {
 	if err := json.Unmarshal(data, &m); err != nil {
 		return m, err
 	}
-	m.InputFormat = withoutChatTemplate(m.InputFormat) // A downloaded model must not name a file of this machine.
+
+	// Ignore the chat template, which may be a path. A downloaded model must not make Carillon read a local file.
+	m.InputFormat = withoutChatTemplate(m.InputFormat)
 
 	if m.Version != metadataVersion {
 		return m, fmt.Errorf("version %d; this program reads %d", m.Version, metadataVersion)
@@ -240,8 +243,10 @@ func decodeMetadata(data []byte) (m metadata, err error) {
 		return m, fmt.Errorf("truncation_side is %q; expected one of %q", side, job.TruncationSides)
 	}
 
-	if m.Task != "" && m.Task.Check() != nil {
-		return m, m.Task.Check()
+	if m.Task != "" {
+		if err := m.Task.Check(); err != nil {
+			return m, err
+		}
 	}
 	if m.Embeddings != 0 && !m.Task.LabelsTexts() {
 		return m, fmt.Errorf("embeddings is %d with task_type %q; expected the task of a classifier", m.Embeddings, m.Task)
@@ -255,7 +260,7 @@ func decodeMetadata(data []byte) (m metadata, err error) {
 	return m, job.CheckStoredThreshold(m.Threshold)
 }
 
-// parseMetadata reads the metadata of an adapter.
+// parseMetadata decodes the metadata of an adapter, which must also contain the base model's hash.
 func parseMetadata(data []byte) (metadata, error) {
 	m, err := decodeMetadata(data)
 	if err != nil {
@@ -263,13 +268,13 @@ func parseMetadata(data []byte) (metadata, error) {
 	}
 
 	sum, err := hex.DecodeString(m.Base)
-	if valid := err == nil && len(sum) == sha256.Size; !valid {
+	if err != nil || len(sum) != sha256.Size {
 		return m, fmt.Errorf("base_sha256 is %q; expected a SHA-256 in hex", m.Base)
 	}
 	return m, nil
 }
 
-// CheckBase returns an error if the adapter is known to have been trained on another base model than the one in dir.
+// CheckBase returns an error if the adapter is known to have been trained on a different base model than the one in dir.
 // hash is the hash of the model in dir.
 func (a AdapterInfo) CheckBase(dir string, hash [sha256.Size]byte) error {
 	if got := hex.EncodeToString(hash[:]); a.BaseSHA256 != "" && a.BaseSHA256 != got {

@@ -2,21 +2,21 @@ package export
 
 import "carillon/job/tasks"
 
-// outputWriter is the part of an export that depends on its task's tasks.Output.
+// outputWriter holds the parts of an export that depend on what the model predicts, such as tokens, classes or a vector.
 type outputWriter struct {
-	// ownClass says that config.json always gets the task's class. Otherwise it keeps the base model's, unless that has a
-	// head for another task.
+	// ownClass always sets "architectures" in config.json to the task's class, such as BertForSequenceClassification.
+	// Without it, "architectures" changes only if the base model has a head for a different task.
 	ownClass bool
 	// labels returns the names of the head's outputs for id2label. It is nil without a classification or regression head.
 	labels func(Settings) []string
 
-	// bare says that the result is a model without a head, so the names of its tensors lack the family's root.
+	// bare means that the model is saved without a head, so its tensor names lack the family's prefix, such as "bert.".
 	bare bool
 	// float32Output keeps the head's output layer in float32, whatever the type of the other weights is.
 	float32Output bool
 
-	// modules writes the files of sentence-transformers to dir. from is the base model's directory. It may be nil.
-	modules func(dir, from string, settings Settings) error
+	// modules, if not nil, writes the files of sentence-transformers to dir.
+	modules func(dir, baseDir string, settings Settings) error
 	// generation completes generation_config.json of the model in dir, after its chat template was written. It may be nil.
 	generation func(dir string) error
 }
@@ -36,7 +36,7 @@ func writerFor(task tasks.Task) outputWriter {
 		w := outputWriter{
 			ownClass:      true,
 			labels:        func(Settings) []string { return []string{"LABEL_0"} },
-			float32Output: true, // The layer is scaled to the targets' unit, and float16 ends at 65,504.
+			float32Output: true, // The layer is scaled to the targets, which may exceed float16's maximum of 65,504.
 		}
 		if task == tasks.Reranker {
 			w.modules = writeCrossEncoder

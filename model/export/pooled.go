@@ -19,7 +19,7 @@ type pooledHead struct {
 }
 
 // withoutPooledHead converts a classifier on an embedding model to that embedding model, by moving the head from the
-// trained tensors into the settings. Other results are returned as they are.
+// trained tensors into the settings. For any other model, it returns the settings and tensors unchanged.
 func (s Settings) withoutPooledHead(trained []safetensors.Tensor) (Settings, []safetensors.Tensor) {
 	if s.Input.Embeddings == 0 {
 		return s, trained
@@ -53,19 +53,20 @@ func readPooledHead(dir string, task tasks.Task, labels []string) (pooledHead, e
 	return pooledHead{task: task, layer: layer}, nil
 }
 
-// errNoMetadata keeps a classifier from being taken for an embedding model.
+// errNoMetadata is returned if a classifier's metadata is missing. It would otherwise load as a plain embedding model.
 var errNoMetadata = errors.New("it has " + sentence.ClassifierWeights + ", but no " + metadataFile + " that describes the classifier")
 
-// ReadPooledClassifier returns the settings of the full model in dir, if it is a classifier on an embedding model. Otherwise they
-// are zero.
+// ReadPooledClassifier returns the settings of the full model in dir, if it is a classifier on an embedding model.
+// For any other model, it returns the zero Settings.
 func ReadPooledClassifier(dir string) (Settings, error) {
 	m, err := metadataIn(dir)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Settings{}, err
-	case m.Embeddings == 0 && sentence.HasClassifier(dir):
-		return Settings{}, fmt.Errorf("%s: %w", dir, errNoMetadata)
-	case m.Embeddings == 0:
+	}
+	if m.Embeddings == 0 {
+		if sentence.HasClassifier(dir) {
+			return Settings{}, fmt.Errorf("%s: %w", dir, errNoMetadata)
+		}
 		return Settings{}, nil
 	}
 

@@ -11,17 +11,17 @@ import (
 	"carillon/internal/hub"
 )
 
-// publish creates the directory out atomically, with the contents that fill writes. If out exists, it is replaced only if
-// ours returns nil for it.
-func publish(out string, ours func(dir string) error, fill func(dir string) error) error {
-	if err := checkReplaceable(out, ours); err != nil {
+// publish creates the directory out atomically, with the contents that fill writes. If that directory already
+// contains files, it is replaced only if checkIsExport returns nil for it.
+func publish(out string, checkIsExport func(dir string) error, fill func(dir string) error) error {
+	if err := checkReplaceable(out, checkIsExport); err != nil {
 		return err
 	}
 	return durable.ReplaceDir(out, fill)
 }
 
 // checkReplaceable returns an error if out exists and must not be replaced.
-func checkReplaceable(out string, ours func(dir string) error) error {
+func checkReplaceable(out string, checkIsExport func(dir string) error) error {
 	info, err := os.Stat(out)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -41,13 +41,14 @@ func checkReplaceable(out string, ours func(dir string) error) error {
 		return nil
 	}
 
-	if err := ours(out); err != nil {
+	if err := checkIsExport(out); err != nil {
 		return fmt.Errorf("%s contains something other than an earlier export (%w); name another directory", out, err)
 	}
 	return nil
 }
 
-// checkOnlyFiles returns an error if dir has anything but regular files with known names.
+// checkOnlyFiles returns an error if dir contains anything but regular files with known names. Subdirectories are
+// allowed for chat templates and for sentence-transformers modules.
 func checkOnlyFiles(dir string, known func(name string) bool) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -57,7 +57,7 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	return info, renamed, err
 }
 
-// renamePatterns renames the modules that a LoRA's configuration names by their whole paths.
+// renamePatterns converts the full module paths in LoRA's rank_pattern and alpha_pattern to Carillon's paths, in place.
 func (a AdapterInfo) renamePatterns(traits nn.Traits) {
 	l := a.LoRA
 	if l == nil {
@@ -83,8 +83,9 @@ func withKeys[V any](m map[string]V, rename func(string) string) map[string]V {
 	return out
 }
 
-// changesNothing reports whether a tensor still has its neutral initial value, as it has in a vision tower after training on
-// texts. If LoRA's B is zero, the module was not trained, so A and DoRA's magnitudes do not count.
+// changesNothing reports whether an adapter's tensor has no effect: all zeros for LoRA's B, or all ones for IA3. That
+// happens in a vision tower that was trained only on texts. LoRA's A and DoRA's magnitudes always pass, because B
+// alone shows whether a module was trained.
 func changesNothing(t safetensors.Tensor) bool {
 	if strings.HasSuffix(t.Name, ".lora_A.weight") || strings.Contains(t.Name, ".lora_magnitude_vector") {
 		return true

@@ -24,22 +24,22 @@ import (
 	"carillon/nn"
 )
 
-// sentenceFiles are the files of sentence-transformers beside the directories of its modules.
+// sentenceFiles are the top-level configuration files of a sentence-transformers model.
 var sentenceFiles = []string{hub.ModulesFile, hub.PromptsFile, hub.TransformerFile}
 
-// writeModules adds the files of sentence-transformers to dir, if the task has any. from is the base model's directory.
-func writeModules(dir, from string, settings Settings) error {
+// writeModules adds the files of sentence-transformers to dir, if the task needs any. srcDir is the base model's directory.
+func writeModules(dir, srcDir string, settings Settings) error {
 	write := writerFor(settings.TaskType).modules
 	if write == nil {
 		return nil
 	}
 
-	return write(dir, from, settings)
+	return write(dir, srcDir, settings)
 }
 
-// writePairSeparator gives dir the tokenizer.json of the model in from, with the EOS token between the texts of a pair.
-func writePairSeparator(dir, from string) error {
-	tok, err := model.OpenTokenizer(from)
+// writePairSeparator copies tokenizer.json from srcDir to dir, modified to put the EOS token between the texts of a pair.
+func writePairSeparator(dir, srcDir string) error {
+	tok, err := model.OpenTokenizer(srcDir)
 	if err != nil {
 		return err
 	}
@@ -52,29 +52,29 @@ func writePairSeparator(dir, from string) error {
 }
 
 // writeCrossEncoder writes the files of a reranker.
-func writeCrossEncoder(dir, from string, settings Settings) error {
+func writeCrossEncoder(dir, srcDir string, settings Settings) error {
 	if settings.Input.EOSBetweenTexts {
-		if err := writePairSeparator(dir, from); err != nil {
+		if err := writePairSeparator(dir, srcDir); err != nil {
 			return err
 		}
 	}
 
-	return sentence.WriteCrossEncoder(dir, settings.Input.Limit(model.Traits(from).Context))
+	return sentence.WriteCrossEncoder(dir, settings.Input.Limit(model.Traits(srcDir).Context))
 }
 
-// writeEmbeddingModules writes the modules of the model in from, with the pooling and the prompts of the settings.
-func writeEmbeddingModules(dir, from string, settings Settings) error {
-	modules, err := sentence.ReadWith(from, settings.Pooling)
+// writeEmbeddingModules copies the sentence-transformers modules in srcDir to dir, with the settings' pooling and prompts.
+func writeEmbeddingModules(dir, srcDir string, settings Settings) error {
+	modules, err := sentence.ReadWith(srcDir, settings.Pooling)
 	if err != nil {
 		return err
 	}
 
-	traits := model.Traits(from)
+	traits := model.Traits(srcDir)
 	maxLength := settings.Input.TextLimit(settings.Input.Limit(traits.Context))
-	return modules.WithPrompts(settings.Input.Prompts).Write(dir, from, traits.Width, maxLength, settings.head.layer)
+	return modules.WithPrompts(settings.Input.Prompts).Write(dir, srcDir, traits.Width, maxLength, settings.head.layer)
 }
 
-// writeSentenceFiles adds what sentence-transformers looks for beside the adapter of an embedding model or a reranker.
+// writeSentenceFiles adds the tokenizer and modules that sentence-transformers needs to load an embedding or reranker adapter.
 func (a AdapterInfo) writeSentenceFiles(dir string) error {
 	if writerFor(a.TaskType).modules == nil {
 		return nil
@@ -103,24 +103,26 @@ func writeTokenizerClass(dir, modelType string) error {
 	return writeConfig(path, config)
 }
 
-// withoutRoot names the tensors of an embedding model's adapter as PEFT does for a model without a head.
-// sentence-transformers would ignore them under their names in training. openRenamed is the inverse.
+// withoutRoot removes the family's prefix, such as "bert.", from the tensor names of an embedding model's adapter.
+// sentence-transformers loads a model without a head, and would ignore tensors with the prefix. openRenamed restores it.
 func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []safetensors.Tensor, error) {
 	tensors = slices.Clone(tensors)
 	for i, t := range tensors {
 		tensors[i].Name = strings.Replace(t.Name, peftPrefix+a.traits.Root+".", peftPrefix, 1)
 	}
 
-	// targetOnly modifies the method's section, which must not be the caller's.
+	// targetOnly modifies a.LoRA or a.IA3, so stop sharing them with the caller.
 	if a.LoRA != nil {
 		a.LoRA = new(*a.LoRA)
 	} else {
 		a.IA3 = &job.IA3{}
 	}
-	return a, tensors, a.targetOnly(tensors)
+
+	err := a.targetOnly(tensors)
+	return a, tensors, err
 }
 
-// withoutHead returns the tensors below the module root, and removes root from their names.
+// withoutHead returns the tensors whose names start with root, such as "bert", and removes that prefix from the names.
 func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info) {
 	for _, t := range infos {
 		if name, ok := strings.CutPrefix(t.Name, root+"."); ok {
@@ -131,20 +133,20 @@ func withoutHead(infos []safetensors.Info, root string) (bare []safetensors.Info
 	return bare
 }
 
-// checkModules returns an error if an embedding model's adapter in dir has other Dense layers or prompts than its base model,
-// whose modules Carillon runs.
+// checkModules verifies that an embedding model's adapter has the same Dense layers and prompts as its base model.
+// Carillon runs the base model's sentence-transformers modules, and would silently ignore a difference.
 func (a AdapterInfo) checkModules(dir, baseDir string) error {
 	if a.Pooling == "" {
 		return nil
 	}
 
 	var roles, dense [2]any
-	for i, from := range []string{dir, baseDir} {
-		m, err := sentence.Read(from)
-		if err := errors.Join(err, m.LoadDense(from, model.Traits(baseDir).Width)); err != nil {
+	for i, srcDir := range []string{dir, baseDir} {
+		m, err := sentence.Read(srcDir)
+		if err := errors.Join(err, m.LoadDense(srcDir, model.Traits(baseDir).Width)); err != nil {
 			return err
 		}
-		if from == baseDir {
+		if srcDir == baseDir {
 			m = m.WithPrompts(a.Input.Prompts)
 		}
 		roles[i] = m.Roles()

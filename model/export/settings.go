@@ -26,7 +26,7 @@ type Settings struct {
 	head pooledHead // see withoutPooledHead
 }
 
-// SettingsOf returns the settings of a job's result. It leaves Mixed false, which only a checkpoint's manifest records.
+// SettingsOf returns the export settings of a job. The caller must set Mixed, which only a checkpoint's manifest records.
 func SettingsOf(spec job.Spec) Settings {
 	return Settings{
 		Tuning:        spec.Tuning,
@@ -41,7 +41,7 @@ func SettingsOf(spec job.Spec) Settings {
 	}
 }
 
-// ForSession returns the settings of a session that runs the result.
+// ForSession returns the settings for a model.Session that runs the exported model.
 func (s Settings) ForSession() model.Settings {
 	return model.Settings{
 		Objective:    job.Objective{TaskType: s.TaskType, Labels: s.Labels, Pooling: s.Pooling},

@@ -54,9 +54,10 @@ type prefixConfig struct {
 	Projection  bool    `json:"prefix_projection"`
 }
 
-// writeSoftPrompt writes a prompt or a prefix, and a classifier's head, to dir in PEFT's format. The tensor
-// prompt_embeddings is [N, d] for a prompt ([2N, d] in an encoder-decoder model), and [N, 2·layers·H·hd] for a prefix.
-// If a network computes the prefix, only its output is written, as in PEFT. The network stays in the job's checkpoints.
+// writeSoftPrompt writes a prompt or a prefix, and a classifier's head, to dir in PEFT's format. With N virtual tokens,
+// the tensor prompt_embeddings is [N, width] for a prompt ([2N, width] in an encoder-decoder model), and
+// [N, 2·layers·heads·headWidth] for a prefix. With prefix_projection, only the projection network's output is written,
+// as in PEFT. The network itself stays in the job's checkpoints.
 func writeSoftPrompt(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum string, err error) {
 	soft, head, err := a.splitSoftPrompt(tensors)
 	if err != nil {
@@ -100,8 +101,8 @@ func tensorNames(tensors []safetensors.Tensor) (names []string) {
 	return names
 }
 
-// soft returns the configuration common to prompts and prefixes. For a prefix, the heads are
-// the key and value heads.
+// soft returns the configuration common to prompts and prefixes. For a prefix, num_attention_heads counts the
+// key/value heads rather than the query heads.
 func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 	c = softConfig{
 		Base:          a.Base,
@@ -300,7 +301,7 @@ func taskFromPEFT(name *string) (tasks.Task, error) {
 	return "", fmt.Errorf("task_type is %q; expected one of %s", *name, strings.Join(known, ", "))
 }
 
-// peftTasks has the task that is assumed for each of PEFT's task types.
+// peftTasks lists the default task for each of PEFT's task types. For example, SEQ_CLS may also be a regression.
 var peftTasks = []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.TokenCls, tasks.Embedding}
 
 // taskNamedInPEFT returns the task that is assumed for one of PEFT's task types, or "".

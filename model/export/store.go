@@ -26,18 +26,18 @@ type Result struct {
 	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
 }
 
-// ErrBaseMoved is wrapped by FromStore's error if the base model is no longer where the spec says. Pass baseDir then.
+// ErrBaseMoved is wrapped by FromStore's error if the base model is no longer where the spec says. Retry with a baseDir.
 var ErrBaseMoved = errors.New("the job's base model has moved")
 
 // Job selects the checkpoint to export. The ID alone is not enough, because job names can be reused and HEAD can move.
 type Job struct {
 	ID job.ID
-	// Identity is the identity in hex that the checkpoint must have. If it is empty, any is accepted.
+	// Identity is the expected hash of the job's settings, in hex. If it is empty, any checkpoint is accepted.
 	Identity string
 	// Step is the step that the newest checkpoint must have reached.
 	Step uint64
-	// State names the checkpoint to export. If it is empty, the job's result is exported: see
-	// checkpoint.Manifest.ExportsBest.
+	// State names the checkpoint to export. If it is empty, the newest checkpoint is exported, or the best one if
+	// checkpoint.Manifest.ExportsBest says so.
 	State string
 
 	// Progress is called by one goroutine at a time. It may be nil.
@@ -48,7 +48,7 @@ type Job struct {
 func (j Job) withProgress(store objstore.Store, m checkpoint.Manifest) objstore.Store {
 	var mu sync.Mutex // guards read
 	read := 0
-	total := int(m.Size / 3e6) // The parameters are one of the checkpoint's three vectors.
+	total := int(m.Size / 3e6) // The parameters are a third of a checkpoint; the rest is AdamW's two moments.
 
 	return objstore.Counted(store, func(n int) {
 		mu.Lock()
@@ -76,7 +76,7 @@ func (j Job) check(m checkpoint.Manifest) error {
 
 // FromStore exports the newest checkpoint of a job to the directory out, or the best one
 // if checkpoint.Manifest.ExportsBest says so. The result is a full model or an adapter, as
-// job.Methods says. baseDir is the base model's directory; "" is the one in the
+// job.Methods says. baseDir is the base model's directory, or "" to use the directory in the job's
 // spec. The error is objstore.ErrNotExist if the job has saved nothing.
 func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
 	if want.Progress == nil {
@@ -111,7 +111,8 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
 }
 
-// selectCheckpoint returns the checkpoint to export: the named one, else the best one if that is the job's result, else the newest.
+// selectCheckpoint returns the named checkpoint. Without a name, it returns the best checkpoint if the job asks for
+// that, and otherwise the newest.
 func selectCheckpoint(ctx context.Context, store objstore.Store, newest checkpoint.Manifest, name string) (checkpoint.Manifest, error) {
 	exportsBest, err := newest.ExportsBest()
 	if err != nil {
@@ -154,10 +155,12 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 		return "", fmt.Errorf("manifest: spec: %w", err)
 	}
 
-	if _, err := os.Stat(spec.BaseModel); baseDir == "" && err != nil {
-		return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
+	if baseDir == "" {
+		if _, err := os.Stat(spec.BaseModel); err != nil {
+			return "", fmt.Errorf("%w: it is no longer in %s", ErrBaseMoved, spec.BaseModel)
+		}
+		baseDir = spec.BaseModel
 	}
-	baseDir = cmp.Or(baseDir, spec.BaseModel)
 
 	tensors := tensorsOf(m, weights)
 	foldScale(spec.TargetScale, tensors)
@@ -184,7 +187,8 @@ func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) 
 	return Adapter(out, info, tensors)
 }
 
-// exportFullyTrained exports a model whose parameters were all trained. Buffers, towers and an unused pooler come from the base model.
+// exportFullyTrained exports a model whose parameters were all trained. Tensors that are not in the checkpoint
+// (buffers, a vision tower, an unused pooler) are copied from the base model.
 func exportFullyTrained(out, baseDir string, settings Settings, tensors []safetensors.Tensor) (sum string, err error) {
 	buffers, err := model.NewBuffers(baseDir)
 	if err != nil {
@@ -204,7 +208,9 @@ func hasKeptTensors(dir string) bool {
 	traits := model.Traits(dir)
 	files, err := safetensors.OpenDir(dir)
 	if err != nil {
-		return traits.Multimodal // Only a multimodal model cannot be exported without the base model's weights.
+		// The base model's weights are unavailable. A text model can be exported without them, but a multimodal model
+		// needs them for its vision tower.
+		return traits.Multimodal
 	}
 	defer files.Close()
 	return keptTensors(files, traits) != nil
@@ -220,8 +226,8 @@ func tensorsOf(m checkpoint.Manifest, weights []float32) (tensors []safetensors.
 	return tensors
 }
 
-// foldScale makes the trained tensors of a regression predict in the unit of its targets, so that whoever loads them
-// does not need to know the scale.
+// foldScale undoes the standardization of a regression's targets in its output layer, in place. The exported model
+// then predicts in the targets' original unit.
 func foldScale(scale job.Scale, tensors []safetensors.Tensor) {
 	for _, t := range tensors {
 		methods.FoldScale(t.Name, t.Data, scale)

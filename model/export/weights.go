@@ -54,7 +54,8 @@ func writeFile(path string, h hash.Hash, write func(io.Writer) error) error {
 	return nil
 }
 
-// WeightsFiles returns the paths of the trained weights of an export, in the order of their names. A pooled head comes last.
+// WeightsFiles returns the sorted paths of an export's weights files. For a classifier on an embedding model, the
+// file with the head comes last.
 func WeightsFiles(dir string) ([]string, error) {
 	files, err := fs.Glob(os.DirFS(dir), "*.safetensors")
 	for i, name := range files {
