@@ -16,13 +16,13 @@ type Kernel struct {
 	Bytes float64 // bytes read and written
 }
 
-// Work lists the kernels and counts the programs that a device runs for a part of a pass.
+// Work describes what a device runs for a part of a forward or backward pass.
 type Work struct {
 	Kernels  []Kernel
 	Programs int // the number of program launches, each of which the host waits for
 }
 
-// Bucket is a lane's work in the layers of one gradient bucket.
+// Bucket describes the layers of one gradient bucket, and the work that they take for one lane (micro-batch).
 type Bucket struct {
 	Parameters        int
 	WeightBytes       int64 // size of the bucket's parameters on the device
@@ -50,13 +50,13 @@ type kernelList struct {
 	read map[*Node]bool
 }
 
-// storedResult names a result. All conversions of a node to one type are the same result.
+// storedResult identifies a tensor in memory. Repeated conversions of a node to the same dtype count as one tensor.
 type storedResult struct {
 	node  *Node
 	dtype dtypes.DType
 }
 
-// store adds the kernel that computes n, and those that it depends on.
+// store adds the kernel that computes n, after the kernels that compute its inputs.
 func (l *kernelList) store(n *Node) {
 	n = source(n)
 	result := storedResult{node: n, dtype: n.DType()}
@@ -71,13 +71,14 @@ func (l *kernelList) store(n *Node) {
 
 	k := Kernel{FLOPs: flopsOf(n), BF16: n.Inputs()[0].DType() == dtypes.BFloat16, Bytes: float64(resultBytes(n))}
 	for _, in := range usedInputs(n) {
-		k.Bytes += float64(l.reads(n, in))
+		k.Bytes += float64(l.addInput(n, in))
 	}
 	l.kernels = append(l.kernels, k)
 }
 
-// reads returns the bytes that a kernel reads for one of its inputs.
-func (l *kernelList) reads(kernel, in *Node) (bytes int64) {
+// addInput returns the bytes that a kernel reads for one of its inputs. If the input is fused into the kernel, its own
+// inputs count instead. If the input must be stored in memory, addInput also adds the kernel that computes it.
+func (l *kernelList) addInput(kernel, in *Node) (bytes int64) {
 	behindBarrier := in.Type() == NodeTypeOptimizationBarrier
 	in = source(in)
 
@@ -98,12 +99,13 @@ func (l *kernelList) reads(kernel, in *Node) (bytes int64) {
 	}
 
 	for _, x := range usedInputs(in) {
-		bytes += l.reads(kernel, x)
+		bytes += l.addInput(kernel, x)
 	}
 	return bytes
 }
 
-// usedInputs returns the inputs of n, without those that nn.Keep has replaced with a saved value.
+// usedInputs returns the inputs of n that XLA computes. nn.Keep emits Where(true, saved, recomputed), of which only
+// the saved value is used.
 func usedInputs(n *Node) []*Node {
 	if in := n.Inputs(); n.Type() == NodeTypeWhere && in[0].Type() == NodeTypeConstant {
 		return in[1:2]

@@ -10,17 +10,17 @@ import (
 
 // Liveness tracks which of a graph's results are in memory at the same time.
 //
-// It assumes that the compiler behaves like XLA: operations run in the order in which the
-// graph was built; elementwise operations are fused into their readers, and their
-// results are stored only if an operation that cannot fuse reads them (a matmul, or a
-// reduction that is not their only reader); and a buffer is freed after its last reader.
+// It assumes that the compiler behaves like XLA:
+//   - Operations run in the order in which the graph was built.
+//   - Elementwise operations are fused into their readers. Fusion says when their results are stored anyway.
+//   - A buffer is freed after its last reader.
 type Liveness struct {
-	nodes []*Node        // the nodes that the outputs depend on, in order
-	at    map[*Node]int  // each node's index in nodes
-	kept  []bool         // whether the node's result is stored in memory
-	reads []map[int]bool // the kept nodes that each node reads, directly or through fused nodes
-	last  []int          // index of each kept node's last reader
-	given map[*Node]bool // outputs, which are not counted
+	nodes      []*Node        // the nodes that the outputs depend on, in order
+	index      map[*Node]int  // each node's index in nodes
+	kept       []bool         // whether the node's result is stored in memory
+	reads      []map[int]bool // the kept nodes that each node reads, directly or through fused nodes
+	lastReader []int          // index of each kept node's last reader
+	isOutput   map[*Node]bool // the graph's outputs, which Peak does not count
 }
 
 // Fusion says which elementwise results a compiler stores in memory.
@@ -54,21 +54,21 @@ func Needed(all, outputs []*Node) []*Node {
 
 // NewLiveness analyzes a graph. all must list its nodes in creation order.
 func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
-	l := &Liveness{nodes: Needed(all, outputs), at: map[*Node]int{}, given: map[*Node]bool{}}
+	l := &Liveness{nodes: Needed(all, outputs), index: map[*Node]int{}, isOutput: map[*Node]bool{}}
 	for _, n := range outputs {
-		l.given[source(n)] = true
+		l.isOutput[source(n)] = true
 	}
 	for i, n := range l.nodes {
-		l.at[n] = i
+		l.index[n] = i
 	}
 
-	l.keep(fusing)
-	l.follow()
+	l.markKept(fusing)
+	l.findLastReaders()
 	return l
 }
 
-// keep marks the nodes whose results are stored in memory.
-func (l *Liveness) keep(fusing Fusion) {
+// markKept sets l.kept for the nodes whose results are stored in memory.
+func (l *Liveness) markKept(fusing Fusion) {
 	readers := make([]int, len(l.nodes))
 	summed := make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
@@ -76,20 +76,20 @@ func (l *Liveness) keep(fusing Fusion) {
 	for i, n := range l.nodes {
 		k := kindOf(n)
 		needsMemory := k == stored || k == reduction || (k == fused && fusing == Unfused)
-		if needsMemory || l.given[n] {
+		if needsMemory || l.isOutput[n] {
 			l.kept[i] = true
 		}
 
 		// Nothing is fused across an optimization barrier.
 		if n.Type() == NodeTypeOptimizationBarrier && kindOf(source(n)) == fused {
-			l.kept[l.at[source(n)]] = true
+			l.kept[l.index[source(n)]] = true
 		}
 		if k == alias {
 			continue
 		}
 
 		for _, in := range n.Inputs() {
-			at := l.at[source(in)]
+			at := l.index[source(in)]
 			readers[at]++
 			summed[at] = summed[at] || k == reduction
 			if k == stored && kindOf(l.nodes[at]) == fused && !ofParameter(l.nodes[at]) {
@@ -106,15 +106,15 @@ func (l *Liveness) keep(fusing Fusion) {
 	}
 }
 
-// follow finds the last reader of each kept node.
-func (l *Liveness) follow() {
+// findLastReaders fills in l.reads and l.lastReader.
+func (l *Liveness) findLastReaders() {
 	l.reads = make([]map[int]bool, len(l.nodes))
-	l.last = make([]int, len(l.nodes))
+	l.lastReader = make([]int, len(l.nodes))
 
 	for i, n := range l.nodes {
 		reads := map[int]bool{}
 		for _, in := range n.Inputs() {
-			at := l.at[in]
+			at := l.index[in]
 			if l.kept[at] {
 				reads[at] = true
 				continue
@@ -127,7 +127,7 @@ func (l *Liveness) follow() {
 		l.reads[i] = reads
 		if l.kept[i] {
 			for k := range reads {
-				l.last[k] = i
+				l.lastReader[k] = i
 			}
 		}
 	}
@@ -136,16 +136,16 @@ func (l *Liveness) follow() {
 // Peak returns the peak memory in bytes, excluding parameters and outputs.
 func (l *Liveness) Peak() (maxBytes int64) {
 	freed := make([]int64, len(l.nodes)+1)
-	var now int64
+	var live int64
 	for i, n := range l.nodes {
-		if l.kept[i] && !l.given[n] {
+		if l.kept[i] && !l.isOutput[n] {
 			size := resultBytes(n)
-			now += size
-			freed[max(i, l.last[i])] += size
+			live += size
+			freed[max(i, l.lastReader[i])] += size
 		}
 
-		maxBytes = max(maxBytes, now)
-		now -= freed[i]
+		maxBytes = max(maxBytes, live)
+		live -= freed[i]
 	}
 	return maxBytes
 }
@@ -176,8 +176,8 @@ func (l *Liveness) Padded() (bytes int64) {
 	return bytes
 }
 
-// FlashWorkspace returns the memory that cuDNN takes for the gradient of flash attention: the scores of all rows and heads in
-// bfloat16. Versions before 9.25 need it on Hopper if they must be deterministic (NVIDIA/cudnn-frontend#398).
+// FlashWorkspace returns the scratch memory that cuDNN needs for the gradient of flash attention: the scores
+// [B, H, T, T] in bfloat16. cuDNN before 9.25 allocates it on Hopper GPUs in deterministic mode (NVIDIA/cudnn-frontend#398).
 func (l *Liveness) FlashWorkspace() (bytes int64) {
 	for _, n := range l.nodes {
 		if n.Type() == NodeTypeFusedScaledDotProductAttentionVJP {
