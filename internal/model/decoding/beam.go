@@ -28,8 +28,8 @@ type beam struct {
 	ended bool
 }
 
-// newBeamSearch starts with identical rows. Only the first has a usable score, so that the
-// first step does not choose the same text several times.
+// newBeamSearch starts all beams with the same prompt. All but the first get minScore, because otherwise the first
+// step would extend every beam with the same token.
 func newBeamSearch(prompt sampler) *beamSearch {
 	s := &beamSearch{sampler: prompt, beams: make([]beam, prompt.config.NumBeams)}
 	for i := range s.beams[1:] {
@@ -74,6 +74,7 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 		return make([]int32, n), make([]int32, n)
 	}
 
+	// Fill the batch with placeholder beams, whose score keeps them from being chosen.
 	for len(running) < n {
 		running = append(running, beam{added: running[0].added, from: running[0].from, token: running[0].token, score: minScore})
 	}
@@ -139,8 +140,8 @@ func (s *beamSearch) logProbs(logits []float32, added []int32) []float32 {
 	return s.config.penalize(all, slices.Concat(s.tokens, added))
 }
 
-// canStop reports whether no unfinished text can beat the complete ones, by the rules of
-// EarlyStopping. best and length are the score and the length of the most probable unfinished text.
+// canStop reports whether the search may end, as defined by Strategy.EarlyStopping. best and length are the score
+// and the length of the most probable unfinished text.
 func (s *beamSearch) canStop(best float64, length int) bool {
 	if len(s.finished) < s.config.NumBeams {
 		return false

@@ -17,14 +17,14 @@ type Config struct {
 	// OnToken, if set, is called for each token added to a prompt, as soon as the token is final. With beam search,
 	// that is only when the text is complete.
 	OnToken func(prompt int, token int32)
-	// Choose, if set, chooses a prompt's next token from the logits [vocabulary] in place of
-	// Strategy, which must not ask for beams. It must not retain the logits, or call the session.
+	// Choose, if set, replaces Strategy: it picks a prompt's next token from the logits [vocabulary]. It cannot be
+	// combined with beam search. It must not retain the logits, or call the model.Session that is generating.
 	Choose func(prompt int, logits []float32) int32
 	// OnLogits, if set, is called with each chosen token, including StopToken, and the logits [vocabulary] that the
 	// token was chosen from. It must not retain the logits. Beam search does not call it.
 	OnLogits func(prompt int, token int32, logits []float32)
-	// Yield, if set, is called before each block of the model. Others may use the session during the call, but the
-	// session must have the same parameters again when Yield returns. An error ends the generation.
+	// Yield, if set, is called before each transformer block, so that other work can use the model.Session meanwhile.
+	// That work must restore the session's parameters before Yield returns. An error ends the generation.
 	Yield func() error
 }
 
@@ -33,8 +33,8 @@ func (c Config) Beams() int { return max(1, c.NumBeams) }
 
 // Search chooses the new tokens of one prompt, by sampling or beam search.
 type Search interface {
-	// Add takes the logits [rows, V] of the prompt's rows. It returns the next token of
-	// each row, and the row whose text the token extends.
+	// Add advances the search by one token. logits is [beams, vocabulary]. Afterwards, beam i consists of the
+	// previous text of beam from[i], followed by tokens[i]. Sampling uses a single beam.
 	Add(logits []float32) (tokens, from []int32)
 	// Done reports whether the text is complete.
 	Done() bool

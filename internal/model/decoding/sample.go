@@ -33,9 +33,10 @@ type Strategy struct {
 	// LengthPenalty is for beam search: the log-probability of a complete text is divided
 	// by length^LengthPenalty, so that longer texts can compete. 0 turns it off. The default in transformers is 1.
 	LengthPenalty float64
-	// EarlyStopping says when beam search ends, as in transformers: "true" as soon as
-	// NumBeams texts are complete, "false" or "" if no unfinished text would be better
-	// than the worst complete one by ending now, "never" if none can become better.
+	// EarlyStopping says when beam search ends, as in transformers. Once NumBeams texts are complete, it ends:
+	//   - "true": immediately.
+	//   - "false" or "": when no unfinished text, scored at its current length, beats the worst complete text.
+	//   - "never": when no unfinished text could beat the worst complete text at any length.
 	EarlyStopping string
 }
 
@@ -71,21 +72,21 @@ func (p Strategy) hasTopP() bool { return p.TopP > 0 && p.TopP < 1 }
 // candidate is a token that may come next.
 type candidate struct {
 	token int32
-	logit float64 // the logit, until softmax replaces it with the probability
+	prob  float64
 }
 
 // next chooses the token that follows text. It applies the repetition penalty, temperature, top-k and top-p to
-// the logits, in the same order as transformers. text is the prompt with index n, followed by its new tokens.
-func (p Strategy) next(logits []float32, text []int32, n int) int32 {
+// the logits, in the same order as transformers. text holds the prompt and the tokens generated so far.
+func (p Strategy) next(logits []float32, text []int32, promptIndex int) int32 {
 	penalized := p.penalize(logits, text)
 	if p.Temperature == 0 {
 		return int32(Argmax(penalized))
 	}
 
 	candidates := p.candidates(penalized)
-	u := float64(rng.NewKey(p.Seed, rng.ForSampling, uint64(n)).Uniform(uint64(len(text))))
+	u := float64(rng.NewKey(p.Seed, rng.ForSampling, uint64(promptIndex)).Uniform(uint64(len(text))))
 	for _, c := range candidates[:len(candidates)-1] {
-		u -= c.logit
+		u -= c.prob
 		if u < 0 {
 			return c.token
 		}
@@ -119,10 +120,11 @@ func (p Strategy) candidates(logits []float32) []candidate {
 		order = order[:min(p.TopK, len(order))]
 	}
 
+	// The field prob holds a scaled logit until softmax converts it.
 	all := make([]candidate, len(order))
 	for i, key := range order {
 		token := int32(uint32(key))
-		all[i] = candidate{token: token, logit: float64(logits[token]) / p.Temperature}
+		all[i] = candidate{token: token, prob: float64(logits[token]) / p.Temperature}
 	}
 	softmax(all)
 
@@ -130,19 +132,19 @@ func (p Strategy) candidates(logits []float32) []candidate {
 		sum := 0.0
 		n := 0
 		for n < len(all) && sum < p.TopP {
-			sum += all[n].logit
+			sum += all[n].prob
 			n++
 		}
 
 		all = all[:n]
 		for i := range all {
-			all[i].logit /= sum
+			all[i].prob /= sum
 		}
 	}
 	return all
 }
 
-// byLogit returns the tokens sorted by descending logit. Each element has the logit's rank in its upper 32 bits
+// byLogit returns the tokens sorted by descending logit. Each element holds rank(logit) in its upper 32 bits
 // and the token in its lower 32 bits, because integers sort faster than pairs.
 func byLogit(logits []float32) []uint64 {
 	keys := make([]uint64, len(logits))
@@ -153,7 +155,7 @@ func byLogit(logits []float32) []uint64 {
 	return keys
 }
 
-// rank maps x to an integer that sorts in descending order of x. Both zeros have one rank, and NaN comes last.
+// rank maps x to an integer that sorts in descending order of x. +0 and -0 get the same integer, and NaN comes last.
 func rank(x float32) uint32 {
 	bits := math.Float32bits(x)
 	switch {
@@ -168,17 +170,17 @@ func rank(x float32) uint32 {
 	}
 }
 
-// softmax replaces the logits with probabilities. The first candidate must have the largest logit.
+// softmax converts each candidate's prob from a logit to a probability. The first candidate must have the largest logit.
 func softmax(c []candidate) {
-	largest := c[0].logit
+	largest := c[0].prob
 	sum := 0.0
 	for i := range c {
-		c[i].logit = strictmath.Exp(c[i].logit - largest)
-		sum += c[i].logit
+		c[i].prob = strictmath.Exp(c[i].prob - largest)
+		sum += c[i].prob
 	}
 
 	for i := range c {
-		c[i].logit /= sum
+		c[i].prob /= sum
 	}
 }
 
@@ -195,7 +197,7 @@ func Argmax(numbers []float32) int {
 
 // Draw returns the token at which the cumulative probability exceeds u, which lies in [0, 1). It needs no sorting.
 func Draw(logProbs []float32, u float32) int32 {
-	// A million tokens with this log-probability have a total probability of 1e-5.
+	// Tokens below this log-probability are skipped. Even a million of them have a total probability of only 1e-5.
 	const negligible = -25
 
 	rest := float64(u)
