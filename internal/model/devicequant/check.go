@@ -18,9 +18,9 @@ import (
 // checkSize is the length of the test gradients in Check: one block per float32 exponent, and a partial block.
 const checkSize = 256*allreduce.Block + 100
 
-// Check returns an error unless the device computes the same exponents and integers as the host. A difference
-// would make a job's result depend on which lanes were offloaded. Check uses two lanes with values of every
-// magnitude, which are bfloat16 if half is set.
+// Check verifies that the device quantizes gradients to the same exponents and integers as the host. The host
+// quantizes the lanes that were offloaded, so a difference would make a job's result depend on the device's memory.
+// Check uses two lanes with values of every magnitude, which are bfloat16 if half is set.
 func (dq Quantizer) Check(q allreduce.Quantizer, half bool) error {
 	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
 	exps := make([]byte, allreduce.Blocks(checkSize))
@@ -80,6 +80,8 @@ func allMagnitudes(key rng.Key) []float32 {
 	x := make([]float32, checkSize)
 	for i := range x {
 		random := key.Uint32(uint64(i))
+
+		// Each block has its own maximum exponent, and a value's exponent lies up to 31 below that maximum.
 		exponent := max(0, (i/allreduce.Block+127)%256-int(random>>23&31))
 
 		signAndMantissa := random &^ (0xff << 23)

@@ -1,8 +1,8 @@
 // Package devicequant quantizes and adds the gradients of a device's lanes on that device, so that device-to-host
 // traffic does not grow with the number of lanes. The integers are exactly those of allreduce.Quantizer.
 //
-// A lane's gradient stays on the device until the nodes have agreed on the exponents. If the device needs the
-// memory meanwhile (package offload), the gradient is quantized on the host.
+// A lane's gradient stays on the device until the nodes have agreed on the exponents that scale it to integers. If
+// package offload evicts the gradient from the device meanwhile, it is quantized on the host.
 package devicequant
 
 import (
@@ -24,12 +24,12 @@ type Quantizer struct {
 	Programs *backend.Programs // the program cache of Device
 }
 
-// Lane is one bucket of a lane's gradient.
+// Lane holds the gradient of one lane (micro-batch) for one gradient bucket, on a device.
 type Lane struct {
 	values compute.Buffer // float32 or bfloat16 [blocks, allreduce.Block], padded with zeros
 	size   int            // the number of values without the padding
-	exps   []byte
-	on     Quantizer
+	exps   []byte         // the largest exponent of each block
+	owner  Quantizer
 }
 
 // Keep computes a gradient, float32 [size], by applying build to the inputs, and keeps it on the device. If half
@@ -46,7 +46,7 @@ func (dq Quantizer) Keep(name string, inputs []compute.Buffer, size int, half bo
 		return nil, err
 	}
 
-	g := &Lane{values: outputs[0], size: size, on: dq}
+	g := &Lane{values: outputs[0], size: size, owner: dq}
 	if g.exps, err = dq.exponents(g.values); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}

@@ -9,8 +9,8 @@ import (
 	"carillon/nn"
 )
 
-// These graphs scale floats by changing their bits, and add only normal numbers. They therefore give the same
-// integers on a device that flushes denormals to zero, and with a compiler that fuses multiply-adds.
+// These graphs scale floats by changing their exponent bits, and never add denormals. They therefore give the host's
+// integers even on a device that flushes denormals to zero, or with a compiler that fuses multiply-adds.
 
 // inBlocks pads a vector with zeros, and reshapes it to [blocks, allreduce.Block].
 func inBlocks(x *Node) *Node {
@@ -42,14 +42,15 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 	e := BroadcastToDims(ConvertDType(exps, dtypes.Int32), x.Shape().Dimensions...)
 	k := Sub(constant(e, int32(q.Bits()-1+126)), e)
 
-	// A value becomes zero unless both x and x * 2^k are normal, and its block is neither zero nor non-finite.
+	// Each value is scaled by 2^k. It becomes zero if it is denormal before or after that. A whole block becomes zero
+	// if its shared exponent is 0 (only zeros and denormals) or 255 (an infinity or NaN).
 	isNormal := GreaterThan(exponentOf(bits), Max(Neg(k), constant(e, 0)))
 	hasScale := LogicalAnd(GreaterThan(e, constant(e, 0)), LessThan(e, constant(e, 255)))
-	counts := LogicalAnd(isNormal, hasScale)
+	isKept := LogicalAnd(isNormal, hasScale)
 
 	// Multiply by 2^k by adding k to the exponent.
 	scaledBits := Add(bits, BitwiseShiftLeft(k, constant(e, 23)))
-	scaled := Bitcast(Where(counts, scaledBits, ZerosLike(bits)), dtypes.Float32)
+	scaled := Bitcast(Where(isKept, scaledBits, ZerosLike(bits)), dtypes.Float32)
 
 	switch q.Codec() {
 	case allreduce.Q8:
@@ -58,7 +59,7 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 		return floor(AddScalar(scaled, 0.5))
 	}
 
-	// The host adds 1/2 in float64, which TPUs lack. Comparing the fractional part gives the same result.
+	// The host computes floor(scaled + 0.5) in float64, which TPUs lack. Comparing the fractional part is equivalent.
 	roundsUp := GreaterOrEqual(Sub(scaled, Floor(scaled)), Const(x.Graph(), float32(0.5)))
 	return Add(floor(scaled), ConvertDType(roundsUp, dtypes.Int32))
 }
@@ -71,6 +72,7 @@ func uniform(key *Node, blocks int) *Node {
 	shape := shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
 	word := func(x uint32) *Node { return Const(g, x) }
 
+	// high and low are the halves of the 64-bit flat index.
 	block := Iota(g, shape, 0)
 	low := Add(Mul(block, word(allreduce.Block)), Iota(g, shape, 1))
 	high := Div(block, word(1<<32/allreduce.Block))

@@ -44,7 +44,7 @@ func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key
 	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
 
 	add := func(lane *Lane, noise rng.Key) (err error) {
-		if lane.on.Device.Holds(lane.values) {
+		if lane.owner.Device.Holds(lane.values) {
 			thrown := exceptions.TryCatch[error](func() { err = s.add(lane, exps, noise) })
 			return cmp.Or(thrown, err)
 		}
@@ -57,7 +57,8 @@ func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key
 		return nil
 	}
 
-	// The last lanes are the likeliest to be on the device, and closing them makes room.
+	// Start with the newest lanes, which are the least likely to have been offloaded. Closing them frees device memory
+	// for the sum. After an error, the remaining lanes are only closed.
 	for i, lane := range slices.Backward(lanes) {
 		if err == nil {
 			err = add(lane, noise[i])
@@ -72,7 +73,7 @@ func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key
 }
 
 func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
-	device := lane.on.Device
+	device := lane.owner.Device
 	if s.exps == nil {
 		if s.exps, err = device.BufferFromFlatData(0, exps, shapes.Make(dtypes.Uint8, len(exps), 1)); err != nil {
 			return err
@@ -89,10 +90,12 @@ func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
 		inputs = append(inputs, s.values)
 	}
 
-	outputs, err := lane.on.Programs.Run(fmt.Sprint("rounding ", s.quantizer, s.dtype), inputs, func(_ *Graph, in []*Node) []*Node {
+	name := fmt.Sprint("rounding ", s.quantizer, s.dtype)
+	outputs, err := lane.owner.Programs.Run(name, inputs, func(_ *Graph, in []*Node) []*Node {
 		sum := integers(s.quantizer, in[0], in[1], in[2])
-		if len(in) > 3 {
-			sum = Add(sum, ConvertDType(in[3], dtypes.Int32))
+		if s.values != nil {
+			sumSoFar := in[3]
+			sum = Add(sum, ConvertDType(sumSoFar, dtypes.Int32))
 		}
 		return []*Node{ConvertDType(sum, s.dtype)}
 	})
@@ -109,6 +112,7 @@ func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
 func (s *Sum) Download() (sum allreduce.DeviceSum, release func(), err error) {
 	switch {
 	case s.values == nil:
+		// No lane was on the device, so the sum is empty.
 		release = func() {}
 	case s.dtype == dtypes.Int16:
 		sum.Int16, release, err = offload.Borrow[int16](s.values)
