@@ -48,12 +48,26 @@ func (d *device) isShortOfMemory() bool {
 
 func (d *device) Upload(weights []float32) ([]float32, error) {
 	d.set.freeMemory()
-	return d.session.Memory(), d.session.Upload(weights)
+	memory := d.session.Memory()
+	err := d.session.Upload(weights)
+	return memory, err
 }
 
 func (d *device) Unload() error { return d.session.Unload() }
 
 func (d *device) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
+
+// prepareSelfTest checks the device's quantizer, if it is used, and records the result that SelfTest will expect.
+func (d *device) prepareSelfTest(q allreduce.Quantizer) (err error) {
+	if d.set.Model.QuantizesOnDevice {
+		if err := d.session.CheckQuantizer(q); err != nil {
+			return err
+		}
+	}
+
+	d.expected, err = d.runTestBatch()
+	return err
+}
 
 func (d *device) SelfTest() error {
 	got, err := d.runTestBatch()
@@ -84,8 +98,8 @@ func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ e
 		return nil, err
 	}
 
-	// A batch loss makes the lane wait for all others. If memory is short, the lane frees its activations now, and
-	// recomputes them for the backward pass.
+	// With in-batch negatives, the loss needs the outputs of all lanes, so this lane must wait for the others. If
+	// memory is short, it frees its activations now, and recomputes them for the backward pass.
 	if d.set.Model.BatchLoss != nil && d.isShortOfMemory() {
 		err = p.groups.Free()
 	}
@@ -124,10 +138,14 @@ func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allred
 
 // pass implements engine.Pass.
 type pass struct {
-	device   *device
-	batch    *shard.Batch
-	groups   *groups.Lane    // nil unless the task has groups; Start has then run the whole forward pass
-	backward *model.Backward // with groups: nil before resume, and nil if the gradient is zero
+	device *device
+	batch  *shard.Batch
+
+	// groups is set only if the loss compares several rows of an example, as DPO's does. In that case, Start has
+	// already run the whole forward pass.
+	groups *groups.Lane
+	// backward computes the gradient. If groups is set, it is nil until resume, and stays nil if the gradient is zero.
+	backward *model.Backward
 	loss     float32
 
 	kept  *devicequant.Lane // the gradient that waits for Quantize, or nil
@@ -143,7 +161,7 @@ func (p *pass) Forward(bucket int) error {
 
 func (p *pass) SetOutputGradient(gradient []float32) { p.groups.SetWeights(gradient) }
 
-// resume prepares the backward pass of a task with groups.
+// resume sets p.backward if the loss compares rows. For other tasks, Start has already set it.
 func (p *pass) resume() (err error) {
 	if p.groups != nil {
 		p.backward, err = p.groups.Backward()

@@ -1,5 +1,5 @@
-// Package devices connects sessions of package model with package engine: each device of a node has a copy of the job's model.
-// The devices share the host's copy of the trainable parameters.
+// Package devices implements engine.Device with a model.Session for each device of a node. Each device holds a copy
+// of the job's model, and all devices share the host's copy of the trainable parameters.
 package devices
 
 import (
@@ -28,13 +28,13 @@ type Set struct {
 	Model engine.Model
 
 	devices     []*device
-	objective   *groups.Objective // nil unless the task has groups
+	objective   *groups.Objective // nil unless the loss compares several rows of an example
 	activations int64             // the memory of a running lane in bytes, or 0 if only one lane is open at a time
 	testBatch   TestBatch
 	freeMemory  func() // on its first call, returns the memory used for loading to the operating system
 }
 
-// NewSet returns a device for each session. The sessions share their memory (Model.NewSessionBeside).
+// NewSet returns a device for each session. The sessions must share their parameters on the host (Model.NewSessionBeside).
 func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 	s := &Set{freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
 	first := sessions[0]
@@ -93,10 +93,10 @@ type TestBatch struct {
 	Seed      uint64
 }
 
-// Fingerprint runs the test batch of each length on each device, and checks that the device quantizes like q. It
-// returns the fingerprint of the devices that remain in the pool, and records the expected result of their
-// self-tests. ofJob is the job's fingerprint (see engine.Pool.KeepMatching).
-func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, ofJob string) ([32]byte, error) {
+// Fingerprint hashes each device's results on the test batches, and checks that the device quantizes like q. Devices
+// that fail or disagree are removed from the pool; engine.Pool.KeepMatching says how jobFingerprint affects that. It
+// returns the fingerprint of the remaining devices, and records the results that their self-tests must reproduce.
+func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, jobFingerprint string) ([32]byte, error) {
 	s.testBatch = b
 
 	var sessions []*model.Session
@@ -106,13 +106,10 @@ func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, ofJob string) ([32
 	sums, errs := model.Fingerprints(sessions, b.Rows, b.Lengths, b.TargetLen, b.Seed, s.devices[0].Concurrency())
 
 	for i, d := range s.devices {
-		if errs[i] == nil && s.Model.QuantizesOnDevice {
-			errs[i] = d.session.CheckQuantizer(q)
-		}
 		if errs[i] == nil {
-			d.expected, errs[i] = d.runTestBatch()
+			errs[i] = d.prepareSelfTest(q)
 		}
 	}
 
-	return s.Model.Pool.KeepMatching(sums, errs, ofJob)
+	return s.Model.Pool.KeepMatching(sums, errs, jobFingerprint)
 }
