@@ -25,8 +25,8 @@ type device struct {
 	runs      atomic.Int64 // number of programs run so far
 }
 
-// New returns host as a device with limit bytes of memory; 0 means no limit. temporary returns the bytes that a
-// program of host needs besides its inputs and outputs.
+// New wraps the host backend in a fake GPU with limit bytes of memory; 0 means no limit. The function temporary
+// returns the scratch memory that a program needs besides its inputs and outputs.
 func New(host compute.Backend, limit int64, temporary func(compute.Executable) int64, fault Fault) compute.Backend {
 	return &device{Backend: host, limit: limit, temporary: temporary, fault: fault}
 }
@@ -37,7 +37,7 @@ type Speed struct {
 	Copy    float64 // bytes per second, in each direction
 }
 
-// NewTimed returns host as a device with unlimited memory and a set speed.
+// NewTimed wraps the host backend in a fake GPU with unlimited memory and the given speed.
 func NewTimed(host compute.Backend, speed Speed) compute.Backend {
 	return &device{Backend: host, temporary: func(compute.Executable) int64 { return 0 }, speed: speed}
 }

@@ -33,9 +33,13 @@ var faults = map[string]func(host compute.Backend, execute execution) ([]compute
 	"wrong": miscompute,
 }
 
-// ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, for a fake GPU with this many devices; "" is no fault. After that
-// many programs the device returns errors (fail, the default), never returns (hang), kills the process (abort), takes ten
-// times as long (slow), or flips a bit of its results (wrong).
+// ParseFault parses DEVICE@PROGRAMS or DEVICE@PROGRAMS:KIND, such as "2@100:hang". DEVICE must be less than devices.
+// An empty text means no fault. After PROGRAMS programs, the device misbehaves according to KIND:
+//   - fail (the default): it returns errors.
+//   - hang: it never returns.
+//   - abort: it kills the process.
+//   - slow: it takes ten times as long.
+//   - wrong: it flips a bit in its results.
 func ParseFault(text string, devices int) (f Fault, err error) {
 	if text == "" {
 		return Fault{}, nil
@@ -76,7 +80,7 @@ func fail(compute.Backend, execution) ([]compute.Buffer, error) {
 func hang(compute.Backend, execution) ([]compute.Buffer, error) { select {} }
 
 func abort(compute.Backend, execution) ([]compute.Buffer, error) {
-	// No caller can recover from a panic in another goroutine.
+	// Panic in a new goroutine, so that no caller can recover.
 	go panic("the fake GPU aborts, as requested")
 	select {}
 }
@@ -87,7 +91,8 @@ func slowDown(_ compute.Backend, execute execution) ([]compute.Buffer, error) {
 	return execute()
 }
 
-// miscompute flips a bit in the mantissa of the first element of each float32 output, which no loss curve would show.
+// miscompute flips a mantissa bit in the first element of each float32 output. The error is too small to show in a
+// loss curve.
 func miscompute(host compute.Backend, execute execution) ([]compute.Buffer, error) {
 	outputs, err := execute()
 	if err != nil {
@@ -102,6 +107,7 @@ func miscompute(host compute.Backend, execute execution) ([]compute.Buffer, erro
 	return outputs, nil
 }
 
+// flipped frees a float32 buffer, and returns a copy with one bit flipped. It returns other buffers unchanged.
 func flipped(host compute.Backend, b compute.Buffer) (compute.Buffer, error) {
 	shape, err := b.Shape()
 	if err != nil {

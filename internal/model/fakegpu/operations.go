@@ -11,7 +11,8 @@ import (
 // function emulates a GPU's bfloat16 matmul and flash attention with float32 operations.
 type function struct{ compute.Function }
 
-// DotGeneral implements compute.Function. The product of two bfloat16 is exact in float32.
+// DotGeneral implements compute.Function. It widens bfloat16 operands to float32, in which their products are exact,
+// to emulate a GPU's bfloat16 matmul with float32 accumulation.
 func (f function) DotGeneral(
 	a compute.Value, aSummed, aBatch []int, b compute.Value, bSummed, bBatch []int, config compute.DotGeneralConfig,
 ) (y compute.Value, err error) {
@@ -22,9 +23,9 @@ func (f function) DotGeneral(
 	}
 
 	defer catch(&err)
-	y = must(f.Function.DotGeneral(f.wide(a), aSummed, aBatch, f.wide(b), bSummed, bBatch, compute.DotGeneralConfig{}))
+	y = must(f.Function.DotGeneral(f.toFloat32(a), aSummed, aBatch, f.toFloat32(b), bSummed, bBatch, compute.DotGeneralConfig{}))
 	if config.OutputDType != dtypes.Float32 {
-		y = f.half(y)
+		y = f.toBFloat16(y)
 	}
 	return y, nil
 }
@@ -36,9 +37,9 @@ func (f function) FusedScaledDotProductAttention(
 	defer catch(&err)
 
 	p := f.weights(q, k, layout, c)
-	output := f.half(f.matmul(p, 3, v, 2))
+	output := f.toBFloat16(f.matmul(p, 3, v, 2))
 
-	// The backward pass ignores the state, which only needs the shape of cuDNN's.
+	// cuDNN returns softmax statistics [B, H, T] for the backward pass. The fake ignores them, so only the shape matters.
 	state := must(f.ReduceMax(p, 3))
 	return output, []compute.Value{state}, nil
 }
@@ -52,14 +53,14 @@ func (f function) FusedScaledDotProductAttentionVJP(
 	defer catch(&err)
 
 	p := f.weights(q, k, layout, c)
-	rowSums := f.rows(f.ReduceSum, must(f.Mul(f.wide(dy), f.wide(y))))
+	rowSums := f.reduceRows(f.ReduceSum, must(f.Mul(f.toFloat32(dy), f.toFloat32(y))))
 	dp := f.matmul(dy, 3, v, 3)
 	centered := must(f.Sub(dp, rowSums))
 	dScores := f.scaled(must(f.Mul(p, centered)), c.Scale)
 
-	dq = f.half(f.matmul(dScores, 3, k, 2))
-	dk = f.half(f.matmul(dScores, 2, q, 2))
-	dv = f.half(f.matmul(p, 2, dy, 2))
+	dq = f.toBFloat16(f.matmul(dScores, 3, k, 2))
+	dk = f.toBFloat16(f.matmul(dScores, 2, q, 2))
+	dv = f.toBFloat16(f.matmul(p, 2, dy, 2))
 	return dq, dk, dv, nil
 }
 
@@ -74,22 +75,23 @@ func (f function) weights(
 
 	scores := f.scaled(f.matmul(q, 3, k, 3), c.Scale)
 	square := shapes.Make(dtypes.Int32, must(f.Shape(scores)).Dimensions...)
-	later := must(f.GreaterThan(must(f.Iota(square, 3)), must(f.Iota(square, 2))))
-	scores = must(f.Add(scores, f.scaled(f.wide(later), -1e9)))
+	isFuture := must(f.GreaterThan(must(f.Iota(square, 3)), must(f.Iota(square, 2))))
+	scores = must(f.Add(scores, f.scaled(f.toFloat32(isFuture), -1e9)))
 
-	e := must(f.Exp(must(f.Sub(scores, f.rows(f.ReduceMax, scores)))))
-	return must(f.Div(e, f.rows(f.ReduceSum, e)))
+	shifted := must(f.Sub(scores, f.reduceRows(f.ReduceMax, scores)))
+	e := must(f.Exp(shifted))
+	return must(f.Div(e, f.reduceRows(f.ReduceSum, e)))
 }
 
-// matmul multiplies a and b [B, H, ., .], rounded to bfloat16, and sums over an axis of each.
+// matmul rounds a and b to bfloat16, and contracts aAxis with bAxis. The first two axes, [B, H], are batch axes.
 func (f function) matmul(a compute.Value, aAxis int, b compute.Value, bAxis int) compute.Value {
 	batch := []int{0, 1}
 	config := compute.DotGeneralConfig{OutputDType: dtypes.Float32}
-	return must(f.DotGeneral(f.half(a), []int{aAxis}, batch, f.half(b), []int{bAxis}, batch, config))
+	return must(f.DotGeneral(f.toBFloat16(a), []int{aAxis}, batch, f.toBFloat16(b), []int{bAxis}, batch, config))
 }
 
-// rows reduces x [B, H, T, n] to [B, H, T, 1].
-func (f function) rows(reduce func(compute.Value, ...int) (compute.Value, error), x compute.Value) compute.Value {
+// reduceRows reduces x [B, H, T, n] to [B, H, T, 1].
+func (f function) reduceRows(reduce func(compute.Value, ...int) (compute.Value, error), x compute.Value) compute.Value {
 	dims := must(f.Shape(x)).Dimensions
 	return must(f.Reshape(must(reduce(x, 3)), dims[0], dims[1], dims[2], 1))
 }
@@ -98,11 +100,11 @@ func (f function) scaled(x compute.Value, factor float64) compute.Value {
 	return must(f.Mul(x, must(f.Constant([]float32{float32(factor)}))))
 }
 
-func (f function) wide(x compute.Value) compute.Value {
+func (f function) toFloat32(x compute.Value) compute.Value {
 	return must(f.ConvertDType(x, dtypes.Float32))
 }
 
-func (f function) half(x compute.Value) compute.Value {
+func (f function) toBFloat16(x compute.Value) compute.Value {
 	return must(f.ConvertDType(x, dtypes.BFloat16))
 }
 
@@ -117,11 +119,14 @@ func must[T any](x T, err error) T {
 }
 
 func catch(err *error) {
-	switch thrown := recover().(type) {
-	case nil:
-	case failure:
-		*err = thrown.error
-	default:
+	thrown := recover()
+	if thrown == nil {
+		return
+	}
+
+	f, ok := thrown.(failure)
+	if !ok {
 		panic(thrown)
 	}
+	*err = f.error
 }
