@@ -27,7 +27,7 @@ type Cache struct {
 	Progress func(what string, done, total int)
 }
 
-// Encoder is a frozen model, with all that its vectors depend on.
+// Encoder describes a frozen model. The settings that affect its vectors form the cache key.
 type Encoder struct {
 	model.Config
 	BaseHash string // hash of the base model, in hexadecimal
@@ -39,11 +39,12 @@ type Encoder struct {
 	Features func(shard.Batch) ([]float32, error)
 }
 
-// batchTokens is about the number of tokens in a batch. It is small because the last batch of each length is filled with padding.
+// batchTokens is the approximate number of tokens in a batch. Texts are batched by length, and the last batch of each
+// length is padded to full size, so larger batches would waste more work.
 const batchTokens = 512
 
-// BatchRows returns the number of rows in a batch whose rows have length tokens. The Go backend rounds the last
-// rows of a matmul differently, so it gets one text at a time.
+// BatchRows returns the batch size for texts that are padded to the given length. It is 1 on the Go backend, which
+// rounds the last rows of a matmul differently. A text's vector would otherwise depend on its position in the batch.
 func (e Encoder) BatchRows(length int) int {
 	if e.Backend == backend.Go {
 		return 1
@@ -61,7 +62,7 @@ func idOf(x shard.Example) textID {
 
 // Encoded holds the vectors of some texts, in memory-mapped files.
 type Encoded struct {
-	// Texts has a vector for each text, or with nn.NoPooling one for each of its tokens, [tokens, width]. It is read-only.
+	// Texts holds one vector for each text. With nn.NoPooling, it holds a matrix [tokens, width] instead. It is read-only.
 	Texts    [][]float32
 	Computed int // the number of texts that were not in the cache
 
@@ -106,7 +107,7 @@ func (c Cache) encoderDir() string {
 	return filepath.Join(c.Dir, fmt.Sprintf("%x", key[:16]))
 }
 
-// complete encodes the texts that e lacks, into a new file.
+// complete encodes the texts that are still missing from e, writes them to a new cache file, and reads that file into e.
 func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Example) error {
 	var missing []shard.Example
 	seen := map[textID]bool{}
@@ -130,8 +131,8 @@ func (c Cache) complete(ctx context.Context, e *Encoded, examples []shard.Exampl
 	return e.read(path)
 }
 
-// compute encodes texts. The shape of a batch decides how sums are rounded, so a text's own length alone decides the shape
-// of its batch. Its vectors then have the same bits whichever texts are encoded with it.
+// compute encodes texts, and passes their vectors to add. The shape of a batch affects how sums are rounded, so the
+// shape is derived only from the text's own length. A text then gets the same bits whichever texts share its batch.
 func (c Cache) compute(ctx context.Context, examples []shard.Example, add addText) error {
 	byLength := map[int][]shard.Example{}
 	for _, x := range examples {

@@ -18,7 +18,8 @@ import (
 	"carillon/internal/floatbytes"
 )
 
-// A file of the cache has a header and the vectors for each text, and ends with its SHA-256 (run/FORMAT.md).
+// A cache file contains a record for each text, followed by the SHA-256 of all records (run/FORMAT.md). A record is
+// a header, with the textID and the number of values, followed by the float32 values.
 const (
 	extension  = ".features"
 	headerSize = len(textID{}) + 4
@@ -27,7 +28,7 @@ const (
 // addText appends the vectors of a text to a file.
 type addText func(id textID, vectors []float32) error
 
-// writeFile writes the texts that fill adds, atomically.
+// writeFile creates a cache file atomically. The callback fill supplies the records.
 func writeFile(path string, fill func(addText) error) error {
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
@@ -66,8 +67,8 @@ func isNotFinite(x float32) bool {
 	return math.IsNaN(float64(x)) || math.IsInf(float64(x), 0)
 }
 
-// read takes the vectors that e lacks from a file. It verifies the file's hash only if the file has such vectors,
-// and removes the file if it is damaged.
+// read maps a cache file into memory, and fills the gaps in e.Texts from it. To save time, it verifies the hash only
+// if the file contains a needed text. It removes a damaged file.
 func (e *Encoded) read(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

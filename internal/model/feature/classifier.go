@@ -42,8 +42,8 @@ type Classifier struct {
 	Threshold float64           `json:"threshold,omitempty"` // see job.Objective
 	job.InputFormat
 
-	// The outputs are weights·x + bias, with weights [outputs, width]. Two classes that exclude each other have one
-	// output, the score of the second class. The score of the first class is then 0.
+	// The outputs are weights·x + bias, with weights [outputs, width]. A binary classifier has a single output, the
+	// score of the second class. The score of the first class is fixed at 0.
 	weights, bias []float32
 }
 
@@ -112,7 +112,7 @@ func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors
 	return vectors, labels
 }
 
-// target returns the class or the number in the labels of a vector.
+// target decodes an example's labels from a shard: a class index, or for a regression the bits of a float32.
 func (c *Classifier) target(labels []int32) float64 {
 	if c.Task.Output() == tasks.Number {
 		return float64(math.Float32frombits(uint32(labels[0])))
@@ -182,8 +182,8 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
 }
 
-// chooseRidge fits a ridge regression. It standardizes the targets, because the solver stops at a fixed size of
-// the gradient, and converts the weights and the mean squared error back to the targets' unit.
+// chooseRidge fits a ridge regression. It standardizes the targets, because the solver's gradient tolerance is
+// absolute. It then converts the weights and the mean squared error back to the targets' original scale.
 func chooseRidge(
 	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
 ) (w []float64, strength, squared float64, err error) {
@@ -222,6 +222,7 @@ func (c *Classifier) Width() int { return len(c.weights) / len(c.bias) }
 // Outputs returns a score for each class, or a regression's number, for a vector of Width numbers.
 func (c *Classifier) Outputs(vector []float32) (outputs []float64) {
 	if len(c.Labels) > len(c.bias) {
+		// A binary classifier stores no weights for its first class.
 		outputs = []float64{0}
 	}
 

@@ -1,17 +1,17 @@
 // Package feature fits a classifier or a regression on a frozen base model: the model reads each
-// text once, and a linear model is fitted to the vectors that it returns. (For a language model, method
-// feature is an ordinary job that trains the output layer: see package methods.)
+// text once, and a linear model is fitted to the vectors that it returns. (For a language model, `method: feature`
+// is an ordinary job that trains the output layer: see package methods.)
 //
-// The base model computes one vector for each training example, with the pooling that the recipe's section
-// feature names, or one for each token if words have classes. A Cache stores the vectors by the text's tokens, so
-// that another run on some of the same texts, such as a fold, does not encode them again.
+// The base model computes one pooled vector for each training example, or one vector for each token in token
+// classification. A Cache stores the vectors by the text's tokens, so that runs with common texts, such as the folds
+// of a cross-validation, encode each text only once.
 //
 // Classification uses a logistic regression, multi-label classification one for each label, and regression a ridge
 // regression. All are fitted to convergence, and cross-validation chooses the regularization strength. The
 // validation set is never read, so its score is not optimistic. The same shard, base model, backend and seed give
 // the same bits.
 //
-// A damaged file of vectors is computed again. A task with any other loss is refused.
+// A damaged cache file is computed again. Train returns an error for tasks that have no linear model.
 package feature
 
 import (

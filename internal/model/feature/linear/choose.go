@@ -16,23 +16,22 @@ type Search struct {
 	Quick bool
 }
 
-// Choose fits a model to all rows. It minimises C times the negative log-likelihood of the
-// labels, summed, plus half the squared weights without the intercepts: the loss and the C
-// of scikit-learn's LogisticRegression. labels has a class in [0, n) for each row.
+// Choose fits a logistic regression to all rows. Like scikit-learn's LogisticRegression, it minimises
+// C*sum(negative log-likelihood) + ‖w‖²/2, where w excludes the intercepts. labels holds a class in [0, n) for each row.
 //
-// C is the value in strengths that has the smallest loss in five-fold cross-validation; the accuracy
-// would not penalize underconfident probabilities. That loss is returned too: the weighted mean, in nats per
-// row. Choose stops after two strengths in a row that are worse than the best.
+// It tries increasing values of C, and picks the one with the smallest loss in five-fold cross-validation. (Accuracy
+// would not penalize underconfident probabilities.) The search stops after two consecutive values that are worse than
+// the best. Choose returns the model, its C, and the cross-validation loss as a weighted mean in nats per row.
 func Choose(rows Rows, labels []int, n int, weights Weights, search Search) (m *Model, c, loss float64, err error) {
 	if err := check(rows, labels, n); err != nil {
 		return nil, 0, 0, err
 	}
 
-	w, c, sum, err := choose(rows, classes{labels: labels, n: n, weights: weights}, search)
+	best, err := choose(rows, classes{labels: labels, n: n, weights: weights}, search)
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	return modelOf(w, rows.Width(), n), c, sum / weights.total(labels...), nil
+	return modelOf(best.w, rows.Width(), n), best.c, best.loss / weights.total(labels...), nil
 }
 
 // ChooseEach fits a logistic regression for each label, as scikit-learn's OneVsRestClassifier does. sets
@@ -46,14 +45,17 @@ func ChooseEach(rows Rows, sets [][]bool, search Search) (w [][]float64, c, loss
 	}
 
 	n := len(sets[0])
-	flat, c, sum, err := choose(rows, labelSets{sets: sets, n: n}, search)
-	return modelOf(flat, rows.Width(), n).W, c, sum / float64(n*len(sets)), err
+	best, err := choose(rows, labelSets{sets: sets, n: n}, search)
+	if err != nil {
+		return nil, 0, 0, err
+	}
+	return modelOf(best.w, rows.Width(), n).W, best.c, best.loss / float64(n*len(sets)), nil
 }
 
 // ChooseRidge fits a ridge regression (Hoerl and Kennard, 1970) to all rows, with the C
 // that has the smallest mean squared error in five-fold cross-validation, and returns that
 // error too. w holds one weight per column, followed by the intercept.
-// They minimise C times the squared errors, summed, plus half the squared weights.
+// The fit minimises C*sum(error²) + ‖w‖²/2, where the penalty excludes the intercept.
 func ChooseRidge(rows Rows, targets []float64, search Search) (w []float64, c, squared float64, err error) {
 	if rows.Len() != len(targets) {
 		return nil, 0, 0, fmt.Errorf("%d rows with %d targets; expected one for each row", rows.Len(), len(targets))
@@ -64,46 +66,61 @@ func ChooseRidge(rows Rows, targets []float64, search Search) (w []float64, c, s
 		}
 	}
 
-	w, c, sum, err := choose(rows, numbers(targets), search)
-	return w, c, sum / float64(len(targets)), err
+	best, err := choose(rows, numbers(targets), search)
+	if err != nil {
+		return nil, 0, 0, err
+	}
+	return best.w, best.c, best.loss / float64(len(targets)), nil
 }
 
-// choose finds the C with the least summed loss in cross-validation, and fits all rows with it.
-func choose(rows Rows, y targets, search Search) (w []float64, c, least float64, err error) {
+// choice is the result of a search for C.
+type choice struct {
+	w    []float64 // the weights that were fitted to all rows, [outputs, width+1]
+	c    float64
+	loss float64 // the validation loss, summed over the rows
+}
+
+// patience is the number of consecutive values of C with a worse loss after which choose stops searching.
+const patience = 2
+
+// choose finds the C with the smallest loss in cross-validation, and fits all rows with it.
+func choose(rows Rows, y targets, search Search) (choice, error) {
 	if rows.Len() < Folds {
-		return nil, 0, 0, fmt.Errorf("%d rows; expected at least %d for cross-validation", rows.Len(), Folds)
+		return choice{}, fmt.Errorf("%d rows; expected at least %d for cross-validation", rows.Len(), Folds)
 	}
 	if search.Quick && y.outputs()*rows.Width() > fewWeights {
 		return chooseQuickly(rows, y, search.Seed)
 	}
 
 	v := newValidation(rows, y, search.Seed)
-	best := 0
+	var best choice
 	worse := 0
 	for k, strength := range strengths {
 		sum, err := v.totalLoss(strength)
 		if err != nil {
-			return nil, 0, 0, err
+			return choice{}, err
 		}
 
 		switch {
-		case k == 0 || sum < least:
-			best = k
-			least = sum
+		case k == 0 || sum < best.loss:
+			best = choice{c: strength, loss: sum}
 			worse = 0
-		case sum == least:
+		case sum == best.loss:
 			worse = 0
 		default:
 			worse++
 		}
-		if worse == 2 {
+		if worse == patience {
 			break
 		}
 	}
 
-	c = strengths[best]
 	x, at := v.table.without(noFold)
 	f := newFit(x, y.subset(at), rows.Width())
-	err = f.solve(c, whiten(v.gram, c*y.curvature()), converged)
-	return f.w, c, least, err
+	if err := f.solve(best.c, whiten(v.gram, best.c*y.curvature()), converged); err != nil {
+		return choice{}, err
+	}
+
+	best.w = f.w
+	return best, nil
 }

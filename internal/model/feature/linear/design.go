@@ -47,7 +47,7 @@ func (x sparse) gradient(d, g []float64) {
 // dense is a design matrix that consists of several dense matrices, stacked vertically.
 type dense []blas64.General
 
-// matrixOf copies the rows with the indexes at into a matrix, each followed by a 1.
+// matrixOf copies the selected rows into a dense matrix, and appends a column of ones for the intercept.
 func matrixOf(rows Rows, at []int) blas64.General {
 	n := rows.Width() + 1
 	x := blas64.General{Rows: len(at), Cols: n, Stride: n, Data: make([]float64, len(at)*n)}

@@ -6,16 +6,16 @@ import (
 	"gonum.org/v1/gonum/optimize"
 )
 
-// fit is the state of one optimization. It minimises c times the summed loss of the targets, plus half the
-// squared weights without the intercepts.
+// fit is the state of one optimization. It minimises the objective c*sum(loss) + ‖w‖²/2, where the sum is over the
+// rows, and the penalty excludes the intercepts.
 type fit struct {
 	x     design
 	y     targets
 	width int
 	w     []float64 // [outputs, width+1]; the last column holds the intercepts
 
-	c    float64
-	work []float64 // [rows, outputs]: scores, then the loss's gradient with respect to them
+	c    float64   // inverse regularization strength
+	work []float64 // scratch space [rows, outputs] for the scores, which their gradient then overwrites
 }
 
 func newFit(x design, y targets, width int) *fit {
@@ -29,52 +29,56 @@ func newFit(x design, y targets, width int) *fit {
 	}
 }
 
-// tolerance says when a fit ends: if the loss changes by less than a fraction of itself for a
-// number of steps.
+// tolerance holds the stopping criteria of L-BFGS, and the size of its memory.
 type tolerance struct {
-	fraction float64
-	steps    int
-	maxSteps int
-	history  int // the steps that L-BFGS remembers; 0: gonum's default
+	fraction float64 // the smallest relative decrease of the objective that counts as progress
+	steps    int     // the number of consecutive iterations without progress that end the fit
+	maxSteps int     // the limit on all iterations
+	history  int     // the number of past updates that L-BFGS stores; 0 means gonum's default
 }
 
 var (
+	// converged is for the final fit.
 	converged = tolerance{fraction: 1e-9, steps: 5, maxSteps: 1000}
 
 	// loose is accurate enough to compare regularization strengths.
 	loose = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000}
 )
 
-// solve minimises the loss for c, starting from the current weights.
-func (f *fit) solve(c float64, white whitening, end tolerance) error {
+// solve minimises the objective for c with L-BFGS. It starts from f.w, and stores the solution there. L-BFGS works on
+// the whitened variables z, in which it converges faster.
+func (f *fit) solve(c float64, white whitening, tol tolerance) error {
 	f.c = c
-	x := make([]float64, len(f.w))
-	white.into(f.w)
+	white.fromWeights(f.w)
 
+	w := make([]float64, len(f.w))
 	loss := func(z, grad []float64) float64 {
-		copy(x, z)
-		white.back(x)
-		sum := f.loss(x, grad)
+		copy(w, z)
+		white.toWeights(w)
+		sum := f.loss(w, grad)
 		white.gradient(grad)
 		return sum
 	}
 
 	settings := &optimize.Settings{
 		GradientThreshold: 1e-6,
-		MajorIterations:   end.maxSteps,
-		Converger:         &optimize.FunctionConverge{Relative: end.fraction, Iterations: end.steps},
+		MajorIterations:   tol.maxSteps,
+		Converger:         &optimize.FunctionConverge{Relative: tol.fraction, Iterations: tol.steps},
 	}
-	result, err := optimize.Minimize(newProblem(loss), f.w, settings, &optimize.LBFGS{Store: end.history})
+
+	// Minimize may return both a result and an error, for example if its line search stalls near the minimum. That
+	// result is the best point found, so use it.
+	result, err := optimize.Minimize(newProblem(loss), f.w, settings, &optimize.LBFGS{Store: tol.history})
 	if result == nil {
 		return fmt.Errorf("fit a linear model: %w", err)
 	}
 
 	f.w = result.X
-	white.back(f.w)
+	white.toWeights(f.w)
 	return nil
 }
 
-// loss returns the loss at w, and fills grad.
+// loss returns the objective c*sum(loss) + ‖w‖²/2 at w, and stores its gradient in grad.
 func (f *fit) loss(w, grad []float64) float64 {
 	f.x.scores(w, f.work)
 	n := f.y.outputs()
@@ -83,6 +87,7 @@ func (f *fit) loss(w, grad []float64) float64 {
 		sum += f.y.loss(i, f.work[i*n:][:n])
 	}
 
+	// f.y.loss has replaced the scores in f.work with their gradient. Propagate that gradient back to the weights.
 	for i := range f.work {
 		f.work[i] *= f.c
 	}
@@ -91,7 +96,7 @@ func (f *fit) loss(w, grad []float64) float64 {
 	return f.c*sum + f.penalty(w, grad)
 }
 
-// penalty returns half the squared weights, and adds its gradient to grad.
+// penalty returns ‖w‖²/2, excluding the intercepts, and adds its gradient to grad.
 func (f *fit) penalty(w, grad []float64) (sum float64) {
 	for from := 0; from < len(w); from += f.width + 1 {
 		for j, a := range w[from:][:f.width] {

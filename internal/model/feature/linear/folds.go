@@ -18,7 +18,7 @@ func foldKey(seed uint64) rng.Key {
 	return rng.NewKey(seed, rng.ForSplit, rng.HashName("folds"))
 }
 
-// validation is a cross-validation: a fit to the rows outside each fold.
+// validation is the state of a cross-validation. fits[k] is trained on all rows outside fold k.
 type validation struct {
 	table *table
 	y     targets
@@ -36,27 +36,30 @@ func newValidation(rows Rows, y targets, seed uint64) *validation {
 	return v
 }
 
-// totalLoss returns the losses on all rows with c, summed. Each row is predicted by the
-// fit that was not trained on it. Each fit starts from the weights that it had for the previous c.
+// totalLoss refits every fold with c, and returns the out-of-fold loss, summed over all rows. Each fit is
+// warm-started from its weights for the previous c.
 func (v *validation) totalLoss(c float64) (sum float64, err error) {
 	white := whiten(v.gram, c*v.y.curvature())
 
-	each := make([]float64, len(v.fits))
+	losses := make([]float64, len(v.fits))
 	err = eachFold(len(v.fits), func(fold int) error {
 		if err := v.fits[fold].solve(c, white, loose); err != nil {
 			return err
 		}
-		each[fold] = totalLoss(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
+		losses[fold] = totalLoss(v.fits[fold].w, v.table.fold(fold), v.y.subset(v.table.folds[fold]))
 		return nil
 	})
-
-	for _, m := range each {
-		sum += m
+	if err != nil {
+		return 0, err
 	}
-	return sum, err
+
+	for _, loss := range losses {
+		sum += loss
+	}
+	return sum, nil
 }
 
-// foldsOf draws a fold for each row, and leaves out empty folds.
+// foldsOf assigns each row to a random fold, and returns the row indexes of each non-empty fold.
 func foldsOf(rows int, key rng.Key) [][]int {
 	folds := make([][]int, Folds)
 	for i := range rows {

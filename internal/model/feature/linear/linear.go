@@ -1,7 +1,7 @@
 // Package linear fits linear models with an L2 penalty to convergence: multinomial
 // logistic regression and ridge regression.
 //
-// The loss is convex and each step computes all of it, so L-BFGS finds its minimum. Equal
+// The loss is convex and every step uses all rows, so L-BFGS finds the minimum. Equal
 // inputs give equal results: no order is random, and no sum depends on the number of
 // threads. Cross-validation chooses the strength of the penalty.
 //
@@ -29,7 +29,7 @@ type Rows interface {
 // Model is a fitted classifier.
 type Model struct {
 	Classes int
-	// W holds Width weights and an intercept for each class. With two classes, it holds only those of the second.
+	// W holds a row for each class: Width weights, then the intercept. A binary model has only the second class's row.
 	W [][]float64
 }
 
@@ -38,27 +38,27 @@ func modelOf(w []float64, width, n int) *Model {
 	return &Model{Classes: n, W: slices.Collect(slices.Chunk(w, width+1))}
 }
 
-// newProblem adapts a function that returns the loss and fills grad to gonum. The function is called once for
-// each x, although gonum asks for the loss and the gradient separately.
+// newProblem wraps a function that computes the loss and its gradient together. gonum asks for the two separately,
+// so the results for the latest x are cached.
 func newProblem(loss func(x, grad []float64) float64) optimize.Problem {
-	var at, last []float64
-	var value float64
-	both := func(x []float64) {
-		if !slices.Equal(at, x) {
-			last = slices.Grow(last[:0], len(x))[:len(x)]
-			value = loss(x, last)
-			at = append(at[:0], x...)
+	var cachedX, cachedGrad []float64
+	var cachedLoss float64
+	updateCache := func(x []float64) {
+		if !slices.Equal(cachedX, x) {
+			cachedGrad = slices.Grow(cachedGrad[:0], len(x))[:len(x)]
+			cachedLoss = loss(x, cachedGrad)
+			cachedX = append(cachedX[:0], x...)
 		}
 	}
 
 	return optimize.Problem{
 		Func: func(x []float64) float64 {
-			both(x)
-			return value
+			updateCache(x)
+			return cachedLoss
 		},
 		Grad: func(grad, x []float64) {
-			both(x)
-			copy(grad, last)
+			updateCache(x)
+			copy(grad, cachedGrad)
 		},
 	}
 }
@@ -87,7 +87,7 @@ func Outputs(classes int) int {
 	return classes
 }
 
-// Scores returns a score for each class of row i; their softmax has the probabilities.
+// Scores returns the logit of each class for row i.
 func (m *Model) Scores(rows Rows, i int) []float64 {
 	// With two classes, the first one has no weights and keeps the score 0.
 	p := make([]float64, m.Classes)

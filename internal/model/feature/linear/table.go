@@ -13,7 +13,7 @@ const (
 	maxNumbers = 1 << 27
 )
 
-// CopyBytes returns the size of the matrices that a fit makes of its rows, or 0 if it makes none.
+// CopyBytes returns the memory that a fit needs for a dense copy of its rows, or 0 if they are too large to be copied.
 func CopyBytes(rows, width int) int64 {
 	numbers := rows * (width + 1)
 	if width > maxWidth || numbers > maxNumbers {
@@ -70,8 +70,8 @@ func (t *table) fold(fold int) design {
 	return t.matrices[fold : fold+1]
 }
 
-// gram returns Σ x·xᵀ over the rows, each followed by a 1, or nil if there are no
-// matrices.
+// gram returns the Gram matrix XᵀX, where X holds all rows and a column of ones. It returns nil if the rows were not
+// copied into dense matrices.
 func (t *table) gram() *mat.SymDense {
 	if t.matrices == nil {
 		return nil

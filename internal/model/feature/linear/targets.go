@@ -19,7 +19,7 @@ type targets interface {
 	subset(at []int) targets
 }
 
-// Weights say how much a row of each class counts, as scikit-learn's class_weight; nil: all count 1.
+// Weights say how much a row of each class counts, like scikit-learn's class_weight. nil gives every class the weight 1.
 type Weights []float64
 
 // total returns the summed weight of rows with these labels.
@@ -70,8 +70,8 @@ func labelLoss(label int, s []float64) float64 {
 	return loss
 }
 
-// binaryLoss is the loss of a label in [0, 2): the first class has the score 0, the second
-// s[0].
+// binaryLoss returns the logistic loss of a label that is 0 or 1. s[0] is the logit of class 1, and is replaced by
+// its gradient.
 func binaryLoss(label int, s []float64) float64 {
 	margin := s[0]
 	if label == 0 {
@@ -129,7 +129,7 @@ func (y numbers) loss(i int, s []float64) float64 {
 	return d * d
 }
 
-// pick returns the elements of x with the indices at.
+// pick returns the elements of x with the given indices.
 func pick[T any](x []T, at []int) []T {
 	picked := make([]T, len(at))
 	for k, i := range at {

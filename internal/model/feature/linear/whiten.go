@@ -6,12 +6,13 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// whitening is a change of variables z = Lᵀ·w that makes the loss well conditioned, so that
-// few steps suffice. L·Lᵀ is the penalty's second derivative plus an upper bound of the
-// loss's, a multiple of Σ x·xᵀ (Böhning, 1992). Without L it changes nothing.
+// whitening is a preconditioner: the change of variables z = Lᵀ·w, after which L-BFGS needs few steps. L is the
+// Cholesky factor of factor*XᵀX + I, an upper bound on the objective's Hessian (Böhning, 1992). The term I comes from
+// the penalty, and so omits the intercept. The zero value is the identity.
 type whitening struct{ l *mat.TriDense }
 
-// whiten returns the whitening for the rows of a Gram matrix, or a subset of them. A nil gram gives the identity.
+// whiten returns the whitening for gram = XᵀX. It also serves for a subset of X's rows, such as a training fold. If
+// gram is nil or the factorization fails, whiten returns the identity.
 func whiten(gram *mat.SymDense, factor float64) (w whitening) {
 	if gram == nil {
 		return w
@@ -32,13 +33,13 @@ func whiten(gram *mat.SymDense, factor float64) (w whitening) {
 	return w
 }
 
-// into converts the weights w to the whitened variables z, in place.
-func (w whitening) into(x []float64) {
+// fromWeights converts the weights w to the whitened variables z, in place.
+func (w whitening) fromWeights(x []float64) {
 	w.each(x, func(l blas64.Triangular, v blas64.Vector) { blas64.Trmv(blas.Trans, l, v) })
 }
 
-// back converts the whitened variables z to the weights w, in place.
-func (w whitening) back(x []float64) {
+// toWeights converts the whitened variables z to the weights w, in place.
+func (w whitening) toWeights(x []float64) {
 	w.each(x, func(l blas64.Triangular, v blas64.Vector) { blas64.Trsv(blas.Trans, l, v) })
 }
 

@@ -15,7 +15,7 @@ type Features struct {
 	Pairs bool `json:"pairs,omitempty"`
 }
 
-// NewFeatures takes the words and their frequencies from the training inputs.
+// NewFeatures builds the TF-IDF vocabulary from the training inputs.
 func NewFeatures(inputs []schema.Input) Features {
 	var texts []string
 	for _, in := range inputs {
@@ -36,7 +36,8 @@ func (f Features) width() int {
 	return len(f.Words)
 }
 
-// Rows returns the TF-IDF vector of each text. For a pair with the vectors a and b it returns |a - b|, and then their cosine.
+// Rows returns the TF-IDF vector of each text. For a pair of texts with the vectors a and b, the row is the
+// elementwise |a - b|, followed by cos(a, b).
 func (f Features) Rows(inputs []schema.Input) linear.Rows {
 	all := sparse{width: f.width()}
 	for _, in := range inputs {

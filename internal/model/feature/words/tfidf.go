@@ -15,8 +15,8 @@ import (
 // scikit-learn's TfidfVectorizer.
 var tokenPattern = regexp.MustCompile(`[\pL\pN_]{2,}`)
 
-// vocabulary has the words, and the pairs of neighbouring words, of the training texts,
-// with the inverse document frequency of each: ln((1+texts)/(1+texts with it)) + 1.
+// vocabulary holds the unigrams and bigrams of the training texts. The inverse document frequency of a term that
+// occurs in df of n texts is ln((1+n)/(1+df)) + 1.
 type vocabulary struct {
 	Words []string  `json:"words"` // in alphabetical order
 	IDF   []float64 `json:"idf"`
@@ -48,7 +48,7 @@ func (v *vocabulary) buildIndex() {
 	}
 }
 
-// ngramCounts counts the words, and the pairs of neighbouring words, of a text.
+// ngramCounts counts the unigrams and bigrams of a text.
 func ngramCounts(text string) map[string]int {
 	n := map[string]int{}
 	last := ""
@@ -68,8 +68,7 @@ type entry struct {
 	value  float64
 }
 
-// sparse has a row for each text: (1 + ln(count)) times the inverse document frequency of
-// each word, scaled to length 1.
+// sparse holds a TF-IDF vector for each text: (1 + ln(count)) * IDF for each term, normalized to length 1.
 type sparse struct {
 	rows  [][]entry
 	width int
@@ -131,7 +130,7 @@ type Index struct {
 	query      []float64 // buffer for the query's vector; all zeros between calls
 }
 
-// NewIndex returns the index of documents, from which it takes the words and their frequencies.
+// NewIndex indexes the documents, and builds the TF-IDF vocabulary from them.
 func NewIndex(documents []string) Index {
 	v := fitVocabulary(documents)
 	return Index{vocabulary: v, documents: v.rows(documents), query: make([]float64, len(v.IDF))}

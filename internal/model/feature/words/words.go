@@ -1,6 +1,6 @@
 // Package words is the classifier that needs no language model: a logistic regression on the words of a text.
 //
-// A text is a sparse row of its words and pairs of neighbouring words, weighted by TF-IDF as in scikit-learn.
+// A text is a sparse row of its unigrams and bigrams, weighted by TF-IDF as in scikit-learn.
 // Package internal/model/feature/linear fits the regression, whose regularization strength is chosen by cross-validation.
 //
 // A damaged file is an error that names it. Words that were not in the training texts are ignored.
@@ -28,8 +28,8 @@ type Classifier struct {
 	Labels []string `json:"labels"` // the names of the classes
 	job.InputFormat
 	Features
-	// Weights are linear.Model's weights: for each class (or only the second of two), one per word and an
-	// intercept.
+	// Weights holds a row for each class: one weight per feature, then the intercept. A binary classifier has only
+	// the second class's row.
 	Weights [][]float64 `json:"weights"`
 }
 
@@ -58,8 +58,7 @@ func Fit(examples []schema.Example, labels []string, seed uint64) (*Classifier, 
 // Size returns the number of weights.
 func (c *Classifier) Size() int { return len(c.Weights) * (c.width() + 1) }
 
-// Scores returns the scores of the classes [len(inputs), len(Labels)]; the softmax of a row has the
-// probabilities.
+// Scores returns the logits of the classes, [len(inputs), len(Labels)].
 func (c *Classifier) Scores(inputs []schema.Input) [][]float64 {
 	m := linear.Model{Classes: len(c.Labels), W: c.Weights}
 	rows := c.Rows(inputs)
