@@ -20,7 +20,7 @@ func countAnswer(r *Report, x schema.Example, tokenized tokenizedExample) {
 	}
 }
 
-// longestAnswer returns the length of the longest run of labels with loss.
+// longestAnswer returns the largest number of consecutive labels that are not shard.Ignore.
 func longestAnswer(labels []int32) (longest int) {
 	n := 0
 	for _, l := range labels {

@@ -17,9 +17,9 @@ import (
 	"carillon/internal/english"
 )
 
-// CheckBaseline returns an error unless column holds predictions of the same kind as the examples' outputs. It checks
-// the validation examples, or every example if all is set. An empty column name is accepted.
-func (c *Corpus) CheckBaseline(column string, all bool) error {
+// CheckBaseline checks that a column can serve as a baseline: it must hold predictions of the same kind as the examples'
+// outputs. Only validation examples are checked, unless scoresAll is set. An empty name means no baseline, and is valid.
+func (c *Corpus) CheckBaseline(column string, scoresAll bool) error {
 	if column == "" {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 	classes := map[string]bool{}
 	for _, x := range examples {
 		classes[normalize(x.Label)] = true
-		if all || x.Validation {
+		if scoresAll || x.Validation {
 			scored = append(scored, x.Record)
 		}
 	}
@@ -51,7 +51,7 @@ func (c *Corpus) CheckBaseline(column string, all bool) error {
 
 	hasPrediction := func(x schema.Example) bool {
 		predicted, ok := x.AnsweredBy(column)
-		isScored := all || x.Validation
+		isScored := scoresAll || x.Validation
 		return ok && isScored && classes[normalize(predicted.Label)]
 	}
 	if !slices.ContainsFunc(examples, hasPrediction) {
@@ -67,9 +67,11 @@ func normalize(class string) string { return strings.ToLower(strings.TrimSpace(c
 // earlierForm matches a baseline such as "6 months earlier", which is the naive forecast of a time series.
 var earlierForm = regexp.MustCompile(`^([1-9]\d{0,3}) (day|week|month|year)s? earlier$`)
 
-// WithBaseline returns the examples. If baseline is not a column and has the form "6 months earlier", each record gets
-// a column of that name. It holds the output of the newest date that is at least that much older than the record, and
-// is absent if there is no such date. This requires a split by dates, and a single class or number for each date.
+// WithBaseline returns the examples, with a lagged output column added if the baseline asks for one.
+//
+// For the baseline "6 months earlier", each record gets a column of that name, which holds the output of the latest
+// record that is at least six months older. The earliest records get no such column. This requires a split by dates,
+// and a single class or number for each date. If the data already has the column, the examples are returned unchanged.
 func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 	hasColumn := func(x schema.Example) bool {
 		_, ok := x.Record.Fields[baseline]
@@ -86,17 +88,21 @@ func (c *Corpus) WithBaseline(baseline string) ([]schema.Example, error) {
 	}
 
 	n, _ := strconv.Atoi(form[1]) // The pattern allows at most four digits.
+	unit := form[2]
 	dates := slices.Sorted(maps.Keys(byDate))
 	all := slices.Clone(c.examples)
 
 	for i, x := range all {
-		latest := before(dateOf(x.SplitKey), n, form[2])
-		if k := sort.Search(len(dates), func(k int) bool { return dateOf(dates[k]).After(latest) }); k > 0 {
-			r := &all[i].Record
-			r.Columns = append(slices.Clone(r.Names()), baseline)
-			r.Fields = maps.Clone(r.Fields)
-			r.Fields[baseline] = outputOf(byDate[dates[k-1]])
+		cutoff := subtractPeriod(dateOf(x.SplitKey), n, unit)
+		firstTooNew := sort.Search(len(dates), func(k int) bool { return dateOf(dates[k]).After(cutoff) })
+		if firstTooNew == 0 {
+			continue
 		}
+
+		r := &all[i].Record
+		r.Columns = append(slices.Clone(r.Names()), baseline)
+		r.Fields = maps.Clone(r.Fields)
+		r.Fields[baseline] = outputOf(byDate[dates[firstTooNew-1]])
 	}
 	return all, nil
 }
@@ -125,7 +131,7 @@ func (s exampleSet) firstOfEachDate() (map[string]schema.Example, error) {
 
 var errNoDates = errors.New("it needs the validation examples of a recipe whose split_by has dates; otherwise name a column")
 
-// outputOf returns an example's class or number as a field, or nil.
+// outputOf returns an example's class or regression target as a value for Record.Fields. It returns nil for other types.
 func outputOf(x schema.Example) any {
 	switch x.Type {
 	case schema.TypeClassification:
@@ -145,9 +151,9 @@ func dateOf(key string) time.Time {
 	return t
 }
 
-// before returns the time n units before t. For months and years, the last day of a month maps to the last day of the
-// earlier month.
-func before(t time.Time, n int, unit string) time.Time {
+// subtractPeriod returns t minus n days, weeks, months or years. For months and years, the end of a month maps to the
+// end of the earlier month: one month before April 30 is March 31.
+func subtractPeriod(t time.Time, n int, unit string) time.Time {
 	switch unit {
 	case "day":
 		return t.AddDate(0, 0, -n)

@@ -19,7 +19,7 @@ func TestBefore(t *testing.T) {
 		{"2024-03-15", 6, "month", "2023-09-15"}, {"2024-09-30", 6, "month", "2024-03-31"}, {"2023-03-30", 1, "month", "2023-02-28"},
 		{"2024-02-29", 1, "year", "2023-02-28"}, {"2024-01-03", 2, "week", "2023-12-20"}, {"2024-03-01", 1, "day", "2024-02-29"},
 	} {
-		if got := before(dateOf(tt.from), tt.n, tt.unit).Format(time.DateOnly); got != tt.want {
+		if got := subtractPeriod(dateOf(tt.from), tt.n, tt.unit).Format(time.DateOnly); got != tt.want {
 			t.Errorf("%+v: got %s", tt, got)
 		}
 	}

@@ -22,11 +22,11 @@ type Model struct {
 type Tokenized struct {
 	Report   Report
 	settings rowSettings
-	seed     uint64 // the job's seed, which decides the masks in a preview
+	seed     uint64 // the job's seed, so that a masked_lm preview shows the masks of training
 	tok      *tokenizer.Tokenizer
 	info     shard.Info
 	rows     []shardRow
-	pools    []shard.Pool // nil if an epoch draws every row once
+	pools    []shard.Pool // sampling pools; nil if an epoch uses every row exactly once
 }
 
 // Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
@@ -92,8 +92,8 @@ func shardInfo(objective job.Objective, m Model) (info shard.Info, err error) {
 	return info, err
 }
 
-// blankToken returns the token that replaces dropped ones (token_dropout): mask, unknown,
-// padding or end, the first that the tokenizer has.
+// blankToken returns the token that token_dropout substitutes for dropped tokens. It is the first of MASK, UNK, PAD and
+// EOS that the tokenizer defines.
 func blankToken(tok *tokenizer.Tokenizer) (int32, error) {
 	for _, token := range []func() (int32, bool){tok.MASK, tok.UNK, tok.PAD, tok.EOS} {
 		if id, ok := token(); ok {

@@ -15,7 +15,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// Env provides the Hub client and receives progress updates. A nil Env uses the default Hub and reports no progress.
+// Env provides the client of the Hugging Face Hub, and receives progress updates. A nil Env uses the default client.
 type Env interface {
 	Hub() hub.Client
 	// Progress reports the progress of a long operation. total is 0 if it is unknown. Calls are never concurrent.
@@ -34,8 +34,8 @@ func orQuiet(env Env) Env {
 	return env
 }
 
-// readAll reads the datasets of a recipe in order, first datasets, then test_datasets.
-// It follows on_bad_row and split_by. Test data is read like the first dataset.
+// readAll reads all entries of the recipe's datasets, and then of its test_datasets. Test data is expected to have the
+// columns of the first dataset.
 func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) ([]schema.Example, Report, error) {
 	var report Report
 	if len(settings.Datasets) == 0 {
@@ -50,28 +50,28 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 		}
 		report.Sources = append(report.Sources, source)
 
-		// The examples of the first dataset are used without a copy.
-		if all != nil {
-			examples = append(all, examples...)
+		if all == nil {
+			all = examples // Avoid copying the first dataset.
+		} else {
+			all = append(all, examples...)
 		}
-		all = examples
 	}
 	return all, report, nil
 }
 
-// read reads a training, test or replayed dataset. before describes the datasets that were read earlier.
+// read reads a training, test or replayed dataset. earlierSources describes the datasets that were already read.
 func (s recipeDataset) read(
-	ctx context.Context, settings ReadSettings, base tasks.Base, before []Source, env Env,
+	ctx context.Context, settings ReadSettings, base tasks.Base, earlierSources []Source, env Env,
 ) ([]schema.Example, Source, error) {
 	o := guessOptions(settings.TaskType, settings, base)
 	o.SplitBy = settings.SplitBy
 	o.Like = settings.Like
 
 	switch {
-	case s.Replay && len(before) > 0:
-		return readReplayed(ctx, s, settings, base, before[0], env)
+	case s.Replay && len(earlierSources) > 0:
+		return readReplayed(ctx, s, settings, base, earlierSources[0], env)
 	case s.validation:
-		o.Like = &before[0].Dataset
+		o.Like = &earlierSources[0].Dataset
 		return readDataset(ctx, s, settings, o, env)
 	}
 
@@ -90,7 +90,7 @@ type recipeDataset struct {
 	set        int    // value for schema.Example.Set
 }
 
-// recipeDatasets returns datasets, then test_datasets.
+// recipeDatasets returns the entries of the recipe's datasets, followed by the entries of its test_datasets.
 func recipeDatasets(keys job.Data) (sets []recipeDataset) {
 	for i, d := range keys.Datasets {
 		sets = append(sets, recipeDataset{Dataset: d, key: fmt.Sprintf("datasets[%d]", i)})
@@ -104,7 +104,7 @@ func recipeDatasets(keys job.Data) (sets []recipeDataset) {
 	return sets
 }
 
-// wrap adds the dataset's key and path to an error.
+// wrap prefixes an error with the dataset's recipe key and path, such as "datasets[0] mails.csv".
 func (s recipeDataset) wrap(err error) error {
 	return &DatasetError{Key: s.key, Err: records.InFile(s.Path, job.InDataset(s.key, err))}
 }
@@ -123,9 +123,11 @@ func readDataset(
 	ctx context.Context, d recipeDataset, settings ReadSettings, o guess.Options, env Env,
 ) ([]schema.Example, Source, error) {
 	examples, source, err := readFiles(ctx, d.Dataset, settings, o, orQuiet(env))
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, source, err
+	}
+
+	switch {
 	case len(examples) == 0 && source.BadRows > 0:
 		return nil, source, fmt.Errorf("no examples: %s, all bad; the first: %s", plural(source.BadRows, "record"), source.BadRowErrors[0])
 	case len(examples) == 0 && source.NotSelected > 0:

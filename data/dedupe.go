@@ -84,8 +84,8 @@ func contentOf(x schema.Example) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// inputOf returns the hash of an example's input, normalized: NFKC, lower case, single
-// spaces. If the input is empty, it hashes the completion.
+// inputOf returns the hash of an example's input, after NFKC normalization, lowercasing and collapsing white space. If
+// the input is empty, it hashes the completion instead.
 func inputOf(x schema.Example) contentHash {
 	x = asHashed(x)
 
@@ -106,8 +106,8 @@ func inputOf(x schema.Example) contentHash {
 	return contentHash(h.Sum(nil))
 }
 
-// asHashed returns an example as contentOf and inputOf see it. The columns that grade a prompt count as its answer, because they say
-// which answers are right. These hashes decide the validation split, so this must not change.
+// asHashed prepares an example for hashing. A GRPO prompt has no answer, so the columns that its graders read, such as the
+// reference solution, take the answer's place. Do not change this: the hashes determine the validation split.
 func asHashed(x schema.Example) schema.Example {
 	if x.GraderColumns == "" {
 		return x

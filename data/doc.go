@@ -12,12 +12,11 @@
 // # Tasks
 //
 // Each task has an encoder, in a file task_NAME.go: the record types that it accepts, how an example becomes rows and which
-// tokens have a loss, and its part of the preview and the report. The records suggest a task ([DefaultTask]). A recipe
-// may name any other one that accepts them.
+// tokens have a loss, and its part of the preview and the report. The record type determines the default task
+// ([DefaultTask]). A recipe may choose any other task that accepts this type.
 //
-// Special tokens that the tokenizer adds (<s>, [CLS]) are kept; before a completion they
-// have no loss. The end of text is the tokenizer's eos_token. It is added unless the
-// tokenizer or the text itself has put it there. Padding has no loss.
+// Special tokens that the tokenizer adds (<s>, [CLS]) are kept. They have no loss if they precede a completion. The
+// tokenizer's eos_token is appended to each text that does not already end with it. Padding has no loss.
 //
 // # Long examples
 //

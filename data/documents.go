@@ -14,7 +14,8 @@ import (
 
 // This file holds the code shared by embedding models and rerankers, which compare a text with documents.
 
-// tokenizeDocuments returns a group with one row per input and target. The group is too long if any of its rows is.
+// tokenizeDocuments returns a group whose row i holds inputs[i] and the score targets[i]. If any row is dropped or
+// unusable, the whole group is left out.
 func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
 	var g shard.Group
 	if x.Label != "" {
@@ -24,10 +25,14 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 
 	for i, in := range inputs {
 		one, err := t.tokenizeLabeled(schema.Example{Text: in.Text, Text2: in.Text2, From: x.From}, nil)
-		if one.rows == nil {
+		if err != nil {
 			return one, err
 		}
+		if one.rows == nil {
+			return one, nil
+		}
 
+		// The longest row determines the group's length, and whether it counts as truncated.
 		if one.fullLen > out.fullLen {
 			out = one
 		}
@@ -63,15 +68,15 @@ func CheckRankingBaseline(column string) error {
 	return fmt.Errorf("baseline: %s; a ranking is compared with TF-IDF and the untuned model, not with a column: remove the key", column)
 }
 
-// prepareScores checks the number of texts in each example, and that no score is below lowest. If scores exceed 1, it
-// records the highest one as the unit by which all are divided.
-func prepareScores(c *Corpus, settings taskSettings, facts *recipe.Data, lowest float64) error {
+// prepareScores checks the number of texts in each example, and that no score is below minScore. If the highest score
+// exceeds 1, it is stored in facts.Format.Unit as the divisor of all scores: ratings from 0 to 5 are divided by 5.
+func prepareScores(c *Corpus, settings taskSettings, facts *recipe.Data, minScore float64) error {
 	for _, x := range slices.Concat(c.examples, c.replayed) {
 		if err := CheckTexts(settings.TaskType, x); err != nil {
 			return err
 		}
-		if x.Value < lowest {
-			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, settings.TaskType, lowest)
+		if x.Value < minScore {
+			return fmt.Errorf("%s: the score is %g; task_type %s expects at least %g", x.From, x.Value, settings.TaskType, minScore)
 		}
 		if x.Value > 1 {
 			facts.Format.Unit.Std = max(facts.Format.Unit.Std, float32(x.Value))
@@ -106,10 +111,10 @@ func previewDocuments(t *Tokenized, _ int, p *PreviewRow) {
 
 func describeDocuments(r Report) (d description) {
 	if r.Positives > 0 {
-		d.lines = [][2]string{{"documents", plural(r.Positives, "positive") + ", " + plural(r.Negatives, "hard negative")}}
+		d.lines = []reportLine{{name: "documents", text: plural(r.Positives, "positive") + ", " + plural(r.Negatives, "hard negative")}}
 	}
 	if r.Scale.Std != 0 {
-		d.lines = append(d.lines, [2]string{"scores", fmt.Sprintf("divided by the highest, %g", r.Scale.Std)})
+		d.lines = append(d.lines, reportLine{name: "scores", text: fmt.Sprintf("divided by the highest, %g", r.Scale.Std)})
 	}
 	return d
 }

@@ -14,28 +14,28 @@ import (
 )
 
 // encoder holds the task-specific parts of this package. The fields are listed in the order in which they are used.
-// types, encode, preview and describe are required; the other functions may be nil.
+// The fields types, encode, preview and describe are required; the other functions may be nil.
 type encoder struct {
 	types          []string // accepted record types
-	encoderDecoder bool     // the task is for encoder-decoder models, and only for those
+	encoderDecoder bool     // the task requires an encoder-decoder model, such as T5
 	byQuery        bool     // the query (Text) is the default split key
 
-	// prepare checks the examples, and adds the task's own facts, such as the labels. A second call must change nothing.
+	// prepare checks the examples, and fills in the task-specific fields of facts, such as the labels. It must be idempotent.
 	prepare func(c *Corpus, settings taskSettings, facts *recipe.Data) error
 	// check returns an error if the tokenizer lacks a token that examples of these types need.
 	check func(t *exampleTokenizer, types map[string]bool) error
-	// encode tokenizes an example. continues is set if x is a chunk of text that continues the previous example.
+	// encode tokenizes an example. isContinuation is set if x is a chunk of text that continues the previous example.
 	// It is called concurrently.
-	encode func(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error)
-	// count updates the task's own counts for an example that is kept. It is called before the rows are counted.
+	encode func(t *exampleTokenizer, x schema.Example, isContinuation bool) (tokenizedExample, error)
+	// count updates the task-specific counters of the report for a kept example. r.Examples does not include x yet.
 	count func(r *Report, x schema.Example, tokenized tokenizedExample)
 	// warnings returns the task's warnings about the examples, given the settings and the tokenizer.
 	warnings func(t *exampleTokenizer, examples []schema.Example) []string
 	// completeInfo sets the task's own fields of the shard's header.
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
-	// forEvaluation changes a row as a validation batch would.
+	// forEvaluation applies the changes that batching makes to a validation row, such as the masking of masked_lm.
 	forEvaluation func(t *exampleTokenizer, row shard.Example) shard.Example
-	// preview decodes the labels of row i into p, which already has the input. For a group it sets the Headings.
+	// preview decodes the labels of row i into p, whose input is already decoded. For a group of rows, it sets p.Headings.
 	preview func(t *Tokenized, i int, p *PreviewRow)
 	// describe returns the task's part of the report.
 	describe func(r Report) description
@@ -43,9 +43,9 @@ type encoder struct {
 
 // description is a task's part of the text of a Report.
 type description struct {
-	trained     string      // which tokens have a loss; it follows the number of tokens
-	lines       [][2]string // further lines, as in Report.lines
-	lessPadding string      // how to reduce padding, if there is more to suggest than length_buckets
+	trained     string       // phrase printed after the token count, such as "40.0 % of them with loss"
+	lines       []reportLine // task-specific lines, such as the label counts
+	lessPadding string       // advice on reducing padding; "" selects the default advice
 	warnings    []string
 }
 
@@ -60,21 +60,21 @@ func addEncoder(task tasks.Task, e encoder) {
 	encoders[task] = e
 }
 
-// Accepts reports whether a task can use records of a type, with a base model that is an encoder-decoder or not.
+// Accepts reports whether a task supports both the record type and the base model's architecture (encoder-decoder or not).
 func Accepts(task tasks.Task, recordType string, encoderDecoder bool) bool {
 	e := encoders[task]
 	return e.encoderDecoder == encoderDecoder && slices.Contains(e.types, recordType)
 }
 
-// DefaultTask returns the task that records of a type suggest: the first of tasks.All that accepts them.
-// If none does with this kind of base model, it is the first that does with the other kind.
+// DefaultTask returns the first task in tasks.All that supports the record type and the base model's architecture. If
+// there is none, it ignores the architecture, so that an error can still name the task that the data is for.
 func DefaultTask(recordType string, encoderDecoder bool) tasks.Task {
 	withThisKind := tasks.Find(func(t tasks.Task) bool { return Accepts(t, recordType, encoderDecoder) })
 	withOtherKind := tasks.Find(func(t tasks.Task) bool { return Accepts(t, recordType, !encoderDecoder) })
 	return cmp.Or(withThisKind, withOtherKind)
 }
 
-// guessOptions returns the options for reading the records of a task, which may be "".
+// guessOptions returns the options for inferring the roles of a dataset's columns. task is "" if it is not known yet.
 func guessOptions(task tasks.Task, settings ReadSettings, base tasks.Base) guess.Options {
 	if task == "" && len(settings.Graders) > 0 {
 		task = tasks.GRPO

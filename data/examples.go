@@ -22,12 +22,19 @@ func (s *exampleSet) countAndDrop(drop bool, matches func(schema.Example) bool) 
 	return count
 }
 
+// drop removes the matching examples, and returns their number.
+func (s *exampleSet) drop(matches func(schema.Example) bool) int {
+	oldLen := len(*s)
+	*s = slices.DeleteFunc(*s, matches)
+	return oldLen - len(*s)
+}
+
 // where returns a copy with only the matching examples.
 func (s exampleSet) where(matches func(schema.Example) bool) exampleSet {
 	return slices.DeleteFunc(slices.Clone(s), func(x schema.Example) bool { return !matches(x) })
 }
 
-// all reports whether there are examples, and each of them matches.
+// all reports whether every example matches. It returns false for an empty set.
 func (s exampleSet) all(matches func(schema.Example) bool) bool {
 	return len(s) > 0 && !slices.ContainsFunc(s, func(x schema.Example) bool { return !matches(x) })
 }

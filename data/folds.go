@@ -35,7 +35,7 @@ func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSetting
 	for i, key := range index.keys {
 		(*examples)[i].Validation = foldOf[key] == settings.Fold
 	}
-	v.Later = examples.countAndDrop(true, func(x schema.Example) bool { return v.byDate && foldOf[x.SplitKey] > settings.Fold })
+	v.Later = examples.drop(func(x schema.Example) bool { return v.byDate && foldOf[x.SplitKey] > settings.Fold })
 
 	v.describe(*examples, settings.SplitBy)
 	v.How = strings.TrimSuffix(fmt.Sprintf("fold %d of %d, %s", settings.Fold, settings.NumFolds, v.How), ", ")
@@ -80,8 +80,8 @@ func (index keyIndex) sizes() (byClass map[string]int, all int) {
 	return byClass, all
 }
 
-// stratifiedFolds assigns each split key to a fold, numbered from 1. Keys are taken in order of decreasing size, and each
-// joins the fold that so far has the smallest fraction of its classes, as in scikit-learn's StratifiedGroupKFold.
+// stratifiedFolds assigns each split key to a fold, numbered from 1, like scikit-learn's StratifiedGroupKFold. The keys with
+// the most examples are placed first. Each key goes to the fold in which the classes of its examples are least represented.
 func stratifiedFolds(index keyIndex, numFolds int, seed uint64) map[string]int {
 	order := shuffledKeys(index.members, seed)
 	slices.SortStableFunc(order, func(a, b string) int { return len(index.members[b]) - len(index.members[a]) })
@@ -118,8 +118,9 @@ func (f *foldSize) add(classes map[string]int) {
 	}
 }
 
-// crowding measures how much adding examples would raise the sum of the fold's squared class fractions. Terms that are
-// equal for all folds are omitted. added and sizes count the new examples and all examples, by class.
+// crowding returns the cost of adding examples to the fold: the sum over all classes c of added[c] * f.classes[c] / sizes[c]².
+// added counts the new examples, and sizes the whole dataset. The fold with the lowest cost has the smallest increase in
+// the sum of (f.classes[c] / sizes[c])², so choosing it spreads each class evenly.
 func (f *foldSize) crowding(added, sizes map[string]int) (sum float64) {
 	for _, class := range slices.Sorted(maps.Keys(added)) {
 		sum += float64(added[class]*f.classes[class]) / float64(sizes[class]*sizes[class])
@@ -132,26 +133,27 @@ func (f *foldSize) crowding(added, sizes map[string]int) (sum float64) {
 func foldsInTime(index keyIndex, numFolds int) map[string]int {
 	dates := slices.Sorted(maps.Keys(index.members))
 	foldOf := map[string]int{}
-	_, all := index.sizes()
+	_, total := index.sizes()
 
 	fold := 0
-	before := 0
+	assigned := 0
 	for i, date := range dates {
-		isDue := before*(numFolds+1) >= (fold+1)*all
-		isNeeded := len(dates)-i == numFolds-fold
-		if isDue || isNeeded {
+		foldIsFull := assigned*(numFolds+1) >= (fold+1)*total
+		oneDatePerFoldRemains := len(dates)-i == numFolds-fold
+		if foldIsFull || oneDatePerFoldRemains {
 			fold++
 		}
 
 		foldOf[date] = fold
-		before += len(index.members[date])
+		assigned += len(index.members[date])
 	}
 	return foldOf
 }
 
-// keepFraction removes the training examples beyond train_share. It visits the split keys in random order, and keeps a
-// key if any of its classes has not reached its share yet. A smaller subset is thus contained in every larger one, and
-// no class is lost.
+// keepFraction subsamples the training set to the fraction train_share, for a learning curve. A share of 0 keeps everything.
+//
+// It visits the split keys in random order, and keeps a key's examples if any of their classes has not reached its share
+// yet. A smaller subset is thus contained in every larger one, and no class is lost.
 func (s *exampleSet) keepFraction(share float64, seed uint64) (removed int) {
 	if share == 0 || share == 1 {
 		return 0
@@ -165,7 +167,10 @@ func (s *exampleSet) keepFraction(share float64, seed uint64) (removed int) {
 	// The inverted seed gives a different order from that of the validation split.
 	for _, key := range shuffledKeys(index.members, ^seed) {
 		for class, n := range index.classes(key) {
-			kept[key] = kept[key] || float64(earlier[class]) < math.Ceil(share*float64(sizes[class]))
+			quota := math.Ceil(share * float64(sizes[class]))
+			if float64(earlier[class]) < quota {
+				kept[key] = true
+			}
 			earlier[class] += n
 		}
 	}

@@ -32,7 +32,7 @@ func (s exampleSet) hash() hash.Hash {
 	return h
 }
 
-// appendExample appends everything except From and Record. Different examples give different bytes.
+// appendExample serializes x for hashing, without its From and Record fields. Different examples give different bytes.
 func appendExample(b []byte, x *schema.Example) []byte {
 	for _, s := range []string{x.Type, x.Text, x.Text2, x.Prompt, x.Completion, x.Label, x.SplitKey} {
 		b = appendText(b, s)
@@ -62,7 +62,7 @@ func appendExample(b []byte, x *schema.Example) []byte {
 
 // appendLists appends an example's lists of words, labels or documents, if it has any.
 func appendLists(b []byte, x *schema.Example) []byte {
-	// The positive of a labeled text is derived from the other examples (see pairByClass), so it is not hashed.
+	// A classification example gets its Positives from other examples (see pairByClass), so they are not hashed.
 	hasDocuments := len(x.Positives)+len(x.Negatives) > 0 && x.Label == ""
 	if !hasDocuments && len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
 		return b

@@ -8,9 +8,10 @@ import (
 	"carillon/shard"
 )
 
-// HeadBias returns the bias with which a new classification head predicts the labels' frequencies in the training set,
-// with add-one smoothing. Otherwise training spends its first steps on learning them, and with many rare labels it may
-// learn nothing else (Lin et al. 2017, "Focal Loss for Dense Object Detection", section 3.3). It returns nil for a bias of 0.
+// HeadBias returns the initial bias of a new classification head, or nil if it is all zeros. The bias makes the head predict
+// the label frequencies of the training set, with add-one smoothing. Without it, training spends its first steps on learning
+// these frequencies, and with many rare labels it may learn nothing else (Lin et al. 2017, "Focal Loss for Dense Object
+// Detection", section 3.3).
 func (t *Tokenized) HeadBias() []float32 {
 	counts, rows := t.labelCounts()
 	var odds []float64
@@ -57,7 +58,8 @@ func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
 	return counts, rows
 }
 
-// relativeFrequencies returns each class's smoothed fraction of the weighted examples, relative to that of balanced classes.
+// relativeFrequencies returns (count+1) / (mean count+1) for each class, which is 1 if the classes are balanced. The counts
+// are first multiplied by the class weights, if there are any, and rescaled to their original total.
 func relativeFrequencies(counts, weights []float64) []float64 {
 	weighted := slices.Clone(counts)
 	for i, w := range weights {

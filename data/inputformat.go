@@ -7,8 +7,8 @@ import (
 	"carillon/job"
 )
 
-// inputFormat returns how records become the model's input, with the field names of the first dataset. Package recipe
-// later adds the recipe keys that also apply at inference.
+// inputFormat describes how a record is turned into the model's input, so that inference can do the same. It uses the
+// column names of the first dataset. Package recipe later adds the settings that come from the recipe.
 func (c *Corpus) inputFormat() job.InputFormat {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {
@@ -35,8 +35,8 @@ func (c *Corpus) inputFormat() job.InputFormat {
 	return f
 }
 
-// template returns the value of job.InputFormat.Template. d is the first dataset. A mix of example types has no
-// template, except that plain texts, which have no prompts, may be mixed with conversations.
+// template returns the prompt style that all examples share, such as job.ChatPrompt, or "" if they share none. Plain texts
+// among conversations are ignored, because they have no prompts. d is the first dataset.
 func (s exampleSet) template(d job.Dataset) string {
 	instructs := schema.ComparesAnswers(d.Type) && schema.HasInstructions(d)
 	fitsAlpaca := func(x schema.Example) bool { return x.Type == schema.TypeAlpaca || (instructs && !isChat(x)) }
@@ -53,7 +53,7 @@ func (s exampleSet) template(d job.Dataset) string {
 	return job.ChatPrompt
 }
 
-// commonSystem returns the system message that all conversations have, or "". There must be a conversation.
+// commonSystem returns the system message that all conversations share, or "" if they differ. s must contain a conversation.
 func (s exampleSet) commonSystem() string {
 	system := systemMessage(s[slices.IndexFunc(s, isChat)])
 	if !s.all(func(x schema.Example) bool { return !isChat(x) || systemMessage(x) == system }) {

@@ -16,23 +16,29 @@ import (
 // unlabeled is the number with which many datasets, such as SNLI, mark examples without a label.
 const unlabeled = "-1"
 
-// dropUnlabeled removes the examples with the label -1, if that marks a missing label. This is assumed if labels is set
-// and lacks -1, or if the other classes are 0, 1, 2 and so on. Next to only 0 and 1, -1 may well be a class, such as
-// negative sentiment: then the examples are kept, and inDoubt is true.
+// dropUnlabeled removes the examples with the label -1, if -1 stands for a missing label rather than a class.
+//
+// If the recipe lists its labels, -1 is a class only if it is listed. Otherwise -1 counts as missing if the other classes
+// are 0, 1, 2 and so on. The labels -1, 0 and 1 could also be negative, neutral and positive, so in that case nothing is
+// removed, and inDoubt is true.
 func (s *exampleSet) dropUnlabeled(labels []string) (removed int, inDoubt bool) {
 	found := s.classes()
 	if !found[unlabeled] || slices.Contains(labels, unlabeled) {
 		return 0, false
 	}
 
-	delete(found, unlabeled)
-	switch numbered := areNumbered(found, len(found)); {
-	case len(labels) == 0 && numbered && len(found) == 2:
-		return 0, true
-	case len(labels) == 0 && (!numbered || len(found) < 3):
-		return 0, false
+	if len(labels) == 0 {
+		delete(found, unlabeled)
+		if len(found) < 2 || !areNumbered(found, len(found)) {
+			return 0, false
+		}
+		if len(found) == 2 {
+			return 0, true
+		}
 	}
-	return s.countAndDrop(true, func(x schema.Example) bool { return x.Label == unlabeled }), false
+
+	removed = s.drop(func(x schema.Example) bool { return x.Label == unlabeled })
+	return removed, false
 }
 
 // classes returns the distinct labels of the examples.
@@ -44,16 +50,17 @@ func (s exampleSet) classes() map[string]bool {
 	return found
 }
 
-// NameClasses replaces class numbers by the names in labels, if the data has only numbers that start at 0. If the file
-// has its own class names, as many as labels and none in common with it, they are replaced by position. NameClasses
-// reports whether it replaced anything.
+// NameClasses renames the examples' classes to the given labels, and reports whether it renamed any. There are two cases:
+//
+//   - The classes are numbers from 0. Class i becomes labels[i].
+//   - The file's metadata lists len(labels) class names, none of which is in labels. Its i-th name becomes labels[i].
 func (c *Corpus) NameClasses(labels []string) bool {
 	renamed := c.examples.renameClasses(c.fileClasses(), labels)
 	named := c.examples.nameClasses(labels)
 	return renamed || named
 }
 
-// nameClasses replaces numbers by labels, as NameClasses describes.
+// nameClasses replaces each class number i by labels[i], and reports whether it did. Numeric labels are not applied.
 func (s exampleSet) nameClasses(labels []string) bool {
 	found := s.classes()
 	isTakenOrNumber := func(name string) bool { return found[name] || isNumber(name) }
@@ -68,17 +75,18 @@ func (s exampleSet) nameClasses(labels []string) bool {
 	return true
 }
 
-// renameClasses replaces a file's own names by labels, as NameClasses describes.
-func (s exampleSet) renameClasses(own, labels []string) (renamed bool) {
+// renameClasses replaces each class oldNames[i] by labels[i], and reports whether it replaced any. It does nothing if the
+// two lists differ in length or share a name.
+func (s exampleSet) renameClasses(oldNames, labels []string) (renamed bool) {
 	isShared := func(name string) bool {
 		return slices.ContainsFunc(labels, func(label string) bool { return spellingKey(label) == spellingKey(name) })
 	}
-	if len(own) != len(labels) || slices.ContainsFunc(own, isShared) {
+	if len(oldNames) != len(labels) || slices.ContainsFunc(oldNames, isShared) {
 		return false
 	}
 
 	for i, x := range s {
-		if number := slices.Index(own, x.Label); number >= 0 {
+		if number := slices.Index(oldNames, x.Label); number >= 0 {
 			s[i].Label = labels[number]
 			renamed = true
 		}
@@ -86,7 +94,7 @@ func (s exampleSet) renameClasses(own, labels []string) (renamed bool) {
 	return renamed
 }
 
-// fileClasses returns the names that the first dataset's file has for its classes, by number, or nil.
+// fileClasses returns the class names that the first dataset's file declares, indexed by class number, or nil.
 func (c *Corpus) fileClasses() []string {
 	if len(c.report.Sources) == 0 {
 		return nil
@@ -94,7 +102,7 @@ func (c *Corpus) fileClasses() []string {
 	return c.report.Sources[0].Classes
 }
 
-// inFileOrder sorts labels by their class numbers in the file. It returns them unchanged unless the file numbers them all.
+// inFileOrder returns the labels in the order of fileClasses. If any label is missing there, the order is unchanged.
 func (c *Corpus) inFileOrder(labels []string) []string {
 	ordered := slices.DeleteFunc(slices.Clone(c.fileClasses()), func(name string) bool { return !slices.Contains(labels, name) })
 	if !slices.Equal(slices.Sorted(slices.Values(ordered)), slices.Sorted(slices.Values(labels))) {
@@ -154,22 +162,24 @@ func countClasses(r *Report, x schema.Example, tokenized tokenizedExample) {
 		}
 
 		for _, class := range row.Labels {
-			switch {
-			case class == shard.Ignore:
-			case x.Validation:
+			if class == shard.Ignore {
+				continue
+			}
+
+			if x.Validation {
 				r.Labels[class].Validation++
-			default:
+			} else {
 				r.Labels[class].Train++
 			}
 		}
 	}
 }
 
-// labelsLine returns the line about the labels, with their fractions of all examples or words.
-func (r Report) labelsLine(all int) [2]string {
+// labelsLine returns the report line with each label's count and its percentage of total, such as "spam 30 (15.0 %)".
+func (r Report) labelsLine(total int) reportLine {
 	var parts []string
 	for _, l := range r.Labels {
-		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, all)))
+		parts = append(parts, fmt.Sprintf("%s %d (%s)", l.Name, l.Train, percent(l.Train, total)))
 	}
 
 	const maxLabels = 12
@@ -179,5 +189,5 @@ func (r Report) labelsLine(all int) [2]string {
 	if r.WithoutLabels > 0 {
 		parts = append(parts, plural(r.WithoutLabels, "example")+" without any")
 	}
-	return [2]string{"labels", strings.Join(parts, ", ")}
+	return reportLine{name: "labels", text: strings.Join(parts, ", ")}
 }

@@ -14,8 +14,9 @@ import (
 
 // This file is about jobs that start from a fine-tuned model, which has learned an input format.
 
-// KindAtStart returns the kind of model for which a job reads its records. Whether a decoder counts as a chat model is
-// decided by the recipe's chat_template, then by the format that the model has learned, and last by base.
+// KindAtStart returns the kind of model that a job's records are formatted for. It differs from the base model's kind only
+// in whether a decoder counts as a chat model. The recipe's chat_template takes precedence, then the format that the model
+// was fine-tuned with earlier (learned), and finally the base model's own kind.
 func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) tasks.Base {
 	switch {
 	case base != tasks.Decoder && base != tasks.ChatModel:
@@ -30,7 +31,7 @@ func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) task
 	return base
 }
 
-// hasTextPrompts reports whether a format uses prompts without a chat template. Plain texts have no prompts.
+// hasTextPrompts reports whether a format has prompts, but no chat template. It is false for plain text, which has no prompts.
 func hasTextPrompts(f job.InputFormat) bool {
 	types := []string{schema.TypePromptCompletion, schema.TypeAlpaca, schema.TypeSeq2Seq, schema.TypePreference, schema.TypePrompt}
 	return !f.IsChat() && f.Dataset != nil && slices.Contains(types, f.Dataset.Type)
@@ -39,24 +40,24 @@ func hasTextPrompts(f job.InputFormat) bool {
 // FormatChanges returns a phrase for each difference between the prompt format that a model has learned and the one that
 // a job uses now. baseTemplate is the chat template of the base model.
 func FormatChanges(learned, now job.InputFormat, baseTemplate string) (changes []string) {
-	compare := func(name, was, is string) {
-		if was != is {
-			changes = append(changes, fmt.Sprintf("%s was %.60q, and is %.60q now", name, was, is))
+	compare := func(name, oldValue, newValue string) {
+		if oldValue != newValue {
+			changes = append(changes, fmt.Sprintf("%s was %.60q, and is %.60q now", name, oldValue, newValue))
 		}
 	}
 
-	was := describePrompts(learned)
-	is := describePrompts(now)
+	oldStyle := describePrompts(learned)
+	newStyle := describePrompts(now)
 
 	switch {
-	case was == "" || is == "":
+	case oldStyle == "" || newStyle == "":
 		return nil
-	case was != is:
-		return []string{fmt.Sprintf("its prompts were %s, and the dataset's type %s makes them %s", was, now.Dataset.Type, is)}
+	case oldStyle != newStyle:
+		return []string{fmt.Sprintf("its prompts were %s, and the dataset's type %s makes them %s", oldStyle, now.Dataset.Type, newStyle)}
 	}
 
 	if now.IsChat() {
-		text, _ := chat.TemplateText(now.ChatTemplate) // Tokenizing has accepted the name.
+		text, _ := chat.TemplateText(now.ChatTemplate) // An invalid template would already have failed in tokenization.
 		if cmp.Or(text, baseTemplate) != cmp.Or(learned.ChatTemplate, baseTemplate) {
 			changes = append(changes, "chat_template is another one")
 		}
@@ -83,7 +84,7 @@ func describePrompts(f job.InputFormat) string {
 	return ""
 }
 
-// withoutColumnNames returns the part of a template that the model sees.
+// withoutColumnNames blanks a template's placeholders, which the model never sees: "Q: {question}" becomes "Q: {…}".
 func withoutColumnNames(t job.Template) string {
 	const gap = "{…}"
 	return cmp.Or(t.Fill(func(string) string { return gap }), gap)

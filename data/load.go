@@ -13,7 +13,7 @@ import (
 // removal of duplicates.
 type Corpus struct {
 	examples exampleSet
-	replayed exampleSet // kept apart from examples; nil if nothing is replayed
+	replayed exampleSet // examples that are mixed in against forgetting; nil if there are none
 	report   Report
 }
 
@@ -37,8 +37,8 @@ func (c *Corpus) withReplayed(yield func(schema.Example) bool) {
 // Sources describes the datasets.
 func (c *Corpus) Sources() []Source { return c.report.Sources }
 
-// SetSplitKeys takes the examples' split keys from a column, as split_by does. The corpus must have a single dataset. The
-// column is optional, and an example without a value in it gets no key.
+// SetSplitKeys sets each example's SplitKey from the named column, like split_by. It does nothing if the column does not
+// exist. An example without a value in it gets an empty SplitKey. The corpus must have a single dataset.
 func (c *Corpus) SetSplitKeys(name string) {
 	column := c.report.Sources[0].Reading.Column(name)
 	if column == nil {
@@ -50,8 +50,8 @@ func (c *Corpus) SetSplitKeys(name string) {
 	}
 }
 
-// Load reads the data of a spec, and holds out the validation set. Missing column settings are inferred as for a decoder.
-// The datasets of a resolved spec have explicit types, so Load suits any base model then.
+// Load reads the data of a spec, and holds out the validation set. If column settings must be inferred, it assumes that the
+// base model is a decoder. A resolved spec states the types of its datasets, and thus loads correctly for any base model.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 	return loadFor(ctx, spec, tasks.Decoder, env)
 }
@@ -68,7 +68,9 @@ func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) 
 	if err != nil {
 		return nil, err
 	}
-	return c, c.split(settings, env)
+
+	err = c.split(settings, env)
+	return c, err
 }
 
 // Open reads and splits the data of a recipe. The default size of the validation set depends on the data, so Open fills
@@ -94,7 +96,9 @@ func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.
 	if err != nil {
 		return nil, err
 	}
-	return c, c.split(ReadSettingsOf(spec), env)
+
+	err = c.split(ReadSettingsOf(spec), env)
+	return c, err
 }
 
 // readExamples reads the examples, and looks for duplicates.
@@ -116,7 +120,7 @@ func readExamples(ctx context.Context, settings ReadSettings, base tasks.Base, e
 	return c, nil
 }
 
-// split holds out the validation set, and then makes the changes that are only for the training set.
+// split holds out the validation set. It then applies train_share, remove_overlap and swap to the training set.
 func (c *Corpus) split(settings ReadSettings, env Env) error {
 	env = orQuiet(env)
 

@@ -54,7 +54,7 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	return spec, err
 }
 
-// count returns the facts that need no tokenizer.
+// count returns a recipe.Tokens with the fields that are known before tokenizing, such as the number of examples.
 func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
 	facts := recipe.Tokens{Examples: c.taskExamples(keys)}
 
@@ -67,8 +67,8 @@ func (c *Corpus) count(keys job.Data, packed bool) recipe.Tokens {
 	return facts
 }
 
-// measureLengths adds to facts the lengths that the recipe's defaults depend on. spec holds the limits that apply before
-// measuring. The model's context length is not checked here, but in Tokenize.
+// measureLengths tokenizes the data, and stores in facts.Tokens the lengths from which defaults such as sequence_len are
+// derived. The length limits in spec are provisional. The model's context length is checked later, by Tokenize.
 func (c *Corpus) measureLengths(
 	ctx context.Context, r recipe.Recipe, spec job.Spec, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env,
 ) (err error) {
@@ -76,7 +76,7 @@ func (c *Corpus) measureLengths(
 	var report Report
 
 	if recipe.LimitFollowsData(r, spec, *facts) {
-		// The limit may still rise, so it is no error if some or all records exceed it.
+		// This pass may raise sequence_len, so records that exceed the provisional value must not cause an error.
 		lenient := rowSettingsOf(spec)
 		if lenient.ExcessLengthStrategy == "error" {
 			lenient.ExcessLengthStrategy = "drop"
@@ -96,7 +96,7 @@ func (c *Corpus) measureLengths(
 		return nil
 	}
 
-	// The rows from above are reused unless the limit has dropped or truncated some.
+	// Reuse the rows of the first pass if they are complete. Otherwise tokenize with the final limit.
 	settings := rowSettingsOf(spec)
 	if rows == nil || report.Dropped+report.Truncated > 0 {
 		if rows, report, err = c.tokenizeRows(ctx, settings, tok, 0, env); err != nil {
@@ -110,7 +110,7 @@ func (c *Corpus) measureLengths(
 	return err
 }
 
-// measureRows fills in the length of each example, after the limits have dropped or truncated what is too long.
+// measureRows appends the token count of each row to facts.Lengths, and the counts within each group to facts.Groups.
 func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.Tokens) {
 	for _, x := range rows {
 		facts.Lengths = append(facts.Lengths, len(x.Tokens))
@@ -123,14 +123,15 @@ func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.
 		}
 	}
 
-	// Even the shortest texts need a valid sequence_len.
+	// sequence_len is derived from these lengths. Raise the longest to minLength, so that it is valid even for tiny texts.
 	longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
 	facts.Lengths[longest] = max(facts.Lengths[longest], minLength)
 }
 
 // endTurns repairs a chat template that does not end its answers with a usable special token. It returns the text of
-// the repaired template, or "" if no repair is made. It warns about the missing token, and about chat_template_kwargs
-// that the template ignores. For untrainedEnd, see recipe.Base.
+// the repaired template, or "" if no repair is made. It adds warnings to the report about the missing token, and about
+// chat_template_kwargs that the template ignores. untrainedEnd means that the template has an end-of-turn token which
+// the model has never learned, and which the method cannot train.
 func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untrainedEnd bool) (string, error) {
 	if !slices.ContainsFunc(c.examples, isChat) {
 		return "", nil

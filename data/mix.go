@@ -14,6 +14,10 @@ import (
 	"carillon/shard"
 )
 
+// This file mixes datasets by weight. Each example belongs to a numbered set (schema.Example.Set): set i+1 is datasets[i]
+// if that dataset has a weight, and set 0 combines all unweighted datasets. The rows of a set are divided into one or
+// more pools (shard.Pool), and an epoch draws a fixed number of rows from each pool.
+
 // Part describes the contribution to an epoch of one weighted dataset, or of all unweighted datasets together.
 type Part struct {
 	Name     string  `json:"name"` // paths of the datasets
@@ -22,15 +26,16 @@ type Part struct {
 	Draws    int     `json:"rows_per_epoch"` // rows drawn per epoch
 	Trained  float64 `json:"trained_tokens"` // tokens with loss per epoch
 
-	// The remaining fields count only replayed examples. The Report counts all others.
+	// The remaining fields are set only for a replayed dataset. For other datasets, these counts are part of the Report.
 	Cut     int `json:"truncated"`
 	Dropped int `json:"dropped"`           // unusable, or too long even to be truncated
 	Overlap int `json:"validation_inputs"` // dropped for sharing an input, split key or date with the validation set
 }
 
-// cell identifies a pool of the shard. The class and the stratum are set only if they affect how often a row is drawn.
+// cell is a combination of set, class and balance_by value (stratum). The rows of a cell form one pool. The class and the
+// stratum are zero unless the recipe balances by them.
 type cell struct {
-	set     int // as in schema.Example
+	set     int // see schema.Example.Set
 	class   int32
 	stratum string
 }
@@ -50,8 +55,10 @@ func setSizes(keys job.Data, examples []schema.Example) []int {
 	return sizes
 }
 
-// drawsOfSets returns how many rows an epoch draws from each set, given their sizes. An epoch is one pass over the
-// unweighted datasets (set 0). If all have weights, the draws from those that are not replayed add up to their total size.
+// drawsOfSets returns how many rows an epoch draws from each set, given the sizes of the sets.
+//
+// An epoch is one pass over set 0, and the other sets are scaled to match: with 900 unweighted rows, a dataset with the
+// fraction 0.1 gets 100 draws. If every dataset has a weight, all datasets that are not replayed take the place of set 0.
 func drawsOfSets(keys job.Data, sizes []int) []float64 {
 	draws := keys.Fractions()
 	rows := sizes[0]
@@ -69,7 +76,7 @@ func drawsOfSets(keys job.Data, sizes []int) []float64 {
 	return draws
 }
 
-// taskExamples returns how many examples an epoch has besides the replayed ones.
+// taskExamples returns the number of examples in an epoch, excluding replayed examples.
 func (c *Corpus) taskExamples(keys job.Data) int {
 	sum := 0.0
 	for set, draws := range drawsOfSets(keys, setSizes(keys, c.examples)) {
@@ -80,7 +87,7 @@ func (c *Corpus) taskExamples(keys job.Data) int {
 	return int(math.Round(sum))
 }
 
-// mix adds the replayed rows, and divides all training rows into pools, if the recipe draws some more often than others.
+// mix adds the replayed rows, and divides all training rows into pools. It does nothing if the recipe samples uniformly.
 func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 	if !t.settings.HasWeights() && t.settings.BalanceBy == "" {
 		return nil
@@ -104,7 +111,7 @@ func (t *Tokenized) mix(ctx context.Context, c *Corpus, env Env) error {
 	return t.makePools(parts)
 }
 
-// newParts returns a part for each set.
+// newParts returns a Part without counts for each set, indexed by the set's number.
 func newParts(keys job.Data) []Part {
 	parts := make([]Part, 1)
 	var unweighted []string
@@ -130,7 +137,7 @@ func (t *Tokenized) addReplayed(rows []shardRow, r Report, part *Part) {
 	}
 }
 
-// makePools gives each cell of training rows a pool, and completes the parts.
+// makePools creates a pool for each cell, and computes its draws per epoch. It fills in parts, and stores them in the report.
 func (t *Tokenized) makePools(parts []Part) error {
 	members := t.cells()
 	sizes := make([]int, len(parts))
@@ -201,7 +208,7 @@ func (r Report) EpochRows() (n int) {
 
 // mixLines returns the report's line for each of the Parts. The loss is a mean over tokens, so the lines also give each
 // part's fraction of the tokens.
-func (r Report) mixLines() (lines [][2]string) {
+func (r Report) mixLines() (lines []reportLine) {
 	if len(r.Parts) < 2 {
 		return nil
 	}
@@ -225,7 +232,7 @@ func (r Report) mixLines() (lines [][2]string) {
 			countedIfAny(p.Overlap, "example", "with an input, group or date of the validation set, dropped"),
 		}
 		facts = slices.DeleteFunc(facts, func(s string) bool { return s == "" })
-		lines = append(lines, [2]string{"each epoch", strings.Join(facts, "; ")})
+		lines = append(lines, reportLine{name: "each epoch", text: strings.Join(facts, "; ")})
 	}
 	return lines
 }

@@ -1,7 +1,6 @@
 package data
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -36,7 +35,7 @@ func (r Report) incomplete() (n, all int) {
 	return n, all
 }
 
-// tally gathers the facts for the notes about one dataset.
+// tally counts the irregularities in one dataset, from which Source.Notes is written.
 type tally struct {
 	files           []records.Record // the first record of each file
 	firstIncomplete string           // error of the first record with a missing value
@@ -44,7 +43,7 @@ type tally struct {
 
 	otherForms int    // numbers written with a unit, a decimal comma or thousands separators
 	firstForm  string // location, text and value of the first such number
-	unit       string // unit of the first such number
+	unit       string // unit of measurement or currency of the first such number
 }
 
 func (t *tally) seeFile(r records.Record) {
@@ -79,20 +78,15 @@ func (t *tally) seeLabels(x schema.Example, field string) {
 	}
 }
 
-// leavesOut reports whether err is about a missing value. If so, it adds r to the incomplete records.
-func (c *collector) leavesOut(r records.Record, err error) bool {
-	if !errors.Is(err, schema.ErrMissing) {
-		return false
-	}
-
+// addIncomplete notes a record that is left out because a value is missing.
+func (c *collector) addIncomplete(r records.Record, err error) {
 	c.source.Incomplete = append(c.source.Incomplete, r)
 	if len(c.source.Incomplete) == 1 {
 		c.firstIncomplete = err.Error()
 	}
-	return true
 }
 
-// warnOfLostClasses warns if a class has no record among the selected ones.
+// warnOfLostClasses adds a warning if the dataset's split or limit setting excludes all records of some class.
 func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	if c.source.Type != schema.TypeClassification || c.source.NotSelected == 0 {
 		return
@@ -119,7 +113,7 @@ func (c *collector) warnOfLostClasses(all []recordOrError, selected []int) {
 	}
 }
 
-// finish writes the notes of the source. It returns an error if missing values have left no example.
+// finish sets c.source.Notes. It returns an error if no example remains after leaving out records with missing values.
 func (c *collector) finish() error {
 	s := &c.source
 	if len(c.examples) == 0 && len(s.Incomplete) > 0 {

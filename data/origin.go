@@ -1,13 +1,11 @@
 package data
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"hash"
 	"iter"
 
-	"carillon/internal/data/records"
 	"carillon/shard"
 )
 
@@ -17,7 +15,10 @@ func (c *Corpus) FileHashes() map[string]string {
 	hashes := map[string]hash.Hash{}
 	var b []byte
 	for x := range c.withReplayed {
-		file := cmp.Or(x.Record.File, &records.File{}).Name
+		file := ""
+		if x.Record.File != nil {
+			file = x.Record.File.Name
+		}
 		if hashes[file] == nil {
 			hashes[file] = sha256.New()
 		}

@@ -10,53 +10,60 @@ import (
 	"carillon/shard"
 )
 
-// packWindow is the number of examples that are packed together. Larger windows hardly
-// fill the packs better, take longer, and mix up the order of the data.
+// packWindow is the number of consecutive examples that are buffered and then bin-packed into rows. A larger buffer
+// hardly reduces padding, takes longer, and moves examples further from their original order.
 const packWindow = 1024
 
-// packer joins whole examples into rows of at most maxLen tokens. Training and validation
-// examples stay separate, and so do the training examples of datasets with a weight.
+// packer implements sample_packing: it joins whole examples into rows, called packs, of at most maxLen tokens. A pack never
+// mixes training and validation examples. Each weighted dataset gets its own training packs.
 type packer struct {
-	maxLen         int
-	tokens         *spill.Keeper
-	windows, packs map[int][]shardRow // by dataset; the validation examples come last
+	maxLen int
+	tokens *spill.Keeper
+
+	// Both maps are keyed by schema.Example.Set, or by validationSet.
+	pending map[int][]shardRow // examples that are not packed yet
+	packs   map[int][]shardRow
 }
+
+// validationSet is the packer's map key for validation examples. It sorts last, so their packs follow the training packs.
+const validationSet = math.MaxInt
 
 func newPacker(maxLen int, tokens *spill.Keeper) *packer {
 	return &packer{
 		maxLen:  maxLen,
 		tokens:  tokens,
-		windows: map[int][]shardRow{},
+		pending: map[int][]shardRow{},
 		packs:   map[int][]shardRow{},
 	}
 }
 
-// add adds the row of an example.
+// add buffers an example, and packs the buffer when it is full.
 func (p *packer) add(row shardRow) {
 	key := row.set
 	if row.Validation {
-		key = math.MaxInt
+		key = validationSet
 	}
 
-	p.windows[key] = append(p.windows[key], row)
-	if len(p.windows[key]) == packWindow {
-		p.packWindow(key)
+	p.pending[key] = append(p.pending[key], row)
+	if len(p.pending[key]) == packWindow {
+		p.flush(key)
 	}
 }
 
-func (p *packer) packWindow(key int) {
-	for _, members := range bestFit(p.windows[key], p.maxLen) {
-		row := joinRows(p.windows[key], members)
+// flush packs the pending examples of one set.
+func (p *packer) flush(key int) {
+	for _, members := range bestFit(p.pending[key], p.maxLen) {
+		row := joinRows(p.pending[key], members)
 		row.Example = spillRow(p.tokens, row.Example)
 		p.packs[key] = append(p.packs[key], row)
 	}
-	p.windows[key] = nil
+	p.pending[key] = nil
 }
 
 // finish returns all packs.
 func (p *packer) finish() (all []shardRow) {
-	for _, key := range slices.Sorted(maps.Keys(p.windows)) {
-		p.packWindow(key)
+	for _, key := range slices.Sorted(maps.Keys(p.pending)) {
+		p.flush(key)
 		all = append(all, p.packs[key]...)
 	}
 	return all
@@ -99,8 +106,8 @@ func bestFit(rows []shardRow, maxLen int) [][]int {
 	return packs
 }
 
-// joinRows joins the members into one row. The first token of each gets no label, because
-// the token before it belongs to another example.
+// joinRows concatenates the rows whose indexes are in members. The first token of each row gets no loss, because the
+// token before it belongs to a different example.
 func joinRows(rows []shardRow, members []int) shardRow {
 	if len(members) == 1 {
 		return rows[members[0]]

@@ -12,17 +12,17 @@ import (
 type PreviewRow struct {
 	shard.Example
 	From     []string  // file and line of its examples
-	Segments []Segment // examples of a pack, two texts of a pair, or one text
-	// Target is the decoder's target, the text without masks, or the words with their labels.
+	Segments []Segment // one for each packed example, each text of a pair, or each row of a group
+	// Target is the decoder's target (seq2seq), the unmasked text (masked_lm), or the labeled words (token_cls).
 	Target Segment
 	Label  string   // name of the class, for tasks.OneClass
 	Names  []string // names of the labels, for tasks.ClassSet
 	Value  float64  // target value, for tasks.Number
-	// Headings name the Segments of a group, which are its rows.
+	// Headings holds a title for each of the Segments of a group, such as "chosen" and "rejected".
 	Headings []string
 }
 
-// Segment is a text, divided where Trained or Special changes.
+// Segment is a decoded text. A new Span begins wherever Span.Trained or Span.Special changes.
 type Segment []Span
 
 // Span is a run of tokens, as text.
@@ -32,9 +32,9 @@ type Span struct {
 	Special bool   `json:"special"` // special tokens
 }
 
-// Preview returns the first n rows as the model will see them. If there is a validation set,
-// the last row is from it. Before it comes the first row of each dataset with a weight, as far as n allows.
-// A row with masked tokens shows the masks of its first use.
+// Preview returns up to n rows as the model will see them. It picks the first row of each weighted dataset, and fills up
+// with the earliest training rows. If there is a validation set and n > 1, the last row is a validation row. For masked_lm,
+// a row shows the masks that it gets when it is first trained on.
 func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	trainRows := n
 	if n > 1 && t.Report.Validation > 0 {
@@ -54,14 +54,17 @@ func (t *Tokenized) Preview(n int) (out []PreviewRow) {
 	return out
 }
 
-// firstRows returns the ascending indexes of at most n training rows. It prefers the first row of each set, and fills up
-// with the earliest other rows.
+// firstRows returns the ascending indexes of at most n training rows. It prefers the first row of each weighted dataset
+// and of the unweighted data, and fills up with the earliest other rows.
 func (t *Tokenized) firstRows(n int) []int {
 	var firsts, others []int
 	seen := map[int]bool{}
 	for i, row := range t.rows {
+		if row.Validation {
+			continue
+		}
+
 		switch {
-		case row.Validation:
 		case !seen[row.set]:
 			firsts = append(firsts, i)
 			seen[row.set] = true
@@ -103,9 +106,8 @@ func segmentsOf(tok *tokenizer.Tokenizer, row shard.Example, trained func(at int
 	return segments
 }
 
-// spansOf decodes tokens, and divides the text where Trained or Special changes. The
-// tokens are decoded as a stream, because a token's text may depend on those before it. A
-// character of several tokens belongs to the last of them.
+// spansOf decodes tokens into spans. The tokens are decoded as a stream, because a token's text may depend on the tokens
+// before it. If the bytes of a character are spread over several tokens, the character goes to the span of the last token.
 func spansOf(tok *tokenizer.Tokenizer, ids []int32, trained func(i int) bool) Segment {
 	var segment Segment
 	add := func(text string, trained, special bool) {

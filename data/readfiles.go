@@ -17,32 +17,38 @@ import (
 	"carillon/job"
 )
 
-// maxBadRowErrors is the maximum number of bad records in a report. All are counted.
+// maxBadRowErrors is the number of bad records whose errors a report shows. Further bad records are only counted.
 const maxBadRowErrors = 3
 
-// readFiles reads the files of a dataset. The roles of the columns are inferred from all records, including those that
-// split or limit leave out.
+// readFiles reads the files of a dataset. The roles of the columns are inferred from all records, even from records that
+// the dataset's split or limit setting excludes.
 func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o guess.Options, env Env) ([]schema.Example, Source, error) {
 	c := &collector{skipBadRows: settings.OnBadRow == "skip"}
 	all, err := c.read(ctx, d, env)
-	if err == nil {
-		env.Progress("looking at the columns of "+d.Path, 0, 0)
-		err = c.findSchema(d, all, settings.Labels, o)
+	if err != nil {
+		return nil, c.source, err
+	}
+
+	env.Progress("looking at the columns of "+d.Path, 0, 0)
+	if err := c.findSchema(d, all, settings.Labels, o); err != nil {
+		return nil, c.source, err
 	}
 
 	selected := d.Select(len(all))
 	c.source.NotSelected = len(all) - len(selected)
 	c.examples = slices.Grow(c.examples, len(selected))
-	if err == nil {
-		err = c.addSelected(all, selected)
+	if err := c.addSelected(all, selected); err != nil {
+		return nil, c.source, err
+	}
+	if err := c.texts.Err(); err != nil {
+		return nil, c.source, err
+	}
+	if err := c.checkBadRows(len(selected)); err != nil {
+		return nil, c.source, err
 	}
 
 	c.warnOfLostClasses(all, selected)
-	badRow := c.checkBadRows(len(selected))
-	err = cmp.Or(err, c.texts.Err(), badRow)
-	if err == nil {
-		err = c.finish()
-	}
+	err = c.finish()
 	return c.examples, c.source, err
 }
 
@@ -51,7 +57,7 @@ type collector struct {
 	skipBadRows bool // count bad records and continue
 	firstBad    error
 	schema      schema.Schema
-	splitBy     *guess.Column // nil: the recipe names none
+	splitBy     *guess.Column // the split_by column, or nil if the recipe has none
 	examples    []schema.Example
 	texts       spill.Keeper
 	source      Source
@@ -64,23 +70,30 @@ type recordOrError struct {
 	err error
 }
 
-// read returns all records. If a bad record will fail the job anyway, read stops soon after it.
+// read returns all records, including malformed ones. If a malformed record is certain to fail the job, it reads only a
+// little further, so that the error can say how common such records are.
 func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
-	const lookAhead = 1000 // enough records to tell whether most are bad
-	endsAtBadRow := d.Limit == 0 && d.Split == "" && !c.skipBadRows
-	end := math.MaxInt
+	const (
+		lookAhead        = 1000 // records to read after the first bad one
+		progressInterval = 4096 // records between two progress updates
+	)
+
+	badRowIsFatal := d.Limit == 0 && d.Split == "" && !c.skipBadRows
+	maxRecords := math.MaxInt
 
 	for r, err := range records.Read(ctx, env.Hub(), d) {
-		if err != nil && endsAtBadRow {
-			end = min(end, len(all)+lookAhead)
-			if err := c.handleRowError(r, err); err != nil {
+		if err != nil {
+			rowErr, isBadRow := errors.AsType[*records.Error](err)
+			if !isBadRow {
 				return nil, cmp.Or(c.firstBad, err)
 			}
-		} else if err != nil && !errors.As(err, new(*records.Error)) {
-			return nil, err
+			if badRowIsFatal {
+				maxRecords = min(maxRecords, len(all)+lookAhead)
+				c.addBadRow(r, rowErr.From, err)
+			}
 		}
 
-		if len(all) == end {
+		if len(all) == maxRecords {
 			break
 		}
 
@@ -91,7 +104,7 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 		}
 
 		all = append(all, recordOrError{Record: r, err: err})
-		if len(all)%4096 == 0 {
+		if len(all)%progressInterval == 0 {
 			env.Progress("reading "+d.Path, len(all), 0)
 		}
 	}
@@ -142,8 +155,12 @@ func (c *collector) addSelected(all []recordOrError, selected []int) error {
 		if r.err == nil {
 			r.err = c.addExample(r.Record)
 		}
-		if err := c.handleRowError(r.Record, r.err); err != nil {
-			return err
+		if r.err != nil {
+			rowErr, isBadRow := errors.AsType[*records.Error](r.err)
+			if !isBadRow {
+				return r.err
+			}
+			c.addBadRow(r.Record, rowErr.From, r.err)
 		}
 	}
 	return nil
@@ -152,10 +169,10 @@ func (c *collector) addSelected(all []recordOrError, selected []int) error {
 // addExample turns a record into an example.
 func (c *collector) addExample(r records.Record) error {
 	x, err := c.schema.Example(r)
-	if c.leavesOut(r, err) {
+	if errors.Is(err, schema.ErrMissing) {
+		c.addIncomplete(r, err)
 		return nil
 	}
-
 	if err != nil {
 		return err
 	}
@@ -172,25 +189,20 @@ func (c *collector) addExample(r records.Record) error {
 	return nil
 }
 
-// handleRowError counts the error of a bad record and returns nil. It returns all other errors.
-func (c *collector) handleRowError(r records.Record, err error) error {
-	var rowErr *records.Error
-	if !errors.As(err, &rowErr) {
-		return err
-	}
-
+// addBadRow notes a malformed record and its error. location is the record's file and line.
+func (c *collector) addBadRow(r records.Record, location string, err error) {
 	c.firstBad = cmp.Or(c.firstBad, err)
-	r.From = rowErr.From
+	r.From = location
 	c.source.BadRows++
 	c.source.Skipped = append(c.source.Skipped, r)
 	if len(c.source.BadRowErrors) < maxBadRowErrors {
 		c.source.BadRowErrors = append(c.source.BadRowErrors, err.Error())
 	}
-	return nil
 }
 
-// checkBadRows returns the error of the first bad record among n, unless bad records are skipped. The error suggests
-// skipping only if few records are bad. Otherwise the file needs a repair, or is being misread.
+// checkBadRows returns the error of the first bad record, or nil with on_bad_row: skip. n is the total number of records.
+// The error suggests skipping only if few records are bad (up to 5 %, or up to three in a small file). Many bad records
+// mean that the file is damaged, or is being misread.
 func (c *collector) checkBadRows(n int) error {
 	bad := c.source.BadRows
 	areFew := 20*bad <= n || (bad <= 3 && 2*bad <= n)

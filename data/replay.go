@@ -15,8 +15,8 @@ import (
 	"carillon/job/tasks"
 )
 
-// readReplayed reads a replayed dataset with the columns of the task's first dataset. If that fails, and the task has no
-// head, the columns are inferred instead.
+// readReplayed reads a dataset that is mixed in against forgetting. It first tries the columns of the job's first dataset.
+// A task without a head, such as causal_lm, may replay data of a different form, so it then falls back to inferring them.
 func readReplayed(
 	ctx context.Context, d recipeDataset, settings ReadSettings, base tasks.Base, first Source, env Env,
 ) ([]schema.Example, Source, error) {
@@ -29,13 +29,16 @@ func readReplayed(
 		o.Like = nil
 		examples, source, err = readDataset(ctx, d, settings, o, env)
 	}
+	if err != nil {
+		return nil, source, err
+	}
 
 	if by := source.Reading.Column(settings.SplitBy); by != nil {
 		for i, x := range examples {
 			examples[i].SplitKey, _ = splitKeyOf(x.Record, by) // A replayed record may lack a split key.
 		}
 	}
-	return examples, source, err
+	return examples, source, nil
 }
 
 // leaksValidation returns a function that reports whether an example shares its input or split key with a validation example.
@@ -72,8 +75,8 @@ func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	return n
 }
 
-// setReplayedAside moves the replayed examples to a set of their own, so that they do not affect the split, the input
-// format and the automatic settings.
+// setReplayedAside moves the replayed examples from c.examples to c.replayed, so that they do not affect the validation
+// split, the input format or the automatic settings.
 func (c *Corpus) setReplayedAside(keys job.Data) {
 	if keys.ReplayFraction() == 0 {
 		return
@@ -84,7 +87,7 @@ func (c *Corpus) setReplayedAside(keys job.Data) {
 	c.examples = slices.DeleteFunc(c.examples, isReplayed)
 }
 
-// tidyReplayed adapts the spelling of replayed classes to the task's data, and counts or drops duplicates.
+// tidyReplayed respells replayed labels to match the main data ("Spam" becomes "spam"), and counts or drops duplicates.
 func (c *Corpus) tidyReplayed(settings ReadSettings) {
 	if c.replayed == nil {
 		return
@@ -100,7 +103,7 @@ func (c *Corpus) tidyReplayed(settings ReadSettings) {
 	c.report.Duplicates += c.replayed.dropDuplicates(settings.DatasetExactDeduplication)
 }
 
-// checkReplayed returns an error unless the replayed examples are for the task.
+// checkReplayed returns an error if the task does not accept the record type of some replayed example.
 func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 	for _, x := range c.replayed {
 		if !Accepts(task, x.Type, encoderDecoder) {
@@ -112,7 +115,7 @@ func (c *Corpus) checkReplayed(task tasks.Task, encoderDecoder bool) error {
 	return nil
 }
 
-// replayedClasses returns how many replayed examples of each class an epoch has, at least 1.
+// replayedClasses returns the expected number of replayed examples per epoch for each class, rounded, and at least 1.
 func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 	counts := map[string]int{}
 	if c.replayed == nil {
@@ -132,30 +135,31 @@ func (c *Corpus) replayedClasses(keys job.Data) map[string]int {
 	return counts
 }
 
-// replayRows returns the rows of a replayed dataset, and a report on it alone. It leaves out what is in the task's
-// validation set, because that would inflate the score. Nothing is dropped for its length if it can be truncated.
+// replayRows tokenizes the replayed dataset settings.Datasets[set-1], and returns its rows and a separate report. It drops
+// examples that overlap with the validation set, because they would inflate the scores. Long examples are truncated or
+// split, regardless of the recipe's excess_length_strategy.
 func (c *Corpus) replayRows(
 	ctx context.Context, settings rowSettings, set int, tok *tokenizer.Tokenizer, env Env,
 ) ([]shardRow, Report, error) {
-	settings.Input.System = "" // The system message belongs to the task's own data.
+	settings.Input.System = "" // The main data's system message does not apply to replayed data.
 	settings.ExcessLengthStrategy = "truncate"
 	if settings.TaskType.SplitsLongTexts() {
 		settings.ExcessLengthStrategy = ""
 	}
 
-	own := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
-	own.report.Overlap = own.examples.countAndDrop(true, c.leaksValidation())
-	own.report.OverlapDropped = true
+	dataset := &Corpus{examples: c.replayed.where(func(x schema.Example) bool { return x.Set == set })}
+	dataset.report.Overlap = dataset.examples.drop(c.leaksValidation())
+	dataset.report.OverlapDropped = true
 
-	rows, report, err := own.tokenizeRows(ctx, settings, tok, 0, env)
+	rows, report, err := dataset.tokenizeRows(ctx, settings, tok, 0, env)
 	if err != nil {
 		return nil, report, fmt.Errorf("datasets[%d] %s: %w", set-1, settings.Datasets[set-1].Path, err)
 	}
 	return rows, report, nil
 }
 
-// measureReplayed returns the longest example and target of each replayed dataset. It skips datasets of plain text, which
-// can be cut to any length.
+// measureReplayed returns the maximum example length and target length of each replayed dataset, in tokens. It skips
+// datasets of plain text, which can be cut to any length.
 func (c *Corpus) measureReplayed(ctx context.Context, settings rowSettings, tok *tokenizer.Tokenizer, env Env) ([]recipe.Longest, error) {
 	var all []recipe.Longest
 

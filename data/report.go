@@ -18,18 +18,18 @@ import (
 	"carillon/shard"
 )
 
-// Report counts what was read, used and dropped. Concatenated texts count as the pieces
-// that they are cut into.
+// Report counts the examples that were read, used and dropped. Plain text is cut into rows of sequence_len tokens, and
+// each such row counts as one example.
 type Report struct {
 	Sources   []Source
 	Spellings []Spelling
 
 	Task            tasks.Task
-	Method, Balance string // method and balance of the recipe
+	Method, Balance string // values of the recipe keys method and balance
 	SequenceLen     int
 	Truncates       bool    // excess_length_strategy is truncate
-	TrainsOnAll     bool    // the recipe itself says val_set_size: 0
-	CanSetSide      bool    // truncation_side could be set, and is not
+	TrainsOnAll     bool    // the user has explicitly set val_set_size: 0
+	CanSetSide      bool    // the task supports truncation_side, but the recipe does not set it
 	MaxTargetLength int     // max_target_length
 	MLMProbability  float64 // mlm_probability
 
@@ -43,7 +43,7 @@ type Report struct {
 	Longest            int // length of the longest training example
 	GroupRows          int // rows in the largest group, for a task with groups
 	LongestTarget      int // length of the longest target
-	LongestAnswer      int // tokens with loss of the longest answer, validation examples included; 0 for plain texts
+	LongestAnswer      int // length of the longest training or validation answer, in tokens; 0 for plain text
 
 	Dropped        int // examples longer than sequence_len or max_target_length, and removed
 	Truncated      int // examples truncated to sequence_len or max_target_length
@@ -54,26 +54,27 @@ type Report struct {
 	FirstUnusable    string // error of the first unusable example
 	EmptyCompletions int    // training examples with an empty completion or answer
 	SplitChats       int    // conversations that became several examples
-	Mismatched       int    // conversations with an answer that does not follow its generation prompt
+	Mismatched       int    // conversations whose prompt is rendered differently in training and at inference
 	FirstMismatch    string // location and difference of the first mismatch
 	EmptyReasonings  int    // conversations in which an empty reasoning block has a loss
-	Divided          int    // lists of words longer than sequence_len, which became several examples
-	WithoutLabels    int    // training examples that have none of the labels
+	Divided          int    // token_cls examples that were split into several rows to fit sequence_len
+	WithoutLabels    int    // multi-label training examples with an empty label set
 	Unlabeled        int    // examples with the label -1, dropped
-	MaybeUnlabeled   bool   // the labels are -1, 0 and 1
+	MaybeUnlabeled   bool   // the labels are -1, 0 and 1, so -1 may mean "no label"
 
-	Positives, Negatives int // the documents of the training examples
+	Positives, Negatives int // numbers of relevant and irrelevant documents in the training examples
 
 	Swapped Swapped
 
-	// Parts describes an epoch whose rows are sampled by weight. The counts above exclude replayed examples.
+	// Parts lists each dataset's share of an epoch, or is nil if rows are sampled uniformly. Replayed rows are counted
+	// here, and not in the row and token counts above.
 	Parts     []Part
 	Reweighed string // summary of the effect of balance_by
 
 	Padding shard.Padding // padding in the training batches; zero for a method that runs no steps
 
 	Split       ValidationSplit
-	NotInSubset int // training examples beyond train_share
+	NotInSubset int // training examples that train_share has excluded
 
 	Duplicates        int // examples that repeat an earlier one of the same split
 	DuplicatesDropped bool
@@ -84,7 +85,7 @@ type Report struct {
 	Scale             job.Scale    // scale of the targets, for tasks.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
-	ModelWarnings []string // what the base model, its tokenizer or the chat template lacks for this data
+	ModelWarnings []string // problems found while tokenizing, such as unknown tokens
 
 	recordLengths recipe.LengthCounts // lengths before dropping or truncation, excluding plain text
 	splits        bool                // a text that is too long becomes several examples
@@ -93,7 +94,7 @@ type Report struct {
 // ValueRange summarizes numbers.
 type ValueRange struct{ Min, Max, Sum float64 }
 
-// LabelCount is the number of examples of a class, or of its words if each word has a class.
+// LabelCount is the number of examples of a class. In token classification it counts words instead.
 type LabelCount struct {
 	Name              string
 	Train, Validation int
@@ -118,8 +119,8 @@ func (r Report) RareClass() (name string, ok bool) {
 // Source is one dataset of the recipe.
 type Source struct {
 	job.Dataset                   // the dataset with its type and field names filled in
-	Reading      guess.Reading    // the columns, and the explicit and inferred keys
-	NotSelected  int              // records outside the slice of split, or beyond limit
+	Reading      guess.Reading    // the columns and their roles, whether configured or inferred
+	NotSelected  int              // records excluded by the dataset's split or limit setting
 	Examples     int              // all examples read
 	Validation   int              // examples of test_datasets
 	BadRows      int              // number of skipped bad records
@@ -135,9 +136,9 @@ func (r Report) Fill() (fraction float64, known bool) {
 	return float64(r.Padding.Text) / float64(max(1, r.Padding.Computed)), r.Padding.Computed > 0
 }
 
-// String returns a line for each source and each of the Notes, then one for each non-empty fact. It leaves out the Warnings.
+// String formats the report: the datasets, the Notes, and a table of the counts. It does not include the Warnings.
 func (r Report) String() string {
-	padding := [][2]string{{"rows", r.rowsLine()}}
+	padding := []reportLine{{name: "rows", text: r.rowsLine()}}
 	return r.format(slices.Concat(r.lines(), padding, r.mixLines()))
 }
 
@@ -146,7 +147,7 @@ func (r Report) Summary() string {
 	return r.format(slices.Concat(r.lines(), r.mixLines()))
 }
 
-func (r Report) format(lines [][2]string) string {
+func (r Report) format(lines []reportLine) string {
 	var b strings.Builder
 	for _, s := range r.Sources {
 		fmt.Fprintln(&b, s)
@@ -157,35 +158,41 @@ func (r Report) format(lines [][2]string) string {
 
 	var rows strings.Builder
 	for _, line := range lines {
-		if line[1] != "" {
-			fmt.Fprintf(&rows, "%s\t%s\n", line[0], line[1])
+		if line.text != "" {
+			fmt.Fprintf(&rows, "%s\t%s\n", line.name, line.text)
 		}
 	}
 	b.WriteString(texttable.Align(rows.String()))
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// lines returns pairs of a name and a text. Lines with an empty text are not printed.
-func (r Report) lines() [][2]string {
+// reportLine is a row in the report's table. It is not printed if its text is empty.
+type reportLine struct{ name, text string }
+
+// lines returns the report's table, except for the lines about padding and about the mix of datasets.
+func (r Report) lines() []reportLine {
 	task := r.describeTask()
-	sizes := [][2]string{
-		{"training", r.trainingLine(task.trained)},
-		{"validation", strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
-		{"later", countedIfAny(r.Split.Later, "example", "newer than the validation fold, and not used")},
-		{"subset", countedIfAny(r.NotInSubset, "training example", "beyond train_share, and not used")},
+	sizes := []reportLine{
+		{name: "training", text: r.trainingLine(task.trained)},
+		{name: "validation", text: strings.TrimSuffix(r.validationLine()+"; "+r.Split.How, "; ")},
+		{name: "later", text: countedIfAny(r.Split.Later, "example", "newer than the validation fold, and not used")},
+		{name: "subset", text: countedIfAny(r.NotInSubset, "training example", "beyond train_share, and not used")},
 	}
-	changes := [][2]string{
-		{"balance_by", r.Reweighed},
-		{"too long", r.tooLongLine()},
-		{"no label", countedIfAny(r.Unlabeled, "example", "with the label -1 dropped")},
-		{"split", countedIfAny(r.SplitChats, "conversation",
+
+	changes := []reportLine{
+		{name: "balance_by", text: r.Reweighed},
+		{name: "too long", text: r.tooLongLine()},
+		{name: "no label", text: countedIfAny(r.Unlabeled, "example", "with the label -1 dropped")},
+		{name: "split", text: countedIfAny(r.SplitChats, "conversation",
 			"became several examples, because the chat template changes an answer once others follow")},
-		{"divided", countedIfAny(r.Divided, "text", fmt.Sprintf("longer than sequence_len %d became several examples", r.SequenceLen))},
-		{"unusable", countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
-		{"duplicates", countedIfAny(r.Duplicates, "example", "equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
-		{"overlap", countedIfAny(r.Overlap, "training example",
+		{name: "divided", text: countedIfAny(r.Divided, "text",
+			fmt.Sprintf("longer than sequence_len %d became several examples", r.SequenceLen))},
+		{name: "unusable", text: countedIfAny(r.Unusable, "example", "dropped; the first: "+r.FirstUnusable)},
+		{name: "duplicates", text: countedIfAny(r.Duplicates, "example",
+			"equal to an earlier one, "+keptOrDropped(r.DuplicatesDropped))},
+		{name: "overlap", text: countedIfAny(r.Overlap, "training example",
 			"whose input is also in the validation set, "+keptOrDropped(r.OverlapDropped))},
-		{"swap", r.Swapped.line()},
+		{name: "swap", text: r.Swapped.line()},
 	}
 	return slices.Concat(sizes, task.lines, changes)
 }
@@ -226,7 +233,7 @@ func (r Report) whyEmpty() string {
 	return strings.Join(reasons, ", ")
 }
 
-// limits names the maximum lengths that the dropped and truncated examples exceed.
+// limits names the length settings that some examples exceed, such as "sequence_len 512 or max_target_length 64".
 func (r Report) limits() string {
 	var keys []string
 	if r.LongTargets < r.Dropped+r.Truncated {
@@ -292,15 +299,14 @@ func (s Source) String() string {
 
 func plural(n int, what string) string { return english.Plural(n, what, what+"s") }
 
-// setLengths fills in the percentiles from the lengths of the training examples, which it
-// sorts.
-func (r *Report) setLengths(all []int) {
-	if len(all) == 0 {
+// setLengths sets P50, P95 and Longest from the lengths of the training examples. It sorts its argument in place.
+func (r *Report) setLengths(lengths []int) {
+	if len(lengths) == 0 {
 		return
 	}
 
-	slices.Sort(all)
-	percentile := func(p int) int { return all[(len(all)*p+99)/100-1] }
+	slices.Sort(lengths)
+	percentile := func(p int) int { return lengths[(len(lengths)*p+99)/100-1] }
 	r.P50 = percentile(50)
 	r.P95 = percentile(95)
 	r.Longest = percentile(100)

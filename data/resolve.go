@@ -22,7 +22,7 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 		return job.Spec{}, err
 	}
 
-	// The task decides which keys are valid, and which facts Describe collects.
+	// Resolve the recipe now that the task is known. This rejects recipe keys that the task does not support.
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
 		return spec, err
@@ -31,7 +31,7 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 		return spec, err
 	}
 
-	// Store the text of a template file, because another machine may export the result.
+	// Store the template's text, not only its path, because the machine that exports the model may not have the file.
 	if strings.HasSuffix(spec.ChatTemplate, ".jinja") {
 		if facts.Files.ChatTemplate, err = chat.TemplateText(spec.ChatTemplate); err != nil {
 			return spec, err
@@ -42,15 +42,16 @@ func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bo
 	return spec, err
 }
 
-// Describe prepares the examples for the task of a spec, checks that they fit the spec, and returns the facts about them.
-// It is idempotent.
+// Describe checks that the examples fit a spec, and returns their properties, such as the labels and the input format.
+// It may modify the examples for the task, for instance by dropping unlabeled ones. It is idempotent.
 func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, error) {
 	if _, err := c.chooseTask(spec.TaskType, encoderDecoder); err != nil {
 		return recipe.Data{}, err
 	}
 
 	keys := spec.Tokenization
-	if spec.InitFrom != "" { // An adapter keeps its chat template through a job without conversations.
+	if spec.InitFrom != "" {
+		// The chat template may be inherited from the initial adapter, so it is no error if this data does not use it.
 		keys.ChatTemplate = ""
 		keys.ChatTemplateKwargs = ""
 	}
@@ -89,8 +90,8 @@ func (c *Corpus) hasPairs() bool {
 	return slices.ContainsFunc(c.examples, func(x schema.Example) bool { return x.Text2 != "" })
 }
 
-// chooseTask returns the recipe's task, or if that is "" the one that the first example suggests.
-// It is an error unless the task accepts all examples.
+// chooseTask returns the recipe's task, or the default task for the first example if the recipe has none. It returns an
+// error if the task does not accept every example.
 func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Task, error) {
 	if c.Len() == 0 {
 		return "", errEmpty
@@ -116,7 +117,7 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, suggested, x.From)
 }
 
-// checkUnusedKeys returns an error for a key of the tokenization that would have no effect on this data.
+// checkUnusedKeys returns an error if a recipe key has no effect on this data, such as chat_template without conversations.
 func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) error {
 	has := func(types ...string) bool {
 		hasType := func(x schema.Example) bool { return slices.Contains(types, x.Type) }
@@ -142,7 +143,7 @@ func (c *Corpus) checkUnusedKeys(keys job.Tokenization, encoderDecoder bool) err
 	return nil
 }
 
-// checkUnusedSplitKeys returns an error for a key that has no effect without a validation split.
+// checkUnusedSplitKeys returns an error if the recipe sets split_by or remove_overlap without the validation set they need.
 func checkUnusedSplitKeys(keys job.Data) error {
 	switch {
 	case keys.ValSetSize > 0 || keys.NumFolds > 0:

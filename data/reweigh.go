@@ -12,7 +12,11 @@ import (
 	"carillon/internal/english"
 )
 
-// checkBalanceBy returns an error unless the training records of a source have the column of balance_by.
+// This file implements balance_by, which resamples the rows so that a column, such as gender, does not predict the class.
+// A stratum is one value of that column. A set is one weighted dataset, or all unweighted ones, and a cell is the rows of
+// a set that share stratum and class.
+
+// checkBalanceBy returns an error if the named balance_by column is missing from a dataset, or is its output column.
 func checkBalanceBy(s Source, name string) error {
 	present := map[string]bool{}
 	for _, c := range s.Reading.Columns {
@@ -30,8 +34,8 @@ func checkBalanceBy(s Source, name string) error {
 	return nil
 }
 
-// SubgroupOf returns the subgroup to which a column assigns a record, or "" if the value is absent. Texts are lower-cased,
-// and decimal numbers are normalized.
+// SubgroupOf returns a record's normalized value in a column, or "" if it has none. "Female" becomes "female", and "1.50"
+// becomes "1.5", so that different spellings fall into one subgroup.
 func SubgroupOf(r records.Record, column string) string {
 	value, _ := records.LookUp(r.Fields, column)
 	text := normalize(records.Text(value))
@@ -51,26 +55,26 @@ func stratumOf(r records.Record, column string) string {
 	return SubgroupOf(r, column)
 }
 
-// weigh returns each cell's fraction of the draws from its set, and records the effect of balance_by in the report.
+// weigh returns each cell's sampling probability within its set, and records the effect of balance_by in the report.
 func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error) {
 	fractions := map[cell]float64{}
-	done := reweighed{strata: map[string]bool{}}
+	summary := reweighed{strata: map[string]bool{}}
 	for set := range len(t.settings.Datasets) + 1 {
 		table := newCrossTable(members, set)
-		maps.Copy(fractions, table.fractions(t.settings, &done))
-		done.noteEmpty(table, t.settings.Labels)
+		maps.Copy(fractions, table.fractions(t.settings, &summary))
+		summary.noteEmpty(table, t.settings.Labels)
 	}
 
 	if t.settings.BalanceBy == "" {
 		return fractions, nil
 	}
-	if n := len(done.strata); n < 2 || 2*n > done.withStratum {
+	if n := len(summary.strata); n < 2 || 2*n > summary.withStratum {
 		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
-			t.settings.BalanceBy, plural(n, "value"), plural(done.withStratum, "training example"))
+			t.settings.BalanceBy, plural(n, "value"), plural(summary.withStratum, "training example"))
 	}
 
-	t.Report.Reweighed = done.line(t.settings.BalanceBy)
-	t.Report.ModelWarnings = append(t.Report.ModelWarnings, done.warnings()...)
+	t.Report.Reweighed = summary.line(t.settings.BalanceBy)
+	t.Report.ModelWarnings = append(t.Report.ModelWarnings, summary.warnings()...)
 	return fractions, nil
 }
 
@@ -110,11 +114,12 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 	return t
 }
 
-// fractions returns each cell's fraction of the set. A cell gets the rows that it would have if stratum and class were
-// independent: rows of the stratum x rows of the class / all rows (Kamiran and Calders 2012, "Data preprocessing
-// techniques for classification without discrimination", algorithm 3). With balance: sampling, the classes are then
-// scaled to equal fractions.
-func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]float64 {
+// fractions returns each cell's sampling probability within the set, and records the resulting row weights in summary.
+//
+// A cell is weighted by the size that it would have if stratum and class were independent: count(stratum) * count(class) /
+// total (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination", algorithm 3).
+// With balance: sampling, the weights are then scaled so that all classes are equally likely.
+func (t crossTable) fractions(settings rowSettings, summary *reweighed) map[cell]float64 {
 	fractions := map[cell]float64{}
 	ofClass := map[int32]float64{}
 	all := 0.0
@@ -123,9 +128,9 @@ func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]fl
 		n := t.cells[c]
 		if c.stratum != "" {
 			expected := t.strata[c.stratum] * t.classes[c.class] / t.total
-			n = done.limit(c, settings.Labels[c.class], n, expected)
+			n = summary.limit(c, settings.Labels[c.class], n, expected)
 		} else if c.set == 0 || !settings.Datasets[c.set-1].Replay {
-			done.missing += int(n)
+			summary.missing += int(n)
 		}
 
 		fractions[c] = n
@@ -134,10 +139,11 @@ func (t crossTable) fractions(settings rowSettings, done *reweighed) map[cell]fl
 	}
 
 	for c := range fractions {
+		divisor := all
 		if settings.Balance == "sampling" {
-			all = ofClass[c.class] * float64(len(ofClass))
+			divisor = ofClass[c.class] * float64(len(ofClass))
 		}
-		fractions[c] /= all
+		fractions[c] /= divisor
 	}
 	return fractions
 }
@@ -150,7 +156,7 @@ type reweighed struct {
 	empty, tiny          []string  // cells with no rows and with too few, as "stratum/class"
 }
 
-// limit caps the wanted draws from a cell of n rows at maxRepeats per row, and records the resulting weight.
+// limit returns min(wanted, maxRepeats*n), the number of draws from a cell of n rows. It records the cell in r.
 func (r *reweighed) limit(c cell, class string, n, wanted float64) float64 {
 	if wanted > maxRepeats*n {
 		wanted = maxRepeats * n

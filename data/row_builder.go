@@ -14,7 +14,7 @@ import (
 type shardRow struct {
 	shard.Example
 	from    []string
-	set     int // as in schema.Example
+	set     int // see schema.Example.Set
 	stratum string
 }
 
@@ -24,18 +24,24 @@ type rowBuilder struct {
 	settings tokenSettings
 	report   Report
 	rows     []shardRow
-	streams  [2]stream // concatenated training texts, and validation texts
-	packer   *packer   // nil: a row has one example
+	streams  [2]stream // buffered plain text, indexed by trainStream and validationStream
+	packer   *packer   // nil unless whole examples are packed
 	tokens   spill.Keeper
 	lengths  []int  // the training examples' lengths
 	set      int    // Set of the current example
 	stratum  string // Stratum of the current example
 }
 
+// These are the indexes of rowBuilder.streams.
+const (
+	trainStream = iota
+	validationStream
+)
+
 // stream holds concatenated texts, cut into rows.
 type stream struct {
-	full [][]int32 // rows of sequence_len
-	rest []int32
+	full [][]int32 // complete rows of sequence_len tokens
+	rest []int32   // tokens that do not fill a row yet
 }
 
 func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
@@ -64,7 +70,7 @@ func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
 
 // add adds a tokenized example, or counts why it is not used.
 func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
-	// A row must not mix texts from different sets.
+	// A row must not mix texts from datasets that are sampled with different weights.
 	if x.Set != b.set {
 		b.flushAll()
 	}
@@ -87,6 +93,7 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 
 	switch tokenized.outcome {
 	case kept:
+		// The example is counted with its rows, below.
 	case dropped:
 		r.Dropped++
 		return
@@ -115,16 +122,17 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	}
 }
 
-// addText appends a text to the training or validation stream. Unless packing_strategy concatenates all texts, a stream
-// is flushed when its text ends, or when the text continues in the other stream.
+// addText appends a plain text, or a chunk of one, to the training or validation stream. With packing_strategy: wrapped,
+// a row may span several texts. Otherwise a row ends with its text, or where the next chunk of that text is on the other
+// side of the validation split.
 func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
-	split := 0
+	split, otherSplit := trainStream, validationStream
 	if x.Validation {
-		split = 1
+		split, otherSplit = otherSplit, split
 	}
 
 	if b.settings.PackingStrategy != job.Wrapped {
-		b.flush(1-split, x.From)
+		b.flush(otherSplit, x.From)
 	}
 
 	s := &b.streams[split]
@@ -140,11 +148,11 @@ func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	}
 }
 
-// flush adds the rows of a stream. It drops a last row of one token, which has no loss.
+// flush turns a stream's tokens into rows, and empties it. A last row of one token is dropped: it has nothing to predict.
 func (b *rowBuilder) flush(split int, from string) {
 	for _, row := range append(b.streams[split].full, b.streams[split].rest) {
 		if len(row) > 1 {
-			b.addRow(shard.Example{Tokens: row, Validation: split == 1}, from)
+			b.addRow(shard.Example{Tokens: row, Validation: split == validationStream}, from)
 		}
 	}
 	b.streams[split] = stream{}

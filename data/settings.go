@@ -8,12 +8,12 @@ import (
 // ReadSettings say which records are read, how they become examples, and how these are split.
 type ReadSettings struct {
 	job.Data
-	Seed uint64 // seed of the split, used instead of SplitSeed
+	Seed uint64 // seed of the validation split; Data.SplitSeed is ignored
 
 	TaskType tasks.Task   // "" for any task that fits the records
 	Labels   []string     // the classes, if they are known
-	Graders  []job.Grader // graders, whose columns are read too
-	Like     *job.Dataset // the columns to look for; nil: they are guessed
+	Graders  []job.Grader // GRPO's graders, which may need additional columns
+	Like     *job.Dataset // a dataset whose column settings serve as defaults; nil to infer them
 }
 
 // ReadSettingsOf returns how a job reads its data.
@@ -46,7 +46,7 @@ type tokenSettings struct {
 type rowSettings struct {
 	tokenSettings
 	job.Data
-	method string // for the advice in the report
+	method string // fine-tuning method, which only the report's warnings use
 }
 
 func rowSettingsOf(spec job.Spec) rowSettings {

@@ -9,10 +9,11 @@ import (
 	"carillon/shard"
 )
 
-// Data may be larger than memory: all texts and token ids that are kept pass through a spill.Keeper. The heap then holds only
-// what describes each record and row (docs/guides/data.md#data-larger-than-memory).
+// The data may be larger than memory, so all texts and token ids pass through a spill.Keeper, which moves them to a
+// memory-mapped file once they exceed a limit. The heap then holds only the metadata of each record and row
+// (docs/guides/data.md#data-larger-than-memory).
 
-// spillValue spills the strings of a record's fields, or of one of their values, in place.
+// spillValue passes all strings in a JSON-like value through k. Maps and lists are updated recursively, in place.
 func spillValue(k *spill.Keeper, value any) any {
 	switch v := value.(type) {
 	case string:

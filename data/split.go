@@ -14,9 +14,11 @@ import (
 // splitAtRandom marks val_set_size of the examples for validation: a fraction if size is below 1, else
 // a number of examples.
 //
-// Examples with the same split key are held out together, until there are enough. The keys are ordered by a hash of seed
-// and key, so adding a record moves few others. Each class contributes proportionally, as far as the keys allow. A key is
-// skipped if it has the last training examples of a class, or if it would dominate the validation set.
+// Examples with the same split key (see splitKeys) are held out together, one key at a time. The keys are ordered by
+// hash(seed, key), so adding a record to the data barely changes the split. The split is stratified by class, as far as
+// whole keys allow. A key stays in the training set if it holds the last training examples of a class, or if it would
+// dominate the validation set.
+//
 // It is an error if test_datasets have already provided validation examples.
 func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
 	if size == 0 {
@@ -51,7 +53,7 @@ func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
 	return nil
 }
 
-// splitByDate holds out the examples with the newest dates as split keys. It never holds out the oldest date.
+// splitByDate holds out the newest examples, whose split keys must be dates. The oldest date is always kept for training.
 func splitByDate(examples []schema.Example, size float64) error {
 	if size == 0 {
 		return nil
@@ -73,13 +75,14 @@ func splitByDate(examples []schema.Example, size float64) error {
 
 // splitter holds out examples, one split key at a time.
 type splitter struct {
-	examples     []schema.Example
-	members      map[string][]int // indexes of the examples, by split key
-	remaining    map[string]int   // training examples, by class
-	held, target int
+	examples  []schema.Example
+	members   map[string][]int // indexes of the examples, by split key
+	remaining map[string]int   // training examples, by class
+	held      int              // examples held out so far
+	target    int              // examples to hold out
 }
 
-// newSplitter indexes the examples by split key. It returns an error if size of them cannot be held out.
+// newSplitter indexes the examples by split key. size is val_set_size. It returns an error if no such split is possible.
 func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 	if n := countValidation(examples); n > 0 {
 		return nil, fmt.Errorf("val_set_size %v: test_datasets already provide %s; expected only one of these keys",
@@ -112,8 +115,9 @@ func newSplitter(examples []schema.Example, size float64) (*splitter, error) {
 	return s, nil
 }
 
-// withoutLargeKeys removes the split keys that have far more examples than the median, and would make up over half of
-// the validation set. It removes none if the other keys cannot fill half of that set.
+// withoutLargeKeys filters out the split keys that would dominate the validation set. A key is too large if it has over ten
+// times the median number of examples, and would fill over half of that set. If the remaining keys could not fill half of
+// the validation set, all keys are returned.
 func (s *splitter) withoutLargeKeys(keys []string) []string {
 	const timesTheMedian = 10
 
@@ -143,21 +147,22 @@ func (s *splitter) withoutLargeKeys(keys []string) []string {
 	return small
 }
 
-// quotas divides the target among the classes in proportion to their sizes, by the largest remainders.
+// quotas returns the number of validation examples for each class, in proportion to the class sizes. It rounds by the
+// largest remainder method, so the quotas add up to s.target.
 func (s *splitter) quotas() map[string]int {
 	quotas := map[string]int{}
-	left := s.target
+	unassigned := s.target
 	n := len(s.examples)
 	for class, size := range s.remaining {
 		quotas[class] = s.target * size / n
-		left -= quotas[class]
+		unassigned -= quotas[class]
 	}
 
 	remainder := func(class string) int { return s.target * s.remaining[class] % n }
 	byRemainder := slices.SortedFunc(maps.Keys(quotas), func(a, b string) int {
 		return cmp.Or(remainder(b)-remainder(a), cmp.Compare(a, b))
 	})
-	for _, class := range byRemainder[:left] {
+	for _, class := range byRemainder[:unassigned] {
 		quotas[class]++
 	}
 	return quotas
@@ -173,8 +178,8 @@ func (s *splitter) holdOut(members []int, quotas map[string]int) {
 	s.held += len(members)
 }
 
-// takesLastOfClass reports whether holding out these members would leave some class
-// without a training example. Data without classes counts as one class.
+// takesLastOfClass reports whether holding out the examples at these indexes would leave some class without a training
+// example. Data without classes counts as one class.
 func (s *splitter) takesLastOfClass(members []int) bool {
 	taken := map[string]int{}
 	for _, i := range members {

@@ -9,14 +9,15 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// A prompt is generic if more than a tenth of the examples have it, and more than this many. Such a prompt, as "Write a poem."
-// or a greeting, names the task rather than a question. If its examples stayed together, they could fill the validation set.
+// Examples that share a prompt normally stay on one side of the validation split. A generic prompt, such as "Write a poem."
+// or a greeting, is exempt, because its examples could fill the whole validation set. A prompt is generic if it occurs in
+// more than a tenth of the examples, and in more than genericPromptExamples.
 const genericPromptExamples = 20
 
 func isGeneric(withPrompt, all int) bool { return withPrompt > max(genericPromptExamples, all/10) }
 
-// SharedFirstTexts returns the first texts that several pairs share, each with its number of pairs. Such pairs stay on
-// one side of a split. Generic texts are omitted.
+// SharedFirstTexts finds the texts that begin several text pairs, such as a premise with several hypotheses, and maps each
+// to its number of pairs. Such pairs stay on one side of a split. Very frequent texts (see isGeneric) are omitted.
 func (c *Corpus) SharedFirstTexts() map[string]int {
 	counts := map[string]int{}
 	for _, x := range c.examples {
@@ -31,9 +32,9 @@ func (c *Corpus) SharedFirstTexts() map[string]int {
 
 // splitKeys returns the split key of each example. Examples with the same key stay on one side of every split.
 //
-// An example that already has a split key keeps it. The others share a key if they have the same hash, or a common link
-// (see linksOf), directly or through other examples. Their key is the smallest of their hashes, so it does not depend on
-// the order of the records.
+// An example whose SplitKey is set, for instance by split_by, keeps it. The other examples form a graph, in which two are
+// connected if they have the same hash or share a link, such as a prompt (see linksOf). Each connected component uses its
+// smallest hash as the key, so the key does not depend on the order of the records.
 func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash) []string {
 	keys := make([]string, len(examples))
 	linked := map[contentHash][]int{}
@@ -46,7 +47,9 @@ func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash)
 
 		keys[i] = hash(x).String()
 		for _, link := range linksOf(x) {
-			if members := linked[link]; len(members) == 0 || members[len(members)-1] != i {
+			members := linked[link]
+			isListed := len(members) > 0 && members[len(members)-1] == i
+			if !isListed {
 				linked[link] = append(members, i)
 			}
 		}
@@ -72,53 +75,55 @@ func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash)
 // upToLastSpeaker matches a dialogue in plain text, as in HH-RLHF, up to the start of its last answer.
 var upToLastSpeaker = regexp.MustCompile(`(?is)^.*\b(?:assistant|answer|response):`)
 
-// linksOf returns the hashes of those parts of an example through which it could leak the answer of another example.
+// linksOf returns hashes of parts of an example, such as its prompt. If two examples share such a link, training on one
+// could reveal the answer of the other, so they must not be separated by the validation split.
 func linksOf(x schema.Example) []contentHash {
-	// The first text of a pair is a prompt, a question or a premise.
+	// Text pairs are linked by their first text, which is a prompt, a question or a premise.
 	if x.Text2 != "" {
 		return []contentHash{inputOf(schema.Example{Text: x.Text})}
 	}
 
-	// A plain text has no prompt. Equal texts with different classes leak nothing, and linking them would upset the
-	// stratification.
+	// Plain texts have no prompt to link by. Classification examples are not linked either: equal texts with different
+	// classes leak nothing, and keeping them together would upset the stratification.
 	if x.Type == schema.TypeText || x.Label != "" {
 		return nil
 	}
 
 	links := []contentHash{inputOf(x)}
 
-	// A conversation may continue another one, and then contains its answer.
-	first := slices.IndexFunc(x.Messages, func(m chat.Message) bool { return m.Role == "assistant" })
-	if first > 0 && first < len(x.Messages)-1 {
-		links = append(links, inputOf(schema.Example{Messages: x.Messages[:first+1]}))
+	// A long conversation may extend a shorter one, and then contains its answer. Link them by their first prompt.
+	firstAnswer := slices.IndexFunc(x.Messages, func(m chat.Message) bool { return m.Role == "assistant" })
+	if firstAnswer > 0 && firstAnswer < len(x.Messages)-1 {
+		links = append(links, inputOf(schema.Example{Messages: x.Messages[:firstAnswer+1]}))
 	}
 
-	// A question and its answer may be repeated under several system messages.
-	if first > 1 && x.Messages[0].Role == "system" {
-		links = append(links, contentOf(schema.Example{Messages: x.Messages[1 : first+1]}))
+	// A question and its answer may be repeated under different system messages. Link them without that message.
+	if firstAnswer > 1 && x.Messages[0].Role == "system" {
+		links = append(links, contentOf(schema.Example{Messages: x.Messages[1 : firstAnswer+1]}))
 	}
 
-	// The prompt of two whole dialogues is their common prefix, which may extend into the answers. Cut it off after the
-	// last speaker's name.
-	if x.Rejected != nil {
-		if turns := upToLastSpeaker.FindString(x.Prompt); turns != "" {
-			links = append(links, inputOf(schema.Example{Prompt: turns}))
-		}
+	if x.Rejected == nil {
+		return links
 	}
 
-	// Pairs from one ranking share answers. Their prompts differ if each is only the common start of two whole texts.
-	if x.Rejected != nil {
-		for _, answer := range x.Answers() {
-			links = append(links, contentOf(schema.Example{Text: answer.Prompt + answer.Completion, Messages: answer.Messages}))
-		}
+	// If a preference pair consists of two whole dialogues, x.Prompt is their common prefix, which may include the first
+	// words of the answers. Link by the real prompt, which ends with the last "Assistant:".
+	if turns := upToLastSpeaker.FindString(x.Prompt); turns != "" {
+		links = append(links, inputOf(schema.Example{Prompt: turns}))
+	}
+
+	// Pairs from one ranking, such as A > B and B > C, share an answer, but their common prefixes may differ. Link them
+	// by each whole text, too.
+	for _, answer := range x.Answers() {
+		links = append(links, contentOf(schema.Example{Text: answer.Prompt + answer.Completion, Messages: answer.Messages}))
 	}
 	return links
 }
 
-// disjointSets is a union-find structure. It maps a name to a smaller one in the same set, if there is one.
+// disjointSets is a union-find structure that maps a name to its parent. The root of a set is its smallest name.
 type disjointSets map[string]string
 
-// smallest returns the smallest name in the set of a name, and shortens the path to it.
+// smallest returns the root of the set that contains name, with path compression.
 func (d disjointSets) smallest(name string) string {
 	parent, ok := d[name]
 	if !ok {

@@ -8,11 +8,12 @@ import (
 	"carillon/job"
 )
 
-// Swapped counts the copies of training examples in which the recipe's swap lists have replaced words.
+// Swapped counts the effect of the recipe key swap, a counterfactual data augmentation. It adds copies of training examples
+// in which listed words are exchanged, such as "he" and "she".
 type Swapped struct {
-	Copies     int // added to the training examples
+	Copies     int // copies that were added to the training set
 	Originals  int // training examples with a listed word
-	Without    int // the other training examples
+	Without    int // training examples without a listed word
 	Validation int // copies that were dropped, because their input is in the validation set
 	Duplicates int // copies that dataset_exact_deduplication has dropped
 }
@@ -31,14 +32,16 @@ func (s *Swapped) add(examples *exampleSet, keys job.Data) error {
 		return fmt.Errorf("swap: %w", err)
 	}
 
-	s.addCopies(examples, s.copies(*examples, lists), keys.DatasetExactDeduplication)
+	copies := s.makeCopies(*examples, lists)
+	s.addCopies(examples, copies, keys.DatasetExactDeduplication)
 	if s.Originals == 0 {
 		return errors.New("swap: no training example has a listed word; expected whole words of the texts")
 	}
 	return nil
 }
 
-func (s *Swapped) copies(examples exampleSet, lists *swap.Lists) (all []swap.Copy) {
+// makeCopies returns the swapped copies of the training examples, and updates s.Originals and s.Without.
+func (s *Swapped) makeCopies(examples exampleSet, lists *swap.Lists) (all []swap.Copy) {
 	for _, x := range examples {
 		if x.Validation {
 			continue
@@ -53,7 +56,8 @@ func (s *Swapped) copies(examples exampleSet, lists *swap.Lists) (all []swap.Cop
 	return all
 }
 
-// addCopies appends the copies, except for those that would leak a validation example and, with dedupe, duplicates.
+// addCopies appends the copies to examples. It skips a copy whose input is in the validation set. If dedupe is set, it also
+// skips duplicates.
 func (s *Swapped) addCopies(examples *exampleSet, copies []swap.Copy, dedupe bool) {
 	validation := examples.validationInputs()
 	trained := map[contentHash]bool{}

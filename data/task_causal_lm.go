@@ -14,14 +14,14 @@ import (
 
 // In causal language modeling, these tokens have a loss:
 //
-//   - Prompt and completion: the completion and one end of text after it; with train_on_inputs the prompt too.
-//     A source counts as a prompt, and its target as the completion.
-//   - Text: all tokens. Texts are concatenated, with an end of text after each, and cut into rows.
+//   - Prompt and completion: the completion and the EOS token after it; with train_on_inputs the prompt too.
+//     The source and target of a seq2seq record are treated as prompt and completion.
+//   - Text: all tokens. Texts are concatenated, with an EOS token after each, and cut into rows.
 //     With sample_packing each text is an example of its own.
 //   - Conversation: what the assistant says, up to and including the end of its turn; with mask_history only in its last turn.
 //
 // The first token of a row or of a packed example has no loss, because no earlier token could predict it.
-// A truncated example loses its end of text, so that the model does not learn to stop in the middle.
+// A truncated example gets no EOS token, so that the model does not learn to stop in the middle.
 func init() {
 	addEncoder(tasks.CausalLM, encoder{
 		types: []string{
@@ -44,10 +44,10 @@ func checkCausal(t *exampleTokenizer, types map[string]bool) error {
 	return nil
 }
 
-func encodeCausal(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
+func encodeCausal(t *exampleTokenizer, x schema.Example, isContinuation bool) (tokenizedExample, error) {
 	switch x.Type {
 	case schema.TypeText:
-		return t.tokenizeText(x, continues), nil
+		return t.tokenizeText(x, isContinuation), nil
 	case schema.TypeShareGPT, schema.TypeMessages:
 		return t.tokenizeChat(x)
 	case schema.TypeSeq2Seq:
@@ -58,9 +58,9 @@ func encodeCausal(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 
 // tokenizeText tokenizes a text, or a chunk of one. All tokens have a loss. The text is never too long, because
 // rowBuilder cuts it into rows.
-func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokenizedExample {
+func (t *exampleTokenizer) tokenizeText(x schema.Example, isContinuation bool) tokenizedExample {
 	var tokens []int32
-	if continues {
+	if isContinuation {
 		tokens = t.tok.EncodeAfter(x.Text, nil)
 	} else {
 		tokens = t.encodeStart(x.Text)
@@ -72,21 +72,21 @@ func (t *exampleTokenizer) tokenizeText(x schema.Example, continues bool) tokeni
 	return tokenizedExample{rows: []shard.Example{{Tokens: tokens}}, plainText: true}
 }
 
-// tokenizePair tokenizes prompt and completion. The loss is on the completion and the end
-// of text. The two are tokenized separately, so that no token belongs to both.
+// tokenizePair tokenizes a prompt and its completion separately, so that no token spans their boundary. The loss is on the
+// completion and the EOS token.
 func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokenizedExample, error) {
 	tokens := t.encodeStart(prompt)
-	from := len(tokens)
+	promptLen := len(tokens)
 	if prompt == "" {
 		tokens = t.encodeStart(x.Completion)
 	} else {
 		tokens = t.tok.EncodeAfter(x.Completion, tokens)
 	}
-	tokens = t.appendEOS(tokens, from)
+	tokens = t.appendEOS(tokens, promptLen)
 
 	labels := append([]int32(nil), tokens...)
 	if !t.settings.TrainOnInputs {
-		for i := range from {
+		for i := range promptLen {
 			labels[i] = shard.Ignore
 		}
 	}
@@ -99,9 +99,9 @@ func (t *exampleTokenizer) encodeStart(text string) []int32 {
 	return t.single.start(t.tok.Encode(text, nil))
 }
 
-// tokenizeChat tokenizes a conversation. The loss is on the assistant's answers. The
-// template writes all special tokens. Some conversations become several examples (see
-// chat.Template.Encode), of which those that are too long may be left out.
+// tokenizeChat tokenizes a conversation, with a loss on the assistant's messages. The chat template writes all special
+// tokens. Some templates need several rows for one conversation (see chat.Template.Encode). Each row is then truncated or
+// dropped on its own, and the conversation counts as kept if any row remains.
 func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, error) {
 	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, t.settings.MaskHistory)
 	if err != nil {
@@ -114,11 +114,12 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
 		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
-		one.mismatch = row.Mismatch
-		one.emptyReasoning = row.EmptyReasoning
 		if err != nil {
 			return one, err
 		}
+
+		one.mismatch = row.Mismatch
+		one.emptyReasoning = row.EmptyReasoning
 		if len(rows) == 1 {
 			return one, nil
 		}
@@ -163,8 +164,11 @@ func (t *exampleTokenizer) truncate(x schema.Example, tokens, labels []int32) (t
 	out := tokenizedExample{fullLen: len(tokens)}
 	var err error
 	out.outcome, err = t.checkLength(x, out.fullLen, maxLen, "sequence_len")
-	if out.outcome == dropped {
+	if err != nil {
 		return out, err
+	}
+	if out.outcome == dropped {
+		return out, nil
 	}
 
 	tokens = tokens[:min(len(tokens), maxLen)]
@@ -215,7 +219,8 @@ func describeCausal(r Report) description {
 	}
 }
 
-// templateWarnings warns of answers that do not fit the mode of the chat template.
+// templateWarnings warns if the data does not match the chat template's settings, for example if thinking is enabled but
+// the answers contain no reasoning.
 func templateWarnings(r Report) (warnings []string) {
 	if r.Mismatched > 0 {
 		warnings = append(warnings, fmt.Sprintf(

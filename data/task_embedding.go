@@ -42,16 +42,16 @@ func prepareAnchors(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	return prepareScores(c, settings, facts, 0)
 }
 
-// pairByClass gives each labeled text a positive: another text of the same class and split, if there is one. These texts
-// form a ring in the order of their hashes, and each gets its successor. Every text is thus a positive once, and neither
-// a seed nor the order of the file matters.
+// pairByClass turns classification examples into pairs for contrastive training. Each text gets a positive: a different text
+// of the same class, on the same side of the validation split. The candidates are sorted by hash into a ring, and each gets
+// its successor. Every text is thus a positive once, and neither a seed nor the order of the file matters.
 func (s exampleSet) pairByClass() {
 	type ring struct {
 		label      string
 		validation bool
 	}
 
-	rings := map[ring]map[string][]int{} // the examples with each hash
+	rings := map[ring]map[string][]int{} // for each ring, the indexes of the examples by content hash
 	for i, x := range s {
 		if x.Type != schema.TypeClassification {
 			continue
@@ -102,10 +102,12 @@ func encodeAnchor(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExamp
 	for _, text := range documents {
 		inputs = append(inputs, schema.Input{Text: prompts.Apply(forDocument, text)})
 	}
-	return t.tokenizeDocuments(x, inputs, slices.Insert(targets, 0, 0))
+
+	targets = slices.Insert(targets, 0, 0) // The anchor's row has no score.
+	return t.tokenizeDocuments(x, inputs, targets)
 }
 
-// promptWarnings warns if no example gets the prompts that the recipe sets.
+// promptWarnings warns if the recipe sets query or document prompts, but the data has no retrieval records to use them.
 func promptWarnings(t *exampleTokenizer, examples []schema.Example) []string {
 	prompts := t.settings.CustomPrompts()
 	onlyForRetrieval := prompts.Default == "" && prompts.Query+prompts.Document != ""

@@ -27,7 +27,7 @@ func init() {
 	})
 }
 
-// graderWarnings grades each reference against itself.
+// graderWarnings runs each grader on the data's reference answers. It warns, for example, if they miss the full score.
 func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []string) {
 	graded := make([]grader.Record, len(examples))
 	for i, x := range examples {
@@ -61,7 +61,7 @@ func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExa
 	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: x.GraderColumns}), nil
 }
 
-// AnswerDelimiters returns the tokens that end an answer to the examples, and the tags around its reasoning.
+// AnswerDelimiters returns the stop tokens for generating answers to the examples, and the reasoning tags, such as <think>.
 func AnswerDelimiters(examples []schema.Example, format job.InputFormat, tok *tokenizer.Tokenizer) ([]int32, job.ReasoningTags, error) {
 	if !slices.ContainsFunc(examples, isChat) {
 		return tok.StopTokens(), job.ReasoningTags{}, nil
@@ -74,7 +74,8 @@ func AnswerDelimiters(examples []schema.Example, format job.InputFormat, tok *to
 	return template.StopTokens(), template.ReasoningTags(), nil
 }
 
-// checkPatterns refuses a pattern that looks for the tags of the model's reasoning, because it would never match.
+// checkPatterns returns an error if a grader's regular expression looks for reasoning tags, such as <think>. It would never
+// match, because the reasoning is removed before the pattern is applied.
 func checkPatterns(graders []job.Grader, tags job.ReasoningTags) error {
 	if tags.Open == "" {
 		return nil

@@ -36,7 +36,7 @@ func checkMaskToken(t *exampleTokenizer, _ map[string]bool) error {
 }
 
 // encodeMasked splits a text that is too long into several rows, unless excess_length_strategy says otherwise.
-func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokenizedExample, error) {
+func encodeMasked(t *exampleTokenizer, x schema.Example, isContinuation bool) (tokenizedExample, error) {
 	tokens := t.tok.Encode(x.Text, nil)
 	room := t.settings.SequenceLen - t.single.len()
 	out := tokenizedExample{fullLen: len(tokens) + t.single.len()}
@@ -44,8 +44,11 @@ func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 	if t.settings.ExcessLengthStrategy != "" {
 		var err error
 		out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
-		if out.outcome == dropped {
+		if err != nil {
 			return out, err
+		}
+		if out.outcome == dropped {
+			return out, nil
 		}
 		tokens = tokens[:min(len(tokens), room)]
 	}
@@ -58,7 +61,7 @@ func encodeMasked(t *exampleTokenizer, x schema.Example, continues bool) (tokeni
 		}
 	}
 
-	if len(out.rows) == 0 && !continues && !x.Continued {
+	if len(out.rows) == 0 && !isContinuation && !x.Continued {
 		return t.skipOrFail(x, errors.New("no token to train on: none can be masked"))
 	}
 	return out, nil
@@ -101,7 +104,7 @@ func maskForEvaluation(t *exampleTokenizer, row shard.Example) shard.Example {
 	return masked(row, t.settings.MLMProbability, t.tok, shard.ValidationMaskKey(row.Tokens))
 }
 
-// previewMasked masks tokens as a batch does.
+// previewMasked masks row i exactly as training will, and shows the original text as the target.
 func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	original := p.Tokens
 	p.Example = masked(p.Example, t.settings.MLMProbability, t.tok, t.maskKey(i))
@@ -110,24 +113,25 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	p.Target = spansOf(t.tok, original, isMasked)
 }
 
-// maskKey returns the random key for the masks of row i. For a training row, this is the key of its first use.
+// maskKey returns the RNG key from which the masks of row i are drawn. A training row gets new masks whenever it is sampled,
+// and the result is for the first time.
 func (t *Tokenized) maskKey(i int) rng.Key {
 	row := t.rows[i]
 	if row.Validation {
 		return shard.ValidationMaskKey(row.Tokens)
 	}
 
-	before := 0
+	indexInPool := 0
 	for _, other := range t.rows[:i] {
 		if !other.Validation && other.Pool == row.Pool {
-			before++
+			indexInPool++
 		}
 	}
 
 	if t.pools != nil {
-		return shard.MaskKey(t.seed, shard.FirstPositionIn(t.seed, t.pools, row.Pool, before))
+		return shard.MaskKey(t.seed, shard.FirstPositionIn(t.seed, t.pools, row.Pool, indexInPool))
 	}
-	return shard.MaskKey(t.seed, shard.FirstPosition(t.seed, uint64(before), uint64(t.Report.Train)))
+	return shard.MaskKey(t.seed, shard.FirstPosition(t.seed, uint64(indexInPool), uint64(t.Report.Train)))
 }
 
 func describeMasked(r Report) description {

@@ -37,5 +37,5 @@ func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {
 }
 
 func describeLabelSets(r Report) description {
-	return description{lines: [][2]string{r.labelsLine(r.Examples)}, warnings: untrainedLabelWarnings(r)}
+	return description{lines: []reportLine{r.labelsLine(r.Examples)}, warnings: untrainedLabelWarnings(r)}
 }

@@ -22,7 +22,7 @@ func init() {
 	addEncoder(tasks.Reward, pairEncoder(scoredRow, prepareReward))
 }
 
-// rowEncoder returns the row of an example with one answer. If the example is a conversation, turn holds its tokens.
+// rowEncoder builds the row for one side of a preference pair. If x is a conversation, turn holds its tokens (see lastTurn).
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
 func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.Data) error) encoder {
@@ -81,6 +81,7 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 	return out, nil
 }
 
+// wholeOrDropped keeps a group if it fits into sequence_len, and otherwise drops it. It never truncates.
 func (t *exampleTokenizer) wholeOrDropped(g shard.Group) tokenizedExample {
 	x := g.Example()
 	if len(x.Tokens) > t.settings.SequenceLen {
@@ -89,7 +90,7 @@ func (t *exampleTokenizer) wholeOrDropped(g shard.Group) tokenizedExample {
 	return tokenizedExample{rows: []shard.Example{x}}
 }
 
-// answerRow returns the prompt and the answer, up to the token that ends it.
+// answerRow returns the prompt followed by the answer and its end token. Row.Start is the index of the answer's first token.
 func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, error) {
 	if !isChat(x) {
 		prompt := t.encodeStart(x.Prompt)
@@ -120,7 +121,8 @@ func (t *exampleTokenizer) lastTurn(x schema.Example) (chat.Row, error) {
 		return chat.Row{}, errors.New("an answer is excluded from the loss; expected whole answers to compare")
 	}
 
-	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, true)
+	const maskHistory = true
+	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, maskHistory)
 	if err != nil {
 		return chat.Row{}, err
 	}
@@ -155,15 +157,15 @@ func scoredRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row,
 	return row, nil
 }
 
-// prepareReward names the columns that a reward model reads at inference. They match the columns of a language model's
-// predictions.
+// prepareReward sets the columns that a reward model reads at inference: the prompt column and "answer". A language model's
+// predictions have these columns, so the reward model can score them directly.
 func prepareReward(c *Corpus, settings taskSettings, facts *recipe.Data) error {
 	f := &facts.Format
 	if f.ColumnTemplate() != "" {
 		return fmt.Errorf("template: %q; task_type %s reads its prompt from one column", f.ColumnTemplate(), settings.TaskType)
 	}
 
-	// Without a prompt column, the answers are whole texts.
+	// Without a prompt column, the model scores a single text, and needs no second column.
 	if f.Text == "" && !f.IsChat() {
 		return nil
 	}

@@ -55,7 +55,7 @@ func describeNumbers(r Report) (d description) {
 	if r.Scale.Std != 0 {
 		text += fmt.Sprintf("; the loss counts errors in units of %.6g, predictions have the data's unit", r.Scale.Std)
 	}
-	d.lines = [][2]string{{"values", text}}
+	d.lines = []reportLine{{name: "values", text: text}}
 
 	if r.needsBias() {
 		d.warn("the values vary little relative to their magnitude, and the head of a decoder has no bias that could add their mean: " +
@@ -72,11 +72,11 @@ func (c *Corpus) TargetScale(headHasBias bool) (s job.Scale) {
 	}
 
 	variance := c.examples.meanOfTargets(func(y float64) float64 { return (y - float64(s.Mean)) * (y - float64(s.Mean)) })
-	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // The variance is 0 if all targets are equal.
+	s.Std = cmp.Or(float32(math.Sqrt(variance)), 1) // Avoid dividing by 0 if all targets are equal.
 	return s
 }
 
-// meanOfTargets returns the mean of f over the training targets, as the shard stores them.
+// meanOfTargets returns the mean of f(y) over the training targets y, which are first rounded to float32, as in the shard.
 func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 	sum := 0.0
 	for _, x := range s {

@@ -32,7 +32,7 @@ func prepareCandidates(c *Corpus, settings taskSettings, facts *recipe.Data) err
 			"field_negative; task_type %s learns from pairs alone", tasks.Reranker, tasks.Embedding)
 	}
 
-	// At inference, a record has a single document, which is neither positive nor negative.
+	// At inference, a record has no positive and negative columns, so the second text is read from the column "document".
 	facts.Format.Text2 = cmp.Or(facts.Format.Text2, "document")
 
 	if err := CheckRankingBaseline(settings.Baseline); err != nil {

@@ -33,37 +33,46 @@ func encodeSeq2Seq(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExam
 	out := tokenizedExample{fullLen: max(len(source)+t.single.len(), len(target)+t.targetTokens().len())}
 
 	tokens, sourceOutcome, err := t.truncateText(x, source, t.single, t.settings.SequenceLen, "sequence_len", t.settings.TruncationSide)
+	if err != nil {
+		return out, err
+	}
 	if sourceOutcome == dropped {
 		out.outcome = dropped
-		return out, err
+		return out, nil
 	}
 
 	maxTarget := cmp.Or(t.settings.MaxTargetLength, t.settings.SequenceLen)
 	labels, targetOutcome, err := t.truncateText(x, target, t.targetTokens(), maxTarget, "max_target_length", job.TruncateRight)
+	if err != nil {
+		return out, err
+	}
 
 	out.onlyTarget = sourceOutcome == kept && targetOutcome != kept
 	out.outcome = max(sourceOutcome, targetOutcome)
 	if out.outcome != dropped {
 		out.rows = []shard.Example{{Tokens: tokens, Labels: labels}}
 	}
-	return out, err
+	return out, nil
 }
 
-// targetTokens returns the special tokens around a target. The last one is an end of
-// text.
+// targetTokens returns the special tokens around the decoder's target, which always end with EOS.
 func (t *exampleTokenizer) targetTokens() specialTokens {
 	return specialTokens{before: t.single.before, after: t.appendEOS(nil, 0)}
 }
 
-// truncateText adds special tokens to ids, and truncates or drops them if there are more
-// than maxLen.
+// truncateText adds the special tokens to ids. If the result would exceed maxLen, the text is truncated or dropped, as
+// excess_length_strategy says. key is the recipe key of maxLen, for the error message.
 func (t *exampleTokenizer) truncateText(
 	x schema.Example, ids []int32, special specialTokens, maxLen int, key string, side job.TruncationSide,
 ) ([]int32, outcome, error) {
 	result, err := t.checkLength(x, len(ids)+special.len(), maxLen, key)
+	if err != nil {
+		return nil, result, err
+	}
+
 	switch result {
 	case dropped:
-		return nil, result, err
+		return nil, result, nil
 	case truncated:
 		ids = side.Truncate(ids, maxLen-special.len())
 	}

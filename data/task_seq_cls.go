@@ -81,7 +81,7 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	return nil
 }
 
-// selectionHint mentions the records that split or limit have left out.
+// selectionHint returns a suffix for an error about missing classes, if a dataset's split or limit setting excludes records.
 func (c *Corpus) selectionHint() string {
 	if slices.ContainsFunc(c.report.Sources, func(s Source) bool { return s.NotSelected > 0 }) {
 		return " (split or limit leaves out records; split follows the order of the file, which may be sorted)"
@@ -98,7 +98,7 @@ func encodeClass(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExampl
 }
 
 func describeClasses(r Report) description {
-	d := description{lines: [][2]string{r.labelsLine(r.Examples)}}
+	d := description{lines: []reportLine{r.labelsLine(r.Examples)}}
 	if n := len(r.Labels); n > 10 && 3*n > r.Examples {
 		d.warn("%d classes for %s: these may be answers, ids or numbers, not classes; check output and type",
 			n, plural(r.Examples, "example"))

@@ -31,8 +31,8 @@ func encodeWords(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExampl
 	return tokenizedExample{rows: t.wordRows(x.Words, classes, t.settings.SequenceLen)}, nil
 }
 
-// wordRows returns rows of at most limit tokens that have all the words, in order. The first token of a word has its
-// class, the others have no loss, as in transformers' example run_ner.py.
+// wordRows tokenizes the words into rows of at most limit tokens, breaking only between words. Only the first token of a
+// word is labeled with its class. Its other tokens have no loss, as in the example run_ner.py of Transformers.
 func (t *exampleTokenizer) wordRows(words []string, classes []int32, limit int) (rows []shard.Example) {
 	room := max(1, limit-t.single.len())
 	var tokens, labels []int32
@@ -53,8 +53,8 @@ func (t *exampleTokenizer) wordRows(words []string, classes []int32, limit int) 
 	return append(rows, t.wordRow(tokens, labels))
 }
 
-// encodeWord returns the tokens that a word has in a text with spaces between the words. A word that the tokenizer
-// removes, such as a control character, becomes the unknown token, so that it keeps its label.
+// encodeWord tokenizes a word with a leading space, unless it is the first of its text. A word that the tokenizer removes,
+// such as a control character, becomes the unknown token, so that it keeps its label.
 func (t *exampleTokenizer) encodeWord(word string, first bool) (ids []int32) {
 	if first {
 		ids = t.tok.Encode(word, nil)
@@ -81,7 +81,7 @@ func ignored(n int) []int32 { return slices.Repeat([]int32{shard.Ignore}, n) }
 // TokenizeWords tokenizes the words of inputs as in training. An input has several rows if it is longer than limit
 // tokens. WordStarts finds the words in a row.
 func TokenizeWords(tok *tokenizer.Tokenizer, limit int, inputs []schema.Input) (rows [][]shard.Example, err error) {
-	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false)}
+	t := &exampleTokenizer{tok: tok, single: specialTokensOfText(tok)}
 	for _, in := range inputs {
 		words := in.WordsOrSplit()
 		rows = append(rows, t.wordRows(words, make([]int32, len(words)), limit))
@@ -132,7 +132,7 @@ func labeledWords(tok *tokenizer.Tokenizer, x shard.Example, names []string) (wo
 func describeWords(r Report) description {
 	d := description{
 		trained:  plural(r.TrainedTokens, "word") + " with a label",
-		lines:    [][2]string{r.labelsLine(r.TrainedTokens)},
+		lines:    []reportLine{r.labelsLine(r.TrainedTokens)},
 		warnings: untrainedLabelWarnings(r),
 	}
 

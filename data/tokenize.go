@@ -63,29 +63,29 @@ type exampleTokenizer struct {
 	settings tokenSettings
 	encoder  encoder
 	tok      *tokenizer.Tokenizer
-	single   specialTokens  // around one text
-	double   specialTokens  // around two texts
+	single   specialTokens  // special tokens around a single text
+	double   specialTokens  // special tokens around a pair of texts
 	eos      int32          // -1 if the tokenizer has no end-of-text token
 	chat     *chat.Template // nil without conversations
 	classes  map[string]int32
 }
 
-// tokenizedExample is the result for one example.
+// tokenizedExample holds the rows of one example, and what the report needs to know about their tokenization.
 type tokenizedExample struct {
 	rows           []shard.Example // empty if the example is dropped or unusable
-	plainText      bool            // the only row has a whole text without labels, which is still to be cut into rows
+	plainText      bool            // rows[0] is an unlabeled text of any length, which the caller must cut into rows
 	outcome        outcome
 	err            error  // why the example is unusable
 	fullLen        int    // length before truncation
-	mismatch       string // see chat.Row.Mismatch
-	emptyReasoning bool   // see chat.Row.EmptyReasoning
+	mismatch       string // how the prompt differs between training and inference, or ""
+	emptyReasoning bool   // an empty reasoning block has a loss
 
 	onlyTarget                 bool // the target is too long, and the source is not
 	splitChat                  bool // the chat template has made several rows of a conversation
 	rowsDropped, rowsTruncated int  // rows of a split conversation that were too long
 }
 
-// neededLength returns the sequence_len that keeps all of the example.
+// neededLength returns the smallest sequence_len at which the example is neither truncated nor dropped.
 func (x tokenizedExample) neededLength() int {
 	length := x.fullLen
 	for _, row := range x.rows {
@@ -94,7 +94,7 @@ func (x tokenizedExample) neededLength() int {
 	return length
 }
 
-// outcome says what happened to an example.
+// outcome says what happened to an example in tokenization. The values are ordered from best to worst.
 type outcome int
 
 const (
@@ -115,8 +115,8 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 		settings: s,
 		encoder:  encoders[s.TaskType],
 		tok:      tok,
-		single:   specialTokensOf(tok, false),
-		double:   specialTokensOf(tok, true),
+		single:   specialTokensOfText(tok),
+		double:   specialTokensOfPair(tok),
 		eos:      -1,
 		classes:  map[string]int32{},
 	}
@@ -145,9 +145,9 @@ func newExampleTokenizer(s tokenSettings, tok *tokenizer.Tokenizer, limit int, e
 	return t, nil
 }
 
-// minSequenceLen returns the length that has room for the special tokens, and for one token of each text of a pair.
+// minSequenceLen returns the smallest valid sequence_len: the special tokens, plus one token for each text of a pair.
 func minSequenceLen(tok *tokenizer.Tokenizer) int {
-	return max(2, specialTokensOf(tok, false).len()+1, specialTokensOf(tok, true).len()+2)
+	return max(2, specialTokensOfText(tok).len()+1, specialTokensOfPair(tok).len()+2)
 }
 
 func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
@@ -168,8 +168,8 @@ func (t *exampleTokenizer) check(types map[string]bool, limit int) error {
 	return nil
 }
 
-// tokenizeAll tokenizes the examples in parallel batches, and calls use for each in order. If several examples fail, it
-// returns the error of the first.
+// tokenizeAll tokenizes the examples in parallel batches, and passes each result to the callback, in the order of the
+// examples. If several examples fail, it returns the error of the first.
 func (t *exampleTokenizer) tokenizeAll(
 	ctx context.Context, examples []schema.Example, env Env, use func(schema.Example, tokenizedExample) error,
 ) error {
@@ -178,8 +178,8 @@ func (t *exampleTokenizer) tokenizeAll(
 
 		out := make([]tokenizedExample, batchSize(examples[from:]))
 		err := parallel.Each(len(out), runtime.GOMAXPROCS(0), func(i int) (err error) {
-			continues := from+i > 0 && examples[from+i-1].Continued
-			out[i], err = t.tokenize(examples[from+i], continues)
+			isContinuation := from+i > 0 && examples[from+i-1].Continued
+			out[i], err = t.tokenize(examples[from+i], isContinuation)
 			return err
 		})
 		if err := cmp.Or(ctx.Err(), t.tok.Err(), err); err != nil {
@@ -209,22 +209,22 @@ func batchSize(examples []schema.Example) (n int) {
 	return n
 }
 
-// tokenize tokenizes one example. continues is set if x is a chunk of text that continues the previous example.
-func (t *exampleTokenizer) tokenize(x schema.Example, continues bool) (tokenizedExample, error) {
-	// Evaluation reads records without Resolve, so their types may be unchecked.
+// tokenize tokenizes one example. isContinuation is set if x is a chunk of text that continues the previous example.
+func (t *exampleTokenizer) tokenize(x schema.Example, isContinuation bool) (tokenizedExample, error) {
+	// Check the type here too, because evaluation does not call Corpus.Resolve, which checks it for training.
 	if !slices.Contains(t.encoder.types, x.Type) {
 		return tokenizedExample{}, fmt.Errorf("%s: task_type %s cannot use a record of type %s", x.From, t.settings.TaskType, x.Type)
 	}
 
-	out, err := t.encoder.encode(t, x, continues)
+	out, err := t.encoder.encode(t, x, isContinuation)
 	for i := range out.rows {
 		out.rows[i].Validation = x.Validation
 	}
 	return out, err
 }
 
-// checkLength returns kept if an example of n tokens fits into maxLen. Otherwise excess_length_strategy decides the
-// outcome. key is the recipe key of maxLen, for the error message. An error always comes with the outcome dropped.
+// checkLength returns the outcome for an example of n tokens. If n exceeds maxLen, excess_length_strategy decides whether the
+// example is truncated, is dropped, or causes an error. key is the recipe key of maxLen, for the error message.
 func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key string) (outcome, error) {
 	if n <= maxLen {
 		return kept, nil
@@ -241,7 +241,7 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.settings.ExcessLengthStrategy)
 }
 
-// skipOrFail handles an unusable example as on_bad_row says: it is skipped, or an error.
+// skipOrFail handles an example that cannot be used. With on_bad_row: skip it marks the example, and otherwise returns an error.
 func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
 	err := fmt.Errorf("%s: %w", x.From, why)
 	if !t.settings.skipBadRows {

@@ -16,12 +16,12 @@ import (
 
 // Tokens holds one example, tokenized for the evaluation of a language model.
 type Tokens struct {
-	Rows    []shard.Example // several for a long plain text, and for some conversations
+	Rows    []shard.Example // usually one row; a long plain text or a conversation may need several
 	Cut     bool            // the example was truncated
-	LeftOut string          // why there are no rows
+	LeftOut string          // why the example is skipped, or "" if it has rows
 }
 
-// textRowLength is the length of the rows of a plain text, unless the user has set one.
+// textRowLength is the default number of tokens per row when a plain text is split for evaluation.
 const textRowLength = 512
 
 // Evaluated describes how a model under evaluation reads its examples.
@@ -67,8 +67,8 @@ func (m Evaluated) settings() tokenSettings {
 	return s
 }
 
-// TokenizeEach tokenizes each example on its own, for the evaluation of a language model. Examples are truncated at the input
-// format's length, or else at the model's context. Plain texts are divided into rows instead.
+// TokenizeEach tokenizes each example without packing, for the evaluation of a language model. Examples are truncated to
+// m.Input.MaxLength, or to the context length if that is unset. Plain texts are split into several rows instead.
 func TokenizeEach(ctx context.Context, examples []schema.Example, m Evaluated) ([]Tokens, error) {
 	settings := m.settings()
 	t, err := newExampleTokenizer(settings, m.Tokenizer, m.ContextLength, examples)

@@ -12,15 +12,19 @@ import (
 	"carillon/shard"
 )
 
-// tokenizeLabeled tokenizes one or two texts that have labels as a whole. Of two long texts the longer one is truncated first.
+// tokenizeLabeled tokenizes a text or a text pair with sequence-level labels, such as a class. If a pair is too long, its
+// longer text is truncated first.
 func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (tokenizedExample, error) {
 	input := t.encodeInput(x.Text, x.Text2, t.settings.SequenceLen, t.settings.TruncationSide)
 	out := tokenizedExample{fullLen: input.fullLen}
 
 	var err error
 	out.outcome, err = t.checkLength(x, out.fullLen, t.settings.SequenceLen, "sequence_len")
-	if out.outcome == dropped {
+	if err != nil {
 		return out, err
+	}
+	if out.outcome == dropped {
+		return out, nil
 	}
 	if input.isBlank {
 		return tokenizedExample{outcome: unusable, err: fmt.Errorf("%s: the text has no token", x.From)}, nil
@@ -30,10 +34,10 @@ func (t *exampleTokenizer) tokenizeLabeled(x schema.Example, labels []int32) (to
 	return out, nil
 }
 
-// encodedInput is the row of one text or two.
+// encodedInput is a text or a text pair, tokenized into one row.
 type encodedInput struct {
 	tokens, starts []int32
-	fullLen        int  // the row's length or, if it was truncated, the limit that would have avoided that
+	fullLen        int  // the sequence_len that the input needs to avoid truncation
 	isBlank        bool // the tokenizer has removed all characters
 }
 
@@ -75,11 +79,11 @@ func (t *exampleTokenizer) encodeSeparately(texts []string, limit int, side job.
 	return input
 }
 
-// encodedTexts are the tokens of one text or two, and the special tokens around them.
+// encodedTexts holds the tokens of a text (a) or a text pair (a and b), and the special tokens to put around them.
 type encodedTexts struct {
 	specialTokens
 	a, b    []int32
-	padding int32 // see paddingEOS
+	padding int32 // token to strip from the end of the row, or -1 (see paddingEOS)
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
@@ -98,8 +102,8 @@ func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 	return texts
 }
 
-// paddingEOS returns the end-of-text token if it is also the padding token, and otherwise -1. Classifiers in transformers
-// read the last token that is not padding, so such a token at the end of a text must not count here either.
+// paddingEOS returns the EOS token if it doubles as the padding token, and otherwise -1. A classifier in Transformers reads
+// the last token that is not padding, and thus skips such a trailing EOS. It is stripped here to get the same predictions.
 func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 	eos, ok := tok.EOS()
 	if pad, _ := tok.Padding(); !ok || pad != eos {
@@ -110,7 +114,8 @@ func paddingEOS(tok *tokenizer.Tokenizer) int32 {
 
 func (e encodedTexts) len() int { return e.specialTokens.len() + len(e.a) + len(e.b) }
 
-// wrap returns all tokens, and where the second text starts. Longer texts are truncated to limit tokens.
+// wrap joins the texts and their special tokens, truncated to limit tokens in total. For a pair, starts holds the index at
+// which the second text begins.
 func (e encodedTexts) wrap(limit int, side job.TruncationSide) (tokens, starts []int32) {
 	if e.len() > limit {
 		na, nb := longestFirst(len(e.a), len(e.b), limit-e.specialTokens.len())
@@ -129,20 +134,20 @@ func (e encodedTexts) wrap(limit int, side job.TruncationSide) (tokens, starts [
 	return tokens, starts
 }
 
-// classIDs returns the id of each label. from is their file and line.
-func (t *exampleTokenizer) classIDs(from string, labels ...string) (ids []int32, err error) {
+// classIDs returns the id of each label. location is the example's file and line, for the error message.
+func (t *exampleTokenizer) classIDs(location string, labels ...string) (ids []int32, err error) {
 	for _, label := range labels {
 		id, ok := t.classes[label]
 		if !ok {
-			return nil, fmt.Errorf("%s: label %q is not one of labels %s", from, label, quoteNames(t.settings.Labels))
+			return nil, fmt.Errorf("%s: label %q is not one of labels %s", location, label, quoteNames(t.settings.Labels))
 		}
 		ids = append(ids, id)
 	}
 	return ids, nil
 }
 
-// longestFirst truncates two lengths until their sum fits: first the longer one down to the
-// other, then both equally, as Hugging Face's tokenizers do.
+// longestFirst shortens the lengths a and b to a total of sum. It shortens the longer one until they are equal, and then
+// both, like the truncation strategy longest_first of Hugging Face's tokenizers.
 func longestFirst(a, b, sum int) (int, int) {
 	shorter := min(a, b)
 	longer := max(shorter, sum-shorter)
@@ -157,15 +162,15 @@ func longestFirst(a, b, sum int) (int, int) {
 	return shorter, longer
 }
 
-// TokenizeInputs tokenizes inputs as in training, for a task with one output per input. context is the model's maximum
-// number of tokens. cut reports which inputs were truncated.
+// TokenizeInputs tokenizes inputs as in training, for a task with one output per input. contextLength is the model's maximum
+// number of tokens. cut[i] reports whether inputs[i] was truncated.
 func TokenizeInputs(
-	task tasks.Task, tok *tokenizer.Tokenizer, context int, format job.InputFormat, inputs []schema.Input,
+	task tasks.Task, tok *tokenizer.Tokenizer, contextLength int, format job.InputFormat, inputs []schema.Input,
 ) (examples []shard.Example, cut []bool, err error) {
-	t := &exampleTokenizer{tok: tok, single: specialTokensOf(tok, false), double: specialTokensOf(tok, true)}
+	t := &exampleTokenizer{tok: tok, single: specialTokensOfText(tok), double: specialTokensOfPair(tok)}
 	t.settings.TaskType = task
 	t.settings.Input = format
-	limit := format.Limit(context)
+	limit := format.Limit(contextLength)
 
 	for _, in := range inputs {
 		if format.Embeddings == 1 && in.Text2 != "" {
@@ -179,7 +184,7 @@ func TokenizeInputs(
 	return examples, cut, tok.Err()
 }
 
-// aroundPair returns the special tokens of two texts that the model reads as one sequence.
+// aroundPair returns the special tokens for a text pair. With EOSBetweenTexts, EOS stands in for a missing separator.
 func (t *exampleTokenizer) aroundPair() specialTokens {
 	special := t.double
 
@@ -190,8 +195,9 @@ func (t *exampleTokenizer) aroundPair() specialTokens {
 	return special
 }
 
-// pairWarnings warns if a classifier cannot see where the first text of a pair ends. No separator is added automatically
-// as for a reranker, because a classifier's adapter includes no tokenizer that could tell other programs about it.
+// pairWarnings warns if the tokenizer puts no separator between the two texts of a pair. A reranker gets a separator
+// automatically, but a classifier does not: its adapter is exported without a tokenizer, so other programs would not know
+// that they must insert one.
 func pairWarnings(t *exampleTokenizer, examples []schema.Example) []string {
 	isJoined := t.settings.Input.Embeddings == 0 && t.tok.JoinsPairs()
 	if !isJoined || !slices.ContainsFunc(examples, func(x schema.Example) bool { return x.Text2 != "" }) {

@@ -10,26 +10,31 @@ import (
 )
 
 // specialTokens are the tokens that a tokenizer adds around texts, such as <s>, [CLS],
-// [SEP] and </s>. between separates the two texts of a pair.
+// [SEP] and </s>. A pair of texts a and b is laid out as: before, a, between, b, after.
 type specialTokens struct{ before, between, after []int32 }
 
-// specialTokensOf returns the special tokens around one text or two. It finds them by letting the tokenizer wrap
-// placeholder ids that no vocabulary has.
-func specialTokensOf(tok *tokenizer.Tokenizer, two bool) specialTokens {
-	const first, second = -1, -2
-	if two {
-		ids := tok.AddSpecialTokensToPair([]int32{first}, []int32{second})
-		a := slices.Index(ids, first)
-		b := slices.Index(ids, second)
-		return specialTokens{before: ids[:a:a], between: ids[a+1 : b : b], after: ids[b+1:]}
-	}
+// These ids are in no vocabulary. They stand in for texts, to find out where a tokenizer puts its special tokens.
+const (
+	firstPlaceholder  = -1
+	secondPlaceholder = -2
+)
 
-	ids := tok.AddSpecialTokens([]int32{first}, nil)
-	a := slices.Index(ids, first)
+// specialTokensOfText returns the special tokens around a single text.
+func specialTokensOfText(tok *tokenizer.Tokenizer) specialTokens {
+	ids := tok.AddSpecialTokens([]int32{firstPlaceholder}, nil)
+	a := slices.Index(ids, firstPlaceholder)
 	return specialTokens{before: ids[:a:a], after: ids[a+1:]}
 }
 
-// start returns a text with the special tokens before it, unless it starts with them already.
+// specialTokensOfPair returns the special tokens around and between two texts.
+func specialTokensOfPair(tok *tokenizer.Tokenizer) specialTokens {
+	ids := tok.AddSpecialTokensToPair([]int32{firstPlaceholder}, []int32{secondPlaceholder})
+	a := slices.Index(ids, firstPlaceholder)
+	b := slices.Index(ids, secondPlaceholder)
+	return specialTokens{before: ids[:a:a], between: ids[a+1 : b : b], after: ids[b+1:]}
+}
+
+// start prepends the opening special tokens, such as <s>, unless the text already begins with them.
 func (s specialTokens) start(text []int32) []int32 {
 	if n := len(s.before); n <= len(text) && slices.Equal(text[:n], s.before) {
 		return text
@@ -74,7 +79,7 @@ func (t *exampleTokenizer) appendEOS(tokens []int32, from int) []int32 {
 	return tokens
 }
 
-// checkEOS returns an error if the tokenizer has no end of text for appendEOS.
+// checkEOS returns an error if the tokenizer has no EOS token, which appendEOS needs.
 func (t *exampleTokenizer) checkEOS() error {
 	if t.eos >= 0 {
 		return nil

@@ -7,29 +7,29 @@ import (
 	"carillon/job/recipe"
 )
 
-// CheckDropped returns an error if a default length drops more than a tenth of the examples. Training on only the short
-// ones must be the user's choice. room is the largest sequence_len that the job can have.
-func (r Report) CheckDropped(written recipe.Recipe, room int) error {
+// CheckDropped returns an error if a default length limit drops more than a tenth of the examples. Training on only the short
+// ones must be the user's choice. maxLen is the largest sequence_len that the base model allows.
+func (r Report) CheckDropped(written recipe.Recipe, maxLen int) error {
 	if written.SetsLength() {
 		return nil
 	}
 
-	unasked := r.Dropped
+	droppedByDefault := r.Dropped
 	if written.Has("max_target_length") {
-		unasked -= r.LongTargets
+		droppedByDefault -= r.LongTargets
 	}
 
 	all := r.Examples + r.ValidationExamples + r.Dropped
-	if 10*unasked <= all {
+	if 10*droppedByDefault <= all {
 		return nil
 	}
 
 	current := max(r.SequenceLen, r.MaxTargetLength)
-	toKeep := fmt.Sprintf("set sequence_len: %d", min(job.PaddedLength(r.LongestLeftOut), room))
+	toKeep := fmt.Sprintf("set sequence_len: %d", min(job.PaddedLength(r.LongestLeftOut), maxLen))
 
-	if r.LongestLeftOut > room {
-		shorten := fmt.Sprintf("shorten or split those above the base model's %d tokens", room)
-		if room > current {
+	if r.LongestLeftOut > maxLen {
+		shorten := fmt.Sprintf("shorten or split those above the base model's %d tokens", maxLen)
+		if maxLen > current {
 			toKeep += ", and " + shorten
 		} else {
 			toKeep = shorten
@@ -41,8 +41,8 @@ func (r Report) CheckDropped(written recipe.Recipe, room int) error {
 		percent(r.Dropped, all), r.Dropped, all, r.LongestLeftOut, toKeep, current)
 }
 
-// DescribeLength returns a phrase that says what share of the records a different sequence_len would drop, truncate or
-// split. length must be a result of job.PaddedLength.
+// DescribeLength describes the effect of a different sequence_len, such as "sequence_len: 256, which drops 3.0 % of the
+// records". length must be a result of job.PaddedLength.
 func (r Report) DescribeLength(length int) string {
 	tooLong := r.recordLengths.Above(length)
 	if tooLong == 0 {

@@ -11,7 +11,7 @@ import (
 	"carillon/shard"
 )
 
-// unknownTokens counts the tokens that stand for text which the tokenizer cannot encode.
+// unknownTokens counts the UNK tokens in the data. A tokenizer emits them for text that it cannot encode.
 type unknownTokens struct {
 	tok     *tokenizer.Tokenizer
 	id      int32
@@ -38,12 +38,12 @@ const (
 func (t *exampleTokenizer) newUnknownTokens() *unknownTokens {
 	id, ok := t.tok.UNK()
 
-	// GPT-2 declares its end-of-text token as the unknown token, but can encode any text.
+	// GPT-2 declares its EOS token as the unknown token, although it can encode any text. Do not count that token.
 	enabled := ok && id != t.eos
 	return &unknownTokens{tok: t.tok, id: id, task: t.settings.TaskType, enabled: enabled, tried: map[rune]bool{}}
 }
 
-// add counts the rows of an example.
+// add counts the unknown tokens in an example.
 func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 	isUsed := tokenized.outcome == kept || tokenized.outcome == truncated
 	if !u.enabled || !isUsed {
@@ -73,7 +73,15 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 
 	u.examples++
 	u.tokens += tokens
-	if inInput+inTarget == 0 || !u.search(x) {
+	if inInput+inTarget == 0 {
+		return
+	}
+
+	text := allText(x)
+	u.collectCharacters(text)
+
+	// Some datasets, such as WikiText, contain a literal "<unk>", which is not the tokenizer's fault.
+	if strings.Contains(text, u.tok.Token(u.id)) {
 		return
 	}
 
@@ -84,7 +92,7 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 	}
 }
 
-// count returns the number of tokens that stand for text, and how many of them are unknown.
+// count returns the number of tokens, excluding special tokens other than UNK, and how many of them are UNK.
 func (u *unknownTokens) count(ids []int32) (tokens, unknown int) {
 	for _, id := range ids {
 		if id == u.id {
@@ -96,24 +104,26 @@ func (u *unknownTokens) count(ids []int32) (tokens, unknown int) {
 	return tokens + unknown, unknown
 }
 
-// search records the unknown characters of an example. It returns false if the text spells out the unknown token itself,
-// as WikiText does.
-func (u *unknownTokens) search(x schema.Example) bool {
+// allText concatenates the texts and messages of an example.
+func allText(x schema.Example) string {
 	text := x.Completion + x.Prompt + x.Text + x.Text2
 	for _, m := range x.Messages {
 		text += m.Content
 	}
+	return text
+}
 
+// collectCharacters records the first few characters that the tokenizer cannot encode, as examples for the warning.
+func (u *unknownTokens) collectCharacters(text string) {
 	for _, c := range text {
 		if len(u.characters) < shownCharacters && !u.tried[c] && slices.Contains(u.tok.Encode(string(c), nil), u.id) {
 			u.characters = append(u.characters, c)
 		}
 		u.tried[c] = true
 	}
-	return !strings.Contains(text, u.tok.Token(u.id))
 }
 
-// warnings warns of any unknown token in a target, and of many in the inputs.
+// warnings warns if any target contains an unknown token, or if their share of the inputs exceeds unknownFraction.
 func (u *unknownTokens) warnings() (all []string) {
 	if !u.enabled {
 		return nil

@@ -18,30 +18,33 @@ type ValidationSplit struct {
 	How      string // description of a split by split_by or num_folds
 	Later    int    // examples that are newer than the validation fold, and not used
 
-	byDate   bool  // split_by has dates
+	byDate   bool  // the split_by column contains dates
 	keySizes []int // number of held-out examples for each value of split_by
 }
 
-// hasDates reports whether a column, which may be "", has dates in all datasets that are not replayed.
+// hasDates reports whether a column contains dates in every dataset, ignoring replayed ones. It is false if column is "".
 func hasDates(sources []Source, column string) bool {
 	lacksDates := func(s Source) bool { return !s.Replay && s.Reading.Column(column).Kind != guess.Date }
 	return column != "" && !slices.ContainsFunc(sources, lacksDates)
 }
 
 // holdOut marks the validation examples.
-func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) (err error) {
+func (v *ValidationSplit) holdOut(examples *exampleSet, settings ReadSettings) error {
 	if settings.NumFolds > 0 {
 		return v.holdOutFold(examples, settings)
 	}
 
-	err = v.split(*examples, settings.ValSetSize, settings.Seed)
+	if err := v.split(*examples, settings.ValSetSize, settings.Seed); err != nil {
+		return err
+	}
+
 	if settings.ValSetSize > 0 {
 		v.describe(*examples, settings.SplitBy)
+		if settings.SplitBy != "" {
+			v.keySizes = heldOutSizes(*examples)
+		}
 	}
-	if settings.ValSetSize > 0 && settings.SplitBy != "" {
-		v.keySizes = heldOutSizes(*examples)
-	}
-	return err
+	return nil
 }
 
 // heldOutSizes returns the number of validation examples per split key, in ascending order.
@@ -84,8 +87,8 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 	return splitAtRandom(examples, size, seed)
 }
 
-// canHoldOut reports whether a validation set of the default size can be held out. Without split_by, it also returns
-// false if keeping related examples together would hold out more than a third of the data.
+// canHoldOut tries the split on a copy of the examples, and reports whether it succeeds. Related examples are held out
+// together, which can enlarge the validation set. More than a third of the data is accepted only if the user has set split_by.
 func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings ReadSettings) bool {
 	attempt := slices.Clone(examples)
 	if v.split(attempt, size, settings.Seed) != nil {
@@ -94,10 +97,11 @@ func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings
 	return settings.SplitBy != "" || 3*countValidation(attempt) <= len(attempt)
 }
 
-func (v *ValidationSplit) describe(examples exampleSet, by string) {
-	v.AtRandom = by == ""
-	if by != "" {
-		v.How = fmt.Sprintf("whole groups by %q", by)
+// describe sets v.AtRandom and v.How after a split. column is the value of split_by.
+func (v *ValidationSplit) describe(examples exampleSet, column string) {
+	v.AtRandom = column == ""
+	if column != "" {
+		v.How = fmt.Sprintf("whole groups by %q", column)
 	}
 	if !v.byDate {
 		return
@@ -105,6 +109,6 @@ func (v *ValidationSplit) describe(examples exampleSet, by string) {
 
 	if validation := examples.where(func(x schema.Example) bool { return x.Validation }); len(validation) > 0 {
 		first := slices.MinFunc(validation, func(a, b schema.Example) int { return strings.Compare(a.SplitKey, b.SplitKey) })
-		v.How = fmt.Sprintf("the newest by %q, from %s", by, first.SplitKey)
+		v.How = fmt.Sprintf("the newest by %q, from %s", column, first.SplitKey)
 	}
 }

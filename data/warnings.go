@@ -34,6 +34,7 @@ func (r Report) Warnings() []string {
 	out = append(out, r.describeTask().warnings...)
 	out = append(out, r.mixWarnings()...)
 
+	// The following warnings appear if over 5 % of the data is affected, or if over 2 % is dropped for its length.
 	incomplete, records := r.incomplete()
 	warn(20*incomplete > records,
 		"%s of the records are left out because a value is missing (if NA or the like is a class, name it in labels)",
@@ -115,7 +116,7 @@ func (r Report) lessTooLong() string {
 	return "raise it, or set excess_length_strategy"
 }
 
-// howToKeepEnds names the key that keeps the ends of truncated inputs, or returns "".
+// howToKeepEnds returns a suffix for a warning that suggests truncation_side: middle, or "" if that would not help.
 func (r Report) howToKeepEnds() string {
 	if !r.CanSetSide || r.Truncated <= r.LongTargets {
 		return ""

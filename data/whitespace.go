@@ -8,11 +8,12 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// layouts lists kinds of white space, each with the text that a tokenizer which loses it, such as T5's, reads instead.
-var layouts = []struct{ name, text, instead string }{
-	{name: "line breaks", text: "\n", instead: " "},
-	{name: "indentation", text: "\n  ", instead: "\n "},
-	{name: "tabs", text: "\t", instead: " "},
+// layouts lists the kinds of white space that some tokenizers, such as T5's, do not preserve. A tokenizer loses one if it
+// gives the same tokens for the fields text and collapsed.
+var layouts = []struct{ name, text, collapsed string }{
+	{name: "line breaks", text: "\n", collapsed: " "},
+	{name: "indentation", text: "\n  ", collapsed: "\n "},
+	{name: "tabs", text: "\t", collapsed: " "},
 }
 
 // layoutWarnings warns of white space in the targets that the model cannot learn to generate.
@@ -24,16 +25,21 @@ func (t *exampleTokenizer) layoutWarnings(examples []schema.Example) []string {
 	var lost []string
 	affected := map[int]bool{}
 	for _, l := range layouts {
-		isLost := slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.instead+"a", nil))
+		isLost := slices.Equal(t.tok.Encode("a"+l.text+"a", nil), t.tok.Encode("a"+l.collapsed+"a", nil))
 		if !isLost {
 			continue
 		}
 
+		occurs := false
 		for i, x := range examples {
-			if _, _, answer, _ := x.Question(); strings.Contains(strings.TrimSpace(answer+x.Text), l.text) {
+			_, _, answer, _ := x.Question()
+			if strings.Contains(strings.TrimSpace(answer+x.Text), l.text) {
 				affected[i] = true
-				lost = slices.Compact(append(lost, l.name))
+				occurs = true
 			}
+		}
+		if occurs {
+			lost = append(lost, l.name)
 		}
 	}
 
