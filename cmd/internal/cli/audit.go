@@ -10,7 +10,7 @@ import (
 	"carillon/study/audit"
 )
 
-// auditFlags are the flags of audit, which finds its model and its records as eval does.
+// auditFlags are the flags of `carillon audit`, which selects its model and its records like `carillon eval`.
 type auditFlags struct {
 	modelFlags
 	set     []string

@@ -111,23 +111,16 @@ Pass the token in a file or in CARILLON_TOKEN, never on a command line, which ot
 				return usage(cmd, "--coordinators: %v", err)
 			}
 
-			ttl, err := time.ParseDuration(lifetime)
-			switch {
-			case lifetime == "never" && cmd.Flags().Changed("uses"):
-				return usage(cmd, "--ttl never gives a token without limits: omit --uses")
-			case lifetime == "never":
-				uses = 0
-			case err != nil || ttl <= 0:
-				return usage(cmd, "--ttl %s: expected a positive time such as 1h, or never", lifetime)
-			case uses < 1:
-				return usage(cmd, "--uses %d: expected a positive integer", uses)
+			ttl, maxUses, err := parseTokenLimits(cmd, lifetime, uses)
+			if err != nil {
+				return err
 			}
 
 			a, err := pki.OpenAuthority(ca)
 			if err != nil {
 				return err
 			}
-			token, err := a.IssueToken(strings.Split(coordinators, ","), ttl, uses)
+			token, err := a.IssueToken(strings.Split(coordinators, ","), ttl, maxUses)
 			if err != nil {
 				return err
 			}
@@ -141,6 +134,25 @@ Pass the token in a file or in CARILLON_TOKEN, never on a command line, which ot
 	cmd.Flags().IntVar(&uses, "uses", 1, "number of machines that may use it")
 	jsonFlag(cmd)
 	return cmd
+}
+
+// parseTokenLimits checks the values of --ttl and --uses. For --ttl never, both results are 0, which means no limit.
+func parseTokenLimits(cmd *cobra.Command, lifetime string, uses int) (ttl time.Duration, maxUses int, err error) {
+	if lifetime == "never" {
+		if cmd.Flags().Changed("uses") {
+			return 0, 0, usage(cmd, "--ttl never gives a token without limits: omit --uses")
+		}
+		return 0, 0, nil
+	}
+
+	ttl, err = time.ParseDuration(lifetime)
+	if err != nil || ttl <= 0 {
+		return 0, 0, usage(cmd, "--ttl %s: expected a positive time such as 1h, or never", lifetime)
+	}
+	if uses < 1 {
+		return 0, 0, usage(cmd, "--uses %d: expected a positive integer", uses)
+	}
+	return ttl, uses, nil
 }
 
 func caFlag(cmd *cobra.Command, ca *string) {

@@ -37,11 +37,11 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 				return errors.New("you have no job; carillon jobs list shows all jobs")
 			}
 
-			before, err := c.Status(cmd.Context(), id)
+			status, err := c.Status(cmd.Context(), id)
 			if err != nil {
 				return err
 			}
-			if before.End != nil {
+			if status.End != nil {
 				return fmt.Errorf("job %s has already ended; carillon jobs remove %s removes it from the list", id, id)
 			}
 
@@ -56,13 +56,17 @@ without that checkpoint.`, arguments(0, 1, "JOB"),
 }
 
 func cancelOwned(cmd *cobra.Command, c *client.Client, owner string, discard bool) error {
+	// Some jobs may have been stopped even if there is an error.
 	stopped, err := c.StopOwned(cmd.Context(), owner, discard)
 	for _, id := range stopped {
 		fmt.Fprintln(cmd.OutOrStdout(), "cancelled", id)
 	}
+	if err != nil {
+		return err
+	}
 
-	if err == nil && len(stopped) == 0 {
+	if len(stopped) == 0 {
 		return fmt.Errorf("%q has no open job; carillon jobs list shows the owners", owner)
 	}
-	return err
+	return nil
 }

@@ -18,10 +18,10 @@ import (
 
 const chatCommands = "/new starts another conversation, and /bye or Ctrl-D ends the program."
 
-// chatCommandPattern matches a line that is meant for the program, not for the model.
+// chatCommandPattern matches a slash command, such as /help, which is not sent to the model.
 var chatCommandPattern = regexp.MustCompile(`^/[a-z?]+$`)
 
-// chatFlags are the flags of chat.
+// chatFlags are the flags of `carillon chat`.
 type chatFlags struct {
 	modelFlags
 	generation generationFlags
@@ -90,7 +90,7 @@ type conversation struct {
 	errOut  io.Writer // destination of the models' reasoning
 }
 
-// run answers each line, until the input or ctx ends.
+// run reads lines from the user and prints the models' responses, until the input ends or ctx is cancelled.
 func (c *conversation) run(ctx context.Context, in io.Reader) error {
 	readLine := plainLines(in)
 	if isTerminal(in) && isTerminal(c.out) {
@@ -128,8 +128,10 @@ func (c *conversation) run(ctx context.Context, in io.Reader) error {
 type lineReader func() (string, error)
 
 func plainLines(in io.Reader) lineReader {
+	const maxLineBytes = 1 << 20
+
 	scanner := bufio.NewScanner(in)
-	scanner.Buffer(nil, 1<<20)
+	scanner.Buffer(nil, maxLineBytes)
 
 	return func() (string, error) {
 		if !scanner.Scan() {
@@ -157,7 +159,8 @@ func editedLines(editor *liner.State) lineReader {
 	}
 }
 
-// awaitLine reads in the background, because a read cannot be interrupted.
+// awaitLine returns the next line, or an error as soon as ctx is cancelled. It reads in a goroutine, because a read
+// cannot be interrupted.
 func awaitLine(ctx context.Context, readLine lineReader) (string, error) {
 	var line string
 	done := make(chan error, 1)
@@ -175,7 +178,7 @@ func awaitLine(ctx context.Context, readLine lineReader) (string, error) {
 	}
 }
 
-// reset starts a conversation.
+// reset clears each model's history, except for the system message.
 func (c *conversation) reset() {
 	c.history = make([][]carillon.Message, len(c.models))
 	for i := range c.history {
@@ -185,7 +188,7 @@ func (c *conversation) reset() {
 	}
 }
 
-// answer lets each model answer a message.
+// answer sends the user's line to each model in turn, and prints the responses.
 func (c *conversation) answer(ctx context.Context, line string) error {
 	if line == "" {
 		return nil
@@ -204,7 +207,7 @@ func (c *conversation) answer(ctx context.Context, line string) error {
 	return nil
 }
 
-// answerWith prints the answer of model i to the messages, and records both as that model's history.
+// answerWith prints the response of model i. The messages and the response become that model's new history.
 func (c *conversation) answerWith(ctx context.Context, i int, messages []carillon.Message) error {
 	config := c.options.GenerationConfig
 	streamTo(&config, c.out, c.errOut)

@@ -28,8 +28,8 @@ func checkpointsCommand() *cobra.Command {
 	return cmd
 }
 
-// verb returns a subcommand of checkpoints, which opens the job's store and calls do. If the usage line ends with
-// NAME, the last argument is passed to do as the name of a checkpoint.
+// verb returns a subcommand of `carillon checkpoints`, which opens the job's store and calls the function do. If the
+// usage line ends with NAME, the last argument is passed to that function as the name of a checkpoint.
 func (f *storeFlags) verb(
 	use, short, long string, do func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error,
 ) *cobra.Command {
@@ -60,7 +60,7 @@ func (f *storeFlags) verb(
 	return cmd
 }
 
-// checkpointRow describes a checkpoint in the output of "checkpoints list".
+// checkpointRow describes a checkpoint in the output of `carillon checkpoints list`.
 type checkpointRow struct {
 	Name       string   `json:"name"`
 	Step       uint64   `json:"step"`
@@ -218,6 +218,7 @@ safe at the same time.`, func(cmd *cobra.Command, s objstore.Store, id job.ID, _
 	return cmd
 }
 
+// errDryRun aborts checkpoint.Prune before it removes anything.
 var errDryRun = errors.New("dry run")
 
 func pruneCheckpoints(cmd *cobra.Command, s objstore.Store, id job.ID, keep checkpoint.KeepPolicy, dryRun bool) error {

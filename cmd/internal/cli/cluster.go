@@ -17,7 +17,7 @@ func clusterCommand() *cobra.Command {
 	return cmd
 }
 
-// bundleFlags say who gets a bundle.
+// bundleFlags list the hosts and users that get a bundle: a directory with what they need to join or use the cluster.
 type bundleFlags struct {
 	bundle.Members
 	program string

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// compareFlags are the flags of compare.
+// compareFlags are the flags of `carillon compare`.
 type compareFlags struct {
 	envFlags
 	recipeFlags
@@ -85,16 +85,17 @@ func (f compareFlags) run(cmd *cobra.Command, file string) error {
 		})
 }
 
-// parse checks the flags, and converts them.
+// parse validates the flags, and fills in the fields that are derived from them.
 func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
 	if f.set, f.Settings, err = compare.ParseSettings(f.set); err != nil {
 		return usage(cmd, "--set %v", err)
 	}
 
-	f.Methods, err = compare.ParseMethods(f.methods)
-	switch {
-	case err != nil:
+	if f.Methods, err = compare.ParseMethods(f.methods); err != nil {
 		return usage(cmd, "--method: %v", err)
+	}
+
+	switch {
 	case f.Shots < 0:
 		return usage(cmd, "--shots %d: expected 0 or more", f.Shots)
 	case f.Seeds < 1:

@@ -78,7 +78,7 @@ func (f *clusterFlags) add(cmd *cobra.Command) {
 	f.cert.add(cmd)
 }
 
-// readBundle reads the coordinators' addresses from the user's bundle, unless --coordinators is set.
+// readBundle sets f.coordinators to the addresses stored in the --tls directory, unless --coordinators is set.
 func (f *clusterFlags) readBundle() (err error) {
 	if f.coordinators == "" && f.cert.dir != "" {
 		f.coordinators, err = bundle.Coordinators(f.cert.dir)

@@ -17,7 +17,7 @@ import (
 	"carillon/objstore/open"
 )
 
-// coordinatorFlags are the flags of coordinator.
+// coordinatorFlags are the flags of `carillon coordinator`.
 type coordinatorFlags struct {
 	cert           certFlags
 	name           string
@@ -30,7 +30,7 @@ type coordinatorFlags struct {
 	untilStdinEnds bool
 }
 
-// Coordinator returns the command coordinator, which is also a standalone program.
+// Coordinator returns the command `carillon coordinator`, which is also a standalone program.
 func Coordinator() *cobra.Command {
 	var f coordinatorFlags
 	cmd := &cobra.Command{
@@ -90,8 +90,8 @@ func (f coordinatorFlags) run(cmd *cobra.Command) error {
 	return f.serve(ctx, cfg)
 }
 
-// awaitLeave returns when the coordinator should leave. With --until-stdin-ends it ignores signals, because Slurm
-// signals all processes at once, and the nodes still need a leader to save the job.
+// awaitLeave blocks until the coordinator should shut down. With --until-stdin-ends it ignores signals, because Slurm
+// signals all processes at once, and the nodes still need a leader to save their last checkpoint.
 func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, log *slog.Logger) {
 	for {
 		select {
@@ -133,7 +133,7 @@ func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (er
 	return err
 }
 
-// serveMetrics serves the metrics and the probes if --metrics is set.
+// serveMetrics serves /metrics, /healthz and /readyz in the background, if --metrics is set.
 func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauges) error {
 	if f.metrics == "" {
 		return nil
@@ -189,5 +189,6 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		}
 	}
 
-	return cfg, cluster.FindAdvertise()
+	err = cluster.FindAdvertise()
+	return cfg, err
 }

@@ -15,7 +15,7 @@ import (
 	"carillon/internal/subprocess"
 )
 
-// This file has the code shared by node and coordinator, which run until they are told to leave.
+// This file holds the code shared by the long-running commands, `carillon node` and `carillon coordinator`.
 
 // untilStdinEndsFlag adds the flag that ends a process together with the ssh connection
 // that started it.
@@ -29,16 +29,18 @@ func spotFlag(cmd *cobra.Command, cloud *string) {
 	cmd.Flags().StringVar(cloud, "spot", "auto", "watch for this `cloud`'s preemption notice: "+spot.Names())
 }
 
-// orphanTimeout is how long a process may take to leave after the command that started it has ended.
-// The coordinators wait as long for the nodes to save.
+// orphanTimeout is the grace period for shutting down after the parent command, such as `carillon launch`, has
+// exited. A coordinator waits up to this long for the nodes to save a checkpoint.
 const orphanTimeout = 25 * time.Second
 
 // inputEnded is the reason that notifyLeave reports at the end of standard input.
 const inputEnded = "standard input has ended"
 
-// notifyLeave returns a channel that gets the reason when this process should leave: a
-// signal, or with untilStdinEnds the end of standard input. A second Ctrl-C ends the
-// process, and with it its children.
+// notifyLeave returns a channel that receives a reason when this process should shut down gracefully: a signal or,
+// if untilStdinEnds is set, the end of standard input. A second Ctrl-C kills the process and its children.
+//
+// Signals do not cancel the returned context, so the process can still finish its work. The context is cancelled
+// orphanTimeout after standard input has ended.
 func notifyLeave(cmd *cobra.Command, untilStdinEnds bool) (context.Context, <-chan string, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(cmd.Context()))
 	leave := make(chan string, 2)
@@ -64,7 +66,7 @@ func hostName() (string, error) {
 	return name, err
 }
 
-// stateDir is the default --dir of carillon node.
+// stateDir returns the default --dir of `carillon node`.
 func stateDir() string {
 	if dir := diskcache.Home(); dir != "" {
 		return filepath.Join(dir, "node")

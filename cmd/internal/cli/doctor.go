@@ -50,16 +50,17 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 				cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
 			}
 
-			failure := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
+			printErr := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
 			env, v := f.env(cmd)
 			defer v.end()
 
 			options := doctor.Options{Full: full, Trace: strings.TrimSuffix(out, filepath.Ext(out)) + ".trace.json"}
 			err := doctor.Run(cmd.Context(), env, options, func(l doctor.Line) {
 				v.end()
-				failure = cmp.Or(failure, printResult(cmd, l, l.String()+"\n"))
+				err := printResult(cmd, l, l.String()+"\n")
+				printErr = cmp.Or(printErr, err)
 			})
-			return errors.Join(err, failure)
+			return errors.Join(err, printErr)
 		},
 	}
 

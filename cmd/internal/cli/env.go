@@ -8,7 +8,7 @@ import (
 	"carillon/model/backend"
 )
 
-// envFlags are the flags of commands that compute.
+// envFlags are the flags that configure a carillon.Env, such as --backend and --offline.
 type envFlags struct {
 	backend       string
 	offline       bool
@@ -30,13 +30,14 @@ func (f *envFlags) addVerbose(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.verbose, "verbose", "v", false, "show all details")
 }
 
-// allowProgramsFlag adds the flag that permits grader programs which do not come from the user's own recipe.
+// allowProgramsFlag adds the flag that permits running grader programs which someone else may have written. The last
+// argument names their source in the help text, such as "clients' jobs".
 func allowProgramsFlag(cmd *cobra.Command, allow *bool, whose string) {
 	cmd.Flags().BoolVar(allow, node.AllowProgramsFlag, false, "run the grader programs of "+whose+", without a sandbox")
 }
 
-// env returns the Env of a command, and the view that shows its events on standard error. End the view before the
-// command prints.
+// env returns the Env of a command, and the view that shows its events on standard error. Call view.end before
+// printing a result, to remove the status line.
 func (f envFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	v := newView(cmd.ErrOrStderr())
 	v.brief = hasFlag(cmd, "verbose") && !f.verbose

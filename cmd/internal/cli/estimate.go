@@ -10,7 +10,7 @@ import (
 	"carillon/run"
 )
 
-// estimateFlags are the flags of estimate.
+// estimateFlags are the flags of `carillon estimate`.
 type estimateFlags struct {
 	envFlags
 	recipeFlags
@@ -52,13 +52,15 @@ func (f *estimateFlags) parse(cmd *cobra.Command) (err error) {
 	if f.Devices, f.Device, err = steptime.ParseDevices(f.hardware); err != nil {
 		return usage(cmd, "--hardware %s: %v", f.hardware, err)
 	}
-	if f.Link, err = steptime.ParseLink(f.link); err != nil && f.link != "" {
-		return usage(cmd, "--link %s: %v", f.link, err)
+	if f.link != "" {
+		if f.Link, err = steptime.ParseLink(f.link); err != nil {
+			return usage(cmd, "--link %s: %v", f.link, err)
+		}
 	}
 	return nil
 }
 
-// run prints what a job needs on the machines. It returns an error if the job does not fit into their memory.
+// run prints the job's estimated memory, time and cost. It returns an error if the job does not fit into memory.
 func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	if err := f.parse(cmd); err != nil {
 		return err
@@ -78,6 +80,8 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	}
 
 	p.Announce(env)
+
+	// A job that does not fit still has an estimate, which is printed before the error is returned.
 	e, err := carillon.EstimateOn(p, f.Machines)
 	for _, text := range e.Warnings {
 		env.Emit(run.Warning{Text: text})

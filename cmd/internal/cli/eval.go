@@ -12,7 +12,7 @@ import (
 	"carillon/run/report"
 )
 
-// evalFlags are the flags of eval.
+// evalFlags are the flags of `carillon eval`.
 type evalFlags struct {
 	modelFlags
 	evaluation carillon.Evaluation
@@ -98,7 +98,7 @@ func (f evalFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// parse checks the flags and the arguments, and converts them.
+// parse checks the flags and the arguments, and returns the evaluation that they describe.
 func (f evalFlags) parse(cmd *cobra.Command, args []string) (e carillon.Evaluation, err error) {
 	e = f.evaluation
 	e.OpenOptions = f.OpenOptions
@@ -127,12 +127,12 @@ func (f evalFlags) parse(cmd *cobra.Command, args []string) (e carillon.Evaluati
 	return e, checkOutFile(cmd, f.out, e.Data)
 }
 
-// describeReport formats the report r. If all has several reports, the lines are indented behind the model's name.
-func describeReport(r carillon.Report, all []carillon.Report, by string) string {
-	lines := report.Evaluation(r.Scores, len(all) == 1)
+// describeReport formats r, which is one of allReports. If there are several, it prefixes r with its model's name.
+func describeReport(r carillon.Report, allReports []carillon.Report, by string) string {
+	lines := report.Evaluation(r.Scores, len(allReports) == 1)
 
-	if len(all) > 1 {
-		longest := slices.MaxFunc(all, func(a, b carillon.Report) int { return len(a.Model) - len(b.Model) })
+	if len(allReports) > 1 {
+		longest := slices.MaxFunc(allReports, func(a, b carillon.Report) int { return len(a.Model) - len(b.Model) })
 		name := r.Model
 		for i, line := range lines {
 			lines[i] = fmt.Sprintf("%-*s  %s", len(longest.Model), name, line)

@@ -12,7 +12,7 @@ import (
 	"carillon/model/export"
 )
 
-// exportFlags are the flags of export.
+// exportFlags are the flags of `carillon export`.
 type exportFlags struct {
 	envFlags
 	store   storeFlags

@@ -12,14 +12,14 @@ import (
 	"carillon/run"
 )
 
-// generationFlags say how a language model answers.
+// generationFlags control text generation, such as the sampling temperature and the maximum length.
 type generationFlags struct {
 	carillon.PredictOptions
 	changes []string
 }
 
 func (f *generationFlags) add(cmd *cobra.Command) {
-	f.LengthPenalty = 1 // as in transformers
+	f.LengthPenalty = 1 // the default of Hugging Face Transformers
 
 	flags := cmd.Flags()
 	flags.StringVar(&f.System, "system", "", "`text` of the system message (default: that of the training data)")
@@ -95,7 +95,7 @@ func streamTo(config *carillon.GenerationConfig, out, errOut io.Writer) {
 	}
 }
 
-// endStream ends the line of an answer that streamTo has printed.
+// endStream prints the newline after a streamed response, preceded by "[cut]" if the response was truncated.
 func endStream(out io.Writer, isTruncated bool) error {
 	_, err := fmt.Fprintln(out, carillon.Prediction{AnswerTruncated: isTruncated}.MarkedAnswer())
 	return err

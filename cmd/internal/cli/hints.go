@@ -37,60 +37,60 @@ import (
 // hints name the flag or the command that fixes an error. The errors of libraries mention neither, because they
 // also reach users of the Go API.
 var hints = []struct {
-	is   func(error) bool
-	text string
+	matches func(error) bool
+	text    string
 }{
-	{is(carillon.ErrHasCheckpoint), "--resume continues it"},
-	{is(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
-	{is(carillon.ErrDirInUse), "--out names another"},
-	{is(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
-	{is(carillon.ErrStillRunning), "carillon jobs status shows its progress, and carillon jobs cancel ends it"},
-	{is(carillon.ErrJobExists), "--wait --resume attaches to it, --name gives another name, and carillon jobs cancel ends a job"},
-	{is(carillon.ErrNeedsNoNodes), "use carillon train"},
-	{is(carillon.ErrNoStore), "name it with --store"},
-	{is(carillon.ErrBadStore), "carillon store check says more"},
-	{is(carillon.ErrNoCheckpoints), "if the store is elsewhere, name it with --store"},
-	{is(carillon.ErrWhichJob), "choose one with --job"},
-	{is(carillon.ErrNeedsFormat), "add --format merged or --format gguf"},
-	{is(carillon.ErrNeedsOut), "name one with --out"},
-	{is(carillon.ErrNoModel), "use carillon eval MODEL DATA"},
-	{is(carillon.ErrNoData), "use carillon eval MODEL DATA"},
-	{is(carillon.ErrNoBase), "name it with --base"},
-	{is(carillon.ErrNoTemplate), "carillon predict needs none for a plain text; --generation chat_template=chatml names one"},
-	{is(carillon.ErrNoText), "use carillon predict or carillon eval"},
-	{is(export.ErrBaseMoved), "name it with --base"},
-	{is(run.ErrNoResult), "carillon train RUN --resume finishes it, and carillon export RUN writes its last checkpoint"},
-	{is(schema.ErrNoText), "name the column with --input"},
-	{is(carillon.ErrNoReference), "carillon train and carillon export write one into the result's directory"},
-	{is(reproduce.ErrInputs), "--base and --set datasets.0.path=FILE name what has moved"},
-	{is(reproduce.ErrNoStore), "name it with --store"},
-	{is(verify.ErrWhichModel), "name it with --name"},
-	{is(verify.ErrRefused), "set " + apiKeyEnv},
-	{is(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
-	{is(serve.ErrNeedsKey), "carillon serve keys create NAME makes one"},
-	{is(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
-	{is(hub.ErrPublic), "add --public if everybody may see the files"},
-	{is(inputs.ErrPruning), "carillon store prune ADDRESS --force does that"},
-	{is(backend.ErrNoXLA), installHint + "; --backend go trains without XLA, which is about 20 times slower and gives other bits"},
-	{is(backend.ErrDeviceTest), "--backend cpu uses the CPU instead"},
-	{is(xlaplugin.ErrDownload), installHint},
-	{is(xlaplugin.ErrOffline), "omit --offline"},
-	{is(wire.ErrOwnAddress), "set it with --advertise"},
-	{is(agent.ErrDirInUse), "start each with its own --dir"},
-	{is(agent.ErrNameTaken), "--name sets it"},
-	{is(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
-	{is(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
-	{is(ssh.ErrNoProgram), "pass the program for that platform with --program"},
-	{is(ssh.ErrNoSlurm), "name the hosts with --hosts"},
-	{is(carillon.ErrOtherBackend), "--set mixed=true does that"},
-	{is(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
+	{wraps(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{wraps(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
+	{wraps(carillon.ErrDirInUse), "--out names another"},
+	{wraps(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
+	{wraps(carillon.ErrStillRunning), "carillon jobs status shows its progress, and carillon jobs cancel ends it"},
+	{wraps(carillon.ErrJobExists), "--wait --resume attaches to it, --name gives another name, and carillon jobs cancel ends a job"},
+	{wraps(carillon.ErrNeedsNoNodes), "use carillon train"},
+	{wraps(carillon.ErrNoStore), "name it with --store"},
+	{wraps(carillon.ErrBadStore), "carillon store check says more"},
+	{wraps(carillon.ErrNoCheckpoints), "if the store is elsewhere, name it with --store"},
+	{wraps(carillon.ErrWhichJob), "choose one with --job"},
+	{wraps(carillon.ErrNeedsFormat), "add --format merged or --format gguf"},
+	{wraps(carillon.ErrNeedsOut), "name one with --out"},
+	{wraps(carillon.ErrNoModel), "use carillon eval MODEL DATA"},
+	{wraps(carillon.ErrNoData), "use carillon eval MODEL DATA"},
+	{wraps(carillon.ErrNoBase), "name it with --base"},
+	{wraps(carillon.ErrNoTemplate), "carillon predict needs none for a plain text; --generation chat_template=chatml names one"},
+	{wraps(carillon.ErrNoText), "use carillon predict or carillon eval"},
+	{wraps(export.ErrBaseMoved), "name it with --base"},
+	{wraps(run.ErrNoResult), "carillon train RUN --resume finishes it, and carillon export RUN writes its last checkpoint"},
+	{wraps(schema.ErrNoText), "name the column with --input"},
+	{wraps(carillon.ErrNoReference), "carillon train and carillon export write one into the result's directory"},
+	{wraps(reproduce.ErrInputs), "--base and --set datasets.0.path=FILE name what has moved"},
+	{wraps(reproduce.ErrNoStore), "name it with --store"},
+	{wraps(verify.ErrWhichModel), "name it with --name"},
+	{wraps(verify.ErrRefused), "set " + apiKeyEnv},
+	{wraps(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
+	{wraps(serve.ErrNeedsKey), "carillon serve keys create NAME makes one"},
+	{wraps(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
+	{wraps(hub.ErrPublic), "add --public if everybody may see the files"},
+	{wraps(inputs.ErrPruning), "carillon store prune ADDRESS --force does that"},
+	{wraps(backend.ErrNoXLA), installHint + "; --backend go trains without XLA, which is about 20 times slower and gives other bits"},
+	{wraps(backend.ErrDeviceTest), "--backend cpu uses the CPU instead"},
+	{wraps(xlaplugin.ErrDownload), installHint},
+	{wraps(xlaplugin.ErrOffline), "omit --offline"},
+	{wraps(wire.ErrOwnAddress), "set it with --advertise"},
+	{wraps(agent.ErrDirInUse), "start each with its own --dir"},
+	{wraps(agent.ErrNameTaken), "--name sets it"},
+	{wraps(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
+	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
+	{wraps(ssh.ErrNoProgram), "pass the program for that platform with --program"},
+	{wraps(ssh.ErrNoSlurm), "name the hosts with --hosts"},
+	{wraps(carillon.ErrOtherBackend), "--set mixed=true does that"},
+	{wraps(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},
 	{isType[*carillon.TooLargeError], "--force starts it anyway"},
 }
 
 const installHint = "carillon backend install also takes a folder of wheels, or your own package index"
 
-// is returns a function that reports whether an error wraps target.
-func is(target error) func(error) bool {
+// wraps returns a function that reports whether an error wraps target.
+func wraps(target error) func(error) bool {
 	return func(err error) bool { return errors.Is(err, target) }
 }
 
@@ -102,7 +102,7 @@ func isType[T error](err error) bool {
 // withHint returns an error's text, and its hint if it has one.
 func withHint(err error) string {
 	for _, h := range hints {
-		if h.is(err) {
+		if h.matches(err) {
 			return err.Error() + " (" + h.text + ")"
 		}
 	}
@@ -126,7 +126,8 @@ func hintForMissingFile(err error) string {
 		return "~ and variables are not expanded: write the full path"
 	}
 
-	// Other files, such as the shards of a model, have similar names without a typo.
+	// Suggest a similar name only for data files and recipes, whose names the user has typed. Other files, such as the
+	// numbered weight files of a model, always have similar names.
 	isNamedByUser := records.IsFileName(path) || isYAML(path)
 	if similar, ok := hub.SimilarFile(path); ok && isNamedByUser {
 		return "did you mean " + similar + "?"
@@ -162,7 +163,8 @@ func withCommands(err error, root *cobra.Command, args []string) string {
 	return strings.Join(lines, "\n")
 }
 
-// withReadings lists the possible interpretations of a table, with a command for each.
+// withReadings explains that the roles of a dataset's columns are ambiguous. For each possible interpretation, it
+// repeats the failed command with the --type, --input and --output flags that select it.
 func withReadings(u *carillon.UndecidedError, command []string) string {
 	lines := []string{u.Why + ":", guess.Table(u.Columns), "choose one:"}
 	for _, reading := range u.Readings {

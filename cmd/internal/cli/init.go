@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// initFlags are the flags of init.
+// initFlags are the flags of `carillon init`.
 type initFlags struct {
 	recipeFlags
 	envFlags

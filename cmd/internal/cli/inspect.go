@@ -65,8 +65,8 @@ func printInspection(cmd *cobra.Command, name string) (err error) {
 	return printResult(cmd, found, text.String())
 }
 
-// inspectDir describes a directory or a model on the Hub. If the directory is a run that keeps its checkpoints
-// elsewhere, it describes the run's result.
+// inspectDir describes a directory or a model on the Hugging Face Hub. If the directory is a run whose checkpoints are
+// stored elsewhere, it describes the adapter or model that the run has exported.
 func inspectDir(cmd *cobra.Command, dir string) (inspect.Report, error) {
 	if _, err := os.Stat(filepath.Join(dir, run.StoreDir)); err != nil {
 		if dir, err = run.ResultIn(dir); err != nil {

@@ -10,10 +10,10 @@ import (
 	"carillon/job"
 )
 
-// keyAnnotation marks a flag that stands for a key of the recipe.
+// keyAnnotation marks a flag as shorthand for a recipe key. For example, --lr is shorthand for learning_rate.
 const keyAnnotation = "key"
 
-// keyFlag adds a flag that stands for a key of the recipe. The flag takes any string, which keyChanges validates.
+// keyFlag adds a flag that is shorthand for a recipe key. The flag takes any string, which keyChanges validates.
 func keyFlag(cmd *cobra.Command, name, key, usage string) {
 	cmd.Flags().String(name, "", usage)
 	standsFor(cmd, name, key)
@@ -24,7 +24,7 @@ func standsFor(cmd *cobra.Command, name, key string) {
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{keyAnnotation: {key}}
 }
 
-// keyOf returns the key that a flag stands for, or "".
+// keyOf returns the recipe key that a flag sets, or "" if it sets none.
 func keyOf(f *pflag.Flag) string { return strings.Join(f.Annotations[keyAnnotation], "") }
 
 func methodFlag(cmd *cobra.Command) {
@@ -39,7 +39,7 @@ func settingFlags(cmd *cobra.Command) {
 	keyFlag(cmd, "seed", "seed", "`number` that seeds all random choices")
 }
 
-// inputFlags adds the flags that say what a model reads.
+// inputFlags adds the flags that select the records and columns of the model's input.
 func inputFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSlice("input", nil, "`columns` that the model reads")
 	standsFor(cmd, "input", "datasets.input")
@@ -47,7 +47,7 @@ func inputFlags(cmd *cobra.Command) {
 	keyFlag(cmd, "limit", "datasets.limit", "use a random sample of this `size`")
 }
 
-// columnFlags adds the input flags, and the flags that say what a model should answer and how the data is split.
+// columnFlags adds the input flags, and the flags for the target column, the record type and the validation split.
 func columnFlags(cmd *cobra.Command) {
 	inputFlags(cmd)
 	keyFlag(cmd, "output", "datasets.output", "`column` to predict or to generate")
@@ -64,9 +64,9 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 	cmd.Flags().StringArrayVar(set, "set", nil, "any `key=value` of a recipe; may be repeated")
 }
 
-// keyChanges converts the given flags that stand for recipe keys to the form key=value. It returns an error if a
-// value is invalid, or if set, the values of --set, gives the same key another value.
-func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) {
+// keyChanges converts the shorthand flags on the command line to recipe changes: --lr 1e-4 becomes
+// "learning_rate=1e-4". It returns an error if a value is invalid, or conflicts with overrides, the values of --set.
+func keyChanges(cmd *cobra.Command, overrides []string) (changes []string, err error) {
 	var given []*pflag.Flag
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if keyOf(f) != "" {
@@ -86,7 +86,7 @@ func keyChanges(cmd *cobra.Command, set []string) (changes []string, err error) 
 			return nil, usage(cmd, "--template joins columns, as in 'Q: {question}'; for a chat template, use --set chat_template=NAME")
 		}
 
-		for _, other := range set {
+		for _, other := range overrides {
 			if strings.HasPrefix(other, keyOf(f)+"=") && other != change {
 				return nil, usage(cmd, "--set %s and --%s both set %s: omit one", other, f.Name, keyOf(f))
 			}
@@ -108,8 +108,8 @@ func valueOf(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// allChanges returns all changes to the recipe: first those of the flags that stand for keys, then those in set.
-func allChanges(cmd *cobra.Command, set []string) ([]string, error) {
-	changes, err := keyChanges(cmd, set)
-	return append(changes, set...), err
+// allChanges returns all recipe changes as key=value: first the shorthand flags, then overrides, the values of --set.
+func allChanges(cmd *cobra.Command, overrides []string) ([]string, error) {
+	changes, err := keyChanges(cmd, overrides)
+	return append(changes, overrides...), err
 }

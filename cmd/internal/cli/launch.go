@@ -12,7 +12,7 @@ import (
 	"carillon/internal/subprocess"
 )
 
-// launchFlags are the flags of launch.
+// launchFlags are the flags of `carillon launch`.
 type launchFlags struct {
 	runFlags
 	hosts carillon.Hosts
@@ -50,7 +50,8 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 
-	f.add(cmd, true)
+	f.add(cmd)
+	f.addClusterFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.hosts.List, "hosts", "", "`hosts` that train, with commas or in a host file (default: the Slurm allocation)")
 	keyFlag(cmd, "store", "store", "`address` of the object store (default: the recipe's store, or on Slurm ./carillon-store)")

@@ -27,14 +27,15 @@ command prints the last of them to standard error.`,
 	return cmd
 }
 
-// controlCharacters matches the characters with which another machine's log could control this terminal.
+// controlCharacters matches all control characters except newline and tab. They are replaced in the logs of other
+// machines, which could otherwise send escape sequences to this terminal.
 var controlCharacters = regexp.MustCompile(`[^\PC\n\t]`)
 
 func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) error {
 	out := json.NewEncoder(cmd.OutOrStdout())
-	after := uint64(0)         // the last step that was printed
-	warned := ""               // the last warning
-	shown := map[string]bool{} // the logs of lost machines that were printed
+	lastStep := uint64(0)
+	lastWarning := ""
+	shown := map[string]bool{} // logs of lost machines that were already printed
 
 	for {
 		s, err := c.Status(cmd.Context(), id)
@@ -42,20 +43,20 @@ func printLogs(cmd *cobra.Command, c *client.Client, id job.ID, follow bool) err
 			return err
 		}
 
-		lines, err := c.Metrics(cmd.Context(), id, after)
+		lines, err := c.Metrics(cmd.Context(), id, lastStep)
 		if err != nil {
 			canContinue := errors.Is(err, client.ErrPartial) && cmd.Context().Err() == nil
 			if !canContinue {
 				return err
 			}
-			if err.Error() != warned {
-				warned = err.Error()
-				cmd.PrintErrln(warned)
+			if err.Error() != lastWarning {
+				lastWarning = err.Error()
+				cmd.PrintErrln(lastWarning)
 			}
 		}
 
 		for _, m := range lines {
-			after = m.Step
+			lastStep = m.Step
 			if err := out.Encode(m); err != nil {
 				return err
 			}

@@ -48,7 +48,7 @@ var commandSynonyms = []synonym{
 	{"version", "--version"},
 }
 
-// flagSynonyms apply only to commands that have the suggested flag. The synonyms of keys are in package recipe.
+// flagSynonyms apply only to commands that have the suggested flag. Synonyms of recipe keys are in package recipe.
 var flagSynonyms = []synonym{
 	{"base-model", "--base MODEL"},
 	{"lora qlora", "--method lora, and for QLoRA --set load_in_4bit=true"},
@@ -84,7 +84,7 @@ var flagSynonyms = []synonym{
 	{"debug log-level", "--verbose"},
 }
 
-// adviceByCommand has the advice for unknown flags that applies to only one command.
+// adviceByCommand maps "COMMAND --FLAG" to the advice for an unknown flag of that particular command.
 var adviceByCommand = map[string]string{
 	"verify --model":        "the model is an argument, and --name is its name on a server",
 	"reproduce --data":      "use --set datasets.0.path=FILE",
@@ -100,10 +100,10 @@ var adviceByCommand = map[string]string{
 	"train --coordinators":  "use carillon submit for a cluster; --drill starts three coordinators here",
 }
 
-// foreignFlags have the advice for flags of other programs that have no counterpart among the flags.
+// foreignFlags holds the advice for other programs' flags for which Carillon has no equivalent flag.
 var foreignFlags = []struct {
-	ifFlag string // a flag that identifies the commands to which the advice applies
-	names  string // a regular expression for the whole name
+	ifFlag string // the advice applies only to commands that define this flag
+	names  string // regular expression that must match the whole name of the unknown flag
 	advice string
 }{
 	{"epochs", `(val|valid|validation|eval|test|dev)(-(file|data|dataset|set|path)s?)*`, useValidationFile},
@@ -126,7 +126,7 @@ const (
 	useToken          = "set HF_TOKEN, or run hf auth login"
 )
 
-// valueExamples describe the values of flags, by pflag's names of their types.
+// valueExamples maps a pflag type name to a description of its valid values, for error messages.
 var valueExamples = map[string]string{
 	"bool":     "true or false",
 	"int":      "an integer, such as 8",
@@ -250,8 +250,8 @@ func adviceForFlag(cmd *cobra.Command, name string) string {
 	return ""
 }
 
-// adviceForKey says how to set the recipe key with the given name or synonym. It returns "" if the command has no
-// use for such a key.
+// adviceForKey handles an unknown flag that is named like a recipe key, with advice such as "use --set KEY=VALUE".
+// It returns "" if there is no such key, or if the key affects only training and the command does not train.
 func adviceForKey(cmd *cobra.Command, name string, trains bool) string {
 	key, foreign := recipe.KeyFor(name)
 	switch {
@@ -272,7 +272,7 @@ func adviceForKey(cmd *cobra.Command, name string, trains bool) string {
 	return advice
 }
 
-// nearestFlags returns the flags of which a name may be a misspelling or an abbreviation.
+// nearestFlags returns the flags that the user may have meant, if name is misspelled or abbreviated.
 func nearestFlags(cmd *cobra.Command, name string) (near []string) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		isTypo := levenshtein.ComputeDistance(name, f.Name) <= min(2, len(name)/3)
@@ -292,7 +292,7 @@ func commandsWithFlag(root *cobra.Command, name string) (paths []string) {
 	return paths
 }
 
-// unexpectedArgument returns the error for an argument after the last one that a command takes.
+// unexpectedArgument returns the error for a surplus positional argument.
 func unexpectedArgument(cmd *cobra.Command, arg string) error {
 	if advice := adviceForArgument(cmd, arg); advice != "" {
 		return usage(cmd, "unexpected argument %q; %s", arg, advice)

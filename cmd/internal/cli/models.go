@@ -13,7 +13,7 @@ import (
 	"carillon/internal/data/records"
 )
 
-// aboutModels ends the help of the commands that take a MODEL.
+// aboutModels is the last paragraph in the help of each command that takes a MODEL.
 const aboutModels = "\n\nA MODEL is a run, an adapter, a full model, or a name on the Hugging Face Hub."
 
 // modelFlags say how the models in a command's arguments are opened.
@@ -62,10 +62,7 @@ func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedMode
 	for _, arg := range args {
 		m := parseModel(arg)
 
-		info, err := os.Stat(m.Path)
-		isData := err == nil && !info.IsDir() && records.IsFileName(m.Path)
-		isText := err != nil && strings.Contains(m.Path, " ")
-		if m.Path == "" || isData || isText {
+		if m.Path == "" || looksLikeInput(m.Path) {
 			return nil, usage(cmd, "%q is not a model: expected %s%s", arg, cmd.Use, asIn(cmd))
 		}
 
@@ -76,6 +73,15 @@ func parseModels(cmd *cobra.Command, args []string) (models []carillon.NamedMode
 		models = append(models, m)
 	}
 	return models, nil
+}
+
+// looksLikeInput reports whether an argument is a data file or a text with spaces, and thus cannot be a model.
+func looksLikeInput(arg string) bool {
+	info, err := os.Stat(arg)
+	if err != nil {
+		return strings.Contains(arg, " ")
+	}
+	return !info.IsDir() && records.IsFileName(arg)
 }
 
 // parseModel parses MODEL or NAME=MODEL. An existing path is never split, even if it contains "=".

@@ -17,7 +17,7 @@ import (
 	"carillon/run"
 )
 
-// nodeFlags are the flags of node.
+// nodeFlags are the flags of `carillon node`.
 type nodeFlags struct {
 	cert           certFlags
 	name           string
@@ -36,7 +36,7 @@ type nodeFlags struct {
 	maxFailing     time.Duration
 }
 
-// Node returns the command node, which is also a standalone program.
+// Node returns the command `carillon node`, which is also a standalone program.
 func Node() *cobra.Command {
 	var f nodeFlags
 	cmd := &cobra.Command{
@@ -98,7 +98,7 @@ func (f nodeFlags) run(cmd *cobra.Command) error {
 
 func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	if f.tokenFile != "" && !cmd.Flags().Changed("tls") {
-		// Ignore $CARILLON_TLS, which is the certificate of this machine's user.
+		// The node gets its own certificate with the token. Ignore $CARILLON_TLS, which names a user's certificate.
 		f.cert.dir = ""
 	}
 	id, err := f.cert.identity(cmd, pki.Node)

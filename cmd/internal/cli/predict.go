@@ -13,7 +13,7 @@ import (
 	"carillon/internal/data/records"
 )
 
-// predictFlags are the flags of predict.
+// predictFlags are the flags of `carillon predict`.
 type predictFlags struct {
 	modelFlags
 	generation generationFlags
@@ -135,7 +135,7 @@ func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// fileOf returns the file that the arguments name, or "" if they are texts.
+// fileOf returns the data file that the arguments name, or "" if the arguments are themselves the input texts.
 func fileOf(args []string) (string, error) {
 	if len(args) > 1 {
 		if i := slices.IndexFunc(args, records.IsFileName); i >= 0 {
@@ -144,16 +144,20 @@ func fileOf(args []string) (string, error) {
 		return "", nil
 	}
 
-	info, err := os.Stat(args[0])
-	switch {
-	case err == nil && info.Mode().IsRegular():
-		return args[0], nil
-	case err != nil && records.IsFileName(args[0]):
-		return "", err
-	case records.IsFileName(args[0]):
-		return "", fmt.Errorf("%s: no such file", args[0])
+	arg := args[0]
+	info, err := os.Stat(arg)
+	if err == nil && info.Mode().IsRegular() {
+		return arg, nil
 	}
-	return "", nil
+	if !records.IsFileName(arg) {
+		return "", nil
+	}
+
+	// An argument such as new.csv is meant as a file, so it must not be taken for a text.
+	if err != nil {
+		return "", err
+	}
+	return "", fmt.Errorf("%s: no such file", arg)
 }
 
 // inputs returns the texts of the file, of the command line, or of standard input.
@@ -167,7 +171,8 @@ func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []strin
 	return carillon.StreamTexts(args...), nil
 }
 
-// checkOutFile returns an error if a file for predictions has an unknown format, or is the input. Both names may be "".
+// checkOutFile returns an error if the --out file has an unsupported extension, or would overwrite the input file.
+// Either path may be empty.
 func checkOutFile(cmd *cobra.Command, file, input string) error {
 	ext := strings.ToLower(filepath.Ext(file))
 	if file != "" && ext != ".csv" && ext != ".jsonl" {

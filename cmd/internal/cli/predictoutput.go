@@ -109,7 +109,7 @@ func (p *predictor) printWhileGenerating() error {
 	return p.predict(func(c carillon.Chunk) error { return endStream(out, c.Predictions[0].AnswerTruncated) })
 }
 
-// print prints each chunk as soon as it is predicted.
+// print prints each batch of predictions as soon as it is ready.
 func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
 	out := bufio.NewWriter(p.cmd.OutOrStdout())
 
@@ -128,7 +128,7 @@ func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
 	return err
 }
 
-// predict passes each chunk to write, and counts its predictions.
+// predict runs the model on the inputs. It calls write for each batch of predictions, and counts them.
 func (p *predictor) predict(write func(carillon.Chunk) error) error {
 	defer p.view.end()
 
@@ -143,14 +143,14 @@ func (p *predictor) predict(write func(carillon.Chunk) error) error {
 	})
 }
 
-// reportKept says where the predictions of an unfinished command are, if there are any.
+// reportKept tells the user where the partial output is after a failure or an interruption, if there is any.
 func (p *predictor) reportKept(where string) {
 	if p.written > 0 {
 		p.cmd.PrintErrf("not finished: %s has the first %s\n", where, english.Plural(p.written, "prediction", ""))
 	}
 }
 
-// predictionCounts counts the predictions that a command has written, and those that are incomplete.
+// predictionCounts counts the written predictions, and how many of them were skipped or truncated.
 type predictionCounts struct {
 	written      int
 	leftOut      int

@@ -7,7 +7,7 @@ import (
 	"carillon/run/report"
 )
 
-// previewFlags are the flags of preview.
+// previewFlags are the flags of `carillon preview`.
 type previewFlags struct {
 	recipeFlags
 	compute envFlags

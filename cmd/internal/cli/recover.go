@@ -15,7 +15,7 @@ import (
 	"carillon/objstore/open"
 )
 
-// recoverFlags are the flags of coordinators recover.
+// recoverFlags are the flags of `carillon cluster coordinators recover`.
 type recoverFlags struct {
 	cert         certFlags
 	dir, store   string

@@ -18,7 +18,7 @@ func (f *replayFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar((*[]string)(f), "replay", nil, "mix in `FILE[=0.1]`, against forgetting")
 }
 
-// apply returns the recipe with the replayed datasets.
+// apply returns the recipe with a replayed dataset added for each --replay flag.
 func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	for _, value := range f {
 		path, fraction := splitFraction(value)
@@ -35,8 +35,10 @@ func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.
 // splitFraction parses FILE or FILE=FRACTION. The fraction is 0 if it is not a number. An existing path is never
 // split, even if it contains "=".
 func splitFraction(value string) (path string, fraction float64) {
+	_, err := os.Stat(value)
+	exists := err == nil
 	at := strings.LastIndex(value, "=")
-	if _, err := os.Stat(value); err == nil || at < 0 {
+	if exists || at < 0 {
 		return value, job.ReplayWeight
 	}
 

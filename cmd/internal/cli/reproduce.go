@@ -12,7 +12,7 @@ import (
 	"carillon/study/reproduce"
 )
 
-// reproduceFlags are the flags of reproduce.
+// reproduceFlags are the flags of `carillon reproduce`.
 type reproduceFlags struct {
 	envFlags
 	reproduce.Options
@@ -89,7 +89,7 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) (err error) {
 	return nil
 }
 
-// parseSteps reads FIRST..LAST.
+// parseSteps parses the inclusive range FIRST..LAST of --steps into f.From and f.Steps. Either bound may be omitted.
 func (f *reproduceFlags) parseSteps(text string) error {
 	invalid := errors.New("expected the first and the last step, such as 1..20")
 

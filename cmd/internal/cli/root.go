@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Main runs a program with the arguments of this process, and ends the process. The first signal
-// ends the command's context, and a second Ctrl-C the process.
+// Main runs a program with the arguments of this process, and exits. The first signal cancels the command's
+// context. A second Ctrl-C exits immediately, with the shell's usual status of 128 + the signal's number.
 func Main(program *cobra.Command) {
 	carillon.RunChild()
 
@@ -47,10 +47,12 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	cmd.SetErr(stderr)
 
 	err := cmd.ExecuteContext(ctx)
+	if err == nil {
+		return 0
+	}
+
 	var usageErr *usageError
 	switch {
-	case err == nil:
-		return 0
 	case errors.Is(err, carillon.ErrStopped):
 		// The command has already told the user how to continue.
 		return stoppedStatus
@@ -72,7 +74,7 @@ func execute(ctx context.Context, cmd *cobra.Command, args []string, stdin io.Re
 	return 1
 }
 
-// Carillon returns the program with all commands, grouped by what people do.
+// Carillon returns the root command of the program, with all its subcommands.
 func Carillon() *cobra.Command {
 	cobra.EnableCommandSorting = false
 	cmd := parentCommand("carillon", "Fine-tunes language models, with the same bits on one machine or many")
@@ -139,15 +141,15 @@ func usage(cmd *cobra.Command, format string, args ...any) error {
 // unlimited is the upper bound for a command that takes any number of arguments.
 const unlimited = math.MaxInt
 
-// arguments returns a check that the number of arguments is in the range [least, most]. The parameter what
-// describes the arguments in the error.
-func arguments(least, most int, what string) cobra.PositionalArgs {
+// arguments returns a check that the number of arguments is in the range [minArgs, maxArgs]. The description, such
+// as "a model", appears in the error for a missing argument.
+func arguments(minArgs, maxArgs int, description string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
-		case len(args) < least:
-			return usage(cmd, "missing argument: expected %s%s", what, asIn(cmd))
-		case len(args) > most:
-			return unexpectedArgument(cmd, args[most])
+		case len(args) < minArgs:
+			return usage(cmd, "missing argument: expected %s%s", description, asIn(cmd))
+		case len(args) > maxArgs:
+			return unexpectedArgument(cmd, args[maxArgs])
 		}
 		return nil
 	}

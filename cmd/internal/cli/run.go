@@ -25,18 +25,18 @@ import (
 	"carillon/run/report"
 )
 
-// runFlags are the flags that train, submit and launch share.
+// runFlags are the flags shared by `carillon train`, `carillon submit` and `carillon launch`.
 type runFlags struct {
 	envFlags
 	recipeFlags
 	study     studyFlags
 	name      string
-	keepsLast bool // keep the last checkpoint, even with --metric
+	keepsLast bool // export the last checkpoint, although --metric would select the best one
 	answers   int
 	resume    bool
 }
 
-func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
+func (f *runFlags) add(cmd *cobra.Command) {
 	f.recipeFlags.add(cmd)
 
 	flags := cmd.Flags()
@@ -51,11 +51,13 @@ func (f *runFlags) add(cmd *cobra.Command, inCluster bool) {
 	f.addVerbose(cmd)
 	f.envFlags.add(cmd)
 	allowProgramsFlag(cmd, &f.allowPrograms, "a run")
+}
 
-	if inCluster {
-		flags.StringVar(&f.name, "name", "", "`name` of the job (default: the recipe's file name)")
-		flags.Lookup("backend").Usage += ", for the evaluation on this machine"
-	}
+// addClusterFlags extends the flags for a command that trains on other machines. Call it after f.add.
+func (f *runFlags) addClusterFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.name, "name", "", "`name` of the job (default: the recipe's file name)")
+	flags.Lookup("backend").Usage += ", for the evaluation on this machine"
 }
 
 // env returns the command's Env, and a view that also writes the messages to the run's log.
@@ -77,7 +79,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return nil, usage(cmd, "%s is a run: --resume continues it, and --out DIR trains its recipe again", arg)
 	}
 	if repeatsRun && !changed("store") {
-		// The run's store holds the earlier job, so the new job needs another one.
+		// The recipe's store already holds the earlier run's checkpoints, so reset it to the default.
 		f.set = append([]string{"store="}, f.set...)
 	}
 
@@ -97,8 +99,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return plan(recipe)
 	}
 
-	// A fitted model has no checkpoints to select from. Whether the model is fitted also depends on the data, so
-	// only a plan can tell.
+	// --metric implies load_best_model_at_end. The exception is a linear model that is fitted without steps, and so has
+	// no checkpoints. Whether a job is fitted depends on its task, which is known only after planning.
 	if job.MethodNamed(recipe.Spec().Method).Fitted {
 		p, err := plan(recipe)
 		if err != nil {
@@ -116,7 +118,7 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	return plan(recipe)
 }
 
-// progressOnly returns env without any events but Progress.
+// progressOnly returns a copy of env that drops all events except run.Progress.
 func progressOnly(env carillon.Env) carillon.Env {
 	quiet := env
 	quiet.OnEvent = func(e run.Event) {
@@ -139,7 +141,7 @@ func (f runFlags) trainOnly(
 ) (*carillon.Run, error) {
 	o := carillon.TrainOptions{Runner: runner, Answers: f.answers, FreeData: !f.study.wanted()}
 	if cmd.Flags().Changed("answers") && f.answers == 0 {
-		o.Answers = -1
+		o.Answers = -1 // A negative number turns generation off, whereas 0 would select the default.
 	}
 
 	p.Announce(env)
@@ -150,7 +152,8 @@ func (f runFlags) trainOnly(
 	return carillon.Train(cmd.Context(), env, p, o)
 }
 
-// printRun takes the results of carillon.Train. It prints the run if that is worth showing, and passes the error on.
+// printRun handles the run and the error that carillon.Train has returned. After an error, it prints the run only if
+// training has finished or stopped cleanly. The error is returned in any case.
 func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
 		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, store, "-longer", longer.Set))
@@ -215,10 +218,10 @@ func describeResult(cmd *cobra.Command, r *carillon.Run, store string) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// useCommand returns a command that uses a run's result.
+// useCommand suggests a command line for the trained model, such as `carillon chat runs/chats`.
 func useCommand(r *carillon.Run) string {
 	dir := shellescape.Quote(relative(r.Dir))
-	input, _ := export.ReadInputFormat(r.Export) // Without a format, the model takes a text.
+	input, _ := export.ReadInputFormat(r.Export) // If the format is unreadable, assume that the input is one text.
 	isMasked := r.Task.PredictsTokens() && !r.Task.Generates()
 	takesSeveralTexts := len(input.Columns()) > 1 || r.Task == tasks.Reward || r.Task == tasks.Reranker
 
@@ -246,25 +249,26 @@ func relative(path string) string {
 	return path
 }
 
-// againCommand returns a command that trains a run's recipe with other settings, under a name with a suffix.
-func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, set []string) string {
+// againCommand suggests a command line that trains a run's recipe again, with the given key=value changes. The suffix,
+// such as "-2", is appended to the output directory and the job's name.
+func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, changes []string) string {
 	args := []string{r.Path(r.Files.Recipe)}
 	if hasFlag(cmd, "name") {
 		name, _ := r.Job.Split()
 		args = append(args, "--name", string(name)+suffix)
 	} else if store != "" {
-		// The store holds this run's job, so the new job needs another one.
-		set = append(slices.Clip(set), "store=")
+		// The recipe's store already holds this run's checkpoints, so reset it to the default.
+		changes = append(slices.Clip(changes), "store=")
 	}
 
-	for _, change := range set {
+	for _, change := range changes {
 		args = append(args, "--set", change)
 	}
 	return sameCommand(cmd) + " " + shellescape.QuoteCommand(append(args, "--out", r.Dir+suffix))
 }
 
-// sameCommand returns the running command with the flags that a later run must repeat, such as where to train. The
-// other flags are recorded in the run's recipe.
+// sameCommand returns the current command with only the flags that must be repeated to resume or rerun the job, such as
+// --coordinators. It omits the flags that the run's recipe records, and those that apply only once.
 func sameCommand(cmd *cobra.Command) string {
 	omitted := []string{"set", "name", "resume", "base", "replay", "hold"}
 

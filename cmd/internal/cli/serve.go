@@ -16,7 +16,7 @@ import (
 	"carillon/serve/models"
 )
 
-// serveFlags are the flags of serve.
+// serveFlags are the flags of `carillon serve`.
 type serveFlags struct {
 	envFlags
 	config    serve.Config

@@ -58,7 +58,7 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 	}
 
 	if s.Metrics == nil {
-		// The leader no longer has this job's steps in its status.
+		// The status of an ended job may lack its last step, so fetch that step from the stored metrics.
 		lines, err := c.Metrics(ctx, s.Job, s.SavedStep-1)
 		if err != nil && !errors.Is(err, client.ErrPartial) {
 			return s, err
@@ -68,9 +68,13 @@ func readStatus(ctx context.Context, c *client.Client, id job.ID) (s jobStatus, 
 		}
 	}
 
-	all, err := c.Cluster(ctx)
-	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", all.Store, s.Job, s.Identity)
-	return s, err
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return s, err
+	}
+
+	s.Export = fmt.Sprintf("carillon export --store '%s' --job %s --identity %.16s --out DIR", cluster.Store, s.Job, s.Identity)
+	return s, nil
 }
 
 func printStatus(w io.Writer, s jobStatus) {
@@ -121,7 +125,7 @@ func printStatus(w io.Writer, s jobStatus) {
 	}
 }
 
-// describePace names the node that the others wait for, or returns "".
+// describePace names the slowest node and its compute time per step. It returns "" if the status names no such node.
 func describePace(s api.Status) string {
 	i := slices.IndexFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == s.Slowest })
 	if i < 0 {

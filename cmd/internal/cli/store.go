@@ -21,7 +21,7 @@ import (
 // storeFlags choose a store, and a job in it.
 type storeFlags struct {
 	carillon.StoredJob
-	cluster clusterFlags // used only by "checkpoints restore"
+	cluster clusterFlags // used only by `carillon checkpoints restore`
 }
 
 func (f *storeFlags) add(cmd *cobra.Command) {
@@ -33,13 +33,13 @@ func (f *storeFlags) add(cmd *cobra.Command) {
 // storedJob returns the job that the flags select. Its user is taken from the certificate, if there is one.
 func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
 	cert := certFlags{dir: cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))}
-	user, _ := cert.identity(cmd, pki.UserRoles...) // The store needs no certificate.
+	user, _ := cert.identity(cmd, pki.UserRoles...) // The error is ignored, because the store needs no certificate.
 
 	f.User = client.SenderOf(user).User
 	return f.StoredJob
 }
 
-// runOrStore returns a check for a run followed by n more arguments. With --store, the run is optional.
+// runOrStore returns an argument check that expects a run directory and n more arguments. --store makes the run optional.
 func runOrStore(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if store, _ := cmd.Flags().GetString("store"); store != "" {

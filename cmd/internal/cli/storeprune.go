@@ -56,6 +56,7 @@ func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) er
 		return err
 	}
 
+	// If pruning fails midway, the objects that it has already removed are still listed.
 	p, err := inputs.Prune(cmd.Context(), store, opts)
 	if err != nil && len(p.Removed) == 0 {
 		return err

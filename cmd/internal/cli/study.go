@@ -12,7 +12,7 @@ import (
 	"carillon/study/trial"
 )
 
-// studyFlags are the flags of train and submit for cross-validation and learning curves.
+// studyFlags request cross-validation (--folds) or a learning curve (--shares) in addition to the main run.
 type studyFlags struct {
 	folds  int
 	list   string    // the value of --shares
@@ -35,7 +35,7 @@ func (f *studyFlags) parse(cmd *cobra.Command) (err error) {
 
 func (f studyFlags) wanted() bool { return f.folds > 0 || f.shares != nil }
 
-// trainAndStudy trains a plan, and then its folds and data fractions.
+// trainAndStudy trains the main run, and then the runs for cross-validation and for the learning curve.
 func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan, runner carillon.Runner) error {
 	cfg := trial.Config{Runner: runner, Folds: f.study.folds, Answers: f.answers}
 	series, err := trial.OpenStudy(cmd.Context(), env, p, cfg, f.study.shares)
@@ -50,20 +50,21 @@ func (f runFlags) trainAndStudy(cmd *cobra.Command, env carillon.Env, v *view, p
 
 	study, err := series.Study(cmd.Context(), r, f.study.shares)
 	v.end()
-	if wantsJSON(cmd) && err == nil {
+	if err != nil {
+		// The main run has succeeded, so print it anyway. The study's error takes precedence over a write error.
+		_ = f.print(cmd, r, p.Spec.Store)
+		return sayHowToContinue(cmd, err)
+	}
+
+	if wantsJSON(cmd) {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 			*carillon.Run
 			Study *trial.Study `json:"study"`
 		}{Run: r, Study: study})
 	}
 
-	// The run itself is printed even if the study has failed.
-	printErr := f.print(cmd, r, p.Spec.Store)
-	if err != nil {
+	if err := f.print(cmd, r, p.Spec.Store); err != nil {
 		return sayHowToContinue(cmd, err)
-	}
-	if printErr != nil {
-		return sayHowToContinue(cmd, printErr)
 	}
 
 	_, err = fmt.Fprint(cmd.OutOrStdout(), "\n", study.Document())

@@ -8,7 +8,7 @@ import (
 	"carillon"
 )
 
-// submitFlags are the flags of submit.
+// submitFlags are the flags of `carillon submit`.
 type submitFlags struct {
 	runFlags
 	cluster    clusterFlags
@@ -43,7 +43,8 @@ it has lanes, by default 4 or 8: raise lanes to use more.`,
 	}
 
 	f.cluster.add(cmd)
-	f.add(cmd, true)
+	f.add(cmd)
+	f.addClusterFlags(cmd)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "wait until the job has ended, and fetch the result")
 	cmd.Flags().BoolVar(&f.scheduling.Held, "hold", false, "give the job no machines until carillon jobs release")
 	schedulingFlags(cmd, &f.scheduling)

@@ -10,7 +10,7 @@ import (
 	"carillon/study/trial"
 )
 
-// sweepFlags are the flags of sweep.
+// sweepFlags are the flags of `carillon sweep`.
 type sweepFlags struct {
 	envFlags
 	recipeFlags
@@ -78,7 +78,7 @@ func (f sweepFlags) run(cmd *cobra.Command, file string) error {
 		})
 }
 
-// parse checks the flags, and converts them.
+// parse validates the flags, and fills in the fields that are derived from them.
 func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 	if f.try == nil {
 		return usage(cmd, "--try is missing: a key with the values to try, such as learning_rate=1e-4..1e-2")
@@ -92,10 +92,12 @@ func (f *sweepFlags) parse(cmd *cobra.Command) (err error) {
 		f.config.Space = append(f.config.Space, d)
 	}
 
-	if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil && f.budget != "" {
-		return usage(cmd, "--budget %s: expected a number of full runs, such as 4; a time limit would not be reproducible",
-			f.budget)
+	if f.budget != "" {
+		if f.config.Budget, err = strconv.ParseFloat(f.budget, 64); err != nil {
+			return usage(cmd, "--budget %s: expected a number of full runs, such as 4; a time limit would not be reproducible", f.budget)
+		}
 	}
+
 	if err := f.config.Validate(); err != nil {
 		return usage(cmd, "%v", err)
 	}

@@ -17,7 +17,7 @@ import (
 	"carillon/study/trial"
 )
 
-// trainFlags are the flags of train.
+// trainFlags are the flags of `carillon train`.
 type trainFlags struct {
 	runFlags
 	local          carillon.Local
@@ -44,7 +44,7 @@ SHA-256 on any number of nodes, resumed or not.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 
-	f.add(cmd, false)
+	f.add(cmd)
 	f.study.add(cmd)
 
 	flags := cmd.Flags()
@@ -96,13 +96,12 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	return f.train(cmd, env, v, p, f.local)
 }
 
-// parse checks the flags, and converts them.
+// parse validates the flags, and fills in the fields that are derived from them.
 func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
-	f.local.Drills, err = job.ParseDrills(f.drill)
-	switch {
-	case err != nil:
+	if f.local.Drills, err = job.ParseDrills(f.drill); err != nil {
 		return usage(cmd, "--drill: %v", err)
-	case f.findLR && (f.resume || f.dryRun):
+	}
+	if f.findLR && (f.resume || f.dryRun) {
 		return usage(cmd, "--find-lr trains: omit --resume and --dry-run")
 	}
 
@@ -111,12 +110,12 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 		return err
 	}
 
-	// Selecting a fold's best checkpoint would inflate its score.
+	// A study uses the last checkpoint. Selecting the best one on a fold's validation data would inflate its score.
 	f.keepsLast = f.study.wanted()
 	return nil
 }
 
-// monitorSpotNotices ends the command's context when this machine is preempted.
+// monitorSpotNotices replaces the command's context with one that is cancelled when this machine is preempted.
 func (f trainFlags) monitorSpotNotices(cmd *cobra.Command, env carillon.Env) (context.CancelCauseFunc, error) {
 	cloud, err := spot.ParseCloud(f.spot)
 	if err != nil {
@@ -135,7 +134,8 @@ func (f trainFlags) monitorSpotNotices(cmd *cobra.Command, env carillon.Env) (co
 	return leave, nil
 }
 
-// printMemory prints a job's data, settings, predicted memory use and traffic. It returns an error if the job would be refused.
+// printMemory implements --dry-run. It prints the job's data, settings, predicted memory use and network traffic, and
+// returns an error if the job does not fit into memory.
 func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p *carillon.Plan) error {
 	p.Announce(env)
 	env.Note(p.DescribeSettings())
@@ -148,6 +148,7 @@ func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p
 		env.Emit(run.Warning{Text: text})
 	}
 
+	// A job that does not fit still has a prediction, which is printed before the error is returned.
 	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	v.end()
 	if memory.Nodes == 0 && err != nil {

@@ -13,7 +13,7 @@ import (
 // must not be sent to an arbitrary address.
 const apiKeyEnv = "CARILLON_API_KEY"
 
-// verifyFlags are the flags of verify.
+// verifyFlags are the flags of `carillon verify`.
 type verifyFlags struct {
 	envFlags
 	verify.Options

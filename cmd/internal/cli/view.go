@@ -16,8 +16,8 @@ import (
 	"carillon/run"
 )
 
-// view shows events: messages, and below them a status line. A terminal redraws the status line; in a pipe it is
-// printed every few steps, and whenever nothing else was printed for a while.
+// view displays a command's events as messages, followed by a status line. On a terminal, the status line is redrawn in
+// place. In a pipe or a file, it is printed every few steps, or after quietTime if steps are slow.
 type view struct {
 	mu       sync.Mutex // guards the fields below
 	w        io.Writer
@@ -30,14 +30,14 @@ type view struct {
 	rosters int    // number of rosters that the job has had
 	pace    run.Pace
 
-	// The remaining fields are used only for a pipe.
+	// The remaining fields are used only if w is not a terminal.
 	every     uint64      // steps between two status lines (logging_steps), or 0 for 20 lines in all
 	shown     uint64      // step of the last printed status line
 	validated uint64      // step of the last printed evaluation
 	quiet     *time.Timer // timer that prints the status line after quietTime, or nil
 }
 
-// quietTime is the time after an event until the status line is printed to a pipe, even if none is due.
+// quietTime is the longest delay between an event and the next status line, if the output is not a terminal.
 const quietTime = 30 * time.Second
 
 func newView(w io.Writer) *view { return &view{w: w, terminal: isTerminal(w)} }
@@ -103,7 +103,8 @@ func (v *view) show(event run.Event) {
 
 func (v *view) print(message string) { v.printDetail(message, message) }
 
-// printDetail logs a message, and prints it. A brief view prints the summary instead, unless that is empty.
+// printDetail writes a message to the run's log, and prints it. If v.brief is set, it prints the summary instead, or
+// nothing if the summary is empty.
 func (v *view) printDetail(message, summary string) {
 	if err := v.log.add(message); err != nil {
 		v.log = nil
@@ -118,7 +119,7 @@ func (v *view) printDetail(message, summary string) {
 	}
 }
 
-// printIdleStatus prints the status line in a pipe.
+// printIdleStatus prints the status line when quietTime has passed without one.
 func (v *view) printIdleStatus() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -136,8 +137,8 @@ func (v *view) stopQuiet() {
 	}
 }
 
-// showStatus updates the status line. A pipe gets a line for each evaluation, and a status line every few steps. To
-// avoid repetition, a pipe's status lines omit the validation loss, and the activities if there is only one node.
+// showStatus updates the status line. If the output is not a terminal, it prints that line every few steps, and each
+// validation loss once, on a line of its own. These periodic lines list the nodes' activities only if there are several nodes.
 func (v *view) showStatus(s run.Status) {
 	now := time.Now()
 	if s.Step == nil || v.terminal {

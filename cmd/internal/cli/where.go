@@ -12,7 +12,7 @@ const (
 	drillUsage = "`failures` to simulate, such as kill=n2@7,kill=coordinator@9,join=n4@12"
 )
 
-// whereFlags choose between this machine and a cluster, for commands that train as an intermediate step.
+// whereFlags choose whether commands such as `carillon sweep` train on this machine or in a cluster.
 type whereFlags struct {
 	cluster  clusterFlags
 	local    carillon.Local
@@ -31,15 +31,18 @@ func (f *whereFlags) add(cmd *cobra.Command) {
 
 // runner returns the Runner that the flags select. The caller must call done to close its connection.
 func (f whereFlags) runner(cmd *cobra.Command) (_ carillon.Runner, done func(), err error) {
-	f.local.Drills, err = job.ParseDrills(f.drill)
-	switch {
-	case err != nil:
+	if f.local.Drills, err = job.ParseDrills(f.drill); err != nil {
 		return nil, nil, usage(cmd, "--drill: %v", err)
-	case !cmd.Flags().Changed("coordinators") && f.priority != 0:
-		return nil, nil, usage(cmd, "--priority is for a cluster: add --coordinators")
-	case !cmd.Flags().Changed("coordinators"):
+	}
+
+	if !cmd.Flags().Changed("coordinators") {
+		if f.priority != 0 {
+			return nil, nil, usage(cmd, "--priority is for a cluster: add --coordinators")
+		}
 		return f.local, func() {}, nil
-	case f.drill != "":
+	}
+
+	if f.drill != "" {
 		return nil, nil, usage(cmd, "--drill is for nodes on this machine: omit --coordinators")
 	}
 
