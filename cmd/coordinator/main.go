@@ -1,4 +1,4 @@
-// Command coordinator is "carillon coordinator" as a standalone program: it runs a
+// Command coordinator is `carillon coordinator` as a standalone program: it runs a
 // coordinator of a cluster.
 package main
 

@@ -1,5 +1,5 @@
 // Command release writes the files that accompany the program in a release: third-party notices, shell completions, man pages
-// and the metadata of the wheel. make release runs it.
+// and the metadata of the Python wheel. `make release` runs it.
 //
 //	release DIR VERSION
 package main
@@ -26,6 +26,7 @@ func main() {
 	dir := os.Args[1]
 	version := os.Args[2]
 
+	// writeManuals must come last, because it clears the environment.
 	err := errors.Join(os.MkdirAll(dir, 0o755), writeNotices(dir), writeWheelMetadata(dir, version), writeManuals(dir, version))
 	if err != nil {
 		log.Fatal(err)

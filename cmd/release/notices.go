@@ -37,8 +37,8 @@ var platforms = []string{
 type module struct {
 	dir string
 
-	// searchDirs may contain licenses. They are the directories of the linked packages, their parents within the
-	// module, and "licenses".
+	// searchDirs are the directories to search for license files: each linked package, its parents within the module,
+	// and the module's subdirectory "licenses".
 	searchDirs map[string]bool
 }
 
@@ -62,10 +62,12 @@ func linkedModules() (map[string]module, error) {
 			fields := strings.Split(strings.TrimSpace(line), "|")
 			name := fields[0]
 			dir := fields[1]
+			packageDir := fields[2]
+
 			if _, ok := all[name]; !ok {
 				all[name] = module{dir: dir, searchDirs: map[string]bool{filepath.Join(dir, "licenses"): true}}
 			}
-			for sub := fields[2]; strings.HasPrefix(sub, dir); sub = filepath.Dir(sub) {
+			for sub := packageDir; strings.HasPrefix(sub, dir); sub = filepath.Dir(sub) {
 				all[name].searchDirs[sub] = true
 			}
 		}
@@ -73,6 +75,7 @@ func linkedModules() (map[string]module, error) {
 	return all, nil
 }
 
+// legalFile matches paths such as /LICENSE.md, /COPYING and /NOTICE, and every file in a directory "licenses".
 var legalFile = regexp.MustCompile(`(?i)/((un)?licen[cs]e|copying|notice|patents)[^/]*$|/licenses/[^/]*$`)
 
 // legalFiles returns the paths of the module's licenses and notices.

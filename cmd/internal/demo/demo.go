@@ -1,4 +1,4 @@
-// Package demo implements "carillon demo". It trains one job twice through the API, once on three nodes with
+// Package demo implements `carillon demo`. It trains one job twice through the API, once on three nodes with
 // failures and once on one node, and compares the hashes.
 package demo
 
@@ -94,6 +94,7 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 		return err
 	}
 
+	// Only the hash of the second run matters. Setting OnResult skips the sample answers and the base model's evaluation.
 	d.note("the same job on 1 node, without failures")
 	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
 	if err != nil {
@@ -141,15 +142,17 @@ func (d *demo) choose(ctx context.Context) (*carillon.Plan, error) {
 // assistantMemory is the total memory that the demo's processes need to train SmolLM2, in bytes.
 const assistantMemory = 6e9
 
-// checkAssistant returns the reason not to train the chat model on this kind of backend, or nil.
+// checkAssistant returns an error that explains why the demo should not train the chat model, or nil if it should.
 func (d *demo) checkAssistant(kind string) error {
-	memory, err := mem.VirtualMemory()
 	switch {
 	case d.Small:
 		return errors.New("--small")
 	case kind == backend.Go:
 		return errors.New("a chat model needs XLA")
-	case err == nil && memory.Available < assistantMemory:
+	}
+
+	// If the free memory is unknown, assume that there is enough.
+	if memory, err := mem.VirtualMemory(); err == nil && memory.Available < assistantMemory {
 		return fmt.Errorf("a chat model needs %.0f GB of memory, and %.1f are free", assistantMemory/1e9, float64(memory.Available)/1e9)
 	}
 	return nil
@@ -214,7 +217,7 @@ func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes i
 	return r, err
 }
 
-// show prints the effect of the adapter.
+// show prints the validation loss and the model's answers, before and after fine-tuning.
 func (d *demo) show(ctx context.Context, r *carillon.Run) error {
 	untuned, tuned, err := d.answers(ctx, r)
 	if err != nil {

@@ -51,8 +51,8 @@ type doctor struct {
 
 // Options say what Run does beyond its basic checks.
 type Options struct {
-	Full  bool   // train in more ways, and measure a device
-	Trace string // with Full, the file for the timeline of a device's steps
+	Full  bool   // also test variations such as offloading, and benchmark the first device
+	Trace string // output file for a Perfetto trace of the training steps; used only with Full
 }
 
 // Run runs the checks, and passes each line to show as soon as it is known. With o.Full it temporarily changes the
@@ -85,7 +85,7 @@ func Run(ctx context.Context, env carillon.Env, o Options, show func(Line)) erro
 
 func (d *doctor) say(name, text string) { d.show(Line{Name: name, Text: text}) }
 
-// check shows the result of a check, which is text if err is nil. It reports whether the check has passed.
+// check prints the outcome of a check: the given text on success, or err on failure. It reports whether err is nil.
 func (d *doctor) check(name, text string, err error) bool {
 	if err != nil {
 		d.fail(name, err.Error())
@@ -113,7 +113,7 @@ func describeMachine(ctx context.Context) string {
 		runtime.GOOS, runtime.GOARCH, kernel, processor, runtime.GOMAXPROCS(0), humanize.Bytes(uint64(hostmemory.Total())))
 }
 
-// testBackend chooses the backend, and reports whether it can train.
+// testBackend chooses the backend, tests it, and prints the results. It returns false if the backend cannot train.
 func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 	o := d.env.BackendOptions(0)
 	c, err := backend.Choose(ctx, o)

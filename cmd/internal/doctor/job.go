@@ -28,7 +28,7 @@ var (
 	smallSize = size{width: 64, layers: 2, rows: 2, tokens: 32, steps: 6, copyBytes: 1e6}
 )
 
-// largeJobMemory is the device memory below which the large job would mostly be offloaded, or would not fit, in bytes.
+// largeJobMemory is the minimum device memory for largeSize, in bytes. With less, the job would be mostly offloaded, or not fit.
 const largeJobMemory = 1e9
 
 // sizeFor returns the size of the test job for a backend.
@@ -43,7 +43,7 @@ func sizeFor(c backend.Choice) size {
 
 const lanes = 4
 
-// testJob is the test job on a backend.
+// testJob is the job that the doctor trains repeatedly, to check that a backend always gives the same digest.
 type testJob struct {
 	size
 	choice backend.Choice
@@ -62,7 +62,9 @@ func (d *doctor) testTraining(ctx context.Context, c backend.Choice, o Options) 
 		return
 	}
 
-	j.keep = !d.trainTwice(ctx, j)
+	if !d.trainTwice(ctx, j) {
+		j.keep = true
+	}
 	if o.Full && j.digest != "" && backend.IsDevice(c.Kind) {
 		d.vary(ctx, j)
 		d.trace(ctx, j, o.Trace)
@@ -87,7 +89,7 @@ func (j *testJob) prepare() error {
 	return j.writeInputs(dir)
 }
 
-// trainTwice reports whether two runs end with the same digest.
+// trainTwice trains the job twice, and reports whether both runs give the same digest. It stores the first in j.digest.
 func (d *doctor) trainTwice(ctx context.Context, j *testJob) bool {
 	first, err := d.train(ctx, j, "first", nil)
 	if !d.check("first run", first.String(), err) {
@@ -172,7 +174,8 @@ func (j *testJob) plan(ctx context.Context, env carillon.Env, name string, chang
 
 const dataFile = "texts.jsonl"
 
-// writeInputs writes the model, whose tokens are the ten digits and EOS, and texts of digits that fill a row.
+// writeInputs writes the model's config, its tokenizer and the dataset. The vocabulary is the ten digits and EOS, and each
+// text has exactly s.tokens tokens, including EOS.
 func (s size) writeInputs(dir string) (err error) {
 	var texts strings.Builder
 	for i := range lanes * s.rows * s.steps {

@@ -16,7 +16,7 @@ import (
 	"carillon/model/backend"
 )
 
-// measure opens the first device in this process, and measures it. The nodes of the test job must have ended.
+// measure opens the first device in this process, and benchmarks it. The nodes of the test job must have exited.
 func (d *doctor) measure(ctx context.Context, j *testJob) {
 	o := d.env.BackendOptions(0)
 	o.Name = j.choice.Name
@@ -40,9 +40,9 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 
 	report("copies", m.copies)
 	report("one wait", m.waits)
-	report("LoRA lane", func() (string, error) { return m.lane(ctx, false) })
+	report("LoRA lane", func() (string, error) { return m.lane(ctx, standardAttention) })
 	if hasFlashAttention(j.choice) {
-		report("with flash", func() (string, error) { return m.lane(ctx, true) })
+		report("with flash", func() (string, error) { return m.lane(ctx, flashAttention) })
 	}
 	report("cached programs", func() (string, error) { return m.cachedPrograms(ctx) })
 
@@ -52,11 +52,17 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 	}
 }
 
+// These constants name the values of the parameter flash.
+const (
+	standardAttention = false
+	flashAttention    = true
+)
+
 // meter measures a device. Its methods return a line of the report.
 type meter struct {
 	device   *backend.Backend
 	job      *testJob
-	gradient []float32 // the gradient that newly compiled programs gave, without flash attention
+	gradient []float32 // gradient from freshly compiled programs, which cachedPrograms must reproduce
 }
 
 func (m *meter) copies() (string, error) {
@@ -101,15 +107,16 @@ func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 		l.Time/blocks, bound, l.Programs, l.Downloads, humanize.Bytes(uint64(l.Activations)), humanize.Bytes(uint64(l.Predicted))), err
 }
 
-// cachedPrograms runs the lane again. Its programs must come from the cache, and give the same bits.
+// cachedPrograms runs the lane again, and checks that its compiled programs come from the cache and give the same gradient.
 func (m *meter) cachedPrograms(ctx context.Context) (string, error) {
 	compiledBefore, loadedBefore := backend.Compilations()
-	l, err := m.measureLane(ctx, false)
-	compiled, loaded := backend.Compilations()
-
-	switch {
-	case err != nil:
+	l, err := m.measureLane(ctx, standardAttention)
+	if err != nil {
 		return "", err
+	}
+
+	compiled, loaded := backend.Compilations()
+	switch {
 	case compiled > compiledBefore:
 		return "", fmt.Errorf("%d were compiled again", compiled-compiledBefore)
 	case !slices.Equal(l.Gradient, m.gradient):

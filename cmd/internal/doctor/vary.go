@@ -24,7 +24,8 @@ type variation struct {
 
 // vary trains the test job with each variation that applies, and compares the digest with that of the first run.
 func (d *doctor) vary(ctx context.Context, j *testJob) {
-	little, err := d.littleMemory(ctx, j)
+	memoryLimit, err := d.offloadingLimit(ctx, j)
+	canOffload := err == nil
 	if err != nil {
 		d.fail("offloading", err.Error())
 	}
@@ -33,7 +34,7 @@ func (d *doctor) vary(ctx context.Context, j *testJob) {
 	flags := backend.UserFlags() + " " + withGraphs
 	variations := []variation{
 		{name: "one device", applies: len(c.Devices) > 1, devices: c.Devices[:1]},
-		{name: "offloading", applies: err == nil, env: map[string]string{backend.MemoryEnv: fmt.Sprint(little)}},
+		{name: "offloading", applies: canOffload, env: map[string]string{backend.MemoryEnv: fmt.Sprint(memoryLimit)}},
 		{name: "CUDA graphs", applies: c.Kind == backend.CUDA, env: map[string]string{backend.FlagsEnv: flags}},
 	}
 
@@ -72,13 +73,14 @@ func (d *doctor) trace(ctx context.Context, j *testJob, file string) {
 		return durable.WriteFile(file, trace, 0o644)
 	}
 
-	if !d.check("timeline", "open "+file+" at https://ui.perfetto.dev", record()) {
+	err := record()
+	if !d.check("timeline", "open "+file+" at https://ui.perfetto.dev", err) {
 		j.keep = true
 	}
 }
 
-// littleMemory returns a limit of device memory, in bytes, that holds little more than the job's largest program.
-func (d *doctor) littleMemory(ctx context.Context, j *testJob) (int64, error) {
+// offloadingLimit returns a device memory limit that forces offloading, in bytes: 1/8 above the job's predicted minimum.
+func (d *doctor) offloadingLimit(ctx context.Context, j *testJob) (int64, error) {
 	env := carillon.Env{Backend: j.choice.Name, Offline: d.env.Offline}
 	p, err := j.plan(ctx, env, "prediction")
 	if err != nil {
