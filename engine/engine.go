@@ -27,7 +27,7 @@ var (
 	// ErrDeviceFailed means that the node's last device has failed. The job may still run on another machine.
 	ErrDeviceFailed = errcode.New(errcode.DeviceFailed, "the device has failed")
 
-	// ErrWrongResults means that a device has failed its test, or that values have changed in memory.
+	// ErrWrongResults means that a device has failed its self-test, or that memory is corrupted.
 	ErrWrongResults = errcode.New(errcode.WrongResults, "this machine computes wrong results")
 
 	errDeviceLost  = errors.New("a device has failed")
@@ -47,7 +47,8 @@ type Config struct {
 
 	// Progress is called after each batch, and each second while a call to a device is within its time limit.
 	Progress func()
-	// Drill is called in the phases job.DuringForward and job.DuringBackward of a step, which counts from 1.
+	// Drill is a hook for injecting faults. It is called in the phases job.DuringForward and job.DuringBackward.
+	// Its steps count from 1.
 	Drill func(step uint64, during string)
 }
 
@@ -57,8 +58,8 @@ type Engine struct {
 	cfg      Config
 	watchdog *watchdog.Watchdog
 
-	step  *Step                 // the last step, with the lanes that can be used again
-	spare []*allreduce.Gradient // memory for the gradients of further lanes
+	step  *Step                 // the most recent step, whose lanes Begin may reuse
+	spare []*allreduce.Gradient // free list of gradient buffers
 }
 
 // New returns an engine. Call Upload before it runs a batch.
@@ -91,9 +92,12 @@ func (e *Engine) SelfTest() error {
 	return unlessTransient(err)
 }
 
-// call runs work on a device under the watchdog, and classifies its error. b is the batch that it computes, if any. The time
-// limit starts anew whenever work calls progress. If the device hangs, work goes on in the background: the caller must not
-// read what it writes after an error.
+// call runs work on a device under the watchdog. b is the batch that work computes, or nil. The watchdog's timer
+// restarts whenever work calls progress. An error that is not an interruption and has no code (package errcode)
+// counts as a failure of the device, and is passed to Pool.remove.
+//
+// If the device hangs, call returns an error while work is still running. After an error, the caller must
+// therefore not read the variables that work writes.
 func (e *Engine) call(d *device, b *shard.Batch, work func(progress func()) error) error {
 	length := 0
 	if b != nil {
@@ -110,7 +114,7 @@ func (e *Engine) call(d *device, b *shard.Batch, work func(progress func()) erro
 	case err == nil, errors.Is(err, errInterrupted):
 		return err
 	case errors.Is(err, ErrWrongResults):
-		d.wrong.Store(true)
+		d.hasWrongResults.Store(true)
 		return err
 	case errcode.Of(err) != "":
 		return err
@@ -169,7 +173,8 @@ func (e *Engine) schedule(ctx context.Context, placement []*device, run func(tas
 			task := next(d, nil)
 			workers.Go(func() {
 				for task >= 0 {
-					task = next(d, run(task, d))
+					err := run(task, d)
+					task = next(d, err)
 					e.cfg.Progress()
 				}
 			})

@@ -14,22 +14,22 @@ type Evaluation struct {
 	tasks  []func(context.Context, *device) (allreduce.Counters, error)
 }
 
-// Evaluation returns the share of the validation set that belongs to the given lanes. With V lanes in the job,
-// lane l has the batches l, l+V, l+2V, and so on.
+// Evaluation returns the share of the validation set that belongs to the given lanes. The batches are dealt out
+// round-robin: with V lanes in the job, lane l gets the batches l, l+V, l+2V, and so on.
 func (e *Engine) Evaluation(lanes []int) Evaluation {
 	ev := Evaluation{engine: e}
 	total := e.cfg.Data.EvalBatches(e.cfg.Sampler)
 
-	// A BatchLoss evaluates V batches together, so that it has as many negatives as in a training step.
-	together := 1
+	// With in-batch negatives, one task takes V batches, so that there are as many negatives as in a training step.
+	batchesPerTask := 1
 	if e.model.BatchLoss != nil {
-		together = e.cfg.Sampler.Lanes
+		batchesPerTask = e.cfg.Sampler.Lanes
 	}
 
 	for _, lane := range lanes {
-		for first := lane * together; first < total; first += e.cfg.Sampler.Lanes * together {
+		for first := lane * batchesPerTask; first < total; first += e.cfg.Sampler.Lanes * batchesPerTask {
 			ev.tasks = append(ev.tasks, func(ctx context.Context, d *device) (allreduce.Counters, error) {
-				return ev.validationLoss(ctx, d, first, min(together, total-first))
+				return ev.validationLoss(ctx, d, first, min(batchesPerTask, total-first))
 			})
 		}
 	}
@@ -41,7 +41,8 @@ func (ev Evaluation) Len() int { return len(ev.tasks) }
 
 // Run returns the sum of the batches' counters. It calls progress concurrently.
 func (ev Evaluation) Run(ctx context.Context, progress func()) (total allreduce.Counters, err error) {
-	ev.engine.ClosePasses() // Lanes that were computed ahead would take the evaluation's memory.
+	// Free the device memory of training lanes that were started early, because the evaluation needs it.
+	ev.engine.ClosePasses()
 
 	results := make([]allreduce.Counters, len(ev.tasks))
 	anywhere := make([]*device, len(ev.tasks))

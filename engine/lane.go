@@ -16,7 +16,7 @@ type lane struct {
 	number int
 
 	batch  shard.Batch
-	device *device // nil until the lane is placed
+	device *device // nil until a device is assigned
 	pass   Pass    // nil before the forward pass, after the backward pass, and if the batch is empty
 
 	started   bool
@@ -24,11 +24,11 @@ type lane struct {
 
 	// These fields hold the results of the bucket that the backward pass computed most recently.
 	gradient *allreduce.Gradient // unused if the device keeps the gradient
-	exps     []byte
+	exps     []byte              // the exponent of each quantization block
 	counters allreduce.Counters
 }
 
-// noise returns the random key for quantizing a bucket of the lane's gradient.
+// noise returns the RNG key for the stochastic rounding of one bucket of the lane's gradient.
 func (l *lane) noise(bucket int) rng.Key {
 	return rng.NewKey(l.engine.cfg.Sampler.Seed, rng.ForRounding, l.step, uint64(l.number), uint64(bucket))
 }
@@ -45,7 +45,7 @@ func (l *lane) start(ctx context.Context) error {
 
 	var pass Pass
 	err := l.engine.call(l.device, &l.batch, func(progress func()) (err error) {
-		hasComputed := false
+		hasComputed := false // Drills wait for the second callback, so that they interrupt work in progress.
 		pass, err = l.device.Start(&l.batch, dropout, func() error {
 			if hasComputed {
 				cfg.Drill(l.step+1, job.DuringForward)

@@ -11,16 +11,16 @@ type Model struct {
 	Pool    *Pool
 	Buckets Buckets
 
-	// QuantizesOnDevice says that gradients stay on their devices, which quantize them and add them up.
+	// QuantizesOnDevice says that each device quantizes and sums the gradients of its lanes, instead of the host.
 	QuantizesOnDevice bool
 	// StreamsWeights says that the weights are uploaded during the forward pass, which therefore runs bucket by bucket for all
 	// lanes together. It requires QuantizesOnDevice.
 	StreamsWeights bool
 
-	// Convert refreshes the host's copy of the parameters [from, to) in the devices' precision. Ranges may be converted
-	// concurrently. It is nil if there is no such copy.
+	// Convert converts the parameters [from, to) to the devices' data type, such as bfloat16, in a staging copy on
+	// the host. It may be called concurrently for different ranges. It is nil if no staging copy is needed.
 	Convert func(from, to int)
-	// BatchLoss is nil unless the loss compares the rows of all lanes.
+	// BatchLoss is set if the loss uses in-batch negatives, and so needs the outputs of all lanes.
 	BatchLoss *BatchLoss
 	// Compiling reports whether a program is being compiled. It may be nil.
 	Compiling func() bool
@@ -54,43 +54,47 @@ type BatchLoss struct {
 
 // Device is a copy of the model on a GPU, a TPU chip or the host's cores. Package internal/model/devices implements it.
 //
-// An error counts as a failure of the device, unless it has a code (package errcode) or comes from a yield function.
+// An error from any method counts as a failure of the device. The exceptions are errors with a code (package
+// errcode), and errors that the caller's yield callback has returned.
 type Device interface {
 	// Number returns the device's number on its machine.
 	Number() int
 	// Concurrency returns how many batches should run at the same time, at least 1.
 	Concurrency() int
 
-	// Upload sets the trainable parameters. It returns the memory in which the caller changes them from now on, which all
-	// devices share. No pass is open meanwhile.
+	// Upload sets the trainable parameters. It returns a host buffer with the same values, which all devices
+	// share. The caller must write later updates to that buffer. No pass may be open during the call.
 	Upload(weights []float32) ([]float32, error)
 	// ReadBack returns the device's copy of a parameter.
 	ReadBack(name string) ([]float32, error)
 	// SelfTest runs a test batch that does not depend on the parameters. It returns ErrWrongResults if the result has changed.
 	SelfTest() error
 
-	// Start opens the pass of a training batch. If that takes long, it calls yield often, and stops if yield fails.
+	// Start opens the pass of a training batch. During long work, such as sampling, it calls yield regularly, and
+	// stops if yield returns an error.
 	Start(b *shard.Batch, dropout rng.Key, yield func() error) (Pass, error)
 	// Evaluate runs a batch without dropout, and returns what Pass.Result would.
 	Evaluate(b *shard.Batch, yield func() error) (Result, error)
 
 	// The methods below are called only with Model.QuantizesOnDevice.
 
-	// Quantize quantizes and sums the gradients that the open passes have kept, as q.SumLanes would, and frees
-	// them. Offloaded gradients are passed to onHost instead. The caller must call the Download once.
+	// Quantize quantizes, sums and frees the gradients that Pass.BackwardOnDevice has left on the device. The
+	// result equals that of q.SumLanes. A gradient that was offloaded to host memory is not in the sum, but is
+	// passed to onHost. The caller must call the returned Download exactly once.
 	Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (Download, error)
-	// Unload frees the device's copy of the trainable parameters. Passes upload them again as they need them. No pass is
-	// open meanwhile.
+	// Unload frees the device's copy of the trainable parameters. Later passes upload them again on demand. No
+	// pass may be open during the call.
 	Unload() error
 }
 
-// Download copies a device's sum to the host, where it is valid until release is called. The device may compute meanwhile.
+// Download copies the result of Device.Quantize to the host. The copy is valid until release is called. The device
+// may compute during the download.
 type Download func() (sum allreduce.DeviceSum, release func(), err error)
 
 // Pass is the forward and backward pass of a batch.
 type Pass interface {
-	// Forward continues the forward pass through the layers of a bucket. It may prefetch the weights of the next bucket, and reads
-	// no later ones.
+	// Forward continues the forward pass through the layers of a bucket. It may prefetch the weights of bucket+1.
+	// It must not read the weights of later buckets, which the optimizer may still be updating.
 	Forward(bucket int) error
 	// SetOutputGradient is called before Backward if the model has a BatchLoss.
 	SetOutputGradient(gradient []float32)
@@ -98,7 +102,7 @@ type Pass interface {
 	// Backward computes the next bucket's gradient, summed over the target tokens, and adds it to g.
 	Backward(g *allreduce.Gradient) error
 	// BackwardOnDevice is called instead of Backward if Model.QuantizesOnDevice is set. It keeps the gradient and
-	// the random key for Device.Quantize, and returns the exponent of each block.
+	// the RNG key for Device.Quantize, and returns the exponent of each quantization block.
 	BackwardOnDevice(noise rng.Key) (exps []byte, err error)
 
 	// Result returns the outputs, which are valid after the forward pass, and the counters, which are valid after
@@ -114,7 +118,8 @@ type Result struct {
 	Outputs  []float32          // [Rows*Width], only with a BatchLoss
 }
 
-// ResultOf returns the result of a batch without groups, from its loss summed over the target tokens.
+// ResultOf builds the Result of a batch from its loss, summed over the target tokens. It is not for losses that
+// compare several rows, such as DPO.
 func ResultOf(b *shard.Batch, loss float32) Result {
 	counters := allreduce.Counters{allreduce.Tokens: b.Predicted(), allreduce.Examples: int64(b.Real)}
 	counters.AddLoss(loss)

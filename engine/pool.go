@@ -22,8 +22,8 @@ type Pool struct {
 // device is a Device with what is known of its health.
 type device struct {
 	Device
-	calls atomic.Int64 // number of calls that have not returned
-	wrong atomic.Bool  // whether it has computed a wrong result
+	calls           atomic.Int64 // number of calls that have not returned
+	hasWrongResults atomic.Bool
 }
 
 // NewPool returns a pool of at least one device. log gets an entry for each device that fails.
@@ -50,11 +50,11 @@ func (p *Pool) Working() (numbers []int) {
 }
 
 // Faulty returns the numbers of the devices that have computed wrong results, or are in a call that has not
-// returned. It returns nil if all devices are faulty.
+// returned. If all devices are faulty it returns nil, which stands for the whole machine.
 func (p *Pool) Faulty() (numbers []int) {
 	working := p.working()
 	for _, d := range working {
-		if d.calls.Load() > 0 || d.wrong.Load() {
+		if d.calls.Load() > 0 || d.hasWrongResults.Load() {
 			numbers = append(numbers, d.Number())
 		}
 	}
@@ -65,9 +65,9 @@ func (p *Pool) Faulty() (numbers []int) {
 	return numbers
 }
 
-// remove takes a device out of the pool, and wraps its error in errDeviceLost. The last device stays, and its
-// error is wrapped in ErrDeviceFailed. An error that is not a device's fault therefore ends the node once it has
-// occurred on every device.
+// remove takes a failed device out of the pool, and wraps its error in errDeviceLost, so that the work is repeated.
+// The last device is never removed. Its error is wrapped in ErrDeviceFailed, which ends the node. So an error that
+// would occur on any device is repeated at most once per device.
 func (p *Pool) remove(d *device, err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,9 +83,11 @@ func (p *Pool) remove(d *device, err error) error {
 	return fmt.Errorf("%w: number %d: %w", errDeviceLost, d.Number(), err)
 }
 
-// KeepMatching takes each device's fingerprint or error, and removes the devices that disagree. It keeps those
-// that match jobFingerprint (in hex, or "" if the job has none yet), or else those with the most common
-// fingerprint, and returns that fingerprint. A tie is an error, because either side may be wrong.
+// KeepMatching removes the devices whose test batch has failed or has given a deviating fingerprint, and returns
+// the fingerprint of the remaining devices. fingerprints and errs have one element per device.
+//
+// jobFingerprint (in hex, or "" if the job has none yet) is taken to be correct if any device matches it.
+// Otherwise the most common fingerprint wins. A tie is an error, because either side may be wrong.
 func (p *Pool) KeepMatching(fingerprints [][32]byte, errs []error, jobFingerprint string) (common [32]byte, _ error) {
 	votes := map[[32]byte]int{}
 	for i, f := range fingerprints {

@@ -18,16 +18,18 @@ type Step struct {
 	number uint64 // number of steps before this one
 	lanes  []*lane
 
-	batchLoss allreduce.Counters // zero unless this node counts a BatchLoss
-	took      time.Duration      // the time in which lanes ran
-	reused    bool               // some lanes were computed ahead or by an earlier attempt, so took is unreliable
+	batchLoss allreduce.Counters // the counters of a BatchLoss; set only on the node that computes lane 0
+	elapsed   time.Duration      // the time spent running lanes
+
+	// reused is set if some lanes were computed by Prepare or by an earlier attempt. The timing is then not reported.
+	reused bool
 }
 
-// Begin starts a step with the given lanes. number is the count of steps that are done. Begin reuses matching
-// lanes that were computed ahead or left by an earlier attempt, and drops all others.
+// Begin starts a step with the given lanes. number is the count of steps that are done. If some of these lanes were
+// started early, or finished in an interrupted attempt at the same step, Begin reuses them. It frees all other lanes.
 func (e *Engine) Begin(number uint64, lanes []int) *Step {
 	old := e.step
-	before := len(old.lanes)
+	oldCount := len(old.lanes)
 
 	working := e.model.Pool.working()
 	old.drop(func(l *lane) bool {
@@ -35,8 +37,8 @@ func (e *Engine) Begin(number uint64, lanes []int) *Step {
 		return lost || l.step != number || !slices.Contains(lanes, l.number)
 	})
 
-	unchanged := len(old.lanes) == before && before == len(lanes)
-	if unchanged && before > 0 {
+	unchanged := len(old.lanes) == oldCount && oldCount == len(lanes)
+	if unchanged && oldCount > 0 {
 		return old
 	}
 
@@ -77,10 +79,11 @@ func (e *Engine) DropLanes() {
 	e.step.drop(func(*lane) bool { return true })
 }
 
-// ClosePasses frees the lanes that still need the weights, or hold memory on a device.
+// ClosePasses frees all lanes of the current step, except those whose complete gradient is on the host.
 func (e *Engine) ClosePasses() { e.step.End() }
 
-// End frees the lanes that a repetition of the step could not use.
+// End frees the step's lanes. It keeps only the lanes whose complete gradient is on the host, so that they need
+// not be computed again if the step is repeated.
 func (s *Step) End() {
 	s.reused = true
 	s.drop(func(l *lane) bool { return s.engine.keepsLanesOpen() || !l.started || l.pass != nil })
@@ -98,8 +101,8 @@ func (s *Step) drop(unwanted func(*lane) bool) {
 	})
 }
 
-// place assigns each new lane to the device with the fewest lanes. Lanes are sorted by length, so the devices take turns in
-// alternating order.
+// place assigns each new lane to the device with the fewest lanes. Lanes are sorted by length, so ties are broken
+// in snake order (0, 1, 2, 2, 1, 0, ...) to balance the load.
 func (s *Step) place(devices []*device) {
 	count := map[*device]int{}
 	for _, l := range s.lanes {
@@ -132,7 +135,7 @@ func (s *Step) run(ctx context.Context, lanes []*lane, work func(*lane) error) e
 		}
 		return nil
 	})
-	s.took += time.Since(began)
+	s.elapsed += time.Since(began)
 
 	if err != nil {
 		s.End()
@@ -145,7 +148,8 @@ func (s *Step) forward(ctx context.Context, bucket int) error {
 	return s.run(ctx, s.lanes, func(l *lane) error { return l.forward(ctx, bucket) })
 }
 
-// Prepare computes some more lanes, as far as that is possible without the other nodes. It reports whether there were any.
+// Prepare works ahead: it takes up to Engine.Concurrency lanes that have not started, and computes them as far as
+// is possible without the other nodes. It returns false if all lanes had already started.
 func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 	e := s.engine
 	last := e.model.Buckets.Count() - 1
@@ -163,8 +167,9 @@ func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 	return len(next) > 0, err
 }
 
-// Gather runs the forward pass, and computes the model's BatchLoss. allGather gets the outputs of all lanes of the job, and fills in
-// those of the other nodes. Every node computes the same loss, and the owner of lane 0 counts it.
+// Gather runs the forward pass, and computes the model's BatchLoss. It passes allGather a slice with an element for
+// each lane of the job, and allGather must fill in the outputs of the other nodes' lanes. All nodes compute the same
+// loss, so only the node with lane 0 adds it to its counters.
 func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) error) error {
 	m := s.engine.model
 	cfg := s.engine.cfg
@@ -179,20 +184,20 @@ func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) e
 		outputs[i] = make([]float32, batches[i].Rows*m.BatchLoss.Width)
 	}
 
-	own := s.nonEmpty()
-	for _, l := range own {
+	localLanes := s.nonEmpty()
+	for _, l := range localLanes {
 		outputs[l.number] = l.pass.Result().Outputs
 	}
 
 	if err := allGather(outputs); err != nil {
 		return fmt.Errorf("%w: %w", errInterrupted, err)
 	}
-	if len(own) == 0 {
+	if len(localLanes) == 0 {
 		return nil
 	}
 
 	gradient, counters := m.BatchLoss.Compute(batches, outputs)
-	for _, l := range own {
+	for _, l := range localLanes {
 		l.pass.SetOutputGradient(gradient[l.number])
 		if l.number == 0 {
 			s.batchLoss = counters
@@ -201,12 +206,12 @@ func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) e
 	return nil
 }
 
-// Backward computes a bucket of each lane's gradient, after what remains of the forward pass. It returns the sum of the lanes'
-// counters.
+// Backward finishes the forward pass if necessary, and computes one bucket of each lane's gradient. It returns the
+// sum of the lanes' counters.
 func (s *Step) Backward(ctx context.Context, bucket int) (allreduce.Counters, error) {
 	m := s.engine.model
 
-	// While all lanes run through one bucket, there is time to upload the weights of the next.
+	// Run all lanes through one bucket at a time, so that the upload of the next bucket's weights overlaps with it.
 	if m.StreamsWeights && bucket == m.Buckets.Count()-1 {
 		for b := range m.Buckets.Count() {
 			if err := s.forward(ctx, b); err != nil {
@@ -235,7 +240,8 @@ func (s *Step) nonEmpty() []*lane {
 	return slices.DeleteFunc(slices.Clone(s.lanes), func(l *lane) bool { return l.batch.Real == 0 })
 }
 
-// MaxExponents sets exps, [blocks of the bucket], to the largest exponents in the lanes' gradients.
+// MaxExponents sets exps[i] to the largest exponent that any lane's gradient has in quantization block i of the
+// current bucket.
 func (s *Step) MaxExponents(exps []byte) {
 	var all [][]byte
 	for _, l := range s.nonEmpty() {
@@ -247,7 +253,7 @@ func (s *Step) MaxExponents(exps []byte) {
 }
 
 // Quantize converts the lanes' gradients to integers, with the exponents that all nodes agreed on, and adds them up
-// into sum, [size of the bucket]. The sum is complete when finish has returned. The caller must call finish, and
+// into sum, which has the bucket's size. The sum is complete when finish has returned. The caller must call finish, and
 // may do so concurrently with the next Backward.
 func (s *Step) Quantize(bucket int, sum []int32, exps []byte) (finish func() error, err error) {
 	if s.engine.model.QuantizesOnDevice {
@@ -274,6 +280,7 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		}
 	}
 
+	// Gradients that were offloaded to the host are quantized there, and accumulate directly in sum.
 	var mu sync.Mutex // guards offloaded, and the memory of sum
 	var offloaded allreduce.DeviceSum
 	onHost := func(gradient allreduce.Lane) {
@@ -316,8 +323,9 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 	}
 
 	if err != nil {
-		// The other devices free their sums in finish.
-		return nil, worst(fmt.Errorf("quantize the gradient: %w", err), finish())
+		// finish must run even now, so that the devices that have succeeded free their sums.
+		finishErr := finish()
+		return nil, worst(fmt.Errorf("quantize the gradient: %w", err), finishErr)
 	}
 	return finish, nil
 }
@@ -336,7 +344,7 @@ func (s *Step) Timing() Timing {
 		return Timing{}
 	}
 
-	t := Timing{Step: s.number, Took: s.took}
+	t := Timing{Step: s.number, Took: s.elapsed}
 	for _, l := range s.nonEmpty() {
 		t.Lanes++
 		t.Tokens += l.batch.Rows * rowLength(&l.batch)

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Upload sets the trainable parameters of all devices, and drops all lanes. It returns the memory in which the caller changes the
-// parameters from now on: weights, or a copy that the devices read directly.
+// Upload sets the trainable parameters of all devices, and drops all lanes. It returns the buffer to which the
+// caller must write later updates. That is either weights itself, or a copy that the devices read directly.
 func (e *Engine) Upload(weights []float32) ([]float32, error) {
 	e.DropLanes()
 
@@ -53,7 +53,8 @@ func (e *Engine) Verify(name string, host []float32) error {
 // Update passes new weights to the devices while the optimizer changes them in place, from the first bucket on.
 //
 // If the model streams its weights, the forward pass of the next step runs concurrently, one bucket behind the
-// optimizer (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass only reads, and End suspends it.
+// optimizer (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass does not modify the weights. End
+// pauses it, and the next step resumes it.
 //
 // The methods of a nil Update do nothing.
 type Update struct {
@@ -66,20 +67,22 @@ type Update struct {
 	err       error
 }
 
-// BeginUpdate must be called before an optimizer step. weights is the memory that Upload has returned, and done
-// the number of finished steps after the update. nextLanes are this node's lanes of the next step, if there is
-// one. The engine must not be used until End has returned.
-func (e *Engine) BeginUpdate(ctx context.Context, weights []float32, done uint64, nextLanes []int) *Update {
+// BeginUpdate must be called before an optimizer step. weights is the buffer that Upload has returned. stepsDone
+// is the number of finished steps, including this one. nextLanes are this node's lanes of the next step, if there
+// is one. The engine must not be used until End has returned.
+func (e *Engine) BeginUpdate(ctx context.Context, weights []float32, stepsDone uint64, nextLanes []int) *Update {
 	e.DropLanes()
 
 	u := &Update{engine: e, weights: weights, updated: make(chan int, e.model.Buckets.Count())}
 	if e.model.QuantizesOnDevice {
-		u.following.Go(func() { u.err = unlessTransient(u.follow(ctx, done, nextLanes)) })
+		u.following.Go(func() { u.err = unlessTransient(u.follow(ctx, stepsDone, nextLanes)) })
 	}
 	return u
 }
 
-func (u *Update) follow(ctx context.Context, done uint64, nextLanes []int) error {
+// follow frees the outdated weights on the devices. If the model streams its weights, follow then runs the next
+// step's forward pass as the optimizer finishes the buckets.
+func (u *Update) follow(ctx context.Context, stepsDone uint64, nextLanes []int) error {
 	e := u.engine
 	if err := e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error { return d.Unload() }); err != nil {
 		return err
@@ -88,7 +91,7 @@ func (u *Update) follow(ctx context.Context, done uint64, nextLanes []int) error
 		return nil
 	}
 
-	next := e.Begin(done, nextLanes)
+	next := e.Begin(stepsDone, nextLanes)
 	for bucket := range u.updated {
 		if u.ended.Load() {
 			return nil
@@ -97,7 +100,7 @@ func (u *Update) follow(ctx context.Context, done uint64, nextLanes []int) error
 			continue
 		}
 
-		// A bucket's forward pass prefetches the weights of the next one.
+		// Stay one bucket behind the optimizer, because a bucket's forward pass prefetches the next bucket's weights.
 		if err := next.forward(ctx, bucket-1); err != nil {
 			return err
 		}
@@ -105,7 +108,8 @@ func (u *Update) follow(ctx context.Context, done uint64, nextLanes []int) error
 	return nil
 }
 
-// Changed says that the weights [from, to) have their new values, and are still in this core's cache. It is safe for concurrent use.
+// Changed converts the updated weights [from, to) to the devices' data type. Call it right after updating them,
+// while they are still in the core's cache. It is safe for concurrent use.
 func (u *Update) Changed(from, to int) {
 	if u != nil && u.engine.model.Convert != nil {
 		u.engine.model.Convert(from, to)

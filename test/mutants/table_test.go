@@ -60,7 +60,7 @@ var mutants = []mutant{
 		[]string{lives}},
 	{"a-gather-is-ordered-by-lane", "every node counts the loss of the whole batch", "engine/step.go",
 		"if l.number == 0 {",
-		"if l == own[0] {",
+		"if l == localLanes[0] {",
 		[]string{lives}},
 	{"chunks-then-manifest-then-head", "HEAD moves without a look at the chunks", "checkpoint/head.go",
 		"err := checkStored(ctx, store, m); err != nil", "err := error(nil); err != nil",
