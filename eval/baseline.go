@@ -35,8 +35,8 @@ func storedBaseline(kind metrics.BaselineKind) baseline {
 	}
 }
 
-// pairWith returns two results for the measured records on which a baseline has a prediction. ours has the
-// model's predictions, and theirs has the baseline's.
+// pairWith prepares a paired comparison of the model (ours) with a baseline (theirs). Both results contain the same
+// records: the measured records for which the baseline has a prediction.
 func pairWith(r *Result, b baseline) (ours, theirs *Result) {
 	ours = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
@@ -72,8 +72,8 @@ func scoreBaselines(r *Result, s *metrics.Scores) {
 	}
 
 	if r.Baseline != "" {
-		of := scoresOf(column(r.Baseline))
-		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: of.Examples, Values: of.Values}
+		scores := scoresOf(column(r.Baseline))
+		s.Baseline = &metrics.Baseline{Column: r.Baseline, Examples: scores.Examples, Values: scores.Values}
 	}
 	if _, ok := r.measured()[0].baselines[metrics.TFIDF]; ok && r.Task.HasGroups() {
 		s.TFIDF = scoresOf(storedBaseline(metrics.TFIDF)).Values
@@ -106,7 +106,7 @@ func firstSentence(o *Outcome) (baselineOutput, bool) {
 	return baselineOutput{prediction: p}, o.Answered
 }
 
-// hasSecondSentence reports whether firstSentence differs from copyInput.
+// hasSecondSentence reports whether the model has answered a prompt that is longer than one sentence.
 func hasSecondSentence(o *Outcome) bool {
 	if !o.Answered {
 		return false

@@ -25,22 +25,24 @@ type Data struct {
 	Skipped    []records.Record // unreadable records, with on_bad_row: skip
 	Incomplete []records.Record // records that lack their text or their answer
 
-	// settings.Input replaces the model's input format. The task and the labels are set if the data comes from a
-	// recipe.
+	// settings say how the records are tokenized and scored. Their Input overrides the model's input format. The
+	// task and the labels are set if the data comes from a recipe.
 	settings model.Settings
 
 	baseline string // the column with a baseline's predictions, or ""
-	metric   string // the metric of the headline, or "" to use the metric of the model's run
+	metric   string // the main metric to report, or "" to use the main metric of the model's run
 	limit    int    // the number of examples to measure, or 0 for all
 
-	// sharedTexts has the first texts that several pairs share. See data.Corpus.SharedFirstTexts.
+	// sharedTexts contains each text that is the first of several text pairs, such as a premise with several
+	// hypotheses. See data.Corpus.SharedFirstTexts.
 	sharedTexts map[string]int
 
-	choosesThreshold bool // whether this is a validation set on which the threshold is chosen
+	choosesThreshold bool // whether a classifier's decision threshold is tuned on these records
 	unlabeled        bool // whether the records lack their answers
 	untrusted        bool // whether grader programs need Env.AllowPrograms to run
 
-	// atStart caches the losses of the model at step 0, which is both the reference and the baseline.
+	// atStart caches the losses of the model at step 0. DPO needs them twice, because that model is both its
+	// reference model and its baseline.
 	atStart measuredAnswers
 }
 
@@ -77,7 +79,7 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 		}
 	}
 
-	// The sources of test_datasets follow the sources of datasets.
+	// Count the unusable records of test_datasets, which come after the training datasets in c.Sources.
 	for _, s := range c.Sources()[len(spec.Datasets):] {
 		d.Skipped = append(d.Skipped, s.Skipped...)
 		d.Incomplete = append(d.Incomplete, s.Incomplete...)
@@ -88,8 +90,8 @@ func Validation(c *data.Corpus, spec job.Spec) (*Data, error) {
 	return d, nil
 }
 
-// ReadValidation reads the validation set of a recipe. If hash is not "", it is a run's examples_sha256, and data
-// with another hash causes ErrDataChanged.
+// ReadValidation reads the validation set of a recipe. hash is the expected examples_sha256 of a run, or "" to
+// skip that check. If the data has a different hash, the error is ErrDataChanged.
 func ReadValidation(ctx context.Context, m *predict.Model, r recipe.Recipe, hash string) (*Data, error) {
 	c, spec, err := loadCorpus(ctx, m, r)
 	if err != nil {
@@ -113,7 +115,7 @@ func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.C
 	env := m.Env()
 	spec := r.Spec()
 
-	// The base model matters only if the recipe leaves types to be inferred.
+	// The base model is looked up only if it is needed to infer the type of a dataset.
 	base := tasks.Decoder
 	if slices.ContainsFunc(spec.Datasets, func(d job.Dataset) bool { return d.Type == "" }) {
 		var err error
@@ -135,7 +137,8 @@ func loadCorpus(ctx context.Context, m *predict.Model, r recipe.Recipe) (*data.C
 	return c, spec, err
 }
 
-// kindAtStart returns the kind of model that a recipe starts from, which decides how untyped records are read.
+// kindAtStart returns the kind of model that a recipe starts from, such as an encoder or a chat model. The kind
+// decides how a dataset without an explicit type is read.
 func kindAtStart(ctx context.Context, env run.Env, r recipe.Recipe) (tasks.Base, error) {
 	spec := r.Spec()
 	if err := env.Locate(ctx, &spec.BaseModel); err != nil {

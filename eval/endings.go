@@ -9,12 +9,11 @@ import (
 )
 
 // checkedEndings is the maximum number of conversations that EndingWarning checks. One would not be enough,
-// because even a good model continues after some reference answers.
+// because even a good model does not predict a stop token after every reference answer.
 const checkedEndings = 8
 
-// EndingWarning returns a warning if a model that was tuned on conversations does not end its answers, and
-// otherwise "". r is the model's evaluation. The loss hardly shows this fault, because the end of an answer is
-// one token of many.
+// EndingWarning returns a warning if a chat model has not learned to emit a stop token, and otherwise "". r is the
+// model's evaluation. The loss hardly shows this fault, because the stop token is only one token of many.
 func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, error) {
 	if !m.Input.IsChat() || !m.Task.Generates() {
 		return "", nil
@@ -26,7 +25,8 @@ func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, er
 			return "", nil
 		}
 
-		// An answer may have been cut only because it is long, so the references decide.
+		// A truncated answer proves nothing, because it may just be long. Test instead whether the model predicts a
+		// stop token after the reference answer.
 		if _, _, reference, _ := o.Example.Question(); reference != "" && len(conversations) < checkedEndings {
 			conversations = append(conversations, chat.Conversation{Messages: o.Example.Messages, Tools: o.Example.Tools})
 		}

@@ -15,7 +15,7 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, ok
 	}
 
-	// With independent examples, the number of right answers is binomial.
+	// With independent examples, the number of correct predictions is binomial, so Wilson's interval applies directly.
 	n, clusters := sampleSize(r, m)
 	if m.Key == metrics.Accuracy && r.Task.PerText() && clusters == n {
 		return m.Around(value, 0, n), true
@@ -23,7 +23,7 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 
 	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(r)))
 	if margin < noMargin {
-		// All clusters have the same score, so each counts as one example.
+		// The jackknife sees no variance between the clusters. Use their number as the sample size instead.
 		margin = 0
 		n = clusters
 	}
@@ -33,8 +33,8 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 // noMargin is the size below which a margin is a rounding error.
 const noMargin = 1e-12
 
-// sampleSize returns the number of examples or answers that a score is measured on, and the number of independent
-// clusters among them.
+// sampleSize returns the number of examples that a metric is measured on, and the number of statistically
+// independent clusters that they form (see Outcome.cluster). For a metric of generated text, each prompt counts once.
 func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
 	sample := r.measured()
 	if m.OfAnswers {
@@ -80,8 +80,8 @@ func blocksOf(results ...*Result) blocks {
 	return b
 }
 
-// cluster returns a key that is equal for outcomes that are not independent: records with the same split key, the
-// same prompt, or a shared first text.
+// cluster returns the ID of the outcome's cluster. Records in one cluster are correlated, so confidence intervals
+// treat them as one sample. They have the same split_by value, the same prompt, or the same first text of a pair.
 func (o *Outcome) cluster() string {
 	if _, _, _, asks := o.Example.Question(); asks && o.Example.SplitKey == "" {
 		return o.question()

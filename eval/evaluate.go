@@ -28,23 +28,24 @@ import (
 
 // Options configure EvaluateData. With the zero value, a language model is scored only by its loss.
 type Options struct {
-	// Answers is the number of prompts to answer, from the first. Records with the same prompt share one answer.
+	// Answers limits generation to the first Answers distinct prompts. Records with the same prompt share one answer.
 	Answers int
 	// MaxNewTokens limits the length of an answer. The default is the length of the longest training answer, or
 	// else of the longest reference.
 	MaxNewTokens int
 	// Shots are few-shot examples. As many as fit are put before each prompt when the loss is computed.
 	Shots []schema.Example
-	// FeatureCache, if it is set, is the directory in which a classifier of the method feature caches embeddings.
+	// FeatureCache is an optional directory for caching the embeddings of a classifier with `method: feature`.
 	FeatureCache string
-	// FitThreshold chooses Result.Threshold on a validation set, unless the recipe sets the threshold.
+	// FitThreshold tunes a classifier's decision threshold on a validation set, unless the recipe sets the threshold.
 	FitThreshold bool
-	// CrossFit reports cross-fitted scores if the model's threshold was chosen on this validation set.
+	// CrossFit avoids optimistic scores if the model's decision threshold was tuned on this same validation set.
+	// Each record is then classified with a threshold that was tuned without that record.
 	CrossFit bool
 }
 
-// For returns the options that a metric needs. For a metric of generated answers it sets Answers to the given
-// number, or to AllAnswers if that number is not positive.
+// For returns a copy of o that can compute the metric m. If m scores generated text, as ROUGE does, For sets
+// Answers to the given number. A number that is not positive means AllAnswers.
 func (o Options) For(m metrics.Metric, answers int) Options {
 	if m.OfAnswers {
 		o.Answers = cmp.Or(max(0, answers), AllAnswers)
@@ -115,7 +116,7 @@ func nothingMeasured(r *Result) error {
 	return job.BadInput(fmt.Errorf("no record can be measured; the first, %s: %s", first.Example.From, first.LeftOut))
 }
 
-// metricOf returns the metric of a run's headline, or "" if r is nil or has no scores.
+// metricOf returns the name of a run's main metric, or "" if r is nil or has no scores.
 func metricOf(r *run.Run) string {
 	if r == nil || r.Scores == nil {
 		return ""
@@ -145,8 +146,8 @@ func newOutcomes(d *Data) []Outcome {
 	return all
 }
 
-// dropTruncated leaves out the validation examples that were truncated, if their recipe drops long examples: the
-// nodes have not measured them either.
+// dropTruncated leaves out the truncated examples if the recipe has `excess_length_strategy: drop`. The validation
+// during training skips them too, so the two evaluations cover the same examples.
 func (d *Data) dropTruncated(r *Result) {
 	for _, o := range r.measured() {
 		if o.Prediction.TextTruncated && d.settings.ExcessLengthStrategy == "drop" && d.hasRecipe() {
@@ -162,13 +163,16 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		return nil, err
 	}
 
-	asked := *m
-	task, otherTask := readerOf(m).taskOf(d)
+	adapted := *m
+	task, err := readerOf(m).taskOf(d)
+	supportsTask := err == nil
+	isBaseOfRecipe := task != m.Task && m.IsFull && d.hasRecipe()
+
 	switch {
-	case otherTask == nil:
-		asked.Task = task
-	case task != m.Task && m.IsFull && d.hasRecipe():
-		// The model is a recipe's base model, which has not been trained for the task yet.
+	case supportsTask:
+		adapted.Task = task
+	case isBaseOfRecipe:
+		// A base model has not been trained for the recipe's task yet, so it is given the task's head.
 		untrained, err := predict.ForTask(m, task, d.settings.Labels)
 		if err != nil {
 			return nil, err
@@ -176,36 +180,36 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		if !task.HasGroups() || !predict.StartsTrained(task, m.Dir) {
 			m.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
 		}
-		asked = *untrained
+		adapted = *untrained
 	default:
-		return nil, otherTask
+		return nil, err
 	}
 
-	// ReadFile has checked the columns of a file, but a recipe may have other columns than the training had.
-	needsPairs := otherTask == nil && m.Task.LabelsTexts() && m.Input.ReadsPairs()
+	// A model that was trained on text pairs needs pairs. ReadFile checks this for a file, but not for a recipe's data.
+	needsPairs := supportsTask && m.Task.LabelsTexts() && m.Input.ReadsPairs()
 	if needsPairs && !d.settings.Input.ReadsPairs() && !slices.ContainsFunc(d.Examples, isPair) {
 		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
 	}
 
 	// The data decides the input format, except for the parts that belong to the trained model.
-	embeddings := asked.Input.Embeddings
-	asked.Input = d.settings.Input.Or(m.Input)
-	asked.Input.AnswerLength = m.Input.AnswerLength
-	asked.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
-	asked.Input.Embeddings = embeddings
+	embeddings := adapted.Input.Embeddings
+	adapted.Input = d.settings.Input.Or(m.Input)
+	adapted.Input.AnswerLength = m.Input.AnswerLength
+	adapted.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
+	adapted.Input.Embeddings = embeddings
 	if embeddings > 0 {
-		asked.Input.Prompts = m.Input.Prompts
+		adapted.Input.Prompts = m.Input.Prompts
 	}
 
-	// These tasks tokenize in the format of the network, which is copied so that m does not change.
+	// These tasks tokenize according to Network.Input, so set that too. Copy the network, because m shares it.
 	if !task.HasHead() || task == tasks.Reward {
-		network := *asked.Network
-		network.Input = asked.Input
-		asked.Network = &network
+		network := *adapted.Network
+		network.Input = adapted.Input
+		adapted.Network = &network
 	}
 
 	if d.settings.Threshold > 0 && m.CustomThreshold == 0 {
-		return asked.WithThreshold(d.settings.Threshold)
+		return adapted.WithThreshold(d.settings.Threshold)
 	}
-	return &asked, nil
+	return &adapted, nil
 }

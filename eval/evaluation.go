@@ -10,8 +10,8 @@ import (
 
 // Evaluation names models, and the records that all of them are evaluated on.
 type Evaluation struct {
-	// Models are the models to evaluate. If Data is a run, its result is added. If Data is a recipe, the default
-	// is the model that the recipe starts from.
+	// Models are the models to evaluate. If Data is a run, the model that it has trained is appended. If Data is a
+	// recipe, the default is the model that the recipe starts from.
 	Models []predict.NamedModel
 	// Data is a data file, or a run or a recipe whose validation set is used.
 	Data string
@@ -51,7 +51,7 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 	}
 	defer models[0].Close()
 
-	tuned := len(models)
+	baseIndex := len(models) // the index at which WithBase appends the base model
 	if e.WithBase {
 		base, err := models[0].Base(ctx)
 		if err != nil {
@@ -65,17 +65,17 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 		if results[i], err = e.evaluate(ctx, source, m); err != nil {
 			return nil, err
 		}
-		results[i].Metric = results[0].Metric // All headlines use the same metric.
+		results[i].Metric = results[0].Metric // All reports use the same main metric.
 	}
 
 	reports := make([]Report, len(results))
 	for i, r := range results {
-		switch {
-		case !e.WithBase || i == tuned:
-		case models[i].BaseName == models[0].BaseName:
-			r.Untuned = results[tuned]
-		default:
-			env.Emit(run.Warning{Text: r.Model + " names another base model, so it is not compared with that of " + models[0].Name})
+		if e.WithBase && i != baseIndex {
+			if models[i].BaseName == models[0].BaseName {
+				r.Untuned = results[baseIndex]
+			} else {
+				env.Emit(run.Warning{Text: r.Model + " names another base model, so it is not compared with that of " + models[0].Name})
+			}
 		}
 
 		if reports[i], err = e.report(r); err != nil {
@@ -84,7 +84,8 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 	}
 
 	if source.run != nil {
-		reports[tuned-1].KeepFittedBaselines(source.run.Scores)
+		// The run's model is the last one before the base model. Its linear baselines were fitted after training.
+		reports[baseIndex-1].KeepFittedBaselines(source.run.Scores)
 	}
 	return reports, nil
 }

@@ -29,18 +29,19 @@ const (
 	baselineValidation = 2000
 )
 
-// A base model with more than frozenParameters embeds proportionally fewer training texts, but at least minFrozenTexts.
+// The baseline on frozen embeddings is slow with a large base model. Above frozenParameters parameters, its number
+// of training texts shrinks in inverse proportion to the model's size, down to minFrozenTexts.
 const (
 	frozenParameters = 500_000_000
 	minFrozenTexts   = 200
 )
 
-// frozenTexts returns the most training texts that a base model with this many parameters embeds.
+// frozenTexts returns the maximum number of training texts to embed with a base model of the given size.
 func frozenTexts(parameters int) int {
 	return max(minFrozenTexts, baselineTexts*frozenParameters/max(frozenParameters, parameters))
 }
 
-// TrainingSample returns the training examples to which the Baselines of a job are fitted, or nil if its task has none.
+// TrainingSample returns the training examples to which a job's Baselines are fitted, or nil for a task without labels.
 func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	if !spec.TaskType.HasLabels() {
 		return nil
@@ -68,7 +69,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		words += len(examples[i].Words)
 	}
 
-	// Restoring the order of the data gives the linear model the same folds as the method feature has.
+	// Restore the order of the data, so that the linear model is cross-validated on the folds that `method: feature` uses.
 	slices.Sort(chosen)
 
 	var sample []schema.Example
@@ -78,8 +79,8 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	return sample
 }
 
-// Baselines adds the baselines that must be fitted or run to a result, so that its verdict considers them. Each
-// method does nothing if its baseline does not apply to the model.
+// Baselines computes the expensive baselines, which need fitting or inference. It stores their predictions in
+// Result, so that Result.Judged compares the model with them. A method does nothing if its baseline does not apply.
 type Baselines struct {
 	Model      *predict.Model
 	Parameters int              // the number of the model's parameters
@@ -88,7 +89,7 @@ type Baselines struct {
 	Result     *Result          // the evaluation of Model on Validation
 }
 
-// AddTFIDF adds a linear model on the words of the texts.
+// AddTFIDF adds a linear model on TF-IDF features.
 func (b Baselines) AddTFIDF(ctx context.Context) error {
 	if !b.Model.Task.LabelsTexts() {
 		return nil
@@ -100,7 +101,7 @@ func (b Baselines) AddTFIDF(ctx context.Context) error {
 	})
 }
 
-// AddFrozen adds a linear model on the embeddings of the base model, as method feature would fit it.
+// AddFrozen adds a linear probe on the embeddings of the frozen base model, as `method: feature` would fit it.
 func (b Baselines) AddFrozen(ctx context.Context) error {
 	m := b.Model
 	settings := b.Validation.settings
@@ -108,7 +109,8 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 		return nil
 	}
 
-	modules, _ := sentence.Read(settings.BaseModel) // The job has refused unknown modules, or does without them.
+	// The error can be ignored: a job that needs the sentence-transformers modules has already checked them.
+	modules, _ := sentence.Read(settings.BaseModel)
 	settings.Pooling = cmp.Or(modules.Pooling, "mean")
 	format := b.frozenFormat(modules)
 	b.Training = spread(b.Training, frozenTexts(b.Parameters))
@@ -122,8 +124,8 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	return b.addLinear(ctx, metrics.Frozen, features)
 }
 
-// frozenFormat returns the input format for a frozen base model with these modules. It truncates texts as the
-// training did.
+// frozenFormat returns the input format for a frozen base model, given its sentence-transformers modules. The
+// format truncates texts as the training did.
 func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	format := b.Model.Input
 	format.MaxLength = b.Validation.settings.SequenceLen
@@ -141,8 +143,8 @@ func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 func (b Baselines) AddUntuned(ctx context.Context) error {
 	settings := b.Validation.settings
 
-	// A task without labels has its base model or its model at step 0 in Result.Untuned, so only init_from can be
-	// missing.
+	// For a task without labels, Result.Untuned already holds the base model's result. Only an init_from model
+	// remains to be added. Preference tasks and GRPO do not need that either: they compare with the model at step 0.
 	continues := settings.InitFrom != "" && !b.Model.Task.ComparesAnswers()
 	isWanted := b.Model.Task.HasLabels() || continues
 	if !isWanted || settings.NewHead {
@@ -199,7 +201,7 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, fea
 	return b.add(ctx, kind, predict.NewLinear(m, kind.Name(), features, classifier))
 }
 
-// trainingLabels returns the labels of each text or each word of the training sample, as a shard has them.
+// trainingLabels returns the labels of each text or each word of the training sample, encoded as in a shard.
 func (b Baselines) trainingLabels() (rows [][]int32) {
 	classes := func(names ...string) (ids []int32) {
 		for _, name := range names {

@@ -39,8 +39,8 @@ func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ me
 	return m.OverFolds(pooled, scores), scores
 }
 
-// InOrderOf returns a pooled result in the order of the corpus, including the records that no fold has validated
-// on. datasets is the number of the corpus's sources that are training data; the remaining sources are test sets.
+// InOrderOf returns a copy of a result from Pool, sorted in the order of the corpus. Records that were in no fold's
+// validation set are added as left out. datasets is the number of training datasets, which come first in c.Sources.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	byPlace := map[string][]Outcome{}
 	for _, o := range r.Outcomes {
@@ -50,9 +50,9 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	ordered := *r
 	ordered.Outcomes = nil
 	for _, x := range c.Examples() {
-		if own := byPlace[x.From]; len(own) > 0 {
-			ordered.Outcomes = append(ordered.Outcomes, own[0])
-			byPlace[x.From] = own[1:]
+		if pending := byPlace[x.From]; len(pending) > 0 {
+			ordered.Outcomes = append(ordered.Outcomes, pending[0])
+			byPlace[x.From] = pending[1:]
 			continue
 		}
 

@@ -18,14 +18,14 @@ import (
 )
 
 // Watch measures forgetting: it compares the checkpoints of a run with the run's initial model on some records.
-// The initial model reads each record only once. For a language model, Watch caches the hidden states, because
-// the logits are far larger.
+// The initial model runs only once on each record. For a language model, Watch caches its last hidden states and
+// recomputes the logits from them, because the logits would take far more memory.
 type Watch struct {
-	data    *Data
-	start   *predict.Model // the initial model, or nil if it has no head for the task
-	before  *Result        // the initial model's result, or nil; unused for a language model
-	records *Result        // the records on which a language model is measured
-	rows    []watchedRow
+	data        *Data
+	start       *predict.Model // the initial model, or nil if it has no head for the task
+	startResult *Result        // the initial model's result; nil for a language model, or if start is nil
+	records     *Result        // the records on which a language model is measured
+	rows        []watchedRow
 }
 
 // watchedRow is one row of tokens from a language model's record.
@@ -33,11 +33,11 @@ type watchedRow struct {
 	outcome int // the record's index
 	in      shard.Batch
 
-	// at has the positions with a loss. They count from the end of the row, because a method may put virtual
-	// tokens in front.
-	at     []int
-	labels []int32   // the target token at each position
-	states []float32 // [len(at), width]: the initial model's hidden states at these positions
+	// fromEnd lists the positions that have a target token. They count from the end of the row, because prompt
+	// tuning puts virtual tokens in front.
+	fromEnd []int
+	labels  []int32   // the target token at each position
+	states  []float32 // [len(fromEnd), width]: the initial model's hidden states at these positions
 }
 
 // forgettingOf compares a language model with its base on all records.
@@ -63,7 +63,7 @@ func NewWatch(ctx context.Context, m, start *predict.Model, d *Data, maxTokens i
 	case m.Task.PredictsTokens():
 		err = w.takeRows(ctx, m, maxTokens)
 	case start != nil:
-		w.before, err = EvaluateData(ctx, start, d, Options{})
+		w.startResult, err = EvaluateData(ctx, start, d, Options{})
 	}
 	return w, err
 }
@@ -97,27 +97,27 @@ func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) e
 	return nil
 }
 
-// chooseRows takes rows until they have maxTokens tokens, and leaves out the remaining records.
+// chooseRows fills w.rows until they contain maxTokens tokens, and marks the remaining records as left out.
 func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 	target := l.targetLength(tokens)
-	left := maxTokens
+	budget := maxTokens
 
 	for k := range tokens {
 		i := shard.EvalOrder(k, len(tokens))
 		o := &w.records.Outcomes[i]
 		o.LeftOut = cmp.Or(o.LeftOut, tokens[i].LeftOut)
-		if o.LeftOut == "" && left <= 0 {
+		if o.LeftOut == "" && budget <= 0 {
 			o.LeftOut = fmt.Sprint("beyond watch_tokens ", maxTokens)
 		}
 
 		rows := tokens[i].Rows
-		for o.LeftOut == "" && len(rows) > 0 && left > 0 {
+		for o.LeftOut == "" && len(rows) > 0 && budget > 0 {
 			row := newWatchedRow(l, i, rows[0], target)
 			w.rows = append(w.rows, row)
 			o.Tokens += len(row.labels)
 			o.Bytes += len(l.model.Network.Tokenizer().DecodeText(row.labels))
 
-			left -= len(rows[0].Tokens)
+			budget -= len(rows[0].Tokens)
 			rows = rows[1:]
 		}
 		o.Prediction.TextTruncated = tokens[i].Cut || len(rows) > 0
@@ -134,14 +134,14 @@ func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watche
 	row := watchedRow{outcome: outcome, in: in}
 	for i, label := range predicted {
 		if label != shard.Ignore {
-			row.at = append(row.at, len(predicted)-i)
+			row.fromEnd = append(row.fromEnd, len(predicted)-i)
 			row.labels = append(row.labels, label)
 		}
 	}
 	return row
 }
 
-// statesOf returns a model's hidden states at the row's positions with a loss, as [len(row.at), width].
+// statesOf returns a model's hidden states at the positions that have a target token, as [len(row.labels), width].
 func (row watchedRow) statesOf(ctx context.Context, m *predict.Model) (states []float32, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -158,8 +158,9 @@ func (row watchedRow) statesOf(ctx context.Context, m *predict.Model) (states []
 	}
 
 	width := m.Network.Weights().Config().Width
-	for _, at := range row.at {
-		states = append(states, all[len(all)-at*width:][:width]...)
+	for _, distance := range row.fromEnd {
+		offset := len(all) - distance*width
+		states = append(states, all[offset:offset+width]...)
 	}
 	return states, nil
 }
@@ -170,19 +171,16 @@ func (w *Watch) Drift(ctx context.Context, m *predict.Model) (run.Drift, error) 
 	return f.Drift, err
 }
 
-// Forgetting returns the drift of m, with the counts of the records. If o.Answers is set, m and the initial model
-// also answer prompts.
+// Forgetting compares the checkpoint m with the initial model, and also counts the measured records. If o.Answers
+// is set, both models generate answers, which are scored too.
 func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f run.Forgetting, err error) {
-	var after *Result
-	before := w.before
-	if !m.Task.PredictsTokens() {
-		after, err = EvaluateData(ctx, m, w.data, o)
-	} else {
-		before, after, f.KL, err = w.compareTokens(ctx, m)
-	}
+	c, err := w.compare(ctx, m, o)
 	if err != nil {
 		return f, err
 	}
+	before := c.before
+	after := c.after
+	f.KL = c.kl
 
 	if o.Answers > 0 && m.Task.Generates() && w.data.hasPrompts() {
 		if err := w.answer(ctx, m, m, after, o); err != nil {
@@ -224,19 +222,36 @@ func (w *Watch) answer(ctx context.Context, m, trained *predict.Model, r *Result
 
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }
 
-// compareTokens returns the losses of the initial model and of a language model, and the KL divergence.
-func (w *Watch) compareTokens(ctx context.Context, m *predict.Model) (before, after *Result, kl *metrics.Estimate, err error) {
-	before = w.records.clone()
-	after = w.records.clone()
+// driftResults holds the results of the initial model and of a checkpoint on the same records.
+type driftResults struct {
+	before, after *Result           // before is nil if there is no initial model
+	kl            *metrics.Estimate // the KL divergence per token; only for a language model
+}
+
+// compare evaluates the checkpoint m, and pairs its result with the initial model's result.
+func (w *Watch) compare(ctx context.Context, m *predict.Model, o Options) (driftResults, error) {
+	if m.Task.PredictsTokens() {
+		return w.compareTokens(ctx, m)
+	}
+
+	after, err := EvaluateData(ctx, m, w.data, o)
+	return driftResults{before: w.startResult, after: after}, err
+}
+
+// compareTokens computes the losses of the initial model and of the language model m, and their KL divergence.
+func (w *Watch) compareTokens(ctx context.Context, m *predict.Model) (driftResults, error) {
+	before := w.records.clone()
+	after := w.records.clone()
 	divergence := w.records.clone()
 
 	for _, row := range w.rows {
+		from := after.Outcomes[row.outcome].Example.From
 		d, err := w.compareRow(ctx, m, row)
-		if err == nil && !isFinite(d.KL) {
-			err = fmt.Errorf("the KL divergence is %v", d.KL)
-		}
 		if err != nil {
-			return nil, nil, nil, fmt.Errorf("%s: %w", after.Outcomes[row.outcome].Example.From, err)
+			return driftResults{}, fmt.Errorf("%s: %w", from, err)
+		}
+		if !isFinite(d.KL) {
+			return driftResults{}, fmt.Errorf("%s: the KL divergence is %v", from, d.KL)
 		}
 
 		before.Outcomes[row.outcome].Loss += d.OtherLoss
@@ -244,9 +259,9 @@ func (w *Watch) compareTokens(ctx context.Context, m *predict.Model) (before, af
 		divergence.Outcomes[row.outcome].Loss += max(0, d.KL) // Rounding can make the divergence negative.
 	}
 
-	kl = new(divergence.losses().Estimate())
+	kl := divergence.losses().Estimate()
 	kl.Low = max(0, kl.Low)
-	return before, after, kl, nil
+	return driftResults{before: before, after: after, kl: &kl}, nil
 }
 
 func (w *Watch) compareRow(ctx context.Context, m *predict.Model, row watchedRow) (d model.Drift, err error) {

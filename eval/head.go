@@ -11,8 +11,8 @@ import (
 	"carillon/predict"
 )
 
-// headScorer is the scorer of a task with a classification or regression head. It embeds withHead. The argument
-// labels always has the model's labels.
+// headScorer is the scorer of a task with a classification or regression head. Implementations embed withHead. In
+// all methods, the parameter labels is the list of the model's class names.
 type headScorer interface {
 	scorer
 	// setTarget stores the true answer of an outcome in the model's terms: a class index, labels or a number.
@@ -21,8 +21,8 @@ type headScorer interface {
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
 	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
 	classes(o *Outcome, labels []string) (truth, predicted []string)
-	// constant returns the baseline that gives the best constant answer, with the constant logits that have the
-	// lowest loss.
+	// constant returns the baseline that ignores its input, such as always predicting the majority class or the mean.
+	// A classifier's baseline has the class frequencies as its probabilities, which minimizes its loss.
 	constant(r *Result) trivial
 	// mistake returns the true and the predicted answer as text.
 	mistake(o *Outcome, labels []string) (expected, output string)
@@ -53,7 +53,8 @@ func (withHead) measure(ctx context.Context, m subject, r *Result, _ Options) er
 
 // isRight reports whether a classifier has predicted exactly the label or the labels of an outcome.
 func (r *Result) isRight(o *Outcome) bool {
-	return slices.Equal(headScorerOf(r.Task).classes(o, r.Labels))
+	truth, predicted := headScorerOf(r.Task).classes(o, r.Labels)
+	return slices.Equal(truth, predicted)
 }
 
 // withLabelLists has the methods that are shared by the tasks whose examples have a list of labels.
@@ -70,12 +71,12 @@ func (withLabelLists) classes(o *Outcome, _ []string) (truth, predicted []string
 	return o.labels, o.Prediction.Labels
 }
 
-// setMicroAverages sets the micro-averaged precision, recall and F1. The F1 is stored under the key f1.
-func setMicroAverages(s *metrics.Scores, f1 string) {
+// setMicroAverages sets the micro-averaged precision, recall and F1. f1Metric is the name to store the F1 under.
+func setMicroAverages(s *metrics.Scores, f1Metric string) {
 	all := s.Tallies.Sum().Score()
 	s.Values.Set(metrics.Precision, all.Precision)
 	s.Values.Set(metrics.Recall, all.Recall)
-	s.Values.Set(f1, all.F1)
+	s.Values.Set(f1Metric, all.F1)
 }
 
 func listOrNone(all []string) string { return cmp.Or(strings.Join(all, ", "), "(none)") }

@@ -13,8 +13,8 @@ type trivial struct {
 	name   string  // a description, such as "always answering the mean"
 	result *Result // the baseline's result on the model's records
 
-	// evidence lists the metrics in which beating the baseline shows learning. It never has macro F1 or average
-	// precision, in which even random answers beat a constant.
+	// evidence lists the metrics in which beating the baseline shows learning. Macro F1 and average precision are
+	// never listed, because even random predictions beat a constant prediction in them.
 	evidence []string
 
 	// ceiling is the loss above which a model is far worse than the baseline, or 0 for no such limit.
@@ -31,8 +31,8 @@ type withTrivial interface {
 // trivialOf returns the result's trivial baseline: usually the best constant answer, or the base model of a
 // language model. ok is false if there is none.
 func trivialOf(r *Result) (_ trivial, ok bool) {
-	if own, ok := scorerOf(r.Task).(withTrivial); ok {
-		return own.trivial(r)
+	if custom, ok := scorerOf(r.Task).(withTrivial); ok {
+		return custom.trivial(r)
 	}
 	if r.Task.HasHead() {
 		return headScorerOf(r.Task).constant(r), true
@@ -49,7 +49,7 @@ func trivialOf(r *Result) (_ trivial, ok bool) {
 	}, true
 }
 
-// withPredictions returns the measured outcomes with other predictions, and their losses.
+// withPredictions copies the measured outcomes, replaces their predictions, and recomputes their losses.
 func withPredictions(r *Result, predictionFor func(*Outcome) predict.Prediction) *Result {
 	other := &Result{Task: r.Task, Labels: r.Labels}
 	for _, measured := range r.measured() {
@@ -64,7 +64,7 @@ func withPredictions(r *Result, predictionFor func(*Outcome) predict.Prediction)
 // crossEntropyCeiling is ten times the loss of giving all classes the same probability.
 func crossEntropyCeiling(classes int) float64 { return 10 * math.Log(float64(max(2, classes))) }
 
-// pseudoCount is added to the count of each class in a constant answer. It keeps the logits finite.
+// pseudoCount is added to each class count of a constant baseline, so that log(count) is finite for an absent class.
 const pseudoCount = 1e-9
 
 // Headline returns a score with its interval and its baseline. ok is false if the result lacks the score.
@@ -94,7 +94,8 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	h.BaselineValue = theirs[m.Key]
 	h.Standing = standingOf(r, t, theirs)
 
-	// An insignificant lead does not count if it is only in a metric that the headline does not show.
+	// Unclear means that the model leads in some metric, but not significantly. If it does not lead in the displayed
+	// metric, that verdict would contradict the numbers beside it.
 	if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 {
 		h.Standing = metrics.NoBetter
 	}
@@ -104,8 +105,8 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 // minGain is the fraction of the baseline's loss by which a model must be better to have a lead.
 const minGain = 0.01
 
-// standingOf compares the result with its trivial baseline, whose scores are in theirs. It returns "" if neither
-// makes a mistake.
+// standingOf judges whether the model beats the trivial baseline t, whose scores are in theirs. It returns "" (no
+// verdict) if both have a perfect score.
 func standingOf(r *Result, t trivial, theirs metrics.Values) metrics.Standing {
 	ours := r.Scores().Values
 	first := metrics.Named(t.evidence[0])

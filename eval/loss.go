@@ -112,7 +112,7 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 // maxRowsAtOnce limits the memory of activations.
 const maxRowsAtOnce = 4
 
-// measure adds up the loss of an example's rows. target is the length of a decoder's rows.
+// measure adds the losses of an example's rows to its outcome. target is the padded length from targetLength.
 func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, target int) error {
 	for _, row := range rows {
 		if err := ctx.Err(); err != nil {
@@ -121,11 +121,11 @@ func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outco
 
 		in, predicted := l.batchOf(row, target)
 		loss, _, err := session.Evaluate(in)
-		if err == nil && !isFinite(float64(loss)) {
-			err = fmt.Errorf("the loss is %v", loss)
-		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", o.Example.From, err)
+		}
+		if !isFinite(float64(loss)) {
+			return fmt.Errorf("%s: the loss is %v", o.Example.From, loss)
 		}
 
 		predicted = slices.DeleteFunc(predicted, func(id int32) bool { return id == shard.Ignore })
@@ -141,7 +141,8 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 // batchOf returns the batch of one row, and a copy of the labels that the model predicts. The row is padded to a
 // power of two, because each length needs its own compiled program.
 func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
-	powerOfTwo := 1 << bits.Len(uint(max(16, len(row.Tokens))-1))
+	const minLength = 16
+	powerOfTwo := 1 << bits.Len(uint(max(minLength, len(row.Tokens))-1))
 	length := min(powerOfTwo, l.model.Network.Context())
 	in = predict.Pad(l.model, row, length, target)
 

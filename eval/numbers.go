@@ -35,13 +35,13 @@ func (numberScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func (numberScorer) constant(r *Result) trivial {
 	targets, _ := targetsWith(r, func(*Outcome) float64 { return 0 })
 	mean := stat.Mean(targets, nil)
-	same := withPredictions(r, func(*Outcome) predict.Prediction { return predict.Prediction{Value: mean} })
+	result := withPredictions(r, func(*Outcome) predict.Prediction { return predict.Prediction{Value: mean} })
 
 	return trivial{
 		name:     "always answering the mean",
-		result:   same,
+		result:   result,
 		evidence: []string{metrics.MSE},
-		ceiling:  100 * same.losses().Value(),
+		ceiling:  100 * result.losses().Value(),
 	}
 }
 

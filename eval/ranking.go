@@ -30,7 +30,7 @@ func checkTexts(r *Result) error {
 	return nil
 }
 
-// byQuery returns the measured outcomes of each distinct query. The error says if the records cannot be ranked.
+// byQuery groups the measured outcomes by their query. It returns an error if the records cannot be ranked.
 func byQuery(r *Result) (queries [][]*Outcome, err error) {
 	var known predict.TextSet
 	for _, o := range r.measured() {
@@ -48,8 +48,8 @@ func byQuery(r *Result) (queries [][]*Outcome, err error) {
 }
 
 // rank stores the ranking metrics of the model, of TF-IDF and of a random order in the outcomes of one query.
-// scores, tfidf and gains have an element for each document. If the gains define no order, the outcomes are left
-// out.
+// scores, tfidf and gains have an element for each document; a gain is the document's true relevance. If all gains
+// are equal, every order is equally good, and the outcomes are left out.
 func rank(query []*Outcome, scores, tfidf, gains []float64) {
 	ours := metrics.OfRanking(scores, gains)
 	theirs := metrics.OfRanking(tfidf, gains)

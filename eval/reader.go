@@ -106,13 +106,14 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 		return
 	}
 
-	name := c.NameClasses
+	nameNumbers := c.NameClasses
 	if r.Task.HasLabelLists() {
-		name = c.NameLabelLists
+		nameNumbers = c.NameLabelLists
 	}
 
-	name(given)
-	assumedOrder := name(r.Labels)
+	// The second call applies the model's names to labels that the first call has left as numbers.
+	nameNumbers(given)
+	assumedOrder := nameNumbers(r.Labels)
 
 	// Default names such as LABEL_0 are only numbers themselves, so they need no warning.
 	if assumedOrder && r.Labels[0] != "LABEL_0" {
@@ -136,42 +137,29 @@ func numberedLabels(labels []string) string {
 	return strings.Join(all, ", ")
 }
 
-// readAsTrained reads the only dataset in file for the model's task, if possible with the columns of the training data.
+// readAsTrained reads the single dataset that the settings in file name. It reads it for the model's task, and uses
+// the same columns as the training data if it can.
 func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, graders []job.Grader) (*data.Corpus, error) {
-	as := file
-	as.Datasets = []job.Dataset{r.WithFileKeys(ctx, file.Datasets[0])}
-	as.TaskType = r.Task
-	as.Labels = r.Labels
-	as.Graders = graders
-	as.Like = r.Input.Dataset
+	settings := file
+	settings.Datasets = []job.Dataset{r.WithFileKeys(ctx, file.Datasets[0])}
+	settings.TaskType = r.Task
+	settings.Labels = r.Labels
+	settings.Graders = graders
+	settings.Like = r.Input.Dataset
 
-	// The user may ask for another task, if it needs the same head.
+	// The user may ask for a different task with the same kind of output, such as dpo for a causal_lm model.
 	asked := file.TaskType
 	if asked != r.Task && asked.HasGroups() && asked.Output() == r.Task.Output() {
-		as.TaskType = asked
-		as.Like = nil
+		settings.TaskType = asked
+		settings.Like = nil
 	}
 	if graders != nil && r.Task.Generates() {
-		as.TaskType = tasks.GRPO
+		settings.TaskType = tasks.GRPO
 	}
 
-	c, err := data.Read(ctx, as, r.kind(), r.Env)
-	_, isFileError := errors.AsType[*records.Error](err)
-	if err != nil && r.Task.ComparesAnswers() && !isFileError {
-		// The model is also a language model, which can be evaluated on ordinary records.
-		as.TaskType = tasks.CausalLM
-		as.Graders = nil
-		as.Like = nil
-
-		if plain, errPlain := data.Read(ctx, as, r.kind(), r.Env); errPlain == nil {
-			r.Env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.Task, err))
-			c = plain
-			err = nil
-		}
-	}
-
-	// The user has named a file, so the error should not mention a recipe's key.
+	c, err := r.readWithFallback(ctx, settings)
 	if bad, ok := errors.AsType[*data.DatasetError](err); ok {
+		// The user has named a file, so remove the recipe key from the error.
 		return nil, bad.Err
 	}
 	if err != nil {
@@ -184,6 +172,31 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 		r.Env.Note(source.String())
 	}
 	return c, c.CheckBaseline(file.Baseline, true)
+}
+
+// readWithFallback reads a corpus. A model that was trained on preferences or with GRPO is also an ordinary language
+// model, so records that do not suit its task are read for causal_lm instead.
+func (r reader) readWithFallback(ctx context.Context, settings data.ReadSettings) (*data.Corpus, error) {
+	c, taskErr := data.Read(ctx, settings, r.kind(), r.Env)
+	if taskErr == nil {
+		return c, nil
+	}
+
+	_, isFileError := errors.AsType[*records.Error](taskErr)
+	if isFileError || !r.Task.ComparesAnswers() {
+		return nil, taskErr
+	}
+
+	settings.TaskType = tasks.CausalLM
+	settings.Graders = nil
+	settings.Like = nil
+	c, err := data.Read(ctx, settings, r.kind(), r.Env)
+	if err != nil {
+		return nil, taskErr
+	}
+
+	r.Env.Note(fmt.Sprintf("the model is evaluated as a language model, not for %s: %v", r.Task, taskErr))
+	return c, nil
 }
 
 // kind returns the kind of model that the records are read for, which follows from the task and the input format.
@@ -202,6 +215,7 @@ func (r reader) kind() tasks.Base {
 		}
 		return tasks.Decoder
 	case tasks.MaskedTokens, tasks.OneClass, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
+		// The records for all of these outputs are read as for an encoder.
 	}
 	return tasks.Encoder
 }
@@ -225,8 +239,8 @@ func (r reader) taskOf(d *Data) (tasks.Task, error) {
 	return task, fmt.Errorf("%s is for task_type %s, and %s is a record of type %s, for %s", r.name, r.Task, first.From, first.Type, task)
 }
 
-// inherit returns the settings of a file's recipe. A key that affects the scores keeps its value from the
-// training, unless the recipe sets it.
+// inherit returns the settings for evaluating on a file. Recipe keys that affect the scores, such as DPO's beta,
+// default to the values that the model was trained with.
 func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
 	s := model.SettingsOf(file.Spec())
 	s.BaseModel = cmp.Or(s.BaseModel, trained.BaseModel)

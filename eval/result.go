@@ -33,7 +33,7 @@ type Outcome struct {
 	unknown   []string       // the record's labels that the model lacks
 	labels    []string       // Example.Labels in the model's spelling, and for multi_label in the model's order
 
-	// sharesText is set if other pairs have the same first text, so that they are not independent.
+	// sharesText is set if the record is a text pair whose first text also begins other pairs. They form one cluster.
 	sharesText bool
 
 	// baselines has the outputs of the baselines that had to be fitted or run.
@@ -47,7 +47,7 @@ func (o *Outcome) setBaseline(kind metrics.BaselineKind, p baselineOutput) {
 	o.baselines[kind] = p
 }
 
-// question returns a key that is equal for records with the same prompt or conversation.
+// question returns a map key that is equal for records with the same prompt or conversation.
 func (o *Outcome) question() string {
 	prompt, conversation, _, _ := o.Example.Question()
 	return fmt.Sprintf("%q %q", prompt, fmt.Sprint(conversation))
@@ -63,15 +63,16 @@ type Result struct {
 	Shots    int    // the number of few-shot examples before each prompt
 	Baseline string // the column with a baseline's predictions, or ""
 
-	// Metric is the metric of the headline and of the verdict. The default is the task's usual metric.
+	// Metric is the main metric, by which the model is compared with its baselines. "" means the task's default.
 	Metric string
-	// Untuned is the result of the untuned model on the same records, or nil. It is the baseline of a language
-	// model's headline.
+	// Untuned is the result of the model before fine-tuning on the same records, or nil. It is the main baseline of
+	// a language model.
 	Untuned *Result
 
 	// Threshold is the decision threshold. It is 0 if the task has none, or if pooled folds have different thresholds.
 	Threshold float64
-	// CrossFitted means that some records were decided by another threshold, which was chosen without them.
+	// CrossFitted means that some records were not classified with Threshold, but with a threshold that was tuned
+	// without them. See Options.CrossFit.
 	CrossFitted bool
 	// Unlabeled means that the records have no answers. The outcomes then have only predictions, and Scores has
 	// only counts.
@@ -100,7 +101,7 @@ func (r *Result) examples() (all []schema.Example) {
 	return all
 }
 
-// leaveOut takes a reason or "" for each measured outcome, and leaves out the outcomes that have a reason.
+// leaveOut sets LeftOut of the i-th measured outcome to reasons[i]. An empty reason keeps the outcome.
 func (r *Result) leaveOut(reasons []string) {
 	for i, o := range r.measured() {
 		o.LeftOut = reasons[i]

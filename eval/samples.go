@@ -49,7 +49,7 @@ func (r *Result) Samples(n int) (all []run.Sample) {
 	return all
 }
 
-// shorten truncates a text, so that samples keep a run's record small.
+// shorten truncates the text of a sample, to keep run.json small.
 func shorten(s string) string { return text.Snip(s, 1000, "…") }
 
 // Shown returns an outcome's example for display: its input, and a language model's expected answer.

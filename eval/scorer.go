@@ -11,13 +11,13 @@ import (
 
 // scorer measures and scores the models of one task. Each task registers its scorer in the file task_NAME.go.
 type scorer interface {
-	// measure fills in the prediction and the loss of each outcome that is not left out, or leaves it out with a
-	// reason.
+	// measure runs the model, and fills in the prediction and the loss of each outcome in r.measured(). If it
+	// cannot measure a record, it sets the outcome's LeftOut instead.
 	measure(ctx context.Context, m subject, r *Result, o Options) error
-	// score adds the task's metrics to s, which has the counts and the loss. At least one outcome is measured.
+	// score adds the task's metrics to s, which already contains the counts and the loss. r.measured() is not empty.
 	score(r *Result, s *metrics.Scores)
-	// scorePredictions adds only the metrics that need neither losses nor probabilities, which a baseline does
-	// not have.
+	// scorePredictions adds only the metrics that follow from the predictions alone, such as accuracy. It is used
+	// for baselines, which have no losses or probabilities.
 	scorePredictions(r *Result, s *metrics.Scores)
 }
 
@@ -34,7 +34,7 @@ func addScorer(task tasks.Task, s scorer) {
 	scorers[task] = s
 }
 
-// scorerOf returns the scorer of a task. A model with an unknown task is refused when it is opened.
+// scorerOf returns the scorer of a task. It panics on an unknown task, which opening a model has already ruled out.
 func scorerOf(task tasks.Task) scorer {
 	s, ok := scorers[task]
 	if !ok {

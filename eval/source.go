@@ -46,23 +46,29 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 	}
 
 	s := &Source{env: env, path: path, changes: changes}
-	extension := filepath.Ext(path)
-	written, err := recipe.Load(path)
+	var written recipe.Recipe
+	var err error
 
 	switch {
 	case run.Is(path):
 		if s.run, err = run.Open(path); err != nil {
 			return nil, err
 		}
-		written, err = s.run.Settings()
+		if written, err = s.run.Settings(); err != nil {
+			return nil, err
+		}
+
 	case inspect.KindOf(path) != "":
 		return nil, job.BadInput(fmt.Errorf("%s is a model, and %w", path, ErrNoData))
-	case err != nil && extension != ".yaml" && extension != ".yml":
-		// The path is not a recipe, so it is taken for a data file.
-		return s, nil
-	}
-	if err != nil {
-		return nil, err
+
+	default:
+		if written, err = recipe.Load(path); err != nil {
+			if extension := filepath.Ext(path); extension == ".yaml" || extension == ".yml" {
+				return nil, err
+			}
+			// The path is not a recipe, so it is taken for a data file.
+			return s, nil
+		}
 	}
 
 	changed, err := written.With(changes...)
@@ -73,8 +79,8 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 	return s, nil
 }
 
-// openModels opens the models to evaluate. If the source is a run, its result is added as the last model. If it
-// is a recipe, the default is the model that the recipe starts from.
+// openModels opens the models to evaluate. If the source is a run, the model that it has trained is appended. If the
+// source is a recipe, the default is the model that the recipe starts from.
 func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
 	s.warnOfLeaks(models)
 
@@ -107,8 +113,12 @@ func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models [
 // warnOfLeaks warns about each model that may have been trained on the source's records.
 func (s *Source) warnOfLeaks(models []predict.NamedModel) {
 	for _, m := range models {
-		switch r := run.Around(m.Path); {
-		case r == nil:
+		r := run.Around(m.Path)
+		if r == nil {
+			continue
+		}
+
+		switch {
 		case s.recipe == nil && r.TrainedOn(s.path):
 			s.env.Emit(run.Warning{Text: fmt.Sprintf(
 				"%s was trained on %s, so these scores are optimistic; omit the file to use the run's validation set", m.Path, s.path)})

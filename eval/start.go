@@ -15,7 +15,8 @@ import (
 
 const startName = "the model at step 0"
 
-// Start returns the language model at step 0 of the data's recipe, or else of m's run. The model is closed with m.
+// Start rebuilds the language model as it was before the first training step. It uses the data's recipe if there is
+// one, and otherwise the settings of m's run. Closing m also closes the returned model.
 func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, error) {
 	start, err := forData(m, d)
 	if err != nil {
@@ -28,12 +29,12 @@ func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, erro
 			"if it was trained with init_from or another beta, set these keys"})
 	}
 
-	own := start.Network
-	if start.Network, err = predict.NetworkAtStart(ctx, m, own.Base, s, d.hasRecipe()); err != nil {
+	trained := start.Network
+	if start.Network, err = predict.NetworkAtStart(ctx, m, trained.Base, s, d.hasRecipe()); err != nil {
 		return nil, job.BadInput(fmt.Errorf("%s: %w", startName, err))
 	}
 
-	start.Network.Input = own.PortableInput()
+	start.Network.Input = trained.PortableInput()
 	start.Input = start.Network.Input
 	start.Name = startName
 	start.AtStepZero = true
@@ -50,7 +51,8 @@ func untunedBaseline(r *Result) (trivial, bool) {
 	return t, r.Untuned != nil
 }
 
-// tokenizeGroups returns the group of each measured outcome that fits into limit tokens, and leaves out the others.
+// tokenizeGroups tokenizes the prompt and the answers of each measured outcome. An outcome that needs more than
+// limit tokens is marked as left out, so the returned examples correspond to r.measured() after the call.
 func (m subject) tokenizeGroups(ctx context.Context, r *Result, limit int) ([]shard.Example, error) {
 	groups, leftOut, err := predict.TokenizeGroups(ctx, m.Model, r.examples(), limit)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 
 // Subgroup holds the outcomes whose records have the same values in the fields that were passed to Result.By.
 type Subgroup struct {
-	// Value names the subgroup. For each field it has all spellings of the value ("F/f"), a range ("18 to 29"),
-	// or NoValue.
+	// Value names the subgroup, such as "F/f, 18 to 29". Each field contributes the spellings of its value, a range
+	// of numbers, or NoValue.
 	Value string
 	// Indexes are the positions of the outcomes in the whole result.
 	Indexes []int
@@ -40,16 +40,16 @@ func (d *Data) CheckField(fields string) error {
 	return err
 }
 
-// By divides the outcomes into sorted subgroups, by one field or by several, such as "gender,age". It ignores
-// case and the spelling of numbers. A field with many numbers is divided at its quartiles. "age:30:50" gives the
-// numbers at which the ranges begin instead, and "age:each" makes no ranges.
+// By divides the outcomes into sorted subgroups, by one field or by several, such as "gender,age". Values that
+// differ only in case or in notation (1 and 1.0) are merged. A field with many distinct numbers is binned at its
+// quartiles. "age:30:50" sets the bin edges to 30 and 50 instead, and "age:each" turns binning off.
 func (r *Result) By(fields string) (subgroups []Subgroup, err error) {
 	all := make([]records.Record, len(r.Outcomes))
 	for i, o := range r.Outcomes {
 		all[i] = o.Example.Record
 	}
 
-	// Find the level of each record in each field. Both slices are indexed [record][field].
+	// Find each record's value or range in each field, as a sort position and a name. The indexes are [record][field].
 	ranks := make([][]int, len(all))
 	names := make([][]string, len(all))
 	for _, field := range splitUnlessField(fields, ",", all) {
@@ -141,15 +141,23 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 		values = append(values, level{name: spellings(all, byValue[value], field), members: byValue[value]})
 	}
 
-	c, err := numbersOf(values, all, field)
-	hasManyNumbers := err == nil && len(values)-len(c.missing) > maxNumbers
-
-	switch {
-	case slices.Equal(starts, []string{"each"}), len(starts) == 0 && !hasManyNumbers:
+	if slices.Equal(starts, []string{"each"}) {
 		return values, nil
-	case err != nil:
-		return nil, err
-	case len(starts) == 0:
+	}
+
+	c, err := numbersOf(values, all, field)
+	if err != nil {
+		// The field is not numeric. That is an error only if the user has asked for ranges.
+		if len(starts) > 0 {
+			return nil, err
+		}
+		return values, nil
+	}
+
+	if len(starts) == 0 {
+		if len(values)-len(c.missing) <= maxNumbers {
+			return values, nil
+		}
 		return c.ranges(c.quartiles()), nil
 	}
 
@@ -209,8 +217,8 @@ func numbersOf(values []level, all []records.Record, field string) (c numberColu
 	return c, nil
 }
 
-// quartiles returns the numbers at which the second, third and fourth quarter begin. If most records have the
-// lowest number, the second range begins after it.
+// quartiles returns the three quartiles. A quartile that equals the minimum is raised to the next larger number,
+// so that a column of mostly zeros is still divided.
 func (c numberColumn) quartiles() (starts []float64) {
 	aboveLowest := func(x numberCell) bool { return x.number > c.cells[0].number }
 	second := max(0, slices.IndexFunc(c.cells, aboveLowest))
@@ -221,7 +229,8 @@ func (c numberColumn) quartiles() (starts []float64) {
 	return starts
 }
 
-// ranges returns the ranges that have records, named by their lowest and highest number, and then the missing values.
+// ranges bins the numbers at the edges in starts. It returns the bins that are not empty, with names such as
+// "18 to 29", followed by the levels for missing values.
 func (c numberColumn) ranges(starts []float64) (all []level) {
 	var low float64
 	for i, x := range c.cells {

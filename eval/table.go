@@ -30,7 +30,8 @@ func outcomeFields(r *Result, o Outcome) (all []predict.Field) {
 		all = predictionFields(r, o)
 	}
 	if r.Task.HasClasses() {
-		// Comparing the columns would not show this: the record may have the class's number, or another spelling.
+		// Users cannot simply compare the label and prediction columns, because the record may give its class as a
+		// number, or in a different spelling.
 		all = append(all, predict.Field{Name: "correct", Value: r.isRight(&o)})
 	}
 	if !r.Task.HasHead() {

@@ -28,8 +28,9 @@ type collection struct {
 	byClass map[string][]int // the indexes of each class's texts
 }
 
-// addRecord adds the new documents of an example. It returns the indexes of the example's positives, or of all
-// texts of its class that were added so far.
+// addRecord adds an example's documents to the collection, and returns the indexes of the relevant documents. These
+// are the example's positives or, for a text with a class, all texts of that class that were added so far. Adding
+// an example a second time changes nothing, and so serves as a lookup.
 func (c *collection) addRecord(x schema.Example, prompts job.Prompts) (relevant []int) {
 	_, prompt := x.Prompts(prompts)
 	if x.Type == schema.TypeClassification {
@@ -104,7 +105,7 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 	return ctx.Err()
 }
 
-// hasCut reports whether one of a record's own documents was truncated.
+// hasCut reports whether one of a record's documents was truncated. They are all in c, so Add only looks them up.
 func (c *collection) hasCut(x schema.Example, prompts job.Prompts, cut []bool) bool {
 	if x.Type != schema.TypeRetrieval {
 		return false

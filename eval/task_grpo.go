@@ -44,12 +44,12 @@ func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options O
 	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
 	s.NumGenerations = 16 // With greedy decoding, this is the number of prompts in a batch.
 
-	graded, err := m.sample(ctx, r, s, true)
+	graded, err := m.sample(ctx, r, s, greedyDecoding)
 	if err != nil {
 		return err
 	}
 
-	// The graders' metrics follow the task's own metrics.
+	// StepMetrics lists the task's metrics first. Skip them to get the names of the graders' scores.
 	names := s.StepMetrics()[len(m.Task.Groups().Metrics):]
 	for i, o := range r.measured() {
 		a := graded[i].Rows[0]
@@ -91,9 +91,17 @@ func (m subject) newSampler(s model.Settings) (o groups.Objective, err error) {
 	return groups.Objective{Settings: s, Tokenizer: tok, Graders: grader.Set{Graders: graders, AllowPrograms: true}}, nil
 }
 
-// sample generates and grades answers to the measured prompts: one greedy answer each, or else num_generations
-// samples. It leaves out the prompts that have no room for an answer.
-func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy bool) (all []objectives.Group, err error) {
+// decoding says how answers are generated.
+type decoding int
+
+const (
+	greedyDecoding decoding = iota // one answer for each prompt
+	randomSampling                 // num_generations answers for each prompt
+)
+
+// sample generates and grades answers to the measured prompts. It leaves out the prompts that are too long for an
+// answer to fit into the model's context.
+func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode decoding) (all []objectives.Group, err error) {
 	o, err := m.newSampler(s)
 	if err != nil {
 		return nil, job.BadInput(err)
@@ -118,9 +126,10 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, greedy
 		return nil, err
 	}
 
-	for some := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
+	greedy := mode == greedyDecoding
+	for batch := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
 		m.Env().Progress("answering", len(all), len(prompts))
-		graded, err := o.Sample(session, &shard.Batch{Groups: some, Len: length}, greedy, ctx.Err)
+		graded, err := o.Sample(session, &shard.Batch{Groups: batch, Len: length}, greedy, ctx.Err)
 		if err != nil {
 			return nil, err
 		}
@@ -148,7 +157,7 @@ func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Sp
 	}
 
 	r := &Result{Outcomes: newOutcomes(d)}
-	graded, err := subject{Model: start, data: d}.sample(ctx, r, d.settings, false)
+	graded, err := subject{Model: start, data: d}.sample(ctx, r, d.settings, randomSampling)
 	if err != nil {
 		return nil, err
 	}

@@ -85,8 +85,8 @@ func (t labelSetScorer) constant(r *Result) trivial {
 
 	logits := make([]float64, len(r.Labels))
 	for i := range logits {
-		has := s.Tallies[i].Support
-		logits[i] = math.Log((float64(has) + pseudoCount) / (float64(s.Examples-has) + pseudoCount))
+		positives := s.Tallies[i].Support
+		logits[i] = math.Log((float64(positives) + pseudoCount) / (float64(s.Examples-positives) + pseudoCount))
 	}
 
 	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
@@ -96,23 +96,23 @@ func (t labelSetScorer) constant(r *Result) trivial {
 		p.Labels = append(p.Labels, all[i])
 	}
 
-	same := withPredictions(r, func(*Outcome) predict.Prediction { return p })
+	result := withPredictions(r, func(*Outcome) predict.Prediction { return p })
 	name := "always answering " + cmp.Or(metrics.QuoteSome(p.Labels), "no label")
 	return trivial{
 		name:     name,
-		result:   same,
+		result:   result,
 		evidence: []string{metrics.MicroF1, metrics.Loss}, // The loss shows learning even with a poor threshold.
 		ceiling:  crossEntropyCeiling(2),
 	}
 }
 
-// among reports for each label in all whether some contains it.
-func among(all, some []string) []bool {
-	has := make([]bool, len(all))
-	for i, label := range all {
-		has[i] = slices.Contains(some, label)
+// among returns a multi-hot vector, whose element i says whether labels[i] is in the subset.
+func among(labels, subset []string) []bool {
+	isMember := make([]bool, len(labels))
+	for i, label := range labels {
+		isMember[i] = slices.Contains(subset, label)
 	}
-	return has
+	return isMember
 }
 
 func (labelSetScorer) mistake(o *Outcome, _ []string) (expected, output string) {

@@ -49,22 +49,24 @@ func longerAnswer(o *Outcome) (baselineOutput, bool) {
 	return baselineOutput{prediction: p}, true
 }
 
-// setPair sets the outcome's loss and metrics as the training computes them. pair has the chosen and then the
-// rejected answer.
+// setPair sets the outcome's loss and metrics as the training computes them. pair[0] is the chosen answer, and
+// pair[1] the rejected answer.
 func (o *Outcome) setPair(objective job.Objective, pair []objectives.Row) {
 	pair[0].Target = 1
 	sums := objectives.OfGroups(objective, []objectives.Group{{Rows: pair}})
 	o.Loss = sums.Loss
 	o.Tokens = 1
 
-	// A reward model's margin is the difference of its outputs. A language model's loss overwrites the margin.
+	// A reward model's margin is the difference of its two outputs. For DPO, SimPO and ORPO, the loop replaces this
+	// value by the margin that the objective has computed.
 	o.means = metrics.Values{metrics.RewardMargin: pair[0].Outputs[0] - pair[1].Outputs[0]}
 	for i, name := range objective.TaskType.Groups().Metrics {
 		o.means[name] = sums.Metrics[i]
 	}
 
 	o.Prediction.Value = o.means[metrics.RewardMargin]
-	o.means[objective.TaskType.Metrics()[0]] = wins(o.Prediction.Value)
+	accuracyMetric := objective.TaskType.Metrics()[0]
+	o.means[accuracyMetric] = wins(o.Prediction.Value)
 }
 
 // preferenceScorer scores a language model by the log-probabilities of both answers.
@@ -92,12 +94,12 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 		return err
 	}
 
-	own, err := m.answerLosses(ctx, r, groups)
+	policy, err := m.answerLosses(ctx, r, groups)
 	if err != nil {
 		return err
 	}
 
-	reference := own
+	reference := policy
 	if m.Task.Groups().Reference && !m.AtStepZero {
 		start, err := Start(ctx, m.Model, m.data)
 		if err != nil {
@@ -112,30 +114,34 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 
 	objective := m.data.settingsFor(m.Task).Objective
 	for i, o := range r.measured() {
+		policyPair := policy[2*i : 2*i+2]
+		referencePair := reference[2*i : 2*i+2]
+
 		o.atStart = &Outcome{Example: o.Example}
-		o.atStart.setAnswers(objective, reference[2*i:], reference[2*i:])
-		o.setAnswers(objective, own[2*i:], reference[2*i:])
+		o.atStart.setAnswers(objective, referencePair, referencePair)
+		o.setAnswers(objective, policyPair, referencePair)
 	}
 	return nil
 }
 
-// setAnswers sets the outcome's loss and metrics from the losses of its two answers. These are the first two
-// elements of own for the model, and of reference for the reference model.
-func (o *Outcome) setAnswers(objective job.Objective, own, reference []*Outcome) {
+// setAnswers sets the outcome's loss and metrics. policy holds the evaluated model's losses on the chosen and the
+// rejected answer, in that order. reference holds the reference model's losses on the same answers.
+func (o *Outcome) setAnswers(objective job.Objective, policy, reference []*Outcome) {
 	var pair []objectives.Row
 	for k := range 2 {
-		// The preference losses use only the number and the sum of the tokens' log-probabilities.
-		outputs := make([]float64, own[k].Tokens)
-		outputs[0] = -own[k].Loss
+		// The preference losses use only the count and the sum of the tokens' log-probabilities, so the whole sum
+		// can be assigned to the first token.
+		outputs := make([]float64, policy[k].Tokens)
+		outputs[0] = -policy[k].Loss
 		pair = append(pair, objectives.Row{Outputs: outputs, Reference: []float64{-reference[k].Loss}})
 	}
 
 	o.setPair(objective, pair)
-	o.means[metrics.LikelierChosen] = wins(own[1].Loss - own[0].Loss)
+	o.means[metrics.LikelierChosen] = wins(policy[1].Loss - policy[0].Loss)
 }
 
-// answerLosses returns the summed loss of each answer of the measured pairs. The losses of the model at step 0
-// are cached in the data.
+// answerLosses returns two outcomes for each measured record, with the summed losses of its chosen and its rejected
+// answer. The losses of the model at step 0 are cached in m.data.
 func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
 	known := m.data.atStart
 	isCached := m.AtStepZero && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups)

@@ -50,9 +50,9 @@ func (rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options
 		for _, o := range query {
 			documents, targets := o.Example.Documents(m.Input.Unit)
 
-			var own []float64
+			var recordScores []float64
 			for i, p := range predictions[:len(documents)] {
-				own = append(own, p.Value)
+				recordScores = append(recordScores, p.Value)
 				o.Prediction.TextTruncated = o.Prediction.TextTruncated || p.TextTruncated
 
 				// A document is ranked once, even if several triplets repeat it.
@@ -63,7 +63,7 @@ func (rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options
 				}
 			}
 
-			o.Loss = rankingLoss(m.Input.LossType, own, targets)
+			o.Loss = rankingLoss(m.Input.LossType, recordScores, targets)
 			predictions = predictions[len(documents):]
 		}
 

@@ -114,13 +114,13 @@ func (classScorer) constant(r *Result) trivial {
 	commonest, _ := c.Majority()
 	p := predict.Decode(r.Task, schema.Input{}, logits, r.Labels)
 	p.Class = classes[commonest]
-	same := withPredictions(r, func(*Outcome) predict.Prediction { return p })
+	result := withPredictions(r, func(*Outcome) predict.Prediction { return p })
 
 	// Accuracy alone is not enough, because a model that finds a rare class may lose accuracy.
 	evidence := []string{metrics.Accuracy, metrics.Matthews}
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", p.Class),
-		result:   same,
+		result:   result,
 		evidence: evidence,
 		ceiling:  crossEntropyCeiling(len(r.Labels)),
 	}
@@ -134,10 +134,10 @@ func (classScorer) mistake(o *Outcome, labels []string) (expected, output string
 // LikelyWrong returns the records whose label is probably wrong, the most doubtful first. It returns nil unless
 // the task is seq_cls. Each record must have been predicted by a model that was not trained on it.
 //
-// A label is doubted if another class is the most likely, with at least the mean probability that this class has
-// on its own records (confident learning: Northcutt, Jiang and Chuang, JAIR 70, 2021, equations 1 and 2).
+// A label is doubted if the model predicts a different class c, and p(c) is at least the mean of p(c) over the records
+// labeled c (confident learning: Northcutt, Jiang and Chuang, JAIR 70, 2021, equations 1 and 2).
 func (r *Result) LikelyWrong() *Result {
-	// The other class must also be this many times as likely as the label. Otherwise a model that only guesses
+	// Class c must also be this many times as likely as the label. Otherwise a model that only guesses
 	// would doubt half of the labels.
 	const minRatio = 3
 

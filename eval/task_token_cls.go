@@ -48,7 +48,7 @@ func (wordScorer) constant(r *Result) trivial {
 		logits[i] = math.Log(counts[i] + pseudoCount)
 	}
 
-	same := withPredictions(r, func(o *Outcome) predict.Prediction {
+	result := withPredictions(r, func(o *Outcome) predict.Prediction {
 		return predict.Prediction{
 			Labels:  slices.Repeat([]string{commonest}, len(o.labels)),
 			Outputs: slices.Repeat(logits, len(o.labels)),
@@ -58,7 +58,7 @@ func (wordScorer) constant(r *Result) trivial {
 	evidence := []string{metrics.Usual(r.Task, r.Labels).Key}
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", commonest),
-		result:   same,
+		result:   result,
 		evidence: evidence,
 		ceiling:  crossEntropyCeiling(len(r.Labels)),
 	}

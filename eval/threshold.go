@@ -12,9 +12,9 @@ import (
 	"carillon/shard"
 )
 
-// decider is the scorer of a task whose models may have a threshold (tasks.Task.HasThreshold).
+// decider is the scorer of a task whose models may have a decision threshold (tasks.Task.HasThreshold).
 type decider interface {
-	// decisions returns how many comparisons with the threshold a prediction takes.
+	// decisions returns the number of yes-or-no decisions in a prediction: 1, or one per label for multi_label.
 	decisions(labels []string) int
 }
 
@@ -26,7 +26,7 @@ const (
 )
 
 // fitThreshold sets the threshold that is best for the result's records. Scoring that threshold on the same
-// records would be optimistic, so each record is decided by the threshold that is best for the other folds
+// records would be optimistic, so each record is classified with the threshold that is best for the other folds
 // (cross-fitting).
 func fitThreshold(r *Result) {
 	measured := r.measured()
@@ -58,8 +58,8 @@ func fitThreshold(r *Result) {
 	}
 }
 
-// withFittedThreshold returns a cross-fitted copy of r if the threshold is chosen on this data now, or was chosen
-// on it when the model was trained. Otherwise it returns r.
+// withFittedThreshold applies Options.FitThreshold and Options.CrossFit. It returns a copy of r that has been
+// through fitThreshold, or r itself if neither option applies.
 func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
 	isSet := m.CustomThreshold > 0 || !m.Task.HasThreshold(m.Labels)
 	isWanted := o.FitThreshold || o.CrossFit
@@ -69,6 +69,8 @@ func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Resul
 
 	fitted := r.clone()
 	fitThreshold(fitted)
+
+	// If tuning reproduces the model's stored threshold, that threshold is assumed to come from these records.
 	if o.FitThreshold || fitted.Threshold == m.StoredThreshold {
 		return fitted
 	}
@@ -87,7 +89,7 @@ func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sampl
 	return bestThreshold(r), nil
 }
 
-// spread returns at most limit elements, from all over a list.
+// spread returns a deterministic sample of at most limit elements, taken from all over the list.
 func spread[T any](all []T, limit int) []T {
 	if len(all) <= limit {
 		return all
@@ -108,7 +110,7 @@ var thresholdMetrics = []string{metrics.Accuracy, metrics.MicroF1, metrics.Macro
 // 0.5, and then to the lower one.
 //
 // It keeps 0.5 unless the gain is above 1/√n for n decisions, which is the widest 95 % margin of a proportion. A
-// smaller gain rests on a few examples, and may well be a loss on other data.
+// smaller gain rests on a few examples, and may not generalize.
 func bestThreshold(r *Result) float64 {
 	key := r.Metric
 	if !slices.Contains(thresholdMetrics, key) {

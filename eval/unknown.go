@@ -9,8 +9,8 @@ import (
 	"carillon/predict"
 )
 
-// spell returns a label as the model spells it. If the model lacks the label, spell adds it to o.unknown: no
-// prediction can be right then, and the loss, which would be infinite, leaves the label out.
+// spell returns a label as the model spells it. If the model does not know the label, spell records it in
+// o.unknown. Such a label always counts as a wrong prediction. It is excluded from the loss, which would be infinite.
 func (o *Outcome) spell(label string, labels []string) string {
 	if class := predict.ClassOf(label, labels); class >= 0 {
 		return labels[class]
@@ -39,8 +39,8 @@ func countUnknown(r *Result) (u metrics.Unknown) {
 // allLabels returns the model's labels, and then the unknown ones.
 func (r *Result) allLabels() []string { return slices.Concat(r.Labels, countUnknown(r).Labels) }
 
-// checkAnyKnown returns an error if the model lacks the class of every record, which suggests that the data is
-// for another model.
+// checkAnyKnown returns an error if no record has a class that the model knows. The data is then probably meant for
+// a different model.
 func checkAnyKnown(r *Result) error {
 	measured := r.measured()
 	if slices.ContainsFunc(measured, func(o *Outcome) bool { return o.Tokens > 0 || o.unknown == nil }) {

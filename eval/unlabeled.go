@@ -70,7 +70,7 @@ func readUnlabeled(ctx context.Context, m *predict.Model, d job.Dataset, format 
 }
 
 // hasNamedLabels reports whether any record has a value in the training data's output column, or in a column with
-// a common name for labels. It goes by the names, because a column of subgroups has the same kind of values as a
+// a common name for labels. The values alone would not tell, because a column such as gender looks just like a
 // column of labels.
 func hasNamedLabels(m *predict.Model, rows []records.Record) bool {
 	var columns []string

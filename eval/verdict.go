@@ -7,7 +7,8 @@ import (
 	"carillon/metrics"
 )
 
-// Judged returns the Scores with their Headline and their Comparisons. This takes much longer than Scores.
+// Judged returns the Scores, and adds the main metric's confidence interval and the significance tests against all
+// baselines. This takes much longer than Scores.
 func (r *Result) Judged() metrics.Scores {
 	s := r.Scores()
 
@@ -105,8 +106,8 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 	return c, false
 }
 
-// differingClusters returns the number of independent clusters that count as evidence in a comparison. As in
-// McNemar's test, a record to which two classifiers give the same answer does not count.
+// differingClusters returns the sample size of a paired test, in independent clusters of records (see
+// Outcome.cluster). As in McNemar's test, a record does not count if both classifiers predict the same for it.
 func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
 	a := ours.measured()
 	b := theirs.measured()

@@ -21,7 +21,7 @@ import (
 //go:embed general.txt
 var general string
 
-// ReadWatched reads one of the files in a job's watch key, before the job's model exists. spec must be resolved.
+// ReadWatched reads a file that the recipe key `watch` lists. It needs no loaded model. spec must be resolved.
 // It fails if the records are for another task.
 func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (*Data, error) {
 	if file == job.WatchGeneral {
@@ -46,7 +46,7 @@ func ReadWatched(ctx context.Context, env run.Env, spec job.Spec, file string) (
 		return nil, job.BadInput(fmt.Errorf("%s has no complete record", file))
 	}
 
-	// The length limits of the training were chosen for other texts.
+	// Remove the length limits, which were chosen to fit the training data, and might truncate these texts.
 	if r.Task.PredictsTokens() {
 		d.settings.Input.MaxLength = 0
 		d.settings.Input.MaxTargetLength = 0
