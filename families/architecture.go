@@ -7,7 +7,7 @@ import (
 	"carillon/nn"
 )
 
-// Architecture builds the graph of a model in stages, so that methods and heads can act between them.
+// Architecture builds the graph of a model in stages, so that fine-tuning methods and heads can be inserted between them.
 type Architecture interface {
 	// Describe returns the model's properties, such as its sizes and tensor names.
 	Describe() nn.Traits
@@ -23,8 +23,8 @@ type Architecture interface {
 
 // Classifier is an architecture with a classification head.
 type Classifier interface {
-	// Classes returns the names of the classes that the base model distinguishes, by
-	// number: one name for a regression, none for other models.
+	// Classes returns the class names of the base model's head, in the order of their IDs. A regression head has
+	// one name, and a model without a classification head has none.
 	Classes() []string
 	// HeadTask returns the task_type of the base model's head, or "" if it is not a classification head.
 	HeadTask() tasks.Task

@@ -23,13 +23,13 @@ import (
 
 // Family holds a model family's names in transformers, and its graph.
 type Family struct {
-	// Class is the prefix of the family's class names.
+	// Class is the prefix of the family's Python class names, such as "Bert" in BertForMaskedLM.
 	Class string
-	// Heads are the suffixes of the class names whose heads are supported, starting with the language model.
-	// The family's other classes are loaded without their heads.
+	// Heads are the supported suffixes of the class names, such as "ForMaskedLM". The language model comes first.
+	// A model of any other class is loaded without its head.
 	Heads []string
-	// Root is the prefix of all parameters outside the heads, "" if they have none in
-	// common. Files of a model without a head leave it out.
+	// Root is the common prefix of the parameter names outside the heads, such as "bert.", or "" if there is none.
+	// A model that was saved without a head omits the prefix.
 	Root string
 	// Tokenizer is the tokenizer's class, if the model's directory does not name it.
 	Tokenizer string
@@ -141,14 +141,14 @@ func multimodal(class, tokenizer string, m decoder.Multimodal, heads ...string) 
 	}
 }
 
-// IsEncoderDecoder reports whether the family's models have an encoder and a decoder, which share no root.
+// IsEncoderDecoder reports whether the family's models have an encoder and a decoder. Only such families lack a Root.
 func (f Family) IsEncoderDecoder() bool { return f.Root == "" }
 
 // ClassFor returns the name of the family's class in transformers for a head, such as "ForCausalLM", or an error.
 func (f Family) ClassFor(head string) (string, error) {
-	for _, own := range []string{head, "Text" + head} {
-		if slices.Contains(f.Heads, own) {
-			return f.Class + own, nil
+	for _, suffix := range []string{head, "Text" + head} {
+		if slices.Contains(f.Heads, suffix) {
+			return f.Class + suffix, nil
 		}
 	}
 	return "", fmt.Errorf("transformers has no class %s%s", f.Class, head)
@@ -160,8 +160,8 @@ var (
 	decoders = []string{"Model", nn.ForSequences, nn.ForTokens}
 )
 
-// otherTokenizers lists the tokenizer classes of families whose models are not supported. Their tokens are compared
-// with those of transformers by make e2e SUITE=interop.
+// otherTokenizers lists the tokenizer classes of families whose models are not supported. `make e2e SUITE=interop`
+// checks that these tokenizers give the same tokens as in transformers.
 var otherTokenizers = map[string]string{
 	"electra":  "ElectraTokenizer",
 	"gemma":    "GemmaTokenizer",
@@ -243,8 +243,8 @@ func unsupportedKind(modelType string, config []byte) string {
 	return ""
 }
 
-// checkClasses returns an error if one of the classes is not in the family. If the model has an unsupported head,
-// which is not loaded, any class with the family's prefix is accepted.
+// checkClasses checks that the "architectures" of a config.json belong to the family. If hasOtherHead is set, the
+// model's head is unsupported and will not be loaded, so the class names need only the family's prefix.
 func (f Family) checkClasses(modelType string, classes []string, hasOtherHead bool) error {
 	var known []string
 	for _, head := range f.Heads {

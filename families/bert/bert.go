@@ -2,15 +2,14 @@
 // It matches Hugging Face's classes ForSequenceClassification, ForTokenClassification, ForMaskedLM and the bare
 // Model.
 //
-// They share one graph, an encoder with its norms after the residual sums. Their
-// module names and small differences are values of type family.
+// They share one graph, a post-norm encoder. The type family describes their module names and small differences.
 //
-// Every token attends to all tokens of its row. The type of a token (0 or 1, for the
-// first or second text of a pair) is its segment number in nn.Sequence's mask, less one.
+// Every token attends to all tokens of its row. Its token type ID (0 or 1, for the first or second text of a pair)
+// is its value in nn.Sequence.Mask minus 1.
 // The position of a token is the number of tokens before it, which matches Hugging Face if
 // the padding is on the right.
 //
-// The graph asks for its parameters; the package has no list of them. A configuration
+// Parameters are declared where the graph uses them, not in a separate list. A configuration
 // with an unsupported feature (relative positions, a decoder, an unknown activation) is
 // refused, and the error names the field. DistilBERT's sinusoidal_pos_embds is ignored, because
 // it only says how the stored position embeddings were initialized.
@@ -93,6 +92,7 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.NumAttentionHeads, HeadDim: m.HiddenSize / m.NumAttentionHeads}
 	return nn.Blocks(p, stack, func(i int, in []*Node) *Node {
 		x := in[0]
+		// A classifier reads only the first token, so the last layer skips the others.
 		if s.Classify && i == m.NumHiddenLayers-1 {
 			x = Slice(x, AxisRange(), AxisRange(0, 1))
 		}
@@ -100,20 +100,20 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	}, x)
 }
 
-// positionBias returns the attention bias [1, H, T or 1, T] between the queries of x and the keys of seen, or nil
-// if the family has none.
-func (m Model) positionBias(p nn.Params, x, seen *Node) *Node {
+// positionBias returns the relative position bias [1, H, T or 1, T], or nil if the family has none. The queries
+// come from x, and the keys from allTokens.
+func (m Model) positionBias(p nn.Params, x, allTokens *Node) *Node {
 	if !m.family.relativeBias {
 		return nil
 	}
 
 	bias := nn.RelativeBias{Buckets: 32, MaxDistance: 128, Bidirectional: true}
-	t := seen.Shape().Dim(1)
+	t := allTokens.Shape().Dim(1)
 	table := p.In("encoder", "relative_attention_bias").Weight("weight", nn.Normal(m.InitializerRange), bias.Buckets, m.NumAttentionHeads)
 	return bias.Of(table, SliceAxis(nn.Distances(p, t, t), 1, AxisRange(0, x.Shape().Dim(1))))
 }
 
-// tokenTypes returns the type of each token, int32 [B, T]; padding has type 0, and so has each text of a packed row.
+// tokenTypes returns the token type IDs, int32 [B, T]. Padding has type 0. In packed rows, all tokens have type 0.
 func (m Model) tokenTypes(s nn.Sequence) *Node {
 	if s.Packed {
 		return ZerosLike(s.Mask)
@@ -125,13 +125,13 @@ func (m Model) tokenTypes(s nn.Sequence) *Node {
 
 func (m Model) normalize(p nn.Params, x *Node) *Node { return nn.LayerNorm(p, x, m.LayerNormEps) }
 
-// layer is attention, then the feed-forward sublayer, each with a norm after its sum.
-// seen [B, T, d] is the output of the previous layer. x has the tokens that the result is
-// needed for: all of seen, or the first token [B, 1, d].
-func (m Model) layer(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *Node {
+// layer applies attention and the feed-forward sublayer, each followed by a residual connection and a norm.
+// allTokens [B, T, d] is the output of the previous layer. x holds the tokens whose output is needed: it is either
+// allTokens itself, or only the first token [B, 1, d].
+func (m Model) layer(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
 	f := m.family
 	norm := func(x *Node) *Node { return m.normalize(p.In(f.attentionNorm), x) }
-	a := m.attention(p, x, seen, positionBias, s)
+	a := m.attention(p, x, allTokens, positionBias, s)
 	x = norm(nn.AddResidual(p.In(f.attentionBottleneck), nn.Residual{X: x, A: a, Norm: norm}))
 
 	norm = func(x *Node) *Node { return m.normalize(p.In(f.outputNorm), x) }
@@ -140,18 +140,18 @@ func (m Model) layer(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *N
 	return norm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: a, FeedForward: true, Norm: norm}))
 }
 
-// attention lets each token of x attend to all tokens of seen [B, T, d].
-func (m Model) attention(p nn.Params, x, seen, positionBias *Node, s nn.Sequence) *Node {
+// attention lets each token of x attend to all tokens of allTokens [B, T, d].
+func (m Model) attention(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
 	f := m.family
 	d := m.HiddenSize
-	t := seen.Shape().Dim(1)
+	t := allTokens.Shape().Dim(1)
 
 	project := func(name string, role nn.Role, x *Node) *Node {
 		return nn.SplitHeads(m.linear(p.In(name).As(role), x, d), m.NumAttentionHeads)
 	}
 	q := project(f.query, nn.Query, x) // [B, H, T or 1, hd]
-	k := project(f.key, nn.Key, seen)
-	v := project(f.value, nn.Value, seen)
+	k := project(f.key, nn.Key, allTokens)
+	v := project(f.value, nn.Value, allTokens)
 	k, v = nn.SelfCache(p, k, v)
 
 	bias := nn.PaddingMask(s, k.Shape().Dim(2)-t)

@@ -26,7 +26,7 @@ type Config struct {
 	nn.Head
 }
 
-// distilKeys are DistilBERT's names of BERT's keys.
+// distilKeys maps the keys of BERT's config.json to DistilBERT's names for them.
 var distilKeys = map[string]string{
 	"hidden_size":         "dim",
 	"num_hidden_layers":   "n_layers",
@@ -35,7 +35,7 @@ var distilKeys = map[string]string{
 	"hidden_act":          "activation",
 }
 
-// otherKeys lists the keys of published files that the graph does not read. The pooler_ keys and directionality
+// otherKeys lists keys of config.json that the graph does not read. The pooler_ keys and directionality
 // come from the original TensorFlow checkpoints.
 var otherKeys = nn.Keys{
 	Harmless: "pooler_* directionality sinusoidal_pos_embds tie_weights_ embedding_size",
@@ -99,7 +99,7 @@ func (m *Model) readDistil(data []byte) error {
 	return json.Unmarshal(data, &renamed)
 }
 
-// key returns the name of one of BERT's keys in the model's own config.json.
+// key translates a key of BERT's config.json to this model's name for it: hidden_size is "dim" in DistilBERT.
 func (m Model) key(name string) string {
 	if other, ok := distilKeys[name]; ok && m.family.distilKeys {
 		return other

@@ -10,10 +10,10 @@ import (
 // family holds the module names of a BERT variant, and says how its graph differs from the others.
 type family struct {
 	root              string // module of the model without a head
-	tokenTypes        bool   // tokens have types
+	tokenTypes        bool   // the model has token type embeddings
 	padTokenID        int    // pad_token_id where config.json has none
 	positionsAfterPad bool   // positions start after pad_token_id, not at 0
-	relativeBias      bool   // all layers add one nn.RelativeBias to their scores
+	relativeBias      bool   // all layers add the same nn.RelativeBias to their attention scores
 	distilKeys        bool   // config.json has DistilBERT's names
 
 	layers                    string // parent module of the layers; the following modules are in each layer
@@ -166,8 +166,9 @@ func mpnet() family {
 	return f
 }
 
-// outputRole returns the role of attention's output layer. PEFT selects layers by the end of their name, and so takes BERT's
-// attention.output.dense for a second output.dense.
+// outputRole returns the role of the attention's output layer. PEFT matches module names by suffix, so the target
+// "output.dense" selects both BERT's down projection and its attention.output.dense. To adapt the same layers as
+// PEFT, the latter gets both roles.
 func (f family) outputRole() nn.Role {
 	if strings.HasSuffix(f.output, "."+f.down) {
 		return nn.AttentionOutput | nn.Down

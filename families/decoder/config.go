@@ -50,7 +50,7 @@ type Config struct {
 	RopeLocalBaseFreq             float64 `json:"rope_local_base_freq"` // rope_theta of sliding attention
 	PartialRotaryFactor           float64 `json:"partial_rotary_factor"`
 	OriginalMaxPositionEmbeddings int     `json:"original_max_position_embeddings"`
-	NoRopeLayers                  []int   `json:"no_rope_layers"` // 0 for each layer without rotary embeddings
+	NoRopeLayers                  []int   `json:"no_rope_layers"` // one flag per layer; despite the name, 1 means rotary embeddings
 	NoRopeLayerInterval           int     `json:"no_rope_layer_interval"`
 
 	QueryPreAttnScalar    float64 `json:"query_pre_attn_scalar"`
@@ -115,12 +115,13 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 	return m, nil
 }
 
-// read returns the keys that the variant reads, with their values or defaults, and refuses those that it does not know.
+// read returns the config.json keys that the variant uses, with defaults for the missing ones. It reports unknown
+// keys to check. It also renames aliases in fields, in place.
 func (v variant) read(fields nn.Fields, check *nn.ConfigCheck) nn.Fields {
-	for own, key := range v.aliases {
-		if value := fields[own]; value != nil {
+	for alias, key := range v.aliases {
+		if value := fields[alias]; value != nil {
 			fields[key] = value
-			delete(fields, own)
+			delete(fields, alias)
 		}
 	}
 
@@ -140,8 +141,10 @@ func (v variant) read(fields nn.Fields, check *nn.ConfigCheck) nn.Fields {
 	const factors = "query_pre_attn_scalar embedding_multiplier residual_multiplier attention_multiplier logits_scaling"
 	for key := range strings.FieldsSeq(factors) {
 		var factor float64
-		err := json.Unmarshal(values[key], &factor)
-		check.Refuse(err == nil && factor <= 0, "%s is %s; expected a positive number", key, values[key])
+		if err := json.Unmarshal(values[key], &factor); err != nil {
+			continue // The variant does not use the key, or decoding the Config will report the error.
+		}
+		check.Refuse(factor <= 0, "%s is %s; expected a positive number", key, values[key])
 	}
 	return values
 }
@@ -173,7 +176,8 @@ func (c Config) validate(check *nn.ConfigCheck) {
 // causal reports whether a token attends only to those before it.
 func (c Config) causal() bool { return c.IsCausal && !c.UseBidirectionalAttention }
 
-// window returns nn.Scores.Window for sliding attention, or 0 if there is none.
+// window returns the size of the sliding attention window, or 0 if there is none. The size counts the token itself
+// and the tokens on one side of it, as nn.Scores.Window does.
 func (c Config) window() int {
 	isDisabled := c.UseSlidingWindow != nil && !*c.UseSlidingWindow
 

@@ -39,7 +39,7 @@ func (m Model) linear(p nn.Params, x *Node, out int, bias bool) *Node {
 	return nn.LinearOf(p, x, out, bias, m.InitializerRange)
 }
 
-// norm applies the norm with a role in the module p, if the model has one.
+// norm applies the RMSNorm that has the given role, such as nn.FinalNorm. If the variant has no such norm, it returns x.
 func (m Model) norm(p nn.Params, role nn.Role, x *Node) *Node {
 	name := m.modules.name(role)
 	switch {
@@ -58,7 +58,7 @@ type block struct {
 	layer
 	p        nn.Params
 	s        nn.Sequence
-	shared   []*Node // keys and values that are passed on to later layers; see sharing
+	shared   []*Node // keys and values that are passed on to later layers; see the type sharing
 	cos, sin *Node   // cosines and sines of the rotary embeddings; nil until they are needed
 }
 
@@ -90,7 +90,7 @@ func (b *block) apply(x *Node, perLayerInputs []*Node) *Node {
 	return b.appendShared(x)
 }
 
-// project applies the linear layer with a role.
+// project applies the layer's linear projection that has the given role, such as q_proj for nn.Query.
 func (b *block) project(role nn.Role, x *Node, out int) *Node {
 	m := b.m
 	bias := m.AttentionBias || (m.qkvBias && role != nn.AttentionOutput)
@@ -100,7 +100,7 @@ func (b *block) project(role nn.Role, x *Node, out int) *Node {
 	return m.linear(b.p.In(m.modules.name(role)).As(role), x, out, bias)
 }
 
-// attention computes self-attention over x [B, T, d]. A method's prefix has no positions, so it is not rotated.
+// attention computes self-attention over x [B, T, d]. The keys that prefix tuning adds get no rotary embeddings.
 func (b *block) attention(x *Node) *Node {
 	m := b.m
 	q, k, v, gate := b.projections(x)
@@ -122,7 +122,8 @@ func (b *block) attention(x *Node) *Node {
 	return b.project(nn.AttentionOutput, y, m.HiddenSize)
 }
 
-// projections returns the queries and the gate [B, T, H·hd], and the keys and values [B, T, KV·hd], or nil for what the layer lacks.
+// projections returns the queries and the output gate [B, T, H·hd], and the keys and values [B, T, KV·hd]. gate is
+// nil without gated attention. k and v are nil if the layer reuses the keys and values of an earlier layer.
 func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	m := b.m
 	qWidth := m.NumAttentionHeads * b.HeadDim
@@ -154,7 +155,7 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 }
 
 // keysValues turns the projections k and v into the keys and values [B, KV, T, hd] that attention reads. A layer
-// that reuses those of an earlier layer ignores its arguments.
+// that reuses an earlier layer's keys and values ignores k and v. A layer that shares them appends them to b.shared.
 func (b *block) keysValues(k, v *Node) (keys, values *Node) {
 	if b.reuses {
 		keys = nn.SplitHeads(b.shared[b.slot], b.NumKeyValueHeads)

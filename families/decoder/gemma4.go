@@ -15,8 +15,8 @@ import (
 
 // gemma4Config holds the keys that only Gemma 4 has.
 type gemma4Config struct {
-	// PerLayerConfig sets the head shapes of single layers. Without it, the two global sizes apply to the layers
-	// with full attention.
+	// PerLayerConfig sets the head shapes of single layers. If it is nil, GlobalHeadDim and NumGlobalKeyValueHeads
+	// apply to the layers with full attention.
 	PerLayerConfig         map[int]nn.Fields `json:"per_layer_config"`
 	GlobalHeadDim          int               `json:"global_head_dim"`
 	NumGlobalKeyValueHeads int               `json:"num_global_key_value_heads"`
@@ -39,32 +39,35 @@ func (c Config) checkGemma4(check *nn.ConfigCheck) {
 	}
 }
 
-// headShapeOf returns the sizes in which a layer's heads differ from the model's. The other sizes are 0.
-func (c gemma4Config) headShapeOf(l layer, check *nn.ConfigCheck) (own headShape) {
+// headShapeOf returns a layer's overrides of head_dim and num_key_value_heads. A size of 0 is not overridden.
+func (c gemma4Config) headShapeOf(l layer, check *nn.ConfigCheck) (override headShape) {
 	switch {
 	case c.PerLayerConfig != nil:
-		check.Keys(c.PerLayerConfig[l.number], nn.FieldsOf(own))
-		err := c.PerLayerConfig[l.number].Decode(&own)
+		check.Keys(c.PerLayerConfig[l.number], nn.FieldsOf(override))
+		err := c.PerLayerConfig[l.number].Decode(&override)
 		check.Refuse(err != nil, "per_layer_config of layer %d is %s; expected integers", l.number, c.PerLayerConfig[l.number].JSON())
 	case l.kind == nn.FullAttention:
-		own.HeadDim = c.GlobalHeadDim
+		override.HeadDim = c.GlobalHeadDim
 		if c.AttentionKEqV {
-			own.NumKeyValueHeads = c.NumGlobalKeyValueHeads
+			override.NumKeyValueHeads = c.NumGlobalKeyValueHeads
 		}
 	}
-	return own
+	return override
 }
 
-// sharing describes a layer's part in KV sharing. Each of the last num_kv_shared_layers layers reuses the keys and
-// values of the last layer of its type that computes its own. A block returns only one tensor, so the shared keys
-// and values are concatenated to the hidden states, and their gradients flow back the same way.
+// sharing describes a layer's part in KV sharing. The last num_kv_shared_layers layers compute no keys and values.
+// Each takes them from the last earlier layer that computes them and has the same attention type (full or sliding).
+//
+// A block returns only one tensor, so the shared keys and values are concatenated to the hidden states, and their
+// gradients flow back the same way.
 type sharing struct {
-	stores, reuses bool
-	carried        []int // widths of the keys and values that follow the hidden states in the layer's input
-	slot           int   // index in carried of the keys that the layer stores or reuses
+	stores  bool  // the layer passes its keys and values on to later layers
+	reuses  bool  // the layer takes its keys and values from an earlier layer
+	carried []int // widths of the keys and values that follow the hidden states in the layer's input
+	slot    int   // index in carried of the keys that the layer stores or reuses
 }
 
-// shareKeysValues fills in the sharing of all layers.
+// shareKeysValues decides which layers store and which reuse keys and values, and sets their sharing fields.
 func (m Model) shareKeysValues(layers []layer) error {
 	first := len(layers) - m.NumKVSharedLayers
 	stored := map[string]layer{}
@@ -122,7 +125,7 @@ const (
 	perLayerNorm       = "per_layer_projection_norm"
 )
 
-// perLayerInputs returns the input that all blocks share [layers, B, T, width], if the model has per-layer embeddings.
+// perLayerInputs returns one tensor [layers, B, T, width] with the per-layer embeddings, or nil if the model has none.
 func (m Model) perLayerInputs(p nn.Params, s nn.Sequence) []*Node {
 	n := m.NumHiddenLayers
 	width := m.HiddenSizePerLayerInput

@@ -6,7 +6,7 @@ const graniteDefaults = `"attention_bias": false, "embedding_multiplier": 1, "re
 	"logits_scaling": 1`
 
 // granite4 is a dense Granite 4. It shares its model_type with models that have Mamba layers and experts. Its
-// config.json therefore has their keys, and its feed-forward sublayer has the name of their shared expert.
+// config.json therefore contains unused Mamba and expert keys, and its feed-forward sublayer is named shared_mlp.
 var granite4 = variant{
 	defaults: `{` + graniteDefaults + `, "shared_intermediate_size": 1024, "num_local_experts": 8, "position_embedding_type": null}`,
 	others: nn.Keys{
@@ -46,6 +46,6 @@ func normalizeGranite4(c *Config, check *nn.ConfigCheck) {
 	check.Refuse(c.PositionEmbeddingType != "rope", "position_embedding_type is %q; expected rope", c.PositionEmbeddingType)
 	check.Size("shared_intermediate_size", c.SharedIntermediateSize, 1, nn.MaxSize)
 
-	// In these files, intermediate_size is the width of the experts.
+	// In Granite 4, intermediate_size is the width of the experts, so the MLP's width comes from a different key.
 	c.IntermediateSize = c.SharedIntermediateSize
 }

@@ -80,7 +80,8 @@ func (b *block) deltaNet(x *Node) *Node {
 	keyWidth := m.LinearNumKeyHeads * m.LinearKeyHeadDim
 	valueWidth := heads * m.LinearValueHeadDim
 
-	// withLength scales each head of the queries or keys to an L2 norm, and repeats it for the value heads that share it.
+	// withLength splits queries or keys into heads, and scales each head's vector to the given L2 norm. It then
+	// repeats the heads, so that there are as many as value heads.
 	withLength := func(x *Node, length float64) *Node {
 		x = nn.RMSNormalize(nn.SplitHeads(x, m.LinearNumKeyHeads), 1e-6/dk)
 		return flash.RepeatHeads(MulScalar(x, length/math.Sqrt(dk)), heads)

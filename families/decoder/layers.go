@@ -79,9 +79,9 @@ func (m Model) newLayer(i int) (l layer, err error) {
 	}
 
 	var check nn.ConfigCheck
-	own := m.headShapeOf(l, &check)
-	l.NumKeyValueHeads = cmp.Or(own.NumKeyValueHeads, m.NumKeyValueHeads, m.NumAttentionHeads)
-	l.HeadDim = cmp.Or(own.HeadDim, m.HeadDim, m.HiddenSize/m.NumAttentionHeads)
+	override := m.headShapeOf(l, &check)
+	l.NumKeyValueHeads = cmp.Or(override.NumKeyValueHeads, m.NumKeyValueHeads, m.NumAttentionHeads)
+	l.HeadDim = cmp.Or(override.HeadDim, m.HeadDim, m.HiddenSize/m.NumAttentionHeads)
 
 	l.scores = nn.Scores{Scale: 1, Cap: m.AttnLogitSoftcapping}
 	if !m.unscaledScores {

@@ -20,7 +20,7 @@ type Multimodal struct {
 // TextRoot is the module of the decoder.
 const TextRoot = "model.language_model"
 
-// towerKeys lists the keys that describe the vision and audio towers, or repeat a value of text_config.
+// towerKeys lists the config.json keys that describe the vision and audio towers, or repeat a value of text_config.
 var towerKeys = nn.Keys{Harmless: `text_config mtp_* vision_* audio_* mm_tokens_per_image image_seq_length multimodal_projector_bias
 	projector_hidden_act spatial_merge_size language_model_only ignore_index hidden_size vocab_size`}
 
@@ -30,7 +30,8 @@ var towers = nn.UnusedTensors{
 	Kept:   true,
 }
 
-// ParseConfig reads config.json. The parameters are named as in the class of transformers for the whole checkpoint.
+// ParseConfig reads config.json. The parameters keep the names that transformers gives them in the whole multimodal
+// model, below TextRoot.
 func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 	fields := nn.FieldsOf(json.RawMessage(data))
 	text := nn.FieldsOf(fields["text_config"])
@@ -48,8 +49,8 @@ func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 
 	var check nn.ConfigCheck
 	check.Keys(fields, outer, towerKeys)
-	for key, otherwise := range outer {
-		text[key] = otherwise
+	for key, defaultValue := range outer {
+		text[key] = defaultValue
 		if fields[key] != nil {
 			text[key] = fields[key]
 		}

@@ -8,18 +8,19 @@ import (
 
 // variant says how a model_type differs from Llama.
 type variant struct {
-	// defaults is a JSON object that extends and overrides llamaDefaults. The variant reads only the keys in these two.
+	// defaults is a JSON object that extends and overrides llamaDefaults. A key of config.json is read only if one
+	// of these two objects contains it.
 	defaults string
-	aliases  map[string]string // the variant's own key names, mapped to those of Config
-	others   nn.Keys           // keys of published files that transformers does not read
+	aliases  map[string]string // maps the variant's names of config.json keys to the names in Config
+	others   nn.Keys           // keys that occur in published config.json files, but that transformers ignores
 	modules  modules
 
 	// layerType returns the type of a layer if config.json has no layer_types. If it is nil, all layers have
-	// sliding attention if there is a window, and full attention otherwise.
+	// sliding attention if a sliding window is configured, and full attention otherwise.
 	layerType func(c Config, layer int) string
 	recurrent string // the type of the layers without attention, or ""
 
-	// normalize runs the variant's own checks, and translates its values to the usual ones. It may be nil.
+	// normalize runs the variant's additional checks, and rewrites its settings in Llama's terms. It may be nil.
 	normalize func(c *Config, check *nn.ConfigCheck)
 
 	offsetNorm       bool // a norm's gain is 1 + weight
@@ -47,13 +48,13 @@ const (
 	allHeads
 )
 
-// llamaDefaults has the keys that all variants read, with their defaults. A size whose default is 0 is required.
+// llamaDefaults lists the config.json keys that all variants read, with their defaults. A default of 0 means required.
 const llamaDefaults = `{"vocab_size": 0, "hidden_size": 0, "intermediate_size": 0, "num_hidden_layers": 0, "num_attention_heads": 0,
 	"max_position_embeddings": 0, "num_key_value_heads": null, "head_dim": null, "hidden_act": "silu", "initializer_range": 0.02,
 	"rms_norm_eps": 1e-6, "tie_word_embeddings": false, "is_causal": true, "layer_types": null,
 	"rope_theta": 10000, "rope_scaling": null, "rope_parameters": null, "partial_rotary_factor": 1, "original_max_position_embeddings": null}`
 
-// llamaOthers lists keys that every variant accepts, even if it does not read them.
+// llamaOthers lists config.json keys that every variant accepts, even if it does not read them.
 var llamaOthers = nn.Keys{
 	Harmless: "is_llama_config max_sequence_length max_window_layers is_decoder",
 	Neutral: `attention_bias=false mlp_bias=false sliding_window=null use_sliding_window=false rope_interleaved=false use_mrope=false
@@ -149,7 +150,7 @@ var (
 	gemmaAliases = map[string]string{"hidden_activation": "hidden_act"}
 )
 
-// gemma4 returns a Gemma 4 with further defaults.
+// gemma4 returns a Gemma 4 variant. defaults contains additional JSON members, without braces.
 func gemma4(defaults string) variant {
 	return variant{
 		defaults: `{` + gemmaDefaults + `, ` + defaults + `, "vocab_size": 262144, "vocab_size_per_layer_input": 262144,
@@ -240,10 +241,10 @@ var (
 	}
 )
 
-// name returns the name of the module with a role.
+// name returns the name of the module that has the given role, such as "self_attn.q_proj" for nn.Query.
 func (m modules) name(role nn.Role) string {
-	if own, ok := m[role]; ok {
-		return own
+	if override, ok := m[role]; ok {
+		return override
 	}
 	return llamaModules[role]
 }

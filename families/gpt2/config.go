@@ -3,7 +3,7 @@
 // GPT2ForSequenceClassification compute it: its config.json, its graph, and the names in
 // its files.
 //
-// The graph asks for its parameters; the package has no list of them. A configuration
+// Parameters are declared where the graph uses them, not in a separate list. A configuration
 // with an unsupported feature (cross-attention, an unknown activation) is refused, and the
 // error names the field.
 package gpt2
@@ -32,7 +32,7 @@ type Config struct {
 	nn.Head
 }
 
-// otherKeys lists the keys of published files that the graph does not read. The summary_ keys describe an
+// otherKeys lists keys of config.json that the graph does not read. The summary_ keys describe an
 // unsupported head.
 var otherKeys = nn.Keys{
 	Harmless: "n_ctx is_decoder summary_* reorder_and_upcast_attn predict_special_tokens",

@@ -33,14 +33,14 @@ type Config struct {
 	ClassifierPooling      string   `json:"classifier_pooling"`
 	LayerTypes             []string `json:"layer_types"`
 	GlobalAttnEveryNLayers int      `json:"global_attn_every_n_layers"`
-	LocalAttention         int      `json:"local_attention"` // width of the window, counting both sides
+	LocalAttention         int      `json:"local_attention"` // width of the sliding window, counting both sides
 	GlobalRopeTheta        float64  `json:"global_rope_theta"`
 	LocalRopeTheta         *float64 `json:"local_rope_theta"` // null means global_rope_theta
 	nn.RopeKeys
 	nn.Head
 }
 
-// otherKeys are in published files, and change no output.
+// otherKeys lists keys that occur in published config.json files, but do not affect the output.
 var otherKeys = nn.Keys{
 	Harmless: `initializer_cutoff_factor deterministic_flash_attn reference_compile repad_logits_with_grad sparse_pred*
 		layer_norm_eps position_embedding_type`,
@@ -120,21 +120,20 @@ func (c Config) newLayer(i int) (l layer, err error) {
 	} else if i%c.GlobalAttnEveryNLayers != 0 {
 		kind = nn.SlidingAttention
 	}
+	if kind != nn.FullAttention && kind != nn.SlidingAttention {
+		return l, fmt.Errorf("layer_types has %q; expected %s or %s", kind, nn.FullAttention, nn.SlidingAttention)
+	}
 
 	rope := nn.RopeConfig{
 		RopeTheta:                     c.GlobalRopeTheta,
 		PartialRotaryFactor:           1,
 		OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings),
 	}
-	switch kind {
-	case nn.FullAttention:
-	case nn.SlidingAttention:
+	if kind == nn.SlidingAttention {
 		l.window = c.LocalAttention/2 + 1
 		if c.LocalRopeTheta != nil {
 			rope.RopeTheta = *c.LocalRopeTheta
 		}
-	default:
-		return l, fmt.Errorf("layer_types has %q; expected %s or %s", kind, nn.FullAttention, nn.SlidingAttention)
 	}
 
 	if rope, err = c.Rope(kind, rope); err != nil {

@@ -57,7 +57,7 @@ func (m Model) feedForward(p nn.Params, x *Node) *Node {
 	return m.linear(p.In("Wo").As(nn.Down), hidden, m.HiddenSize, m.MLPBias)
 }
 
-// Transform applies the hidden layer of all heads to x [..., d].
+// Transform applies the hidden layer that the classification and masked-LM heads have in common to x [..., d].
 func (m Model) Transform(p nn.Params, x *Node) *Node {
 	p = p.In(m.Pooler)
 	x = m.linear(p.In("dense"), x, m.HiddenSize, m.ClassifierBias)

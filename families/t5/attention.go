@@ -31,9 +31,8 @@ func (a stack) selfAttention(p nn.Params, x *Node) *Node {
 	return nn.AddResidual(p, nn.Residual{X: x, A: a.m.attend(at, q, k, v, bias)})
 }
 
-// bias returns the bias on the scores of t tokens and n keys: the position bias from
-// the first layer's table, and the mask. Virtual tokens of a method have positions before
-// the tokens.
+// bias returns the attention bias for t queries and n keys. It is the sum of the mask and the relative position
+// bias, whose table is stored in the first layer. The virtual tokens of prefix tuning precede the real tokens.
 func (a stack) bias(t, n int) *Node {
 	p := a.p.In("block", 0, "layer", 0, "SelfAttention")
 	distances := nn.Distances(p, t, n)

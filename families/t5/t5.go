@@ -72,10 +72,9 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	return m.norm(p.In("final_layer_norm"), x)
 }
 
-// Decode returns the decoder's last hidden states [B, Td, d] for its inputs ids (int32
-// [B, Td]) and the encoder's output memory [B, T, d] for s. Padding of ids must be on the
-// right, where no token attends to it. In a generation step, ids has one token a row, and
-// memory is nil.
+// Decode returns the decoder's last hidden states [B, Td, d] for its input ids (int32 [B, Td]). memory [B, T, d] is
+// the encoder's output for s. ids must be padded on the right, where the causal mask hides the padding. In a
+// generation step, ids contains one token per row, and memory is nil, because cross-attention reads its cache.
 func (m Model) Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node {
 	x := m.EmbedIn("decoder.embed_tokens", p, ids)
 	p = p.In("decoder")
