@@ -20,7 +20,7 @@ import (
 	"carillon/internal/filesystem"
 )
 
-// Several users may share the cache, so the umask alone restricts what is created in it.
+// Several users may share the cache, so these modes grant everything, and leave restrictions to the umask.
 const (
 	dirMode  = 0o777
 	fileMode = 0o666
@@ -58,7 +58,7 @@ func (c Client) readRef(r Repo) string {
 	return commitPattern.FindString(strings.TrimSpace(string(text)))
 }
 
-// saveRef points the revision's ref at the snapshot's commit, unless it already points there.
+// saveRef writes the snapshot's commit to the cache's file refs/REVISION, unless the file already contains it.
 func (s *Snapshot) saveRef() error {
 	if s.client.readRef(s.repo) == s.commit {
 		return nil
@@ -113,9 +113,10 @@ func (c Client) readListing(r Repo, commit string) ([]file, error) {
 	return files, nil
 }
 
-// saveListing creates the snapshot's directory, and stores its listing, unless the cache has it.
+// saveListing creates the snapshot's directory, and caches the list of the commit's files. It keeps a valid list that
+// is already cached, and does nothing if the complete list is unknown.
 func (s *Snapshot) saveListing() error {
-	if s.unlisted != nil {
+	if s.listingErr != nil {
 		return nil
 	}
 	if err := os.MkdirAll(s.Dir, dirMode); err != nil {
@@ -158,13 +159,9 @@ func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err e
 		// NFS grants an exclusive lock only on a file that is open for writing.
 		lock := flock.New(filepath.Join(dir, f.sum()+".lock"), flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(fileMode))
 
-		locked, err := lock.TryLock()
-		if err == nil && !locked {
-			fmt.Fprintf(s.client.Progress, "waiting for another process that fetches %s of %s\n", f.Path, s.repo.ID)
-			_, err = lock.TryLockContext(ctx, lockRetryInterval)
-		}
+		err := s.acquire(ctx, lock, f)
 		if filesystem.LacksLocks(err) {
-			// On such a file system, older versions of huggingface_hub treat the file's existence as a held lock.
+			// Remove the lock file. Where flock is unsupported, older versions of huggingface_hub would take it for a held lock.
 			_ = os.Remove(lock.Path())
 		}
 		if err != nil {
@@ -176,8 +173,23 @@ func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err e
 	return unlock, nil
 }
 
-// link gives a blob its name in the snapshot. Without symbolic links it moves the blob there if mayMove is true, and
-// copies it otherwise.
+// acquire takes the lock for one file. It tells the user if it has to wait.
+func (s *Snapshot) acquire(ctx context.Context, lock *flock.Flock, f file) error {
+	locked, err := lock.TryLock()
+	if err != nil {
+		return err
+	}
+	if locked {
+		return nil
+	}
+
+	fmt.Fprintf(s.client.Progress, "waiting for another process that fetches %s of %s\n", f.Path, s.repo.ID)
+	_, err = lock.TryLockContext(ctx, lockRetryInterval)
+	return err
+}
+
+// link creates a symbolic link in the snapshot's directory to the file's content in blobs/. Where symbolic links
+// are unavailable, it copies the content instead, or moves it if mayMove is set.
 func (s *Snapshot) link(f file, mayMove bool) error {
 	name := s.path(f)
 	if err := os.MkdirAll(filepath.Dir(name), dirMode); err != nil {

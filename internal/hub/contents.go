@@ -21,8 +21,8 @@ var essentials = [][]string{
 	{"words.json"},
 }
 
-// extras are published too, although Carillon does not read them: they are for people, transformers, llama.cpp
-// and Ollama.
+// extras are files that Push uploads although Carillon does not read them. They are for people, transformers,
+// llama.cpp and Ollama.
 var extras = []string{
 	CardFile, "LICENSE", "LICENSE.md", "LICENSE.txt", "sentencepiece.bpe.model", "model-f16.gguf", "model-q8_0.gguf", "Modelfile",
 }
@@ -61,8 +61,8 @@ func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 // isInSubdirectory reports whether a file belongs to one of a model's known subdirectories.
 func isInSubdirectory(file string) bool { return IsModuleFile(file) || isNamedTemplate(file) }
 
-// entriesOf lists a model's directory. A subdirectory with files of the model is replaced by its entries. The names
-// of other subdirectories end in a slash.
+// entriesOf lists a model's directory. It descends into subdirectories that contain model files, such as 1_Pooling.
+// Any other subdirectory is listed by its name, with a trailing slash.
 func entriesOf(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -71,7 +71,8 @@ func entriesOf(dir string) (names []string, err error) {
 			continue
 		}
 
-		inside, _ := fs.Glob(os.DirFS(dir), e.Name()+"/*") // The name of a model's directory is a valid pattern.
+		// Glob fails only if the name is a malformed pattern, and no subdirectory of a model has such a name.
+		inside, _ := fs.Glob(os.DirFS(dir), e.Name()+"/*")
 		if slices.ContainsFunc(inside, isInSubdirectory) {
 			names = append(names, inside...)
 		} else {

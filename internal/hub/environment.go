@@ -21,8 +21,8 @@ const (
 	defaultResolveTimeout = 10 * time.Second
 )
 
-// New returns the client that the environment describes, with the variables of Python's libraries. progress receives
-// messages for the user.
+// New returns a client that is configured by the environment variables of huggingface_hub, such as HF_TOKEN.
+// progress receives messages for the user.
 func New(progress io.Writer) Client {
 	caches := cmp.Or(os.Getenv("XDG_CACHE_HOME"), "~/.cache")
 	home := cmp.Or(os.Getenv("HF_HOME"), filepath.Join(caches, "huggingface"))
@@ -46,7 +46,7 @@ func New(progress io.Writer) Client {
 	}
 }
 
-// checkOnline returns an error if the client must make no request for a repository.
+// checkOnline returns an error if offline mode applies to the repository.
 func (c Client) checkOnline(r Repo) error {
 	switch {
 	case c.Offline:
@@ -61,7 +61,7 @@ func isTrue(value string) bool {
 	return slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(value))
 }
 
-// expandHome replaces a leading ~, which no shell has expanded if a Dockerfile or a service sets the variable.
+// expandHome replaces a leading ~ by the home directory. No shell does that for variables from Dockerfiles or services.
 func expandHome(path string) string {
 	rest, ok := strings.CutPrefix(path, "~/")
 	if !ok {
@@ -72,7 +72,7 @@ func expandHome(path string) string {
 	return filepath.Join(home, rest)
 }
 
-// timeoutFrom returns the seconds in a variable, or fallback if it is unset or 0.
+// timeoutFrom parses an environment variable as seconds. It returns fallback if the variable is unset, 0 or invalid.
 func timeoutFrom(variable string, fallback time.Duration, progress io.Writer) time.Duration {
 	value := cmp.Or(os.Getenv(variable), "0")
 

@@ -31,7 +31,7 @@ func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error
 		return fmt.Errorf("fetch %s: %w", s.repo.ID, err)
 	}
 
-	// The ref is written last, so that an interrupted update leaves it at the older snapshot.
+	// Write refs/REVISION last, so that it still points to the older snapshot if the download is interrupted.
 	if err := s.saveRef(); err != nil {
 		fmt.Fprintf(s.client.Progress, "the cache cannot record that %s of %s is now %s: %v\n", s.repo.Revision, s.repo.ID, s.commit, err)
 	}
@@ -44,7 +44,8 @@ func (s *Snapshot) fetchUsed(ctx context.Context, files []file) (err error) {
 		return err
 	}
 
-	// The listing is written first, because it reveals an interrupted download. A read-only cache works without it.
+	// Save the list of files first, so that an offline run can tell what an interrupted download has left missing.
+	// Ignore the error, because the cache may be read-only.
 	_ = s.saveListing()
 
 	if s.repo.Kind == Model {
@@ -77,7 +78,7 @@ func (s *Snapshot) checkConfig(ctx context.Context, files []file) error {
 }
 
 // dropUnusedWeights returns a model's files without the weights that nothing reads, such as copies in another
-// precision. If the weights have an index, it fetches the index for that.
+// precision. For sharded weights it fetches the index file, which names the shards that are used.
 func (s *Snapshot) dropUnusedWeights(ctx context.Context, files []file) (_ []file, err error) {
 	used := []string{safetensors.SingleFile}
 
@@ -89,9 +90,10 @@ func (s *Snapshot) dropUnusedWeights(ctx context.Context, files []file) (_ []fil
 			return nil, err
 		}
 
-		// Without a listing, only the index reveals a missing shard.
+		// Without the Hub's list, files contains only what is on disk. Add the other shards that the index names, so
+		// that they are reported as missing.
 		for _, name := range used {
-			if _, found := find(files, name); !found && s.unlisted != nil {
+			if _, found := find(files, name); !found && s.listingErr != nil {
 				files = append(files, file{Path: name})
 			}
 		}
@@ -103,7 +105,7 @@ func (s *Snapshot) dropUnusedWeights(ctx context.Context, files []file) (_ []fil
 	}), nil
 }
 
-// fetch adds the files that Dir lacks. It writes nothing if Dir has them all.
+// fetch downloads the files that are missing from Dir. It writes nothing if none is missing.
 func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) error {
 	missing := s.missing(files)
 	if len(missing) == 0 {
@@ -115,13 +117,16 @@ func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) 
 		lack += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
 	}
 
-	if reason := cmp.Or(s.unlisted, s.client.checkOnline(s.repo)); reason != nil {
+	if reason := cmp.Or(s.listingErr, s.client.checkOnline(s.repo)); reason != nil {
 		return fmt.Errorf("%s, and %w; use it once with network access", lack, reason)
 	}
 
-	switch err := s.add(ctx, missing, progress); {
-	case err == nil:
+	err := s.add(ctx, missing, progress)
+	if err == nil {
 		return nil
+	}
+
+	switch {
 	case isRequestError(err):
 		return fmt.Errorf("%s, and %w", lack, s.repo.explain(s.client.Endpoint, err))
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
@@ -137,7 +142,7 @@ func (s *Snapshot) missing(files []file) []file {
 	return slices.DeleteFunc(slices.Clone(files), func(f file) bool { return exists(s.path(f)) })
 }
 
-// missingBlobs returns one file for each content that the cache lacks.
+// missingBlobs returns the files whose content is not in blobs/. Files with the same hash are listed only once.
 func (s *Snapshot) missingBlobs(files []file) []file {
 	return slices.DeleteFunc(distinct(files), func(f file) bool { return exists(s.blob(f)) })
 }
@@ -163,7 +168,8 @@ func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) er
 		return err
 	}
 
-	// A blob may be moved if no other snapshot links to it, and no other file still needs it.
+	// Without symbolic links, moving a blob into the snapshot saves a copy. That is safe only if the blob was just
+	// downloaded, so that no other snapshot links to it, and only for the last file that has this content.
 	isNew := map[string]bool{}
 	for _, f := range blobs {
 		isNew[f.sum()] = true
@@ -185,8 +191,9 @@ func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) er
 
 // download fetches the blobs of distinct files.
 //
-// Two processes must never write the same partial file. Some network file systems enforce a lock only within a machine, so
-// a download is resumed only by the same user on the same machine. Without a lock, no other process resumes it.
+// Two processes must never write the same partial file. Some network file systems enforce a lock only within one
+// machine, so the partial file's name contains the host name and the user ID. If no lock is held, the name is
+// random instead. No other process can resume such a file, so it is removed at the end.
 func (s *Snapshot) download(ctx context.Context, files []file, isLocked bool, progress io.Writer) error {
 	if len(files) == 0 {
 		return nil

@@ -63,13 +63,13 @@ const (
 	PoolingFile = "1_Pooling/config.json"
 	// ModulesFile lists the modules of a sentence-transformers model.
 	ModulesFile = "modules.json"
-	// PromptsFile has the prompts of a sentence-transformers model.
+	// PromptsFile contains the prompts of a sentence-transformers model.
 	PromptsFile = "config_sentence_transformers.json"
-	// TransformerFile has the options of the first module of a sentence-transformers model.
+	// TransformerFile contains the options of the Transformer module of a sentence-transformers model.
 	TransformerFile = "sentence_bert_config.json"
-	// ClassifierDir has the Dense layer of a classifier on an embedding model.
+	// ClassifierDir contains the Dense layer of a classifier on an embedding model.
 	ClassifierDir = "classifier"
-	// ReferenceFile has the hashes and the probes that a result is verified against.
+	// ReferenceFile contains the file hashes and sample outputs against which a trained model is verified.
 	ReferenceFile = "verify.json"
 	// TemplatesDir is the directory of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
 	TemplatesDir = "additional_chat_templates"
@@ -86,7 +86,7 @@ func IsModelFile(file string) bool {
 
 var moduleFile = regexp.MustCompile(`^(\d+_Pooling|\d+_Dense|` + ClassifierDir + `)/(config\.json|model\.safetensors)$`)
 
-// IsModuleFile reports whether a file belongs to a module of sentence-transformers that follows the transformer.
+// IsModuleFile reports whether a file belongs to a Pooling or Dense module of sentence-transformers.
 func IsModuleFile(file string) bool { return moduleFile.MatchString(file) }
 
 // isNamedTemplate reports whether a file is a chat template other than the default. Exports keep those.
@@ -94,7 +94,7 @@ func isNamedTemplate(file string) bool {
 	return path.Dir(file) == TemplatesDir && path.Ext(file) == ".jinja"
 }
 
-// limitOf returns how many bytes a file may have. It is 0 for weights and data, which only the disk limits.
+// limitOf returns a file's size limit in bytes. It returns 0, meaning no limit, for weights and data.
 func limitOf(kind Kind, file string) int64 {
 	isModuleConfig := IsModuleFile(file) && path.Ext(file) != weightsExt
 

@@ -1,13 +1,18 @@
 // Package hub fetches models, adapters and datasets by name from the Hugging Face Hub, or from any server with
-// its protocol, and publishes results there.
+// its protocol, and publishes trained models there.
 //
 // Files go to the cache that Python's libraries use, in the same layout
-// (https://huggingface.co/docs/hub/local-cache), so that nothing is fetched twice: blobs/ has the files by
-// their hash, snapshots/COMMIT/ links to them by name, trees/ lists the files of each commit, and refs/ says which commit
-// a branch was. Each download is checked by its hash. The cache may be shared or read-only, and needs neither file locks
-// nor links.
+// (https://huggingface.co/docs/hub/local-cache), so that nothing is fetched twice:
 //
-// If the hub fails or refuses, the cached snapshot is used. It is an error if that snapshot lacks a needed file.
+//	blobs/HASH             the content of a file
+//	snapshots/COMMIT/PATH  a link to a blob
+//	trees/COMMIT.json      the listing: the paths, sizes and hashes of all files of a commit
+//	refs/REVISION          the commit that a branch or tag pointed to when it was last fetched
+//
+// Each download is checked by its hash. The cache may be shared or read-only, and needs neither file locks nor links.
+//
+// If the Hub is unreachable or denies access, the cached snapshot is used. It is an error if that snapshot lacks a
+// needed file.
 //
 // The environment variables are those of Python's huggingface_hub. The token goes only to the scheme, host and port of
 // the endpoint.
@@ -28,9 +33,9 @@ import (
 	"carillon/internal/download"
 )
 
-// Client fetches files from a hub into a cache. Create it with New.
+// Client fetches files from the Hugging Face Hub, or a mirror of it, into a cache. Create it with New.
 type Client struct {
-	Endpoint string // address of the hub
+	Endpoint string // address of the Hub
 	Token    string // an account's access token; may be empty
 	Cache    string // directory of the cache
 	Offline  bool   // use only the cache
@@ -41,11 +46,11 @@ type Client struct {
 
 	datasetsOffline bool          // use only the cache for datasets
 	noSymlinks      bool          // store files in snapshots instead of links to them
-	resolveTimeout  time.Duration // time to resolve a revision, after which the cache is used
-	downloadTimeout time.Duration // how long the hub may be silent in later requests
+	resolveTimeout  time.Duration // timeout for resolving a revision, after which the cache is used
+	downloadTimeout time.Duration // how long the server may send nothing during listings and downloads
 }
 
-// Kind is a kind of repository, as the hub's addresses name it.
+// Kind is a kind of repository, spelled as in the Hub's URLs.
 type Kind string
 
 // These are the kinds of repositories. Adapters count as models.
@@ -54,7 +59,7 @@ const (
 	Dataset Kind = "datasets"
 )
 
-// Repo is a repository of the hub.
+// Repo is a repository of the Hub.
 type Repo struct {
 	Kind     Kind
 	ID       string // such as Qwen/Qwen3-0.6B
@@ -84,8 +89,8 @@ func SplitRevision(name string) (id, revision string) {
 	return id, revision
 }
 
-// repoDir returns the repository's directory in the cache. Python's libraries use the name that they were given, so
-// a model may be cached only under its short name.
+// repoDir returns the repository's directory in the cache. Python's libraries cache a model under the name that they
+// were given, so openai-community/gpt2 may be in models--gpt2. repoDir uses that directory if only it exists.
 func (c Client) repoDir(r Repo) string {
 	named := func(id string) string {
 		return filepath.Join(c.Cache, string(r.Kind)+"--"+strings.ReplaceAll(id, "/", "--"))
@@ -105,7 +110,7 @@ func exists(name string) bool {
 }
 
 // Portable undoes Locate. It returns NAME@COMMIT for the directory of a model in the cache, and any other path unchanged.
-// Results name their base model like this, because a cache may be emptied.
+// Trained models refer to their base model in this form, because the cached directory may be deleted.
 func Portable(dir string) string {
 	absolute, err := filepath.Abs(dir)
 	if err != nil {
@@ -126,8 +131,8 @@ func Portable(dir string) string {
 	return withOwner(name) + "@" + parts[n-1]
 }
 
-// header returns the header of a request. Only the hub itself gets the token: its answers may name
-// addresses on any server.
+// header returns the header for a request to an address. The access token is sent only to the Hub itself, because
+// its responses may contain URLs on any server.
 func (c Client) header(address string) http.Header {
 	h := http.Header{"User-Agent": {"carillon"}}
 	if c.Token != "" && c.isHub(address) {

@@ -21,7 +21,7 @@ type action struct {
 	Header map[string]string `json:"header"`
 }
 
-// sendLarge sends the files that go through git LFS and that the hub lacks.
+// sendLarge uploads the files that are marked for git LFS, except those that the server already has.
 func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	type object struct {
 		OID     string             `json:"oid"`
@@ -67,7 +67,7 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 			return fmt.Errorf("publish %s: the hub rejected a file: %+v", r.ID, o.Error)
 		}
 		if o.Actions["upload"] == nil {
-			continue // The hub already has the file.
+			continue // The Hub already has the file.
 		}
 
 		fmt.Fprintf(c.Progress, "sending %s\n", f.name)
@@ -84,8 +84,8 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	return nil
 }
 
-// verifyHeader returns the header for the request that verifies a file. A server other than the hub must not get
-// the token, so it gets the credentials that the hub has provided for it.
+// verifyHeader returns the header for the request that verifies a file. A server other than the Hub must not get
+// the token, so it gets the credentials that the Hub has provided for it.
 func (c Client) verifyHeader(verify *action) http.Header {
 	h := http.Header{"Content-Type": {"application/json"}}
 	if !c.isHub(verify.Href) {
@@ -96,7 +96,7 @@ func (c Client) verifyHeader(verify *action) http.Header {
 	return h
 }
 
-// send stores a file at the address that the hub names, in one request or in parts.
+// send stores a file at the address that the Hub names, in one request or in parts.
 func (c Client) send(ctx context.Context, f *upload, to *action) error {
 	in, err := os.Open(f.path)
 	if err != nil {
@@ -116,7 +116,7 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		ETag   string `json:"etag"`
 	}
 
-	// The header has the address of each part under the part's number, with leading zeros.
+	// In to.Header, keys such as "00001" are part numbers, and their values are the upload URLs.
 	addresses := map[int]string{}
 	for key, address := range to.Header {
 		if number, err := strconv.Atoi(key); err == nil {
@@ -134,7 +134,7 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		parts = append(parts, part{Number: number, ETag: etag})
 	}
 
-	// The address itself authorizes the request, so the token is removed.
+	// The URL is presigned, so the access token is removed.
 	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}}
 	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, header)
 }

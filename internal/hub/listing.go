@@ -47,7 +47,7 @@ func find(files []file, path string) (f file, ok bool) {
 	return files[i], true
 }
 
-// distinct returns one file for each content, sorted by hash.
+// distinct returns the files sorted by hash, without duplicates of a hash.
 func distinct(files []file) []file {
 	sorted := slices.SortedFunc(slices.Values(files), func(a, b file) int { return strings.Compare(a.sum(), b.sum()) })
 	return slices.CompactFunc(sorted, func(a, b file) bool { return a.sum() == b.sum() })
@@ -83,7 +83,8 @@ func (h gitHash) Reset() {
 	fmt.Fprintf(h.Hash, "blob %d\x00", h.size)
 }
 
-// current asks the hub for the commit of a revision, and for its listing unless that is cached.
+// current asks the Hub which commit a revision points to now, and returns that commit's snapshot. It also fetches
+// the list of the commit's files, unless that is cached.
 func (c Client) current(ctx context.Context, r Repo) (*Snapshot, error) {
 	if err := c.checkOnline(r); err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func (c Client) current(ctx context.Context, r Repo) (*Snapshot, error) {
 
 	s.files = slices.DeleteFunc(entries, func(f file) bool { return f.Type != "file" })
 	for _, f := range s.files {
-		// The hub masks the hash for an account without access.
+		// For an account without access to a gated repository, the Hub replaces the hash by asterisks.
 		if strings.HasPrefix(f.sum(), "*") {
 			return nil, r.gated(c.Endpoint)
 		}
@@ -124,8 +125,8 @@ func (c Client) current(ctx context.Context, r Repo) (*Snapshot, error) {
 	return s, nil
 }
 
-// Limits on a list of files, which a server could continue forever. The hub puts 1,000 files on a page, and asks
-// for fewer than 100,000 in a repository.
+// These limits stop a server from paginating a list of files forever. The Hub puts 1,000 files on a page, and
+// recommends fewer than 100,000 files per repository.
 const (
 	maxPages = 2000
 	maxFiles = 1000 * maxPages

@@ -15,17 +15,18 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Locate returns the directory of a model or an adapter: name itself if there is such a directory, or a snapshot of the
-// hub's repository of that name, which may be an old short one such as bert-base-uncased. See IsPath for names that
-// could be both.
+// Locate returns the local directory of a model or an adapter. If name is an existing path, it is returned as it
+// is. Otherwise it names a repository on the Hugging Face Hub, which Locate downloads into the cache. Legacy names
+// without an owner, such as bert-base-uncased, work too. See IsPath for names that could be a path or a repository.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	info, err := os.Stat(name)
-	switch {
-	case err == nil && info.Mode().IsRegular() && isGGUF(name):
-		return "", ggufError(name)
-	case err == nil:
+	if err == nil {
+		if info.Mode().IsRegular() && isGGUF(name) {
+			return "", ggufError(name)
+		}
 		return name, nil
-	case errors.Is(err, fs.ErrPermission) && (filepath.IsAbs(name) || IsPath(name)):
+	}
+	if errors.Is(err, fs.ErrPermission) && (filepath.IsAbs(name) || IsPath(name)) {
 		return "", err
 	}
 

@@ -33,11 +33,11 @@ type upload struct {
 // address. It creates the repository if necessary. If private is set, it sends nothing unless the repository is known
 // to be private.
 //
-// Other files in the directory are left out. Progress gets the names of the files that are sent and left out. more
-// has the contents of additional files by name. Large files are sent first through git LFS, unless the hub already
-// has them (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md).
+// Other files in the directory are left out. c.Progress gets the names of the files that are sent and left out.
+// extraFiles maps the names of additional files to their contents. Large files are sent first through git LFS, unless
+// the Hub already has them (https://github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md).
 func (c Client) Push(
-	ctx context.Context, r Repo, dir string, more map[string]string, private bool, message string,
+	ctx context.Context, r Repo, dir string, extraFiles map[string]string, private bool, message string,
 ) (address string, err error) {
 	if c.Token == "" {
 		return "", fmt.Errorf("publishing requires an account: set HF_TOKEN to a token with write access from %s/settings/tokens",
@@ -48,7 +48,7 @@ func (c Client) Push(
 	if err != nil {
 		return "", err
 	}
-	for name, content := range more {
+	for name, content := range extraFiles {
 		files = append(files, &upload{name: name, content: content, size: int64(len(content))})
 	}
 
@@ -64,7 +64,8 @@ func (c Client) Push(
 		return "", err
 	}
 
-	return c.Endpoint + "/" + r.ID, c.commit(ctx, r, files, message)
+	err = c.commit(ctx, r, files, message)
+	return c.Endpoint + "/" + r.ID, err
 }
 
 // printFiles says which files are sent, and which are not.
@@ -78,8 +79,9 @@ func (c Client) printFiles(r Repo, files []*upload, leftOut []string) {
 	}
 }
 
-// post sends body as JSON. It decodes the response if into is not nil.
-func (c Client) post(ctx context.Context, address string, body, into any, header http.Header) error {
+// post sends body as JSON, and decodes the response into result, which may be nil. A nil header means the JSON
+// content type.
+func (c Client) post(ctx context.Context, address string, body, result any, header http.Header) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return err
@@ -94,10 +96,10 @@ func (c Client) post(ctx context.Context, address string, body, into any, header
 	}
 	defer resp.Body.Close()
 
-	if into == nil {
+	if result == nil {
 		return nil
 	}
-	return json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into)
+	return json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(result)
 }
 
 // create creates a repository. If it exists and should be private, create checks that it is.
@@ -113,12 +115,16 @@ func (c Client) create(ctx context.Context, r Repo, private bool) error {
 		return nil
 	}
 
-	// A token that is limited to one repository is forbidden to create it, even if it exists.
-	exists := isStatus(err, http.StatusConflict)
-	if exists || isStatus(err, http.StatusForbidden) {
+	// 409 Conflict means that the repository exists.
+	if isStatus(err, http.StatusConflict) {
 		info, infoErr := c.describe(ctx, r)
-		if exists || infoErr == nil {
-			return checkVisibility(r, private, info, infoErr)
+		return checkVisibility(r, private, info, infoErr)
+	}
+
+	// A token that is limited to one repository gets 403 Forbidden even if the repository exists, so look it up.
+	if isStatus(err, http.StatusForbidden) {
+		if info, infoErr := c.describe(ctx, r); infoErr == nil {
+			return checkVisibility(r, private, info, nil)
 		}
 	}
 	return fmt.Errorf("create %s: %w", r.ID, err)
@@ -129,7 +135,7 @@ func isStatus(err error, code int) bool {
 	return errors.As(err, &refused) && refused.Code == code
 }
 
-// repoInfo is what the hub says about a repository.
+// repoInfo is what the Hub says about a repository.
 type repoInfo struct {
 	Private *bool `json:"private"` // nil if the response lacks the field
 }
@@ -157,8 +163,9 @@ func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
 	return nil
 }
 
-// chooseUploadModes asks the hub which files go through git LFS.
+// chooseUploadModes asks the Hub which files go through git LFS.
 func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) error {
+	const sampleBytes = 512
 	type fileInfo struct {
 		Path   string `json:"path"`
 		Size   int64  `json:"size"`
@@ -167,10 +174,10 @@ func (c Client) chooseUploadModes(ctx context.Context, r Repo, files []*upload) 
 
 	var all []fileInfo
 	for _, f := range files {
-		start := []byte(f.content[:min(len(f.content), 512)])
+		start := []byte(f.content[:min(len(f.content), sampleBytes)])
 		if f.path != "" {
 			var err error
-			if start, err = readStart(f.path, 512); err != nil {
+			if start, err = readStart(f.path, sampleBytes); err != nil {
 				return err
 			}
 		}

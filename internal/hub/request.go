@@ -17,9 +17,13 @@ import (
 	"carillon/internal/download"
 )
 
+// maxResponseBytes limits the size of a JSON response.
+const maxResponseBytes = 64 << 20
+
+// nextPage finds the URL of the next page in a Link header.
 var nextPage = regexp.MustCompile(`<([^>]+)>;\s*rel="next"`)
 
-// get reads a JSON answer, and returns the address of the next page, if there is one.
+// get decodes a JSON response, and returns the URL of the next page, or "" if there is none.
 func (c Client) get(ctx context.Context, r Repo, address string, timeout time.Duration, into any) (next string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -30,7 +34,7 @@ func (c Client) get(ctx context.Context, r Repo, address string, timeout time.Du
 	}
 	defer resp.Body.Close()
 
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<20)).Decode(into); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(into); err != nil {
 		return "", fmt.Errorf("%s did not answer with the hub's JSON (%w); %s", address, err, networkAdvice)
 	}
 
@@ -64,17 +68,18 @@ func (c Client) do(ctx context.Context, method, address string, body []byte, hea
 // ErrNoRevision is wrapped by the error for a repository that exists but lacks the requested revision.
 var ErrNoRevision = errors.New("no revision")
 
+// The texts of these errors are the middle of a sentence, as in "NAME is gated" and "ENDPOINT has no model NAME".
 var (
 	errGated  = errors.New("is gated")
 	errNoRepo = errors.New("has no")
 )
 
-// isDenial reports whether the hub has answered that a repository is gated, private or missing.
+// isDenial reports whether the Hub has answered that a repository is gated, private or missing.
 func isDenial(err error) bool {
 	return errors.Is(err, errGated) || errors.Is(err, errNoRepo)
 }
 
-// isRequestError reports whether a request got no answer, or an unsuccessful one.
+// isRequestError reports whether err is a network failure, a stalled download, or an HTTP error status.
 func isRequestError(err error) bool {
 	_, refused := errors.AsType[*download.StatusError](err)
 	_, failed := errors.AsType[*url.Error](err)

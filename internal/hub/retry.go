@@ -14,14 +14,14 @@ import (
 
 const (
 	maxRetries = 3
-	// maxDelay is the window of the hub's rate limits. A server that asks for a longer wait is not asked again.
+	// maxDelay is the period over which the Hub counts its rate limits. If a server asks for a longer wait, retry gives up.
 	maxDelay = 5 * time.Minute
 )
 
 // rateLimitReset finds the seconds until a limit is reset in a RateLimit header, such as `"api";r=0;t=55`.
 var rateLimitReset = regexp.MustCompile(`;\s*t=(\d+)`)
 
-// retry repeats a request while the hub answers that it is busy.
+// retry repeats a request that fails with HTTP status 429 or 5xx, up to maxRetries times.
 func (c Client) retry(ctx context.Context, request func() error) error {
 	for retries := 0; ; retries++ {
 		err := request()

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// owners matches the short names from the time before every model had an owner, by the model's present owner.
-// Tutorials and old adapters use them. No new ones arise, so any other name without an owner is a directory.
+// owners maps organizations on the Hugging Face Hub to the legacy names of their models, which lack an owner:
+// gpt2 is now openai-community/gpt2. Tutorials and old adapters still use such names. The Hub creates no new ones,
+// so any other name without an owner is taken for a local directory.
 var owners = map[string]*regexp.Regexp{
 	"google-bert": regexp.MustCompile(`^bert-(base|large)-(cased|uncased|chinese|german|multilingual)[a-z-]*$`),
 	"distilbert":  regexp.MustCompile(`^(distilbert-base-(cased|uncased|german|multilingual)[a-z2-]*|distilgpt2|distilroberta-base)$`),

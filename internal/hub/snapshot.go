@@ -9,66 +9,81 @@ import (
 	"path/filepath"
 )
 
-// Snapshot is one commit of a repository.
+// Snapshot is one commit of a repository on the Hugging Face Hub, together with its place in the local cache.
 type Snapshot struct {
-	Dir string // the directory in the cache that has the fetched files
+	Dir string // the cache directory into which Fetch downloads the files
 
 	client Client
 	repo   Repo
 	commit string
 	files  []file
 
-	// unlisted is nil if files is the commit's listing. Otherwise it says why there is none, and files has only the
-	// paths that were found in Dir.
-	unlisted error
+	// listingErr says why the complete list of the commit's files is unavailable, or is nil if it is available. If
+	// it is set, the field files contains only the paths that were found in Dir, without sizes or hashes, so nothing
+	// can be downloaded.
+	listingErr error
 }
 
-// Resolve returns the snapshot of a repository's revision. It makes no request for a commit whose listing is cached.
-// If the hub fails or refuses, it returns the cached snapshot, and says so.
+// Resolve finds the commit that a repository's revision points to, and returns its snapshot. It downloads no files.
+// If the Hugging Face Hub is unreachable or denies access, Resolve falls back to the cached snapshot, and writes a
+// notice to c.Progress.
 func (c Client) Resolve(ctx context.Context, r Repo) (*Snapshot, error) {
-	cached, cacheErr := c.cached(r)
-	isCached := cacheErr == nil
-	if isCached && cached.commit == r.Revision && cached.unlisted == nil {
+	cached, err := c.cached(r)
+	if err != nil {
+		return c.resolveUncached(ctx, r, err)
+	}
+
+	// A commit never changes, so no request is needed if the revision is a commit whose files are known.
+	if cached.commit == r.Revision && cached.listingErr == nil {
 		return cached, nil
 	}
 
-	var current *Snapshot
-	ask := func() (err error) {
-		current, err = c.current(ctx, r)
-		return err
-	}
-
-	// Waiting for a busy hub is worthwhile only if there is nothing else to use.
-	var err error
-	if isCached {
-		err = ask()
-	} else {
-		err = c.retry(ctx, ask)
-	}
-
-	switch {
-	case err == nil:
+	// Do not wait for a busy server, because the cached snapshot can be used instead.
+	current, err := c.current(ctx, r)
+	if err == nil {
 		return current, nil
-	case ctx.Err() != nil:
+	}
+	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
-	case errors.Is(err, ErrNoRevision), !isCached && isDenial(err):
+	}
+	if errors.Is(err, ErrNoRevision) {
 		return nil, err
-	case !isCached:
-		return nil, fmt.Errorf("%s cannot be fetched (%w), and %v", r.ID, err, cacheErr)
 	}
 
-	if cached.unlisted != nil {
-		cached.unlisted = err
+	// If a file turns out to be missing, the failed request is the reason that the user should see.
+	if cached.listingErr != nil {
+		cached.listingErr = err
 	}
 	fmt.Fprintf(c.Progress, "%v; using the cached %s\n", err, r.ID)
 	return cached, nil
+}
+
+// resolveUncached resolves a revision that has no usable snapshot in the cache, and retries while the server is
+// busy. cacheErr says why the cache cannot be used.
+func (c Client) resolveUncached(ctx context.Context, r Repo, cacheErr error) (*Snapshot, error) {
+	var current *Snapshot
+	err := c.retry(ctx, func() (err error) {
+		current, err = c.current(ctx, r)
+		return err
+	})
+	if err == nil {
+		return current, nil
+	}
+
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	if errors.Is(err, ErrNoRevision) || isDenial(err) {
+		return nil, err
+	}
+	return nil, fmt.Errorf("%s cannot be fetched (%w), and %v", r.ID, err, cacheErr)
 }
 
 func (c Client) snapshot(r Repo, commit string) *Snapshot {
 	return &Snapshot{Dir: filepath.Join(c.repoDir(r), "snapshots", commit), client: c, repo: r, commit: commit}
 }
 
-// cached returns the snapshot that the cache has of a revision. Some of its files may be missing.
+// cached looks up a revision in the local cache. Some files of the returned snapshot may not have been downloaded.
 func (c Client) cached(r Repo) (*Snapshot, error) {
 	s := c.snapshot(r, c.readRef(r))
 	if s.commit == "" || !exists(s.Dir) {
@@ -76,23 +91,27 @@ func (c Client) cached(r Repo) (*Snapshot, error) {
 			"and copy its folder %s into this cache", c.Cache, filepath.Base(c.repoDir(r)))
 	}
 
-	s.files, s.unlisted = c.readListing(r, s.commit)
-	if s.unlisted == nil {
+	s.files, s.listingErr = c.readListing(r, s.commit)
+	if s.listingErr == nil {
 		return s, nil
 	}
 
-	// Python stores no listing when it downloads single files. A model names the weights that it needs, but nothing
-	// would reveal that a dataset lacks a file.
+	// The list of files is not cached, as happens when Python's huggingface_hub downloads single files. For a model,
+	// the files on disk can stand in for the list, because loading fails if a weight file is missing. A dataset with
+	// a missing file would silently lose records, so it is refused.
 	if r.Kind == Dataset {
 		return nil, fmt.Errorf("the cache may have only a part of it; use it once with network access, "+
 			"or give the path of its files in %s if you know that they are complete", s.Dir)
 	}
 
 	err := fs.WalkDir(os.DirFS(s.Dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if err == nil && !entry.IsDir() {
+		if err != nil {
+			return err
+		}
+		if !entry.IsDir() {
 			s.files = append(s.files, file{Path: name})
 		}
-		return err
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be read: %w", s.Dir, err)
@@ -109,12 +128,12 @@ func (s *Snapshot) Names() []string {
 	return names
 }
 
-// path returns where a file is once it was fetched.
+// path returns the local path of a file in the snapshot's directory.
 func (s *Snapshot) path(f file) string {
 	return filepath.Join(s.Dir, filepath.FromSlash(f.Path))
 }
 
-// blob returns where the cache keeps the content of a file.
+// blob returns the path in the cache at which a file's content is stored, named by its hash.
 func (s *Snapshot) blob(f file) string {
 	return filepath.Join(s.client.repoDir(s.repo), "blobs", f.sum())
 }

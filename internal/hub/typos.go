@@ -14,7 +14,8 @@ import (
 
 // IsPath reports whether a name such as runs/chat is a path rather than a repository, so that a typo in a path does
 // not fetch a stranger's model. It is a path if its first component is a local directory, or "runs", the default
-// directory of runs. A name with a revision never counts, so that a pinned base model is found from any directory.
+// directory of runs. A name with @REVISION is never a path, so that a pinned base model is found from any working
+// directory.
 func IsPath(name string) bool {
 	first, _, _ := strings.Cut(name, "/")
 	return (first == "runs" || isDir(first)) && !strings.Contains(name, "@")
@@ -25,11 +26,12 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// repoAddress matches the path of a repository's page: the name, and the revision if the page shows files.
+// repoAddress matches the URL path of a repository's web page, such as Qwen/Qwen3-0.6B/tree/v1. It captures the
+// repository's name and the optional revision.
 var repoAddress = regexp.MustCompile(
 	`^(?:models/|datasets/)?([\w.-]+(?:/[\w.-]+)??(?:@[\w.-]+)?)(?:/(?:tree|blob|resolve|commit)/([\w.-]+).*|/viewer.*|/?(?:[?#].*)?)$`)
 
-// NameInURL returns the name of the repository at an address on the hub, such as Qwen/Qwen3-0.6B@v1 for
+// NameInURL returns the name of the repository at an address on the Hub, such as Qwen/Qwen3-0.6B@v1 for
 // https://huggingface.co/Qwen/Qwen3-0.6B/tree/v1. ok is false for any other text.
 func (c Client) NameInURL(address string) (name string, ok bool) {
 	hosts := []string{"huggingface.co/", "www.huggingface.co/", "hf.co/", "hf://"}
