@@ -58,16 +58,16 @@ func evalArgs(s *state, c *scope, list []argument) (a args) {
 	return a
 }
 
-// bind matches the arguments with params, and returns a value for each parameter, which may be missing. what is the
-// function's name, for errors.
-func (a args) bind(s *state, what string, params ...string) []any {
+// bind matches positional and named arguments with the parameter names in params, as Python does. It returns a
+// value for each parameter, which is missing{} if no argument was given. The function's name is used in errors.
+func (a args) bind(s *state, funcName string, params ...string) []any {
 	values := make([]any, len(params))
 	for i := range values {
 		values[i] = missing{}
 	}
 
 	if len(a.plain) > len(params) {
-		s.fail("%s takes at most %d arguments, not %d", what, len(params), len(a.plain))
+		s.fail("%s takes at most %d arguments, not %d", funcName, len(params), len(a.plain))
 		return values
 	}
 	if !s.spend(readWork * len(params) * len(a.named)) {
@@ -79,9 +79,9 @@ func (a args) bind(s *state, what string, params ...string) []any {
 		i := slices.Index(params, n.Key)
 		switch {
 		case i < 0:
-			s.fail("%s has no parameter %s, only %s", what, n.Key, strings.Join(params, ", "))
+			s.fail("%s has no parameter %s, only %s", funcName, n.Key, strings.Join(params, ", "))
 		case i < len(a.plain) || !isMissing(values[i]):
-			s.fail("%s got the parameter %s twice", what, n.Key)
+			s.fail("%s got the parameter %s twice", funcName, n.Key)
 		default:
 			values[i] = n.Value
 		}
@@ -90,27 +90,27 @@ func (a args) bind(s *state, what string, params ...string) []any {
 	return values
 }
 
-// text returns the string value of a parameter, or def if it is missing or none.
-func (s *state) text(what string, v any, def string) string {
+// text checks that the argument v is a string, and returns it. It returns def if v was omitted or is none.
+func (s *state) text(funcName string, v any, def string) string {
 	switch v := v.(type) {
 	case string:
 		return v
 	case nil, missing:
 		return def
 	}
-	s.fail("%s: %s, expected a string", what, kindOf(v))
+	s.fail("%s: %s, expected a string", funcName, kindOf(v))
 	return ""
 }
 
-// number returns the integer value of a parameter, or def if it is missing or none.
-func (s *state) number(what string, v any, def int64) int64 {
+// number checks that the argument v is an integer, and returns it. It returns def if v was omitted or is none.
+func (s *state) number(funcName string, v any, def int64) int64 {
 	switch v := v.(type) {
 	case int64:
 		return v
 	case nil, missing:
 		return def
 	}
-	s.fail("%s: %s, expected an integer", what, kindOf(v))
+	s.fail("%s: %s, expected an integer", funcName, kindOf(v))
 	return 0
 }
 
@@ -135,7 +135,7 @@ func (s *state) filter(name string, v any, a args) any {
 	if f == nil {
 		s.fail("filter %q is not supported", name)
 	}
-	if !s.read(name, v) || !s.read(a.plain...) {
+	if !s.countRead(name, v) || !s.countRead(a.plain...) {
 		return nil
 	}
 	return f(s, v, a)
@@ -167,7 +167,7 @@ func (s *state) test(name string, v any, a []any) bool {
 		s.fail("test %q takes %d arguments, not %d", name, t.args, len(a))
 		return false
 	}
-	if !s.read(name, v) || !s.read(a...) {
+	if !s.countRead(name, v) || !s.countRead(a...) {
 		return false
 	}
 

@@ -28,7 +28,7 @@ func unescape(text string) (string, error) {
 			continue
 		}
 
-		// The lexer accepts no string that ends in a single backslash.
+		// text[i+1] exists, because the lexer accepts no string that ends in a single backslash.
 		i++
 		c := text[i]
 		simple, isSimple := simpleEscapes[c]

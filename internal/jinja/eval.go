@@ -34,18 +34,18 @@ type dictOf struct{ keys, values []expr }
 func (x *dictOf) eval(s *state, c *scope) any {
 	d := newDict()
 	for i := range x.keys {
-		if key := s.eval(x.keys[i], c); s.isKey(key) {
+		if key := s.eval(x.keys[i], c); s.checkKey(key) {
 			d.set(key, s.eval(x.values[i], c))
 		}
 	}
 	return d
 }
 
-// isKey reports whether a value can be the key of a mapping, and fails if not.
-func (s *state) isKey(v any) bool {
+// checkKey reports whether a value can be the key of a mapping. If it cannot, checkKey records an error.
+func (s *state) checkKey(v any) bool {
 	switch v.(type) {
 	case nil, bool, int64, float64, string:
-		return s.read(v)
+		return s.countRead(v)
 	}
 	s.fail("%s cannot be the key of a mapping", kindOf(v))
 	return false
@@ -151,7 +151,7 @@ func (x *item) eval(s *state, c *scope) any {
 
 // at returns the item of a value for a key, or undefined if there is none.
 func (s *state) at(v, key any) any {
-	if !s.read(key) {
+	if !s.countRead(key) {
 		return nil
 	}
 
@@ -176,7 +176,7 @@ func (s *state) at(v, key any) any {
 			return v.items[i]
 		}
 	case string:
-		if isIndex && s.read(v) {
+		if isIndex && s.countRead(v) {
 			return runeAt(v, i)
 		}
 	}
@@ -212,10 +212,17 @@ type slice struct {
 	bounds [3]expr
 }
 
+// These are the indexes into slice.bounds.
+const (
+	sliceStart = iota
+	sliceEnd
+	sliceStep
+)
+
 func (x *slice) eval(s *state, c *scope) any {
 	v := s.eval(x.x, c)
 	items := s.items(v)
-	step := x.bound(s, c, 2, 1)
+	step := x.bound(s, c, sliceStep, 1)
 	if step == 0 {
 		s.fail("a slice with a step of 0")
 	}
@@ -230,8 +237,8 @@ func (x *slice) eval(s *state, c *scope) any {
 		from = n - 1
 		to = -1
 	}
-	from = x.clamped(s, c, 0, from, n, step)
-	to = x.clamped(s, c, 1, to, n, step)
+	from = x.clamped(s, c, sliceStart, from, n, step)
+	to = x.clamped(s, c, sliceEnd, to, n, step)
 
 	var kept []any
 	for i := from; isBefore(i, to, step); i += step {
@@ -254,7 +261,7 @@ func isBefore(i, end, step int64) bool {
 	return (step > 0 && i < end) || (step < 0 && i > end)
 }
 
-// bound evaluates the slice's start, end or step (which is 0, 1 or 2). It returns def if that bound is omitted.
+// bound evaluates the slice's start, end or step. It returns def if that bound is omitted.
 func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 	if x.bounds[which] == nil {
 		return def
@@ -273,9 +280,9 @@ func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 
 // clamped evaluates the slice's start or end, and clamps it to a sequence of n items as Python does.
 func (x *slice) clamped(s *state, c *scope, which int, def, n, step int64) int64 {
-	const none = -maxText - 1
-	v := x.bound(s, c, which, none)
-	if v == none {
+	const omitted = -maxText - 1 // outside the range to which bound limits its values
+	v := x.bound(s, c, which, omitted)
+	if v == omitted {
 		return def
 	}
 

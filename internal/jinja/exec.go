@@ -23,7 +23,7 @@ func (c *scope) get(name string) any {
 	return undefined{what: name}
 }
 
-// state is the state of one rendering. After the first error, err, nothing more is done.
+// state is the state of one rendering. It keeps the first error in err, which stops all further evaluation.
 type state struct {
 	out    *strings.Builder
 	line   int  // the current tag's line
@@ -45,7 +45,7 @@ func (s *state) run(nodes []node, c *scope) {
 	}
 }
 
-// capture returns the output of run instead of writing it.
+// capture calls the function run, and returns the text that it writes instead of adding it to the output.
 func (s *state) capture(run func()) string {
 	outer := s.out
 	s.out = &strings.Builder{}
@@ -149,8 +149,8 @@ func (s *state) assign(c *scope, targets []string, value any) {
 	}
 }
 
-// body is the name of the variable with the text of a tag's body, for the tag's filters. The
-// space prevents templates from using it.
+// body names a hidden variable, which passes the rendered body of a {% set %} or {% filter %} block to the block's
+// filters. The name starts with a space, so that no template can refer to it.
 const body = " body"
 
 // captureSet is the block {% set name %}text{% endset %}.
@@ -163,7 +163,7 @@ func (n *captureSet) exec(s *state, c *scope) {
 	n.set.assign(s, c, s.filterBody(n.set.value, n.body, c))
 }
 
-// filterBody returns the text of a tag's body after the tag's filters.
+// filterBody renders the body of a block, and applies the block's filters to the text.
 func (s *state) filterBody(filters expr, nodes []node, c *scope) any {
 	inner := c.newInner()
 	text := s.capture(func() { s.run(nodes, inner) })

@@ -67,12 +67,18 @@ func mapped(s *state, v any, a args) any {
 	return l
 }
 
-// selected implements the filter select if keep is true, and otherwise reject.
+// These are the values of the parameter keep: select keeps the items that pass a test, and reject those that fail it.
+const (
+	keepPassing = true
+	keepFailing = false
+)
+
+// selected implements the filters select and reject.
 func (s *state) selected(v any, a args, keep bool) any {
 	return s.choose(v, a.plain, keep, func(item any) any { return item })
 }
 
-// selectedBy implements the filter selectattr if keep is true, and otherwise rejectattr.
+// selectedBy implements the filters selectattr and rejectattr.
 func (s *state) selectedBy(v any, a args, keep bool) any {
 	if len(a.plain) == 0 {
 		s.fail("selectattr needs the name of an attribute")
@@ -81,8 +87,8 @@ func (s *state) selectedBy(v any, a args, keep bool) any {
 	return s.choose(v, a.plain[1:], keep, func(item any) any { return s.attribute(item, a.plain[0]) })
 }
 
-// choose returns the items for which the result of a test on value(item) equals keep. test holds the test's name and
-// arguments. If it is empty, the value's truth is the result.
+// choose applies a test to value(item) for each item of v, and keeps the passing or the failing items. test holds
+// the test's name and arguments, such as ["equalto", "user"]. If test is empty, truthy values pass.
 func (s *state) choose(v any, test []any, keep bool, value func(any) any) any {
 	l := &list{}
 	for _, item := range s.items(v) {

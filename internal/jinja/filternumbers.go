@@ -8,6 +8,9 @@ import (
 	"carillon/internal/strictmath"
 )
 
+// maxExactInt is the limit up to which a float64 represents every integer exactly.
+const maxExactInt = 1 << 53
+
 func toInt(s *state, v any, a args) any {
 	def := a.bind(s, "int", "default")[0]
 	switch v := v.(type) {
@@ -16,14 +19,14 @@ func toInt(s *state, v any, a args) any {
 		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 			return n
 		}
-		if f, err := strconv.ParseFloat(text, 64); err == nil && math.Abs(f) < 1<<53 {
+		if f, err := strconv.ParseFloat(text, 64); err == nil && math.Abs(f) < maxExactInt {
 			return int64(f)
 		}
 	default:
 		if n, ok := asInt(v); ok {
 			return n
 		}
-		if f, ok := asFloat(v); ok && math.Abs(f) < 1<<53 {
+		if f, ok := asFloat(v); ok && math.Abs(f) < maxExactInt {
 			return int64(f)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 var filters map[string]func(s *state, v any, a args) any
 
-// init avoids an initialization cycle: map and select use filters.
+// The table is filled in init to avoid an initialization cycle, because the filter "map" looks up other filters in it.
 func init() {
 	filters = map[string]func(s *state, v any, a args) any{
 		"abs": func(s *state, v any, a args) any {
@@ -37,10 +37,12 @@ func init() {
 		"items":   itemsOf,
 		"default": orDefault,
 		"d":       orDefault,
-		"first":   func(s *state, v any, a args) any { return end(s.items(v), 0, "the first item of an empty list") },
+		"first": func(s *state, v any, a args) any {
+			return itemOrUndefined(s.items(v), 0, "the first item of an empty list")
+		},
 		"last": func(s *state, v any, a args) any {
 			items := s.items(v)
-			return end(items, len(items)-1, "the last item of an empty list")
+			return itemOrUndefined(items, len(items)-1, "the last item of an empty list")
 		},
 		"int":        toInt,
 		"float":      toFloat,
@@ -54,10 +56,10 @@ func init() {
 		"min":        func(s *state, v any, a args) any { return s.extreme("min", v, a, -1) },
 		"max":        func(s *state, v any, a args) any { return s.extreme("max", v, a, 1) },
 		"map":        mapped,
-		"select":     func(s *state, v any, a args) any { return s.selected(v, a, true) },
-		"reject":     func(s *state, v any, a args) any { return s.selected(v, a, false) },
-		"selectattr": func(s *state, v any, a args) any { return s.selectedBy(v, a, true) },
-		"rejectattr": func(s *state, v any, a args) any { return s.selectedBy(v, a, false) },
+		"select":     func(s *state, v any, a args) any { return s.selected(v, a, keepPassing) },
+		"reject":     func(s *state, v any, a args) any { return s.selected(v, a, keepFailing) },
+		"selectattr": func(s *state, v any, a args) any { return s.selectedBy(v, a, keepPassing) },
+		"rejectattr": func(s *state, v any, a args) any { return s.selectedBy(v, a, keepFailing) },
 		"indent":     indented,
 		"format":     formatFilter,
 		"tojson":     toJSON,
@@ -105,8 +107,8 @@ func orDefault(s *state, v any, a args) any {
 	return v
 }
 
-// end returns items[i], or undefined if there are no items.
-func end(items []any, i int, what string) any {
+// itemOrUndefined returns items[i], or undefined if there are no items.
+func itemOrUndefined(items []any, i int, what string) any {
 	if len(items) == 0 {
 		return undefined{what: what}
 	}
@@ -142,7 +144,7 @@ func reversed(s *state, v any, a args) any {
 
 // foldCase converts a string to lower case, for comparisons that ignore case.
 func (s *state) foldCase(v any) any {
-	if text, ok := v.(string); ok && s.read(v) {
+	if text, ok := v.(string); ok && s.countRead(v) {
 		return strings.ToLower(text)
 	}
 	return v
@@ -272,10 +274,14 @@ func indented(s *state, v any, a args) any {
 	}
 
 	lines := strings.Split(text, "\n")
-	first := truth(given[1])
-	blank := truth(given[2])
+	indentsFirst := truth(given[1])
+	indentsBlank := truth(given[2])
 	for i := range lines {
-		if (i == 0 && first) || (i > 0 && (blank || lines[i] != "")) {
+		isIndented := indentsBlank || lines[i] != ""
+		if i == 0 {
+			isIndented = indentsFirst
+		}
+		if isIndented {
 			lines[i] = indent + lines[i]
 		}
 	}

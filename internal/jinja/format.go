@@ -13,7 +13,7 @@ var directive = regexp.MustCompile(`%(?:(\.[0-9]{1,2})?([a-zA-Z])|%|.?)`)
 // format replaces the placeholders of a format string by values: %s, %d, %f, %.2f, %%.
 func (s *state) format(text string, values []any) string {
 	var b strings.Builder
-	s.read(text)
+	s.countRead(text)
 
 	for text != "" && s.countSteps(1) {
 		at := directive.FindStringSubmatchIndex(text)
@@ -76,7 +76,7 @@ var replacementField = regexp.MustCompile(`\{\{|\}\}|\{[^{}]*\}|[{}]`)
 
 // formatFields implements Python's str.format for the placeholders {}, {0} and {name}.
 func (s *state) formatFields(text string, a args) string {
-	if !s.read(text) || !s.countSteps(strings.Count(text, "{")+strings.Count(text, "}")) {
+	if !s.countRead(text) || !s.countSteps(strings.Count(text, "{")+strings.Count(text, "}")) {
 		return ""
 	}
 

@@ -114,7 +114,7 @@ func (w *jsonWriter) line(depth int) {
 }
 
 func (w *jsonWriter) string(text string) {
-	if !w.s.read(text) {
+	if !w.s.countRead(text) {
 		return
 	}
 

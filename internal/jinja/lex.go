@@ -87,6 +87,15 @@ func (l *lexer) take(n int) string {
 	return text
 }
 
+// tagKind is the character after a tag's opening brace.
+type tagKind byte
+
+const (
+	outputTag  tagKind = '{'
+	blockTag   tagKind = '%'
+	commentTag tagKind = '#'
+)
+
 // next reads the text before the next tag, and the tag.
 func (l *lexer) next() error {
 	rest := l.src[l.pos:]
@@ -101,32 +110,30 @@ func (l *lexer) next() error {
 		return nil
 	}
 
-	kind := rest[at+1]
-	sign := byte(0)
+	kind := tagKind(rest[at+1])
+	sign := "" // the white space control, as in {%- or {%+
 	if at+2 < len(rest) && (rest[at+2] == '-' || rest[at+2] == '+') {
-		sign = rest[at+2]
+		sign = rest[at+2 : at+3]
 	}
-	l.text(l.trimBefore(l.take(at), kind == '{', sign))
+	l.text(l.trimBefore(l.take(at), kind, sign))
 
 	if m := rawBegin.FindStringSubmatch(rest[at:]); m != nil {
 		l.take(len(m[0]))
 		return l.raw(m[1] == "-")
 	}
 
-	l.take(2)
-	if sign != 0 {
-		l.take(1)
-	}
+	l.take(2 + len(sign))
 
 	switch kind {
-	case '#':
+	case commentTag:
 		return l.comment()
-	case '{':
+	case outputTag:
 		l.add(tokenOutput, "{{")
-		return l.tag(tokenOutputEnd, "}}")
+		return l.tag(outputTag, tokenOutputEnd, "}}")
+	default:
+		l.add(tokenBlock, "{%")
+		return l.tag(blockTag, tokenBlockEnd, "%}")
 	}
-	l.add(tokenBlock, "{%")
-	return l.tag(tokenBlockEnd, "%}")
 }
 
 func (l *lexer) text(text string) {
@@ -135,13 +142,13 @@ func (l *lexer) text(text string) {
 	}
 }
 
-// trimBefore removes white space before a tag: all of it for "-", else only the indentation
-// before a block or a comment at the start of a line.
-func (l *lexer) trimBefore(text string, output bool, sign byte) string {
-	if sign == '-' {
+// trimBefore trims the text that precedes a tag. The sign "-" removes all trailing white space, and "+" none.
+// Without a sign, it removes the indentation of a block or a comment that starts a line (Jinja's lstrip_blocks).
+func (l *lexer) trimBefore(text string, kind tagKind, sign string) string {
+	if sign == "-" {
 		return strings.TrimRightFunc(text, isSpace)
 	}
-	if output || sign == '+' {
+	if kind == outputTag || sign == "+" {
 		return text
 	}
 
@@ -154,14 +161,14 @@ func (l *lexer) trimBefore(text string, output bool, sign byte) string {
 	return text[:begin]
 }
 
-// trimAfter skips white space after a tag: all of it for "-", else only a newline directly after
-// a block or a comment.
-func (l *lexer) trimAfter(output bool, sign string) {
+// trimAfter skips white space after a tag. The sign "-" skips all of it, and "+" none. Without a sign, it skips one
+// newline after a block or a comment (Jinja's trim_blocks).
+func (l *lexer) trimAfter(kind tagKind, sign string) {
 	rest := l.src[l.pos:]
 	switch {
 	case sign == "-":
 		l.take(len(rest) - len(strings.TrimLeftFunc(rest, isSpace)))
-	case sign == "" && !output && strings.HasPrefix(rest, "\n"):
+	case sign == "" && kind != outputTag && strings.HasPrefix(rest, "\n"):
 		l.take(1)
 	}
 
@@ -180,14 +187,14 @@ func (l *lexer) comment() error {
 	if n > 0 && (text[n-1] == '-' || text[n-1] == '+') {
 		sign = text[n-1 : n]
 	}
-	l.trimAfter(false, sign)
+	l.trimAfter(commentTag, sign)
 	return nil
 }
 
 // raw reads everything before {% endraw %} as text.
 func (l *lexer) raw(trim bool) error {
 	if trim {
-		l.trimAfter(true, "-")
+		l.trimAfter(blockTag, "-")
 	}
 	l.lineStart = l.src[l.pos-1] == '\n'
 
@@ -196,21 +203,18 @@ func (l *lexer) raw(trim bool) error {
 		return fmt.Errorf("{%% raw %%} without {%% endraw %%}")
 	}
 	rest := l.src[l.pos:]
-	begin := rest[m[2]:m[3]]
-	end := rest[m[4]:m[5]]
-	sign := byte(0)
-	if begin != "" {
-		sign = begin[0]
-	}
+	openingSign := rest[m[2]:m[3]]
+	closingSign := rest[m[4]:m[5]]
 
-	l.text(l.trimBefore(l.take(m[0]), false, sign))
+	l.text(l.trimBefore(l.take(m[0]), blockTag, openingSign))
 	l.take(m[1] - m[0])
-	l.trimAfter(false, end)
+	l.trimAfter(blockTag, closingSign)
 	return nil
 }
 
-// tag reads the tokens of a tag up to closer. It ignores closer inside brackets.
-func (l *lexer) tag(end tokenKind, closer string) error {
+// tag reads the tokens of a tag up to its closing delimiter. Inside brackets the delimiter does not count, so the
+// first "}}" in {{ {"a": {}} }} does not end the tag.
+func (l *lexer) tag(kind tagKind, end tokenKind, closer string) error {
 	open := 0
 	for {
 		rest := l.src[l.pos:]
@@ -223,7 +227,7 @@ func (l *lexer) tag(end tokenKind, closer string) error {
 		if sign, ok := endsTag(rest, closer); ok && open == 0 {
 			l.add(end, closer)
 			l.take(len(sign) + len(closer))
-			l.trimAfter(end == tokenOutputEnd, sign)
+			l.trimAfter(kind, sign)
 			return nil
 		}
 

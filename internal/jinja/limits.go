@@ -11,7 +11,7 @@ const (
 	maxText   = 64 << 20 // bytes of a single text
 	maxDepth  = 100      // nested macros, values, tags and brackets
 	maxNested = 10_000   // nested evaluations: a chain of operators nests as deep as it is long
-	maxError  = 1000     // characters of an error, which can quote a text
+	maxError  = 1000     // characters of an error message, which may quote a long string
 	maxWork   = 1 << 30  // units of work in one rendering; see below
 )
 
@@ -34,7 +34,7 @@ func (s *state) fail(format string, args ...any) {
 
 var errTooMuchWork = errors.New("the template takes too many steps, or too many on long texts; does it have an endless loop?")
 
-// spend counts work before it is done, and reports whether the rendering may continue.
+// spend charges work to the rendering's budget before the work is done, and reports whether the rendering may continue.
 func (s *state) spend(work int) bool {
 	s.work += work
 	if s.work > s.limit || work > s.limit {
@@ -43,15 +43,15 @@ func (s *state) spend(work int) bool {
 	return s.err == nil
 }
 
-// countSteps counts tags, loop iterations, or items that are created.
+// countSteps charges for tags, loop iterations or created items, and reports whether the rendering may continue.
 func (s *state) countSteps(steps int) bool { return s.spend(stepWork * steps) }
 
 // remainingSteps returns how many more steps are allowed.
 func (s *state) remainingSteps() int64 { return int64(max(0, s.limit-s.work) / stepWork) }
 
-// read counts the work of an operation that reads values: their bytes or items, but not what
-// the items contain.
-func (s *state) read(values ...any) bool {
+// countRead charges for reading values, and reports whether the rendering may continue. A string costs by its bytes,
+// and a list or a mapping by its number of items. Nested values are not counted.
+func (s *state) countRead(values ...any) bool {
 	size := 0
 	for _, v := range values {
 		switch v := v.(type) {
@@ -83,7 +83,7 @@ func (s *state) limitText(text string) string {
 	return ""
 }
 
-// enter increases the depth and reports whether it is allowed. Each call needs a leave.
+// enter increases the nesting depth, and reports whether the rendering may continue. Pair each call with s.leave().
 func (s *state) enter() bool {
 	s.depth++
 	if s.depth > maxDepth {

@@ -15,8 +15,8 @@ type param struct {
 
 func (n *macro) exec(_ *state, c *scope) { c.names[n.name] = n.function(c, nil) }
 
-// function returns the macro as a function that returns the macro's text. caller is the body of
-// the call tag, or nil if there is no such tag.
+// function returns a function that renders the macro. If a {% call %} block invokes the macro, caller is the
+// function that renders the block's body. Otherwise caller is nil.
 func (n *macro) function(c *scope, caller any) *function {
 	f := &function{name: n.name, macro: func(caller any) *function { return n.function(c, caller) }}
 	f.fn = func(s *state, a args) any {

@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// stringMethod is a method of Python's strings. The argument a of call has one value for each of params.
+// stringMethod is a method of Python's strings. Its implementation receives one argument for each name in params.
 type stringMethod struct {
 	params []string
 	call   func(s *state, text string, a []any) any
@@ -120,7 +120,7 @@ func textMethod(text, name string) *function {
 
 	return &function{name: name, fn: func(s *state, a args) any {
 		given := a.bind(s, name, m.params...)
-		if !s.read(text) || !s.read(given...) {
+		if !s.countRead(text) || !s.countRead(given...) {
 			return ""
 		}
 
@@ -152,7 +152,7 @@ func dictMethod(d *dict, name string) func(*state, args) any {
 	case "get":
 		return func(s *state, a args) any {
 			given := a.bind(s, name, "key", "default")
-			if !s.read(given[0]) {
+			if !s.countRead(given[0]) {
 				return nil
 			}
 
@@ -245,7 +245,7 @@ func (s *state) cutset(v any) func(rune) bool {
 func (s *state) anyAffix(text string, v any, has func(text, part string) bool) bool {
 	if l, ok := v.(*list); ok && l.tuple {
 		return slices.ContainsFunc(l.items, func(item any) bool {
-			return s.read(item) && has(text, s.requiredText("startswith", item))
+			return s.countRead(item) && has(text, s.requiredText("startswith", item))
 		})
 	}
 	return has(text, s.requiredText("startswith", v))
@@ -266,9 +266,9 @@ func (s *state) replace(text string, a []any) any {
 // split implements split and rsplit. It calls atSep if a separator is given, and otherwise atSpace.
 func (s *state) split(text string, a []any, atSep func(text, sep string, n int) []string, atSpace func(text string, n int) []string) any {
 	n := s.number("split", a[1], -1)
-	left := s.remainingSteps()
-	if n < 0 || n > left {
-		n = left
+	budget := s.remainingSteps()
+	if n < 0 || n > budget {
+		n = budget
 	}
 
 	var parts []string
@@ -285,7 +285,7 @@ func (s *state) split(text string, a []any, atSep func(text, sep string, n int) 
 		parts = atSep(text, sep, int(n)+1)
 	}
 
-	// If the remaining steps cut the splitting short, there is one part too many, and this check fails.
+	// If the budget has limited the splits, there are budget+1 parts. This check then fails, so no partial result is returned.
 	if !s.countSteps(len(parts)) {
 		return nil
 	}

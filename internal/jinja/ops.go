@@ -51,7 +51,7 @@ func (s *state) equal(a, b any) bool {
 		return ok
 	case string:
 		b, ok := b.(string)
-		return ok && len(a) == len(b) && s.read(a) && a == b
+		return ok && len(a) == len(b) && s.countRead(a) && a == b
 	case *list:
 		b, ok := b.(*list)
 		return ok && a.tuple == b.tuple && slices.EqualFunc(a.items, b.items, s.equal)
@@ -114,7 +114,7 @@ func (s *state) order(a, b any) int {
 
 	switch a := a.(type) {
 	case string:
-		if b, ok := b.(string); ok && s.read(a) {
+		if b, ok := b.(string); ok && s.countRead(a) {
 			return strings.Compare(a, b)
 		}
 	case *list:
@@ -133,7 +133,7 @@ func (s *state) contains(v, wanted any) bool {
 	case undefined:
 		return false
 	case string:
-		if part, ok := wanted.(string); ok && s.read(v, part) {
+		if part, ok := wanted.(string); ok && s.countRead(v, part) {
 			return strings.Contains(v, part)
 		}
 		s.fail("%s cannot be in a string", kindOf(wanted))
@@ -141,7 +141,7 @@ func (s *state) contains(v, wanted any) bool {
 	case *list:
 		return slices.ContainsFunc(v.items, func(item any) bool { return s.equal(item, wanted) })
 	case *dict:
-		if isUndefined(wanted) || !s.isKey(wanted) {
+		if isUndefined(wanted) || !s.checkKey(wanted) {
 			return false
 		}
 		_, ok := v.values[wanted]
@@ -260,7 +260,7 @@ func (s *state) intArithmetic(op string, a, b int64) any {
 
 	// The remaining operators are +, -, * and **, for which floatArithmetic cannot fail.
 	result := s.floatArithmetic(op, x, y).(float64)
-	if math.Abs(result) > 1<<53 {
+	if math.Abs(result) > maxExactInt {
 		s.fail("%d %s %d: the result is too large", a, op, b)
 	}
 	return int64(result)

@@ -68,8 +68,8 @@ func (p *parser) wantKind(kind tokenKind, what string) token {
 
 func (p *parser) name() string { return p.wantKind(tokenName, "a name").text }
 
-// deeper increases the depth and fails if brackets and tags are nested too deep. Each call needs
-// a shallower.
+// deeper increases the nesting depth of brackets and tags, and records an error above maxDepth. Pair each call with
+// p.shallower().
 func (p *parser) deeper() {
 	p.depth++
 	if p.depth > maxDepth {
@@ -109,7 +109,7 @@ func (p *parser) body(ends ...string) []node {
 	}
 }
 
-// inner parses the end of a start tag, the body, and the end tag.
+// inner parses the rest of a block: the "%}" of its opening tag, its body, and its closing tag, such as {% endif %}.
 func (p *parser) inner(end string) []node {
 	p.endBlock()
 	body := p.body(end)
@@ -272,7 +272,7 @@ func (p *parser) callTag(line int) node {
 		n.caller.params = p.params()
 	}
 
-	x, ok := p.unary(true).(*call)
+	x, ok := p.filteredUnary().(*call)
 	if !ok {
 		p.fail("{%% call %%} needs the call of a macro")
 	}

@@ -107,29 +107,30 @@ func (p *parser) binary(operand func() expr, ops ...string) expr {
 func (p *parser) sum() expr     { return p.binary(p.joined, "+", "-") }
 func (p *parser) joined() expr  { return p.binary(p.product, "~") }
 func (p *parser) product() expr { return p.binary(p.power, "*", "/", "//", "%") }
-func (p *parser) power() expr {
-	return p.binary(func() expr { return p.unary(true) }, "**")
+func (p *parser) power() expr   { return p.binary(p.filteredUnary, "**") }
+
+// filteredUnary parses a value with an optional sign, followed by its filters. -x|abs means (-x)|abs.
+func (p *parser) filteredUnary() expr {
+	x := p.unary()
+
+	p.deeper()
+	defer p.shallower()
+	return p.filters(x)
 }
 
-// unary parses an expression with an optional sign, and with its filters if filters is set.
-func (p *parser) unary(filters bool) expr {
+// unary parses a value with an optional sign.
+func (p *parser) unary() expr {
 	p.deeper()
 	defer p.shallower()
 
-	var x expr
 	switch {
 	case p.accept("-"):
-		x = &arithmetic{op: "-", a: constant{value: int64(0)}, b: p.unary(false)}
+		return &arithmetic{op: "-", a: constant{value: int64(0)}, b: p.unary()}
 	case p.accept("+"):
-		x = &arithmetic{op: "+", a: constant{value: int64(0)}, b: p.unary(false)}
+		return &arithmetic{op: "+", a: constant{value: int64(0)}, b: p.unary()}
 	default:
-		x = p.postfix(p.primary())
+		return p.postfix(p.primary())
 	}
-
-	if filters {
-		x = p.filters(x)
-	}
-	return x
 }
 
 func (p *parser) primary() expr {
@@ -347,8 +348,8 @@ func (p *parser) test(x expr) expr {
 	return t
 }
 
-// startsValue reports whether the next token starts a value: the argument of a test without
-// brackets.
+// startsValue reports whether the next token starts a value. It detects a test's argument without parentheses, such
+// as the 3 in "x is divisibleby 3".
 func (p *parser) startsValue() bool {
 	t := p.peek()
 	switch t.kind {

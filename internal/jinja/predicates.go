@@ -73,7 +73,7 @@ func isIterable(v any) bool {
 	return false
 }
 
-// isCased reports whether a text has cased letters, and is already in the case that change converts to.
-func isCased(text string, change func(string) string) bool {
-	return change(text) == text && lower(text) != upper(text)
+// isCased implements Python's islower and isupper: the text must contain a cased letter, and toCase must not change it.
+func isCased(text string, toCase func(string) string) bool {
+	return toCase(text) == text && lower(text) != upper(text)
 }

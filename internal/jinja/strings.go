@@ -36,8 +36,8 @@ func title(text string, inWord func(rune) bool) string {
 	}, text)
 }
 
-// isCasedRune reports whether r is inside a word for Python's method title(). The filter title
-// has another rule.
+// isCasedRune reports whether r is a cased letter. Python's str.title treats each run of such letters as a word,
+// unlike Jinja's title filter.
 func isCasedRune(r rune) bool { return unicode.IsUpper(r) || unicode.IsLower(r) || unicode.IsTitle(r) }
 
 // fieldsN splits at white space into at most n parts (n < 0: no limit). The last part may contain

@@ -153,7 +153,7 @@ func (s *state) str(v any) string {
 // repr converts a value to text like Python's repr, as it appears in a list.
 func (s *state) repr(v any) string {
 	defer s.leave()
-	if !s.enter() || !s.countSteps(1) || !s.read(v) {
+	if !s.enter() || !s.countSteps(1) || !s.countRead(v) {
 		return ""
 	}
 
