@@ -34,8 +34,7 @@ func Total(dir string) int64 {
 	return int64(min(usage(dir).Total, math.MaxInt64))
 }
 
-// Sum adds untrusted sizes. It ignores negative ones, and stops at the
-// largest int64.
+// Sum adds untrusted sizes. It ignores negative sizes, and saturates at math.MaxInt64 instead of overflowing.
 func Sum(sizes ...int64) (sum int64) {
 	for _, n := range sizes {
 		sum += min(max(n, 0), math.MaxInt64-sum)
@@ -44,7 +43,7 @@ func Sum(sizes ...int64) (sum int64) {
 }
 
 // usage describes the disk of a directory, or of its nearest parent that exists. It returns zeros
-// if the system does not say.
+// if the usage cannot be read.
 func usage(dir string) disk.UsageStat {
 	d, err := disk.Usage(dir)
 	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {

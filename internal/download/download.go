@@ -33,7 +33,7 @@ type File struct {
 	Hash   hash.Hash
 	Sum    string // the expected result of Hash, in hexadecimal
 
-	PartialPath string      // where the file is until it is complete; by default Path + Partial
+	PartialPath string      // the file's path during the download; by default Path + ".incomplete"
 	Mode        fs.FileMode // permissions before the umask; by default 0o644
 }
 
@@ -110,17 +110,17 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 	}
 
 	restarted := false
-	before := int64(-1) // the size of the partial file after the previous attempt
+	previousSize := int64(-1) // the size of the partial file after the previous attempt
 	for {
 		err := f.transfer(ctx, silence, show)
 		if err == nil {
 			return nil
 		}
 
-		// The damage may be in the bytes of an earlier transfer, so start once more from the beginning.
+		// The wrong bytes may come from an earlier transfer that was resumed, so retry once from the beginning.
 		if errors.Is(err, errDamaged) && !restarted {
 			restarted = true
-			before = -1
+			previousSize = -1
 			continue
 		}
 
@@ -130,15 +130,15 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 		}
 
 		info, statErr := os.Stat(f.partial())
-		madeProgress := statErr == nil && info.Size() > max(before, 0)
+		madeProgress := statErr == nil && info.Size() > max(previousSize, 0)
 		if !madeProgress {
 			return err
 		}
-		before = info.Size()
+		previousSize = info.Size()
 	}
 }
 
-// transfer requests the missing bytes once. show receives the number of bytes on disk.
+// transfer makes one attempt to download the rest of the file. It calls show with the number of bytes on disk.
 func (f File) transfer(ctx context.Context, silence time.Duration, show func(have int64)) (err error) {
 	// Hashing a large partial file takes long, so it is done before the stall timer starts.
 	out, have, err := f.openPartial()
@@ -177,7 +177,7 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	return durable.Rename(out.Name(), f.Path)
 }
 
-// verify checks the hash of the bytes that were written, and that the response has no more.
+// verify checks the hash of the bytes that were written, and that no bytes remain in the response body.
 func (f File) verify(rest io.Reader) error {
 	if n, _ := io.CopyN(io.Discard, rest, 1); n > 0 {
 		return fmt.Errorf("it is longer than the announced %d bytes: %w", f.Size, errDamaged)
@@ -205,8 +205,9 @@ func (f File) openPartial() (out *os.File, have int64, err error) {
 	return out, have, err
 }
 
-// request returns the file's content after the first have bytes. It calls alive while it has to skip bytes.
-func (f File) request(ctx context.Context, have int64, alive func(int)) (io.ReadCloser, error) {
+// request returns the file's content from a byte offset on. If the server ignores the Range header, request
+// discards the bytes before the offset, and calls keepAlive after each read, so that this is not taken for a stall.
+func (f File) request(ctx context.Context, offset int64, keepAlive func(int)) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, f.URL, nil)
 	if err != nil {
 		return nil, err
@@ -216,8 +217,8 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 	}
 
 	want := http.StatusOK
-	if have > 0 {
-		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", have))
+	if offset > 0 {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 		want = http.StatusPartialContent
 	}
 
@@ -226,9 +227,8 @@ func (f File) request(ctx context.Context, have int64, alive func(int)) (io.Read
 		return nil, err
 	}
 
-	// If the server has ignored the range, skip the bytes that are already on the disk.
-	if resp.StatusCode == http.StatusOK && have > 0 {
-		_, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: alive}, have)
+	if resp.StatusCode == http.StatusOK && offset > 0 {
+		_, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: keepAlive}, offset)
 		return resp.Body, err
 	}
 	if resp.StatusCode != want {
@@ -290,7 +290,7 @@ func HashFile(path string, h hash.Hash) (string, error) {
 	}
 	defer f.Close()
 
-	// The wrappers make CopyBuffer use the large buffer.
+	// The wrappers hide WriteTo and ReadFrom, with which CopyBuffer would ignore the large buffer.
 	_, err = io.CopyBuffer(struct{ io.Writer }{Writer: h}, struct{ io.Reader }{Reader: f}, make([]byte, 1<<20))
 	return hex.EncodeToString(h.Sum(nil)), err
 }

@@ -46,7 +46,7 @@ func fillAndRename(tmp, path string, fill func(dir string) error) error {
 	return err
 }
 
-// exchangeByRenames swaps the names of two directories by a third name. If the second rename
+// exchangeByRenames swaps two directories with three renames, through a temporary name. If the second rename
 // fails, it undoes the first.
 func exchangeByRenames(a, b string) error {
 	aside := a + ".old"

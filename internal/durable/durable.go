@@ -16,7 +16,7 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// WriteFile replaces a file: after a power failure it has the old content or the new.
+// WriteFile replaces a file atomically. After a power failure, it contains either the old or the new data.
 func WriteFile(path string, data []byte, mode os.FileMode) error {
 	f, err := Create(path, mode)
 	if err != nil {
@@ -30,7 +30,7 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 	return f.Replace()
 }
 
-// File is a file that gets its name only when it is complete. Call Cleanup in any case.
+// File is a temporary file that Replace renames to its destination. Always call Cleanup, even after Replace.
 type File struct {
 	*renameio.PendingFile
 	path string
@@ -55,7 +55,7 @@ func CreateShared(path string) (*File, error) {
 	return &File{PendingFile: f, path: path}, nil
 }
 
-// Replace gives the file its name.
+// Replace syncs and closes the file, and atomically renames it to its destination.
 func (f *File) Replace() error {
 	if err := f.CloseAtomicallyReplace(); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (f *File) Replace() error {
 	return Sync(filepath.Dir(f.path))
 }
 
-// Rename syncs a file or a directory tree, renames it, and syncs the new name.
+// Rename syncs a file or a directory tree, renames it, and syncs the destination's parent directory.
 func Rename(from, to string) error {
 	if err := SyncAll(from); err != nil {
 		return err
@@ -74,7 +74,7 @@ func Rename(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// MkdirAll creates a directory and its missing parents, and syncs their names.
+// MkdirAll creates a directory and its missing parents, and syncs the parent of each new directory.
 func MkdirAll(path string, mode os.FileMode) error {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		return nil
@@ -106,8 +106,7 @@ func SyncAll(path string) error {
 	})
 }
 
-// Sync makes a file's content durable, or the names in a directory. File systems that cannot sync
-// a directory are accepted.
+// Sync calls fsync on a file or a directory. It is not an error if the file system does not support that.
 func Sync(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

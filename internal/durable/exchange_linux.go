@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// exchange swaps the names of two directories atomically. If the file system cannot, the
-// second name is missing for a moment.
+// exchange swaps two directories atomically. If the file system does not support that, it uses three renames,
+// and the path b does not exist for a moment.
 func exchange(a, b string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {

@@ -2,5 +2,5 @@
 
 package durable
 
-// exchange swaps the names of two directories. The second name is missing for a moment.
+// exchange swaps two directories. It is not atomic: the path b does not exist for a moment.
 func exchange(a, b string) error { return exchangeByRenames(a, b) }

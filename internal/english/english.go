@@ -1,4 +1,4 @@
-// Package english puts lists into the sentences of messages.
+// Package english formats lists of words and names for messages.
 package english
 
 import "strings"
@@ -7,14 +7,14 @@ import "strings"
 func Or[S ~string](items []S) string {
 	var text strings.Builder
 	for i, item := range items {
-		switch {
-		case i == 0:
-		case i < len(items)-1:
+		text.WriteString(string(item))
+
+		switch remaining := len(items) - 1 - i; {
+		case remaining > 1:
 			text.WriteString(", ")
-		default:
+		case remaining == 1:
 			text.WriteString(" or ")
 		}
-		text.WriteString(string(item))
 	}
 	return text.String()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// ListNames lists names for an error, those most similar to wanted first.
+// ListNames quotes and joins up to 20 names for an error message, sorted by their similarity to the wanted name.
 func ListNames(present map[string]bool, wanted string) string {
 	const maxNames = 20
 	if len(present) == 0 {
@@ -33,10 +33,12 @@ func ListNames(present map[string]bool, wanted string) string {
 	return text
 }
 
-// distance returns the edit distance of two names, or 100 if one is very long or b is empty.
+// distance returns the edit distance of two names. It returns the maximum if a name is too long to compare
+// cheaply, or if b is empty, so that such names sort alphabetically.
 func distance(a, b string) int {
-	if len(a) > 100 || len(b) > 100 || b == "" {
-		return 100
+	const maxLength = 100
+	if len(a) > maxLength || len(b) > maxLength || b == "" {
+		return maxLength
 	}
 	return levenshtein.ComputeDistance(a, b)
 }

@@ -1,4 +1,4 @@
-// Package errcode lets errors.Is work for an error of another process.
+// Package errcode makes errors.Is work across process boundaries.
 //
 // A sentinel error that other processes must recognize is made by New, with a code of this package. The sender
 // of an error sends the code and the text that Split returns. The receiver passes both to New, and gets an
@@ -11,7 +11,7 @@ package errcode
 
 import "errors"
 
-// Code names a kind of error; "" is any other error. The ledger stores codes, so they never change.
+// Code names a kind of error, and is "" for an unclassified one. The ledger stores codes, so they must never change.
 type Code string
 
 // The codes, each with its sentinel or its meaning.
@@ -48,7 +48,7 @@ func (e *codedError) Is(target error) bool {
 	return ok && other.code == e.code
 }
 
-// New returns an error with a text. For errors.Is, all errors of one code are the same, unless the code is "".
+// New returns an error that, for errors.Is, matches every error with the same code. An empty code gives a plain error.
 func New(code Code, text string) error {
 	if code == "" {
 		return errors.New(text)
@@ -56,7 +56,7 @@ func New(code Code, text string) error {
 	return &codedError{code: code, err: errors.New(text)}
 }
 
-// Wrap gives an error a code, unless the error is nil or has one.
+// Wrap attaches a code to err. It returns err unchanged if err is nil or already has a code.
 func Wrap(code Code, err error) error {
 	if err == nil || Of(err) != "" {
 		return err

@@ -13,7 +13,7 @@ func LacksLocks(err error) bool {
 }
 
 // LacksLinks reports whether an error of link(2) or symlink(2) means that the file system has no such links. Linux
-// returns EPERM for that, and EACCES for a directory that is not writable.
+// returns EPERM in that case. This is unambiguous, because a directory that is not writable gives EACCES.
 func LacksLinks(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM)
 }

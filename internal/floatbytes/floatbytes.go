@@ -1,7 +1,7 @@
 //go:build !(mips || mips64 || ppc64 || s390x)
 
 // Package floatbytes converts vectors of float32 and int32 to little-endian bytes, which are
-// hashed, stored and sent, and back. Of and Numbers copy nothing. That needs a little-endian
+// hashed, stored and sent, and back. [Of] and [Numbers] copy nothing. That needs a little-endian
 // machine, such as amd64 and arm64, so the package does not compile for others.
 package floatbytes
 
