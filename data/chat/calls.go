@@ -19,8 +19,8 @@ type ToolCall struct {
 	Arguments string // a JSON object
 }
 
-// TextWithCalls returns a text, and a line for each call, such as ring({"bell":"tenor"}). Equal calls give equal lines, so an
-// evaluation can compare an answer with its reference.
+// TextWithCalls returns text followed by one line for each call, such as ring({"bell":"tenor"}). The arguments are
+// written as canonical JSON, so an evaluation can compare generated and expected calls as strings.
 func TextWithCalls(text string, calls []ToolCall) string {
 	for _, call := range calls {
 		decoder := json.NewDecoder(strings.NewReader(call.Arguments))
@@ -40,20 +40,21 @@ func TextWithCalls(text string, calls []ToolCall) string {
 // ErrCallsNotJSON is wrapped by CallFormat if the template writes tool calls in a syntax other than JSON.
 var ErrCallsNotJSON = errors.New("it does not write tool calls as JSON, so they cannot be read from an answer")
 
-// CallFormat reads the tool calls of a template that writes each as a JSON object with a name and arguments, as those of
-// Qwen, Llama 3 and Mistral do.
+// CallFormat extracts tool calls from generated text. It supports templates that write each call as a JSON object
+// with a name and arguments, such as the templates of Qwen, Llama 3 and Mistral.
 type CallFormat struct {
 	names       []string // names of the tools
 	open, close string   // the tags around a call, such as <tool_call>; may be ""
 }
 
+// lastTag matches a tag such as <tool_call> or [TOOL_CALLS] at the end of a text, and firstTag a tag at its start.
 var (
 	lastTag  = regexp.MustCompile(`(<[^<>]*>|\[[A-Z_]+\])[\s\[]*$`)
 	firstTag = regexp.MustCompile(`^\s*(<[^<>]*>)`)
 )
 
-// CallFormat returns the format of the calls that may answer a conversation. It is an error if the template ignores the
-// conversation's tools or calls, or writes calls in another form than JSON.
+// CallFormat returns the format in which the model will call the tools of x. It returns an error if the template
+// ignores the conversation's tools or calls, or does not write calls as JSON.
 func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 	f := CallFormat{names: FunctionNames(x.Tools)}
 	if err := c.checkTools(c.complete(x)); err != nil {
@@ -63,7 +64,8 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 		return f, nil
 	}
 
-	text, err := c.render(withCallIDs(probeCall()), x.Tools, false)
+	// Render an example call, and look at the tags around it.
+	text, err := c.render(withCallIDs(probeCall()), x.Tools, noGenerationPrompt)
 	if err != nil {
 		return f, err
 	}
@@ -82,7 +84,8 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 	return f, nil
 }
 
-// Parse returns the calls in an answer, and the rest of its text. A call that is malformed, or names no tool, stays text.
+// Parse splits a generated answer into plain text and tool calls. Malformed calls and calls of unknown tools remain
+// in the text.
 func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
 	var rest []string
 	for {
@@ -110,7 +113,7 @@ func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
 	}
 }
 
-// cut splits a text around its first call.
+// cut is like strings.Cut, with the first tool call in text as the separator.
 func (f CallFormat) cut(text string) (before string, call ToolCall, after string, found bool) {
 	for at, r := range text {
 		if r != '{' {
@@ -122,7 +125,9 @@ func (f CallFormat) cut(text string) (before string, call ToolCall, after string
 			Arguments, Parameters json.RawMessage
 		}
 		d := json.NewDecoder(strings.NewReader(text[at:]))
-		if d.Decode(&object) != nil || !slices.Contains(f.names, object.Name) {
+		err := d.Decode(&object)
+		isCall := err == nil && slices.Contains(f.names, object.Name)
+		if !isCall {
 			continue
 		}
 

@@ -11,24 +11,28 @@ import (
 type Row struct {
 	Tokens   []int32
 	Trained  []bool // whether each token has a loss
-	Excluded []bool // whether the data excludes each token from the loss, even with train_on_inputs
-	Mismatch string // how the text before an answer differs from its generation prompt, or ""
+	Excluded []bool // whether the dataset excludes each token from the loss, even with train_on_inputs
+
+	// Mismatch describes how the text before an answer differs from the prompt that the model will get at
+	// inference. It is "" if the two are equal.
+	Mismatch string
 
 	// EmptyReasoning is set if the template has put an empty reasoning block before an answer, and that block has a loss.
 	EmptyReasoning bool
 }
 
-// Encode returns a conversation's tokens, and which of them have a loss: what the
-// assistant says and the end of its turn, in all its turns or only in the last one.
+// Encode tokenizes a conversation, and marks the tokens that have a loss: by default, the assistant's messages and
+// their end-of-turn tokens. With maskHistory, only the last such message is marked.
 //
-// The text is tokenized as a whole, as for generation. To find a turn in the tokens, Encode
-// compares them with the tokens of two shorter texts: the conversation before the turn, with the
-// generation prompt, and the conversation up to the end of the turn.
+// The text is tokenized as a whole, as for generation. To locate a message in the tokens, Encode tokenizes two
+// shorter texts. The earlier messages plus the generation prompt give its start, and the conversation up to and
+// including the message gives its end.
 //
-// Some templates render a turn differently once others follow: Qwen3's drops the reasoning of
-// earlier answers, and Mistral's puts the system message into the last question. Such a turn is
-// learned in a row of its own that ends with it, as the model will generate it. So is a turn whose generation
-// prompt has more than the template writes in the history, such as Gemma 4's empty thought.
+// The result is usually one row. But an answer must be trained in the context in which it will be generated, so it
+// gets a separate row, which ends with that answer, in two cases:
+//   - The template renders a turn differently once other turns follow. Qwen3's template drops the reasoning of
+//     earlier answers, and Mistral's moves the system message into the last question.
+//   - The generation prompt contains text that earlier turns lack, such as Gemma 4's empty reasoning block.
 func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 	if err := c.CheckFormattedOnce(x); err != nil {
 		return nil, err
@@ -39,6 +43,8 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		x = c.complete(x)
 	}
 
+	// Go through the messages from last to first. The first row holds the whole conversation, and each new row is
+	// shorter than the previous one.
 	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted}
 	var rows []*chatText
 	for i, m := range slices.Backward(e.Messages) {
@@ -57,11 +63,12 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 			rows = append(rows, whole)
 		}
 
-		row, err := e.markTrainedIn(rows[len(rows)-1], i)
+		shortest := rows[len(rows)-1]
+		row, err := e.markTrainedIn(shortest, i)
 		if err != nil {
 			return nil, err
 		}
-		if row != rows[len(rows)-1] {
+		if row != shortest {
 			rows = append(rows, row)
 		}
 
@@ -69,7 +76,9 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 			break
 		}
 	}
-	return rowsWithLoss(rows), e.exclude(rows)
+
+	err := e.exclude(rows)
+	return rowsWithLoss(rows), err
 }
 
 // markTrainedIn marks message i as trained in the shared row if possible, and otherwise in a new row that ends with the
@@ -77,11 +86,14 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) {
 	prompt := ""
 	if i > 0 && e.Messages[i].Role == "assistant" {
-		prompt, _ = e.renderStart(i, true) // If rendering fails, markTrained reports the error.
+		prompt, _ = e.renderStart(i, addGenerationPrompt) // If rendering fails, markTrained reports the error.
 	}
 
-	if shared.mismatch(prompt) == "" && shared.markTrained(i) == nil {
-		return shared, nil
+	if shared.mismatch(prompt) == "" {
+		// If the message cannot be marked in the shared row, try a new row below.
+		if err := shared.markTrained(i); err == nil {
+			return shared, nil
+		}
 	}
 
 	row, err := e.text(i + 1)
@@ -89,30 +101,39 @@ func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) 
 		return nil, err
 	}
 
-	// A new row does not help if it differs from the generation prompt too.
-	if row.mismatch(prompt) != "" && shared.markTrained(i) == nil {
-		row = shared
-	} else if err := row.markTrained(i); err != nil {
-		return nil, err
+	// A new row does not help if it differs from the generation prompt too, so prefer the shared row after all.
+	if row.mismatch(prompt) != "" {
+		if err := shared.markTrained(i); err == nil {
+			shared.Mismatch = cmp.Or(shared.mismatch(prompt), shared.Mismatch)
+			return shared, nil
+		}
 	}
 
+	if err := row.markTrained(i); err != nil {
+		return nil, err
+	}
 	row.Mismatch = cmp.Or(row.mismatch(prompt), row.Mismatch)
 	return row, nil
 }
 
-// exclude marks the tokens of messages that the data excludes from the loss. This matters only with train_on_inputs.
+// exclude sets Excluded for the tokens of all messages with LossOff. This is necessary only with train_on_inputs,
+// which would otherwise train on them.
 func (e *chatEncoder) exclude(rows []*chatText) error {
+	if !e.TrainOnInputs {
+		return nil
+	}
+
 	for _, t := range rows {
 		for i, m := range e.Messages[:t.n] {
-			if !e.TrainOnInputs || m.Loss != LossOff {
+			if m.Loss != LossOff {
 				continue
 			}
 
-			from, to, _, err := t.span(i)
+			span, err := t.span(i)
 			if err != nil {
 				return err
 			}
-			for j := from; j < to; j++ {
+			for j := span.from; j < span.to; j++ {
 				t.Excluded[j] = true
 			}
 		}
@@ -120,7 +141,7 @@ func (e *chatEncoder) exclude(rows []*chatText) error {
 	return nil
 }
 
-// rowsWithLoss returns the rows with a loss, in the order of the conversation.
+// rowsWithLoss drops the rows without a trained token, and reverses the others into the order of the conversation.
 func rowsWithLoss(texts []*chatText) (rows []Row) {
 	for _, t := range slices.Backward(texts) {
 		if slices.Contains(t.Trained, true) {
@@ -134,10 +155,10 @@ func rowsWithLoss(texts []*chatText) (rows []Row) {
 type chatEncoder struct {
 	*Template
 	Conversation
-	formatted bool // see isFormatted
+	formatted bool // the prompt already contains the template's tags, so the template is not applied
 }
 
-// chatText is the text of a row: the first n messages.
+// chatText is a Row under construction, with the rendered text of the conversation's first n messages.
 type chatText struct {
 	*chatEncoder
 	n      int
@@ -146,9 +167,9 @@ type chatText struct {
 	Row
 }
 
-// text renders the first n messages.
+// text renders and tokenizes the first n messages. No token is marked as trained yet.
 func (e *chatEncoder) text(n int) (*chatText, error) {
-	text, err := e.renderStart(n, false)
+	text, err := e.renderStart(n, noGenerationPrompt)
 	if err != nil {
 		return nil, err
 	}
@@ -166,34 +187,35 @@ func (e *chatEncoder) text(n int) (*chatText, error) {
 
 // markTrained marks the tokens of message i as trained.
 func (t *chatText) markTrained(i int) error {
-	from, to, end, err := t.span(i)
+	span, err := t.span(i)
 	if err != nil {
 		return err
 	}
 
-	if err := t.checkWritten(i, end); err != nil {
+	if err := t.checkWritten(i, span.rendered); err != nil {
 		return err
 	}
 
-	if t.leavesCallOpen(t.Messages[i], t.Tokens[from:to]) {
+	tokens := t.Tokens[span.from:span.to]
+	if t.leavesCallOpen(t.Messages[i], tokens) {
 		return fmt.Errorf("chat template %s: no stop token ends the tool call of message %d, so the model would not wait for the result; "+
 			"use a chat_template that ends each turn with a special token", t.name, i+1)
 	}
 
-	for j := from; j < to; j++ {
+	for j := span.from; j < span.to; j++ {
 		t.Trained[j] = true
 	}
 
-	if t.insertsEmptyReasoning(t.Messages[i], t.Tokens[from:to]) {
+	if t.insertsEmptyReasoning(t.Messages[i], tokens) {
 		t.EmptyReasoning = true
 	}
 
-	return t.leaveOut(i, end)
+	return t.leaveOut(i, span.rendered)
 }
 
-// checkWritten returns an error if a part of message i is missing from end, the text rendered up to that message's end.
+// checkWritten returns an error if the content or the reasoning of message i is missing from the rendered text.
 // Some templates strip the reasoning from an answer, or ignore the field that holds it. White space is ignored.
-func (t *chatText) checkWritten(i int, end string) error {
+func (t *chatText) checkWritten(i int, rendered string) error {
 	parts := map[string]any{"content": t.Messages[i].Content}
 	for _, f := range t.Messages[i].Fields {
 		if slices.Contains([]string{"reasoning_content", "reasoning", "thinking"}, f.Key) {
@@ -204,7 +226,7 @@ func (t *chatText) checkWritten(i int, end string) error {
 	for name, value := range parts {
 		text, _ := value.(string)
 		text = strings.TrimSpace(text)
-		if !strings.Contains(end, text) && !strings.Contains(withoutSpace(end), withoutSpace(text)) {
+		if !strings.Contains(rendered, text) && !strings.Contains(withoutSpace(rendered), withoutSpace(text)) {
 			return fmt.Errorf("chat template %s: it leaves out a part of the field %s of message %d, such as its reasoning: "+
 				"use a chat_template that renders this field, or remove it from the data", t.name, name, i+1)
 		}
@@ -214,48 +236,55 @@ func (t *chatText) checkWritten(i int, end string) error {
 
 func withoutSpace(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// span returns the range of tokens to train on for message i, and the rendered text up to the end of that message.
-func (t *chatText) span(i int) (from, to int, end string, err error) {
+// messageSpan is the position of a message in a row.
+type messageSpan struct {
+	from, to int    // Tokens[from:to] is the message without its header
+	rendered string // the row's text up to the end of the message
+}
+
+// span locates message i in the row.
+func (t *chatText) span(i int) (messageSpan, error) {
 	isLast := i >= t.n-1
 
-	end = t.text
+	var err error
+	rendered := t.text
 	if !isLast {
-		if end, err = t.startOfText(i+1, false); err != nil {
-			return 0, 0, "", err
+		if rendered, err = t.startOfText(i + 1); err != nil {
+			return messageSpan{}, err
 		}
 	}
 
 	prompt := t.prompt
 	if !isLast || prompt == "" {
-		if prompt, err = t.promptOf(i, end); err != nil {
-			return 0, 0, "", err
+		if prompt, err = t.promptOf(i, rendered); err != nil {
+			return messageSpan{}, err
 		}
 	}
 
-	from = t.commonTokens(prompt)
-	to = len(t.Tokens)
-	if len(end) < len(t.text) {
-		to = t.commonTokens(end)
+	from := t.commonTokens(prompt)
+	to := len(t.Tokens)
+	if len(rendered) < len(t.text) {
+		to = t.commonTokens(rendered)
 	}
-	return from, t.trimSpace(from, to), end, nil
+	return messageSpan{from: from, to: t.trimSpace(from, to), rendered: rendered}, nil
 }
 
-// leaveOut removes the NoLoss ranges of message i from the loss. end is the rendered text up to the end of that message.
-func (t *chatText) leaveOut(i int, end string) error {
+// leaveOut removes the NoLoss ranges of message i from the loss. The rendered text must end with that message.
+func (t *chatText) leaveOut(i int, rendered string) error {
 	m := t.Messages[i]
 	if len(m.NoLoss) == 0 {
 		return nil
 	}
 
-	at := strings.LastIndex(end, m.Content)
+	at := strings.LastIndex(rendered, m.Content)
 	if at < 0 {
 		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found",
 			t.name, i+1)
 	}
 
 	for _, part := range m.NoLoss {
-		first, _ := t.tokensBefore(end[:at+part.From])
-		last, exact := t.tokensBefore(end[:at+part.To])
+		first, _ := t.tokensBefore(rendered[:at+part.From])
+		last, exact := t.tokensBefore(rendered[:at+part.To])
 		if !exact {
 			last++ // A token that is partly in the range has no loss either.
 		}
@@ -268,15 +297,20 @@ func (t *chatText) leaveOut(i int, end string) error {
 }
 
 // startOfText renders the first n messages. It returns an error unless the result is a prefix of the row's text.
-func (t *chatText) startOfText(n int, generationPrompt bool) (string, error) {
-	text, err := t.renderStart(n, generationPrompt)
-	if err == nil && !strings.HasPrefix(t.text, text) {
-		err = fmt.Errorf("chat template %s: it changes message %d when others follow, so its turns cannot be found; "+
+func (t *chatText) startOfText(n int) (string, error) {
+	text, err := t.renderStart(n, noGenerationPrompt)
+	if err != nil {
+		return "", err
+	}
+
+	if !strings.HasPrefix(t.text, text) {
+		return "", fmt.Errorf("chat template %s: it changes message %d when others follow, so its turns cannot be found; "+
 			"set mask_history: true to train on the last turn only, or another chat_template", t.name, n)
 	}
-	return text, err
+	return text, nil
 }
 
+// renderStart renders the first n messages, optionally followed by the generation prompt.
 func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) {
 	if e.formatted {
 		return e.renderFormatted(e.Messages[:n]), nil
@@ -284,62 +318,69 @@ func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) 
 	return e.render(e.Messages[:n], e.Tools, generationPrompt)
 }
 
-// promptOf returns the text after which message i is generated. A generation prompt may continue
-// differently from the message (one that opens a <think> block); then only their common
-// beginning counts. Other roles have no generation prompt: their text starts where their
-// content does.
-func (t *chatText) promptOf(i int, withTurn string) (string, error) {
+// promptOf returns the text that precedes the trained tokens of message i. The rendered text must end with that
+// message.
+//
+// For the assistant, the result ends with the generation prompt. It need not be a prefix of the row's text: the
+// prompt may open a <think> block that the message lacks. Other roles have no generation prompt, so for them the
+// result ends where the message's content starts.
+func (t *chatText) promptOf(i int, rendered string) (string, error) {
 	if i == 0 && t.Messages[i].Role == "assistant" {
-		return t.firstPrompt(withTurn)
+		return t.firstPrompt(rendered)
 	}
 
-	before := ""
+	history := ""
 	var err error
 	if i > 0 {
-		if before, err = t.startOfText(i, false); err != nil {
+		if history, err = t.startOfText(i); err != nil {
 			return "", err
 		}
 	}
 
 	if t.Messages[i].Role != "assistant" {
-		return t.headerOf(i, t.Messages[i], before, withTurn)
+		return t.headerOf(i, t.Messages[i], history, rendered)
 	}
 
-	prompt, err := t.renderStart(i, true)
-	if err == nil && !strings.HasPrefix(prompt, before) {
-		err = fmt.Errorf("chat template %s: its generation prompt changes the text before it", t.name)
+	prompt, err := t.renderStart(i, addGenerationPrompt)
+	if err != nil {
+		return "", err
 	}
-	return prompt, err
+	if !strings.HasPrefix(prompt, history) {
+		return "", fmt.Errorf("chat template %s: its generation prompt changes the text before it", t.name)
+	}
+	return prompt, nil
 }
 
-// headerOf returns the text that the template writes before the content of m, when m is message i. It finds that text
-// by rendering a placeholder as the content. The header must start with before, and be a prefix of withTurn.
-func (t *chatText) headerOf(i int, m Message, before, withTurn string) (string, error) {
+// headerOf renders m as message i, with a placeholder for its content, and returns all text before the placeholder.
+// As a check, the result must start with the history, which is the text of the earlier messages, and must be a prefix
+// of the rendered text.
+func (t *chatText) headerOf(i int, m Message, history, rendered string) (string, error) {
 	const placeholder = "CONTENT OF THE MESSAGE"
 	m.Content = placeholder
-	text, err := t.render(append(t.Messages[:i:i], m), t.Tools, false)
+	text, err := t.render(append(t.Messages[:i:i], m), t.Tools, noGenerationPrompt)
 	if err != nil {
 		return "", err
 	}
 
 	header, _, ok := strings.Cut(text, placeholder)
-	if !ok || !strings.HasPrefix(header, before) || !strings.HasPrefix(withTurn, header) {
+	if !ok || !strings.HasPrefix(header, history) || !strings.HasPrefix(rendered, header) {
 		return "", fmt.Errorf("chat template %s: the text of message %d cannot be found in its output", t.name, i+1)
 	}
 	return header, nil
 }
 
-// firstPrompt returns the text before an answer that opens the conversation. Many templates render nothing for an empty
-// conversation, so firstPrompt renders the generation prompt that follows this turn, and looks for it in withTurn.
-func (t *chatText) firstPrompt(withTurn string) (string, error) {
-	after, err := t.renderStart(1, true)
+// firstPrompt returns the prompt for a conversation that starts with the assistant, or "" if it cannot be found.
+// Many templates render nothing for an empty conversation. So firstPrompt gets the generation prompt, such as
+// "<|im_start|>assistant\n", by rendering it after the first turn, and then searches firstTurn for that string.
+func (t *chatText) firstPrompt(firstTurn string) (string, error) {
+	withPrompt, err := t.renderStart(1, addGenerationPrompt)
 	if err != nil {
 		return "", err
 	}
 
-	opening, ok := strings.CutPrefix(after, withTurn)
-	if at := strings.Index(withTurn, opening); ok && at >= 0 {
-		return withTurn[:at+len(opening)], nil
+	opening, ok := strings.CutPrefix(withPrompt, firstTurn)
+	if at := strings.Index(firstTurn, opening); ok && at >= 0 {
+		return firstTurn[:at+len(opening)], nil
 	}
 	return "", nil
 }
@@ -359,8 +400,8 @@ func (t *chatText) tokensBefore(text string) (n int, exact bool) {
 	return n, n == len(ids)
 }
 
-// trimSpace removes white space from the end of a turn if it follows a special token,
-// which already ends the turn.
+// trimSpace returns the end of Tokens[from:to] without any white space after a final special token, such as the
+// newline in "<|im_end|>\n". The special token already ends the turn.
 func (t *chatText) trimSpace(from, to int) int {
 	end := to
 	for end > from && !t.tok.IsSpecial(t.Tokens[end-1]) && strings.TrimSpace(t.tok.Decode(t.Tokens[end-1:end])) == "" {

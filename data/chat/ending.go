@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// mark matches what is meant to be a special token, such as <|im_end|>, <end_of_turn> or </s>, at the start of a text.
-// Other closing tags, such as </answer>, are text.
-var mark = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
+// specialTag matches a leading tag that looks like a special token, such as <|im_end|>, <end_of_turn> or </s>.
+// It does not match other closing tags, such as </answer>, which are ordinary text.
+var specialTag = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
 
 // endAnswers is a prefix for templates that appends the end-of-text token to each answer. It skips messages with tool
 // calls, because the calls are rendered after the content.
@@ -28,26 +28,26 @@ func (c *Template) leavesCallOpen(m Message, tokens []int32) bool {
 	return !slices.ContainsFunc(c.StopTokens(), func(stop int32) bool { return slices.Contains(tokens, stop) })
 }
 
-// WithEnd repairs a template that does not end answers with one of the tokenizer's special tokens, so that a model would
-// never learn to stop. It returns the text of a template that uses the end-of-text token instead, and a warning. Both
-// are "" if nothing is wrong. If the template cannot be repaired, only the warning is set.
+// WithEnd repairs a template that does not end answers with a special token, from which a model would never learn
+// to stop. It returns the source of a template that ends answers with the EOS token, and a warning. Both are "" if
+// nothing is wrong. If the template cannot be repaired, only the warning is set.
 func (c *Template) WithEnd() (text, warning string) {
-	after, ok := c.afterAnswer()
-	end := mark.FindString(strings.TrimSpace(after))
+	ending, rendersAnswer := c.afterAnswer()
+	endTag := specialTag.FindString(strings.TrimSpace(ending))
 	eos := c.tok.SpecialText("eos_token")
-	_, ends := c.EndOfTurn()
-	isLacking := end != "" && !c.isSpecial(end)
+	_, hasEndToken := c.EndOfTurn()
+	isUnknownTag := endTag != "" && !c.isSpecial(endTag)
 
 	switch {
-	case !ok, ends && !isLacking:
+	case !rendersAnswer, hasEndToken && !isUnknownTag:
 		return "", ""
 	case eos == "":
 		return "", fmt.Sprintf(
 			"chat template %s ends an answer with no special token, and the base model has no eos_token: its answers will not end", c.name)
-	case isLacking && strings.Contains(c.text, end):
+	case isUnknownTag && strings.Contains(c.text, endTag):
 		warning = fmt.Sprintf("chat template %s ends a turn with %s, which is not a special token of the base model: "+
-			"its EOS token, %s, is used instead, also in the saved template", c.name, end, eos)
-		return strings.ReplaceAll(c.text, end, eos), warning
+			"its EOS token, %s, is used instead, also in the saved template", c.name, endTag, eos)
+		return strings.ReplaceAll(c.text, endTag, eos), warning
 	}
 
 	return endAnswers + c.text, fmt.Sprintf(
@@ -75,7 +75,7 @@ func (c *Template) WithoutUntrainedEnd() (text, warning string) {
 	return endAnswers + c.text, warning
 }
 
-// isSpecial reports whether the tokenizer makes a special token of text.
+// isSpecial reports whether text is one of the tokenizer's special tokens.
 func (c *Template) isSpecial(text string) bool {
 	id, ok := c.tok.ID(text)
 	return ok && c.tok.IsSpecial(id)

@@ -7,27 +7,33 @@ import (
 	"strings"
 )
 
-// followPrompt rewrites the row's text so that the last answer directly follows its generation prompt. Some templates
-// write a different text before a finished answer. The text is left unchanged if the two cannot be joined.
+// followPrompt rewrites the row's text so that the last answer directly follows its generation prompt, as it will at
+// inference. This is necessary because some templates write one header before a finished answer, and a different one
+// as the generation prompt. The text is left unchanged if the start of the answer cannot be found.
 func (t *chatText) followPrompt(answer string) {
-	before, err := t.renderStart(t.n-1, false)
+	history, err := t.renderStart(t.n-1, noGenerationPrompt)
 	if err != nil {
 		return
 	}
-	prompt, err := t.renderStart(t.n-1, true)
+	prompt, err := t.renderStart(t.n-1, addGenerationPrompt)
 	if err != nil {
 		return
 	}
 
-	if !strings.HasPrefix(t.text, prompt) && t.continueTurn(before, prompt) {
-		return
+	if !strings.HasPrefix(t.text, prompt) {
+		if turnPrompt, turn, ok := t.splitContinuedTurn(history, prompt); ok {
+			t.text = turnPrompt + turn
+			t.prompt = turnPrompt
+			return
+		}
 	}
 
+	// Find the offset at which the answer starts. Zero means that it was not found.
 	from := 0
 	switch tag := t.openTag(prompt); {
 	case strings.HasPrefix(t.text, prompt):
 		from = len(prompt)
-	case !strings.HasPrefix(t.text, before):
+	case !strings.HasPrefix(t.text, history):
 		answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
 		from = endOfCommon(t.text[:max(0, answerAt)], prompt)
 	case tag != "":
@@ -42,31 +48,32 @@ func (t *chatText) followPrompt(answer string) {
 	}
 }
 
-// continueTurn handles templates that remove the end of the previous turn when the assistant continues, as Gemma 4's does
-// after a text with a tool call. For these, it puts the last answer after prompt and returns true. before is the rendered
-// text of the earlier messages.
-func (t *chatText) continueTurn(before, prompt string) bool {
-	opening, extends := strings.CutPrefix(prompt, before)
-	if !extends || strings.HasPrefix(t.text, before) {
-		return false
+// splitContinuedTurn handles templates that merge an answer into the assistant's previous turn by dropping that
+// turn's ending. Gemma 4's template does so after a text with a tool call. Given the rendered earlier messages and
+// the generation prompt, it returns the prompt and the answer that the row should consist of. ok is false if the
+// turns were not merged.
+func (t *chatText) splitContinuedTurn(history, prompt string) (turnPrompt, answer string, ok bool) {
+	opening, extends := strings.CutPrefix(prompt, history)
+	if !extends || strings.HasPrefix(t.text, history) {
+		return "", "", false
 	}
 
 	ending, _ := t.afterAnswer()
-	answer, continues := strings.CutPrefix(t.text, strings.TrimSuffix(before, ending))
+	answer, continues := strings.CutPrefix(t.text, strings.TrimSuffix(history, ending))
 	if !continues {
-		return false
+		return "", "", false
 	}
 
 	answer, hasOpening := strings.CutPrefix(answer, opening)
 	if !hasOpening && opensReasoning(t.ReasoningTags(), opening) {
-		prompt = before // The answer would never close the block. The row reports the mismatch.
+		// The generation prompt opens a reasoning block that the answer would never close, so omit the prompt.
+		// Row.Mismatch will report the difference.
+		return history, answer, true
 	}
-
-	t.text = prompt + answer
-	t.prompt = prompt
-	return true
+	return prompt, answer, true
 }
 
+// anyTag matches a tag such as <think>, <|im_end|> or [/INST].
 var anyTag = regexp.MustCompile(`<[^<>\s]+>|\[/?[A-Z_]+\]`)
 
 func closingTag(tag string) string { return tag[:1] + "/" + tag[1:] }
@@ -88,7 +95,8 @@ func (c *Template) openTag(prompt string) string {
 	return ""
 }
 
-// insideBlock returns where the text continues the block that prompt opens with tag, or 0 if it never closes that block.
+// insideBlock handles a prompt that ends with an opening tag, such as <think>. It returns the offset in the row's
+// text at which the block's content starts, or 0 if the text never closes the block.
 func (t *chatText) insideBlock(prompt, tag string) int {
 	beforeTag := strings.TrimRight(prompt[:strings.LastIndex(prompt, tag)], " \n")
 	rest, ok := strings.CutPrefix(t.text, beforeTag)
@@ -104,8 +112,9 @@ func (t *chatText) insideBlock(prompt, tag string) int {
 	return len(t.text) - len(rest)
 }
 
-// afterHeader returns where the last turn's header ends, if prompt only adds white space or a closed block to it, such as
-// an empty thought. Otherwise, or if the answer has such a block of its own, it returns 0.
+// afterHeader handles a prompt that consists of the usual assistant header plus white space or a closed block, such
+// as <think></think>. It returns the offset in the row's text at which the header ends. It returns 0 for any other
+// prompt, and for an answer that already contains the block's tags.
 func (t *chatText) afterHeader(prompt string) int {
 	header, err := t.headerOf(t.n-1, Message{Role: "assistant"}, "", t.text)
 	if err != nil {
@@ -130,8 +139,9 @@ func (t *chatText) afterHeader(prompt string) int {
 	return len(header)
 }
 
-// encode tokenizes a prefix of the row's text. A prompt that opens a block is tokenized separately. Otherwise the newlines
-// of an empty reasoning block would merge into one token, which the model cannot generate after the prompt's newline.
+// encode tokenizes a prefix of the row's text. If the prompt opens a block, the prompt and the rest are tokenized
+// separately. Otherwise the newlines in "<think>\n\n</think>" would merge into one token, which the model cannot
+// generate after a prompt that ends with "<think>\n".
 func (t *chatText) encode(text string) []int32 {
 	whole := t.tok.Encode(text, nil)
 	rest, ok := strings.CutPrefix(text, t.prompt)
@@ -139,7 +149,7 @@ func (t *chatText) encode(text string) []int32 {
 		return whole
 	}
 
-	// Separate encoding changes the text if the tokenizer puts a space before each piece.
+	// Some tokenizers put a space before each piece. That would change the text, so keep it whole in that case.
 	apart := t.tok.Encode(rest, t.tok.Encode(t.prompt, nil))
 	if t.tok.Decode(apart) != t.tok.Decode(whole) {
 		return whole
@@ -147,7 +157,7 @@ func (t *chatText) encode(text string) []int32 {
 	return apart
 }
 
-// mismatch returns how the row differs from a generation prompt, or "" if it starts with it.
+// mismatch describes how the start of the row differs from a generation prompt. It returns "" if they match.
 func (t *chatText) mismatch(prompt string) string {
 	if strings.HasPrefix(t.text, prompt) && t.openTag(prompt) == "" {
 		return ""
@@ -174,7 +184,6 @@ func endOfCommon(text, prompt string) int {
 	best := 0
 	longest := minLength - 1
 	for end := len(text); end >= max(1, len(text)-maxDistance); end-- {
-
 		if n := commonSuffix(text[:end], prompt); n > longest {
 			best = end
 			longest = n

@@ -7,21 +7,22 @@ import (
 	"unicode"
 )
 
-// This file is about prompts that are in the template's format already. TRL applies no template to texts, so its users
-// format them beforehand.
+// This file handles prompts that already contain the chat template's tags, such as "[INST] Hi [/INST]". TRL applies no
+// template to plain texts, so its users format them beforehand.
 
 // frame is what a template writes around a question and its answer.
 type frame struct {
 	bos           string   // the BOS token, if a prompt starts with it
 	end           string   // the special token that ends an answer, if there is one
-	before, after []string // the tags, such as <|im_start|> or [INST]
+	before, after []string // the tags before and after the question, such as [INST] and [/INST]
 }
 
+// findFrame renders a placeholder question, and collects the tags around it.
 func (c *Template) findFrame() frame {
 	const question = "CONTENT OF THE MESSAGE"
 	messages := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: question}}
 
-	text, _ := c.render(c.mergeSystem(messages), nil, true) // A template that fails has no frame.
+	text, _ := c.render(c.mergeSystem(messages), nil, addGenerationPrompt) // On error, the text is empty, and no tags are found.
 
 	var f frame
 	if bos := c.tok.SpecialText("bos_token"); strings.HasPrefix(text, bos) {
@@ -54,7 +55,7 @@ func (f frame) encloses(m Message) bool {
 	return false
 }
 
-// withoutEnds removes the end of the turn from the answers that have it already, because the template writes it again.
+// withoutEnds strips a trailing end-of-turn token from each answer, because the template will append its own.
 func (f frame) withoutEnds(messages []Message) []Message {
 	messages = slices.Clone(messages)
 
@@ -75,13 +76,13 @@ func (f frame) withoutEnds(messages []Message) []Message {
 	return messages
 }
 
-// isFormatted reports whether a conversation is only a formatted prompt, and perhaps the text that answers it.
+// isFormatted reports whether a conversation consists of one already formatted prompt and an optional plain answer.
 func (c *Template) isFormatted(x Conversation) bool {
 	hasPlainAnswer := len(x.Messages) == 2 && x.Messages[1].Role == "assistant" && len(x.Messages[1].Calls()) == 0
 	return (len(x.Messages) == 1 || hasPlainAnswer) && len(x.Tools) == 0 && c.frame.encloses(x.Messages[0])
 }
 
-// CheckFormattedOnce returns an error if the template would be applied to a message that has its format already.
+// CheckFormattedOnce returns an error if the template would be applied to a message that already contains its tags.
 func (c *Template) CheckFormattedOnce(x Conversation) error {
 	i := slices.IndexFunc(x.Messages, c.frame.encloses)
 	if i < 0 || c.isFormatted(x) {
@@ -103,7 +104,7 @@ func (c *Template) renderFormatted(messages []Message) string {
 	answer := messages[1].Content
 	ending, _ := c.afterAnswer()
 
-	// The answer may already include a part of the ending. Append only what follows that part's last tag.
+	// If the answer already ends with one of the closing tags, such as <|im_end|>, append only what follows that tag.
 	trimmed := strings.TrimRightFunc(answer, unicode.IsSpace)
 	for _, tag := range slices.Backward(anyTag.FindAllStringIndex(ending, -1)) {
 		if strings.HasSuffix(trimmed, ending[tag[0]:tag[1]]) {

@@ -10,6 +10,8 @@ import (
 	"carillon/job"
 )
 
+// variablesOf parses chat_template_kwargs, such as {"enable_thinking": false}. It returns nil if they are not a JSON
+// object.
 func variablesOf(kwargs job.Kwargs) ordered.Object {
 	if !json.Valid([]byte(kwargs)) {
 		return nil
@@ -18,17 +20,19 @@ func variablesOf(kwargs job.Kwargs) ordered.Object {
 	return variables
 }
 
-// With returns the template with more variables, which replace those of the same names.
+// With returns a copy of the template that renders with the Jinja variables in kwargs. They override existing
+// variables of the same names.
 func (c *Template) With(kwargs job.Kwargs) *Template {
-	with := *c
-	with.values = maps.Clone(c.values)
+	clone := *c
+	clone.values = maps.Clone(c.values)
 	for _, v := range variablesOf(kwargs) {
-		with.values[v.Key] = templateValue(v.Value)
+		clone.values[v.Key] = templateValue(v.Value)
 	}
-	return &with
+	return &clone
 }
 
-// CheckReads returns an error for a new variable that the template never reads.
+// CheckReads returns an error if kwargs contains a variable that the template never reads, because setting it would
+// have no effect. Variables that are already set, such as bos_token, are always accepted.
 func (c *Template) CheckReads(kwargs job.Kwargs) error {
 	if kwargs != "" && !json.Valid([]byte(kwargs)) {
 		return fmt.Errorf("chat_template_kwargs: %.60q; expected a JSON object", kwargs)
@@ -42,18 +46,24 @@ func (c *Template) CheckReads(kwargs job.Kwargs) error {
 	return nil
 }
 
-// setDefault renders a Jinja statement that gives a variable a default value. It gets the value's literal by printing a
-// list of one item and cutting off the brackets.
+// setDefault is a Jinja template whose output is a Jinja statement. For the name x and the value "low", it renders:
+//
+//	{% set x = x if x is defined and x is not none else 'low' %}
+//
+// To get the quoted literal, it prints the list ['low'] and cuts off the brackets.
 var setDefault, _ = jinja.Parse(
 	`{{ "{{% set {0} = {0} if {0} is defined and {0} is not none else {1} %}}\n".format(name, ([value] | string)[1:-1]) }}`)
 
-// TextWithDefaults returns the text of a template that uses kwargs unless its caller passes other values.
+// TextWithDefaults returns the template's source, preceded by statements that make kwargs the default values of its
+// variables. Whoever renders that source can still override them.
 func (c *Template) TextWithDefaults(kwargs job.Kwargs) (text string) {
 	for _, v := range variablesOf(kwargs) {
 		if c.template.Reads(v.Key) {
 			values := map[string]any{"name": v.Key, "value": templateValue(v.Value)}
-			tag, _ := setDefault.Render(values) // Training has already accepted the value.
-			text += tag
+
+			// Ignore the error, because the same value was already rendered for training.
+			statement, _ := setDefault.Render(values)
+			text += statement
 		}
 	}
 	return text + c.text

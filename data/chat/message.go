@@ -41,7 +41,7 @@ func (m Message) IsEmpty() bool { return m.Content == "" && len(m.Calls()) == 0 
 // Calls returns the names of the functions that a message calls.
 func (m Message) Calls() []string { return FunctionNames(m.ToolCalls()) }
 
-// ToolCalls returns the calls of a message, as a template gets them.
+// ToolCalls returns the items of the message's tool_calls field, or nil.
 func (m Message) ToolCalls() []any {
 	calls, _ := m.Fields.Map()[CallsField].([]any)
 	return calls
@@ -76,7 +76,7 @@ func (m Message) Text() string {
 	return TextWithCalls(m.Content, calls)
 }
 
-// FunctionNames returns the names of tools, or of calls.
+// FunctionNames returns the function names in a list of tool definitions or tool calls.
 func FunctionNames(tools []any) (names []string) {
 	for _, t := range tools {
 		tool, _ := t.(ordered.Object)
@@ -92,7 +92,7 @@ func FunctionNames(tools []any) (names []string) {
 	return names
 }
 
-// WithSystem puts a system message before a conversation, unless it is "" or the conversation has its own.
+// WithSystem prepends a system message to a conversation that has none. An empty system message is not added.
 func WithSystem(system string, conversation []Message) []Message {
 	hasSystem := len(conversation) > 0 && conversation[0].Role == "system"
 	if system == "" || hasSystem {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Prompt returns the tokens of a conversation and the generation prompt: the model's
-// answer follows. A single message that is a formatted prompt already stays as it is.
+// Prompt returns the tokens of a conversation followed by the generation prompt. The template is not applied to a
+// single message that already contains the template's tags.
 func (c *Template) Prompt(x Conversation) ([]int32, error) {
 	if len(x.Messages) == 0 {
 		return nil, errors.New("there are no messages")
@@ -17,11 +17,11 @@ func (c *Template) Prompt(x Conversation) ([]int32, error) {
 		return c.tok.Encode(c.renderFormatted(x.Messages), nil), nil
 	}
 
-	text, err := c.render(c.complete(x).Messages, x.Tools, true)
+	text, err := c.render(c.complete(x).Messages, x.Tools, addGenerationPrompt)
 	return c.tok.Encode(text, nil), err
 }
 
-// StopTokens returns the tokens that end an answer: the model's own, and the end of a turn.
+// StopTokens returns the tokens that end an answer: the tokenizer's stop tokens and the template's end-of-turn token.
 func (c *Template) StopTokens() []int32 {
 	stops := c.tok.StopTokens()
 	if end, ok := c.EndOfTurn(); ok && !slices.Contains(stops, end) {
@@ -42,10 +42,11 @@ func (c *Template) EndOfTurn() (token int32, ok bool) {
 	return 0, false
 }
 
-// afterAnswer returns what the template writes after an answer. ok is false if it writes no answer to a plain question.
+// afterAnswer returns what the template writes after an answer, such as "<|im_end|>\n". ok is false if the template
+// fails on a simple test conversation, or omits its answer.
 func (c *Template) afterAnswer() (after string, ok bool) {
 	const answer = "carillon"
-	text, err := c.render([]Message{{Role: "user", Content: "bells"}, {Role: "assistant", Content: answer}}, nil, false)
+	text, err := c.render([]Message{{Role: "user", Content: "bells"}, {Role: "assistant", Content: answer}}, nil, noGenerationPrompt)
 	if err != nil {
 		return "", false
 	}

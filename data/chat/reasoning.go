@@ -8,7 +8,8 @@ import (
 	"carillon/job"
 )
 
-// ReasoningTags returns the tags of the reasoning that the template knows, or the zero value.
+// ReasoningTags returns the tags that the template puts around reasoning, such as <think> and </think>. It returns
+// the zero value if the template has none.
 func (c *Template) ReasoningTags() job.ReasoningTags { return job.ReasoningTagsIn(c.text) }
 
 // maxTagTokens is an upper bound on the number of tokens in a reasoning tag, or in an empty pair of tags.
@@ -21,7 +22,8 @@ func opensReasoning(tags job.ReasoningTags, prompt string) bool {
 	return tags.Open != "" && strings.HasSuffix(strings.TrimSpace(prompt), tags.Open)
 }
 
-// insertsEmptyReasoning reports whether the tokens of a message start with an empty thought that the data does not have.
+// insertsEmptyReasoning reports whether the template has added an empty block, such as <think></think>, at the
+// start of the tokens of m.
 func (c *Template) insertsEmptyReasoning(m Message, tokens []int32) bool {
 	tags := c.ReasoningTags()
 	if tags.Close == "" || strings.Contains(m.Content, tags.Close) {
@@ -79,13 +81,13 @@ func (d *ReasoningParser) Decode(tokens []int32) (reasoning, answer string) {
 	return d.Flush()
 }
 
-// Push adds the next token, and returns the pieces of both texts that are final now.
+// Push adds the next token, and returns any new reasoning and answer text. It holds back text that may be part of a tag.
 func (d *ReasoningParser) Push(token int32) (reasoning, answer string) {
 	d.pending += d.textOf(token)
 	return d.advance()
 }
 
-// Flush ends the text, and returns the remaining pieces.
+// Flush marks the end of the tokens, and returns the text that Push has held back.
 func (d *ReasoningParser) Flush() (reasoning, answer string) {
 	d.pending += d.stream.Flush()
 	reasoning, answer = d.advance()
@@ -97,7 +99,8 @@ func (d *ReasoningParser) Flush() (reasoning, answer string) {
 	return reasoning, answer + rest
 }
 
-// textOf decodes the next token. It omits special tokens, except those of the tags.
+// textOf feeds the next token to the decoder, and returns the new text. It omits special tokens other than the
+// reasoning tags.
 func (d *ReasoningParser) textOf(token int32) string {
 	name := d.tok.Token(token)
 	isTag := name == d.tags.Close || strings.HasPrefix(d.tags.Open, name)
@@ -108,7 +111,7 @@ func (d *ReasoningParser) textOf(token int32) string {
 	return d.stream.Push(token)
 }
 
-// advance takes from the pending text all that no later token can change.
+// advance consumes as much pending text as can already be assigned to the reasoning or the answer.
 func (d *ReasoningParser) advance() (reasoning, answer string) {
 	for {
 		switch d.part {
@@ -119,7 +122,7 @@ func (d *ReasoningParser) advance() (reasoning, answer string) {
 				d.pending = rest
 				d.part = beforeReasoning
 			case strings.HasPrefix(d.tags.Open, rest):
-				return "", ""
+				return "", "" // Wait for more text, which may complete the opening tag.
 			default:
 				d.part = inAnswer
 			}
@@ -129,7 +132,7 @@ func (d *ReasoningParser) advance() (reasoning, answer string) {
 			if d.pending == "" {
 				return reasoning, ""
 			}
-			d.part++
+			d.part++ // Move on to inReasoning or inAnswer.
 
 		case inReasoning:
 			thought, rest, closes := strings.Cut(d.pending, d.tags.Close)
@@ -155,7 +158,7 @@ func (d *ReasoningParser) take(n int) string {
 	return text
 }
 
-// withoutPartialTag removes the start of a tag from the end of a text.
+// withoutPartialTag removes an incomplete tag, such as "</thi", from the end of text.
 func withoutPartialTag(text, tag string) string {
 	for n := len(tag); n > 0; n-- {
 		if rest, ok := strings.CutSuffix(text, tag[:n]); ok {

@@ -32,9 +32,9 @@ type Template struct {
 	text     string
 	tok      *tokenizer.Tokenizer
 	template *jinja.Template
-	values   map[string]any // the tokenizer's special tokens, such as bos_token, and the variables of With
+	values   map[string]any // Jinja variables: special tokens such as bos_token, and chat_template_kwargs
 
-	system string // the message for conversations that have no system message
+	system string // the default system message, or ""
 	frame  frame  // what the template writes around a question
 
 	needsCallIDs       bool // the template accepts no tool call without an id
@@ -49,7 +49,7 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 	c := &Template{name: template, tok: tok, values: map[string]any{}}
 
 	var err error
-	if c.text, err = c.source(tok); err != nil {
+	if c.text, err = c.loadSource(tok); err != nil {
 		return nil, err
 	}
 	if c.template, err = jinja.Parse(c.text); err != nil {
@@ -62,23 +62,25 @@ func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
 		}
 	}
 
-	// Render test conversations to find out what the template accepts.
-	talk := []Message{{Role: "system", Content: "a"}, {Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
-	_, errSystem := c.render(talk, nil, false)
-	_, err = c.render(talk[1:], nil, false)
-	c.refusesSystem = errSystem != nil && err == nil
-
-	if _, err := c.render(withCallIDs(probeCall()), nil, false); err != nil {
-		_, err = c.render(withTextArguments(withCallIDs(probeCall())), nil, false)
-		c.needsTextArguments = err == nil
-	}
-
-	_, errWithoutIDs := c.render(probeCall(), nil, false)
-	_, err = c.render(withCallIDs(probeCall()), nil, false)
-	c.needsCallIDs = errWithoutIDs != nil && err == nil
-
+	c.probeRequirements()
 	c.frame = c.findFrame()
 	return c, nil
+}
+
+// probeRequirements renders test conversations, and records which forms of messages the template requires.
+func (c *Template) probeRequirements() {
+	accepts := func(messages []Message) bool {
+		_, err := c.render(messages, nil, noGenerationPrompt)
+		return err == nil
+	}
+
+	plain := []Message{{Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
+	c.refusesSystem = !accepts(WithSystem("a", plain)) && accepts(plain)
+
+	// The order matters: once needsTextArguments is set, render converts the arguments itself.
+	withIDs := withCallIDs(probeCall())
+	c.needsTextArguments = !accepts(withIDs) && accepts(withTextArguments(withIDs))
+	c.needsCallIDs = !accepts(probeCall()) && accepts(withIDs)
 }
 
 // OpenFormat returns the template of an input format, with its variables and its system message.
@@ -89,7 +91,7 @@ func OpenFormat(format job.InputFormat, tok *tokenizer.Tokenizer) (*Template, er
 	}
 
 	c = c.With(format.ChatTemplateKwargs)
-	c.frame = c.findFrame() // The variables may change it.
+	c.frame = c.findFrame() // The variables may change the tags that the template writes.
 	c.system = format.System
 	c.TrainOnInputs = format.TrainOnInputs
 	return c, nil
@@ -105,8 +107,8 @@ func (c *Template) complete(x Conversation) Conversation {
 	return x
 }
 
-// mergeSystem puts a system message before the text of the first user message if the template refuses it,
-// as Gemma's does. The NoLoss ranges of both messages are preserved.
+// mergeSystem moves the system message into the first user message, for templates that reject the system role, such
+// as Gemma's. The NoLoss ranges of both messages are preserved.
 func (c *Template) mergeSystem(messages []Message) []Message {
 	if !c.refusesSystem || len(messages) < 2 || messages[0].Role != "system" || messages[1].Role != "user" {
 		return messages
@@ -150,7 +152,7 @@ func (c *Template) checkParallelCalls(x Conversation) error {
 		return nil
 	}
 
-	text, err := c.render(x.Messages, x.Tools, false)
+	text, err := c.render(x.Messages, x.Tools, noGenerationPrompt)
 	if err != nil {
 		return err
 	}
@@ -158,28 +160,28 @@ func (c *Template) checkParallelCalls(x Conversation) error {
 	fewer := slices.Clone(x.Messages)
 	fewer[i] = fewer[i].WithCalls(fewer[i].ToolCalls()[:1])
 
-	// An error here means that the template uses the removed calls.
-	if other, _ := c.render(fewer, x.Tools, false); other == text {
+	// Ignore an error: a template that fails without the removed calls evidently uses them.
+	if other, _ := c.render(fewer, x.Tools, noGenerationPrompt); other == text {
 		return fmt.Errorf("chat template %s: it renders only the first tool call of message %d; "+
 			"give each call its own message and result, or use another chat_template", c.name, i+1)
 	}
 	return nil
 }
 
-// checkRendersTools returns an error if the rendered text of x lacks one of the tool names, or equals the text of without,
-// which is x with its tools or calls removed.
-func (c *Template) checkRendersTools(x, without Conversation, names []string) error {
+// checkRendersTools returns an error if the rendered text of x lacks one of the tool names, or is the same as for the
+// stripped conversation, which is x without its tools or without its calls.
+func (c *Template) checkRendersTools(x, stripped Conversation, names []string) error {
 	if names == nil {
 		return nil
 	}
 
-	text, err := c.render(x.Messages, x.Tools, false)
+	text, err := c.render(x.Messages, x.Tools, noGenerationPrompt)
 	if err != nil {
 		return err
 	}
 
-	// An error here means that the template uses what was removed.
-	other, _ := c.render(without.Messages, without.Tools, false)
+	// Ignore an error: a template that fails without the tools or calls evidently uses them.
+	other, _ := c.render(stripped.Messages, stripped.Tools, noGenerationPrompt)
 	for _, name := range names {
 		if text == other || !strings.Contains(text, name) {
 			return fmt.Errorf("chat template %s: it does not render tools or tool calls, such as %q; "+
@@ -189,8 +191,9 @@ func (c *Template) checkRendersTools(x, without Conversation, names []string) er
 	return nil
 }
 
-// source returns the text of the template. It gives an unnamed template a name for error messages.
-func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
+// loadSource returns the Jinja source that c.name refers to. If c.name is empty or is the source itself, loadSource
+// replaces it with a description for error messages.
+func (c *Template) loadSource(tok *tokenizer.Tokenizer) (string, error) {
 	if c.name == "" {
 		c.name = "of the base model"
 		source := tok.ChatTemplate()
@@ -209,7 +212,7 @@ func (c *Template) source(tok *tokenizer.Tokenizer) (string, error) {
 	return TemplateText(template)
 }
 
-// TemplateText returns the text of a recipe's chat_template, "" if it has none.
+// TemplateText resolves a recipe's chat_template, as described at Open, to Jinja source. It returns "" for "".
 func TemplateText(template string) (string, error) {
 	if template == "" || isTemplateText(template) {
 		return template, nil
@@ -231,7 +234,7 @@ func TemplateText(template string) (string, error) {
 	return string(source), err
 }
 
-// isTemplateText reports whether a recipe has the text of a template, not its name.
+// isTemplateText reports whether a chat_template value is Jinja source, rather than a name or a path.
 func isTemplateText(template string) bool { return strings.Contains(template, "{") }
 
 // templateNames returns the names of the embedded templates.
@@ -243,6 +246,12 @@ func templateNames() map[string]bool {
 	}
 	return names
 }
+
+// These constants name the generationPrompt argument of render and renderStart.
+const (
+	addGenerationPrompt = true
+	noGenerationPrompt  = false
+)
 
 // render renders the messages. With a generation prompt, the text ends where the
 // assistant's next answer starts.

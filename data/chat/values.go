@@ -5,7 +5,7 @@ import (
 	"carillon/internal/jinja"
 )
 
-// forTemplate returns a message as templates read it.
+// forTemplate converts the message to the dictionary that a chat template expects.
 func (m Message) forTemplate() jinja.Dict {
 	dict := make(jinja.Dict, 0, 2+len(m.Fields))
 	dict = append(dict, jinja.Pair{Key: "role", Value: m.Role}, jinja.Pair{Key: "content", Value: m.Content})
