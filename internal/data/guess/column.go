@@ -23,31 +23,31 @@ type Column struct {
 	nearlyEmpty bool // too few records have a value for the column to be chosen or offered as the output
 	complete    bool // every record has a value
 
-	present int            // records with the field
-	filled  int            // records with a value
-	strings int            // values that are strings
-	lists   int            // values that are lists, including lists written as strings
+	present int            // number of records that contain the field, even if it is blank
+	filled  int            // number of records with a value
+	strings int            // number of string values
+	lists   int            // number of list values, including lists written as strings
 	counts  map[string]int // occurrences of each string, number or boolean
 	size    int            // total size of the keys of counts, in bytes
 	words   int            // total number of words in the counted values
 
-	numbers int             // values that are numbers
+	numbers int             // number of numeric values
 	values  map[float64]int // how often each number occurs
 	hasUnit bool            // the numbers are amounts of money, or percentages
 
 	minusOnes []int // indexes of the records with the value -1
-	unlabeled bool  // the column has 0 and 1, and -1 for the records without labels
+	unlabeled bool  // the column is a 0/1 label in which -1 marks unlabeled records
 
 	items    map[string]int // occurrences of each list item
 	lengths  []int          // length of each record's list, or 0
 	whole    map[string]int // occurrences of each whole list, by its joined items
-	spans    bool           // an item is a labeled part of a text
-	tagged   bool           // another column has a label for each word
+	spans    bool           // at least one list item is an entity span, such as [0, 6, "PER"]
+	tagged   bool           // a different column holds one label for each word of this column
 	nested   bool           // a value is binary, or a list of lists or objects
 	dayFirst bool           // 01/02/2024 is in February
 }
 
-// profile returns the columns of records, in the order of their file.
+// profile collects statistics on each column of the records, and infers its Kind. The columns are in file order.
 func profile(all []records.Record) (list columns) {
 	byName := map[string]*Column{}
 	var add func(name string, value any, row int)
@@ -80,7 +80,7 @@ func profile(all []records.Record) (list columns) {
 	}
 
 	for _, c := range list {
-		c.Kind = c.kind()
+		c.Kind = c.inferKind()
 		c.hints = c.refinedHints()
 	}
 	list.findTags()
@@ -98,7 +98,7 @@ func profile(all []records.Record) (list columns) {
 	return list
 }
 
-// add counts the value of a record.
+// add updates the column's statistics with the value that it has in record r.
 func (c *Column) add(value any, r records.Record, row int) {
 	c.present++
 	if records.Missing(value) {
@@ -217,10 +217,10 @@ func (c *Column) span() (low, high float64, whole bool) {
 
 func (c *Column) isText() bool { return c.Kind == ShortText || c.Kind == LongText }
 
-// isTarget reports whether a head could predict the column.
+// isTarget reports whether a classification or regression head could predict the column.
 func (c *Column) isTarget() bool { return slices.Contains([]Kind{Class, Number, Labels, Tags}, c.Kind) }
 
-// suits reports whether the column could be the output for a record type. "" stands for any type that a head predicts.
+// suits reports whether the column could be the output for a record type. If typ is "", it is the same as isTarget.
 func (c *Column) suits(typ string) bool {
 	switch typ {
 	case "":
@@ -266,8 +266,8 @@ func (c *Column) describe() string {
 	return string(c.Kind)
 }
 
-// isUnfilledLabel reports whether the column is named like a label, but is empty or constant. That is a mistake to report,
-// not a reason to train for another task.
+// isUnfilledLabel reports whether the column is named like a label, but is empty or constant. Such a column remains a
+// candidate for the output, so that the user hears of the mistake instead of getting a model for a different task.
 func (c *Column) isUnfilledLabel() bool {
 	return (c.Kind == Empty || c.Kind == Constant) && c.hinted(label) && c.hasPlainName()
 }

@@ -21,19 +21,32 @@ var (
 	}
 )
 
-// findDates reports whether the values are dates, and finds the order of day and month: the month is first unless a
-// value rules that out.
-func (c *Column) findDates() bool {
-	if c.meanWords() > 6 {
-		return false
+// A value with more words or bytes than this is too long for a date.
+const (
+	maxDateWords = 6
+	maxDateBytes = 40
+)
+
+// setDateOrder decides whether 01/02/2024 starts with the day or the month. It sets dayFirst only if more of the
+// column's values parse that way.
+func (c *Column) setDateOrder() {
+	if c.meanWords() > maxDateWords {
+		return
 	}
 
-	monthFirst := c.countOtherThanDates()
-	c.dayFirst = monthFirst > 0
-	if c.dayFirst {
-		c.dayFirst = c.countOtherThanDates() < monthFirst
+	monthFirstFailures := c.countOtherThanDates()
+	if monthFirstFailures == 0 {
+		return
 	}
-	return float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
+
+	c.dayFirst = true
+	dayFirstFailures := c.countOtherThanDates()
+	c.dayFirst = dayFirstFailures < monthFirstFailures
+}
+
+// hasDates reports whether nearly all values are dates. Call setDateOrder first.
+func (c *Column) hasDates() bool {
+	return c.meanWords() <= maxDateWords && float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
 }
 
 // countOtherThanDates counts the values that are not dates. It stops once there are too many for a date column.
@@ -50,7 +63,7 @@ func (c *Column) countOtherThanDates() (others int) {
 	return others
 }
 
-// Time returns the date in a cell of the column. Numbers are dates only if the column's name says so.
+// Time parses a cell of the column as a date. A number counts only if the column has a name such as "year" or "time".
 func (c *Column) Time(cell string) (time.Time, bool) {
 	cell = strings.TrimSpace(cell)
 	if x, err := strconv.ParseFloat(cell, 64); err == nil {
@@ -58,7 +71,7 @@ func (c *Column) Time(cell string) (time.Time, bool) {
 		return t, ok && c.hinted(moment)
 	}
 
-	if len(cell) > 40 || !strings.ContainsAny(cell, "0123456789") {
+	if len(cell) > maxDateBytes || !strings.ContainsAny(cell, "0123456789") {
 		return time.Time{}, false
 	}
 
@@ -75,7 +88,7 @@ func (c *Column) Time(cell string) (time.Time, bool) {
 }
 
 func parseTime(cell string, layouts []string) (time.Time, bool) {
-	clocks := timesOfDay[:1]
+	clocks := []string{""}
 	if strings.Contains(cell, ":") {
 		clocks = timesOfDay
 	}

@@ -13,9 +13,9 @@ import (
 	"carillon/job/tasks"
 )
 
-// doubts returns warnings for cases in which the user may have meant a different reading. given is the dataset as the
-// recipe has it, and read is the dataset with the guessed keys filled in.
-func (t *table) doubts(given, read job.Dataset) (warnings []string) {
+// doubts returns warnings about guesses that may not be what the user meant. It takes the dataset's settings twice:
+// as given in the recipe, and as resolved by guessing.
+func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 	inputs := t.columns.where(hasRole(Input))
 	outputs := t.columns.where(hasRole(Output))
 	if len(outputs) == 0 || t.Like != nil {
@@ -29,7 +29,7 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, withHint(heading)) && isScoreRange
 	mayBeAmounts := (c.hinted(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
 	typeIsGuessed := given.Type == "" && t.Task == ""
-	if typeIsGuessed && read.Type == schema.TypeClassification && mayBeAmounts {
+	if typeIsGuessed && resolved.Type == schema.TypeClassification && mayBeAmounts {
 		warnings = append(warnings,
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
 				c.Name, schema.TypeRegression))
@@ -42,44 +42,46 @@ func (t *table) doubts(given, read job.Dataset) (warnings []string) {
 		}
 	}
 
-	// These marks do not count as missing values, because "-" may be the opposite of "+".
+	// "-" and "?" often stand for a missing label, but are read as classes. Warn, unless "+" is a class too.
 	for _, mark := range []string{"-", "?"} {
-		if read.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
+		if resolved.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
 			warnings = append(warnings,
 				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
 		}
 	}
 
-	if read.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
+	if resolved.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}
 
-	if i := slices.Index(read.Input, "system_prompt"); i >= 0 && len(read.Input) > 1 && read.Type == schema.TypeInstruction {
-		others := slices.Delete(slices.Clone(read.Input), i, i+1)
+	if i := slices.Index(resolved.Input, "system_prompt"); i >= 0 && len(resolved.Input) > 1 && resolved.Type == schema.TypeInstruction {
+		others := slices.Delete(slices.Clone(resolved.Input), i, i+1)
 		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
-			"set input: %s and field_system: %[1]s", read.Input[i], strings.Join(others, ",")))
+			"set input: %s and field_system: %[1]s", resolved.Input[i], strings.Join(others, ",")))
 	}
 
 	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
-	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != read.Output {
+	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != resolved.Output {
 		warnings = append(warnings,
 			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
 	}
 
-	if given.InputColumns() == nil && (read.Input != nil || schema.ComparesAnswers(read.Type)) {
+	if given.InputColumns() == nil && (resolved.Input != nil || schema.ComparesAnswers(resolved.Type)) {
 		if texts := t.unusedTexts(inputs); len(texts) > 0 {
 			warnings = append(warnings,
 				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+
 					"add them to input", texts.names()))
 		}
 	}
-	if texts := t.unusedTexts(inputs); len(texts) > 0 && read.Type == schema.TypeRetrieval && read.Input == nil {
+	if texts := t.unusedTexts(inputs); len(texts) > 0 && resolved.Type == schema.TypeRetrieval && resolved.Input == nil {
 		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 	}
 
+	// Equal inputs with different outputs suggest that an input column is missing. Warn above a fifth of the records if
+	// an input has only one correct output, and above half of them if a column is unused.
 	n := t.countConflicts(inputs, outputs)
-	hasOneAnswer := !generates(read.Type) && !schema.ComparesAnswers(read.Type)
+	hasOneAnswer := !generates(resolved.Type) && !schema.ComparesAnswers(resolved.Type)
 	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0
 	if (hasOneAnswer && 5*n > len(t.records)) || (hasUnused && 2*n > len(t.records)) {
 		warnings = append(warnings,
@@ -101,26 +103,25 @@ func (t *table) unusedTexts(inputs columns) columns {
 	})
 }
 
-// countConflicts counts the records that no model can get right, because most others with their input have another
-// output. It is 0 for too few records, and for inputs that are lists.
+// countConflicts counts the records whose output differs from the most common output for the same input. It returns 0
+// if there are too few records to judge, or if an input column holds lists.
 func (t *table) countConflicts(inputs, outputs columns) (n int) {
 	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
 		return 0
 	}
 
-	counts := map[[2]uint64]int{} // records by the hashes of input and output
-	most := map[uint64]int{}      // records with the most common output, by the hash of the input
+	counts := map[[2]uint64]int{} // number of records for each pair of input hash and output hash
+	majority := map[uint64]int{}  // for each input hash, the count of its most common output
 	for _, r := range t.records {
 		input := inputs.hash(r)
 		pair := [2]uint64{input, outputs.hash(r)}
 		counts[pair]++
-		most[input] = max(most[input], counts[pair])
-
+		majority[input] = max(majority[input], counts[pair])
 	}
 
 	n = len(t.records)
-	for _, right := range most {
-		n -= right
+	for _, count := range majority {
+		n -= count
 	}
 	return n
 }

@@ -14,7 +14,7 @@ func (all columns) findFlags(rows int) {
 		}
 	}
 
-	// An unlabeled record has -1 in all of the columns.
+	// -1 means "unlabeled" only if it occurs in the same records in all of these columns.
 	signed := all.where(func(c *Column) bool { return c.hasOnly(-1, 0, 1) && c.values[0] > 0 && c.minusOnes != nil })
 	for _, c := range signed {
 		disagrees := func(other *Column) bool { return !slices.Equal(c.minusOnes, other.minusOnes) }

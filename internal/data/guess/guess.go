@@ -4,8 +4,8 @@
 // fields. In any other table the output is a column of classes, labels or numbers, or a text if the base model can
 // generate one, and the texts are the input. Names only break ties. The order of the records does not matter.
 //
-// Keys that the dataset sets are kept. Only a missing type, input, output or template is filled in. If neither contents
-// nor names decide, the error is an *Undecided that lists the readings that work.
+// Only the settings that the recipe leaves unset are filled in: type, input, output and template. One choice of these
+// settings is called a reading. If several readings are plausible, the error is an *Undecided that lists them.
 package guess
 
 import (
@@ -27,10 +27,10 @@ import (
 type Options struct {
 	Base       tasks.Base
 	Task       tasks.Task // task_type, or ""
-	RecordType string     // the only type that Task accepts, or "" if it accepts several
-	Retrieves  bool       // Task also accepts the type retrieval
+	RecordType string     // the only record type that Task accepts, or "" if it accepts several
+	Retrieves  bool       // Task also accepts records of the type "retrieval"
 
-	// These columns are neither input nor output, unless the dataset names them as such.
+	// These fields name columns that are reserved for other purposes, and are never guessed as input or output.
 	SplitBy, Baseline, BalanceBy string
 
 	Graders []job.Grader
@@ -41,8 +41,8 @@ type Options struct {
 
 // Reading describes how a dataset is read.
 type Reading struct {
-	Dataset  job.Dataset // the dataset with its type and all keys that the type needs
-	Guessed  bool        // some keys of Dataset were guessed
+	Dataset  job.Dataset // the dataset's settings, with the missing ones filled in
+	Guessed  bool        // at least one setting was guessed
 	HadType  bool        // the type was given, not guessed
 	Schema   schema.Schema
 	Columns  []*Column // the columns of all records, each with its role
@@ -53,7 +53,7 @@ type Reading struct {
 func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error) {
 	t := &table{Options: o, records: all, columns: profile(all)}
 
-	// A column name with a comma may have been split into several inputs.
+	// The input setting was split at commas. Undo that if it is the name of a single column, such as "city,state".
 	if whole := strings.Join(d.Input, ","); len(d.Input) > 1 && t.column(whole) != nil {
 		d.Input = []string{whole}
 	}
@@ -62,7 +62,10 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 		d.Template = ""
 	}
 
-	if err := cmp.Or(t.checkNames(d), t.checkEntities(d)); err != nil {
+	if err := t.checkNames(d); err != nil {
+		return r, err
+	}
+	if err := t.checkEntities(d); err != nil {
 		return r, err
 	}
 
@@ -97,7 +100,7 @@ type table struct {
 // column returns the column with a name, or nil.
 func (t *table) column(name string) *Column { return t.columns.named(name) }
 
-// checkNames returns an error for a name that is not a column.
+// checkNames returns an error if a setting refers to a column that does not exist.
 func (t *table) checkNames(d job.Dataset) error {
 	present := map[string]bool{}
 	for _, c := range t.columns {
@@ -123,7 +126,7 @@ func (t *table) checkNames(d job.Dataset) error {
 	return nil
 }
 
-// complete fills in the unset keys of a dataset, and reports whether there were any.
+// complete fills in the missing settings of a dataset, and reports whether it had to guess any.
 func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if typ := cmp.Or(d.Type, t.RecordType); schema.ComparesAnswers(typ) {
 		guessed = d.Type == ""
@@ -138,8 +141,8 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 		return completed, !reflect.DeepEqual(completed, d), err
 	}
 
-	isOpen := d.Type == "" && t.RecordType == "" && d.InputColumns() == nil && d.Output == ""
-	if isOpen && t.Base == tasks.ChatModel {
+	isUnspecified := d.Type == "" && t.RecordType == "" && d.InputColumns() == nil && d.Output == ""
+	if isUnspecified && t.Base == tasks.ChatModel {
 		if completed, ok := schema.AsXLAM(d, t.records); ok {
 			return completed, true, nil
 		}
@@ -158,21 +161,22 @@ func (t *table) complete(d job.Dataset) (_ job.Dataset, guessed bool, err error)
 	}
 
 	// The type is given. The columns are guessed only if the records cannot be read as they are.
-	_, unfit := schema.New(d, t.records)
-	isComplete := unfit == nil && !t.needsTemplate(d)
+	_, schemaErr := schema.New(d, t.records)
+	isComplete := schemaErr == nil && !t.needsTemplate(d)
 	if isComplete || !isForTables(d.Type) {
-		return d, false, unfit
+		return d, false, schemaErr
 	}
 
 	d, err = t.byContents(d)
 	if errors.Is(err, errNoOutput) {
-		err = cmp.Or(unfit, err)
+		err = cmp.Or(schemaErr, err)
 	}
 	return d, true, err
 }
 
-// usualType returns the type of a known format. It returns "" if the dataset names its own columns, or if the format's
-// output is better predicted by a head.
+// usualType recognizes a well-known format, such as Alpaca, by its field names, and returns its record type. It
+// returns "" if the recipe names the columns, or if the output is better predicted by a classification or regression
+// head than generated as text.
 func (t *table) usualType(d job.Dataset) (string, error) {
 	if d.Input != nil || d.Output != "" || d.Template != "" {
 		return "", nil
@@ -198,7 +202,7 @@ func (t *table) usualType(d job.Dataset) (string, error) {
 	return typ, t.checkNoLabel(d, s)
 }
 
-// forBase returns the variant of a type for the base model. A chat model will be asked through its chat template.
+// forBase adapts a record type to the base model. For a chat model, it returns the variant that uses the chat template.
 func (t *table) forBase(typ string) string {
 	if t.Base == tasks.ChatModel {
 		return schema.ForChatModel(typ)
@@ -286,7 +290,7 @@ var typeByKind = map[Kind]string{
 	Tags:     schema.TypeTokenCls,
 }
 
-// generativeType is the type with which a base model learns to generate an output.
+// generativeType maps each kind of base model to the record type that trains it to generate the output as text.
 var generativeType = map[tasks.Base]string{
 	tasks.Decoder:        schema.TypePromptCompletion,
 	tasks.ChatModel:      schema.TypeInstruction,
@@ -354,7 +358,8 @@ func generates(typ string) bool {
 	return slices.Contains([]string{schema.TypePromptCompletion, schema.TypeInstruction, schema.TypeAlpaca, schema.TypeSeq2Seq}, typ)
 }
 
-// needsTemplate reports whether the columns in a dataset's input can only reach the model through a template.
+// needsTemplate reports whether a template must be added to turn the input columns into one text. That is the case
+// for values other than strings, for a plain decoder's prompt, and for several columns that are not a sentence pair.
 func (t *table) needsTemplate(d job.Dataset) bool {
 	if d.Template != "" || t.noTemplate || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false
@@ -389,7 +394,7 @@ func (t *table) template(d job.Dataset, output string) job.Template {
 	return template
 }
 
-// checkPlaceable returns an error for a column whose name a template cannot have.
+// checkPlaceable returns an error if a column name cannot be used as a {placeholder} in a template.
 func checkPlaceable(names []string) error {
 	for _, name := range names {
 		if name == "" || strings.ContainsAny(name, "{}") {

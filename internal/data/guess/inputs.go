@@ -18,7 +18,8 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 		texts = free.where(func(c *Column) bool { return c.Kind == Words || c.tagged }).prefer(withHint(text))
 	}
 
-	// Leave out the title of a plain text, and that of a text to summarize, because a title is itself a summary.
+	// Leave out titles for language modeling, which has no output, and for summarization, where a title would already
+	// be a summary.
 	if output == "" || hintsOf(output)&digest != 0 {
 		texts = texts.prefer(func(c *Column) bool { return !c.hinted(heading) })
 	}
@@ -73,6 +74,7 @@ func withChoices(texts, free columns) columns {
 	})
 }
 
+// inputs returns one reading for each candidate, with that column as the input.
 func inputs(candidates columns, output string) (readings []job.Dataset) {
 	for _, c := range candidates {
 		readings = append(readings, job.Dataset{Input: []string{c.Name}, Output: output})

@@ -31,15 +31,15 @@ const (
 )
 
 const (
-	mostly      = 0.95 // fraction of the values that must be of a kind; the others are bad records
+	mostly      = 0.95 // fraction of the values that must fit a Kind; the rest count as bad records
 	fewClasses  = 20   // up to this many distinct values count as a small set of classes
 	manyClasses = 2000 // with more distinct values, a column is not a class
 	classWords  = 3    // maximum mean number of words in a class name, unless the column is named like a label
 	longWords   = 8    // minimum mean number of words in a long text
 )
 
-// kind decides what a column's values are.
-func (c *Column) kind() Kind {
+// inferKind classifies the column by its values. If they could be dates, it also sets c.dayFirst.
+func (c *Column) inferKind() Kind {
 	switch {
 	case c.filled == 0:
 		return Empty
@@ -51,7 +51,12 @@ func (c *Column) kind() Kind {
 		return Constant
 	case c.hinted(text) && c.hasPlainName() && c.strings == c.filled && c.numbers > 0:
 		return c.kindOfStrings()
-	case c.findDates():
+	}
+
+	c.setDateOrder()
+
+	switch {
+	case c.hasDates():
 		return Date
 	case c.hasLabelNumbers():
 		return Labels
@@ -63,8 +68,8 @@ func (c *Column) kind() Kind {
 	return c.kindOfStrings()
 }
 
-// hasPlaceholders reports whether most values are numbers, and the others a few words such as "unknown", or amounts in
-// another unit.
+// hasPlaceholders reports whether the column is numeric with some exceptions. At least half of its values must be
+// numbers. The exceptions may be a few distinct words, such as "unknown", or amounts in a different currency.
 func (c *Column) hasPlaceholders() bool {
 	const fewWords = 3
 
@@ -107,7 +112,7 @@ func (c *Column) kindOfLists() Kind {
 	return List
 }
 
-// hasUsualList reports whether nearly all records have the same several items, such as the letters of a question's choices.
+// hasUsualList reports whether 90% of the values are the same list of three or more items, such as ["A", "B", "C"].
 func (c *Column) hasUsualList() bool {
 	for items, n := range c.whole {
 		if 10*n >= 9*c.filled && strings.Count(items, "\n") > 1 {
@@ -128,7 +133,8 @@ func (all columns) findTags() {
 	}
 }
 
-// findRepeatedTexts reclassifies class columns that are named like texts, if the table has no other text column.
+// findRepeatedTexts handles a table whose texts repeat so often that they were taken for classes. If no text column
+// was found, it turns the class columns with names such as "text" or "question" into ShortText.
 func (all columns) findRepeatedTexts() {
 	if slices.ContainsFunc(all, (*Column).isText) {
 		return
@@ -138,6 +144,7 @@ func (all columns) findRepeatedTexts() {
 	}
 }
 
+// sameLengths reports whether a and b are equal at nearly all indexes.
 func sameLengths(a, b []int) bool {
 	same := 0
 	for i := range min(len(a), len(b)) {
@@ -175,9 +182,10 @@ func (c *Column) kindOfNumbers() Kind {
 	return Number
 }
 
-// areFarApart reports whether integers are amounts, even if there are few distinct ones. They must have wide gaps, and
-// either be named like an amount or be large and round. Category codes can be large and round too, so a name such as
-// "category" rules out the second case.
+// areFarApart reports whether integers such as 500, 1000 and 2500 are quantities rather than classes, even if there
+// are few distinct ones. They must be at least 10 apart on average. In addition, either the column has a name such as
+// "price", or the values are multiples of 100 that reach 1000. Category codes can look like that too, so a name such
+// as "category" rules out the second case.
 func (c *Column) areFarApart() bool {
 	low, high, _ := c.span()
 	if n := float64(len(c.values)); n < 3 || high-low < 10*(n-1) {
@@ -204,7 +212,7 @@ func (c *Column) hasSections() bool {
 	return false
 }
 
-// code matches one word that is not a word of a language: an address, a file, or a code with digits.
+// code matches a single word that is an e-mail address, a URL or a path, or that contains a digit.
 var code = regexp.MustCompile(`^\S*(\d|@|://|\w/\w)\S*$`)
 
 func (c *Column) kindOfStrings() Kind {
@@ -224,7 +232,7 @@ func (c *Column) kindOfStrings() Kind {
 	case !isNamedText && c.hasSeveralLabels():
 		return Labels
 	case isNamedText && !isClearlyClass:
-	// The name decides that this is a text.
+		return c.kindOfText()
 	case isNamedTarget && mayBeClassNames && fitsClasses:
 		return Class
 	case isShort && repeatsOften && fitsClasses:
@@ -232,14 +240,19 @@ func (c *Column) kindOfStrings() Kind {
 	case !c.hinted(answer) && c.hasCodes():
 		return ID
 	}
+	return c.kindOfText()
+}
 
+// kindOfText classifies a text column by its mean length.
+func (c *Column) kindOfText() Kind {
 	if c.meanWords() >= longWords {
 		return LongText
 	}
 	return ShortText
 }
 
-// hasCodes reports whether the values are codes. Random codes do not always contain a digit, but they never repeat.
+// hasCodes reports whether the values are identifiers, such as "x7Fq". A random identifier may lack a digit, so if
+// all values are unique single words, only a quarter of them need to look like codes.
 func (c *Column) hasCodes() bool {
 	codes := c.fraction(func(cell string) bool { return countWords(cell) == 1 && code.MatchString(cell) })
 	areUniqueWords := c.words == c.filled && len(c.counts) == c.filled
@@ -277,6 +290,7 @@ func (c *Column) hasSeveralLabels() bool {
 		}
 	}
 
+	// At least 2% of the cells must hold several labels, and half of the labels must occur in different cells.
 	areCombined := 50*several >= c.filled && 2*shared >= len(cells)
 	return areCombined && len(cells) <= manyClasses && words <= classWords*len(cells)
 }

@@ -8,9 +8,9 @@ import (
 )
 
 var (
-	numberList = regexp.MustCompile(`^\d{1,4}((, ?|[;| ])\d{1,4})*$`)
+	numberList = regexp.MustCompile(`^\d{1,4}((, ?|[;| ])\d{1,4})*$`) // such as "8,20" or "3; 7"
 	digits     = regexp.MustCompile(`\d+`)
-	thousands  = regexp.MustCompile(`^\d{1,3}([, ]\d{3})+$`)
+	thousands  = regexp.MustCompile(`^\d{1,3}([, ]\d{3})+$`) // such as "1,234,567"
 )
 
 // hasLabelNumbers reports whether cells such as 8,20 are lists of label numbers, rather than numbers with a decimal comma
@@ -20,16 +20,16 @@ func (c *Column) hasLabelNumbers() bool {
 		return false
 	}
 
-	first := map[int]bool{}
-	later := map[int]bool{}
-	several := 0
-	grouped := 0
+	first := map[int]bool{} // the numbers that start a cell
+	later := map[int]bool{} // the numbers in any other position
+	several := 0            // how many cells hold several numbers
+	grouped := 0            // how many cells look like one number with thousands separators
 	ascend := true
 	for cell, n := range c.counts {
 		labels := numbersIn(cell)
 		first[labels[0]] = true
 		for i, label := range labels[1:] {
-			// A list never has a label twice, as 3,3 would.
+			// A list never repeats a label, so a cell such as 3,3 rules out lists.
 			if slices.Contains(labels[:i+1], label) {
 				return false
 			}
@@ -37,7 +37,9 @@ func (c *Column) hasLabelNumbers() bool {
 		}
 
 		ascend = ascend && slices.IsSorted(labels)
-		several += n * min(1, len(labels)-1)
+		if len(labels) > 1 {
+			several += n
+		}
 		if thousands.MatchString(cell) {
 			grouped += n
 		}
@@ -52,11 +54,12 @@ func (c *Column) hasLabelNumbers() bool {
 
 	// Real lists are sorted, or else their later labels also occur in first place.
 	looksLikeLists := ascend || 2*shared >= len(later)
-	if 50*several < c.filled || grouped == several || !looksLikeLists {
+	listsAreRare := 50*several < c.filled
+	if listsAreRare || grouped == several || !looksLikeLists {
 		return false
 	}
 
-	// Cells such as 6,9,27 cannot be read as one number. Many of them settle the question.
+	// A cell such as 6,9,27 cannot be one number. If over 5% of the cells are like that, the column holds lists.
 	nonNumbers := c.filled - c.numbers
 	if 20*nonNumbers > c.filled {
 		return true
@@ -79,7 +82,7 @@ func (c *Column) areDecimals(endings map[int]bool) bool {
 	return len(endings) <= 3
 }
 
-// numbersIn returns the numbers of a numberList.
+// numbersIn returns the numbers in a cell, which must match numberList.
 func numbersIn(cell string) (numbers []int) {
 	for _, text := range digits.FindAllString(cell, -1) {
 		n, _ := strconv.Atoi(text) // numberList allows at most four digits.

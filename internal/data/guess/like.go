@@ -8,14 +8,14 @@ import (
 	"carillon/job"
 )
 
-// completeLike fills in the unset keys of a dataset so that the model gets its records like its training data (t.Like).
-// It falls back to complete if there is no training data, or if the dataset has its own type or template.
+// completeLike fills in the missing settings of a dataset so that it is read like the model's training data, t.Like.
+// It falls back to t.complete if there is no training data, or if the dataset has its own type or template.
 func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err error) {
 	if t.Like == nil || d.Type != "" || d.Template != "" || t.noTemplate {
 		return t.complete(d)
 	}
-	if same, ok := t.same(d); ok {
-		return same, false, nil
+	if adapted, ok := t.adaptTrainingSettings(d); ok {
+		return adapted, false, nil
 	}
 
 	trained := t.Like.InputColumns()
@@ -23,29 +23,29 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 		d.Output = t.Like.Output
 	}
 
-	own, _, err := t.complete(d)
+	inferred, _, err := t.complete(d)
 	if err != nil {
-		return own, true, err
+		return inferred, true, err
 	}
 
-	inputs := own.InputColumns()
-	if own.Type != t.Like.Type || !isForTables(own.Type) || inputs == nil {
-		return own, true, nil
+	inputs := inferred.InputColumns()
+	if inferred.Type != t.Like.Type || !isForTables(inferred.Type) || inputs == nil {
+		return inferred, true, nil
 	}
 
-	// Try the guessed columns in place of those of the training data.
-	renamed := job.Dataset{Input: inputs, Output: own.Output}.InFileOf(d)
-	if same, ok := t.same(renamed); ok {
-		return same, true, nil
+	// The columns may just have different names. Try the training settings again with the guessed columns.
+	renamed := job.Dataset{Input: inputs, Output: inferred.Output}.InFileOf(d)
+	if adapted, ok := t.adaptTrainingSettings(renamed); ok {
+		return adapted, true, nil
 	}
-	return own, true, fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
-
+	return inferred, true,
+		fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
 }
 
-// same returns the training data's keys with d's file, and with the columns that d names. ok is false if the records
-// cannot be read with them.
-func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
-	same = schema.WithUsualInput(t.Like.InFileOf(d), t.records)
+// adaptTrainingSettings applies the settings of the training data to d's file. Columns that d names replace the
+// training data's columns. ok is false if the records cannot be read with the result.
+func (t *table) adaptTrainingSettings(d job.Dataset) (adapted job.Dataset, ok bool) {
+	adapted = schema.WithUsualInput(t.Like.InFileOf(d), t.records)
 	if !d.IsBare() {
 		trained := t.Like.InputColumns()
 		inputs := d.InputColumns()
@@ -57,7 +57,7 @@ func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
 		}
 
 		inputs = job.InPlaceOf(trained, inputs)
-		same = job.Dataset{
+		adapted = job.Dataset{
 			Type:     t.Like.Type,
 			Input:    inputs,
 			Output:   cmp.Or(d.Output, t.Like.Output),
@@ -65,12 +65,14 @@ func (t *table) same(d job.Dataset) (same job.Dataset, ok bool) {
 		}.InFileOf(d)
 	}
 
-	// Record that there is no template, so that none is added when these keys are saved and read again.
-	hasTwoInputs := schema.HasInstructions(same) && len(same.Input) == 2
-	if same.Template == "" && (hasTwoInputs || t.needsTemplate(same)) {
-		same.Template = job.NoTemplate
+	// Record that there is no template, so that none is added when these settings are saved and read again.
+	hasTwoInputs := schema.HasInstructions(adapted) && len(adapted.Input) == 2
+	if adapted.Template == "" && (hasTwoInputs || t.needsTemplate(adapted)) {
+		adapted.Template = job.NoTemplate
 	}
 
-	_, err := schema.New(same, t.records)
-	return same, err == nil && t.checkNames(same) == nil
+	if _, err := schema.New(adapted, t.records); err != nil {
+		return adapted, false
+	}
+	return adapted, t.checkNames(adapted) == nil
 }

@@ -7,27 +7,28 @@ import (
 	"strings"
 )
 
-// hint is what a column's name says about it. It only chooses among columns whose contents suit a role.
+// hint is a bit set of what a column's name suggests about its role. Hints break ties between columns whose contents
+// suit the same role.
 type hint uint
 
 const (
 	label    hint = 1 << iota // the column to predict
-	vague                     // qualifies label: the word also has other meanings
-	target                    // a thing that people often predict
+	vague                     // set along with label for an ambiguous word, such as "class"
+	target                    // a commonly predicted property, such as "sentiment"
 	amount                    // a target that is a quantity, even if it is an integer
 	answer                    // a text to generate
-	digest                    // qualifies answer: a summary of another text
+	digest                    // set along with answer for a summary
 	text                      // a text to read
 	question                  // a text to read that is never an answer
-	heading                   // a short text that belongs to a longer one
-	choices                   // the answers that a question offers
+	heading                   // a title or a subject line
+	choices                   // the options of a multiple-choice question
 	entities                  // named-entity tags
 	key                       // an identifier
 	moment                    // a date, even if it is a number
 	metadata                  // metadata, which is neither read nor predicted
 )
 
-// hintWords has the words of each hint, in the singular.
+// hintWords lists the words that give a column name each hint, in the singular.
 var hintWords = map[hint]string{
 	label:  "label target class gold truth decision verdict outcome",
 	vague:  "target class",
@@ -111,7 +112,7 @@ func (c *Column) hinted(h hint) bool { return c.hints&h != 0 }
 
 func withHint(h hint) func(*Column) bool { return func(c *Column) bool { return c.hinted(h) } }
 
-// hasPlainName reports whether the name is one known word: label is likelier than coarse_label.
+// hasPlainName reports whether the name is a single word from hintWords, such as "label" but not "coarse_label".
 func (c *Column) hasPlainName() bool { return c.hints != 0 && len(wordsOf(c.Name)) == 1 }
 
 // isNamedAfter reports whether the column's name extends that of other, as sentence_parse extends sentence. A suffix of one
@@ -130,7 +131,8 @@ func (c *Column) isNamedAfter(other *Column) bool {
 	return !lacksWord && len(own[len(own)-1]) > 1
 }
 
-// isNumbered reports whether another column has the same name, but for a last digit or letter: s1 and s2, or A and B.
+// isNumbered reports whether the column is one of a series whose names differ only in a final digit or letter, such
+// as s1 and s2, or A and B.
 func (c *Column) isNumbered(all columns) bool {
 	stem := func(c *Column) string {
 		if words := wordsOf(c.Name); len(words) > 0 && len(words[len(words)-1]) == 1 && words[0] != "column" {

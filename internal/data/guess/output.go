@@ -47,7 +47,7 @@ func (t *table) isReserved(c *Column) bool {
 	return c.Name == t.SplitBy || c.Name == t.Baseline || c.Name == t.BalanceBy
 }
 
-// free returns the columns that have no role yet.
+// free returns the columns that can still become input or output, because they are neither reserved nor listed in taken.
 func (t *table) free(taken ...string) columns {
 	return t.columns.where(func(c *Column) bool { return !t.isReserved(c) && !slices.Contains(taken, c.Name) })
 }
@@ -63,7 +63,7 @@ func (all columns) texts() columns {
 var errNoOutput = errors.New("no column suits the task as its output: name one")
 
 // findOutput returns the name of the column to predict, or a comma-separated list of binary label columns. It returns ""
-// if the model is to continue a text.
+// for language modeling, which has no output column.
 func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	if d.Type == schema.TypeText || d.Type == "completion" || t.RecordType == schema.TypeText {
 		return "", nil
@@ -104,7 +104,7 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	return t.chooseTarget(targets)
 }
 
-// chooseAnswer returns the text column to generate, or "" if the model is to continue a text.
+// chooseAnswer returns the text column to generate, or "" for language modeling.
 func (t *table) chooseAnswer(answers, free columns, typ string) (string, error) {
 	answers = answers.prefer(func(c *Column) bool { return !c.hinted(question) })
 	needsHead := slices.Contains(slices.Collect(maps.Values(typeByKind)), typ)
@@ -124,8 +124,9 @@ func (t *table) chooseAnswer(answers, free columns, typ string) (string, error) 
 	return "", t.checkNoSparseLabel()
 }
 
-// checkNoSparseLabel returns an error if a column is named like a label, but is nearly empty. That is no reason to train for
-// another task. For an encoder, which has no other task, any incomplete column of classes or numbers counts.
+// checkNoSparseLabel returns an error if a column is named like a label, but is nearly empty. The user probably wants
+// to predict it, so falling back to language modeling would hide the problem. An encoder has no such fallback, so for
+// an encoder the error names any partly filled column of classes or numbers.
 func (t *table) checkNoSparseLabel() error {
 	for _, c := range t.free() {
 		isOnlyChoice := t.Base == tasks.Encoder && c.isTarget() && c.filled > 0 && !c.complete
@@ -137,7 +138,8 @@ func (t *table) checkNoSparseLabel() error {
 	return nil
 }
 
-// checkTemplate returns an error for a template that has the answer, as those of other trainers do.
+// checkTemplate returns an error if the template includes the output column, as in "Q: {question} A: {answer}".
+// Other trainers expect that, but here a template formats only the input.
 func (t *table) checkTemplate(d job.Dataset) error {
 	names := d.Template.Columns()
 	if len(names) < 2 || slices.ContainsFunc(t.free(names...), withHint(label|answer)) {
@@ -168,8 +170,8 @@ func (t *table) askWhatToLearn(candidates, free columns) error {
 	return t.undecided("neither contents nor names say what the model should learn", readings...)
 }
 
-// targets returns the columns that a head could predict for a record type. Names break ties: columns named like a label
-// come first, then those named like a common target, then any that are not metadata.
+// targets returns the best candidates for the output of a classification or regression head. It prefers names such
+// as "label", then names such as "sentiment", and then any column that is not metadata.
 func (t *table) targets(free columns, typ string) columns {
 	all := free.where(func(c *Column) bool {
 		fits := c.suits(typ) || (generates(typ) && c.isTarget()) || c.isUnfilledLabel()
@@ -185,7 +187,7 @@ func (t *table) targets(free columns, typ string) columns {
 		return all.where(func(c *Column) bool { return c.isFlag() || c.hinted(target) })
 	}
 
-	// Metadata remains a candidate only if there is no other, and the model cannot train on plain text instead.
+	// Drop metadata columns. Keep them only as a last resort, when language modeling is not an option either.
 	withoutMetadata := all.where(func(c *Column) bool { return !c.hinted(metadata) })
 	canTrainOnText := t.Base != tasks.Encoder && typ == ""
 	if len(withoutMetadata) > 0 || canTrainOnText {
@@ -200,6 +202,8 @@ func (t *table) targets(free columns, typ string) columns {
 // minFlags is the minimum number of binary columns that are read as the labels of a multi-label task.
 const minFlags = 3
 
+// chooseTarget returns the output setting for the candidates: one column, or a comma-separated list of binary label
+// columns. It returns an *Undecided if the choice is ambiguous.
 func (t *table) chooseTarget(targets columns) (string, error) {
 	flags := targets.where((*Column).isFlag)
 	all := strings.Join(flags.names(), ",")
@@ -213,7 +217,7 @@ func (t *table) chooseTarget(targets columns) (string, error) {
 	}
 }
 
-// answers returns the texts that the model could learn to generate, given another text.
+// answers returns the text columns that the model could learn to generate from a different text column.
 func (t *table) answers(free columns, typ string, inputs []string) columns {
 	texts := free.where(func(c *Column) bool {
 		return (c.isText() && !c.hinted(metadata)) || (c.Kind == List && c.hinted(answer))
@@ -234,7 +238,7 @@ func (t *table) answers(free columns, typ string, inputs []string) columns {
 	return texts
 }
 
-// only returns the only candidate for the output.
+// only returns the name of the single candidate for the output, or an *Undecided if there are several.
 func (t *table) only(candidates columns) (string, error) {
 	if len(candidates) > 1 {
 		return "", t.undecided("several columns could be the output", outputs(candidates)...)
@@ -242,6 +246,7 @@ func (t *table) only(candidates columns) (string, error) {
 	return candidates[0].Name, nil
 }
 
+// outputs returns one reading for each candidate, with that column as the output.
 func outputs(candidates columns) (readings []job.Dataset) {
 	for _, c := range candidates {
 		readings = append(readings, job.Dataset{Output: c.Name})

@@ -22,17 +22,23 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 	}
 
 	d.Type = schema.TypeRetrieval
-	s, err := schema.New(d, t.records)
-	switch c := t.column(output); {
-	case !isGiven && c != nil && (c.Kind == Class || c.Kind == Number):
+	if c := t.column(output); !isGiven && c != nil && (c.Kind == Class || c.Kind == Number) {
 		return d, false, nil
-	case err == nil && isGiven:
-		return d, true, nil
-	case err == nil:
-		// A column named "positive" may hold vote counts instead of documents.
-		c = t.column(s.Output())
+	}
+
+	s, schemaErr := schema.New(d, t.records)
+	if schemaErr == nil {
+		if isGiven {
+			return d, true, nil
+		}
+
+		// The names fit, but check the values too: a column named "positive" may hold vote counts.
+		c := t.column(s.Output())
 		hasDocuments := c == nil || 2*c.numbers <= c.filled
 		return d, hasDocuments, t.checkNoLabel(d, s)
+	}
+
+	switch {
 	case !isWanted:
 		return d, false, nil
 	case !isGiven && inputs == nil && t.RecordType != schema.TypeRegression && t.pairScore() != nil:
@@ -55,14 +61,14 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		texts = texts[1:]
 	}
 
-	// If texts are left over, the choice was ambiguous, and the schema's error stands.
+	// If text columns are left over, the choice was ambiguous. Report why the names did not fit instead.
 	if len(texts) > 0 {
-		return d, true, err
+		return d, true, schemaErr
 	}
 	return d, true, nil
 }
 
-// pairScore returns a column of numeric labels or scores beside two texts, or nil.
+// pairScore returns the column of numeric labels or scores in a table with exactly two text columns, or nil.
 func (t *table) pairScore() *Column {
 	scores := t.free().where(func(c *Column) bool { return c.hinted(label|amount) && c.numbers > 0 })
 	if len(scores) == 0 || len(t.free().texts()) != 2 {

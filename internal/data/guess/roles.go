@@ -102,7 +102,8 @@ func (t *table) determines(c, output *Column) bool {
 	return isConsistent && len(seen) > 1
 }
 
-// spellsOut reports whether the texts in c mention their own class and no other, or equal the text to generate.
+// spellsOut reports whether the text column c contains the output. For classes, each text must mention its record's
+// class and no other. For any other output, the text must equal it.
 func (t *table) spellsOut(c, output *Column) bool {
 	if !c.isText() || output.numbers > 0 || c.filled < minEvidence {
 		return false
@@ -125,13 +126,14 @@ func (t *table) spellsOut(c, output *Column) bool {
 	})
 }
 
-// hasWords reports whether a text has a phrase, as whole words in any case.
+// hasWords reports whether text contains phrase as whole words, ignoring case.
 func hasWords(text, phrase string) bool {
 	spaced := func(s string) string { return " " + strings.Join(wordsOf(strings.ToLower(s)), " ") + " " }
 	return strings.Contains(spaced(text), spaced(phrase))
 }
 
-// allPairs reports whether the values of two columns agree in nearly all records that have both.
+// allPairs calls agree with the values of a and b in each record that has both. It reports whether nearly all calls
+// return true: 2% may fail.
 func (t *table) allPairs(a, b *Column, agree func(x, y string) bool) bool {
 	allowed := min(a.filled, b.filled) / 50
 	for _, r := range t.records {

@@ -36,7 +36,8 @@ func (all columns) findTagsOfTexts(rows []records.Record) {
 	}
 }
 
-// vocabulary counts the different items of the lists, or else of the split texts. It stops above a limit.
+// vocabulary counts the distinct items in the column's lists. If the values are texts, it splits them into items,
+// and stops counting once the limit is exceeded.
 func (c *Column) vocabulary(split func(string) []string, limit int) int {
 	if 2*c.lists > c.filled {
 		return len(c.items)
@@ -54,6 +55,7 @@ func (c *Column) vocabulary(split func(string) []string, limit int) int {
 	return len(seen)
 }
 
+// hasTagsFor reports whether, in nearly all records, c has as many tags as the other column has words.
 func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 	allowed := int((1 - mostly) * float64(c.filled))
 	tags := 0
@@ -71,7 +73,7 @@ func (c *Column) hasTagsFor(words *Column, rows []records.Record) bool {
 	return tags >= minWords*c.filled
 }
 
-// length counts the items of a record's list, or else of its split text.
+// length counts the items of the column's value in r. A value that is not a list is split first.
 func (c *Column) length(r records.Record, split func(string) []string) int {
 	value, _ := records.LookUp(r.Fields, c.Name)
 	if items, ok := schema.ListIn(value); ok {
@@ -83,7 +85,8 @@ func (c *Column) length(r records.Record, split func(string) []string) int {
 const expectedTaggedWords = `expected a record for each sentence, with its words and a label for each, such as {"tokens": ` +
 	`["Ask", "Mira"], "ner_tags": ["O", "B-PER"]}, or a CoNLL file, which has an empty line after each sentence and no header`
 
-// checkEntities returns an error for named entities in a form that would be taken for another task.
+// checkEntities returns an error for named-entity data in an unsupported layout: one word per record, or character
+// offsets. Without this check, the data would silently be trained as a different task.
 func (t *table) checkEntities(d job.Dataset) error {
 	output := d.Output
 	isOtherType := d.Type != "" && d.Type != schema.TypeTokenCls

@@ -16,18 +16,18 @@ import (
 type Undecided struct {
 	Why      string
 	Columns  []*Column
-	Readings []job.Dataset // the possible readings, each with only the keys that select it
+	Readings []job.Dataset // the alternatives to offer, each with only the settings that the user must add
 }
 
-// maxReadings is how many readings are worth listing.
+// maxReadings is the maximum number of alternatives that an Undecided lists.
 const maxReadings = 12
 
 func (t *table) undecided(why string, readings ...job.Dataset) error {
 	return &Undecided{Why: why, Columns: t.columns, Readings: readings[:min(len(readings), maxReadings)]}
 }
 
-// withWorkingReadings tries the readings of an *Undecided, so that it offers only those that give examples. It returns other
-// errors as they are.
+// withWorkingReadings removes the alternatives from an *Undecided with which no record can be parsed. It returns
+// other errors unchanged.
 func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	u, ok := errors.AsType[*Undecided](err)
 	if !ok {
@@ -44,8 +44,8 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	return t.undecided(u.Why, working...)
 }
 
-// try returns the reading if it yields an example. If the reading leaves the input undecided, try returns one reading for
-// each input that works.
+// try applies the settings in reading to d, and returns the reading if at least one record can then be parsed. If
+// the input column is still ambiguous, it returns one reading for each input column that works.
 func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 	complete, _, err := t.completeLike(withKeys(d, reading))
 	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {
@@ -75,7 +75,7 @@ func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 	return []job.Dataset{reading}
 }
 
-// withKeys returns d with the keys that a reading sets.
+// withKeys returns d with its type, input and output overridden by the values in reading, where these are set.
 func withKeys(d, reading job.Dataset) job.Dataset {
 	d.Type = cmp.Or(reading.Type, d.Type)
 	d.Output = cmp.Or(reading.Output, d.Output)
