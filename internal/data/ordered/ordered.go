@@ -1,5 +1,5 @@
-// Package ordered has JSON objects that keep the order of their keys. The order matters because a chat template writes the
-// keys of a tool or a call as they come, so it decides the tokens.
+// Package ordered provides JSON objects that keep the order of their keys. A chat template writes the keys of a tool
+// or a tool call in that order, so a different order would give different tokens.
 package ordered
 
 import (
