@@ -23,7 +23,7 @@ func Missing(value any) bool {
 }
 
 // Number returns a field as a finite number. A text may have a decimal comma and thousands separators: 3,5 and
-// 1.234,5 and 1,234.5 are numbers. Whether 1,234 and 1.234 are above 1000 follows from the other cells of the column.
+// 1.234,5 and 1,234.5 are numbers. An ambiguous text, such as 1,234, is read with the column's decimal mark.
 // The column's Unit is ignored: 12% is 12.
 func (r Record) Number(field string) (x float64, ok bool) {
 	value, _ := LookUp(r.Fields, field)
@@ -63,6 +63,7 @@ func parseNumber(text string, mark byte) (float64, bool) {
 // apostrophes.
 const thousandsMarks = " \u00a0\u202f'’"
 
+// groupedPoint matches numbers such as 1,234.5, and decimalComma numbers such as 3,5 and 1.234,5.
 var (
 	groupedPoint = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}([,` + thousandsMarks + `]\d{3})+(\.\d+)?$`)
 	decimalComma = regexp.MustCompile(`^[-+]?(\d+|[1-9]\d{0,2}([.` + thousandsMarks + `]\d{3})+)(,\d+)?([eE][-+]?\d+)?$`)
@@ -113,7 +114,7 @@ func startsLikeNumber(cell string) bool {
 	return cell != "" && '0' <= cell[0] && cell[0] <= '9'
 }
 
-// A unit is a percent sign or a currency. An amount has one before or after its number.
+// An amount is a number with a unit before or after it, such as $5 or 12 %. A unit is a currency or a percent sign.
 const (
 	unitPattern = `(%|[A-Z]{0,2}\p{Sc}|USD|EUR|GBP|CHF|JPY|CNY|INR|CAD|AUD|SEK|NOK|DKK|PLN|kr\.?|zł|Kč)`
 	unitGap     = `[ \x{a0}\x{202f}]*`

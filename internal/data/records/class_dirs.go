@@ -27,8 +27,8 @@ type classDirs struct {
 }
 
 // openClassDirs returns a reader for the directory d.Path, or nil if the directory is not organized by class. At
-// least two subdirectories must contain text files. The top level must have no data files except for text files,
-// such as a README.txt, and fewer of those than the subdirectories have.
+// least two subdirectories must contain text files. The top level may contain text files too, such as a README.txt,
+// but fewer than the subdirectories. It must not contain other data files.
 func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 	topTexts, subdirs, others := sortEntries(d.Path, entries)
 	if d.DsType != "" || slices.ContainsFunc(others, IsFileName) {
@@ -73,6 +73,10 @@ func openClassDirs(d job.Dataset, entries []fs.DirEntry) (rowReader, error) {
 func sortEntries(dir string, entries []fs.DirEntry) (texts, subdirs, others []string) {
 	for _, e := range entries {
 		name := e.Name()
+		if strings.HasPrefix(name, ".") {
+			continue
+		}
+
 		isDir := e.IsDir()
 		if e.Type() == fs.ModeSymlink {
 			info, err := os.Stat(filepath.Join(dir, name))
@@ -82,7 +86,6 @@ func sortEntries(dir string, entries []fs.DirEntry) (texts, subdirs, others []st
 		_, compression := cutCompression(name)
 		format, _ := formatOf(name, "")
 		switch {
-		case strings.HasPrefix(name, "."):
 		case isDir:
 			subdirs = append(subdirs, name)
 		case format.name == "text" && compression == "":

@@ -12,8 +12,8 @@ type columnTally struct {
 	hasNonWhole bool           // at least one cell is not a whole number
 	units       map[string]int // how many numbers have each unit; "" counts those without a unit
 
-	asWritten   neededMarks // the decimal marks of the unchanged cells
-	withoutUnit neededMarks // the decimal marks of the amounts, after their unit is removed
+	asWritten   neededMarks // the decimal marks that the cells require as written
+	withoutUnit neededMarks // the decimal marks that cells such as "3,5 €" require once the unit is removed
 }
 
 // add counts a cell.
@@ -47,9 +47,9 @@ func (c *columnTally) unit() (common string) {
 	return common
 }
 
-// decimalMark returns the column's decimal mark. It returns usual if no cell requires a particular mark, and 0 if
-// some cells require a point and others a comma.
-func (c *columnTally) decimalMark(usual byte) byte {
+// decimalMark returns the column's decimal mark. It returns defaultMark if no cell requires a particular mark, and 0
+// if some cells require a point and others a comma.
+func (c *columnTally) decimalMark(defaultMark byte) byte {
 	hasUnit := c.unit() != ""
 	point := c.asWritten.point || (hasUnit && c.withoutUnit.point)
 	comma := c.asWritten.comma || (hasUnit && c.withoutUnit.comma)
@@ -62,10 +62,10 @@ func (c *columnTally) decimalMark(usual byte) byte {
 	case comma:
 		return ','
 	}
-	return usual
+	return defaultMark
 }
 
-// neededMarks records whether some texts are numbers only with a decimal point, or only with a decimal comma.
+// neededMarks records which decimal marks a set of texts requires: 3.5 requires a point, and 3,5 a comma.
 type neededMarks struct {
 	point, comma bool
 }

@@ -25,8 +25,8 @@ type conllReader struct {
 const documentMark = "-DOCSTART-"
 
 // orCoNLL returns an opener that reads a file as CoNLL if it looks like CoNLL and the recipe allows that.
-// Otherwise the opener calls other.
-func orCoNLL(other textOpener) textOpener {
+// Otherwise it uses the fallback.
+func orCoNLL(fallback textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		start, _ := r.Peek(bufferSize)
 		width := conllWidth(string(start))
@@ -34,7 +34,7 @@ func orCoNLL(other textOpener) textOpener {
 		setsFormat := d.DsType != "" || d.Delimiter != "" || d.Header != nil || d.Columns != nil || d.LabelPosition != ""
 		setsOtherType := d.Type != "" && d.Type != "token_cls"
 		if width == 0 || setsFormat || setsOtherType {
-			return other(f, r, d)
+			return fallback(f, r, d)
 		}
 
 		f.note("read as CoNLL: a sentence is a record, with the first cell of each line in tokens and the last in ner_tags (ds_type " +
@@ -81,39 +81,50 @@ func conllCells(line string) []string {
 	return strings.FieldsFunc(line, func(r rune) bool { return strings.ContainsRune(" \t\r\n", r) })
 }
 
-// next reads a sentence to its end, even if a line of it is bad.
+// next returns the next sentence. After a bad line, it still reads to the end of the sentence before it returns the
+// error, so that the following call starts at a new sentence.
 func (c *conllReader) next() (Record, error) {
 	var words, tags []any
 	var from string
-	var bad error
+	var badLine error
 
 	for {
 		line, err := c.lineReader.next()
-		cells := conllCells(string(line))
-
-		switch {
-		case errors.As(err, new(*Error)):
-			bad = err
-		case err != nil && err != io.EOF:
+		if errors.As(err, new(*Error)) {
+			badLine = err
+			continue
+		}
+		atEOF := err == io.EOF
+		if err != nil && !atEOF {
 			return Record{}, err
-		case len(cells) == c.width:
+		}
+
+		cells := conllCells(string(line))
+		if len(cells) == c.width {
 			words = append(words, cells[0])
 			tags = append(tags, cells[c.width-1])
 			if from == "" {
 				from = c.from()
 			}
-		case len(cells) > 0:
-			bad = Errorf(c.from(), "%s, expected %d: a word first and its tag last", plural(len(cells), "cell"), c.width)
-		case bad != nil:
-			return Record{}, bad
+			continue
+		}
+		if len(cells) > 0 {
+			badLine = Errorf(c.from(), "%s, expected %d: a word first and its tag last", plural(len(cells), "cell"), c.width)
+			continue
+		}
+
+		// An empty line, or the end of the file, ends the sentence.
+		switch {
+		case badLine != nil:
+			return Record{}, badLine
 		case words != nil:
 			return Record{
 				Fields:  map[string]any{"tokens": words, "ner_tags": tags},
 				Columns: []string{"tokens", "ner_tags"},
 				From:    from,
 			}, nil
-		case err == io.EOF:
-			return Record{}, err
+		case atEOF:
+			return Record{}, io.EOF
 		}
 	}
 }

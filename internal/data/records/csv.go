@@ -66,20 +66,19 @@ func withNewlines(text string) string {
 func newDelimited(f *File, text string, d job.Dataset) (*table, error) {
 	isLongDelimiter := utf8.RuneCountInString(d.Delimiter) > 1
 	var rows rowSource
-	var err error
 	switch {
 	case d.QuoteChar == job.NoQuotes, d.QuoteChar == "" && isLongDelimiter:
 		rows = splitRows(text, d.Delimiter)
 	case isLongDelimiter || d.QuoteChar == d.Delimiter:
-		err = fmt.Errorf("%s: quotechar %q with the delimiter %q: expected a delimiter of one other character",
+		return nil, fmt.Errorf("%s: quotechar %q with the delimiter %q: expected a delimiter of one other character",
 			f.Name, d.QuoteChar, d.Delimiter)
 	case d.QuoteChar == "" && d.Delimiter == "\t":
 		rows = tsvRows(f, text)
 	default:
-		rows, err = csvRows(f, text, d.Delimiter, d.QuoteChar)
-	}
-	if err != nil {
-		return nil, err
+		var err error
+		if rows, err = csvRows(f, text, d.Delimiter, d.QuoteChar); err != nil {
+			return nil, err
+		}
 	}
 
 	return newTable(f, rows, d)
@@ -112,8 +111,8 @@ func csvRows(f *File, text, delimiter, quote string) (rowSource, error) {
 }
 
 // tsvRows reads tab-separated values. In IANA's definition quotes are ordinary text, but pandas and Excel quote
-// cells as in CSV. A file is read like CSV if all its quotes are valid there, unless that would join the cells of a
-// table whose lines are all equally wide.
+// cells as in CSV. tsvRows interprets quotes as CSV does if all of them are valid CSV. There is one exception: if all
+// lines have the same number of tabs, and interpreting the quotes would merge cells or lines, the quotes are text.
 func tsvRows(f *File, text string) rowSource {
 	plain := splitRows(text, "\t")
 	hasQuotedCell := strings.HasPrefix(text, `"`) || strings.Contains(text, "\t\"") || strings.Contains(text, "\n\"")
@@ -201,7 +200,8 @@ func newCSVReader(text, delimiter string) *csv.Reader {
 	return r
 }
 
-// quoteSwapper returns a function that exchanges a quote with the double quote, the only one that encoding/csv knows.
+// quoteSwapper returns a function that exchanges the given quote character with the double quote. encoding/csv
+// supports only double quotes, so callers swap the text before parsing, and swap each cell back afterwards.
 func quoteSwapper(quote string) func(string) string {
 	if quote == doubleQuote {
 		return func(text string) string { return text }

@@ -22,9 +22,9 @@ const maxExpansion = 200
 // alwaysExpanded is the decompressed size in bytes up to which any ratio is accepted. Only tests change it.
 var alwaysExpanded int64 = 64 << 20
 
-// tooExpanded reports whether a file of size bytes that expands to content bytes exceeds the limits above.
-func tooExpanded(content, size int64) bool {
-	return content > alwaysExpanded && content/maxExpansion > size
+// tooExpanded reports whether decompressing a file exceeds the limits above. Both sizes are in bytes.
+func tooExpanded(decompressed, compressed int64) bool {
+	return decompressed > alwaysExpanded && decompressed/maxExpansion > compressed
 }
 
 // countingReader counts the bytes that are read.
@@ -93,20 +93,20 @@ type decompressor struct {
 func newDecompressor(name, compression string, in io.Reader, size *countingReader) (io.ReadCloser, error) {
 	d := &decompressor{name: name, compression: compression, size: size}
 
-	var err error
 	if compression == "gzip" {
-		d.r, err = gzip.NewReader(in)
-	} else {
-		var zr *zstd.Decoder
-		zr, err = zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
-		if err == nil {
-			d.r = zr.IOReadCloser()
+		r, err := gzip.NewReader(in)
+		if err != nil {
+			return nil, d.explain(err)
 		}
+		d.r = r
+		return d, nil
 	}
+
+	r, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
 		return nil, d.explain(err)
 	}
-
+	d.r = r.IOReadCloser()
 	return d, nil
 }
 

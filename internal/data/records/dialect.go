@@ -30,7 +30,7 @@ const nearlyAll = 0.95
 type sample struct {
 	text, delimiter string
 	rows            []row
-	fit             float64 // the result of fitOf for the rows
+	fit             float64 // the fraction of the rows that have as many cells as the first
 }
 
 // newSample splits the whole lines among the first bufferSize bytes of a text.
@@ -131,9 +131,9 @@ const (
 	singleQuote = "'"
 )
 
-// detectQuote returns the quote character of a table, by default the double quote. The single quote must give valid
-// CSV with equally wide rows, which rules out apostrophes. If the double quote does so too, there must also be at
-// least one single-quoted cell for every two rows.
+// detectQuote returns the quote character of a table, by default the double quote. It considers the single quote
+// only if that gives valid CSV with equally wide rows, which apostrophes in a text rarely do. If both characters
+// give such CSV, the single quote wins if it opens at least one cell for every two rows.
 func detectQuote(text, delimiter string) string {
 	opened := strings.Count(text, "\n"+singleQuote) + strings.Count(text, delimiter+singleQuote)
 	if strings.HasPrefix(text, singleQuote) {

@@ -21,11 +21,19 @@ import (
 
 const byteOrderMark = "\xEF\xBB\xBF"
 
+// detection selects the encodings that are recognized when the recipe names none.
+type detection int
+
+const (
+	detectUnicode detection = iota // UTF-8 and UTF-16, from the first bytes
+	detectLegacy                   // also Windows-1252, which requires reading the whole file
+)
+
 // toUTF8 returns the text of a file in UTF-8, without a byte order mark.
 //
-// If encoding is "", UTF-16 is detected from the first bytes. If legacy is set, Windows-1252 is detected too, which
-// requires reading the whole file. Buffers are added to open, which the caller closes after reading the text.
-func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool, open *closers) (*bufio.Reader, error) {
+// If encoding is "", it is detected. toUTF8 appends a function that frees its buffer to cleanup, which the caller
+// must close after reading the text.
+func toUTF8(f *File, r *bufio.Reader, encoding string, detect detection, cleanup *closers) (*bufio.Reader, error) {
 	if encoding == "" {
 		var err error
 		if encoding, err = encodingOfStart(f, r); err != nil {
@@ -33,12 +41,12 @@ func toUTF8(f *File, r *bufio.Reader, encoding string, legacy bool, open *closer
 		}
 	}
 
-	if encoding != "" || legacy {
+	if encoding != "" || detect == detectLegacy {
 		data, free, err := spill.ReadAll(r)
 		if err != nil {
 			return nil, err
 		}
-		*open = append(*open, free)
+		*cleanup = append(*cleanup, free)
 
 		data, err = decode(f, data, encoding)
 		if err != nil {
@@ -90,8 +98,8 @@ func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	return encoding, nil
 }
 
-// decode converts a file to UTF-8. Without an encoding, a file that is UTF-8 for the most part stays as it is, so
-// that only its damaged records are bad.
+// decode converts a file to UTF-8. If encoding is "", it guesses between UTF-8 and Windows-1252. A file that is mostly
+// valid UTF-8 is returned unchanged, so that a few damaged bytes affect only the records that contain them.
 func decode(f *File, data []byte, encoding string) ([]byte, error) {
 	if encoding != "" {
 		return decodeAs(f, data, encoding)
@@ -161,7 +169,8 @@ func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: not %s: %w", f.Name, name, err)
 	}
 
-	// Decoders replace invalid bytes with U+FFFD. A round trip shows whether the file itself has that character.
+	// Decoders silently replace invalid bytes with U+FFFD. If the file really contains that character, encoding the
+	// text again gives the original bytes.
 	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 {
 		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
 			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding",

@@ -18,7 +18,7 @@ type File struct {
 
 	textUnit     textUnit
 	decimalMarks map[string]byte   // tables only: '.' or ',' by column; 0 if a column has both
-	units        map[string]string // tables only: see Record.Unit
+	units        map[string]string // tables only: the currency or percent sign of each column, or ""
 }
 
 // note adds a note to the file, unless it is a duplicate.
@@ -53,6 +53,7 @@ func Notes(rows []Record) (notes []string) {
 	return notes
 }
 
+// firstAndCount abbreviates a list of files, as in "a.csv and 2 more files".
 func firstAndCount(files []string) string {
 	if len(files) == 1 {
 		return files[0]

@@ -19,7 +19,8 @@ type fileFormat struct {
 	open       opener
 }
 
-// opener opens a file of a format. Closing the io.Closer frees the decompressor, but does not close in.
+// opener returns a reader for the records in a file. Closing the io.Closer frees the decompressor, but does not close
+// the input.
 type opener func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error)
 
 const (
@@ -27,20 +28,20 @@ const (
 	jsonKeys  = "field encoding"
 )
 
-// formats are all file formats. A file with another extension is read like a .txt, but in a
-// directory only files with these extensions are read.
+// formats lists the supported file formats. A file with an unknown extension is read like a .txt file if the recipe
+// names it, but is skipped if the recipe names its directory.
 var formats = []fileFormat{
-	{name: "json", extensions: []string{".json"}, keys: jsonKeys, open: opensText(newJSON, false)},
-	{name: "jsonl", extensions: []string{".jsonl", ".ndjson"}, keys: "encoding", open: opensText(newJSONLines, false)},
-	{name: "csv", extensions: []string{".csv"}, keys: tableKeys, open: opensText(newCSV, true)},
-	{name: "tsv", extensions: []string{".tsv"}, keys: tableKeys, open: opensText(orCoNLL(newTSV), true)},
+	{name: "json", extensions: []string{".json"}, keys: jsonKeys, open: opensText(newJSON, detectUnicode)},
+	{name: "jsonl", extensions: []string{".jsonl", ".ndjson"}, keys: "encoding", open: opensText(newJSONLines, detectUnicode)},
+	{name: "csv", extensions: []string{".csv"}, keys: tableKeys, open: opensText(newCSV, detectLegacy)},
+	{name: "tsv", extensions: []string{".tsv"}, keys: tableKeys, open: opensText(orCoNLL(newTSV), detectLegacy)},
 	{name: "xlsx", extensions: []string{".xlsx"}, keys: "columns header sheet", open: openXLSX},
 	{name: "parquet", extensions: []string{".parquet"}, keys: "", open: openParquet},
 	{
 		name:       "text",
 		extensions: []string{".txt", ".text"},
 		keys:       tableKeys + " label_position field",
-		open:       opensText(orJSON(orCoNLL(newTextOrTable)), true),
+		open:       opensText(orJSON(orCoNLL(newTextOrTable)), detectLegacy),
 	},
 }
 

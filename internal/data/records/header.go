@@ -37,7 +37,8 @@ func titleRows(rows []row) int {
 	return 0
 }
 
-// firstRowVotes returns the sum of the headerVotes of the first row, and the number of rows that it is compared with.
+// firstRowVotes scores the first row by summing headerVotes over its cells. A positive sum suggests a header. It
+// also returns the number of rows that the first row was compared with.
 func firstRowVotes(rows []row) (votes, compared int) {
 	first := rows[0].cells
 	body := slices.Clone(rows[1:min(len(rows), comparedRows)])

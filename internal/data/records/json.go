@@ -80,6 +80,7 @@ func adviceForLine(line []byte) string {
 	return ""
 }
 
+// onlySpaceFollows reports whether the file ends after at most a little white space. It consumes nothing.
 func (j *jsonLinesReader) onlySpaceFollows() bool {
 	rest, err := j.r.Peek(64)
 	return err == io.EOF && len(bytes.TrimSpace(rest)) == 0
@@ -100,6 +101,7 @@ func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		case '\n':
 			line++
 		case ' ', '\t', '\r':
+			continue
 		case '[':
 			return &jsonArrayReader{name: name, r: r, line: line}, checkNoField(name, d)
 		default:
@@ -113,11 +115,11 @@ func newJSON(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 var startOfJSON = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"\n]*"\s*:`)
 
 // orJSON returns an opener that reads a file as JSON if it starts like JSON and ds_type is not set. Otherwise the
-// opener calls other.
-func orJSON(other textOpener) textOpener {
+// opener uses the fallback.
+func orJSON(fallback textOpener) textOpener {
 	return func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		if start, _ := r.Peek(bufferSize); d.DsType != "" || !startOfJSON.Match(start) {
-			return other(f, r, d)
+			return fallback(f, r, d)
 		}
 
 		f.note("read as JSON (ds_type: text reads it as plain text)")
@@ -128,6 +130,7 @@ func orJSON(other textOpener) textOpener {
 	}
 }
 
+// emptyAtEOF turns io.EOF into an error that says that the file is empty. It returns other errors unchanged.
 func emptyAtEOF(name string, err error) error {
 	if err == io.EOF {
 		return fmt.Errorf("%s: empty", name)
@@ -135,7 +138,7 @@ func emptyAtEOF(name string, err error) error {
 	return err
 }
 
-// explainJSON says where JSON is broken.
+// explainJSON adds the byte offset to a JSON syntax error.
 func explainJSON(err error, data []byte) error {
 	var syntax *json.SyntaxError
 	switch {
@@ -146,6 +149,16 @@ func explainJSON(err error, data []byte) error {
 	}
 	return fmt.Errorf("broken JSON: %w", err)
 }
+
+// escapeLen is the length of a JSON escape such as \uD83D.
+const escapeLen = len(`\uD83D`)
+
+// A UTF-16 surrogate pair consists of a high surrogate followed by a low one.
+const (
+	firstHighSurrogate = 0xD800
+	firstLowSurrogate  = 0xDC00
+	lastLowSurrogate   = 0xDFFF
+)
 
 // indexLoneSurrogate returns the position of the first \u escape in JSON data that is
 // half of a surrogate pair without the other half, or -1. Go would replace it by U+FFFD,
@@ -159,14 +172,14 @@ func indexLoneSurrogate(data []byte) int {
 		at += next
 
 		high := surrogate(data[at:])
-		low := surrogate(data[min(at+6, len(data)):])
+		low := surrogate(data[min(at+escapeLen, len(data)):])
 		switch {
 		case high == 0:
 			// Skip the escaped character, which may be a backslash.
 			at++
-		case high < 0xDC00 && low >= 0xDC00:
+		case high < firstLowSurrogate && low >= firstLowSurrogate:
 			// Skip both escapes of a valid pair.
-			at += 11
+			at += 2*escapeLen - 1
 		default:
 			return at
 		}
@@ -176,15 +189,15 @@ func indexLoneSurrogate(data []byte) int {
 
 // surrogate returns the value of the \u escape at the start of data if it is a UTF-16 surrogate, and otherwise 0.
 func surrogate(data []byte) uint64 {
-	if len(data) < 6 || data[0] != '\\' || data[1] != 'u' {
+	if len(data) < escapeLen || data[0] != '\\' || data[1] != 'u' {
 		return 0
 	}
 
-	u, err := strconv.ParseUint(string(data[2:6]), 16, 16)
+	u, err := strconv.ParseUint(string(data[2:escapeLen]), 16, 16)
 	if err != nil {
 		return 0
 	}
-	if u < 0xD800 || u > 0xDFFF {
+	if u < firstHighSurrogate || u > lastLowSurrogate {
 		return 0
 	}
 	return u

@@ -7,21 +7,20 @@ import (
 	"io"
 )
 
-// jsonArrayReader reads the objects of one JSON array. It finds the elements by looking
-// only at strings and brackets. So only one element is in memory at a time, and errors
-// have a line.
+// jsonArrayReader reads the objects of one JSON array. It finds the end of each element by scanning for quotes and
+// brackets, so that only one element is in memory at a time, and errors can give a line number.
 type jsonArrayReader struct {
 	name  string
 	r     *bufio.Reader // the input, positioned after the opening bracket
 	n     int           // elements so far
 	line  int           // line number of the last byte, from 1
-	began int           // first line of the element
-	text  []byte        // the element's text, at most a little more than maxRecord
+	began int           // line on which the current element starts
+	text  []byte        // the current element's JSON, truncated if it exceeds maxRecord bytes
 	done  bool
 	order keyOrder
 }
 
-// from names the last element, for errors.
+// from returns the position of the current element, for error messages.
 func (a *jsonArrayReader) from() string {
 	return fmt.Sprintf("%s, element %d (line %d)", a.name, a.n, a.began)
 }
@@ -31,25 +30,25 @@ func (a *jsonArrayReader) next() (Record, error) {
 		return Record{}, io.EOF
 	}
 
-	first, err := a.begin()
+	first, err := a.startElement()
 	if err != nil {
 		return Record{}, err
 	}
 	if first == ']' {
 		a.done = true
-		return Record{}, a.end()
+		return Record{}, a.expectEOF()
 	}
 
 	a.n++
 	a.began = a.line
-	if err := a.element(); err != nil {
+	if err := a.readElement(); err != nil {
 		return Record{}, err
 	}
 	return a.parse()
 }
 
-// begin returns the first byte of the next element, or the bracket that ends the array.
-func (a *jsonArrayReader) begin() (byte, error) {
+// startElement skips the comma, and returns the first byte of the next element or the array's closing bracket.
+func (a *jsonArrayReader) startElement() (byte, error) {
 	b, err := a.skipSpace()
 	if err != nil {
 		return 0, a.explainEOF(err)
@@ -71,8 +70,8 @@ func (a *jsonArrayReader) begin() (byte, error) {
 	return b, nil
 }
 
-// end returns io.EOF if nothing follows the array.
-func (a *jsonArrayReader) end() error {
+// expectEOF returns io.EOF if only white space follows the array, and a different error otherwise.
+func (a *jsonArrayReader) expectEOF() error {
 	b, err := a.skipSpace()
 	if err != nil {
 		return err
@@ -116,8 +115,8 @@ func (a *jsonArrayReader) readByte() (byte, error) {
 	return b, err
 }
 
-// element reads one element into text. Its first byte has been read already.
-func (a *jsonArrayReader) element() error {
+// readElement reads one element into a.text, including the first byte, which startElement has already consumed.
+func (a *jsonArrayReader) readElement() error {
 	if err := a.r.UnreadByte(); err != nil {
 		return err
 	}
@@ -130,7 +129,7 @@ func (a *jsonArrayReader) element() error {
 		}
 
 		chunk, _ := a.r.Peek(a.r.Buffered())
-		n, ended := scanner.end(chunk)
+		n, ended := scanner.scan(chunk)
 		if len(a.text) <= maxRecord {
 			a.text = append(a.text, chunk[:n]...)
 		}
@@ -151,10 +150,9 @@ type elementScanner struct {
 	quoted, escaped bool
 }
 
-// end returns how many bytes of chunk belong to the element, and whether it ends there:
-// with its closing bracket or quote, or before a byte that cannot be part of a number or
-// literal.
-func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
+// scan consumes the next chunk. It returns how many of its bytes belong to the element, and whether the element is
+// complete. An object, array or string ends with its closing character, and any other value before the next delimiter.
+func (s *elementScanner) scan(chunk []byte) (n int, ended bool) {
 	for i, b := range chunk {
 		switch {
 		case s.escaped:
@@ -167,7 +165,7 @@ func (s *elementScanner) end(chunk []byte) (n int, ended bool) {
 				return i + 1, true
 			}
 		case s.quoted:
-			// Brackets and spaces inside a string are text.
+			continue // Brackets and spaces inside a string are text.
 		case b == '{' || b == '[':
 			s.depth++
 		case s.depth > 0 && (b == '}' || b == ']'):

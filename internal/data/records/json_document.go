@@ -30,6 +30,8 @@ func newJSONObjects(f *File, l lineReader, d job.Dataset) (rowReader, error) {
 	if err == nil && lines.onlySpaceFollows() {
 		return recordsOfDocument(f, first, d.Field)
 	}
+
+	// The file is JSON Lines. Put the first record back, or its error, which may concern only that line.
 	return &queue{waiting: []queued{{record: first, err: err}}, rest: lines}, checkNoField(f.Name, d)
 }
 
@@ -62,8 +64,9 @@ func readDocument(l lineReader) (Record, error) {
 	return Record{Fields: fields, Columns: new(keyOrder).keys(fields, text), From: l.from()}, nil
 }
 
-// recordsOfDocument returns the records in a field of a document, by default in its only list of objects. A document without
-// such a list is a record itself.
+// recordsOfDocument returns the records of a file that is one JSON object, such as {"data": [{...}, {...}]}. The
+// field argument names the list of records. If it is "", the document's only list of objects is used. A document
+// without such a list is itself a record.
 func recordsOfDocument(f *File, document Record, field string) (rowReader, error) {
 	lists := listsOfRecords(document.object())
 	if lists == nil && hasOnlyRows(document.Fields) {
@@ -105,8 +108,8 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 	return q, nil
 }
 
-// hasOnlyRows reports whether every field is a list of lists, as in CLINC150. If there are other fields, such a
-// list is not a table, but a value of one record.
+// hasOnlyRows reports whether every field is a list of lists, as in CLINC150: {"train": [["text", "label"], ...]}.
+// Only then are the inner lists taken for records.
 func hasOnlyRows(fields map[string]any) bool {
 	for _, value := range fields {
 		rows, _ := value.([]any)
@@ -134,7 +137,7 @@ func asObject(item any) (object ordered.Object, ok bool) {
 	return object, true
 }
 
-// chooseField extends err with the keys in lists, which it suggests as values for the recipe key field.
+// chooseField adds a suggestion to err: set the recipe's "field" option to one of the JSON keys in lists.
 func chooseField(err error, lists []string) error {
 	present := map[string]bool{}
 	for _, key := range lists {
@@ -146,12 +149,12 @@ func chooseField(err error, lists []string) error {
 // listsOfRecords returns the keys of an object whose values are lists of records. If there are none, it searches the
 // nested objects, and returns paths such as result.items.
 func listsOfRecords(object ordered.Object) []string {
-	var own, deeper []string
+	var direct, deeper []string
 	for _, pair := range object {
 		switch value := pair.Value.(type) {
 		case []any:
 			if len(value) > 0 && isRecord(value[0]) {
-				own = append(own, pair.Key)
+				direct = append(direct, pair.Key)
 			}
 		case ordered.Object:
 			for _, key := range listsOfRecords(value) {
@@ -160,10 +163,10 @@ func listsOfRecords(object ordered.Object) []string {
 		}
 	}
 
-	if own == nil {
+	if direct == nil {
 		return deeper
 	}
-	return own
+	return direct
 }
 
 // isRecord reports whether a value is an object other than a chat message.
@@ -175,7 +178,7 @@ func isRecord(value any) bool {
 	return isObject && !isMessage && !isShareGPTMessage
 }
 
-// object returns the fields in their order.
+// object returns the record's fields as an object, in the order of Names.
 func (r Record) object() (object ordered.Object) {
 	for _, name := range r.Names() {
 		object = append(object, ordered.Field{Key: name, Value: r.Fields[name]})
@@ -195,7 +198,7 @@ func recordOf(object ordered.Object, from string) Record {
 	return r
 }
 
-// queue returns records that were read ahead, and then those of rest.
+// queue is a rowReader that first returns records from memory, and then continues with an optional second reader.
 type queue struct {
 	waiting []queued
 	rest    rowReader // nil if no records follow the waiting ones

@@ -8,15 +8,15 @@ import (
 	"carillon/internal/data/ordered"
 )
 
-// pandasHint says how pandas writes JSON that has records.
+// pandasHint tells the user how to make pandas write JSON that this package can read.
 const pandasHint = `pandas writes that with to_json(orient="records")`
 
 func dataFrameError(name string) error {
 	return fmt.Errorf("%s: one object with a whole table: expected an object for each record; %s", name, pandasHint)
 }
 
-// isDataFrame reports whether an object is a whole table, as pandas writes it with the orient split, table, columns
-// (its default) or index.
+// isDataFrame reports whether an object is a whole table, as written by pandas' to_json with orient set to "split",
+// "table", "columns" (the default) or "index".
 func isDataFrame(fields map[string]any) bool {
 	if _, hasRows := fields["data"].([]any); hasRows {
 		return fields["columns"] != nil || fields["schema"] != nil

@@ -29,7 +29,7 @@ func ParseObject(data []byte) (map[string]any, error) {
 	}
 
 	if at := indexLoneSurrogate(data); at >= 0 {
-		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", data[at:at+6], at+1)
+		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", data[at:at+escapeLen], at+1)
 	}
 	fields, ok := v.(map[string]any)
 	if !ok {
@@ -47,8 +47,8 @@ func ParseObject(data []byte) (map[string]any, error) {
 // keyOrder caches the keys of the most recently read object, in their order in the file.
 type keyOrder []string
 
-// keys returns the keys keys fields in the order in which they appear in data, the object's JSON text. Consecutive
-// objects with the same keys reuse the order keys the first, so that few objects are parsed twice.
+// keys returns the names in fields, in the order in which they appear in data, the object's JSON text. That requires
+// parsing the text again, so the result is cached in o, and reused as long as objects have the same keys.
 func (o *keyOrder) keys(fields map[string]any, data []byte) []string {
 	isMissing := func(key string) bool {
 		_, ok := fields[key]
@@ -132,7 +132,8 @@ func lenNaN(data []byte) int {
 	return 0
 }
 
-// ListOf returns a list, which may be stored as JSON text, as in CSV files and many Parquet files.
+// ListOf returns the items of a list. It also accepts a string with a JSON array, which is how CSV files and many
+// Parquet files store lists.
 func ListOf(value any) (list []any, ok bool) {
 	if text, isText := value.(string); isText && strings.HasPrefix(strings.TrimSpace(text), "[") {
 		if _, err := ParseJSON([]byte(text)); err == nil {

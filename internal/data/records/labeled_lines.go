@@ -10,7 +10,8 @@ import (
 	"carillon/job"
 )
 
-// lineLayout says where the lines of a text have their labels. Unlike in a table, the text may contain the delimiter.
+// lineLayout describes a file with a text and its label on each line, such as "Sales rose.@positive". Unlike a
+// table's cell, the text may contain the delimiter.
 type lineLayout struct {
 	position, delimiter string
 	label               *regexp.Regexp // the pattern that labels must match; nil accepts any label
@@ -19,9 +20,11 @@ type lineLayout struct {
 const fastTextPrefix = "__label__"
 
 var (
+	// plainName matches a label that is one word or number, such as "spam" or "-1".
 	plainName = regexp.MustCompile(`^-?[\pL\d][\pL\d_:/+-]*$`)
 
-	// Every line starts and ends with a word, so a label that is separated by a space needs a distinctive form.
+	// If the delimiter is a space, any first or last word would match plainName. So the label must look like
+	// "__label__spam" (fastTextLabel), or like "LOC:city" or a single digit (markedName).
 	fastTextLabel = regexp.MustCompile(`^` + fastTextPrefix + `\S+$`)
 	markedName    = regexp.MustCompile(`^([A-Z][A-Z_]+(:\w+)?|[-+]?\d)$`)
 )

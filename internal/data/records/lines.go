@@ -16,7 +16,7 @@ type lineReader struct {
 	long []byte // a line that is longer than r's buffer
 }
 
-// from names the last line, for errors.
+// from returns the position of the last line that was read, such as "data.jsonl:7".
 func (l *lineReader) from() string { return fmt.Sprintf("%s:%d", l.name, l.n) }
 
 // next returns the next line without its line break. It is valid until the next call. A

@@ -7,15 +7,15 @@ import (
 	"carillon/internal/data/ordered"
 )
 
-// nestings are the known layouts in which an object holds several examples. Other lists stay in their field, because they may be
-// the parts of one example.
+// nestings lists the known layouts in which one JSON object holds several examples. Only these layouts are flattened,
+// because any other list may belong to a single example, as the messages of a conversation do.
 var nestings = []struct {
-	path []string // the keys of the lists that lead to an example
-	has  string   // a key that every example has
+	path     []string // the keys of the lists that lead to an example
+	required string   // a JSON key that every example contains
 }{
-	{path: []string{"paragraphs", "qas"}, has: "question"}, // SQuAD's articles
-	{path: []string{"qas"}, has: "question"},               // SQuAD's paragraphs
-	{path: []string{"instances"}, has: "output"},           // Self-Instruct
+	{path: []string{"paragraphs", "qas"}, required: "question"}, // SQuAD's articles
+	{path: []string{"qas"}, required: "question"},               // SQuAD's paragraphs
+	{path: []string{"instances"}, required: "output"},           // Self-Instruct
 }
 
 // unnester flattens the records that match one of the nestings, so that each example becomes a record.
@@ -42,7 +42,7 @@ func (u *unnester) next() (Record, error) {
 	return r, nil
 }
 
-// unnest returns the examples in a record, or nil if it has none of the nestings.
+// unnest returns one record for each example nested in r, or nil if r matches none of the known layouts.
 func unnest(r Record) (all []Record) {
 	for _, n := range nestings {
 		if r.Fields[n.path[0]] == nil {
@@ -50,7 +50,7 @@ func unnest(r Record) (all []Record) {
 		}
 
 		examples, ok := leaves(r.object(), n.path)
-		if !ok || len(examples) == 0 || examples[0].Map()[n.has] == nil {
+		if !ok || len(examples) == 0 || examples[0].Map()[n.required] == nil {
 			continue
 		}
 
@@ -67,8 +67,9 @@ func unnest(r Record) (all []Record) {
 	return nil
 }
 
-// leaves returns the objects at the end of a path of nested lists. Each result starts with the other fields of the
-// objects that enclose it. ok is false if a key of the path does not hold a list of objects.
+// leaves flattens the nested lists along a path of JSON keys. Each result inherits the fields of the objects around
+// it: with the path ["qas"], {context, qas: [{question}]} becomes [{context, question}]. ok is false if a key of the
+// path does not hold a list of objects.
 func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool) {
 	if len(path) == 0 {
 		return []ordered.Object{object}, true

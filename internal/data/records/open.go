@@ -21,7 +21,7 @@ type dataFile struct {
 	name string // the name for errors, relative to the dataset's directory
 	open func() (io.ReadCloser, error)
 
-	// classes reads a whole tree of class directories. If it is set, name and open are unused.
+	// classes is set instead of the other fields if the dataset is a directory with one subdirectory per class.
 	classes rowReader
 }
 
@@ -60,15 +60,21 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 		return []dataFile{localFile(filepath.Dir(d.Path), d.Path)}, nil
 	case isLocal:
 		return matchingFiles(d.Path)
-	case errors.Is(err, fs.ErrNotExist) && looksLikeHubName(d.Path):
-		return hubFiles(ctx, client, d)
-	case errors.Is(err, fs.ErrNotExist) && !strings.ContainsAny(d.Path, "./"):
-		return nil, fmt.Errorf("%w; a dataset on the Hugging Face Hub needs its owner, as in stanfordnlp/imdb", withoutPath(err))
+	}
+
+	// No local file was found.
+	if errors.Is(err, fs.ErrNotExist) {
+		if looksLikeHubName(d.Path) {
+			return hubFiles(ctx, client, d)
+		}
+		if !strings.ContainsAny(d.Path, "./") {
+			return nil, fmt.Errorf("%w; a dataset on the Hugging Face Hub needs its owner, as in stanfordnlp/imdb", withoutPath(err))
+		}
 	}
 	return nil, withoutPath(err)
 }
 
-// withoutPath removes the path from an error's text. The caller adds it.
+// withoutPath removes the path from an error's text, because the caller prefixes the error with the same path.
 func withoutPath(err error) error {
 	if p, ok := errors.AsType[*fs.PathError](err); ok {
 		return pathlessError{cause: p}
@@ -95,8 +101,7 @@ func localFile(root, path string) dataFile {
 	}
 }
 
-// looksLikeHubName reports whether a missing path looks like a dataset of the Hugging
-// Face hub: user/name.
+// looksLikeHubName reports whether a path has the form of a dataset name on the Hugging Face Hub: USER/NAME.
 func looksLikeHubName(path string) bool {
 	startsLikePath := strings.HasPrefix(path, "/") || strings.HasPrefix(path, ".")
 	return strings.Count(path, "/") == 1 && !IsFileName(path) && !startsLikePath

@@ -18,11 +18,12 @@ import (
 	"carillon/job"
 )
 
-// parquetBranch is the branch in which the Hub stores its conversion of a dataset to Parquet, as
+// parquetBranch is the branch in which the Hugging Face Hub stores its conversion of a dataset to Parquet, as
 // CONFIGURATION/SPLIT/0000.parquet. It is used for datasets with a loading script.
 const parquetBranch = "refs/convert/parquet"
 
-// hubFiles returns the files of a dataset of the Hugging Face Hub that belong to the recipe's name and split.
+// hubFiles downloads a dataset from the Hugging Face Hub, and returns the files of the configuration d.Name and of
+// the recipe's split.
 func hubFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
 	repo, ok := hub.ParseName(hub.Dataset, d.Path)
 	if !ok {
@@ -110,8 +111,8 @@ func selectFiles(ctx context.Context, client hub.Client, repo hub.Repo, d job.Da
 	return names, snapshot.Dir, err
 }
 
-// splitOf returns the sorted files of a split. It uses the patterns in the dataset card, or if there are none, the
-// words in the files' paths.
+// splitOf returns the sorted files of a split. It uses the patterns in the dataset card. If the card has none, it
+// looks for the split's name in the paths, as in data/train-00000.parquet.
 func splitOf(files []string, card []byte, d job.Dataset) (names []string) {
 	slices.Sort(files)
 	split := d.SplitName()
@@ -163,6 +164,8 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 	}
 
 	text, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
+
+	// A card without valid YAML is treated like one that lists no files.
 	if yaml.Unmarshal([]byte(text), &facts) != nil || len(facts.Configs) == 0 {
 		return nil, false
 	}
@@ -178,6 +181,7 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 		at = 0
 	}
 
+	// data_files is either a list of splits with their paths, or only the paths of the training data.
 	files := facts.Configs[at].Files
 	var splits []struct {
 		Split string    `yaml:"split"`

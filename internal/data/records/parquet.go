@@ -36,8 +36,7 @@ type parquetReader struct {
 	n       int   // number of returned rows
 }
 
-// openParquet opens a Parquet file. It may be compressed as a whole, if its extension
-// says so.
+// openParquet opens a Parquet file. It also accepts a file that is compressed as a whole, such as data.parquet.gz.
 func openParquet(file *File, in io.Reader, _ job.Dataset) (_ rowReader, _ io.Closer, err error) {
 	name := file.Name
 	at, size, err := randomAccess(name, in)
@@ -116,7 +115,7 @@ func randomAccess(name string, in io.Reader) (io.ReaderAt, int64, error) {
 	return bytes.NewReader(data), int64(len(data)), nil
 }
 
-// checkParquet checks the start and the end of the file.
+// checkParquet verifies the magic bytes at both ends of the file, and that the file is large enough for its index.
 func checkParquet(name string, in io.ReaderAt, size int64) error {
 	if size == 0 {
 		return fmt.Errorf("%s: empty", name)
@@ -166,8 +165,9 @@ func (p *parquetReader) next() (r Record, err error) {
 	p.batch = p.batch[1:]
 	p.n++
 
+	const valueBytes = 8 // the size counted for each value, besides the bytes of a string
 	for _, v := range values {
-		p.content += 8
+		p.content += valueBytes
 		if kind := v.Kind(); kind == parquet.ByteArray || kind == parquet.FixedLenByteArray {
 			p.content += int64(len(v.ByteArray()))
 		}
@@ -180,14 +180,17 @@ func (p *parquetReader) next() (r Record, err error) {
 
 	from := fmt.Sprintf("%s, row %d", p.name, p.n)
 	fields, err := assembleRow(p.root, values, from)
-	if err == nil {
-		p.rename(fields)
+	r = Record{Fields: fields, Columns: p.columns, From: from, AllFields: true}
+	if err != nil {
+		return r, err
 	}
-	return Record{Fields: fields, Columns: p.columns, From: from, AllFields: true}, err
+
+	p.rename(r.Fields)
+	return r, nil
 }
 
 // read reads the next rows into batch. The batch may be empty at the end of a row group;
-// the next call starts the next group.
+// the next call starts the next row group.
 func (p *parquetReader) read() error {
 	if p.rows == nil {
 		if len(p.groups) == 0 {
@@ -202,12 +205,16 @@ func (p *parquetReader) read() error {
 	p.batch = p.buffer[:n]
 	p.unread -= int64(n)
 
-	switch {
-	case err != nil && err != io.EOF:
+	if err != nil && err != io.EOF {
 		return fmt.Errorf("%s: broken Parquet after row %d: %w", p.name, p.n+n, err)
-	case err == nil && n > 0:
+	}
+
+	if err == nil && n > 0 {
 		return nil
-	case p.unread != 0:
+	}
+
+	// The row group has ended.
+	if p.unread != 0 {
 		return fmt.Errorf("%s: broken Parquet: a row group ends after row %d, but should have %d more", p.name, p.n+n, p.unread)
 	}
 

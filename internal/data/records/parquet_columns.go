@@ -17,7 +17,7 @@ type feature struct {
 	Feature *feature `json:"feature"` // the type of a list's elements
 }
 
-// describeColumns finds the names of the columns and of their classes.
+// describeColumns sets the column names, and reads the class names of label columns from Hugging Face's metadata.
 func (p *parquetReader) describeColumns(f *parquet.File) {
 	for _, c := range f.Root().Columns() {
 		p.columns = append(p.columns, c.Name())
@@ -42,7 +42,8 @@ func (p *parquetReader) describeColumns(f *parquet.File) {
 	}
 }
 
-// classesOf returns the names of a ClassLabel, or of a list of them.
+// classesOf returns the class names in a Hugging Face feature that is a ClassLabel or a list of ClassLabels. It
+// returns nil for any other feature.
 func classesOf(text json.RawMessage) []string {
 	// Older versions of Hugging Face's datasets describe a list as a JSON array with one feature.
 	var list []feature
@@ -79,10 +80,14 @@ func withClassNames(value any, names []string) any {
 		}
 	case json.Number:
 		n, err := v.Int64()
-		switch {
-		case n == -1:
+		if err != nil {
+			return value
+		}
+
+		if n == -1 {
 			return nil
-		case err == nil && 0 <= n && n < int64(len(names)):
+		}
+		if 0 <= n && n < int64(len(names)) {
 			return names[n]
 		}
 	}

@@ -15,18 +15,19 @@ import (
 // says which list it continues. (Melnik et al., 2010, "Dremel", section 4; for lists and
 // maps see https://github.com/apache/parquet-format/blob/master/LogicalTypes.md)
 //
-// The library's Schema.Reconstruct rounds decimals, refuses the lists that Parquet's Java
-// library writes, and drops values in silence if the columns of a broken file do not match.
+// The Parquet library's Schema.Reconstruct is not used, because it rounds decimals, rejects the lists that Parquet's
+// Java library writes, and silently drops values if the columns of a broken file do not match.
 type rowAssembler struct {
 	unread [][]parquet.Value // the remaining values of each column
-	err    error             // the first unusable value's error
+	err    error             // the first error from converting a value
 }
 
-// assembleRow returns the fields of a row. The error is a *Error if only a value is
-// unusable. from names the row.
+// assembleRow returns the fields of a row. Errors are prefixed with from, the row's position. A value that cannot be
+// converted gives an *Error, after which reading can continue. Any other error means that the file is broken.
 func assembleRow(root *parquet.Column, values parquet.Row, from string) (fields map[string]any, err error) {
 	defer recoverParquet(from, &err)
 
+	// The values are ordered by column. Split them into one slice for each column.
 	a := rowAssembler{unread: make([][]parquet.Value, values[len(values)-1].Column()+1)}
 	first := 0
 	for i, v := range values {
@@ -54,9 +55,12 @@ func (a *rowAssembler) check(ok bool) {
 	}
 }
 
-// value consumes a column's value, which may be nil or a list. If wrapper is set, the column is a Parquet group that
-// only wraps the element of a list, and its single child provides the value.
-func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
+// value consumes a column's value, which may be nil or a list.
+func (a *rowAssembler) value(c *parquet.Column) any { return a.collect(c, a.element) }
+
+// collect consumes a column's value, and calls read for each of its occurrences. The result is a list for a repeated
+// column, and otherwise the single occurrence or nil.
+func (a *rowAssembler) collect(c *parquet.Column, read func(*parquet.Column) any) any {
 	exists := a.head(c).DefinitionLevel() >= c.MaxDefinitionLevel()
 	switch {
 	case !exists && c.Repeated():
@@ -66,18 +70,21 @@ func (a *rowAssembler) value(c *parquet.Column, wrapper bool) any {
 		a.skip(c)
 		return nil
 	case !c.Repeated():
-		return a.one(c, wrapper)
+		return read(c)
 	}
 
-	list := []any{a.one(c, wrapper)}
+	list := []any{read(c)}
 	for rest := a.rest(c); len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel(); rest = a.rest(c) {
-		list = append(list, a.one(c, wrapper))
+		list = append(list, read(c))
 	}
 	return list
 }
 
-// one consumes a value that is not null, or one element of a list.
-func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
+// unwrap consumes a Parquet group that only wraps the element of a list, and returns that element.
+func (a *rowAssembler) unwrap(c *parquet.Column) any { return a.value(c.Columns()[0]) }
+
+// element consumes a value that is not null, or one element of a list.
+func (a *rowAssembler) element(c *parquet.Column) any {
 	if c.Leaf() {
 		v, err := scalar(c, a.head(c))
 		a.err = cmp.Or(a.err, err)
@@ -86,17 +93,16 @@ func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
 	}
 
 	inner := c.Columns()[0]
-	if wrapper {
-		return a.value(inner, false)
-	}
-
 	logical := c.Type().LogicalType()
 	if logical != nil && len(c.Columns()) == 1 && inner.Repeated() {
 		switch logical.Value.(type) {
 		case *format.ListType:
 			// In the legacy layouts, the repeated column is itself the element.
 			isElement := len(inner.Columns()) != 1 || inner.Name() == "array" || inner.Name() == c.Name()+"_tuple"
-			return a.value(inner, !isElement)
+			if isElement {
+				return a.value(inner)
+			}
+			return a.collect(inner, a.unwrap)
 		case *format.MapType:
 			if len(inner.Columns()) == 2 {
 				return a.object(inner)
@@ -107,10 +113,11 @@ func (a *rowAssembler) one(c *parquet.Column, wrapper bool) any {
 	return a.group(c)
 }
 
+// group consumes a Parquet group, which is a struct of columns, and returns it as an object.
 func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
 	fields := make(ordered.Object, len(c.Columns()))
 	for i, child := range c.Columns() {
-		fields[i] = ordered.Field{Key: child.Name(), Value: a.value(child, false)}
+		fields[i] = ordered.Field{Key: child.Name(), Value: a.value(child)}
 	}
 	return fields
 }
@@ -118,14 +125,14 @@ func (a *rowAssembler) group(c *parquet.Column) ordered.Object {
 // object consumes the key-value pairs of a Parquet map, and returns them as one object.
 func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
 	fields := ordered.Object{}
-	for _, p := range a.value(pairs, false).([]any) {
+	for _, p := range a.value(pairs).([]any) {
 		pair := p.(ordered.Object) // key and value
 		fields = append(fields, ordered.Field{Key: fmt.Sprint(pair[0].Value), Value: pair[1].Value})
 	}
 	return fields
 }
 
-// rest returns the unread values of a column, or of a group's first column.
+// rest returns the unread values of a column. For a Parquet group, it uses the first leaf column.
 func (a *rowAssembler) rest(c *parquet.Column) []parquet.Value {
 	for !c.Leaf() {
 		c = c.Columns()[0]
@@ -133,16 +140,17 @@ func (a *rowAssembler) rest(c *parquet.Column) []parquet.Value {
 	return a.unread[c.Index()]
 }
 
+// head returns the next value of a column without consuming it.
 func (a *rowAssembler) head(c *parquet.Column) parquet.Value {
 	rest := a.rest(c)
 	a.check(len(rest) > 0)
 	return rest[0]
 }
 
-// skip drops the next value of a column, or of all columns of a group.
+// skip drops the next value of a column, or of every column in a Parquet group.
 func (a *rowAssembler) skip(c *parquet.Column) {
 	if c.Leaf() {
-		a.head(c)
+		a.check(len(a.rest(c)) > 0)
 		a.unread[c.Index()] = a.unread[c.Index()][1:]
 	}
 	for _, child := range c.Columns() {

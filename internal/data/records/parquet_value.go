@@ -50,7 +50,7 @@ func scalar(c *parquet.Column, v parquet.Value) (any, error) {
 		return json.Number(strconv.FormatInt(v.Int64(), 10)), nil
 	case parquet.Int96:
 		// Spark's timestamps consist of the nanoseconds of the day, and the Julian day.
-		const epoch = 2440588
+		const epoch = 2440588 // the Julian day of 1970-01-01
 		x := v.Int96()
 		days := int64(x[2]) - epoch
 		nanoseconds := int64(x[1])<<32 | int64(x[0])

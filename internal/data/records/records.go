@@ -34,15 +34,15 @@ type Record struct {
 	Columns   []string       // the field names, in the order of the file; nil for plain text
 	File      *File          // nil if the record was not read from a file
 	From      string         // the position, for errors: "data.jsonl:48213", "data.parquet, row 7"
-	Continued bool           // plain text only: the next row continues this one
+	Continued bool           // plain text only: the next record continues this text
 
 	// AllFields is set if all objects in a column have the same keys, as in Parquet. A null inside an object may
 	// then stand for an absent key.
 	AllFields bool
 }
 
-// Error is the error of a single bad record: the records after it can still be read.
-// on_bad_row says whether to continue.
+// Error reports a single bad record. The records after it can still be read, and the recipe's on_bad_row decides
+// whether they are.
 type Error struct {
 	From string // file and line
 	Err  error
@@ -122,22 +122,24 @@ func yieldRows(ctx context.Context, reader rowReader, yield func(Record, error) 
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
-
-		var rowErr *Error
-		switch {
-		case err == io.EOF:
+		if err == io.EOF {
 			return true
-		case err != nil && !errors.As(err, &rowErr):
+		}
+
+		_, isBadRecord := errors.AsType[*Error](err)
+		if err != nil && !isBadRecord {
 			yield(Record{}, err)
 			return false
-		case !yield(r, err):
+		}
+
+		if !yield(r, err) {
 			return false
 		}
 	}
 }
 
 // newRowReader returns the reader for the file's format. Closing the io.Closer frees the
-// decompressor, but does not close in.
+// decompressor, but does not close the input.
 func newRowReader(name string, in io.Reader, d job.Dataset, unit textUnit) (rowReader, io.Closer, error) {
 	format, err := formatOf(name, d.DsType)
 	if err != nil {
@@ -167,26 +169,25 @@ func (f fileReader) next() (Record, error) {
 // textOpener opens a file of a text-based format. r is already decompressed and converted to UTF-8.
 type textOpener func(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error)
 
-// opensText returns an opener that decompresses a file, converts it to UTF-8 and passes it to newReader. If legacy
-// is set, Windows-1252 is detected as well as Unicode.
-func opensText(newReader textOpener, legacy bool) opener {
+// opensText returns an opener that decompresses a file, converts it to UTF-8 and passes it to newReader.
+func opensText(newReader textOpener, detect detection) opener {
 	return func(f *File, in io.Reader, d job.Dataset) (rowReader, io.Closer, error) {
 		decompressed, err := decompress(f.Name, in)
 		if err != nil {
 			return nil, nil, err
 		}
 
-		open := closers{decompressed.Close}
-		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, legacy, &open)
+		cleanup := closers{decompressed.Close}
+		r, err := toUTF8(f, bufio.NewReaderSize(decompressed, bufferSize), d.Encoding, detect, &cleanup)
 		if err != nil {
-			return nil, nil, errors.Join(err, open.Close())
+			return nil, nil, errors.Join(err, cleanup.Close())
 		}
 
 		reader, err := newReader(f, r, d)
 		if err != nil {
-			return nil, nil, errors.Join(err, open.Close())
+			return nil, nil, errors.Join(err, cleanup.Close())
 		}
-		return reader, open, nil
+		return reader, cleanup, nil
 	}
 }
 

@@ -11,8 +11,8 @@ type row struct {
 // isEmpty reports whether the row has several cells that are all empty, as Excel writes them below a table.
 func (r row) isEmpty() bool { return len(r.cells) > 1 && areBlank(r.cells) }
 
-// rowSource starts a pass over the rows of a table. Each pass parses the text again, because short rows take many times the
-// memory of their text.
+// rowSource starts a pass over the rows of a table. Each pass parses the text again, because keeping the parsed rows
+// could take many times as much memory as the text.
 type rowSource func() rowCursor
 
 // rowCursor returns the next row of a pass, or false after the last.
@@ -46,7 +46,7 @@ func storedRows(rows []row) rowSource {
 	}
 }
 
-// lineRows returns a row for each line of a text for which split returns cells.
+// lineRows turns each line of a text into a row by calling split. It skips the lines for which split returns nil.
 func lineRows(text string, split func(line string) []string) rowSource {
 	return func() rowCursor {
 		rest := text

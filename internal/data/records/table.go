@@ -11,8 +11,8 @@ import (
 	"carillon/job"
 )
 
-// table turns the rows of a CSV, TSV or Excel file into records. It looks at all of them first, because the last row may
-// decide what a column is.
+// table turns the rows of a CSV, TSV or Excel file into records. It scans all rows before it returns the first record,
+// because any row may change how a column is read, for example its decimal mark.
 type table struct {
 	file      *File
 	header    []string // the column names in the file or the recipe, or nil
@@ -21,7 +21,7 @@ type table struct {
 	width     int      // number of cells per row, including omitted columns
 
 	bodyLine int       // the rows before this line are the title and the header
-	nextRow  rowCursor // the cursor from which next reads the records
+	nextRow  rowCursor // yields the rows that are still to be returned as records
 }
 
 func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
@@ -46,7 +46,8 @@ func newTable(f *File, rows rowSource, d job.Dataset) (*table, error) {
 	return t, nil
 }
 
-// topRows returns the rows that decide where the header is. It leaves out empty rows, and notes how many the table has.
+// topRows returns the first non-empty rows, for header detection. It also adds a note to the file with the number
+// of empty rows in the whole table.
 func (t *table) topRows(rows rowSource) (top []row) {
 	empty := 0
 	for r := range rows.all {
@@ -169,7 +170,7 @@ func (t *table) nameOf(i int, cells columnTally) string {
 	return fmt.Sprint("column", i+1)
 }
 
-// nameIndex returns the name for the row numbers that pandas and R write beside a table's columns.
+// nameIndex chooses an unused name for the column of row numbers that pandas and R write, and adds a note about it.
 func (f *File) nameIndex(taken []string) string {
 	name := "index"
 	for slices.Contains(taken, name) {
@@ -182,9 +183,9 @@ func (f *File) nameIndex(taken []string) string {
 // findDecimalMarks records the decimal mark and the unit of each column. With semicolons as delimiters the default
 // is a decimal comma, because Excel writes semicolons in locales that use one.
 func (t *table) findDecimalMarks(tallies []columnTally, delimiter string) {
-	usual := byte('.')
+	defaultMark := byte('.')
 	if delimiter == ";" {
-		usual = ','
+		defaultMark = ','
 	}
 
 	t.file.decimalMarks = map[string]byte{}
@@ -192,7 +193,7 @@ func (t *table) findDecimalMarks(tallies []columnTally, delimiter string) {
 	for k, name := range t.columns {
 		cells := tallies[t.cellIndex[k]]
 		t.file.units[name] = cells.unit()
-		t.file.decimalMarks[name] = cells.decimalMark(usual)
+		t.file.decimalMarks[name] = cells.decimalMark(defaultMark)
 	}
 }
 
@@ -221,7 +222,8 @@ func (t *table) record(r row) (Record, error) {
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
-// check returns an error if the cells of a row are not a record. Only the cells of omitted columns may be missing.
+// check returns an error for a row that has the wrong number of cells, repeats the header, or is not UTF-8. A row may
+// lack trailing cells of columns that are left out anyway.
 func (t *table) check(cells []string) error {
 	n := len(cells)
 	isShort := len(t.cellIndex) > 0 && n <= t.cellIndex[len(t.cellIndex)-1]

@@ -12,14 +12,14 @@ import (
 	"carillon/job"
 )
 
-// minTextChunk is the minimum size of a chunk. Longer texts are cut at the next empty
-// line, so that part of a text can be used for validation.
+// minTextChunk is the minimum size in bytes of the chunks into which a plain text is split. A chunk ends at the first
+// empty line after that size. Splitting allows a part of the text to be held out for validation.
 const minTextChunk = 16 << 10
 
 // textField is the only field of a plain text's records.
 const textField = "text"
 
-// textUnit says what the records of a plain text are.
+// textUnit selects whether a plain text yields one record per chunk or per line.
 type textUnit int
 
 const (
@@ -28,7 +28,7 @@ const (
 )
 
 // textReader reads a plain text as a series of chunks. Each continues the previous one,
-// without an end of text between them.
+// without an end-of-text token between them.
 type textReader struct {
 	name string
 	r    *bufio.Reader
@@ -36,12 +36,12 @@ type textReader struct {
 	line int    // lines read
 	text []byte // text that was read but not yet returned
 	seen int    // bytes of text already searched for an empty line
-	end  bool   // r has reached the end of the file
+	eof  bool   // r has reached the end of the file
 }
 
-// newTextOrTable reads a .txt file, or a file with an unknown extension. If the file looks like a table or has
-// labeled lines, it is read as a table. It is read as plain text otherwise, and also if the recipe asks for
-// completions and the table has no column for them.
+// newTextOrTable reads a .txt file, or a file with an unknown extension. A file that looks like a table or has labeled
+// lines is read as a table, and any other file as plain text. If the recipe's type is text or completion, the table
+// is used only if it has a column named "text" or listed in d.Input.
 func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if err := checkNoField(f.Name, d); err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (t *textReader) fill() (int, error) {
 		if n := t.findChunk(); n > 0 {
 			return n, nil
 		}
-		if t.end {
+		if t.eof {
 			return len(t.text), nil
 		}
 		if len(t.text) > maxRecord {
@@ -162,7 +162,7 @@ func (t *textReader) fill() (int, error) {
 		if err != nil && err != io.EOF {
 			return 0, err
 		}
-		t.end = err == io.EOF
+		t.eof = err == io.EOF
 	}
 }
 
@@ -181,7 +181,8 @@ func (t *textReader) findChunk() int {
 	return 0
 }
 
-// cutAtLine cuts a text without empty lines after its last complete line.
+// cutAtLine returns the length of the buffered text up to its last line break. It is the fallback for a very long
+// text without empty lines.
 func (t *textReader) cutAtLine() (int, error) {
 	if n := bytes.LastIndexByte(t.text, '\n') + 1; n > 0 {
 		return n, nil

@@ -25,7 +25,7 @@ func LookUp(fields map[string]any, name string) (any, bool) {
 	return LookUp(object.Map(), inner)
 }
 
-// Describe names a value's type, and the value itself if it is short.
+// Describe describes a value for an error message, such as "a list" or "the number 3".
 func Describe(v any) string {
 	switch v := v.(type) {
 	case nil:

@@ -132,7 +132,7 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 	return rows, it.Error()
 }
 
-// rectangle sorts rows by their number, and fills them up with empty cells.
+// rectangle sorts rows by line number, and pads them with empty cells to the same width.
 func rectangle(byLine map[int][]string) (rows []row) {
 	width := 0
 	for line, cells := range byLine {
@@ -175,7 +175,7 @@ func (b workbook) value(sheet string, line, i int, stored, shown string) string 
 	return strings.TrimSuffix(t.Round(time.Second).Format(time.DateTime), " 00:00:00")
 }
 
-// isDate reports whether a cell has the format of a date or a time.
+// isDate reports whether a cell has the format of a date or a time. It caches the result by style.
 func (b workbook) isDate(sheet string, line, i int) bool {
 	cell, _ := excelize.CoordinatesToCellName(i+1, line)
 	id, _ := b.GetCellStyle(sheet, cell) // An error gives 0, the general format.
