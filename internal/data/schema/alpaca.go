@@ -7,8 +7,7 @@ import (
 	"carillon/internal/data/records"
 )
 
-// The prompts of type alpaca, as Axolotl writes them. A system message in the row
-// replaces these sentences.
+// These sentences open Alpaca's prompt, as Axolotl writes it. A record's system message replaces them.
 const (
 	alpacaPlain = "Below is an instruction that describes a task. " +
 		"Write a response that appropriately completes the request."
@@ -48,7 +47,8 @@ func alpacaPrompt(instruction, input, system string) string {
 	return b.String()
 }
 
-// instruction reads a row as a conversation, with the earlier turns in its field history, as LLaMA-Factory does.
+// instruction parses an instruction and its output as a conversation. As in LLaMA-Factory, the field "history" may
+// hold earlier turns.
 func (p *rowParser) instruction(x *Example) {
 	question := instructionMessage(p.text(keyInstruction), p.optionalText(keyInput))
 	x.Type = TypeMessages

@@ -12,11 +12,11 @@ import (
 	"carillon/job"
 )
 
-// namedField is a field that the recipe names explicitly. key says what the field holds, such as keySystem.
+// namedField is a record field that the recipe assigns to a part of the example. For "field_system: persona", the
+// key is keySystem and the field is "persona".
 type namedField struct{ key, field string }
 
-// fieldsOf returns pointers to the dataset's settings that name a single field, by key. The settings input and
-// output are not included.
+// fieldsOf returns pointers to the dataset's field_* and message_field_* settings, by recipe key.
 func fieldsOf(d *job.Dataset) map[string]*string {
 	return map[string]*string{
 		keyNegative:       &d.FieldNegative,
@@ -31,7 +31,7 @@ func fieldsOf(d *job.Dataset) map[string]*string {
 	}
 }
 
-// namedFields returns the fields that the dataset names in the settings of fieldsOf, sorted by key.
+// namedFields returns the field_* and message_field_* settings that the dataset sets, sorted by recipe key.
 func namedFields(d job.Dataset) (named []namedField) {
 	fields := fieldsOf(&d)
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
@@ -42,8 +42,8 @@ func namedFields(d job.Dataset) (named []namedField) {
 	return named
 }
 
-// checkNamedFields returns an error if none of the first rows has a named field.
-// datasetType.match checks the fields of messages.
+// checkNamedFields returns an error if the recipe names a field that no record contains. It skips the fields of chat
+// messages, which datasetType.match checks.
 func checkNamedFields(named []namedField, first []records.Record) error {
 	for _, n := range named {
 		if !isMessageKey(n.key) && !HasField(first, n.field) {
@@ -59,10 +59,10 @@ func listFields(fields map[string]any, wanted string) string {
 	return english.ListNames(records.FieldNames([]records.Record{{Fields: fields}}), wanted)
 }
 
-// isMessageKey reports whether a key names a field of messages, not of rows.
+// isMessageKey reports whether a recipe key, such as message_field_role, names a field inside each chat message.
 func isMessageKey(key string) bool { return strings.HasPrefix(key, "message_") }
 
-// HasField reports whether any row has the field.
+// HasField reports whether any record contains the field.
 func HasField(rows []records.Record, field string) bool {
 	for _, r := range rows {
 		if _, ok := records.LookUp(r.Fields, field); ok {
@@ -72,8 +72,8 @@ func HasField(rows []records.Record, field string) bool {
 	return false
 }
 
-// fieldNamesFor returns the field names of the first rows, or of their messages if key is
-// about messages.
+// fieldNamesFor returns the field names that a recipe key can refer to: the fields of the chat messages for a
+// message_field_* key, and otherwise the fields of the records.
 func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool {
 	if !isMessageKey(key) {
 		return records.FieldNames(first)

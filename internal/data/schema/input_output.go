@@ -11,8 +11,8 @@ import (
 	"carillon/job"
 )
 
-// These lists hold the keys of the parts that are second inputs or outputs. The main input is always a type's first
-// part.
+// secondInputKeys and outputKeys list the parts of an example that serve as its second input and as its output. The
+// main input needs no list, because it is always the first entry of datasetType.fields.
 var (
 	secondInputKeys = []string{keyText2, keyInput}
 	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
@@ -26,11 +26,12 @@ func (t datasetType) keyAmong(keys []string) string {
 	return ""
 }
 
-// allNamedFields returns all fields that d names, with d.Input and d.Output assigned to the type's matching parts.
+// allNamedFields returns all fields that the recipe names. It maps the generic settings d.Input and d.Output to the
+// type's own parts, such as keyPrompt and keyCompletion.
 func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 	inputs := d.Input
 	if d.Template != "" {
-		// A template makes a single input, which its first column represents.
+		// A template combines its columns into a single input. Use the first column to stand for that input.
 		inputs = d.Template.Columns()[:1]
 	}
 
@@ -57,24 +58,24 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 		named = append(named, namedField{key: key, field: d.Output})
 	}
 
-	for _, own := range namedFields(d) {
-		i := slices.IndexFunc(named, func(n namedField) bool { return n.key == own.key })
+	for _, setting := range namedFields(d) {
+		i := slices.IndexFunc(named, func(n namedField) bool { return n.key == setting.key })
 		if i < 0 {
-			named = append(named, own)
+			named = append(named, setting)
 			continue
 		}
 
 		isTemplated := i == 0 && d.Template != ""
-		if named[i].field != own.field && !isTemplated {
+		if named[i].field != setting.field && !isTemplated {
 			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys",
-				own.key, own.field, named[i].field)
+				setting.key, setting.field, named[i].field)
 		}
 	}
 	return named, nil
 }
 
-// WithUsualInput adds the input column to an instruction dataset that names only its instruction column, if the
-// records have an input column with a usual name. Alpaca's format may omit that column if no instruction has an input.
+// WithUsualInput adds Alpaca's optional column "input" (or "context") to a dataset that names only its instruction
+// column, if the records contain it. The settings may come from a different file, in which no instruction had an input.
 func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
 	if !HasInstructions(d) || len(d.Input) != 1 || d.Template != "" {
 		return d
@@ -91,8 +92,9 @@ func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
 	return d
 }
 
-// namedInputOnly returns a copy of the type that does not look for a second input by its usual names. If the system
-// column is among inputs, the copy does not use it as the system message either.
+// namedInputOnly returns a copy of the type for a recipe that lists its input columns. The copy does not pick up a
+// second input by a default name, such as "context". If the column "system" is listed as an input, the copy does not
+// also use it as the system message.
 func (t datasetType) namedInputOnly(inputs []string) datasetType {
 	t.fields = slices.Clone(t.fields)
 	for i, f := range t.fields {
@@ -123,7 +125,7 @@ func (s Schema) Inputs() []string {
 	return append(names, fixedFields[s.typ]...)
 }
 
-// fixedFields are the optional fields that no key can rename, by type.
+// fixedFields lists, for each type, the optional record fields whose names a recipe cannot change.
 var fixedFields = map[string][]string{
 	TypeInstruction:    append([]string{"history"}, toolFields...),
 	TypeMessages:       toolFields,
@@ -134,21 +136,25 @@ var fixedFields = map[string][]string{
 
 // filledTemplate returns the template with the record's values. A list of texts is joined with line breaks.
 func (p *rowParser) filledTemplate() string {
-	filled := false
+	hasText := false
 	text := p.template.Fill(func(column string) string {
 		value, ok := records.LookUp(p.row.Fields, column)
-		text, isText := templateText(value)
-		filled = filled || strings.TrimSpace(text) != ""
-
 		if !ok {
 			p.fail("no field %q, which the template needs; the fields are %s", column, listFields(p.row.Fields, column))
-		} else if !isText {
-			p.fail("field %q is %s; the template expects a text, a number or a list of these", column, records.Describe(value))
+			return ""
 		}
-		return text
+
+		cell, ok := templateText(value)
+		if !ok {
+			p.fail("field %q is %s; the template expects a text, a number or a list of these", column, records.Describe(value))
+			return ""
+		}
+
+		hasText = hasText || strings.TrimSpace(cell) != ""
+		return cell
 	})
 
-	if !filled {
+	if !hasText {
 		p.failMissing("field %q is empty: expected text", p.template.Columns()[0])
 	}
 	return text
@@ -182,7 +188,7 @@ func (s Schema) afterTemplate(prompt, completion string) string {
 	return " " + completion
 }
 
-// AnsweredBy returns a copy of the example whose output comes from another column of its record. ok is false if that
+// AnsweredBy returns a copy of the example whose output comes from the given column of its record. ok is false if that
 // column has no value of the right kind.
 func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	p := rowParser{

@@ -118,7 +118,7 @@ func labelsIn(items []any) (labels []string, ok bool) {
 	return labels, true
 }
 
-// anyOf returns texts as the items of a list.
+// anyOf converts a []string to a []any.
 func anyOf(texts []string) []any {
 	items := make([]any, len(texts))
 	for i, text := range texts {

@@ -16,7 +16,7 @@ import (
 )
 
 // lossFields are the names that OpenAI, ms-swift and Axolotl use for the field that says whether to train on a
-// message. detailFields are Axolotl's names for the field that says this for ranges of the message's text.
+// message. detailFields are Axolotl's names for the field that selects ranges of a message's text for training.
 var (
 	lossFields   = []string{"weight", "loss", "train", "training", "learn"}
 	detailFields = []string{"train_detail", "training_detail"}
@@ -70,9 +70,9 @@ func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 	return nil
 }
 
-// switchLoss applies a boolean field to a message's loss. A true value turns the loss on only if the field is named
-// in the recipe, because some programs write weight: 1 to the messages of all roles.
-func switchLoss(m *chat.Message, value any, named bool) error {
+// switchLoss applies a boolean field to a message's loss. False always turns the loss off. True turns it on only if
+// the recipe names the field, because some programs write weight: 1 on every message, including the user's.
+func switchLoss(m *chat.Message, value any, namedInRecipe bool) error {
 	on, err := isOn(value)
 	if err != nil {
 		return err
@@ -81,7 +81,7 @@ func switchLoss(m *chat.Message, value any, named bool) error {
 	switch {
 	case !on:
 		m.Loss = chat.LossOff
-	case named:
+	case namedInRecipe:
 		m.Loss = chat.LossOn
 	}
 	return nil
@@ -140,18 +140,19 @@ func untrainedParts(text string, value any) ([]chat.TextRange, error) {
 func untrainedRanges(text string, trained []bool) (out []chat.TextRange) {
 	n := 0
 	for at, r := range text {
-		size := utf8.RuneLen(r)
-		last := len(out) - 1
+		isTrained := trained[n]
+		n++
+		if isTrained {
+			continue
+		}
 
-		switch {
-		case trained[n]:
-			// The character belongs to no range.
-		case last >= 0 && out[last].To == at:
+		// Extend the previous range if it is adjacent.
+		size := utf8.RuneLen(r)
+		if last := len(out) - 1; last >= 0 && out[last].To == at {
 			out[last].To += size
-		default:
+		} else {
 			out = append(out, chat.TextRange{From: at, To: at + size})
 		}
-		n++
 	}
 	return out
 }

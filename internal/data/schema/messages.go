@@ -13,7 +13,7 @@ import (
 	"carillon/job"
 )
 
-// conversation reads the messages of a row, and its tools.
+// conversation parses the messages and the tools of a record.
 func (p *rowParser) conversation(x *Example) {
 	value := p.value(keyMessages)
 	turns, ok := records.ListOf(value)
@@ -53,7 +53,7 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	p.finishConversation(x)
 }
 
-// finishConversation reads the tools, and checks that there is something to learn.
+// finishConversation parses the tools, and checks that at least one non-empty message has a loss.
 func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
 
@@ -64,8 +64,8 @@ func (p *rowParser) finishConversation(x *Example) {
 	}
 }
 
-// messages parses turns, the messages in the field for key. A tool call in a separate message is merged into the
-// preceding assistant message, because templates write a text and its parallel calls in one turn.
+// messages parses a list of messages. The key only selects the field name for errors. A tool call in a separate
+// message is merged into the preceding assistant message, because templates write a text and its calls in one turn.
 func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	name := p.fields[key]
 	if len(turns) == 0 {
@@ -92,7 +92,7 @@ func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	return messages
 }
 
-// addSystem inserts the row's system field as the first message.
+// addSystem inserts the record's system field as the first message.
 func (p *rowParser) addSystem(messages []chat.Message) []chat.Message {
 	system := p.optionalText(keySystem)
 	if system == "" {
@@ -150,7 +150,7 @@ func (p *rowParser) messageField(key string) string {
 	return cmp.Or(p.fields[key], strings.TrimPrefix(key, "message_field_"))
 }
 
-// otherFields returns what a chat template may read besides role and content.
+// otherFields returns a message's non-empty extra fields, such as tool_calls, which are passed to the chat template.
 func (p *rowParser) otherFields(message ordered.Object) ordered.Object {
 	var others ordered.Object
 	for _, f := range message {
@@ -223,7 +223,7 @@ func joinParts(name string, parts []any) (string, error) {
 	return b.String(), nil
 }
 
-// roleNames lists the roles that rows may use.
+// roleNames lists the accepted role names, for error messages.
 func roleNames() string {
 	return strings.Join(slices.Sorted(maps.Keys(job.Roles)), ", ")
 }

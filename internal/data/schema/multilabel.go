@@ -8,21 +8,21 @@ import (
 	"carillon/internal/data/records"
 )
 
-// Labels returns the labels in a cell, sorted and each once. The cell is a list (see ListIn), a text with
-// s between the labels, or a single label. An empty cell, or null, has none. ok is false for anything else: an object,
-// a list of lists, or a truncated list of quoted labels.
+// Labels returns the sorted, distinct labels in a cell. The cell may be a list (see ListIn), a text such as "a|b"
+// that uses this separator, or a single label. An empty or null cell has no labels. ok is false for anything else:
+// an object, a list of lists, or a truncated list of quoted labels.
 func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	items, isList := ListIn(cell)
-	text, isText := cell.(string)
-	switch {
-	case isList || cell == nil:
-		// The items are already known.
-	case isText && beginsList(text):
-		return nil, false
-	case isText:
-		items = anyOf(s.split(text))
-	default:
-		items = []any{cell}
+	if !isList && cell != nil {
+		text, isText := cell.(string)
+		switch {
+		case isText && beginsList(text):
+			return nil, false
+		case isText:
+			items = anyOf(s.split(text))
+		default:
+			items = []any{cell}
+		}
 	}
 
 	labels, ok = labelsIn(items)
@@ -43,7 +43,7 @@ func beginsList(text string) bool {
 // records list their labels by name.
 type labelFlags struct {
 	names  []string // label names: the columns' names, or list indices if inList is set
-	inList bool     // the flags are the items of one field, not separate columns
+	inList bool     // the 0s and 1s are in one list, such as [0, 1, 0], rather than in separate columns
 	ticked []string // the columns in which an empty cell means 0
 }
 
@@ -87,7 +87,7 @@ func tickedColumns(columns []string, all []records.Record) []string {
 	return slices.DeleteFunc(ticked, func(column string) bool { return !has(column, true) })
 }
 
-// areUnlabeled reports whether all flags of a record are -1, as in the test data of Kaggle's toxic comments.
+// areUnlabeled reports whether a record has -1 for every label, as in the test data of Kaggle's toxic comments.
 func areUnlabeled(flags []any) bool {
 	for _, flag := range flags {
 		if name, _ := className(flag); name != "-1" {
@@ -102,7 +102,8 @@ func isNotFlag(value any) bool {
 	return err != nil
 }
 
-// OutputColumns splits the recipe's output at commas into column names, unless a column has exactly that name.
+// OutputColumns splits the recipe's output setting, such as "toxic,insult", into column names. It does not split a
+// setting that is itself the name of a column.
 func OutputColumns(field string, first []records.Record) (columns []string) {
 	if HasField(first, field) {
 		return []string{field}
@@ -117,7 +118,8 @@ func OutputColumns(field string, first []records.Record) (columns []string) {
 	return columns
 }
 
-// withLabelColumns returns named with the comma-separated output of type multi_label expanded to one entry per column.
+// withLabelColumns expands a multi_label output such as "toxic,insult" into one namedField per column. It keeps all
+// other entries unchanged.
 func withLabelColumns(named []namedField, typ string, first []records.Record) (all []namedField) {
 	for _, n := range named {
 		if n.key != keyLabel || typ != TypeMultiLabel || !strings.Contains(n.field, ",") {
@@ -141,7 +143,8 @@ func (p *rowParser) multiLabel(x *Example) {
 		return
 	}
 
-	// An absent or empty field means that no label applies, but p.label rejects a mark such as NA as missing.
+	// An absent or empty field means that no label applies. Pass any other text through p.label, which reports
+	// placeholders such as NA as missing values.
 	cell, _ := records.LookUp(p.row.Fields, p.fields[keyLabel])
 	if strings.TrimSpace(records.Text(cell)) != "" {
 		cell = p.label()
@@ -155,7 +158,7 @@ func (p *rowParser) multiLabel(x *Example) {
 	}
 }
 
-// cell returns a field that may be null, but not missing.
+// cell returns the value of a field, which may be null. It records an error if the field does not exist.
 func (p *rowParser) cell(name string) any {
 	value, ok := records.LookUp(p.row.Fields, name)
 	if !ok {
@@ -164,7 +167,7 @@ func (p *rowParser) cell(name string) any {
 	return value
 }
 
-// flaggedLabels returns the labels that the record marks with 1, sorted, and those with 0.
+// flaggedLabels returns the sorted labels that the record marks with 1, and the labels that it marks with 0.
 func (p *rowParser) flaggedLabels() (present, absent []string) {
 	values := p.flagValues()
 	if areUnlabeled(values) {
@@ -173,19 +176,9 @@ func (p *rowParser) flaggedLabels() (present, absent []string) {
 
 	for i, value := range values {
 		name := p.flags.names[i]
-		on, err := isOn(value)
-		switch {
-		case err != nil && p.flags.inList:
-			p.fail("field %q, item %d: %w", p.fields[keyLabel], i+1, err)
-		case records.Missing(value) && slices.Contains(p.flags.ticked, name):
-			absent = append(absent, name)
-		case err != nil && records.Missing(value):
-			p.failMissing("field %q has no value, expected 0 or 1", name)
-		case err != nil:
-			p.fail("field %q: %w", name, err)
-		case on:
+		if p.parseFlag(i, value) {
 			present = append(present, name)
-		default:
+		} else {
 			absent = append(absent, name)
 		}
 	}
@@ -194,7 +187,28 @@ func (p *rowParser) flaggedLabels() (present, absent []string) {
 	return present, absent
 }
 
-// flagValues returns the record's flag for each label.
+// parseFlag parses the 0 or 1 for label i. For an invalid value, it records an error and returns false.
+func (p *rowParser) parseFlag(i int, value any) bool {
+	name := p.flags.names[i]
+	if records.Missing(value) && slices.Contains(p.flags.ticked, name) {
+		return false
+	}
+
+	on, err := isOn(value)
+	if err != nil {
+		switch {
+		case p.flags.inList:
+			p.fail("field %q, item %d: %w", p.fields[keyLabel], i+1, err)
+		case records.Missing(value):
+			p.failMissing("field %q has no value, expected 0 or 1", name)
+		default:
+			p.fail("field %q: %w", name, err)
+		}
+	}
+	return on
+}
+
+// flagValues returns the record's unparsed 0 or 1 for each label.
 func (p *rowParser) flagValues() (values []any) {
 	if !p.flags.inList {
 		for _, name := range p.flags.names {

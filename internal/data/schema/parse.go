@@ -14,8 +14,9 @@ import (
 	"carillon/internal/data/records"
 )
 
-// rowParser reads the parts of one example from its row. It keeps the first error, so
-// that callers need not check after each part.
+// rowParser parses one record into an example. An example consists of parts, such as its prompt or its label, which
+// the methods select by a key, such as keyPrompt. The parser keeps the first error, so that callers need not check
+// after each part.
 type rowParser struct {
 	Schema
 	row records.Record
@@ -43,7 +44,7 @@ func (p *rowParser) failMissing(format string, args ...any) {
 	p.fail("%w", missingError(fmt.Sprintf(format, args...)))
 }
 
-// label returns the value of the label field. A mark such as NA counts as missing, unless it is a known class.
+// label returns the value of the label field. A placeholder such as NA counts as missing, unless it is a known class.
 func (p *rowParser) label() any {
 	value := p.value(keyLabel)
 	if text, isText := value.(string); isText && records.Missing(text) && !slices.Contains(p.Classes, text) {
@@ -52,7 +53,7 @@ func (p *rowParser) label() any {
 	return value
 }
 
-// value returns the value of the part with this key, which must not be null.
+// value returns the value of a part of the example. It records an error if the value is absent or null.
 func (p *rowParser) value(key string) any {
 	if key == p.templated {
 		return p.filledTemplate()
@@ -66,7 +67,7 @@ func (p *rowParser) value(key string) any {
 	return value
 }
 
-// expected describes the values of a part, for errors.
+// expected describes the valid values of a part for an error message, such as "a number".
 func (p *rowParser) expected(key string) string {
 	switch {
 	case key == keyMessages:

@@ -20,17 +20,17 @@ import (
 type Input struct {
 	Text, Text2 string   // Text2 is set only for pairs
 	Words       []string // for token_cls, the words of Text in order; if nil, splitWords finds them
-	System      string   // the system message, unless the record has one
+	System      string   // the default system message, used if the record has none
 	Problem     string   // why the record has no usable text, or ""
 	records.Record
 
-	// Conversation is what a chat model answers, if the record has messages. Text is then the last of them.
+	// Conversation is set if the record contains chat messages. Text is then the content of the last message.
 	Conversation chat.Conversation
 
-	filled bool // Text is a filled template
+	filled bool // Text is already a filled template or a chat message, so it needs no formatting
 }
 
-// Texts returns an input for each text, with a record that has the one field text.
+// Texts returns an input for each text. Each input's record has a single field, "text".
 func Texts(texts ...string) []Input {
 	inputs := make([]Input, len(texts))
 	for i, text := range texts {
@@ -173,7 +173,7 @@ func (in Input) As(f job.InputFormat) Input {
 	return in
 }
 
-// Prompt returns what a language model gets for a record, as it did in training: a text to continue, or else a
+// Prompt formats the input as the model saw its prompts in training. It returns either a text to continue, or a
 // conversation to answer.
 func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Message) {
 	system := in.field("system")

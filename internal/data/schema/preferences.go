@@ -12,7 +12,7 @@ import (
 )
 
 // preferenceFields are the parts of a preference, with the field names of TRL, LLaMA-Factory, OpenAI and ms-swift.
-var preferenceFields = append(promptFields(true),
+var preferenceFields = append(promptFields(promptOptional),
 	typeField{key: keyChosen, names: []string{"chosen", "preferred_output", "chosen_response", "response"}, optional: true},
 	typeField{key: keyRejected, names: []string{"rejected", "non_preferred_output", "rejected_response"}},
 )
@@ -62,7 +62,8 @@ func (p *rowParser) preference(x *Example) {
 			cmp.Or(p.fields[keyChosen], p.fields[keyPrompt]), p.Rejected())
 	}
 
-	// If the answers repeat the whole prompt, keep only their copy of it.
+	// Some datasets repeat the prompt's messages at the start of both answers. Remove them from the prompt in that
+	// case, so that they appear only once.
 	isRepeated := func(m chat.Message) bool { return hasMessage(shared, m) }
 	isOnlyInPrompt := func(m chat.Message) bool { return m.Role != "system" && !isRepeated(m) }
 	if !slices.ContainsFunc(x.Messages, isOnlyInPrompt) {
@@ -74,6 +75,7 @@ func (p *rowParser) preference(x *Example) {
 	case x.Messages != nil:
 		x.Messages = p.addSystem(x.Messages)
 	case x.Prompt == "":
+		// There is no separate prompt, so use the common prefix of the two answers.
 		x.Prompt = commonStart(better.Content, worse.Content)
 		better.Content = better.Content[len(x.Prompt):]
 		worse.Content = worse.Content[len(x.Prompt):]
@@ -91,7 +93,7 @@ func hasMessage(all []chat.Message, wanted chat.Message) bool {
 	return slices.ContainsFunc(all, func(m chat.Message) bool { return strings.TrimSpace(m.Content) == content })
 }
 
-// answer reads messages, or a text as the assistant's message.
+// answer parses the chosen or the rejected answer. A plain text becomes one assistant message, and isChat is false.
 func (p *rowParser) answer(key string) (_ []chat.Message, isChat bool) {
 	if messages := p.turns(key); messages != nil {
 		return messages, true
@@ -109,7 +111,8 @@ func commonStart(a, b string) string {
 	return a[:max(0, strings.LastIndexAny(a[:n], " \n。？："))]
 }
 
-// Answers returns an example with the chosen answer and, if there is one, another with the rejected answer.
+// Answers splits a preference into two examples: one with the chosen answer, and one with the rejected answer. For
+// any other example, it returns only x.
 func (x Example) Answers() []Example {
 	if x.Rejected == nil {
 		return []Example{x}

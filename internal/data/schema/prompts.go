@@ -13,6 +13,14 @@ import (
 	"carillon/objectives/grader"
 )
 
+// These constants name the argument of promptFields. A preference needs no prompt field, because its answers may
+// include the prompt.
+const (
+	promptRequired = false
+	promptOptional = true
+)
+
+// promptFields returns the parts of a prompt, with their default field names.
 func promptFields(optional bool) []typeField {
 	return []typeField{
 		{
@@ -31,7 +39,8 @@ func ComparesAnswers(typ string) bool {
 	return slices.Contains([]string{TypePreference, TypeChatPreference, TypePrompt, TypeChatPrompt}, typ)
 }
 
-// ForChatModel returns the type with which the same records reach a model through its chat template.
+// ForChatModel returns the variant of a record type that uses the chat template, such as chat_prompt for prompt. It
+// returns a type without such a variant unchanged.
 func ForChatModel(typ string) string {
 	switch typ {
 	case TypeAlpaca:
@@ -45,7 +54,7 @@ func ForChatModel(typ string) string {
 }
 
 // HasInstructions reports whether a dataset's prompts are in Alpaca's format: an instruction with an optional input.
-// d must name its fields, as the result of Schema.Dataset does.
+// The input columns of d must be filled in, for example by Schema.Dataset.
 func HasInstructions(d job.Dataset) bool {
 	if !ComparesAnswers(d.Type) {
 		return isInstructionType(d.Type)
@@ -134,7 +143,8 @@ func (x Example) WithAnswer(answer chat.Message) Example {
 // A program grader gets all columns. Any other grader gets only the column that it compares with.
 func (p *rowParser) gradedPrompt(x *Example) {
 	x.Type = TypePrompt
-	p.prompt(x, false)
+	const asChat = false // Only the type decides whether a text becomes a message.
+	p.prompt(x, asChat)
 	if n := len(x.Messages); n > 0 {
 		if x.Messages[n-1].Role == "assistant" {
 			p.fail("field %q ends with the answer %s; expected a question, and the reference in a column of its own",

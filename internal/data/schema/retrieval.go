@@ -9,10 +9,11 @@ import (
 	"carillon/job"
 )
 
-// maxDocuments is the maximum number of documents in a record. All of them are computed in one lane.
+// maxDocuments is the maximum number of documents in a record. All of them must fit into one micro-batch.
 const maxDocuments = 1000
 
-// retrieval reads a query and its documents. The records of one query stay on one side of the validation split.
+// retrieval parses a query and its documents. The query becomes the split key, so that it cannot occur in both the
+// training and the validation set.
 func (p *rowParser) retrieval(x *Example) {
 	x.Text = p.text(keyText)
 	x.Positives = p.documents(p.fields[keyPositive], p.value(keyPositive))
@@ -55,8 +56,8 @@ func (p *rowParser) documents(name string, value any) (texts []string) {
 	return texts
 }
 
-// numberedFields returns first and, if it ends in _0 or _1, the fields that continue its numbering: negative_1,
-// negative_2 and so on. It returns nil if first is "".
+// numberedFields returns a field and its numbered successors in the records: for negative_1, also negative_2 and so
+// on. The numbering must start at _0 or _1. It returns nil for an empty name.
 func numberedFields(first string, all []records.Record) []string {
 	if first == "" {
 		return nil
@@ -75,10 +76,10 @@ func numberedFields(first string, all []records.Record) []string {
 }
 
 // Documents returns the texts that the example's Text is compared with, and a target for each. Positives have the
-// target 1, and negatives 0. For a scored pair, it returns the second text and the score standardized by unit.
-func (x Example) Documents(unit job.Scale) (texts []string, targets []float64) {
+// target 1, and negatives 0. For a scored pair, it returns the second text and the standardized score.
+func (x Example) Documents(scale job.Scale) (texts []string, targets []float64) {
 	if x.Type == TypeRegression {
-		return []string{x.Text2}, []float64{unit.Standardize(x.Value)}
+		return []string{x.Text2}, []float64{scale.Standardize(x.Value)}
 	}
 
 	texts = slices.Concat(x.Positives, x.Negatives)
@@ -89,7 +90,7 @@ func (x Example) Documents(unit job.Scale) (texts []string, targets []float64) {
 	return texts, targets
 }
 
-// Prompts returns the embedding prompts for the example's Text and for its Documents.
+// Prompts returns the prefixes, such as "query: ", that an embedding model expects before Text and the Documents.
 func (x Example) Prompts(p job.Prompts) (query, document string) {
 	if x.Type == TypeRetrieval {
 		return p.Query, p.Document

@@ -35,7 +35,7 @@ const (
 	TypeChatPrompt       = "chat_prompt"       // a prompt whose text becomes a message; its examples have the type prompt
 )
 
-// Example is an example before tokenization. Type says which of the fields are set.
+// Example is a parsed record, before tokenization. The field comments name the types that use each field.
 type Example struct {
 	Type               string // one of the constants above
 	Text, Text2        string // text, classification, regression; Text2 only for pairs
@@ -61,12 +61,14 @@ type Example struct {
 	GraderColumns string
 
 	Continued bool // the next example continues this Text, without an end-of-text token
-	// Examples that share a SplitKey stay on one side of the validation split. If it is "", the
-	// prompt is the key.
-	SplitKey   string
+
+	// SplitKey keeps related examples together: all examples with the same key go to the training set, or all to the
+	// validation set. If it is "", the prompt is the key.
+	SplitKey string
+
 	From       string // file and line, for errors
 	Validation bool   // the example belongs to the validation set
-	Copied     bool   // the example is an altered copy that package swap has added
+	Copied     bool   // the example is a counterfactual copy with swapped words, such as "she" for "he"
 	Set        int    // the dataset's number, from 1, or 0 if the dataset has no weight
 	Stratum    string // the value in the balance_by column, or ""
 
@@ -75,8 +77,9 @@ type Example struct {
 	separator Separator      // the separator between the Labels in the record
 }
 
-// Question returns what a language model gets to answer: a prompt, or else a conversation up to its last answer. It
-// also returns that answer. ok is false for an example without a question, such as a plain text.
+// Question splits the example into what a language model is asked and the expected answer. The question is either a
+// plain prompt, or the conversation before the last trained answer. ok is false for an example without a question,
+// such as a plain text.
 func (x Example) Question() (prompt string, conversation chat.Conversation, answer string, ok bool) {
 	if x.Type == TypePrompt && x.Messages != nil {
 		return "", chat.Conversation{Messages: x.Messages, Tools: x.Tools}, "", true
@@ -98,10 +101,10 @@ func (x Example) Given() string {
 	return cmp.Or(x.given, x.Prompt)
 }
 
-// Schema says which fields of a row hold the parts of an example.
+// Schema says which fields of a record hold the parts of an example.
 type Schema struct {
 	typ    string            // one of the Type constants
-	fields map[string]string // the field name of each part, by the part's key
+	fields map[string]string // the record field for each part, such as keyPrompt: "question"
 
 	template  job.Template // the template that combines columns into the input, or ""
 	templated string       // the key of the part that the template fills, or ""
@@ -111,9 +114,10 @@ type Schema struct {
 	separator    Separator  // multi_label: the separator between the labels in a cell
 	negatives    []string   // retrieval: the fields that hold negative documents
 
-	// Classes are known to be the names of classes, even if they look like a missing value, as NA does.
+	// Classes lists known class names. They are valid labels even if they look like a missing value, such as NA.
 	Classes []string
-	// Graders choose and check the columns that an example of type prompt keeps.
+
+	// Graders determine which columns an example of type prompt must have, and keeps in GraderColumns.
 	Graders []job.Grader
 }
 
@@ -225,7 +229,7 @@ func (s Schema) chatRoles(names []string) (all []string, err error) {
 	return all, nil
 }
 
-// Example makes an example from a row. All its errors are *records.Error.
+// Example parses a record into an example. All its errors are *records.Error.
 func (s Schema) Example(r records.Record) (Example, error) {
 	x := Example{Type: s.typ, From: r.From, Continued: r.Continued, Record: r}
 	p := rowParser{Schema: s, row: r}

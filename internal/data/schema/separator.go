@@ -11,7 +11,8 @@ import (
 // Separator is the string between the labels in a cell. If it is "", the whole cell is one label.
 type Separator string
 
-// commonSeparators are the usual separators. The later ones are more common inside labels.
+// commonSeparators are the usual separators, in order of preference. The comma is last, because it often occurs inside
+// a label.
 var commonSeparators = []Separator{"|", ";", ","}
 
 // angles is the Separator of Stack Overflow's tags: <a><b>.
@@ -19,9 +20,11 @@ const angles Separator = "><"
 
 var inAngles = regexp.MustCompile(`^(<[^<>]+>)+$`)
 
-// SeparatorOf detects the separator of a column, given how often each cell occurs. It returns the first of |, ;, the
-// comma and angle brackets that is more than a twentieth as frequent as the most frequent of them. If none occurs,
-// it returns a space if the words also occur as cells of their own, and otherwise "".
+// SeparatorOf detects the separator of a column, given how often each cell occurs.
+//
+// It tries "|", ";", "," and angle brackets in that order, and skips a candidate that occurs at most 5% as often as
+// the most frequent one. If no candidate occurs, it returns a space if the words of cells such as "news sport" also
+// occur alone. Otherwise it returns "".
 func SeparatorOf(cells map[string]int) Separator {
 	texts := map[string]int{}
 	for cell, n := range cells {
@@ -32,18 +35,18 @@ func SeparatorOf(cells map[string]int) Separator {
 
 	candidates := append(slices.Clone(commonSeparators), angles)
 	counts := map[Separator]int{}
-	most := 0
+	maxCount := 0
 	for text, n := range texts {
 		for _, s := range candidates {
 			if s.occursIn(text) {
 				counts[s] += n
-				most = max(most, counts[s])
+				maxCount = max(maxCount, counts[s])
 			}
 		}
 	}
 
 	for _, s := range candidates {
-		if 20*counts[s] > most {
+		if 20*counts[s] > maxCount {
 			return s
 		}
 	}
@@ -106,8 +109,9 @@ func findSeparator(field string, all []records.Record) Separator {
 	return " "
 }
 
-// forKnown corrects the separator for one cell with the help of known labels, because a few records may not be
-// enough to detect it. A known label is never split, and known labels between spaces are.
+// forKnown corrects the separator for one cell with the help of known labels, because detection is unreliable with
+// few records. A cell that equals a known label is not split. If no separator was detected, a cell whose words are
+// all known labels is split at spaces.
 func (s Separator) forKnown(labels []string, cell any) Separator {
 	text := strings.TrimSpace(records.Text(cell))
 	isUnknown := func(label string) bool { return !slices.Contains(labels, label) }
@@ -134,8 +138,8 @@ func (s Separator) split(text string) []string {
 	return strings.Split(text, string(s))
 }
 
-// SplitTags returns the labels of words in a text: "O B-PER", "O,B-PER" or "O, B-PER". Between spaces a comma may be a
-// label itself, as for parts of speech.
+// SplitTags splits a text with one tag per word: "O B-PER", "O,B-PER" or "O, B-PER". A comma that stands alone, as in
+// the part-of-speech tags "NN , VB", is itself a tag.
 func SplitTags(text string) []string {
 	tags := strings.Fields(text)
 	for _, s := range commonSeparators {

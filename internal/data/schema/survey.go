@@ -14,17 +14,18 @@ import (
 // Survey summarizes a first pass over the records to predict for. It allows processing the records one at a time,
 // with the same result as if all were in memory.
 type Survey struct {
-	// Records reads the records again, as ReadRecords returns them. It ends after its first error.
+	// Records iterates over the dataset again, and yields the same records as ReadRecords. It stops at the first error.
 	Records iter.Seq2[records.Record, error]
 
-	Count   int              // number of records before the end or Err
+	Count   int              // number of records that were read successfully
 	Columns []string         // all field names, in the order of their first appearance
-	Samples []records.Record // the first record of each file, and the first with each field
+	Samples []records.Record // the first record of each file, and the first record that contains each field
 	Err     error            // the error that ended the pass, or nil if all records were read
 }
 
-// SurveyRecords reads a dataset, and keeps only a few of its records. The samples also cover the wanted fields, which may be
-// nested, such as translation.en. progress gets the number of records so far. It is an error if no record can be read.
+// SurveyRecords reads a whole dataset, but keeps only a few sample records. These include the first record with each
+// wanted field, which may be nested, such as translation.en. It calls progress periodically with the number of records
+// so far. It returns an error if no record can be read.
 func SurveyRecords(ctx context.Context, client hub.Client, d job.Dataset, wanted []string, progress func(int)) (*Survey, error) {
 	const progressInterval = 4096 // records
 
@@ -64,12 +65,14 @@ func SurveyRecords(ctx context.Context, client hub.Client, d job.Dataset, wanted
 		}
 	}
 
-	switch {
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
-	case s.Count > 0:
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	if s.Count > 0 {
 		return s, nil
-	case s.Err != nil:
+	}
+
+	if s.Err != nil {
 		return nil, s.Err
 	}
 	return nil, noRecordsError(d)
@@ -77,7 +80,7 @@ func SurveyRecords(ctx context.Context, client hub.Client, d job.Dataset, wanted
 
 func noRecordsError(d job.Dataset) error { return fmt.Errorf("%s: there are no records", d.Path) }
 
-// eachRecord yields the records of a dataset, and the lines of a plain text. It ends after its first error.
+// eachRecord yields the records of a dataset. Each line of a plain text is a record. It stops at the first error.
 func eachRecord(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2[records.Record, error] {
 	return func(yield func(records.Record, error) bool) {
 		for r, err := range records.ReadLines(ctx, client, d) {
@@ -92,8 +95,8 @@ func eachRecord(ctx context.Context, client hub.Client, d job.Dataset) iter.Seq2
 	}
 }
 
-// selectRecords returns the records that a dataset's split and limit select. Both depend on the number of all records, which
-// takes a pass of its own.
+// selectRecords filters the records by the dataset's split and limit settings. The selection depends on the total
+// number of records, so it first reads them all to count them.
 func selectRecords(all iter.Seq2[records.Record, error], d job.Dataset) (iter.Seq2[records.Record, error], error) {
 	if d.Split == "" && d.Limit == 0 {
 		return all, nil

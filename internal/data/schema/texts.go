@@ -6,8 +6,8 @@ import (
 	"carillon/data/chat"
 )
 
-// WithTexts returns a copy of the example in which change has replaced each text, prompt, completion and message, and the
-// columns of the graders.
+// WithTexts returns a copy of the example with the change function applied to each text, prompt, completion, document
+// and message, and to GraderColumns.
 func (x Example) WithTexts(change func(string) string) Example {
 	for _, text := range []*string{&x.Text, &x.Text2, &x.Prompt, &x.Completion, &x.GraderColumns, &x.given} {
 		*text = change(*text)

@@ -12,18 +12,18 @@ import (
 	"carillon/job"
 )
 
-// These are the fields for tools, as OpenAI and transformers name them. functions and function_call are the legacy
-// names of tools and tool_calls.
+// These are the field names for tools in the formats of OpenAI and transformers. "functions" and "function_call" are
+// the legacy names of "tools" and "tool_calls".
 const (
 	fieldTools     = "tools"
 	fieldFunctions = "functions"
 	fieldCall      = "function_call"
 )
 
-// toolFields are the fields of a record that may have its tools.
+// toolFields are the record fields that may hold tool definitions.
 var toolFields = []string{fieldTools, fieldFunctions}
 
-// tools returns the tools of a row, for the chat template. They may be stored as JSON text.
+// tools returns the record's tool definitions, for the chat template. They may be stored as JSON text.
 func (p *rowParser) tools() []any {
 	for _, name := range toolFields {
 		value := p.row.Fields[name]
@@ -36,7 +36,7 @@ func (p *rowParser) tools() []any {
 			p.fail("field %q is %s, expected a list of tools", name, records.Describe(value))
 		}
 
-		list = slices.Clone(list) // The record may be read again.
+		list = slices.Clone(list) // Do not modify the record's list, which may be parsed again.
 		for i, tool := range list {
 			list[i] = asTool(p.withoutNulls(objectOf(tool)))
 		}
@@ -45,8 +45,8 @@ func (p *rowParser) tools() []any {
 	return nil
 }
 
-// asTool puts a bare function, or a bare call of one, into the wrapper {type, function} that templates expect. It returns any
-// other value unchanged.
+// asTool wraps a function definition or call, {"name": ...}, in the object that chat templates expect:
+// {"type": "function", "function": {"name": ...}}. It returns any other value unchanged.
 func asTool(value any) any {
 	object, _ := value.(ordered.Object)
 	fields := object.Map()
@@ -58,7 +58,8 @@ func asTool(value any) any {
 	var function ordered.Object
 	for _, f := range object {
 		switch f.Key {
-		case "type": // The wrapper already has a type.
+		case "type":
+			continue // The wrapper already has a type.
 		case "id":
 			tool = append(tool, f)
 		default:
@@ -69,7 +70,7 @@ func asTool(value any) any {
 	return append(tool, ordered.Field{Key: "function", Value: function})
 }
 
-// asCall returns a call in its wrapper, with the arguments as an object.
+// asCall normalizes a tool call: it wraps the call with asTool, and parses arguments that are JSON text.
 func (p *rowParser) asCall(value any) any {
 	call := asTool(p.withoutNulls(objectOf(value)))
 	call = replaceValue(call, "function", parseArguments)
@@ -77,7 +78,7 @@ func (p *rowParser) asCall(value any) any {
 	return call
 }
 
-// checkIntegers refuses an integer that a chat template would round.
+// checkIntegers records an error if the value contains an integer beyond 64 bits, which a chat template would round.
 func (p *rowParser) checkIntegers(value any) {
 	switch v := value.(type) {
 	case json.Number:
@@ -95,15 +96,15 @@ func (p *rowParser) checkIntegers(value any) {
 	}
 }
 
-// hasCallRole reports whether a valid message has a role that makes its content a tool call.
+// hasCallRole reports whether a message has a role such as "function_call", whose content is a tool call.
 func (p *rowParser) hasCallRole(turn any) bool {
 	object, _ := turn.(ordered.Object)
 	role, _ := records.LookUp(object.Map(), p.messageField(keyRole))
 	return job.IsCallRole(records.Text(role))
 }
 
-// withCallsOfContent reads the content of a message with a call's role: a call or a list of calls, usually as JSON text.
-// Reasoning before the calls stays the message's content.
+// withCallsOfContent parses the content of a message with a role such as "function_call" into tool calls. The content
+// is one call or a list of calls, usually as JSON text. Any reasoning before the calls is kept as m.Content.
 func (p *rowParser) withCallsOfContent(m chat.Message, fields map[string]any) (chat.Message, error) {
 	name := p.messageField(keyContent)
 	content, _ := records.LookUp(fields, name)
@@ -183,9 +184,9 @@ func AsXLAM(d job.Dataset, all []records.Record) (_ job.Dataset, ok bool) {
 	})
 }
 
-// convertCalls puts the calls of a message into the form that chat templates expect: a list of
-// tool_calls, with arguments as an object. OpenAI's files have these as JSON text, which templates
-// would quote again; vLLM converts them in the same way.
+// convertCalls puts the calls of a message into the form that chat templates expect: a list of tool_calls whose
+// arguments are objects. OpenAI's files store the arguments as JSON text, which templates would quote a second time.
+// vLLM converts them in the same way.
 func (p *rowParser) convertCalls(m *chat.Message) error {
 	for i, f := range m.Fields {
 		switch f.Key {
@@ -269,8 +270,8 @@ func (p *rowParser) withoutNulls(value any) any {
 	return value
 }
 
-// hasNullProperty reports whether a JSON Schema in a value has null for a property. That is invalid, and shows that Arrow has
-// padded the record's objects as in a Parquet file.
+// hasNullProperty reports whether a tool definition contains a null parameter, as in "properties": {"city": null}.
+// That is invalid JSON Schema. It shows that Arrow has padded the record's objects with nulls, which must be removed.
 func hasNullProperty(value any) bool {
 	if list, ok := value.([]any); ok {
 		return slices.ContainsFunc(list, hasNullProperty)
@@ -287,7 +288,7 @@ func hasNullProperty(value any) bool {
 	})
 }
 
-// replaceValue returns an object in which f has replaced the value of a key.
+// replaceValue sets object[key] to f(object[key]) in place, and returns the object. It ignores other kinds of values.
 func replaceValue(object any, key string, f func(any) any) any {
 	dict, _ := object.(ordered.Object)
 	for i := range dict {

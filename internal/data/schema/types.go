@@ -9,7 +9,7 @@ import (
 	"carillon/internal/english"
 )
 
-// These keys identify the parts of an example whose fields a recipe names with input and output.
+// These keys identify parts of an example. A recipe chooses their fields with the settings "input" and "output".
 const (
 	keyText        = "text"
 	keyText2       = "text2"
@@ -25,7 +25,7 @@ const (
 	keyTarget     = "target"
 )
 
-// The other parts have keys of their own in a recipe.
+// Each of the remaining parts has a recipe setting of its own, whose name is the part's key.
 const (
 	keyNegative       = "field_negative"
 	keySystem         = "field_system"
@@ -38,7 +38,7 @@ const (
 	keyRejected       = "field_rejected"
 )
 
-// recipeKey returns the key with which a recipe names the field of a part.
+// recipeKey returns the recipe setting that chooses the field for a part, such as "output" for keyLabel.
 func recipeKey(key string) string {
 	switch key {
 	case keyText, keyText2, keyPrompt, keyInstruction, keyInput, keySource:
@@ -49,7 +49,7 @@ func recipeKey(key string) string {
 	return key
 }
 
-// datasetType describes the rows of one type.
+// datasetType describes a record type: the parts of its examples, and how to parse them.
 type datasetType struct {
 	name, alias string
 	parse       func(p *rowParser, x *Example)
@@ -82,8 +82,8 @@ var datasetTypes = []datasetType{
 	{name: TypeInstruction, parse: (*rowParser).instruction, fields: instructionFields},
 	{name: TypePreference, parse: (*rowParser).preference, fields: preferenceFields},
 	{name: TypeChatPreference, parse: (*rowParser).preference, fields: preferenceFields},
-	{name: TypePrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
-	{name: TypeChatPrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(false)},
+	{name: TypePrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(promptRequired)},
+	{name: TypeChatPrompt, parse: (*rowParser).gradedPrompt, fields: promptFields(promptRequired)},
 	{name: TypeShareGPT, parse: (*rowParser).conversation, fields: []typeField{
 		{key: keyMessages, names: []string{"conversations", "messages"}},
 		{key: keyRole, names: []string{"from"}},
@@ -208,7 +208,7 @@ func (t datasetType) uses(key string) bool {
 	return slices.ContainsFunc(t.fields, func(p typeField) bool { return p.key == key })
 }
 
-// match finds the fields of all parts in the first rows.
+// match builds the schema. It uses the fields that the recipe names, and finds the others by their default names.
 func (t datasetType) match(named []namedField, first []records.Record) (Schema, error) {
 	s := Schema{typ: t.name, fields: map[string]string{}}
 	for _, n := range named {
@@ -241,8 +241,8 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 	return s, nil
 }
 
-// matchTextPair finds two texts with the usual names of a pair, unless the recipe names
-// one.
+// matchTextPair looks for a pair of fields such as premise and hypothesis, and stores it in s.fields. It does nothing
+// if the recipe names either text.
 func (t datasetType) matchTextPair(s Schema, first []records.Record) {
 	if !t.uses(keyText2) || s.fields[keyText] != "" || s.fields[keyText2] != "" {
 		return
@@ -258,7 +258,7 @@ func (t datasetType) matchTextPair(s Schema, first []records.Record) {
 	}
 }
 
-// keys lists the recipe's keys for the type's fields.
+// keys lists the recipe settings that choose this type's fields, for error messages.
 func (t datasetType) keys() string {
 	var keys []string
 	for _, p := range t.fields {

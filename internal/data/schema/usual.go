@@ -11,9 +11,9 @@ import (
 	"carillon/job"
 )
 
-// Usual returns the type of records that have the layout of a format for language models, such as Alpaca's or a chat's,
-// or "" if they have none. The names of the fields decide. It is an error if several types fit, or only one that is
-// not supported.
+// Usual recognizes a well-known format for language models, such as Alpaca or ShareGPT, by the records' field names.
+// It returns the record type, or "" if no format matches. It returns an error if several formats match, or if the
+// format is not supported.
 func Usual(d job.Dataset, all []records.Record) (string, error) {
 	if arePreferences(d, all) {
 		return TypePreference, nil
@@ -22,15 +22,19 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 	var fits []Schema
 	for _, t := range datasetTypes {
 		isFormat := t.name != TypeText && t.name != TypeRetrieval && !t.uses(keyLabel) && !ComparesAnswers(t.name)
-		if s, err := t.schema(d, all); err == nil && isFormat {
+		if !isFormat {
+			continue
+		}
+		if s, err := t.schema(d, all); err == nil {
 			fits = append(fits, s)
 		}
 	}
 
-	// The types instruction and alpaca have the same fields.
+	// The types "instruction" and "alpaca" have the same fields, so keep only "alpaca".
 	fits = withoutType(fits, TypeInstruction)
 
-	// If the recipe names the fields of messages, messages and sharegpt both fit, and are equivalent.
+	// If the recipe names the role and content fields, the types "messages" and "sharegpt" both fit. They are then
+	// equivalent, so keep only "messages".
 	if indexOfType(fits, TypeMessages) >= 0 {
 		fits = withoutType(fits, TypeShareGPT)
 	}
@@ -48,7 +52,8 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 	return "", severalTypesError(fits, all)
 }
 
-// checkSupported returns an error for records with a field of an unsupported type, unless d says what to do with them.
+// checkSupported returns an error if a field, such as input_ids, shows that the records are in an unsupported format.
+// It skips the check if the recipe has a field_* or message_field_* setting.
 func checkSupported(d job.Dataset, all []records.Record) error {
 	if namedFields(d) != nil {
 		return nil
@@ -77,7 +82,7 @@ func severalTypesError(fits []Schema, all []records.Record) error {
 		english.ListNames(records.FieldNames(all), ""), strings.Join(types, " or "))
 }
 
-// withoutType removes the schema of a type, if there are others.
+// withoutType removes the schema of the given type, unless it is the only schema.
 func withoutType(fits []Schema, typ string) []Schema {
 	if len(fits) < 2 {
 		return fits
@@ -108,7 +113,7 @@ func severalTypes(fits []Schema, first []records.Record) string {
 	return strings.Join(at, ", ")
 }
 
-// hasFields reports whether a row has all fields that the schema requires.
+// hasFields reports whether a record contains all fields that the schema requires.
 func (s Schema) hasFields(r records.Record) bool {
 	for _, part := range s.datasetType().fields {
 		if part.optional || isMessageKey(part.key) {

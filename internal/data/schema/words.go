@@ -20,7 +20,8 @@ func (p *rowParser) taggedWords(x *Example) {
 	}
 }
 
-// list returns the items of a part that is a list. Words without quotes are not a list, even between brackets.
+// list returns the items of the field for key, and whether that field holds a list. An input text in brackets, such
+// as "[citation needed]", does not count as a list unless its items are quoted or it is valid JSON.
 func (p *rowParser) list(key string) ([]any, bool) {
 	value := p.cell(p.fields[key])
 	if text, _ := value.(string); key == keyText && strings.HasPrefix(text, "[") && !beginsList(text) {
@@ -29,21 +30,20 @@ func (p *rowParser) list(key string) ([]any, bool) {
 	return ListIn(value)
 }
 
-// items returns the items of a part that is a list. A text is split at white space, or by SplitTags if it holds labels.
+// items returns the record's words (keyText) or tags (keyLabel). They may be a list, or a text that is split here.
 func (p *rowParser) items(key string) []any {
 	value := p.value(key)
 	items, isList := p.list(key)
-	text, isText := value.(string)
-
-	switch {
-	case isList:
-		// The items are already known.
-	case isText && !beginsList(text) && key == keyLabel:
-		items = anyOf(SplitTags(text))
-	case isText && !beginsList(text):
-		items = anyOf(strings.Fields(text))
-	default:
-		p.fail("field %q is %s, expected a list", p.fields[key], quoteValue(value))
+	if !isList {
+		text, isText := value.(string)
+		switch {
+		case !isText || beginsList(text):
+			p.fail("field %q is %s, expected a list", p.fields[key], quoteValue(value))
+		case key == keyLabel:
+			items = anyOf(SplitTags(text))
+		default:
+			items = anyOf(strings.Fields(text))
+		}
 	}
 
 	if len(items) == 0 {
