@@ -20,20 +20,20 @@ import (
 	"carillon/internal/bounded"
 )
 
-// Lists are word lists. They are safe for concurrent use.
+// Lists holds lists of interchangeable words. It is safe for concurrent use.
 type Lists struct {
 	lists [][]string
 	root  node
 }
 
-// node is a node of a trie of folded characters.
+// node is a node in the trie of all listed words. Its edges are characters, normalized by fold.
 type node struct {
 	next  map[rune]*node
-	list  []string // nil: no word ends here
+	list  []string // the list of the word that ends at this node, or nil if no word ends here
 	index int      // index of the word in list
 }
 
-// maxBytes limits the lists, which are stored with a job's settings.
+// maxBytes is the maximum size of a file of word lists. It is small, because the lists are stored with a job's settings.
 const maxBytes = 64 << 10
 
 // Open reads word lists from the file named source. If source contains a line break, it is parsed as the lists instead.
@@ -70,7 +70,7 @@ func parse(name, text string) (*Lists, error) {
 	return l, nil
 }
 
-// add adds the list on a line. A word that occurs in several lists is replaced according to the first.
+// add parses one line as a word list, and adds it. If a word occurs in several lists, the first list applies.
 func (l *Lists) add(line string) error {
 	list, err := wordsOf(line)
 	if err != nil {
@@ -121,6 +121,7 @@ func wordsOf(line string) (list []string, err error) {
 	return list, nil
 }
 
+// insert adds a word to the trie, and returns the node at which it ends.
 func (n *node) insert(word string) *node {
 	for _, r := range strings.Map(fold, word) {
 		if n.next == nil {
@@ -134,7 +135,7 @@ func (n *node) insert(word string) *node {
 	return n
 }
 
-// String returns the lists without comments and needless spaces. Open reads that text.
+// String returns the lists without comments and extra spaces, in a form that Open accepts.
 func (l *Lists) String() string {
 	var b strings.Builder
 	for _, list := range l.lists {

@@ -45,10 +45,11 @@ func (l *Lists) Copies(x schema.Example) (all []Copy) {
 type swapper struct {
 	*Lists
 	Copy
-	shift   int
+	shift   int // each word is replaced by the word this many places later in its list
 	longest int // length of the longest list that has matched
 }
 
+// text returns the text with all listed words replaced.
 func (s *swapper) text(text string) string {
 	var b strings.Builder
 	for at := 0; at < len(text); {
@@ -65,8 +66,9 @@ func (s *swapper) text(text string) string {
 	return b.String()
 }
 
-// replace returns the word that takes the place of found.
-func (s *swapper) replace(n *node, found, before string) string {
+// replace returns the replacement for a word that was found after the preceding text, and ends at trie node n. It
+// also updates s.longest, and records the first replacement in s.Old and s.New.
+func (s *swapper) replace(n *node, found, preceding string) string {
 	old := n.list[n.index]
 	word := n.list[(n.index+s.shift)%len(n.list)]
 	s.longest = max(s.longest, len(n.list))
@@ -78,10 +80,11 @@ func (s *swapper) replace(n *node, found, before string) string {
 		s.Old = old
 		s.New = word
 	}
-	return inCaseOf(found, old, word, startsSentence(before))
+	return inCaseOf(found, old, word, startsSentence(preceding))
 }
 
-// match returns the longest listed word or phrase at byte offset start, and the offset of its end.
+// match finds the longest listed word or phrase that begins at byte offset start. It returns the word's trie node, or
+// nil, and the offset of its end.
 func (l *Lists) match(text string, start int) (found *node, end int) {
 	if !isBoundary(text, start) {
 		return nil, 0
@@ -140,8 +143,9 @@ func startsSentence(before string) bool {
 	return size == 0 || strings.ContainsRune(".!?\n", last)
 }
 
-// inCaseOf adapts the case of the replacement word to the text that was found, whose spelling in the list is listed. If
-// listed is capitalized, as names are, the capital carries over to word only at the start of a sentence.
+// inCaseOf gives the replacement word the letter case of the word that was found in the text. With the list
+// "he, she", "He" becomes "She", and "HE" becomes "SHE". The argument listed is the found word as the list spells it.
+// If that is capitalized, as in "Paris, the capital", the replacement is capitalized only at the start of a sentence.
 func inCaseOf(found, listed, word string, startsSentence bool) string {
 	isUpper := func(s string) bool { return s == strings.ToUpper(s) && s != strings.ToLower(s) }
 
