@@ -3,8 +3,8 @@
 //
 // An entry is a file or a directory. Its modification time says when it was last used; Touch sets it.
 // A process holds a shared file lock on the whole cache while it uses entries (Use), and Trim
-// removes nothing unless it gets that lock exclusively. Trim can therefore also remove the partial entries of
-// a killed process.
+// removes nothing unless it gets that lock exclusively. So no entry is being written during a Trim, and
+// Trim can safely remove the partial entries that a killed process has left.
 //
 // The kernel releases the lock of a process that dies. An interrupted Trim may leave a directory with
 // some of its files, so readers must check an entry before they use it.
@@ -25,7 +25,7 @@ import (
 	"github.com/gofrs/flock"
 )
 
-// Cache is the entries of one or more directories, which share a limit.
+// Cache consists of one or more directories whose entries share a size limit.
 type Cache struct {
 	Dir  string   // directory that holds the lock file and entries
 	More []string // further directories with entries, inside Dir or not; they need not exist
@@ -57,11 +57,11 @@ func (c Cache) Use(ctx context.Context) (release func(), err error) {
 	return func() { _ = lock.Close() }, nil
 }
 
-// Touch notes that an entry is used now. If that fails, the entry only looks older.
+// Touch marks an entry as just used. It ignores errors, whose only effect is that the entry may be evicted sooner.
 func Touch(path string) { _ = os.Chtimes(path, time.Time{}, time.Now()) }
 
-// Trim removes the entries beyond a limit, except those with the paths in keep. It removes nothing
-// while a process uses the cache.
+// Trim evicts the least recently used entries until the cache is within the limit. It never evicts the paths in keep,
+// and does nothing while any process uses the cache.
 func (c Cache) Trim(limit Limit, keep ...string) error {
 	lock := c.lock()
 	defer lock.Close()
@@ -74,6 +74,7 @@ func (c Cache) Trim(limit Limit, keep ...string) error {
 		return nil
 	}
 
+	// Even if a directory cannot be listed, trim the entries that were found.
 	all, err := c.entries()
 	for _, e := range limit.excess(all, keep, time.Now()) {
 		err = errors.Join(err, os.RemoveAll(e.path))
@@ -88,7 +89,7 @@ type entry struct {
 	used time.Time
 }
 
-// entries lists the entries. After an error it returns those that it has found.
+// entries lists the cache's entries. If a directory cannot be read, it returns the other entries along with the error.
 func (c Cache) entries() (all []entry, err error) {
 	for _, dir := range append([]string{c.Dir}, c.More...) {
 		files, dirErr := os.ReadDir(dir)

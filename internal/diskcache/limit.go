@@ -15,12 +15,12 @@ import (
 
 // Limit says how much a cache keeps.
 type Limit struct {
-	Size int64         // total size of all entries, in bytes; 0: nothing is kept
-	Age  time.Duration // maximum time since an entry's last use; 0: no limit
+	Size int64         // maximum total size in bytes; 0 keeps nothing
+	Age  time.Duration // maximum time since an entry's last use; 0 means no limit
 }
 
-// excess returns the entries to remove. Those in keep stay, and count towards the size. An entry
-// that alone is too large does not push the others out.
+// excess returns the entries to evict. The paths in keep are never evicted, but count towards the size. An entry that
+// is larger than the whole limit is evicted without counting, so that it does not cause older entries to be evicted.
 func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry) {
 	room := l.Size
 	var others []entry
@@ -32,6 +32,7 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 		}
 	}
 
+	// Fill the remaining room, starting with the most recently used entry.
 	slices.SortFunc(others, func(a, b entry) int { return b.used.Compare(a.used) })
 	for _, e := range others {
 		tooLarge := e.size > l.Size

@@ -20,25 +20,40 @@ func Home() string {
 	return filepath.Join(dir, "carillon")
 }
 
-// Root returns the directory in which Carillon can write its caches. That is Home or, if Home is read-only, a
-// private directory among the temporary files.
+// Root creates and returns the directory in which Carillon can write its caches. That is Home or, if Home is not
+// writable, a private directory in os.TempDir.
 func Root() (string, error) {
-	home := Home()
-	writable := home != "" && os.MkdirAll(home, 0o755) == nil && unix.Access(home, unix.W_OK) == nil
-	if writable {
-		return home, nil
+	if home := Home(); home != "" {
+		if err := makeWritableDir(home); err == nil {
+			return home, nil
+		}
 	}
 
-	// The directory must be private, because it will hold native code.
+	// The directory must be private, because it will hold native code that Carillon loads.
 	dir := filepath.Join(os.TempDir(), fmt.Sprint("carillon-cache-", os.Getuid()))
-	err := os.MkdirAll(dir, 0o700)
-	if err == nil && !IsPrivate(dir) {
-		err = fmt.Errorf("another user can write to %s", dir)
-	}
-	if err != nil {
+	if err := makePrivateDir(dir); err != nil {
 		return "", fmt.Errorf("there is no folder for the cache: %w; set XDG_CACHE_HOME to a writable folder", err)
 	}
 	return dir, nil
+}
+
+// makeWritableDir creates dir if necessary, and checks that this user can write to it.
+func makeWritableDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return unix.Access(dir, unix.W_OK)
+}
+
+// makePrivateDir creates dir if necessary, and checks that no other user can write to it.
+func makePrivateDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if !IsPrivate(dir) {
+		return fmt.Errorf("another user can write to %s", dir)
+	}
+	return nil
 }
 
 // IsPrivate reports whether only this user, or root, can write a file or directory.
