@@ -48,10 +48,10 @@ func monitorAzureAt(ctx context.Context, endpoint string, notify func(Notice)) {
 	poll(ctx, azurePollInterval, func() {
 		if name == "" {
 			body, err := readAzure(ctx, client, endpoint+"/metadata/instance/compute/name?api-version=2021-02-01&format=text")
-			name = strings.TrimSpace(string(body))
 			if err != nil {
 				return
 			}
+			name = strings.TrimSpace(string(body))
 		}
 		if name == "" {
 			return

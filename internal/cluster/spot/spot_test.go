@@ -158,13 +158,17 @@ func TestGoogle(t *testing.T) {
 
 // Azure also lists events of other machines.
 func TestAzure(t *testing.T) {
-	var requests atomic.Int32
+	var requests, names atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Header.Get("Metadata") != "true":
 			w.WriteHeader(http.StatusBadRequest)
 		case strings.HasSuffix(r.URL.Path, "/compute/name"):
-			fmt.Fprint(w, "vm_1")
+			w.Header().Set("Content-Length", "4")
+			fmt.Fprint(w, "vm")
+			if names.Add(1) > 1 { // The first response is cut off.
+				fmt.Fprint(w, "_1")
+			}
 		case requests.Add(1) == 1:
 			fmt.Fprint(w, `{"DocumentIncarnation":1,"Events":[]}`)
 		default:
