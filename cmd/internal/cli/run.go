@@ -281,10 +281,29 @@ func sameCommand(cmd *cobra.Command) string {
 			return
 		}
 
-		text += " --" + f.Name
-		if f.Value.Type() != "bool" {
-			text += " " + shellescape.Quote(f.Value.String())
-		}
+		text += " " + shellescape.QuoteCommand(flagArguments(f))
 	})
 	return text
+}
+
+// flagArguments returns the arguments that give a flag its current value.
+func flagArguments(f *pflag.Flag) []string {
+	name := "--" + f.Name
+
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		var args []string
+		for _, value := range list.GetSlice() {
+			args = append(args, name, value)
+		}
+		return args
+	}
+
+	switch value := f.Value.String(); f.NoOptDefVal {
+	case "":
+		return []string{name, value}
+	case value:
+		return []string{name}
+	default:
+		return []string{name + "=" + value} // An optional value must be attached, as in --json=false.
+	}
 }
