@@ -164,6 +164,9 @@ func writeStopTokens(dir string) error {
 		if err := json.Unmarshal(text, &generation); err != nil {
 			return err
 		}
+		if generation == nil {
+			return fmt.Errorf("%s is null; expected a JSON object", path)
+		}
 		stops = parseTokenIDs(generation[endOfTextKey])
 	}
 	if slices.Contains(stops, endOfTurn) {
