@@ -30,7 +30,7 @@ var importers = []struct {
 	{"github.com/klauspost/compress", "internal/data/records", "one place knows what users' files look like"},
 	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
 	{"github.com/jedib0t/go-pretty/v6/table", "internal/texttable", "the program has one table writer"},
-	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it; records use internal/data/ordered"},
+	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it"},
 }
 
 // Another node must be able to repeat a step with the same bits, so no package may carry
