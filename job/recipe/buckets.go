@@ -13,18 +13,19 @@ import (
 const maxBuckets = 4
 
 // batchLengths simulates an epoch, and returns the length of the longest row of each micro-batch. As in training,
-// a step draws its examples at random, and sorts them by length. The order does not depend on the job's seed. In a
-// lane with groups, each pass counts as a micro-batch.
+// a step draws its examples at random, and sorts them by length. The order does not depend on the job's seed. If a
+// lane splits its rows into several passes (see job.Passes), each pass counts as a micro-batch.
 func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 	// An example is represented by the lengths of its rows.
 	shuffled := slices.Clone(tokens.Groups)
 	if shuffled == nil {
 		shuffled = slices.Collect(slices.Chunk(tokens.Lengths, 1))
 	} else {
-		// The smallest valid sequence_len may exceed every row, and must be covered too.
+		// Make sure that one bucket reaches sequence_len, whose smallest valid value may exceed every row.
 		longest = []int{s.SequenceLen}
 	}
 
+	// Sort before the Fisher-Yates shuffle, so that the shuffle starts from a canonical order.
 	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
 	slices.SortStableFunc(shuffled, byLongest)
 
@@ -83,6 +84,7 @@ func chooseLengths(lengths []int, maxLen int) []int {
 }
 
 // paddedTokens returns the total length of the micro-batches if each is padded to the shortest length that fits.
+// count maps a length to its number of micro-batches.
 func paddedTokens(count map[int]int, lengths []int) (tokens int) {
 	for n, batches := range count {
 		fits := math.MaxInt

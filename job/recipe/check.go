@@ -11,7 +11,7 @@ import (
 	"carillon/job"
 )
 
-// keyError is an error about the value of one key.
+// keyError is an error about the value of one recipe key.
 type keyError struct{ key, problem string }
 
 func (e *keyError) Error() string { return e.key + ": " + e.problem }
@@ -41,7 +41,7 @@ func CheckMethod(t job.Tuning) error {
 	return nil
 }
 
-// problems returns the first mistake of each key.
+// problems validates all recipe keys, and returns at most one error for each.
 func (r *resolver) problems() (all []*keyError) {
 	reported := map[string]bool{}
 	for _, k := range keys {
@@ -57,7 +57,7 @@ func (r *resolver) problems() (all []*keyError) {
 	return all
 }
 
-// problemOf returns the first mistake of a key, or nil.
+// problemOf validates one key, and returns its first error, or nil.
 func (r *resolver) problemOf(k *key) *keyError {
 	v := k.in(&r.spec)
 
@@ -71,7 +71,7 @@ func (r *resolver) problemOf(k *key) *keyError {
 		case !hasSection:
 			return nil
 		case job.MethodNamed(r.spec.Method).Name == "":
-			// An unknown method has its own error.
+			// The key "method" reports an unknown method, so do not add a second error.
 			return nil
 		case k.method != r.spec.Method:
 			problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
@@ -159,14 +159,14 @@ func (r *resolver) problemWithOthers(k *key, v reflect.Value) string {
 	isFixed := k.fixed != nil && v.Interface() == k.fixed(task)
 
 	if task.Check() == nil && !k.accepts(task) && !isFixed {
-		advice := k.otherwise
+		advice := k.wrongTaskAdvice
 		if advice == "" {
 			advice = "it requires " + english.Or(k.tasks)
 		}
 		return fmt.Sprintf("%s is not supported with task_type %s; %s", describeValue(v), task, advice)
 	}
 
-	// Of two keys that exclude each other, the second in the table is reported.
+	// Report a pair of mutually exclusive keys only once, at the key that comes later in the table.
 	if other := keysByName[k.excludes]; other != nil && slices.Index(keys, other) < slices.Index(keys, k) {
 		if theirs := other.in(&r.spec); !isZero(v) && !isZero(theirs) {
 			return fmt.Sprintf("%v together with %s %v; expected one of the two", v, other.name, theirs)
@@ -195,7 +195,7 @@ func (r *resolver) isPending(name string) bool {
 	return !r.knowsData() && !r.wrote(name) && !r.isDecided(keysByName[name])
 }
 
-// when returns a problem if a condition holds, and "" otherwise.
+// when returns the formatted message if isWrong is true, and "" otherwise. Checks return "" for a valid value.
 func when(isWrong bool, format string, args ...any) string {
 	if !isWrong {
 		return ""

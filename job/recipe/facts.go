@@ -18,7 +18,8 @@ type Facts struct {
 	Data    Data
 	Tokens  Tokens
 
-	// Learned is the input format of the model that the job starts from: that of init_from, or else of the base model.
+	// Learned is the input format that the starting model was trained with. That model is the init_from adapter if
+	// there is one, and otherwise the base model.
 	Learned job.InputFormat
 
 	// PauseAfter is the step after which the job pauses. 0 means no pause.
@@ -31,8 +32,8 @@ type Facts struct {
 // Files holds the contents of the files that a recipe names. The contents replace the file names in the spec,
 // because they are part of the job's identity, and other machines need them.
 type Files struct {
-	Swap         string       // the word lists
-	ChatTemplate string       // the text of a template file, or of a named template that had to be repaired
+	Swap         string       // the word lists of the recipe key swap
+	ChatTemplate string       // the Jinja source, if it comes from a file or Carillon had to patch it
 	Graders      []job.Grader // the graders, with the text of each program
 }
 
@@ -47,7 +48,7 @@ type Base struct {
 
 	Pooling   string      // the pooling in the model's sentence-transformers configuration
 	Prompts   job.Prompts // the prompts in the model's sentence-transformers configuration
-	HostTable string      // the name of per-layer embeddings that are too large for a device
+	HostTable string      // the name of a per-layer embedding table that is too large for a GPU, or ""
 	NewPooler string      // the name of a pooler that the task needs, if the model's weights lack it
 
 	// UntrainedEnd means that the model never learned the chat template's end-of-turn token, and that the method
@@ -72,7 +73,8 @@ type Adapter struct {
 // Split describes the examples before the validation split.
 type Split struct {
 	Examples int
-	// Impossible means that the default fraction cannot be held out, because too many examples must stay together.
+	// Impossible means that the default validation fraction cannot be held out, because too many examples must
+	// stay on the same side of the split (see split_by).
 	Impossible bool
 }
 
@@ -95,14 +97,15 @@ type Tokens struct {
 	Validation int  // number of validation examples; 0 with packing or plain text
 	OnlyText   bool // all examples are plain text
 
-	// Records counts the records by untruncated length, except plain text. It is set only if LimitFollowsData.
+	// Records is a histogram of the records' lengths before truncation. Plain text is not counted. It is nil unless
+	// LimitFollowsData is true.
 	Records LengthCounts
 
-	// The other lengths are in tokens, and within the limit that the recipe had when they were measured.
+	// The following lengths are in tokens. They are measured after the recipe's provisional length limit is applied.
 	Lengths []int   // length of each example; nil if examples are packed
 	Groups  [][]int // lengths of each example's rows, for a task with groups
 	Target  int     // length of the longest target, for seq2seq_lm
-	// ReplaysText means that plain text is replayed, which is cut into rows of sequence_len.
+	// ReplaysText means that a dataset with replay: true is plain text, so its rows are a full sequence_len long.
 	ReplaysText bool
 	Replayed    []Longest // maximum lengths of each replayed dataset whose examples cannot be split
 

@@ -17,12 +17,13 @@ type foreignKey struct {
 
 type foreignKind int
 
-// The kinds of other trainers' keys. The first three are accepted if they only turn their feature off.
+// The kinds of other trainers' keys. A key of the first three kinds is accepted if its value turns the feature
+// off, as in "fp16: false".
 const (
 	noEffect    foreignKind = iota // the key would not change the result
 	unsupported                    // Carillon lacks the feature
-	switchedOn                     // another key turns the feature on
-	different                      // another key configures the same thing
+	switchedOn                     // Carillon turns the feature on with a different key
+	different                      // Carillon configures the same thing with a different key
 	alwaysOn                       // Carillon's behavior is fixed, and cannot be turned off
 )
 
@@ -254,7 +255,8 @@ func findForeignKey(name string) (foreignKey, bool) {
 	return foreignKey{}, false
 }
 
-// check returns the error for the key in a recipe, or nil if the key only turns off a feature.
+// check returns an error that tells the user what to write instead. It returns nil if the value is blank, or
+// only turns off a feature.
 func (f foreignKey) check(name, value string) error {
 	isOff := slices.Contains([]string{"false", "no", "none", "0"}, strings.ToLower(value))
 	mayBeOff := f.kind != different && f.kind != alwaysOn

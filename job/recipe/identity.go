@@ -83,7 +83,7 @@ func identityFields(s job.Spec) map[string]any {
 		}
 	}
 
-	// These fields are not keys. The input format only describes the data.
+	// These fields of the spec are not recipe keys, and do not affect the weights.
 	delete(m, "version")
 	delete(m, "input")
 	delete(m, "pause_after")

@@ -14,24 +14,27 @@ import (
 type key struct {
 	name string // the full name, such as lanes, lora.r or datasets.path
 
-	// value is the constant default. It applies if neither choose nor derive returns one. If value is nil too, the
-	// default is the zero value of the key's type.
+	// A key that the recipe does not set takes the first default that these fields give: learned, choose, derive,
+	// value. If all give nil, the default is the zero value of the key's type.
+
+	// value is a constant default.
 	value any
-	// why is the reason for the default, unless choose gives one.
-	why string
-	// derive returns a default that follows from the keys before this one.
+	// reason explains the default to the user, unless the choose function returns its own explanation.
+	reason string
+	// derive computes a default from the keys that come earlier in the table.
 	derive func(r *resolver) any
-	// choose returns a default that depends on the facts, too. A resumed job takes it from its checkpoint instead.
-	// A choice with a reason is shown before training.
+	// choose computes a default from the data or the model. If it returns a reason, the choice is shown to the user
+	// before training. A resumed job does not call it, and reuses the value in its checkpoint.
 	choose func(r *resolver) (value any, reason string)
-	// unless lists keys that decide the same thing. If one of them is set and not zero, choose is not called.
-	unless []string
-	// learned returns the key's value in Facts.Learned, or nil if the task has no use for it. With init_from it is the default.
+	// supersededBy lists keys that make the choose function unnecessary if they are set and not zero. For example,
+	// no val_set_size is chosen if the recipe sets test_datasets.
+	supersededBy []string
+	// learned returns the value that the init_from adapter was trained with, or nil if the task does not use the key.
 	learned func(r *resolver) any
-	// doc describes the default in the reference page. If it is empty, the page shows value and why.
+	// doc describes the default in docs/reference/recipe.md. If it is empty, the constant default and its reason are shown.
 	doc string
 
-	// complete returns a replacement for the value, such as a file's contents for its name.
+	// complete post-processes the value, whether set or defaulted. For example, it replaces a path with the file's contents.
 	complete func(r *resolver) any
 	// unsaved keeps a default out of the recipe that a run saves, because setting the key explicitly has further
 	// effects. For example, an explicit sequence_len also truncates inputs at inference.
@@ -50,16 +53,17 @@ type key struct {
 
 	// tasks lists the tasks that accept the key. nil means all tasks.
 	tasks []tasks.Task
-	// fixed returns the key's value for a task that does not accept the key. Without fixed, that value is zero.
+	// fixed returns the value that is forced on tasks that do not accept the key. nil forces the zero value.
 	fixed func(tasks.Task) any
-	// otherwise is the advice in the error for a task that does not accept the key.
-	otherwise string
+	// wrongTaskAdvice is added to the error if the key is set for a task that does not accept it.
+	wrongTaskAdvice string
 
 	// outsideIdentity means that the key cannot change the trained weights, so it may change when a job is resumed.
 	outsideIdentity bool
 	// trainingOnly means that the key affects only training, and neither the data nor the evaluation.
 	trainingOnly bool
-	// remote returns why a server's client may not set the key to its value, or "". nil forbids every value.
+	// remote checks a value that a client of `carillon serve` has sent. It returns the reason for rejecting the value,
+	// or "" to allow it. If it is nil, clients cannot set the key.
 	remote func(s job.Spec) string
 
 	// findField derives the remaining fields from the name.
@@ -72,7 +76,7 @@ type key struct {
 var (
 	// keys is the table of all keys. Resolve fills in their defaults in this order.
 	keys []*key
-	// keysInFieldOrder lists the keys in the order of job.Spec's fields, without those of list entries.
+	// keysInFieldOrder lists the keys in the order of job.Spec's fields. It omits datasets.* and graders.*.
 	keysInFieldOrder []*key
 	keysByName       = map[string]*key{}
 )
@@ -175,10 +179,11 @@ func joinName(section, name string) string {
 	return section + "." + name
 }
 
-// isList reports whether a section is a list, and its keys are those of each entry.
+// isList reports whether a section is a list of entries. Its keys, such as datasets.path, occur once per entry.
 func isList(section string) bool { return section == "datasets" || section == "graders" }
 
-// entrySection returns the section that defines the keys of a list's entries: datasets for test_datasets.
+// entrySection maps "test_datasets" to "datasets", because both lists share the keys datasets.*. It returns other
+// names unchanged.
 func entrySection(list string) string { return strings.TrimPrefix(list, "test_") }
 
 // methodOf returns the name of the method that a section configures, or "".
@@ -204,8 +209,8 @@ func fieldByName(t reflect.Type, name string) reflect.StructField {
 // typ returns the type of the key's values.
 func (k *key) typ() reflect.Type { return k.field.Type }
 
-// in returns the key's field in a spec. It returns the zero Value if the spec lacks the key's section, or if the
-// key belongs to the entries of a list.
+// in returns the field of s that holds the key's value. It returns the zero Value if the key's section, such as
+// s.LoRA, is nil. It also does so for datasets.* and graders.*, which have no single field.
 func (k *key) in(s *job.Spec) reflect.Value {
 	parent := reflect.ValueOf(s).Elem()
 

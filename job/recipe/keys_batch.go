@@ -23,7 +23,7 @@ func batchKeys() []key {
 		{
 			name:   "micro_batch_size",
 			doc:    "`batch_size` / `lanes`",
-			why:    "batch_size / lanes",
+			reason: "batch_size / lanes",
 			choose: chooseMicroBatchSize,
 			bounds: between(1, 1<<16),
 			remote: anyValue,
@@ -31,7 +31,7 @@ func batchKeys() []key {
 		{
 			name:         "batch_size",
 			doc:          "[8 to 32](../guides/settings.md#defaults), chosen from the data",
-			why:          "lanes x micro_batch_size",
+			reason:       "lanes x micro_batch_size",
 			choose:       chooseBatchSize,
 			bounds:       between(1, unbounded),
 			optional:     true,
@@ -67,7 +67,7 @@ func batchKeys() []key {
 			remote:       anyValue,
 			trainingOnly: true,
 		},
-		{name: "seed", value: 42, why: "as in transformers", remote: anyValue},
+		{name: "seed", value: 42, reason: "as in transformers", remote: anyValue},
 	}
 }
 
@@ -89,7 +89,7 @@ const (
 	minVectorSteps = 10
 
 	// laneTokens is the token budget of a lane, which limits its memory. A task that computes no vocabulary logits
-	// may exceed it, until tokens times hidden size reaches laneValues.
+	// needs less memory per token, and gets max(laneTokens, laneValues / hidden size).
 	laneTokens = 512
 	laneValues = 1 << 20
 
@@ -103,9 +103,9 @@ const (
 // batchSizeForData returns the batch size that suits the data and the model.
 func (r *resolver) batchSizeForData() int {
 	switch {
-	case r.facts.Tokens.Examples == 0, r.spec.SamplePacking: // a packed row has several examples already
+	case r.facts.Tokens.Examples == 0, r.spec.SamplePacking: // a packed row already holds several examples
 		return usualLanes
-	case r.spec.TaskType == tasks.GRPO: // a prompt has many answers
+	case r.spec.TaskType == tasks.GRPO: // each prompt becomes many rows, one per sampled answer
 		return usualLanes / 2
 	}
 	return usualLanes * max(1, min(r.wantedBatchSize()/usualLanes, r.examplesThatFit()))
@@ -119,8 +119,8 @@ func (r *resolver) targetBatchSize() int {
 	return r.batchSizeForData()
 }
 
-// lanesFor returns the number of lanes for a batch size. Among the divisors whose micro-batches fit a lane's
-// memory, it picks the one nearest to the usual number of lanes.
+// lanesFor returns the number of lanes for a batch size. It must divide the batch size, and give micro-batches that
+// fit a lane's memory. Of those numbers, it picks the one nearest to usualLanes (or to half that, for a small job).
 func (r *resolver) lanesFor(batch int) int {
 	fit := max(1, r.examplesThatFit())
 
@@ -252,7 +252,7 @@ func checkBatchSize(r *resolver) string {
 		r.batchSize())
 }
 
-// batchSize returns the number of examples per step. It is at least 1, so invalid keys cause no division by zero.
+// batchSize returns the number of examples per step. It is at least 1 even in an invalid recipe, so it is a safe divisor.
 func (r *resolver) batchSize() int { return max(1, r.spec.Lanes*r.spec.MicroBatchSize) }
 
 func chooseEpochs(r *resolver) (any, string) {
@@ -275,7 +275,8 @@ func chooseEpochs(r *resolver) (any, string) {
 func (r *resolver) epochsForData() float64 {
 	defaults := r.spec.TaskType.Defaults()
 
-	// A classifier needs more steps for each further class, and to compare two texts, unless it starts from embeddings.
+	// A classifier needs extra steps for each class beyond two, and for text pairs. A classifier on top of an
+	// embedding model does not.
 	steps := defaults.MinSteps
 	if r.spec.TaskType == tasks.SeqCls && r.embeddings() == 0 {
 		const stepsPerClass = 25
@@ -300,7 +301,8 @@ func chooseBuckets(r *resolver) (any, string) {
 	s.SequenceLen = r.exampleLength()
 	buckets := chooseLengths(batchLengths(s, r.facts.Tokens), s.SequenceLen)
 
-	// Only the batches that have a long replayed example are padded to its length.
+	// Long examples from replayed datasets get an extra bucket, so that the other batches are not padded to their
+	// length. If that makes too many buckets, the shortest is dropped.
 	extend := func(length int) {
 		if length > slices.Max(buckets) {
 			dropped := max(0, len(buckets)+1-maxBuckets)
@@ -329,7 +331,8 @@ func checkBuckets(r *resolver) string {
 		isValid = isValid && buckets[i-1] < buckets[i]
 	}
 
-	// Chosen buckets end at the longest example, which may be far below the limit. Written ones must cover the limit.
+	// Buckets that the user has set must end at sequence_len. Default buckets end at the longest example, which may
+	// be much shorter.
 	limit := r.spec.SequenceLen
 	if isValid {
 		longest := slices.Max(buckets)

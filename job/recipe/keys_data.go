@@ -23,7 +23,7 @@ func dataKeys() []key {
 				return r.completeDatasets(keysByName["datasets"], r.facts.Data.Datasets)
 			},
 			check:  checkDatasets,
-			remote: never,
+			remote: noValue,
 		},
 		{
 			name: "test_datasets",
@@ -34,7 +34,7 @@ func dataKeys() []key {
 				hasWeight := slices.ContainsFunc(r.spec.TestDatasets, func(d job.Dataset) bool { return d.Fraction() > 0 })
 				return when(hasWeight, "weight and replay are for training data; leave them out")
 			},
-			remote: never,
+			remote: noValue,
 		},
 		{
 			name: "val_set_size",
@@ -46,8 +46,8 @@ func dataKeys() []key {
 				}
 				return size, "to measure the result; 0 trains on all"
 			},
-			unless: []string{"test_datasets", "num_folds"},
-			bounds: nonNegative,
+			supersededBy: []string{"test_datasets", "num_folds"},
+			bounds:       nonNegative,
 			check: func(r *resolver) string {
 				size := r.spec.ValSetSize
 				return when(size >= 1 && size != math.Trunc(size), "%v; expected a fraction below 1 or an integer number of examples", size)
@@ -95,7 +95,7 @@ func dataKeys() []key {
 		{
 			name:    "on_bad_row",
 			value:   "error",
-			why:     "no record is lost unnoticed",
+			reason:  "no record is lost unnoticed",
 			choices: &choices{supported: []string{"error", "skip"}, spellings: map[string]string{"raise": "error", "drop": "skip"}},
 			remote:  anyValue,
 		},
@@ -124,8 +124,9 @@ func ValidationSize(examples int) float64 {
 	return 1000 // this measures an accuracy to within three percentage points
 }
 
-// completeDatasets returns a list of datasets with the keys that were inferred from their records, now or when a resumed
-// job began.
+// completeDatasets returns the recipe's datasets or test_datasets, with their inferred type and columns filled in.
+// A new job takes these from asRead, the datasets as package data has read them. A resumed job takes them from its
+// checkpoint.
 func (r *resolver) completeDatasets(list *key, asRead []job.Dataset) []job.Dataset {
 	datasets := r.recipe.datasets(list)
 

@@ -19,7 +19,7 @@ func datasetKeys() []key {
 			checkEntry: ofEntry(func(d job.Dataset) string {
 				return when(d.Path == "", "missing; expected a file, a folder or the name of a dataset")
 			}),
-			remote: never,
+			remote: noValue,
 		},
 		{name: "datasets.type", doc: "[inferred](../guides/data.md#columns) from the records and the base model", remote: anyValue},
 		{name: "datasets.input", doc: "inferred", remote: anyValue},

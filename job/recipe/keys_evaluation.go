@@ -34,27 +34,27 @@ func evaluationKeys() []key {
 		},
 		{name: "load_best_model_at_end", check: checkLoadBest, remote: anyValue, trainingOnly: true},
 		{
-			name:         "max_loss_increase",
-			doc:          "0.1, or 0 with `load_best_model_at_end` or over 40 evaluations",
-			tasks:        tasks.Where(tasks.Task.IsJudgedByLoss),
-			otherwise:    "load_best_model_at_end chooses a checkpoint by the task's metric",
-			choose:       chooseMaxLossIncrease,
-			unless:       []string{"load_best_model_at_end"},
-			bounds:       between(0, 1e6),
-			remote:       anyValue,
-			trainingOnly: true,
+			name:            "max_loss_increase",
+			doc:             "0.1, or 0 with `load_best_model_at_end` or over 40 evaluations",
+			tasks:           tasks.Where(tasks.Task.IsJudgedByLoss),
+			wrongTaskAdvice: "load_best_model_at_end chooses a checkpoint by the task's metric",
+			choose:          chooseMaxLossIncrease,
+			supersededBy:    []string{"load_best_model_at_end"},
+			bounds:          between(0, 1e6),
+			remote:          anyValue,
+			trainingOnly:    true,
 		},
 		{
 			name: "metric_for_best_model",
 			doc:  "macro_f1 if a class is rare; otherwise the task's default metric",
 			choose: func(r *resolver) (any, string) {
-				// A model that never finds a rare class loses little accuracy.
+				// Accuracy would be misleading: it stays high even if the model never predicts the rare class.
 				if rare := r.facts.Tokens.RareClass; rare != "" {
 					return "macro_f1", fmt.Sprintf("the class %q is rare", rare)
 				}
 				return nil, ""
 			},
-			// transformers accepts the name with a prefix, too.
+			// Accept "eval_loss" for "loss", as transformers does.
 			complete:        func(r *resolver) any { return strings.TrimPrefix(r.spec.MetricForBestModel, "eval_") },
 			outsideIdentity: true,
 			remote:          anyValue,
@@ -81,7 +81,7 @@ func evaluationKeys() []key {
 		{
 			name:            "watch_tokens",
 			value:           4096,
-			why:             "a measurement should take little of the run's time",
+			reason:          "a measurement should take little of the run's time",
 			bounds:          between(1, unbounded),
 			optional:        true,
 			outsideIdentity: true,
@@ -91,7 +91,7 @@ func evaluationKeys() []key {
 		{
 			name:            "watch_limit",
 			value:           0.1,
-			why:             "a tenth more perplexity",
+			reason:          "a tenth more perplexity",
 			bounds:          positive(1e6),
 			optional:        true,
 			outsideIdentity: true,
@@ -102,7 +102,7 @@ func evaluationKeys() []key {
 			name:            "probes",
 			doc:             "eight short built-in texts",
 			outsideIdentity: true,
-			remote:          never,
+			remote:          noValue,
 			trainingOnly:    true,
 		},
 	}
@@ -127,7 +127,7 @@ func chooseEvalSteps(r *resolver) (any, string) {
 	// Replayed examples make an epoch longer.
 	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))
 
-	// The last step is evaluated anyway.
+	// The last step is always evaluated, so an interval as long as the job adds nothing.
 	if s.MaxSteps > 0 && steps >= s.MaxSteps {
 		return nil, ""
 	}
@@ -141,14 +141,14 @@ func chooseMaxLossIncrease(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	// Each evaluation would save a checkpoint, which takes too long if there are many evaluations.
+	// With max_loss_increase, every evaluation saves a checkpoint. Leave it off if that would be too many.
 	batching := job.Batching{Lanes: r.batchSize(), MicroBatchSize: 1, MaxSteps: s.MaxSteps, NumEpochs: s.NumEpochs}
 	steps := batching.TotalSteps(tokens.Examples)
 	if steps > 2*maxEvaluations*uint64(s.EvalSteps) {
 		return nil, ""
 	}
 
-	// A run that chooses a checkpoint at its end could not be extended.
+	// Leave it off for a run that can be extended with a larger max_steps, because it would prevent that.
 	if s.CanContinue() {
 		return nil, ""
 	}

@@ -25,12 +25,12 @@ func methodKeys() []key {
 					"method %s cannot continue from an adapter, only %s; to continue from a model, set base_model",
 					m.Name, english.Or(slices.Sorted(slices.Values(others))))
 			},
-			remote: never,
+			remote: noValue,
 		},
 		{
-			name: "init_sha256",
-			doc:  "none, it is not checked",
-			why:  "of the adapter in init_from",
+			name:   "init_sha256",
+			doc:    "none, it is not checked",
+			reason: "of the adapter in init_from",
 			derive: func(r *resolver) any {
 				if saved := r.facts.Saved; saved != nil && r.spec.InitFrom != "" {
 					return saved.InitSHA256
@@ -66,7 +66,7 @@ func methodKeys() []key {
 		{
 			name:   "layer_lr_decay",
 			value:  1.0,
-			why:    "all layers have the same rate",
+			reason: "all layers have the same rate",
 			bounds: positive(1),
 			check: func(r *resolver) string {
 				return when(r.spec.LayerLRDecay != 1 && r.isNotFull(),
@@ -133,8 +133,8 @@ const asInPEFT = "as in PEFT"
 
 func loraKeys() []key {
 	return []key{
-		{name: "lora.r", value: 8, why: asInPEFT, bounds: between(1, 1<<16), remote: anyValue},
-		{name: "lora.lora_alpha", value: 8.0, why: asInPEFT, bounds: positive(1e6), remote: anyValue},
+		{name: "lora.r", value: 8, reason: asInPEFT, bounds: between(1, 1<<16), remote: anyValue},
+		{name: "lora.lora_alpha", value: 8.0, reason: asInPEFT, bounds: positive(1e6), remote: anyValue},
 		{
 			name:   "lora.lora_dropout",
 			bounds: belowOne,
@@ -142,9 +142,9 @@ func loraKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name:  "lora.target_modules",
-			value: []string{"all-linear"},
-			why:   "it suits every model, unlike PEFT's lists",
+			name:   "lora.target_modules",
+			value:  []string{"all-linear"},
+			reason: "it suits every model, unlike PEFT's lists",
 			check: func(r *resolver) string {
 				names := r.spec.LoRA.TargetModules
 				return when(len(names) == 0 || slices.Contains(names, ""),
@@ -169,9 +169,9 @@ func loraKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name: "lora.modules_to_save",
-			doc:  "none; a classification head is always included, and so is a pooler that the base model lacks",
-			why:  "the base model's weights lack the pooler",
+			name:   "lora.modules_to_save",
+			doc:    "none; a classification head is always included, and so is a pooler that the base model lacks",
+			reason: "the base model's weights lack the pooler",
 			complete: func(r *resolver) any {
 				modules := r.spec.LoRA.ModulesToSave
 				pooler := r.facts.Base.NewPooler
@@ -183,7 +183,7 @@ func loraKeys() []key {
 			},
 			remote: anyValue,
 		},
-		{name: "lora.bias", value: "none", why: asInPEFT, choices: oneOf("none", "all", "lora_only"), optional: true, remote: anyValue},
+		{name: "lora.bias", value: "none", reason: asInPEFT, choices: oneOf("none", "all", "lora_only"), optional: true, remote: anyValue},
 		{name: "lora.use_rslora", remote: anyValue},
 		{name: "lora.use_dora", remote: anyValue},
 		{name: "lora.loraplus_lr_ratio", doc: "0, the same rate for both", bounds: between(0, 1e6), remote: anyValue},
@@ -191,8 +191,8 @@ func loraKeys() []key {
 	}
 }
 
-// checkNoise refuses dropout and NEFTune noise in a task that compares answers. Noise would make the model differ
-// from its reference or its sampler, and the log-probabilities of two answers incomparable.
+// checkNoise rejects dropout and NEFTune noise in preference tuning and GRPO. These losses compare
+// log-probabilities: between two answers, or with the reference or sampling model. Noise would distort the comparison.
 func (r *resolver) checkNoise(amount float64) string {
 	return when(amount > 0 && r.spec.TaskType.ComparesAnswers(),
 		"%v is not supported with task_type %s, which needs exact log-probabilities; expected 0", amount, r.spec.TaskType)
@@ -215,7 +215,7 @@ func bottleneckKeys() []key {
 		{
 			name:    "bottleneck.architecture",
 			value:   "seq_bn",
-			why:     "as in AdapterHub",
+			reason:  "as in AdapterHub",
 			choices: oneOf("seq_bn", "double_seq_bn", "par_bn"),
 			remote:  anyValue,
 		},
@@ -250,7 +250,7 @@ func bottleneckKeys() []key {
 			doc:  "swish for double_seq_bn, else relu",
 			choices: &choices{
 				supported: []string{"relu", "swish", "gelu", "tanh"},
-				rare:      []string{"silu", "gelu_new", "gelu_pytorch_tanh", "gelu_fast"}, // AdapterHub's adapters may have them
+				rare:      []string{"silu", "gelu_new", "gelu_pytorch_tanh", "gelu_fast"}, // these occur in adapters from AdapterHub
 			},
 			optional: true,
 			remote:   anyValue,
@@ -287,11 +287,11 @@ func bottleneckKeys() []key {
 
 func promptKeys() []key {
 	return []key{
-		{name: "prompt.num_virtual_tokens", value: 20, why: "as in PEFT's examples", bounds: between(1, 1<<16), remote: anyValue},
+		{name: "prompt.num_virtual_tokens", value: 20, reason: "as in PEFT's examples", bounds: between(1, 1<<16), remote: anyValue},
 		{
 			name:     "prompt.prompt_tuning_init",
 			value:    "sample_vocab",
-			why:      "PEFT's random prompts hardly learn",
+			reason:   "PEFT's random prompts hardly learn",
 			choices:  oneOf("sample_vocab", "random", "text", "class_labels"),
 			optional: true,
 			remote:   anyValue,
@@ -313,7 +313,7 @@ func promptKeys() []key {
 
 func prefixKeys() []key {
 	return []key{
-		{name: "prefix.num_virtual_tokens", value: 20, why: "as in PEFT's examples", bounds: between(1, 1<<16), remote: anyValue},
+		{name: "prefix.num_virtual_tokens", value: 20, reason: "as in PEFT's examples", bounds: between(1, 1<<16), remote: anyValue},
 		{name: "prefix.prefix_projection", remote: anyValue},
 		{
 			name:   "prefix.encoder_hidden_size",

@@ -11,7 +11,7 @@ func modelKeys() []key {
 			check: func(r *resolver) string {
 				return when(r.spec.BaseModel == "", "missing; expected the name or the directory of a model")
 			},
-			remote: never,
+			remote: noValue,
 		},
 		{
 			name: "reinit_weights",
@@ -52,7 +52,7 @@ func modelKeys() []key {
 		{
 			name:         "gradient_checkpointing",
 			doc:          "false; a local job on the CPU turns it on if it would not fit otherwise",
-			unsaved:      true, // an explicit false would keep a job from turning it on
+			unsaved:      true, // a saved "false" would disable the automatic fallback when memory is short
 			remote:       anyValue,
 			trainingOnly: true,
 		},

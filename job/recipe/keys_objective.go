@@ -10,12 +10,12 @@ import (
 	"carillon/job/tasks"
 )
 
-// taskKey returns the row of task_type. It must precede all keys that only some tasks accept.
+// taskKey describes the key task_type. Keys are resolved in order, so it must precede all task-specific keys.
 func taskKey() key {
 	return key{
-		name: "task_type",
-		doc:  "inferred from the data, except masked_lm, simpo, orpo and a decoder's reward, which you must set",
-		why:  "inferred from the data",
+		name:   "task_type",
+		doc:    "inferred from the data, except masked_lm, simpo, orpo and a decoder's reward, which you must set",
+		reason: "inferred from the data",
 		choose: func(r *resolver) (any, string) {
 			return r.facts.Data.Task, ""
 		},
@@ -47,7 +47,7 @@ func classKeys() []key {
 			doc: "the classes in the training data, sorted (numerically if all are numbers; columns of 0 and 1 keep their order); " +
 				"the labels of `init_from` or `base_model` if that is a classifier that has all of them, unless classes are balanced " +
 				"or weighted",
-			why:    "the classes of the data, or of the head that the job starts with",
+			reason: "the classes of the data, or of the head that the job starts with",
 			choose: chooseLabels,
 			check: func(r *resolver) string {
 				listed := map[string]bool{}
@@ -64,11 +64,11 @@ func classKeys() []key {
 		},
 		{name: "balance_by", tasks: []tasks.Task{tasks.SeqCls}, remote: anyValue},
 		{
-			name:   "balance",
-			value:  "none",
-			doc:    "weights if a class is [rare](../guides/challenges/small-datasets.md#class-imbalance), otherwise none",
-			choose: chooseBalance,
-			unless: []string{"class_weights", "balance_by"},
+			name:         "balance",
+			value:        "none",
+			doc:          "weights if a class is [rare](../guides/challenges/small-datasets.md#class-imbalance), otherwise none",
+			choose:       chooseBalance,
+			supersededBy: []string{"class_weights", "balance_by"},
 			choices: &choices{
 				supported: []string{"none", "weights", "sampling"},
 				spellings: map[string]string{"auto": "weights", "balanced": "weights", "oversample": "sampling"},
@@ -84,7 +84,7 @@ func classKeys() []key {
 		{
 			name:    "class_weights",
 			doc:     "none, or computed if `balance` is weights",
-			why:     "for balance: weights",
+			reason:  "for balance: weights",
 			choose:  chooseClassWeights,
 			unsaved: true, // the weights must be recomputed if balance or labels change
 			bounds:  positive(1e6),
@@ -109,8 +109,8 @@ func classKeys() []key {
 	}
 }
 
-// chooseLabels takes the labels of the head that the job starts with, if they include all classes of the data. Otherwise
-// data that lacks a class would need a new head.
+// chooseLabels reuses the labels of the starting model's head if they include all classes of the data. The
+// trained head can then be kept even if the new data lacks a class. Otherwise it returns the data's classes.
 func chooseLabels(r *resolver) (any, string) {
 	found := r.facts.Data.Labels
 	known := r.facts.Base.Labels
@@ -201,7 +201,7 @@ func regularizationKeys() []key {
 		{
 			name:     "mlm_probability",
 			value:    0.15,
-			why:      "as in BERT (Devlin et al., 2019)",
+			reason:   "as in BERT (Devlin et al., 2019)",
 			bounds:   positive(1),
 			optional: true,
 			tasks:    []tasks.Task{tasks.MaskedLM},
@@ -223,15 +223,15 @@ func regularizationKeys() []key {
 				return when(r.spec.KLWeight > 0 && r.spec.ReinitWeights,
 					"%v with reinit_weights; random weights have nothing to forget", r.spec.KLWeight)
 			},
-			tasks:        []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM},
-			otherwise:    "mix the earlier data into datasets instead",
-			remote:       anyValue,
-			trainingOnly: true,
+			tasks:           []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM},
+			wrongTaskAdvice: "mix the earlier data into datasets instead",
+			remote:          anyValue,
+			trainingOnly:    true,
 		},
 		{
-			name: "kl_texts",
-			doc:  "64, with `kl_weight`",
-			why:  "every node must generate them at startup",
+			name:   "kl_texts",
+			doc:    "64, with `kl_weight`",
+			reason: "every node must generate them at startup",
 			derive: func(r *resolver) any {
 				if r.spec.KLWeight == 0 {
 					return nil
@@ -310,9 +310,9 @@ func groupKeys() []key {
 		{
 			name:     "pooling",
 			doc:      "that of `init_from` or `base_model`; without one, mean for embeddings and method feature, and otherwise none",
-			why:      "the base model has no pooling of its own",
+			reason:   "the base model has no pooling of its own",
 			choose:   choosePooling,
-			unsaved:  true, // a classifier's recipe may be run with another method
+			unsaved:  true, // the saved recipe may be rerun with a method that does not support pooling
 			choices:  oneOf("mean", "max", "cls", "last", "weightedmean", "mean_sqrt_len", job.NoPooling),
 			optional: true,
 			check:    checkPooling,
@@ -339,7 +339,7 @@ func groupKeys() []key {
 		{
 			name:     "beta",
 			doc:      "0.1; for simpo 2.5",
-			why:      "usual for the task",
+			reason:   "usual for the task",
 			derive:   func(r *resolver) any { return r.spec.TaskType.Defaults().Beta },
 			bounds:   positive(1e3),
 			optional: true,
@@ -350,7 +350,7 @@ func groupKeys() []key {
 		{
 			name:   "simpo_gamma",
 			value:  new(0.5),
-			why:    asInTRL,
+			reason: asInTRL,
 			bounds: between(0, 1e3),
 			tasks:  []tasks.Task{tasks.SimPO},
 			remote: anyValue,
@@ -358,7 +358,7 @@ func groupKeys() []key {
 		{
 			name:     "temperature",
 			doc:      "1; for embeddings 0.05",
-			why:      "usual for the task",
+			reason:   "usual for the task",
 			derive:   func(r *resolver) any { return r.spec.TaskType.Defaults().Temperature },
 			bounds:   positive(1e3),
 			optional: true,
@@ -368,7 +368,7 @@ func groupKeys() []key {
 		{
 			name:     "num_generations",
 			value:    8,
-			why:      asInTRL,
+			reason:   asInTRL,
 			bounds:   between(2, 1<<10),
 			optional: true,
 			tasks:    []tasks.Task{tasks.GRPO},
@@ -377,7 +377,7 @@ func groupKeys() []key {
 		{
 			name:     "max_completion_length",
 			value:    32,
-			why:      "sampling takes most of a step",
+			reason:   "sampling takes most of a step",
 			bounds:   between(1, maxTokens),
 			optional: true,
 			tasks:    []tasks.Task{tasks.GRPO},

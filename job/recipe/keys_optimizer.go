@@ -24,9 +24,9 @@ func optimizerKeys() []key {
 			remote:  anyValue,
 		},
 		{
-			name:  "lr_scheduler",
-			value: "cosine",
-			why:   "as in Axolotl",
+			name:   "lr_scheduler",
+			value:  "cosine",
+			reason: "as in Axolotl",
 			choices: &choices{
 				supported: []string{"linear", "cosine", "constant"},
 				unsupported: []string{
@@ -62,14 +62,14 @@ func optimizerKeys() []key {
 			remote:   anyValue,
 		},
 		{name: "weight_decay", doc: "0, none", bounds: between(0, 1e6), remote: anyValue},
-		{name: "adam_beta1", value: 0.9, why: asInTransformers, bounds: belowOne, remote: anyValue},
-		{name: "adam_beta2", value: 0.999, why: asInTransformers, bounds: belowOne, remote: anyValue},
-		{name: "adam_epsilon", value: 1e-8, why: asInTransformers, bounds: positive(1), remote: anyValue},
-		{name: "max_grad_norm", value: 1.0, why: asInTransformers, bounds: between(0, 1e30), remote: anyValue},
+		{name: "adam_beta1", value: 0.9, reason: asInTransformers, bounds: belowOne, remote: anyValue},
+		{name: "adam_beta2", value: 0.999, reason: asInTransformers, bounds: belowOne, remote: anyValue},
+		{name: "adam_epsilon", value: 1e-8, reason: asInTransformers, bounds: positive(1), remote: anyValue},
+		{name: "max_grad_norm", value: 1.0, reason: asInTransformers, bounds: between(0, 1e30), remote: anyValue},
 		{
-			name:  "compression",
-			value: "q8",
-			why:   "a quarter of the bytes of float32",
+			name:   "compression",
+			value:  "q8",
+			reason: "a quarter of the bytes of float32",
 			choices: &choices{
 				supported:   []string{"q8", "q16", "q32"},
 				unsupported: []string{"q4", "topk"},
@@ -78,9 +78,9 @@ func optimizerKeys() []key {
 			remote: anyValue,
 		},
 		{
-			name:  "algorithm",
-			value: "auto",
-			why:   "fanout for a tiny gradient, and else twoshot",
+			name:   "algorithm",
+			value:  "auto",
+			reason: "fanout for a tiny gradient, and else twoshot",
 			choices: &choices{
 				supported: []string{"auto", "ring", "twoshot", "fanout"},
 				spellings: map[string]string{"two-shot": "twoshot", "two_shot": "twoshot", "fan-out": "fanout", "fan_out": "fanout"},
@@ -91,7 +91,7 @@ func optimizerKeys() []key {
 	}
 }
 
-// usualWidth is the hidden size of BERT base and GPT-2 small, which the rates in job.Methods are for.
+// usualWidth is the hidden size of BERT base and GPT-2 small. The learning rates in job.Methods assume this size.
 const usualWidth = 768
 
 // MinSteps is how many steps a model needs to learn a task at the default learning rate.
@@ -104,7 +104,7 @@ func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 
 	switch {
 	case m.Fitted && task.HasHead():
-		return 1 // a fitted model ignores the learning rate
+		return 1 // the rate is unused when only a linear model is fitted
 	case m.OtherRate != nil && m.OtherRate.Applies(t):
 		return m.OtherRate.Rate
 	}
@@ -121,7 +121,8 @@ func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	return rate
 }
 
-// twoDigits rounds a rate to the two significant digits that are printed, so a copied rate gives the same job.
+// twoDigits rounds a rate to two significant digits, as it is printed. A user who copies the printed rate into a
+// recipe then gets exactly the same job.
 func twoDigits(rate float64) float64 {
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
 	return rounded

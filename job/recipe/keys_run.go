@@ -11,25 +11,25 @@ func runKeys() []key {
 	const maxNodes = 1 << 12
 
 	all := []key{
-		{name: "save_steps", value: 100, why: "a failure loses little work", bounds: nonNegative, remote: anyValue},
+		{name: "save_steps", value: 100, reason: "a failure loses little work", bounds: nonNegative, remote: anyValue},
 		{
 			name:   "save_minutes",
 			value:  10.0,
-			why:    "a failure loses little work, also with slow steps",
+			reason: "a failure loses little work, also with slow steps",
 			bounds: between(0, 1e6),
 			remote: anyValue,
 		},
 		{
 			name:   "save_total_limit",
 			value:  3,
-			why:    "a damaged checkpoint has older ones to go back to",
+			reason: "a damaged checkpoint has older ones to go back to",
 			bounds: nonNegative,
 			remote: anyValue,
 		},
 		{
-			name:  "save_dtype",
-			value: "float32",
-			why:   "the weights as they were trained",
+			name:   "save_dtype",
+			value:  "float32",
+			reason: "the weights as they were trained",
 			choices: &choices{
 				supported: []string{"float32", "float16", "bfloat16"},
 				spellings: map[string]string{
@@ -55,23 +55,23 @@ func runKeys() []key {
 		{
 			name:   "output_dir",
 			doc:    "runs/ and the recipe's file name without its extension",
-			why:    "named after the recipe",
+			reason: "named after the recipe",
 			derive: func(r *resolver) any { return "runs/" + cmp.Or(r.recipe.stem, string(r.recipe.Name), "job") },
 			check: func(r *resolver) string {
 				return when(r.spec.OutputDir == "", "empty; expected a directory, such as runs/mine")
 			},
-			remote: never,
+			remote: noValue,
 		},
-		{name: "store", doc: "the directory store in `output_dir`", remote: never},
+		{name: "store", doc: "the directory store in `output_dir`", remote: noValue},
 
 		{
 			name:   "nodes",
 			value:  1,
-			why:    "one node uses all devices of its machine",
+			reason: "one node uses all devices of its machine",
 			bounds: between(1, maxNodes),
 			remote: func(s job.Spec) string { return atMost(8, s.Nodes) },
 		},
-		{name: "min_nodes", value: 1, why: "any node can compute all lanes", bounds: between(1, maxNodes), remote: anyValue},
+		{name: "min_nodes", value: 1, reason: "any node can compute all lanes", bounds: between(1, maxNodes), remote: anyValue},
 		{
 			name:   "max_nodes",
 			doc:    "0, as many as there are lanes",
@@ -84,7 +84,7 @@ func runKeys() []key {
 			remote: anyValue,
 		},
 		{name: "device_kind", doc: "none, the kind with the most GPUs", remote: anyValue},
-		{name: "mixed", remote: anyValue}, // the manifest says if backends were mixed
+		{name: "mixed", remote: anyValue}, // outside the identity, because checkpoints record whether backends were mixed
 		{name: "cpu_threads", doc: "0, all cores of the machine", bounds: between(0, 256), remote: anyValue},
 	}
 

@@ -16,7 +16,7 @@ func tokenizationKeys() []key {
 			name:     "chat_template",
 			doc:      "that of `init_from`, or else the base model's own",
 			learned:  func(r *resolver) any { return r.ifChats(r.facts.Learned.ChatTemplate) },
-			why:      "the base model's own, with an end for each answer",
+			reason:   "the base model's own, with an end for each answer",
 			complete: func(r *resolver) any { return cmp.Or(r.facts.Files.ChatTemplate, r.spec.ChatTemplate) },
 			remote:   onlyNamedTemplates,
 		},
@@ -89,26 +89,26 @@ func tokenizationKeys() []key {
 			name: "excess_length_strategy",
 			doc: "drop for causal_lm and seq2seq_lm, otherwise truncate, as also with `truncation_side`; masked_lm splits them into " +
 				"several examples, and token_cls always does",
-			why: "usual for the task",
+			reason: "usual for the task",
 			derive: func(r *resolver) any {
 				if r.spec.TruncationSide != "" {
 					return "truncate"
 				}
 				return r.spec.TaskType.Defaults().ExcessLength
 			},
-			choices:   &choices{supported: []string{"drop", "truncate", "error"}, spellings: map[string]string{"raise": "error"}},
-			optional:  true,
-			tasks:     allTasksBut(tasks.TokenCls, tasks.DPO, tasks.SimPO, tasks.ORPO, tasks.Reward, tasks.GRPO),
-			fixed:     func(task tasks.Task) any { return task.Defaults().ExcessLength },
-			otherwise: "this task never truncates an example, so remove the key",
-			remote:    anyValue,
+			choices:         &choices{supported: []string{"drop", "truncate", "error"}, spellings: map[string]string{"raise": "error"}},
+			optional:        true,
+			tasks:           allTasksBut(tasks.TokenCls, tasks.DPO, tasks.SimPO, tasks.ORPO, tasks.Reward, tasks.GRPO),
+			fixed:           func(task tasks.Task) any { return task.Defaults().ExcessLength },
+			wrongTaskAdvice: "this task never truncates an example, so remove the key",
+			remote:          anyValue,
 		},
 		{
 			name: "sequence_len",
 			doc: "the longest example's length, [rounded up](../guides/settings.md#defaults), at most 512. For a decoder's chats, " +
 				"completions and preferences, that limit rises to cover 99% of the records, up to 4,096. " +
 				"The last of `length_buckets` if you set those",
-			why:     "for the longest example",
+			reason:  "for the longest example",
 			choose:  chooseSequenceLen,
 			unsaved: true,
 			bounds:  between(2, maxTokens),
@@ -150,8 +150,9 @@ const (
 // SetsLength reports whether the recipe limits the length of an example itself.
 func (r Recipe) SetsLength() bool { return r.Has("sequence_len") || r.Has("length_buckets") }
 
-// LimitFollowsData reports whether the limit of an example's length depends on Tokens.Records. It does for a decoder's chats,
-// completions and preferences, which cannot be cut without losing their answers. s is the recipe's spec so far.
+// LimitFollowsData reports whether the default length limit may rise above usualLimit to fit the data. It may for
+// a decoder's chats, completions and preferences, because truncating them would cut off their answers. s is the
+// spec as resolved so far.
 func LimitFollowsData(r Recipe, s job.Spec, f Facts) bool {
 	hasAnswers := s.TaskType == tasks.CausalLM || s.TaskType.Example() == tasks.Pair
 	return hasAnswers && f.Base.Decoder && !f.Tokens.OnlyText && !r.SetsLength()
@@ -187,7 +188,7 @@ func (r *resolver) room() int { return r.facts.Base.Context - r.spec.VirtualToke
 // padded returns the length that n tokens are padded to.
 func (r *resolver) padded(n int) int { return min(job.PaddedLength(n), r.lengthLimit()) }
 
-// exampleLength returns the padded length of the longest example that is not replayed.
+// exampleLength returns the padded length of the longest example, ignoring datasets with replay: true.
 func (r *resolver) exampleLength() int {
 	if len(r.facts.Tokens.Lengths) == 0 {
 		return r.lengthLimit()
@@ -195,7 +196,8 @@ func (r *resolver) exampleLength() int {
 	return r.padded(slices.Max(r.facts.Tokens.Lengths))
 }
 
-// targetLength returns the padded length of the targets that are not replayed, or 0 if there are none.
+// targetLength returns the padded length of the longest seq2seq target, ignoring datasets with replay: true.
+// It returns 0 if there are no targets.
 func (r *resolver) targetLength() int {
 	switch {
 	case r.wrote("max_target_length"):
@@ -216,7 +218,8 @@ func chooseSequenceLen(r *resolver) (any, string) {
 		length = max(length, r.padded(longest.Example))
 	}
 
-	// Each text of a separately encoded pair is limited to half of sequence_len, but may be nearly the whole example.
+	// The two texts of a pair are encoded separately, and each gets half of sequence_len. One text may make up
+	// nearly the whole example, so double the length to avoid truncating it.
 	if r.embeddings() == 2 {
 		return min(2*length, r.lengthLimit()), ""
 	}

@@ -27,7 +27,7 @@ func (c LengthCounts) Above(limit int) int {
 // Total returns the number of all records.
 func (c LengthCounts) Total() int { return c.Above(0) }
 
-// covering returns the shortest padded length that has room for a percentage of the records, or 0 if there are none.
+// covering returns the given percentile of the padded lengths, or 0 if there are no records.
 func (c LengthCounts) covering(percent int) int {
 	total := c.Total()
 

@@ -122,8 +122,8 @@ func KeyFor(name string) (string, error) {
 	return "", nil
 }
 
-// lookUp resolves a name that appears in a section to the full name of a key or a section. It returns "" for
-// another trainer's key whose value only turns off a feature that Carillon lacks.
+// lookUp returns the canonical name of a key or a section: both ("lora", "r") and ("", "lora_r") give "lora.r".
+// It returns "" and no error for another trainer's key that can safely be ignored, such as "fp16: false".
 func lookUp(section, name, value string) (string, error) {
 	// The top level accepts dotted names, such as lora.r.
 	if outer, inner := splitName(name); section == "" && methodOf(outer) != "" {
@@ -152,7 +152,8 @@ func lookUp(section, name, value string) (string, error) {
 	return "", unknownKeyError(section, name)
 }
 
-// spellingError returns the error for one of suggestedKeys. It names Carillon's key, and reports an invalid value.
+// spellingError returns the error for a name in suggestedKeys, such as "lr is spelled learning_rate here". If the
+// value would be invalid under the right name too, the error also says so.
 func spellingError(section, name, value string) error {
 	here := suggestedKeys[section][name]
 	text := fmt.Sprintf("%s is spelled %s here", joinName(section, name), joinName(section, here))
@@ -187,7 +188,8 @@ func unknownKeyError(section, name string) error {
 	}
 
 	nearest, distance := nearestKey(section, name)
-	if distance > 1+len(name)/6 {
+	maxTypos := 1 + len(name)/6
+	if distance > maxTypos {
 		return fmt.Errorf("unknown key %q; leave it out, or look for its feature in docs/reference/recipe.md", full)
 	}
 	return fmt.Errorf("unknown key %q; the nearest key is %s", full, joinName(section, nearest))

@@ -22,12 +22,11 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	d := yaml.NewDecoder(bytes.NewReader(jsonAsYAML(text)))
 
 	var doc yaml.Node
-	switch err := d.Decode(&doc); {
-	case errors.Is(err, io.EOF):
-		return nil, errEmpty
-	case err != nil:
+	err := d.Decode(&doc)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, syntaxError(err, text)
-	case len(doc.Content) == 0:
+	}
+	if len(doc.Content) == 0 {
 		return nil, errEmpty
 	}
 
@@ -38,9 +37,11 @@ func parseYAML(text []byte) (*yaml.Node, error) {
 	return followAlias(doc.Content[0]), nil
 }
 
-// notYAML matches what a string of JSON may have, but YAML rejects or changes: a character that is escaped as a UTF-16
-// surrogate pair (RFC 8259, section 7), as Python writes emoji, and some control characters. It also matches an escaped
-// backslash, so that what follows is not taken for an escape.
+// notYAML matches characters that are valid in a JSON string, but that YAML rejects or changes:
+//   - UTF-16 surrogate pairs such as \ud83d\ude00, which Python writes for emoji (RFC 8259, section 7)
+//   - some control characters
+//
+// It also matches an escaped backslash, so that the text after it is not mistaken for an escape sequence.
 var notYAML = regexp.MustCompile(`\\\\|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|[\x{7f}-\x{9f}\x{2028}\x{2029}\x{feff}\x{fffe}\x{ffff}]`)
 
 // jsonAsYAML rewrites a JSON text so that YAML reads the same strings. It leaves other texts alone.
@@ -51,7 +52,7 @@ func jsonAsYAML(text []byte) []byte {
 
 	return notYAML.ReplaceAllFunc(text, func(match []byte) []byte {
 		var character string
-		_ = json.Unmarshal([]byte(`"`+string(match)+`"`), &character) // the text is valid
+		_ = json.Unmarshal([]byte(`"`+string(match)+`"`), &character) // cannot fail, because the text is valid JSON
 		return fmt.Appendf(nil, `\U%08x`, []rune(character)[0])
 	})
 }
@@ -61,7 +62,7 @@ func jsonAsYAML(text []byte) []byte {
 type parser struct {
 	values  map[*key]any      // the parsed values; nil for a key that is null
 	lines   map[string]int    // line numbers, by names such as lanes, lora, lora.r and datasets[0].path
-	aliasOf map[string]string // the aliases that the text uses, by the names of their keys
+	aliasOf map[string]string // maps a key to the alias that the user wrote: lora.r to lora_r
 	errs    []lineError
 }
 
@@ -92,12 +93,12 @@ func (p *parser) firstError() error {
 	return p.errs[0].err
 }
 
-// eachKey calls read with the full name and the value of each known key in a mapping. place is the mapping's name in
-// errors: "", lora or datasets[0]. section says which keys it may have.
-func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full string, value *yaml.Node)) {
+// eachKey calls read with the full name and the value of each known key in a YAML mapping. The section determines
+// which keys are known. path names the mapping in errors: "" for the top level, "lora" or "datasets[0]".
+func (p *parser) eachKey(path, section string, n *yaml.Node, read func(full string, value *yaml.Node)) {
 	if n.Kind != yaml.MappingNode {
-		err := fmt.Errorf("%s%s; expected keys with values, such as %s", keyPrefix(place), describeNode(n), exampleOf(section, n))
-		p.fail(n.Line, place, err)
+		err := fmt.Errorf("%s%s; expected keys with values, such as %s", keyPrefix(path), describeNode(n), exampleOf(section, n))
+		p.fail(n.Line, path, err)
 		return
 	}
 
@@ -115,21 +116,21 @@ func (p *parser) eachKey(place, section string, n *yaml.Node, read func(full str
 		}
 
 		// A key may be set only once, under any of its names.
-		placed := place + strings.TrimPrefix(full, section)
-		if line, ok := p.lines[placed]; ok {
-			p.fail(name.Line, placed, fmt.Errorf("%s is already set on line %d", placed, line))
+		keyPath := path + strings.TrimPrefix(full, section)
+		if line, ok := p.lines[keyPath]; ok {
+			p.fail(name.Line, keyPath, fmt.Errorf("%s is already set on line %d", keyPath, line))
 			continue
 		}
 
 		if aliases[name.Value] == full {
 			p.aliasOf[full] = name.Value
 		}
-		p.lines[placed] = name.Line
+		p.lines[keyPath] = name.Line
 		read(full, value)
 	}
 }
 
-// exampleOf returns an example of what a section may contain, to replace the node that was found there.
+// exampleOf returns a valid example of a section, for the error about a section that is not a mapping.
 func exampleOf(section string, found *yaml.Node) string {
 	switch section {
 	case "":

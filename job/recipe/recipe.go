@@ -45,7 +45,8 @@ func Load(path string) (Recipe, error) {
 
 	r, err := Parse(path, text)
 
-	// The user may have mistaken a file with any other extension for a dataset.
+	// Trust only YAML files. A user may pass a downloaded .json file in the belief that it is a dataset, and must
+	// not thereby run its grader programs.
 	r.Untrusted = !slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path))
 	return r, err
 }
@@ -75,7 +76,8 @@ func Parse(file string, text []byte) (Recipe, error) {
 	for _, problem := range resolve(r, Facts{}).problems() {
 		line := r.lineOf(problem.key)
 
-		// A key may seem wrong only because it could not be read, or missing only because it is spelled differently.
+		// Skip errors that only follow from a parse error. For example, do not report that base_model is missing after
+		// "model is spelled base_model here".
 		isFollowUp := p.hasError(problem.key) || (line == 0 && p.suggests(problem.key))
 		if !isFollowUp {
 			asWritten := cmp.Or(p.aliasOf[problem.key], problem.key)
@@ -106,7 +108,7 @@ func (r Recipe) Has(name string) bool {
 	return ok
 }
 
-// Written returns the keys that the recipe sets, sorted, without those inside of datasets and graders.
+// Written returns the sorted names of the keys that the recipe sets. It omits datasets.* and graders.*.
 func (r Recipe) Written() []string {
 	return slices.DeleteFunc(Keys(), func(name string) bool { return !r.Has(name) })
 }

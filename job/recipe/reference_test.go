@@ -156,7 +156,7 @@ func (k *key) describeDefault() string {
 	case k.doc != "":
 		return k.doc
 	case k.value != nil:
-		return strings.Trim(string(job.Canonical(k.value)), `[]"`) + " (" + k.why + ")"
+		return strings.Trim(string(job.Canonical(k.value)), `[]"`) + " (" + k.reason + ")"
 	case isEmpty(reflect.Zero(k.typ())):
 		return "none"
 	}
@@ -331,13 +331,13 @@ func TestRowsAreComplete(t *testing.T) {
 		if k.remote == nil {
 			t.Errorf("%s does not say whether a server's client may set it", k.name)
 		}
-		if k.choose == nil && (k.value != nil || k.derive != nil) && k.why == "" {
+		if k.choose == nil && (k.value != nil || k.derive != nil) && k.reason == "" {
 			t.Errorf("%s has a default without a reason", k.name)
 		}
 		if strings.Contains(k.description(), "Default:") {
 			t.Errorf("the comment of %s has a default, which belongs in its row", k.name)
 		}
-		for _, other := range append(slices.Clone(k.unless), k.excludes) {
+		for _, other := range append(slices.Clone(k.supersededBy), k.excludes) {
 			if other != "" && keysByName[other] == nil {
 				t.Errorf("%s names the unknown key %s", k.name, other)
 			}

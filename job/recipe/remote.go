@@ -8,7 +8,8 @@ import (
 	"carillon/job"
 )
 
-// RemoteProblem returns why a server's client may not set a key to the value that it has in a spec, or "".
+// RemoteProblem checks a recipe key that a client of `carillon serve` has set, with its value in s. It returns the
+// reason for rejecting the value, or "" if the value is allowed.
 func RemoteProblem(name string, s job.Spec) string {
 	k := keysByName[name]
 	if k == nil || k.remote == nil {
@@ -22,14 +23,14 @@ func anyValue(job.Spec) string { return "" }
 
 const namesAPath = "a request cannot name a path of the server"
 
-// never refuses every value. Use it for keys that name paths.
-func never(job.Spec) string { return namesAPath }
+// noValue rejects every value. Use it for keys that name paths.
+func noValue(job.Spec) string { return namesAPath }
 
 func atMost(limit, value int) string {
 	return when(value > limit, "%d; expected at most %d", value, limit)
 }
 
-// onlyNamedTemplates refuses Jinja, which the server itself would run for each chat.
+// onlyNamedTemplates allows only built-in chat templates. A client's own Jinja code would run in the server's process.
 func onlyNamedTemplates(s job.Spec) string {
 	switch {
 	case filepath.Ext(s.ChatTemplate) == ".jinja":
@@ -40,7 +41,7 @@ func onlyNamedTemplates(s job.Spec) string {
 	return ""
 }
 
-// onlyProgramTexts refuses a grader whose program is a file.
+// onlyProgramTexts allows grader scripts only inline, because a path would refer to the server's files.
 func onlyProgramTexts(s job.Spec) string {
 	for _, g := range s.Graders {
 		if g.Program != "" && !strings.HasPrefix(g.Program, "#!") {
@@ -50,7 +51,8 @@ func onlyProgramTexts(s job.Spec) string {
 	return ""
 }
 
-// fewRepeats limits how often a template has the same column, because the server itself fills it for each prediction.
+// fewRepeats limits how often a template may repeat a column. The server expands the template for every
+// prediction, and each repeat copies the input.
 func fewRepeats(s job.Spec) string {
 	const maxRepeats = 4
 

@@ -92,7 +92,7 @@ func (r *resolver) complete(k *key) {
 	k.set(&r.spec, k.complete(r))
 
 	if wasEmpty && r.origins[k].Source == FromDefault {
-		r.origins[k] = Setting{Source: FromDefault, Reason: k.why}
+		r.origins[k] = Setting{Source: FromDefault, Reason: k.reason}
 	}
 }
 
@@ -107,13 +107,14 @@ func (r *resolver) applies(k *key) bool {
 	return k.accepts(r.spec.TaskType)
 }
 
-// awaitsAdapter reports whether a key's section will come from the init_from adapter, which is not read yet.
+// awaitsAdapter reports whether a method's key, such as lora.r, cannot get its default yet, because that comes
+// from the init_from adapter, which has not been read.
 func (r *resolver) awaitsAdapter(k *key) bool {
 	isKnown := r.facts.Adapter.Tuning != nil || r.facts.Saved != nil || k.in(&r.spec).IsValid()
 	return r.spec.InitFrom != "" && !isKnown
 }
 
-// setDefault stores the default of a key that the recipe does not have.
+// setDefault stores the default of a key that the recipe does not set.
 func (r *resolver) setDefault(k *key) {
 	value, origin := r.defaultOf(k)
 	if value == nil {
@@ -135,26 +136,26 @@ func (r *resolver) defaultOf(k *key) (any, Setting) {
 			return saved.Interface(), Setting{Source: FromCheckpoint}
 		}
 		if value, reason := k.choose(r); value != nil {
-			return value, Setting{Source: FromDefault, Reason: cmp.Or(reason, k.why), Chosen: reason != ""}
+			return value, Setting{Source: FromDefault, Reason: cmp.Or(reason, k.reason), Chosen: reason != ""}
 		}
 	}
 
 	if k.derive != nil {
 		if value := k.derive(r); value != nil {
-			return value, Setting{Source: FromDefault, Reason: k.why}
+			return value, Setting{Source: FromDefault, Reason: k.reason}
 		}
 	}
 
 	if k.value == nil {
 		return nil, Setting{Source: FromDefault}
 	}
-	return k.value, Setting{Source: FromDefault, Reason: k.why}
+	return k.value, Setting{Source: FromDefault, Reason: k.reason}
 }
 
-// isDecided reports whether the recipe sets another key that takes the place of k; see key.excludes and key.unless.
+// isDecided reports whether the recipe sets a different key that replaces k, as max_steps replaces num_epochs.
 func (r *resolver) isDecided(k *key) bool {
 	isSet := func(name string) bool { return r.wrote(name) && !isZero(keysByName[name].in(&r.spec)) }
-	return isSet(k.excludes) || slices.ContainsFunc(k.unless, isSet)
+	return isSet(k.excludes) || slices.ContainsFunc(k.supersededBy, isSet)
 }
 
 // saved returns the key's value in the checkpoint of a resumed job, or the zero Value if there is none.
@@ -190,12 +191,12 @@ func (r *resolver) inherited(k *key) (reflect.Value, Source) {
 		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
 	}
 
-	// A resumed job does not need the adapter's files.
+	// A resumed job does not read the adapter again. Its checkpoint holds the inherited values.
 	return r.saved(k), FromCheckpoint
 }
 
-// turnOffInheritedDropout lets a task that refuses dropout continue an adapter that was trained with it. The key's own row
-// cannot do that, because the task is resolved after the method.
+// turnOffInheritedDropout resets a lora_dropout that was inherited from init_from, if the task (such as DPO) does
+// not allow dropout. This is a separate pass, because the task is not yet known when lora_dropout is resolved.
 func (r *resolver) turnOffInheritedDropout() {
 	k := keysByName["lora.lora_dropout"]
 	if r.origins[k].Source != FromAdapter || r.checkNoise(r.spec.LoRA.LoraDropout) == "" {
@@ -210,7 +211,8 @@ func (r *resolver) turnOffInheritedDropout() {
 	}
 }
 
-// ifTrained returns reason if the job runs training steps. For a fitted job it returns "", which hides the choice.
+// ifTrained returns reason if the job runs training steps. A job that only fits a linear model ignores settings
+// such as the batch size. It gets "", because a default without a reason is not shown to the user.
 func (r *resolver) ifTrained(reason string) string {
 	if r.spec.IsFitted() {
 		return ""
@@ -259,7 +261,8 @@ func (r *resolver) inputFormat() job.InputFormat {
 	f.Unit = cmp.Or(s.TargetScale, f.Unit)
 	f.AnswerLength = cmp.Or(s.MaxCompletionLength, r.facts.Tokens.LongestAnswer)
 
-	// A similarity model keeps its score scale if the new pairs merely lack the highest scores.
+	// A similarity model keeps its score scale if the new pairs merely lack the highest scores. For example, a
+	// model trained on scores up to 5 is not rescaled because the new scores reach only 4.
 	learned := r.facts.Learned.Unit
 	isSameScale := learned.Mean == 0 && learned.Std > f.Unit.Std && learned.Near(f.Unit)
 	if s.TaskType == tasks.Similarity && isSameScale {
@@ -274,7 +277,8 @@ func (r *resolver) inputFormat() job.InputFormat {
 		f.MinDimensions = slices.Min(s.MatryoshkaDims)
 	}
 
-	// A chosen length only pads the training data. It must not truncate new texts.
+	// Save only length limits that the user has set. A default length merely fits the training data, and must not
+	// truncate longer texts at inference.
 	if r.recipe.SetsLength() {
 		f.MaxLength = s.SequenceLen
 	}
@@ -284,7 +288,7 @@ func (r *resolver) inputFormat() job.InputFormat {
 	return f
 }
 
-// prompts returns an embedding model's prompts: those of the recipe, or else of init_from, or else of the base model.
+// prompts returns an embedding model's prompts. The recipe takes precedence, then init_from, then the base model.
 func (r *resolver) prompts() job.Prompts {
 	base := r.facts.Base.Prompts
 	if r.spec.TaskType.Output() != tasks.Vector && r.embeddings() == 0 {

@@ -16,14 +16,18 @@ import (
 	"carillon/job"
 )
 
-// With returns the recipe with other values for some keys. A change is key=value, such as lora.r=16, with the value as in
-// a file. A list may be written with commas alone: a,b. The value null removes a key or a section, and so does an empty
-// text or list, unless the default is not empty.
-// datasets.output changes all datasets that are not replayed, and datasets.0.output the first.
+// With returns a copy of the recipe with some keys changed. Each change is key=value, with the value in YAML:
 //
-// A change removes the keys that it excludes: max_steps removes num_epochs, and a method removes the sections of
-// other methods. Notes lists the removed keys. If the changes of one call exclude each other, Resolve refuses them,
-// so their order matters only if they set the same key. The error is a *job.InputError.
+//	lora.r=16              sets a key
+//	labels=a,b             sets a list; the brackets are optional
+//	lora=null              removes a key or a section
+//	init_from=             removes a key whose default is empty
+//	datasets.output=x      changes all datasets, except those with replay: true
+//	datasets.0.output=x    changes the first dataset
+//
+// A change removes conflicting keys from the recipe: max_steps removes num_epochs, and a method removes the
+// sections of other methods. [Recipe.Notes] lists the removed keys. Conflicting changes within one call are all
+// kept, and Resolve rejects them. The error is a *job.InputError.
 func (r Recipe) With(changes ...string) (Recipe, error) {
 	next := r.clone()
 	changed := map[*key]bool{}
@@ -126,7 +130,8 @@ func (r Recipe) forgetLines(k *key) {
 	})
 }
 
-// removeExcluded removes the keys that a changed key excludes, unless they were changed along with it.
+// removeExcluded removes the keys that conflict with the changed key k, and adds a note about them. Keys that
+// the same call of With has changed are kept.
 func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	w, ok := r.values[k]
 	if !ok || isZero(reflect.ValueOf(w.value)) {
@@ -154,13 +159,14 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	}
 }
 
-// noteKeptRate adds a note if the method changes while an explicit learning rate stays. The methods' default rates
-// differ thirtyfold, and the recipe that a run saves always sets learning_rate.
-func (r *Recipe) noteKeptRate(before Recipe, changed map[*key]bool) {
+// noteKeptRate adds a note if the method changes while an explicit learning rate stays. That rate is probably
+// wrong, because the methods' defaults differ thirtyfold. It is easy to overlook, because the recipe that a run
+// saves always sets learning_rate.
+func (r *Recipe) noteKeptRate(original Recipe, changed map[*key]bool) {
 	method := keysByName["method"]
 	rate := keysByName["learning_rate"]
 
-	old := before.values[method].value
+	old := original.values[method].value
 	methodChanged := old != nil && old != r.values[method].value
 	keepsRate := r.Has(rate.name) && !changed[rate]
 	if methodChanged && keepsRate {
@@ -200,12 +206,14 @@ func (r *Recipe) reconcileBatchKeys(changed map[*key]bool) {
 // datasetKey matches datasets.KEY, datasets.0.KEY and datasets[0].KEY, and the same for test_datasets.
 var datasetKey = regexp.MustCompile(`^((?:test_)?datasets)(?:\.(\d+)|\[(\d+)\])?\.(.+)$`)
 
-// parseChange returns the values that a change sets. A change of a whole section sets several.
+// parseChange returns the values that the change name=text sets. A nil value removes its key. The map has
+// several entries if name is a section, and none if name is another trainer's key that is ignored.
 func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
 	if m := datasetKey.FindStringSubmatch(name); m != nil {
 		list := keysByName[m[1]]
 		index := m[2] + m[3] // at most one of the two forms has matched
-		datasets, err := r.changeDatasets(list, index, m[4], text)
+		entryKey := m[4]
+		datasets, err := r.changeDatasets(list, index, entryKey, text)
 		return map[*key]any{list: datasets}, err
 	}
 	if variable, ok := strings.CutPrefix(name, "chat_template_kwargs."); ok {
@@ -230,7 +238,7 @@ func (r Recipe) parseChange(name, text string) (map[*key]any, error) {
 		return removed, nil
 	}
 
-	// A section has no row in the table, and is parsed like a struct.
+	// A section such as lora is not in keysByName, and is parsed like a struct.
 	typ := reflect.TypeFor[struct{}]()
 	if k := keysByName[full]; k != nil {
 		typ = k.typ()
@@ -304,13 +312,14 @@ func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
 	isText := typ.Kind() == reflect.String && typ != reflect.TypeFor[job.Kwargs]()
 	isEmpty := strings.TrimSpace(text) == ""
 	isList := typ.Kind() == reflect.Slice
+	isCommaList := isList && typ.Elem().Kind() != reflect.Struct && !strings.HasPrefix(text, "[")
 
 	switch {
 	case isList && isEmpty:
 		return &yaml.Node{Kind: yaml.SequenceNode}, nil
 	case isText, isEmpty:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}, nil
-	case !isList, typ.Elem().Kind() == reflect.Struct, strings.HasPrefix(text, "["):
+	case !isCommaList:
 		n, err := parseYAML([]byte(text))
 		if errors.Is(err, errEmpty) {
 			return nil, fmt.Errorf("found %q; expected a value", text)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -104,9 +105,11 @@ func followAlias(n *yaml.Node) *yaml.Node {
 
 // setKwargs reads the variables of a chat template.
 func setKwargs(k *job.Kwargs, n *yaml.Node) error {
-	if !plainValues(n) {
+	// Expanding nested YAML aliases could exhaust the memory, even in a small recipe ("billion laughs").
+	if containsAlias(n) {
 		return errors.New("found an alias; expected the value itself")
 	}
+	retagDatesAsStrings(n)
 
 	var values map[string]any
 	if err := n.Decode(&values); err != nil {
@@ -120,20 +123,18 @@ func setKwargs(k *job.Kwargs, n *yaml.Node) error {
 	return k.UnmarshalJSON(text)
 }
 
-// plainValues retags the dates in a YAML tree as strings. It returns false if the tree contains an alias, because
-// expanding the aliases of a small recipe could exhaust the memory.
-func plainValues(n *yaml.Node) bool {
+// containsAlias reports whether a YAML tree contains an alias (*name).
+func containsAlias(n *yaml.Node) bool {
+	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, containsAlias)
+}
+
+// retagDatesAsStrings makes values such as 2024-07-26 in a YAML tree decode as strings instead of times.
+func retagDatesAsStrings(n *yaml.Node) {
 	if n.ShortTag() == "!!timestamp" {
 		n.Tag = "!!str"
 	}
-	if n.Kind == yaml.AliasNode {
-		return false
-	}
 
 	for _, child := range n.Content {
-		if !plainValues(child) {
-			return false
-		}
+		retagDatesAsStrings(child)
 	}
-	return true
 }

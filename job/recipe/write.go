@@ -51,11 +51,15 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 		}
 
 		isWritten := r.Has(k.name)
+		isUnset := (k.optional && isZero(v)) || (isEmpty(v) && !isWritten)
+
+		// If no default was chosen, keep the key unset, so that one can still be chosen when other keys change.
+		nothingChosen := k.choose != nil && isZero(v) && !isWritten
+		if isUnset || nothingChosen {
+			continue
+		}
+
 		switch {
-		case k.optional && isZero(v), isEmpty(v) && !isWritten:
-		// The key is unset.
-		case k.choose != nil && isZero(v) && !isWritten:
-		// No value was chosen. The key stays unset, so that one can be chosen if other keys change.
 		case !k.unsaved || isWritten:
 			all.store(k, v.Interface(), FromFile)
 		case !isZero(v):
@@ -65,7 +69,7 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 	return all, leftOut
 }
 
-// YAML writes the keys that the recipe sets, in the order of the reference.
+// YAML encodes the keys that the recipe sets, in the order of job.Spec's fields.
 func (r Recipe) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 
