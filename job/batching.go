@@ -8,15 +8,16 @@ import (
 	"carillon/job/tasks"
 )
 
-// MaxLanes is the maximum number of lanes of a job. The sum of 2^12 lanes of q16 values fits an int32.
+// MaxLanes is the maximum number of lanes of a job. The all-reduce sums one 16-bit gradient value per lane
+// (compression q16), and the sum of 2^12 such values fits an int32.
 const MaxLanes = 4096
 
 // MaxDenseAttention is the length, in tokens, of the longest rows whose attention scores are computed all at once. Longer rows
 // get blockwise attention, which takes less memory and rounds differently.
 const MaxDenseAttention = 1024
 
-// TotalSteps returns the number of steps for a number of training examples: max_steps, or what
-// num_epochs needs. A batch may hold the end of one epoch and the start of the next.
+// TotalSteps returns max_steps if it is set, and otherwise ceil(examples * num_epochs / batch size). It rounds up
+// only once, because a batch may span two epochs.
 func (s Batching) TotalSteps(examples int) uint64 {
 	if s.MaxSteps > 0 {
 		return uint64(s.MaxSteps)
@@ -27,7 +28,8 @@ func (s Batching) TotalSteps(examples int) uint64 {
 	return (seen + perStep - 1) / perStep
 }
 
-// LanesAdvice tells the user which settings give this number of lanes, with about the same batch size.
+// LanesAdvice tells the user how to get the given number of lanes at about the same batch size, for example
+// "set lanes: 16 and micro_batch_size: 2".
 func (s Batching) LanesAdvice(lanes int) string {
 	microBatchSize := max(1, (s.Lanes*s.MicroBatchSize+lanes/2)/lanes)
 	return fmt.Sprintf("set lanes: %d and micro_batch_size: %d", lanes, microBatchSize)
@@ -47,8 +49,9 @@ func PaddedLength(n int) int {
 // LongestBucket returns the length that the longest batches are padded to, in tokens. It is at most sequence_len.
 func (s Batching) LongestBucket() int { return slices.Max(s.LengthBuckets) }
 
-// Passes describes the batches that a lane computes gradients for. A lane with groups sorts its rows by length, and runs
-// them in as many passes as it needs.
+// Passes describes the shapes of a lane's forward and backward passes. A lane usually needs one pass. If each
+// example is a group of rows, such as a query and its documents, the lane sorts all rows by length and splits
+// them into several passes.
 type Passes struct {
 	Rows    int   // number of rows in each pass
 	Lengths []int // the lengths that rows are padded to, ascending
@@ -68,7 +71,8 @@ func (b Batching) Passes(o Objective, sequenceLen int) Passes {
 		p.Lengths = []int{sequenceLen}
 	}
 
-	// The rows of a group are about equally long, except for an embedding model's queries and documents.
+	// Rows of similar length waste little padding, so a pass takes twice as many of them. The rows of a group are
+	// about equally long, except for an embedding model's queries and documents.
 	similarRows := o.TaskType.HasGroups() && o.TaskType.Output() != tasks.Vector && o.GroupRows != 1
 
 	switch {

@@ -14,8 +14,8 @@ func (s Data) HasValidation() bool {
 }
 
 // StopsEarly reports whether early stopping ends the job, given the number of evaluations since the best one.
-func (s Evaluation) StopsEarly(since int) bool {
-	return s.EarlyStoppingPatience > 0 && since >= s.EarlyStoppingPatience
+func (s Evaluation) StopsEarly(evalsSinceBest int) bool {
+	return s.EarlyStoppingPatience > 0 && evalsSinceBest >= s.EarlyStoppingPatience
 }
 
 // TracksBest reports whether the job keeps the checkpoint with the lowest validation loss, which may become its result.
@@ -24,7 +24,8 @@ func (s Spec) TracksBest() bool {
 	return s.LoadBestModelAtEnd || canFallBack
 }
 
-// IsJudgedByLoss reports whether the checkpoint with the lower validation loss always has the better headline metric.
+// IsJudgedByLoss reports whether metric_for_best_model, or else the task's default metric, ranks checkpoints in
+// the same order as the validation loss.
 func (s Spec) IsJudgedByLoss() bool {
 	if s.MetricForBestModel == "" {
 		return s.TaskType.IsJudgedByLoss()
@@ -38,12 +39,12 @@ func (s Spec) CountsForBest(step, steps uint64) bool {
 	return s.TracksBest() && (step%uint64(s.EvalSteps) == 0 || step == steps)
 }
 
-// ChoosesByScore reports whether the best state is chosen by a metric other than the loss. The nodes measure only the
-// loss, so all evaluated states are kept, and scored after training.
+// ChoosesByScore reports whether the best checkpoint is chosen by a metric other than the loss. The nodes measure
+// only the loss, so the checkpoint of every evaluation is kept, and scored after training.
 func (s Spec) ChoosesByScore() bool { return s.LoadBestModelAtEnd && !s.IsJudgedByLoss() }
 
-// KeepsState reports whether the state after a step is evaluated once training has ended. Such a state is
-// saved, and save_total_limit does not apply to it.
+// KeepsState reports whether the checkpoint of a step will be needed after training, to choose the best one or to
+// measure forgetting. Such a checkpoint is always saved, and save_total_limit does not remove it.
 func (s Spec) KeepsState(step, steps uint64) bool {
 	isScoredLater := step > 0 && s.ChoosesByScore() && s.CountsForBest(step, steps)
 	return isScoredLater || s.WatchesState(step, steps)

@@ -57,5 +57,5 @@ func (k *Kwargs) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// ErrNotKwargs is the error for a value that is not an object.
+// ErrNotKwargs is returned if chat_template_kwargs is not a JSON object.
 var ErrNotKwargs = errors.New("expected names with values, such as {enable_thinking: false}")

@@ -21,15 +21,15 @@ type Dataset struct {
 	// chat_prompt, instruction, sharegpt, messages, classification, multi_label, token_cls, retrieval, regression or
 	// seq2seq.
 	Type string `json:"type,omitempty"`
-	// Input are the input columns, for any type. For classification, two texts form a pair; other columns are combined by
-	// Template.
+	// Input are the input columns, for every Type. For classification, two text columns form a text pair. Other
+	// combinations of columns are joined by Template.
 	Input []string `json:"input,omitempty"`
-	// Output is the column to predict or generate, for any type. For multi_label it can also be a comma-separated list of
-	// 0/1 columns.
+	// Output is the column to predict or generate, for every Type. For multi_label it can also be a comma-separated
+	// list of 0/1 columns.
 	Output string `json:"output,omitempty"`
 	// Template formats a record as the model's input: {question} is replaced by the column question, and {{ and }} are
-	// literal braces. It is saved with the result. The value none passes the input columns on unchanged: a second one is the
-	// second text of a pair, or an instruction's input.
+	// literal braces. It is saved with the result. The value none leaves the input columns unformatted. A second input
+	// column is then the second text of a pair, or an instruction's input.
 	Template Template `json:"template,omitempty"`
 	// Limit is the number of records to use: a random sample, which is the same for every seed. For the first records, use
 	// Split.
@@ -52,7 +52,7 @@ type Dataset struct {
 	Header *bool `json:"header,omitempty"`
 	// Delimiter is the column separator of a table, such as ";" or "\t".
 	Delimiter string `json:"delimiter,omitempty"`
-	// QuoteChar is the character around the cells of a table that contain the delimiter, or none if all quotes are text.
+	// QuoteChar is the character that quotes a table's cells. The value none treats quotes as ordinary text.
 	QuoteChar string `json:"quotechar,omitempty"`
 	// LabelPosition is the position of the label in each line of a text file: start or end. Delimiter or a space separates
 	// it from the text. The columns are called text and label.
@@ -63,8 +63,8 @@ type Dataset struct {
 	Encoding string `json:"encoding,omitempty"`
 	// Sheet is the name of the sheet of an Excel file.
 	Sheet string `json:"sheet,omitempty"`
-	// FieldNegative is the field with a document that does not answer the query, or a list of them, for type retrieval. A
-	// name that ends in _1 stands for _2, _3 and so on, too.
+	// FieldNegative is the field with one or more negatives (documents that do not answer the query), for type
+	// retrieval. A name such as negative_1 also selects negative_2, negative_3 and so on.
 	FieldNegative string `json:"field_negative,omitempty"`
 	// FieldSystem is the field with the system message.
 	FieldSystem string `json:"field_system,omitempty"`
@@ -74,8 +74,8 @@ type Dataset struct {
 	FieldRole string `json:"message_field_role,omitempty"`
 	// FieldContent is the field of a message with its text.
 	FieldContent string `json:"message_field_content,omitempty"`
-	// FieldTraining is the boolean field of a message that includes it in the loss, regardless of its role. Without it, a
-	// field named weight, loss, train, training or learn can exclude an answer.
+	// FieldTraining is the boolean field that decides whether a message contributes to the loss, regardless of its role.
+	// By default, a field named weight, loss, train, training or learn can exclude an assistant's message.
 	FieldTraining string `json:"message_field_training,omitempty"`
 	// FieldTrainingDetail is the field of a message that lists the spans to include in the loss, in Axolotl's format.
 	FieldTrainingDetail string `json:"message_field_training_detail,omitempty"`
@@ -139,13 +139,13 @@ func (d Dataset) Select(n int) (indices []int) {
 	return slices.Sorted(slices.Values(indices[:d.Limit]))
 }
 
-// sliceIndex converts a slice bound to an index into n records, or returns unset for an empty bound. A negative
-// bound counts from the end, and a percentage is rounded to the nearest record.
-func sliceIndex(text string, unset, n int) int {
+// sliceIndex converts a slice bound such as "500" or "-10%" to an index into n records. A negative bound counts
+// from the end, and a percentage is rounded to the nearest record. An empty bound gives defaultIndex.
+func sliceIndex(text string, defaultIndex, n int) int {
 	number, isPercent := strings.CutSuffix(text, "%")
 	i, err := strconv.Atoi(number)
 	if err != nil {
-		return unset
+		return defaultIndex
 	}
 
 	if isPercent {
@@ -157,7 +157,8 @@ func sliceIndex(text string, unset, n int) int {
 	return min(n, max(0, i))
 }
 
-// WithInferred returns a copy of datasets, completed with the keys that a job's first run inferred and saved.
+// WithInferred returns a copy of datasets, with unset settings such as the type and the columns taken from
+// saved. A resumed job thus reuses what its first run inferred from the records.
 func WithInferred(datasets, saved []Dataset) []Dataset {
 	datasets = slices.Clone(datasets)
 	for i, s := range saved[:min(len(saved), len(datasets))] {
@@ -176,8 +177,8 @@ func WithInferred(datasets, saved []Dataset) []Dataset {
 	return datasets
 }
 
-// InFileOf returns d with the keys of o that specify the file: its location, how it is read, and its weight.
-// The keys that describe the fields of a record are unchanged.
+// InFileOf returns a dataset that reads o's file, but interprets the records as d does. The location, the file
+// format and the weight come from o. The record type and the input and output columns stay those of d.
 func (d Dataset) InFileOf(o Dataset) Dataset {
 	d.Path = o.Path
 	d.DsType = o.DsType
@@ -202,7 +203,7 @@ func (d Dataset) InFileOf(o Dataset) Dataset {
 // IsBare reports whether a dataset only says where its records are, and not what their fields mean.
 func (d Dataset) IsBare() bool { return reflect.DeepEqual(d, Dataset{}.InFileOf(d)) }
 
-// Lines returns a line of YAML for each key that is set.
+// Lines returns one line of YAML, such as `path: "train.csv"`, for each field that is set.
 func (d Dataset) Lines() (lines []string) {
 	for f, value := range reflect.ValueOf(d).Fields() {
 		if !value.IsZero() {

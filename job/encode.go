@@ -18,7 +18,7 @@ type encoded struct {
 	plain
 }
 
-// MarshalJSON writes the spec's keys and their version.
+// MarshalJSON writes the spec as one flat object, with an additional "version" field.
 func (s Spec) MarshalJSON() ([]byte, error) {
 	return json.Marshal(encoded{Version: specVersion, plain: plain(s)})
 }

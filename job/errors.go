@@ -49,10 +49,11 @@ type Fixable struct {
 func (e *Fixable) Error() string { return e.Err.Error() }
 func (e *Fixable) Unwrap() error { return e.Err }
 
-// firstDataset is the placeholder prefix of a dataset's changes. InDataset replaces it.
+// firstDataset is a placeholder in Fixable.Changes. The code that finds an error does not know which dataset it
+// is reading, so its caller inserts the right prefix with InDataset.
 const firstDataset = "datasets.0."
 
-// FixableInDataset returns a *Fixable that suggests setting a dataset's key to one of the values.
+// FixableInDataset wraps err in a *Fixable that suggests the change "datasets.0.KEY=VALUE" for each value.
 func FixableInDataset(err error, key string, values ...string) error {
 	const maxChanges = 12
 
@@ -63,7 +64,8 @@ func FixableInDataset(err error, key string, values ...string) error {
 	return e
 }
 
-// InDataset makes the changes of a *Fixable in err's chain apply to a dataset, such as test_datasets[1]. It returns err.
+// InDataset redirects the suggested changes of a *Fixable in err's chain to the named dataset. For
+// "test_datasets[1]", the change "datasets.0.output=x" becomes "test_datasets.1.output=x". It modifies and returns err.
 func InDataset(dataset string, err error) error {
 	e, ok := errors.AsType[*Fixable](err)
 	if !ok {

@@ -4,7 +4,7 @@ import (
 	"strings"
 )
 
-// The values of watch that are not files.
+// The recipe key watch accepts these values besides file names.
 const (
 	WatchNone    = "none"
 	WatchGeneral = "general" // the built-in English sample
@@ -25,10 +25,11 @@ func (s Spec) Watched() (files []string) {
 	return files
 }
 
-// By default, an adapter's forgetting is measured at curvePoints steps, if the job has at least curveSteps.
+// By default, an adapter's forgetting is measured defaultWatchPoints times, if the job runs for at least
+// minStepsForCurve steps.
 const (
-	curvePoints = 4
-	curveSteps  = 40
+	defaultWatchPoints = 4
+	minStepsForCurve   = 40
 )
 
 // WatchesState reports whether forgetting is measured after an intermediate step. steps is the job's total.
@@ -38,8 +39,8 @@ func (s Spec) WatchesState(step, steps uint64) bool {
 	}
 
 	points := uint64(s.WatchPoints)
-	if points == 0 && steps >= curveSteps && !s.ExportsFullModel() {
-		points = curvePoints
+	if points == 0 && steps >= minStepsForCurve && !s.ExportsFullModel() {
+		points = defaultWatchPoints
 	}
 
 	reachesNextPoint := step*points/steps > (step-1)*points/steps

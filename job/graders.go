@@ -7,15 +7,15 @@ import (
 
 // Grader scores an answer that the model has sampled.
 type Grader struct {
-	// Type says when the score is 1, and not 0. exact: the answer is the reference, apart from white space around it.
-	// contains: it contains the reference. last_number: both end with the same number. regex: it matches the pattern. json:
-	// a JSON object or array. ended: the model has ended it within max_completion_length. f1 and rouge (ROUGE-L) give a
-	// score from 0 to 1, and program any number.
+	// Type is the kind of grader. These score 1 or 0: exact (the answer equals the reference, ignoring surrounding
+	// whitespace), contains (it contains the reference), last_number (both have the same last number), regex (it matches
+	// the pattern), json (it is a JSON object or array) and ended (it ends within max_completion_length). f1 and rouge
+	// (ROUGE-L) score from 0 to 1. program runs a script, which may return any number.
 	Type string `json:"type,omitempty"`
-	// Field is the column with the reference, or with a list of references.
+	// Field is the column with the reference answer, or with a list of them.
 	Field string `json:"field,omitempty"`
 	// Pattern is a regular expression (RE2). With a type other than regex, it selects the part of the answer that is graded:
-	// its last match, or the first group of that. An answer without a match scores 0.
+	// the last match, or that match's first capture group. An answer without a match scores 0.
 	Pattern string `json:"pattern,omitempty"`
 	// IgnoreCase ignores case in the pattern and the reference.
 	IgnoreCase bool `json:"ignore_case,omitempty"`
@@ -23,7 +23,7 @@ type Grader struct {
 	Weight *float64 `json:"weight,omitempty"`
 	// Name names the score in metrics.jsonl.
 	Name string `json:"name,omitempty"`
-	// Program is the file of a script that begins with #!, or its text. The text is part of the job.
+	// Program is a script that begins with #!, given as a path or inline. The script's text is stored with the job.
 	Program string `json:"program,omitempty"`
 }
 
@@ -33,7 +33,8 @@ const ProgramGrader = "program"
 // GraderTypes are the values of Grader.Type.
 var GraderTypes = []string{"exact", "contains", "last_number", "regex", "json", "ended", "f1", "rouge", ProgramGrader}
 
-// MaxGraders is the maximum number of graders. Each needs one of the counters that a step reports.
+// MaxGraders is the maximum number of graders. Each grader's mean score is a metric of every step, and a step
+// has a fixed number of slots for metrics.
 const MaxGraders = 4
 
 // Label returns the grader's name, which defaults to its type.

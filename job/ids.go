@@ -53,8 +53,9 @@ func (n NodeID) Name() string {
 	return string(n)
 }
 
-// RosterNumber orders rosters: by the incarnation of the ledger that made them,
-// then by count (cluster/PROTOCOL.md#v5-a-new-ledger-counts-higher).
+// RosterNumber identifies and orders a job's rosters. Incarnation increases whenever a new ledger takes over the
+// job, and is compared before Count. So a new ledger's rosters always come after those of an old one
+// (cluster/PROTOCOL.md#v5-a-new-ledger-counts-higher).
 type RosterNumber struct {
 	Incarnation uint32 `json:"incarnation"`
 	Count       uint32 `json:"count"`

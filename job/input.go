@@ -15,11 +15,11 @@ import (
 type InputFormat struct {
 	Dataset *Dataset `json:"dataset,omitempty"` // the type and the fields of the records; nil if unknown
 
-	Text         string `json:"field_text,omitempty"`    // the field with the text; "" for a standard name
+	Text         string `json:"field_text,omitempty"`    // the record field with the text; "" to use the default names
 	Text2        string `json:"field_text2,omitempty"`   // the field with the second text of a pair
-	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "" for a standard name
-	Template     string `json:"template,omitempty"`      // a constant such as ChatPrompt; "" if the text is the prompt
-	System       string `json:"system,omitempty"`        // the system message that all conversations have
+	InputField   string `json:"field_input,omitempty"`   // the field with an instruction's input; "" to use the default names
+	Template     string `json:"template,omitempty"`      // ChatPrompt, AlpacaPrompt or InstructionPrompt; "" for raw text
+	System       string `json:"system,omitempty"`        // the system message shared by all training conversations
 	SourcePrefix string `json:"source_prefix,omitempty"` // the recipe's source_prefix
 
 	// ChatTemplate is the recipe's chat_template. If it is empty, the tokenizer's template is used.
@@ -31,8 +31,8 @@ type InputFormat struct {
 	TruncationSide     TruncationSide `json:"truncation_side,omitempty"`      // the recipe's truncation_side
 	ChatTemplateKwargs Kwargs         `json:"chat_template_kwargs,omitempty"` // the recipe's chat_template_kwargs
 
-	// Unit is the scale of a regression's targets. The exported model already predicts in the targets' unit. The
-	// scale is stored so that a later job can compare it with the scale of its own targets.
+	// Unit holds the mean and standard deviation of a regression's targets. Inference does not need it, because the
+	// exported model already predicts unstandardized values. A later job compares it with the scale of its own targets.
 	Unit Scale `json:"unit,omitzero"`
 
 	// Embeddings is the number of texts that a classifier on an embedding model encodes separately: 1, or 2 for a pair.
@@ -83,7 +83,7 @@ type Prompts struct {
 	Document  string `json:"document,omitempty"`
 	Default   string `json:"default,omitempty"` // the prompt for texts that are neither queries nor documents
 	LowerCase bool   `json:"do_lower_case,omitempty"`
-	// Custom means that a recipe has set the prompts, so that they replace all of the base model's.
+	// Custom means that the prompts come from a recipe. They then replace all prompts of the base model.
 	Custom bool `json:"custom,omitempty"`
 }
 
@@ -135,7 +135,8 @@ func (f InputFormat) CheckEmbeddings() error {
 	return nil
 }
 
-// NoPooling is the value of the key pooling that gives a classifier the head of transformers' ForSequenceClassification.
+// NoPooling is the value of the recipe key pooling that turns pooling off. A classifier then uses the standard
+// head of transformers' ForSequenceClassification.
 const NoPooling = "none"
 
 // The values of InputFormat.Template.
@@ -158,7 +159,7 @@ func (f InputFormat) Columns() []string {
 	return slices.DeleteFunc([]string{f.Text, f.Text2}, func(name string) bool { return name == "" })
 }
 
-// ColumnTemplate returns the template of the training data, or "".
+// ColumnTemplate returns the template that joined the training data's columns, such as "Q: {question}", or "".
 func (f InputFormat) ColumnTemplate() Template {
 	if f.Dataset == nil {
 		return ""

@@ -8,7 +8,7 @@ import (
 type Method struct {
 	Name    string   // the value of the recipe's key method
 	Summary string   // what it trains, for docs/reference/recipe.md
-	Use     string   // what it is commonly used for, for carillon compare
+	Use     string   // its typical use, shown by `carillon compare`
 	Aliases []string // names in other trainers, for suggestions in error messages
 
 	// Examples is the recommended minimum number of training examples, or 0. With fewer, full fine-tuning
@@ -19,14 +19,14 @@ type Method struct {
 	// second best of five on a small encoder and 1,600 short texts. The libraries' own
 	// defaults (1e-4, 1e-3, 5e-3) learned little or nothing there in a few hundred steps.
 	LearningRate float64
-	// MaxRate, if set, scales the default rate by 768 / hidden size, up to this limit. The scaling is that of
-	// Adam in the maximal update parametrization (Yang et al., 2022, table 8), and lets one value suit models of
-	// any size.
+	// MaxRate, if set, makes the default rate min(MaxRate, rate * 768 / hidden size), so that one value suits models
+	// of any size. The maximal update parametrization scales Adam's rate in this way (Yang et al., 2022, table 8).
 	MaxRate float64
-	// RateWithHead, if set, replaces LearningRate in a task with a head, which a high rate can destroy.
+	// RateWithHead, if set, replaces LearningRate in tasks with a classification or regression head. It is lower,
+	// because a high rate can destroy the head.
 	RateWithHead float64
-	// RateByOutput overrides LearningRate and RateWithHead for some tasks. T5's weights are larger than those
-	// of other families, and a label per token gives a less noisy gradient than a label per text.
+	// RateByOutput overrides LearningRate and RateWithHead for tasks that suit a higher rate. In seq2seq_lm, T5's
+	// weights are unusually large. In token_cls, a label per token gives a less noisy gradient than a label per text.
 	RateByOutput map[tasks.Output]float64
 	// OtherRate, if set, overrides all these rates for some settings of the method.
 	OtherRate *OtherRate
@@ -40,7 +40,8 @@ type Method struct {
 	Section string // the recipe key of the method's settings, if it has any
 }
 
-// KeepsArchitecture reports whether the method changes only weights, so that sentence-transformers can run its result.
+// KeepsArchitecture reports whether the method's result can be saved as a plain model, without extra layers or
+// virtual tokens. sentence-transformers can run only such a model.
 func (m Method) KeepsArchitecture() bool { return m.Merges || (m.FullModel && !m.Fitted) }
 
 // OtherRate is the default learning rate for some settings of a method.
@@ -50,7 +51,7 @@ type OtherRate struct {
 	Applies func(Tuning) bool
 }
 
-// Methods lists all fine-tuning methods. Recipes, defaults, exports, carillon compare and the documentation
+// Methods lists all fine-tuning methods. Recipes, defaults, exports, `carillon compare` and the documentation
 // all use this table.
 var Methods = []Method{
 	{

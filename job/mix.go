@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// ReplayWeight is the default weight of a replayed dataset.
+// ReplayWeight is the default weight of a replayed dataset, which is mixed into training only to limit forgetting.
 const ReplayWeight = 0.1
 
 // Fraction returns the dataset's weight, which defaults to ReplayWeight if it is replayed, and to 0 otherwise.

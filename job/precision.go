@@ -13,7 +13,7 @@ func (s Model) BaseBits() int {
 	return 0
 }
 
-// CheckBaseBits returns an error unless a file's base_bits is a value of BaseBits.
+// CheckBaseBits validates the base_bits field of a stored result, which must be 0, 4 or 8.
 func CheckBaseBits(bits int) error {
 	if bits != 0 && bits != 4 && bits != 8 {
 		return fmt.Errorf("base_bits is %d; expected 4, 8, or none", bits)
@@ -21,8 +21,8 @@ func CheckBaseBits(bits int) error {
 	return nil
 }
 
-// BaseNote tells the user the precision in which the base model is used, for a result that was trained on a base
-// model quantized to this many bits. It returns "" if bits is 0.
+// BaseNote returns a message that compares the base model's current precision with its precision in training.
+// bits is the quantization used in training. If it is 0, there is nothing to report, and BaseNote returns "".
 func BaseNote(bits int, unquantized bool) string {
 	switch {
 	case bits == 0:

@@ -31,6 +31,7 @@ func ReasoningTagsIn(text string) ReasoningTags {
 
 // ReasoningTags returns the tags that a grader's pattern looks for, or the zero value.
 func (g Grader) ReasoningTags() ReasoningTags {
+	// Remove the regexp syntax that could hide a tag, as in `\[THINK\]` or `</?think>`.
 	return ReasoningTagsIn(strings.NewReplacer(`\`, "", "/?", "/").Replace(g.Pattern))
 }
 

@@ -2,25 +2,25 @@ package job
 
 import "cmp"
 
-// SamplerConfig has the settings that decide which rows a batch has. They come from several sections of a Spec.
+// SamplerConfig holds the settings that determine the rows of each batch. They come from several sections of a Spec.
 type SamplerConfig struct {
 	Seed       uint64
 	Lanes      int
 	MicroBatch int // number of rows per lane
-	// Epochs is the number of epochs, each of shard.Set.EpochLen positions. Rows after that are
-	// empty. With 0 the epochs never end, and max_steps ends the job.
+	// Epochs is the number of passes over the data, each of shard.Set.EpochLen rows. The last batch is filled up with
+	// empty rows. 0 means that the data repeats until max_steps ends the job.
 	Epochs float64
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
 	// smallest that fits the lane's examples.
 	Buckets []int
 	// EvalExamples limits the number of evaluated validation examples. 0 means no limit.
 	EvalExamples int
-	// Balanced draws each training row with replacement: first a class, each with the
-	// same probability, then one of its examples. It applies only to tasks.OneClass. If a shard has pools, they
-	// are already balanced.
+	// Balanced turns on class-balanced sampling with replacement: each row draws a class uniformly, and then one of
+	// its examples. It applies only to tasks.OneClass. A shard that already stores sampling weights (its pools) has
+	// the balancing built in.
 	Balanced bool
 	// TokenDropout is the fraction of a training row's tokens that are replaced by a blank token,
-	// in [0, 1). The first token of a segment is never replaced.
+	// in [0, 1). The first token of each example in the row is never replaced.
 	TokenDropout float64
 	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
 	// (0, 1]. It is 0 unless the task's output is tasks.MaskedTokens.

@@ -5,8 +5,8 @@ import (
 	"math"
 )
 
-// Scale standardizes the targets of a regression: the model is trained on (y - Mean) / Std, so that the same settings
-// suit every unit. The zero value changes nothing.
+// Scale standardizes the targets of a regression: the model is trained on (y - Mean) / Std, so that the same
+// settings work whether y is in cents or in millions. The zero value changes nothing.
 type Scale struct {
 	Mean float32 `json:"mean"`
 	Std  float32 `json:"std"` // root mean square of y - Mean; 0 means 1
@@ -15,13 +15,13 @@ type Scale struct {
 // Factor returns the standard deviation, or 1 for the zero Scale.
 func (s Scale) Factor() float64 { return float64(cmp.Or(s.Std, 1)) }
 
-// Standardize returns the standardized form of a number in the targets' unit.
+// Standardize returns (y - Mean) / Std.
 func (s Scale) Standardize(y float64) float64 { return (y - float64(s.Mean)) / s.Factor() }
 
 // InUnit is the inverse of Standardize.
 func (s Scale) InUnit(z float64) float64 { return float64(z*s.Factor()) + float64(s.Mean) }
 
-// Loss converts a squared error in the targets' unit to the standardized loss that training minimizes.
+// Loss converts a squared error of unstandardized targets to the loss that training minimizes: squared / Std².
 func (s Scale) Loss(squared float64) float64 { return squared / s.Factor() / s.Factor() }
 
 // Near reports whether two scales probably describe the same unit: their standard deviations differ by at most a

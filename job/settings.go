@@ -8,8 +8,8 @@ type LoRA struct {
 	LoraAlpha float64 `json:"lora_alpha"`
 	// LoraDropout is the dropout probability of the LoRA layers' input, in [0, 1).
 	LoraDropout float64 `json:"lora_dropout"`
-	// TargetModules are the modules to apply LoRA to: full module paths or their last parts, with all-linear for all linear
-	// layers but the head, or one regular expression that matches whole paths.
+	// TargetModules are the modules to apply LoRA to: a list of module paths or path suffixes such as q_proj, or one
+	// regular expression for the whole path. all-linear selects all linear layers except the head.
 	TargetModules []string `json:"target_modules"`
 	// ExcludeModules are modules to exclude even if TargetModules matches them.
 	ExcludeModules []string `json:"exclude_modules,omitempty"`
@@ -43,7 +43,7 @@ type Bottleneck struct {
 	// BottleneckSize is the bottleneck's hidden size, in place of ReductionFactor.
 	BottleneckSize int `json:"bottleneck_size,omitempty"`
 	// ReductionFactors overrides ReductionFactor for individual layers, by index from 0. In an encoder-decoder, the
-	// decoder's numbers follow the encoder's.
+	// decoder's layers are numbered after the encoder's.
 	ReductionFactors map[string]float64 `json:"reduction_factors,omitempty"`
 	// LeaveOut are the indices of layers without a bottleneck, from 0.
 	LeaveOut []int `json:"leave_out,omitempty"`
@@ -51,7 +51,7 @@ type Bottleneck struct {
 	NonLinearity string `json:"non_linearity,omitempty"`
 	// Scaling is the factor that the bottleneck's output is multiplied by.
 	Scaling float64 `json:"scaling,omitempty"`
-	// LearnScaling trains the factor instead: learned (one for each bottleneck) or channel (one for each channel).
+	// LearnScaling makes the scaling factor trainable: learned (one factor per bottleneck) or channel (one per channel).
 	LearnScaling string `json:"learn_scaling,omitempty"`
 	// LNBefore adds a layer norm before each bottleneck.
 	LNBefore bool `json:"ln_before,omitempty"`
@@ -86,7 +86,7 @@ type Prefix struct {
 	NumVirtualTokens int `json:"num_virtual_tokens"`
 	// PrefixProjection computes the prefix with a small network and trains that network.
 	PrefixProjection bool `json:"prefix_projection,omitempty"`
-	// EncoderHiddenSize is the hidden size of that network.
+	// EncoderHiddenSize is the hidden size of the PrefixProjection network.
 	EncoderHiddenSize int `json:"encoder_hidden_size,omitempty"`
 	// PrefixInit says how to initialize the prefix, without PrefixProjection: text (keys and values of PrefixInitText),
 	// sample_vocab (keys and values of random tokens of the vocabulary), zero or random (normal, as in PEFT, which barely

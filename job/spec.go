@@ -38,12 +38,12 @@ type Model struct {
 	BF16 bool `json:"bf16"`
 	// FlashAttention computes a decoder's attention with [cuDNN's flash attention](backends.md#flash-attention). It requires
 	// bf16 and an NVIDIA GPU, and cannot be combined with sample_packing or method prefix. It has never run on a real GPU,
-	// so the device test checks it first.
+	// so it is tested on your GPU before training starts.
 	FlashAttention bool `json:"flash_attention,omitempty"`
 	// LoadIn4Bit quantizes the frozen matrices of the base model's blocks to [4 bits](../guides/memory.md#quantization)
 	// (NF4), as in QLoRA. It works with every method except full.
 	LoadIn4Bit bool `json:"load_in_4bit,omitempty"`
-	// LoadIn8Bit is the same with 8 bits, which is far more accurate.
+	// LoadIn8Bit quantizes like LoadIn4Bit, but to 8 bits, which is far more accurate.
 	LoadIn8Bit bool `json:"load_in_8bit,omitempty"`
 	// GradientCheckpointing saves memory by recomputing each layer's activations in the backward pass.
 	GradientCheckpointing bool `json:"gradient_checkpointing"`
@@ -57,7 +57,7 @@ type Data struct {
 	TestDatasets []Dataset `json:"test_datasets,omitempty"`
 
 	// ValSetSize is the size of the validation set: a fraction of the examples if below 1, otherwise a number of examples. 0
-	// trains on all.
+	// trains on all examples.
 	ValSetSize float64 `json:"val_set_size"`
 	// SplitBy is a column to group by, such as the author. Records with the same value are never divided between the
 	// training and the validation set. If it contains dates, the newest records are used for validation.
@@ -70,13 +70,13 @@ type Data struct {
 	NumFolds int `json:"num_folds,omitempty"`
 	// Fold is the fold to validate on, from 1 to NumFolds.
 	Fold int `json:"fold,omitempty"`
-	// TrainShare is the fraction of the training set to train on, up to 1. The subset keeps groups together, is stratified
-	// by class, and is contained in every larger one. The flag `--shares` sets it.
+	// TrainShare is the fraction of the training set to train on, up to 1. The subset respects SplitBy and is
+	// stratified by class. A larger fraction only adds examples. The flag `--shares` sets it.
 	TrainShare float64 `json:"train_share,omitempty"`
 
 	// Baseline is a column with baseline predictions, such as those of your current system. It is scored next to the model,
 	// and is not trained on. If SplitBy contains dates, it can also be a lag such as "6 months earlier" (or days, weeks,
-	// years), which predicts the output at that time.
+	// years): the baseline then predicts the value that the output had that long ago.
 	Baseline string `json:"baseline,omitempty"`
 	// OnBadRow says what to do with an invalid record: error (stop) or skip (count it and continue). Records with a missing
 	// value are always counted and skipped.
@@ -87,14 +87,15 @@ type Data struct {
 	// Unicode variants.
 	RemoveOverlap bool `json:"remove_overlap"`
 	// Swap is a file of [word lists](../guides/challenges/bias.md#word-lists) for counterfactual augmentation, or the lists themselves
-	// if the value contains a newline. After the validation split, each training example with a listed word is copied with
-	// the alternatives.
+	// if the value contains a newline. After the validation split, each training example that contains a listed word
+	// is copied with the word swapped, such as "she" for "he".
 	Swap string `json:"swap,omitempty"`
 	// Balance says how to handle class imbalance: none, weights (weights the loss by examples / (classes x examples in the
 	// class)) or sampling (samples each class equally often, with replacement).
 	Balance string `json:"balance"`
-	// BalanceBy is a column of groups, such as the region. Examples are [resampled](../guides/challenges/bias.md#reweighting-by-subgroup)
-	// so that group and class are independent. The model does not see the column.
+	// BalanceBy is a column that defines subgroups, such as the region. Examples are
+	// [resampled](../guides/challenges/bias.md#reweighting-by-subgroup) so that subgroup and class are independent. The
+	// model does not see the column.
 	BalanceBy string `json:"balance_by,omitempty"`
 }
 
@@ -112,10 +113,11 @@ type Tokenization struct {
 	TrainOnInputs bool `json:"train_on_inputs"`
 	// SourcePrefix is a text to prepend to each source of seq2seq data, such as T5's "summarize: ".
 	SourcePrefix string `json:"source_prefix,omitempty"`
-	// Prompts are the texts that an embedding model reads before a query and before a document, such as {query: "query: ",
+	// Prompts are the prefixes that an embedding model adds to queries and documents, such as {query: "query: ",
 	// document: "passage: "}. They replace all prompts of the base model, and are saved with the result.
 	Prompts map[string]string `json:"prompts,omitempty"`
-	// DefaultPromptName names the entry of prompts for all other texts: those with a class, scored pairs, and those of predict.
+	// DefaultPromptName selects the entry of Prompts for texts that are neither queries nor documents, as in
+	// classification, in similarity and in `carillon predict`.
 	DefaultPromptName string `json:"default_prompt_name,omitempty"`
 
 	// SequenceLen is the maximum length of an example, in tokens. If you set it, it also truncates inputs at inference.
@@ -149,8 +151,8 @@ type Objective struct {
 	Labels []string `json:"labels,omitempty"`
 	// ClassWeights are the weights of the classes in the loss, in the order of Labels.
 	ClassWeights []float64 `json:"class_weights,omitempty"`
-	// Threshold is the probability above which a multi-label model predicts a label, and a model with two classes the second
-	// of Labels. It changes no weight.
+	// Threshold is the decision threshold. A multi-label model predicts each label whose probability is above it. A
+	// binary classifier applies it to the second class in Labels. It does not affect training.
 	Threshold float64 `json:"threshold,omitempty"`
 
 	// LabelSmoothingFactor is the share of each target's probability that is spread evenly over all classes, in [0, 1). It
@@ -168,47 +170,48 @@ type Objective struct {
 	// the base model, on general texts that the base model generates. Try 1. Reported losses exclude this term. With method
 	// full it needs memory for a frozen copy.
 	KLWeight float64 `json:"kl_weight,omitempty"`
-	// KLTexts is the number of these texts, each of 32 tokens. Every node generates them at startup, and each lane uses one
-	// per step.
+	// KLTexts is the number of general texts for KLWeight, each of 32 tokens. Every node generates them at startup, and
+	// each lane uses one per step.
 	KLTexts int `json:"kl_texts,omitempty"`
 
-	// Pooling says how an embedding model, or a [classifier on its embeddings](../guides/embeddings.md#classifiers), makes one
-	// vector of a text: mean or max (of all its tokens), cls (its first token), last (its last token), weightedmean (later
-	// tokens count more) or mean_sqrt_len (the sum divided by the root of the length). With none, a classifier has the head
-	// of transformers' ForSequenceClassification, which `pipeline` needs.
+	// Pooling says how an embedding model, or a [classifier on its embeddings](../guides/embeddings.md#classifiers), reduces
+	// a text's token vectors to one: mean, max, cls (the first token), last (the last token), weightedmean (later tokens
+	// count more) or mean_sqrt_len (sum / sqrt(length)). The value none gives a classifier the standard
+	// ForSequenceClassification head, which transformers' `pipeline` requires.
 	Pooling string `json:"pooling,omitempty"`
-	// MatryoshkaDims are shorter lengths at which the embeddings should work, too, such as [256, 64]. The loss is the sum
-	// over these and the full length.
+	// MatryoshkaDims are dimensions to which the embeddings can later be truncated, such as [256, 64]. The loss is
+	// summed over these and the full dimension.
 	MatryoshkaDims []int `json:"matryoshka_dims,omitempty"`
-	// LossType is a reranker's loss: logistic, for each candidate alone, or softmax, over the candidates of a query.
+	// LossType is a reranker's loss: logistic (pointwise) or softmax (listwise, over the candidates of a query).
 	LossType string `json:"loss_type,omitempty"`
 	// Beta scales the rewards of dpo and simpo, and is the weight of the odds ratio in orpo. With dpo, a higher value keeps
 	// the model nearer to where it started.
 	Beta float64 `json:"beta,omitempty"`
 	// RPOAlpha is the weight of a supervised term in dpo: the chosen answer's loss per token.
 	RPOAlpha float64 `json:"rpo_alpha,omitempty"`
-	// SimPOGamma is the margin by which the chosen answer should win in simpo.
+	// SimPOGamma is simpo's target margin between the rewards of the chosen and the rejected answer.
 	SimPOGamma *float64 `json:"simpo_gamma,omitempty"`
-	// Temperature divides the logits when grpo samples and trains, or the cosines in the loss of an embedding model (1/scale
-	// in sentence-transformers).
+	// Temperature divides the logits in grpo, for both sampling and training. For an embedding model, it divides the
+	// cosine similarities in the loss (1/scale in sentence-transformers).
 	Temperature float64 `json:"temperature,omitempty"`
 	// NumGenerations is the number of answers that grpo samples for each prompt.
 	NumGenerations int `json:"num_generations,omitempty"`
-	// MaxCompletionLength is the most tokens of such an answer. sequence_len limits only the prompt.
+	// MaxCompletionLength is the maximum length of a sampled answer, in tokens. SequenceLen limits only the prompt.
 	MaxCompletionLength int `json:"max_completion_length,omitempty"`
-	// Graders give each answer of grpo its reward: the weighted sum of the scores of up to four [graders](#graders).
+	// Graders are up to four [graders](#graders) that score each sampled answer. The reward is their weighted sum.
 	Graders []Grader `json:"graders,omitempty"`
 
 	// The following fields are not recipe keys. They are derived from the data and the model.
 
 	// TargetScale standardizes the targets of a regression.
 	TargetScale Scale `json:"target_scale,omitzero"`
-	// NewHead reinitializes the head of BaseModel or InitFrom although its shape fits, because it was trained for
-	// another task, such as for targets in another unit.
+	// NewHead reinitializes the head of BaseModel or InitFrom although its shape fits, because it was trained to
+	// predict something different, such as regression targets on a different scale.
 	NewHead bool `json:"new_head,omitempty"`
 	// HeadBias is the initial bias of a new classification head, with one value per label. nil means all zeros.
 	HeadBias []float32 `json:"head_bias,omitempty"`
-	// GroupRows is the number of rows of the largest group in the data, for a task with groups.
+	// GroupRows is the largest number of rows in one example, such as a query with its documents. It is set only for
+	// tasks whose loss compares rows.
 	GroupRows int `json:"group_rows,omitempty"`
 	// StopTokens end a sampled answer.
 	StopTokens []int32 `json:"stop_tokens,omitempty"`
@@ -232,8 +235,8 @@ type Tuning struct {
 	IA3 *IA3 `json:"ia3,omitempty"`
 
 	// InitFrom is an adapter to continue training: a PEFT or AdapterHub directory, or a name on the Hugging Face Hub. It
-	// must have the same Method. The keys of the method's section (such as `lora`) that you do not set are the adapter's,
-	// and those that you set must fit its weights. A head for different classes or a different target scale is reinitialized.
+	// must use the same Method. Unset keys of the method's section (such as `lora`) are taken from the adapter. Keys that
+	// you set must match its weights. Its head is reinitialized if the classes or the target scale differ.
 	InitFrom string `json:"init_from,omitempty"`
 	// InitSHA256 is the expected SHA-256 of the adapter in InitFrom, as printed by `carillon inspect`. Any other adapter is
 	// rejected.
@@ -272,7 +275,7 @@ type Optimization struct {
 	// LearningRate is the peak learning rate. The defaults of full, lora, adapter and feature are for a hidden size of 768,
 	// and [scaled](../guides/settings.md#defaults) for others.
 	LearningRate float64 `json:"learning_rate"`
-	// HeadLearningRate is the peak learning rate of the head's output layer, in a task with labels or numbers; 0 is
+	// HeadLearningRate is the peak learning rate of the output layer of a classification or regression head; 0 uses
 	// LearningRate.
 	HeadLearningRate float64 `json:"head_learning_rate,omitempty"`
 	// LRScheduler is the learning rate schedule after the warmup: linear, cosine or constant, as in transformers.
@@ -305,8 +308,7 @@ type AllReduce struct {
 
 // Evaluation says when the model is evaluated, on what, and which checkpoint becomes the result.
 type Evaluation struct {
-	// EvalSteps is the number of steps between evaluations. The validation loss is always computed after the last step, and
-	// with 0 only then.
+	// EvalSteps is the number of steps between evaluations. The last step is always evaluated; 0 evaluates no others.
 	EvalSteps int `json:"eval_steps"`
 	// EvalExamples is the number of validation examples to evaluate.
 	EvalExamples int `json:"eval_examples"`
@@ -316,9 +318,9 @@ type Evaluation struct {
 	// LoadBestModelAtEnd exports the checkpoint with the best `metric_for_best_model` instead of the last one. Each
 	// evaluation then saves a checkpoint. Requires `eval_steps`.
 	LoadBestModelAtEnd bool `json:"load_best_model_at_end"`
-	// MaxLossIncrease is how far the last validation loss may be above the lowest, without `load_best_model_at_end`. If it
-	// is higher, the checkpoint with the lowest is exported, unless `metric_for_best_model` is another metric. Each
-	// evaluation then saves a checkpoint. 0 always exports the last one, as does a job without evaluations.
+	// MaxLossIncrease guards against overfitting when `load_best_model_at_end` is off. If the final validation loss exceeds
+	// the lowest by more than this amount, the checkpoint with the lowest loss is exported. For that, each evaluation saves
+	// a checkpoint. If `metric_for_best_model` is not the loss, only a non-finite loss triggers this. 0 turns it off.
 	MaxLossIncrease float64 `json:"max_loss_increase,omitempty"`
 	// MetricForBestModel is the [metric](../guides/challenges/small-datasets.md#choosing-a-metric) that selects the best
 	// checkpoint, the best method in `compare` and the best trial in `sweep`, such as macro_f1. Early stopping always uses
@@ -326,17 +328,17 @@ type Evaluation struct {
 	MetricForBestModel string `json:"metric_for_best_model,omitempty"`
 
 	// Watch is a comma-separated list of files on which [forgetting](../guides/challenges/forgetting.md) is measured: plain
-	// text, conversations, or the dataset of an earlier task. general is a small built-in English sample, and none disables
-	// the measurement.
+	// text, conversations, or the dataset of an earlier task. The value general selects a small built-in English sample,
+	// and none disables the measurement.
 	Watch string `json:"watch,omitempty"`
 	// WatchPoints is the number of evenly spaced steps at which forgetting is measured, including the last. Their
 	// checkpoints are kept.
 	WatchPoints int `json:"watch_points,omitempty"`
-	// WatchTokens is the token budget per watched file for a language model. Records are sampled from the whole file until
-	// it is reached.
+	// WatchTokens is the number of tokens of each Watch file on which a language model is measured. Records are sampled
+	// from the whole file.
 	WatchTokens int `json:"watch_tokens,omitempty"`
-	// WatchLimit is the increase in loss on a watched file that triggers a warning, in nats per token or example; for
-	// regression, as a fraction of the initial squared error.
+	// WatchLimit is the increase in loss on a Watch file that triggers a warning, in nats per token or example. For
+	// regression, it is a fraction of the initial squared error.
 	WatchLimit float64 `json:"watch_limit,omitempty"`
 	// Probes is a file with up to 100 unlabeled records that have the dataset's columns. They are stored and published with
 	// the result, and `carillon verify` checks the model's outputs for them.
@@ -347,7 +349,7 @@ type Evaluation struct {
 type Saving struct {
 	// SaveSteps is the number of steps between checkpoints; 0 saves only after the last step.
 	SaveSteps int `json:"save_steps"`
-	// SaveMinutes also saves a checkpoint whenever this many minutes have passed since the last one; 0 never does.
+	// SaveMinutes also saves a checkpoint whenever this many minutes have passed since the last one; 0 turns this off.
 	SaveMinutes float64 `json:"save_minutes"`
 	// SaveTotalLimit is the number of checkpoints to keep; 0 keeps all.
 	SaveTotalLimit int `json:"save_total_limit"`
@@ -372,14 +374,14 @@ type Saving struct {
 type Placement struct {
 	// Nodes is the number of nodes that training waits for before it starts. A cluster ignores it, and uses up to MaxNodes.
 	Nodes int `json:"nodes"`
-	// MinNodes is the minimum number of nodes. That many are enough to start, after waiting up to five minutes for nodes
-	// that are still preparing (with launch, also ten seconds for more hosts). With fewer, the job saves a checkpoint and
-	// waits.
+	// MinNodes is the minimum number of nodes. With fewer, the job saves a checkpoint and waits. Once this many are ready,
+	// the job waits up to five minutes for nodes that are still preparing, and then starts. `carillon launch` also waits
+	// ten seconds for more hosts.
 	MinNodes int `json:"min_nodes"`
 	// MaxNodes is the maximum number of nodes.
 	MaxNodes int `json:"max_nodes"`
-	// DeviceKind restricts the job to machines whose kind, as carillon cluster nodes list shows it, has these words: for example A10G,
-	// cuda or cpu.
+	// DeviceKind restricts the job to machines whose device description contains these words, such as A10G, cuda or cpu.
+	// `carillon cluster nodes list` shows the descriptions.
 	DeviceKind string `json:"device_kind,omitempty"`
 	// Mixed allows nodes on different hardware, whose results differ in some bits, to train together, or to resume a job. If
 	// that happens, the result says that it is not reproducible. (For mixed precision, set BF16.)

@@ -1,6 +1,6 @@
 package job
 
-// State is the stage of a job's life cycle. run.json, the ledger, the carillon jobs commands and the server all
+// State is the stage of a job's life cycle. run.json, the ledger, the `carillon jobs` commands and the server all
 // use these names. Not every state occurs everywhere: for example, a run on one machine is never queued.
 type State string
 
@@ -10,7 +10,7 @@ const (
 	Held      State = "held"      // the job gets no machines until it is released
 	Preparing State = "preparing" // the data is being read and checked
 	Waiting   State = "waiting"   // the job is scheduled, and waits for nodes
-	Running   State = "running"   // the job trains; run.json also keeps this state if its writer is killed or detaches
+	Running   State = "running"   // the job trains; run.json keeps saying so if the launching process dies or detaches
 	Stopping  State = "stopping"  // the last finished step is being saved
 )
 

@@ -78,6 +78,7 @@ func (t Template) Renamed(names []string) Template {
 
 // InPlaceOf matches the columns of new records to the columns that a model was trained on, and returns them in
 // the trained order. Equal names are matched first. The other columns fill the remaining positions in order.
+// For example, trained [title, body] and columns [body, subject] give [subject, body].
 func InPlaceOf(trained, columns []string) []string {
 	others := slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return slices.Contains(trained, name) })
 

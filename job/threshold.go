@@ -7,7 +7,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// DefaultThreshold is the threshold of a model that stores none.
+// DefaultThreshold is the decision threshold of a classifier that does not store its own.
 const DefaultThreshold = 0.5
 
 // CheckThreshold returns an error if the threshold is out of range, or the task and labels do not support one.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 )
 
-// WithSectionsOf returns t, with each missing method section taken from other.
+// WithSectionsOf returns a copy of t whose nil method settings (LoRA, Prefix and so on) are taken from other.
 func (t Tuning) WithSectionsOf(other Tuning) Tuning {
 	t.LoRA = cmp.Or(t.LoRA, other.LoRA)
 	t.Bottleneck = cmp.Or(t.Bottleneck, other.Bottleneck)
@@ -16,7 +16,7 @@ func (t Tuning) WithSectionsOf(other Tuning) Tuning {
 	return t
 }
 
-// Section returns the section of the method as JSON, or nil if it has none.
+// Section returns the settings of the selected method, such as t.LoRA, as JSON. It returns nil if there are none.
 func (t Tuning) Section() (json.RawMessage, error) {
 	text, err := json.Marshal(t)
 	if err != nil {

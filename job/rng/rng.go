@@ -1,5 +1,5 @@
-// Package rng makes all random numbers of a job. They depend only on the seed and on the place of their use, so every
-// node draws the same ones, also when it repeats a step.
+// Package rng generates all random numbers of a job. They depend only on the seed and on coordinates such as the
+// step and the lane, so every node draws the same numbers, even when it repeats a step.
 package rng
 
 import "hash/fnv"
@@ -13,8 +13,8 @@ type Key [2]uint32
 // Purpose separates the random numbers of different uses.
 type Purpose uint32
 
-// The purposes. The parentheses list the further arguments of NewKey. Never renumber a purpose, because the
-// results of all jobs would change.
+// The purposes. The parentheses list the further arguments of NewKey, where "position" is a row's index among
+// all rows that the job trains on. Never renumber a purpose, because the results of all jobs would change.
 const (
 	ForExamples          Purpose = 1  // the permutation of an epoch (epoch)
 	ForDropout           Purpose = 2  // dropout masks (step, lane)
@@ -28,17 +28,16 @@ const (
 	ForSampling          Purpose = 10 // the next token in text generation (index of the prompt)
 	ForMasking           Purpose = 11 // the masked tokens and their replacements (position)
 	ForValidationMasking Purpose = 12 // the masked tokens of a validation example, with seed 0 (hash of its tokens)
-	ForPools             Purpose = 13 // the permutation of a pass over a pool of examples (pool, pass)
+	ForPools             Purpose = 13 // the order of a weighted subset (pool) of the examples (pool, pass)
 
-	// ForGeneralTexts generates the texts of the KL penalty (index of the text). With a lane's dropout key as
-	// the seed and no further argument, it selects the text that the lane reads.
+	// ForGeneralTexts has two uses. It generates the texts of the KL penalty (index of the text). It also selects a
+	// lane's text in each step, with the lane's dropout key as the seed.
 	ForGeneralTexts Purpose = 15
 
 	ForSweep       Purpose = 18 // the settings that a sweep tries (hash of the recipe key, round)
 	ForLimit       Purpose = 21 // the records that a dataset's limit keeps, with seed 0
 	ForBuckets     Purpose = 22 // the sample of batches from which length_buckets are chosen, with seed 0
 	ForCompletions Purpose = 23 // the tokens of an answer that a lane samples (position, index of the answer)
-
 )
 
 // NewKey returns the key for a seed, a purpose and the place of use, such as step and

@@ -1,8 +1,8 @@
 // Package tasks is the table of what a model can learn: one row for each value of a recipe's task_type.
 //
-// A task also has one file each for its encoding (package data), its loss (package objectives) and its scores
-// (package eval). Code that applies to a single task compares with its constant. Code that applies to several
-// asks for a property, such as [Task.Output].
+// Each task also has a file in package data (its encoding), objectives (its loss) and eval (its metrics). Code for
+// a single task compares with a constant, as in task == GRPO. Code for several tasks tests a property that they
+// share, such as [Task.Output].
 package tasks
 
 import (
@@ -35,11 +35,11 @@ const (
 	GRPO       Task = "grpo"
 )
 
-// Output is the form of a task's labels and predictions. Several tasks may have the same. A switch on an Output must
-// list all values, so that a new one cannot be overlooked.
+// Output is the form of a task's labels and predictions. Several tasks may share an Output. A switch on an Output
+// must list all values, so that a new one cannot be overlooked.
 type Output int
 
-// The outputs. The zero value is that of an unknown task.
+// The outputs. An unknown task has the output 0.
 const (
 	NextTokens   Output = iota + 1 // the next token at each position, by a decoder
 	MaskedTokens                   // the masked tokens of a text, by an encoder
@@ -70,22 +70,22 @@ type Defaults struct {
 	// ExcessLength is the default of excess_length_strategy, or "" if a long text is split into several examples.
 	// A truncated text is enough to predict a class, but a truncated answer would teach the model to stop early.
 	ExcessLength string
-	// MinSteps is the number of steps that the model needs to learn the task. It is higher for heads that predict
-	// anything but a single class, because the base model's features contain less of that information.
+	// MinSteps is the number of steps that the model needs to learn the task. Most heads need more steps than a
+	// single-label classifier, because the pretrained features say less about their targets.
 	MinSteps int
 	// MinEpochs and MaxEpochs limit the epochs that are chosen to reach MinSteps. They are usually 3, as in
 	// transformers.Trainer, and 10. Preference tuning and GRPO get fewer: their steps are slow, and they soon overfit.
 	MinEpochs, MaxEpochs float64
 	// RateFactor multiplies the method's learning rate. It is usually 1.
 	RateFactor float64
-	// Beta and Temperature are the defaults of the keys beta and temperature.
+	// Beta and Temperature are the defaults of the recipe keys of the same names.
 	Beta, Temperature float64
 }
 
 // HFNames are the names that Hugging Face's libraries have for a task.
 type HFNames struct {
 	PEFT        string // task_type in adapter_config.json, if PEFT has one
-	Class       string // the end of the name of transformers' auto class, such as ForCausalLM
+	Class       string // the suffix of transformers' auto class, such as ForCausalLM
 	ProblemType string // problem_type in config.json, if the class has several losses
 	Pipeline    string // pipeline_tag on the Hub
 }
@@ -307,7 +307,7 @@ func preferences(name Task, code uint32, beta float64, groups Groups) taskRow {
 		code:    code,
 		output:  NextTokens,
 		example: Pair,
-		// At the full learning rate both answers of a pair soon become unlikely.
+		// The learning rate is reduced, because the full rate soon makes the chosen answer unlikely, too.
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: 0.25},
 		metrics:  slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
 		hf:       textGeneration,
@@ -380,7 +380,7 @@ func (t Task) Defaults() Defaults {
 // Code returns the task's number in a shard (shard/FORMAT.md).
 func (t Task) Code() uint32 { return t.row().code }
 
-// SplitsLongTexts reports whether a text above sequence_len becomes several examples by default.
+// SplitsLongTexts reports whether a text longer than sequence_len is split into several examples by default.
 func (t Task) SplitsLongTexts() bool { return t.Output() != 0 && t.Defaults().ExcessLength == "" }
 
 // Metrics returns the keys of the task's metrics. The default metric comes first.
@@ -394,7 +394,7 @@ func (t Task) IsJudgedByLoss() bool {
 	return len(metrics) == 0 || IsLoss(metrics[0])
 }
 
-// IsLoss reports whether a metric orders a job's checkpoints as its loss does.
+// IsLoss reports whether a metric is the loss in a different form, and so ranks checkpoints in the same order.
 func IsLoss(metric string) bool {
 	return slices.Contains([]string{"loss", "mean_squared_error", string(AsReward)}, metric)
 }
@@ -409,7 +409,7 @@ func (t Task) Wording() Wording {
 	return w
 }
 
-// LinearModel returns the linear model that has the task's loss, or "" if there is none.
+// LinearModel returns the linear model that method feature fits for the task, or "" if there is none.
 func (t Task) LinearModel() LinearModel { return t.row().linear }
 
 // HasGroups reports whether the task's examples are groups of rows.
@@ -423,7 +423,8 @@ func (t Task) Groups() Groups {
 	return Groups{}
 }
 
-// ComparesAnswers reports whether a language model learns which of its answers to a prompt are better.
+// ComparesAnswers reports whether the task trains a language model by comparing several answers to one prompt,
+// as DPO and GRPO do.
 func (t Task) ComparesAnswers() bool { return t.HasGroups() && t.Generates() }
 
 // traits are the properties that several outputs share.
@@ -471,14 +472,15 @@ func (t Task) PerText() bool { return t.Output().traits().perText }
 // rerankers and reward models, whose scores only rank the rows of a group.
 func (t Task) HasLabels() bool { return t.HasHead() && !t.HasGroups() }
 
-// LabelsTexts reports whether a head predicts a label for a whole text. Such a head can work on an embedding.
+// LabelsTexts reports whether the task is text classification (single- or multi-label) or regression. Its head can
+// take a pooled embedding as input.
 func (t Task) LabelsTexts() bool { return t.HasLabels() && t.PerText() }
 
 // PredictsTokens reports whether the task uses the language modeling head.
 func (t Task) PredictsTokens() bool { return !t.HasHead() && !t.PerText() }
 
-// HasThreshold reports whether a classifier with these labels decides by a threshold: for each label of a multi-label
-// task, or for the second of two classes.
+// HasThreshold reports whether a classifier with these labels uses a decision threshold. Multi-label and binary
+// classifiers do.
 func (t Task) HasThreshold(labels []string) bool {
 	return t == MultiLabel || (t == SeqCls && len(labels) == 2)
 }
@@ -500,7 +502,7 @@ func (t Task) LossName() LossName {
 	return AsLoss
 }
 
-// Of returns the number that is shown for a loss.
+// Of converts a loss to the number that users see: the loss itself, or the reward.
 func (n LossName) Of(loss float64) float64 {
 	if n == AsReward {
 		return 0 - loss // unlike -loss, this never gives -0
