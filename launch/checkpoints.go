@@ -17,16 +17,17 @@ import (
 	"carillon/run"
 )
 
-// StoredJob locates a job's checkpoints. Its fields override what a run's directory says, or stand in for a run.
+// StoredJob locates a job's checkpoints. Empty fields are filled in from a run's directory, if there is one.
 type StoredJob struct {
 	// Store is a directory or s3://BUCKET/PREFIX. The default is the run's store.
 	Store string
 	// Job is the job's ID. The default is the run's job, or the only job in the store.
 	Job job.ID
-	// User is taken as the owner of a Job that names none, if the store has such a job.
+	// User qualifies a Job without an owner: Open prefers JOB@USER if the store holds such a job.
 	User string
 
-	// Modifies says that checkpoints will be changed. A run may be a copy, so a store outside its directory must then be named.
+	// Modifies means that the caller will change or delete checkpoints. A store outside the run's directory must then
+	// be given in Store, because the run may be a copy whose recipe still points to the original's store.
 	Modifies bool
 }
 
@@ -78,12 +79,13 @@ func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
 			return j, err
 		}
 
-		if elsewhere := recipe.Spec().Store; j.Store == "" && elsewhere != "" {
-			// A run may come from a stranger, and the options of an address may send the user's credentials to any server.
-			if hasOptions := strings.Contains(elsewhere, "?"); hasOptions || j.Modifies {
-				return j, job.BadInput(fmt.Errorf("%s %w; its recipe names %s", runDir, ErrNoCheckpoints, elsewhere))
+		if recipeStore := recipe.Spec().Store; j.Store == "" && recipeStore != "" {
+			// Do not trust an address with query options. The run may come from a stranger, and an option could send the
+			// user's S3 credentials to any server.
+			if strings.Contains(recipeStore, "?") || j.Modifies {
+				return j, job.BadInput(fmt.Errorf("%s %w; its recipe names %s", runDir, ErrNoCheckpoints, recipeStore))
 			}
-			j.Store = elsewhere
+			j.Store = recipeStore
 		}
 		j.Job = cmp.Or(j.Job, r.Job)
 	}
@@ -106,10 +108,11 @@ func onlyJob(ctx context.Context, store objstore.Store, path string) (job.ID, er
 		}
 		return nil
 	})
+	if err != nil {
+		return "", err
+	}
 
 	switch {
-	case err != nil:
-		return "", err
 	case len(ids) == 0:
 		return "", fmt.Errorf("%s holds no checkpoints", path)
 	case len(ids) > 1:

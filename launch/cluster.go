@@ -31,17 +31,20 @@ type Cluster struct {
 	NoWait bool
 	// KeepRunning lets the job continue if the context ends. Train then returns ErrStillRunning.
 	KeepRunning bool
-	// Attach makes Train wait for the result of the job that an earlier call with NoWait has submitted. A plan from
-	// Resume attaches even without this field, if its job has not ended.
+	// Attach makes Train wait for a job that an earlier call with NoWait has submitted, instead of submitting it.
+	// With a plan from Resume, Train does this by itself if the job is still queued or running.
 	Attach bool
 	// UniqueName uses the recipe's name as the job's ID. Otherwise the ID is NAME@OWNER.
 	UniqueName bool
-	// Scheduling has the job's priority, hold and time limit. Train predicts its Memory.
+	// Scheduling sets the job's priority, hold and time limit. Train fills in Scheduling.Memory.
 	Scheduling job.Scheduling
 
-	// lost returns an error once the cluster is gone. Only Hosts sets this field.
-	lost func() error
+	// checkAlive returns an error once the coordinators have lost their quorum. Only Hosts sets this field.
+	checkAlive func() error
 }
+
+// isTemporary reports whether Hosts has started the cluster for this one job.
+func (c Cluster) isTemporary() bool { return c.checkAlive != nil }
 
 // ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
 var ErrStillRunning = errors.New("the job is still running")
@@ -75,12 +78,13 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 
 	mon := &monitor{training: t, client: c.Client, interval: remoteInterval, keepRunning: c.KeepRunning, supervise: c.supervise}
 	collected := collect(context.WithoutCancel(ctx), metricsInterval, mon.fetchAndReport)
-	defer collected.result()
+	defer collected.finish()
 
 	err := mon.follow(ctx)
 	t.inCluster = !mon.status.State.HasEnded()
 	if err != nil {
-		if mon.status.State == job.Failed { // The steps just before a failure may explain it.
+		// Send the last metrics to the trackers, because they may explain the failure.
+		if mon.status.State == job.Failed {
 			_, _ = mon.fetchAndReport(ctx, 0)
 		}
 		return err
@@ -90,37 +94,43 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 		return err
 	}
 
+	// This process did not see an attached job start. Take its run time from the cluster, and leave the time to its
+	// first step unknown.
 	if t.attached {
-		t.began = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
+		t.startTime = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
 		t.run.FirstStep = 0
 	}
 	return mon.export(ctx)
 }
 
 func (c Cluster) supervise(api.Status) error {
-	if c.lost == nil {
+	if !c.isTemporary() {
 		return nil
 	}
-	return c.lost()
+	return c.checkAlive()
 }
 
 // submit uploads the job's inputs, and adds it to the queue.
 func (c Cluster) submit(ctx context.Context, t *training) error {
-	if err := c.check(ctx, t); err != nil {
+	if err := c.prepare(ctx, t); err != nil {
 		return err
 	}
 
 	s, err := c.Client.Status(ctx, t.run.Job)
-	resumesAndWaits := t.plan.Resume && !c.NoWait
-	switch {
-	case errors.Is(err, api.ErrNoJob):
-		// The name is free.
-	case err != nil:
+	exists := !errors.Is(err, api.ErrNoJob)
+	if exists && err != nil {
 		return err
-	case c.Attach, resumesAndWaits && !s.State.HasEnded():
-		return t.attach(ctx, s)
-	case !s.State.HasEnded():
-		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
+	}
+
+	if exists {
+		isActive := !s.State.HasEnded()
+		resumesAndWaits := t.plan.Resume && !c.NoWait
+		if c.Attach || (isActive && resumesAndWaits) {
+			return t.attach(ctx, s)
+		}
+		if isActive {
+			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
+		}
 	}
 
 	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))
@@ -136,13 +146,14 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 		return err
 	}
 
-	// A job on Hosts states no memory requirement, because there are no larger machines to wait for.
+	// A memory requirement keeps the job queued until a large enough machine is free. A temporary cluster never
+	// gets further machines, so its job states none.
 	info.Scheduling = c.Scheduling
-	if c.lost == nil {
+	if !c.isTemporary() {
 		info.Scheduling.Memory = NewMemoryPlan(t.spec, t.plan.Base).lowerBound()
 	}
 
-	// The cluster may have the job even if the reply to the submission is lost.
+	// Set inCluster first. If the reply is lost, submit fails although the cluster has accepted the job.
 	t.inCluster = true
 	return submit(ctx, c.Client, info)
 }
@@ -157,8 +168,9 @@ func submit(ctx context.Context, c *client.Client, info wire.JobInfo) error {
 // noticeDelay is how long the coordinators may be silent before the user is told.
 const noticeDelay = 3 * time.Second
 
-// check refuses a job that the cluster cannot take, and sets its store, its nodes and its id.
-func (c Cluster) check(ctx context.Context, t *training) (err error) {
+// prepare checks that the cluster can run the job. It then sets the job's store, number of nodes and ID, and opens
+// the store.
+func (c Cluster) prepare(ctx context.Context, t *training) (err error) {
 	s := t.spec
 	if err := checkHasNodes(s.Method, s.TaskType); err != nil {
 		return err
@@ -168,8 +180,8 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 		t.env.Note("waiting up to a minute for the coordinators at " + c.Client.Target().Coordinators +
 			"; check that they are running, and their addresses and ports")
 	})
-	if c.lost != nil {
-		// This process has just started the coordinators, and monitors them.
+	if c.isTemporary() {
+		// The advice would be wrong, because this process has started the coordinators itself.
 		notice.Stop()
 	}
 
@@ -179,7 +191,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 		return err
 	}
 
-	// This machine will need a backend to choose the result's checkpoint and threshold.
+	// This machine evaluates the model after training, so fail now if it cannot get XLA.
 	if !c.NoWait {
 		if err := backend.CheckXLA(ctx, t.env.BackendOptions(0)); err != nil {
 			return err
@@ -188,7 +200,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 
 	// This is the largest number of nodes that the job can use. The leader decides how many it gets.
 	nodes := max(s.MinNodes, roster.MaxMembers(s.Lanes, s.MaxNodes))
-	if err := t.place("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
+	if err := t.overrideSpec("store="+store, fmt.Sprint("nodes=", nodes)); err != nil {
 		return err
 	}
 	t.run.Job = c.JobID(t.run.Job)
@@ -197,7 +209,7 @@ func (c Cluster) check(ctx context.Context, t *training) (err error) {
 	return err
 }
 
-// JobID returns the id that a job of the given name has in the cluster: with its owner, unless the name is unique.
+// JobID returns a job's ID in the cluster: NAME@OWNER, or just the name if UniqueName is set.
 func (c Cluster) JobID(name job.ID) job.ID {
 	if c.UniqueName {
 		return name
@@ -205,12 +217,12 @@ func (c Cluster) JobID(name job.ID) job.ID {
 	return name.OwnedBy(c.Client.User())
 }
 
-// attach begins the run of a job that the cluster already has. It takes the place of beginWithStore.
+// attach sets up the run's directory for a job that was already submitted. It replaces beginWithStore.
 func (t *training) attach(ctx context.Context, s api.Status) error {
 	if err := t.lockDir(); err != nil {
 		return err
 	}
-	if err := t.checkDir(func(earlier *run.Run) bool { return earlier.Identity == s.Identity }); err != nil {
+	if err := t.claimDir(func(earlier *run.Run) bool { return earlier.Identity == s.Identity }); err != nil {
 		return err
 	}
 
@@ -252,7 +264,8 @@ func (c Cluster) Follow(ctx context.Context, env run.Env, r *run.Run) error {
 	return err
 }
 
-// ErrNeedsNoNodes is in the chain of the error if only Local can train with a method.
+// ErrNeedsNoNodes is wrapped in Train's error if Cluster or Hosts is given a job that only fits a linear model.
+// Such a job runs in one process, and requires Local.
 var ErrNeedsNoNodes = errors.New("runs on one machine")
 
 func checkHasNodes(method string, task tasks.Task) error {

@@ -30,18 +30,19 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	return c, nil
 }
 
-// noteBackend tells the user which backend was chosen. The plain description of a CPU is only a detail. A description
-// with remarks, such as why a GPU is not used, is always shown.
+// noteBackend tells the user which backend was chosen. An ordinary CPU backend is reported only as a detail. Any
+// other backend gets a note. So does a CPU whose description has remarks, such as why a GPU is not used.
 func noteBackend(env run.Env, c backend.Choice) {
-	if hasRemarks := strings.Contains(c.Why, "; "); hasRemarks || c.Kind != backend.CPU {
+	hasRemarks := strings.Contains(c.Why, "; ")
+	if hasRemarks || c.Kind != backend.CPU {
 		env.Note("backend: " + c.Why)
 		return
 	}
 	env.Detail("backend: "+c.Why, "backend: "+c.Kind)
 }
 
-// poolFor returns how many of the usable bytes of a GPU a node preallocates: all, unless its job needs far fewer. The rest is for
-// other programs.
+// poolFor returns the size of the GPU memory pool that a node preallocates: twice the predicted need plus a
+// margin, but at most the usable bytes. A small job thus leaves memory for other programs.
 func poolFor(p Prediction, usable int64) int64 {
 	const margin = 2_000_000_000
 	return min(usable, 2*max(p.Node.Device(), p.Lost.Device())+margin)

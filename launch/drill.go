@@ -9,7 +9,7 @@ import (
 	"carillon/train/roster"
 )
 
-// nodeNames returns the names of a job's nodes: n1 to nN, and the joiners of drills.
+// nodeNames returns the names of a job's nodes: n1 to nN, and then the nodes that join drills add later.
 func nodeNames(nodes int, drills []job.Drill) []string {
 	var names []string
 	for i := range nodes {
@@ -23,7 +23,8 @@ func nodeNames(nodes int, drills []job.Drill) []string {
 	return names
 }
 
-// checkDrills refuses drills that can never fire. The last step is known only if the recipe sets it.
+// checkDrills rejects drills (scripted kills and joins) that can never fire. Their steps are checked only against
+// max_steps, because with num_epochs the last step depends on the data.
 func checkDrills(batching job.Batching, placement job.Placement, drills []job.Drill) error {
 	all := nodeNames(placement.Nodes, drills)
 	for i, d := range drills {
@@ -46,13 +47,14 @@ func checkDrills(batching job.Batching, placement job.Placement, drills []job.Dr
 	return nil
 }
 
-// checkJoin checks that a drill adds a new node, for which the other drills leave room.
+// checkJoin checks that a join drill names a new node, and that the roster has a free place for it at that step.
 func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.Drill) error {
 	if slices.Contains(nodeNames(placement.Nodes, nil), join.Target) {
 		return fmt.Errorf("%s is in the job from the start; name a new node, such as n%d", join.Target, placement.Nodes+1)
 	}
 
-	firstStep := join.Step + 2 // The step in between announces the new roster.
+	// The new roster is announced during step join.Step+1, and applies from the step after that.
+	firstStep := join.Step + 2
 	nodes := placement.Nodes
 	for _, d := range others {
 		joins := d.Kind == job.DrillJoin
@@ -63,17 +65,21 @@ func checkJoin(lanes int, placement job.Placement, join job.Drill, others []job.
 			return fmt.Errorf("%s joins after the same step; give each joiner its own step", d.Target)
 		case d.Target == join.Target && d.Step < firstStep:
 			return fmt.Errorf("%v would never fire: the first step of %s is %d; kill it then or later", d, d.Target, firstStep)
-		case d.Step > join.Step || d.Target == job.DrillCoordinator:
-			// This drill does not change the number of nodes at the time of the join.
-		case joins:
+		}
+
+		// Count the nodes that train at the time of the join.
+		if d.Step > join.Step || d.Target == job.DrillCoordinator {
+			continue
+		}
+		if joins {
 			nodes++
-		default:
+		} else {
 			nodes--
 		}
 	}
 
-	if most := roster.MaxMembers(lanes, placement.MaxNodes); nodes >= most {
-		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, most)
+	if limit := roster.MaxMembers(lanes, placement.MaxNodes); nodes >= limit {
+		return fmt.Errorf("it would add node number %d, but lanes and max_nodes allow %d; raise them, or kill a node first", nodes+1, limit)
 	}
 	return nil
 }

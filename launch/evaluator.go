@@ -16,14 +16,16 @@ import (
 	"carillon/run/report"
 )
 
-// evaluator runs after training: it scores the result, measures its forgetting, and writes its probes and its report.
+// evaluator runs after training. It scores the exported model, measures its forgetting, and writes the report.
+// It also writes verify.json, against which `carillon verify` checks a copy of the model.
 type evaluator struct {
 	*training
-	probes []predict.Probe // the inputs of the result's probes
-	probed bool            // whether the result's reference has been written
+	probes         []predict.Probe // the test inputs whose outputs verify.json records
+	wroteReference bool            // whether verify.json has been written
 }
 
-// newEvaluator reads the probes and the watched files, so that a wrong one is rejected before training.
+// newEvaluator reads the files that the recipe keys probes and watch name. Call it before training, so that an
+// invalid file is rejected early.
 func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
 	probes, err := predict.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
 	if err != nil {
@@ -31,17 +33,22 @@ func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
 	}
 
 	e := &evaluator{training: t, probes: probes}
-	return e, e.readWatched(ctx)
+	if err := e.readWatched(ctx); err != nil {
+		return nil, err
+	}
+	return e, nil
 }
 
-// finish evaluates a result, checks it for problems, and writes its report. It saves the run's record first, because
-// the evaluation may take long.
+// finish evaluates the exported model, checks the loss curve for problems, and writes the report. It saves run.json
+// first, because the evaluation may take long.
 func (e *evaluator) finish(ctx context.Context) error {
 	r := e.run
 	r.State = e.stateWithResult()
 	r.Ended = time.Now()
-	curve, err := r.Curve()
-	if err = errors.Join(err, r.Save()); err != nil {
+
+	curve, curveErr := r.Curve()
+	saveErr := r.Save()
+	if err := errors.Join(curveErr, saveErr); err != nil {
 		return err
 	}
 
@@ -82,11 +89,11 @@ func (e *evaluator) finish(ctx context.Context) error {
 // evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
 func (e *evaluator) evaluate(ctx context.Context) error {
 	if e.data.validation == 0 {
-		_ = e.readSource(ctx) // If this fails, the record only lacks the counts of examples.
+		_ = e.readSource(ctx) // If this fails, run.json merely lacks the number of examples.
 		e.watchAlone(ctx)
 		return nil
 	}
-	if err := e.checkRoom(1); err != nil {
+	if err := e.checkCopiesFit(1); err != nil {
 		return err
 	}
 
@@ -112,20 +119,22 @@ func (e *evaluator) evaluate(ctx context.Context) error {
 		return err
 	}
 
-	// If the reference cannot be written, ensureReference tries again and reports the error.
+	// Write verify.json while the model is loaded. If that fails, ensureReference tries again and reports the error.
 	prober := predict.Prober{Model: m, Probes: e.probes}
-	e.probed = prober.WriteReference(ctx) == nil
-
-	if err := e.score(ctx, m, d, result); err != nil {
-		return err
+	if err := prober.WriteReference(ctx); err == nil {
+		e.wroteReference = true
 	}
-	e.warnUnwatched(e.watchForgetting(ctx, m))
+
+	e.score(ctx, m, d, result)
+	if err := e.watchForgetting(ctx, m); err != nil {
+		e.warnUnwatched(err)
+	}
 	return nil
 }
 
-// withResult opens the result, for as long as use runs.
-func (e *evaluator) withResult(ctx context.Context, use func(context.Context, *predict.Model) error) error {
-	if err := e.checkRoom(1); err != nil {
+// withResult loads the exported model, passes it to fn, and closes it.
+func (e *evaluator) withResult(ctx context.Context, fn func(context.Context, *predict.Model) error) error {
+	if err := e.checkCopiesFit(1); err != nil {
 		return err
 	}
 
@@ -134,55 +143,58 @@ func (e *evaluator) withResult(ctx context.Context, use func(context.Context, *p
 		return err
 	}
 	defer m.Close()
-	return use(ctx, m)
+	return fn(ctx, m)
 }
 
-// checkRoom returns an error if this machine cannot hold that many copies of the model.
-func (e *evaluator) checkRoom(copies int64) error {
+// checkCopiesFit returns an error if the given number of copies of the model do not fit into this machine's memory.
+func (e *evaluator) checkCopiesFit(copies int64) error {
 	return checkFits(copies * e.plan.Base.TotalBytes)
 }
 
-// A run's record shows at most this many mistakes and samples.
+// run.json lists at most this many wrong predictions and generated answers.
 const (
 	keptMistakes = 10
 	keptSamples  = 20
 )
 
+// By default, a language model generates a few answers for the report. They are too few and too short to be scored.
+const (
+	sampleAnswers      = 3
+	sampleAnswerTokens = 64
+)
+
+// evalOptions returns the options for evaluating on the validation set, mainly how many answers to generate.
 func (e *evaluator) evalOptions() eval.Options {
 	switch {
 	case e.spec.IsFitted():
 		return eval.Options{FeatureCache: run.FeatureCache(e.spec)}
 	case e.plan.Metric().OfAnswers:
 		return eval.Options{}.For(e.plan.Metric(), e.Answers)
-	case e.OnResult != nil, e.spec.TaskType == tasks.GRPO:
+	case e.isTrial(), e.spec.TaskType == tasks.GRPO:
 		return eval.Options{}
 	case e.Answers == 0:
-		// These answers are only samples, too few and too short to be scored.
-		return eval.Options{Answers: 3, MaxNewTokens: min(64, e.spec.Input.AnswerLength)}
+		return eval.Options{Answers: sampleAnswers, MaxNewTokens: min(sampleAnswerTokens, e.spec.Input.AnswerLength)}
 	}
 	return eval.Options{Answers: e.Answers}
 }
 
-// score records the result of the model m on the validation set d, beside its baselines.
-func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) (err error) {
+// score copies the evaluation of the model m on the validation set d into the run's record, and adds the scores of
+// the baselines. Failures become warnings.
+func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
 	r := e.run
 	r.Mistakes = result.Mistakes(keptMistakes)
 	r.Samples = result.Samples(keptSamples)
-	e.checkEndings(ctx, m, result)
+	if !e.isTrial() {
+		e.checkEndings(ctx, m, result)
+	}
 
+	// Embedding models and rerankers keep the loss from training, because package eval defines their loss differently.
 	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
 		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	}
 
-	// A study, which sets OnResult, has baselines of its own.
-	compares := e.OnResult == nil
-	if compares && predict.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
-		if result.Untuned, err = e.scoreBase(ctx, m, d); err != nil {
-			e.keepWarning("the base model is not evaluated: " + err.Error())
-		}
-	}
-	if compares && (m.Task.HasLabels() || e.spec.InitFrom != "") {
-		e.addBaselines(ctx, m, d, result)
+	if !e.isTrial() {
+		e.compare(ctx, m, d, result)
 	}
 
 	r.Scores = e.scoresOf(result)
@@ -194,24 +206,38 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 	if e.OnResult != nil {
 		e.OnResult(result)
 	}
-	return nil
 }
 
-// checkEndings warns if a chat model does not end its answers. The trials of a study generate none, and are not checked.
+// compare adds the scores of the base model and of the baselines to result, as far as they apply to the task.
+func (e *evaluator) compare(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
+	if predict.StartsTrained(m.Task, e.spec.BaseModel) && !e.spec.ReinitWeights {
+		untuned, err := e.scoreBase(ctx, m, d)
+		if err != nil {
+			e.keepWarning("the base model is not evaluated: " + err.Error())
+		}
+		result.Untuned = untuned
+	}
+
+	if m.Task.HasLabels() || e.spec.InitFrom != "" {
+		e.addBaselines(ctx, m, d, result)
+	}
+}
+
+// checkEndings warns if a chat model keeps generating instead of ending its turn.
 func (e *evaluator) checkEndings(ctx context.Context, m *predict.Model, result *eval.Result) {
-	if e.OnResult != nil {
+	warning, err := eval.EndingWarning(ctx, m, result)
+	if err != nil {
+		e.keepWarning("it is not checked that the answers end: " + err.Error())
 		return
 	}
 
-	switch warning, err := eval.EndingWarning(ctx, m, result); {
-	case err != nil:
-		e.keepWarning("it is not checked that the answers end: " + err.Error())
-	case warning != "":
+	if warning != "" {
 		e.keepWarning(warning)
 	}
 }
 
-// addBaselines adds the scores of the baselines, which need no fine-tuning, to a result.
+// addBaselines adds the scores of three baselines to result: TF-IDF, a linear model on the frozen base model, and
+// the model before fine-tuning.
 func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.Data, result *eval.Result) {
 	e.env.Progress("fitting the baselines", 0, 0)
 	baselines := eval.Baselines{
@@ -222,19 +248,26 @@ func (e *evaluator) addBaselines(ctx context.Context, m *predict.Model, d *eval.
 		Result:     result,
 	}
 
-	err := baselines.AddTFIDF(ctx)
-	switch {
-	case e.spec.ReinitWeights:
-		// The other baselines need a pretrained base model.
-	case m.IsFull && e.checkRoom(2) != nil:
-		err = errors.Join(err, errors.New("this machine has no memory for the base model beside the result"))
-	default:
-		err = errors.Join(err, baselines.AddFrozen(ctx), baselines.AddUntuned(ctx))
-	}
-
-	if err != nil {
+	tfidfErr := baselines.AddTFIDF(ctx)
+	pretrainedErr := e.addPretrainedBaselines(ctx, &baselines)
+	if err := errors.Join(tfidfErr, pretrainedErr); err != nil {
 		e.keepWarning("the model is not compared with all baselines: " + err.Error())
 	}
+}
+
+// addPretrainedBaselines adds the baselines that need the pretrained weights. A job that trained from random weights
+// skips them.
+func (e *evaluator) addPretrainedBaselines(ctx context.Context, baselines *eval.Baselines) error {
+	if e.spec.ReinitWeights {
+		return nil
+	}
+	if baselines.Model.IsFull && e.checkCopiesFit(2) != nil {
+		return errors.New("this machine has no memory for the base model beside the result")
+	}
+
+	frozenErr := baselines.AddFrozen(ctx)
+	untunedErr := baselines.AddUntuned(ctx)
+	return errors.Join(frozenErr, untunedErr)
 }
 
 func (e *evaluator) savePredictions(result *eval.Result) error {
@@ -257,11 +290,14 @@ func (e *evaluator) savePredictions(result *eval.Result) error {
 
 // scoreBase evaluates the model before fine-tuning, and records its scores and sample answers.
 func (e *evaluator) scoreBase(ctx context.Context, m *predict.Model, d *eval.Data) (*eval.Result, error) {
-	open := m.Base
+	var base *predict.Model
+	var err error
 	if m.Task.ComparesAnswers() {
-		open = func(ctx context.Context) (*predict.Model, error) { return eval.Start(ctx, m, d) }
+		// Preference tuning and GRPO are compared with the model at step 0, which includes any init_from adapter.
+		base, err = eval.Start(ctx, m, d)
+	} else {
+		base, err = m.Base(ctx)
 	}
-	base, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -278,13 +314,15 @@ func (e *evaluator) scoreBase(ctx context.Context, m *predict.Model, d *eval.Dat
 	return result, nil
 }
 
-// scoresOf returns a result's scores, excluding answers that were generated only as samples.
+// scoresOf computes the metrics of an evaluation. Answers that were generated only to be shown in the report are
+// not scored.
 func (e *evaluator) scoresOf(result *eval.Result) *metrics.Scores {
 	scored := *result
 	scored.Metric = e.plan.Metric().Key
 	scored.Outcomes = slices.Clone(result.Outcomes)
 
-	if onlySamples := e.Answers <= 0 && !e.plan.Metric().OfAnswers; onlySamples {
+	scoresAnswers := e.Answers > 0 || e.plan.Metric().OfAnswers
+	if !scoresAnswers {
 		for i := range scored.Outcomes {
 			scored.Outcomes[i].Answered = false
 		}

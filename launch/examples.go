@@ -8,13 +8,13 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// keptExamples is all that a run needs of its records once the shard is written. Keeping it spares the evaluation a second
-// reading of the files, which may have changed during training.
+// keptExamples is the part of the dataset that stays in memory for the evaluation after training. The evaluation
+// thus need not read the data files again, which may have changed in the meantime.
 type keptExamples struct {
 	validation     *eval.Data
 	validationErr  error            // why validation could not be built
 	trainingSample []schema.Example // what the baselines are fitted to
-	trainedOn      []int            // for each watched file, how many of its records are training examples
+	trainedOn      []int            // for each file of the recipe key watch, how many of its records were trained on
 }
 
 // examples returns the examples for evaluating the job. A resumed job reads its data at the first call.
@@ -52,9 +52,9 @@ func (t *training) validation(ctx context.Context) (*eval.Data, error) {
 		return nil, kept.validationErr
 	}
 
-	// An evaluation may cache its base model in the Data. It gets a copy, so that the model is not kept afterwards.
-	own := *kept.validation
-	return &own, nil
+	// Return a copy. An evaluation may cache its base model in the Data, which would keep that model in memory.
+	validation := *kept.validation
+	return &validation, nil
 }
 
 // freeData frees the plan's records and tokens, except for the kept examples, and returns their memory to the system.

@@ -47,11 +47,11 @@ type ExportOptions struct {
 	Scale *float64
 	// Unquantized merges into the base model's own weights, even if the adapter was trained on quantized ones.
 	Unquantized bool
-	// NoReference omits the reference that package verify needs, so that the model need not be loaded.
+	// NoReference skips verify.json, which `carillon verify` needs. The export then need not load the model.
 	NoReference bool
 
 	StoredJob
-	Identity string // the job's identity must begin with these digits
+	Identity string // if set, a hex prefix that the job's identity hash must match
 }
 
 // ExportResult describes what Export has written.
@@ -80,6 +80,7 @@ func (o ExportOptions) Check() error {
 			return fmt.Errorf("a dtype, a scale or an unquantized base %w", ErrNeedsFormat)
 		}
 	case Merged:
+		return nil
 	case GGUF:
 		if o.Dtype != "" && !slices.Contains(gguf.Types, o.Dtype) {
 			return fmt.Errorf("dtype %s: expected %s for gguf; llama-quantize makes other types from f16",
@@ -95,7 +96,7 @@ func (o ExportOptions) Check() error {
 	return nil
 }
 
-// meansGGUF matches what users write for the format GGUF: a type such as q4_k_m, or a program that reads the format.
+// meansGGUF matches wrong format names by which a user probably means GGUF, such as "q4_k_m" or "ollama".
 var meansGGUF = regexp.MustCompile(`(?i)^i?q\d|llama|gguf|ggml`)
 
 // Export writes a model for other programs. name is a run, an adapter, a full model or a name on the Hub, and may be "" if o names
@@ -138,7 +139,7 @@ type exporter struct {
 	ExportOptions
 	env run.Env
 	dir string   // the model's or the run's directory, or "" if only a store is given
-	run *run.Run // nil unless dir has a run's record
+	run *run.Run // nil if dir contains no run.json
 }
 
 func (x exporter) write(ctx context.Context) (ExportResult, error) {
@@ -179,7 +180,8 @@ func (x exporter) write(ctx context.Context) (ExportResult, error) {
 	return x.mergeCheckpoint(ctx)
 }
 
-// checkNoResultIsReplaced returns an error if Out is the result of a run, unless that run writes it again from its checkpoint.
+// checkNoResultIsReplaced returns an error if the export would overwrite the trained model of a run. As an
+// exception, a run may restore its own model from its checkpoint.
 func (x exporter) checkNoResultIsReplaced() error {
 	owner := run.Around(x.Out)
 	if owner == nil || !isSameDir(owner.Export, x.Out) {
@@ -199,7 +201,8 @@ func isSameDir(a, b string) bool {
 
 // mergeCheckpoint writes the checkpoint to a temporary directory, and merges that.
 func (x exporter) mergeCheckpoint(ctx context.Context) (ExportResult, error) {
-	parent := filepath.Dir(filepath.Clean(x.Out)) // The system's temporary directory may be too small.
+	// Work next to the output, because the system's temporary directory may be too small.
+	parent := filepath.Dir(filepath.Clean(x.Out))
 	if err := os.MkdirAll(parent, 0o755); err != nil {
 		return ExportResult{}, err
 	}
@@ -254,8 +257,9 @@ func (x exporter) merge(ctx context.Context, result string, probes Probes) (Expo
 		}
 	}
 
-	// The reference comes last, because it has the hash of the GGUF file.
-	return exported, errors.Join(err, x.writeReference(ctx, "", probes))
+	// Write verify.json last, because it includes the hash of the GGUF file.
+	referenceErr := x.writeReference(ctx, "", probes)
+	return exported, errors.Join(err, referenceErr)
 }
 
 func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scaled, error) {
@@ -294,7 +298,8 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	if x.Unquantized {
 		return export.Scaled{}, job.BadInput(errors.New("only an adapter can be merged into an unquantized base; this is a full model"))
 	}
-	if *x.Scale == 1 { // This is a copy, which needs no base model.
+	if *x.Scale == 1 {
+		// A scale of 1 only copies the model, so the base model is not needed.
 		return export.ScaleModel(x.Out, model, model, 1)
 	}
 
@@ -309,17 +314,17 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 	return export.ScaleModel(x.Out, base, model, *x.Scale)
 }
 
-// locateBase returns the directory of the base model. It uses the first that is known of x.Base, the run's base model,
-// and named, which comes from the result.
-func (x exporter) locateBase(ctx context.Context, named string) (string, error) {
+// locateBase returns the directory of the base model. x.Base takes precedence, then the run's recipe, and then
+// recordedBase, the name that is stored with the trained model.
+func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, error) {
 	if x.run != nil {
 		// The run's base path stays valid if the run and the base model have moved together.
 		if recipe, err := x.run.Settings(); err == nil {
-			named = recipe.Spec().BaseModel
+			recordedBase = recipe.Spec().BaseModel
 		}
 	}
 
-	base, err := run.ResultIn(cmp.Or(x.Base, named))
+	base, err := run.ResultIn(cmp.Or(x.Base, recordedBase))
 	if err != nil {
 		return "", err
 	}
@@ -331,13 +336,14 @@ func (x exporter) locateBase(ctx context.Context, named string) (string, error) 
 	return base, job.BadInput(err)
 }
 
+// writeReference writes the export's verify.json, unless NoReference is set.
 func (x exporter) writeReference(ctx context.Context, base string, probes Probes) error {
 	if x.NoReference {
 		return nil
 	}
 
 	env := x.env
-	env.Offline = true // Probes are not worth the download of a backend.
+	env.Offline = true // Do not download a backend only to compute the test outputs.
 	return WriteReference(ctx, env, x.Out, base, probes)
 }
 

@@ -37,7 +37,8 @@ func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
 	return exported, x.writeReference(ctx, base, Probes{File: spec.Probes})
 }
 
-// writeCheckpoint writes the job's newest checkpoint, or the one that the job has chosen. It fills in Out, and locates Base.
+// writeCheckpoint exports the job's best checkpoint if the job chooses one, and otherwise its newest. It also sets
+// x.Out to its default if it is empty, and resolves x.Base to a directory.
 func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec job.Spec, err error) {
 	store, id, err := x.Open(ctx, x.dir)
 	if err != nil {
@@ -65,8 +66,9 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	wanted := export.Job{ID: m.Job, Identity: m.Identity, State: x.chosenState(m.Step, spec), Progress: x.env.Progress}
 	result, err := export.FromStore(ctx, store, wanted, x.Out, x.Base)
 	if errors.Is(err, export.ErrBaseMoved) {
-		// The checkpoint names a directory, which may have been in a cache. The run has the model's name.
-		if base, notFound := x.locateBase(ctx, ""); notFound == nil {
+		// The base model's directory in the checkpoint is gone, perhaps with a cleared cache. Find the model again by
+		// its name in the run's recipe, and retry.
+		if base, locateErr := x.locateBase(ctx, ""); locateErr == nil {
 			x.Base = base
 			result, err = export.FromStore(ctx, store, wanted, x.Out, x.Base)
 		}
@@ -78,7 +80,9 @@ func (x *exporter) writeCheckpoint(ctx context.Context) (_ ExportResult, spec jo
 	if result.Newest.Mixed {
 		x.warn("%s", report.NotReproducible)
 	}
-	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step}, spec, x.keepThreshold(result.SHA256, spec)
+
+	err = x.keepThreshold(result.SHA256, spec)
+	return ExportResult{Dir: x.Out, SHA256: result.SHA256, Step: result.Step}, spec, err
 }
 
 // checkJob returns an error if the checkpoint's identity does not match the run's, or x.Identity.
@@ -92,7 +96,8 @@ func (x exporter) checkJob(m checkpoint.Manifest) error {
 	return nil
 }
 
-// chosenState returns the checkpoint that the run has chosen by its score, or "".
+// chosenState returns the name of the checkpoint with the best metric_for_best_model. It returns "" if the run has
+// not scored its checkpoints, and then warns if the recipe asks for that choice.
 func (x exporter) chosenState(newestStep uint64, spec job.Spec) string {
 	if r := x.run; r != nil && r.Choice != nil && r.Steps == newestStep {
 		return r.Choice.Best().Checkpoint
@@ -105,7 +110,7 @@ func (x exporter) chosenState(newestStep uint64, spec job.Spec) string {
 	return ""
 }
 
-// keepThreshold gives the export the run's threshold, if that was chosen for the same weights.
+// keepThreshold copies the run's decision threshold into the export, if it was tuned for the same weights.
 func (x exporter) keepThreshold(sha256 string, spec job.Spec) error {
 	if r := x.run; r != nil && r.AdapterSHA256 == sha256 && r.Threshold > 0 {
 		return export.WriteThreshold(x.Out, r.Threshold)

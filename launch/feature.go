@@ -16,7 +16,8 @@ import (
 	"carillon/shard"
 )
 
-// fit fits a classifier of method feature, in this process. The store only caches the base model's vectors.
+// fit runs method feature in this process: it fits a linear model to the frozen base model's embeddings. There are
+// no checkpoints, so the store only caches the embeddings.
 func (l Local) fit(ctx context.Context, t *training) error {
 	if err := l.checkFit(ctx, t); err != nil {
 		return job.BadInput(err)
@@ -53,11 +54,11 @@ func (l Local) checkFit(ctx context.Context, t *training) error {
 		return err
 	}
 
-	// An earlier result may be replaced if the same examples are fitted again with other settings, from the cache.
+	// Allow a refit of the same examples to replace the earlier result, so that it can reuse the cached embeddings.
 	sameExamples := func(r *run.Run) bool {
 		return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
 	}
-	if err := t.checkDir(sameExamples); err != nil {
+	if err := t.claimDir(sameExamples); err != nil {
 		return err
 	}
 
@@ -104,11 +105,12 @@ func (t *training) fitFeature(ctx context.Context, be *backend.Backend) error {
 	r.Trainable = fit.Trainable
 	r.Loss = &fit.Loss
 	r.TokensPerSecond = fit.Speed
-	r.Seconds = time.Since(t.began).Seconds()
+	r.Seconds = time.Since(t.startTime).Seconds()
 	return nil
 }
 
-// predictFit predicts the memory that Local.fit needs. No job is too large, because the vectors are a mapped file.
+// predictFit predicts the memory that Local.fit needs. It never rejects a job as too large, because the embeddings
+// are in a memory-mapped file.
 func predictFit(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
 	if !p.HasData() {
 		return Prediction{}, job.BadInput(fmt.Errorf("the store has the checkpoints of another job; method %s has none", p.Spec.Method))

@@ -25,8 +25,8 @@ type fleet struct {
 	local        Local
 	program      string
 	nodeFlags    []string
-	peers        []string // "NAME=RAFT_ADDRESS=HUB_ADDRESS" of each coordinator
-	hubs         []string
+	peers        []string // "NAME=RAFT_ADDRESS=NATS_ADDRESS" of each coordinator
+	natsURLs     []string // the URL of each coordinator's NATS server
 	coordinators []*process
 	nodes        []*process
 	lastRunning  time.Time // when supervise last saw a running node
@@ -44,15 +44,15 @@ func newFleet(t *training, l Local, nodeFlags []string) (*fleet, error) {
 
 	f := &fleet{t: t, local: l, program: program, nodeFlags: nodeFlags}
 	for i := range len(ports) / 2 {
-		raft := ports[2*i]
-		hub := ports[2*i+1]
-		f.hubs = append(f.hubs, "nats://"+hub)
-		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raft, hub))
+		raftAddr := ports[2*i]
+		natsAddr := ports[2*i+1]
+		f.natsURLs = append(f.natsURLs, "nats://"+natsAddr)
+		f.peers = append(f.peers, fmt.Sprintf("c%d=%s=%s", i+1, raftAddr, natsAddr))
 	}
 	return f, nil
 }
 
-// start starts the coordinators, the nodes and the joiners of drills.
+// start starts the coordinators and all nodes, including nodes that a drill lets join only later.
 func (f *fleet) start() error {
 	// The ledger of an earlier run is not needed: the new coordinators continue from the store.
 	if err := os.RemoveAll(f.t.run.Path("ledger")); err != nil {
@@ -86,7 +86,7 @@ func (f *fleet) startCoordinator(i int) (*process, error) {
 func (f *fleet) startNode(name string) (*process, error) {
 	args := []string{
 		"--job", string(f.t.run.Job), "--name", name,
-		"--coordinators", strings.Join(f.hubs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache"),
+		"--coordinators", strings.Join(f.natsURLs, ","), "--cache", filepath.Join(f.t.run.Dir, "cache"),
 	}
 	for _, d := range f.local.Drills {
 		if d.Target != job.DrillCoordinator {
@@ -123,25 +123,25 @@ func (f *fleet) stop() {
 	}
 }
 
-// peakMemory returns the highest peak of all nodes, in bytes; 0 if it is unknown.
-func (f *fleet) peakMemory() (most int64) {
+// peakMemory returns the highest peak memory of any node in bytes, or 0 if it is unknown.
+func (f *fleet) peakMemory() (peak int64) {
 	for _, p := range f.nodes {
-		most = max(most, p.peakBytes)
+		peak = max(peak, p.peakBytes)
 	}
-	return most
+	return peak
 }
 
 const (
-	// endTimeout is how long the coordinators may take to end a job whose nodes have all
-	// ended, unless they say that it is about to end.
+	// endTimeout is how long a job may go on after its last node has exited, before it counts as failed. The time
+	// does not run while the leader reports that it is finishing the job.
 	endTimeout = 3 * time.Second
 	// minUptime is how long a restarted coordinator must run to be restarted again. If it
 	// ends sooner, another restart would not help: its port may be taken, for instance.
 	minUptime = 2 * time.Second
 )
 
-// supervise restarts the coordinators that have exited, and the nodes that ask for a restart. It reports other nodes
-// that have exited, unless the job's status has their errors. It returns an error if the job cannot continue.
+// supervise restarts coordinators that have exited, and nodes whose exit status asks for a restart. It tells the
+// user about other node failures. It returns an error if the job cannot continue.
 func (f *fleet) supervise(s api.Status) error {
 	if err := f.superviseNodes(s); err != nil {
 		return err
@@ -187,10 +187,11 @@ func (f *fleet) superviseNodes(s api.Status) error {
 			continue
 		}
 
-		// An exit is reported the second time that it is seen, because the first status may predate it.
-		p.missing++
+		// Tell the user about a failure only if the leader does not report it. Decide that at the second poll after
+		// the exit, because the status of the first poll may be older than the exit.
+		p.pollsSinceExit++
 		reported := slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
-		if p.missing == 2 && p.Err() != nil && !reported {
+		if p.pollsSinceExit == 2 && p.Err() != nil && !reported {
 			f.t.env.Note(fmt.Sprintf("%s has ended: %v (log: %s)", p.Name, p.Err(), p.log))
 		}
 	}
@@ -255,7 +256,7 @@ func (f *fleet) killedBySignal(name string) bool {
 	return false
 }
 
-// withExitErrors adds to err the processes that ended with an error, and why.
+// withExitErrors appends the name and the exit error of each failed process to err.
 func (f *fleet) withExitErrors(err error) error {
 	for _, p := range slices.Concat(f.coordinators, f.nodes) {
 		if !p.Running() && p.Err() != nil {

@@ -17,14 +17,14 @@ import (
 	"carillon/run/report"
 )
 
-// readWatched reads the files on which forgetting will be measured.
+// readWatched reads the watched files: the datasets in the recipe key watch, on which forgetting is measured.
 func (e *evaluator) readWatched(ctx context.Context) error {
 	for _, file := range e.spec.Watched() {
 		d, err := eval.ReadWatched(ctx, e.env, e.spec, file)
-		if err != nil && ctx.Err() != nil {
-			return ctx.Err()
-		}
 		if err != nil {
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
 			return job.BadInput(fmt.Errorf("watch: %w", err))
 		}
 		e.watched = append(e.watched, d)
@@ -32,27 +32,29 @@ func (e *evaluator) readWatched(ctx context.Context) error {
 	return nil
 }
 
-// watchAlone opens the result only to measure its forgetting. It is for runs without a validation set.
+// watchAlone loads the trained model only to measure its forgetting. It is for runs without a validation set.
 func (e *evaluator) watchAlone(ctx context.Context) {
-	if e.watches() {
-		e.warnUnwatched(e.withResult(ctx, e.watchForgetting))
+	if !e.measuresForgetting() {
+		return
+	}
+
+	if err := e.withResult(ctx, e.watchForgetting); err != nil {
+		e.warnUnwatched(err)
 	}
 }
 
-// watches reports whether the run's forgetting is to be measured.
-func (e *evaluator) watches() bool {
+func (e *evaluator) measuresForgetting() bool {
 	return len(e.watched) > 0 && e.run.State != job.Paused
 }
 
 func (e *evaluator) warnUnwatched(err error) {
-	if err != nil {
-		e.keepWarning("forgetting is not measured: " + err.Error())
-	}
+	e.keepWarning("forgetting is not measured: " + err.Error())
 }
 
-// watchForgetting measures what the result m has forgotten, and warns if it is substantial.
+// watchForgetting compares the trained model m with the model before training, on each watched file. It records
+// the results in the run, and warns if the loss has risen by more than watch_limit.
 func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error {
-	if !e.watches() {
+	if !e.measuresForgetting() {
 		return nil
 	}
 
@@ -78,10 +80,12 @@ func (e *evaluator) watchForgetting(ctx context.Context, m *predict.Model) error
 	return nil
 }
 
-// openStart opens the model that training started from. It returns nil if that model has no head for the task.
+// openStart opens the model that training started from. It returns a nil model and no error if that model has no
+// head for the task. There is then nothing to compare with, and only the trained model is scored.
 func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *predict.Model, err error) {
+	// An adapter shares the base model's weights, but a full model needs memory for a second copy.
 	if m.IsFull {
-		if err := e.checkRoom(2); err != nil {
+		if err := e.checkCopiesFit(2); err != nil {
 			return nil, fmt.Errorf("with its base %w", err)
 		}
 	}
@@ -104,12 +108,13 @@ func (e *evaluator) openStart(ctx context.Context, m *predict.Model) (start *pre
 	return start, nil
 }
 
-// watchFile measures the result on the i-th watched file.
+// watchFile measures and records the forgetting of m on the i-th watched file. The returned Watch can measure
+// other checkpoints on the same records.
 func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i int) (*eval.Watch, error) {
 	file := e.spec.Watched()[i]
 	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral {
-		// The built-in sample's answers are not the only right ones, so generated answers are not scored.
+		// The built-in prompts have many right answers, so comparing generated text with one of them would say little.
 		o.Answers = 0
 	}
 
@@ -134,15 +139,16 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 }
 
 // addUnquantized also compares a language model with the unquantized base model, if training used a quantized one.
-// This is skipped for a caller that only compares results (OnResult).
+// The change in loss then includes the damage from quantization. Trials of a study skip this.
 func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error {
-	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.OnResult != nil {
+	if m.BaseBits == 0 || m.Task.HasHead() || e.spec.InitFrom != "" || e.isTrial() {
 		return nil
 	}
 
-	need := e.plan.Base.TotalBytes + 4*int64(e.plan.Base.Total)
+	float32Model := 4 * int64(e.plan.Base.Total)
+	need := e.plan.Base.TotalBytes + float32Model
 	if m.IsFull {
-		need += 4 * int64(e.plan.Base.Total)
+		need += float32Model
 	}
 	if err := checkFits(need); err != nil {
 		return fmt.Errorf("with its unquantized base %w", err)
@@ -171,7 +177,7 @@ func (e *evaluator) addUnquantized(ctx context.Context, m *predict.Model) error 
 func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 	kept, err := e.examples(ctx)
 	if err != nil {
-		return // The job was resumed without its data.
+		return // The job was resumed without its data files, so the overlap is unknown.
 	}
 
 	if n := kept.trainedOn[i]; n > 0 {
@@ -181,10 +187,10 @@ func (e *evaluator) warnOfTrained(ctx context.Context, file string, i int) {
 	}
 }
 
-// addCurves measures forgetting at the job's other stored checkpoints. A caller that only compares results (OnResult)
-// gets no curve, unless the recipe sets watch_points.
+// addCurves measures forgetting at the job's other stored checkpoints, to show how it grew during training. A trial
+// of a study gets a curve only if its recipe sets watch_points.
 func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*eval.Watch) error {
-	wantsCurve := e.OnResult == nil || e.spec.WatchPoints != 0
+	wantsCurve := !e.isTrial() || e.spec.WatchPoints != 0
 	if e.spec.IsFitted() || !wantsCurve {
 		return nil
 	}
@@ -196,26 +202,22 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 	if len(states) == 0 {
 		return nil
 	}
-	if err := e.checkRoom(3); err != nil && m.IsFull {
-		return fmt.Errorf("with its base and an earlier state %w", err)
+	if m.IsFull {
+		if err := e.checkCopiesFit(3); err != nil {
+			return fmt.Errorf("with its base and an earlier state %w", err)
+		}
 	}
 
 	curves := make([][]run.Drift, len(watches))
 	for k, state := range states {
 		e.env.Progress("measuring forgetting", k, len(states))
-		err := e.withState(ctx, state, m, func(m *predict.Model) error {
-			for i, w := range watches {
-				d, err := w.Drift(ctx, m)
-				if err != nil {
-					return err
-				}
-				d.Step = state.Step
-				curves[i] = append(curves[i], d)
-			}
-			return nil
-		})
+		points, err := e.measureCheckpoint(ctx, m, state, watches)
 		if err != nil {
 			return fmt.Errorf("step %d: %w", state.Step, err)
+		}
+
+		for i, point := range points {
+			curves[i] = append(curves[i], point)
 		}
 	}
 
@@ -225,11 +227,34 @@ func (e *evaluator) addCurves(ctx context.Context, m *predict.Model, watches []*
 	return nil
 }
 
-// setCurve builds f.Curve from the checkpoints' points and the result's. It adds a point for step 0 if the model then
-// computed exactly the same as the model that it is compared with.
-func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
-	f.Curve = append(states, f.Drift)
+// measureCheckpoint returns a checkpoint's forgetting on each watched file.
+func (e *evaluator) measureCheckpoint(
+	ctx context.Context, trained *predict.Model, state checkpoint.Manifest, watches []*eval.Watch,
+) ([]run.Drift, error) {
+	m, release, err := e.openState(ctx, state, trained)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 
+	var points []run.Drift
+	for _, w := range watches {
+		point, err := w.Drift(ctx, m)
+		if err != nil {
+			return nil, err
+		}
+		point.Step = state.Step
+		points = append(points, point)
+	}
+	return points, nil
+}
+
+// setCurve sets f.Curve to the measurements of the checkpoints and of the exported model, sorted by step.
+func (e *evaluator) setCurve(f *run.Forgetting, checkpoints []run.Drift) {
+	f.Curve = append(checkpoints, f.Drift)
+
+	// The curve starts with zero forgetting at step 0. That point is left out for methods such as prompt tuning,
+	// whose untrained adapter already changes the model's output.
 	startsUnchanged := e.spec.InitFrom != "" || !job.MethodNamed(e.spec.Method).ChangesOutput
 	if f.KL != nil && startsUnchanged {
 		f.Curve = append(f.Curve, run.Drift{Values: f.Before, LossChange: &metrics.Estimate{}, KL: &metrics.Estimate{}})
@@ -237,12 +262,13 @@ func (e *evaluator) setCurve(f *run.Forgetting, states []run.Drift) {
 	slices.SortFunc(f.Curve, func(a, b run.Drift) int { return cmp.Compare(a.Step, b.Step) })
 }
 
-// watchedStates returns the checkpoints of the curve, without the result's.
+// watchedStates returns the checkpoints at which forgetting is measured. It omits the exported checkpoint, which
+// watchFile has already measured.
 func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
 	r := e.run
 	steps := e.spec.TotalSteps(e.data.train)
 
-	// Without watch_points, a full model's curve uses the newest of the checkpoints that the job has stored anyway.
+	// A full model saves no extra checkpoints by default, so its curve uses the last few regular ones.
 	const maxStates = 3
 	takesAny := e.spec.ExportsFullModel() && e.spec.WatchPoints == 0
 
@@ -252,8 +278,12 @@ func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, e
 		}
 		return takesAny || e.spec.WatchesState(step, steps) || step == r.Steps
 	})
+	if err != nil {
+		return nil, err
+	}
+
 	if takesAny {
 		states = states[max(0, len(states)-maxStates):]
 	}
-	return states, err
+	return states, nil
 }

@@ -24,8 +24,8 @@ import (
 type Hosts struct {
 	// Program is the carillon executable that is copied to the hosts. It is required.
 	Program string
-	// OtherPrograms are executables of the same version for other platforms. A host gets the first one that suits it,
-	// or else Program.
+	// OtherPrograms are executables of the same version for other platforms. Each host gets the first one that was
+	// built for its platform. If there is none, it gets Program.
 	OtherPrograms []string
 	// List is a host file as for MPI, or names separated by commas. The default is the hosts of the Slurm allocation.
 	List string
@@ -84,34 +84,39 @@ func (h Hosts) train(ctx context.Context, t *training) error {
 	return trainWhileAlive(ctx, t, cluster, c, len(cfg.Hosts))
 }
 
-// joinTimeout is how long a job waits for all hosts, before it begins with some.
+// joinTimeout is how long to wait for all hosts to connect. After that, the job is submitted anyway.
 const joinTimeout = 30 * time.Second
 
 // trainWhileAlive trains until the job has ended, or the coordinators have lost their majority.
 func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *client.Client, hosts int) error {
-	alive, lose := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer lose(nil)
+	// clusterCtx ends only if the coordinators lose their quorum. It outlives ctx, because a job that the user has
+	// interrupted still needs the cluster to save its last step.
+	clusterCtx, markLost := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer markLost(nil)
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	go func() {
-		if err := cluster.Monitor(alive); err != nil {
-			lose(fmt.Errorf("no majority of the coordinators is left: %w", err))
-			cancel(context.Cause(alive))
+		if err := cluster.Monitor(clusterCtx); err != nil {
+			markLost(fmt.Errorf("no majority of the coordinators is left: %w", err))
+			cancel(context.Cause(clusterCtx))
 		}
 	}()
 
+	// Wait for all hosts. Otherwise the first host to connect would decide which kind of device the job runs on.
 	joining, stopWaiting := context.WithTimeout(ctx, joinTimeout)
 	defer stopWaiting()
-	c.AwaitMachines(joining, hosts) // The job's device kind must not depend on which host is first.
+	c.AwaitMachines(joining, hosts)
 
-	runner := Cluster{Client: c, UniqueName: true, lost: func() error { return context.Cause(alive) }}
+	runner := Cluster{Client: c, UniqueName: true, checkAlive: func() error { return context.Cause(clusterCtx) }}
 	if err := runner.train(ctx, t); err != nil {
-		return cmp.Or(context.Cause(alive), err)
+		return cmp.Or(context.Cause(clusterCtx), err)
 	}
 	return nil
 }
 
+// config returns the configuration of the cluster. It also sets the job's store, and creates the log directory.
 func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err error) {
 	if err := checkHasNodes(t.spec.Method, t.spec.TaskType); err != nil {
 		return cfg, err
@@ -121,7 +126,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 	if err != nil {
 		return cfg, err
 	}
-	if err := t.place("store=" + store); err != nil {
+	if err := t.overrideSpec("store=" + store); err != nil {
 		return cfg, err
 	}
 
@@ -135,7 +140,7 @@ func (h Hosts) config(ctx context.Context, t *training) (cfg ssh.Config, err err
 		Env:           append(slices.Clip(open.Env), backend.FlagsEnv, xlaplugin.IndexEnv),
 		LogDir:        t.run.Path(run.LogDir),
 		Note:          t.env.Note,
-		AllowPrograms: t.spec.RunsPrograms(), // The programs and the machines are both the user's own.
+		AllowPrograms: t.spec.RunsPrograms(), // Grader scripts are allowed, because they run on the user's own machines.
 	}
 	if cfg.Hosts, cfg.Runner, err = h.machines(ctx); err != nil {
 		return cfg, err

@@ -53,7 +53,7 @@ func (t *training) fetchShard(ctx context.Context, hash string) (*dataShard, err
 	return &dataShard{hash: s.Hash(), train: s.EpochLen(), validation: s.ValidationLen()}, nil
 }
 
-// describeData records what the plan knows about the data that it has read.
+// describeData copies the dataset's hashes, example counts and warnings from the plan into the run's record.
 func (t *training) describeData(ctx context.Context) {
 	corpus, _ := t.plan.Corpus(ctx, t.env) // The corpus is already loaded, so this cannot fail.
 	t.run.Origin.DataFiles = corpus.FileHashes()
@@ -69,7 +69,8 @@ func (t *training) describeData(ctx context.Context) {
 	}
 }
 
-// putInputs uploads the data and the initial adapter, each under its hash, and returns the submission.
+// putInputs uploads the tokenized data and the init_from adapter to the store, each under its hash. It returns the
+// job description to submit to the coordinators.
 func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error) {
 	r := t.run
 	info = wire.JobInfo{
@@ -88,7 +89,9 @@ func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error)
 	}
 
 	info.Params, err = json.Marshal(t.plan.Trainables())
-	return info, errors.Join(err, t.putShard(ctx), t.putInitAdapter(ctx))
+	shardErr := t.putShard(ctx)
+	adapterErr := t.putInitAdapter(ctx)
+	return info, errors.Join(err, shardErr, adapterErr)
 }
 
 func (t *training) putShard(ctx context.Context) error {
@@ -113,7 +116,7 @@ func (t *training) putInitAdapter(ctx context.Context) error {
 	return inputs.Put(ctx, t.store, checkpoint.InitKey(a.SHA256), strings.NewReader(a.File), int64(len(a.File)))
 }
 
-// putModel uploads the base model, and returns its name in the store.
+// putModel uploads the base model, and returns the hash under which it is stored.
 func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	names, err := model.Files(t.spec.BaseModel, model.SettingsOf(t.spec).Options())
 	if err != nil {
@@ -127,13 +130,17 @@ func (t *training) putModel(ctx context.Context) (hash string, err error) {
 	if err := t.holder.Hold(ctx, m.Keys()...); err != nil {
 		return "", err
 	}
-	return m.Hash(), m.Put(ctx, t.store, func(done, total int64) {
+
+	hash = m.Hash()
+	err = m.Put(ctx, t.store, func(done, total int64) {
 		t.env.Progress("uploading the base model, MB", int(done/1e6), int(total/1e6))
 	})
+	return hash, err
 }
 
-// readSource reads the data files of a resumed job, which has trained on the shard in the store. The files must still
-// give the same shard.
+// readSource reads the original data files, if this process has not done so yet. A resumed job trains on the
+// tokenized shard in the store, and needs the files only for its evaluation. It is an error if they no longer
+// tokenize to the same shard.
 func (t *training) readSource(ctx context.Context) error {
 	if t.run.Examples != nil {
 		return nil

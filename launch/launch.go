@@ -1,14 +1,14 @@
 // Package launch trains a plan: on this machine, in a running cluster, or on hosts that it reaches by ssh. Wherever
 // that is, the run ends with the same files, scores and report.
 //
-// Train writes the run's record, and hands the plan to a Runner. A runner with nodes puts the data into the store,
-// submits the job, and then only monitors it: the coordinators make all decisions about the job. The runner exports the
-// final checkpoint from the store, never from a node's memory. Train evaluates the export with package eval,
-// as a user would.
+// Train writes the run's record (run.json), and hands the plan to a Runner. The runner uploads the data to the
+// store, submits the job, and then only monitors it: the coordinators make all decisions about the job. The runner
+// exports the final checkpoint from the store, never from a node's memory. This exported model is called the run's
+// result. Train evaluates it with package eval, as a user would.
 //
-// A local job continues while one node and a majority of the coordinators are running. The children end when this
-// process does, even after SIGKILL. Resume then continues from the checkpoint that HEAD names. A result that cannot be
-// evaluated is still a result; its record says why it has no scores.
+// A local job continues while one node and a majority of the coordinators are running. These child processes exit
+// when this process does, even after SIGKILL. Resume then continues from the newest checkpoint. A failed evaluation
+// does not fail the run: the model is kept, and run.json says why it has no scores.
 package launch
 
 import (
@@ -40,7 +40,7 @@ import (
 type Runner interface {
 	// store returns the absolute address of the store that has the job's checkpoints.
 	store(ctx context.Context, spec job.Spec) (string, error)
-	// train fills in the run's state, and its result if it has one.
+	// train runs the job, exports the model if the job finishes, and records the outcome in t.run.
 	train(ctx context.Context, t *training) error
 }
 
@@ -55,16 +55,22 @@ type Options struct {
 	OnResult func(*eval.Result)
 	// SavePredictions writes the validation records with their predictions to run.PredictionsFile.
 	SavePredictions bool
-	// ExportAtDeadline makes the last finished step the result if the context's deadline, or a cluster's time limit, stops the run.
+	// ExportAtDeadline exports the last finished step if the run is stopped by the context's deadline or by a
+	// cluster's time limit. By default, a stopped run exports nothing.
 	ExportAtDeadline bool
-	// PauseAfter, unless it is 0, ends the run after this step, in the state job.Paused and with that step's result.
-	// The schedule is that of the whole job, so a resumed run ends with the same bits as a run without a pause.
+	// PauseAfter, if not 0, pauses the run after this step, and exports that step's model. The learning rate schedule
+	// still spans the whole job, so a resumed run ends with the same bits as a run without a pause.
 	PauseAfter uint64
-	// NoResult ends a run with nodes at its last checkpoint, in the state job.Stopped: nothing is exported or evaluated.
+	// NoResult skips the export and the evaluation. The run ends at its last checkpoint, in the state job.Stopped.
+	// It has no effect on a job that only fits a linear model.
 	NoResult bool
 	// FreeData frees the plan's records and tokens before step 1 (plan.Plan.FreeData). Set it unless the plan is used again.
 	FreeData bool
 }
+
+// isTrial reports whether the caller compares several runs itself, as a sweep does. Such a run skips the extras of
+// the report, such as sample answers and baselines.
+func (o Options) isTrial() bool { return o.OnResult != nil }
 
 func (o Options) runner() Runner {
 	if o.Runner == nil {
@@ -96,31 +102,33 @@ func Train(ctx context.Context, env run.Env, p *plan.Plan, o Options) (*run.Run,
 	}
 
 	err = o.runner().train(ctx, t)
-	if !t.begun {
+	if !t.hasRecord {
 		return nil, err
 	}
 	if err == nil && t.run.Export != "" {
 		err = evaluator.finish(ctx)
 	}
-	return t.run, t.end(ctx, err)
+
+	err = t.recordOutcome(ctx, err)
+	return t.run, err
 }
 
 // training is a run in progress.
 type training struct {
 	Options
-	env   run.Env
-	plan  *plan.Plan
-	spec  job.Spec // the plan's spec, with absolute paths and the runner's store
-	run   *run.Run
-	began time.Time
-	begun bool // whether the run's record has been written
-	lock  *flock.Flock
+	env       run.Env
+	plan      *plan.Plan
+	spec      job.Spec // the plan's spec, with absolute paths and the runner's store
+	run       *run.Run
+	startTime time.Time
+	hasRecord bool // whether run.json has been written
+	lock      *flock.Flock
 
 	attached    bool   // whether an earlier process submitted the job
 	resumedStep uint64 // the step of the checkpoint from which the job continues
 
-	watched []*eval.Data  // one for each of spec.Watched
-	kept    *keptExamples // nil until examples is called
+	watched []*eval.Data  // the datasets on which forgetting is measured, in the order of spec.Watched
+	kept    *keptExamples // the examples for the evaluation; nil until t.examples loads them
 
 	mlflow   *mlflow.Config  // nil unless the run reports to MLflow
 	reporter *track.Reporter // nil until startReporting is called
@@ -128,7 +136,7 @@ type training struct {
 	storeAddr string
 	store     objstore.Store
 	data      *dataShard    // nil until the shard is written or fetched
-	holder    inputs.Holder // protects the job's inputs in the store
+	holder    inputs.Holder // keeps the job's data and base model from being pruned from the store
 	inCluster bool          // whether the job may still be queued or running in a cluster
 }
 
@@ -165,17 +173,17 @@ func newTraining(env run.Env, p *plan.Plan, o Options) (*training, error) {
 		Parameters: p.Base.Total,
 	}
 	return &training{
-		Options: o,
-		env:     env,
-		plan:    p,
-		spec:    located.Spec,
-		run:     &run.Run{Dir: dir, Record: record},
-		began:   time.Now(),
+		Options:   o,
+		env:       env,
+		plan:      p,
+		spec:      located.Spec,
+		run:       &run.Run{Dir: dir, Record: record},
+		startTime: time.Now(),
 	}, nil
 }
 
-// place changes the keys that the runner decides, such as the store.
-func (t *training) place(changes ...string) error {
+// overrideSpec applies recipe changes that the runner decides, such as "store=s3://bucket", to t.spec.
+func (t *training) overrideSpec(changes ...string) error {
 	p, err := t.plan.With(changes...)
 	if err != nil {
 		return err
@@ -195,21 +203,25 @@ func (t *training) lockDir() error {
 	}
 
 	t.lock = flock.New(t.run.Path("lock"))
-	switch ok, err := t.lock.TryLock(); {
-	case filesystem.LacksLocks(err):
+	locked, err := t.lock.TryLock()
+	if filesystem.LacksLocks(err) {
 		return fmt.Errorf("the file system of %s has no file locks (%w); choose an output_dir on another one", t.run.Dir, err)
-	case err != nil:
+	}
+	if err != nil {
 		return fmt.Errorf("lock the output directory: %w", err)
-	case !ok:
+	}
+
+	if !locked {
 		return job.BadInput(fmt.Errorf("%s: another carillon is running in this output directory; choose another output_dir, or wait",
 			t.run.Dir))
 	}
 	return nil
 }
 
-// checkDir refuses a directory with the run of another job, or with a result that this run would replace. isSame
-// reports whether an earlier result may be replaced.
-func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
+// claimDir checks that this run may use the output directory. It rejects a directory in which a different job has
+// trained. If the same job has left an exported model there, mayReplace decides. A resumed run also takes over the
+// recipe from the earlier run.json.
+func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 	earlier, err := run.Open(t.run.Dir)
 	if err != nil {
 		return nil // The directory holds no run.
@@ -217,12 +229,13 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 
 	hasResult := earlier.Export != ""
 	holdsOtherJob := earlier.Job != t.run.Job && (hasResult || earlier.Steps > 0)
-	if holdsOtherJob || (hasResult && !isSame(earlier)) {
+	if holdsOtherJob || (hasResult && !mayReplace(earlier)) {
 		return job.BadInput(fmt.Errorf("%s %w, job %s with method %s; choose another output_dir, or remove it",
 			t.run.Dir, ErrDirInUse, earlier.Job, earlier.Method))
 	}
 
-	// A run is resumed from its saved recipe, which has all keys. The record keeps the recipe that the user wrote.
+	// A run is resumed from its saved recipe, which spells out the defaults. run.json should still show only what
+	// the user originally wrote.
 	if t.plan.Resume {
 		t.run.Recipe = earlier.Recipe
 		t.run.Sources = withEarlierSources(t.run.Sources, earlier.Sources)
@@ -230,7 +243,8 @@ func (t *training) checkDir(isSame func(earlier *run.Run) bool) error {
 	return nil
 }
 
-// withEarlierSources returns the settings of a resumed job. A value that has not changed keeps its first source.
+// withEarlierSources returns the settings of a resumed job. A value that has not changed keeps the source that
+// the first run recorded for it, such as "default" or "flag".
 func withEarlierSources(settings, earlier []recipe.Setting) []recipe.Setting {
 	settings = slices.Clone(settings)
 
@@ -243,10 +257,11 @@ func withEarlierSources(settings, earlier []recipe.Setting) []recipe.Setting {
 	return settings
 }
 
-// ErrDirInUse is in the chain of Train's error if the output directory has another run.
+// ErrDirInUse is in the chain of Train's error if the output directory contains a different run.
 var ErrDirInUse = errors.New("holds another run")
 
-// begin writes the data, the recipe and the record. The job cannot be rejected after this.
+// begin writes the tokenized data, the recipe and run.json to the output directory. From then on, Train returns a
+// run even if it fails.
 func (t *training) begin(ctx context.Context) (err error) {
 	if t.data == nil {
 		if t.data, err = t.writeShard(ctx, t.run.Path(run.DataFile)); err != nil {
@@ -276,20 +291,25 @@ func (t *training) begin(ctx context.Context) (err error) {
 		return err
 	}
 
-	t.begun = true
+	t.hasRecord = true
 	t.env.Emit(run.Started{Job: r.Job, Dir: r.Dir})
 	return nil
 }
 
-// end writes how the run has ended, and returns Train's error.
-func (t *training) end(ctx context.Context, err error) error {
+// recordOutcome saves the run's final state to run.json. Given the error of training, it returns the error that
+// Train should return.
+func (t *training) recordOutcome(ctx context.Context, err error) error {
 	r := t.run
 	stoppedAsAsked := t.NoResult && r.State == job.Stopped && err == nil && ctx.Err() == nil
 	interrupted := ctx.Err() != nil && errors.Is(err, context.Canceled)
 
+	// A job that may still run in a cluster, or that NoResult has stopped, keeps its current state.
+	if t.inCluster || stoppedAsAsked {
+		saveErr := r.Save()
+		return cmp.Or(err, saveErr)
+	}
+
 	switch {
-	case t.inCluster, stoppedAsAsked:
-		// The state is already correct.
 	case r.Export != "":
 		r.State = t.stateWithResult()
 	case r.State == job.Stopped || interrupted:
@@ -304,7 +324,7 @@ func (t *training) end(ctx context.Context, err error) error {
 	return cmp.Or(err, saveErr)
 }
 
-// stateWithResult returns the state of a run that has its export.
+// stateWithResult returns the state of a run whose model has been exported: job.Paused or job.Finished.
 func (t *training) stateWithResult() job.State {
 	r := t.run
 	atPause := r.Steps > 0 && r.Steps == t.PauseAfter && !r.EarlyStopped
@@ -314,7 +334,8 @@ func (t *training) stateWithResult() job.State {
 	return job.Finished
 }
 
-// close ends the protection of the job's inputs, unless a cluster may still run the job, and unlocks the directory.
+// close unlocks the output directory. It also allows the job's inputs to be pruned from the store, unless a cluster
+// may still run the job.
 func (t *training) close(ctx context.Context) {
 	if !t.inCluster {
 		if err := t.holder.Release(context.WithoutCancel(ctx)); err != nil {

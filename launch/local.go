@@ -65,7 +65,7 @@ func (l Local) train(ctx context.Context, t *training) error {
 
 // trainOn submits the job to the fleet's coordinators, waits for its end, and exports the result.
 func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
-	c, err := client.Dial(strings.Join(f.hubs, ","), nil)
+	c, err := client.Dial(strings.Join(f.natsURLs, ","), nil)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 
 	t.run.PeakBytes = f.peakMemory()
 
-	// The result must not be evaluated on a device that has failed.
+	// If a node has lost a device, evaluate the model only on the devices that still work.
 	for _, n := range mon.status.Nodes {
 		if len(n.Working) > 0 {
 			t.env.Devices = n.Working
@@ -103,7 +103,8 @@ func (l Local) trainOn(ctx context.Context, t *training, f *fleet) error {
 	return mon.export(ctx)
 }
 
-// check rejects an invalid job before anything is written or started. It returns the flags of the nodes.
+// check rejects an invalid job before anything is written or started. It records the chosen backend in the run,
+// and returns the command-line flags for the node processes.
 func (l Local) check(ctx context.Context, t *training) (flags []string, err error) {
 	if n := l.coordinators(); n != 1 && n != 3 {
 		return nil, job.BadInput(fmt.Errorf("%d coordinators; expected 1 or 3", n))
@@ -134,8 +135,8 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 	return nil, err
 }
 
-// PredictMemory returns the memory that a plan needs, and the *TooLargeError with which Train would refuse it. It
-// writes and starts nothing.
+// PredictMemory returns the memory that a plan needs. If Train would reject the plan as too large, it also returns
+// that *TooLargeError. It writes and starts nothing.
 func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Prediction, error) {
 	if p.Spec.IsFitted() {
 		return predictFit(ctx, env, p)
@@ -144,8 +145,8 @@ func (l Local) PredictMemory(ctx context.Context, env run.Env, p *plan.Plan) (Pr
 	return prediction, err
 }
 
-// predict chooses the backend once, for all nodes, and predicts their memory. If the job fits only when nodes recompute
-// activations, the flags say so.
+// predict chooses one backend for all nodes, predicts their memory, and returns their command-line flags. If the
+// error is a *TooLargeError, the prediction and the flags are still valid, so that Force can start the job anyway.
 func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Prediction, flags []string, err error) {
 	j := NewMemoryPlan(p.Spec, p.Base)
 	j.Coordinators = l.coordinators()
@@ -170,12 +171,12 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 	}
 
 	j.KeepsActivations = p.Recipe.Has("gradient_checkpointing") && !p.Spec.GradientCheckpointing
-	fitted, err := j.Fit(hostmemory.Total())
-	err = j.AdviseLength(err, p, func(shorter MemoryPlan) error {
+	fitted, fitErr := j.Fit(hostmemory.Total())
+	fitErr = j.AdviseLength(fitErr, p, func(shorter MemoryPlan) error {
 		_, err := shorter.Fit(hostmemory.Total())
 		return err
 	})
-	if advice := slowLengthAdvice(choice.Kind, p); advice != "" && err == nil {
+	if advice := slowLengthAdvice(choice.Kind, p); advice != "" && fitErr == nil {
 		env.Note(advice)
 	}
 
@@ -190,7 +191,7 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 
 	flags = choice.Flags()
 	if p.Spec.RunsPrograms() {
-		// The programs and the machine are both the user's own.
+		// Grader scripts are allowed, because they run on the user's own machine.
 		flags = append(flags, "--"+node.AllowProgramsFlag)
 	}
 	if fitted.GradientCheckpointing && !p.Spec.GradientCheckpointing {
@@ -198,5 +199,5 @@ func (l Local) predict(ctx context.Context, env run.Env, p *plan.Plan) (_ Predic
 			"nodes recompute them, which is slower and gives the same result")
 		flags = append(flags, "--"+node.RecomputeFlag)
 	}
-	return prediction, flags, err
+	return prediction, flags, fitErr
 }

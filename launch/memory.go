@@ -61,15 +61,15 @@ func (j MemoryPlan) workspace() int64 {
 
 // minDeviceBytes returns the bytes that a device must hold even if everything else is offloaded.
 func (j MemoryPlan) minDeviceBytes() int64 {
-	least := j.Base.Memory.Least + j.workspace()
+	bytes := j.Base.Memory.Least + j.workspace()
 	if j.Kind == backend.CUDA {
-		least += offload.InternalFragmentation(least)
+		bytes += offload.InternalFragmentation(bytes)
 	}
-	return least
+	return bytes
 }
 
-// fragmentation is the ratio of the memory that XLA allocates to the most that is in use
-// at once. The rest is gaps, and copies in another layout.
+// fragmentation is the ratio of the memory that XLA allocates to the peak memory in use. The excess consists of
+// gaps between buffers, and of copies of tensors in a different layout.
 const fragmentation = 1.15
 
 // nodeMemory predicts the memory of each node when the job has the given number of nodes.
@@ -77,11 +77,11 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	const smaller = "method lora, or a smaller base_model"
 
 	m := j.Base.Memory
-	flat := 4 * int64(j.Base.TrainableSize)
+	paramBytes := 4 * int64(j.Base.TrainableSize) // the trainable parameters in float32
 	passes := j.Passes()
 	copies := node.CheckpointCopies(j.SaveSteps, j.MaxSteps, j.Base.TrainableSize)
 
-	// Host memory is for all lanes of a node, and device memory for those of one device.
+	// The host serves all lanes of the node, whereas each device holds only its share of the lanes.
 	lanes := (j.Lanes + nodes - 1) / nodes
 	devices := max(1, j.Devices)
 	lanesPerDevice := (lanes + devices - 1) / devices
@@ -91,16 +91,16 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	n := NodeMemory{
 		{Name: "program", Host: j.programBytes()},
 		{Name: "frozen base weights", Device: m.Frozen, Hint: j.frozenHint()},
-		{Name: "trained weights", Host: flat + j.bf16Weights(), Device: j.deviceWeights(), Hint: smaller},
-		{Name: "optimizer moments", Host: 2 * flat, Hint: smaller},
+		{Name: "trained weights", Host: paramBytes + j.bf16Weights(), Device: j.deviceWeights(), Hint: smaller},
+		{Name: "optimizer moments", Host: 2 * paramBytes, Hint: smaller},
 		{
 			Name:   "gradients of " + english.Plural(lanes, "lane", ""),
 			Host:   onHost,
 			Device: onDevice,
 			Hint:   "fewer lanes with a larger micro_batch_size, or method lora",
 		},
-		{Name: "gradient sums", Host: j.sumBytes(flat, m.Bucket, nodes), Hint: smaller},
-		{Name: "copies for checkpoints", Host: int64(copies) * 3 * flat, Hint: smaller},
+		{Name: "gradient sums", Host: j.sumBytes(paramBytes, m.Bucket, nodes), Hint: smaller},
+		{Name: "copies for checkpoints", Host: int64(copies) * 3 * paramBytes, Hint: smaller},
 		{
 			Name:   fmt.Sprintf("activations of %d x %d tokens", passes.Rows*passes.Max, j.LongestBucket()+j.MaxCompletionLength),
 			Device: j.activationBytes(lanesPerDevice),
@@ -116,7 +116,7 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 		})
 	}
 
-	withoutProgram := n.Host() - n[0].Host
+	withoutProgram := n.Host() - j.programBytes()
 	garbage := garbageFactor * float64(node.GCPercent(j.Base.TrainableSize)) / 100 * float64(withoutProgram)
 	return append(n, MemoryItem{Name: "garbage, at most", Host: int64(garbage)})
 }
@@ -128,16 +128,21 @@ func (j MemoryPlan) frozenHint() string {
 	return "load_in_4bit: true, or a smaller base_model"
 }
 
-// gradientBytes returns the memory of the gradients that wait for the shared exponents. If the device quantizes them,
-// it holds them in its own precision, and the host holds at most one lane per device. The gradients of tied weights
-// stay on the device from one bucket to the next.
+// gradientBytes returns the memory of the lanes' unquantized gradients. Each lane must keep its current gradient
+// bucket until all nodes have agreed on the quantization scale.
+//
+// These buckets are normally on the host. If the device quantizes them, they stay on the device, in its own
+// precision, and the host needs at most one bucket per device.
 func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	m := j.Base.Memory
 	if m.Buckets.Count() > 1 {
-		device = (lanes - 1) * m.Tied // The running lane's tied gradients count as activations.
+		// The gradients of tied weights stay on the device from one bucket to the next. For the running lane, they are
+		// already counted as activations.
+		device = (lanes - 1) * m.Tied
 	}
-	if m.Buckets.Count() > 1 && m.Quantizes { // A bucket's sum is downloaded while the lanes compute the next.
-		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // The recipe has checked the codec.
+	if m.Buckets.Count() > 1 && m.Quantizes {
+		// The previous bucket's quantized sum also stays there, while it is being downloaded.
+		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // Package recipe has validated the codec.
 		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
 	}
 
@@ -152,17 +157,17 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	return int64(max(1, j.Devices)) * m.Bucket, device + lanes*m.Bucket
 }
 
-// offloaded returns how many bytes move to the host if a node wants more than its device has. The device keeps least
-// bytes free to stream them back.
-func offloaded(wanted, have, least int64) int64 {
-	if have == 0 || wanted <= have {
+// offloaded returns how many of the needed bytes move to the host, given a device's capacity (0 if unknown).
+// Once it offloads, the device keeps reserve bytes free to stream the data back in.
+func offloaded(needed, capacity, reserve int64) int64 {
+	if capacity == 0 || needed <= capacity {
 		return 0
 	}
-	return min(wanted, wanted-have+least)
+	return min(needed, needed-capacity+reserve)
 }
 
-// offloadedAtMost returns the peak of the offloaded bytes. If one program needs a large part of a GPU, everything else
-// may have to be evicted to make a contiguous block free.
+// offloadedAtMost returns the peak of the offloaded bytes. If one XLA program needs over a quarter of a GPU's
+// memory, everything else may have to be evicted to free a contiguous block.
 func (j MemoryPlan) offloadedAtMost(wanted int64) int64 {
 	bytes := offloaded(wanted, j.DeviceMemory, j.minDeviceBytes())
 	mayCompact := j.Kind == backend.CUDA && j.DeviceMemory < 4*j.minDeviceBytes()
@@ -210,7 +215,8 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 		running = int64(max(1, min(lanes, j.Threads)))
 	}
 
-	// With in-batch negatives, lanes also keep activations while they wait for each other. A CPU frees those if it must.
+	// With in-batch negatives, each lane keeps its activations until all lanes have finished their forward pass.
+	// This is not counted on a CPU, which frees them if memory is short.
 	keepsForNegatives := j.TaskType.Groups().InBatch && backend.IsDevice(j.Kind)
 	others := int64(0)
 	if m.Buckets.Count() > 1 || keepsForNegatives {
@@ -227,23 +233,25 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	return int64(fragmentation * float64(running*m.Activations+others))
 }
 
-// sumBytes returns the memory of gradient sums. It counts the integers of one or two of this step's buckets, the packed
-// sums of the last steps, which are kept for nodes that missed them, and the messages.
-func (j MemoryPlan) sumBytes(flat, bucket int64, nodes int) int64 {
+// sumBytes returns the memory of the all-reduce:
+//   - the int32 buffers for one or two gradient buckets
+//   - the packed results of the last few steps, which are kept for nodes that missed them
+//   - the messages in flight
+func (j MemoryPlan) sumBytes(paramBytes, bucket int64, nodes int) int64 {
 	partial, finished := j.sumBits()
 	joining := j.processes() > max(1, j.Nodes)
 	buffers := train.BufferSizes(j.Base.Memory.Buckets)
-	second := 4 * int64(min(buffers[0], buffers[1]))
+	secondBuffer := 4 * int64(min(buffers[0], buffers[1]))
 
-	packed := int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining)) * flat * finished / 32
-	sum := bucket + second + packed
+	packed := int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining)) * paramBytes * finished / 32
+	sum := bucket + secondBuffer + packed
 	if nodes > 1 || joining {
 		sum += 2 * bucket * partial / 32 // one message sent, one received
 	}
 	return sum
 }
 
-// sumBits returns the maximum bits per value in the job's partial gradient sums, and in its final ones.
+// sumBits returns the maximum bits per gradient value during the all-reduce (partial sums), and in its result.
 func (j MemoryPlan) sumBits() (partial, finished int64) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes)
 	if err != nil {
@@ -297,9 +305,10 @@ func NewMemoryPlan(spec job.Spec, base model.Facts) MemoryPlan {
 	}
 }
 
-// Prediction is the predicted memory of a job on one machine.
+// Prediction is the predicted memory of a job on one machine. It also covers the loss of two nodes, after which
+// each remaining node computes more lanes and needs more memory.
 type Prediction struct {
-	Nodes          int // processes, including the joiners of drills
+	Nodes          int // node processes, including those that a drill adds later
 	Coordinators   int
 	NodesLeft      int        // the number of nodes after two are lost
 	SeparateDevice bool       // the compute device has its own memory
@@ -312,7 +321,7 @@ type Prediction struct {
 	platform string // the backend's platform, if one was chosen
 }
 
-// processes returns the number of nodes, with the joiners of drills.
+// processes returns the number of node processes, including those that a drill adds later.
 func (j MemoryPlan) processes() int {
 	n := max(1, j.Nodes)
 	for _, d := range j.Drills {
@@ -326,17 +335,17 @@ func (j MemoryPlan) processes() int {
 // Predict predicts the job's memory from the plan alone.
 func (j MemoryPlan) Predict() Prediction {
 	nodes := max(1, j.Nodes)
-	left := max(1, nodes-2, min(j.MinNodes, nodes))
+	remaining := max(1, nodes-2, min(j.MinNodes, nodes))
 
 	return Prediction{
 		Nodes:          j.processes(),
 		Coordinators:   j.Coordinators,
-		NodesLeft:      left,
+		NodesLeft:      remaining,
 		SeparateDevice: backend.IsDevice(j.Kind),
 		DeviceMemory:   j.DeviceMemory,
 		DeviceLeast:    j.minDeviceBytes(),
 		Node:           j.nodeMemory(nodes),
-		Lost:           j.nodeMemory(left),
+		Lost:           j.nodeMemory(remaining),
 	}
 }
 

@@ -25,12 +25,14 @@ func (e *TooLargeError) Error() string {
 		formatBytes(e.Want), e.What, formatBytes(e.Have), e.Largest.Name, formatBytes(e.Bytes), e.Hint)
 }
 
-// Check returns a *TooLargeError if a machine with host bytes has less memory than the job needs with all its nodes,
-// or if a device cannot hold one program. A size of 0 is unknown, and is not checked. Losing a node lowers the total,
-// because the other nodes take over only its lanes.
-func (j MemoryPlan) Check(host int64) error {
-	least := j.minDeviceBytes()
-	deviceTooSmall := backend.IsDevice(j.Kind) && j.DeviceMemory > 0 && least > j.DeviceMemory
+// Check returns a *TooLargeError if all nodes of the job together need more than hostBytes, or if a device cannot
+// hold the largest XLA program. A size of 0 means unknown, and is not checked.
+//
+// Node failures need no check. The surviving nodes take over a lost node's lanes, but its copy of the model is
+// freed, so the total falls.
+func (j MemoryPlan) Check(hostBytes int64) error {
+	minBytes := j.minDeviceBytes()
+	deviceTooSmall := backend.IsDevice(j.Kind) && j.DeviceMemory > 0 && minBytes > j.DeviceMemory
 	if deviceTooSmall {
 		hint := "use a smaller micro_batch_size or sequence_len"
 		if j.Coordinators > 0 && j.processes() > 1 {
@@ -38,22 +40,22 @@ func (j MemoryPlan) Check(host int64) error {
 		}
 		return &TooLargeError{
 			What:    "device's",
-			Want:    least,
+			Want:    minBytes,
 			Have:    j.DeviceMemory,
 			Largest: MemoryItem{Name: "one block, or the head, with its activations"},
-			Bytes:   least,
+			Bytes:   minBytes,
 			Hint:    hint,
 		}
 	}
 
-	e := j.Predict().exceeds(host)
+	e := j.Predict().exceeds(hostBytes)
 	if e == nil {
 		return nil
 	}
 
 	for fewer := j.Nodes - 1; fewer > 0; fewer-- {
 		j.Nodes = fewer
-		if j.Predict().exceeds(host) == nil {
+		if j.Predict().exceeds(hostBytes) == nil {
 			e.Hint = fmt.Sprintf("use fewer nodes (nodes: %d)", fewer)
 			break
 		}
@@ -61,9 +63,9 @@ func (j MemoryPlan) Check(host int64) error {
 	return e
 }
 
-// CheckMachine returns a *TooLargeError if a machine with host bytes is too small for one node of the job, including
-// the lanes that the node takes over when two others are lost.
-func (j MemoryPlan) CheckMachine(host int64) error {
+// CheckMachine returns a *TooLargeError if one node of the job needs more than hostBytes. It includes the lanes
+// that the node takes over when two other nodes are lost.
+func (j MemoryPlan) CheckMachine(hostBytes int64) error {
 	if err := j.Check(0); err != nil {
 		return err
 	}
@@ -71,21 +73,24 @@ func (j MemoryPlan) CheckMachine(host int64) error {
 	p := j.Predict()
 	p.Nodes = 1
 	p.Node = p.Lost
-	if e := p.exceeds(host); e != nil {
+	if e := p.exceeds(hostBytes); e != nil {
 		return e
 	}
 	return nil
 }
 
-// Fit returns the first of these plans that fits a machine with host bytes: j itself, j with one lane at a time (which
-// nodes choose by themselves), and that plan with gradient_checkpointing. The last two are slower, and give the same
-// bits on the CPU. If none fits, Fit returns Check's error for the smallest.
-func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
-	if j.Check(host) != nil {
+// Fit returns the first of these plans that fits into hostBytes of memory:
+//  1. j itself
+//  2. j with one lane at a time, which nodes fall back to automatically
+//  3. plan 2 with gradient_checkpointing
+//
+// The last two are slower, but give the same bits on the CPU. If none fits, Fit returns Check's error for the smallest.
+func (j MemoryPlan) Fit(hostBytes int64) (MemoryPlan, error) {
+	if j.Check(hostBytes) != nil {
 		j.Threads = 1
 	}
 
-	tooLarge := j.Check(host)
+	tooLarge := j.Check(hostBytes)
 	mayRecompute := j.Kind == backend.CPU && !j.GradientCheckpointing && !j.KeepsActivations
 	if tooLarge == nil || !mayRecompute {
 		return j, tooLarge
@@ -99,16 +104,16 @@ func (j MemoryPlan) Fit(host int64) (MemoryPlan, error) {
 	}
 
 	recomputing.Base = base
-	if err := recomputing.Check(host); err != nil {
+	if err := recomputing.Check(hostBytes); err != nil {
 		return j, err
 	}
 	return recomputing, nil
 }
 
-// exceeds returns an error if the processes need more than have bytes of host memory. 0 means unknown.
-func (p Prediction) exceeds(have int64) *TooLargeError {
+// exceeds returns an error if the processes need more than hostBytes of memory. It returns nil if hostBytes is 0 (unknown).
+func (p Prediction) exceeds(hostBytes int64) *TooLargeError {
 	want, _ := p.Host()
-	if have == 0 || want <= have {
+	if hostBytes == 0 || want <= hostBytes {
 		return nil
 	}
 
@@ -117,15 +122,16 @@ func (p Prediction) exceeds(have int64) *TooLargeError {
 	return &TooLargeError{
 		What:    "machine's",
 		Want:    want,
-		Have:    have,
+		Have:    hostBytes,
 		Largest: largest,
 		Bytes:   size(largest),
 		Hint:    "use " + cmp.Or(largest.Hint, "a larger machine"),
 	}
 }
 
-// lowerBound returns the memory below which a machine cannot be one of min_nodes nodes: two thirds of the prediction for one lane at
-// a time. Predictions have been up to 22 % too high.
+// lowerBound returns the memory that a cluster's machine must have to be given this job. It assumes min_nodes
+// nodes, each computing one lane at a time. Predictions have been up to 22 % too high, so it asks for only two
+// thirds of the prediction, to avoid ruling out a machine that would fit.
 func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
 	j.Kind = backend.CPU
 	n := j.nodeMemory(max(1, j.MinNodes))

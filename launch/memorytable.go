@@ -58,7 +58,8 @@ type column struct {
 	together string // the total of all processes
 }
 
-// columns are the memory now and after two nodes are lost, each for host and device if they are separate.
+// columns returns the table's columns: the memory with all nodes, and after two nodes are lost. A device with its
+// own memory gets separate columns.
 func (p Prediction) columns() []column {
 	all, lost := p.Host()
 	both := func(i MemoryItem) int64 { return i.Host + i.Device }
@@ -78,6 +79,7 @@ func (p Prediction) columns() []column {
 		}
 	}
 
+	// Drop the "two lost" columns if the job has no node to spare.
 	if p.NodesLeft == p.Nodes {
 		return columns[:len(columns)/2]
 	}

@@ -19,8 +19,8 @@ import (
 // metrics of the missing steps.
 const metricsTimeout = 30 * time.Second
 
-// awaitMetrics calls fetch until it returns as many lines as the job has steps, or every coordinator
-// has answered, or the timeout has passed.
+// awaitMetrics retries fetch while some coordinators are unreachable (client.ErrPartial). It stops early if the
+// metrics of all steps have arrived anyway, and gives up after the timeout.
 func awaitMetrics(fetch func() ([]train.Metrics, error), steps uint64, timeout time.Duration) (lines []train.Metrics, err error) {
 	began := time.Now()
 	for {
@@ -57,7 +57,7 @@ func (mon *monitor) saveMetrics(ctx context.Context, collected *collector) error
 	earlier = slices.DeleteFunc(earlier, func(m train.Metrics) bool { return m.Step > steps })
 	fetchAll := func() ([]train.Metrics, error) {
 		lines, err := mon.fetchMetrics(ctx, 0)
-		return mergeLines(lines, slices.Concat(collected.result(), earlier)), err
+		return mergeLines(lines, slices.Concat(collected.finish(), earlier)), err
 	}
 
 	lines, err := awaitMetrics(fetchAll, steps, metricsTimeout)
@@ -87,7 +87,7 @@ type collector struct {
 	done  chan struct{}
 }
 
-// collect fetches new metrics at an interval, until result is called.
+// collect starts a goroutine that fetches new metrics at an interval. Call collector.finish to stop it.
 func collect(
 	ctx context.Context, interval time.Duration, fetch func(ctx context.Context, after uint64) ([]train.Metrics, error),
 ) *collector {
@@ -121,8 +121,8 @@ func (c *collector) run(ctx context.Context, interval time.Duration) {
 	}
 }
 
-// result ends the collection, and returns the lines. It may be called again.
-func (c *collector) result() []train.Metrics {
+// finish stops the collector, and returns the metrics that it has fetched. It may be called more than once.
+func (c *collector) finish() []train.Metrics {
 	c.stop()
 	<-c.done
 	return c.lines

@@ -69,7 +69,7 @@ func TestMetricsAreCollectedDuringAJob(t *testing.T) {
 	})
 
 	testtool.Receive(t, enough)
-	if got := c.result(); !reflect.DeepEqual(got, stepLines(1, 2, 3, 4)) || !reflect.DeepEqual(after, []uint64{0, 2, 3, 3}) {
+	if got := c.finish(); !reflect.DeepEqual(got, stepLines(1, 2, 3, 4)) || !reflect.DeepEqual(after, []uint64{0, 2, 3, 3}) {
 		t.Errorf("%v, asked for the steps after %v", got, after)
 	}
 }

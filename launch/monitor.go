@@ -28,14 +28,14 @@ type monitor struct {
 	// supervise checks the job's processes. An error means that the job cannot continue.
 	supervise func(api.Status) error
 
-	status     api.Status      // the latest status
-	since      time.Time       // when monitoring began
-	unanswered time.Duration   // the time since the last answer, excluding sleep of this machine
-	told       map[string]bool // notes that were emitted
-	reached    uint64          // the highest step that was seen
-	lostUntil  uint64          // steps up to this one were lost, and are repeated
-	health     run.Health
-	timeline   run.Timeline // includes the events that earlier processes recorded
+	status        api.Status      // the latest status
+	followedSince time.Time       // when monitoring began
+	unanswered    time.Duration   // the time since the leader last replied, not counting time when this machine slept
+	told          map[string]bool // the notes that the user has already seen
+	highestStep   uint64          // the highest step that a status has reported
+	lostUntil     uint64          // steps up to this one were lost in a failure, and are being repeated
+	health        run.Health
+	timeline      run.Timeline // includes the events that earlier processes recorded
 }
 
 const (
@@ -57,15 +57,17 @@ func (mon *monitor) follow(ctx context.Context) error {
 	}
 
 	mon.timeline = timeline
-	mon.since = time.Now()
+	mon.followedSince = time.Now()
 	mon.told = map[string]bool{}
 	mon.health = mon.newHealth()
 
-	detach := ctx.Done()
-	if !mon.keepRunning {
-		detach = nil
-		end := mon.stopWithContext(ctx)
-		defer end()
+	// When ctx ends, either return and leave the job running, or ask the job to stop and poll until it has.
+	var detach <-chan struct{}
+	if mon.keepRunning {
+		detach = ctx.Done()
+	} else {
+		cleanup := mon.stopWithContext(ctx)
+		defer cleanup()
 	}
 
 	tick := time.Tick(mon.interval)
@@ -113,8 +115,8 @@ func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 	return s.State.HasEnded(), nil
 }
 
-// noteAnswer updates the time without an answer after a status request. A request counts for at most twice its timeout,
-// because a longer one means that this process was paused, which says nothing about the coordinators.
+// noteAnswer updates mon.unanswered after a status request. A failed request adds at most twice its timeout. If it
+// took longer, this process was suspended, and that time must not count against the coordinators.
 func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
 	mon.unanswered += min(took, 2*statusTimeout)
 	if answered {
@@ -122,9 +124,9 @@ func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
 	}
 }
 
-// stopWithContext asks the leader to stop the job if ctx ends before end is called. The request runs in its own
-// goroutine, because a slow event listener can block the polling loop.
-func (mon *monitor) stopWithContext(ctx context.Context) (end func()) {
+// stopWithContext asks the leader to stop the job once ctx ends. Calling cleanup cancels this. The request runs in
+// its own goroutine, because a slow event listener can block the polling loop.
+func (mon *monitor) stopWithContext(ctx context.Context) (cleanup func()) {
 	asking, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	done := make(chan struct{})
 	unregister := context.AfterFunc(ctx, func() {
@@ -147,7 +149,7 @@ func (mon *monitor) stopWithContext(ctx context.Context) (end func()) {
 	}
 }
 
-// requestStop repeats the request until the leader has answered, or ctx ends.
+// requestStop asks the leader to stop the job, and retries until ctx ends. It reports whether the leader accepted.
 func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
 	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
 		limited, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -160,13 +162,13 @@ func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
 	return false
 }
 
-// patience is how long a job may wait for nodes before the user is told.
-const patience = 30 * time.Second
+// noMachinesDelay is how long a job may wait for nodes before the user is told.
+const noMachinesDelay = 30 * time.Second
 
-// update emits what is new in a status.
+// update compares a new status with the previous one, and emits events for the changes.
 func (mon *monitor) update(s api.Status) {
 	if mon.run.FirstStep == 0 && s.Step > 0 {
-		mon.run.FirstStep = time.Since(mon.began).Seconds()
+		mon.run.FirstStep = time.Since(mon.startTime).Seconds()
 	}
 
 	mon.updateRosters(s)
@@ -180,8 +182,9 @@ func (mon *monitor) update(s api.Status) {
 		}
 	}
 
-	// An error is shown when a second status has it, because an error that ends the job is returned instead. After a
-	// fallback to an older checkpoint it is shown at once, because the job may end before the next status.
+	// Show an error only once two consecutive statuses contain it. A fatal error is returned to the caller, and would
+	// otherwise appear twice. After a rollback to an older checkpoint, show errors at once, because the job may finish
+	// before the next status.
 	wentBack := s.Generation != mon.status.Generation && s.State != job.Failed
 	for _, e := range s.Errors {
 		if wentBack || slices.Contains(mon.status.Errors, e) {
@@ -191,7 +194,7 @@ func (mon *monitor) update(s api.Status) {
 
 	mon.tellOnce(s.Advice)
 	mon.noteWaiting(s)
-	if s.State == job.Waiting && len(s.Nodes) == 0 && time.Since(mon.since) > patience {
+	if s.State == job.Waiting && len(s.Nodes) == 0 && time.Since(mon.followedSince) > noMachinesDelay {
 		mon.tellOnce("no machine has joined the job yet: " + s.Waiting)
 	}
 
@@ -203,17 +206,22 @@ func (mon *monitor) update(s api.Status) {
 	mon.env.Emit(mon.statusEvent(s))
 }
 
-// noteWaiting tells the user why a job has no machines, once two statuses agree, and why it was stopped.
+// noteWaiting tells the user why the job is queued, or why someone else has stopped it.
 func (mon *monitor) noteWaiting(s api.Status) {
-	switch why := s.Waiting; {
-	case s.State == job.Stopped && mon.keepRunning:
+	if s.State == job.Stopped && mon.keepRunning {
 		mon.tellOnce("the job was stopped: " + s.End.Stopped)
-	case !s.State.IsInQueue() || why != mon.status.Waiting:
-		// The job is not queued, or the reason has just changed.
-	case len(s.Rosters) > 0:
-		mon.tellOnce(fmt.Sprintf("the job has no machines any more, and will continue after step %d: %s", s.SavedStep, why))
-	default:
-		mon.tellOnce("the job is waiting: " + why)
+		return
+	}
+
+	// Skip transient reasons: two consecutive statuses must give the same one.
+	if !s.State.IsInQueue() || s.Waiting != mon.status.Waiting {
+		return
+	}
+
+	if len(s.Rosters) > 0 {
+		mon.tellOnce(fmt.Sprintf("the job has no machines any more, and will continue after step %d: %s", s.SavedStep, s.Waiting))
+	} else {
+		mon.tellOnce("the job is waiting: " + s.Waiting)
 	}
 }
 
@@ -244,10 +252,10 @@ func (mon *monitor) updateRosters(s api.Status) {
 	}
 }
 
-// noteLostSteps tells the user if a new roster begins more than one step back. If a damaged checkpoint is the cause, the
-// leader reports the loss instead.
+// noteLostSteps tracks the job's highest step, and tells the user if a new roster must repeat more than one step.
+// It says nothing about a rollback from a damaged checkpoint (a new generation), which the leader reports itself.
 func (mon *monitor) noteLostSteps(s api.Status) {
-	// A new leader may not know the step until a member has reported.
+	// A new leader may report too low a step until a member has sent a heartbeat. That is not a loss.
 	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0
 	newRoster := s.Roster.Number != mon.status.Roster.Number
 
@@ -255,18 +263,19 @@ func (mon *monitor) noteLostSteps(s api.Status) {
 	case s.Generation != mon.status.Generation:
 		mon.resumedStep = min(mon.resumedStep, s.SavedStep)
 		mon.health = mon.newHealth()
-	case hasMember && newRoster && s.Step+1 < mon.reached:
+	case hasMember && newRoster && s.Step+1 < mon.highestStep:
 		mon.env.Note(fmt.Sprintf(
 			"no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer",
-			s.Step+1, mon.reached))
-		mon.lostUntil = max(mon.lostUntil, mon.reached)
-	case s.Step < mon.reached:
+			s.Step+1, mon.highestStep))
+		mon.lostUntil = max(mon.lostUntil, mon.highestStep)
+	case s.Step < mon.highestStep:
 		return
 	}
-	mon.reached = s.Step
+	mon.highestStep = s.Step
 }
 
-// statusEvent converts a status, and warns if training goes wrong.
+// statusEvent converts the leader's status to a progress event. It also passes the newest losses to mon.health, and
+// emits any warnings about them.
 func (mon *monitor) statusEvent(s api.Status) run.Status {
 	e := run.Status{Steps: s.Steps, State: s.State, Waiting: s.Waiting}
 	for _, m := range s.Roster.Members {

@@ -15,7 +15,9 @@ func (t *training) recordOrigin() {
 	o := &t.run.Origin
 	if earlier, err := run.Open(t.run.Dir); err == nil && t.plan.Resume {
 		o.Programs = earlier.Origin.Programs
-		t.recordXLAFlags(earlier.Origin.XLAFlags) // A finished job starts no node that would report its flags.
+
+		// Keep the earlier XLA flags. If the job has already finished, no node will start and report them.
+		t.recordXLAFlags(earlier.Origin.XLAFlags)
 	}
 
 	o.Spec = t.spec.Encode()
@@ -24,18 +26,23 @@ func (t *training) recordOrigin() {
 	}
 }
 
-// recordCheckpoint copies the fingerprint of the job's last checkpoint to the record, and also the digest if no export
-// follows. A missing checkpoint is not an error.
+// recordCheckpoint copies the backend's fingerprint from the job's newest checkpoint into the run's record. It does
+// nothing if there is no readable checkpoint.
 func (t *training) recordCheckpoint(ctx context.Context) {
-	if m, err := newestManifest(ctx, t.store, t.run.Job); err == nil {
-		t.run.Origin.Fingerprint = m.Fingerprint
-		if t.NoResult && m.Step == t.run.Steps {
-			t.run.Digest = m.Digest
-		}
+	m, err := newestManifest(ctx, t.store, t.run.Job)
+	if err != nil {
+		return
+	}
+	t.run.Origin.Fingerprint = m.Fingerprint
+
+	// The digest of the final state is normally recorded by the export, which NoResult skips.
+	if t.NoResult && m.Step == t.run.Steps {
+		t.run.Digest = m.Digest
 	}
 }
 
-// recordXLAFlags records the user's XLA flags that one of the job's backends runs with, and warns about them once.
+// recordXLAFlags records custom XLA flags in the run, and warns that they may change the bits. Only the first
+// non-empty flags are recorded.
 func (t *training) recordXLAFlags(flags string) {
 	if flags != "" && t.run.Origin.XLAFlags == "" {
 		t.run.Origin.XLAFlags = flags

@@ -32,8 +32,8 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	return nil
 }
 
-// LongerError refuses to resume a job with another number of steps. The learning rate of each step follows from that
-// number, so the same run cannot simply continue.
+// LongerError is returned for an attempt to resume a job with a different number of steps. The learning rate
+// schedule depends on that number, so the same run cannot simply continue.
 type LongerError struct {
 	Err error
 	Run *run.Run // the existing run, with its directory, job and recipe
@@ -75,7 +75,7 @@ func (t *training) withLongerAdvice(diff []string, err error) error {
 		set("num_epochs", s.NumEpochs)
 	}
 
-	// These keys describe the weights that this run started from.
+	// The new run starts from different weights, so reset the recipe keys that describe the initial weights.
 	if s.InitSHA256 != "" {
 		set("init_sha256", "")
 	}

@@ -13,10 +13,10 @@ import (
 // process is a local node or coordinator, with a log file.
 type process struct {
 	*subprocess.Process
-	log       string // path of the log
-	peakBytes int64  // peak memory, as of the last sample
-	restarted bool   // whether the process replaces one that exited
-	missing   int    // how many times supervise has seen the process exited
+	log            string // path of the log
+	peakBytes      int64  // peak memory, as of the last sample
+	restarted      bool   // whether the process replaces one that exited
+	pollsSinceExit int    // how many times fleet.supervise has run since the process exited
 }
 
 // startProcess starts command as a child process that logs to logDir/name.log.

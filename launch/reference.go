@@ -10,30 +10,34 @@ import (
 	"carillon/run"
 )
 
-// Probes say which probes a model gets. The zero value selects the built-in texts.
+// Probes selects a model's probes: test inputs that are stored in its verify.json, together with the model's outputs
+// for them. The zero value selects built-in texts.
 type Probes struct {
-	File string // a file of records, as for the recipe's key probes
-	Like string // the directory of a model whose probes are taken, if it has any
+	File string // a file of input records, like the file in the recipe key "probes"
+	Like string // a model directory; if its verify.json contains probes, they are used instead of File
 }
 
-// WriteReference writes what the model in dir is verified against: the hashes of its files, and its outputs for probes.
-// base overrides an adapter's base model, unless it is "". If the model cannot be run here, it gets only the
-// hashes, with a warning.
+// WriteReference writes verify.json for the model in dir, so that `carillon verify` can check a copy of the model.
+// The file holds the hashes of the model's files, and its outputs for the probes. If this machine cannot run the
+// model, WriteReference emits a warning and writes only the hashes.
+//
+// If base is not empty, it overrides an adapter's base model.
 func WriteReference(ctx context.Context, env run.Env, dir, base string, p Probes) error {
-	err := openAndProbe(ctx, env, dir, base, p)
-	if err == nil {
-		return nil
+	if err := openAndProbe(ctx, env, dir, base, p); err != nil {
+		env.Emit(noProbes(err))
+		return predict.WriteHashes(dir, err)
 	}
-	env.Emit(noProbes(err))
-	return predict.WriteHashes(dir, err)
+	return nil
 }
 
 func noProbes(why error) run.Warning {
 	return run.Warning{Text: "the result has no probes, so only its files can be verified: " + why.Error()}
 }
 
+// openAndProbe loads the model in dir, runs it on the probes, and writes verify.json.
 func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) error {
-	if err := checkFits(4 * int64(model.ParametersIn(dir)+model.ParametersIn(base))); err != nil {
+	float32Bytes := 4 * int64(model.ParametersIn(dir)+model.ParametersIn(base))
+	if err := checkFits(float32Bytes); err != nil {
 		return err
 	}
 
@@ -45,18 +49,25 @@ func openAndProbe(ctx context.Context, env run.Env, dir, base string, p Probes) 
 	m := models[0]
 	defer m.Close()
 
-	if like, err := predict.ReadReference(p.Like); p.Like != "" && err == nil && like.Probes != nil {
-		return predict.Prober{Model: m, Probes: like.Probes}.WriteReference(ctx)
-	}
-
-	probes, err := predict.ReadProbes(ctx, env, p.File, m.Task, m.Input)
+	probes, err := p.read(ctx, env, m)
 	if err != nil {
 		return err
 	}
 	return predict.Prober{Model: m, Probes: probes}.WriteReference(ctx)
 }
 
-// checkFits returns an error if this machine has too little memory to run a model of the given size.
+// read returns the selected probes for the model m.
+func (p Probes) read(ctx context.Context, env run.Env, m *predict.Model) ([]predict.Probe, error) {
+	if p.Like != "" {
+		// If that model has no readable verify.json, fall back to File.
+		if reference, err := predict.ReadReference(p.Like); err == nil && reference.Probes != nil {
+			return reference.Probes, nil
+		}
+	}
+	return predict.ReadProbes(ctx, env, p.File, m.Task, m.Input)
+}
+
+// checkFits returns an error if a model of the given size in bytes would take over two thirds of this machine's memory.
 func checkFits(need int64) error {
 	if have := hostmemory.Total(); have > 0 && need > have*2/3 {
 		return fmt.Errorf("the model takes %s, and this machine has %s", formatBytes(need), formatBytes(have))
@@ -64,20 +75,23 @@ func checkFits(need int64) error {
 	return nil
 }
 
-// ensureReference writes the reference of the result, unless evaluate already has.
+// ensureReference writes the trained model's verify.json, if the evaluation has not written it already. Like
+// WriteReference, it falls back to writing only the hashes.
 func (e *evaluator) ensureReference(ctx context.Context) error {
-	if e.probed {
+	if e.wroteReference {
 		return nil
 	}
 
-	err := e.checkRoom(1)
-	if err == nil {
-		err = openAndProbe(ctx, e.env, e.run.Export, "", Probes{File: e.spec.Probes})
+	if err := e.probeResult(ctx); err != nil {
+		e.keepWarning(noProbes(err).Text)
+		return predict.WriteHashes(e.run.Export, err)
 	}
-	if err == nil {
-		return nil
-	}
+	return nil
+}
 
-	e.keepWarning(noProbes(err).Text)
-	return predict.WriteHashes(e.run.Export, err)
+func (e *evaluator) probeResult(ctx context.Context) error {
+	if err := e.checkCopiesFit(1); err != nil {
+		return err
+	}
+	return openAndProbe(ctx, e.env, e.run.Export, "", Probes{File: e.spec.Probes})
 }

@@ -10,11 +10,12 @@ import (
 	"carillon/checkpoint"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/model/export"
 	"carillon/run"
 )
 
-// export summarizes a job that has ended without an error. It exports the final checkpoint, unless the job was stopped: an
-// unfinished adapter must not be mistaken for the result.
+// export fills in the run's record for a job that has ended without an error, and exports its model. A job that was
+// stopped is not exported, so that an unfinished model is not mistaken for the final one.
 func (mon *monitor) export(ctx context.Context) error {
 	r := mon.run
 	end := mon.status.End
@@ -29,9 +30,9 @@ func (mon *monitor) export(ctx context.Context) error {
 	exportsAnyway := mon.ExportAtDeadline && outOfTime && end.Step > 0
 	if mon.NoResult || (end.Stopped != "" && !exportsAnyway) {
 		r.State = job.Stopped
-		r.Seconds = time.Since(mon.began).Seconds()
+		r.Seconds = time.Since(mon.startTime).Seconds()
 
-		// The resumed run would meet the same error, such as a full disk.
+		// Report a failure to write the metrics, such as a full disk, so that the user can fix it before resuming.
 		if why := mon.status.MetricsError; why != "" {
 			return errors.New(why)
 		}
@@ -51,8 +52,15 @@ func (mon *monitor) export(ctx context.Context) error {
 	r.SetExport(name)
 	r.AdapterSHA256 = e.SHA256
 	r.Digest = e.Newest.Digest
-	r.Seconds = time.Since(mon.began).Seconds()
+	r.Seconds = time.Since(mon.startTime).Seconds()
+	mon.recordValidation(e)
+	return nil
+}
 
+// recordValidation records the validation loss of the exported checkpoint. If that checkpoint was chosen as the
+// best one, it also records its step.
+func (mon *monitor) recordValidation(e export.Result) {
+	r := mon.run
 	if eval := e.Newest.Eval; eval != nil {
 		r.ValidationLoss = new(eval.Counters.MeanLoss())
 	}
@@ -67,11 +75,12 @@ func (mon *monitor) export(ctx context.Context) error {
 		r.EarlyStopped = mon.spec.StopsEarly(v.Since)
 	}
 
+	// If a metric other than the loss chose the checkpoint, the losses above may belong to a different step. The
+	// evaluation fills in the right loss later.
 	if r.Choice != nil {
 		r.BestStep = e.Step
-		r.ValidationLoss = nil // The evaluation sets the loss of the chosen checkpoint.
+		r.ValidationLoss = nil
 	}
-	return nil
 }
 
 // describeLossIncrease says why the result is the best checkpoint, and not the last.
@@ -95,8 +104,8 @@ func describeLossIncrease(name tasks.LossName, best, last checkpoint.Eval) strin
 		"so its scores are optimistic (a job with max_loss_increase: 0 exports the last)", name, rise, best.Step)
 }
 
-// afterStop returns a context for the work after a job's end. If ctx has already been cancelled, to stop the job, the
-// result ignores that cancellation.
+// afterStop returns a context for the work after a job's end. Cancelling ctx is how a job is stopped, so a past
+// cancellation must not abort this work. If ctx is still active, it is returned unchanged.
 func afterStop(ctx context.Context) context.Context {
 	if ctx.Err() != nil {
 		return context.WithoutCancel(ctx)
@@ -107,7 +116,9 @@ func afterStop(ctx context.Context) context.Context {
 // addMetrics sets the record's last loss, speed and traffic from metrics.jsonl, and warns if steps are missing there.
 func (mon *monitor) addMetrics() error {
 	r := mon.run
-	steps, err := r.Curve()
+
+	// The error is returned only at the end, so that whatever could be read is still recorded.
+	steps, readErr := r.Curve()
 
 	var seconds, tokens, bytes float64
 	for _, m := range steps {
@@ -126,11 +137,11 @@ func (mon *monitor) addMetrics() error {
 	missing := int(r.Steps) - len(steps)
 	if mon.status.MetricsError != "" {
 		mon.keepWarning(mon.status.MetricsError)
-	} else if err == nil && missing > 0 && !mon.NoResult {
+	} else if readErr == nil && missing > 0 && !mon.NoResult {
 		mon.keepWarning(fmt.Sprintf("%s lacks %d of %d steps: they ran elsewhere, or their records were lost with a machine",
 			run.MetricsFile, missing, r.Steps))
 	}
-	return err
+	return readErr
 }
 
 // keepWarning emits a warning, and records it.

@@ -10,12 +10,15 @@ import (
 	"carillon/model/backend"
 )
 
-// shortestAdvised is the shortest sequence_len that is advised, in tokens. Below it, a lane gets more examples instead.
+// shortestAdvised is the shortest sequence_len that is suggested, in tokens. A shorter one would save no memory,
+// because the default micro_batch_size would grow to fill the lane.
 const shortestAdvised = 512
 
-// AdviseLength adds advice to err if that is a *TooLargeError, and returns err. The advice names the longest
-// sequence_len that is a power of two and passes check, and the records that this length drops. j is the memory plan of
-// p, and err is the result of check(j).
+// AdviseLength suggests a shorter sequence_len for a job that does not fit into memory. j is the memory plan of p,
+// and err is the result of check(j).
+//
+// If err is a *TooLargeError, AdviseLength finds the longest power of two that passes check. It appends that length,
+// and how many records would be too long for it, to the error's hint. It always returns err.
 func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan) error) error {
 	tooLarge, ok := errors.AsType[*TooLargeError](err)
 	if !ok || !p.HasData() {
@@ -29,7 +32,8 @@ func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan)
 			break // The recipe allows no other length, for example because it sets length_buckets.
 		}
 
-		// Blockwise attention may need less memory than dense attention for half the tokens.
+		// Stop at the first length that does not fit, except at MaxDenseAttention. The next length switches to
+		// blockwise attention, and may fit although it is twice as long.
 		if check(shorter) == nil {
 			fitting = length
 		} else if length != job.MaxDenseAttention {
@@ -57,7 +61,7 @@ func (j MemoryPlan) withLength(p *plan.Plan, length int) (MemoryPlan, error) {
 	return j, err
 }
 
-// slowLengthAdvice names a shorter sequence_len if the default makes a plan slow on a kind of backend, or returns "".
+// slowLengthAdvice suggests a shorter sequence_len if the default would be slow on a CPU. Otherwise it returns "".
 func slowLengthAdvice(kind string, p *plan.Plan) string {
 	isLong := p.Spec.SequenceLen > job.MaxDenseAttention
 	if !isLong || backend.IsDevice(kind) || p.Recipe.SetsLength() || !p.HasData() {

@@ -12,9 +12,10 @@ import (
 	"carillon/model/backend"
 )
 
-// StepTime estimates a step of a plan on some machines. j describes one of them, and lane is model.LaneCost of its settings.
+// StepTime estimates the time of one training step on the machines m. j is the memory plan for one of these machines,
+// and lane is the cost of one lane, from model.LaneCost.
 func (j MemoryPlan) StepTime(p *plan.Plan, lane []cost.Bucket, m steptime.Machines) steptime.Step {
-	// The recipe has checked both keys.
+	// Package recipe has validated the codec and the algorithm, so these calls cannot fail.
 	quantizer, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes)
 	algorithm, _ := allreduce.ParseAlgorithm(j.Algorithm)
 
@@ -37,17 +38,17 @@ func Fill(p *plan.Plan) float64 {
 	return min(1, length/float64(p.Spec.LongestBucket()))
 }
 
-// thisMachine describes the devices of a backend. Device is zero if their data sheet is not known.
+// thisMachine describes this machine for StepTime. The Device field is zero for an unknown GPU or TPU model.
 func thisMachine(c backend.Choice) steptime.Machines {
 	device, _ := steptime.DeviceOf(c.Device, c.Memory)
 	return steptime.Machines{Count: 1, Devices: len(c.Devices), Device: device, Cores: runtime.GOMAXPROCS(0)}
 }
 
-// worthAdvising is the largest ratio of a step's new time to its old one for which a key is advised.
+// worthAdvising limits advice to settings that cut the step time to this fraction or less.
 const worthAdvising = 0.9
 
-// SpeedAdvice says which key would make a job faster on devices that have bfloat16, or returns "". The factor is that of StepTime,
-// and is left out if the job or the device has no estimate.
+// SpeedAdvice suggests bf16 or flash_attention if that would speed up the job, and otherwise returns "". The devices
+// must support bfloat16. The advice includes the expected gain if StepTime can estimate it.
 func (j MemoryPlan) SpeedAdvice(p *plan.Plan, m steptime.Machines) string {
 	faster := j
 	var advice string
@@ -65,27 +66,37 @@ func (j MemoryPlan) SpeedAdvice(p *plan.Plan, m steptime.Machines) string {
 		return ""
 	}
 
-	if hasEstimate := m.Device.Name != "" && p.HasData() && !j.TaskType.HasGroups(); !hasEstimate {
+	hasEstimate := m.Device.Name != "" && p.HasData() && !j.TaskType.HasGroups()
+	if !hasEstimate {
 		return fmt.Sprintf(advice, "may be faster")
 	}
 
-	var seconds [2]float64
-	for i, variant := range []MemoryPlan{j, faster} {
-		variant, err := variant.OnBackend()
-		if err != nil {
-			return "" // The job cannot have this key.
-		}
-		lane, err := model.LaneCost(variant.Kind, variant.Settings)
-		if err != nil {
-			return ""
-		}
-
-		seconds[i] = variant.StepTime(p, lane, m).Seconds()
+	currentSeconds, err := j.stepSeconds(p, m)
+	if err != nil {
+		return ""
+	}
+	fasterSeconds, err := faster.stepSeconds(p, m)
+	if err != nil {
+		return "" // The job does not support the faster setting.
 	}
 
-	ratio := seconds[1] / seconds[0]
+	ratio := fasterSeconds / currentSeconds
 	if ratio > worthAdvising {
 		return ""
 	}
 	return fmt.Sprintf(advice, fmt.Sprintf("would take an estimated %.0f %% of the time", 100*ratio))
+}
+
+// stepSeconds estimates the time of one step with j's settings. It fails if the backend does not support them.
+func (j MemoryPlan) stepSeconds(p *plan.Plan, m steptime.Machines) (float64, error) {
+	j, err := j.OnBackend()
+	if err != nil {
+		return 0, err
+	}
+
+	lane, err := model.LaneCost(j.Kind, j.Settings)
+	if err != nil {
+		return 0, err
+	}
+	return j.StepTime(p, lane, m).Seconds(), nil
 }

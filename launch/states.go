@@ -14,15 +14,16 @@ import (
 	"carillon/run"
 )
 
-// exportState exports the named checkpoint to dir. An empty name selects the job's result: see export.Job.State.
+// exportState exports the named checkpoint to dir. An empty name selects the newest checkpoint, or the one with the
+// lowest validation loss if the recipe asks for that.
 func (t *training) exportState(ctx context.Context, name, dir string) (export.Result, error) {
 	r := t.run
 	j := export.Job{ID: r.Job, Identity: r.Identity, Step: r.Steps, State: name, Progress: t.env.Progress}
 	return export.FromStore(ctx, t.store, j, dir, t.spec.BaseModel)
 }
 
-// storedStates returns the run's checkpoints whose steps are wanted, earliest first. If a step was saved in several
-// generations, which have the same bits, only one is returned.
+// storedStates returns the run's checkpoints whose steps satisfy wanted, earliest first. A step that was saved again
+// after a rollback has the same bits, and is returned only once. After an error, the list may be incomplete.
 func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bool) ([]checkpoint.Manifest, error) {
 	all, err := checkpoint.List(ctx, t.store, t.run.Job)
 	all = slices.DeleteFunc(all, func(m checkpoint.Manifest) bool {
@@ -33,33 +34,46 @@ func (t *training) storedStates(ctx context.Context, wanted func(step uint64) bo
 	return slices.CompactFunc(all, func(a, b checkpoint.Manifest) bool { return a.Step == b.Step }), err
 }
 
-// withState opens a checkpoint as a model, for as long as use runs. An adapter shares the base model and the programs of
-// beside, unless that is nil.
-func (t *training) withState(ctx context.Context, state checkpoint.Manifest, beside *predict.Model, use func(*predict.Model) error) error {
+// openState exports a checkpoint to a temporary directory, and loads it as a model. The caller must call release
+// before it opens another checkpoint.
+//
+// If shareWith is a loaded adapter, the new model reuses its base weights and compiled programs, and is closed
+// with it. shareWith may be nil.
+func (t *training) openState(
+	ctx context.Context, state checkpoint.Manifest, shareWith *predict.Model,
+) (m *predict.Model, release func(), err error) {
 	dir := t.run.Path(".state")
-	defer os.RemoveAll(dir)
-	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
-		return err
-	}
-
-	if beside != nil && !beside.IsFull {
-		m, err := beside.OpenBeside(ctx, dir)
+	removeDir := func() { _ = os.RemoveAll(dir) }
+	defer func() {
 		if err != nil {
-			return err
+			removeDir()
 		}
-		return use(m)
+	}()
+
+	if _, err := t.exportState(ctx, state.Name(), dir); err != nil {
+		return nil, nil, err
 	}
 
-	m, err := predict.Open(ctx, t.env, dir)
-	if err != nil {
-		return err
+	if shareWith != nil && !shareWith.IsFull {
+		m, err = shareWith.OpenBeside(ctx, dir)
+		return m, removeDir, err
 	}
-	defer m.Close()
-	return use(m)
+
+	m, err = predict.Open(ctx, t.env, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	release = func() {
+		m.Close()
+		removeDir()
+	}
+	return m, release, nil
 }
 
-// chooseState returns the name of the checkpoint with the best metric_for_best_model, or "" if the job does not choose
-// by a score. Ties go to the lower loss, and then to the earlier checkpoint.
+// chooseState scores the candidate checkpoints by metric_for_best_model, records the scores in the run, and returns
+// the name of the best. Ties go to the lower loss, and then to the earlier checkpoint. It returns "" if the job
+// exports its last checkpoint, or chooses by the loss.
 func (t *training) chooseState(ctx context.Context) (name string, err error) {
 	if !t.spec.ChoosesByScore() {
 		return "", nil
@@ -74,34 +88,38 @@ func (t *training) chooseState(ctx context.Context) (name string, err error) {
 		return "", err
 	}
 
-	metric := t.plan.Metric()
 	choice := &run.Choice{Metric: t.plan.Metric().Key}
 	for i, state := range states {
 		t.env.Progress("scoring the evaluated states", i, len(states))
-		err := t.withState(ctx, state, nil, func(m *predict.Model) error {
-			result, err := eval.EvaluateData(ctx, m, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
-			if err != nil {
-				return err
-			}
-
-			choice.States = append(choice.States, run.ScoredState{
-				Step:       state.Step,
-				Checkpoint: state.Name(),
-				Values:     result.Scores().Values.Only(metric),
-			})
-			return nil
-		})
+		scored, err := t.scoreState(ctx, state, d)
 		if err != nil {
 			return "", fmt.Errorf("step %d: %w", state.Step, err)
 		}
+		choice.States = append(choice.States, scored)
 	}
 
 	t.run.Choice = choice
 	return choice.Best().Checkpoint, nil
 }
 
-// evaluatedStates returns the checkpoints among which the best is chosen. It is an error if one is gone, because the
-// job would then have another result.
+// scoreState computes a checkpoint's metric_for_best_model on the validation set d.
+func (t *training) scoreState(ctx context.Context, state checkpoint.Manifest, d *eval.Data) (run.ScoredState, error) {
+	m, release, err := t.openState(ctx, state, nil)
+	if err != nil {
+		return run.ScoredState{}, err
+	}
+	defer release()
+
+	metric := t.plan.Metric()
+	result, err := eval.EvaluateData(ctx, m, d, eval.Options{FitThreshold: true}.For(metric, t.Answers))
+	if err != nil {
+		return run.ScoredState{}, err
+	}
+	return run.ScoredState{Step: state.Step, Checkpoint: state.Name(), Values: result.Scores().Values.Only(metric)}, nil
+}
+
+// evaluatedStates returns the candidates for the best checkpoint. It is an error if one is missing from the store,
+// because choosing among the rest could export a different model than a repeat of the job would.
 func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, error) {
 	steps := t.spec.TotalSteps(t.data.train)
 	isCandidate := func(step uint64) bool {
@@ -115,6 +133,7 @@ func (t *training) evaluatedStates(ctx context.Context) ([]checkpoint.Manifest, 
 		}
 	}
 
+	// An error from listing the store matters only if a candidate is missing.
 	states, err := t.storedStates(ctx, isCandidate)
 	if len(states) < want {
 		return nil, errors.Join(fmt.Errorf(

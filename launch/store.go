@@ -22,8 +22,8 @@ import (
 // ErrNoRun is in the chain of Resume's error if the job never had a store.
 var ErrNoRun = errors.New("there is no run to resume here")
 
-// Resume makes the plan of a job that continues from its newest checkpoint, or from the start if it has none. A nil
-// runner is Local.
+// Resume plans a job that continues from its newest checkpoint, or from step 0 if it has none. A nil runner
+// means Local.
 func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
 	saved, err := savedSpec(ctx, r, Options{Runner: runner}.runner())
 	if err == nil {
@@ -70,8 +70,8 @@ func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, e
 	return recipe.DecodeSpec(m.Spec)
 }
 
-// newestManifest returns the newest manifest that can be read. All manifests of a job have the
-// same spec and hashes.
+// newestManifest returns the job's newest readable manifest. If the newest checkpoint is damaged, an older manifest
+// will do to identify the job, because all of them hold the same spec and the same hashes of the inputs.
 func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (checkpoint.Manifest, error) {
 	m, err := checkpoint.Latest(ctx, store, id)
 	if errors.Is(err, checkpoint.ErrDamaged) {
@@ -84,8 +84,8 @@ func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (check
 	return m, err
 }
 
-// beginWithStore opens the store, and begins the run of a job that has nodes. It rejects a store that cannot keep
-// checkpoints, or that holds another job under the same name.
+// beginWithStore locks the output directory, opens the store, and calls t.begin. It rejects a store that cannot
+// keep checkpoints, or that holds a different job under the same name.
 func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if t.storeAddr, err = t.runner().store(ctx, t.spec); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if err := t.openStore(ctx); err != nil {
 		return err
 	}
-	if err := t.compareWithStore(ctx); err != nil {
+	if err := t.findStartingPoint(ctx); err != nil {
 		return err
 	}
 	if err := t.begin(ctx); err != nil {
@@ -111,7 +111,7 @@ func (t *training) beginWithStore(ctx context.Context) (err error) {
 	return nil
 }
 
-// ErrBadStore is in the chain of the error if a store lacks something that checkpoints need.
+// ErrBadStore is in the chain of the error if a store fails a test that checkpoints depend on, such as compare-and-swap.
 var ErrBadStore = errors.New("cannot keep checkpoints")
 
 func (t *training) openStore(ctx context.Context) (err error) {
@@ -124,38 +124,44 @@ func (t *training) openStore(ctx context.Context) (err error) {
 		probe = objstore.Probe
 	}
 
-	switch err := objstore.Broken(probe(ctx, t.store)); {
-	case ctx.Err() != nil:
+	err = objstore.Broken(probe(ctx, t.store))
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
-	case err == nil || errors.Is(err, objstore.ErrTemporary):
+	}
+	if errors.Is(err, objstore.ErrTemporary) {
 		return err
-	default:
+	}
+	if err != nil {
 		return fmt.Errorf("the store %s %w: %w", t.storeAddr, ErrBadStore, err)
 	}
+	return nil
 }
 
-// ErrHasCheckpoint is in the chain of the error if a job that is not resumed has been trained before.
+// ErrHasCheckpoint is in the chain of the error if a new job's name already has a checkpoint in the store.
 var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 
-// compareWithStore checks that the store holds this job, if it is resumed, or no job otherwise.
-func (t *training) compareWithStore(ctx context.Context) error {
+// findStartingPoint decides whether the job starts from step 0 or from a checkpoint in the store. An existing
+// checkpoint is an error unless the plan resumes that same job. In that case, the job's data is downloaded, too.
+func (t *training) findStartingPoint(ctx context.Context) error {
 	m, err := newestManifest(ctx, t.store, t.run.Job)
 	hasCheckpoint := !errors.Is(err, objstore.ErrNotExist)
 
-	// If there is a checkpoint, the comparison below decides whether an earlier result may be replaced.
-	if err := t.checkDir(func(*run.Run) bool { return hasCheckpoint }); err != nil {
+	// An exported model may be replaced only by resuming its job. That needs a checkpoint, which is checked below.
+	if err := t.claimDir(func(*run.Run) bool { return hasCheckpoint }); err != nil {
 		return err
 	}
 
-	switch {
-	case !hasCheckpoint:
+	if !hasCheckpoint {
 		if t.plan.Resume {
 			t.env.Note("no checkpoint yet: starting from step 0")
 		}
 		return os.RemoveAll(t.run.Path(run.MetricsFile)) // An earlier attempt may have left metrics.
-	case err != nil:
+	}
+	if err != nil {
 		return err
-	case !t.plan.Resume:
+	}
+
+	if !t.plan.Resume {
 		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s",
 			t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
 	}
@@ -177,18 +183,23 @@ func (t *training) compareWithStore(ctx context.Context) error {
 
 // leavesCheckToNodes reports whether a cluster's nodes will read the newest checkpoint, so that this machine need not
 // download it to check it. If the nodes find damage, the leader falls back to an older checkpoint and reports that.
-// Nodes do not read a checkpoint that ends the job, or whose manifest is damaged.
+// It returns false if no steps remain or the manifest is damaged, because no node would read the checkpoint then.
 func (t *training) leavesCheckToNodes(ctx context.Context) bool {
 	if _, isLocal := t.runner().(Local); isLocal || t.data == nil {
 		return false
 	}
 
 	m, err := checkpoint.Latest(ctx, t.store, t.run.Job)
+	if err != nil {
+		return false
+	}
+
 	stoppedEarly := m.BestSoFar != nil && t.spec.StopsEarly(m.BestSoFar.Since)
-	return err == nil && !stoppedEarly && m.Step < t.spec.LastStep(t.spec.TotalSteps(t.data.train))
+	return !stoppedEarly && m.Step < t.spec.LastStep(t.spec.TotalSteps(t.data.train))
 }
 
-// recoverCheckpoint goes back to the newest complete checkpoint, or to the start, if the newest is damaged.
+// recoverCheckpoint verifies the newest checkpoint m, and returns the checkpoint to resume from. If m is damaged,
+// it rolls the job back to the newest intact checkpoint. If there is none, the returned manifest has step 0.
 func (t *training) recoverCheckpoint(ctx context.Context, m checkpoint.Manifest) (checkpoint.Manifest, error) {
 	back, err := checkpoint.Recover(ctx, t.store, t.run.Job)
 	if err != nil {
@@ -211,8 +222,10 @@ func (t *training) location() string { return cmp.Or(t.spec.Store, t.run.Dir) }
 
 // locationKey returns the recipe key with which the user can choose another location.
 func (t *training) locationKey() string {
-	switch _, isLocal := t.runner().(Local); {
-	case !isLocal: // A cluster has only one store.
+	_, isLocal := t.runner().(Local)
+
+	switch {
+	case !isLocal: // A cluster has only one store, so only the job's name can change.
 		return "name"
 	case t.spec.Store != "":
 		return "store"
@@ -220,11 +233,12 @@ func (t *training) locationKey() string {
 	return "output_dir"
 }
 
-// loadStoredData loads the data from the store, because a resumed job does not read its source again.
+// loadStoredData downloads a resumed job's tokenized data into t.data. If the store's copy is missing or damaged,
+// t.data stays nil, and t.begin tokenizes the data files again.
 func (t *training) loadStoredData(ctx context.Context, hash string) (err error) {
 	t.data, err = t.fetchShard(ctx, hash)
 	if errors.Is(err, shard.ErrDamaged) || errors.Is(err, objstore.ErrNotExist) {
-		// The report lets the shard be replaced. If it fails, a node will report the damage.
+		// Mark the shard as damaged, so that the next upload replaces it. If this fails, a node will mark it.
 		_ = inputs.ReportDamage(ctx, t.store, checkpoint.ShardKey(hash), err)
 		t.env.Note(fmt.Sprintf("the store has lost the job's dataset (%v): reading its source again, which must not have changed", err))
 		return nil
@@ -235,8 +249,8 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 	return nil
 }
 
-// resumeFrom checks that the job can continue from a checkpoint, and tells the user. If the shard was lost, it only
-// records the step, because the number of steps is unknown then.
+// resumeFrom records the checkpoint's step, checks that it is not beyond the job's last step, and tells the user.
+// The check is skipped if the store has lost the tokenized data, because the last step depends on the data's size.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	t.run.Steps = m.Step
 	t.resumedStep = m.Step

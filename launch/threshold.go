@@ -10,13 +10,13 @@ import (
 	"carillon/predict"
 )
 
-// lacksThreshold reports whether the result should have a threshold, and has none yet.
+// lacksThreshold reports whether the trained model is a classifier that still needs its decision threshold.
 func (e *evaluator) lacksThreshold() bool {
 	return e.spec.TaskType.HasThreshold(e.spec.Labels) && e.run.Threshold == 0
 }
 
-// storeThreshold writes a threshold into the result m. Call it before the reference is written, which holds the hashes
-// of the files.
+// storeThreshold saves a decision threshold in the files of the model m. chosenOn names the data that it was tuned
+// on, for the user. Call it before verify.json is written, which holds the hashes of these files.
 func (e *evaluator) storeThreshold(m *predict.Model, threshold float64, chosenOn string) error {
 	if !e.lacksThreshold() {
 		return nil
@@ -32,7 +32,8 @@ func (e *evaluator) storeThreshold(m *predict.Model, threshold float64, chosenOn
 	return nil
 }
 
-// ensureThreshold stores the threshold of a result that was not evaluated.
+// ensureThreshold stores a decision threshold if the evaluation has not done so, as in a run without a validation
+// set. If the threshold needs tuning, training examples are used.
 func (e *evaluator) ensureThreshold(ctx context.Context) {
 	if !e.lacksThreshold() {
 		return

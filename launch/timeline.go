@@ -11,9 +11,10 @@ import (
 	"carillon/train/roster"
 )
 
-// recordEvents adds what is new in a status to the run's timeline. The job continues if that cannot be written.
+// recordEvents appends the new events in a status to the run's timeline. A write error is reported, but is not fatal.
 func (mon *monitor) recordEvents(s api.Status) {
-	s.Step = max(s.Step, mon.resumedStep) // A leader does not know the step before it has read the store.
+	// A new leader reports too low a step until it has read the store, so use at least the resumed step.
+	s.Step = max(s.Step, mon.resumedStep)
 
 	events := newEvents(mon.timeline, mon.status, s)
 	if len(events) == 0 {
@@ -48,14 +49,15 @@ func newEvents(known run.Timeline, previous, s api.Status) []run.TimelineEvent {
 	return events
 }
 
-// isKnown reports whether a timeline has the event. It does not compare nodes, so it is not for joins and departures.
+// isKnown reports whether the timeline already contains the event. It ignores the event's node, so do not use it for
+// joins and departures.
 func isKnown(timeline run.Timeline, event run.TimelineEvent) bool {
 	return slices.ContainsFunc(timeline, func(other run.TimelineEvent) bool {
 		return other.Kind == event.Kind && other.Step == event.Step && other.Roster == event.Roster
 	})
 }
 
-// leaderEvents returns the drills that have killed a leader, and the election of another leader.
+// leaderEvents returns an event for each new drill that has killed the leader, and one if the leader has changed.
 func leaderEvents(known run.Timeline, previous, s api.Status) (events []run.TimelineEvent) {
 	step := max(previous.Step, s.Step)
 
@@ -74,10 +76,11 @@ func leaderEvents(known run.Timeline, previous, s api.Status) (events []run.Time
 	return events
 }
 
-// rosterEvents returns the new rosters, and the nodes that have gone or joined. A status names only the members of its newest
-// roster, so all changes since the last status count as that roster's.
+// rosterEvents returns events for new rosters, and for nodes that have left or joined. A status lists the members
+// of only its newest roster, so all joins and departures since the previous status are attributed to that roster.
 func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent) {
-	// A submission without rosters follows one that was killed, if the timeline still has members.
+	// Departures are abrupt if a roster was forced. They are also abrupt if the job was just resubmitted and has no
+	// roster yet: any members still in the timeline then belong to an earlier attempt that was killed.
 	abrupt := len(s.Rosters) == 0
 
 	for _, c := range s.Rosters {
@@ -90,7 +93,8 @@ func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent)
 
 	change := run.TimelineEvent{Step: s.Roster.Step, Roster: s.Roster.Number}
 	switch {
-	case len(s.Roster.Members) == 0: // A job that waits for machines keeps the number of its last roster.
+	case len(s.Roster.Members) == 0:
+		// The job is waiting for machines. s.Roster still carries the last roster's number, so do not use it.
 		change = run.TimelineEvent{Step: s.Step}
 	case len(events) == 0:
 		return nil
@@ -119,7 +123,8 @@ func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent)
 	return events
 }
 
-// departureOf says whether a former member has left or was lost. If the node's state says neither, an abrupt change means a loss.
+// departureOf returns NodeLeft for an orderly departure, and NodeLost for a failure. The node's reported state
+// decides if it is conclusive. Otherwise, the node counts as lost if the roster changed abruptly.
 func departureOf(id job.NodeID, nodes []api.NodeStatus, abrupt bool) run.TimelineEventKind {
 	var state string
 	for _, node := range nodes {

@@ -11,7 +11,7 @@ import (
 	"carillon/train"
 )
 
-// configureTrackers reads MLflow's variables, so that a wrong one is rejected before training.
+// configureTrackers reads MLflow's environment variables, so that an invalid value is rejected before training.
 func (t *training) configureTrackers() (err error) {
 	if !t.spec.ReportsToMLflow() {
 		return nil
@@ -28,7 +28,7 @@ func (t *training) configureTrackers() (err error) {
 	return nil
 }
 
-// trackingID returns the id of the run that this one resumes, or else a new one.
+// trackingID returns the run's ID in experiment trackers. A resumed run keeps its ID, so that its curves continue.
 func (t *training) trackingID() string {
 	earlier, err := run.Open(t.run.Dir)
 
@@ -39,7 +39,7 @@ func (t *training) trackingID() string {
 	return track.NewID(t.run.Record, t.spec)
 }
 
-// startReporting shows a run that has begun in its trackers, until finishReporting.
+// startReporting starts to send the run's metrics to TensorBoard and, if configured, MLflow. Call it after t.begin.
 func (t *training) startReporting(ctx context.Context) {
 	t.reporter = track.Start(ctx, t.env, t.run, t.mlflow)
 }
