@@ -24,10 +24,10 @@ const regionSize = 256 << 20
 // file is the memory-mapped file that all Keepers share.
 type file struct {
 	mu      sync.Mutex // guards the fields below
-	f       *os.File   // nil before the first value
+	f       *os.File   // nil until the first value is stored
 	size    int64      // file size in bytes, which is where the last region ends
 	regions [][]byte
-	free    []byte            // the rest of the last region
+	free    []byte            // the unused tail of the last region
 	values  map[uint64][]byte // stored values, by hash
 }
 
@@ -76,7 +76,7 @@ func (f *file) put(b []byte) ([]byte, error) {
 	return f.values[hash], nil
 }
 
-// contains reports whether b is a part of a value in the file.
+// contains reports whether b already points into one of the mapped regions.
 func (f *file) contains(b []byte) bool {
 	address := func(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
 	return slices.ContainsFunc(f.regions, func(r []byte) bool { return address(b)-address(r) < uintptr(len(r)) })

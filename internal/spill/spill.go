@@ -19,7 +19,8 @@ import (
 // OnHeap is how many bytes a Keeper leaves on the heap. Only tests change it.
 var OnHeap = 128 << 20
 
-// minSize is the size in bytes below which a value's entry in the index takes as much memory as the value.
+// minSize is the size in bytes of the smallest value worth spilling. For a smaller value, its entry in the map of
+// stored values would take as much heap as spilling saves.
 const minSize = 64
 
 // Keeper stores a collection of values, such as the texts of a dataset. The first OnHeap bytes stay on the heap,
@@ -41,7 +42,7 @@ func (k *Keeper) Ints(v []int32) []int32 {
 	return floatbytes.Numbers[int32](kept)
 }
 
-// Err returns the first error. The values are still correct, but they fill the heap.
+// Err returns the first error in writing to the file. After an error, values are still correct, but stay on the heap.
 func (k *Keeper) Err() error { return k.err }
 
 func (k *Keeper) keep(b []byte) []byte {
@@ -50,7 +51,7 @@ func (k *Keeper) keep(b []byte) []byte {
 		return b
 	}
 	if len(b) < minSize {
-		// b may be a small part of a long array, which a copy does not keep alive.
+		// b may be a small slice of a large array. Copy it, so that the array can be garbage collected.
 		return bytes.Clone(b)
 	}
 
