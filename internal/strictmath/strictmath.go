@@ -1,4 +1,5 @@
-// Package strictmath has the elementary functions that a job's bits depend on, with the same result on every processor.
+// Package strictmath provides elementary functions, such as Exp and Log, that give bit-identical results on every
+// processor. Reproducible training depends on that.
 //
 // Package math does not promise that: it has different assembly for each architecture, and the compiler fuses products
 // with sums on arm64 and with GOAMD64=v3. Here every product is either inside math.FMA, which IEEE 754 defines exactly, or
@@ -18,10 +19,10 @@ const (
 	halfPiRest = math.Pi/2 - halfPi
 )
 
-// reduce returns k and r with x = k·(unit+rest) + r, where r is at most half a unit.
-func reduce(x, unit, rest float64) (k int, r float64) {
-	n := math.Round(x / unit)
-	return int(n), math.FMA(-n, rest, math.FMA(-n, unit, x))
+// reduce returns k and r such that x = k·(hi+lo) + r and |r| ≤ hi/2. hi+lo is one of the split constants above.
+func reduce(x, hi, lo float64) (k int, r float64) {
+	n := math.Round(x / hi)
+	return int(n), math.FMA(-n, lo, math.FMA(-n, hi, x))
 }
 
 // inverseFactorials holds 1/n!.
@@ -84,7 +85,7 @@ func Log(x float64) float64 {
 func Pow(x, y float64) float64 {
 	whole, fraction := math.Modf(y)
 
-	// In these cases math.Pow only multiplies, takes a square root or returns a special value.
+	// In these cases math.Pow is reproducible, because it only multiplies, takes a square root or returns a special value.
 	simpleExponent := fraction == 0 || math.Abs(y) == 0.5
 	specialCase := !(x > 0) || x == 1 || math.IsInf(x, 0) || math.IsInf(y, 0)
 	if simpleExponent || specialCase {
@@ -123,7 +124,7 @@ func Sincos(x float64) (sin, cos float64) {
 	return sin, cos
 }
 
-// Cos returns the cosine of x, as Sincos does.
+// Cos returns the cosine of x. Its range and accuracy are those of Sincos.
 func Cos(x float64) float64 {
 	_, cos := Sincos(x)
 	return cos
