@@ -14,8 +14,8 @@ import (
 // A Command describes a child process.
 type Command struct {
 	Args []string // the program and its arguments
-	Dir  string   // the working directory; "" means the parent's
-	Env  []string // the whole environment; nil means the parent's
+	Dir  string   // the working directory; "" inherits it from the parent
+	Env  []string // the whole environment; nil inherits it from the parent
 
 	// Stdin is the child's input. If it is nil, the child reads from a pipe that closes when the parent ends:
 	// see Context.
@@ -41,7 +41,7 @@ const (
 	OwnGroup
 
 	// GuardedGroup is a new process group whose members are all killed when the child or the parent ends.
-	// It is meant for programs that do not use Context, and may start processes of their own.
+	// It is meant for programs that do not call subprocess.Context, and may start processes of their own.
 	GuardedGroup
 )
 
@@ -54,8 +54,8 @@ func (c Command) Start() (*Process, error) {
 	return p, nil
 }
 
-// Start starts a long-running child, such as a node, in its own process group. Its environment is this
-// process's plus env. Its output goes to out, which is closed when the child has ended.
+// Start starts a long-running child, such as a node, in its own process group. The child inherits this process's
+// environment, with env added. Its output goes to out, which is closed when the child has ended.
 func Start(name string, command, env []string, out io.WriteCloser) (*Process, error) {
 	p := &Process{Name: name, log: out}
 	output := io.MultiWriter(out, &p.tail)
@@ -92,7 +92,7 @@ func (p *Process) start(c Command) (err error) {
 		if err != nil {
 			return err
 		}
-		// The child's descendants may keep its output open after it has ended.
+		// The child's descendants may keep its output pipes open after it has ended. Do not wait for them forever.
 		p.cmd.WaitDelay = time.Second
 	}
 

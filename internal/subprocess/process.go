@@ -24,7 +24,7 @@ type Process struct {
 	cmd   *exec.Cmd
 	stdin io.WriteCloser // nil if Command.Stdin is set
 	log   io.Closer      // closed when the child has ended; may be nil
-	tail  Tail           // the end of the log
+	tail  Tail           // the child's most recent output
 
 	killGroup    func() // does nothing unless the child is in a GuardedGroup
 	abandonAfter time.Duration
@@ -33,9 +33,10 @@ type Process struct {
 	err  error         // why the child ended; read only after done is closed
 }
 
-// Wait returns nil once the child has ended by itself; Err then says whether it succeeded. Meanwhile Wait
-// calls poll every second, unless poll is nil. If ctx ends or poll fails first, Wait kills the child, and
-// returns the context's cause or poll's error.
+// Wait waits for the child to exit, and then returns nil, whatever the exit status. Use Err to get that status.
+//
+// If poll is not nil, Wait calls it every second. If poll returns an error or ctx is cancelled, Wait kills the
+// child, and returns that error or the context's cause.
 func (p *Process) Wait(ctx context.Context, poll func() error) error {
 	defer p.killOrAbandon()
 
@@ -127,7 +128,7 @@ func (p *Process) WriteStdin(text string) error {
 	return err
 }
 
-// CloseStdin asks the child to end: Context in the child sees the end of its input.
+// CloseStdin closes the child's standard input. A child that uses subprocess.Context takes that as a request to exit.
 func (p *Process) CloseStdin() {
 	if p.stdin != nil {
 		p.stdin.Close()
@@ -144,7 +145,8 @@ func (p *Process) Stop(timeout time.Duration) {
 	}
 }
 
-// PrintError prints the error that ends a child, as its last line. The parent gets it from ExitError.
+// PrintError prints a fatal error as a single line. A child calls it just before it exits, so that the parent can
+// recover the error with Process.ExitError.
 func PrintError(stderr io.Writer, err error) {
 	text := strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; ") // The text of errors.Join has several lines.
 	if code := errcode.Of(err); code != "" {
@@ -157,8 +159,8 @@ func PrintError(stderr io.Writer, err error) {
 // errorLine matches the line that PrintError prints, and captures the code and the text.
 var errorLine = regexp.MustCompile(`^carillon(?: \((\w+)\))?: (.*)`)
 
-// ExitError says in one line why the child ended: the error that its main printed last,
-// otherwise its exit status. It is never nil.
+// ExitError returns the error that the child has printed with PrintError, or else its exit status as an error. It
+// never returns nil.
 func (p *Process) ExitError() error {
 	lines := strings.Split(strings.TrimSpace(p.tail.String()), "\n")
 	if m := errorLine.FindStringSubmatch(lines[len(lines)-1]); m != nil {

@@ -8,11 +8,12 @@ import (
 
 var runsChildren atomic.Bool
 
-// AllowSelf says that this program's main function runs the commands of its child processes.
+// AllowSelf declares that this program may be started as its own child process, because its main function
+// dispatches the child commands. carillon.RunChild calls it.
 func AllowSelf() { runsChildren.Store(true) }
 
-// Self returns this program's executable, to start children with. It fails unless AllowSelf was called, because
-// each child would run the user's main function again.
+// Self returns the path of this program, for starting child processes. It fails unless AllowSelf was called: in a
+// program that does not dispatch the child commands, each child would run the user's main function again.
 func Self() (string, error) {
 	if !runsChildren.Load() {
 		return "", errors.New("this program cannot start nodes: call carillon.RunChild first in its main function")

@@ -16,16 +16,17 @@ func notifyStop(c chan<- os.Signal) {
 	}
 }
 
-// hangupIgnored is read at the start, because Notify changes it.
+// hangupIgnored records whether SIGHUP was ignored at startup, as under nohup. It cannot be queried later, because
+// signal.Notify resets that state.
 var hangupIgnored = signal.Ignored(syscall.SIGHUP)
 
 // duplicateSignalWindow is the time in which a second signal counts as a duplicate of the first: timeout(1) and
 // some supervisors signal a process, and then its process group.
 const duplicateSignalWindow = 250 * time.Millisecond
 
-// OnStop calls first at the first Ctrl-C, SIGTERM or SIGHUP. It calls second, which may be nil, at each later
-// Ctrl-C. A repeated SIGTERM or SIGHUP is ignored, because programs repeat them without meaning to force an exit.
-func OnStop(first func(os.Signal), second func(os.Signal)) {
+// OnStop calls stop at the first Ctrl-C, SIGTERM or SIGHUP. It calls force, which may be nil, at each later Ctrl-C.
+// A repeated SIGTERM or SIGHUP is ignored, because programs repeat them without meaning to force an exit.
+func OnStop(stop func(os.Signal), force func(os.Signal)) {
 	signals := make(chan os.Signal, 2)
 	notifyStop(signals)
 
@@ -33,17 +34,17 @@ func OnStop(first func(os.Signal), second func(os.Signal)) {
 	go func() {
 		s := <-signals
 		began := time.Now()
-		first(s)
+		stop(s)
 
 		for s := range signals {
-			insists := s == os.Interrupt && time.Since(began) > duplicateSignalWindow
-			if insists && second != nil {
-				second(s)
+			isAnotherCtrlC := s == os.Interrupt && time.Since(began) > duplicateSignalWindow
+			if isAnotherCtrlC && force != nil {
+				force(s)
 			}
 		}
 	}()
 }
 
 // SurviveClosedOutput lets the process continue if nobody reads its output any more, as when an ssh
-// connection without a terminal breaks. Otherwise its next message would kill it.
+// connection without a terminal breaks. Otherwise its next write would kill it with SIGPIPE.
 func SurviveClosedOutput() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }

@@ -21,13 +21,14 @@ func (p *Process) TreeMemory() (bytes int64) {
 
 // KillTree kills the child and its descendants. It waits up to exitTimeout until they have freed their memory.
 func (p *Process) KillTree() error {
-	// The id of a child that has ended may belong to another process by now.
+	// If the child has ended, its PID may have been reused, so the tree could be that of an unrelated process.
 	if !p.Running() {
 		return nil
 	}
 
-	// The child is killed first, so that it starts no further processes.
 	descendants := p.tree()[1:]
+
+	// Kill the child first, so that it starts no further processes.
 	p.Signal(os.Kill)
 	for _, d := range descendants {
 		_ = d.Kill() // The process may have ended already.
@@ -68,7 +69,7 @@ var residentLines = regexp.MustCompile(`(?m)^Rss(?:Anon|Shmem):\s*(\d+) kB`)
 func residentBytes(p *process.Process) (bytes int64) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Pid))
 	if err != nil {
-		// Only Linux has that file.
+		// Only Linux has that file. Elsewhere, fall back to the total RSS.
 		info, err := p.MemoryInfo()
 		if err != nil {
 			return 0
