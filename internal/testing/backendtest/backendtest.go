@@ -28,8 +28,8 @@ func Go(t testing.TB) *backend.Backend {
 	return opened(t, pureGo)
 }
 
-// CPU returns XLA, on the device that DeviceEnv names if it is set. It skips the test if
-// there is no XLA.
+// CPU returns the XLA backend, or skips the test if XLA is not available. The backend runs on the CPU, unless the
+// environment variable DeviceEnv selects a device.
 func CPU(t testing.TB) *backend.Backend {
 	t.Helper()
 	be := opened(t, auto)
@@ -59,7 +59,8 @@ func FakeGPUOnGo(t testing.TB, memory int64) *backend.Backend {
 	return backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU, Memory: memory}, slog.New(slog.DiscardHandler))
 }
 
-// TimedFakeGPU returns a fake GPU that computes on host, and delays its programs and copies according to speed.
+// TimedFakeGPU returns a fake GPU that computes on the backend host. It delays programs and copies to simulate the
+// given speed.
 func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed) *backend.Backend {
 	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 }
@@ -73,8 +74,7 @@ func Device(t testing.TB) *backend.Backend {
 	return FakeGPU(t, 0)
 }
 
-// Each runs a test on the Go backend and on XLA, which runs on the device that DeviceEnv
-// names if it is set. Each run is a subtest.
+// Each runs test in two subtests: with the backend that Go returns, and with the backend that CPU returns.
 func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 	t.Run(backend.Go, func(t *testing.T) { test(t, Go(t)) })
 	name := backend.CPU
@@ -85,8 +85,8 @@ func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 }
 
 // DeviceEnv is the environment variable that makes tests compute on a device instead of
-// XLA's CPU plugin, such as cuda:/path/of/xla_cuda_plugin.so. The device is opened without
-// the device test, since the tests check its results themselves.
+// XLA's CPU plugin, such as cuda:/path/of/xla_cuda_plugin.so. The usual self-test of a new
+// device is skipped, because the tests check the device's results themselves.
 const DeviceEnv = "CARILLON_TEST_DEVICE"
 
 var (
