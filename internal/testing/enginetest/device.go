@@ -14,7 +14,7 @@ import (
 	"carillon/shard"
 )
 
-// Model returns a model with these buckets and devices.
+// Model returns an engine.Model with the given gradient buckets and devices.
 func Model(buckets engine.Buckets, devices ...engine.Device) engine.Model {
 	return engine.Model{Pool: engine.NewPool(slog.New(slog.DiscardHandler), devices...), Buckets: buckets}
 }
@@ -22,9 +22,9 @@ func Model(buckets engine.Buckets, devices ...engine.Device) engine.Model {
 // Call names a method of a Device or of its passes.
 type Call string
 
-// The calls that Device.Before sees.
+// These are the calls that are reported to the hook Device.Before.
 const (
-	Upload   Call = "upload" // also for Unload
+	Upload   Call = "upload" // reported by both Upload and Unload
 	SelfTest Call = "self-test"
 	Evaluate Call = "evaluate"
 	Start    Call = "start"
@@ -34,23 +34,24 @@ const (
 	Download Call = "download"
 )
 
-// Device is an engine.Device whose gradient depends on the weights, the batch and the dropout key. It reads the weights as early as
-// a real device may, so a pass that runs too soon gives other bits.
+// Device is a fake engine.Device whose gradient depends on the weights, the batch and the dropout key. It reads the
+// weights as early as a real device may prefetch them. If the engine starts a pass before those weights are
+// updated, the gradient changes, and a test can detect that.
 type Device struct {
 	ID      int
 	Buckets engine.Buckets
 	Cores   int // number of lanes that run at the same time; 0 means 1
 	Width   int // number of outputs per row, for a BatchLoss
 
-	// Kind returns a number that changes the gradient, as another type of GPU would. It may be nil.
+	// Kind, if not nil, simulates a type of GPU: devices that return different numbers compute different gradients.
 	Kind func() uint64
-	// Before is called at the start of a call, and may take time or fail it. It may be nil.
+	// Before, if not nil, is a hook for each call. It can block to delay the call, or return an error to fail it.
 	Before func(Call) error
 
-	// Weights is the host's memory of the parameters. If it is nil, Upload adopts the caller's.
+	// Weights is the host buffer that holds the parameters. If it is nil, Upload keeps the slice that it is given.
 	Weights []float32
 
-	mu      sync.Mutex // guards keeping while lanes run
+	mu      sync.Mutex // guards the field below while lanes run concurrently
 	keeping []*pass    // passes that hold a gradient for Quantize
 }
 
@@ -111,7 +112,8 @@ func (d *Device) Evaluate(b *shard.Batch, _ func() error) (engine.Result, error)
 	return p.Result(), nil
 }
 
-// Quantize implements engine.Device. If it has several lanes, it treats the first as offloaded.
+// Quantize implements engine.Device. If several lanes have a gradient, it passes the first to onHost, as if that
+// gradient had been offloaded to host memory.
 func (d *Device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {
 	if err := d.before(Quantize); err != nil {
 		return nil, err
@@ -168,6 +170,7 @@ func (d *Device) newPass(b *shard.Batch, dropout rng.Key) *pass {
 func (p *pass) Forward(bucket int) error {
 	d := p.device
 	for ; p.buckets <= bucket; p.buckets++ {
+		// Read the weights of this bucket, and prefetch those of the next.
 		prefetched := d.Buckets[min(p.buckets+2, d.Buckets.Count())]
 		p.weights = append(p.weights, d.Weights[len(p.weights):prefetched]...)
 
@@ -216,7 +219,7 @@ func (p *pass) nextGradient() []float32 {
 
 func (p *pass) Result() (r engine.Result) {
 	if p.device.Width == 0 {
-		// The loss goes up and down with the steps, so that the best state is not the last one.
+		// The loss is a pseudorandom function of the weights, so that the best checkpoint need not be the last one.
 		return engine.ResultOf(p.batch, float32(p.hash%100)/100+float32(math.Float32bits(p.weights[0])%1000)/100)
 	}
 
