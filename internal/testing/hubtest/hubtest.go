@@ -23,7 +23,7 @@ import (
 	"time"
 )
 
-// Token may read gated repositories and write.
+// Token is the access token that the server accepts for reading gated repositories, and for writing.
 const Token = "hf_test"
 
 // lfsSize is the smallest size of a file that is stored in git LFS.
@@ -32,22 +32,23 @@ const lfsSize = 1000
 // partSize is the size of the parts in which large files are sent.
 const partSize = 5000
 
-// Server is a hub. Its repositories are named as in addresses: USER/NAME, or datasets/USER/NAME.
+// Server is a fake Hugging Face Hub. Repositories are named as in its URLs: USER/NAME, or datasets/USER/NAME.
 type Server struct {
 	*httptest.Server
 	Gated map[string]bool // repositories that need Token
 
-	mu       sync.Mutex
-	all      http.HandlerFunc // see Answer
-	files    http.HandlerFunc // see AnswerFiles
-	repos    map[string]map[string][]byte
-	private  map[string]bool
-	objects  map[string][]byte // large files that were sent, by their SHA-256
-	parts    map[string][][]byte
-	requests []string
+	mu           sync.Mutex
+	requestHook  http.HandlerFunc // set by Answer
+	downloadHook http.HandlerFunc // set by AnswerFiles
+	repos        map[string]map[string][]byte
+	private      map[string]bool
+	objects      map[string][]byte // large files that were sent, by their SHA-256
+	parts        map[string][][]byte
+	requests     []string
 }
 
-// Start starts a hub, and points this process at it, with a cache of its own.
+// Start starts a server. For the duration of the test, it points HF_ENDPOINT to the server, and HF_HOME to an empty
+// directory.
 func Start(t *testing.T) *Server {
 	t.Helper()
 
@@ -121,18 +122,19 @@ func (s *Server) Requests() []string {
 func (s *Server) Answer(f http.HandlerFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all = f
+	s.requestHook = f
 }
 
-// AnswerFiles passes each download of a file to f first, with the response's headers set. f works as in Answer.
+// AnswerFiles installs a hook like Answer, but only for file downloads. The ETag and commit headers are already set
+// when f is called.
 func (s *Server) AnswerFiles(f http.HandlerFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.files = f
+	s.downloadHook = f
 }
 
-// answered calls f unless it is nil, and reports whether it has written a response.
-func answered(f http.HandlerFunc, w http.ResponseWriter, r *http.Request) bool {
+// runHook calls f unless it is nil, and reports whether f has written a response.
+func runHook(f http.HandlerFunc, w http.ResponseWriter, r *http.Request) (responded bool) {
 	if f == nil {
 		return false
 	}
@@ -176,10 +178,10 @@ func answer(w http.ResponseWriter, v any) {
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.requests = append(s.requests, r.Method+" "+r.URL.Path)
-	first := s.all
+	hook := s.requestHook
 	s.mu.Unlock()
 
-	if answered(first, w, r) {
+	if runHook(hook, w, r) {
 		return
 	}
 
@@ -201,12 +203,14 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// find returns a repository's files, if the request may see them.
+// find returns a repository's files. If the repository is missing or access is denied, it writes an error response,
+// and returns nil.
 func (s *Server) find(w http.ResponseWriter, r *http.Request, repo string) map[string][]byte {
 	files := s.Files(repo)
 	switch {
 	case files == nil:
 		refuse(w, http.StatusUnauthorized, "RepoNotFound", "Repository not found")
+		return nil
 	case s.Gated[repo] && r.Header.Get("Authorization") != "Bearer "+Token:
 		refuse(w, http.StatusForbidden, "GatedRepo", "Access to this repository is restricted")
 		return nil
@@ -324,11 +328,14 @@ func (s *Server) file(w http.ResponseWriter, r *http.Request, repo, name string)
 	w.Header().Set("ETag", `"`+tag+`"`)
 	w.Header().Set("X-Repo-Commit", commit(files))
 
-	s.mu.Lock()
-	first := s.files
-	s.mu.Unlock()
-	if r.Method == http.MethodGet && answered(first, w, r) {
-		return
+	if r.Method == http.MethodGet {
+		s.mu.Lock()
+		hook := s.downloadHook
+		s.mu.Unlock()
+
+		if runHook(hook, w, r) {
+			return
+		}
 	}
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(content))
 }
@@ -410,7 +417,12 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"transfer": "basic", "objects": objects})
 }
 
-// receive handles the upload of an LFS file or of a part, the completion of a multipart upload, and a verification.
+// receive handles the requests of an LFS upload:
+//
+//	PUT  lfs/OID/N       uploads part N
+//	PUT  lfs/OID         uploads a whole file
+//	POST lfs/OID         joins the parts
+//	POST lfs/OID/verify  only checks the hash
 func (s *Server) receive(w http.ResponseWriter, r *http.Request, path []string) {
 	body, _ := io.ReadAll(r.Body)
 
