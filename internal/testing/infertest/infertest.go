@@ -37,8 +37,8 @@ func BaseWithSeed(be *backend.Backend, dir string, seed uint64) error {
 	return Make(be, dir, config, Vocab, seed)
 }
 
-// Make makes the model that a config.json describes in dir, with random weights that follow from seed, and a
-// tokenizer of vocab tokens.
+// Make writes a model to dir, given the text of its config.json. The weights are drawn at random from seed, and the
+// tokenizer has vocab tokens.
 func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -77,9 +77,9 @@ func weights(be *backend.Backend, dir string, seed uint64) error {
 	return safetensors.Write(f, safetensors.F32, append(tensors, buffers...))
 }
 
-// Adapter writes a LoRA adapter for the model in base to dir. The adapter changes the model's output, and times
-// scales its weight update.
-func Adapter(be *backend.Backend, base, dir string, times float32) error {
+// Adapter writes a LoRA adapter for the model in base to dir. Unlike a newly initialized adapter, it changes the
+// model's output. Its weight update is proportional to scale.
+func Adapter(be *backend.Backend, base, dir string, scale float32) error {
 	settings := model.Settings{
 		Tuning: job.Tuning{
 			Method: "lora",
@@ -96,7 +96,7 @@ func Adapter(be *backend.Backend, base, dir string, times float32) error {
 		// LoRA initializes B to zero, which would leave the output unchanged.
 		if strings.HasSuffix(t.Name, "lora_B.weight") {
 			for i := range t.Data {
-				t.Data[i] = times * float32(i%5-2) / 4
+				t.Data[i] = scale * float32(i%5-2) / 4
 			}
 		}
 	}
@@ -106,7 +106,7 @@ func Adapter(be *backend.Backend, base, dir string, times float32) error {
 	return err
 }
 
-// Untrained makes an adapter for the model in base, with spec's initial values, in dir.
+// Untrained writes a newly initialized adapter for the model in base to dir. spec selects the method.
 func Untrained(be *backend.Backend, base, dir string, spec job.Spec) error {
 	tensors, err := tensorsOf(be, base, model.Options{}, model.SettingsOf(spec))
 	if err != nil {

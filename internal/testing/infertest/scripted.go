@@ -15,9 +15,12 @@ import (
 	"carillon/model/backend"
 )
 
-// Scripted makes a Llama in dir that follows each token of a script with the next one, and any other token with the end of text.
-// Its tokens are the bytes, then <|endoftext|>, and then the special ones. The script has at most 32 tokens, and only its
-// last one may repeat another. A token that the model never generates has a row of zeros in the head.
+// Scripted writes a Llama to dir that recites a fixed text. With the script "abc", it predicts "b" after "a", "c"
+// after "b", and <|endoftext|> after any other token.
+//
+// The vocabulary consists of the 256 bytes, <|endoftext|>, and the given special tokens, in that order. The script
+// may have up to 32 tokens. They must be distinct, except that the last may repeat an earlier one, which makes the
+// model loop. Tokens that the model never generates have all-zero rows in lm_head.
 func Scripted(be *backend.Backend, dir, script string, special ...string) error {
 	const width = 32
 	const eos = 256
@@ -44,7 +47,9 @@ func Scripted(be *backend.Backend, dir, script string, special ...string) error 
 		return err
 	}
 
-	// The embedding of a token is one-hot: its channel is the position of the next token in the script, or else 0.
+	// Zeroing the matrices turns the transformer block into the identity. The token at script position i is embedded
+	// as the one-hot vector i+1, which lm_head maps to the token at position i+1. All other tokens are embedded as
+	// the one-hot vector 0, which lm_head maps to <|endoftext|>.
 	for _, t := range tensors {
 		if len(t.Shape) == 2 {
 			clear(t.Data)
