@@ -1,4 +1,5 @@
-// Package mlflowtest is a tracking server for tests that cannot depend on Python. make e2e SUITE=interop uses the real one.
+// Package mlflowtest is a fake MLflow tracking server, for tests that cannot depend on Python.
+// `make e2e SUITE=interop` tests against the real server.
 package mlflowtest
 
 import (
@@ -18,10 +19,11 @@ import (
 	"carillon/internal/mlflow"
 )
 
-// Server keeps the runs of one experiment in memory. It keeps duplicate values, so that tests see them.
+// Server keeps the runs of one experiment in memory. It does not deduplicate metrics, so tests can detect a value
+// that was logged twice.
 type Server struct {
 	mu       sync.Mutex
-	runs     []mlflow.Run // with all values of each metric; a run's id is its index
+	runs     []mlflow.Run // a run's id is its index
 	requests int
 	lost     int // the number of the request whose response is lost
 }
@@ -75,7 +77,7 @@ func (s *Server) Steps(key string) (steps []int64) {
 	return steps
 }
 
-// request has the fields of all endpoints.
+// request is the union of the request bodies of all endpoints.
 type request struct {
 	mlflow.RunInfo
 	mlflow.RunData
@@ -92,16 +94,17 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 
 	s.requests++
 	response, err := s.apply(strings.TrimPrefix(r.URL.Path, "/api/2.0/mlflow/"), body)
-
-	switch {
-	case err != nil:
+	if err != nil {
 		w.WriteHeader(http.StatusBadRequest)
 		_ = json.NewEncoder(w).Encode(map[string]any{"message": err.Error()})
-	case s.requests == s.lost:
-		w.WriteHeader(http.StatusGatewayTimeout)
-	default:
-		_ = json.NewEncoder(w).Encode(response)
+		return
 	}
+
+	if s.requests == s.lost {
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(response)
 }
 
 func (s *Server) apply(endpoint string, body request) (response map[string]any, err error) {
@@ -161,6 +164,6 @@ func logBatch(data *mlflow.RunData, batch mlflow.RunData) error {
 
 	data.Metrics = append(data.Metrics, batch.Metrics...)
 	data.Params = append(data.Params, batch.Params...)
-	data.Tags = append(batch.Tags, data.Tags...) // Get finds the newest first.
+	data.Tags = append(batch.Tags, data.Tags...) // New tags go first, because Get returns the first match.
 	return nil
 }
