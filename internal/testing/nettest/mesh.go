@@ -12,20 +12,20 @@ import (
 	"carillon/train/roster"
 )
 
-// Form connects this process with all members of a roster. Its error suspects each member to
-// which it cannot connect.
+// Form connects this process with all members of a roster. If it fails, its error contains an allreduce.PeerError
+// for each unreachable member. If it succeeds, the callback broken is called whenever a connection breaks later.
 func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.NodeID, error)) (*Mesh, error) {
 	m := &Mesh{process: p, roster: r}
 	p.net.mu.Lock()
 	for _, peer := range r.Members {
 		m.peers = append(m.peers, p.net.processes[peer.ID])
 	}
-	before := p.linked
+	alreadyLinked := p.linked
 	p.net.mu.Unlock()
 
 	linked := map[job.NodeID]bool{}
 	var failed []error
-	for rank, err := range p.connect(ctx, m.peers, before) {
+	for rank, err := range p.connect(ctx, m.peers, alreadyLinked) {
 		linked[m.ID(rank)] = err == nil
 		if err != nil {
 			failed = append(failed, &allreduce.PeerError{Rank: rank, ID: m.ID(rank), Err: err})
@@ -53,7 +53,7 @@ type Mesh struct {
 	round   uint32
 }
 
-// Begin starts a round of a step.
+// Begin sets the step and the round that the following messages belong to.
 func (m *Mesh) Begin(step uint64, round uint32) {
 	m.step = step
 	m.round = round
@@ -71,7 +71,7 @@ func (m *Mesh) Size() int { return len(m.peers) }
 // ID returns the member of a rank.
 func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 
-// Close ends the reports of broken connections.
+// Close unregisters the callback that was passed to Form.
 func (m *Mesh) Close() {
 	m.process.net.change(func() { m.process.broken = nil })
 }

@@ -12,8 +12,8 @@ import (
 	"carillon/job"
 )
 
-// Way is one direction of the link between two machines. It names machines instead of processes, because a
-// restarted process has the same network.
+// Way is one direction of the link between two machines. It names machines instead of processes, so that a fault
+// outlasts the restart of a process.
 type Way struct{ From, To string }
 
 // Fault describes how a Way misbehaves.
@@ -81,8 +81,9 @@ func (n *Network) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// await waits until the time that due returns, or until ctx ends. It calls due, with n.mu held, again after each
-// change of the network. The zero time means never.
+// await blocks until a deadline that depends on the state of the network, or until ctx is cancelled. The callback
+// due computes the deadline, and is called again after each change of the network, with n.mu held. If it returns
+// the zero time, await waits for the next change.
 func (n *Network) await(ctx context.Context, due func() time.Time) error {
 	for {
 		n.mu.Lock()
@@ -92,11 +93,11 @@ func (n *Network) await(ctx context.Context, due func() time.Time) error {
 
 		var timer <-chan time.Time
 		if !at.IsZero() {
-			left := time.Until(at)
-			if left <= 0 {
+			remaining := time.Until(at)
+			if remaining <= 0 {
 				return nil
 			}
-			timer = time.After(left)
+			timer = time.After(remaining)
 		}
 
 		select {
@@ -108,7 +109,7 @@ func (n *Network) await(ctx context.Context, due func() time.Time) error {
 	}
 }
 
-// fault returns the sum of the faults between two processes. n.mu is held.
+// fault combines all faults on the way from one process to another. The caller must hold n.mu.
 func (n *Network) fault(from, to *Process) (sum Fault) {
 	for _, f := range n.faults[Way{From: from.Machine, To: to.Machine}] {
 		sum = Fault{
@@ -125,7 +126,8 @@ func (n *Network) fault(from, to *Process) (sum Fault) {
 // retransmission is the delay of a packet that was lost twice.
 const retransmission = 600 * time.Millisecond
 
-// arrival returns when a message arrives, or the zero time if that is not known yet. n.mu is held.
+// arrival returns when a message arrives. It returns the zero time while the link is cut or the receiver does not
+// respond. The caller must hold n.mu.
 func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time {
 	f := n.fault(from, to)
 	switch {
@@ -134,13 +136,14 @@ func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time
 	case from.Machine == to.Machine:
 		return sent
 	case f.Lossy && sent.UnixMilli()%10 == 0:
+		// About one message in ten is lost. The time of sending decides which, so that tests are deterministic.
 		f.Delay += retransmission
 	}
 	return sent.Add(n.latency + f.Delay + f.PerKB*time.Duration(size)/1000)
 }
 
-// whyUnreachable says why a process cannot connect to another one now or, if it is connected already,
-// why it gets no answer. n.mu is held.
+// whyUnreachable returns the error that one process would get from contacting another now, or nil. connected says
+// that a connection already exists, so that a firewall has no effect. The caller must hold n.mu.
 func (n *Network) whyUnreachable(from, to *Process, connected bool) error {
 	there := n.fault(from, to)
 	back := n.fault(to, from)

@@ -15,12 +15,12 @@ var (
 	errTimeout = errors.New("i/o timeout")
 	errRefused = errors.New("connection refused")
 	errClosed  = errors.New("connection closed")
-	// errEnded is returned by every operation of a process that has ended. A goroutine cannot be killed, so it
-	// keeps running, but has no effect.
+	// errEnded is returned by every operation of a process that has ended. The goroutines of a simulated process
+	// cannot be killed, so this error keeps them from having any further effect.
 	errEnded = errors.New("the process has ended")
 )
 
-// Process is a program on a machine. Its methods Form, Request and Handle implement train.Links.
+// Process is a simulated process on a machine. Its methods Form, Request and Handle implement train.Links.
 type Process struct {
 	ID      job.NodeID
 	Machine string
@@ -61,7 +61,7 @@ func (p *Process) Pause() (resume func()) {
 	return func() { p.net.change(func() { p.paused-- }) }
 }
 
-// End ends the process. The others' connections to it break.
+// End simulates the exit of the process. Connected peers are notified that their connections have closed.
 func (p *Process) End() {
 	var broken []func(job.NodeID, error)
 	p.net.change(func() {
@@ -93,7 +93,8 @@ func (p *Process) Vanish() {
 	})
 }
 
-// isSilent reports whether messages to the process get no reaction. Network.mu is held.
+// isSilent reports whether messages to the process time out, instead of being answered or refused. The caller must
+// hold Network.mu.
 func (p *Process) isSilent() bool { return p.vanished || (p.paused > 0 && !p.ended) }
 
 // IsRunning reports whether the process has not ended, and is not paused.
@@ -104,54 +105,60 @@ func (p *Process) IsRunning() bool {
 }
 
 // Run waits while the process is paused. It returns an error if the process has ended.
-func (p *Process) Run(ctx context.Context) (ended error) {
-	err := p.net.await(ctx, func() time.Time {
+func (p *Process) Run(ctx context.Context) error {
+	var endedErr error
+	waitErr := p.net.await(ctx, func() time.Time {
 		switch {
 		case p.ended:
-			ended = errEnded
+			endedErr = errEnded
 		case p.paused > 0:
 			return time.Time{}
 		}
 		return time.Now()
 	})
-	return errors.Join(err, ended)
+	return errors.Join(waitErr, endedErr)
 }
 
 // send waits until a message of size bytes has arrived at another process. It fails if the receiver has ended. A
 // message in flight arrives even if its sender ends.
-func (p *Process) send(ctx context.Context, to *Process, size int) (failed error) {
+func (p *Process) send(ctx context.Context, to *Process, size int) error {
 	if err := p.Run(ctx); err != nil {
 		return err
 	}
 
 	sent := time.Now()
+	receiverEnded := false
 	err := p.net.await(ctx, func() time.Time {
-		if to.ended {
-			failed = errRefused
-		}
+		receiverEnded = to.ended
 		return p.net.arrival(p, to, size, sent)
 	})
 	if err != nil {
 		return err
 	}
-	return failed
+
+	if receiverEnded {
+		return errRefused
+	}
+	return nil
 }
 
-// Call sends a request to another process, calls answer there, and waits for the reply, whose
-// size answer returns.
-func (p *Process) Call(ctx context.Context, to *Process, size int, answer func() int) error {
+// Call simulates a round trip to another process. It waits until a request of size bytes has arrived, calls handle,
+// and waits until the reply has arrived. handle returns the size of the reply in bytes.
+func (p *Process) Call(ctx context.Context, to *Process, size int, handle func() int) error {
 	if err := p.send(ctx, to, size); err != nil {
 		return err
 	}
-	return to.send(ctx, p, answer())
+
+	replySize := handle()
+	return to.send(ctx, p, replySize)
 }
 
 // connectTimeout is how long a process tries to connect to another one.
 const connectTimeout = 3 * time.Second
 
-// connect connects this process to the others concurrently, and returns an error for each. The connections in
-// open exist already, and are only tested.
-func (p *Process) connect(ctx context.Context, to []*Process, open map[job.NodeID]bool) []error {
+// connect connects this process to several peers concurrently, and returns an error or nil for each. For the peers
+// in alreadyOpen, it only checks that the existing connection still works.
+func (p *Process) connect(ctx context.Context, to []*Process, alreadyOpen map[job.NodeID]bool) []error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
@@ -160,7 +167,7 @@ func (p *Process) connect(ctx context.Context, to []*Process, open map[job.NodeI
 	// The error of await can be ignored: after a timeout, errs says which peers are missing.
 	_ = p.net.await(ctx, func() time.Time {
 		for i, o := range to {
-			errs[i] = p.net.whyUnreachable(p, o, open[o.ID])
+			errs[i] = p.net.whyUnreachable(p, o, alreadyOpen[o.ID])
 		}
 		if slices.Contains(errs, errTimeout) {
 			return time.Time{}
@@ -170,7 +177,7 @@ func (p *Process) connect(ctx context.Context, to []*Process, open map[job.NodeI
 	return errs
 }
 
-// Handle sets the handler of a verb.
+// Handle registers the handler for one type of request, which is called a verb.
 func (p *Process) Handle(verb string, fn func(job.NodeID, []byte) ([]byte, error)) {
 	p.net.change(func() { p.handlers[verb] = fn })
 }
@@ -182,8 +189,8 @@ func (p *Process) Requests(verb string) int {
 	return p.requests[verb]
 }
 
-// Request calls the handler that a member has for a verb.
-func (p *Process) Request(ctx context.Context, to roster.Member, verb string, payload []byte) (answer []byte, failed error) {
+// Request sends a request to a member, and returns the reply of the member's handler for that verb.
+func (p *Process) Request(ctx context.Context, to roster.Member, verb string, payload []byte) ([]byte, error) {
 	p.net.mu.Lock()
 	o := p.net.processes[to.ID]
 	handler := o.handlers[verb]
@@ -202,12 +209,14 @@ func (p *Process) Request(ctx context.Context, to roster.Member, verb string, pa
 		p.net.change(func() { p.asks[to.ID] = true })
 	}
 
+	var reply []byte
+	var handlerErr error
 	err := p.Call(ctx, o, len(payload), func() int {
-		answer, failed = handler(p.ID, slices.Clone(payload))
-		return len(answer)
+		reply, handlerErr = handler(p.ID, slices.Clone(payload))
+		return len(reply)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return answer, failed
+	return reply, handlerErr
 }
