@@ -47,17 +47,17 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 		for i, size := range []int{1, 100, 60<<10 + 1, 3 << 20} {
 			out := make([][]byte, n)
 			out[(me+1)%n] = text(me, size)
-			left := (me + n - 1) % n
-			in, err := m.Exchange(ctx, allreduce.Hop{Phase: allreduce.PhaseReduce, N: uint16(i)}, out, []int{left}, size)
+			previous := (me + n - 1) % n
+			in, err := m.Exchange(ctx, allreduce.Hop{Phase: allreduce.PhaseReduce, N: uint16(i)}, out, []int{previous}, size)
 			if err != nil {
 				return err
 			}
 
 			for r := range n {
-				if want := text(r, size); r == left && !bytes.Equal(in[r], want) {
+				if want := text(r, size); r == previous && !bytes.Equal(in[r], want) {
 					return fmt.Errorf("rank %d got %d bytes from the previous rank, want %d times %q", me, len(in[r]), size, want[0])
 				}
-				if r != left && in[r] != nil {
+				if r != previous && in[r] != nil {
 					return fmt.Errorf("rank %d got a message from rank %d, which is not in from", me, r)
 				}
 			}
@@ -66,7 +66,7 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 	})
 }
 
-// reuse overwrites both the sent and the received message as soon as Exchange returns.
+// reuse checks that the caller owns the sent and the received buffer once Exchange returns, by overwriting both.
 func reuse(t *testing.T, meshes []allreduce.Mesh) {
 	check(t, meshes, func(ctx context.Context, m allreduce.Mesh) error {
 		msg := make([]byte, 100_000)
@@ -93,7 +93,7 @@ func reuse(t *testing.T, meshes []allreduce.Mesh) {
 }
 
 // tooLong lets rank 1 send 100 MiB where ten bytes are expected. Rank 0 must not wait for all of
-// it, and must suspect the sender.
+// it, and its error must blame the sender.
 func tooLong(t *testing.T, meshes []allreduce.Mesh) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -169,13 +169,13 @@ func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m
 	}
 }
 
-// Directive is what rank 0 announces in Step.
+// Directive is an arbitrary message that rank 0 broadcasts to all ranks in Step.
 const Directive = "after this step, roster 1.2"
 
-// Segments returns a length for Gradients at which the all-reduce of that many ranks has n segments. n is at most
-// twice allreduce.Channels.
+// Segments returns the length to pass to Gradients, so that an all-reduce among the given number of ranks splits
+// the gradient into n segments. n must be at most 2*allreduce.Channels.
 func Segments(ranks, n int) int {
-	// Only three of four blocks are present.
+	// Gradients leaves every fourth block zero, and zero blocks are not sent. The factor 4/3 makes up for them.
 	blocks := ranks * n * allreduce.PieceBlocks * 4 / 3
 	return blocks*allreduce.Block + 1000
 }
@@ -196,8 +196,8 @@ func Gradients(lanes, n int) [][]float32 {
 	return g
 }
 
-// Step does what a training step does between gradients and update, for this rank's share
-// of the lanes. It returns the canonical sum and rank 0's directive.
+// Step quantizes this rank's share of the lanes' gradients and all-reduces them, as a training step does. It returns
+// the sum, encoded with allreduce.Pack, and the directive that rank 0 has broadcast.
 func Step(
 	ctx context.Context, m allreduce.Mesh, alg allreduce.Algorithm, q allreduce.Quantizer, lanes [][]float32, step uint64,
 ) (canonical, directive []byte, err error) {

@@ -1,6 +1,6 @@
-// Package ringtest is an allreduce.Mesh in memory. A test can make a given rank fail at a
-// given hop. There are no sockets and no clock, so a test in a testing/synctest bubble runs
-// in virtual time. Run tests any implementation of Mesh.
+// Package ringtest implements allreduce.Mesh in memory. A test can make a given rank fail at a given hop, which is
+// one exchange of messages within an all-reduce. There are no sockets and no clock, so a test in a testing/synctest
+// bubble runs in virtual time. The function Run is a conformance test for any implementation of Mesh.
 package ringtest
 
 import (
@@ -15,7 +15,7 @@ import (
 	"carillon/job"
 )
 
-// ErrBroken is the error of ranks that exchange with one that BreakAt disconnected.
+// ErrBroken is returned by Exchange if BreakAt has disconnected this rank, or a rank that it waits for.
 var ErrBroken = errors.New("link is broken")
 
 // Group is a process group: it connects all ranks of one roster. Add faults before the first exchange.
@@ -33,11 +33,11 @@ type mailbox struct {
 	from, to int
 }
 
-// mailboxSize is how many all-reduces a rank may be ahead of another. In fact it is never more
-// than one.
+// mailboxSize is the number of messages that a mailbox buffers. It leaves a margin, because a rank is never more
+// than one all-reduce ahead of another.
 const mailboxSize = 4
 
-// fault happens when its rank reaches the hop for the first time.
+// fault is an injected failure. It fires once, when its rank first reaches the hop.
 type fault struct {
 	hop        allreduce.Hop
 	silent     bool                // send and receive nothing from then on
@@ -155,16 +155,20 @@ func (r *rank) Exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, fr
 	}
 
 	in, err := r.receive(ctx, hop, from)
-	for f, msg := range in {
+	if err != nil {
+		return nil, err
+	}
+
+	for sender, msg := range in {
 		if len(msg) > limit {
 			return nil, &allreduce.PeerError{
-				Rank: f,
-				ID:   r.ID(f),
+				Rank: sender,
+				ID:   r.ID(sender),
 				Err:  fmt.Errorf("its message has %d bytes, expected at most %d", len(msg), limit),
 			}
 		}
 	}
-	return in, err
+	return in, nil
 }
 
 // fire returns and removes the rank's fault at the hop, if there is one.
