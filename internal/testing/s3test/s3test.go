@@ -37,8 +37,9 @@ type Server struct {
 	namespace string // random key prefix that isolates tests which share a bucket
 }
 
-// EndpointEnv names the variable with the URL of a running server, which Start then uses for tests without TLS. The server must
-// have the credentials above, and a bucket named "bucket". make e2e SUITE=infrastructure sets it for MinIO and SeaweedFS.
+// EndpointEnv is an environment variable that may hold the URL of a running S3 server. Tests without TLS then use
+// that server. It must accept AccessKey and SecretKey, and have a bucket named "bucket".
+// `make e2e SUITE=infrastructure` uses this to test MinIO and SeaweedFS.
 const EndpointEnv = "CARILLON_TEST_S3"
 
 // Address returns the address of a prefix in the server's bucket.
@@ -63,7 +64,8 @@ func (s *Server) Env() []string {
 	return env
 }
 
-// Start starts a server that stops when the test ends, and sets Env in the test's process.
+// Start starts a server that stops when the test ends, with TLS if secure is set. It also sets the environment
+// variables of Server.Env for the duration of the test.
 func Start(t testing.TB, secure bool) *Server {
 	t.Helper()
 	s := &Server{Bucket: "bucket"}
@@ -125,7 +127,7 @@ func (s *Server) await(t testing.TB, address string, ended chan error, log strin
 	testtool.Until(t, "versitygw accepts connections", func() bool {
 		select {
 		case err := <-ended:
-			ended <- err
+			ended <- err // Put the error back, because the cleanup waits for it too.
 			text, _ := os.ReadFile(log)
 			t.Fatalf("versitygw ended: %v\n%s", err, text)
 		default:
