@@ -12,45 +12,45 @@ import (
 // ErrPower is the error of every call after the simulated power loss.
 var ErrPower = errors.New("the power is lost")
 
-// LosePowerAfter returns a store that fails forever after n half writes. A write is a
-// PutIfAbsent, CompareAndSwap or Remove; its first half is the effect, its second half the
-// reply. So an odd n loses the reply of a write that took effect. A test that tries n = 0,
-// 1, 2, … until nothing fails covers every crash point.
+// LosePowerAfter returns a store that simulates a power loss after n events, and fails every call from then on.
+// Each write (PutIfAbsent, CompareAndSwap or Remove) counts as two events: it takes effect, and it returns. With an
+// odd n, the last write therefore takes effect, but returns ErrPower. A test that tries n = 0, 1, 2, … until nothing
+// fails covers every crash point.
 func LosePowerAfter(n int, store objstore.Store) objstore.Store {
-	return &power{Store: store, left: n}
+	return &power{Store: store, eventsLeft: n}
 }
 
 type power struct {
 	objstore.Store
-	mu   sync.Mutex // guards the fields below; held during a write, to order the writes
-	left int        // number of half writes until the power is lost
-	off  bool
+	mu         sync.Mutex // guards the fields below; held during a write, to order the writes
+	eventsLeft int        // number of events until the power is lost
+	off        bool
 }
 
-// half counts half a write.
-func (p *power) half() error {
-	if p.left == 0 {
+// countEvent uses up one event. If none is left, it switches the power off, and returns ErrPower.
+func (p *power) countEvent() error {
+	if p.eventsLeft == 0 {
 		p.off = true
 		return ErrPower
 	}
-	p.left--
+	p.eventsLeft--
 	return nil
 }
 
-// write calls do between the two halves.
-func (p *power) write(do func() error) error {
+// write calls apply, which modifies the store. The power may be lost just before or just after that call.
+func (p *power) write(apply func() error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if err := p.half(); err != nil {
+	if err := p.countEvent(); err != nil {
 		return err
 	}
 
-	err := do()
-	if perr := p.half(); perr != nil {
-		return perr
+	writeErr := apply()
+	if err := p.countEvent(); err != nil {
+		return err
 	}
-	return err
+	return writeErr
 }
 
 func (p *power) read() error {

@@ -193,8 +193,8 @@ func raceSwap(t *testing.T, s objstore.Store) {
 	}
 }
 
-// increment adds one to the counter. The writer's number makes the values of different
-// writers, and so their tags, different.
+// increment adds one to the counter, and retries after a conflict. It stores the writer's number next to the count,
+// so that two writers never store the same content, which could have the same tag.
 func increment(ctx context.Context, s objstore.Store, writer int) error {
 	for {
 		b, tag, err := objstore.ReadAll(ctx, s, "counter")
