@@ -32,7 +32,7 @@ func (p *Pages) Compare(w http.ResponseWriter, r *http.Request) error {
 		return httperr.Conflict("one of the jobs has not begun to train")
 	}
 
-	// Runs with the same name are told apart by their time.
+	// If both runs have the same name, append their creation times, as in "spam of 14:03:27".
 	if a.Name() == b.Name() {
 		a.Job.Suffix = a.Name() + a.Created().Format(" of 15:04:05")
 		b.Job.Suffix = b.Name() + b.Created().Format(" of 15:04:05")
@@ -81,7 +81,8 @@ func verdictOf(a, b shownRun) string {
 	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", a.Name(), scores, x.Examples)
 }
 
-// lossChart plots the mean training loss of each twentieth of the steps, and the validation losses.
+// lossChart plots the training and validation losses of the runs. It smooths the training loss by averaging
+// consecutive steps, down to at most 20 points.
 func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
@@ -112,7 +113,8 @@ func pointAt(step uint64, loss float64) report.Point {
 	return report.Point{X: float64(step), Estimate: metrics.Estimate{Value: loss}}
 }
 
-// sideBySide returns a table with a row for each name that either run has a value for.
+// sideBySide returns a table whose rows are a name, its value for run a, and its value for run b. The function
+// values lists the named values of one run.
 func sideBySide(a, b shownRun, values func(shownRun) map[string]string) *report.Table {
 	t := &report.Table{Head: []string{"", a.Name(), b.Name()}, Texts: 3}
 	left := values(a)
@@ -154,7 +156,7 @@ func (p *Pages) settingsOf(a, b shownRun) *report.Table {
 		recipe, _ := s.Run.Settings() // If the recipe cannot be read, the defaults are shown.
 		_ = json.Unmarshal(recipe.Spec().Encode(), &keys)
 
-		// A fitted method runs no steps, and ignores their settings.
+		// A fitted method, such as "feature", runs no training steps, so most settings do not apply to it.
 		if s.Run.IsFitted() {
 			keys = map[string]any{"method": keys["method"], "base_model": keys["base_model"], "feature": keys["feature"]}
 		}
@@ -164,14 +166,22 @@ func (p *Pages) settingsOf(a, b shownRun) *report.Table {
 		return all
 	})
 
-	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool { return row[1] == row[2] || row[0] == "output dir" })
+	t.Rows = slices.DeleteFunc(t.Rows, func(row []string) bool {
+		name := row[0]
+		isEqual := row[1] == row[2]
+		return isEqual || name == "output dir"
+	})
 	return t
 }
 
-// flatten adds a row for each setting in a JSON value. A row's name is its path of keys, separated by spaces.
+// flatten adds each leaf of a decoded JSON value to rows, named by its path. For example, {"a": {"b_c": [1, 2]}}
+// becomes rows["a b c"] = "1, 2".
 func (p *Pages) flatten(rows map[string]string, name string, value any) {
+	if value == nil {
+		return
+	}
+
 	switch v := value.(type) {
-	case nil:
 	case map[string]any:
 		for key, field := range v {
 			p.flatten(rows, strings.TrimSpace(name+" "+strings.ReplaceAll(key, "_", " ")), field)

@@ -18,7 +18,8 @@ import (
 	"carillon/serve/internal/jobs"
 )
 
-// requestOf translates a form into a request of the API. After an error, the request still has the model and the file.
+// requestOf translates the form for a new job into an API request. Model and TrainingFile are set even if it
+// returns an error, so that the caller can still preview the file.
 func requestOf(form url.Values) (jobs.Request, error) {
 	r := jobs.Request{Model: form.Get("model"), TrainingFile: form.Get("file")}
 	keys, err := parseKeys(form.Get("keys"))
@@ -46,25 +47,14 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	}
 
 	dataset, _ := keys["dataset"].(map[string]any)
-	if err := checkRoles(form); err != nil && dataset["type"] == nil {
-		return r, err
+	if dataset["type"] == nil {
+		if err := checkRoles(form); err != nil {
+			return r, err
+		}
 	}
 	dataset = withRoles(dataset, form)
 
-	// Each fix has the form key=value, where the value is JSON or plain text.
-	for _, change := range form["fix"] {
-		key, text, _ := strings.Cut(change, "=")
-		var value any
-		if json.Unmarshal([]byte(text), &value) != nil {
-			value = text
-		}
-
-		if key, ok := strings.CutPrefix(key, "datasets.0."); ok {
-			dataset[key] = value
-		} else {
-			keys[key] = value
-		}
-	}
+	applyFixes(form["fix"], keys, dataset)
 	if len(dataset) > 0 {
 		keys["dataset"] = dataset
 	}
@@ -79,6 +69,24 @@ func requestOf(form url.Values) (jobs.Request, error) {
 	r.Hyperparameters = h
 	err = json.Unmarshal(text, &r.Carillon)
 	return r, err
+}
+
+// applyFixes applies the suggested fixes that the user has clicked on. Each fix has the form key=value, where the
+// value is JSON or plain text. Recipe keys with the prefix "datasets.0." go into dataset, and all others into keys.
+func applyFixes(fixes []string, keys, dataset map[string]any) {
+	for _, fix := range fixes {
+		key, text, _ := strings.Cut(fix, "=")
+		var value any
+		if json.Unmarshal([]byte(text), &value) != nil {
+			value = text
+		}
+
+		if key, ok := strings.CutPrefix(key, "datasets.0."); ok {
+			dataset[key] = value
+		} else {
+			keys[key] = value
+		}
+	}
 }
 
 // parseNumber returns the positive number in a field of the form, or 0 if the field is empty.
@@ -97,7 +105,8 @@ func parseNumber(form url.Values, name string) (jobs.Auto, error) {
 	return jobs.Auto(x), nil
 }
 
-// parseKeys reads recipe keys. It refuses aliases, with which a small text can stand for gigabytes.
+// parseKeys parses the recipe keys that the user has typed as YAML. It rejects YAML aliases, with which a small
+// text can expand to gigabytes (the "billion laughs" attack).
 func parseKeys(text string) (keys map[string]any, err error) {
 	if len(text) > jobs.MaxKeysSize {
 		return nil, httperr.Invalid("more settings", "%d bytes; expected at most %d", len(text), jobs.MaxKeysSize)
@@ -123,12 +132,14 @@ func hasAlias(n *yaml.Node) bool {
 	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, hasAlias)
 }
 
-// choseRoles reports whether the user has changed the role of a column. The form has the guessed roles in a hidden field.
+// choseRoles reports whether the user has changed the role of any dataset column: input, output or not used. It
+// compares the submitted roles with the guessed ones, which the form carries in a hidden field.
 func choseRoles(form url.Values) bool {
 	return len(form["role"]) == len(form["column"]) && strings.Join(form["role"], ",") != form.Get("guessed")
 }
 
-// checkRoles refuses a choice that leaves no input or no output, because the job would guess that column again.
+// checkRoles returns an error if the user has deselected all input columns or all output columns. The job would
+// silently guess those columns again.
 func checkRoles(form url.Values) error {
 	if !choseRoles(form) {
 		return nil
@@ -148,7 +159,8 @@ func checkRoles(form url.Values) error {
 	return nil
 }
 
-// withRoles returns the keys of a dataset, with the columns that the user has chosen.
+// withRoles returns a copy of a dataset's recipe keys, with "input" and "output" set to the columns that the user
+// has chosen.
 func withRoles(keys map[string]any, form url.Values) map[string]any {
 	dataset := map[string]any{}
 	maps.Copy(dataset, keys)
@@ -171,7 +183,7 @@ func withRoles(keys map[string]any, form url.Values) map[string]any {
 	return dataset
 }
 
-// column is a column of the form's table.
+// column is a column of the uploaded file, as the form shows it.
 type column struct {
 	Name string
 	Role guess.Role
@@ -204,11 +216,11 @@ func columnsOf(form url.Values, p carillon.Preview) (all []column) {
 // fixesOf returns a link for each change that would fix an error. The link opens the form with that change applied.
 func fixesOf(form url.Values, changes []string) (all []figure) {
 	for _, change := range changes {
-		with := maps.Clone(form)
-		with["fix"] = append(slices.Clip(form["fix"]), change)
+		fixed := maps.Clone(form)
+		fixed["fix"] = append(slices.Clip(form["fix"]), change)
 
 		name := strings.Replace(strings.TrimPrefix(change, "datasets.0."), "=", ": ", 1)
-		all = append(all, figure{Name: name, Value: "new?" + with.Encode()})
+		all = append(all, figure{Name: name, Value: "new?" + fixed.Encode()})
 	}
 	return all
 }

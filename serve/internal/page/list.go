@@ -24,7 +24,7 @@ var listColumns = []struct {
 	{"Date", func(a, b shownRun) int { return b.Created().Compare(a.Created()) }},
 }
 
-// compareScores groups runs by their metric, and puts the best one of each first.
+// compareScores orders runs by the name of their metric, and then from the best score to the worst.
 func compareScores(a, b shownRun) int {
 	x := cmp.Or(a.Result.Headline, &metrics.Headline{})
 	y := cmp.Or(b.Result.Headline, &metrics.Headline{})
@@ -45,10 +45,10 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 
 	var queue, ended []shownRun
 	for _, s := range p.all() {
-		if s.Job.ID == "" {
+		if !s.isJob() {
 			s = p.opened(s)
 		}
-		if s.Job.ID != "" && !s.Job.IsFinal() {
+		if s.isJob() && !s.Job.IsFinal() {
 			queue = slices.Insert(queue, 0, s)
 		} else if s.matches(query.Get("q")) {
 			ended = append(ended, s)
@@ -85,7 +85,7 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// matches reports whether a run's row has all words of a search.
+// matches reports whether the run's row in the list contains every word of search, ignoring case.
 func (s shownRun) matches(search string) bool {
 	cells := []string{s.ID, s.Name(), s.Status(), s.Base, s.File, s.Job.Key, s.Result.Method}
 	row := strings.ToLower(strings.Join(cells, " "))

@@ -47,21 +47,23 @@ func (p *Pages) thisMachine() []string {
 // findDevices describes the devices that jobs on this machine would use.
 func (p *Pages) findDevices() string {
 	c, err := backend.Choose(context.Background(), p.jobs.Env.BackendOptions(0))
-	switch {
-	case err != nil:
+	if err != nil {
 		return err.Error()
-	case c.Devices != nil:
+	}
+
+	if c.Devices != nil {
 		return fmt.Sprintf("%d x %s", len(c.Devices), cmp.Or(c.Device, c.Kind))
 	}
 	return fmt.Sprintf("%s, %d cores", c.Platform(), cmp.Or(c.Threads, backend.ShareOfCores(1)))
 }
 
-// addCluster adds the cluster's machines to t, and its queue and timeline to f. After an error, it adds what it has.
+// addCluster adds the cluster's machines to t, and its queue and timeline to f. If one of its two queries fails,
+// it still adds the result of the other, and then returns the error.
 func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 
-	machines, err := p.jobs.Cluster.Machines(ctx)
+	machines, machinesErr := p.jobs.Cluster.Machines(ctx)
 	for _, m := range machines {
 		var nodes []string
 		for _, n := range m.Nodes {
@@ -78,9 +80,10 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error 
 		// A job that this server has not submitted is labeled with its id.
 		j, _ := p.jobs.Queue.Get(string(id))
 
-		// Steps of the golden angle give neighboring jobs different hues.
+		// Hues that are a golden angle apart give neighboring jobs clearly different colors.
+		const goldenAngle = 137 // degrees
 		i := slices.IndexFunc(all, func(j api.JobSummary) bool { return j.ID == id })
-		return span{Job: cmp.Or(j.Name(), string(id)), Hue: 137 * i}
+		return span{Job: cmp.Or(j.Name(), string(id)), Hue: goldenAngle * i}
 	}
 
 	queue := &report.Table{Head: []string{"job", "owner", "priority", "state", "nodes", "why it waits"}, Texts: 6}
@@ -93,10 +96,11 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error 
 
 	f["Queue"] = queue
 	f["Timeline"], f["Since"] = timeline(time.Now(), machines, label)
-	return cmp.Or(err, jobsErr)
+	return cmp.Or(machinesErr, jobsErr)
 }
 
-// span is a time in which a machine has worked for a job. Left and Right are its margins, in percent of the timeline.
+// span is a bar on the timeline: a period in which a machine worked on one job. Left and Right are its distances
+// from the two ends of the timeline, in percent.
 type span struct {
 	Job         string
 	Hue         int
@@ -114,6 +118,7 @@ func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (m
 
 	spans := map[string][]span{}
 	for _, m := range machines {
+		// Go back in time from when the machine was last heard from. Each span ends where the next one begins.
 		right := 100 * m.Silent / length.Seconds()
 		for _, a := range slices.Backward(m.History) {
 			left := max(0, 100-100*now.Sub(a.Since).Seconds()/length.Seconds())

@@ -18,7 +18,7 @@ import (
 	"carillon/serve/models"
 )
 
-// Upload stores a dropped file, and redirects to its preview.
+// Upload stores a file that the user has dropped on the page, and redirects to its preview.
 func (p *Pages) Upload(w http.ResponseWriter, r *http.Request) error {
 	f, err := p.jobs.Files.Upload(r)
 	if err != nil {
@@ -137,26 +137,30 @@ func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Prev
 
 	for _, model := range candidates {
 		form.Set("model", model)
-		request, mistake := requestOf(form)
+		request, formErr := requestOf(form)
 
 		preview, err = p.jobs.Worker.Preview(r.Context(), request)
 		if err != nil && httperr.Of(err).Param != "" {
 			// A setting is wrong. Plan without the settings, so that the page can still show the file's records.
 			preview, _ = p.jobs.Worker.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
 		}
-		if mistake != nil {
-			err = mistake
+		if formErr != nil {
+			err = formErr
+		}
+		if err != nil {
+			continue
 		}
 
-		isSuitable := preview.Task != tasks.MaskedLM || len(candidates) == 1
-		if err == nil && isSuitable {
+		// If the model could only learn to fill in masked words from this file, try the next candidate.
+		if preview.Task != tasks.MaskedLM {
 			break
 		}
 	}
 	return preview, err
 }
 
-// suggestedModels returns an encoder, which classifies best for its size, and a model that generates text.
+// suggestedModels returns the IDs of the base models to try by default: the first encoder, because encoders
+// classify best for their size, and then the first generative model. If all models are runs, it returns the first run.
 func suggestedModels(all []models.Entry) (ids []string) {
 	for _, encoder := range []bool{true, false} {
 		i := slices.IndexFunc(all, func(e models.Entry) bool { return e.Encoder == encoder && !run.Is(e.Path) })

@@ -1,8 +1,8 @@
 // Package page is a server's web UI: runs and the queue, machines, starting a job, and trying a model.
 //
-// All HTML is made here, with the templates and charts of package report. page.js only lets a page follow a job, take
-// a dropped file and stream a conversation; without it, links and forms still work. All links are relative, because a proxy
-// may show the pages under a path prefix that the server does not know.
+// All HTML is rendered on the server, with the templates and charts of package report. page.js only adds live
+// updates, drag-and-drop uploads and streamed chat. Links and forms work without it. All links are relative,
+// because a proxy may serve the pages under a path prefix that the server does not know.
 //
 // A handler that returns an error has written nothing, and its caller shows the error with Pages.Error. Package serve
 // decides who may see a page.
@@ -63,7 +63,7 @@ func (p *Pages) allPlain(messages []string) (all []string) {
 	return all
 }
 
-// facts are what a template shows.
+// facts holds the data that is passed to a template.
 type facts = map[string]any
 
 // show renders a template as the response.
@@ -102,13 +102,13 @@ func (p *Pages) Error(w http.ResponseWriter, r *http.Request, e httperr.Error) {
 	_ = show(w, r, e.Status, "error.html", facts{"Title": http.StatusText(e.Status), "Error": e.Message})
 }
 
-// Script answers with page.js.
+// Script serves page.js.
 func (p *Pages) Script(w http.ResponseWriter, r *http.Request) error {
 	http.ServeFileFS(w, r, files, "page.js")
 	return nil
 }
 
-// parseForm parses a request's form. An error is the client's fault.
+// parseForm parses a request's form. It reports a malformed form as a client error instead of as status 500.
 func parseForm(r *http.Request) error {
 	err := r.ParseForm()
 	if err != nil && httperr.Of(err).Status == http.StatusInternalServerError {

@@ -16,7 +16,7 @@ import (
 // later steps are taken from the job's events and its live status.
 func (s shownRun) curve() (c run.Curve) {
 	if s.Run != nil {
-		c, _ = s.Run.Curve() // After an error, the events provide the steps.
+		c, _ = s.Run.Curve() // If the file cannot be read, all steps come from the events.
 	}
 
 	for _, e := range append(slices.Clip(s.events), jobs.Event{Step: s.Job.Live.Step}) {
@@ -27,7 +27,7 @@ func (s shownRun) curve() (c run.Curve) {
 	return c
 }
 
-// thinned returns about as many steps as a chart can show, including all steps that were evaluated.
+// thinned downsamples a curve for a chart. It keeps every step that has a validation loss.
 func thinned(c run.Curve) (some run.Curve) {
 	const points = 600
 	for i, m := range c {
@@ -88,32 +88,34 @@ func (s shownRun) unit() string {
 	return "tokens"
 }
 
-// stepTimeFraction returns the fraction of the time from the start to the last step that was spent on steps, or 0 if it is unknown.
+// stepTimeFraction returns the time spent in training steps, divided by the wall-clock time up to the last step.
+// It returns 0 if the wall-clock time is unknown.
 func (s shownRun) stepTimeFraction(c run.Curve) float64 {
 	lastStep := float64(c[len(c)-1].Step)
 
-	// The curve and the events may have only some of the steps, so both times are scaled to all steps.
-	var spent float64
+	// The curve and the events may cover only some of the steps, so both times are extrapolated to all steps.
+	var stepSeconds float64
 	for _, m := range c {
-		spent += m.Seconds * lastStep / float64(len(c))
+		stepSeconds += m.Seconds * lastStep / float64(len(c))
 	}
 
-	var took float64
+	// The wall-clock time counts from the first roster, which is when training started.
+	var wallSeconds float64
 	first := slices.IndexFunc(s.events, func(e jobs.Event) bool { return e.Roster != nil })
 	if first >= 0 {
 		for _, e := range s.events[first:] {
 			if e.Step != nil {
-				took = e.Time.Sub(s.events[first].Time).Seconds() * lastStep / float64(e.Step.Step)
+				wallSeconds = e.Time.Sub(s.events[first].Time).Seconds() * lastStep / float64(e.Step.Step)
 			}
 		}
 	} else if s.Run != nil {
-		took = s.Run.Seconds
+		wallSeconds = s.Run.Seconds
 	}
 
-	if took == 0 {
+	if wallSeconds == 0 {
 		return 0
 	}
-	return min(1, spent/took)
+	return min(1, stepSeconds/wallSeconds)
 }
 
 // logLine is a line in the technical log on a run's page.

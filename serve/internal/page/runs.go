@@ -21,10 +21,11 @@ import (
 	"carillon/serve/internal/jobs"
 )
 
-// shownRun is a job of this server, or a run that the operator has named.
+// shownRun is a run as the pages show it. It is either a job of this server, or an external run: a run directory
+// that the operator has passed to `carillon serve`.
 type shownRun struct {
 	ID     string
-	Job    jobs.Job // empty for a run that the operator has named
+	Job    jobs.Job // zero for an external run
 	Result jobs.Result
 	Run    *carillon.Run // nil if the run was not opened, or has no directory yet
 
@@ -35,13 +36,16 @@ type shownRun struct {
 	events []jobs.Event
 }
 
+// isJob reports whether s is a job of this server, as opposed to an external run.
+func (s shownRun) isJob() bool { return s.Job.ID != "" }
+
 // Name returns the run's display name.
 func (s shownRun) Name() string { return cmp.Or(s.Job.Name(), s.ID) }
 
-// Created returns the time at which the job was created. For an operator's run, it returns the time at which the run
-// finished, or else was last started or stopped. The time is zero if the run is gone.
+// Created returns the time at which the job was created. For an external run, it returns the time at which the run
+// finished, or else was last started or stopped. The time is zero if an external run has been deleted.
 func (s shownRun) Created() time.Time {
-	if s.Job.ID != "" {
+	if s.isJob() {
 		return s.Job.Created
 	}
 	if s.Run != nil && !s.Run.Ended.IsZero() {
@@ -60,7 +64,7 @@ func (s shownRun) Link() string { return "runs/" + url.PathEscape(s.ID) }
 
 // Status describes the run's state and progress.
 func (s shownRun) Status() string {
-	if s.Job.ID == "" && s.Run != nil {
+	if !s.isJob() && s.Run != nil {
 		return string(s.Run.State)
 	}
 
@@ -103,7 +107,7 @@ func (s shownRun) warnings() []string {
 	case s.Job.Error != "":
 		return []string{s.Job.Error}
 	case s.Result.Method != "":
-		// Leave out a warning that the advice repeats at its beginning.
+		// Omit a warning that the advice starts with, so that the page does not show it twice.
 		return slices.DeleteFunc(slices.Clone(s.Result.Warnings), func(warning string) bool {
 			return s.Run != nil && s.Run.Advice != nil && strings.HasPrefix(s.Run.Advice.Text, warning)
 		})
@@ -129,7 +133,7 @@ func (p *Pages) adviceOf(s shownRun) (all []run.Advice) {
 
 // isLive reports whether the run's page may still change.
 func (s shownRun) isLive() bool {
-	if s.Job.ID != "" {
+	if s.isJob() {
 		return !s.Job.IsFinal()
 	}
 	return s.Run != nil && s.Run.State == job.Running
@@ -143,13 +147,13 @@ func (s shownRun) Model() string {
 	switch {
 	case s.Job.AdapterSHA256 != "":
 		return s.Job.ModelID()
-	case s.Job.ID == "" && s.Run != nil && s.Run.Export != "":
+	case !s.isJob() && s.Run != nil && s.Run.Export != "":
 		return s.ID
 	}
 	return ""
 }
 
-// all returns the jobs, the newest first, and then the operator's runs. It does not read their directories.
+// all returns the jobs, the newest first, and then the external runs. It does not read their directories.
 func (p *Pages) all() (all []shownRun) {
 	for _, j := range slices.Backward(p.jobs.Queue.List()) {
 		all = append(all, shownRun{ID: j.ID, Job: j, Result: j.Result, Base: j.Model, File: j.FileName, dir: p.jobs.RunDir(j.ID)})
@@ -163,7 +167,7 @@ func (p *Pages) all() (all []shownRun) {
 // opened returns s with the details from the run's directory, if the run has one.
 func (p *Pages) opened(s shownRun) shownRun {
 	s.Run, _ = carillon.OpenRun(s.dir)
-	if s.Job.ID != "" || s.Run == nil {
+	if s.isJob() || s.Run == nil {
 		return s
 	}
 
@@ -183,7 +187,7 @@ func (p *Pages) opened(s shownRun) shownRun {
 	return s
 }
 
-// displayName returns the last element of an absolute path, or a name on the Hub without its revision.
+// displayName shortens an absolute path to its last element, and a Hugging Face name "org/model@rev" to "org/model".
 func displayName(path string) string {
 	if filepath.IsAbs(path) {
 		return filepath.Base(path)
@@ -201,13 +205,13 @@ func (p *Pages) find(id string) (s shownRun, err error) {
 	}
 
 	s = p.opened(all[i])
-	if s.Job.ID != "" {
+	if s.isJob() {
 		s.events, err = p.jobs.Queue.Events(id)
 	}
 	return s, err
 }
 
-// Run shows a run, and follows it while it trains.
+// Run shows the page of a run, which keeps updating while the run trains.
 func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 	s, err := p.find(r.PathValue("id"))
 	if err != nil {
@@ -245,7 +249,7 @@ func (p *Pages) Run(w http.ResponseWriter, r *http.Request) error {
 	return show(w, r, http.StatusOK, "run.html", f)
 }
 
-// Report answers with a run's report.html.
+// Report serves a run's report.html.
 func (p *Pages) Report(w http.ResponseWriter, r *http.Request) error {
 	s, err := p.find(r.PathValue("id"))
 	if err != nil {

@@ -32,10 +32,11 @@ func (p *Pages) Try(w http.ResponseWriter, r *http.Request) error {
 	return show(w, r, http.StatusOK, "try.html", f)
 }
 
-// answersOf queries a model, and its base if it is generative. The base of a classifier has no head.
+// answersOf returns a model's output for the input. For a generative model, it also returns the base model's output.
+// The base model of a classifier cannot be queried, because it has no classification head.
 func answersOf(ctx context.Context, m *predict.Model, in []schema.Input) ([]figure, error) {
-	own, err := answerOf(ctx, m, in)
-	answers := []figure{{Name: "this model", Value: own}}
+	answer, err := answerOf(ctx, m, in)
+	answers := []figure{{Name: "this model", Value: answer}}
 	if err != nil {
 		return answers, err
 	}
@@ -47,8 +48,8 @@ func answersOf(ctx context.Context, m *predict.Model, in []schema.Input) ([]figu
 	if err != nil {
 		return answers, err
 	}
-	before, err := answerOf(ctx, base, in)
-	return append(answers, figure{Name: "base model", Value: before}), err
+	baseAnswer, err := answerOf(ctx, base, in)
+	return append(answers, figure{Name: "base model", Value: baseAnswer}), err
 }
 
 func answerOf(ctx context.Context, m *predict.Model, in []schema.Input) (string, error) {
