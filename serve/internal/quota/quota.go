@@ -10,7 +10,8 @@ import (
 
 type clientKey struct{}
 
-// WithClient returns a context that names the client of a request. A client is a key's name, or an address.
+// WithClient returns a context that identifies the client of a request, by the name of its API key or by its
+// network address.
 func WithClient(ctx context.Context, client string) context.Context {
 	return context.WithValue(ctx, clientKey{}, client)
 }
@@ -21,9 +22,9 @@ func Client(ctx context.Context) string {
 	return client
 }
 
-// Slots bounds how many requests do something at the same time. A client gets a slot only while it has fewer than are free, so
-// one client can take half of them, the next a quarter, and so on (dynamic thresholds: Choudhury and Hahne, 1998). It is safe
-// for concurrent use.
+// Slots is a semaphore that no single client can exhaust. A client gets a slot only if it holds fewer slots than
+// are still free. One client can therefore take half of the slots, a second client a quarter, and so on (dynamic
+// thresholds: Choudhury and Hahne, 1998). Slots is safe for concurrent use.
 type Slots struct {
 	what string
 
@@ -38,7 +39,8 @@ func NewSlots(what string, n int) *Slots {
 	return &Slots{what: what, free: n, held: map[string]int{}, freed: make(chan struct{})}
 }
 
-// Take takes a slot for the context's client, or returns an error if it gets none. free may be called more than once.
+// Take takes a slot for the context's client without waiting, and returns an error if none is available to that
+// client. The returned function frees the slot, and may be called more than once.
 func (s *Slots) Take(ctx context.Context) (free func(), err error) {
 	free, _, err = s.take(Client(ctx))
 	return free, err
@@ -60,6 +62,7 @@ func (s *Slots) Wait(ctx context.Context) (free func(), err error) {
 	}
 }
 
+// take tries to take a slot. If it fails, it also returns a channel that is closed when the next slot is freed.
 func (s *Slots) take(client string) (free func(), freed <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
