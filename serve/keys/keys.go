@@ -32,7 +32,7 @@ const (
 	Admin  Role = "admin" // may also change and delete the jobs of other keys
 )
 
-// Allows reports whether a role includes another. The empty role allows nothing.
+// Allows reports whether r grants the permissions of the role needed. The empty role allows nothing.
 func (r Role) Allows(needed Role) bool {
 	switch r {
 	case Admin:
@@ -68,17 +68,17 @@ func (f File) List() (all []Key, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-
-	if err == nil {
-		err = json.Unmarshal(text, &all)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("read the keys in %s: %w", f.path(), err)
+	}
+
+	if err := json.Unmarshal(text, &all); err != nil {
 		return nil, fmt.Errorf("read the keys in %s: %w", f.path(), err)
 	}
 	return all, nil
 }
 
-// Of returns the valid key that has a secret, or the zero Key if there is none.
+// Of looks up an API key by its secret. It returns the zero Key if the secret is unknown or revoked.
 func Of(all []Key, secret string) Key {
 	hash := hashOf(secret)
 	if i := slices.IndexFunc(all, func(k Key) bool { return k.SHA256 == hash && !k.Revoked }); i >= 0 {
@@ -98,7 +98,7 @@ func In(ctx context.Context) Key {
 	return k
 }
 
-// Describe names a key, or its absence, for a log line.
+// Describe formats the name of an API key for a log line: `key "ci"`, or "no key" if the name is empty.
 func Describe(name string) string {
 	if name == "" {
 		return "no key"
@@ -115,12 +115,13 @@ func (f File) Create(name string, role Role) (secret string, err error) {
 	}
 
 	secret = "ck-" + rand.Text()
-	return secret, f.change(func(all []Key) ([]Key, error) {
+	err = f.change(func(all []Key) ([]Key, error) {
 		if find(all, name) >= 0 {
 			return nil, job.BadInput(fmt.Errorf("key %q already exists: revoke it, or choose another name", name))
 		}
 		return append(all, Key{Name: name, Role: role, SHA256: hashOf(secret), Created: time.Now()}), nil
 	})
+	return secret, err
 }
 
 // Revoke revokes a key.
