@@ -10,21 +10,28 @@ import (
 )
 
 const (
-	maxBases    = 3   // full models in a library, besides the one that is being opened
-	maxOpened   = 100 // models that a library has ever opened: each may have left compiled programs
-	maxAdapters = 4   // adapters in memory; reading another one takes about 50 ms for 10 MB
+	// maxBases is how many full models a library may already hold when it opens one more model.
+	maxBases = 3
+
+	// maxOpened limits how many different models a library opens in its lifetime, because even an evicted model
+	// may leave compiled programs behind.
+	maxOpened = 100
+
+	// maxAdapters limits the adapters in memory. Reloading an evicted adapter takes about 50 ms per 10 MB.
+	maxAdapters = 4
 )
 
 // library is a set of open models that are closed together. Only the request that holds the device may use it.
 type library struct {
 	*predict.Library
-	open     map[string]*predict.Model // models by path; nil for a model that was dropped
+	open     map[string]*predict.Model // models by path; nil for a model that was evicted or deleted
 	recent   []string                  // paths of the open adapters, the least recently used first
 	requests int                       // the number of requests that use the library
 	stale    bool                      // whether the library should be replaced
 }
 
-// canOpen reports whether the library has a model, or room for it.
+// canOpen reports whether the model at path can be opened within the library's limits. A model that was opened
+// before can always be opened again.
 func (l *library) canOpen(path string) bool {
 	_, known := l.open[path]
 	if known {
@@ -51,7 +58,7 @@ func (l *library) model(ctx context.Context, e Entry) (*predict.Model, error) {
 	return m, nil
 }
 
-// keepRecent notes the use of an adapter, and drops the least recently used one if there are too many.
+// keepRecent marks an adapter as the most recently used. Beyond maxAdapters, it evicts the least recently used one.
 func (l *library) keepRecent(path string) {
 	l.recent = slices.DeleteFunc(l.recent, func(p string) bool { return p == path })
 	l.recent = append(l.recent, path)

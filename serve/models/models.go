@@ -1,11 +1,12 @@
 // Package models manages the models that a server offers, and the queue of requests for them.
 //
-// The operator names the models, and a request can only choose among their ids. A model is opened when it is first
-// used. All models share a library, so that each base model is in memory once. Clients take turns on the device in
-// time slices. Requests are not batched together, so an answer does not depend on other requests.
+// The operator lists the models, and a request can only choose among their ids. A model is opened when it is first
+// used. All models share a predict.Library, so that each base model is in memory once. Clients take turns on the
+// device in time slices. Requests are not batched together, so a response does not depend on other requests.
 //
-// The library is replaced after an error that is not the request's fault, and when too many models are open. The old
-// library is closed when its last request ends. Until then, a request that would need a third library is refused.
+// The library is replaced by an empty one after an internal error, and when too many models are open. The old
+// library is closed when its last request ends. At most two libraries exist at a time: if the new one fills up
+// before the old one is closed, requests for further models are refused.
 package models
 
 import (
@@ -26,7 +27,7 @@ import (
 	"carillon/serve/internal/quota"
 )
 
-// Entry is a model that is offered.
+// Entry describes a model that the server offers.
 type Entry struct {
 	ID      string
 	Title   string // the display name, if it differs from ID
@@ -46,13 +47,13 @@ type Catalog struct {
 	runs            []Entry
 	scheduler       scheduler
 
-	// Only the holder of the device may use the libraries.
+	// The libraries are guarded by scheduler.device, which serves as a lock.
 	current *library
 	retired *library // the previous library while requests still use it, or nil
 
 	mu      sync.Mutex // guards the fields below
 	entries []Entry
-	deleted []string // directories whose models may still be open
+	deleted []string // deleted directories whose models tidy has not yet freed
 }
 
 // List returns the models, the oldest entry first.
@@ -62,7 +63,7 @@ func (c *Catalog) List() []Entry {
 	return slices.Clone(c.entries)
 }
 
-// Runs returns the operator's entries that are runs, also those without a result.
+// Runs returns the run directories that were passed to New, including runs that have no trained model yet.
 func (c *Catalog) Runs() []Entry { return c.runs }
 
 // Add offers a model.
@@ -90,6 +91,7 @@ func (c *Catalog) Forget(dir string) {
 		c.tidy()
 		<-c.scheduler.device
 	default:
+		// The request that holds the device calls tidy when it ends.
 	}
 }
 
@@ -103,9 +105,9 @@ func (c *Catalog) Find(id string) (Entry, error) {
 		"there is no model %.200q; /v1/models lists those that this server offers", id)
 }
 
-// Use waits for the device, and calls use with a model that is valid until use returns. use must compute with the
-// context that it gets, through which it yields to other requests.
-func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, *predict.Model) error) error {
+// Use waits for the device, and calls fn with a model that is valid until fn returns. fn must pass the context that
+// it receives to the model, because that context makes the model yield the device after each time slice.
+func (c *Catalog) Use(ctx context.Context, id string, fn func(context.Context, *predict.Model) error) error {
 	e, err := c.resolve(ctx, id)
 	if err != nil {
 		return err
@@ -138,7 +140,7 @@ func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, 
 		}
 
 		defer malloc.TrimIfSlow(time.Now())
-		err = use(timeslice.With(ctx, t), m)
+		err = fn(timeslice.With(ctx, t), m)
 		isServersFault := err != nil && ctx.Err() == nil && httperr.Of(err).Status == http.StatusInternalServerError
 		if isServersFault {
 			l.stale = true
@@ -147,15 +149,24 @@ func (c *Catalog) Use(ctx context.Context, id string, use func(context.Context, 
 	})
 }
 
-// resolve returns a listed model, or else asks Missing for it.
+// resolve returns the entry for a model id. If the id is not listed, it tries the callback c.Missing.
 func (c *Catalog) resolve(ctx context.Context, id string) (Entry, error) {
-	e, err := c.Find(id)
-	if err != nil && c.Missing != nil {
-		if path, failed := c.Missing(ctx, id); path != "" || failed != nil {
-			return Entry{ID: id, Path: path}, failed
-		}
+	e, notFound := c.Find(id)
+	if notFound == nil {
+		return e, nil
 	}
-	return e, err
+	if c.Missing == nil {
+		return Entry{}, notFound
+	}
+
+	path, err := c.Missing(ctx, id)
+	if err != nil {
+		return Entry{}, err
+	}
+	if path == "" {
+		return Entry{}, notFound
+	}
+	return Entry{ID: id, Path: path}, nil
 }
 
 // tidy drops deleted models, replaces a stale library, and closes the retired library once no request uses it. The

@@ -19,9 +19,9 @@ import (
 	"carillon/run"
 )
 
-// New returns a catalog of the named models, and of the base models of the runs among them. It downloads models
-// from the Hub, but opens none. A model without a name is named after its directory or its repository. A directory
-// that is neither a run nor a model stands for the runs in it.
+// New returns a catalog of the given models. For each run among them, it also offers the run's base model. It
+// downloads models from the Hugging Face Hub, but opens none. A model without a name is named after its directory
+// or its repository. If a directory is neither a run nor a model, New adds the runs inside it.
 func New(ctx context.Context, env carillon.Env, named []carillon.NamedModel, maxPromptTokens int) (*Catalog, error) {
 	c := &Catalog{env: env, maxPromptTokens: maxPromptTokens}
 	c.scheduler = scheduler{device: make(chan struct{}, 1), clients: map[string]*client{}}
@@ -39,7 +39,9 @@ func New(ctx context.Context, env carillon.Env, named []carillon.NamedModel, max
 	}
 
 	for _, e := range c.runs {
-		c.addBaseOf(ctx, e)
+		if err := c.addBaseOf(ctx, e); err != nil {
+			c.env.Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
+		}
 	}
 	return c, nil
 }
@@ -50,10 +52,10 @@ func isPlainDir(path string) bool {
 	return err == nil && info.IsDir() && !run.Is(path) && inspect.KindOf(path) == ""
 }
 
-// ServerDir is the default name of a server's own directory, which is beside the runs.
+// ServerDir is the default name of the directory in which a server keeps its state. It is a sibling of the run directories.
 const ServerDir = "server"
 
-// addRunsIn adds the runs that are directly in a directory. If the directory was given a name, it prefixes their names.
+// addRunsIn adds the runs that are direct children of a directory. If dir.Name is set, they are named "NAME-CHILD".
 func (c *Catalog) addRunsIn(ctx context.Context, dir carillon.NamedModel) error {
 	entries, err := os.ReadDir(dir.Path)
 	if err != nil {
@@ -112,19 +114,20 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.NamedModel) error {
 }
 
 // addBaseOf offers the base model of a run, unless its name is taken.
-func (c *Catalog) addBaseOf(ctx context.Context, e Entry) {
-	base, err := BaseOf(e.Path)
-	if err == nil {
-		e, err = c.locate(ctx, carillon.NamedModel{Path: base})
-	}
+func (c *Catalog) addBaseOf(ctx context.Context, e Entry) error {
+	path, err := BaseOf(e.Path)
 	if err != nil {
-		c.env.Emit(run.Warning{Text: "the base model of a run is not offered: " + err.Error()})
-		return
+		return err
+	}
+	base, err := c.locate(ctx, carillon.NamedModel{Path: path})
+	if err != nil {
+		return err
 	}
 
-	if !c.isTaken(e.ID) {
-		c.Add(e)
+	if !c.isTaken(base.ID) {
+		c.Add(base)
 	}
+	return nil
 }
 
 // BaseOf returns the base model of the run in a directory.
@@ -141,7 +144,8 @@ func (c *Catalog) isTaken(id string) bool {
 	return slices.ContainsFunc(append(c.List(), c.runs...), func(e Entry) bool { return e.ID == id })
 }
 
-// locate returns the entry for a model. Its path is absolute, or is a name on the Hub that is pinned to a commit.
+// locate returns the entry for a model, and downloads the model if necessary. The entry's Path is an absolute
+// path, or a Hugging Face repository that is pinned to a commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, error) {
 	e := Entry{Path: a.Path, Created: time.Now()}
 	dir := a.Path
@@ -154,7 +158,7 @@ func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, err
 
 	info, err := os.Stat(a.Path)
 	if err != nil {
-		// The path does not exist, so it is a name on the Hub.
+		// The path does not exist, so it names a Hugging Face repository.
 		name, _, _ := strings.Cut(a.Path, "@")
 		e.ID = cmp.Or(a.Name, name)
 		e.Path = hub.Portable(dir)

@@ -7,14 +7,16 @@ import (
 )
 
 const (
-	timeSlice   = 200 * time.Millisecond
-	maxInFlight = 4 // requests of one client that have begun to compute; each may have a KV cache
+	timeSlice = 200 * time.Millisecond
+
+	// maxInFlight limits the requests of one client that are in progress, because each may hold a KV cache.
+	maxInFlight = 4
 )
 
-// scheduler gives the device to the clients in turn, and divides a client's turns among its requests. It relies on
-// Go serving the blocked senders of a channel in FIFO order.
+// scheduler shares the device round-robin among the clients, and each client's turns among that client's requests.
+// Its locks are channels of capacity 1, because Go wakes the blocked senders of a channel in FIFO order.
 type scheduler struct {
-	device chan struct{} // full while a request computes
+	device chan struct{} // the lock that a request holds while it computes
 
 	mu      sync.Mutex // guards clients, and their requests
 	clients map[string]*client
@@ -23,8 +25,11 @@ type scheduler struct {
 // client is the scheduler's state for a client with at least one request.
 type client struct {
 	requests int
-	begun    chan struct{} // has a value for each request that has begun
-	next     chan struct{} // full while one of the client's requests holds the device, or waits for it
+	begun    chan struct{} // a semaphore that enforces maxInFlight
+
+	// next is a lock that a request takes before it queues for the device. A client therefore has only one place
+	// in that queue, however many requests it sends.
+	next chan struct{}
 }
 
 // turn implements timeslice.Turn for one request.
@@ -49,7 +54,7 @@ func (t *turn) Acquire() {
 	t.since = time.Now()
 }
 
-// run calls compute when a client's request has its first turn.
+// run waits for the named client's turn, and calls compute while it holds the device.
 func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) error) error {
 	c := s.count(name, 1)
 	defer s.count(name, -1)
@@ -71,7 +76,8 @@ func (s *scheduler) run(ctx context.Context, name string, compute func(*turn) er
 	return compute(t)
 }
 
-// count adds to the number of a client's requests.
+// count adds n to a client's number of requests, and returns the client's state. The state is created with the
+// first request, and removed with the last.
 func (s *scheduler) count(name string, n int) *client {
 	s.mu.Lock()
 	defer s.mu.Unlock()
