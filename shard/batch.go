@@ -15,39 +15,42 @@ type Batch struct {
 	Real      int     // number of leading rows that hold an example; the rest is padding
 	Tokens    []int32 // [Rows*Len], 0 on padding
 
-	// Labels, [Rows*Len], are for tasks with a label for each token. They are not shifted, as in Hugging Face. Ignore
-	// marks tokens without loss: prompts, padding and empty rows. For other tasks they are all Ignore.
+	// Labels, [Rows*Len], holds a label for each token. As in Hugging Face, the labels are not shifted. Ignore marks
+	// tokens without loss: prompts, padding and empty rows. If the task does not label tokens, all labels are Ignore.
 	Labels []int32
 
-	// Mask, [Rows*Len], is 0 on padding, else the number of the token's segment in its row, from 1.
+	// Mask, [Rows*Len], numbers the segments (texts) of each row from 1, and is 0 on padding. A row with two texts
+	// may have the mask 1 1 1 2 2 0 0.
 	Mask []int32
 
-	// TargetLen is the width of Targets: 1 for a class or a number, the number of classes for a set of classes, the
-	// length of a decoder's rows, else 0.
+	// TargetLen is the length of each row of Targets. It is 0 if the task uses Labels instead.
 	TargetLen int
 
-	// Targets, [Rows*TargetLen], are classes, the bits of a float32, or token ids; for a set of classes 1 for each class
-	// that the text has, else 0. Ignore on padding and empty rows.
+	// Targets, [Rows*TargetLen], holds the expected output of each row, with Ignore on padding and empty rows:
+	//   - tasks.OneClass: one value, the class.
+	//   - tasks.Number: one value, the bits of a float32.
+	//   - tasks.ClassSet: a multi-hot vector with a 0 or 1 for each class.
+	//   - tasks.TargetTokens: the token ids that the decoder should produce.
 	Targets []int32
 
 	// DecoderTokens, [Rows*TargetLen], are the inputs of an encoder-decoder model's decoder: the targets shifted right,
 	// with DecoderStart first and 0 for Ignore, as in Hugging Face's T5.
 	DecoderTokens []int32
 
-	// Groups replace all tensors for a task with groups. Real is then the number of groups, and Rows the total
-	// number of their rows.
+	// Groups is used instead of the tensors above if the task's examples consist of several rows (see Group). Real
+	// is then the number of groups, and Rows the total number of their rows.
 	Groups []Group
 
-	picks []pick  // the examples of the real rows
+	picks []pick  // the examples in the rows that are not padding
 	words []int32 // buffer for reading one example
 }
 
-// Batch fills b with the rows of a lane in [0, Lanes) at a step, counted from 0. A step has the
-// examples of the Lanes*MicroBatch positions from step*Lanes*MicroBatch on. They are sorted by
-// length, equal ones by position: lane 0 gets the longest, and empty rows come last.
+// Batch fills b with the micro-batch of a lane at a step. Both are counted from 0. With n = Lanes*MicroBatch, a
+// step takes the examples at the positions [step*n, (step+1)*n) of the job's sequence of examples. They are sorted
+// by length, with ties broken by position. Lane 0 gets the longest examples, and empty rows come last.
 //
-// The lanes of a step share one sort, and need no new memory after the first steps. Calls with
-// different b may run at the same time. The sampler must have passed Check.
+// The examples are sorted once for all lanes of a step, and buffers are reused. Calls with different b may run
+// concurrently. The sampler must have passed Check.
 func (s *Set) Batch(b *Batch, p Sampler, step uint64, lane int) {
 	b.picks = s.lanePicks(b.picks, p, step, lane)
 	s.rows(b, p)
@@ -76,8 +79,8 @@ func (s *Set) EvalBatches(p Sampler) int {
 	return (s.evalLen(p) + p.evalRows() - 1) / p.evalRows()
 }
 
-// EvalBatch fills b with evaluation batch j. The evaluated examples are sorted as those of a step
-// are. Neither they nor their masked tokens depend on the seed. The last batch may have empty rows.
+// EvalBatch fills b with evaluation batch j. The examples are sorted by length, as in a training step. The seed
+// affects neither which examples are evaluated nor which tokens are masked. The last batch may have empty rows.
 func (s *Set) EvalBatch(b *Batch, p Sampler, j int) {
 	b.picks = s.evalPicks(b.picks, p, j)
 	s.rows(b, p)
@@ -123,8 +126,9 @@ func bucket(buckets []int, n int) int {
 	return buckets[i]
 }
 
-// dropTokens replaces a random fraction of a row's tokens by Blank. The example's position decides
-// which. The first token of each segment stays, because it may mark the start of a text.
+// dropTokens applies token dropout: it replaces a random fraction of a row's tokens by Info.Blank. The random
+// numbers are seeded with the example's position in the job. The first token of each segment is kept, because it
+// may be a start token such as [CLS].
 func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	key := rng.NewKey(p.Seed, rng.ForTokenDropout, position)
 	at := row * b.Len
@@ -138,16 +142,18 @@ func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	}
 }
 
-// Predicted returns the number of predictions that have a loss: tokens, or rows for a task that is PerText. A row's first
-// token is not predicted as a next token, because there is none before it.
+// Predicted returns the number of predictions that contribute to the loss. It counts rows if the task makes one
+// prediction per text, and tokens otherwise.
 func (b *Batch) Predicted() int64 {
 	predictsFirst := true
 	switch b.Task.Output() {
 	case tasks.ClassSet:
 		return int64(b.Real)
 	case tasks.NextTokens:
+		// The first token of a row has no preceding token to be predicted from.
 		predictsFirst = false
 	case tasks.MaskedTokens, tasks.TargetTokens, tasks.OneClass, tasks.TokenClasses, tasks.Number, tasks.Vector:
+		// Every label and target counts.
 	}
 
 	var n int64

@@ -69,8 +69,8 @@ func prepare(info Info, examples []Example, pools []Pool) (header, []*Example, e
 	return h, order, checkMembers(pools, order[:h.train])
 }
 
-// sortKey defines the order in the file: training examples first, by pool and for tasks.OneClass by class, then
-// validation examples. Examples with the same key keep their order.
+// sortKey defines the order of the examples in the file. Training examples come first, sorted by pool. For
+// tasks.OneClass, each pool is also sorted by class. Validation examples come last.
 func (x *Example) sortKey(task tasks.Task) int64 {
 	switch {
 	case x.Validation:
@@ -81,7 +81,7 @@ func (x *Example) sortKey(task tasks.Task) int64 {
 	return int64(x.Pool) << 32
 }
 
-// write writes header, index, words and hash.
+// write writes a shard in the layout that format.go describes, and returns its hash.
 func write(w io.Writer, h header, order []*Example) (Hash, error) {
 	sum := sha256.New()
 	b := bufio.NewWriterSize(io.MultiWriter(w, sum), 1<<20)
@@ -114,7 +114,7 @@ func appendIndex(b []byte, order []*Example) []byte {
 	return b
 }
 
-// appendRow appends the example's row of the index. end is the word at which the example ends.
+// appendRow appends the example's index entry to b. end is the offset at which its data ends, in 32-bit words.
 func (x *Example) appendRow(b []byte, end uint64) []byte {
 	b = binary.LittleEndian.AppendUint64(b, end)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(x.Tokens)))

@@ -25,6 +25,8 @@ func check(data []byte) (*Set, error) {
 		seen: header{info: h.info},
 		sum:  sha256.New(),
 	}
+
+	// Finish the hash even if an example is invalid, because a wrong hash shows that the cause is a damaged file.
 	fault := c.examples()
 	c.hash(int(h.hashAt()))
 	c.set.hash = Hash(c.sum.Sum(nil))
@@ -35,7 +37,7 @@ func check(data []byte) (*Set, error) {
 	return c.set, fault
 }
 
-// damaged returns an error about a wrong hash, with the invalid example if there is one.
+// damaged returns the error for a hash mismatch. If fault, the error about an invalid example, is not nil, it is appended.
 func damaged(got Hash, stored []byte, fault error) error {
 	err := fmt.Errorf("content hash %v differs from the stored %x: damaged", got, stored)
 	if fault != nil {
@@ -44,8 +46,8 @@ func damaged(got Hash, stored []byte, fault error) error {
 	return err
 }
 
-// hashStep is how many bytes are checked before they are hashed, so that they are still in
-// the CPU's cache.
+// hashStep is how far, in bytes, validation runs ahead of hashing. It is small, so that the bytes are still in the
+// CPU's cache when they are hashed.
 const hashStep = 64 << 10
 
 // checker reads a shard from start to end.
@@ -57,13 +59,13 @@ type checker struct {
 	words  []int32 // buffer for the current example
 }
 
-// hash hashes the bytes up to end.
+// hash feeds the running SHA-256 with the bytes from c.hashed up to the offset end.
 func (c *checker) hash(end int) {
 	c.sum.Write(c.set.data[c.hashed:end])
 	c.hashed = end
 }
 
-// examples returns the first error in the index and the examples.
+// examples validates the index and all examples, and returns the first error.
 func (c *checker) examples() error {
 	h := &c.set.header
 	c.hash(int(h.wordsAt()))
@@ -76,6 +78,7 @@ func (c *checker) examples() error {
 	return c.totals()
 }
 
+// example validates example i. It also advances the totals and the hash, and extends the set's table of classes.
 func (c *checker) example(i int) error {
 	if err := c.set.checkRow(i); err != nil {
 		return err

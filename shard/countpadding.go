@@ -10,12 +10,12 @@ type Padding struct {
 	Computed int // tokens of the batches, including padding and empty rows
 }
 
-// maxCountedRows limits the time that counting takes. Later steps are like the earlier ones.
+// maxCountedRows bounds the running time of CountPadding. The first steps are a fair sample of a longer job.
 const maxCountedRows = 1 << 18
 
-// CountPadding counts the tokens of the batches that a job with the given number of steps draws from the shard that Build would
-// write. For a long job it counts only the steps that cover the first 262,144 rows. It returns the errors of Build and Check.
-// It counts nothing for a task with groups, whose lanes make their own batches.
+// CountPadding predicts how much of a job's batches will be padding, without writing a shard. It simulates the
+// given number of steps, but stops after about 262,144 rows. It fails for the same reasons as Build and Check.
+// It returns zero counts if the examples are groups of rows (see Group), which are padded only later.
 func CountPadding(info Info, examples []Example, p Sampler, steps uint64, pools ...Pool) (Padding, error) {
 	s, err := indexOf(info, examples, pools)
 	if err != nil {
@@ -60,8 +60,8 @@ func (c *Padding) add(s *Set, p Sampler, picks []pick) {
 	}
 }
 
-// indexOf returns a set that has the header, the index and the classes of a shard, but not its words. It can
-// pick examples, but not fill a batch.
+// indexOf builds an in-memory Set that contains the lengths and classes of the examples, but not their tokens.
+// That is enough to draw the examples of a step, but not to fill a batch.
 func indexOf(info Info, examples []Example, pools []Pool) (*Set, error) {
 	h, order, err := prepare(info, examples, pools)
 	if err != nil {

@@ -9,9 +9,9 @@
 //
 // A job draws one long sequence of examples, and a position is an index into that sequence. The
 // example at a position is a pure function of the seed and the position: a keyed permutation of each
-// epoch (position.go). If the shard has pools, the position first decides the pool, which has
-// permutations of its own (mix.go). Batch therefore needs no shuffled list and no saved state. A batch
-// costs the same at step ten million as at step 0, and is the same on every node.
+// epoch (position.go). A shard may mix several pools of examples in fixed proportions. The position then
+// selects a pool first, and each pool is shuffled separately (mix.go). Batch therefore needs no shuffled list and
+// no saved state. A batch costs the same at step ten million as at step 0, and is the same on every node.
 //
 // A step takes the next positions, and sorts their examples by length, so that the rows of a lane need
 // little padding (order.go). The length of a batch depends on the lane's examples and the job's length
@@ -21,8 +21,8 @@
 // tasks.MaskedTokens (mask.go). The masked tokens of a validation example depend only on the example,
 // so that evaluations can be compared.
 //
-// Only the mapped file grows with the number of training examples. They are sorted by
-// class, so balanced sampling needs no list of each class's examples.
+// Heap memory does not grow with the number of training examples. The file stores them sorted by class, so
+// even balanced sampling needs only one range per class.
 //
 // # Failure
 //

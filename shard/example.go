@@ -18,7 +18,7 @@ type Example struct {
 
 	// Labels depend on the task.
 	//   - tasks.NextTokens: one for each token, not shifted, as in Hugging Face; Ignore for
-	//     tokens without loss. nil: the tokens themselves (plain text).
+	//     tokens without loss. If Labels is nil, the tokens are their own labels (plain text).
 	//   - tasks.OneClass: one, the class.
 	//   - tasks.Number: one, the value's math.Float32bits.
 	//   - tasks.TargetTokens: the ids of the target; Ignore for tokens without loss.
@@ -28,18 +28,18 @@ type Example struct {
 	//   - a task with groups: nil.
 	Labels []int32
 
-	// Group has the rows of an example of a task with groups, and is nil for other tasks. Tokens are then those of its longest
-	// row, by which examples are sorted. Group.Example sets both.
+	// Group holds the rows of the example if the task's loss compares several rows, and is nil otherwise. Tokens
+	// must then be the tokens of the longest row, whose length is used for sorting. Group.Example sets both fields.
 	Group *Group
 
-	// Starts are where the second and later segments start in Tokens, ascending: the
-	// examples of a pack (tasks.NextTokens), or the second text of a pair (tasks.OneClass,
-	// tasks.Number, tasks.ClassSet). nil: one segment.
+	// Starts divides Tokens into segments. It lists the index of the first token of each segment after the first, in
+	// ascending order, and is nil for a single segment. The segments are the examples that were packed into one row
+	// (tasks.NextTokens), or the two texts of a pair (tasks.OneClass, tasks.Number, tasks.ClassSet).
 	Starts []int32
 
 	Validation bool // used only for evaluation
 
-	// Pool is the index of a training example's pool, for Build; 0 if there are none.
+	// Pool tells Build which of its pools a training example belongs to. It is 0 if there are no pools.
 	Pool int
 }
 
@@ -88,12 +88,12 @@ func (x *Example) checkStarts(task tasks.Task) error {
 		return fmt.Errorf("%d segments; an example of %v has one", len(x.Starts)+1, task)
 	}
 
-	before := int32(0)
+	previous := int32(0)
 	for i, at := range x.Starts {
-		if at <= before || int(at) >= len(x.Tokens) {
-			return fmt.Errorf("segment %d starts at token %d, expected %d to %d", i+2, at, before+1, len(x.Tokens)-1)
+		if at <= previous || int(at) >= len(x.Tokens) {
+			return fmt.Errorf("segment %d starts at token %d, expected %d to %d", i+2, at, previous+1, len(x.Tokens)-1)
 		}
-		before = at
+		previous = at
 	}
 	return nil
 }
@@ -108,8 +108,8 @@ func (x *Example) checkCausal(info Info) error {
 	return x.checkPack()
 }
 
-// checkPack checks that the first token of each segment has no loss: it would be predicted
-// from the segment before.
+// checkPack checks that the first token of each packed example is labeled Ignore. Otherwise the model would be
+// trained to predict that token from the unrelated example before it.
 func (x *Example) checkPack() error {
 	if len(x.Starts) == 0 {
 		return nil
@@ -159,12 +159,12 @@ func isFinite(x float32) bool {
 
 // checkClassSet checks the labels of tasks.ClassSet.
 func (x *Example) checkClassSet(info Info) error {
-	least := int32(0)
+	minClass := int32(0)
 	for i, class := range x.Labels {
-		if class < least || int(class) >= info.Classes {
+		if class < minClass || int(class) >= info.Classes {
 			return fmt.Errorf("label %d is class %d, expected ascending classes from 0 to %d", i, class, info.Classes-1)
 		}
-		least = class + 1
+		minClass = class + 1
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ import (
 //	header   72 bytes: magic; uint32 version, task, vocabulary, classes, blank,
 //	         decoder start, longest example, longest target; uint64 training
 //	         examples, validation examples, tokens, words of the examples
-//	index    16 bytes per example: uint64 word at which it ends, uint32 tokens,
-//	         uint32 labels; its other words are starts
-//	words    4 bytes each: tokens, labels and starts of one example after another
+//	index    16 bytes per example: uint64 end offset in words, uint32 number of
+//	         tokens, uint32 number of labels; the remaining words are Starts
+//	words    int32 values: the Tokens, Labels and Starts of each example in turn
 //	pools    only in version 3, 16 bytes per pool: uint64 examples, draws
 //	hash     SHA-256 of everything before
 //
@@ -148,8 +148,8 @@ func parseHeader(b []byte) (header, error) {
 	return h, nil
 }
 
-// entry is an example's place in the file: the byte at which its words start, and the number
-// of its tokens, labels and starts.
+// entry locates an example in the file. It holds the byte offset of the example's data, and the lengths of its
+// Tokens, Labels and Starts.
 type entry struct{ at, tokens, labels, starts int }
 
 // entry returns row i of the index: training examples first, then validation examples.
@@ -164,7 +164,7 @@ func (s *Set) entry(i int) entry {
 	return e
 }
 
-// row returns the word at which example i starts, and its row of the index.
+// row returns the offset of example i's data, in 32-bit words, and the raw bytes of its index entry.
 func (s *Set) row(i int) (begin uint64, row []byte) {
 	at := headerSize + entrySize*i
 	if i > 0 {

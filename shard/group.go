@@ -7,11 +7,12 @@ import (
 	"carillon/job/tasks"
 )
 
-// Group is an example of a task with groups (tasks.Groups). It is never divided between lanes. Its rows are:
+// Group is an example that consists of several rows, which the loss compares. It is never divided between lanes.
+// Its rows are:
 //   - for embeddings, the anchor and then the documents; for a scored pair, its two texts;
 //   - for a reranker or a reward model, the candidates;
 //   - for preferences, the prompt with the chosen and with the rejected answer;
-//   - where the answers are sampled, the prompt.
+//   - for reinforcement learning, only the prompt, because the answers are sampled during training.
 type Group struct {
 	Rows []Row
 
@@ -19,10 +20,11 @@ type Group struct {
 	// other. Classes are numbered from 1, and 0 means no class.
 	Class int32
 
-	// Record is a JSON object with the columns that graders read.
+	// Record is a JSON object with the dataset columns that the graders (reward functions) need.
 	Record string
 
-	// Position is the group's position in the job or in the evaluation. It is set only in a Batch.
+	// Position is the group's index in the sequence of examples that training or evaluation draws. It is set only
+	// in a Batch.
 	Position uint64
 }
 
@@ -36,7 +38,7 @@ type Row struct {
 // maxGroupRows limits the memory of a lane.
 const maxGroupRows = 1 << 10
 
-// Example returns the example that consists of the group, which must have a row.
+// Example wraps the group in an Example. The group must have at least one row.
 func (g Group) Example() Example {
 	longest := slices.MaxFunc(g.Rows, func(a, b Row) int { return len(a.Tokens) - len(b.Tokens) })
 	return Example{Tokens: longest.Tokens, Group: &g}
@@ -95,6 +97,7 @@ func (x *Example) checkGroup(info Info) error {
 func fitsTask(rows int, task tasks.Task) bool {
 	switch task.Example() {
 	case tasks.Single:
+		return false
 	case tasks.Prompt:
 		return rows == 1
 	case tasks.Pair:
@@ -125,8 +128,8 @@ func (s *Set) groups(b *Batch, p Sampler) {
 	}
 }
 
-// PadRows returns a batch of n rows: the given rows, followed by empty ones. Its length is the smallest of lengths
-// that fits the longest row. For a task that generates, the tokens of the answers are labeled.
+// PadRows returns a batch of n rows: the given rows, followed by empty ones. lengths lists the allowed padded
+// lengths, and the smallest that fits is used. For a generative task, the tokens from Row.Start on are the labels.
 func PadRows(task tasks.Task, rows []Row, n int, lengths []int) Batch {
 	longest := 0
 	for _, r := range rows {

@@ -15,13 +15,14 @@ import (
 const (
 	groupHeaderWords = 2
 	rowHeaderWords   = 3
-	// sameAsExample, in place of a row's length, means that the row has the example's tokens, which are not repeated.
+	// sameAsExample is stored as the length of a row whose tokens equal Example.Tokens. Those tokens are then not
+	// stored a second time.
 	sameAsExample = -1
 )
 
 var errGroupSize = fmt.Errorf("expected a group of 1 to %d rows", maxGroupRows)
 
-// storedLabels returns the words that a file has in the place of the example's labels.
+// storedLabels returns what the file stores as the example's labels: x.Labels, or the encoding of x.Group.
 func (x *Example) storedLabels() []int32 {
 	g := x.Group
 	if g == nil {
@@ -58,7 +59,7 @@ func (x *Example) storedLabelsLen() int {
 	return n
 }
 
-// unpack replaces the labels of an example that was read from a file by the group that they store.
+// unpack decodes x.Group from x.Labels, where the file stores it, and clears x.Labels.
 func (x *Example) unpack() error {
 	g, err := unpackGroup(x.Tokens, x.Labels)
 	if err != nil {
@@ -69,7 +70,8 @@ func (x *Example) unpack() error {
 	return nil
 }
 
-// unpackGroup is the inverse of storedLabels. tokens are those of the example. The rows refer to the memory of both arguments.
+// unpackGroup decodes the words that storedLabels returned for a group. tokens is the example's Tokens field.
+// The returned rows alias both slices.
 func unpackGroup(tokens, words []int32) (*Group, error) {
 	if len(words) < groupHeaderWords || words[1] < 1 || words[1] > maxGroupRows {
 		return nil, errGroupSize

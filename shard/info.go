@@ -20,7 +20,7 @@ type Info struct {
 	DecoderStart int32
 }
 
-// maxMultiLabels limits the memory of a batch, which has a number for each row and class.
+// maxMultiLabels limits the classes of a multi-label task, because a batch's targets have the shape [rows, classes].
 const maxMultiLabels = 1 << 16
 
 func (in Info) check() error {

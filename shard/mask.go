@@ -76,18 +76,20 @@ func (m Masking) replacement(key rng.Key, at uint64, token int32) int32 {
 	return token
 }
 
-// MaskKey returns the key for the training example at a position of the job. So an example is
-// masked differently in each epoch.
+// MaskKey returns the random number key for masking a training example. The key depends on the position at which
+// the job draws the example, so an example is masked differently in each epoch.
 func MaskKey(seed, position uint64) rng.Key {
 	return rng.NewKey(seed, rng.ForMasking, position)
 }
 
-// ValidationMaskKey returns the key for a validation example. It depends only on the tokens
-// (FNV-1a, 64 bits), so all jobs are evaluated on the same masked tokens.
+// ValidationMaskKey returns the random number key for masking a validation example. It depends only on a hash of
+// the tokens (64-bit FNV-1a), so all jobs are evaluated on the same masked tokens.
 func ValidationMaskKey(tokens []int32) rng.Key {
-	hash := uint64(0xcbf29ce484222325)
+	const fnvOffset, fnvPrime = 0xcbf29ce484222325, 0x100000001b3
+
+	hash := uint64(fnvOffset)
 	for _, id := range tokens {
-		hash = (hash ^ uint64(uint32(id))) * 0x100000001b3
+		hash = (hash ^ uint64(uint32(id))) * fnvPrime
 	}
 	return rng.NewKey(0, rng.ForValidationMasking, hash)
 }

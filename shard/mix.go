@@ -9,22 +9,22 @@ import (
 	"carillon/job/rng"
 )
 
-// Pool is a set of training examples that fills a fixed fraction of each epoch. It is shuffled in passes of its own, so
-// no example repeats before all others of the pool have been drawn.
+// Pool is a set of training examples that fills a fixed fraction of each epoch. Each pool is sampled without
+// replacement, and is reshuffled when all of its examples have been drawn. One such cycle is called a pass.
 type Pool struct {
 	// Examples is the number of examples in the pool.
 	Examples int
 
-	// Draws is the number of positions that the pool fills in each epoch. If it exceeds Examples, examples repeat
-	// within an epoch. If it is smaller, one pass over the pool takes more than an epoch.
+	// Draws is how many examples each epoch draws from the pool. If it exceeds Examples, examples repeat within an
+	// epoch. If it is smaller, one pass over the pool takes more than an epoch.
 	Draws int
 }
 
 // poolSize is the size of a row in the file's table of pools.
 const poolSize = 16
 
-// mix assigns the positions of a job to pools. It holds the prefix sums of the pools' examples and draws.
-// A shard without pools has the zero value.
+// mix assigns a pool to each position in a job's sequence of examples. Its fields are the prefix sums of
+// Pool.Examples and of Pool.Draws. A shard without pools uses the zero value.
 type mix struct{ first, draws []uint64 }
 
 func newMix(pools []Pool) mix {
@@ -42,9 +42,12 @@ func newMix(pools []Pool) mix {
 
 func (m mix) pools() int { return max(0, len(m.first)-1) }
 
-// draw returns the pool of a position, and how many earlier positions have that pool. It bisects the pools, and assigns
-// the positions to the two halves as evenly as integers allow (Bresenham 1965). So in any range of positions a pool gets its
-// fraction to within one position per bisection, and exactly in an epoch.
+// draw returns the pool that a position draws from, and the number of earlier draws from that pool.
+//
+// It splits the list of pools into two halves, and interleaves the halves in proportion to their draws, as evenly
+// as integers allow (Bresenham 1965). For example, a ratio of 2:1 gives A B A A B A. It then repeats this within
+// the chosen half. Each pool gets exactly its share of an epoch. In any other range of positions, the error is at
+// most one draw per split.
 func (m mix) draw(position uint64) (pool int, earlier uint64) {
 	from := 0
 	to := m.pools()
@@ -54,19 +57,19 @@ func (m mix) draw(position uint64) (pool int, earlier uint64) {
 		all := m.draws[to] - m.draws[from]
 
 		// The position belongs to the first half if it increases that half's rounded share.
-		before := fractionOf(position, part, all)
-		if fractionOf(position+1, part, all) > before {
+		inFirstHalf := fractionOf(position, part, all)
+		if fractionOf(position+1, part, all) > inFirstHalf {
 			to = middle
-			position = before
+			position = inFirstHalf
 		} else {
 			from = middle
-			position -= before
+			position -= inFirstHalf
 		}
 	}
 	return from, position
 }
 
-// fractionOf returns n*part/all, rounded to the nearest. part must be below all.
+// fractionOf returns round(n*part/all) without overflow. It requires part < all.
 func fractionOf(n, part, all uint64) uint64 {
 	high, low := bits.Mul64(n, part)
 	low, carry := bits.Add64(low, all/2, 0)
@@ -81,7 +84,8 @@ func (m mix) example(seed, position uint64) int {
 	return int(m.first[pool] + Permute(passKey(seed, pool, earlier/n), earlier%n, n))
 }
 
-// passKey returns the key that shuffles a pass over a pool. Pool 0 is shuffled as in a job without pools.
+// passKey returns the random number key that shuffles one pass over a pool. Pool 0 uses the same keys as the
+// epochs of a job without pools.
 func passKey(seed uint64, pool int, pass uint64) rng.Key {
 	if pool == 0 {
 		return rng.NewKey(seed, rng.ForExamples, pass)
@@ -93,7 +97,7 @@ func passKey(seed uint64, pool int, pass uint64) rng.Key {
 // The running time grows with the result.
 func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
 	m := newMix(pools)
-	want := permute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples), true)
+	want := unpermute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples))
 	for position := want; ; position++ {
 		if p, earlier := m.draw(position); p == pool && earlier == want {
 			return position
@@ -101,7 +105,7 @@ func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
 	}
 }
 
-// EpochLen returns the number of positions of an epoch: Len, or the draws of all pools.
+// EpochLen returns how many examples an epoch draws: the sum of the pools' Draws, or Len if there are no pools.
 func (s *Set) EpochLen() int {
 	if m := s.mix; m.pools() > 0 {
 		return int(m.draws[m.pools()])
@@ -127,7 +131,7 @@ func checkPools(pools []Pool, train uint64) error {
 	return nil
 }
 
-// checkMembers returns an error unless each pool has as many of the training examples as it says.
+// checkMembers checks that exactly Pool.Examples training examples belong to each pool. train must be sorted by pool.
 func checkMembers(pools []Pool, train []*Example) error {
 	if len(pools) == 0 {
 		pools = []Pool{{Examples: len(train), Draws: len(train)}}

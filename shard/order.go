@@ -8,7 +8,7 @@ import (
 
 // pick is the example that was drawn for one row of a batch.
 type pick struct {
-	position uint64 // position in the job, or in the order of evaluation
+	position uint64 // index in the sequence of examples that training or evaluation draws
 	example  int    // index of the example in the shard
 	tokens   int    // length of the example
 }
@@ -21,17 +21,17 @@ type span struct {
 	balanced bool
 }
 
-// sorter sorts the examples of a span. It keeps the last result, so that all lanes of a step
-// together sort once.
+// sorter sorts the examples of a span by length. It caches the last result, so that a step is sorted only once for
+// all of its lanes.
 type sorter struct {
 	mu     sync.Mutex
 	span   span
 	sorted []pick
 }
 
-// batch returns micro batch j of a span whose examples are sorted by length: the longest first,
-// equal ones by position. It has fewer than rows examples if the span ends. It uses dst's memory.
-func (o *sorter) batch(dst []pick, sp span, j, rows int, at func(position uint64) pick) []pick {
+// batch sorts the examples of a span with longestFirst, cuts them into micro-batches with the given number of rows,
+// and returns micro-batch j. At the end of the span, the result may be short or empty. It reuses dst's memory.
+func (o *sorter) batch(dst []pick, sp span, j, rows int, pickAt func(position uint64) pick) []pick {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -39,7 +39,7 @@ func (o *sorter) batch(dst []pick, sp span, j, rows int, at func(position uint64
 		o.span = sp
 		o.sorted = o.sorted[:0]
 		for i := range uint64(sp.n) {
-			o.sorted = append(o.sorted, at(sp.first+i))
+			o.sorted = append(o.sorted, pickAt(sp.first+i))
 		}
 		slices.SortFunc(o.sorted, longestFirst)
 	}

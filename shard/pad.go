@@ -10,8 +10,8 @@ import (
 
 // Batches yields batches without labels for inference, the longest examples first, and the indexes of their examples.
 // All batches have about the same number of tokens, and at most maxRows rows; the last rows of a batch may
-// be empty. longest is the model's maximum sequence length.
-func Batches(examples []Example, longest, maxRows int) iter.Seq2[[]int, Batch] {
+// be empty. maxLen is the model's maximum sequence length.
+func Batches(examples []Example, maxLen, maxRows int) iter.Seq2[[]int, Batch] {
 	return func(yield func([]int, Batch) bool) {
 		order := make([]int, len(examples))
 		for i := range order {
@@ -22,7 +22,7 @@ func Batches(examples []Example, longest, maxRows int) iter.Seq2[[]int, Batch] {
 		})
 
 		for len(order) > 0 {
-			length := min(job.PaddedLength(len(examples[order[0]].Tokens)), longest)
+			length := min(job.PaddedLength(len(examples[order[0]].Tokens)), maxLen)
 			rows := min(max(1, batchTokens/length), maxRows)
 			batch := order[:min(rows, len(order))]
 			order = order[len(batch):]
@@ -112,12 +112,12 @@ func (b *Batch) setTokens(row int, x Example) {
 	at := row * b.Len
 	copy(b.Tokens[at:at+b.Len], x.Tokens)
 
-	before := 0 // number of segment starts at or before token i
+	segment := 0
 	for i := range x.Tokens {
-		for before < len(x.Starts) && int(x.Starts[before]) <= i {
-			before++
+		for segment < len(x.Starts) && int(x.Starts[segment]) <= i {
+			segment++
 		}
-		b.Mask[at+i] = int32(before + 1)
+		b.Mask[at+i] = int32(segment + 1)
 	}
 }
 
@@ -143,11 +143,12 @@ func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 		copy(targets, x.Labels)
 		shiftRight(b.DecoderTokens[row*b.TargetLen:][:b.TargetLen], targets, decoderStart)
 	case tasks.Vector:
+		// An embedding has no labels.
 	}
 }
 
-// shiftRight writes the decoder's input for a target into dst, which must be all zeros. Both have the same length, at
-// least 1.
+// shiftRight writes the decoder's input to dst: the start token, followed by the target without its last token.
+// dst must be all zeros, so that Ignore becomes 0. Both slices must have the same length, at least 1.
 func shiftRight(dst, target []int32, start int32) {
 	dst[0] = start
 	for i, id := range target[:len(target)-1] {

@@ -10,10 +10,13 @@ import (
 // computing the others.
 func Permute(key rng.Key, i, n uint64) uint64 { return permute(key, i, n, false) }
 
+// unpermute is the inverse of Permute: it returns the index at which the permutation has the given element.
+func unpermute(key rng.Key, element, n uint64) uint64 { return permute(key, element, n, true) }
+
 // FirstPosition returns the position of a training example in the first epoch of a job with n
 // training examples: the inverse of Permute.
 func FirstPosition(seed, example, n uint64) uint64 {
-	return permute(rng.NewKey(seed, rng.ForExamples, 0), example, n, true)
+	return unpermute(rng.NewKey(seed, rng.ForExamples, 0), example, n)
 }
 
 // permute runs a 4-round Feistel network, or its inverse, on the smallest power of four that

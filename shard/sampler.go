@@ -13,8 +13,9 @@ import (
 // Its fields are described in package job; convert the result of job.Spec.SamplerConfig to get one.
 type Sampler job.SamplerConfig
 
-// evalRows returns the number of examples in an evaluation batch. Evaluation generates one answer per example
-// instead of Generations, so this gives as many answers as in a training batch.
+// evalRows returns the number of examples in an evaluation batch. In reinforcement learning, training samples
+// p.Generations completions per prompt, but evaluation only one. An evaluation batch can therefore hold that many
+// times more prompts.
 func (p Sampler) evalRows() int { return p.MicroBatch * max(1, p.Generations) }
 
 // Check returns an error if the sampler does not fit this set. Batch and EvalBatch need a sampler
@@ -35,7 +36,7 @@ func (s *Set) Check(p Sampler) error {
 	return s.checkChanges(p)
 }
 
-// checkChanges checks the settings that change training rows at random.
+// checkChanges checks the settings for balanced sampling, token dropout and masking.
 func (s *Set) checkChanges(p Sampler) error {
 	info := s.Info()
 	switch {
@@ -51,7 +52,7 @@ func (s *Set) checkChanges(p Sampler) error {
 	return info.checkMasking(p)
 }
 
-// endPosition returns the first position after the last epoch.
+// endPosition returns how many examples the job draws in all epochs together. If Epochs is 0, there is no limit.
 func (s *Set) endPosition(p Sampler) uint64 {
 	if p.Epochs == 0 {
 		return math.MaxUint64

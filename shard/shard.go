@@ -13,7 +13,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// Hash is the SHA-256 of a shard without its last 32 bytes. It identifies a job's data.
+// Hash is the SHA-256 of a shard file, excluding the last 32 bytes, which store it. It identifies a job's data.
 type Hash [32]byte
 
 // String returns the hash in hexadecimal.
@@ -73,12 +73,13 @@ func mapped(f *os.File, hash string) (*Set, error) {
 	}
 
 	s, err := parse(m)
-	if err == nil && hash != "" && s.hash.String() != hash {
-		err = fmt.Errorf("the hash is %v, expected %s", s.hash, hash)
-	}
 	if err != nil {
 		m.Unmap()
 		return nil, err
+	}
+	if hash != "" && s.hash.String() != hash {
+		m.Unmap()
+		return nil, fmt.Errorf("the hash is %v, expected %s", s.hash, hash)
 	}
 
 	s.unmap = m.Unmap
@@ -124,8 +125,8 @@ func (s *Set) MaxTarget() int { return s.header.longestTarget }
 // Tokens returns the number of tokens of all examples together.
 func (s *Set) Tokens() int { return int(s.header.tokens) }
 
-// Example returns a copy of training example i, in [0, Len). They are in Build's order, sorted by
-// pool and for tasks.OneClass by class.
+// Example returns a copy of training example i, in [0, Len). The examples are sorted by pool, and for
+// tasks.OneClass also by class. Apart from that, they keep the order in which they were passed to Build.
 func (s *Set) Example(i int) Example { return s.copyOf(i, false) }
 
 // Validation returns a copy of validation example i, in [0, ValidationLen), in Build's order.
@@ -144,8 +145,8 @@ func (s *Set) copyOf(i int, validation bool) Example {
 	return x
 }
 
-// read returns an example as it is in the file, with a group still packed, and the words that it refers to.
-// It uses the memory of buf if that is large enough.
+// read copies an example from the file into buf, which it grows if necessary. It returns the example, whose slices
+// alias the buffer, and the buffer for reuse. A Group is left encoded in Labels (see unpack).
 func (s *Set) read(e entry, buf []int32) (x Example, words []int32) {
 	n := e.tokens + e.labels + e.starts
 	words = slices.Grow(buf[:0], n)[:n]
