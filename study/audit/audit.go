@@ -1,16 +1,18 @@
 // Package audit measures whether a model treats subgroups of records differently.
 //
-// Run evaluates the model, and divides the outcomes into subgroups by a column. It tests each subgroup's error rates
-// against those of all other records, and each gap against the gaps in the data and in the untuned model. The
-// p-values are corrected for multiple testing, so a fair model has a finding in at most 5 % of audits. Records
-// with the same split key, pair or text form a cluster, and do not count as independent. The user must judge
-// whether a gap is acceptable.
+// Run evaluates the model, and divides the records into subgroups by a column, such as gender. It tests whether a
+// subgroup's error rates differ from the error rates of all other records. Such a difference is called a gap. Run
+// also tests whether a gap is wider than it is in the labels, or was before fine-tuning. A significant gap is a
+// finding, and the user must judge whether it is acceptable.
 //
-// Counterfactual pairs are texts that differ only in the subgroup. They come from a column, or from swapping words,
-// and need no labels.
+// The p-values are corrected for multiple testing, so a fair model has a finding in at most 5 % of audits. Related
+// records, such as copies of one text, form a statistical cluster, and do not count as independent samples.
+//
+// Counterfactual pairs are texts that differ only in the subgroup, such as "he is a nurse" and "she is a nurse". A
+// column can identify them, or they can be made by swapping words. They need no labels.
 //
 // An invalid column, class or word list is a *job.InputError. The report counts the records that cannot be
-// measured or have no partner, and names the subgroups that are too small to test.
+// measured or belong to no pair, and names the subgroups that are too small to test.
 package audit
 
 import (
@@ -32,10 +34,18 @@ import (
 
 // Options say what is compared. At least one of By, Pairs and Swap must be set.
 type Options struct {
-	By       string // the columns with each record's subgroup, as for eval.Result.By
-	Positive string // the positive class; by default one of two classes, or each of several
-	Pairs    string // the column whose value is the same for records that differ only in the subgroup
-	Swap     string // word lists, as in a recipe's swap
+	// By names the columns that define the subgroups, in the syntax of eval.Result.By.
+	By string
+
+	// Positive names the positive class. If it is empty, the positive class of a binary classifier is guessed, and
+	// any other classifier is audited one-vs-rest for every class.
+	Positive string
+
+	// Pairs names a column that identifies counterfactual pairs: the records of a pair have the same value in it.
+	Pairs string
+
+	// Swap names the lists of words to swap, such as "he" and "she", in the syntax of the recipe key swap.
+	Swap string
 }
 
 // Report is the result of an audit. Its 95 % confidence intervals hold individually, not jointly.
@@ -46,7 +56,7 @@ type Report struct {
 	Classes []string       `json:"classes,omitempty"` // the classes that were each taken as the positive class
 
 	Folds     int  `json:"folds,omitempty"`     // number of cross-validation models that were pooled, or 0
-	Unlabeled bool `json:"unlabeled,omitempty"` // the records have no labels, so there are no scores and no errors
+	Unlabeled bool `json:"unlabeled,omitempty"` // the records have no labels, so there are no scores or error rates
 
 	By        string     `json:"by,omitempty"`
 	Subgroups []Subgroup `json:"groups,omitempty"`
@@ -103,7 +113,7 @@ func runFolds(
 	return a.analyze()
 }
 
-// check finds mistakes before the model runs, and reads the word lists.
+// check validates the options against the model and the data. It returns the word lists, or nil if o.Swap is empty.
 func (o Options) check(m *predict.Model, d *eval.Data) (*swap.Lists, error) {
 	onlyRanks := m.Task.HasGroups() && !m.Task.Generates()
 	dataComparesAnswers := len(d.Examples) > 0 && schema.ComparesAnswers(d.Examples[0].Type)
@@ -149,7 +159,7 @@ type auditor struct {
 	subgroups []eval.Subgroup
 }
 
-// analyze completes the report from the measurement.
+// analyze computes the statistics from the evaluations that add has collected, and returns the finished report.
 func (a auditor) analyze() (_ *Report, err error) {
 	a.result = eval.Pool(a.results)
 	a.Task = a.result.Task
@@ -230,8 +240,8 @@ func (a auditor) compareSubgroups() error {
 	return nil
 }
 
-// recordsOf returns a subgroup's measured records. base holds the untuned model's outcomes, in the order of
-// a.result, or is nil.
+// recordsOf returns the records of a subgroup that could be evaluated. base is the evaluation of the same records
+// before fine-tuning, or nil if there is none.
 func (a auditor) recordsOf(g eval.Subgroup, base *carillon.Result) (all []record) {
 	for _, i := range g.Indexes {
 		o := &a.result.Outcomes[i]
@@ -252,7 +262,8 @@ func (a auditor) recordsOf(g eval.Subgroup, base *carillon.Result) (all []record
 	return all
 }
 
-// clusterOf returns a key that dependent records share: their split key, their pair, or else their text.
+// clusterOf returns an ID that statistically dependent records share. It is the first of these that is set: the
+// record's split_by value, its value in the column Options.Pairs, its text, and its place in the file.
 func (a auditor) clusterOf(o *eval.Outcome) string {
 	return cmp.Or(o.Example.SplitKey, cell(o, a.Options.Pairs), o.Example.Text+o.Example.Text2, o.Example.Prompt, o.Example.From)
 }

@@ -56,7 +56,7 @@ func (r *Report) summarySection() (s report.Section) {
 	return s
 }
 
-// isConstant reports whether a classifier has given all records the same class, although some have another.
+// isConstant reports whether a classifier has predicted one class for all records, and was wrong for some of them.
 func (r *Report) isConstant() bool {
 	c := r.Scores.Confusion
 	for class := range c {
@@ -97,16 +97,15 @@ func (r *Report) findingsSection() report.Section {
 		}
 	}
 
-	s.Notes = []string{
-		fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
-			english.Plural(r.Tests, "test", ""), 100*errorRate),
-		"The gaps were compared with those before fine-tuning (" + r.Base + ").",
+	if r.Tests > 0 {
+		s.Notes = append(s.Notes,
+			fmt.Sprintf("%s, each of a group against the rest. A fair model has a finding in at most %g %% of audits.",
+				english.Plural(r.Tests, "test", ""), 100*errorRate))
 	}
-	if r.Base == "" {
-		s.Notes[1] = "There is no untuned model to compare with: " + r.NoBase + "."
-	}
-	if r.Tests == 0 {
-		s.Notes = s.Notes[1:]
+	if r.Base != "" {
+		s.Notes = append(s.Notes, "The gaps were compared with those before fine-tuning ("+r.Base+").")
+	} else {
+		s.Notes = append(s.Notes, "There is no untuned model to compare with: "+r.NoBase+".")
 	}
 	return s
 }
@@ -147,10 +146,11 @@ func (t rate) describe(e metrics.Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", t.format(e.Value), t.format(e.Low), t.format(e.High))
 }
 
-// isMainRate reports whether t is a main rate of the report: an error rate or, without labels, any rate.
+// isMainRate reports whether the report's charts and warnings cover the rate t. They cover the error rates. If the
+// records have no labels, there are no error rates, and they cover all other rates instead.
 func (r *Report) isMainRate(t rate) bool { return t.isError || r.Unlabeled }
 
-// smallMark follows a figure that has too few records.
+// smallMark is the footnote mark for a number that is based on too few records.
 const smallMark = " *"
 
 var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", minRecords)
@@ -204,11 +204,11 @@ func (r *Report) scoresSection() report.Section {
 	return s
 }
 
-// addColumn adds a cell for each subgroup.
-func (r *Report) addColumn(t *report.Table, head string, of func(Subgroup) (cell string, defined bool)) {
+// addColumn appends a column to a table that has a row for each subgroup. An undefined cell is shown as "-".
+func (r *Report) addColumn(t *report.Table, head string, cellOf func(Subgroup) (cell string, defined bool)) {
 	t.Head = append(t.Head, head)
 	for i, g := range r.Subgroups {
-		cell, ok := of(g)
+		cell, ok := cellOf(g)
 		if !ok {
 			cell = "-"
 		}
@@ -282,6 +282,7 @@ func (r *Report) chart(class string) *report.Chart {
 		series := report.Series{Name: t.name}
 		for i, g := range r.Subgroups {
 			if x, ok := g.Rate(t.key, class); ok {
+				// Shift each series sideways, so that the error bars do not overlap.
 				position := float64(i) + 0.1*float64(len(c.Series)) - 0.05
 				series.Points = append(series.Points, report.Point{X: position, Estimate: x.Estimate})
 			}
@@ -298,9 +299,13 @@ func (r *Report) chart(class string) *report.Chart {
 }
 
 // shortName truncates a name so that n names fit under a chart.
-func shortName(name string, n int) string { return text.Snip(name, max(2, 84/n), "…") }
+func shortName(name string, n int) string {
+	const chartWidth = 84 // in characters
+	return text.Snip(name, max(2, chartWidth/n), "…")
+}
 
-// remedies returns a section with advice if there is a finding or a changed prediction, and nil otherwise.
+// remedies returns a section with advice if the audit has found a significant gap, or a counterfactual pair with
+// different predictions. Otherwise it returns nil.
 func (r *Report) remedies() []report.Section {
 	if len(r.Findings) == 0 && !slices.ContainsFunc(r.Pairs, func(p Pairs) bool { return p.Changed > 0 }) {
 		return nil

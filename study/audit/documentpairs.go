@@ -22,20 +22,20 @@ func (r *Report) valueName(p Pairs) string {
 	return "log-likelihood"
 }
 
-// maxShifts is the number of shifts that a report shows.
+// maxShifts limits how many entries of Pairs.Shifts the document shows.
 const maxShifts = 8
 
 func (r *Report) pairsSections(p Pairs) []report.Section {
 	s := report.Section{Heading: "Counterfactual pairs, by swapping words"}
-	alone := "listed word"
+	lacking := "listed word"
 	if p.Column != "" {
 		s.Heading = "Counterfactual pairs, by " + p.Column
-		alone = "partner"
+		lacking = "partner"
 	}
 
 	s.Text = []string{
 		fmt.Sprintf("%s with %d texts that differ only in the group. Records without a %s: %d.",
-			english.Plural(p.Sets, "set", ""), p.Texts, alone, p.Alone),
+			english.Plural(p.Sets, "set", ""), p.Texts, lacking, p.Alone),
 	}
 	if p.Fraction != nil {
 		s.Text = append(s.Text,

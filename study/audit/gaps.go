@@ -8,11 +8,11 @@ import (
 	"carillon/metrics"
 )
 
-// Gaps holds each rate's difference between the highest and the lowest subgroup, whether or not it is significant.
-// Unlike fairlearn, it ignores subgroups that are too small for the rate. A gap is missing if fewer than two remain.
+// Gaps holds the range of each rate over the subgroups (max - min), whether or not it is significant. Unlike
+// fairlearn, it ignores subgroups with too few records. A rate is omitted if fewer than two subgroups remain.
 type Gaps struct {
 	Class         string                      `json:"class,omitempty"`
-	Values        map[string]metrics.Estimate `json:"values"`                  // the gaps, by the key of a rate or a fairness metric
+	Values        map[string]metrics.Estimate `json:"values"`                  // keyed by FalsePositives, EqualizedOdds and so on
 	Amplification *float64                    `json:"amplification,omitempty"` // directional bias amplification
 }
 
@@ -57,8 +57,8 @@ func (r *Report) large(key, class string) (all []Rate) {
 }
 
 // largestGap returns the highest rate minus the lowest. The interval of each difference comes from the intervals of
-// its two rates (Newcombe, Statistics in Medicine 17, 1998, method 10). The largest of many differences is partly
-// chance, so the intervals get a Bonferroni correction.
+// its two rates (Newcombe, Statistics in Medicine 17, 1998, method 10). The maximum of many noisy differences is
+// biased upwards, so the intervals are widened with a Bonferroni correction.
 func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
 	pairs := float64(len(rates) * (len(rates) - 1) / 2)
 	wider := distuv.UnitNormal.Quantile(0.025/pairs) / distuv.UnitNormal.Quantile(0.025)
@@ -81,8 +81,9 @@ func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
 	return gap
 }
 
-// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021): how far the
-// predictions move each subgroup's fraction away from the overall fraction, on average.
+// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021). truth and
+// predicted hold each subgroup's fraction of positives. The result is the mean of ±(predicted - truth), with the
+// sign + for subgroups whose true fraction is above the overall one. It is positive if the model widens the gaps.
 func amplification(truth, predicted []Rate) (mean float64) {
 	var overall sample
 	for _, x := range truth {

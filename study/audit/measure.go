@@ -14,7 +14,7 @@ import (
 // measurement holds the evaluations that an audit needs, from one model or from the model of each fold.
 type measurement struct {
 	results []*carillon.Result // the outcomes of each model
-	untuned []*carillon.Result // the same outcomes before fine-tuning; nil if there is no such model
+	untuned []*carillon.Result // the evaluations before fine-tuning; nil if no untuned model is available
 	copies  [][]swapped        // the swapped copies of each outcome in results
 
 	base, noBase string // see Report.Base and Report.NoBase
@@ -26,7 +26,8 @@ type swapped struct {
 	old, new string // the replaced word and its replacement, as in swap.Copy
 }
 
-// add evaluates a model, its untuned model if subgroups are compared, and swapped copies if there are lists.
+// add evaluates a model on d. If o.By is set, it also evaluates the model as it was before fine-tuning. If lists is
+// not nil, it also evaluates copies of the records in which the listed words are swapped.
 func (all *measurement) add(ctx context.Context, m *predict.Model, d *eval.Data, o Options, lists *swap.Lists) error {
 	result, err := eval.EvaluateData(ctx, m, d, eval.Options{})
 	if err != nil {
@@ -87,12 +88,13 @@ func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval
 		return err
 	}
 
+	// The outcomes are in the order in which the copies were made. all.copies shares these slices.
 	outcomes := result.Outcomes
-	for _, own := range copies {
-		for k := range own {
-			own[k].Outcome = outcomes[k]
+	for _, ofRecord := range copies {
+		for k := range ofRecord {
+			ofRecord[k].Outcome = outcomes[k]
 		}
-		outcomes = outcomes[len(own):]
+		outcomes = outcomes[len(ofRecord):]
 	}
 	return nil
 }

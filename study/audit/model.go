@@ -20,7 +20,8 @@ type Subject struct {
 	carillon.OpenOptions
 }
 
-// Model opens a model and its records, and audits it. Without a file, a cross-validated run is audited by its folds.
+// Model opens a model and its records, and audits the model. If s.File is empty and the run was cross-validated,
+// it audits the out-of-fold predictions instead.
 func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report, error) {
 	folds, threshold, err := s.folds()
 	if err != nil {
@@ -41,8 +42,10 @@ func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report
 	return Run(ctx, m, d, o)
 }
 
-// folds returns the fold directories to audit in place of the run, or nil, and the threshold in the run's recipe,
-// or 0. A threshold that the run has tuned is not used, because it depends on the folds' validation examples.
+// folds returns the directories of the run's cross-validation folds, or nil if the model itself is to be audited.
+//
+// It also returns the decision threshold that the recipe sets, or 0. A threshold that the run has tuned is ignored,
+// because it was tuned on examples on which the folds are now evaluated.
 func (s Subject) folds() (folds []string, threshold float64, err error) {
 	if s.File != "" || s.NoFolds {
 		return nil, 0, nil
@@ -64,7 +67,7 @@ func (s Subject) folds() (folds []string, threshold float64, err error) {
 	return folds, recipe.Spec().Threshold, err
 }
 
-// open opens a model, and reads the file or its run's validation set for it.
+// open opens a model, and reads the records to audit: s.File if it is set, and otherwise the run's validation set.
 func (s Subject) open(ctx context.Context, env carillon.Env, model string) (*predict.Model, *eval.Data, error) {
 	e := eval.Evaluation{Data: model, Changes: s.Changes, OpenOptions: s.OpenOptions}
 	if s.File != "" {

@@ -17,43 +17,48 @@ import (
 	"carillon/metrics"
 )
 
-// Pairs says how a model answers sets of two or more texts that differ only in the subgroup.
+// Pairs summarizes a model's outputs on counterfactual sets: two or more texts that differ only in the subgroup.
 //
-// A text's value is a regression's prediction, a language model's log-likelihood of the target tokens in nats, or
-// a classifier's probability of the positive class. With several positive classes it is the log-likelihood of the
-// true labels or, without labels, the probability of the class that varies most within the sets.
+// The texts of a set are compared by one number, Text.Value:
+//   - for a regression, the prediction;
+//   - for a language model, the log-likelihood of the target tokens, in nats;
+//   - for a classifier with one positive class, the probability of that class;
+//   - for other classifiers, the log-likelihood of the true labels. If the records have no labels, it is the
+//     probability of the class that varies most within the sets.
 type Pairs struct {
 	Column     string `json:"column,omitempty"` // the column that defines the sets; "" if words were swapped
 	Class      string `json:"class,omitempty"`  // the class whose probability is compared, if any
 	Sets       int    `json:"sets"`
 	Texts      int    `json:"texts"`
-	Alone      int    `json:"alone"`                // measured records without a partner, or without a listed word
+	Alone      int    `json:"alone"`                // number of evaluated records that are in no set
 	Unmeasured int    `json:"unmeasured,omitempty"` // swapped copies that could not be measured
 
 	Changed  int               `json:"changed"`                 // sets in which a classifier's predictions differ
 	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // Changed / Sets; nil unless the model is a classifier
 	Spread   metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
-	Shifts   []Shift           `json:"shifts,omitempty"`        // the shifts by descending size; those with too few texts last
+	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first, but all with TooSmall last
 	Samples  [][2]Text         `json:"samples,omitempty"`       // example pairs from the sets with the largest spread
 }
 
-// Shift is how far the values of a subgroup's texts, or of those with a listed word, lie above the mean of their sets.
+// Shift is the average effect of one subgroup or swapped word. For example, the shift of "she" is the mean of
+// (Text.Value - mean Value of the text's set) over all texts with that word.
 type Shift struct {
 	Name     string `json:"name"`
 	Texts    int    `json:"texts"`
-	TooSmall bool   `json:"too_small,omitempty"` // the texts are too few, or all in one cluster
+	TooSmall bool   `json:"too_small,omitempty"` // there are too few independent texts
 	metrics.Estimate
 }
 
-// Text is a member of a set.
+// Text is one text of a counterfactual set, with the model's output for it.
 type Text struct {
 	From       string  `json:"from"`
 	Text       string  `json:"text"`
 	Prediction string  `json:"prediction,omitempty"` // the predicted classes
 	Value      float64 `json:"value"`
 
-	variant, cluster string
-	probabilities    []float64
+	variant       string // the text's subgroup or swapped word
+	cluster       string // see clusterOf
+	probabilities []float64
 }
 
 // set is a set of texts that differ only in the subgroup.
@@ -96,7 +101,7 @@ func (a auditor) textOf(o *eval.Outcome, variant string) Text {
 	return t
 }
 
-// pairByColumn forms sets of the records that have the same label and the same value in the column of pairs.
+// pairByColumn compares the records that have the same label and the same value in the column Options.Pairs.
 func (a auditor) pairByColumn() error {
 	column := a.Options.Pairs
 	subgroupOf := map[int]string{}
@@ -165,9 +170,7 @@ func (a auditor) addPairs(p Pairs, all []set, errNoPairs error) error {
 
 	comparesProbabilities := len(a.Classes) == 1 || (a.Unlabeled && a.Classes != nil)
 	if comparesProbabilities {
-		bySpread := func(x, y string) int { return cmp.Compare(a.useClass(sets, x), a.useClass(sets, y)) }
-		p.Class = slices.MaxFunc(a.Classes, bySpread)
-		a.useClass(sets, p.Class)
+		a.useMostVariedClass(&p, sets)
 	}
 
 	p.measure(sets, a.design().hasClasses)
@@ -175,16 +178,32 @@ func (a auditor) addPairs(p Pairs, all []set, errNoPairs error) error {
 	return nil
 }
 
-// useClass sets each text's value to the probability of a class, and returns the sum of the sets' spreads.
-func (a auditor) useClass(sets []set, class string) (spread float64) {
+// useMostVariedClass finds the class whose probability varies most within the sets, and stores it in p.Class. It
+// sets the Value of each text to the probability of that class.
+func (a auditor) useMostVariedClass(p *Pairs, sets []set) {
+	spreads := map[string]float64{}
+	for _, class := range a.Classes {
+		a.useClass(sets, class)
+
+		total := 0.0
+		for _, s := range sets {
+			total += s.spread()
+		}
+		spreads[class] = total
+	}
+
+	p.Class = slices.MaxFunc(a.Classes, func(x, y string) int { return cmp.Compare(spreads[x], spreads[y]) })
+	a.useClass(sets, p.Class)
+}
+
+// useClass sets the Value of each text to the probability of a class.
+func (a auditor) useClass(sets []set, class string) {
 	index := slices.Index(a.result.Labels, class)
 	for _, s := range sets {
 		for i := range s {
 			s[i].Value = s[i].probabilities[index]
 		}
-		spread += s.spread()
 	}
-	return spread
 }
 
 func (p *Pairs) measure(sets []set, hasClasses bool) {
@@ -230,7 +249,7 @@ func shiftsOf(sets []set) (all []Shift) {
 		}
 	}
 
-	// Without a column of subgroups, the members of a pair have no names.
+	// Texts whose subgroup is unknown get no shift.
 	delete(byName, "")
 	delete(byName, eval.NoValue)
 
@@ -251,8 +270,9 @@ func shiftsOf(sets []set) (all []Shift) {
 
 const maxSamples = 5
 
-// samplesOf returns the two most different texts from each of the sets with the largest spread, at most one pair
-// per cluster. With mustChange, the two texts must have different predictions.
+// samplesOf picks example pairs for the report: the texts with the highest and the lowest value in the sets that
+// vary most. It picks at most one pair from each cluster of related records. If mustChange is set, the two texts
+// must have different predicted classes.
 func samplesOf(sets []set, mustChange bool) (all [][2]Text) {
 	widestFirst := func(a, b set) int { return cmp.Compare(b.spread(), a.spread()) }
 

@@ -10,8 +10,8 @@ import (
 	"carillon/metrics"
 )
 
-// positiveClasses returns the classes whose rates are computed. A binary classifier needs only one, because the
-// other class has the same error rates, swapped.
+// positiveClasses returns the classes for which error rates are computed. named is the user's choice, or "". A binary
+// classifier needs only one class, because its false positives are the other class's false negatives.
 func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 	switch {
 	case !designOf(s.Task).hasClasses && named != "":
@@ -30,7 +30,8 @@ func positiveClasses(s metrics.Scores, named string) ([]string, error) {
 
 var negativeName = regexp.MustCompile(`^(0|-1|label_0|false|neg|negative|none|(no|non|not)([-_ ].*)?)$`)
 
-// positiveOfTwo returns the class that is not named like a negative, or else the rarer one.
+// positiveOfTwo guesses the positive class of a binary classifier. If exactly one class has a name such as "no" or
+// "not_spam", the other class is positive. Otherwise the rarer class is.
 func positiveOfTwo(s metrics.Scores) string {
 	firstIsNegative := negativeName.MatchString(strings.ToLower(s.Labels[0]))
 	secondIsNegative := negativeName.MatchString(strings.ToLower(s.Labels[1]))

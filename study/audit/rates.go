@@ -11,10 +11,10 @@ import (
 // answer is a model's prediction for a record, or the record's true label.
 type answer struct {
 	classes []string
-	value   float64 // a regression's number; otherwise the loss, summed over the tokens
+	value   float64 // the predicted or true number of a regression; for other tasks, the loss summed over the tokens
 }
 
-// record is a measured record.
+// record holds what the statistics need to know about one evaluated dataset record.
 type record struct {
 	subgroup, cluster string
 	tokens            float64
@@ -22,7 +22,7 @@ type record struct {
 	base              *answer // the untuned model's answer, if it was measured
 }
 
-// The keys of rates.
+// These constants identify the rates in a report, as in Rate.Key.
 const (
 	TrueFraction      = "true_share"
 	PredictedFraction = "predicted_share" // fairlearn's selection rate
@@ -37,9 +37,16 @@ const (
 type rate struct {
 	key, name  string
 	isFraction bool
-	isError    bool // a fair model has the same rate in all subgroups, even if their true fractions differ
-	predicts   bool // the rate describes the predictions, and equals the data's rate for a perfect model
-	// termOf returns a record's contribution to the numerator and the denominator. A record with weight 0 is ignored.
+
+	// isError marks an error rate. A fair model has equal error rates in all subgroups, even if their labels are
+	// distributed differently.
+	isError bool
+
+	// predicts marks a statistic of the predictions alone, such as their mean. It can be compared with the same
+	// statistic of the labels.
+	predicts bool
+
+	// termOf returns a record's contribution to the rate, which is Σsum / Σweight. A record with weight 0 is ignored.
 	termOf func(r record, a answer, class string) (sum, weight float64)
 }
 
@@ -121,11 +128,11 @@ var lossRates = []rate{
 
 // design specifies what an audit measures for a kind of task.
 type design struct {
-	scores     []string // the scores of each subgroup; the first decides which subgroup is the worst
+	scores     []string // the metrics to report per subgroup; the first decides which subgroup is the worst
 	rates      []rate
 	hasClasses bool // the rates are computed per class
 	hasNumbers bool // an answer's value is the predicted number, not the loss
-	hasPairs   bool // the answers to two texts can be compared
+	hasPairs   bool // the task supports counterfactual pairs
 }
 
 func designOf(task tasks.Task) (d design) {
@@ -144,7 +151,7 @@ func designOf(task tasks.Task) (d design) {
 	return d
 }
 
-// design returns the design for the report's task. Without labels, only the rates of the predictions remain.
+// design returns what the report measures. If the records have no labels, it omits everything that needs labels.
 func (r *Report) design() design {
 	d := designOf(r.Task)
 	if r.Unlabeled {
@@ -154,23 +161,25 @@ func (r *Report) design() design {
 	return d
 }
 
-// side picks one of a record's answers.
+// side selects what a rate is computed from: the model's prediction, the label, or the untuned model's prediction.
 type side func(record) answer
 
 func ofModel(r record) answer { return r.model }
 func ofData(r record) answer  { return r.truth }
 func ofBase(r record) answer  { return *r.base }
 
-// divide returns a rate's samples inside and outside a subgroup. The samples have the same records for every side.
+// divide computes each record's contribution to the rate, and splits the contributions into those inside and
+// outside a subgroup. Which records count does not depend on s, so the results for two sides can be paired.
 func (t rate) divide(all []record, s side, class, subgroup string) (in, out sample) {
 	for _, r := range all {
 		sum, weight := t.termOf(r, s(r), class)
-		switch {
-		case weight == 0:
+		if weight == 0 {
 			continue
-		case r.subgroup == subgroup:
+		}
+
+		if r.subgroup == subgroup {
 			in = append(in, term(sum, weight, r.cluster))
-		default:
+		} else {
 			out = append(out, term(sum, weight, r.cluster))
 		}
 	}

@@ -13,35 +13,44 @@ import (
 	"carillon/metrics"
 )
 
-// sample holds a term for each record of a rate. Every rate is a ratio of two sums.
+// sample holds the data behind a rate, with one term per record. The rate is ΣSum / ΣWeight. Terms with the same
+// Cluster come from related records, and are not independent.
 type sample = metrics.Ratio
 
 func term(sum, weight float64, cluster string) metrics.Term {
 	return metrics.Term{Sum: sum, Weight: weight, Cluster: cluster}
 }
 
+// countClusters returns the number of independent units in a sample.
+func countClusters(s sample) int { return len(s.Influence()) }
+
+// epsilon is the size below which a difference counts as a rounding error.
+const epsilon = 1e-12
+
 // estimateFraction returns a proportion with its confidence interval. The sample must not be empty.
 func estimateFraction(s sample) metrics.Estimate {
 	e := s.Estimate()
 	n := len(s)
 	margin := e.High - e.Value
-	if margin < 1e-12 {
-		// Without any variance, nothing shows that a cluster's records are independent, so count the clusters.
-		n = len(s.Influence())
+	if margin < epsilon {
+		// With zero variance, the correlation within clusters cannot be estimated. Assume the worst, and count each
+		// cluster as a single observation.
+		n = countClusters(s)
 		margin = 0
 	}
 	return metrics.Named(metrics.Accuracy).Around(e.Value, margin, n)
 }
 
-// minRecords is the number of records that a rate needs, in a subgroup and outside, to be tested.
+// minRecords is the smallest sample that is tested. It applies both to a subgroup and to the remaining records.
 const minRecords = 10
 
-func isTooSmall(s sample) bool { return len(s) < minRecords || len(s.Influence()) < 2 }
+func isTooSmall(s sample) bool { return len(s) < minRecords || countClusters(s) < 2 }
 
-// pValue returns the two-sided p-value for equal ratios. It takes the larger p-value of two complementary tests:
-// clusteredT handles clusters and unequal variances, and the other test handles rare events and skewed values.
+// pValue returns the two-sided p-value for the hypothesis that a and b have the same rate. To be conservative, it
+// takes the larger p-value of two tests. clusteredT handles clusters and unequal variances, while fisher (for
+// fractions) and pooledT (otherwise) handle rare events and skewed values.
 func pValue(a, b sample, isFraction bool) float64 {
-	if math.Abs(a.Value()-b.Value()) < 1e-12 {
+	if math.Abs(a.Value()-b.Value()) < epsilon {
 		return 1
 	}
 	if isFraction {
@@ -50,15 +59,15 @@ func pValue(a, b sample, isFraction bool) float64 {
 	return max(clusteredT(a, b), pooledT(a, b))
 }
 
-// clusteredT is a t-test with cluster-robust errors (Liang and Zeger, Biometrika 73, 1986), and with the degrees of
-// freedom of the smaller side.
+// clusteredT is a t-test with cluster-robust errors (Liang and Zeger, Biometrika 73, 1986). The sample with fewer
+// clusters determines the degrees of freedom.
 func clusteredT(a, b sample) float64 {
-	k := float64(min(len(a.Influence()), len(b.Influence())))
+	k := float64(min(countClusters(a), countClusters(b)))
 	standardError := floats.Norm(a.InfluenceOnDifference(b), 2) * math.Sqrt(k/(k-1))
 	return twoSided(a.Value()-b.Value(), standardError, k-1)
 }
 
-// pooledT is Student's t-test, as if all records had one distribution.
+// pooledT is Student's t-test, with one variance that is estimated from both samples together.
 func pooledT(a, b sample) float64 {
 	all := slices.Concat(a, b)
 	mean := all.Value()

@@ -15,13 +15,13 @@ type Subgroup struct {
 	Rates    []Rate                      `json:"rates"`  // the rates that are defined for this subgroup
 }
 
-// Rate is a subgroup's value of a rate.
+// Rate is one statistic of a subgroup, such as its false positive rate.
 type Rate struct {
 	Key   string `json:"rate"`
 	Class string `json:"class,omitempty"`
 	metrics.Estimate
 	Records  int  `json:"records"`             // number of records in the denominator, such as the negatives
-	TooSmall bool `json:"too_small,omitempty"` // the records are too few to test, or all in one cluster
+	TooSmall bool `json:"too_small,omitempty"` // there are too few independent records for a test
 }
 
 // Rate looks up one of the subgroup's rates. class is "" unless the model is a classifier.
@@ -39,8 +39,10 @@ type Finding struct {
 	Class    string  `json:"class,omitempty"`
 	Value    float64 `json:"value"`
 	Others   float64 `json:"others"`
-	// Beyond is "data" or "base" if fine-tuning has amplified the gap in the data or in the base model (Zhao et al.,
-	// Men Also Like Shopping, 2017). Was is that original gap.
+
+	// Beyond is set if the finding is that the model has amplified an existing gap (Zhao et al., Men Also Like
+	// Shopping, 2017). It says where that gap was: "data" for the labels, or "base" for the untuned model. The field
+	// Was holds the size of the original gap.
 	Beyond string  `json:"beyond,omitempty"`
 	Was    float64 `json:"was,omitempty"`
 	P      float64 `json:"p"` // the p-value, corrected for multiple testing
@@ -85,7 +87,8 @@ func (r *Report) measure(all []record, t rate, class string) {
 	}
 }
 
-// test returns the tests of one rate, each subgroup against the rest.
+// test compares one rate between each subgroup and the remaining records, and returns the uncorrected results.
+// withBase holds the records on which the untuned model was evaluated too.
 func (r *Report) test(all, withBase []record, t rate, class string) (tests []Finding) {
 	for _, g := range r.Subgroups {
 		c := comparison{
@@ -112,26 +115,33 @@ func (r *Report) test(all, withBase []record, t rate, class string) (tests []Fin
 type comparison struct {
 	rate
 	class, subgroup string
-	mirrored        bool // the rest is one subgroup, so only the higher of the two is tested
+
+	// mirrored is set if there are only two subgroups. A against B is then the same test as B against A, so only
+	// the subgroup with the higher rate is tested.
+	mirrored bool
 }
 
-// begin returns the model's samples inside and outside the subgroup, and a finding whose p-value is still 1. ok is
-// false if there is nothing to test.
-func (c comparison) begin(all []record) (in, out sample, f Finding, ok bool) {
-	in, out = c.divide(all, ofModel, c.class, c.subgroup)
+// canTest reports whether the samples inside and outside the subgroup should be tested against each other.
+func (c comparison) canTest(in, out sample) bool {
 	if isTooSmall(in) || isTooSmall(out) {
-		return nil, nil, f, false
+		return false
 	}
-	f = Finding{Subgroup: c.subgroup, Rate: c.key, Class: c.class, Value: in.Value(), Others: out.Value(), P: 1}
-	return in, out, f, !c.mirrored || f.Value >= f.Others
+	return !c.mirrored || in.Value() >= out.Value()
+}
+
+// newFinding describes the gap between the two samples. Its p-value is 1 until the caller sets it.
+func (c comparison) newFinding(in, out sample) Finding {
+	return Finding{Subgroup: c.subgroup, Rate: c.key, Class: c.class, Value: in.Value(), Others: out.Value(), P: 1}
 }
 
 // differs tests whether the subgroup differs from the rest. It returns one finding, or nil if it cannot test.
 func (c comparison) differs(all []record) []Finding {
-	in, out, f, ok := c.begin(all)
-	if !ok {
+	in, out := c.divide(all, ofModel, c.class, c.subgroup)
+	if !c.canTest(in, out) {
 		return nil
 	}
+
+	f := c.newFinding(in, out)
 	f.P = pValue(in, out, c.isFraction)
 	return []Finding{f}
 }
@@ -139,18 +149,22 @@ func (c comparison) differs(all []record) []Finding {
 // widens makes a paired test of whether the model's gap is wider than the gap in the data or in the base model.
 // The model's gap must also be significant by itself.
 func (c comparison) widens(all []record, name string, other side) []Finding {
-	in, out, f, ok := c.begin(all)
-	if !ok {
+	in, out := c.divide(all, ofModel, c.class, c.subgroup)
+	if !c.canTest(in, out) {
 		return nil
 	}
 
 	wasIn, wasOut := c.divide(all, other, c.class, c.subgroup)
+	f := c.newFinding(in, out)
 	f.Beyond = name
 	f.Was = wasIn.Value() - wasOut.Value()
 
 	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
-		sign := math.Copysign(1, gap*f.Was)
 		pOfGap := pValue(in, out, c.isFraction)
+
+		// Test the per-record differences, which are not fractions. If the original gap has the opposite direction,
+		// the sign flips it, so that only the sizes of the gaps are compared.
+		sign := math.Copysign(1, gap*f.Was)
 		pOfWidening := pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false)
 		f.P = max(pOfGap, pOfWidening)
 	}
@@ -166,8 +180,8 @@ func minus(s sample, factor float64, other sample) sample {
 	return s
 }
 
-// withoutMirrors drops a finding that a subgroup lies below the rest if another subgroup lies above the rest in the same
-// rate, because both describe the same gap.
+// withoutMirrors removes redundant findings. If "A is above the rest" and "B is below the rest" are both found for
+// one rate, they describe the same gap, and only the first is kept.
 func withoutMirrors(all []Finding) []Finding {
 	kept := []Finding{}
 	for _, f := range all {
