@@ -21,7 +21,8 @@ type Advice struct {
 // of a loss. Table.better requires a larger difference if the scores are noisy.
 const minDifference = 0.005
 
-// advise recommends a saved baseline if no method clearly beats it, and otherwise the row that choose returns.
+// advise recommends a baseline if it is a usable model and no trained method clearly beats it. Otherwise it
+// recommends the trained method that Table.choose selects.
 func (t Table) advise() Advice {
 	best, ok := t.best()
 	if !ok {
@@ -50,23 +51,25 @@ func (t Table) advise() Advice {
 	return Advice{Method: choice.Method, Reason: reason, Saved: choice.Saved}
 }
 
-// choose returns a trained row that is about as good as the best, and the end of a sentence about its quality. It
-// prefers rows that beat their baseline, then those that forget little, then language models that can be merged,
-// and then the cheapest.
+// choose selects a method from the trained rows that are about as good as the best. It narrows them down in this
+// order, and skips a criterion that no row meets:
+//  1. The model clearly beats its baseline.
+//  2. It forgets little.
+//  3. If it generates text, it can be merged into a full model.
+//
+// The cheapest remaining row wins. The result why completes the sentence "Its accuracy ...", as in "is 0.9100".
 func (t Table) choose() (choice Row, why string) {
 	best, _ := t.best()
 	trained, _ := t.split()
 
-	equals := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
-	learned := prefer(equals, func(r Row) bool { return r.Headline.Mark() == "" })
-	careful := withoutForgetful(learned)
-	usable := prefer(careful, func(r Row) bool { return r.Merges || !t.Generates })
-	choice = slices.MinFunc(usable, cheaper)
+	nearBest := slices.DeleteFunc(t.bestOfEachMethod(), func(r Row) bool { return t.better(best, r) })
+	aboveBaseline := prefer(nearBest, func(r Row) bool { return r.Headline.Mark() == "" })
+	lowForgetting := withoutForgetful(aboveBaseline)
+	mergeable := prefer(lowForgetting, func(r Row) bool { return r.Merges || !t.Generates })
+	choice = slices.MinFunc(mergeable, cheaper)
 
 	isBest := func(r Row) bool { return r.Method == best.Method }
 	isRival := func(r Row) bool { return !isBest(r) && !t.better(best, r) }
-	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Method, best.Quality)
-
 	switch {
 	case len(trained) == 1:
 		return choice, fmt.Sprintf("is %.4f", choice.Quality)
@@ -74,11 +77,16 @@ func (t Table) choose() (choice Row, why string) {
 		return choice, fmt.Sprintf("of %.4f is clearly the best of the trained methods", choice.Quality)
 	case isBest(choice):
 		return choice, fmt.Sprintf("of %.4f is the best, though others are about as good", choice.Quality)
-	case !slices.ContainsFunc(learned, isBest):
+	}
+
+	// Name the criterion that has eliminated the row with the best score.
+	why = fmt.Sprintf("of %.4f is about as good as the best (%s, %.4f), and it ", choice.Quality, best.Method, best.Quality)
+	switch {
+	case !slices.ContainsFunc(aboveBaseline, isBest):
 		return choice, why + "clearly beats " + choice.Headline.Baseline
-	case !slices.ContainsFunc(careful, isBest):
+	case !slices.ContainsFunc(lowForgetting, isBest):
 		return choice, why + "forgets less"
-	case !slices.ContainsFunc(usable, isBest):
+	case !slices.ContainsFunc(mergeable, isBest):
 		return choice, why + "can be merged"
 	}
 	return choice, why + "costs less"
@@ -99,7 +107,7 @@ func (t Table) bestOfEachMethod() []Row {
 	return best
 }
 
-// prefer returns the preferred rows, or all if there are none.
+// prefer returns the rows that satisfy wanted. If no row does, it returns all rows.
 func prefer(rows []Row, wanted func(Row) bool) []Row {
 	if !slices.ContainsFunc(rows, wanted) {
 		return rows
@@ -124,16 +132,17 @@ func (t Table) drawbacks(choice Row) (text string) {
 	return text
 }
 
-// muchForgotten is the increase in loss on the watched text that counts as much forgetting, in nats per token.
+// muchForgotten is the threshold for serious forgetting: an increase in the loss on the recipe's watch dataset, in
+// nats per token.
 const muchForgotten = 0.1
 
 // withoutForgetful removes the rows that forget much more than the one that forgets least.
 func withoutForgetful(rows []Row) []Row {
-	least := math.Inf(1)
+	lowest := math.Inf(1)
 	for _, r := range rows {
-		least = min(least, valueOrZero(r.Forgetting))
+		lowest = min(lowest, valueOrZero(r.Forgetting))
 	}
-	return prefer(rows, func(r Row) bool { return valueOrZero(r.Forgetting) <= max(least, 0)+muchForgotten })
+	return prefer(rows, func(r Row) bool { return valueOrZero(r.Forgetting) <= max(lowest, 0)+muchForgotten })
 }
 
 // unfinished returns a sentence that names the methods that were still learning at their last step, or "".
@@ -176,14 +185,14 @@ func (t Table) better(a, b Row) bool {
 		return false
 	}
 
-	least := minDifference
+	threshold := minDifference
 	if !t.HigherIsBetter {
-		least *= math.Abs(b.Quality)
+		threshold *= math.Abs(b.Quality)
 	}
 
 	seedNoise := (a.spread() + b.spread()) / 2
 	samplingError := a.score().Margin(b.score(), t.metric)
-	return math.Abs(a.Quality-b.Quality) > max(least, seedNoise, samplingError)
+	return math.Abs(a.Quality-b.Quality) > max(threshold, seedNoise, samplingError)
 }
 
 // cheaper orders rows by time, or by file size if the times differ by less than a tenth.

@@ -21,17 +21,18 @@ func (c *comparison) addBaselines(ctx context.Context) error {
 	case tasks.OneClass:
 		c.addWords(ctx)
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
-		// A job that starts from random weights does not use the base model's.
+		// The pretrained model is no baseline for a job that starts from random weights.
 		if !spec.ReinitWeights {
 			return c.addBase(ctx)
 		}
 	case tasks.ClassSet, tasks.TokenClasses, tasks.Number:
-		// An untrained head predicts nothing useful.
+		// The base model is no baseline for these tasks, because its new head is untrained.
 	}
 	return nil
 }
 
-// measure fills in a baseline's quality. evaluate gets the plan of each fold, and its training examples.
+// measure scores a baseline, and stores the score in row. It calls evaluate once for each fold, with the fold's
+// plan and training examples.
 func (c *comparison) measure(
 	ctx context.Context, row *Row, evaluate func(*carillon.Plan, []schema.Example) (*carillon.Result, error),
 ) error {
@@ -47,20 +48,25 @@ func (c *comparison) measure(
 }
 
 func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, error) {
-	corpus, err := p.Corpus(ctx, run.Env{}) // the plan has already read the corpus
+	// The plan has cached the corpus, so an empty Env is enough.
+	corpus, err := p.Corpus(ctx, run.Env{})
 	if err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(corpus.Examples()), func(x schema.Example) bool { return x.Validation }), nil
 }
 
-// addConstant inserts the constant-answer baseline as the first row, for a task with a head. The baseline's score
-// comes from the best trained row, which must exist.
+// addConstant inserts the baseline that always predicts the same, such as the majority class, as the first row.
+// It does nothing for a task without a prediction head. Every evaluation includes this baseline's score, so the
+// score is copied from the best trained row, which must exist.
 func (c *comparison) addConstant() {
+	task := c.series.Plan.Spec.TaskType
+	if !task.HasHead() {
+		return
+	}
+
 	best, _ := c.table.best()
 	row := Row{Method: "constant answer", Baseline: true, Quality: best.Headline.BaselineValue, Use: best.Headline.Baseline}
-
-	task := c.series.Plan.Spec.TaskType
 	if task == tasks.SeqCls {
 		row.Method = "majority class"
 	}
@@ -68,9 +74,7 @@ func (c *comparison) addConstant() {
 		row.Method = "baseline"
 	}
 
-	if task.HasHead() {
-		c.table.Rows = slices.Insert(c.table.Rows, 0, row)
-	}
+	c.table.Rows = slices.Insert(c.table.Rows, 0, row)
 }
 
 // addWords adds the row of a logistic regression on the words of the texts (TF-IDF).
@@ -82,8 +86,8 @@ func (c *comparison) addWords(ctx context.Context) {
 	c.table.Rows = append(c.table.Rows, row)
 }
 
-// measureWords scores the bag-of-words model. After a cross-validation it fits the model again, so that the saved
-// model has the recipe's own training examples.
+// measureWords fits, saves and scores the bag-of-words model. A cross-validation would leave the last fold's model
+// on disk, so the model is then fitted once more, on the recipe's own training set.
 func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
 		if err := fitWords(p, examples, row); err != nil {
@@ -135,7 +139,8 @@ func (c *comparison) addBase(ctx context.Context) error {
 		return err
 	}
 
-	// Few-shot prompts are evaluated only by the loss of the reference answers.
+	// The few-shot baseline can be scored only by its loss on the expected completions. Skip it if the data has no
+	// completions, or if the metric needs generated text.
 	scoresAnswerLoss := spec.TaskType == tasks.CausalLM && spec.Input.AnswerLength != 0 && !c.series.Metric.OfAnswers
 	if c.Shots == 0 || !scoresAnswerLoss {
 		return nil
@@ -143,7 +148,8 @@ func (c *comparison) addBase(ctx context.Context) error {
 	return c.addFewShot(ctx)
 }
 
-// addFewShot adds the row of the base model with training examples in its prompt, if any fit its context.
+// addFewShot adds the few-shot baseline: the base model with training examples in its prompt. The row is omitted
+// if no example fits into the model's context.
 func (c *comparison) addFewShot(ctx context.Context) error {
 	row := Row{Baseline: true, Use: "examples in the prompt"}
 	began := time.Now()
@@ -154,7 +160,6 @@ func (c *comparison) addFewShot(ctx context.Context) error {
 		})
 		return c.series.Evaluate(ctx, p, p.Spec.BaseModel, eval.Options{Shots: shots[:min(len(shots), c.Shots)]})
 	})
-
 	if err != nil {
 		return err
 	}

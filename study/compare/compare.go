@@ -101,7 +101,8 @@ func (c *comparison) addMethods(ctx context.Context) error {
 	return errors.New("no method is named")
 }
 
-// advise recommends a row, and writes the recipe of the trained row that is the best choice.
+// advise fills in the table's recommendation. It also saves the recipe of the preferred trained method, even if a
+// baseline is recommended.
 func (c *comparison) advise(ctx context.Context) (err error) {
 	choice, _ := c.table.choose()
 	c.table.Advice = c.table.advise()

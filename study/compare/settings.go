@@ -9,8 +9,7 @@ import (
 	"carillon/job"
 )
 
-// ParseMethods parses a list of methods, separated by commas, or "all". It returns them in
-// the order of the rows.
+// ParseMethods parses a comma-separated list of methods, or "all". It returns them in the order of job.MethodNames.
 func ParseMethods(list string) (methods []string, err error) {
 	want := strings.Split(list, ",")
 	for _, m := range job.MethodNames() {
@@ -27,18 +26,18 @@ func ParseMethods(list string) (methods []string, err error) {
 	return methods, nil
 }
 
-// ownKeys are the keys that may differ between methods, besides those in the methods' own
-// sections. Any other key would change the data, or the conditions of the comparison.
-var ownKeys = []string{
+// perMethodKeys are the recipe keys that may differ between the compared methods. The keys in a method's section,
+// such as lora.r, may differ too. Any other key would change the data, or make the comparison unfair.
+var perMethodKeys = []string{
 	"learning_rate", "lr_scheduler", "num_epochs", "max_steps", "warmup_ratio", "warmup_steps", "weight_decay", "max_grad_norm",
 	"adam_beta1", "adam_beta2", "adam_epsilon", "unfrozen_parameters", "layer_lr_decay", "neftune_noise_alpha", "gradient_checkpointing",
 	"head_learning_rate",
 }
 
-// ParseSettings splits changes of a recipe into those for all methods (key=value) and those
-// for one (method:key=value), which it returns as key=value by method.
-func ParseSettings(changes []string) (all []string, own map[string][]string, err error) {
-	own = map[string][]string{}
+// ParseSettings sorts recipe changes by their scope. "seed=1" applies to all methods, and is returned in all.
+// "lora:learning_rate=1e-3" applies to one method, and is returned in byMethod["lora"], without the prefix.
+func ParseSettings(changes []string) (all []string, byMethod map[string][]string, err error) {
+	byMethod = map[string][]string{}
 	for _, change := range changes {
 		key, _, _ := strings.Cut(change, "=")
 		method, rest, forOne := strings.Cut(key, ":")
@@ -52,14 +51,14 @@ func ParseSettings(changes []string) (all []string, own map[string][]string, err
 		}
 
 		inMethodSection := slices.ContainsFunc(job.Methods, func(m job.Method) bool { return strings.HasPrefix(rest, m.Section+".") })
-		if !slices.Contains(ownKeys, rest) && !inMethodSection {
+		if !slices.Contains(perMethodKeys, rest) && !inMethodSection {
 			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section",
-				change, rest, strings.Join(ownKeys, ", "))
+				change, rest, strings.Join(perMethodKeys, ", "))
 		}
 
-		own[method] = append(own[method], strings.TrimPrefix(change, method+":"))
+		byMethod[method] = append(byMethod[method], strings.TrimPrefix(change, method+":"))
 	}
-	return all, own, nil
+	return all, byMethod, nil
 }
 
 // variant is a method with its own settings: a row of the table.

@@ -27,13 +27,13 @@ type Row struct {
 
 	Trainable int       `json:"trainable_parameters"`
 	Fraction  float64   `json:"trainable_share"` // trainable fraction of all parameters, including added ones
-	Quality   float64   `json:"quality"`         // the mean of Runs
+	Quality   float64   `json:"quality"`         // the validation score, averaged over the seeds
 	Low       float64   `json:"low,omitempty"`   // Low and High bound the 95 % confidence interval
 	High      float64   `json:"high,omitempty"`
-	Runs      []float64 `json:"runs"` // the quality with each seed
+	Runs      []float64 `json:"runs"` // the validation score with each seed
 	Gap       float64   `json:"gap"`  // validation loss minus training loss: overfitting
 
-	Headline metrics.Headline `json:"headline,omitzero"` // the quality beside its baseline
+	Headline metrics.Headline `json:"headline,omitzero"` // the main metric, compared with a baseline
 
 	Unfinished bool `json:"unfinished,omitempty"` // the model was still learning at its last step
 	Merges     bool `json:"merges"`               // the result is a full model, or can be merged into one
@@ -47,7 +47,7 @@ type Row struct {
 	PeakBytes       int64    `json:"peak_bytes"`           // peak memory of a node
 	BytesPerStep    float64  `json:"bytes_per_step"`       // bytes that a node sends per step
 	FileBytes       int64    `json:"file_bytes"`           // size of the saved weights
-	Forgetting      *float64 `json:"forgetting,omitempty"` // growth of the loss on the watched text
+	Forgetting      *float64 `json:"forgetting,omitempty"` // increase in the loss on the recipe's watch dataset
 
 	changes  []string         // all recipe changes of a trained row
 	outcomes *carillon.Result // the first seed's evaluation, pooled over the folds
@@ -100,7 +100,7 @@ type Table struct {
 	Recipe         string   `json:"recipe,omitempty"` // file with the settings of the best trained row
 
 	metric  metrics.Metric
-	labeled bool // an example has one label, so training counts examples and not tokens
+	labeled bool // the task predicts once per text, so speed is measured in examples instead of tokens
 }
 
 // best returns the trained row with the best quality, if there is one.
@@ -174,14 +174,20 @@ var legend = []string{
 
 // chart plots the quality of each row. The baselines are drawn pale.
 func (t Table) chart() *report.Chart {
-	c := &report.Chart{Y: t.Metric, Series: []report.Series{{Pale: true}, {}}}
-	trained, baselines := t.split()
-	for i, rows := range [][]Row{baselines, trained} {
+	c := &report.Chart{Y: t.Metric}
+	breakLines := strings.NewReplacer(" of ", " of\n", "=", "=\n", " ", "\n")
+
+	addSeries := func(s report.Series, rows []Row) {
 		for _, r := range rows {
-			c.Series[i].Points = append(c.Series[i].Points, report.Point{X: float64(len(c.Names)), Estimate: r.score().Estimate})
-			c.Names = append(c.Names, strings.NewReplacer(" of ", " of\n", "=", "=\n", " ", "\n").Replace(r.Method))
+			s.Points = append(s.Points, report.Point{X: float64(len(c.Names)), Estimate: r.score().Estimate})
+			c.Names = append(c.Names, breakLines.Replace(r.Method))
 		}
+		c.Series = append(c.Series, s)
 	}
+
+	trained, baselines := t.split()
+	addSeries(report.Series{Pale: true}, baselines)
+	addSeries(report.Series{}, trained)
 	return c
 }
 

@@ -74,7 +74,7 @@ func (row *Row) add(t trial.Result) error {
 		row.LearningRate = t.Plan.Spec.LearningRate
 	}
 
-	// The models of a cross-validation serve only to measure, so none of them is offered to the user.
+	// Several runs are the folds of a cross-validation. Their models exist only to be scored, so none is offered.
 	if len(t.Runs) == 1 {
 		row.Saved = r.Export
 	}
@@ -87,7 +87,7 @@ func (row *Row) add(t trial.Result) error {
 	row.Seconds = max(row.Seconds, r.Seconds)
 	row.PeakBytes = max(row.PeakBytes, r.PeakBytes)
 
-	// A run reports no speed if its embeddings were cached.
+	// A run that finds its embeddings in the cache reports no speed. Keep the speed of an earlier seed then.
 	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond)
 
 	curve, err := r.Curve()
