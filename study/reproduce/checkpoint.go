@@ -30,7 +30,8 @@ func (x *reproduction) openStore(ctx context.Context) (objstore.Store, error) {
 	return open.Interactive(ctx, address)
 }
 
-// checkpoints returns the run's store, and those of its checkpoints that can be read.
+// checkpoints opens the original run's store, and lists the checkpoints that training can start from. Unreadable
+// checkpoints cause a warning, or an error if none can be read.
 func (x *reproduction) checkpoints(ctx context.Context) (objstore.Store, []checkpoint.Manifest, error) {
 	store, err := x.openStore(ctx)
 	if err != nil {
@@ -49,7 +50,7 @@ func (x *reproduction) checkpoints(ctx context.Context) (objstore.Store, []check
 	return store, slices.DeleteFunc(all, isUnusable), nil
 }
 
-// addDigestsOfCheckpoints takes digests that are missing from the run's metrics from its checkpoints.
+// addDigestsOfCheckpoints fills gaps in x.want, the expected digest of each step, from the checkpoints' manifests.
 func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	_, all, err := x.checkpoints(ctx)
 	if err != nil {
@@ -60,7 +61,7 @@ func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	}
 }
 
-// copyCheckpoint copies the checkpoint of step From to the new store, and makes the plan resume from it.
+// copyCheckpoint copies the checkpoint of step Options.From to the new store, and makes the plan resume from it.
 func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	if x.From == 0 {
 		return nil
@@ -102,7 +103,7 @@ func (x *reproduction) copyToNewStore(ctx context.Context, from objstore.Store, 
 	return x.putShard(ctx, to)
 }
 
-// findStart returns the newest checkpoint of step From.
+// findStart returns the newest checkpoint of step Options.From. If there is none, the error lists the usable steps.
 func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest, error) {
 	steps := []uint64{0}
 	for _, m := range slices.Backward(all) {

@@ -16,57 +16,90 @@ import (
 	"carillon/shard"
 )
 
-// compareData names the files and records that have changed. hash is the data hash of the plan.
+// compareData compares the current data with the data of the original run, and reports changed files and records
+// in x.result. hash is the hash of the current tokenized data.
 func (x *reproduction) compareData(ctx context.Context, hash string) error {
 	corpus, err := x.plan.Corpus(ctx, x.env)
 	if err != nil {
 		return err
 	}
 
-	sameExamples := fmt.Sprintf("%x", corpus.Hash()) == x.run.ExamplesSHA256
 	files := changedFiles(corpus.FileHashes(), x.run.Origin.DataFiles)
-
-	switch {
-	case hash == x.run.DataSHA256 && files != nil:
-		x.result.warn("%s has changed, but only in parts that training does not read", strings.Join(files, ", "))
-	case hash == x.run.DataSHA256 || sameExamples:
-	// If the tokens differ, the cause is the base model or a setting.
-	case files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes()):
-		// The files are unchanged, so the cause is a setting, such as the validation split.
-	default:
-		what := cmp.Or(strings.Join(files, ", "), "the data")
-		x.result.add(Data, "%s has different records from the run's%s", what, x.describeRows(ctx))
+	if hash == x.run.DataSHA256 {
+		if files != nil {
+			x.result.warn("%s has changed, but only in parts that training does not read", strings.Join(files, ", "))
+		}
+		return nil
 	}
+
+	// The tokens differ. If the examples or the files are unchanged, the data is not to blame. The cause is then the
+	// tokenizer or a setting, such as the validation split, and other checks report it.
+	sameExamples := fmt.Sprintf("%x", corpus.Hash()) == x.run.ExamplesSHA256
+	sameFiles := files == nil && len(x.run.Origin.DataFiles) == len(corpus.FileHashes())
+	if sameExamples || sameFiles {
+		return nil
+	}
+
+	what := cmp.Or(strings.Join(files, ", "), "the data")
+	details := x.compareShards(ctx)
+	x.result.add(Data, "%s has different records from the run's%s", what, details)
 	return nil
 }
 
-// changedFiles returns the files whose hashes the run has not recorded. It ignores paths, since files may have moved.
-func changedFiles(now, then map[string]string) (files []string) {
-	recorded := slices.Collect(maps.Values(then))
-	for _, file := range slices.Sorted(maps.Keys(now)) {
-		if len(recorded) > 0 && !slices.Contains(recorded, now[file]) {
+// changedFiles returns the current files whose content matches none of the original files. Both arguments map paths
+// to hashes. Only the hashes are compared, because files may have moved.
+func changedFiles(current, original map[string]string) (files []string) {
+	if len(original) == 0 {
+		return nil
+	}
+
+	recorded := slices.Collect(maps.Values(original))
+	for _, file := range slices.Sorted(maps.Keys(current)) {
+		if !slices.Contains(recorded, current[file]) {
 			files = append(files, file)
 		}
 	}
 	return files
 }
 
-// describeRows compares the tokenized data with the run's, and returns the end of a sentence.
-func (x *reproduction) describeRows(ctx context.Context) string {
-	// If the base model differs, its tokenizer may differ too, and the rows are not comparable.
+// compareShards compares the current tokenized data with the original. It returns a suffix for the message about
+// changed data, such as ": 3 rows of the run are gone". If it finds the first affected step, it records that step
+// in x.result.
+func (x *reproduction) compareShards(ctx context.Context) string {
+	// The only cause that can have been found so far is a different base model. Its tokenizer may differ too, so
+	// comparing tokens would be meaningless.
 	if x.result.Causes != nil {
 		return ""
 	}
 
-	then, err := x.openRunsShard(ctx)
+	original, err := x.openRunsShard(ctx)
 	if err != nil {
 		return fmt.Sprintf("; which ones is unknown without the run's %s (%v)", run.DataFile, err)
 	}
-	defer then.Close()
-	return ": " + x.changedRows(then) + x.describeFirstBatch(then)
+	defer original.Close()
+
+	added, removed := x.diffRows(original)
+	suffix := ": " + describeRowChanges(added, removed)
+
+	step, ok := x.firstDifferentStep(original)
+	if !ok {
+		return suffix
+	}
+	if step == 0 {
+		return suffix + "; no step of the run gets a different batch"
+	}
+
+	// The target scale and the head's initial bias are computed from all of the data. If either has changed, training
+	// differs even before the first different batch.
+	startsAlike := x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias)
+	if startsAlike {
+		x.result.differsAt(step)
+	}
+	return suffix + fmt.Sprintf("; step %d is the first with a different batch", step)
 }
 
-// openRunsShard opens the run's tokenized data, from its directory or else from its store.
+// openRunsShard opens the tokenized data of the original run. If the copy in the run's directory cannot be used,
+// it downloads the data from the run's store.
 func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
 	set, err := shard.OpenAs(x.run.Path(run.DataFile), x.run.DataSHA256)
 	if err == nil {
@@ -75,7 +108,7 @@ func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
 
 	store, errStore := x.openStore(ctx)
 	if errStore != nil {
-		// The error about the run's own file is more useful.
+		// Report why the local copy could not be opened, which is more useful than the store's error.
 		return nil, err
 	}
 
@@ -87,34 +120,42 @@ func (x *reproduction) openRunsShard(ctx context.Context) (*shard.Set, error) {
 	return shard.Receive(x.shardPath()+".run", x.run.DataSHA256, r)
 }
 
-// maxPlaces is how many changed records are named.
-const maxPlaces = 5
+// diffRows compares the current tokenized rows with the original ones, ignoring their order. It returns the file and
+// line of each added row, and the number of removed rows. An edited row counts as both added and removed.
+func (x *reproduction) diffRows(original *shard.Set) (added []string, removed int) {
+	unmatched := countRows(original)
+	removed = original.Len() + original.ValidationLen()
 
-// changedRows says which of the plan's rows the run did not have, and how many of the run's are gone.
-func (x *reproduction) changedRows(then *shard.Set) string {
-	left := countRows(then)
-	gone := then.Len() + then.ValidationLen()
-	var places []string
-	for row, from := range x.plan.Rows() {
-		if key := keyOf(row); left[key] > 0 {
-			left[key]--
-			gone--
+	for row, sources := range x.plan.Rows() {
+		if key := keyOf(row); unmatched[key] > 0 {
+			unmatched[key]--
+			removed--
 		} else {
-			places = append(places, strings.Join(from, " + "))
+			added = append(added, strings.Join(sources, " + "))
 		}
 	}
+	return added, removed
+}
 
-	lost := english.Plural(gone, "row", "") + " of the run " + english.PluralWord(gone, "is", "are") + " gone"
-	switch n := len(places); {
-	case n == 0 && gone == 0:
+// maxPlaces limits how many changed records a message lists by file and line.
+const maxPlaces = 5
+
+// describeRowChanges puts the result of diffRows into words.
+func describeRowChanges(added []string, removed int) string {
+	if len(added) == 0 && removed == 0 {
 		return "the texts and labels are the same, but not their order, their groups, or the validation split"
-	case n == 0:
-		return lost
-	case n > maxPlaces:
-		places = append(places[:maxPlaces], fmt.Sprintf("%d more", n-maxPlaces))
+	}
+
+	removedText := english.Plural(removed, "row", "") + " of the run " + english.PluralWord(removed, "is", "are") + " gone"
+	if len(added) == 0 {
+		return removedText
+	}
+
+	if n := len(added); n > maxPlaces {
+		added = append(slices.Clone(added[:maxPlaces]), fmt.Sprintf("%d more", n-maxPlaces))
 	}
 	return fmt.Sprintf("%s %s new or changed, and %s",
-		english.WordSeries(places, "and"), english.PluralWord(len(places), "is", "are"), lost)
+		english.WordSeries(added, "and"), english.PluralWord(len(added), "is", "are"), removedText)
 }
 
 func countRows(set *shard.Set) map[xxh3.Uint128]int {
@@ -128,7 +169,8 @@ func countRows(set *shard.Set) map[xxh3.Uint128]int {
 	return counts
 }
 
-// keyOf hashes a row's tokens and labels. Labels that equal the tokens hash like omitted labels.
+// keyOf hashes a row's tokens and labels. Plain text may have nil labels or a copy of its tokens as labels. Both
+// forms mean the same, so they get the same hash.
 func keyOf(row shard.Example) xxh3.Uint128 {
 	if row.Group != nil {
 		return xxh3.HashString128(fmt.Sprint(*row.Group))
@@ -139,51 +181,39 @@ func keyOf(row shard.Example) xxh3.Uint128 {
 	return xxh3.HashString128(fmt.Sprint(row.Tokens, row.Labels))
 }
 
-// describeFirstBatch finds the first of the run's steps that would get another batch, and returns the end of a sentence.
-func (x *reproduction) describeFirstBatch(then *shard.Set) string {
-	now, err := shard.Open(x.shardPath())
+// firstDifferentStep replays the sampling of the original and the current data. It returns the first step, counted
+// from 1, at which their batches differ, or 0 if all are equal. ok is false if the batches cannot be compared.
+func (x *reproduction) firstDifferentStep(original *shard.Set) (step uint64, ok bool) {
+	current, err := shard.Open(x.shardPath())
 	if err != nil {
-		return ""
+		return 0, false
 	}
-	defer now.Close()
+	defer current.Close()
 
-	thenSampler := shard.Sampler(x.recorded.SamplerConfig())
-	nowSampler := shard.Sampler(x.plan.Spec.SamplerConfig())
-	if x.run.IsFitted() || thenSampler.Lanes != nowSampler.Lanes {
-		return ""
+	originalSampler := shard.Sampler(x.recorded.SamplerConfig())
+	currentSampler := shard.Sampler(x.plan.Spec.SamplerConfig())
+	if x.run.IsFitted() || originalSampler.Lanes != currentSampler.Lanes {
+		return 0, false
 	}
-	if then.Check(thenSampler) != nil || now.Check(nowSampler) != nil {
-		return ""
-	}
-
-	step := firstOtherBatch([2]*shard.Set{then, now}, [2]shard.Sampler{thenSampler, nowSampler}, x.want.last())
-
-	if step == 0 {
-		return "; no step of the run gets a different batch"
+	if original.Check(originalSampler) != nil || current.Check(currentSampler) != nil {
+		return 0, false
 	}
 
-	// The data also determines the target scale and the head's bias, which affect every step.
-	startsAlike := x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias)
-	if startsAlike {
-		x.result.differsAt(step)
-	}
-	return fmt.Sprintf("; step %d is the first with a different batch", step)
-}
-
-// firstOtherBatch returns the first step from 1 to last in which the two sets give a lane different rows, or 0.
-func firstOtherBatch(sets [2]*shard.Set, samplers [2]shard.Sampler, last uint64) uint64 {
 	var a, b shard.Batch
-	for step := range last {
-		for lane := range samplers[0].Lanes {
-			sets[0].Batch(&a, samplers[0], step, lane)
-			sets[1].Batch(&b, samplers[1], step, lane)
-
-			sameInputs := slices.Equal(a.Tokens, b.Tokens) && slices.Equal(a.Mask, b.Mask)
-			sameTargets := slices.Equal(a.Labels, b.Labels) && slices.Equal(a.Targets, b.Targets)
-			if !sameInputs || !sameTargets {
-				return step + 1
+	for i := range x.want.last() {
+		for lane := range originalSampler.Lanes {
+			original.Batch(&a, originalSampler, i, lane)
+			current.Batch(&b, currentSampler, i, lane)
+			if !equalBatches(&a, &b) {
+				return i + 1, true
 			}
 		}
 	}
-	return 0
+	return 0, true
+}
+
+func equalBatches(a, b *shard.Batch) bool {
+	sameInputs := slices.Equal(a.Tokens, b.Tokens) && slices.Equal(a.Mask, b.Mask)
+	sameTargets := slices.Equal(a.Labels, b.Labels) && slices.Equal(a.Targets, b.Targets)
+	return sameInputs && sameTargets
 }

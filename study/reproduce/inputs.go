@@ -48,7 +48,8 @@ func (x *reproduction) compareBase(hash [32]byte, name string) {
 	}
 }
 
-// compareBaseAlone hashes and compares the base model after planning has failed. It ignores a missing model.
+// compareBaseAlone compares the base model when planning has failed, so that no plan provides its hash. It does
+// nothing if the model cannot be read.
 func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	dir := spec.BaseModel
 	if x.env.Locate(ctx, &dir) != nil {
@@ -63,26 +64,26 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	}
 }
 
-// firstStep returns the step that a change of the model affects first; 0 for a method without steps.
+// firstStep returns the first step that different initial weights affect. That is 1, or 0 if the method runs no steps.
 func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 
-// derivedKeys follow from the data and the base model, and are not in a saved recipe.
+// derivedKeys are the settings that planning computes from the data and the base model. If either of those has
+// changed, a difference in these settings is only a consequence, and is not reported.
 var derivedKeys = []string{
 	"sequence_len", "length_buckets", "max_target_length", "target_scale", "new_head", "head_bias", "head_learning_rate",
 	"pooling", "group_rows", "stop_tokens", "reasoning_tags",
 }
 
 func (x *reproduction) compareSettings() {
-	then := x.recorded
-	explained := x.result.Causes != nil
-	if now := x.plan.Spec.InitSHA256; now != then.InitSHA256 {
+	inputsDiffer := x.result.Causes != nil
+	if got, want := x.plan.Spec.InitSHA256, x.recorded.InitSHA256; got != want {
 		x.result.differsAt(x.firstStep())
-		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, now, then.InitSHA256)
+		x.result.add(InitialAdapter, "init_from %q has the hash %.12q, and the run's had %.12q", x.plan.Spec.InitFrom, got, want)
 	}
 
-	diff := slices.DeleteFunc(recipe.Differences(x.plan.Spec, then), func(line string) bool {
+	diff := slices.DeleteFunc(recipe.Differences(x.plan.Spec, x.recorded), func(line string) bool {
 		key, _, _ := strings.Cut(line, " ")
-		return key == "init_from" || (explained && slices.Contains(derivedKeys, key))
+		return key == "init_from" || (inputsDiffer && slices.Contains(derivedKeys, key))
 	})
 	if len(diff) > 0 {
 		// A setting may take effect at any step, so the first different step is unknown.
@@ -91,7 +92,8 @@ func (x *reproduction) compareSettings() {
 	}
 }
 
-// explainIdentity names the cause if the job has a different identity, although no input is known to differ.
+// explainIdentity handles a job whose identity (the hash of its inputs and settings) has changed although no input
+// or setting differs. It blames the program's version.
 func (x *reproduction) explainIdentity(dataHash string) {
 	if dataHash != x.run.DataSHA256 {
 		x.result.add(Version, "the same examples give different tokens; %s", x.versions())
@@ -101,6 +103,6 @@ func (x *reproduction) explainIdentity(dataHash string) {
 }
 
 func (x *reproduction) versions() string {
-	then := cmp.Or(strings.Join(x.run.Origin.Programs, " and "), "not recorded")
-	return fmt.Sprintf("this program is version %s, and the run's was %s", version.Program(), then)
+	recorded := cmp.Or(strings.Join(x.run.Origin.Programs, " and "), "not recorded")
+	return fmt.Sprintf("this program is version %s, and the run's was %s", version.Program(), recorded)
 }

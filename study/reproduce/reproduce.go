@@ -1,9 +1,10 @@
 // Package reproduce trains a run again, and says whether it gives the same bits, or where and why it does not.
 //
 // Run plans the run's saved recipe, and compares the plan with run.json: base model, data, initial adapter and settings.
-// If one differs, that is the answer, and nothing is trained. Otherwise it trains in a new directory, from the start or
-// from a copy of a checkpoint, and compares each step's digest with the run's. A digest covers all steps before it, so a
-// step whose record is lost is checked by the next one.
+// If any of them differs, Run reports that, and trains nothing. Otherwise it trains in a new directory, from the
+// start or from a copy of a checkpoint, and compares each step's digest with the digest that the original run has
+// recorded. A digest hashes the training state and its history. If the digest of a step was not recorded, a later
+// digest therefore still verifies that step.
 //
 // A difference is a result, not an error. The run's directory and checkpoints are only read.
 package reproduce
@@ -29,7 +30,7 @@ type Options struct {
 	Runner carillon.Runner
 	// Nodes is the number of local nodes, or the maximum in a cluster. 0 means one local node, or no maximum.
 	Nodes int
-	// Out is a new output directory. By default it is next to the run's.
+	// Out is a new output directory. It defaults to the run's directory with the suffix "-again".
 	Out string
 
 	From  uint64 // the step of the checkpoint to start from; 0 starts from the beginning
@@ -47,12 +48,12 @@ var ErrInputs = errors.New("the run cannot be planned again")
 type reproduction struct {
 	Options
 	env      carillon.Env
-	run      *run.Run
+	run      *run.Run // the original run
 	spec     job.Spec // the run's saved recipe
 	recorded job.Spec // the settings in run.json
 	plan     *carillon.Plan
 	result   *Result
-	want     digests
+	want     digests // the digests that the original run has recorded
 }
 
 // Run trains the run in dir again, and writes a page about the result into the new directory.
@@ -122,10 +123,12 @@ func (x *reproduction) readRun(ctx context.Context) error {
 		return job.BadInput(fmt.Errorf("%s: origin.spec: %w", x.run.Path(run.RecordFile), err))
 	}
 
-	switch {
-	case !x.run.IsFitted():
+	if !x.run.IsFitted() {
 		return x.chooseSteps(ctx)
-	case x.From > 0 || x.Steps > 0:
+	}
+
+	// A fitted method has no steps to compare, so the run must have a final result.
+	if x.From > 0 || x.Steps > 0 {
 		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it can only be reproduced in full", x.run.Method))
 	}
 	_, err = x.run.Result()
@@ -155,7 +158,8 @@ func (x *reproduction) makePlan(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", ErrInputs, err)
 }
 
-// recipe returns the run's recipe for the new directory and store. The plan computes the hash of init_from anew.
+// recipe returns the original recipe, redirected to the new directory and store. It clears init_sha256, so that
+// planning hashes the initial adapter again.
 func (x *reproduction) recipe() (carillon.Recipe, error) {
 	for _, change := range x.Changes {
 		if !movesInput.MatchString(change) {

@@ -27,14 +27,14 @@ type Result struct {
 	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // hash of the new weights, if they were compared
 
 	Step       uint64  `json:"differs_at,omitempty"` // the first step that is known to differ, or 0
-	Earliest   uint64  `json:"earliest,omitempty"`   // the first step that may differ, if digests are missing before Step
-	Difference string  `json:"difference,omitempty"` // what retraining has shown
+	Earliest   uint64  `json:"earliest,omitempty"`   // set if the steps from Earliest to Step-1 could not be checked
+	Difference string  `json:"difference,omitempty"` // describes the mismatch that training has found
 	Causes     []Cause `json:"causes,omitempty"`     // the causes; empty only if Equal
 
 	Warnings []string `json:"warnings,omitempty"`
 	Page     string   `json:"page"`
 
-	curves [2]run.Curve // the loss curves of the original and the new run
+	originalCurve, newCurve run.Curve
 }
 
 // Cause is a reason for a difference.
@@ -51,7 +51,7 @@ const (
 	Recipe         = "recipe"
 	Version        = "version"
 	Backend        = "backend"
-	Record         = "record" // the run's files do not agree with what its inputs give
+	Record         = "record" // the inputs are equal, but do not produce what the run has recorded
 )
 
 func (r *Result) add(kind, format string, args ...any) {
@@ -62,7 +62,7 @@ func (r *Result) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// differsAt records that a step differs. Step keeps the earliest such step.
+// differsAt records that a step differs, unless an earlier step is already known to differ.
 func (r *Result) differsAt(step uint64) {
 	if r.Step == 0 || step < r.Step {
 		r.Step = step
@@ -116,24 +116,29 @@ const maxPoints = 200
 
 // chart returns the training loss of both runs, or nil if nothing was trained.
 func (r *Result) chart() *report.Chart {
-	if len(r.curves[1]) == 0 {
+	if len(r.newCurve) == 0 {
 		return nil
 	}
 
 	c := &report.Chart{X: "step", Y: "training loss"}
-	for i, name := range []string{"the run", "trained again"} {
-		s := report.Series{Name: name}
-		every := uint64(len(r.curves[i])/maxPoints + 1)
-		for k, m := range r.curves[i] {
-			if uint64(k)%every == 0 {
-				c.Y = "training " + string(m.LossName())
-				loss := m.LossName().Of(m.Loss)
-				s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: loss}})
-			}
-		}
-		if s.Points != nil {
-			c.Series = append(c.Series, s)
-		}
-	}
+	addCurve(c, "the run", r.originalCurve)
+	addCurve(c, "trained again", r.newCurve)
 	return c
+}
+
+// addCurve adds a downsampled loss curve to a chart, and labels the y axis with the name of the loss.
+func addCurve(c *report.Chart, name string, curve run.Curve) {
+	if len(curve) == 0 {
+		return
+	}
+
+	s := report.Series{Name: name}
+	stride := len(curve)/maxPoints + 1
+	for i := 0; i < len(curve); i += stride {
+		m := curve[i]
+		c.Y = "training " + string(m.LossName())
+		loss := m.LossName().Of(m.Loss)
+		s.Points = append(s.Points, report.Point{X: float64(m.Step), Estimate: metrics.Estimate{Value: loss}})
+	}
+	c.Series = append(c.Series, s)
 }

@@ -16,10 +16,10 @@ import (
 	"carillon/run"
 )
 
-// digests are the digests of a run's states, by step. Some may be missing.
+// digests maps a step to the hash of the training state after that step. Some steps may be missing.
 type digests map[uint64]string
 
-// digestsOf returns the digests in a run's metrics and record.
+// digestsOf returns the digests that a run has recorded in its metrics and in run.json, and its loss curve.
 func digestsOf(r *run.Run) (digests, run.Curve, error) {
 	curve, err := r.Curve()
 	all := digests{}
@@ -44,27 +44,28 @@ func (d digests) lastUpTo(limit uint64) (last uint64) {
 	return last
 }
 
-// compare compares the steps that both runs have recorded. It returns the first step that differs, or 0, and the
-// last equal step and the number of equal steps before that.
-func (d digests) compare(other digests) (differs, lastEqual uint64, equal int) {
+// compare goes through the steps that both runs have recorded, and stops at the first mismatch. firstDifferent is
+// that step, or 0 if there is none. lastEqual and numEqual describe the matching steps before it.
+func (d digests) compare(other digests) (firstDifferent, lastEqual uint64, numEqual int) {
 	for _, step := range slices.Sorted(maps.Keys(d)) {
 		theirs, ok := other[step]
 		if !ok {
 			continue
 		}
 		if theirs != d[step] {
-			return step, lastEqual, equal
+			return step, lastEqual, numEqual
 		}
 
 		lastEqual = step
-		equal++
+		numEqual++
 	}
-	return 0, lastEqual, equal
+	return 0, lastEqual, numEqual
 }
 
-// chooseSteps reads the run's digests, and sets the range of steps to compare. The last step must have a digest.
+// chooseSteps reads the original run's digests, and sets the range of steps to compare. It shortens the range if
+// necessary, so that it ends at a step with a recorded digest.
 func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
-	if x.want, x.result.curves[0], err = digestsOf(x.run); err != nil {
+	if x.want, x.result.originalCurve, err = digestsOf(x.run); err != nil {
 		return job.BadInput(err)
 	}
 
@@ -98,6 +99,7 @@ func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 	return x.checkDrills()
 }
 
+// checkDrills rejects an injected failure (a drill) that is scheduled outside the steps to be trained.
 func (x *reproduction) checkDrills() error {
 	local, _ := x.Runner.(carillon.Local)
 	for _, d := range local.Drills {
@@ -108,8 +110,8 @@ func (x *reproduction) checkDrills() error {
 	return nil
 }
 
-// trainOptions returns options that end training at the last compared step. They export a result only if it can
-// be compared with the run's.
+// trainOptions returns options that end training at the last compared step. The final weights are exported only if
+// they can be compared with the original run's.
 func (x *reproduction) trainOptions() carillon.TrainOptions {
 	r := x.run
 	last := x.result.Last
@@ -118,13 +120,20 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 		return o
 	}
 
-	// If a deadline ended the run, it may have cut short an evaluation that chooses the best checkpoint.
-	atItsEnd := r.EarlyStopped || last == x.plan.Steps()
-	isRepeatable := atItsEnd || !x.spec.TracksBest()
+	// A run that a deadline has ended may have missed an evaluation. If it exports its best checkpoint, a repetition
+	// could then select a different one.
+	ranToCompletion := r.EarlyStopped || last == x.plan.Steps()
+	isRepeatable := ranToCompletion || !x.spec.TracksBest()
 	hasResult := r.State == job.Paused || (r.State == job.Finished && isRepeatable)
 
-	o.NoResult = x.From > 0 || last != r.Steps || !hasResult
-	if !o.NoResult && atItsEnd {
+	trainsAllSteps := x.From == 0 && last == r.Steps
+	if !trainsAllSteps || !hasResult {
+		o.NoResult = true
+		return o
+	}
+
+	if ranToCompletion {
+		// Let the job finish by itself, as the original did.
 		o.PauseAfter = 0
 	}
 	return o
@@ -180,19 +189,19 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	}
 
 	r := x.result
-	differs, lastEqual, equal := got.compare(x.want)
-	r.curves[1] = curve
-	r.Compared = equal
+	firstDifferent, lastEqual, numEqual := got.compare(x.want)
+	r.newCurve = curve
+	r.Compared = numEqual
 
 	switch {
 	case x.run.IsFitted():
 		return nil
-	case differs > 0:
-		r.Step = differs
-		if differs > max(lastEqual, x.From)+1 {
-			r.Earliest = max(lastEqual, x.From) + 1
+	case firstDifferent > 0:
+		r.Step = firstDifferent
+		if firstUnverified := max(lastEqual, x.From) + 1; firstUnverified < firstDifferent {
+			r.Earliest = firstUnverified
 		}
-		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[differs], x.want[differs])
+		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[firstDifferent], x.want[firstDifferent])
 	case again.Steps != r.Last:
 		r.Step = min(again.Steps, r.Last) + 1
 		r.Difference = fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
@@ -207,7 +216,8 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	return nil
 }
 
-// compareResult compares the exported weights with the run's record, and with those in its directory.
+// compareResult compares the hash of the new weights with the hash in the original run.json, and then with the
+// weight files in the original run's directory.
 func (x *reproduction) compareResult(again *run.Run) {
 	r := x.result
 	r.AdapterSHA256 = again.AdapterSHA256
@@ -226,13 +236,15 @@ func (x *reproduction) compareResult(again *run.Run) {
 	}
 }
 
-// explainResult names the cause if all steps are equal, but the exported weights differ. It first checks the keys
-// that control the export, because they are not part of a job's identity.
+// explainResult finds the cause if all steps are equal, but the exported weights differ. It first compares the
+// settings that only affect the export, because compareSettings does not cover them.
 func (x *reproduction) explainResult(again *run.Run) {
-	then := x.recorded
-	if now := x.plan.Spec; now.SaveDtype != then.SaveDtype || now.MetricForBestModel != then.MetricForBestModel {
+	current := x.plan.Spec
+	original := x.recorded
+
+	if current.SaveDtype != original.SaveDtype || current.MetricForBestModel != original.MetricForBestModel {
 		x.result.add(Recipe, "save_dtype and metric_for_best_model are %q and %q, and were %q and %q",
-			now.SaveDtype, now.MetricForBestModel, then.SaveDtype, then.MetricForBestModel)
+			current.SaveDtype, current.MetricForBestModel, original.SaveDtype, original.MetricForBestModel)
 	} else {
 		x.explain(again)
 	}
@@ -241,22 +253,23 @@ func (x *reproduction) explainResult(again *run.Run) {
 // explain names the causes of a difference between two runs with the same inputs.
 func (x *reproduction) explain(again *run.Run) {
 	r := x.result
-	now := again.Origin
-	then := x.run.Origin
+	current := again.Origin
+	original := x.run.Origin
+	backendsAreKnown := original.Backend != "" && current.Backend != ""
 
 	switch {
 	case x.run.NotReproducible || again.NotReproducible:
 		r.add(Backend, "backends that compute different bits have trained together (mixed: true), which cannot be repeated")
-	case now.XLAFlags != then.XLAFlags:
-		r.add(Backend, "%s is %q, and was %q", backend.FlagsEnv, now.XLAFlags, then.XLAFlags)
-	case then.Fingerprint != "" && now.Fingerprint != then.Fingerprint:
+	case current.XLAFlags != original.XLAFlags:
+		r.add(Backend, "%s is %q, and was %q", backend.FlagsEnv, current.XLAFlags, original.XLAFlags)
+	case original.Fingerprint != "" && current.Fingerprint != original.Fingerprint:
 		r.add(Backend, "this one has the fingerprint %.12s%s, and the run's had %.12s%s",
-			now.Fingerprint, inBrackets(now.Backend), then.Fingerprint, inBrackets(then.Backend))
-	case then.Fingerprint == "" && then.Backend != "" && now.Backend != "" && now.Backend != then.Backend:
-		r.add(Backend, "this one is %s, and the run's was %s", now.Backend, then.Backend)
+			current.Fingerprint, inBrackets(current.Backend), original.Fingerprint, inBrackets(original.Backend))
+	case original.Fingerprint == "" && backendsAreKnown && current.Backend != original.Backend:
+		r.add(Backend, "this one is %s, and the run's was %s", current.Backend, original.Backend)
 	}
 
-	if !slices.Equal(then.Programs, now.Programs) {
+	if !slices.Equal(original.Programs, current.Programs) {
 		r.add(Version, "%s", x.versions())
 	}
 	if r.Causes == nil {
