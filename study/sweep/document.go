@@ -30,16 +30,16 @@ func (t *Table) legend(m metrics.Metric) []string {
 
 // effort returns a sentence on the number of steps that the sweep has trained.
 func (t *Table) effort() string {
-	var made, all uint64
+	var trained, planned uint64
 	for _, r := range t.Rows {
-		made += r.last().Steps
-		all += r.Steps
+		trained += r.last().Steps
+		planned += r.Steps
 	}
 
-	if len(t.Rungs) == 1 || made == all {
-		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), made)
+	if len(t.Rungs) == 1 || trained == planned {
+		return fmt.Sprintf("%s: %d steps in all.", describeRungs(t.Rungs), trained)
 	}
-	return fmt.Sprintf("%s: %d steps in all, instead of %d for every trial to its end.", describeRungs(t.Rungs), made, all)
+	return fmt.Sprintf("%s: %d steps in all, instead of %d for every trial to its end.", describeRungs(t.Rungs), trained, planned)
 }
 
 func (t *Table) table(m metrics.Metric) *report.Table {
@@ -86,23 +86,27 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 	return slices.Concat(cells, scores, []string{m.FormatAll(r.last().Seeds), forgets, r.mark()})
 }
 
-// chart shows each trial's progress through the rungs, or with one rung each trial's score.
+// chart plots each trial's score after each rung (round of the sweep). If there is only one rung, it plots the
+// trials side by side instead. All trials but the winner are pale.
 func (t *Table) chart(m metrics.Metric) *report.Chart {
 	c := &report.Chart{X: "% of a trial's steps", Y: m.Name}
 	for i, r := range t.Rows {
-		s := report.Series{Pale: i > 0}
+		isWinner := i == 0
+		s := report.Series{Pale: !isWinner}
 		for rung, stage := range r.Rungs {
 			at := report.Point{X: math.Round(100 * t.Rungs[rung].Until), Estimate: metrics.Estimate{Value: stage.Value}}
 			if len(t.Rungs) == 1 {
 				at = report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate}
 				c.X = "trial"
 				c.Names = append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
-			} else if i == 0 {
+			} else if isWinner {
 				c.Ticks = append(c.Ticks, at.X)
 			}
 			s.Points = append(s.Points, at)
 		}
-		c.Series = slices.Insert(c.Series, 0, s) // the winner is drawn last
+
+		// The series are in reverse order, so that the winner is drawn on top.
+		c.Series = slices.Insert(c.Series, 0, s)
 	}
 
 	c.Series[len(c.Series)-1].Name = t.Rows[0].name()
@@ -134,8 +138,10 @@ func (t *Table) verdict() []string {
 
 // rivals counts the other finished trials whose score is within the winner's confidence interval.
 func (t *Table) rivals() (n int) {
-	for _, r := range t.Rows[1:] {
-		if len(r.Rungs) == len(t.Rungs) && t.Rows[0].last().Contains(r.last().Value) {
+	winner := t.Rows[0]
+	others := t.Rows[1:]
+	for _, r := range others {
+		if len(r.Rungs) == len(t.Rungs) && winner.last().Contains(r.last().Value) {
 			n++
 		}
 	}

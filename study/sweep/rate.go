@@ -12,7 +12,7 @@ import (
 // rateSteps is the number of steps with each learning rate.
 const rateSteps = 60
 
-// rateFactors are the learning rates to try, as multiples of the plan's.
+// rateFactors are the learning rates to try, as multiples of the planned learning rate.
 var rateFactors = []float64{0.1, 0.3, 1, 3}
 
 // BestRate trains a few steps with several learning rates, and returns the plan with the best rate. It shows the

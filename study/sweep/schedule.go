@@ -18,15 +18,18 @@ const (
 const (
 	usualTrials = 12
 	maxTrials   = 1000
+
 	// reduction is the factor by which the number of trials shrinks from one rung to the next. The default budget
 	// of Halving is the number of trials divided by this factor.
 	reduction = 3
-	// maxPerRun is the largest number of trials that share the steps of one full run: with more, the first rung is too
-	// short to judge them.
+
+	// maxPerRun limits Halving to this many trials per unit of Config.Budget. With more, each trial would get too
+	// few steps in the first rung to be judged.
 	maxPerRun = 6
 )
 
-// Rung is a round of a sweep, in which Trials trials train up to the fraction Until of their steps.
+// Rung is one round of a sweep. For example, {Trials: 4, Until: 0.5} trains the best four trials up to half of
+// their steps.
 type Rung struct {
 	Trials int     `json:"trials"`
 	Until  float64 `json:"until"`
@@ -71,16 +74,18 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 	case c.Search == Grid && !fits:
 		return nil, fmt.Errorf("the grid has more than %d settings: use fewer values, a larger budget, or the search %s or %s",
 			limit, Halving, Random)
-	case c.Search == Grid, c.Search == Halving && fits && gridIsFineEnough:
+	case c.Search == Grid || (c.Search == Halving && fits && gridIsFineEnough):
 		return c.Space.grid(usual), nil
 	}
 	return c.Space.sample(min(usual, maxTrials), seed), nil
 }
 
-// halve returns the rungs for n trials, which together take the steps of budget full runs. budget must exceed 1.
-// Each rung ends later than the one before by the same factor. The last rung may keep two trials if they take at
-// most half the budget.
+// halve plans successive halving for n trials. budget is the total training allowed, in full runs, and must exceed 1.
+//
+// Each rung keeps a third of the trials. The rungs end at the fractions ..., f², f, 1 of a trial's steps, where f is
+// the largest factor that fits the budget.
 func halve(n int, budget float64) []Rung {
+	// Two trials may be trained to the end if that takes at most half of the budget.
 	finalists := 2
 	if budget < 4 {
 		finalists = 1
@@ -107,7 +112,7 @@ func halve(n int, budget float64) []Rung {
 	return shorten(rungs, low)
 }
 
-// shorten makes each rung end at factor times the end of the next one.
+// shorten sets the rungs' Until to ..., factor², factor, 1. It modifies rungs in place, and returns it.
 func shorten(rungs []Rung, factor float64) []Rung {
 	for i := len(rungs) - 2; i >= 0; i-- {
 		rungs[i].Until = factor * rungs[i+1].Until
@@ -115,12 +120,12 @@ func shorten(rungs []Rung, factor float64) []Rung {
 	return rungs
 }
 
-// cost returns the steps of all rungs, in full runs.
+// cost returns the total training of all rungs, where 1 is one trial trained to its end.
 func cost(rungs []Rung) (sum float64) {
-	before := 0.0
+	start := 0.0
 	for _, r := range rungs {
-		sum += float64(float64(r.Trials) * (r.Until - before))
-		before = r.Until
+		sum += float64(float64(r.Trials) * (r.Until - start))
+		start = r.Until
 	}
 	return sum
 }

@@ -10,11 +10,12 @@ import (
 	"carillon/study/trial"
 )
 
-// maxSeeds limits a range of seeds.
+// maxSeeds limits the number of seeds in a range such as seed=1..5.
 const maxSeeds = 100
 
-// withoutSeeds returns the space without the key seed, and its values as changes of the recipe. Seeds differ only by
-// chance, so each trial is trained with all of them, and has their mean score.
+// withoutSeeds removes the dimension "seed" from the space, and returns its values as recipe changes ("seed=1").
+// Searching for the best seed would only select noise. Each candidate is instead trained with every seed, and is
+// scored by the mean.
 func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
 	i := slices.IndexFunc(s, func(d Dimension) bool { return d.Key == "seed" })
 	if i < 0 {
@@ -54,7 +55,7 @@ func (s *sweep) trialsOf(row Row, until float64) (all []trial.Trial) {
 	return all
 }
 
-// runSeeds trains a row with each seed until a fraction of its steps.
+// runSeeds trains a row's settings once per seed, for the given fraction of the steps, and averages the scores.
 func (s *sweep) runSeeds(ctx context.Context, row Row, until float64) (all trial.Result, err error) {
 	var scores []trial.Score
 	for _, t := range s.trialsOf(row, until) {

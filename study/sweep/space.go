@@ -20,8 +20,8 @@ type Dimension struct {
 	IsInteger bool // the range has only integers
 }
 
-// ParseDimension parses key=a,b,c or key=low..high. A value that is itself a list must be in brackets. A range has
-// only integers if both ends are integers, and is logarithmic if the upper end is at least ten times the lower.
+// ParseDimension parses key=a,b,c or key=low..high. A value that is itself a list must be in brackets. If both ends
+// of a range are integers, only integers are tried. The scale of a range is logarithmic if high >= 10*low > 0.
 func ParseDimension(text string) (Dimension, error) {
 	key, values, _ := strings.Cut(text, "=")
 	d := Dimension{Key: key}
@@ -92,7 +92,9 @@ func (d Dimension) at(place float64) string {
 
 	x := d.Low + float64(place*(d.High-d.Low))
 	digits := 3
-	if d.Low > 0 && d.High >= 9.999*d.Low {
+	// The factor is just below 10 to allow for rounding errors.
+	isLogarithmic := d.Low > 0 && d.High >= 9.999*d.Low
+	if isLogarithmic {
 		x = d.Low * strictmath.Pow(d.High/d.Low, place)
 		digits = 2
 	}
@@ -101,13 +103,12 @@ func (d Dimension) at(place float64) string {
 	case d.IsInteger:
 		return strconv.FormatFloat(math.Round(x), 'f', 0, 64)
 	case place == 0:
-		x = d.Low
-		digits = -1
+		return strconv.FormatFloat(d.Low, 'g', -1, 64)
 	case place == 1:
-		x = d.High
-		digits = -1
+		return strconv.FormatFloat(d.High, 'g', -1, 64)
 	}
 
+	// Round to significant digits, but stay within the range.
 	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', digits, 64), 64)
 	return strconv.FormatFloat(min(max(x, d.Low), d.High), 'g', -1, 64)
 }
@@ -126,7 +127,7 @@ func (d Dimension) points(n int) (all []string) {
 // Space is the search space of a sweep.
 type Space []Dimension
 
-// settings is a value for each key of a Space.
+// settings is a point in a Space: one value for each Dimension, in order.
 type settings []string
 
 func (s Space) changes(values settings) (all []string) {
@@ -145,7 +146,8 @@ func (s Space) gridSize(n int) int {
 	return size
 }
 
-// grid returns all combinations. Each range gets at least two points, and more while there are at most limit.
+// grid returns all combinations of values. It divides the ranges as finely as a grid of at most limit combinations
+// allows, but gives each range at least two points.
 func (s Space) grid(limit int) []settings {
 	n := 2
 	for n < limit && s.gridSize(n+1) <= limit {
@@ -165,10 +167,11 @@ func (s Space) grid(limit int) []settings {
 	return all
 }
 
-// sample returns n random settings, or fewer if the space has no more. Each key's first n values come from n equal parts of
-// its range or list (Latin hypercube sampling: McKay, Beckman and Conover, Technometrics 21, 1979).
+// sample returns n distinct random settings, or fewer if the space is too small. It divides each dimension into n
+// equal strata, and draws one value from each (Latin hypercube sampling: McKay, Beckman and Conover,
+// Technometrics 21, 1979).
 func (s Space) sample(n int, seed uint64) (all []settings) {
-	// Later rounds replace the settings that were drawn twice.
+	// Duplicates are discarded, so it may take several rounds to find n settings.
 	const rounds = 20
 
 	for round := range uint64(rounds) {
@@ -192,10 +195,13 @@ func (s Space) sample(n int, seed uint64) (all []settings) {
 
 // places returns a number from each of n equal parts of [0, 1), in a random order.
 func places(key rng.Key, n int) []float64 {
+	// The offsets use random numbers from this index on, far above the indexes that Permute uses with the same key.
+	const firstOffset = 1 << 40
+
 	all := make([]float64, n)
 	for i := range all {
 		stratum := shard.Permute(key, uint64(i), uint64(n))
-		offset := key.Uniform(1<<40 + uint64(i))
+		offset := key.Uniform(firstOffset + uint64(i))
 		all[i] = (float64(stratum) + float64(offset)) / float64(n)
 	}
 	return all

@@ -1,15 +1,16 @@
 // Package sweep searches for the best settings of a recipe: by grid, at random, or by successive halving.
 //
-// The settings to try and the rungs follow from the Config and the recipe's seed. Each rung trains its trials for a
-// fraction of their steps, and the best continue from their checkpoints. Only scores and validation losses decide,
-// never a clock. So the winner has the same bits as its recipe trained alone, and the table is the same on any
-// number of machines.
+// A sweep proceeds in rounds, called rungs. Each rung trains its trials for a fraction of their steps, and the best
+// trials continue from their checkpoints. The Config and the recipe's seed determine the trials and the rungs. The
+// ranking depends only on scores and validation losses, never on timing. The winner therefore has the same weights
+// as if its recipe were trained alone, and the results are the same on any number of machines.
 //
 // The recipe's test_datasets are not used for selection. The trials hold out some training examples instead, and
 // only the winner is trained on all examples and scored on the test set.
 //
 // A trial loses if it diverges or has invalid settings, and its row says why. Any other error ends the sweep,
-// because a broken machine must not decide the result. Each score is saved at once, so a resumed sweep repeats none.
+// because a broken machine must not decide the result. Each score is saved immediately, so a resumed sweep does not
+// repeat finished work.
 package sweep
 
 import (
@@ -37,12 +38,13 @@ type Config struct {
 	Space  Space
 	Search string // Halving (the default), Grid or Random
 
-	// Budget is the total training of all trials, in full runs. If it is 0, a space with ranges gets about twelve
-	// trials, and Halving takes a third of the steps that training them all in full would take.
+	// Budget limits the total training of all trials, where 1 is one trial trained to its end. If it is 0, about
+	// twelve trials are drawn from a space with ranges, and Halving gets a budget of a third of its trials.
 	Budget float64
 }
 
-// fixedKeys may not differ between trials: they decide what is measured.
+// fixedKeys are the recipe keys that define the validation set and the task. If they differed between trials, the
+// scores would not be comparable.
 var fixedKeys = []string{
 	"val_set_size", "test_datasets", "split_by", "group_by", "split_seed", "num_folds", "fold", "eval_examples",
 	"labels", "task_type",
@@ -99,7 +101,8 @@ func Run(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config) (*
 	return &s.table, s.Publish(&s.table)
 }
 
-// withoutTestSet returns the changes that keep test_datasets out of the selection.
+// withoutTestSet returns recipe changes that replace test_datasets by a validation split of the training data, so
+// that the test set does not influence which trial wins.
 func withoutTestSet(p *carillon.Plan) []string {
 	if p.Spec.TestDatasets == nil {
 		return nil
@@ -109,7 +112,7 @@ func withoutTestSet(p *carillon.Plan) []string {
 	return []string{"test_datasets=[]", fmt.Sprint("val_set_size=", size)}
 }
 
-// open schedules a sweep, opens its series, and loads any saved progress. common lists changes for all trials.
+// open plans a sweep, prepares its directory, and loads any saved progress. common lists recipe changes for all trials.
 func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, common ...string) (_ *sweep, err error) {
 	cfg.Search = cmp.Or(cfg.Search, Halving)
 	cfg.Dir = cmp.Or(cfg.Dir, p.Spec.OutputDir+"-sweep")
@@ -150,18 +153,23 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 // check validates the recipe of each candidate, so that mistakes are found before anything is trained.
 func (s Space) check(recipe carillon.Recipe, candidates []settings) error {
 	for _, values := range candidates {
-		changed, err := recipe.With(s.changes(values)...)
-		if err == nil {
-			err = changed.Validate()
-		}
-		if err != nil {
-			return fmt.Errorf("the trial with %s: %w", strings.Join(s.changes(values), " "), err)
+		changes := s.changes(values)
+		if err := checkChanges(recipe, changes); err != nil {
+			return fmt.Errorf("the trial with %s: %w", strings.Join(changes, " "), err)
 		}
 	}
 	return nil
 }
 
-// progressFile has the rows of a sweep so far.
+func checkChanges(recipe carillon.Recipe, changes []string) error {
+	changed, err := recipe.With(changes...)
+	if err != nil {
+		return err
+	}
+	return changed.Validate()
+}
+
+// progressFile stores the scores so far, so that an interrupted sweep can resume.
 const progressFile = "progress.json"
 
 func (s *sweep) loadProgress() error {
@@ -196,13 +204,15 @@ func (s *sweep) search(ctx context.Context) error {
 	}
 
 	s.table.sort()
-	if s.table.Rows[0].Failed != "" {
-		return job.BadInput(fmt.Errorf("no trial can be trained to its end; %s: %s", s.table.Rows[0].Trial, s.table.Rows[0].Failed))
+	winner := s.table.Rows[0]
+	losers := s.table.Rows[1:]
+	if winner.Failed != "" {
+		return job.BadInput(fmt.Errorf("no trial can be trained to its end; %s: %s", winner.Trial, winner.Failed))
 	}
-	return s.removeCheckpoints(s.table.Rows[1:])
+	return s.removeCheckpoints(losers)
 }
 
-// trainRung trains the entrants of a rung that have not completed it yet.
+// trainRung trains the trials that have qualified for a rung. It skips those that completed it before a resume.
 func (s *sweep) trainRung(ctx context.Context, rung int) error {
 	var rows []*Row
 	var trials []trial.Trial
@@ -233,13 +243,13 @@ func (s *sweep) trainRung(ctx context.Context, rung int) error {
 // advance trains a trial until the end of a rung.
 func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	r, err := s.runSeeds(ctx, *row, s.table.Rungs[rung].Until)
-	switch {
-	case err == nil:
-		row.add(r)
-	case trial.IsBadSetting(err):
+	if err != nil {
+		if !trial.IsBadSetting(err) {
+			return fmt.Errorf("%s: %w", row.Trial, err)
+		}
 		row.Failed = err.Error()
-	default:
-		return fmt.Errorf("%s: %w", row.Trial, err)
+	} else {
+		row.add(r)
 	}
 
 	s.Note(row.describe(s.Metric))
@@ -259,7 +269,8 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 	return err
 }
 
-// trainWinner writes the winner's recipe, and trains it if the trials used a different data split.
+// trainWinner saves the winner's recipe. If the trials did not use the recipe's own data split, because of folds or
+// a test set, it trains the winner again with that split.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
 	// Take the first seed, because the best seed's score would be optimistic.
 	best := s.trialsOf(s.table.Rows[0], 0)[0]

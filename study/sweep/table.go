@@ -19,7 +19,8 @@ type Table struct {
 	Seeds  []string `json:"seeds,omitempty"` // the seeds of every trial, as changes such as seed=1
 	Rows   []Row    `json:"rows"`            // the trials, the best first
 	Winner Winner   `json:"winner"`
-	// TestTrained counts the records of test_datasets that the trials may have trained on, because other datasets have them too.
+
+	// TestTrained counts the test records that also occur in the training data, and so may have leaked into the trials.
 	TestTrained int `json:"test_trained,omitempty"`
 }
 
@@ -29,11 +30,11 @@ type Row struct {
 	Settings []string `json:"settings"`             // recipe changes, as key=value
 	Rungs    []Stage  `json:"rungs"`                // the score after each completed rung
 	Steps    uint64   `json:"steps"`                // planned steps, summed over folds and seeds
-	Forgets  *float64 `json:"forgetting,omitempty"` // increase in loss on the watched text, in the last fold
+	Forgets  *float64 `json:"forgetting,omitempty"` // increase in the loss on the recipe's watch dataset, in the last fold
 	Failed   string   `json:"failed,omitempty"`
 }
 
-// Stage is the state of a trial at the end of a rung.
+// Stage is the state of a trial at the end of a rung, which is one round of the sweep.
 type Stage struct {
 	trial.Score
 	Steps uint64 `json:"steps"`           // completed steps, summed over folds and seeds
@@ -69,7 +70,8 @@ func (r *Row) add(result trial.Result) {
 		r.Forgets = run.Forgets()
 	}
 
-	// Outcomes are not saved. Drop them, so that a resumed sweep has the same information.
+	// The per-record outcomes are not saved to disk. Drop them here too, so that a sweep behaves the same whether or
+	// not it was resumed.
 	stage.Outcomes = nil
 	r.Rungs = append(r.Rungs, stage)
 	r.Steps = result.Steps
@@ -117,9 +119,11 @@ func (t *Table) entrants(rung int) (rows []*Row) {
 	return rows[:min(len(rows), t.Rungs[rung].Trials)]
 }
 
-// orderAt returns a comparison function that ranks the trials at the end of a rung, the best first. Early in
-// training, a score such as accuracy is mostly noise. So before the last rung, the validation loss ranks the trials
-// within the best score's confidence interval, unless a trial has already ended.
+// orderAt returns a comparison function that ranks the trials at the end of a rung, the best first.
+//
+// Early in training, a score such as accuracy is mostly noise. Trials whose scores lie within the confidence
+// interval of the best score are therefore ranked by their validation loss. In the last rung, or once any trial has
+// finished training, all trials are ranked by their scores.
 func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	m := metrics.Named(t.Metric)
 	stages := []Stage{}
@@ -144,8 +148,8 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 	}
 }
 
-// sort ranks the rows by their number of completed rungs, and then by their result in the last of those. A failed
-// trial comes after the others that completed as many rungs.
+// sort puts the best trial first. Trials that have completed more rungs rank higher. Among trials with equally many
+// rungs, failed ones come last, and orderAt decides the rest.
 func (t *Table) sort() {
 	var orders []func(a, b Stage) int
 	for rung := range t.Rungs {
