@@ -29,7 +29,9 @@ type CrossValidation struct {
 
 	LikelyWrong     int    `json:"likely_wrong_labels"`
 	LikelyWrongFile string `json:"likely_wrong_file,omitempty"`
-	// Doubted has the first records with likely wrong labels or, for tasks other than seq_cls, the worst mistakes.
+
+	// Doubted lists a few records for the user to review. For the task seq_cls, these are records whose labels are
+	// likely wrong. For other tasks, they are the model's worst mistakes.
 	Doubted []run.Sample `json:"doubted,omitempty"`
 }
 
@@ -52,7 +54,7 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 		Optimistic:  slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.BestStep > 0 }),
 	}
 
-	// The trial's confidence interval accounts for the variation between folds.
+	// Use the trial's confidence interval instead of the pooled one, because it includes the variation between folds.
 	v.Scores.Headline = &r.Headline
 	v.Scores.SetInterval(v.Metric, r.Estimate)
 

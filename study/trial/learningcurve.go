@@ -56,7 +56,8 @@ func (c *LearningCurve) add(fraction float64, r Result) {
 // accuracy, and relative for a loss or a score above 1.
 const negligible = 0.01
 
-// judge says whether more data would help. It compares all the data with the largest fraction that is at most half of it.
+// judge says whether more data would help. It compares the score on all data with the score on half of the data.
+// If 0.5 is not on the curve, it uses the next smaller fraction, or else the smallest.
 func (c *LearningCurve) judge(hasFolds bool) string {
 	m := metrics.Named(c.Metric)
 	last := c.Points[len(c.Points)-1]
@@ -70,9 +71,9 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 	gain := m.Gain(last.Score.Value, half.Score.Value)
 	margin := last.Score.Margin(half.Score, m)
 
-	least := negligible
+	minGain := negligible
 	if m.Lower || last.Score.Value > 1 {
-		least *= math.Abs(last.Score.Value)
+		minGain *= math.Abs(last.Score.Value)
 	}
 
 	fact := fmt.Sprintf("from %d to %d examples the %s went from %s to %s, and chance alone may give a difference of %s",
@@ -80,7 +81,7 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 	switch {
 	case gain > margin:
 		return "More data would probably help: " + fact + "."
-	case gain+margin < least && half.Examples < last.Examples:
+	case gain+margin < minGain && half.Examples < last.Examples:
 		return "More data of this kind would probably not help: " + fact + ". Try other settings, another base model, or better labels."
 	}
 

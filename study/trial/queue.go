@@ -13,21 +13,22 @@ import (
 	"carillon/run"
 )
 
-// maxAhead is how many jobs a series has in a cluster at once. It leaves room in the queue for others.
+// maxAhead limits how many jobs a series submits in advance, so that it does not fill the cluster's job queue.
 const maxAhead = 100
 
-// queuedJob is one fold of a trial that Queue has announced.
+// queuedJob is a job that Queue has registered: one fold of one trial.
 type queuedJob struct {
-	trial Trial
-	fold  int
-	tried bool   // submit has been called
-	id    job.ID // the job's name; "" if it was never sent to the cluster
-	taken bool   // the cluster has accepted the job
+	trial    Trial
+	fold     int
+	tried    bool   // submit has been called
+	id       job.ID // the job's name; "" if it was never sent to the cluster
+	accepted bool   // the cluster has accepted the job
 }
 
-// Queue announces the next calls of Run, in order. A cluster then trains those trials in parallel, while this
-// machine still tokenizes and scores one at a time. The caller must call end, which stops the remaining jobs.
-func (s *Series) Queue(ctx context.Context, trials ...Trial) (end func()) {
+// Queue registers the trials that the caller will pass to Run next, in that order. Run then submits their jobs in
+// advance, so that a cluster can train them in parallel. Without a cluster, Queue does nothing. The caller must
+// call the returned function, which stops any jobs that are still queued or running.
+func (s *Series) Queue(ctx context.Context, trials ...Trial) (stop func()) {
 	if _, inCluster := s.Runner.(carillon.Cluster); !inCluster {
 		return func() {}
 	}
@@ -40,15 +41,15 @@ func (s *Series) Queue(ctx context.Context, trials ...Trial) (end func()) {
 	return func() { s.drop(ctx, len(s.queue)) }
 }
 
-// submitFrom submits a plan's job, if it is queued, and the jobs after it. It reports whether the cluster has
-// accepted the plan's job.
+// submitFrom finds the job of plan p in s.queue, and submits that job and the following ones. It reports whether
+// the cluster has accepted p's job. If the job is not in s.queue, it does nothing and returns false.
 func (s *Series) submitFrom(ctx context.Context, p *carillon.Plan) bool {
 	i := slices.IndexFunc(s.queue, func(j *queuedJob) bool { return s.Path(FoldDir(j.trial.Name, j.fold)) == p.Spec.OutputDir })
 	if i < 0 {
 		return false
 	}
 
-	// The earlier jobs have ended, or were skipped because another fold or seed of their trial failed.
+	// The jobs before it are no longer needed. They have ended, or were skipped after a failure of their trial.
 	s.drop(ctx, i)
 
 	for _, j := range s.queue[:min(len(s.queue), maxAhead)] {
@@ -56,18 +57,24 @@ func (s *Series) submitFrom(ctx context.Context, p *carillon.Plan) bool {
 			s.submit(ctx, j)
 		}
 	}
-	return s.queue[0].taken
+	return s.queue[0].accepted
 }
 
-// submit sends a job to the cluster without waiting for it. It ignores errors: Run tries the job again, and so
-// reports errors in the same order as on one machine.
+// submit sends a job to the cluster without waiting for its result. It ignores errors, because Run tries the job
+// again when its turn comes. Errors are thus reported in the same order as without a cluster.
 func (s *Series) submit(ctx context.Context, j *queuedJob) {
 	j.tried = true
 	p, err := s.planOf(ctx, j.trial, j.fold)
 	if err != nil {
 		return
 	}
-	if p.Spec.IsFitted() || isScored(resumeIfBegun(p)) {
+	if p.Spec.IsFitted() {
+		// A fitted method always runs on this machine.
+		return
+	}
+
+	earlier := resumeIfBegun(p)
+	if isScored(earlier) {
 		return
 	}
 
@@ -77,10 +84,11 @@ func (s *Series) submit(ctx context.Context, j *queuedJob) {
 	_, err = carillon.Train(ctx, s.env, p, carillon.TrainOptions{Runner: c, PauseAfter: pauseOf(p, j.trial.Until)})
 
 	// The job may already exist if an earlier process submitted it and was then killed.
-	j.taken = err == nil || errors.Is(err, carillon.ErrJobExists)
+	j.accepted = err == nil || errors.Is(err, carillon.ErrJobExists)
 }
 
-// cluster returns the Runner of a series in a cluster. Its time limit does not count the wait in the queue.
+// cluster returns s.Runner, which must be a carillon.Cluster, configured for trials. The cluster enforces the time
+// limit itself, so that the time that a job waits for machines does not count.
 func (s *Series) cluster() carillon.Cluster {
 	c := s.Runner.(carillon.Cluster)
 	c.UniqueName = true

@@ -15,7 +15,7 @@ import (
 	"carillon/run/report"
 )
 
-// Files of a series' directory, beside the runs.
+// These files are in a series' directory, next to the subdirectories of the trials.
 const (
 	recordFile = "trials.json"
 	textFile   = "table.txt"
@@ -31,19 +31,19 @@ type record struct {
 	ExamplesSHA256 string   `json:"examples_sha256"`
 }
 
-// ErrDirNotEmpty means that the output directory has files, and that Open cannot resume them.
+// ErrDirNotEmpty means that the output directory contains files, and Open cannot resume from them.
 var ErrDirNotEmpty = errors.New("is not empty")
 
 // claim records a new series in its directory, or checks that the directory holds the same series.
-func (s *Series) claim(now record) error {
+func (s *Series) claim(current record) error {
 	files, _ := os.ReadDir(s.Dir)
 	nothingTrained := len(files) == 0 || (len(files) == 1 && files[0].Name() == recordFile)
 	if nothingTrained {
-		s.id = now.ID
+		s.id = current.ID
 		if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 			return err
 		}
-		return s.Save(recordFile, now)
+		return s.Save(recordFile, current)
 	}
 
 	var earlier record
@@ -55,7 +55,7 @@ func (s *Series) claim(now record) error {
 		return job.BadInput(fmt.Errorf("%s %w: choose another output directory, or remove it", s.Dir, ErrDirNotEmpty))
 	}
 
-	if diff := now.differences(earlier); diff != nil {
+	if diff := current.differences(earlier); diff != nil {
 		return job.BadInput(fmt.Errorf(
 			"%s holds other trials, which cannot be continued: %s; remove it, or choose another output directory",
 			s.Dir, strings.Join(diff, "; ")))
@@ -100,10 +100,10 @@ func (s *Series) Load(name string, v any) (found bool, err error) {
 	return true, nil
 }
 
-// Table is the result of a series. Its JSON has the same facts as its Document.
+// Table is the result of a series. Its JSON encoding must contain the same information as its Document.
 type Table interface{ Document() report.Document }
 
-// Publish writes a table as text, as JSON, and as a page with its pictures.
+// Publish writes a table to the series' directory as text, as JSON, and as an HTML page with charts.
 func (s *Series) Publish(t Table) error {
 	d := t.Document()
 	return errors.Join(

@@ -14,7 +14,8 @@ import (
 type Score struct {
 	// Headline is computed over the records of all folds together.
 	metrics.Headline
-	// Folds has the score of each fold. It is nil if the metric is undefined for any, as AUC is for a single class.
+	// Folds holds the score of each fold. It is nil if any fold has no score. For example, AUC is undefined for a
+	// fold that contains only one class.
 	Folds []float64 `json:"folds,omitempty"`
 	Loss  float64   `json:"validation_loss"`
 

@@ -26,10 +26,11 @@ type Config struct {
 	Resume    bool            // whether to continue the series in Dir
 	Runner    carillon.Runner // where trials are trained; nil for this machine
 	Folds     int             // number of cross-validation folds; 0 uses the recipe's validation set
-	Answers   int             // number of prompts to answer if the metric needs answers; 0 for all
+	Answers   int             // number of completions to generate if the metric scores generated text; 0 for all
 	TimeLimit time.Duration   // time after which a run is stopped and scored; 0 for no limit
 
-	featureStore string // the store that caches the embeddings of method feature; by default it is in Dir
+	// featureStore is where the fine-tuning method "feature" caches its embeddings. It defaults to a store in Dir.
+	featureStore string
 }
 
 // Series trains and scores the trials of one recipe.
@@ -44,12 +45,12 @@ type Series struct {
 	env    carillon.Env // the trials' environment, which drops repetitive events
 
 	untuned map[string]*carillon.Result // the cached results of Untuned
-	queue   []*queuedJob                // the jobs that Queue has announced
+	queue   []*queuedJob                // the jobs that Queue has registered
 }
 
-// Open begins or resumes a series of trials of a plan's recipe. question describes the trials in words, and must be
+// Open begins or resumes a series of trials of a plan's recipe. description says what the trials vary, and must be
 // the same when the series is resumed. common lists recipe changes for all trials.
-func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, question string, common ...string) (*Series, error) {
+func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, description string, common ...string) (*Series, error) {
 	s := &Series{
 		Config:  cfg,
 		Metric:  p.Metric(),
@@ -71,13 +72,15 @@ func Open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, q
 	if err != nil {
 		return nil, err
 	}
-	return s, s.claim(record{
+
+	err = s.claim(record{
 		ID:             rand.Text()[:8],
-		Question:       strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", question, s.Metric.Key, cfg.Folds), ", "),
+		Question:       strings.TrimPrefix(fmt.Sprintf("%s, by %s with %d folds", description, s.Metric.Key, cfg.Folds), ", "),
 		Spec:           p.Spec,
 		BaseSHA256:     fmt.Sprintf("%x", p.Base.Hash),
 		ExamplesSHA256: fmt.Sprintf("%x", corpus.Hash()),
 	})
+	return s, err
 }
 
 // firstFold returns the number of a trial's first fold. A trial without cross-validation has only fold 0.
@@ -99,16 +102,16 @@ func (s *Series) validationChanges() []string {
 	return changes
 }
 
-// Vary returns a recipe with changes. It keeps the validation examples if the seed changes.
+// Vary applies changes to a recipe. If they change the seed, it pins split_seed, so that the validation set stays the same.
 func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
-	before := recipe.Spec()
+	original := recipe.Spec()
 	recipe, err := recipe.With(changes...)
 	if err != nil {
 		return recipe, err
 	}
 
-	if recipe.Spec().SeedOfSplit() != before.SeedOfSplit() {
-		return recipe.With(fmt.Sprint("split_seed=", before.SeedOfSplit()))
+	if recipe.Spec().SeedOfSplit() != original.SeedOfSplit() {
+		return recipe.With(fmt.Sprint("split_seed=", original.SeedOfSplit()))
 	}
 	return recipe, nil
 }
@@ -127,7 +130,7 @@ func (s *Series) recipe(subdir string, changes []string) (carillon.Recipe, error
 
 	switch {
 	case job.IsFitted(spec.Method, task):
-		// The trials share a store, so that only the first has to encode the texts.
+		// The trials share a store that caches the embeddings, so that only the first trial has to compute them.
 		store := cmp.Or(s.featureStore, s.Path(run.StoreDir))
 		return recipe.With(dir, "store="+store, "min_nodes=1", "max_nodes=0", "nodes=1")
 	case isLocal || s.Runner == nil:
@@ -135,6 +138,7 @@ func (s *Series) recipe(subdir string, changes []string) (carillon.Recipe, error
 		return recipe.With(dir, "store=")
 	}
 
+	// In a cluster, each job needs a unique name.
 	recipe.Name = job.IDFor(fmt.Sprintf("%.30s-%s-%08x", recipe.Name, s.id, uint32(rng.HashName(subdir))))
 	return recipe.With(dir)
 }
@@ -145,8 +149,8 @@ func (s *Series) Note(text string) { s.user.Note(text) }
 // Path returns the path of a file in the series' directory.
 func (s *Series) Path(name string) string { return filepath.Join(s.Dir, name) }
 
-// quiet returns an Env that drops the notes that every run would repeat. It passes each warning on only once, and
-// drops the known warnings.
+// quiet returns an Env that filters out the messages that every trial would repeat. It drops all notes, and emits
+// each warning only once. known lists the warnings that the user has already seen.
 func quiet(env carillon.Env, known []string) carillon.Env {
 	user := env
 	told := &sync.Map{}

@@ -29,7 +29,7 @@ type Study struct {
 // studyDir is the subdirectory of a run that holds its study.
 const studyDir = "study"
 
-// foldsSuffix follows studyDir if there are folds.
+// foldsSuffix is appended to studyDir for a cross-validation, as in "study-5-folds".
 const foldsSuffix = "-%d-folds"
 
 // OpenStudy opens the series for a cross-validation (cfg.Folds), a learning curve (fractions, as ParseShares
@@ -54,9 +54,9 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 	return Open(ctx, env, p, cfg, "")
 }
 
-// UnfinishedStudies returns the directories of the studies in a run's directory that have no table yet.
+// UnfinishedStudies returns the study directories inside a run's directory that do not contain results yet.
 func UnfinishedStudies(dir string) (all []string) {
-	entries, _ := os.ReadDir(dir) // a new run has no directory
+	entries, _ := os.ReadDir(dir) // A new run has no directory yet, and so no studies.
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), studyDir) {
 			continue
@@ -71,7 +71,8 @@ func UnfinishedStudies(dir string) (all []string) {
 }
 
 // FoldsOf returns the fold directories of a run's finished cross-validation, or nil. If there are several
-// cross-validations, it takes the one with the most folds. It ignores those of an earlier result of the run.
+// cross-validations, it takes the one with the most folds. It ignores a cross-validation if the run's weights have
+// changed since.
 func FoldsOf(r *carillon.Run) (folds []string, err error) {
 	entries, err := os.ReadDir(r.Dir)
 	if err != nil {
@@ -105,8 +106,8 @@ func FoldsOf(r *carillon.Run) (folds []string, err error) {
 	return folds, nil
 }
 
-// asBegun plans a resumed run's recipe as the user wrote it. The recipe that the run has saved fixes all settings,
-// but a fraction of the data may need different defaults.
+// asBegun plans a resumed run again, from the recipe as the user wrote it. A resumed plan has its defaults already
+// resolved for the full dataset, but a trial that trains on a fraction of the data may need different defaults.
 func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon.Plan, error) {
 	recipe := p.Recipe
 	if r, err := carillon.OpenRun(p.Spec.OutputDir); err == nil {
@@ -122,7 +123,8 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 	return carillon.NewPlan(ctx, quiet(env, nil), recipe)
 }
 
-// Study trains the folds and the fractions. full is the run of the recipe itself, which is not trained again.
+// Study runs the cross-validation if s.Folds is set, and the learning curve if fractions is not nil. full is the
+// finished run of the unchanged recipe, which is not trained again.
 func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
 	var trials []Trial
 	if s.Folds > 0 {
@@ -161,7 +163,7 @@ func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []floa
 	return study, s.Publish(study)
 }
 
-// addToReport adds the score of the folds to a run's record and its page.
+// addToReport stores the cross-validated score in a run's run.json, and regenerates the run's report.
 func addToReport(r *carillon.Run, folds metrics.Headline) error {
 	r.CrossValidation = &folds
 	curve, err := r.Curve()
@@ -171,7 +173,8 @@ func addToReport(r *carillon.Run, folds metrics.Headline) error {
 	return errors.Join(r.Save(), report.Write(r, curve))
 }
 
-// runFull returns the result with all training examples. Without folds, it only evaluates the existing run.
+// runFull scores the recipe on 100 % of its data. It trains the folds if there are any, and otherwise only
+// evaluates the existing run.
 func (s *Series) runFull(ctx context.Context, full *carillon.Run) (Result, error) {
 	if s.Folds > 0 {
 		return s.Run(ctx, Trial{})

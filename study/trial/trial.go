@@ -1,9 +1,9 @@
 // Package trial trains variants of one recipe, and scores them on the same validation examples. Folds, learning curves,
 // comparisons of methods and sweeps are lists of trials.
 //
-// A trial is the recipe with some keys changed. It is an ordinary job with its own run, so on any Runner it gives
-// the same bits as that recipe trained alone. A cross-validated trial has one job per fold. A trial can pause
-// after a fraction of its steps, and continue later.
+// A trial is the recipe with some keys changed. It is an ordinary job with its own run directory, so on any Runner
+// it produces the same weights as that recipe trained alone. A cross-validated trial has one job per fold. A trial
+// can pause after a fraction of its steps, and continue later.
 //
 // An interrupted Series is opened again with Resume. Its finished runs are only evaluated, and the others continue
 // from their checkpoints. IsBadSetting distinguishes errors in a trial's settings from failures of a machine.
@@ -68,7 +68,9 @@ func (s *Series) Run(ctx context.Context, t Trial) (r Result, err error) {
 		if err != nil {
 			return nil, err
 		}
-		return outcomes, s.addUntuned(ctx, p, outcomes)
+
+		err = s.addUntuned(ctx, p, outcomes)
+		return outcomes, err
 	})
 	return r, err
 }
@@ -140,6 +142,7 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 		outcomes = r
 	}
 
+	// A cluster enforces the time limit itself. A local job gets it as a deadline.
 	limited := ctx
 	cancel := func() {}
 	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
@@ -152,18 +155,26 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 	defer cancel()
 
 	r, err = carillon.Train(limited, s.env, p, o)
-	switch {
-	case err != nil && ctx.Err() == nil && limited.Err() != nil:
-		err = fmt.Errorf("no step was completed within the budget of %v", s.TimeLimit)
-	case errors.Is(err, carillon.ErrStopped) && ctx.Err() == nil:
-		err = fmt.Errorf("job %s was stopped after step %d, by a user or its time limit", r.Job, r.Steps)
-	case err == nil && outcomes == nil && p.Report().Validation > 0:
+	if err != nil {
+		switch {
+		case ctx.Err() != nil:
+			return r, outcomes, err
+		case limited.Err() != nil:
+			return r, outcomes, fmt.Errorf("no step was completed within the budget of %v", s.TimeLimit)
+		case errors.Is(err, carillon.ErrStopped):
+			return r, outcomes, fmt.Errorf("job %s was stopped after step %d, by a user or its time limit", r.Job, r.Steps)
+		}
+		return r, outcomes, err
+	}
+
+	// Train can succeed without an evaluation, but a trial needs one for its score.
+	if outcomes == nil && p.Report().Validation > 0 {
 		if ctx.Err() != nil {
 			return r, nil, ctx.Err()
 		}
-		err = fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated)
+		return r, nil, fmt.Errorf("%s is not evaluated: %s", r.Dir, r.NotEvaluated)
 	}
-	return r, outcomes, err
+	return r, outcomes, nil
 }
 
 // resumeIfBegun sets p.Resume if the plan's output directory holds a run. It returns that run, or an empty one.
@@ -183,8 +194,9 @@ func pauseOf(p *carillon.Plan, fraction float64) uint64 {
 	return 0
 }
 
-// runnerFor returns where a job runs its steps in (after, pause]. Only the drills in that range are kept.
-func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runner {
+// runnerFor returns the Runner for the steps in (done, pause] of a job. If pause is 0, the job runs to its end.
+// Injected failures (drills) that are scheduled outside that range are removed.
+func (s *Series) runnerFor(p *carillon.Plan, done, pause uint64) carillon.Runner {
 	local, isLocal := s.Runner.(carillon.Local)
 	switch {
 	case p.Spec.IsFitted():
@@ -194,7 +206,7 @@ func (s *Series) runnerFor(p *carillon.Plan, after, pause uint64) carillon.Runne
 	}
 
 	local.Drills = slices.DeleteFunc(slices.Clone(local.Drills), func(d job.Drill) bool {
-		return d.Step <= after || (pause > 0 && d.Step > pause)
+		return d.Step <= done || (pause > 0 && d.Step > pause)
 	})
 	return local
 }

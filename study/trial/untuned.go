@@ -32,7 +32,8 @@ func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Resul
 	return r, nil
 }
 
-// addUntuned adds the base model's outcomes as a baseline, if the base model can already do the task.
+// addUntuned stores the base model's evaluation in outcomes.Untuned, as a baseline. It does nothing if the base
+// model cannot do the task without training, or if the job starts from random weights.
 func (s *Series) addUntuned(ctx context.Context, p *carillon.Plan, outcomes *carillon.Result) (err error) {
 	if predict.StartsTrained(p.Spec.TaskType, p.Spec.BaseModel) && !p.Spec.ReinitWeights {
 		outcomes.Untuned, err = s.Untuned(ctx, p)

@@ -7,7 +7,8 @@ import (
 	"carillon/run"
 )
 
-// planAsWritten plans the changed recipe with its original data split, without the changes common to all trials.
+// planAsWritten plans the user's recipe with the given changes. Unlike planOf, it does not apply s.common, so the
+// recipe keeps its own validation and test sets.
 func (s *Series) planAsWritten(ctx context.Context, subdir string, changes []string) (*carillon.Plan, error) {
 	recipe, err := s.recipe(subdir, changes)
 	if err != nil {
