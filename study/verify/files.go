@@ -17,11 +17,14 @@ type Files struct {
 	Changed []string `json:"changed,omitempty"`
 	Missing []string `json:"missing,omitempty"`
 	Added   []string `json:"added,omitempty"`
-	// NotChecked are added files that no program loads, such as README.md, and those that are not fetched from a hub.
+
+	// NotChecked lists harmless differences: added documentation, such as README.md, and files that are missing
+	// only because a download from the Hugging Face Hub skips them.
 	NotChecked []string `json:"not_checked,omitempty"`
 }
 
-// compareFiles compares hashes by name. fetched says that the files came from a hub.
+// compareFiles compares two maps from file name to hash. fetched says that the files in got were downloaded from
+// the Hugging Face Hub.
 func compareFiles(got, want map[string]string, fetched bool) (f Files) {
 	all := maps.Clone(want)
 	maps.Copy(all, got)
@@ -29,11 +32,12 @@ func compareFiles(got, want map[string]string, fetched bool) (f Files) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		isAdded := want[name] == ""
 		isMissing := got[name] == ""
+		isHarmless := (isAdded && isDocumentation(name)) || (isMissing && fetched && !hub.IsModelFile(name))
 
 		switch {
 		case got[name] == want[name]:
 			f.Equal = append(f.Equal, name)
-		case isAdded && isDocumentation(name), isMissing && fetched && !hub.IsModelFile(name):
+		case isHarmless:
 			f.NotChecked = append(f.NotChecked, name)
 		case isAdded:
 			f.Added = append(f.Added, name)
@@ -57,11 +61,11 @@ func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) er
 	}
 
 	r.Files = compareFiles(got, want.Files, fetched)
-	wrong := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added))
-	if wrong != nil {
-		r.add("files", false, "%s", strings.Join(wrong, "; "))
+	problems := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added))
+	if problems != nil {
+		r.fail("files", "%s", strings.Join(problems, "; "))
 	} else {
-		r.add("files", true, "%d have the stored hashes%s",
+		r.pass("files", "%d have the stored hashes%s",
 			len(r.Files.Equal), strings.Join(listed("; not checked", r.Files.NotChecked), ""))
 	}
 	return nil
@@ -75,8 +79,8 @@ func listed(what string, names []string) []string {
 	return []string{what + ": " + strings.Join(names, ", ")}
 }
 
-// checkRun compares the weights with the hash in the run's record. This detects a result that was replaced as a
-// whole, together with its reference.
+// checkRun compares the weights with the hash in run.json. This detects that the whole model directory was
+// replaced. checkFiles would miss that, because the hashes that it expects are stored in that directory.
 func (r *Result) checkRun(name string) {
 	record, err := run.Open(name)
 	if err != nil {
@@ -84,12 +88,15 @@ func (r *Result) checkRun(name string) {
 		return
 	}
 
-	switch got, err := export.WeightsSHA256(record.Export); {
-	case err != nil:
-		r.add("run", false, "%v", err)
-	case got != record.AdapterSHA256:
-		r.add("run", false, "the weights have the hash %.12s, and %s has %.12s", got, run.RecordFile, record.AdapterSHA256)
-	default:
-		r.add("run", true, "the weights have the hash in %s, %.12s", run.RecordFile, got)
+	got, err := export.WeightsSHA256(record.Export)
+	if err != nil {
+		r.fail("run", "%v", err)
+		return
 	}
+
+	if got != record.AdapterSHA256 {
+		r.fail("run", "the weights have the hash %.12s, and %s has %.12s", got, run.RecordFile, record.AdapterSHA256)
+		return
+	}
+	r.pass("run", "the weights have the hash in %s, %.12s", run.RecordFile, got)
 }

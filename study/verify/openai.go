@@ -31,7 +31,7 @@ var (
 )
 
 const (
-	requestTimeout = 5 * time.Minute // a server may load its model first
+	requestTimeout = 5 * time.Minute // long enough for a server to load its model
 	maxReply       = 1 << 20         // maximum size of a reply, in bytes
 )
 
@@ -48,8 +48,8 @@ func (s Server) check() error {
 	return nil
 }
 
-// answers returns the server's greedy answers, of at most n tokens. It asks one question at a time, because an engine
-// rounds differently in a batch.
+// answers returns the server's greedy completion of each probe (test prompt), of at most n tokens. It sends one
+// request at a time, because a server that batches requests computes slightly different logits.
 func (s Server) answers(ctx context.Context, env run.Env, probes []predict.Probe, n int) (texts []string, err error) {
 	if s.Model == "" {
 		if s.Model, err = s.onlyModel(ctx); err != nil {
@@ -69,27 +69,35 @@ func (s Server) answers(ctx context.Context, env run.Env, probes []predict.Probe
 
 // onlyModel returns the name of the server's model, or ErrWhichModel unless the server lists exactly one.
 func (s Server) onlyModel(ctx context.Context) (string, error) {
-	reply, err := s.call(ctx, http.MethodGet, "models", nil)
-	if _, unreachable := errors.AsType[*url.Error](err); unreachable || errors.Is(err, ErrRefused) {
-		return "", err
-	}
-
-	var list struct{ Data []struct{ ID string } }
-	if err == nil {
-		err = json.Unmarshal(reply, &list)
-	}
+	names, err := s.listModels(ctx)
 	if err != nil {
+		if _, unreachable := errors.AsType[*url.Error](err); unreachable || errors.Is(err, ErrRefused) {
+			return "", err
+		}
 		return "", fmt.Errorf("%w, because it lists none: %w", ErrWhichModel, err)
 	}
 
-	if len(list.Data) != 1 {
-		var names []string
-		for _, m := range list.Data {
-			names = append(names, m.ID)
-		}
+	if len(names) != 1 {
 		return "", fmt.Errorf("%w: it has %q", ErrWhichModel, names)
 	}
-	return list.Data[0].ID, nil
+	return names[0], nil
+}
+
+func (s Server) listModels(ctx context.Context) (names []string, err error) {
+	reply, err := s.call(ctx, http.MethodGet, "models", nil)
+	if err != nil {
+		return nil, err
+	}
+
+	var list struct{ Data []struct{ ID string } }
+	if err := json.Unmarshal(reply, &list); err != nil {
+		return nil, err
+	}
+
+	for _, m := range list.Data {
+		names = append(names, m.ID)
+	}
+	return names, nil
 }
 
 func (s Server) answer(ctx context.Context, p predict.Probe, n int) (string, error) {

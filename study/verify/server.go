@@ -10,18 +10,21 @@ import (
 	"carillon/run/report"
 )
 
-// logitMargin is how far the logit of a server's token may be below the best logit, which is about half the probability.
-// make e2e SUITE=interop checks that llama.cpp stays within this margin.
+// logitMargin is the tolerance for a token that a server has generated. In the local model, the token's logit may be
+// this far below the highest logit. 0.7 ≈ ln 2, so the token must be about half as likely as the best one, or more.
+// `make e2e SUITE=interop` checks that llama.cpp stays within this margin.
 const logitMargin = 0.7
 
 const (
 	// checkedTokens is the number of tokens that are checked in each answer.
 	checkedTokens = 32
-	// spareTokens are requested in addition, so that a shorter answer cannot have been cut off by max_tokens.
+
+	// spareTokens is how many more tokens are requested than checked. If an answer ends within the checked tokens,
+	// the model has therefore ended it, and not max_tokens.
 	spareTokens = 4
 )
 
-// Answer is a server's answer to a probe.
+// Answer is a server's completion of a probe, which is a test prompt that is stored with the model.
 type Answer struct {
 	Probe string `json:"probe"`
 	Text  string `json:"text"`
@@ -31,13 +34,15 @@ type Answer struct {
 func (r *Result) checkServer(ctx context.Context, env run.Env, m *predict.Model, probes []predict.Probe, s Server) error {
 	tuned := predict.Prober{Model: m, Probes: probes}
 	room, err := tuned.Room()
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("OpenAI's protocol is for generative models: %v", err)
-	case !r.Passed:
+	}
+
+	if !r.Passed {
 		r.warn("the server is not asked: its answers would be checked by a model that has failed")
 		return nil
-	case room <= spareTokens:
+	}
+	if room <= spareTokens {
 		return fmt.Errorf("the longest probe leaves room for %d tokens in the model's context; expected more than %d",
 			max(0, room), spareTokens)
 	}
@@ -70,10 +75,10 @@ func (r *Result) addAnswers(probes []predict.Probe, texts []string, fits []predi
 		gap = max(gap, fit.Gap)
 	}
 
-	if wrong := misfits(fits); wrong > 0 {
-		r.add("server", false, "%d of %d answers are not this model's", wrong, len(fits))
+	if n := misfits(fits); n > 0 {
+		r.fail("server", "%d of %d answers are not this model's", n, len(fits))
 	} else {
-		r.add("server", true, "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)",
+		r.pass("server", "all %d answers are this model's: %d tokens, at most %.2f below the best logit (%g is allowed)",
 			len(fits), tokens, gap, logitMargin)
 	}
 }
@@ -89,8 +94,8 @@ func misfits(fits []predict.Fit) int {
 	return n
 }
 
-// compareWithBase extends the server's check. If the check has passed, it adds whether the base model would pass
-// too. If it has failed, it adds whether the server runs the base model. tokens is the checked length of an answer.
+// compareWithBase adds a remark about the base model to the "server" check, which must be the last in r.Checks.
+// texts are the server's answers, and tokens is how many tokens of each are checked.
 func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, texts []string, tokens int) error {
 	m, err := tuned.Model.Base(ctx)
 	if err != nil {
@@ -99,34 +104,46 @@ func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, text
 
 	base := predict.Prober{Model: m, Probes: tuned.Probes}
 	check := &r.Checks[len(r.Checks)-1]
-	judge := base
 	if check.Passed {
-		if texts, err = base.Answers(ctx, tokens+spareTokens); err != nil {
-			return err
-		}
-		judge = tuned
+		return r.checkBaseWouldFail(ctx, check, tuned, base, tokens)
 	}
 
-	fits, err := judge.Follow(ctx, texts, tokens, logitMargin)
+	// The server does not run the fine-tuned model. Find out whether it runs the base model instead.
+	fits, err := base.Follow(ctx, texts, tokens, logitMargin)
 	if err != nil {
 		return err
 	}
 
-	switch wrong := misfits(fits); {
-	case check.Passed && wrong == 0:
-		r.warn("the probes cannot tell the model from its base, which would pass too; " +
-			"set the recipe's probes to questions that are closer to the task")
-	case check.Passed:
-		check.Text += fmt.Sprintf("; the base model would fail %d", wrong)
-	case wrong == 0:
+	if misfits(fits) == 0 {
 		check.Text += "; all are the base model's"
-	default:
+	} else {
 		check.Text += "; nor are they the base model's: look at the server's weights, chat template and sampling"
 	}
 	return nil
 }
 
-// wrongAnswers returns a table of the answers that do not fit, or nil.
+// checkBaseWouldFail puts the base model's answers through the check that the server has passed. If they pass too,
+// the check proves little, and the result gets a warning.
+func (r *Result) checkBaseWouldFail(ctx context.Context, check *Check, tuned, base predict.Prober, tokens int) error {
+	texts, err := base.Answers(ctx, tokens+spareTokens)
+	if err != nil {
+		return err
+	}
+	fits, err := tuned.Follow(ctx, texts, tokens, logitMargin)
+	if err != nil {
+		return err
+	}
+
+	if n := misfits(fits); n > 0 {
+		check.Text += fmt.Sprintf("; the base model would fail %d", n)
+	} else {
+		r.warn("the probes cannot tell the model from its base, which would pass too; " +
+			"set the recipe's probes to questions that are closer to the task")
+	}
+	return nil
+}
+
+// wrongAnswers returns a table of the server's answers that the model could not have generated, or nil.
 func (r *Result) wrongAnswers() *report.Table {
 	t := &report.Table{Head: []string{"probe", "the server's answer", "this model's, up to the difference"}, Texts: 3}
 	for _, a := range r.Answers {

@@ -1,12 +1,13 @@
 // Package verify checks that a model, on disk or behind a server, is the one that was trained.
 //
-// Every result has a reference (predict.Reference): the hashes of its files and of its base model, and its outputs
-// for some probes. Model compares them with the current files and outputs. A server is asked for greedy answers to
-// the probes, and the verified local model checks that it could have chosen each token. The reference is not
-// signed, so anyone who can change a model can also replace its reference.
+// Every trained model is saved with a reference file (predict.Reference). It contains the hashes of the model's
+// files and of its base model, and the model's outputs for a few test inputs, called probes. The function Model
+// compares these with the current files and outputs. To verify a server, it requests greedy completions of the
+// probes, and checks that the local model could have chosen each token. The reference file is not signed, so anyone
+// who can change a model can also replace that file.
 //
 // A difference is a result, not an error. An error means that the model could not be checked: there is no
-// reference, the base model is not found, or the server does not answer.
+// reference file, the base model is not found, or the server does not respond.
 package verify
 
 import (
@@ -49,16 +50,22 @@ type Check struct {
 	Text   string `json:"text"`
 }
 
-func (r *Result) add(name string, passed bool, format string, args ...any) {
-	r.Checks = append(r.Checks, Check{Name: name, Passed: passed, Text: fmt.Sprintf(format, args...)})
-	r.Passed = r.Passed && passed
+// pass records a successful check.
+func (r *Result) pass(name, format string, args ...any) {
+	r.Checks = append(r.Checks, Check{Name: name, Passed: true, Text: fmt.Sprintf(format, args...)})
+}
+
+// fail records a failed check, which fails the whole verification.
+func (r *Result) fail(name, format string, args ...any) {
+	r.Checks = append(r.Checks, Check{Name: name, Passed: false, Text: fmt.Sprintf(format, args...)})
+	r.Passed = false
 }
 
 func (r *Result) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
-// Model verifies a run's result, an adapter, a full model or a classifier: a directory, or a name on the hub.
+// Model verifies a run, an adapter, a full model or a classifier. name is a directory or a Hugging Face repository.
 func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Result, error) {
 	dir, err := run.ResultIn(name)
 	if err != nil {
@@ -73,7 +80,7 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 		return nil, err
 	}
 
-	// A name that is not a local path was fetched from the hub.
+	// If name is not a local path, the model was downloaded from the Hugging Face Hub.
 	_, err = os.Stat(name)
 	fetched := err != nil
 
@@ -83,7 +90,9 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 		return nil, err
 	}
 	r.checkRun(name)
-	return r, r.checkModel(ctx, env, want, o)
+
+	err = r.checkModel(ctx, env, want, o)
+	return r, err
 }
 
 // checkModel runs the checks that need the model in memory.
@@ -99,7 +108,8 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want predict.
 	env.Progress("computing the probes", 0, 0)
 	models, err := predict.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, []predict.NamedModel{{Path: r.Model}})
 	if err != nil {
-		// A model that does not open fails the check, unless it is intact and only its base model is missing.
+		// An invalid model fails the verification. A missing base model, however, says nothing about an intact
+		// adapter, so it is returned as an error.
 		_, isInput := errors.AsType[*carillon.InputError](err)
 		onlyLacksBase := r.Passed && errors.Is(err, carillon.ErrNoBase)
 		if !isInput || onlyLacksBase {
@@ -120,12 +130,13 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want predict.
 	return r.checkServer(ctx, env, m, want.Probes, o.Server)
 }
 
-// addUnopened records that the model does not open. If its own files are right, the base model is the reason.
+// addUnopened records a failed check for a model that cannot be opened. If the model's own files have passed their
+// check, it blames the base model.
 func (r *Result) addUnopened(want predict.Reference, why error) {
 	if r.Passed && want.Base != "" {
-		r.add("base", false, "%v", why)
+		r.fail("base", "%v", why)
 	} else {
-		r.add("probes", false, "the model cannot be opened: %v", why)
+		r.fail("probes", "the model cannot be opened: %v", why)
 	}
 }
 
@@ -139,22 +150,22 @@ func (r *Result) checkBase(m *predict.Model, want predict.Reference) error {
 	case want.Base == "":
 		return nil
 	case got != want.Base:
-		r.add("base", false, "%s has the hash %.12s; expected %.12s", m.BaseName, got, want.Base)
+		r.fail("base", "%s has the hash %.12s; expected %.12s", m.BaseName, got, want.Base)
 	default:
-		r.add("base", true, "%s has the stored hash, %.12s", m.BaseName, got)
+		r.pass("base", "%s has the stored hash, %.12s", m.BaseName, got)
 	}
 	return nil
 }
 
-// tolerance is how far an output may be from the stored one on a backend that computes other bits. It is relative to
-// the probe's largest output, or absolute if that is below 1.
+// tolerance limits |output - stored output| / max(1, largest |stored output| of the probe). It does not apply if
+// the outputs were stored by the same CPU backend and program version, because they must then match exactly.
 const tolerance = 1e-3
 
 func (r *Result) checkProbes(ctx context.Context, m *predict.Model, want predict.Reference) error {
 	got, err := predict.Prober{Model: m, Probes: want.Probes}.Outputs(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
-			r.add("probes", false, "%v", err)
+			r.fail("probes", "%v", err)
 		}
 		return ctx.Err()
 	}
@@ -165,19 +176,20 @@ func (r *Result) checkProbes(ctx context.Context, m *predict.Model, want predict
 
 	switch {
 	case distance == 0:
-		r.add("probes", true, "all %d give the stored outputs, to the last bit", len(got))
+		r.pass("probes", "all %d give the stored outputs, to the last bit", len(got))
 	case !mustBeExact && distance <= tolerance:
-		r.add("probes", true,
+		r.pass("probes",
 			"all %d give the stored outputs within %.1g; %g is allowed, because they were stored by %s of version %s, "+
 				"and this is %s of version %s",
 			len(got), distance, tolerance, want.Backend, want.Program, m.Backend(), version.Program())
 	default:
-		r.add("probes", false, "%q gives %.8g; expected %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
+		r.fail("probes", "%q gives %.8g; expected %.8g", got[worst].Input(), got[worst].Outputs, want.Probes[worst].Outputs)
 	}
 	return nil
 }
 
-// farthest returns the probe whose outputs are farthest from the expected ones, and their distance; see tolerance.
+// farthest returns the index of the probe whose outputs deviate most from the expected ones, and that deviation, in
+// the relative measure that tolerance limits.
 func farthest(got, want []predict.Probe) (probe int, distance float64) {
 	for i, w := range want {
 		if len(got[i].Outputs) != len(w.Outputs) {
