@@ -1,10 +1,13 @@
 .PHONY: help test lint vulncheck check pins processors fuzz e2e bench quality docs release
 
+# checkptr rejects the pointer arithmetic of GoMLX's Go backend.
+RACE_FLAGS = -race -gcflags=github.com/gomlx/compute/...=-d=checkptr=0
+
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-11s %s\n", $$1, $$2 }' Makefile
 
-test: ## run the tests; LONG=1 adds the slow ones
-	$(if $(LONG),CARILLON_LONG_TESTS=1) go test -timeout=30m ./...
+test: ## run the tests; LONG=1 adds the slow ones, and RACE=1 the race detector
+	$(if $(LONG),CARILLON_LONG_TESTS=1) go test $(if $(RACE),$(RACE_FLAGS)) -timeout=60m ./...
 
 lint: ## run gofmt, go vet and the linters of .golangci.yml
 	.ci/lint

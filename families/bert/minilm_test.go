@@ -16,7 +16,7 @@ import (
 	"carillon/nn"
 )
 
-var published = flag.Bool("published", false, "fetch models from the Hugging Face Hub (make e2e SUITE=interop)")
+var published = flag.Bool("published", false, "fetch models from the Hugging Face Hub (make e2e SUITE=reference)")
 
 // miniTexts has the outputs of transformers for some texts with all-MiniLM-L6-v2.
 type miniTexts struct {
@@ -35,7 +35,7 @@ type miniTexts struct {
 // texts.
 func TestMiniLMMatchesTheReference(t *testing.T) {
 	if !*published {
-		t.Skip("with -published only (make e2e SUITE=interop)")
+		t.Skip("with -published only (make e2e SUITE=reference)")
 	}
 	want := readMiniTexts(t)
 
