@@ -222,9 +222,14 @@ func (t *training) lockDir() error {
 // trained. If the same job has left an exported model there, mayReplace decides. A resumed run also takes over the
 // recipe from the earlier run.json.
 func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
+	if !run.Is(t.run.Dir) {
+		return nil
+	}
+
+	// A run whose record cannot be read may still have a model, which must not be overwritten.
 	earlier, err := run.Open(t.run.Dir)
 	if err != nil {
-		return nil // The directory holds no run.
+		return fmt.Errorf("%w; choose another output_dir, or remove it", err)
 	}
 
 	hasResult := earlier.Export != ""
