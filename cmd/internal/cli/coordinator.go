@@ -110,7 +110,7 @@ func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, l
 // serve opens the store and runs the coordinator.
 func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (err error) {
 	gauges := coordinator.NewGauges()
-	if err := f.serveMetrics(ctx, gauges); err != nil {
+	if err := f.serveMetrics(ctx, gauges, cfg.Log); err != nil {
 		return err
 	}
 
@@ -134,7 +134,7 @@ func (f coordinatorFlags) serve(ctx context.Context, cfg coordinator.Config) (er
 }
 
 // serveMetrics serves /metrics, /healthz and /readyz in the background, if --metrics is set.
-func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauges) error {
+func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauges, log *slog.Logger) error {
 	if f.metrics == "" {
 		return nil
 	}
@@ -143,7 +143,13 @@ func (f coordinatorFlags) serveMetrics(ctx context.Context, g *coordinator.Gauge
 	if err != nil {
 		return fmt.Errorf("--metrics: %w", err)
 	}
-	go g.Serve(ctx, l) // Serve returns when ctx ends.
+
+	// Serve returns when ctx ends.
+	go func() {
+		if err := g.Serve(ctx, l); err != nil {
+			log.Error("serve metrics", "error", err)
+		}
+	}()
 	return nil
 }
 
