@@ -124,7 +124,9 @@ func (d driver) memory(device C.int) (free, total int64, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	defer d.call("cuDevicePrimaryCtxRelease_v2", func(f unsafe.Pointer) C.int { return C.call_i(f, device) })
+	defer func() {
+		_ = d.call("cuDevicePrimaryCtxRelease_v2", func(f unsafe.Pointer) C.int { return C.call_i(f, device) })
+	}()
 
 	// Restore the thread's CUDA context afterwards, because XLA caches which context is current on each thread.
 	var previous unsafe.Pointer
@@ -134,7 +136,7 @@ func (d driver) memory(device C.int) (free, total int64, err error) {
 	if err := d.setCurrent(context); err != nil {
 		return 0, 0, err
 	}
-	defer d.setCurrent(previous)
+	defer func() { err = errors.Join(err, d.setCurrent(previous)) }()
 
 	var freeBytes, totalBytes C.size_t
 	err = d.call("cuMemGetInfo_v2", func(f unsafe.Pointer) C.int {
