@@ -79,7 +79,7 @@ func contentOf(x schema.Example) contentHash {
 		hashTexts(h, m.Role, m.Content)
 	}
 
-	binary.Write(h, binary.LittleEndian, math.Float64bits(x.Value))
+	h.Write(binary.LittleEndian.AppendUint64(nil, math.Float64bits(x.Value)))
 	h.Write(appendLists(chatDetails(&x), &x))
 	return contentHash(h.Sum(nil))
 }
@@ -118,7 +118,7 @@ func asHashed(x schema.Example) schema.Example {
 // hashTexts hashes each text with its length, so that ("ab", "c") and ("a", "bc") differ.
 func hashTexts(h hash.Hash, texts ...string) {
 	for _, text := range texts {
-		binary.Write(h, binary.LittleEndian, uint64(len(text)))
+		h.Write(binary.LittleEndian.AppendUint64(nil, uint64(len(text))))
 		h.Write([]byte(text))
 	}
 }

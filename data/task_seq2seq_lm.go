@@ -70,10 +70,10 @@ func (t *exampleTokenizer) truncateText(
 		return nil, result, err
 	}
 
-	switch result {
-	case dropped:
+	if result == dropped {
 		return nil, result, nil
-	case truncated:
+	}
+	if result == truncated {
 		ids = side.Truncate(ids, maxLen-special.len())
 	}
 

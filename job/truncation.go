@@ -25,6 +25,7 @@ func (side TruncationSide) Truncate(tokens []int32, n int) []int32 {
 
 	head := n
 	switch side {
+	case TruncateRight: // All n tokens come from the head.
 	case TruncateLeft:
 		head = 0
 	case TruncateMiddle:

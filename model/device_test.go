@@ -266,7 +266,8 @@ func TestFlashAttentionIsRefusedWhereItCannotApply(t *testing.T) {
 
 // A device with the predicted least memory can train. The encoder's largest unit, its embeddings, has no gradient.
 func TestTheLeastMemoryIsEnough(t *testing.T) {
-	const encoder = `{"model_type": "bert", "architectures": ["BertModel"], "vocab_size": 8000, "hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1,
+	const encoder = `{"model_type": "bert", "architectures": ["BertModel"], "vocab_size": 8000,
+		"hidden_size": 32, "intermediate_size": 64, "num_hidden_layers": 1,
 		"num_attention_heads": 2, "max_position_embeddings": 16, "type_vocab_size": 2}`
 	testtool.Long(t)
 	for config, spec := range map[string]Settings{

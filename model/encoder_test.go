@@ -20,8 +20,8 @@ import (
 var maskedConfigs = map[string]string{
 	"bert": `{"model_type": "bert", "architectures": ["BertForMaskedLM"], "vocab_size": 20, "hidden_size": 8, "num_hidden_layers": 1,
 "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 12`,
-	"roberta": `{"model_type": "roberta", "architectures": ["RobertaForMaskedLM"], "vocab_size": 20, "hidden_size": 8, "num_hidden_layers": 1,
-"num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 14, "type_vocab_size": 1`,
+	"roberta": `{"model_type": "roberta", "architectures": ["RobertaForMaskedLM"], "vocab_size": 20, "hidden_size": 8,
+"num_hidden_layers": 1, "num_attention_heads": 2, "intermediate_size": 16, "max_position_embeddings": 14, "type_vocab_size": 1`,
 	"distilbert": `{"model_type": "distilbert", "architectures": ["DistilBertForMaskedLM"], "vocab_size": 20, "dim": 8, "n_layers": 1,
 "n_heads": 2, "hidden_dim": 16, "max_position_embeddings": 12`,
 }

@@ -44,7 +44,7 @@ func (s *Session) GradientMemory(settings Settings) (m Memory, err error) {
 
 	key := s.longestBatch(settings)
 	if s.trainables.size == 0 || s.checkShape(key) != nil {
-		return m, nil
+		return m, nil //nolint:nilerr // Another check reports a batch that is too long.
 	}
 
 	err = try(func() error {

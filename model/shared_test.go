@@ -65,8 +65,8 @@ func TestDamagedSharedWeights(t *testing.T) {
 		{"first", nil},
 		{"unchanged", func(string) {}},
 		{"damaged", func(path string) { damage(t, path) }},
-		{"truncated", func(path string) { os.Truncate(path, 100) }},
-		{"another model's", func(path string) { os.Rename(path, filepath.Join(dir, "f00.weights")) }},
+		{"truncated", func(path string) { check(t, os.Truncate(path, 100)) }},
+		{"another model's", func(path string) { check(t, os.Rename(path, filepath.Join(dir, "f00.weights"))) }},
 	} {
 		paths := weightFiles(t, dir)
 		if tt.before != nil {

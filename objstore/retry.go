@@ -129,7 +129,7 @@ func (s retryStore) List(ctx context.Context, prefix string, fn func(key string)
 			return fnErr
 		})
 		if fnErr != nil {
-			return nil
+			return nil //nolint:nilerr // Returning nil ends the retries, and List returns fnErr below.
 		}
 		return err
 	})

@@ -46,7 +46,8 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	path := s.create("tiny", chats, `"suffix": "mine", "seed": 3, "metadata": {"team": "a"},
 		"carillon": {"chat_template": "chatml", "learning_rate": 0.05, "watch": "none",
 			"val_set_size": 4, "save_steps": 2, "eval_steps": 2, "max_loss_increase": 1000},
-		"method": {"type": "supervised", "supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
+		"method": {"type": "supervised",
+			"supervised": {"hyperparameters": {"n_epochs": 1, "batch_size": 4, "learning_rate_multiplier": "auto"}}}`)
 	want := trainRun(t, base, chats, "seed=3", "chat_template=chatml", "learning_rate=0.05", "num_epochs=1", "batch_size=4",
 		"val_set_size=4", "eval_steps=2", "max_loss_increase=1000")
 

@@ -58,7 +58,9 @@ func TestTheErrorNamesADamagedFile(t *testing.T) {
 	good := bytesOf(t, samples()[0])
 	path := filepath.Join(t.TempDir(), "cut.shard")
 	for _, n := range []int{0, 100, len(good) - 1} {
-		os.WriteFile(path, good[:n], 0o644)
+		if err := os.WriteFile(path, good[:n], 0o644); err != nil {
+			t.Fatal(err)
+		}
 		if _, err := Open(path); err == nil || !strings.Contains(err.Error(), path) {
 			t.Errorf("cut after %d bytes: err = %v; want one that names the file", n, err)
 		}
@@ -181,7 +183,9 @@ func TestAShardWithoutTrainingExamplesIsRefused(t *testing.T) {
 func TestAShardOfVersion1IsRefused(t *testing.T) {
 	old := append([]byte("CARSHARD\x01\x00\x00\x00"), make([]byte, 100)...)
 	path := filepath.Join(t.TempDir(), "old.shard")
-	os.WriteFile(path, withHash(old), 0o644)
+	if err := os.WriteFile(path, withHash(old), 0o644); err != nil {
+		t.Fatal(err)
+	}
 
 	_, err := Open(path)
 	if want := path + ": format version 1; this program reads version 2 or 3: build the shard again from its data"; err == nil ||

@@ -15,7 +15,9 @@ import (
 func TestReceiveStoresTheShard(t *testing.T) {
 	want := build(t, pairs(20))
 	path := filepath.Join(t.TempDir(), "data.shard")
-	os.WriteFile(path, []byte("an old file"), 0o644)
+	if err := os.WriteFile(path, []byte("an old file"), 0o644); err != nil {
+		t.Fatal(err)
+	}
 
 	s, err := Receive(path, want.Hash().String(), iotest.OneByteReader(bytes.NewReader(want.data)))
 	if err != nil {

@@ -64,7 +64,7 @@ func (t *Trainer) saveOnOrder(ctx context.Context, cancelWork context.CancelCaus
 
 	for {
 		if t.changes.await(ctx, isDue) != nil {
-			return nil // The work has ended.
+			return nil //nolint:nilerr // The work has ended.
 		}
 
 		r := t.membership.roster()

@@ -75,6 +75,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 			err = t.catchUp.withWaitingMembers(ctx, r, handshakesOn(r.Number, others))
 		case syncRestore:
 			err = t.catchUp.restore(ctx, newestSaved(t.greeter.handshake(r.Number), others))
+		case syncWait: // The node sleeps below.
 		}
 		if isFatal(err) {
 			return err

@@ -106,7 +106,9 @@ func TestLostIDOfACoordinator(t *testing.T) {
 		lose := func() {
 			os.Remove(filepath.Join(dir, "id"))
 			if text != "none" {
-				os.WriteFile(filepath.Join(dir, "id"), []byte(text), 0o600)
+				if err := os.WriteFile(filepath.Join(dir, "id"), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
 

@@ -121,7 +121,7 @@ func Open(cfg Config) (*Ledger, error) {
 		if l.raft != nil {
 			err = errors.Join(err, l.raft.Shutdown().Error())
 		}
-		l.release()
+		_ = l.release()                // The error of opening is the one to report.
 		err = cmp.Or(l.fsm.err(), err) // Raft's own error does not say why a snapshot cannot be read.
 		return nil, fmt.Errorf("open ledger in %s: %w", cfg.Dir, err)
 	}

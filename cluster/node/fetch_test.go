@@ -74,8 +74,12 @@ func TestAShardIsFetchedOnce(t *testing.T) {
 			n := &node{cfg: Config{Cache: filepath.Join(t.TempDir(), "cache")}, log: slog.New(slog.DiscardHandler)}
 			path := filepath.Join(n.cfg.Cache, hash+".shard")
 			if tt.cached != nil {
-				os.MkdirAll(n.cfg.Cache, 0o755)
-				os.WriteFile(path, tt.cached, 0o644)
+				if err := os.MkdirAll(n.cfg.Cache, 0o755); err != nil {
+					t.Fatal(err)
+				}
+				if err := os.WriteFile(path, tt.cached, 0o644); err != nil {
+					t.Fatal(err)
+				}
 			}
 
 			store := storeWith(t, hash, data)

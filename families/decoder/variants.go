@@ -52,7 +52,8 @@ const (
 const llamaDefaults = `{"vocab_size": 0, "hidden_size": 0, "intermediate_size": 0, "num_hidden_layers": 0, "num_attention_heads": 0,
 	"max_position_embeddings": 0, "num_key_value_heads": null, "head_dim": null, "hidden_act": "silu", "initializer_range": 0.02,
 	"rms_norm_eps": 1e-6, "tie_word_embeddings": false, "is_causal": true, "layer_types": null,
-	"rope_theta": 10000, "rope_scaling": null, "rope_parameters": null, "partial_rotary_factor": 1, "original_max_position_embeddings": null}`
+	"rope_theta": 10000, "rope_scaling": null, "rope_parameters": null, "partial_rotary_factor": 1,
+	"original_max_position_embeddings": null}`
 
 // llamaOthers lists config.json keys that every variant accepts, even if it does not read them.
 var llamaOthers = nn.Keys{

@@ -117,7 +117,7 @@ func (c Client) readListing(r Repo, commit string) ([]file, error) {
 // is already cached, and does nothing if the complete list is unknown.
 func (s *Snapshot) saveListing() error {
 	if s.listingErr != nil {
-		return nil
+		return nil //nolint:nilerr // There is no list to save.
 	}
 	if err := os.MkdirAll(s.Dir, dirMode); err != nil {
 		return err

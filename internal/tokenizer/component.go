@@ -80,7 +80,7 @@ func optionError(err error) error {
 func (p *component) set(option string, value any) {
 	// The options are a valid object, which UnmarshalJSON has checked.
 	var options map[string]any
-	json.Unmarshal(p.options, &options)
+	_ = json.Unmarshal(p.options, &options)
 	options[option] = value
 	p.options, _ = json.Marshal(options)
 }

@@ -94,7 +94,7 @@ func readConfig(dir, class string) (*config, error) {
 func (c *config) findClass(fallback string) string {
 	// A value that is not a string is ignored.
 	var class string
-	json.Unmarshal(c.ids["tokenizer_class"], &class)
+	_ = json.Unmarshal(c.ids["tokenizer_class"], &class)
 
 	return strings.TrimSuffix(cmp.Or(c.tokens.Class, class, fallback), "Fast")
 }
@@ -272,7 +272,7 @@ func (n specialTokensFile) check() error {
 func (n specialTokensFile) tokens() (all []fileAdded) {
 	// A value that is not a list is ignored.
 	list := []json.RawMessage{}
-	json.Unmarshal(n.roles["additional_special_tokens"], &list)
+	_ = json.Unmarshal(n.roles["additional_special_tokens"], &list)
 	for _, role := range roles {
 		list = append(list, n.roles[role])
 	}
@@ -280,7 +280,7 @@ func (n specialTokensFile) tokens() (all []fileAdded) {
 	for _, raw := range list {
 		// Unmarshal fails for a token that is written as a plain string, which then keeps the default options.
 		a := fileAdded{Content: tokenText(raw)}
-		json.Unmarshal(raw, &a)
+		_ = json.Unmarshal(raw, &a)
 		if a.Content != "" {
 			all = append(all, a)
 		}

@@ -21,9 +21,9 @@ func openChanged(t *testing.T, fixture, old, new string, files map[string]string
 	}
 
 	dir := t.TempDir()
-	os.WriteFile(filepath.Join(dir, FileName), []byte(strings.Replace(string(data), old, new, 1)), 0o644)
+	writeText(t, filepath.Join(dir, FileName), strings.Replace(string(data), old, new, 1))
 	for name, content := range files {
-		os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644)
+		writeText(t, filepath.Join(dir, name), content)
 	}
 	return Open(dir, "")
 }

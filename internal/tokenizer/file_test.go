@@ -2,7 +2,6 @@ package tokenizer
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -219,12 +218,12 @@ func TestACutFileIsRefused(t *testing.T) {
 		}
 	}
 
-	os.WriteFile(path, data[:500], 0o644)
+	writeText(t, path, string(data[:500]))
 	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), path) {
 		t.Errorf("err = %v; want one that names %s", err, path)
 	}
 
-	os.WriteFile(path, []byte(`{"model": ?}`), 0o644)
+	writeText(t, path, `{"model": ?}`)
 	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), "byte 11") {
 		t.Errorf("err = %v; want one that names byte 11", err)
 	}
@@ -261,9 +260,9 @@ func TestEOSIsFound(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			os.WriteFile(filepath.Join(dir, FileName), tok.source, 0o644)
+			writeText(t, filepath.Join(dir, FileName), string(tok.source))
 			for name, content := range tt.files {
-				os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644)
+				writeText(t, filepath.Join(dir, name), content)
 			}
 
 			got, err := Open(dir, "")

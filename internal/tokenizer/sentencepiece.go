@@ -184,7 +184,7 @@ func (f *spFile) json() []byte {
 	e.SetIndent("", "  ")
 
 	// Encoding cannot fail, because the file holds only strings and finite numbers.
-	e.Encode(f)
+	_ = e.Encode(f)
 	return b.Bytes()
 }
 

@@ -126,7 +126,7 @@ func quote(s string) string {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	e.Encode(s) // cannot fail for a string
+	_ = e.Encode(s) // Encoding a string cannot fail.
 	return string(bytes.TrimSpace(b.Bytes()))
 }
 

@@ -237,7 +237,7 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 	file := in.wheelPath(w)
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		file += ".part"
-		defer download.Remove(file)
+		defer func() { _ = download.Remove(file) }()
 		if err := in.fetch(ctx, w, file); err != nil {
 			return fmt.Errorf("%w; try again, or %s", err, in.hint())
 		}

@@ -296,9 +296,8 @@ func (p *Plan) inspect(ctx context.Context) error {
 // loadInit loads the weights of the init_from adapter, if any. It records their hash, so that jobs that start from
 // different adapters count as different jobs.
 func (p *Plan) loadInit(_ context.Context, env run.Env) (err error) {
-	// Without the base model's weights there is no hash to check the adapter against.
 	if p.noWeights != nil {
-		return nil
+		return nil //nolint:nilerr // Without the base model's weights there is no hash to check the adapter against.
 	}
 
 	p.Init, err = export.LoadInitWeights(model.SettingsOf(p.Spec), p.Base.Hash, p.Trainables())

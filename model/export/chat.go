@@ -130,7 +130,7 @@ func isTemplateFile(name string) bool { return filepath.Ext(name) == ".jinja" }
 func writeStopTokens(dir string) error {
 	tok, err := model.OpenTokenizer(dir)
 	if err != nil {
-		return nil // The base model may have no tokenizer.
+		return nil //nolint:nilerr // The base model may have no tokenizer.
 	}
 	if tok.ChatTemplate() == "" {
 		return nil
@@ -138,7 +138,7 @@ func writeStopTokens(dir string) error {
 
 	turns, err := chat.Open("", tok)
 	if err != nil {
-		return nil // The job cannot have used a template that fails to open, so there is no token to add.
+		return nil //nolint:nilerr // The job cannot have used a template that fails to open, so there is no token to add.
 	}
 
 	config, err := readConfig(dir)

@@ -26,7 +26,7 @@ func writeInputNames(dir, baseDir string) error {
 
 	var config map[string]json.RawMessage
 	if json.Unmarshal(text, &config) != nil {
-		return nil // An invalid file is reported when the tokenizer is opened.
+		return nil //nolint:nilerr // An invalid file is reported when the tokenizer is opened.
 	}
 	if config[key] != nil || string(config["tokenizer_class"]) != `"PreTrainedTokenizerFast"` {
 		return nil

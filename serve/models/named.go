@@ -106,7 +106,7 @@ func (c *Catalog) addNamed(ctx context.Context, a carillon.NamedModel) error {
 	}
 	if _, err := run.ResultIn(e.Path); err != nil {
 		c.env.Emit(run.Warning{Text: err.Error() + "; it is listed, but not served"})
-		return nil
+		return nil //nolint:nilerr // The warning reports the error.
 	}
 
 	c.Add(e)
@@ -162,7 +162,7 @@ func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, err
 		name, _, _ := strings.Cut(a.Path, "@")
 		e.ID = cmp.Or(a.Name, name)
 		e.Path = hub.Portable(dir)
-		return e, nil
+		return e, nil //nolint:nilerr // A repository needs no local path.
 	}
 
 	e.Path, err = filepath.Abs(a.Path)

@@ -96,7 +96,7 @@ func (c *compiler) compile(program []byte) (compiled, error) {
 	if err := call(c, compileAhead, &args); err != nil {
 		return compiled{}, err
 	}
-	defer call(c, executableDestroy, &C.object_args{object: args.executable})
+	defer func() { _ = call(c, executableDestroy, &C.object_args{object: args.executable}) }()
 
 	memory := C.memory_args{executable: args.executable}
 	if err := call(c, memoryStats, &memory); err != nil {

@@ -114,6 +114,8 @@ func examplesOf(b *shard.Batch, task tasks.Task) (all []example) {
 			e.Labels = b.Targets[row]
 		case tasks.TargetTokens:
 			e.Labels = slices.Clone(trimPadding(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
+		case tasks.NextTokens, tasks.MaskedTokens, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
+			// The example keeps the labels of its tokens.
 		}
 		all = append(all, e)
 	}

@@ -9,61 +9,6 @@ import (
 	"carillon/internal/testing/testtool"
 )
 
-// The packages that may import each dependency. The reason is printed on failure.
-var importers = []struct {
-	module, allowed, why string
-}{
-	{
-		"github.com/gomlx/",
-		"families/... methods objectives nn model model/backend internal/flash internal/xlaplugin " +
-			"internal/model/cost internal/model/offload internal/model/precision internal/model/devicequant internal/model/sentence " +
-			"internal/model/fakegpu internal/testing/backendtest test/accelerators",
-		"everything else sees numbers as []float32, names and shapes",
-	},
-	{"github.com/hashicorp/raft", "cluster/ledger", "nodes must run without a log of their own"},
-	{"github.com/nats-io/", "internal/cluster/wire", "the other packages know rosters and heartbeats, not NATS subjects"},
-	{"github.com/minio/", "objstore/s3", "checkpoints must save to memory and to disk too"},
-	{"github.com/aws/", "internal/cluster/spot", "only for a cloud's notices; objstore/s3 handles credentials and buckets"},
-	{"cloud.google.com/", "internal/cluster/spot", "only for a cloud's notices"},
-	{"github.com/parquet-go/", "internal/data/records", "one place knows what users' files look like"},
-	{"github.com/xuri/", "internal/data/records", "one place knows what users' files look like"},
-	{"github.com/klauspost/compress", "internal/data/records", "one place knows what users' files look like"},
-	{"github.com/google/renameio", "internal/durable", "it does not sync the folder after the renaming"},
-	{"github.com/jedib0t/go-pretty/v6/table", "internal/texttable", "the program has one table writer"},
-	{"carillon/internal/jinja", "data/chat", "a template is somebody else's program, and one package runs it"},
-}
-
-// Another node must be able to repeat a step with the same bits, so no package may carry
-// state from one call to the next.
-var forbidden = []struct {
-	pkg, why string
-}{
-	{"github.com/gomlx/gomlx/ml/layers", "its Dropout and initializers carry random state; use rng.Key"},
-	{"github.com/gomlx/gomlx/ml/train", "its optimizers and loops live on the device; ours are bits on the host"},
-	{"math/rand", "use rng.Key"},
-	{"math/rand/v2", "use rng.Key"},
-	{"text/tabwriter", "use texttable.Align"},
-}
-
-// randomAllowed may use math/rand for what never touches a job's bits.
-var randomAllowed = []string{"job"}
-
-func TestWhoImportsLargeDependencies(t *testing.T) {
-	for pkg, imports := range importsOf(t) {
-		for _, d := range importers {
-			if i := slices.IndexFunc(imports, func(i string) bool { return strings.HasPrefix(i, d.module) }); i >= 0 &&
-				!matches(d.allowed, pkg) {
-				t.Errorf("%s imports %s, which only %s may: %s", pkg, imports[i], d.allowed, d.why)
-			}
-		}
-		for _, f := range forbidden {
-			if slices.Contains(imports, f.pkg) && !slices.Contains(randomAllowed, pkg) {
-				t.Errorf("%s imports %s: %s", pkg, f.pkg, f.why)
-			}
-		}
-	}
-}
-
 // matches reports whether a package is in a list of patterns, such as "model families/...".
 func matches(patterns, pkg string) bool {
 	return slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {

@@ -5,34 +5,8 @@ import (
 	"go/types"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
-	"unicode/utf8"
 )
-
-// maxColumns is the longest line of code. A tab counts as four columns.
-const maxColumns = 140
-
-// A string that cannot be broken, such as the lines of a raw string, is data and not code.
-func TestLinesAreShort(t *testing.T) {
-	for _, f := range goFiles() {
-		isData := map[int]bool{}
-		ast.Inspect(f.File, func(n ast.Node) bool {
-			if literal, ok := n.(*ast.BasicLit); ok && strings.Contains(literal.Value, "\n") {
-				for line := place(n).Line; line <= positions.Position(n.End()).Line; line++ {
-					isData[line] = true
-				}
-			}
-			return true
-		})
-		for i, line := range strings.Split(f.text, "\n") {
-			columns := utf8.RuneCountInString(line) + 3*strings.Count(line, "\t")
-			if columns > maxColumns && !isData[i+1] {
-				t.Errorf("%s:%d has %d columns, want at most %d", f.path, i+1, columns, maxColumns)
-			}
-		}
-	}
-}
 
 // The statement before the semicolon of an if or a switch must compute what the condition tests. Anything else hides a
 // statement where a reader does not look for one.
@@ -113,4 +87,15 @@ var pureCall = regexp.MustCompile(`^(Err|Cause|New|Errorf)$`)
 func hasEffects(x ast.Expr) bool {
 	call, ok := x.(*ast.CallExpr)
 	return ok && !pureCall.MatchString(lastName(call.Fun))
+}
+
+// lastName returns X for the expressions X and pkg.X, and else "".
+func lastName(x ast.Expr) string {
+	switch x := x.(type) {
+	case *ast.Ident:
+		return x.Name
+	case *ast.SelectorExpr:
+		return x.Sel.Name
+	}
+	return ""
 }

@@ -91,7 +91,9 @@ func TestLeavingBeforeItTrains(t *testing.T) {
 				waitFor(state)
 			}
 
-			cmd.Process.Signal(syscall.SIGTERM)
+			if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
+				t.Fatal(err)
+			}
 			// The node has no lanes to hand over, so it must not wait the 20 s that it allows for a handover.
 			kill := time.AfterFunc(15*time.Second, func() { cmd.Process.Kill() })
 			if err := cmd.Wait(); err != nil {

@@ -28,8 +28,8 @@ func exportCommand() *cobra.Command {
 		Example: `  carillon export runs/chats --format merged --out merged
   carillon export runs/chats --format gguf --dtype q8_0
   carillon export --store s3://bucket/team --job chats --out adapter`,
-		Long: `It prints the SHA-256 of the weights in safetensors, also for gguf. A run without a result is exported from its checkpoint. The
-formats are:
+		Long: `It prints the SHA-256 of the weights in safetensors, also for gguf. A run without a result is exported from its checkpoint.
+The formats are:
 
   native  what training writes: an adapter of PEFT or AdapterHub, or a model
   merged  a Hugging Face model, with a LoRA, DoRA or IA3 adapter in its weights

@@ -83,15 +83,15 @@ func streamTo(config *carillon.GenerationConfig, out, errOut io.Writer) {
 
 	config.OnReasoning = func(_ int, text string) {
 		isReasoning = true
-		io.WriteString(errOut, text)
+		_, _ = io.WriteString(errOut, text)
 	}
 
 	config.OnText = func(_ int, text string) {
 		if isReasoning {
 			isReasoning = false
-			io.WriteString(errOut, "\n\n")
+			_, _ = io.WriteString(errOut, "\n\n")
 		}
-		io.WriteString(out, text)
+		_, _ = io.WriteString(out, text)
 	}
 }
 

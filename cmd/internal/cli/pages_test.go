@@ -34,9 +34,9 @@ var tinyModels = map[string]string{
 	"google-t5/t5-small":                     infertest.T5,
 }
 
-const tinyLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 32, "intermediate_size": 32,
-"num_hidden_layers": 1, "num_attention_heads": 1, "num_key_value_heads": 1, "max_position_embeddings": 512, "rms_norm_eps": 1e-5,
-"hidden_act": "silu", "eos_token_id": 259, "initializer_range": 0.02}`
+const tinyLlama = `{"model_type": "llama", "architectures": ["LlamaForCausalLM"], "vocab_size": 260, "hidden_size": 32,
+"intermediate_size": 32, "num_hidden_layers": 1, "num_attention_heads": 1, "num_key_value_heads": 1,
+"max_position_embeddings": 512, "rms_norm_eps": 1e-5, "hidden_act": "silu", "eos_token_id": 259, "initializer_range": 0.02}`
 
 const tinyTemplate = `{% for m in messages %}{{ m.role }}: {{ m.content }}{{ eos_token }}{% endfor %}{% if add_generation_prompt ` +
 	`%}assistant: {% endif %}`

@@ -32,7 +32,8 @@ type training struct {
 	output bytes.Buffer
 }
 
-const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequence_len: 16, method: lora, lora: {r: 2, target_modules: [c_attn]},
+const endlessRecipe = `{base_model: base, datasets: [{path: data.jsonl}], sequence_len: 16,
+  method: lora, lora: {r: 2, target_modules: [c_attn]},
   lanes: 2, micro_batch_size: 1, max_steps: 1000000, save_steps: 0, val_set_size: 0, watch: none}`
 
 func newTraining(t *testing.T) *training {

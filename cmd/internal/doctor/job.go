@@ -184,9 +184,11 @@ func (s size) writeInputs(dir string) (err error) {
 
 	files := map[string]string{
 		dataFile: texts.String(),
-		"config.json": fmt.Sprintf(`{"model_type": "llama", "vocab_size": 16, "hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d,
+		"config.json": fmt.Sprintf(`{"model_type": "llama", "vocab_size": 16,
+			"hidden_size": %d, "intermediate_size": %d, "num_hidden_layers": %d,
 			"num_attention_heads": %d, "max_position_embeddings": %d}`, s.width, 4*s.width, s.layers, s.width/64, s.tokens),
-		"tokenizer.json": `{"added_tokens": [{"id": 10, "content": "</s>", "special": true}], "model": {"type": "BPE", "merges": [], "unk_token": "</s>",
+		"tokenizer.json": `{"added_tokens": [{"id": 10, "content": "</s>", "special": true}],
+			"model": {"type": "BPE", "merges": [], "unk_token": "</s>",
 			"vocab": {"0": 0, "1": 1, "2": 2, "3": 3, "4": 4, "5": 5, "6": 6, "7": 7, "8": 8, "9": 9, "</s>": 10}}}`,
 		"tokenizer_config.json": `{"eos_token": "</s>", "add_bos_token": false}`,
 	}

@@ -66,7 +66,7 @@ func (l *metricsLog) withLock(fn func() error) error {
 		}
 		time.Sleep(lockTimeout / 100)
 	}
-	defer syscall.Flock(fd, syscall.LOCK_UN)
+	defer func() { _ = syscall.Flock(fd, syscall.LOCK_UN) }()
 
 	return fn()
 }

@@ -155,7 +155,9 @@ func TestMetricsAreBehindWhileANodeHasMore(t *testing.T) {
 		}
 
 		var r records
-		r.addHeartbeat(wire.NodeHeartbeat{Eval: &checkpoint.Eval{Step: 2}})
+		if err := r.addHeartbeat(wire.NodeHeartbeat{Eval: &checkpoint.Eval{Step: 2}}); err != nil {
+			t.Fatal(err)
+		}
 		if !r.isBehind(&view{}) {
 			t.Error("nothing waits for the evaluation")
 		}

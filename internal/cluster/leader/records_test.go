@@ -46,7 +46,9 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 	}
 
 	r.markWritten(3)
-	r.addHeartbeat(wire.NodeHeartbeat{ID: "c", Records: []train.Record{record(3)}})
+	if err := r.addHeartbeat(wire.NodeHeartbeat{ID: "c", Records: []train.Record{record(3)}}); err != nil {
+		t.Fatal(err)
+	}
 	if got := r.next(start); len(got) > 0 {
 		t.Errorf("steps %d came out again", steps(got))
 	}
@@ -55,7 +57,9 @@ func TestRecordsComeOutOnceAndInOrder(t *testing.T) {
 // The only node that had done step 2 died before it reported its record.
 func TestLostRecordIsSkipped(t *testing.T) {
 	r := newRecords()
-	r.addHeartbeat(wire.NodeHeartbeat{ID: "a", Records: []train.Record{record(3), record(4)}})
+	if err := r.addHeartbeat(wire.NodeHeartbeat{ID: "a", Records: []train.Record{record(3), record(4)}}); err != nil {
+		t.Fatal(err)
+	}
 	for _, tt := range []struct {
 		after time.Duration
 		want  []uint64
@@ -68,7 +72,9 @@ func TestLostRecordIsSkipped(t *testing.T) {
 
 func TestTwoDigestsAtOneStepAreAnAlarm(t *testing.T) {
 	r := newRecords()
-	r.addHeartbeat(wire.NodeHeartbeat{ID: "a-1", Records: []train.Record{record(1)}})
+	if err := r.addHeartbeat(wire.NodeHeartbeat{ID: "a-1", Records: []train.Record{record(1)}}); err != nil {
+		t.Fatal(err)
+	}
 	fault := fmt.Sprint(r.addHeartbeat(wire.NodeHeartbeat{ID: "b-1", Ready: true, Step: 1, Digest: digestAt(7)}))
 	if !strings.Contains(fault, "a-1") || !strings.Contains(fault, "b-1") || !strings.Contains(fault, "step 1") {
 		t.Errorf("fault = %q", fault)

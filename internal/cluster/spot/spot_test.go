@@ -173,7 +173,8 @@ func TestAzure(t *testing.T) {
 			fmt.Fprint(w, `{"DocumentIncarnation":1,"Events":[]}`)
 		default:
 			fmt.Fprint(w, `{"DocumentIncarnation":2,"Events":[
-				{"EventId":"a","EventType":"Preempt","ResourceType":"VirtualMachine","Resources":["vm_0"],"EventStatus":"Scheduled","NotBefore":"Mon, 11 Apr 2026 22:26:58 GMT"},
+				{"EventId":"a","EventType":"Preempt","ResourceType":"VirtualMachine","Resources":["vm_0"],
+				"EventStatus":"Scheduled","NotBefore":"Mon, 11 Apr 2026 22:26:58 GMT"},
 				{"EventId":"b","EventType":"Freeze","Resources":["vm_1"],"NotBefore":""},
 				{"EventId":"c","EventType":"Preempt","Resources":["vm_1"],"NotBefore":"Mon, 11 Apr 2026 22:27:58 GMT"}]}`)
 		}

@@ -325,7 +325,9 @@ func TestUserNameWithADot(t *testing.T) {
 		}
 
 		for _, claimed := range names {
-			nc.Publish(orderSubject("stop", "user/"+claimed, claimed), nil)
+			if err := nc.Publish(orderSubject("stop", "user/"+claimed, claimed), nil); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if from := testtool.Receive(t, got); from.Certificate != id.Name() || from.User != name {
 			t.Fatalf("%s has sent an order as %+v", name, from)
@@ -358,8 +360,14 @@ func TestNobodyOrdersInAnotherName(t *testing.T) {
 			"user/alice.alice", "user/eve.alice", "admin/eve.eve", "server/eve.alice", "admin/ops.alice", "admin/web.web",
 			"*.*", "server/web.*",
 		} {
-			nc.Publish(prefix+forged, nil)
-			nc.PublishRequest(controlPrefix+"ask.status", prefix+forged, nil) // The hub itself would send its answer to that subject.
+			if err := nc.Publish(prefix+forged, nil); err != nil {
+				t.Fatal(err)
+			}
+
+			// The hub itself would send its answer to that subject.
+			if err := nc.PublishRequest(controlPrefix+"ask.status", prefix+forged, nil); err != nil {
+				t.Fatal(err)
+			}
 		}
 		if err := nc.Flush(); err != nil {
 			t.Fatal(err)
@@ -368,7 +376,9 @@ func TestNobodyOrdersInAnotherName(t *testing.T) {
 		if tt.allowed == "" {
 			continue
 		}
-		nc.Publish(prefix+tt.allowed, nil)
+		if err := nc.Publish(prefix+tt.allowed, nil); err != nil {
+			t.Fatal(err)
+		}
 		if first := testtool.Receive(t, got); first != tt.allowed {
 			t.Fatalf("an order of %s came before that of %s", first, tt.allowed)
 		}

@@ -142,10 +142,19 @@ func TestFramesOfImpostorsAreDropped(t *testing.T) {
 	spoiled := append([]byte{}, forged...)
 	spoiled[0] ^= 1
 	for _, frame := range [][]byte{forged, forged, spoiled} {
-		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame) // The node drops this frame, because n3 is not a member.
-		attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame) // The server refuses this frame, because n3 is not n2.
+		// The node drops this frame, because n3 is not a member.
+		if err := attacker.Publish(frameSubject(testJob, "n1-a", "0", "n3-e"), frame); err != nil {
+			t.Fatal(err)
+		}
+
+		// The server refuses this frame, because n3 is not n2.
+		if err := attacker.Publish(frameSubject(testJob, "n1-a", "0", "n2-b"), frame); err != nil {
+			t.Fatal(err)
+		}
 	}
-	attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n2-b"), []byte("x"))
+	if err := attacker.Publish(requestSubject(testJob, "n1-a", "hello", "n2-b"), []byte("x")); err != nil {
+		t.Fatal(err)
+	}
 
 	if _, err := attacker.Subscribe(frameSubject(testJob, "n1-a", "0", "*"), func(*nats.Msg) {
 		t.Error("an attacker receives frames")
@@ -288,7 +297,9 @@ func TestRostersAreTheCoordinatorsToPublish(t *testing.T) {
 	}
 
 	testtool.Until(t, "a connection", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[0].nc.FlushTimeout(time.Second) == nil })
-	attacker.Publish(rosterSubject(testJob), []byte(`{"number":{"incarnation":9,"count":9}}`))
+	if err := attacker.Publish(rosterSubject(testJob), []byte(`{"number":{"incarnation":9,"count":9}}`)); err != nil {
+		t.Fatal(err)
+	}
 	if err := attacker.FlushTimeout(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -445,7 +456,10 @@ func TestRepliesGoToTheCallersInboxOnly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	attacker.PublishMsg(&nats.Msg{Subject: heartbeatSubject("n2-e"), Reply: inboxPrefix("n2-e") + ".1", Data: heartbeat})
+	msg := &nats.Msg{Subject: heartbeatSubject("n2-e"), Reply: inboxPrefix("n2-e") + ".1", Data: heartbeat}
+	if err := attacker.PublishMsg(msg); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := reply.NextMsg(5 * time.Second); err != nil {
 		t.Errorf("its own inbox: %v", err)
 	}

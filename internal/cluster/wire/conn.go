@@ -40,7 +40,7 @@ func (c *rawConn) reportError(err error) { c.once.Do(func() { c.onError(err) }) 
 
 // abort makes all reads and writes fail, also those under way.
 func (c *rawConn) abort() {
-	c.SetDeadline(time.Unix(1, 0)) // A deadline in the past interrupts blocked calls.
+	_ = c.SetDeadline(time.Unix(1, 0)) // A deadline in the past interrupts blocked calls.
 	c.Close()
 }
 

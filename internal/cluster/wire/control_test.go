@@ -160,7 +160,9 @@ func TestRostersArePushedOnceAndInOrder(t *testing.T) {
 	}
 
 	for _, n := range []uint32{2, 3, 4} { // an older roster, the same one, and a newer one
-		cluster.hubs[1].PublishRoster(testJob, roster.Roster{Number: number(n)})
+		if err := cluster.hubs[1].PublishRoster(testJob, roster.Roster{Number: number(n)}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if got := testtool.Receive(t, c.Rosters()); got.Number != number(4) {
 		t.Errorf("got roster %v, want 1.4 and neither of the others", got.Number)

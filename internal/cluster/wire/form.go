@@ -110,7 +110,7 @@ func (l *Links) flushAndClose(conn *link) {
 	conn.setOnBroken(nil)
 	l.closing[conn] = true
 	l.closers.Go(func() {
-		conn.nc.FlushTimeout(flushTimeout) // An error is ignored, because the peer may be dead.
+		_ = conn.nc.FlushTimeout(flushTimeout) // The peer may be dead.
 		conn.close()
 		l.mu.Lock()
 		defer l.mu.Unlock()

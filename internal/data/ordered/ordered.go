@@ -65,7 +65,7 @@ func nextValue(d *json.Decoder) any {
 		for d.More() {
 			list = append(list, nextValue(d))
 		}
-		d.Token()
+		_, _ = d.Token() // Skip the closing bracket.
 		return list
 	case json.Delim('{'):
 		object := Object{}
@@ -73,7 +73,7 @@ func nextValue(d *json.Decoder) any {
 			key, _ := d.Token()
 			object = append(object, Field{Key: key.(string), Value: nextValue(d)})
 		}
-		d.Token()
+		_, _ = d.Token() // Skip the closing brace.
 		return object
 	}
 	return token

@@ -25,7 +25,9 @@ func TestDataSetsOfTheHub(t *testing.T) {
 		"en/train.jsonl": file("en"), "de/train.jsonl": file("de"), "de/validation.jsonl": file("de held out"),
 		"dataset_infos.json": []byte("{}"),
 	})
-	s.Add("datasets/me/card", map[string][]byte{"x/1.jsonl": file("1"), "x/2.jsonl": file("2"), "y/3.jsonl": file("3"), "README.md": []byte(`---
+	s.Add("datasets/me/card", map[string][]byte{
+		"x/1.jsonl": file("1"), "x/2.jsonl": file("2"), "y/3.jsonl": file("3"),
+		"README.md": []byte(`---
 configs:
 - config_name: small
   data_files: [{split: train, path: x/1.jsonl}, {split: test, path: "y/*"}]
@@ -33,7 +35,8 @@ configs:
   default: true
   data_files: [{split: train, path: ["x/*.jsonl", "y/**"]}]
 ---
-# Data`)})
+# Data`),
+	})
 
 	s.Add("datasets/me/busy", map[string][]byte{
 		"clean.jsonl": file("clean"), "raw-train.jsonl": file("raw"),

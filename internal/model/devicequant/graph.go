@@ -57,6 +57,7 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 		return floor(Add(scaled, uniform(key, x.Shape().Dim(0))))
 	case allreduce.Q16:
 		return floor(AddScalar(scaled, 0.5))
+	case allreduce.Q32: // The code below handles it.
 	}
 
 	// The host computes floor(scaled + 0.5) in float64, which TPUs lack. Comparing the fractional part is equivalent.

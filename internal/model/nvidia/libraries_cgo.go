@@ -77,8 +77,7 @@ func checkComplete(path string) error {
 		return fmt.Errorf("%s is truncated; delete the plugin's directory, and install it again", path)
 	}
 	if err != nil {
-		// Leave other errors to the dynamic loader, whose message is more useful.
-		return nil
+		return nil //nolint:nilerr // The dynamic loader reports other errors with a more useful message.
 	}
 	return f.Close()
 }

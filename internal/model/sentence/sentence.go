@@ -121,7 +121,8 @@ func (m *Modules) read(dir string) error {
 var otherOptions = nn.Keys{
 	Harmless: "max_seq_length similarity_fn_name unpad_inputs",
 	Neutral: `transformer_task="feature-extraction" module_output_name="token_embeddings" truncate_dim=null processing_kwargs={}|null
-		modality_config={"text":{"method":"forward","method_output_name":"last_hidden_state"}} model_args={} tokenizer_args={} config_args={}`,
+		modality_config={"text":{"method":"forward","method_output_name":"last_hidden_state"}}
+		model_args={} tokenizer_args={} config_args={}`,
 }
 
 func checkOptions(dir string) error {

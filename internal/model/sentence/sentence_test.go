@@ -44,7 +44,8 @@ func TestPoolingFiles(t *testing.T) {
 }
 
 const threeModules = `[{"type": "sentence_transformers.models.Transformer"},
-	{"path": "1_Pooling", "type": "sentence_transformers.models.Pooling"}, {"path": "2_Dense", "type": "sentence_transformers.models.Dense"}]`
+	{"path": "1_Pooling", "type": "sentence_transformers.models.Pooling"},
+	{"path": "2_Dense", "type": "sentence_transformers.models.Dense"}]`
 
 func filesOf(modules, pooling, dense string) map[string]string {
 	return map[string]string{hub.ModulesFile: modules, hub.PoolingFile: pooling, "2_Dense/config.json": dense}

@@ -115,7 +115,7 @@ func (s *Server) run(t testing.TB, program string, secure bool) {
 	go func() { ended <- cmd.Wait() }()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		testtool.Receive(t, ended)
+		_ = testtool.Receive(t, ended)
 		log.Close()
 	})
 
