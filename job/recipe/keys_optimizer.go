@@ -18,7 +18,7 @@ func optimizerKeys() []key {
 			doc: "[up to ten times](../guides/settings.md#defaults) `learning_rate` for a new classification head on an encoder, " +
 				"otherwise 0",
 			choose:  chooseHeadLearningRate,
-			unsaved: true, // the rate must be recomputed if learning_rate changes
+			unsaved: true, // The saved recipe omits the default, so that it follows a later change of learning_rate.
 			bounds:  between(0, 1),
 			tasks:   tasks.Where(tasks.Task.HasHead),
 			remote:  anyValue,
@@ -134,7 +134,7 @@ func chooseLearningRate(r *resolver) (any, string) {
 
 	rate := LearningRate(s.Tuning, s.TaskType, r.facts.Base.Width)
 	if rate == 0 {
-		// The method is unknown. A valid rate avoids a second error.
+		// The key "method" reports the unknown method. Return any valid rate, so that learning_rate is not reported too.
 		return 1, ""
 	}
 

@@ -222,7 +222,11 @@ func (p *parser) readEntry(v reflect.Value, name string, n *yaml.Node) {
 // readMap reads a map with string keys.
 func (p *parser) readMap(v reflect.Value, name string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
-		p.fail(n.Line, name, fmt.Errorf("%s%s; expected names with numbers, such as {q_proj: 16}", keyPrefix(name), describeNode(n)))
+		expected := "names with numbers, such as {q_proj: 16}"
+		if v.Type().Elem().Kind() == reflect.String {
+			expected = "names with texts, such as {query: TEXT}"
+		}
+		p.fail(n.Line, name, fmt.Errorf("%s%s; expected %s", keyPrefix(name), describeNode(n), expected))
 		return
 	}
 

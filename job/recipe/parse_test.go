@@ -376,6 +376,7 @@ func TestParseRefuses(t *testing.T) {
 		{small + "lora: {r: 0}\n", "r.yaml:4: lora.r: 0; expected a number from 1"},
 		{small + "lora_r: 0\n", "r.yaml:4: lora_r: 0; expected"},
 		{small + "lora: {bias: some}\n", `lora.bias: "some" is unknown; expected none, all or lora_only`},
+		{small + "prompts: 3\n", `prompts: found "3"; expected names with texts`},
 		{small + "lora: {rank_pattern: 3}\n", `r.yaml:4: lora.rank_pattern: found "3"; expected names with numbers`},
 		{small + "lora: {rank_pattern: {q: x}}\n", `r.yaml:4: lora.rank_pattern.q: found "x"; expected an integer`},
 		{small + "lora: {rank_pattern: {q: 0}}\n", "lora.rank_pattern: q: 0; expected a rank of at least 1"},
@@ -602,5 +603,12 @@ func TestJSONMayEscapeAnEmoji(t *testing.T) {
 func TestAZeroDoesNotBecomeTheDefault(t *testing.T) {
 	if _, err := parseSpec("r.yaml", []byte(small+"task_type: dpo\nbeta: 0\n")); err == nil || !strings.Contains(err.Error(), "beta: 0;") {
 		t.Errorf("error %v", err)
+	}
+}
+
+func TestASyntaxErrorDoesNotQuoteJSON(t *testing.T) {
+	_, err := parseYAML([]byte(`{"base_model":"/secret","a":"\ud800xxxx"}`))
+	if err == nil || !strings.HasPrefix(err.Error(), "cannot read the JSON: ") || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v; want an error about JSON without the path", err)
 	}
 }

@@ -1,6 +1,7 @@
 package recipe
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -26,6 +27,11 @@ func syntaxError(err error, text []byte) error {
 	load, ok := errors.AsType[*yaml.LoadError](err)
 	if !ok {
 		return fmt.Errorf("not YAML: %w", err)
+	}
+
+	// Do not quote JSON. The server writes a recipe as one line of JSON, with paths that its clients must not see.
+	if json.Valid(text) {
+		return fmt.Errorf("cannot read the JSON: %s", load.Message)
 	}
 
 	number := load.Mark.Line
