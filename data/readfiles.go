@@ -54,13 +54,14 @@ func readFiles(ctx context.Context, d job.Dataset, settings ReadSettings, o gues
 
 // collector turns the records of one dataset into examples.
 type collector struct {
-	skipBadRows bool // count bad records and continue
-	firstBad    error
-	schema      schema.Schema
-	splitBy     *guess.Column // the split_by column, or nil if the recipe has none
-	examples    []schema.Example
-	texts       spill.Keeper
-	source      Source
+	skipBadRows  bool // count bad records and continue
+	stoppedEarly bool // whether reading stopped before the last record
+	firstBad     error
+	schema       schema.Schema
+	splitBy      *guess.Column // the split_by column, or nil if the recipe has none
+	examples     []schema.Example
+	texts        spill.Keeper
+	source       Source
 	tally
 }
 
@@ -82,6 +83,11 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 	maxRecords := math.MaxInt
 
 	for r, err := range records.Read(ctx, env.Hub(), d) {
+		if len(all) == maxRecords {
+			c.stoppedEarly = true
+			break
+		}
+
 		if err != nil {
 			rowErr, isBadRow := errors.AsType[*records.Error](err)
 			if !isBadRow {
@@ -91,10 +97,6 @@ func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []rec
 				maxRecords = min(maxRecords, len(all)+lookAhead)
 				c.addBadRow(r, rowErr.From, err)
 			}
-		}
-
-		if len(all) == maxRecords {
-			break
 		}
 
 		c.seeFile(r)
@@ -200,23 +202,28 @@ func (c *collector) addBadRow(r records.Record, location string, err error) {
 	}
 }
 
-// checkBadRows returns the error of the first bad record, or nil with on_bad_row: skip. n is the total number of records.
+// checkBadRows returns the error of the first bad record, or nil with on_bad_row: skip. n is the number of records examined.
 // The error suggests skipping only if few records are bad (up to 5 %, or up to three in a small file). Many bad records
 // mean that the file is damaged, or is being misread.
 func (c *collector) checkBadRows(n int) error {
 	bad := c.source.BadRows
 	areFew := 20*bad <= n || (bad <= 3 && 2*bad <= n)
 
+	share := fmt.Sprintf("%d of %d", bad, n)
+	if c.stoppedEarly {
+		share = fmt.Sprintf("%d of the first %d", bad, n)
+	}
+
 	switch {
 	case c.firstBad == nil || c.skipBadRows:
 		return nil
 	case areFew:
-		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %d of %d)", c.firstBad, bad, n)
+		err := fmt.Errorf("%w (on_bad_row: skip leaves such records out: %s)", c.firstBad, share)
 		return &job.Fixable{Err: err, Changes: []string{"on_bad_row=skip"}}
 	case n == 1:
 		return c.firstBad
 	}
-	return fmt.Errorf("%w (%d of %d records are bad)", c.firstBad, bad, n)
+	return fmt.Errorf("%w (%s records are bad)", c.firstBad, share)
 }
 
 // splitKeyOf returns a record's split key, which is its value in the split_by column in lower case. Dates are formatted so

@@ -3,6 +3,8 @@ package data
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -194,5 +196,21 @@ func TestAdviceNamesItsDataset(t *testing.T) {
 	want := []string{"test_datasets.0.field=train", "test_datasets.0.field=test"}
 	if fixable, ok := errors.AsType[*job.Fixable](err); !ok || !slices.Equal(fixable.Changes, want) {
 		t.Errorf("err = %#v; want the changes %q", fixable, want)
+	}
+}
+
+func TestBadRowsAreCountedAmongThoseRead(t *testing.T) {
+	const goodAndBad = `{"text": "a"}` + "\nnull\n"
+
+	for pairs, want := range map[int]string{10: "(10 of 20 records", 600: "(500 of the first 1001 records"} {
+		path := filepath.Join(t.TempDir(), "x.jsonl")
+		if err := os.WriteFile(path, []byte(strings.Repeat(goodAndBad, pairs)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+
+		_, err := new(collector).read(t.Context(), job.Dataset{Path: path}, quiet{})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v; want %q", err, want)
+		}
 	}
 }

@@ -34,26 +34,32 @@ func (c *Column) setDateOrder() {
 		return
 	}
 
-	monthFirstFailures := c.countOtherThanDates()
+	monthFirstFailures := c.countNonDates(monthFirstLayouts)
 	if monthFirstFailures == 0 {
 		return
 	}
 
-	c.dayFirst = true
-	dayFirstFailures := c.countOtherThanDates()
-	c.dayFirst = dayFirstFailures < monthFirstFailures
+	c.dayFirst = c.countNonDates(dayFirstLayouts) < monthFirstFailures
+}
+
+// dateOrder returns the layouts with which the column reads a date such as 01/02/2024.
+func (c *Column) dateOrder() []string {
+	if c.dayFirst {
+		return dayFirstLayouts
+	}
+	return monthFirstLayouts
 }
 
 // hasDates reports whether nearly all values are dates. Call setDateOrder first.
 func (c *Column) hasDates() bool {
-	return c.meanWords() <= maxDateWords && float64(c.countOtherThanDates()) <= (1-mostly)*float64(c.filled)
+	return c.meanWords() <= maxDateWords && float64(c.countNonDates(c.dateOrder())) <= (1-mostly)*float64(c.filled)
 }
 
-// countOtherThanDates counts the values that are not dates. It stops once there are too many for a date column.
-func (c *Column) countOtherThanDates() (others int) {
+// countNonDates counts the values that timeInOrder rejects. It stops once there are too many for a date column.
+func (c *Column) countNonDates(order []string) (others int) {
 	tooMany := int((1-mostly)*float64(c.filled)) + 1
 	for cell, n := range c.counts {
-		if _, ok := c.Time(cell); !ok {
+		if _, ok := c.timeInOrder(cell, order); !ok {
 			others += n
 			if others >= tooMany {
 				return tooMany
@@ -65,6 +71,11 @@ func (c *Column) countOtherThanDates() (others int) {
 
 // Time parses a cell of the column as a date. A number counts only if the column has a name such as "year" or "time".
 func (c *Column) Time(cell string) (time.Time, bool) {
+	return c.timeInOrder(cell, c.dateOrder())
+}
+
+// timeInOrder parses a cell as a date. order is monthFirstLayouts or dayFirstLayouts.
+func (c *Column) timeInOrder(cell string, order []string) (time.Time, bool) {
 	cell = strings.TrimSpace(cell)
 	if x, err := strconv.ParseFloat(cell, 64); err == nil {
 		t, ok := timeOfNumber(x)
@@ -75,11 +86,7 @@ func (c *Column) Time(cell string) (time.Time, bool) {
 		return time.Time{}, false
 	}
 
-	ordered := monthFirstLayouts
-	if c.dayFirst {
-		ordered = dayFirstLayouts
-	}
-	for _, layouts := range [][]string{plainLayouts, ordered} {
+	for _, layouts := range [][]string{plainLayouts, order} {
 		if t, ok := parseTime(cell, layouts); ok {
 			return t, true
 		}

@@ -51,6 +51,10 @@ func TestFileErrors(t *testing.T) {
 			"x.jsonl", `{"a":1}{"a":2}` + "\n" + fine, true,
 			`x.jsonl:1: '{' after the end of the object, at byte 8: expected one JSON object per line`,
 		},
+		{
+			"x.jsonl", `{"a":1} x  ` + "\n" + fine, true,
+			`x.jsonl:1: 'x' after the end of the object, at byte 9: expected one JSON object per line`,
+		},
 		{"x.jsonl", `[1]` + "\n" + fine, true, `x.jsonl:1: a list instead of an object: expected one JSON object per line`},
 		{"x.jsonl", `null` + "\n" + fine, true, `x.jsonl:1: null instead of an object: expected one JSON object per line`},
 		{"x.jsonl", "{\"a\":\"\xff\"}\n" + fine, true, `x.jsonl:1: not UTF-8 at byte 7 of the line: expected UTF-8`},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"carillon/internal/data/ordered"
 )
@@ -13,35 +14,49 @@ import (
 // ParseObject parses one JSON object. Numbers stay json.Number. Objects inside it become
 // an ordered.Object, because a chat template writes them in the order of their keys.
 func ParseObject(data []byte) (map[string]any, error) {
-	v, err := ParseJSON(data)
+	v, plain, err := parseAllowingNaN(data)
 	if err != nil {
-		// Retry without Python's NaN and Infinity. If that fails too, report the error in the original text.
-		plain, found := withoutNaN(data)
-		if !found {
-			return nil, err
-		}
-
-		var retryErr error
-		if v, retryErr = ParseJSON(plain); retryErr != nil {
-			return nil, err
-		}
-		data = plain
+		return nil, err
 	}
 
-	if at := indexLoneSurrogate(data); at >= 0 {
-		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", data[at:at+escapeLen], at+1)
+	if at := indexLoneSurrogate(plain); at >= 0 {
+		return nil, fmt.Errorf("a lone surrogate, %s, at byte %d", plain[at:at+escapeLen], at+1)
 	}
 	fields, ok := v.(map[string]any)
 	if !ok {
 		return nil, fmt.Errorf("%s instead of an object", Describe(v))
 	}
 
-	for _, value := range fields {
-		if hasObject(value) {
-			return ordered.Parse(data).(ordered.Object).Map(), nil
-		}
+	if hasNestedObject(fields) {
+		// Parse the text again, this time keeping the order of the keys.
+		return ordered.Parse(plain).(ordered.Object).Map(), nil
 	}
 	return fields, nil
+}
+
+// parseAllowingNaN parses one value, and reads Python's NaN and Infinity as null. plain is the valid JSON that it has
+// parsed. An error refers to the original text.
+func parseAllowingNaN(data []byte) (v any, plain []byte, err error) {
+	v, err = ParseJSON(data)
+	if err == nil {
+		return v, data, nil
+	}
+
+	if plain, found := withoutNaN(data); found {
+		if v, err := ParseJSON(plain); err == nil {
+			return v, plain, nil
+		}
+	}
+	return nil, nil, err
+}
+
+func hasNestedObject(fields map[string]any) bool {
+	for _, value := range fields {
+		if hasObject(value) {
+			return true
+		}
+	}
+	return false
 }
 
 // keyOrder caches the keys of the most recently read object, in their order in the file.
@@ -78,7 +93,7 @@ func ParseJSON(data []byte) (v any, err error) {
 		return nil, explainJSON(err, data)
 	}
 
-	if rest := bytes.TrimSpace(data[d.InputOffset():]); len(rest) > 0 {
+	if rest := bytes.TrimLeftFunc(data[d.InputOffset():], unicode.IsSpace); len(rest) > 0 {
 		return nil, fmt.Errorf("%q after the end of the object, at byte %d", rest[0], len(data)-len(rest)+1)
 	}
 	return v, nil
@@ -97,29 +112,35 @@ func hasObject(value any) bool {
 // withoutNaN replaces NaN, Infinity and -Infinity by null, which is how pandas reads them.
 // They are not JSON, but Python writes them.
 func withoutNaN(data []byte) (plain []byte, found bool) {
-	quoted := false
-	for at := 0; at < len(data); at++ {
-		switch b := data[at]; {
-		case quoted && b == '\\':
-			plain = append(plain, b)
-			at++
-		case b == '"':
-			quoted = !quoted
-		case !quoted:
-			if n := lenNaN(data[at:]); n > 0 {
-				plain = append(plain, "null"...)
-				found = true
-				at += n - 1
-				continue
-			}
+	for len(data) > 0 {
+		n := lenNaN(data)
+		if n > 0 {
+			plain = append(plain, "null"...)
+			found = true
+		} else {
+			n = lenStringOrByte(data)
+			plain = append(plain, data[:n]...)
 		}
+		data = data[n:]
+	}
+	return plain, found
+}
 
-		if at < len(data) {
-			plain = append(plain, data[at])
-		}
+// lenStringOrByte returns the length of the string literal that data starts with, or 1 if it starts with something else.
+func lenStringOrByte(data []byte) int {
+	if data[0] != '"' {
+		return 1
 	}
 
-	return plain, found
+	for i := 1; i < len(data); i++ {
+		switch data[i] {
+		case '\\':
+			i++ // Skip the escaped character.
+		case '"':
+			return i + 1
+		}
+	}
+	return len(data)
 }
 
 // lenNaN returns the length of the NaN or infinity that data starts with, or 0.
