@@ -80,14 +80,15 @@ func EvaluateData(ctx context.Context, m *predict.Model, d *Data, o Options) (*R
 	}
 
 	r := &Result{
-		Model:     m.Name,
-		Task:      m.Task,
-		Labels:    m.Labels,
-		Outcomes:  newOutcomes(d),
-		Baseline:  d.baseline,
-		Metric:    cmp.Or(d.metric, metricOf(m.Run)),
-		Threshold: m.Threshold(),
-		Unlabeled: d.unlabeled,
+		Model:      m.Name,
+		Task:       m.Task,
+		Labels:     m.Labels,
+		Outcomes:   newOutcomes(d),
+		Baseline:   d.baseline,
+		Metric:     cmp.Or(d.metric, metricOf(m.Run)),
+		Threshold:  m.Threshold(),
+		Unlabeled:  d.unlabeled,
+		atStepZero: m.AtStepZero,
 	}
 	if err := scorerOf(m.Task).measure(ctx, subject{Model: m, data: d}, r, o); err != nil {
 		return r, err

@@ -194,3 +194,16 @@ func TestUnknownLabelsAreMistakes(t *testing.T) {
 		t.Errorf("without any known class the error is %v", err)
 	}
 }
+
+func TestStepZeroDoesNotDependOnTheName(t *testing.T) {
+	for name, atStepZero := range map[string]bool{startName: false, "renamed": true} {
+		r := subset(&Result{Model: name, Task: tasks.DPO, atStepZero: atStepZero}, nil)
+
+		if _, ok := (preferenceScorer{}).trivial(r); ok == atStepZero {
+			t.Errorf("%s: has a baseline: %v", name, ok)
+		}
+		if got, _ := untunedBaseline(&Result{Task: tasks.GRPO, Untuned: r}); (got.name == startName) != atStepZero {
+			t.Errorf("%s: the baseline is called %q", name, got.name)
+		}
+	}
+}

@@ -45,7 +45,7 @@ func Start(ctx context.Context, m *predict.Model, d *Data) (*predict.Model, erro
 // untunedBaseline returns the untuned model as the trivial baseline, and false if that model was not evaluated.
 func untunedBaseline(r *Result) (trivial, bool) {
 	t := trivial{name: untunedName, result: r.Untuned, evidence: r.Task.Metrics()[:1]}
-	if r.Untuned != nil && r.Untuned.Model == startName {
+	if r.Untuned != nil && r.Untuned.atStepZero {
 		t.name = startName
 	}
 	return t, r.Untuned != nil

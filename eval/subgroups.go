@@ -89,12 +89,13 @@ func (r *Result) By(fields string) (subgroups []Subgroup, err error) {
 // subset returns the result for some of the outcomes.
 func subset(r *Result, indexes []int) *Result {
 	part := &Result{
-		Model:     r.Model,
-		Task:      r.Task,
-		Labels:    r.Labels,
-		Baseline:  r.Baseline,
-		Metric:    r.Metric,
-		Unlabeled: r.Unlabeled,
+		Model:      r.Model,
+		Task:       r.Task,
+		Labels:     r.Labels,
+		Baseline:   r.Baseline,
+		Metric:     r.Metric,
+		Unlabeled:  r.Unlabeled,
+		atStepZero: r.atStepZero,
 	}
 	for _, i := range indexes {
 		part.Outcomes = append(part.Outcomes, r.Outcomes[i])

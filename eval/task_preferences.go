@@ -85,7 +85,7 @@ func (preferenceScorer) trivial(r *Result) (trivial, bool) {
 	for _, o := range reference.measured() {
 		*o = *o.atStart
 	}
-	return trivial{name: startName, result: reference, evidence: []string{metrics.RewardAccuracy}}, r.Model != startName
+	return trivial{name: startName, result: reference, evidence: []string{metrics.RewardAccuracy}}, !r.atStepZero
 }
 
 func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {

@@ -16,7 +16,8 @@ func init() {
 	addScorer(tasks.Reranker, rerankScorer{})
 }
 
-// rerankScorer lets each query rank the documents of its own records.
+// rerankScorer evaluates a reranker. For each query, it ranks only the documents listed with that query, not the whole
+// collection.
 type rerankScorer struct {
 	withRankings
 }
@@ -27,49 +28,60 @@ func (rerankScorer) measure(ctx context.Context, m subject, r *Result, _ Options
 		return err
 	}
 
-	var inputs []schema.Input
-	var collection predict.TextSet
-	for _, o := range slices.Concat(queries...) {
-		documents, _ := o.Example.Documents(m.Input.Unit)
-		for _, text := range documents {
-			inputs = append(inputs, schema.Input{Text: o.Example.Text, Text2: text, Record: o.Example.Record})
-			collection.Add("", text)
-		}
-	}
-
-	predictions, err := predict.Formatted(ctx, m.Model, inputs)
+	pairs, collection := rerankerPairs(m, slices.Concat(queries...))
+	predictions, err := predict.Formatted(ctx, m.Model, pairs)
 	if err != nil {
 		return err
 	}
 
 	index := words.NewIndex(collection.Texts)
 	for _, query := range queries {
-		var numbers []int
-		var scores, gains []float64
-
+		var ranked candidates
 		for _, o := range query {
 			documents, targets := o.Example.Documents(m.Input.Unit)
-
-			var recordScores []float64
+			scores := make([]float64, len(documents))
 			for i, p := range predictions[:len(documents)] {
-				recordScores = append(recordScores, p.Value)
+				scores[i] = p.Value
 				o.Prediction.TextTruncated = o.Prediction.TextTruncated || p.TextTruncated
-
-				// A document is ranked once, even if several triplets repeat it.
-				if n := collection.Add("", documents[i]); !slices.Contains(numbers, n) {
-					numbers = append(numbers, n)
-					scores = append(scores, p.Value)
-					gains = append(gains, targets[i])
-				}
+				ranked.add(collection.IndexOf("", documents[i]), p.Value, targets[i])
 			}
 
-			o.Loss = rankingLoss(m.Input.LossType, recordScores, targets)
+			o.Loss = rankingLoss(m.Input.LossType, scores, targets)
 			predictions = predictions[len(documents):]
 		}
 
-		rank(query, scores, index.Cosines(query[0].Example.Text, numbers), gains)
+		rank(query, ranked.scores, index.Cosines(query[0].Example.Text, ranked.documentIDs), ranked.gains)
 	}
 	return nil
+}
+
+// rerankerPairs pairs each outcome's query with each of its documents. It also returns the distinct documents.
+func rerankerPairs(m subject, outcomes []*Outcome) (pairs []schema.Input, collection predict.TextSet) {
+	for _, o := range outcomes {
+		documents, _ := o.Example.Documents(m.Input.Unit)
+		for _, text := range documents {
+			pairs = append(pairs, schema.Input{Text: o.Example.Text, Text2: text, Record: o.Example.Record})
+			collection.Add("", text)
+		}
+	}
+	return pairs, collection
+}
+
+// candidates holds the documents of one query, with the model's score and the true relevance (gain) of each.
+type candidates struct {
+	documentIDs   []int
+	scores, gains []float64
+}
+
+// add adds a document once, even if several triplets repeat it.
+func (c *candidates) add(documentID int, score, gain float64) {
+	if slices.Contains(c.documentIDs, documentID) {
+		return
+	}
+
+	c.documentIDs = append(c.documentIDs, documentID)
+	c.scores = append(c.scores, score)
+	c.gains = append(c.gains, gain)
 }
 
 // rankingLoss returns a reranker's loss for the scores of one query's documents.

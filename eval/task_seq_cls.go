@@ -145,7 +145,7 @@ func (r *Result) LikelyWrong() *Result {
 		return nil
 	}
 
-	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels}
+	doubted := &Result{Model: r.Model, Task: r.Task, Labels: r.Labels, atStepZero: r.atStepZero}
 	known := slices.DeleteFunc(r.measured(), func(o *Outcome) bool { return o.unknown != nil })
 	thresholds := selfConfidence(known, len(r.Labels))
 

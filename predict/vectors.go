@@ -98,6 +98,9 @@ func (t *TextSet) Add(prompt, text string) int {
 	return n
 }
 
+// IndexOf returns the index of a text with its prompt. The set must contain the pair.
+func (t *TextSet) IndexOf(prompt, text string) int { return t.numbers[[2]string{prompt, text}] }
+
 // Embed returns the vector of each text, and whether the text was truncated.
 func (t *TextSet) Embed(ctx context.Context, m *Model) ([][]float64, []bool, error) {
 	inputs := make([]schema.Input, len(t.Texts))
