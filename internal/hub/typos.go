@@ -94,7 +94,7 @@ var foreignNames = []struct {
 		"Ollama's models cannot be loaded: use the original on the Hugging Face Hub, such as Qwen/Qwen3-0.6B for qwen3:0.6b",
 	},
 	{
-		regexp.MustCompile(`^(gpt-[3-9]|claude-|gemini-)`),
+		regexp.MustCompile(`^(gpt-[3-9]|claude-|gemini-)[^/]*$`),
 		"that model's weights are not public: use one from the Hugging Face Hub, such as Qwen/Qwen3-0.6B",
 	},
 	{regexp.MustCompile(`/checkpoint-\d+/?$`), "if this is a run of Carillon, give the run's directory"},
@@ -102,6 +102,10 @@ var foreignNames = []struct {
 
 // adviceForName says what to write in place of a name that is neither a directory nor a repository.
 func (c Client) adviceForName(name string) string {
+	if local, ok := c.localModelNamed(name); ok {
+		return "did you mean " + local + "?"
+	}
+
 	for _, foreign := range foreignNames {
 		if foreign.pattern.MatchString(name) {
 			return foreign.advice
@@ -111,18 +115,26 @@ func (c Client) adviceForName(name string) string {
 	if strings.Contains(name, "/") {
 		return "expected the path of a model, or a name on the Hugging Face Hub such as openai-community/gpt2"
 	}
+	return "on the Hugging Face Hub, names look like OWNER/NAME: find the owner at https://huggingface.co/models?search=" +
+		url.QueryEscape(name)
+}
+
+// localModelNamed returns runs/NAME if that run exists, or else OWNER/NAME if such a model is in the cache.
+func (c Client) localModelNamed(name string) (fullName string, ok bool) {
+	if strings.Contains(name, "/") {
+		return "", false
+	}
 	if run := filepath.Join("runs", name); isDir(run) {
-		return "did you mean " + run + "?"
+		return run, true
 	}
 
 	entries, _ := os.ReadDir(c.Cache) // An unreadable cache gives no suggestions.
 	for _, entry := range entries {
 		if repo, ok := cachedModel(entry.Name()); ok && strings.EqualFold(filepath.Base(repo), name) {
-			return "did you mean " + repo + "?"
+			return repo, true
 		}
 	}
-	return "on the Hugging Face Hub, names look like OWNER/NAME: find the owner at https://huggingface.co/models?search=" +
-		url.QueryEscape(name)
+	return "", false
 }
 
 // cachedModel returns OWNER/NAME for the cache's directory models--OWNER--NAME.

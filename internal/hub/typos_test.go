@@ -49,10 +49,13 @@ func TestAURLGetsItsName(t *testing.T) {
 func TestAWrongNameGetsItsFix(t *testing.T) {
 	hubtest.Start(t).Add("me/bell", model())
 	locate(t, "me/bell")
-	t.Chdir(dirWith(t, map[string][]byte{"runs/chats/config.json": nil}))
+	t.Chdir(dirWith(t, map[string][]byte{"runs/chats/config.json": nil, "runs/gpt-4-style/config.json": nil}))
 
 	wantError(t, "Bell", "did you mean me/bell?")
 	wantError(t, "chats", "did you mean runs/chats?")
+	wantError(t, "gpt-4-style", "did you mean runs/gpt-4-style?")
+	wantError(t, "gpt-4o", "weights are not public")
+	wantError(t, "claude-runs/chats/model", "expected the path of a model")
 	wantError(t, "llama3.2:1b", "Ollama's models cannot be loaded")
 	wantError(t, "bell.gguf", "GGUF cannot be loaded")
 	wantError(t, "~/bell", "write the full path")
