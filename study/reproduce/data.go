@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -215,5 +216,5 @@ func (x *reproduction) firstDifferentStep(original *shard.Set) (step uint64, ok 
 func equalBatches(a, b *shard.Batch) bool {
 	sameInputs := slices.Equal(a.Tokens, b.Tokens) && slices.Equal(a.Mask, b.Mask)
 	sameTargets := slices.Equal(a.Labels, b.Labels) && slices.Equal(a.Targets, b.Targets)
-	return sameInputs && sameTargets
+	return sameInputs && sameTargets && reflect.DeepEqual(a.Groups, b.Groups)
 }

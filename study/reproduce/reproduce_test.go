@@ -15,6 +15,7 @@ import (
 	"carillon/internal/testing/testtool"
 	"carillon/model/backend"
 	"carillon/run"
+	"carillon/shard"
 )
 
 func TestMain(m *testing.M) {
@@ -193,5 +194,16 @@ func TestEveryKindOfRunIsEqual(t *testing.T) {
 			t.Parallel()
 			test(t)
 		})
+	}
+}
+
+func TestBatchesDifferInTheirGroups(t *testing.T) {
+	batch := func(token int32) *shard.Batch {
+		row := shard.Row{Tokens: []int32{token}}
+		return &shard.Batch{Groups: []shard.Group{{Rows: []shard.Row{row}}}}
+	}
+
+	if !equalBatches(batch(1), batch(1)) || equalBatches(batch(1), batch(2)) {
+		t.Error("batches must be equal exactly if their groups are")
 	}
 }
