@@ -50,24 +50,32 @@ func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, e
 	}
 
 	_, isLocal := runner.(Local)
-	if _, err := os.Stat(address); err != nil && isLocal && spec.Store == "" {
-		return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
+	usesDefaultLocalStore := isLocal && spec.Store == ""
+	if usesDefaultLocalStore {
+		if _, err := os.Stat(address); err != nil {
+			return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
+		}
 	}
+
 	store, err := open.Interactive(ctx, address)
 	if err != nil {
 		return spec, err
 	}
 
-	id := cmp.Or(r.Name, "job")
-	if c, ok := runner.(Cluster); ok {
-		id = c.JobID(id)
-	}
-
-	m, err := newestManifest(ctx, store, id)
+	m, err := newestManifest(ctx, store, storedJobID(r, runner))
 	if err != nil {
 		return spec, err
 	}
 	return recipe.DecodeSpec(m.Spec)
+}
+
+// storedJobID returns the ID under which the runner stores the recipe's job.
+func storedJobID(r recipe.Recipe, runner Runner) job.ID {
+	id := cmp.Or(r.Name, "job")
+	if c, ok := runner.(Cluster); ok {
+		return c.JobID(id)
+	}
+	return id
 }
 
 // newestManifest returns the job's newest readable manifest. If the newest checkpoint is damaged, an older manifest
@@ -84,8 +92,9 @@ func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (check
 	return m, err
 }
 
-// beginWithStore locks the output directory, opens the store, and calls t.begin. It rejects a store that cannot
-// keep checkpoints, or that holds a different job under the same name.
+// beginWithStore prepares a job that saves checkpoints. It locks the output directory, opens the store, finds the
+// step to start from, and writes the run's first files. It rejects a store that cannot keep checkpoints, or that holds
+// a different job under the same name.
 func (t *training) beginWithStore(ctx context.Context) (err error) {
 	if t.storeAddr, err = t.runner().store(ctx, t.spec); err != nil {
 		return err
@@ -143,24 +152,35 @@ var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 // findStartingPoint decides whether the job starts from step 0 or from a checkpoint in the store. An existing
 // checkpoint is an error unless the plan resumes that same job. In that case, the job's data is downloaded, too.
 func (t *training) findStartingPoint(ctx context.Context) error {
-	m, err := newestManifest(ctx, t.store, t.run.Job)
-	hasCheckpoint := !errors.Is(err, objstore.ErrNotExist)
+	m, manifestErr := newestManifest(ctx, t.store, t.run.Job)
+	if errors.Is(manifestErr, objstore.ErrNotExist) {
+		return t.startFresh()
+	}
 
-	// An exported model may be replaced only by resuming its job. That needs a checkpoint, which is checked below.
-	if err := t.claimDir(func(*run.Run) bool { return hasCheckpoint }); err != nil {
+	// A resumed job may replace the model that it has exported. startFromCheckpoint rejects any other job.
+	if err := t.claimDir(func(*run.Run) bool { return true }); err != nil {
+		return err
+	}
+	if manifestErr != nil {
+		return manifestErr
+	}
+	return t.startFromCheckpoint(ctx, m)
+}
+
+// startFresh prepares a job without a checkpoint. Such a job must not replace a model in the output directory.
+func (t *training) startFresh() error {
+	if err := t.claimDir(func(*run.Run) bool { return false }); err != nil {
 		return err
 	}
 
-	if !hasCheckpoint {
-		if t.plan.Resume {
-			t.env.Note("no checkpoint yet: starting from step 0")
-		}
-		return os.RemoveAll(t.run.Path(run.MetricsFile)) // An earlier attempt may have left metrics.
+	if t.plan.Resume {
+		t.env.Note("no checkpoint yet: starting from step 0")
 	}
-	if err != nil {
-		return err
-	}
+	return os.RemoveAll(t.run.Path(run.MetricsFile)) // An earlier attempt may have left metrics.
+}
 
+// startFromCheckpoint checks that the plan resumes the job that saved m, and prepares to continue that job.
+func (t *training) startFromCheckpoint(ctx context.Context, m checkpoint.Manifest) (err error) {
 	if !t.plan.Resume {
 		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s",
 			t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
@@ -255,6 +275,7 @@ func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	t.run.Steps = m.Step
 	t.resumedStep = m.Step
 	if t.data == nil {
+		t.env.Note(fmt.Sprintf("resuming from step %d", m.Step))
 		return nil
 	}
 
