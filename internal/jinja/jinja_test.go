@@ -252,3 +252,11 @@ func FuzzTemplate(f *testing.F) {
 		}
 	})
 }
+
+func TestASliceHasAtMostTwoColons(t *testing.T) {
+	for bounds, isValid := range map[string]bool{":": true, "::": true, "1:2:3": true, ":::": false, "1:2:3:": false} {
+		if _, err := Parse("{{ x[" + bounds + "] }}"); (err == nil) != isValid {
+			t.Errorf("x[%s]: got the error %v; want valid: %v", bounds, err, isValid)
+		}
+	}
+}

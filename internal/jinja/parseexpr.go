@@ -251,27 +251,30 @@ func (p *parser) postfix(x expr) expr {
 
 // subscript parses an index or a slice after the opening bracket.
 func (p *parser) subscript(x expr) expr {
-	var bounds [3]expr
-	n := 0
-	for p.err == nil && !p.is("]") && n < len(bounds) {
-		if p.accept(":") {
-			n++
-			continue
-		}
-		bounds[n] = p.expr()
-		if !p.is(":") {
-			break
-		}
-	}
-	p.want("]")
-
-	if n == 0 {
-		if bounds[0] == nil {
+	start := p.optionalBound()
+	if !p.accept(":") {
+		p.want("]")
+		if start == nil {
 			p.fail("[] needs an index")
 		}
-		return &item{x: x, key: bounds[0]}
+		return &item{x: x, key: start}
 	}
-	return &slice{x: x, bounds: bounds}
+
+	stop := p.optionalBound()
+	var step expr
+	if p.accept(":") {
+		step = p.optionalBound()
+	}
+	p.want("]")
+	return &slice{x: x, bounds: [3]expr{start, stop, step}}
+}
+
+// optionalBound parses the start, the stop or the step of a slice. It returns nil if that part is omitted.
+func (p *parser) optionalBound() expr {
+	if p.err != nil || p.is(":") || p.is("]") {
+		return nil
+	}
+	return p.expr()
 }
 
 // arguments parses the arguments of a call after the opening bracket.
