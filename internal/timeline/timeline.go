@@ -56,6 +56,10 @@ func (r *Recorder) Begin(process, name string) (end func()) {
 // Spans returns the spans in the order in which they ended, and the number of spans that were dropped because
 // the Recorder was full.
 func (r *Recorder) Spans() (spans []Span, dropped int) {
+	if r == nil {
+		return nil, 0
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.spans), r.dropped
@@ -87,48 +91,62 @@ func WriteTrace(path string, spans []Span) error {
 }
 
 func encode(spans []Span) ([]byte, error) {
-	type track struct {
-		process, name string
-		end           time.Duration // end of the track's last span
-	}
-	var tracks []track
-	processes := map[string]int{}
-	events := []event{}
-
+	b := traceBuilder{processes: map[string]int{}, events: []event{}}
 	for _, s := range spans {
-		pid := processes[s.Process]
-		if pid == 0 {
-			pid = len(processes) + 1
-			processes[s.Process] = pid
-			events = append(events, event{Name: "process_name", Phase: "M", Process: pid, Args: map[string]string{"name": s.Process}})
-		}
-
-		// The events of a thread must not overlap, so concurrent spans get further threads.
-		isFree := func(t track) bool { return t.process == s.Process && t.name == s.Name && t.end <= s.Begin }
-		tid := 1 + slices.IndexFunc(tracks, isFree)
-		if tid == 0 {
-			tracks = append(tracks, track{process: s.Process, name: s.Name})
-			tid = len(tracks)
-			events = append(events, event{
-				Name:    "thread_name",
-				Phase:   "M",
-				Process: pid,
-				Thread:  tid,
-				Args:    map[string]string{"name": s.Name},
-			})
-		}
-		tracks[tid-1].end = s.End
+		pid := b.processID(s.Process)
+		t := b.freeTrack(pid, s)
+		t.end = s.End
 
 		begin := s.Begin.Microseconds()
-		events = append(events, event{
+		b.events = append(b.events, event{
 			Name:     s.Name,
 			Phase:    "X",
 			Process:  pid,
-			Thread:   tid,
+			Thread:   t.id,
 			Time:     begin,
 			Duration: s.End.Microseconds() - begin,
 		})
 	}
 
-	return json.Marshal(map[string][]event{"traceEvents": events})
+	return json.Marshal(map[string][]event{"traceEvents": b.events})
+}
+
+// traceBuilder collects the events of a trace, and numbers its processes and tracks from 1.
+type traceBuilder struct {
+	processes map[string]int
+	tracks    []*track
+	events    []event
+}
+
+// track is a row of spans, which must not overlap. The trace format calls it a thread.
+type track struct {
+	id, pid int
+	name    string
+	end     time.Duration // end of the track's last span
+}
+
+// processID returns the number of a process, which it adds if it is new.
+func (b *traceBuilder) processID(name string) int {
+	if pid, ok := b.processes[name]; ok {
+		return pid
+	}
+
+	pid := len(b.processes) + 1
+	b.processes[name] = pid
+	b.events = append(b.events, event{Name: "process_name", Phase: "M", Process: pid, Args: map[string]string{"name": name}})
+	return pid
+}
+
+// freeTrack returns the process's first track that has the span's name and is free at its start, or adds a track.
+func (b *traceBuilder) freeTrack(pid int, s Span) *track {
+	for _, t := range b.tracks {
+		if t.pid == pid && t.name == s.Name && t.end <= s.Begin {
+			return t
+		}
+	}
+
+	t := &track{id: len(b.tracks) + 1, pid: pid, name: s.Name}
+	b.tracks = append(b.tracks, t)
+	b.events = append(b.events, event{Name: "thread_name", Phase: "M", Process: pid, Thread: t.id, Args: map[string]string{"name": s.Name}})
+	return t
 }

@@ -35,3 +35,10 @@ func TestConcurrentSpansGetThreadsOfTheirOwn(t *testing.T) {
 		t.Errorf("got %s, want %v", data, want)
 	}
 }
+
+func TestANilRecorderHasNoSpans(t *testing.T) {
+	var r *Recorder
+	if spans, dropped := r.Spans(); spans != nil || dropped != 0 {
+		t.Errorf("got %v, and %d dropped", spans, dropped)
+	}
+}

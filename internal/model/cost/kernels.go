@@ -85,7 +85,7 @@ func (l *kernelList) addInput(kernel, in *Node) (bytes int64) {
 	switch {
 	case kernel.Type() == NodeTypeGather:
 		return min(resultBytes(kernel), resultBytes(in))
-	case kindOf(kernel) == stored:
+	case kindOf(kernel) == needsStoredInputs:
 		l.store(in)
 		return resultBytes(in)
 	case l.read[in]:

@@ -69,13 +69,11 @@ func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 
 // markKept sets l.kept for the nodes whose results are stored in memory.
 func (l *Liveness) markKept(fusing Fusion) {
-	readers := make([]int, len(l.nodes))
-	summed := make([]bool, len(l.nodes))
 	l.kept = make([]bool, len(l.nodes))
 
 	for i, n := range l.nodes {
 		k := kindOf(n)
-		needsMemory := k == stored || k == reduction || (k == fused && fusing == Unfused)
+		needsMemory := k == needsStoredInputs || k == reduction || (k == fused && fusing == Unfused)
 		if needsMemory || l.isOutput[n] {
 			l.kept[i] = true
 		}
@@ -84,23 +82,43 @@ func (l *Liveness) markKept(fusing Fusion) {
 		if n.Type() == NodeTypeOptimizationBarrier && kindOf(source(n)) == fused {
 			l.kept[l.index[source(n)]] = true
 		}
-		if k == alias {
+
+		if k == needsStoredInputs {
+			l.keepFusedInputs(n)
+		}
+	}
+
+	if fusing == AsOnCPU {
+		l.keepSharedReductionInputs()
+	}
+}
+
+// keepFusedInputs keeps the elementwise results that n reads, except for parameters that it can read in place.
+func (l *Liveness) keepFusedInputs(n *Node) {
+	for _, in := range n.Inputs() {
+		if x := source(in); kindOf(x) == fused && !ofParameter(x) {
+			l.kept[l.index[x]] = true
+		}
+	}
+}
+
+// keepSharedReductionInputs keeps the elementwise results that have several readers, one of which is a reduction.
+func (l *Liveness) keepSharedReductionInputs() {
+	readers := make([]int, len(l.nodes))
+	isReduced := make([]bool, len(l.nodes))
+	for _, n := range l.nodes {
+		if kindOf(n) == alias {
 			continue
 		}
-
 		for _, in := range n.Inputs() {
 			at := l.index[source(in)]
 			readers[at]++
-			summed[at] = summed[at] || k == reduction
-			if k == stored && kindOf(l.nodes[at]) == fused && !ofParameter(l.nodes[at]) {
-				l.kept[at] = true
-			}
+			isReduced[at] = isReduced[at] || kindOf(n) == reduction
 		}
 	}
 
 	for i, n := range l.nodes {
-		hasReductionAmongReaders := summed[i] && readers[i] > 1
-		if fusing == AsOnCPU && hasReductionAmongReaders && kindOf(n) == fused {
+		if isReduced[i] && readers[i] > 1 && kindOf(n) == fused {
 			l.kept[i] = true
 		}
 	}
@@ -150,11 +168,17 @@ func (l *Liveness) Peak() (maxBytes int64) {
 	return maxBytes
 }
 
-// Widened returns the total size of the float32 copies that the fake GPU makes of bfloat16 matmul operands.
+// Widened returns the extra memory that is needed when the CPU emulates a GPU (package fakegpu), which copies each
+// bfloat16 matmul operand to float32.
 func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, operand := range l.bfloat16Operands() {
-		if x := source(operand.Inputs()[0]); !seen[x] {
+		x := operand
+		if kindOf(operand) != given {
+			x = source(operand.Inputs()[0])
+		}
+
+		if !seen[x] {
 			seen[x] = true
 			bytes += 2 * resultBytes(operand)
 		}
@@ -213,11 +237,11 @@ func resultBytes(n *Node) int64 {
 type opKind int
 
 const (
-	fused     opKind = iota // elementwise, fused into its readers
-	alias                   // the same memory as its input
-	given                   // a value that already exists, such as a parameter or a constant
-	reduction               // a reduction, which fuses its input
-	stored                  // an operation that needs its inputs stored in memory, such as a matmul
+	fused             opKind = iota // elementwise, fused into its readers
+	alias                           // the same memory as its input
+	given                           // a value that already exists, such as a parameter or a constant
+	reduction                       // a reduction, which fuses its input
+	needsStoredInputs               // an operation that needs its inputs stored in memory, such as a matmul
 )
 
 func kindOf(n *Node) opKind {
@@ -230,7 +254,7 @@ func kindOf(n *Node) opKind {
 		return reduction
 	case NodeTypeDotGeneral, NodeTypeGather, NodeTypeScatterSum, NodeTypeConvGeneral, NodeTypeRNGBitGenerator, NodeTypeArgMinMax,
 		NodeTypeCumSum, NodeTypeFusedScaledDotProductAttention, NodeTypeFusedScaledDotProductAttentionVJP:
-		return stored
+		return needsStoredInputs
 	}
 	return fused
 }
