@@ -7,37 +7,43 @@ package allreduce
 // packVectors packs a prefix of s with w bits per value, and returns the length of the prefix. It may
 // overwrite all of dst.
 func packVectors(dst []byte, s []int32, w int) int {
-	const access = 16
-	if !useAVX2 || w > 15 || len(dst) < access {
+	const bytesWritten = 16 // for each vector of eight values
+	if !useAVX2 || w > 15 || len(dst) < bytesWritten {
 		return 0
 	}
 
-	n := min(len(s)/8, (len(dst)-access)/w+1)
-	if n > 0 {
-		packAVX2(&dst[0], &s[0], n, w)
+	vectorsThatFit := (len(dst)-bytesWritten)/w + 1
+	vectors := min(len(s)/8, vectorsThatFit)
+	if vectors > 0 {
+		packAVX2(&dst[0], &s[0], vectors, w)
 	}
-	return 8 * n
+	return 8 * vectors
 }
 
-// unpackVectors unpacks a prefix of the values into s, and returns the length of the prefix.
+// unpackVectors unpacks a prefix of the values, and returns the length of the prefix. With the mode set, the values
+// overwrite s. With the mode add, they are added to s.
 func unpackVectors(s []int32, src []byte, w int, mode int32) int {
-	access := w/2 + 16
-	src = src[:cap(src)] // The assembly may read beyond the block, but ignores those bytes.
-	if !useAVX2 || w >= len(places) || len(src) < access {
+	bytesRead := w/2 + 16 // for each vector of eight values
+	src = src[:cap(src)]  // The assembly may read beyond the block, but ignores those bytes.
+	if !useAVX2 || w >= len(places) || len(src) < bytesRead {
 		return 0
 	}
 
-	n := min(len(s)/8, (len(src)-access)/w+1)
-	if n > 0 {
-		unpackAVX2(&s[0], &src[0], n, &places[w], mode)
+	vectorsThatFit := (len(src)-bytesRead)/w + 1
+	vectors := min(len(s)/8, vectorsThatFit)
+	if vectors > 0 {
+		unpackAVX2(&s[0], &src[0], vectors, &places[w], mode)
 	}
-	return 8 * n
+	return 8 * vectors
 }
 
 // place holds the byte shuffle and the shifts with which unpackAVX2 extracts eight packed values of one bit width.
 type place struct {
-	bytes [32]byte  // offsets of each value's four bytes; for values 4 to 7, relative to place.half
-	left  [8]uint32 // left shift that moves each value to the top of its four bytes
+	// bytes is the shuffle mask. For each value, it has the offsets of the 4-byte window that contains the value.
+	// Values 4 to 7 come from a second load, so their offsets are relative to half.
+	bytes [32]byte
+
+	left  [8]uint32 // left shift that moves each value to the top of its window
 	right uint32    // right shift that then extends the sign
 	half  uint64    // offset of the first byte of value 4
 	size  uint64    // size of the eight values in bytes

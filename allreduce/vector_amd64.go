@@ -15,10 +15,13 @@ var useAVX2 = cpu.X86.HasAVX2
 
 // constants are the values that the assembly keeps in registers.
 type constants struct {
-	first, k0, high, k1 uint32 // the random key and the index of the first value
-	shift               uint32 // added to the exponent field (addNoisy), or bits to shift right (shiftNoisy)
-	lowest              uint32 // the result of lowestNormal (addNoisy)
-	mask                uint32 // the noise bits to keep (shiftNoisy)
+	first  uint32 // the low 32 bits of the first value's index
+	k0     uint32 // the first word of the random key
+	high   uint32 // the high 32 bits of the index, multiplied as in rng.Key.Uint32
+	k1     uint32 // the second word of the random key
+	shift  uint32 // added to the exponent field (addNoisy), or bits to shift right (shiftNoisy)
+	lowest uint32 // the largest exponent field with which a value counts as zero (addNoisy)
+	mask   uint32 // the noise bits to keep (shiftNoisy)
 }
 
 // constantsAt returns the constants that generate the noise for the indices first, first+1, and so on. These indices
@@ -61,8 +64,8 @@ func shiftNoisyVectors(sum []int32, shift int, noise rng.Key, first uint64) int 
 	return n
 }
 
-// maxMagnitudeVectors returns the largest bit pattern, without the sign, of the first n
-// values.
+// maxMagnitudeVectors scans a prefix of g. It returns the float bits of the largest absolute value, and the length of
+// the prefix.
 func maxMagnitudeVectors(g []float32) (top uint32, n int) {
 	n = len(g) &^ 31
 	if !useAVX2 || n == 0 {
@@ -71,7 +74,8 @@ func maxMagnitudeVectors(g []float32) (top uint32, n int) {
 	return maxMagnitudeAVX2(&g[0], n), n
 }
 
-// extremesVectors returns the smallest and the largest of 0 and the first n values.
+// extremesVectors returns the minimum and the maximum of a prefix of s, and the length of the prefix. The range from
+// low to high always includes 0.
 func extremesVectors(s []int32) (low, high int32, n int) {
 	n = len(s) &^ 15
 	if !useAVX2 || n == 0 {
@@ -81,8 +85,8 @@ func extremesVectors(s []int32) (low, high int32, n int) {
 	return low, high, n
 }
 
-// dequantizeVectors does the work of dequantizeBlock for the first n values, and returns
-// the maximum of Float32bits(x)&exponentField over the results x.
+// dequantizeVectors sets dst[i] = sum[i]*f1*f2 for a prefix of sum. It returns the largest exponent field that it has
+// written, which reveals an overflow, and the length of the prefix.
 func dequantizeVectors(dst []float32, sum []int32, f1, f2 float32) (top uint32, n int) {
 	n = len(sum) &^ 7
 	if !useAVX2 || n == 0 {

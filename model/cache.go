@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gomlx/compute"
 	. "github.com/gomlx/gomlx/core/graph"
 
 	"carillon/families"
@@ -23,6 +24,17 @@ const (
 // stepInput returns one input of a generation step, such as stepToken, for all rows, as int32 [B].
 func (in runNodes) stepInput(i int) *Node { return Squeeze(Slice(in.step, AxisElem(i)), 0) }
 
+// tokenAxis is the axis T of cached keys and values, whose shape is [B, H, T, d].
+const tokenAxis = 2
+
+// splitCache divides a block's cache into the keys and values of self-attention, and those of cross-attention. For a
+// recurrent block, self is its state.
+func splitCache[T any](cached []T) (self, cross []T) {
+	const keysAndValues = 2
+	n := min(keysAndValues, len(cached))
+	return cached[:n], cached[n:]
+}
+
 // useCache makes a block read and write its KV cache. It returns nil for programs without a cache.
 //
 // cached holds the tensors that the previous step returned: the keys and values of self-attention followed by
@@ -40,7 +52,8 @@ func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurre
 
 	// Reorder the self-attention cache or the recurrent state with the beams. The cross-attention cache is the same for
 	// all beams of a prompt, so it stays as it is.
-	perBeam := slices.Clone(cached[:min(2, len(cached))])
+	self, cross := splitCache(cached)
+	perBeam := slices.Clone(self)
 	if key.beams > 1 {
 		for i := range perBeam {
 			perBeam[i] = Gather(perBeam[i], ExpandDims(in.stepInput(stepParent), -1))
@@ -54,8 +67,8 @@ func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurre
 	}
 
 	cache.SelfAttention = perBeam
-	cache.CrossAttention = cached[2:]
-	virtualTokens := cached[0].Shape().Dim(2) - key.slots
+	cache.CrossAttention = cross
+	virtualTokens := self[0].Shape().Dim(tokenAxis) - key.slots
 	cache.Slot = AddScalar(in.stepInput(stepPosition), int32(virtualTokens))
 	return cache
 }
@@ -66,8 +79,9 @@ func (m *Model) isRecurrent(layer int) bool {
 	return all != nil && layer != nn.Between && all[layer]
 }
 
-// cacheNodes returns the keys and values that a block's program outputs. A prefill repeats them for
-// each beam, and pads them to key.slots tokens.
+// cacheNodes returns the cache tensors that a block outputs, in useCache's order. The program that reads the prompts
+// (firstLogits) repeats them for each beam, and pads self-attention to key.slots tokens. Other programs omit
+// cross-attention.
 func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	switch {
 	case cache == nil:
@@ -77,7 +91,7 @@ func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	}
 
 	for _, x := range cache.SelfAttention {
-		all = append(all, repeatRows(nn.PadZeros(x, 2, 0, key.slots-key.outputLen()), key.beams))
+		all = append(all, repeatRows(nn.PadZeros(x, tokenAxis, 0, key.slots-key.outputLen()), key.beams))
 	}
 	for _, x := range slices.Concat(cache.CrossAttention, cache.Recurrent) {
 		all = append(all, repeatRows(x, key.beams))
@@ -129,21 +143,29 @@ func (b *textBatch) growCache() error {
 		if b.session.model.isRecurrent(layer) {
 			continue
 		}
-
-		grown, err := b.session.model.programs.Run(fmt.Sprint("grow cache by ", added), block[:2], func(_ *Graph, in []*Node) []*Node {
-			return []*Node{nn.PadZeros(in[0], 2, 0, added), nn.PadZeros(in[1], 2, 0, added)}
-		})
-		if err != nil {
-			return oneLine{error: err}
-		}
-
-		err = backend.Free(block[:2]...)
-		copy(block, grown)
-		if err != nil {
+		if err := b.growBlock(block, added); err != nil {
 			return err
 		}
 	}
 
 	b.slots += added
 	return nil
+}
+
+// growBlock replaces the self-attention buffers in a block's cache by copies with room for added more tokens.
+func (b *textBatch) growBlock(block []compute.Buffer, added int) error {
+	pad := func(_ *Graph, in []*Node) []*Node {
+		keys, values := in[0], in[1]
+		return []*Node{nn.PadZeros(keys, tokenAxis, 0, added), nn.PadZeros(values, tokenAxis, 0, added)}
+	}
+
+	self, _ := splitCache(block)
+	grown, err := b.session.model.programs.Run(fmt.Sprint("grow cache by ", added), self, pad)
+	if err != nil {
+		return oneLine{error: err}
+	}
+
+	err = backend.Free(self...)
+	copy(self, grown)
+	return err
 }

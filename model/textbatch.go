@@ -18,8 +18,8 @@ import (
 type textBatch struct {
 	session   *Session
 	yield     func() error       // see decoding.Config
-	in        shard.Batch        // the prompts, and the decoders' start tokens
-	logProbs  bool               // see programKey
+	in        shard.Batch        // the padded prompts; for an encoder-decoder model, also each row's decoder start token
+	logProbs  bool               // whether the programs return log-probabilities instead of logits
 	beams     int                // rows generated for each prompt
 	slots     int                // capacity of each row's KV cache, in tokens
 	positions []int32            // the position of each row's newest token
@@ -134,8 +134,8 @@ func (b *textBatch) prefill() ([]float32, error) {
 // step feeds one token to each row, and returns the logits [rows, V] of the next tokens. In beam search, row r
 // continues the text of row parentRows[r].
 func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
-	for r := range b.positions {
-		b.positions[r]++
+	for row := range b.positions {
+		b.positions[row]++
 	}
 	if err := b.growCache(); err != nil {
 		return nil, err
@@ -143,8 +143,8 @@ func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 
 	// A step only needs to know whether there are several beams, so all beam counts above 1 get the same key.
 	key := programKey{kind: stepLogits, rows: len(b.positions), slots: b.slots, beams: min(b.beams, 2), logProbs: b.logProbs}
-	for _, shape := range backend.ShapesOf(b.mask) {
-		key.len = shape.Dim(1)
+	if len(b.mask) > 0 {
+		key.len = backend.ShapesOf(b.mask)[0].Dim(1)
 	}
 
 	r := b.session.newPass(key)
@@ -161,24 +161,32 @@ func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 
 // run runs the model, keeps the new KV cache, and returns the logits. After an error the cache can only be freed.
 func (b *textBatch) run(r *pass) (logits []float32, err error) {
+	defer func() { err = errors.Join(err, r.close()) }()
+
 	old := slices.Concat(b.cache...)
 	r.yield = b.yield
 	outputs, err := r.outputs()
 	if err != nil {
-		return nil, errors.Join(err, r.close())
+		return nil, err
 	}
+	deviceLogits, encoderMask := outputs[0], outputs[1:]
 
 	b.cache = r.cache
 	current := r.take(slices.Concat(b.cache...))
-	if len(outputs) > 1 {
-		b.mask = r.take(outputs[1:])
+	if len(encoderMask) > 0 {
+		b.mask = r.take(encoderMask)
 	}
 
-	logits, err = backend.Download[float32](outputs[0])
+	logits, err = backend.Download[float32](deviceLogits)
+	return logits, errors.Join(err, freeReplaced(old, current))
+}
+
+// freeReplaced frees the buffers of old that are not in current.
+func freeReplaced(old, current []compute.Buffer) (err error) {
 	for _, buffer := range old {
 		if !slices.Contains(current, buffer) {
 			err = errors.Join(err, buffer.Finalize())
 		}
 	}
-	return logits, errors.Join(err, r.close())
+	return err
 }

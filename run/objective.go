@@ -38,15 +38,7 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 		return []string{fmt.Sprintf("for %.0f %% of the prompts, %s", 100*withoutSignal, NoSignal)}
 	}
 
-	// Log-probabilities are negative, so a factor above 1 lowers the bound. The validation scores are preferred. The
-	// first and the last training steps see different examples, so comparing them needs a wider margin.
-	before, after := c.ObjectiveMeans(metrics.ChosenLogP)
-	hasFallen := len(c) >= healthWindow && after < muchHigher*before
-	if r.Scores != nil && r.BaseScores != nil {
-		before = r.BaseScores.Values[metrics.ChosenLogP]
-		after = r.Scores.Values[metrics.ChosenLogP]
-		hasFallen = after < 1.02*before
-	}
+	before, after, hasFallen := r.chosenLogPDrop(c)
 	if !hasFallen {
 		return nil
 	}
@@ -57,4 +49,24 @@ func (r Record) ObjectiveWarnings(c Curve) []string {
 	}
 	return []string{fmt.Sprintf("the chosen answers have become less likely (%s from %.2f to %.2f): read some answers, and if they "+
 		"are worse, %s", metrics.ChosenLogP, before, after, advice)}
+}
+
+// chosenLogPDrop returns the log-probability of the chosen answers before and after training, and whether it has
+// clearly fallen. It uses the validation scores. Without them, it compares the first and the last steps, with a wider
+// margin because their examples differ.
+func (r Record) chosenLogPDrop(c Curve) (before, after float64, hasFallen bool) {
+	// Log-probabilities are negative, so 1.02*before is 2 % lower than before.
+	const (
+		validationMargin = 1.02
+		trainingMargin   = 1.3
+	)
+
+	if r.Scores != nil && r.BaseScores != nil {
+		before = r.BaseScores.Values[metrics.ChosenLogP]
+		after = r.Scores.Values[metrics.ChosenLogP]
+		return before, after, after < validationMargin*before
+	}
+
+	before, after = c.ObjectiveMeans(metrics.ChosenLogP)
+	return before, after, len(c) >= healthWindow && after < trainingMargin*before
 }

@@ -54,7 +54,8 @@ type timedBody struct {
 	deadline time.Time
 }
 
-// Read implements io.Reader. At the end of the body, net/http removes the deadline.
+// Read extends the connection's read deadline after each successful read. It must not do so at EOF, where net/http
+// has cleared that deadline.
 func (b *timedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if err == nil {

@@ -160,26 +160,34 @@ func (s *Server) predict(r *http.Request) (any, error) {
 
 // inputsOf converts JSON values to a model's inputs. They must be all strings (texts), or all objects (records).
 func inputsOf(m *predict.Model, items []json.RawMessage) ([]schema.Input, error) {
-	texts := make([]string, len(items))
-	rows := make([]records.Record, len(items))
-	areTexts := items[0][0] == '"'
+	if items[0][0] == '"' {
+		return textInputs(items)
+	}
+	return recordInputs(m, items)
+}
 
+func textInputs(items []json.RawMessage) ([]schema.Input, error) {
+	texts := make([]string, len(items))
 	for i, item := range items {
-		var err error
-		rows[i].From = fmt.Sprint("input ", i+1)
-		if areTexts {
-			err = json.Unmarshal(item, &texts[i])
-		} else {
-			rows[i].Fields, err = records.ParseObject(item)
-		}
-		if err != nil {
-			return nil, httperr.Invalid("input", "item %d is %.40s; expected only strings, or only objects with the model's columns",
-				i+1, item)
+		if err := json.Unmarshal(item, &texts[i]); err != nil {
+			return nil, invalidItem(i, item)
 		}
 	}
+	return schema.Texts(texts...), nil
+}
 
-	if areTexts {
-		return schema.Texts(texts...), nil
+func recordInputs(m *predict.Model, items []json.RawMessage) ([]schema.Input, error) {
+	rows := make([]records.Record, len(items))
+	for i, item := range items {
+		fields, err := records.ParseObject(item)
+		if err != nil {
+			return nil, invalidItem(i, item)
+		}
+		rows[i] = records.Record{From: fmt.Sprint("input ", i+1), Fields: fields}
 	}
 	return m.Reader().Inputs(rows, carillon.Dataset{Path: "input"})
+}
+
+func invalidItem(i int, item json.RawMessage) error {
+	return httperr.Invalid("input", "item %d is %.40s; expected only strings, or only objects with the model's columns", i+1, item)
 }

@@ -16,7 +16,8 @@ import (
 	"carillon/train"
 )
 
-// Metrics returns a job's metrics after a step, in order.
+// Metrics returns a job's metrics for all steps greater than after, sorted by step. If only some coordinators
+// answer, it returns their metrics with ErrPartial.
 func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
 	lines := map[uint64]train.Metrics{}
 	var partial error

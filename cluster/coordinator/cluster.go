@@ -206,9 +206,9 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 			return nil, err
 		}
 
-		admitted, err := c.tryToJoin(ctx, others, peers)
+		voters, err := c.tryToJoin(ctx, others, peers)
 		if err == nil {
-			return admitted.bootstrapVoters, nil
+			return voters, nil
 		}
 		if err.Error() != logged {
 			logged = err.Error()
@@ -224,27 +224,20 @@ func (c *Coordinator) waitForPeers(ctx context.Context) ([]ledger.Peer, error) {
 	return nil, errRecovering
 }
 
-// admission is the result of a successful tryToJoin.
-type admission struct {
-	bootstrapVoters []ledger.Peer // all voters of a new cluster; empty if the cluster already exists
-}
-
-// joinedExisting is the admission to a cluster that already exists.
-var joinedExisting = admission{}
-
-// tryToJoin makes one attempt to form a new cluster with the discovered peers, or to join their existing one. An
-// error means that the caller should retry, and says what is still missing.
-func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) (admission, error) {
+// tryToJoin makes one attempt to form a new cluster with the discovered peers, or to join their existing one. It
+// returns the voters of a new cluster, or nil for an existing one. An error means that the caller should retry,
+// and says what is still missing.
+func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers []peerInfo) ([]ledger.Peer, error) {
 	var voters []ledger.Peer
 	var withLedger []string
 	for _, p := range peers {
 		if p.Protocol != c.cfg.protocol {
-			return admission{}, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q",
+			return nil, fmt.Errorf("coordinator %s has the protocol version %q, and this one has %q",
 				p.ID, p.Protocol, c.cfg.protocol)
 		}
 		if slices.Contains(p.Voters, c.self.ID) {
 			// This coordinator became a voter at an earlier start, but died before it had stored the ledger.
-			return joinedExisting, nil
+			return nil, nil
 		}
 
 		voters = append(voters, p.Peer)
@@ -255,19 +248,19 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 
 	if len(withLedger) > 0 {
 		if _, err := c.requestPeer(ctx, others, verbAddNonvoter, c.self); err != nil {
-			return admission{}, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
+			return nil, fmt.Errorf("no leader admits this coordinator; if a majority has lost its directories, "+
 				"run carillon cluster coordinators recover on the machine of %s", strings.Join(withLedger, " or "))
 		}
-		return joinedExisting, nil
+		return nil, nil
 	}
 
 	if len(voters) != len(c.cfg.Cluster.Join) {
-		return admission{}, fmt.Errorf("%d of %d coordinators found", len(voters), len(c.cfg.Cluster.Join))
+		return nil, fmt.Errorf("%d of %d coordinators found", len(voters), len(c.cfg.Cluster.Join))
 	}
 	if err := c.checkNoBackup(ctx); err != nil {
-		return admission{}, err
+		return nil, err
 	}
-	return admission{bootstrapVoters: voters}, nil
+	return voters, nil
 }
 
 func (c *Coordinator) dialCoordinators(urls ...string) (*wire.Control, error) {

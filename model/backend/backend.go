@@ -346,7 +346,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, err
 	}
 	if o.Threads < 1 || o.Threads > maxThreads {
-		return o, fmt.Errorf("threads %d is out of range; use 1 to 256", o.Threads)
+		return o, fmt.Errorf("threads %d is out of range; use 1 to %d", o.Threads, maxThreads)
 	}
 
 	if o.Memory == 0 {

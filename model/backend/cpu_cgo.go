@@ -65,7 +65,8 @@ var serialLoops = xlaFlag{
 	reason: "splitting a loop across threads would only disturb their batches",
 }
 
-// Computing marks one thread as busy with a batch until done is called. Only idle threads help with other threads' matmuls.
+// Computing tells the matmul kernels that one more thread is running a batch, until done is called. They use this
+// count to spread a matmul over idle threads only.
 func Computing() (done func()) {
 	kernels.AddBatches(1)
 	return func() { kernels.AddBatches(-1) }

@@ -49,8 +49,7 @@ func writeFullModel(dir, baseDir string, settings Settings, tensors []safetensor
 		return "", fmt.Errorf("save_dtype is %q; expected float32, float16 or bfloat16", settings.SaveDtype)
 	}
 
-	const untied = false
-	config, err := fullConfig(baseDir, settings, untied)
+	config, err := fullConfig(baseDir, settings, false)
 	if err != nil {
 		return "", err
 	}

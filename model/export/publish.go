@@ -57,14 +57,10 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 
 	for _, e := range entries {
 		subdir := filepath.Join(dir, e.Name())
-		isTemplatesDir := e.IsDir() && e.Name() == hub.TemplatesDir && known(e.Name())
-		if isTemplatesDir && checkOnlyFiles(subdir, isTemplateFile) == nil {
+		if e.IsDir() && known(e.Name()) && isTemplatesDir(subdir) {
 			continue
 		}
-
-		inModule := func(name string) bool { return hub.IsModuleFile(e.Name() + "/" + name) }
-		isModuleDir := e.IsDir() && inModule(configFile)
-		if isModuleDir && checkOnlyFiles(subdir, inModule) == nil {
+		if e.IsDir() && isModuleDir(subdir) {
 			continue
 		}
 
@@ -73,4 +69,17 @@ func checkOnlyFiles(dir string, known func(name string) bool) error {
 		}
 	}
 	return nil
+}
+
+// isTemplatesDir reports whether dir is the directory of chat templates, and contains nothing else.
+func isTemplatesDir(dir string) bool {
+	return filepath.Base(dir) == hub.TemplatesDir && checkOnlyFiles(dir, isTemplateFile) == nil
+}
+
+// isModuleDir reports whether dir is named like a sentence-transformers module, and contains only a module's files.
+func isModuleDir(dir string) bool {
+	isModuleFile := func(name string) bool { return hub.IsModuleFile(filepath.Base(dir) + "/" + name) }
+
+	hasModuleName := isModuleFile(configFile) // Any module may have a config.json, so only the directory's name decides.
+	return hasModuleName && checkOnlyFiles(dir, isModuleFile) == nil
 }

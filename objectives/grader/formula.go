@@ -27,8 +27,9 @@ var (
 // formula such as "x < 2". It is stricter than lastNumber, because a misread reference would reward wrong answers
 // throughout the training.
 func endsInNumber(reference string) bool {
+	// lastNumber removes thousands separators, so a comma in its result means a list, such as 1,2,3.
 	value := lastNumber(reference)
-	if value == "" || strings.Contains(value, ",") { // A remaining comma means a list, such as 1,2,3.
+	if value == "" || strings.Contains(value, ",") {
 		return false
 	}
 

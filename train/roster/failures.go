@@ -3,7 +3,6 @@ package roster
 import (
 	"encoding/json"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -51,8 +50,8 @@ func (f Failure) keepsApart(now time.Time) bool {
 	return ago >= 0 && ago < f.pause()
 }
 
-// isOver reports whether the failure can be forgotten. The pause counts twice, because after its end the two nodes
-// may need a while to get into the same roster again.
+// isOver reports whether the failure can be forgotten: calmSteps steps have passed, and so has calmTime plus twice the
+// pause. The second pause gives the two nodes time to get into the same roster again.
 func (f Failure) isOver(now time.Time, step uint64) bool {
 	return now.Sub(f.Time) > 2*f.pause()+calmTime && step >= f.Step+calmSteps
 }
@@ -191,37 +190,37 @@ func KeptOut(now time.Time, cur Roster, b Heartbeat) string {
 		return ""
 	}
 
-	var why []string
-	for reason := range reasonsToStayOut(now, cur, b) {
-		if len(why) == maxReasons {
-			return strings.Join(why, "; ") + "; and more"
-		}
-		why = append(why, reason)
+	why := reasonsToStayOut(now, cur, b, maxReasons+1)
+	if len(why) > maxReasons {
+		why[maxReasons] = "and more"
 	}
 	return strings.Join(why, "; ")
 }
 
-func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		if cur.IsStraggler(b.Name) && !yield("it is too slow to help, and joins again when it is faster") {
-			return
-		}
+// reasonsToStayOut returns up to limit reasons why a node is not in cur. limit must be positive.
+func reasonsToStayOut(now time.Time, cur Roster, b Heartbeat, limit int) (reasons []string) {
+	if cur.IsStraggler(b.Name) {
+		reasons = append(reasons, "it is too slow to help, and joins again when it is faster")
+	}
 
-		for _, m := range cur.Members {
-			if !slices.Contains(b.Unreachable, m.ID) {
-				continue
-			}
-			if !yield(fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr)) {
-				return
-			}
+	for _, m := range cur.Members {
+		if len(reasons) == limit {
+			return reasons
 		}
-
-		for i := range cur.Failures {
-			if why := cur.Failures[i].keepsOut(now, cur, b); why != "" && !yield(why) {
-				return
-			}
+		if slices.Contains(b.Unreachable, m.ID) {
+			reasons = append(reasons, fmt.Sprintf("this node gets no answer from %s at %s", m.Name, m.Addr))
 		}
 	}
+
+	for i := range cur.Failures {
+		if len(reasons) == limit {
+			return reasons
+		}
+		if why := cur.Failures[i].keepsOut(now, cur, b); why != "" {
+			reasons = append(reasons, why)
+		}
+	}
+	return reasons
 }
 
 // keepsOut says how the failure keeps a node out of a roster, or "" if it does not.

@@ -93,7 +93,7 @@ func (s *sampler) Add(logits []float32) (tokens, from []int32) {
 	return tokens, from
 }
 
-// complete reports whether a text that does not end in StopToken is finished.
+// complete reports whether added has reached MaxNewTokens or satisfies IsComplete. The caller checks for StopToken.
 func (s *sampler) complete(added []int32) bool {
 	if len(added) == s.config.MaxNewTokens {
 		return true

@@ -93,7 +93,7 @@ func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
 	name := fmt.Sprint("rounding ", s.quantizer, s.dtype)
 	outputs, err := lane.owner.Programs.Run(name, inputs, func(_ *Graph, in []*Node) []*Node {
 		sum := integers(s.quantizer, in[0], in[1], in[2])
-		if s.values != nil {
+		if len(in) > 3 {
 			sumSoFar := in[3]
 			sum = Add(sum, ConvertDType(sumSoFar, dtypes.Int32))
 		}

@@ -29,7 +29,7 @@ import (
 // Job holds the inputs of Train.
 type Job struct {
 	Settings model.Settings
-	Base     model.Facts // facts about the base model under the job's method
+	Base     model.Facts // the base model's configuration, dimensions and hash
 	Data     *shard.Set
 	Cache    string // directory for the vectors
 	Out      string // directory for the result

@@ -120,8 +120,5 @@ func (rs *Results) checkpointModel(ctx context.Context, model string) (path stri
 		}
 	}
 
-	if err := rs.scratch.keepExport(path); err != nil {
-		return path, err
-	}
-	return path, nil
+	return path, rs.scratch.keepExport(path)
 }
