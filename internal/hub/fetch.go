@@ -1,7 +1,6 @@
 package hub
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -117,7 +116,11 @@ func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) 
 		lack += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
 	}
 
-	if reason := cmp.Or(s.listingErr, s.client.checkOnline(s.repo)); reason != nil {
+	reason := s.listingErr
+	if reason == nil {
+		reason = s.client.checkOnline(s.repo)
+	}
+	if reason != nil {
 		return fmt.Errorf("%s, and %w; use it once with network access", lack, reason)
 	}
 

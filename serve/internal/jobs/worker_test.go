@@ -25,7 +25,7 @@ func TestOnlyCrashesUseUpStarts(t *testing.T) {
 	}
 
 	w := &Worker{queue: &Queue{}}
-	err := w.train(t.Context(), Job{Starts: maxStarts + 1})
+	err := w.train(t.Context(), Job{Starts: maxStarts + 1, attempt: &attempt{stage: local}})
 	if err == nil || !strings.Contains(err.Error(), "started 3 times") {
 		t.Error(err)
 	}
