@@ -258,7 +258,9 @@ func TestADeadlineNamesWhoIsLate(t *testing.T) {
 	meshes := form(t, links, peers, 1, nil)
 	errs := everyRank(2, func(r int) error {
 		meshes[r].Begin(1, 0)
-		_, err := meshes[r].Exchange(within(t, 50*time.Millisecond), hop0, toOthers(3, r, []byte("x")), others(3, r), anySize)
+
+		// The deadline always expires, but the other rank's message must arrive before it, even on a busy machine.
+		_, err := meshes[r].Exchange(within(t, 2*time.Second), hop0, toOthers(3, r, []byte("x")), others(3, r), anySize)
 		return err
 	})
 
