@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -83,6 +84,10 @@ func Read(d job.Dataset, all []records.Record, o Options) (r Reading, err error)
 	r.Schema.Graders = o.Graders
 	r.HadType = d.Type != ""
 	t.assignRoles(r.Schema)
+	if err := t.checkSerializedMessages(d, r.Dataset); err != nil {
+		return r, err
+	}
+
 	r.Columns = t.columns
 	r.Warnings = slices.Concat(t.findLeaks(), t.doubts(d, r.Dataset))
 	return r, nil
@@ -121,6 +126,29 @@ func (t *table) checkNames(d job.Dataset) error {
 			if name != "" && !present[name] && !schema.HasField(t.records, name) {
 				return fmt.Errorf("%s: no column %q; the columns are %s", key.name, name, english.ListNames(present, name))
 			}
+		}
+	}
+	return nil
+}
+
+// serializedMessages matches the start of a list of messages in JSON's or Python's notation.
+var serializedMessages = regexp.MustCompile(`^\s*\[\s*\{\s*['"](role|content|from)['"]\s*:`)
+
+// checkSerializedMessages refuses to guess that conversations are plain text. pandas' to_csv turns a list of messages
+// into a string, and a model that is trained on such strings learns to write their brackets and quotes.
+func (t *table) checkSerializedMessages(given, resolved job.Dataset) error {
+	if given.Type != "" || resolved.Type != schema.TypeText {
+		return nil
+	}
+
+	for _, c := range t.columns.where(func(c *Column) bool { return c.Role != NotUsed }) {
+		isOtherText := func(r records.Record) bool {
+			cell := c.cell(r)
+			return cell != "" && !serializedMessages.MatchString(cell)
+		}
+		if c.filled > 0 && !slices.ContainsFunc(t.records, isOtherText) {
+			return fmt.Errorf("the conversations in %q are strings, not lists of messages: save the lists as JSON lines, in pandas with "+
+				`to_json("chats.jsonl", orient="records", lines=True); or set type: %s to train on the strings`, c.Name, schema.TypeText)
 		}
 	}
 	return nil

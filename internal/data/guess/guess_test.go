@@ -153,6 +153,19 @@ func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 	}
 }
 
+func TestSerializedConversationsAreNotTakenForText(t *testing.T) {
+	all := recordsOf(t, "t.csv", csvOf("messages", 60, func(i int) string {
+		return fmt.Sprintf(`"[{'role': 'user', 'content': 'Say %d.'}, {'role': 'assistant', 'content': '%[1]d'}]"`, i)
+	}))
+
+	if _, err := Read(job.Dataset{}, all, Options{Base: tasks.ChatModel}); err == nil || !strings.Contains(err.Error(), "to_json") {
+		t.Errorf("got %v, want an error that says how to save conversations", err)
+	}
+	if _, err := Read(job.Dataset{Type: schema.TypeText}, all, Options{Base: tasks.ChatModel}); err != nil {
+		t.Errorf("with an explicit type: %v", err)
+	}
+}
+
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
 		"text:long label:int2":                                "",

@@ -19,6 +19,12 @@ func newCSV(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 		return nil, err
 	}
 
+	// The commas between an object's fields would pass for delimiters.
+	if d.DsType == "" && d.Delimiter == "" && startOfJSON.MatchString(text) {
+		err := fmt.Errorf("%s:1: this is JSON, not CSV: rename the file to .json, or set ds_type: json", f.Name)
+		return nil, job.FixableInDataset(err, "ds_type", "json")
+	}
+
 	// A first line such as "sep=;" tells Excel the delimiter.
 	first, rest, _ := strings.Cut(text, "\n")
 	if len(first) == len("sep=;") && strings.HasPrefix(first, "sep=") {

@@ -38,6 +38,7 @@ func TestFileErrors(t *testing.T) {
 		{"x.parquet", "", false, "x.parquet: empty"},
 		{"x.txt", "\xEF\xBB\xBF", false, "x.txt: empty"},
 		{"x.txt", "", false, "x.txt: empty"},
+		{"x.csv", fine + fine, false, "x.csv:1: this is JSON, not CSV: rename the file to .json, or set ds_type: json"},
 
 		{
 			"x.jsonl", strings.Repeat(fine, 48212) + `{"a":"b"` + "\n" + fine, true,
