@@ -17,6 +17,9 @@ var owners = map[string]*regexp.Regexp{
 	"google-t5":        regexp.MustCompile(`^t5-(small|base|large|3b|11b)$`),
 }
 
+// IsShortName reports whether a name without an owner, such as gpt2, is that of a model on the Hub.
+func IsShortName(name string) bool { return withOwner(name) != name }
+
 // withOwner returns the full name for a short one, such as gpt2 or gpt2@REVISION, and any other name unchanged.
 func withOwner(name string) string {
 	id, _, _ := strings.Cut(name, "@")

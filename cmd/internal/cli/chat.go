@@ -7,13 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
+	"slices"
 	"strings"
 
+	"al.essio.dev/pkg/shellescape"
 	"github.com/peterh/liner"
 	"github.com/spf13/cobra"
 
 	"carillon"
+	"carillon/internal/hub"
 )
 
 const chatCommands = "/new starts another conversation, and /bye or Ctrl-D ends the program."
@@ -56,6 +60,12 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 
+	// `ollama run` takes a message after the model.
+	if i := slices.IndexFunc(args, looksLikeMessage); i > 0 {
+		return usage(cmd, "%q is not a model: type messages after the chat has started, or use carillon predict %s",
+			args[i], shellescape.QuoteCommand([]string{args[0], strings.Join(args[i:], " ")}))
+	}
+
 	env, v := f.env(cmd)
 	models, err := f.open(cmd, env, args...)
 	v.end()
@@ -79,6 +89,14 @@ func (f chatFlags) run(cmd *cobra.Command, args []string) error {
 
 	c := conversation{options: f.generation.PredictOptions, models: models, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	return c.run(cmd.Context(), cmd.InOrStdin())
+}
+
+// looksLikeMessage reports whether an argument is plain text, and not a path or a model's name.
+func looksLikeMessage(arg string) bool {
+	if _, err := os.Stat(arg); err == nil {
+		return false
+	}
+	return !strings.ContainsAny(arg, "/=") && !hub.IsShortName(arg)
 }
 
 // conversation is a user's conversation with several models.

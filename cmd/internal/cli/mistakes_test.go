@@ -50,6 +50,7 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		"predict a hello --top-p 0.9":                         "use --generation top_p=VALUE",
 		"predict a hello --generation top=1":                  "expected one of the keys",
 		"eval testdata/data/classes.csv a":                    "is not a model",
+		"chat me/a hello there":                               "carillon predict me/a 'hello there'",
 		"export a --gguf q8_0":                                "use --format gguf",
 		"export a --dtype float16":                            "add --format merged",
 		"export a --format gguf --dtype q4_0":                 "llama-quantize",
