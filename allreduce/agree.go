@@ -10,15 +10,18 @@ import (
 // ranks with a step, such as "save a checkpoint".
 const MaxDirective = 64 << 10
 
-// fanOutRanks is the largest number of ranks for which each rank sends all its exponents to every other rank.
+// fanOutRanks is the largest roster in which each rank sends all its exponents directly to every other rank. That
+// traffic grows with the square of the number of ranks, so larger rosters divide the exponents among the ranks.
 const fanOutRanks = 8
 
-// Agree sends each rank's values to all others, and combines them:
+// Agree prepares an all-reduce. All ranks must quantize a block of the gradient on the same scale, so they first
+// exchange exps, which holds the largest float32 exponent of each block. The step's counters and rank 0's directive
+// travel in the same messages:
 //   - each exponent becomes its maximum over all ranks, in place;
 //   - the counters of all ranks are added up and returned;
 //   - rank 0's directive, which is opaque to this package, is returned on every rank.
 //
-// It takes one hop for up to 8 ranks, two for more.
+// It takes one hop (a round of messages) for up to 8 ranks, and two hops for more.
 //
 // An exponent of 255 means that a gradient is not finite. Dequantize then returns the same
 // error on every rank.
@@ -62,7 +65,7 @@ func SumCounters(ctx context.Context, m Mesh, counters Counters) (Counters, erro
 	return total, err
 }
 
-// agreement combines this rank's values with those that it has received so far.
+// agreement is the state of a call to Agree: this rank's values, combined with those that it has received so far.
 type agreement struct {
 	exps      []byte
 	counters  Counters
@@ -79,7 +82,7 @@ func (a *agreement) message(from, to int) []byte {
 // maxMessage is the size of the longest message about n blocks.
 func maxMessage(n int) int { return countersSize + n + MaxDirective }
 
-// addMessage adds another rank's message about blocks [from, to).
+// addMessage merges the counters, exponents and directive of another rank's message about blocks [from, to).
 func (a *agreement) addMessage(rank int, msg []byte, from, to int) error {
 	maxDirective := 0
 	if rank == 0 {

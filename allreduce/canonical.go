@@ -15,13 +15,14 @@ import (
 // the present blocks (exponent != 0), and the counters. These bytes do not depend on the algorithm or the number of
 // nodes. They are hashed into the training state's digest, and a node that has missed a step fetches them.
 //
-// Packed blocks differ in size, so an index lets each core start at its own range. A Packed is safe for
-// concurrent use as long as the underlying bytes do not change.
+// Packed blocks differ in size, so a block's offset cannot be computed from its number. An index of offsets lets
+// several cores decode different ranges of blocks at once. A Packed is safe for concurrent use as long as the
+// underlying bytes do not change.
 type Packed struct {
 	Counters Counters
 
 	size   int    // the number of values
-	exps   []byte // [Blocks(size)]
+	exps   []byte // the exponent of each block, [Blocks(size)]
 	blocks []byte
 	index  []int // index[i] is the offset of block i*indexStride in blocks
 }
@@ -29,8 +30,8 @@ type Packed struct {
 // indexStride is the number of blocks from one entry of the index to the next.
 const indexStride = 128
 
-// Pack appends the canonical form of a finished sum to dst, on all cores. It returns the extended slice, and a view of what it
-// has appended. len(exps) is Blocks(len(sum)).
+// Pack appends the canonical encoding of an all-reduce's result to dst, using all cores. It returns the extended
+// slice, and a Packed that refers to the appended bytes without copying them. len(exps) is Blocks(len(sum)).
 func Pack(dst []byte, exps []byte, sum []int32, counters Counters) ([]byte, Packed) {
 	mustMatch("sum", len(sum), len(exps))
 
@@ -64,6 +65,7 @@ func Pack(dst []byte, exps []byte, sum []int32, counters Counters) ([]byte, Pack
 	parallel.Chunks(len(exps), indexStride, func(from, to int) {
 		copy(p.exps[from:], exps[from:to])
 
+		// place starts empty, and its capacity is this range's part of dst, so appending to it fills that part.
 		i := from / indexStride
 		place := p.blocks[index[i]:index[i]:index[i+1]]
 		for b := from; b < to; b++ {
@@ -113,7 +115,8 @@ func ParsePacked(data []byte, n int) (Packed, error) {
 	return p, p.onAllCores(p.checkTight)
 }
 
-// checkTight returns an error if one of the blocks [from, to) is wider than its values need, or has padding that is not zero.
+// checkTight returns an error if one of the blocks [from, to) uses more bits per value than it needs, or has padding
+// bits that are not zero. Either would give the same sum a second encoding, with a different hash.
 func (p Packed) checkTight(from, to int) error {
 	var memory [Block]int32
 	blocks := p.seek(from)
@@ -181,7 +184,7 @@ func (r *blockReader) next() []byte {
 	return packed
 }
 
-// A tile holds the floats that are dequantized at a time. It fits into a core's L1 cache.
+// A tile is a scratch buffer for dequantizing a few blocks at a time. It is small enough for a core's L1 cache.
 type tile [tileBlocks * Block]float32
 
 const tileBlocks = 8
@@ -194,8 +197,9 @@ var tiles = sync.Pool{New: func() any { return new(tile) }}
 //
 // s is an integer of the sum, E its block's exponent, and b is q.Bits(). Results below 2^-126 become zero.
 //
-// The floats are not stored. Instead, visit is called concurrently with a few whole blocks g, and the index of g[0]
-// in the vector. It may modify g, but must not retain it. Runs of absent blocks may be skipped.
+// The whole vector of floats is never in memory. Instead, visit is called concurrently with parts of it: g holds a
+// few whole blocks, and starts at the index "from" of the vector. visit may modify g, but must not retain it. Parts
+// with only absent (all-zero) blocks may be skipped.
 //
 // If an exponent is 255 or a value does not fit into a float32, the error wraps ErrNotFinite and names the first such block.
 func (q Quantizer) Dequantize(p Packed, visit func(from int, g []float32)) error {
@@ -235,6 +239,7 @@ func (q Quantizer) dequantizeTiles(p Packed, from, to int, visit func(first, nex
 		g := floats[:min(next*Block, p.size)-first*Block]
 
 		for b := first; b < next; b++ {
+			// The block is converted in place: values and integers are two views of the same memory.
 			values := block(g, b-first)
 			integers := floatbytes.Numbers[int32](floatbytes.Of(values))
 			if packed := blocks.next(); packed != nil {

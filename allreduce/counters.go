@@ -12,15 +12,15 @@ type Counters [16]int64
 
 // These constants are the indices of Counters. Indices 4, 5 and 7 are reserved, and their counters are zero.
 const (
-	Tokens   = 0 // the gradient's denominator: target tokens, examples or groups
+	Tokens   = 0 // what the summed gradient is divided by: the number of target tokens, examples or groups
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
-	BadLoss  = 3 // lanes whose loss is not finite; they add 0 to Loss
+	BadLoss  = 3 // the number of lanes whose loss is not finite; they add 0 to Loss
 
 	// The following counters are set only by tasks whose loss compares a group of rows, such as a chosen and a rejected
 	// answer. Loss and the metrics are then sums over all groups.
 	Groups      = 6
-	FirstMetric = 8 // the first of job.Objective.StepMetrics, in the units of Loss
+	FirstMetric = 8 // from here on, one counter for each extra metric of the task (job.Objective.StepMetrics), scaled like Loss
 )
 
 // countersSize is the size of encoded Counters in bytes.
@@ -50,8 +50,8 @@ func (c *Counters) AddLoss(loss float32) {
 	c[Loss] += FixedPointLoss(loss)
 }
 
-// MeanLoss returns c[Loss] / c[Groups] as a plain loss, or c[Loss] / c[Tokens] if c[Groups] is 0. It returns 0 if
-// both counts are 0.
+// MeanLoss returns the mean loss per group, c[Loss] / c[Groups], converted back from fixed point. For a task without
+// groups, it divides by c[Tokens] instead. It returns 0 if both counts are 0.
 func (c Counters) MeanLoss() float64 {
 	if c[Groups] != 0 {
 		return meanLoss(c[Loss], c[Groups])

@@ -1,14 +1,15 @@
 package allreduce
 
-// DeviceSum is the sum of the quantized lanes of one device. At most one of its vectors is set. If neither is,
-// the sum is zero.
+// DeviceSum is the sum of the quantized gradients of the lanes that one device has computed, as either 16-bit or
+// 32-bit integers. At most one of the fields is set. If neither is, the sum is zero.
 type DeviceSum struct {
 	Int16 []int16
 	Int32 []int32
 }
 
 // SumDevices adds up the devices' vectors element-wise, on all cores, and stores the result in sum. Each vector must
-// have at least len(sum) values, and may alias sum. Every value is read or written only once.
+// have at least len(sum) values, and may alias sum. The running totals stay in a small buffer, so each vector is
+// read only once, and sum is written only once.
 func SumDevices(sum []int32, devices ...DeviceSum) {
 	inParallel(Blocks(len(sum)), func(from, to int) {
 		var memory [tileBlocks * Block]int32

@@ -4,16 +4,20 @@ import (
 	"carillon/job/rng"
 )
 
-// Gradient accumulates a lane's gradient. It records each block's exponent while the values are still in the
-// CPU cache. Blocks to which nothing is added, such as most rows of an embedding's gradient, are neither written
-// nor read. The zero value is an empty vector.
+// Gradient accumulates a lane's gradient, in blocks of 256 values. Quantization needs the largest exponent of each
+// block, so Add computes it right away, while the values are still in the CPU cache.
+//
+// A block with exponent 0 is absent: it counts as all zeros, whatever its memory holds. Blocks to which nothing is
+// added, such as most rows of an embedding's gradient, are therefore neither written nor read. The zero value is an
+// empty vector.
 type Gradient struct {
 	values []float32 // undefined in absent blocks
 	exps   []byte
 }
 
-// Reset makes g a vector of n zeros. If its memory is too small, Reset allocates capacity values, which should be
-// the most that g will ever need. The operating system commits only the pages that are written.
+// Reset makes g a vector of n zeros. If g's buffer is too small, Reset allocates a new one with the given capacity,
+// which should be the largest n that g will ever need. The excess is cheap, because the operating system commits
+// only the pages that are written.
 func (g *Gradient) Reset(n, capacity int) {
 	if cap(g.values) < n {
 		g.values = make([]float32, capacity)
@@ -39,7 +43,8 @@ func (g *Gradient) Add(at int, x []float32) {
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 	switch {
 	case presentBlocks(g.exps[from:to]) == 0:
-		// Absent blocks hold undefined values, so they are overwritten.
+		// All these blocks count as zero, but their memory may hold stale values. Copy x instead of adding it, and
+		// zero the rest of the first and the last block.
 		values := blocks(g.values, from, to)
 		offset := at - from*Block
 		clear(values[:offset])

@@ -16,8 +16,8 @@ type Phase uint8
 // These are the phases of a step. Except for PhaseOutputs, which comes first, they happen in this order.
 const (
 	PhaseExponents Phase = 1 // Agree: exponents, counters and rank 0's directive
-	PhaseReduce    Phase = 2 // partial sums to the owner of a piece
-	PhaseGather    Phase = 3 // finished pieces to all ranks
+	PhaseReduce    Phase = 2 // Sum: partial sums go to the rank that adds up that piece of the vector
+	PhaseGather    Phase = 3 // Sum: each finished piece goes to all ranks
 	PhaseEval      Phase = 4 // SumCounters: the counters of an evaluation
 	PhaseOutputs   Phase = 5 // AllGather: the outputs of a forward pass
 )
@@ -39,7 +39,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("phase %d", uint8(p))
 }
 
-// Hop names one exchange within a step.
+// Hop identifies one round of messages between the ranks within a step, that is, one call to Mesh.Exchange.
 type Hop struct {
 	Phase   Phase
 	N       uint16 // index of the hop within its phase
@@ -82,9 +82,10 @@ type Mesh interface {
 	// The caller may modify out once Exchange has returned. The received messages are valid
 	// until the next exchange on the hop's channel begins.
 	//
-	// The error wraps a PeerError for each suspected rank, and ctx's error if ctx ends first.
-	// A rank that sends more than limit bytes is suspected. The ranks that Exchange is still
-	// waiting for are also suspected if ctx ends with its deadline or with the cause ErrStalled.
+	// The error wraps ctx's error if ctx ends first. It also wraps a PeerError for each rank that
+	// is suspected of causing the failure, such as one whose message exceeds the limit, in bytes.
+	// If ctx ends with its deadline or with the cause ErrStalled, all ranks that Exchange is still
+	// waiting for are suspected.
 	Exchange(ctx context.Context, hop Hop, out [][]byte, from []int, limit int) (in [][]byte, err error)
 }
 
@@ -94,9 +95,9 @@ type Algorithm uint8
 // The numbers of the algorithms are sent with rank 0's directive, so never change them.
 const (
 	Auto    Algorithm = 0 // chosen by the size of the vector and the number of ranks
-	Ring    Algorithm = 1 // 2(N-1) hops to the next rank; least traffic at any moment
-	TwoShot Algorithm = 2 // directly to the owner and back: two hops
-	FanOut  Algorithm = 3 // the whole vector to all ranks: one hop
+	Ring    Algorithm = 1 // each of N ranks sends only to the next: 2(N-1) hops, with the least traffic at any moment
+	TwoShot Algorithm = 2 // each rank adds up one piece of the vector, and sends the result to all: two hops
+	FanOut  Algorithm = 3 // each rank sends its whole vector to all: one hop
 )
 
 var algorithmNames = [...]string{Auto: "auto", Ring: "ring", TwoShot: "twoshot", FanOut: "fanout"}

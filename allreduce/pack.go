@@ -17,21 +17,26 @@ const maxPacked = 1 + 4*Block
 
 var errShort = errors.New("ends in the middle of a block")
 
-// packPartial encodes piece r of this rank's partial sum.
+// packPartial encodes piece r of this rank's partial sum. Piece r is the range of blocks that rank r owns. The
+// result is valid until the same piece is packed again.
 func (p pieces) packPartial(sum []int32, r int) []byte {
 	p.messages[r] = p.pack(p.messages[r][:0], sum, p.agreed, r)
 	return p.messages[r]
 }
 
-// pack appends the blocks of piece r whose exponent in exps is not 0. Each core packs some
-// of them into its own slot in the spare capacity of dst.
+// pack appends the packed blocks of piece r to dst, except those whose exponent in exps is 0.
+//
+// The blocks are packed in parallel, but their packed sizes are not known in advance. So the spare capacity of dst
+// is divided into equal slots, each goroutine packs a run of consecutive blocks into its own slot, and appendRuns
+// then closes the gaps between the runs.
 func (p pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 	from, to := p.Range(r)
 	dst = slices.Grow(dst, p.sizeHint(r))
 
 	runs := make([][]byte, workersFor(to-from))
 	room := dst[len(dst):cap(dst)]
-	// Limiting the slot size keeps the pages far beyond the end of dst untouched.
+	// A reused buffer may be far larger than this message. Make a slot no larger than a run can possibly need, so
+	// that the runs are not spread over memory pages that would otherwise stay untouched.
 	slot := min(len(room)/len(runs), ((to-from)/len(runs)+1)*maxPacked)
 
 	inParallelRuns(len(runs), to-from, func(i, first, next int) {
@@ -47,8 +52,9 @@ func (p pieces) pack(dst []byte, sum []int32, exps []byte, r int) []byte {
 	return appendRuns(dst, runs, slot)
 }
 
-// appendRuns appends runs, which lie in the spare capacity of dst in slots of the given size. If a run has
-// outgrown its slot, appendRuns allocates a larger buffer, so that the runs fit when the caller reuses it.
+// appendRuns appends the runs of packed blocks to dst. Each run lies in a slot of the given size in dst's spare
+// capacity, unless it has outgrown the slot and append has moved it elsewhere. In that case, the result gets a
+// larger buffer, so that the slots are large enough when the caller reuses it for the next message.
 func appendRuns(dst []byte, runs [][]byte, slot int) []byte {
 	longest := 0
 	for _, run := range runs {
@@ -59,7 +65,7 @@ func appendRuns(dst []byte, runs [][]byte, slot int) []byte {
 		dst = slices.Grow(slices.Clip(dst), len(runs)*(longest+longest/8))
 	}
 
-	// Each run moves toward the start of the buffer, where it overwrites only runs that were already appended.
+	// Appending within the same buffer is safe: a run only moves toward the start, so it cannot overwrite a later run.
 	for _, run := range runs {
 		dst = append(dst, run...)
 	}
@@ -84,8 +90,9 @@ func (p pieces) addPartial(sum []int32, r int, msg []byte) error {
 	return nil
 }
 
-// packFinal encodes piece r of the finished sum: the exponents of its present blocks, then
-// the blocks that are not all zero.
+// packFinal encodes piece r of the finished sum. Requantizing may have changed the exponents, so the message starts
+// with the final exponent of each block whose agreed exponent was not 0. The packed blocks follow, except those whose
+// final exponent is 0, which means that they have become all zeros.
 func (p pieces) packFinal(sum []int32, exps []byte, r int) []byte {
 	dst := slices.Grow(p.messages[r][:0], p.presentBlocks[r]+p.sizeHint(r))
 	from, to := p.Range(r)
@@ -197,7 +204,7 @@ func packedBlockSize(msg []byte, n int) (int, error) {
 func (p pieces) sizeHint(r int) int { return p.presentBlocks[r] * (2 + Block*10/8) }
 
 // maxPartial returns the size of the longest message that packPartial makes of piece r. It is
-// 0 if the piece is never sent.
+// 0 if the piece has only absent (all-zero) blocks, because such a piece is never sent.
 func (p pieces) maxPartial(r int) int { return p.presentBlocks[r] * maxPacked }
 
 // maxFinal returns the size of the longest message that packFinal makes of piece r.
@@ -223,6 +230,7 @@ func packBlock(dst []byte, s []int32) []byte {
 		return dst
 	}
 
+	// SIMD code, if available, packs a prefix into dst's spare capacity. The loop below packs the rest.
 	done := packVectors(dst[len(dst):cap(dst)], s, w)
 	dst = dst[:len(dst)+packedSize(done, w)]
 	s = s[done:]
@@ -248,7 +256,8 @@ func packBlock(dst []byte, s []int32) []byte {
 	return dst
 }
 
-// These are the modes of unpackBlock. It computes s&mode + x, which overwrites the old value s or adds to it.
+// These are the modes of unpackBlock. A mode is a bit mask in the formula old&mode + unpacked: set has no bits and
+// so discards the old value, while add has all bits and keeps it.
 const (
 	set int32 = 0
 	add int32 = -1
@@ -272,7 +281,8 @@ func unpackBlock(s []int32, msg []byte, mode int32) {
 
 // unpack reads len(s) values of w bits. src has exactly as many bytes as they need.
 func unpack(s []int32, src []byte, w int, mode int32) {
-	// The last block may be short, and is then padded to whole 32-bit words.
+	// The loop below reads 32-bit words, but the short last block of a vector may end within a word. Pad a copy of it
+	// with zeros.
 	if len(src)%4 != 0 {
 		var padded [4 * Block]byte
 		size := copy(padded[:], src)

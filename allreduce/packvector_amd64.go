@@ -20,8 +20,8 @@ func packVectors(dst []byte, s []int32, w int) int {
 	return 8 * vectors
 }
 
-// unpackVectors unpacks a prefix of the values, and returns the length of the prefix. With the mode set, the values
-// overwrite s. With the mode add, they are added to s.
+// unpackVectors unpacks a prefix of the w-bit values in src, and returns the length of the prefix. If mode == set,
+// the values overwrite s. If mode == add, they are added to s.
 func unpackVectors(s []int32, src []byte, w int, mode int32) int {
 	bytesRead := w/2 + 16 // for each vector of eight values
 	src = src[:cap(src)]  // The assembly may read beyond the block, but ignores those bytes.
@@ -40,7 +40,7 @@ func unpackVectors(s []int32, src []byte, w int, mode int32) int {
 // place holds the byte shuffle and the shifts with which unpackAVX2 extracts eight packed values of one bit width.
 type place struct {
 	// bytes is the shuffle mask. For each value, it has the offsets of the 4-byte window that contains the value.
-	// Values 4 to 7 come from a second load, so their offsets are relative to half.
+	// Values 4 to 7 come from a second 16-byte load, which starts at place.half, so their offsets count from there.
 	bytes [32]byte
 
 	left  [8]uint32 // left shift that moves each value to the top of its window

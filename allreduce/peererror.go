@@ -23,8 +23,7 @@ func (e *PeerError) Error() string {
 // Unwrap returns the underlying error.
 func (e *PeerError) Unwrap() error { return e.Err }
 
-// Suspects returns the nodes that err suspects: the ID of each PeerError in its tree, in
-// order.
+// Suspects returns the nodes that are suspected of causing err: the ID of each PeerError that err wraps, in order.
 func Suspects(err error) []job.NodeID {
 	switch e := err.(type) {
 	case *PeerError:

@@ -18,19 +18,20 @@ type Codec string
 
 // These codecs are the values of a recipe's `compression` key.
 const (
-	Q8  Codec = "q8"  // 8 bits, stochastic rounding; the sum is requantized
+	Q8  Codec = "q8"  // 8 bits, stochastic rounding; the sum of the lanes is rounded to 8 bits again
 	Q16 Codec = "q16" // 16 bits, rounded to nearest
-	Q32 Codec = "q32" // 31 bits minus the carry bits of the sum, rounded to nearest
+	Q32 Codec = "q32" // 31 - ceil(log2 lanes) bits, so that the sum fits an int32; rounded to nearest
 )
 
 // maxLanes is the largest number of lanes whose sum fits an int32 in every codec.
 const maxLanes = 4096
 
-// Quantizer quantizes lanes to integers on shared exponents, and converts sums back to floats.
-// It has no state. Its methods may run concurrently on different memory.
+// Quantizer converts the lanes' gradients to integers, and their sum back to floats. Each block of 256 values is
+// scaled by a power of two, whose exponent is the same for all lanes, so that their integers can be added.
+// A Quantizer has no state. Its methods may run concurrently on different memory.
 type Quantizer struct {
 	codec Codec
-	bits  int // b: the integers of a lane are in [-2^(b-1), 2^(b-1)]
+	bits  int // called b in the formulas; the integers of a lane are in [-2^(b-1), 2^(b-1)]
 	carry int // extra bits that the sum of all lanes needs: ceil(log2 lanes)
 }
 
@@ -52,11 +53,11 @@ func NewQuantizer(c Codec, lanes int) (Quantizer, error) {
 	return Quantizer{}, fmt.Errorf("compression %q is not one of q8, q16, q32", c)
 }
 
-// Bits returns b: the integers of a lane are in [-2^(b-1), 2^(b-1)].
+// Bits returns the codec's bit width b. The integers of a lane are in [-2^(b-1), 2^(b-1)].
 func (q Quantizer) Bits() int { return q.bits }
 
-// SumBits returns the maximum width of a packed value in a partial sum and in the finished sum. The largest
-// integer of a lane, 2^(b-1), needs b+1 bits.
+// SumBits returns the most bits that a value can need in a message: in a sum of some lanes, and in the finished sum
+// of all. Even a single lane can need b+1 bits, because its range includes +2^(b-1).
 func (q Quantizer) SumBits() (partial, finished int) {
 	partial = q.bits + 1 + q.carry
 	if q.codec == Q8 {
@@ -81,9 +82,10 @@ type Lane struct {
 //
 //	q = floor(x * 2^(b-1) / 2^(E-126) + u)
 //
-// b is Bits, and E the block's exponent from Agree. u is the lane's noise in [0, 1) at the
-// value's index (q8), or 1/2. Blocks with exponent 0 or 255 become zero. All vectors have
-// the same length, and len(exps) is Blocks(len(sum)).
+// x is a value of the gradient, b is Bits, and E the block's exponent from Agree. With q8, u is
+// a random number in [0, 1) that depends on the lane's key and the value's index, which gives
+// stochastic rounding. With the other codecs, u is 1/2. Blocks with exponent 0 (all zeros) or 255
+// (not finite) become zero. All vectors have the same length, and len(exps) is Blocks(len(sum)).
 func (q Quantizer) SumLanes(sum []int32, exps []byte, lanes ...Lane) {
 	q.add(sum, exps, lanes, set)
 }
@@ -184,11 +186,12 @@ func floor(x float32) int32 {
 	return q - int32(math.Float32bits(x-float32(q))>>31)
 }
 
-// Requantize rounds the finished sum of all lanes to the width of the codec, in place, with
-// integer operations only. If the largest magnitude in a block has k > b-1 bits, it adds
-// noise to the block, shifts it right by k-(b-1), and adds as much to its exponent (which
-// becomes 255 if the values no longer fit into a float32). An all-zero block becomes
-// absent. Only q8 changes anything.
+// Requantize rounds the sum of all lanes back to 8 bits, in place, because adding has made the
+// values wider. It uses only integer operations, and does nothing unless the codec is q8.
+//
+// If the largest magnitude in a block has k > 7 bits, the block is shifted right by k-7 bits, with
+// stochastic rounding, and its exponent grows by k-7 to compensate. The exponent becomes 255 if the
+// values no longer fit into a float32, and 0 if they are all zero.
 //
 // sum and exps are the range of the vector that starts at block firstBlock. noise is
 // rng.NewKey(seed, rng.ForRequantize, step), and is indexed by a value's position in the whole vector.
@@ -224,7 +227,8 @@ func (q Quantizer) requantizeBlock(sum []int32, e byte, noise rng.Key, first uin
 	return byte(min(int(e)+shift, notFinite))
 }
 
-// shiftNoisy replaces each value s by (s + (noise & (2^shift - 1))) >> shift.
+// shiftNoisy divides each value s by 2^shift with stochastic rounding: (s + (noise & (2^shift - 1))) >> shift.
+// first is the index of sum[0] in the whole vector, which selects the noise.
 func shiftNoisy(sum []int32, shift int, noise rng.Key, first uint64) {
 	mask := uint32(1)<<shift - 1
 	for i := shiftNoisyVectors(sum, shift, noise, first); i < len(sum); i++ {
@@ -232,7 +236,7 @@ func shiftNoisy(sum []int32, shift int, noise rng.Key, first uint64) {
 	}
 }
 
-// extremes returns the smallest and the largest of the values and 0.
+// extremes returns the minimum and the maximum of s, except that low is at most 0 and high at least 0.
 func extremes(s []int32) (low, high int32) {
 	low, high, done := extremesVectors(s)
 	for _, x := range s[done:] {
@@ -256,6 +260,7 @@ func (q Quantizer) dequantizeBlock(dst []float32, sum []int32, e int) bool {
 	f1 := powerOfTwo(k / 2)
 	f2 := powerOfTwo(k - k/2)
 
+	// top is the largest exponent field of any result. If it is all ones, a value has overflowed to infinity.
 	sum = sum[:len(dst)]
 	top, done := dequantizeVectors(dst, sum, f1, f2)
 	for i, s := range sum[done:] {

@@ -51,8 +51,8 @@ func ringGather(ctx context.Context, m Mesh, p pieces, sum []int32, exps []byte)
 	return nil
 }
 
-// ringHop sends msg to the next rank, receives at most limit bytes from the previous rank, and calls handle with
-// them. A nil msg skips the send, and a limit of 0 skips the receive.
+// ringHop sends msg to the next rank, and calls handle with the message of the previous rank. limit is the maximum
+// size of that message in bytes. A nil msg skips the send, and a limit of 0 skips the receive.
 func ringHop(ctx context.Context, m Mesh, hop Hop, msg []byte, limit int, handle func(int, []byte) error) error {
 	if msg == nil && limit == 0 {
 		return nil

@@ -11,21 +11,25 @@ import (
 // (cluster/PROTOCOL.md#a-large-all-reduce-takes-several-channels).
 const Channels = 8
 
-// PieceBlocks is the minimum number of present blocks in a rank's piece of a segment (256 Ki values). A vector is
-// split into segments only as far as this minimum allows.
+// PieceBlocks keeps messages from becoming too small. Each segment is divided into one piece per rank, and a vector
+// gets only so many segments that each piece still has this many nonzero blocks (256 Ki values).
 const PieceBlocks = 1 << 10
 
-// growthRounds is the preferred number of segments per channel. Up to this number, a longer vector gets more
-// segments, which are small enough to stay in a core's cache. Beyond it, the segments grow instead, up to
-// maxSegmentBlocks. With two segments per channel, at most half of the vector is in message buffers at a time.
+// growthRounds is the preferred number of segments that each channel all-reduces, one after another. With two, at
+// most half of the vector is in message buffers at a time. As a vector gets longer, it passes three stages:
+//  1. It gets more segments, each small enough for a core's cache, until each channel has growthRounds of them.
+//  2. The segments grow, up to maxSegmentBlocks.
+//  3. It gets more segments again.
 const growthRounds = 2
 
 // maxSegmentBlocks is the size to which segments grow: 4 Mi values. It bounds the message buffers of a node, and of a
 // coordinator that relays a node's traffic.
 const maxSegmentBlocks = 1 << 14
 
-// segmentCount returns the number of segments for a vector with that many present blocks. A channel waits for a round trip
-// in each of its segments, so their size decides how much data is in flight. The Mesh's flow control reduces that on a slow link.
+// segmentCount returns the number of segments for a vector. present is the number of its nonzero blocks.
+//
+// A channel waits for the replies to one segment before it sends the next, so small segments keep too little data
+// in flight for a link with high latency. Large ones do not flood a slow link, because the Mesh has flow control.
 //
 // All ranks must compute the same number, so increment wire.Version if you change the formula. The sum is not affected.
 func segmentCount(present, ranks int) int {
@@ -52,8 +56,8 @@ func (s segment) Exchange(ctx context.Context, hop Hop, out [][]byte, from []int
 	return s.Mesh.Exchange(ctx, hop, out, from, limit)
 }
 
-// eachSegment splits a vector into segments with equally many present blocks, and calls sum for each, on all channels at once.
-// The first error cancels the other calls.
+// eachSegment splits a vector into segments with equally many nonzero blocks, and calls sum for each segment. The
+// channels run concurrently, and each handles its segments in order. The first error cancels the other calls.
 func eachSegment(ctx context.Context, m Mesh, exps []byte, sum func(context.Context, segment) error) error {
 	segments := partition(exps, segmentCount(presentBlocks(exps), m.Size()))
 

@@ -30,12 +30,13 @@ func Sum(ctx context.Context, m Mesh, alg Algorithm, q Quantizer, sum []int32, e
 	})
 }
 
-// sum all-reduces the values and exponents of one segment.
+// sum all-reduces one segment. The segment is divided into pieces, each owned by one rank. The owner gets the total
+// of its piece, requantizes it, and distributes the result to the other ranks.
 func (s segment) sum(ctx context.Context, alg Algorithm, q Quantizer, sum []int32, exps []byte, noise rng.Key) error {
 	owners := s.Size()
 	me := s.Rank()
 	if alg == FanOut {
-		// Every rank owns the whole segment.
+		// With FanOut, every rank adds up the whole segment itself, so it acts as the owner of a single piece.
 		owners = 1
 		me = 0
 	}
@@ -69,9 +70,9 @@ var algorithms = [...]struct {
 // maxFanOutValues is the number of values that a rank may send in total before TwoShot is preferred to FanOut.
 const maxFanOutValues = 1 << 15
 
-// choose returns the fastest algorithm for a vector with the given number of values in present blocks. FanOut saves a
-// hop, but sends more data. Ring is never chosen: it has more hops than TwoShot, and was never clearly faster
-// (BenchmarkSum of package wire).
+// choose returns the fastest algorithm for a vector. values is its length without the all-zero blocks, which are not
+// sent. FanOut saves a hop, but sends more data. Ring is never chosen: it has more hops than TwoShot, and was never
+// clearly faster (BenchmarkSum of package wire).
 func choose(ranks, values int) Algorithm {
 	if values*(ranks-1) <= maxFanOutValues {
 		return FanOut
@@ -79,9 +80,9 @@ func choose(ranks, values int) Algorithm {
 	return TwoShot
 }
 
-// exchange makes one hop: it sends the messages in out, and calls handle with each message
-// that it receives, of at most limit bytes. An error from handle is wrapped in a PeerError that
-// names the message's sender.
+// exchange makes one hop: it sends out[r] to each rank r, and calls handle with the message of each rank in the list
+// "from". limit is the maximum size of a received message in bytes. An error from handle is wrapped in a PeerError
+// that names the message's sender.
 func exchange(ctx context.Context, m Mesh, hop Hop, out [][]byte, from []int, limit int, handle func(rank int, msg []byte) error) error {
 	in, err := m.Exchange(ctx, hop, out, from, limit)
 	if err != nil {

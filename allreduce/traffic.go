@@ -2,13 +2,14 @@ package allreduce
 
 // MaxBytesSent returns an upper bound on the bytes that the average rank sends in Agree and Sum for a vector of n
 // values. It excludes the directive and the Mesh's headers. Real gradients take less, because all-zero blocks are not
-// sent, and most blocks are narrower than Quantizer.SumBits.
+// sent, and most blocks need fewer bits per value than the worst case.
 func MaxBytesSent(alg Algorithm, q Quantizer, ranks, n int) float64 {
 	others := float64(ranks - 1)
 	blocks := float64(Blocks(n))
-	foreign := others / float64(ranks) // the fraction of a vector that other ranks own
+	foreign := others / float64(ranks) // the fraction of the vector that other ranks add up
 
-	// Each block has a byte for its width. A finished block has another for its exponent.
+	// These are the encoded sizes of a whole vector, as a partial sum and as the finished sum. Besides its values, each
+	// block has one byte that gives their bit width. In the finished sum, it has another byte for its exponent.
 	partialBits, finishedBits := q.SumBits()
 	partial := blocks + float64(packedSize(n, partialBits))
 	finished := 2*blocks + float64(packedSize(n, finishedBits))

@@ -2,7 +2,8 @@ package allreduce
 
 import "context"
 
-// twoShotReduce sends the partial sums of each piece directly to its owner.
+// twoShotReduce is the reduce-scatter phase of TwoShot. The vector is divided into one piece per rank. This rank
+// sends its values of piece r directly to rank r, and adds what the others send to its own piece.
 func twoShotReduce(ctx context.Context, m Mesh, p pieces, sum []int32) error {
 	me := m.Rank()
 	out := make([][]byte, m.Size())

@@ -6,9 +6,13 @@ import (
 	"carillon/job/rng"
 )
 
-// Most of the cost of quantizing a gradient is the noise, which takes five multiplications per value. AVX2
-// computes eight values at once. It gives the same bits as the plain loops, because it does the same operations:
-// integer arithmetic, one exact multiplication, one addition rounded to nearest, and one floor.
+// Most of the cost of quantizing a gradient is generating the noise for stochastic rounding, which takes five
+// multiplications per value. AVX2 computes eight values at once. It gives the same bits as the scalar Go loops,
+// because it does the same operations: integer arithmetic, one exact multiplication, one addition rounded to
+// nearest, and one floor.
+//
+// Each function named ...Vectors handles a prefix of its input that fills whole AVX2 registers. The caller's scalar
+// loop handles the rest, which is everything on a CPU without AVX2.
 
 // useAVX2 reports whether this CPU has AVX2. Tests change it.
 var useAVX2 = cpu.X86.HasAVX2
@@ -17,7 +21,7 @@ var useAVX2 = cpu.X86.HasAVX2
 type constants struct {
 	first  uint32 // the low 32 bits of the first value's index
 	k0     uint32 // the first word of the random key
-	high   uint32 // the high 32 bits of the index, multiplied as in rng.Key.Uint32
+	high   uint32 // the high 32 bits of the index, times the random generator's golden-ratio constant
 	k1     uint32 // the second word of the random key
 	shift  uint32 // added to the exponent field (addNoisy), or bits to shift right (shiftNoisy)
 	lowest uint32 // the largest exponent field with which a value counts as zero (addNoisy)
@@ -36,7 +40,8 @@ func constantsAt(noise rng.Key, first uint64) constants {
 	}
 }
 
-// addNoisyVectors does the work of addNoisy for a prefix of a block, and returns the length of the prefix.
+// addNoisyVectors scales a prefix of g by a power of two, rounds it stochastically, and adds the integers to sum. It
+// returns the length of the prefix. shift and lowest are described in the type constants.
 func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.Key, first uint64) int {
 	n := len(g) &^ 7
 	if !useAVX2 || n == 0 {
@@ -50,7 +55,7 @@ func addNoisyVectors(sum []int32, shift, lowest uint32, g []float32, noise rng.K
 	return n
 }
 
-// shiftNoisyVectors does the work of shiftNoisy for a prefix of a block, and returns the length of the prefix.
+// shiftNoisyVectors divides a prefix of sum by 2^shift, with stochastic rounding, and returns the length of the prefix.
 func shiftNoisyVectors(sum []int32, shift int, noise rng.Key, first uint64) int {
 	n := len(sum) &^ 7
 	if !useAVX2 || n == 0 {

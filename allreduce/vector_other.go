@@ -6,7 +6,8 @@ import (
 	"carillon/job/rng"
 )
 
-// Other processors have no vector code, so the plain loops do all the work.
+// Only amd64 has SIMD code. These stubs report that they have handled no values, so the callers' scalar loops do
+// all the work.
 
 func addNoisyVectors([]int32, uint32, uint32, []float32, rng.Key, uint64) int { return 0 }
 
