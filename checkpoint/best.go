@@ -28,7 +28,7 @@ func (b BestSoFar) After(e Eval) BestSoFar {
 }
 
 // better reports whether e has a lower loss than other. All evaluations of a job use the same examples, so their
-// sums can be compared. The evaluation with fewer non-finite losses is always the better one.
+// summed losses can be compared. The evaluation with fewer non-finite losses is always the better one.
 func (e Eval) better(other Eval) bool {
 	bad := e.Counters[allreduce.BadLoss]
 	otherBad := other.Counters[allreduce.BadLoss]

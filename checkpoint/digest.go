@@ -10,7 +10,7 @@ import (
 	"carillon/internal/parallel"
 )
 
-// HashBlock is how many elements of each vector StateHasher hashes together: 1 MiB.
+// HashBlock is the number of float32 values (1 MiB) in each of the blocks of a state that are hashed separately.
 const HashBlock = 1 << 18
 
 // StateHash returns the hash of the parameters w and the optimizer's moments m and v. It hashes each block of

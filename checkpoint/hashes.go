@@ -9,8 +9,9 @@ import (
 	"carillon/internal/parallel"
 )
 
-// Hashes identify the values of a state as the optimizer produced them. A chunk's hash is computed later, so it
-// cannot detect a bit that has flipped in between (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
+// Hashes identify the values of a state as the optimizer produced them. The chunks' hashes are not enough: they are
+// computed only when the state is saved, so a bit that has flipped in memory since the optimizer step would be
+// hashed as if it were right (cluster/PROTOCOL.md#a-checkpoint-has-the-hash-of-its-state).
 type Hashes struct {
 	State   string `json:"state_hash,omitempty"`   // StateHash, in hex
 	Weights string `json:"weights_hash,omitempty"` // hash of the parameters alone, which are all that an export reads
@@ -29,7 +30,8 @@ func HashesOf(w, m, v []float32) Hashes {
 	return hashesOfBlocks(blocks, len(w))
 }
 
-// hashesOfBlocks computes the Hashes of a state with size parameters from the hashes of its blocks.
+// hashesOfBlocks computes a state's Hashes from the hashes of its blocks, of which the weights' come first. size is
+// the number of parameters.
 func hashesOfBlocks(blocks [][16]byte, size int) Hashes {
 	state := sumOfBlocks(blocks)
 	weights := sumOfBlocks(blocks[:blocksOf(size)])
@@ -96,7 +98,8 @@ func (h *streamHasher) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// leftInBlock returns the number of bytes left in the header or in the current block.
+// leftInBlock returns the number of bytes left in the header or in the current block. An encoded state is a header,
+// which is not hashed, followed by three equally long vectors. A block ends after HashBlock values, or with its vector.
 func (h *streamHasher) leftInBlock() int64 {
 	if h.offset < stateHeader {
 		return stateHeader - h.offset

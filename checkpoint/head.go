@@ -32,7 +32,7 @@ type Head struct {
 	Generation  uint64 `json:"generation"`               // number of rollbacks so far
 	Step        uint64 `json:"step"`                     // step of the checkpoint
 	Manifest    string `json:"manifest"`                 // object key of the manifest; "" if nothing is saved yet
-	EvalDue     bool   `json:"evaluation_due,omitempty"` // copy of Manifest.EvalDue
+	EvalDue     bool   `json:"evaluation_due,omitempty"` // the checkpoint was saved before its evaluation had finished
 	Nonce       string `json:"nonce"`                    // random value by which a writer recognizes its own write
 }
 

@@ -11,14 +11,14 @@ import (
 )
 
 // ChunkSize is the size of all chunks but the last, in bytes. Every S3 server accepts this
-// much in a single PUT, so multipart uploads are not needed. It is a part of the format: only
-// the simulation changes it, so that its small states have several chunks.
+// much in a single PUT, so multipart uploads are not needed. It is a part of the format, and a
+// variable only so that the simulation tests can split their tiny states into several chunks.
 var ChunkSize int64 = 8 << 20
 
 // Range is the byte range [From, To) of an encoded state.
 type Range struct{ From, To int64 }
 
-// Ranges returns the chunks of a state of size bytes.
+// Ranges returns the byte range of each chunk of an encoded state, given the state's size in bytes.
 func Ranges(size int64) []Range {
 	var all []Range
 	for from := int64(0); from < size; from += ChunkSize {

@@ -30,17 +30,17 @@ type Manifest struct {
 	Mixed bool `json:"mixed,omitempty"`
 
 	Incarnation uint64 `json:"incarnation"`
-	Generation  uint64 `json:"generation"` // number of restores before it was saved
+	Generation  uint64 `json:"generation"` // number of rollbacks before it was saved
 	Step        uint64 `json:"step"`       // steps done
-	Digest      string `json:"digest"`     // the training state's SHA-256, in hex
+	Digest      string `json:"digest"`     // hash of the training state and its history, SHA-256 in hex
 	Hashes
 
 	Updates   uint64          `json:"updates,omitempty"`        // number of optimizer updates
-	Spec      json.RawMessage `json:"spec,omitempty"`           // job.Spec
-	Params    []Param         `json:"params,omitempty"`         // the trainable parameters in flat order, if known
+	Spec      json.RawMessage `json:"spec,omitempty"`           // the job's settings, an encoded job.Spec
+	Params    []Param         `json:"params,omitempty"`         // the trainable parameters in the order of the encoded state, if known
 	Eval      *Eval           `json:"eval,omitempty"`           // this state's evaluation, if it has one
 	EvalDue   bool            `json:"evaluation_due,omitempty"` // the job was stopped before this state's evaluation had finished
-	BestSoFar *BestSoFar      `json:"best_so_far,omitempty"`    // set only if job.Spec.TracksBest
+	BestSoFar *BestSoFar      `json:"best_so_far,omitempty"`    // the best evaluation up to this step, if the job tracks it
 	Size      int64           `json:"size"`                     // bytes of the encoded state
 	Chunks    []Chunk         `json:"chunks"`                   // in order
 
@@ -61,7 +61,7 @@ type Eval struct {
 
 // Chunk describes a chunk of a state.
 type Chunk struct {
-	Index  int    `json:"index"`  // position in the result of Ranges
+	Index  int    `json:"index"`  // position among the state's chunks, from 0
 	SHA256 string `json:"sha256"` // hex
 	Size   int64  `json:"size"`   // bytes
 }
@@ -100,7 +100,7 @@ func (m Manifest) validate() error {
 }
 
 func (m Manifest) checkChunks() error {
-	// Check the number of chunks before Ranges allocates them, because Size may be wrong.
+	// Ranges allocates memory in proportion to Size, which may be huge in a corrupt manifest. So check Size first.
 	if m.Size < 0 || (m.Size+ChunkSize-1)/ChunkSize != int64(len(m.Chunks)) {
 		return fmt.Errorf("manifest: a state of %d bytes cannot have %d chunks", m.Size, len(m.Chunks))
 	}

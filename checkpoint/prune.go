@@ -56,7 +56,7 @@ func Prune(ctx context.Context, store objstore.Store, id job.ID, keep KeepPolicy
 	}
 
 	for i, c := range remove {
-		// Removing takes a long time, so check whether the checkpoint has been pinned in the meantime.
+		// Removing the earlier checkpoints may have taken long, and a user may have pinned this one in the meantime.
 		pinned, err := isPinned(ctx, store, id, names[i])
 		if err != nil {
 			return fmt.Errorf("prune: %w", err)

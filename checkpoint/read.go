@@ -20,9 +20,9 @@ import (
 // first copying it in memory, and transfer more of its chunks concurrently.
 const LargeState = 4 << 30
 
-// Concurrency returns how many chunks of a state of size bytes are read or stored at the same time. Each takes
-// ChunkSize bytes of memory. For a large state, the limit is four requests per core, because hashing and encryption
-// make the CPU the bottleneck on a small machine.
+// Concurrency returns how many chunks are read or stored at the same time, given the state's size in bytes. Each
+// transfer takes ChunkSize bytes of memory, so a small state gets only four. A large state gets up to four per core.
+// More would not help a small machine, where hashing and encryption make the CPU the bottleneck.
 func Concurrency(size int64) int {
 	if size > LargeState {
 		return min(objstore.MaxTransferRequests, 4*runtime.NumCPU())
@@ -76,7 +76,8 @@ func Latest(ctx context.Context, store objstore.Store, id job.ID) (Manifest, err
 			return m, nil
 		}
 
-		// HEAD may have moved, and its previous checkpoint may have been pruned. In that case, try again.
+		// A newer checkpoint may have been saved since HEAD was read, and this manifest pruned. That is not damage, so
+		// try again if HEAD has changed.
 		_, newTag, headErr := ReadHead(ctx, store, id)
 		moved := headErr == nil && newTag != tag
 		if !moved {

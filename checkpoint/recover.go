@@ -15,8 +15,8 @@ import (
 type Recovered struct {
 	From   string // name of the damaged checkpoint
 	To     string // name of the checkpoint that HEAD names now, or "" if the job restarts from step 0
-	Lost   uint64 // number of steps between them
-	Damage error  // what is wrong with From
+	Lost   uint64 // number of steps that must be trained again
+	Damage error  // what is wrong with the damaged checkpoint
 }
 
 // ErrMoved says that another process moved HEAD at the same time.
@@ -142,8 +142,9 @@ func RestoreTo(ctx context.Context, store objstore.Store, m Manifest) error {
 	return restoreFrom(ctx, store, now, m)
 }
 
-// restoreFrom points HEAD at the checkpoint m, provided that HEAD has not changed since the caller read it as
-// previous. If m turns out to have been pruned in the meantime, restoreFrom undoes the move and returns an error.
+// restoreFrom points HEAD at the checkpoint m. The argument previous is HEAD as the caller has read it, and the call
+// fails if HEAD has changed since. If m turns out to have been pruned in the meantime, restoreFrom undoes the move
+// and returns an error.
 func restoreFrom(ctx context.Context, store objstore.Store, previous Head, m Manifest) error {
 	moved, err := replaceHead(ctx, store, m.Job, previous, Head{Step: m.Step, Manifest: m.key, EvalDue: m.EvalDue})
 	if err != nil {
@@ -221,7 +222,7 @@ func verify(ctx context.Context, store objstore.Store, key string) (Manifest, er
 		return m, confirmMissing(ctx, store, key, err)
 	}
 
-	// The first problem is enough.
+	// One bad object makes the checkpoint unusable, so return at the first.
 	for key, err := range damageOf(ctx, store, m) {
 		return m, confirmMissing(ctx, store, key, err)
 	}

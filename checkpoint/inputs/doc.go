@@ -14,8 +14,8 @@
 // A submitter that is killed leaves its hold behind, which only wastes space. A Prune that is killed leaves its
 // announcement behind, which blocks every submission that needs one of the listed inputs.
 //
-// A reader that finds an input damaged may not be allowed to remove it, so it leaves a report
-// (ReportDamage). The next Put of that input compares the bytes, and replaces them if they differ.
+// A node that finds an input damaged may lack the permission to remove it, so it stores a marker instead
+// (ReportDamage). The next Put of that input then compares the stored bytes with its own, and replaces them if they differ.
 //
 // A hold ends when its submitter releases it, or when HEAD shows that its job has finished. Abandoned holds and
 // announcements never expire: a user must remove them (see PruneOptions). checkpoint/FORMAT.md defines the objects.

@@ -63,7 +63,8 @@ func (h *Holder) Release(ctx context.Context) error {
 const (
 	// pruneCheckInterval is how often Hold checks whether a Prune has ended.
 	pruneCheckInterval = time.Second
-	// pruneTimeout is how long Hold waits for a Prune before it fails. Hold never assumes that a Prune has died.
+	// pruneTimeout is how long Hold waits for a Prune. Hold then fails instead of going ahead, because a Prune that is
+	// merely slow could still remove the inputs after they were uploaded.
 	pruneTimeout = 10 * time.Minute
 )
 

@@ -11,15 +11,16 @@ import (
 	"carillon/objstore"
 )
 
-// needs records which inputs the jobs of a store need.
+// needs records which inputs the jobs of a store need. A job needs the inputs of its checkpoints, and those in its
+// holds. A hold is a stored list of inputs that protects them while the job is queued or running.
 type needs struct {
 	inputs     map[string]bool // keys of the needed inputs
 	holding    []job.ID        // jobs with a hold that has not ended
-	endedHolds []string        // keys of the holds that have ended
+	endedHolds []string        // keys of the holds whose job has finished, or that the user has released
 }
 
-// readNeeds finds the inputs that are in use: those listed by a checkpoint's manifest or by a submission's hold (see
-// Holder). The holds of the jobs in the list released are ignored.
+// readNeeds finds the inputs that are in use: those listed by a checkpoint's manifest or by a hold. The argument
+// released lists jobs whose holds the user has given up.
 //
 // The holds must be read first. A job stores a manifest before it releases its hold, so in this order at least one
 // of the two is seen.

@@ -16,11 +16,13 @@ type PruneOptions struct {
 	// DryRun reports what would be removed, and changes nothing.
 	DryRun bool
 
-	// Release lists jobs that the user knows to be neither queued nor running. Prune removes their holds (see Holder).
+	// Release lists jobs that the user knows to be neither queued nor running. Prune removes their holds: the stored
+	// lists with which submissions protect their inputs.
 	Release []job.ID
 
-	// Unlock removes the announcements that killed Prunes have left, which block submissions. Set it only if no other
-	// Prune is running.
+	// Unlock cleans up after a Prune that was killed. A Prune stores an announcement of the inputs that it is about to
+	// remove, and submissions that need one of them wait until the announcement is gone. Unlock removes all
+	// announcements, so set it only if no other Prune is running.
 	Unlock bool
 }
 
@@ -120,14 +122,16 @@ func announceAndRemove(ctx context.Context, store objstore.Store, unused []Objec
 		announcement.Inputs = append(announcement.Inputs, o.Key)
 	}
 
-	// Never cancel a write: it could still take effect after the announcement has been removed.
+	// A cancelled request may still take effect later. A late write would leave the announcement behind, and a late
+	// removal could delete an input that a submitter has just uploaded again. So these requests are never cancelled.
 	writeCtx := context.WithoutCancel(ctx)
 	defer func() { err = errors.Join(err, store.Remove(writeCtx, announcement.key)) }()
 	if err := announcement.write(writeCtx, store); err != nil {
 		return p, err
 	}
 
-	// PruneOptions.Release no longer applies. Those holds are removed, so any hold now is from a new submission.
+	// Respect all holds now. Those that the user has released are already removed, so a hold of the same job would
+	// belong to a new submission.
 	n, err := readNeeds(ctx, store, nil)
 	if err != nil {
 		return p, err

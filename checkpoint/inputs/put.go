@@ -14,8 +14,8 @@ import (
 // objects, because no job's name begins with an underscore.
 func ReportKey(key string) string { return "_damaged/" + key }
 
-// ReportDamage notes in the store that an input is damaged, so that the next Put replaces it. It
-// returns the error damage, wrapped with advice for the user.
+// ReportDamage notes in the store that an input is damaged, so that the next Put replaces it. The argument damage
+// says what is wrong. ReportDamage always returns that error, wrapped with advice for the user.
 func ReportDamage(ctx context.Context, store objstore.Store, key string, damage error) error {
 	if err := objstore.PutOnce(ctx, store, ReportKey(key), nil); err != nil {
 		return fmt.Errorf("%w; remove %s from the store, and submit the job again (the damage could not be reported: %v)", damage, key, err)
@@ -38,8 +38,8 @@ func Stored(ctx context.Context, store objstore.Store, key string, size int64) (
 	return !reported, nil
 }
 
-// Put stores the first size bytes of content as an input, unless it is Stored already. If the input was reported as
-// damaged, Put downloads it, and replaces it if it really differs from content.
+// Put stores content, whose length is size, as an input, unless the store already has it. If the input was reported
+// as damaged, Put downloads it, and replaces it if it really differs from content.
 func Put(ctx context.Context, store objstore.Store, key string, content io.ReaderAt, size int64) error {
 	stored, err := Stored(ctx, store, key, size)
 	if err != nil {

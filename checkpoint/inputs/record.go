@@ -23,9 +23,9 @@ type record struct {
 	Inputs  []string `json:"inputs"` // object keys
 
 	// Only a hold has the following fields. They are used to tell whether its job has finished.
-	Identity string `json:"identity,omitempty"`
-	Steps    uint64 `json:"steps,omitempty"`
-	After    string `json:"after,omitempty"` // key of the manifest that HEAD named when the hold was written
+	Identity string `json:"identity,omitempty"` // the job's identity, SHA-256 in hex
+	Steps    uint64 `json:"steps,omitempty"`    // the job's total steps
+	After    string `json:"after,omitempty"`    // key of the manifest that HEAD named when the hold was written
 
 	key string // the record's own key in the store
 }
@@ -33,7 +33,8 @@ type record struct {
 // pruneDir holds the announcements. It cannot collide with a job's directory: no job's name begins with an underscore.
 const pruneDir = "_prune/"
 
-// These patterns match the keys of inputs and records in full, because a job may be named "models" or "shards".
+// These patterns match whole keys. A prefix such as "models/" would not identify an input, because a job may be named
+// "models" too, and its checkpoints would then have the same prefix.
 var (
 	inputKey = regexp.MustCompile(
 		`^(shards/[0-9a-f]{64}\.shard|inits/[0-9a-f]{64}\.safetensors|models/[0-9a-f]{64}\.json|models/pieces/[0-9a-f]{64})$`)

@@ -14,7 +14,8 @@ import (
 func RemoveJob(ctx context.Context, store objstore.Store, id job.ID) error {
 	var keys []string
 	err := store.List(ctx, string(id)+"/", func(key string) error {
-		// A job that is named "models", "shards" or "inits" shares its directory with the inputs of all jobs.
+		// A job that is named "models", "shards" or "inits" shares its directory with the inputs of all jobs, which
+		// must not be removed with it.
 		if !inputKey.MatchString(key) {
 			keys = append(keys, key)
 		}
