@@ -51,12 +51,12 @@ type Config struct {
 	TLS          pki.Files // a certificate that the user renews; if empty, the agent manages one in Dir
 	Dir          string    // directory for the certificate, shards and base models
 	CacheSize    int64     // bytes of shards and base models that Dir keeps between jobs
-	Listen       string    // host:port of the first device; the others use the next ports. "": see Run
+	Listen       string    // host:port of the first node; further nodes use the next ports; "": a default
 	Advertise    string    // host at which other nodes reach this machine; "": detected
 	ViaHub       bool      // do not listen: other nodes reach this machine through a coordinator
 	Devices      []Device
-	MaxFailing   time.Duration   // see SupervisorConfig
-	Backend      backend.Options // Name is taken from Devices
+	MaxFailing   time.Duration   // how long the machine may be unable to train before it leaves; 0: no limit
+	Backend      backend.Options // options of the compute backend; each Device overrides the backend's Name
 	Command      []string        // this program: executable and arguments before the subcommand
 	Cloud        spot.Cloud
 	Output       io.Writer // receives the children's output, line by line
@@ -75,8 +75,10 @@ type agent struct {
 	out        *lineWriter
 	supervisor *Supervisor
 
-	lastAnswered, lastWarned time.Time     // used only by sendHeartbeat
-	unanswered               chan struct{} // tells renewLoop that no coordinator answers
+	// Only sendHeartbeat uses these two times.
+	lastAnswered, lastWarned time.Time
+
+	unanswered chan struct{} // tells renewLoop that no coordinator answers
 }
 
 // Errors in the chain of Run's error.
@@ -258,7 +260,8 @@ func (a *agent) deviceNames() (names []string) {
 	return names
 }
 
-// sendHeartbeat implements SupervisorConfig.SendHeartbeat, and applies certificate revocations.
+// sendHeartbeat adds the host name, the program's version and the nodes' recent output to a heartbeat, and sends it
+// to the leader. It records the revoked certificates that the reply lists.
 func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, error) {
 	hb.Host, _ = os.Hostname()
 	if hb.Submission == "" {
@@ -288,8 +291,8 @@ func (a *agent) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wi
 // warning.
 const noAnswerTimeout = 10 * time.Second
 
-// warnNoAnswer logs why no coordinator answers, at most once a minute. It also wakes renewLoop, because the
-// reason may be the certificate.
+// warnNoAnswer logs why no coordinator answers, at most once a minute. It also triggers a renewal of the machine's
+// certificate, in case the coordinators no longer accept the current one.
 func (a *agent) warnNoAnswer(err error) {
 	now := time.Now()
 	due := now.Sub(a.lastAnswered) > noAnswerTimeout && now.Sub(a.lastWarned) > 6*noAnswerTimeout
@@ -309,7 +312,8 @@ func (a *agent) warnNoAnswer(err error) {
 	}
 }
 
-// trimCache removes the least recently used shards, base models and shared weights beyond the limit.
+// trimCache shrinks the disk cache to Config.CacheSize, removing the least recently used files first. The cache holds
+// shards, base models, and the weight files that several CPU nodes share.
 // The shard and the base model of the job that is about to start stay.
 func (a *agent) trimCache(next wire.JobInfo) {
 	dir := filepath.Join(a.cfg.Dir, "cache")

@@ -162,8 +162,8 @@ const (
 	renewRetry = 10 * time.Second
 )
 
-// renewLoop renews the certificate that the machine got with a token: now, every day, and if
-// no coordinator answers. Running nodes load the new one.
+// renewLoop renews the certificate that the machine got with a join token: at the start, every day, and whenever no
+// coordinator answers. Running nodes reload the certificate's files by themselves.
 func (a *agent) renewLoop(ctx context.Context) {
 	if a.identity == nil || a.hasExternalCert() {
 		return

@@ -10,16 +10,19 @@ import (
 	"carillon/model/backend"
 )
 
-// Device is what one node computes on: cores, or all GPUs or TPU chips that the machine offers.
+// Device is what one node computes on: a share of the CPU's cores, or all GPUs or TPU chips that the machine offers.
 type Device struct {
 	Name    string   // for example "cuda:0,1"
 	Backend string   // the value of --backend: auto, cuda, tpu, cpu or go
 	Env     []string // environment that hides the GPUs that the user has not listed
 }
 
-// ParseDevices parses the devices that a machine offers: all (every GPU, else the TPU,
-// else one node on the CPU), or one of cpu:N (N nodes), cuda:0,1 (these GPUs), cuda, tpu,
-// go and fakegpu:N (one node with N devices).
+// ParseDevices parses the devices that a machine offers. The text is one of:
+//   - "all": one node with every GPU, else with the TPU, else on the CPU;
+//   - "cuda" or "tpu": one node with all devices of that kind;
+//   - "cuda:0,1": one node with these GPUs;
+//   - "cpu" or "cpu:N": one or N nodes on the CPU, and likewise "go" for the pure Go backend;
+//   - "fakegpu:N": one node with N emulated GPUs.
 func ParseDevices(text string) ([]Device, error) { return parseDevices(text, "/") }
 
 func parseDevices(text, root string) ([]Device, error) {
@@ -27,7 +30,8 @@ func parseDevices(text, root string) ([]Device, error) {
 
 	switch {
 	case text == "all":
-		// Name the accelerator instead of using backend.Auto, so that a failure to open it is not hidden by a fallback.
+		// If the machine has an accelerator, ask for it by name. backend.Auto could fall back to the CPU if the
+		// accelerator does not open, and so hide the problem.
 		kind := backend.Accelerator(root)
 		return []Device{{Name: cmp.Or(kind, backend.CPU), Backend: cmp.Or(kind, backend.Auto)}}, nil
 
@@ -49,7 +53,8 @@ func parseDevices(text, root string) ([]Device, error) {
 		return parseGPUs(strings.Split(rest, ","))
 
 	case text == backend.CUDA || text == backend.TPU:
-		// The numbering is left to CUDA: in a container, /dev/nvidia3 may be its first GPU.
+		// Let CUDA find the GPUs instead of listing them from /dev, where the numbers may differ: in a container,
+		// /dev/nvidia3 may be CUDA's GPU 0.
 		return []Device{{Name: text, Backend: text}}, nil
 	}
 	return nil, fmt.Errorf("devices %q: expected all, cpu, cpu:N, cuda, cuda:0,1, tpu or go", text)

@@ -26,7 +26,8 @@ func Drain(ctx context.Context, dir string) error {
 		return err
 	}
 
-	// An agent that was killed leaves its PID file behind, and the id may now belong to another process.
+	// An agent that was killed leaves its PID file behind, and the id may now belong to another process, which must
+	// not get the signal. A running agent holds the lock, so if the lock is free, there is nothing to drain.
 	lock := flock.New(filepath.Join(dir, lockFile))
 	isStale, err := lock.TryRLock()
 	if err != nil {

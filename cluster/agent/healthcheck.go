@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// healthCheck retests the devices between jobs after a node has failed, until the test passes. Without it, a broken
-// machine whose jobs are all short would never fail for MaxFailing in a row, and so would never leave.
+// healthCheck retests the devices between jobs after a node has failed, until the test passes. A machine leaves the
+// cluster once it has failed without interruption for SupervisorConfig.MaxFailing, but the end of a job resets that
+// clock. Without these tests, a broken machine that gets only short jobs would therefore never leave.
 //
-// A failed test does not withdraw the hardware that the machine reports (its Offer). The leader chooses a new job's
-// kind of device from those reports, and a different kind would change the trained weights.
+// The heartbeats keep reporting the devices even while the test fails. The leader chooses a new job's kind of device
+// from those reports, so a passing fault could otherwise move a job to other hardware, and change its trained weights.
 type healthCheck struct {
 	due          time.Time  // when the next test is due; zero if none is needed
 	result       chan error // nil unless a test runs
@@ -46,7 +47,8 @@ func (s *Supervisor) checkHealth(ctx context.Context) {
 	}
 }
 
-// noteHealth records a test's result. After a failure it schedules the next test, and gives up at MaxFailing.
+// noteHealth records a test's result. After a failure it schedules the next test. If the tests have been failing for
+// MaxFailing, it makes the machine leave the cluster.
 func (s *Supervisor) noteHealth(err error) {
 	if err == nil {
 		s.health = healthCheck{}

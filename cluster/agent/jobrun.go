@@ -22,13 +22,13 @@ type jobRun struct {
 	failures failures
 	liveness liveness
 
-	// hadError is set once a node has exited with an error, so that the devices are tested after the job. A node that
-	// restarts after a hang sets it too, although that is not counted as a failure.
+	// hadError is set once a node has exited with an error, so that the devices are tested after the job. Unlike
+	// failures, it includes nodes that have only asked to be restarted, for example after a hang.
 	hadError atomic.Bool
 
 	// Only Supervisor.Run uses the fields below.
 	killTimer           *time.Timer // kills the nodes when it fires; nil while they have no time limit
-	failuresBeforeBlame int         // how often nodes had failed before the leader began to blame this machine
+	failuresBeforeBlame int         // how often nodes had failed before the leader first said that this machine is at fault
 }
 
 // finishTimeout is how long nodes with nothing to save may take to exit, once told to leave. Then they are killed.

@@ -15,9 +15,12 @@ const frozenTimeout = 2 * time.Minute
 
 var errFrozen = errcode.New(errcode.MachineFault, fmt.Sprintf("its node sent no heartbeat for %v, and was killed", frozenTimeout))
 
-// liveness kills node processes that are frozen as a whole, so that their own watchdog cannot act. Each reply of the
-// leader lists the nodes whose heartbeats it receives, and liveness counts the replies that omit a node. It does not
-// measure time, because it would then kill healthy nodes after the machine was suspended or disconnected.
+// liveness kills frozen node processes. A node has a watchdog of its own, but that cannot act if the whole process
+// is frozen.
+//
+// Each reply to the agent's heartbeat lists the nodes whose heartbeats reach the leader, and a node is killed when
+// too many replies in a row omit it. Counting replies is safer than measuring time: while the machine is suspended
+// or disconnected, time passes but no replies arrive, so its healthy nodes are spared.
 type liveness struct {
 	mu    sync.Mutex                // guards nodes
 	nodes map[string]*monitoredNode // by name

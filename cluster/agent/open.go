@@ -14,7 +14,8 @@ import (
 	"carillon/model/backend"
 )
 
-// openDevices implements SupervisorConfig.OpenDevices. It downloads the backend's plugin, if that is missing.
+// openDevices tests the machine's compute backend, and returns the hardware that the machine can offer to jobs. It
+// downloads the backend's plugin, if that is missing.
 func (a *agent) openDevices(ctx context.Context) (schedule.Offer, error) {
 	device := a.cfg.Devices[0]
 	choice, err := backend.Choose(ctx, a.backendOptions(device))

@@ -18,7 +18,8 @@ import (
 	"carillon/model/backend"
 )
 
-// runNode implements SupervisorConfig.RunNode with a child process.
+// runNode runs a node as a child process, and waits until it exits. The child gets SIGTERM when s.Leave ends, and is
+// killed when ctx ends.
 func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 	spec, err := s.Job.DecodeSpec()
 	if err != nil {
@@ -27,7 +28,8 @@ func (a *agent) runNode(ctx context.Context, s NodeStart) error {
 
 	p, err := a.startNode(s, spec)
 	if errors.Is(err, backend.ErrFlashAttention) {
-		// Do not blame the machine: its device still works for jobs without flash attention.
+		// The job asks for flash attention, which this device cannot run. Unlike other failures to start, that is not
+		// reported as the machine's fault, because the device still works for other jobs.
 		return err
 	}
 	if err != nil {
@@ -109,8 +111,8 @@ func (a *agent) addressArgs(i int) (args []string, err error) {
 	return args, nil
 }
 
-// nodeArgs returns a node's subcommand and flags. It rotates the list of coordinators at each restart, in case the
-// first coordinator has caused the node to exit.
+// nodeArgs returns a node's subcommand and flags. Each restart lists a different coordinator first, so that one
+// faulty coordinator cannot make the node exit again and again.
 func (a *agent) nodeArgs(s NodeStart, c backend.Choice) ([]string, error) {
 	address, err := a.addressArgs(s.Device)
 	if err != nil {

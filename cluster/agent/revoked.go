@@ -12,7 +12,7 @@ import (
 // could connect to a revoked coordinator before it learns of the revocation.
 func (a *agent) revokedPath() string { return filepath.Join(a.cfg.Dir, "revoked") }
 
-// loadRevoked loads the revoked names that this machine knew when it last ran.
+// loadRevoked loads the names of the revoked certificates that the agent saved when it last ran.
 func (a *agent) loadRevoked() {
 	names, err := os.ReadFile(a.revokedPath())
 	if a.identity != nil && err == nil {

@@ -145,8 +145,9 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	}
 }
 
-// minBlamedFailures is how often nodes must fail while the leader blames this machine, before the machine counts as
-// failing. One crash is not enough, because the next node may merely be slow to start.
+// minBlamedFailures is the number of node failures after which the machine counts as unable to train. Only failures
+// since the leader began to blame this machine (MachineReply.Failing) are counted. The blame alone is not enough:
+// after a single crash, the restarted node may be healthy and merely slow to start.
 const minBlamedFailures = 2
 
 // leaveIfFailing tracks for how long the machine has been unable to train, and makes it leave after MaxFailing. Such
@@ -205,7 +206,7 @@ func (s *Supervisor) newHeartbeat() wire.MachineHeartbeat {
 }
 
 // sendHeartbeat sends a heartbeat, and reports whether the leader has replied. It makes the machine leave if the reply
-// says that a user has drained it, or if its name stays taken.
+// says that a user has drained it, or if another machine has been using its name for longer than nameTimeout.
 func (s *Supervisor) sendHeartbeat(ctx context.Context, hb wire.MachineHeartbeat) (wire.MachineReply, bool) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
@@ -234,8 +235,8 @@ func (s *Supervisor) noteRefusal(why string) {
 // ErrNameTaken is in the chain of Run's error if another machine of the cluster has this one's name.
 var ErrNameTaken = errors.New("this machine cannot join")
 
-// nameTimeout is how long a machine waits for its name to become free. After a restart, the leader must first
-// notice that the old process is gone.
+// nameTimeout is how long a machine waits if the leader says that its name is taken. After a quick restart, the name
+// still belongs to the agent's own previous process, until the leader notices that this process is gone.
 const nameTimeout = 5 * time.Second
 
 func (s *Supervisor) noteNameConflict(reply wire.MachineReply) {
@@ -266,7 +267,8 @@ func (s *Supervisor) followAssignment(ctx context.Context, reply wire.MachineRep
 	if isReassigned {
 		s.run.leave()
 
-		// HandOver means that the nodes may still have to save a checkpoint, so they get no time limit.
+		// Nodes that do not exit in time are killed. If the leader says that they may have unsaved steps (HandOver),
+		// they get no time limit, so that they can save a checkpoint.
 		if reply.HandOver {
 			s.run.stopKillTimer()
 		} else {
@@ -275,7 +277,8 @@ func (s *Supervisor) followAssignment(ctx context.Context, reply wire.MachineRep
 		return
 	}
 
-	// The timer can be running here if the job was taken from this machine, and then assigned to it again.
+	// If the job was taken from this machine and then assigned to it again, the kill timer from that time may still be
+	// running. It must not kill nodes that have steps to save.
 	if reply.HandOver {
 		s.run.stopKillTimer()
 	}

@@ -5,12 +5,12 @@ package api
 // These verbs name the read-only requests. Their comments have the form "request -> reply". Every coordinator
 // answers VerbMetrics and VerbLostLogs. Only the leader answers the others.
 const (
-	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest open job -> Status
+	VerbStatus   = "status"   // a job's id as JSON, or nothing for the oldest job that has not ended -> Status
 	VerbJobs     = "jobs"     // -> []JobSummary
 	VerbMachines = "machines" // MachinesRequest -> []Machine
 	VerbCluster  = "cluster"  // -> ClusterStatus
 	VerbAudit    = "audit"    // -> []ledger.Action
-	VerbMetrics  = "metrics"  // MetricsRequest -> lines that this coordinator wrote as leader
+	VerbMetrics  = "metrics"  // MetricsRequest -> the lines of metrics.jsonl that this coordinator wrote as leader
 	VerbLostLogs = "lost"     // a job's id as JSON -> []LostLog
 )
 
@@ -27,8 +27,8 @@ const (
 	VerbClear   = "clear"   // a machine's name
 	VerbLimit   = "limit"   // ledger.LimitsUpdate
 	VerbRemove  = "remove"  // a coordinator's id (ClusterStatus.CoordinatorID)
-	VerbRevoke  = "revoke"  // role/name
+	VerbRevoke  = "revoke"  // a certificate's ROLE/NAME, or token/ID for a join token
 )
 
-// TokenPrefix, followed by a token's ID, is the name with which VerbRevoke revokes the token.
+// TokenPrefix marks a join token in the payload of VerbRevoke, as in "token/ID".
 const TokenPrefix = "token/"

@@ -12,8 +12,8 @@ import (
 	"carillon/cluster/ledger"
 )
 
-// This file limits every field of a user's request. Requests are untrusted, and the coordinators keep their fields in
-// memory and in the ledger, and repeat them in replies.
+// This file limits the size of every field of a user's request. The coordinators keep these fields in memory and in
+// the ledger, and repeat them in replies, so an oversized request from one user could harm the whole cluster.
 
 // bound limits the value of a number, or the length of a string or a list. The zero bound allows only the zero value,
 // which keeps users from setting fields that are reserved for the leader.
@@ -61,7 +61,7 @@ var bounds = map[string]bound{
 	"LimitsUpdate.OpenJobs": {max: ledger.MaxOpenJobs},
 
 	"StopRequest.Job":    name,
-	"StopRequest.Reason": {max: 64 << 10}, // The leader shortens it.
+	"StopRequest.Reason": {max: 64 << 10}, // Generous, because the leader truncates a long reason.
 
 	"MetricsRequest.Job":    name,
 	"MetricsRequest.After":  count,

@@ -15,9 +15,9 @@ type ClusterStatus struct {
 	Leader       string         `json:"leader"`
 	Coordinators []ledger.Peer  `json:"coordinators"`
 	Nonvoters    []ledger.Peer  `json:"learners,omitempty"` // the coordinators that do not vote yet
-	Refused      uint64         `json:"refused"`            // connections and messages that the leader refused
+	Refused      uint64         `json:"refused"`            // number of connections and messages that the leader refused
 	Revoked      []string       `json:"revoked"`
-	Tokens       map[string]int `json:"tokens"` // number of uses, by token id
+	Tokens       map[string]int `json:"tokens"` // how often each join token was used, by token id
 	Limits       ledger.Limits  `json:"limits"`
 
 	// Details is keyed by coordinator id. It omits the coordinators that the leader has not heard from.

@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// ErrNoJob is in the chain of the error of a request about a job that is not listed.
+// ErrNoJob is wrapped by the error of a request about a job that the cluster does not know.
 var ErrNoJob = errcode.New(errcode.NoJob, "there is no job")
 
 // JobSummary is a job in the list of jobs.
@@ -24,7 +24,7 @@ type JobSummary struct {
 
 	Owner     string  `json:"owner,omitempty"`
 	Priority  int     `json:"priority"`
-	Waiting   string  `json:"waiting,omitempty"` // why the job is not running or cannot save; or a pending hold
+	Waiting   string  `json:"waiting,omitempty"` // why the job is not running or cannot save, or that it is being paused
 	Waited    float64 `json:"waited_seconds"`    // time since the job last ran or was submitted; 0 if it runs or has ended
 	RunTime   float64 `json:"run_seconds"`
 	TimeLimit float64 `json:"time_limit_seconds,omitempty"`
@@ -32,12 +32,12 @@ type JobSummary struct {
 
 // StopRequest asks to end a job.
 type StopRequest struct {
-	Job     job.ID `json:"job"` // "": the oldest open job
+	Job     job.ID `json:"job"` // "": the oldest job that has not ended
 	Reason  string `json:"reason"`
 	Discard bool   `json:"discard,omitempty"` // ends the job at once, and drops the steps since its last checkpoint
 }
 
-// MetricsRequest asks for the lines of a job's metrics after a step.
+// MetricsRequest asks for a job's metrics of the steps greater than After. The reply has one JSON line for each step.
 type MetricsRequest struct {
 	Job   job.ID `json:"job"`
 	After uint64 `json:"after"`

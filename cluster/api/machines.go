@@ -13,10 +13,10 @@ type Machine struct {
 	State   string       `json:"state"`
 	Kind    string       `json:"kind"` // the kind of device, as in a recipe's device_kind; empty until the devices are open
 	Devices []string     `json:"devices"`
-	Silent  float64      `json:"silent_seconds"`
+	Silent  float64      `json:"silent_seconds"`   // time since the machine's last heartbeat
 	Error   string       `json:"error,omitempty"`  // why the machine cannot run its job
 	Health  string       `json:"health,omitempty"` // describes a quarantine, or repeated failures in any jobs
-	Nodes   []NodeStatus `json:"nodes"`            // the nodes of Job on this machine
+	Nodes   []NodeStatus `json:"nodes"`            // the nodes that this machine runs for its current job
 
 	Job     job.ID       `json:"job,omitempty"`
 	History []Assignment `json:"history"` // the machine's last jobs under this leader, oldest first
@@ -34,7 +34,8 @@ const (
 	StateFailing     = "failing"     // The machine cannot run its job; Machine.Error says why.
 )
 
-// MachinesRequest asks for a page of the machines whose names sort after After.
+// MachinesRequest asks for one page of the list of machines, which is sorted by name. After is the last name on the
+// previous page, or "" for the first page.
 type MachinesRequest struct {
 	After string `json:"after"`
 }

@@ -23,20 +23,20 @@ type Status struct {
 	Waiting      string                `json:"waiting,omitempty"` // what the job is waiting for, if anything
 	Ending       bool                  `json:"ending,omitempty"`  // whether the job will end without further steps
 	Advice       string                `json:"advice,omitempty"`
-	Slowest      string                `json:"slowest,omitempty"`    // the member with the longest NodeStatus.Compute, if there are several
+	Slowest      string                `json:"slowest,omitempty"`    // the member whose lanes take longest; "" with only one member
 	Rosters      []ledger.RosterChange `json:"rosters"`              // the last rosters, oldest first
 	Nodes        []NodeStatus          `json:"nodes"`                // members of the roster first, by rank
 	MoreNodes    int                   `json:"more_nodes,omitempty"` // how many nodes do not fit into the list
 	Leader       Leader                `json:"leader"`
 	SavedStep    uint64                `json:"saved_step"` // step of the checkpoint that HEAD names
 	Generation   uint64                `json:"generation"`
-	Mixed        bool                  `json:"mixed,omitempty"` // backends with different bits have trained: the result is not reproducible
-	Fired        []job.Drill           `json:"fired"`           // the scripted coordinator kills and node joins that have happened
+	Mixed        bool                  `json:"mixed,omitempty"` // backends that round differently took part, so it is not reproducible
+	Fired        []job.Drill           `json:"fired"`           // the fault drills (coordinator kills, node joins) carried out so far
 	Errors       []string              `json:"errors"`
 	RunTime      float64               `json:"run_seconds"`
 	OutOfTime    bool                  `json:"out_of_time,omitempty"` // whether the job's time limit has passed
 
-	// MetricsError repeats the element of Errors that says why steps are missing from the metrics file.
+	// MetricsError says why steps are missing from the metrics file. Errors contains the same text.
 	MetricsError string      `json:"metrics_error,omitempty"`
 	End          *ledger.End `json:"end,omitempty"`
 }
@@ -47,23 +47,25 @@ type NodeStatus struct {
 	Name     string           `json:"name"`
 	Host     string           `json:"host"`
 	PID      int              `json:"pid"`
-	State    string           `json:"state"`              // one word
+	State    string           `json:"state"`              // a single word; Activity has the details
 	Activity string           `json:"activity,omitempty"` // such as "saving step 100: 40 %"
 	Rank     int              `json:"rank"`               // -1: not in the roster
 	Lanes    []int            `json:"lanes"`
 	Roster   job.RosterNumber `json:"roster"` // the roster that the node is on
 	Step     uint64           `json:"step"`
-	Silent   float64          `json:"silent_seconds"`
+	Silent   float64          `json:"silent_seconds"`            // time since the node's last heartbeat
 	Compute  float64          `json:"compute_seconds,omitempty"` // measured time for the node's lanes of one step
 	Error    string           `json:"error,omitempty"`
 
-	KeptOut string `json:"kept_out,omitempty"` // which members the node cannot reach, or cannot be reached by
+	// KeptOut is set if a network problem keeps the node out of the roster. It says which members the node cannot
+	// reach, or cannot be reached by.
+	KeptOut string `json:"kept_out,omitempty"`
 
 	Devices       int   `json:"devices,omitempty"` // GPUs or TPU chips that work
 	FailedDevices int   `json:"failed_devices,omitempty"`
 	Working       []int `json:"working_devices,omitempty"` // indices of the working devices, if some have failed
 
-	XLAFlags string `json:"xla_flags,omitempty"` // see backend.FlagsEnv
+	XLAFlags string `json:"xla_flags,omitempty"` // the user's own XLA flags on this node, from CARILLON_XLA_FLAGS
 }
 
 // Leader describes the coordinator that answered.

@@ -36,7 +36,8 @@ type Client struct {
 	sender       wire.Sender
 }
 
-// handshakeTimeout leaves time for a user who is far away, or whose tunnel opens only when it is used.
+// handshakeTimeout limits the setup of a connection to a coordinator. It is generous, because a user may be far from
+// the cluster, or behind a tunnel that is opened only on first use.
 const handshakeTimeout = 3 * time.Second
 
 // Dial starts to connect to the coordinators, a comma-separated list of host or host:port. user is the client's
@@ -94,8 +95,8 @@ func (t Target) Dial() (*Client, error) {
 // Close ends the connections.
 func (c *Client) Close() { c.control.Close() }
 
-// The timeouts of requests leave time for an election: startTimeout for a cluster's first one, and answerTimeout
-// for a later one.
+// Only the leader answers, so a request's timeout must leave time for an election. startTimeout is for requests to a
+// cluster that may just have been started, and answerTimeout for all others.
 const (
 	startTimeout  = time.Minute
 	answerTimeout = 10 * time.Second
@@ -109,7 +110,7 @@ func (c *Client) Submit(ctx context.Context, info wire.JobInfo) error {
 	return c.order(ctx, startTimeout, api.VerbSubmit, info)
 }
 
-// Status describes a job. An empty id means the oldest open job, or the last job if all have ended.
+// Status describes a job. An empty id means the oldest job that is open (has not ended), or else the last job.
 func (c *Client) Status(ctx context.Context, id job.ID) (api.Status, error) {
 	return ask[api.Status](ctx, c, answerTimeout, api.VerbStatus, id)
 }
@@ -157,7 +158,7 @@ func (c *Client) RemoveCoordinator(ctx context.Context, name string) error {
 	return c.order(ctx, answerTimeout, api.VerbRemove, id)
 }
 
-// Revoke ends the access of ROLE/NAME forever.
+// Revoke permanently revokes the certificates with a name of the form ROLE/NAME.
 func (c *Client) Revoke(ctx context.Context, name string) error {
 	return c.order(ctx, answerTimeout, api.VerbRevoke, name)
 }
@@ -215,15 +216,16 @@ func (c *Client) send(ctx context.Context, limit time.Duration, request func(con
 		return remote
 	}
 
-	// An expired certificate explains the failure. It may have expired since Dial.
+	// No leader has answered. If the user's certificate has expired by now, that is the likely cause, so
+	// report it instead of a vague connection error.
 	if _, expired := c.user.CheckExpiry(time.Now()); expired != nil {
 		return expired
 	}
 	return err
 }
 
-// SenderOf returns the holder of a certificate. If id is nil, it returns the operating system's user, as an
-// administrator.
+// SenderOf returns the user in whose name requests are sent, which is the holder of the certificate id. In a cluster
+// without TLS, id is nil, and the sender is the operating system's user, with the role of an administrator.
 func SenderOf(id *pki.Identity) wire.Sender {
 	if id != nil {
 		return wire.Sender{Certificate: id.Name(), User: id.Name().Name}
@@ -258,8 +260,8 @@ func (c *Client) For(name string) *Client {
 	return &other
 }
 
-// Resolve returns the ID of the job that a name refers to. If the user owns a job of that name, that job is meant.
-// Any other name is taken as a full ID.
+// Resolve returns the ID of the job that a name refers to. A job's full ID includes its owner, which users may omit
+// for their own jobs. A name that matches none of the user's jobs is taken as a full ID.
 //
 // An empty name refers to the user's open job, and is an error if they have several. Without an open job it refers to
 // their last one. The result is empty if the user has no job at all.
@@ -312,7 +314,7 @@ func (c *Client) Retry(ctx context.Context, id job.ID) error {
 	return c.order(ctx, answerTimeout, api.VerbRetry, id)
 }
 
-// SetLimits changes the limits of users.
+// SetLimits changes the limits on the priority and the number of open jobs that users may have.
 func (c *Client) SetLimits(ctx context.Context, u ledger.LimitsUpdate) error {
 	return c.order(ctx, answerTimeout, api.VerbLimit, u)
 }
@@ -324,7 +326,7 @@ func (c *Client) StopOwned(ctx context.Context, owner string, discard bool) (sto
 		return nil, err
 	}
 
-	// The newest jobs are stopped first, so that no queued job starts.
+	// Stop the newest jobs first. Stopping an older, running job first would let one of the queued ones start.
 	for _, j := range slices.Backward(all) {
 		if j.Owner != owner || j.State.HasEnded() {
 			continue
@@ -360,7 +362,7 @@ func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) erro
 			return nil
 		}
 
-		// The newest jobs are stopped first, so that no queued job starts.
+		// Stop the newest jobs first. Stopping an older, running job first would let one of the queued ones start.
 		for _, j := range slices.Backward(all) {
 			if err := c.Stop(ctx, api.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
 				return err

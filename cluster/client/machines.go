@@ -64,11 +64,13 @@ func (c *Client) Drain(ctx context.Context, name string) error {
 		case slices.ContainsFunc(listed, isPresent):
 			lastListed = time.Now()
 		case len(listed) > 0 || time.Since(lastListed) > listTimeout:
-			// An unlisted machine counts as gone only after listTimeout, because a new leader's list is empty at first.
+			// The machine is listed as left or lost, or has been missing from the list for a while. A brief absence
+			// proves nothing, because a newly elected leader's list is empty at first.
 			return nil
 		}
 
-		// Repeat the order in case there is a new leader. An error may only mean that the machine has just left.
+		// The leader keeps the drain request only in memory, so repeat it in case there is a new leader. Ignore an
+		// error, which may just mean that the machine has left since it was listed.
 		_ = c.order(ctx, answerTimeout, api.VerbDrain, name)
 		select {
 		case <-time.After(200 * time.Millisecond):

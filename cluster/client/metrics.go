@@ -16,8 +16,8 @@ import (
 	"carillon/train"
 )
 
-// Metrics returns a job's metrics for all steps greater than after, sorted by step. If only some coordinators
-// answer, it returns their metrics with ErrPartial.
+// Metrics returns a job's metrics from step after+1 on, sorted by step. Each coordinator has only the steps during
+// which it was the leader, so all are asked. If only some answer, Metrics returns their metrics with ErrPartial.
 func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
 	lines := map[uint64]train.Metrics{}
 	var partial error

@@ -12,7 +12,8 @@ import (
 const (
 	// backupInterval is the shortest time between two backups.
 	backupInterval = 500 * time.Millisecond
-	// maxBackupAge is how often the ledger is backed up while ledger.State.Revision does not change.
+	// maxBackupAge is the longest time between two backups. Only important changes, such as a user's action, increase
+	// the ledger's Revision and cause a prompt backup. Other changes wait for this periodic one.
 	maxBackupAge = 10 * time.Minute
 	// backupRetryDelay is how long to wait after a backup has failed.
 	backupRetryDelay = 5 * time.Second
@@ -53,7 +54,7 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 		c.backupError.Store(nil)
 		revision = state.Revision
 		writtenAt = time.Now()
-		delay += min(time.Since(began), backupRetryDelay) // A large ledger must not keep the store busy.
+		delay += min(time.Since(began), backupRetryDelay) // Wait longer after a slow backup, to leave the store time for others.
 	}
 }
 
@@ -74,8 +75,8 @@ func (c *Coordinator) writeBackup(ctx context.Context, term uint64, state ledger
 	var warning *string
 	for _, key := range older {
 		if !backup.Replaces(state, key) {
-			// Keep the backup of a different ledger, and warn. The current ledger may have been created by mistake,
-			// while the store was not mounted and that backup was not visible.
+			// This backup belongs to a different ledger, which may be the real one: if the store was not mounted when the
+			// coordinators started, they saw no backup and created an empty ledger. So keep it, and warn the user.
 			warning = new(fmt.Sprintf("the store has a backup of another ledger, %s; recover that one, or delete it", key))
 			continue
 		}

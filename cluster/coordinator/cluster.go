@@ -65,8 +65,8 @@ func (k *ClusterConfig) FindAdvertise() error {
 // The requests of coordinators to each other.
 const (
 	verbPeerInfo    = "who"     // returns a peerInfo
-	verbAddNonvoter = "admit"   // starts to replicate the ledger to a ledger.Peer
-	verbAddVoter    = "promote" // lets a ledger.Peer vote
+	verbAddNonvoter = "admit"   // asks the leader to replicate the ledger to the sender, a ledger.Peer
+	verbAddVoter    = "promote" // asks the leader to make the sender, a ledger.Peer, a Raft voter
 )
 
 // peerInfo is what a coordinator tells others about itself.
@@ -167,7 +167,7 @@ func loadOrCreateID(dir, name string) (string, error) {
 		return "", err
 	}
 
-	// A power failure can leave a new file empty. In that case, use the copy of the ID in the ledger.
+	// A power failure can leave a newly written ID file empty. In that case, use the copy of the ID in the ledger.
 	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir)))
 	switch {
 	case id == "" && ledger.HasState(ledgerDir(dir)):
@@ -236,7 +236,8 @@ func (c *Coordinator) tryToJoin(ctx context.Context, others *wire.Control, peers
 				p.ID, p.Protocol, c.cfg.protocol)
 		}
 		if slices.Contains(p.Voters, c.self.ID) {
-			// This coordinator became a voter at an earlier start, but died before it had stored the ledger.
+			// The cluster already lists this coordinator as a voter: it joined at an earlier start, but died before it
+			// had stored the ledger. It need not join again, because the leader will send it the log.
 			return nil, nil
 		}
 

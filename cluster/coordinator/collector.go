@@ -11,7 +11,8 @@ import (
 	"carillon/job"
 )
 
-// jobGauge is a metric of each open job. Its label is job_id, because Prometheus reserves "job" for the scrape target.
+// jobGauge is a metric that is exported for each job that has not ended. The label that names the job is job_id,
+// because Prometheus reserves "job" for the scrape target.
 type jobGauge struct {
 	desc  *prometheus.Desc
 	value func(scrape) (value float64, known bool)

@@ -34,23 +34,26 @@ type Config struct {
 	Identity *pki.Identity // nil disables TLS, which is allowed only on loopback
 	Issuer   *pki.Issuer   // nil: the coordinator issues no certificates
 
-	Permanent bool // see leader.Config; a permanent cluster also keeps a backup of its ledger in the store
+	// Permanent marks a long-lived cluster, whose machines are added and repaired over time. Its jobs wait out the
+	// faults of machines and of the store instead of failing, and its ledger is backed up in the store.
+	Permanent bool
 
 	Dir              string // the ledger's directory
 	Store            objstore.Store
-	StoreAddr        string        // the store's address, which users ask for
+	StoreAddr        string        // the store's address, which the coordinator passes on to clients
 	OutputDir        string        // directory of metrics.jsonl or, if Cluster is set, of each job's metrics file
-	Kill             func()        // how a drill kills the leader; nil: SIGKILL to this process
+	Kill             func()        // kills this coordinator in a fault drill; nil: SIGKILL to this process
 	HeartbeatTimeout time.Duration // a node that is silent for longer is lost; 0: two seconds
-	Patience         time.Duration // a leader that cannot serve for longer steps down; 0: DefaultPatience
-	Linger           time.Duration // how long Run continues after the end of its context, while machines are connected
+	Patience         time.Duration // how long a leader may be stalled or unreachable before it steps down; 0: DefaultPatience
+	Linger           time.Duration // the longest that a shutdown waits for connected machines to save and leave
 	Log              *slog.Logger
 
-	beforeLedgerWrite func() error // for tests: see ledger.Config
+	beforeLedgerWrite func() error // for tests: called before each write to raft's log, to simulate a bad disk
 	protocol          string       // for tests: overrides the protocol version
 }
 
-// DefaultPatience is the default of Config.Patience. It is longer than the delays of healthy disks and busy machines.
+// DefaultPatience is the default of Config.Patience. It is long enough that the usual pauses of a healthy disk or a
+// busy machine do not make a leader step down.
 const DefaultPatience = 2 * time.Second
 
 // Coordinator is a running coordinator.
@@ -67,7 +70,7 @@ type Coordinator struct {
 	backupError   atomic.Pointer[string]      // why the last backup failed, or nil
 	foreignBackup atomic.Pointer[string]      // a warning that the store has a backup of another ledger, or nil
 	reportsMu     sync.Mutex                  // guards reports
-	reports       map[string]receivedReport   // the coordinators' reports, by id
+	reports       map[string]receivedReport   // what each coordinator last reported about its health, by id
 }
 
 // Open starts listening, and joins the Raft cluster. At the first start with Config.Cluster, it waits for its peers.
@@ -239,8 +242,8 @@ func (c *Coordinator) Run(ctx context.Context) error {
 // ledgerInterval is how often a coordinator looks for revocations in the ledger.
 const ledgerInterval = 50 * time.Millisecond
 
-// pollLedger applies the ledger's revocations until ctx ends, or the ledger has an entry
-// that this program cannot read.
+// pollLedger makes this coordinator refuse each certificate that is revoked in the ledger. It runs until ctx ends, or
+// returns an error if the ledger has an entry that this program cannot read.
 func (c *Coordinator) pollLedger(ctx context.Context) error {
 	tick := time.NewTicker(ledgerInterval)
 	defer tick.Stop()
@@ -258,7 +261,8 @@ func (c *Coordinator) pollLedger(ctx context.Context) error {
 // leaderAddr returns the URL of the leader's NATS server, or "" if it is not known.
 func (c *Coordinator) leaderAddr() string {
 	id := c.ledger.Leader()
-	// Never redirect to this coordinator itself. Raft names it as the leader while it is taking over or stepping down.
+	// Callers use the result to redirect a request that this coordinator cannot serve. While it is taking over or
+	// stepping down, raft still names it as the leader, and the redirect would lead straight back here.
 	if id == "" || id == c.cfg.ID || id == c.self.ID {
 		return ""
 	}

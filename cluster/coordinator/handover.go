@@ -13,7 +13,7 @@ import (
 )
 
 // Raft replaces a leader that is silent. It does not notice one that no node can reach, whose
-// disk hangs, or that waits for a lock. So the coordinators tell each other which machines
+// disk hangs, or that is stuck on a lock. So the coordinators tell each other which machines
 // reach them and what is wrong with them, and a leader steps down if another coordinator
 // would serve better.
 
@@ -22,7 +22,7 @@ type report struct {
 	ID      string   `json:"id"`                // the coordinator's voter id
 	Fault   string   `json:"fault,omitempty"`   // why the coordinator cannot lead, or why it stepped down
 	Heard   []string `json:"heard,omitempty"`   // machines that have sent heartbeats to the coordinator lately
-	Reached []string `json:"reached,omitempty"` // the machines in Heard, and those that are only connected
+	Reached []string `json:"reached,omitempty"` // the machines in Heard, plus those that are connected but send it no heartbeats
 	api.Details
 }
 
@@ -39,7 +39,9 @@ func successor(current report, others []report) (best *report, why string) {
 	return best, why
 }
 
-// servesBetter returns why r should replace the current leader, or "".
+// servesBetter returns why r should replace the current leader, or "". There are two reasons:
+//   - Some machines are cut off from the leader, and more machines reach r.
+//   - The leader has a fault, r has none, and at least as many machines reach r.
 func (r report) servesBetter(current report) string {
 	// Machines send heartbeats to a follower only if they cannot reach the leader. So a machine that only r hears
 	// from is cut off from the leader.
@@ -54,7 +56,8 @@ func (r report) servesBetter(current report) string {
 	return ""
 }
 
-// compare is positive if r would serve better than other.
+// compare is positive if r would be a better leader than other. It prefers the one that more machines reach, then the
+// one without a fault, whose empty Fault sorts first. The ID breaks ties.
 func (r report) compare(other report) int {
 	return cmp.Or(
 		cmp.Compare(len(r.Reached), len(other.Reached)),
@@ -65,7 +68,7 @@ func (r report) compare(other report) int {
 
 // tenure decides when a leader steps down.
 type tenure struct {
-	unfitSince time.Time // since when another coordinator would serve better; zero: none would
+	unfitSince time.Time // when another coordinator became the better leader; zero if there is none
 	resigned   time.Time // when this coordinator last resigned
 	times      int       // number of recent resignations
 }
@@ -77,9 +80,9 @@ const (
 	backOffMemory = 10 * time.Minute
 )
 
-// update records whether the leader is unfit, which means that another coordinator would serve better. Once that has
-// lasted for the duration patience, it counts a resignation and returns true. The wait doubles after each
-// resignation, in case a change of the leader does not help.
+// update records whether the leader is unfit, which means that another coordinator would serve better. Once the
+// leader has been unfit for long enough, update counts a resignation and returns true. The argument patience is the
+// initial wait. It doubles after each resignation, so that a problem that no leader can solve causes fewer elections.
 func (t *tenure) update(now time.Time, unfit bool, patience time.Duration) (mustResign bool) {
 	if now.Sub(t.resigned) > backOffMemory {
 		t.times = 0

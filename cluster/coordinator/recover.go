@@ -25,7 +25,7 @@ import (
 
 // Source is a copy of the ledger from which it can be recovered.
 type Source struct {
-	backup.Backup        // Time is zero if the copy is from the coordinator's own directory.
+	backup.Backup        // the state; its Time is zero if it comes from the coordinator's own directory
 	Where         string // a directory, or an object key in the store
 }
 
@@ -77,7 +77,8 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 }
 
 // Recover writes state to a coordinator's directory. That coordinator exits if it is running, and creates a new ledger
-// from the state at its next start. The backups among sources are removed once the new ledger has its own.
+// from the state at its next start. sources lists the copies of the old ledger. Those in the store are removed once
+// the new ledger has been backed up.
 func Recover(dir string, state ledger.State, sources []Source) error {
 	if _, err := os.Stat(filepath.Join(dir, idFile)); err != nil {
 		return fmt.Errorf("no coordinator has been started with the directory %s: %w", dir, err)
@@ -103,7 +104,7 @@ func Recover(dir string, state ledger.State, sources []Source) error {
 
 func recoveryPath(dir string) string { return filepath.Join(dir, "recovered.json") }
 
-// errRecovering ends a coordinator, so that its supervisor starts it again.
+// errRecovering makes a running coordinator exit, because a recovery takes effect only at its next start.
 var errRecovering = errors.New("an administrator has recovered the ledger; start this coordinator again")
 
 func isRecovering(dir string) bool {
@@ -186,7 +187,8 @@ func (c *Coordinator) endRecovery() error {
 	return durable.Sync(c.cfg.Dir)
 }
 
-// checkNoBackup returns an error if a permanent cluster's store has a backup, which a new, empty ledger would ignore.
+// checkNoBackup is called before a new, empty ledger is created. If a permanent cluster's store has a backup, the
+// cluster is not new but has lost its ledger. That is an error, because starting empty would forget all its jobs.
 func (c *Coordinator) checkNoBackup(ctx context.Context) error {
 	if !c.cfg.Permanent {
 		return nil

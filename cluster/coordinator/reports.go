@@ -14,13 +14,13 @@ import (
 	"carillon/job"
 )
 
-// This file exchanges the coordinators' reports, by which a leader knows whether another one would
-// serve better (handover.go).
+// The coordinators regularly send each other a report, which says what is wrong with the sender and which machines
+// reach it. The leader steps down if the reports show that another coordinator would serve better (handover.go).
 
 // verbReport is the request by which coordinators exchange reports. Its payload and its answer are both a report.
 const verbReport = "report"
 
-// exchangeReport answers verbReport.
+// exchangeReport stores the report that another coordinator has sent, and replies with this coordinator's own.
 func (c *Coordinator) exchangeReport(payload []byte) ([]byte, error) {
 	if err := c.receiveReport(payload); err != nil {
 		return nil, err

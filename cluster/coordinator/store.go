@@ -8,8 +8,9 @@ import (
 	"carillon/objstore/open"
 )
 
-// OpenStore opens cfg.StoreAddr, and checks that it can hold checkpoints. If the coordinator has a ledger, the
-// store is opened and checked at its first use instead, because the coordinator must vote while the store is down.
+// OpenStore opens cfg.StoreAddr, and checks that it can hold checkpoints. For a coordinator that is restarting with an
+// existing ledger, both are put off until the store is first used. Otherwise an outage of the store would keep the
+// coordinator from starting, and the others may need its vote.
 func OpenStore(ctx context.Context, cfg Config) (objstore.Store, error) {
 	openChecked := func(ctx context.Context) (objstore.Store, error) {
 		store, err := open.Store(ctx, cfg.StoreAddr)

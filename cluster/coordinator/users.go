@@ -121,7 +121,7 @@ func (c *Coordinator) asLeader(change func() error) error {
 	return err
 }
 
-// cluster answers VerbCluster.
+// cluster answers VerbCluster with an api.ClusterStatus, if this coordinator is the leader.
 func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	s := c.ledger.State()
 	out := api.ClusterStatus{
@@ -145,8 +145,9 @@ func (c *Coordinator) cluster([]byte) ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not
-// an error, since the request is repeated when a leader resigns before it has answered.
+// remove answers VerbRemove: a coordinator loses its vote permanently. An unknown id is not an error, because the
+// request may be a repetition: if a leader removes the coordinator but steps down before it replies, the client
+// asks the next leader again.
 func (c *Coordinator) remove(u leader.User, id string) error {
 	return c.asLeader(func() error {
 		all := c.ledger.Servers()
@@ -157,7 +158,7 @@ func (c *Coordinator) remove(u leader.User, id string) error {
 			return fmt.Errorf("coordinator %s is the only one, so it cannot be removed", id)
 		}
 
-		// The action is recorded first, because the leader may be removing itself.
+		// Write the audit log entry first. If the leader is removing itself, it can write nothing afterwards.
 		if err := c.leader.Record(u, "", "remove coordinator "+id); err != nil {
 			return err
 		}

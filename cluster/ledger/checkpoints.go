@@ -78,8 +78,8 @@ func (j *Job) remove(names []string) error {
 	slices.Sort(removed)
 	removed = slices.Compact(removed)
 
-	// Removed stops a deleted checkpoint from being recorded again. The oldest names can be dropped from it, because
-	// Follows rejects such old checkpoints anyway.
+	// j.Removed stops a deleted checkpoint from being recorded again, but must not grow forever. Its oldest names can
+	// be dropped, because a checkpoint that is older than the newest one is rejected anyway.
 	j.Removed = removed[max(0, len(removed)-maxRemoved):]
 	return nil
 }

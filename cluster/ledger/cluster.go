@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The entries of this file are about the cluster, not about a job.
+// This file applies the log entries that concern the whole cluster instead of one job.
 
 // Redeem says that a machine used a join token.
 type Redeem struct {
@@ -20,8 +20,8 @@ type Revoke struct {
 	Name string `json:"name"` // role/name
 }
 
-// UsedToken is a join token that machines have used. It is kept even after its expiry. Otherwise a leader whose
-// clock is ahead could drop a valid token, and its uses would be counted from 0 again.
+// UsedToken records the uses of a join token. It is kept even after the token has expired. If expired tokens were
+// deleted, a leader whose clock is ahead could delete one that is still valid, and its uses would count from 0 again.
 type UsedToken struct {
 	Machines []string `json:"machines"`
 	Requests []string `json:"requests"`

@@ -13,7 +13,7 @@ import (
 // does not report that the disk of a follower is full.
 type disk struct {
 	*wal.WAL
-	beforeWrite func() error // see Config
+	beforeWrite func() error // a hook with which tests simulate a full or hanging disk; may be nil
 
 	mu    sync.Mutex // guards the fields below
 	began time.Time  // when the current write began; zero between writes

@@ -20,5 +20,6 @@
 //
 // A voter that has lost its directory has also forgotten its votes, so it must rejoin under a new ID. If a
 // majority of the voters is lost, a new ledger starts from the state of a survivor or a backup (recover.go). It
-// takes over each job by writing a higher incarnation, a fencing token, to the object store.
+// takes over each job by writing a higher incarnation to the job's HEAD in the object store, after which a leader
+// of the old ledger can no longer commit checkpoints.
 package ledger

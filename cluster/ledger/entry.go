@@ -22,7 +22,7 @@ const Version = 4
 type Entry struct {
 	Version int       `json:"version"`
 	Time    time.Time `json:"time"`           // the proposer's wall clock, only for display
-	Clock   time.Time `json:"clock,omitzero"` // see State.Clock
+	Clock   time.Time `json:"clock,omitzero"` // the ledger's own monotonic time, with which durations are measured
 	Job     job.ID    `json:"job"`
 
 	// Submission is the value of Job.Submission when the leader proposed the entry. Apply rejects the entry if the
@@ -35,7 +35,8 @@ type Entry struct {
 	// User is the user who requested this change. Action describes the change for the audit log, such as "cancel".
 	User   string `json:"user,omitempty"`
 	Action string `json:"action,omitempty"`
-	// Ledger is a random id. The first entry that has one sets State.ID.
+	// Ledger proposes a random id for the ledger itself. Apply must be deterministic, so it cannot generate one. It takes
+	// State.ID from the first entry that has this field.
 	Ledger string `json:"ledger,omitempty"`
 	// Admin says that User is an administrator, to whom no limit applies.
 	Admin bool `json:"admin,omitempty"`
@@ -56,8 +57,8 @@ type Entry struct {
 	End         *End             `json:"end,omitempty"`
 	Forget      *Forget          `json:"forget,omitempty"`
 
-	// Withdrawn is set only together with End. It lists the IDs of strikes to delete, because the job caused these
-	// failures, and not the machines.
+	// Withdrawn lists the IDs of strikes to delete. It is set only together with End, if failures that were counted
+	// against machines have turned out to be the job's own fault.
 	Withdrawn []job.NodeID `json:"withdrawn,omitempty"`
 
 	// These entries are about the cluster, and need no Job.
@@ -81,8 +82,8 @@ type Submit struct {
 	Store    string          `json:"store,omitempty"`
 	Model    string          `json:"model,omitempty"` // hash of the base model in the store
 	Drills   []job.Drill     `json:"drills,omitempty"`
-	Ledger   string          `json:"ledger,omitempty"`    // a random id that becomes Job.Submission
-	NewSteps bool            `json:"new_steps,omitempty"` // whether Steps replaces the number of steps of a job that has ended
+	Ledger   string          `json:"ledger,omitempty"`    // the random id of this submission, which becomes Job.Submission
+	NewSteps bool            `json:"new_steps,omitempty"` // whether reopening an ended job also changes its length to Steps
 
 	// Scheduling applies only to a new or reopened job.
 	Scheduling job.Scheduling `json:"scheduling,omitzero"`
@@ -138,12 +139,12 @@ type Checkpoint struct {
 	Size       int64              `json:"size"`   // bytes of the state
 	Chunks     []checkpoint.Chunk `json:"chunks"` // in order
 	Eval       *checkpoint.Eval   `json:"eval,omitempty"`
-	EvalDue    bool               `json:"evaluation_due,omitempty"` // see checkpoint.Manifest
+	EvalDue    bool               `json:"evaluation_due,omitempty"` // the job was stopped before this step's evaluation had finished
 
 	// Replaces is set if this checkpoint repairs the previous one, which holds the same state but has lost chunks.
 	Replaces bool `json:"replaces,omitempty"`
 
-	// Apply copies these fields from the Job.
+	// The proposer need not set these fields: Apply fills them in with the job's current values.
 	BestSoFar *checkpoint.BestSoFar `json:"best_so_far,omitempty"`
 	Mixed     bool                  `json:"mixed,omitempty"`
 }
@@ -163,7 +164,7 @@ type Stop struct {
 // until it gets new nodes, instead of being ended.
 const AllLeave = "every node is leaving"
 
-// Suspend says that a job is saved and that it has no nodes. It continues when new nodes come.
+// Suspend records that all of a job's nodes have left, and that its state is saved. It continues when new nodes come.
 type Suspend struct{}
 
 // End says that a job is over. At most one of Paused, Stopped and Error is set.
@@ -172,7 +173,7 @@ type End struct {
 	Paused    bool         `json:"paused,omitempty"`     // the job has reached the recipe's PauseAfter before its last step
 	Stopped   string       `json:"stopped,omitempty"`    // why the job was stopped before it was complete
 	Error     string       `json:"error,omitempty"`      // why the job has failed
-	ErrorCode errcode.Code `json:"error_code,omitempty"` // the code of Error
+	ErrorCode errcode.Code `json:"error_code,omitempty"` // classifies Error, so that errors.Is works on other machines
 }
 
 // State returns the state in which the job has ended.

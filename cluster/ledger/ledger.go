@@ -27,10 +27,11 @@ import (
 // These are the usual values of Config.ElectionTimeout. Followers start an election when the leader has been
 // silent for one to two timeouts. Training does not wait for an election; only joins and checkpoints do.
 const (
-	// DefaultElectionTimeout is the same as in etcd. A vote takes six fsyncs, so this suffices for disks that need up
-	// to 100 ms per fsync.
+	// DefaultElectionTimeout is the same as in etcd. An election must finish within the timeout, and a vote takes six
+	// fsyncs, so this suffices for disks that need up to 100 ms per fsync.
 	DefaultElectionTimeout = time.Second
-	// LocalElectionTimeout is for voters on one machine, whose first election delays the start of a job.
+	// LocalElectionTimeout is for voters that all run on one machine. It is short, because a local job cannot start
+	// until the first leader is elected.
 	LocalElectionTimeout = 250 * time.Millisecond
 )
 
@@ -92,18 +93,18 @@ type Ledger struct {
 	transport *transport
 	stream    *stream
 	lock      *flock.Flock       // locks the directory, because opening a log that is in use would block forever
-	meta      *metadb.BoltMetaDB // the log's metadata, which the log does not close
+	meta      *metadb.BoltMetaDB // the log's metadata store; closing the log leaves it open, so it is closed separately
 	log       *wal.WAL
 	disk      *disk         // wraps log
 	notify    chan bool     // receives true from raft when this voter becomes the leader, and false when it steps down
 	done      chan struct{} // closed when followLeadership has returned
 	closing   sync.Once
-	term      atomic.Uint64 // see Term
+	term      atomic.Uint64 // the raft term in which this voter leads and has caught up with the log, or 0
 	changed   chan struct{}
 }
 
-// Open starts this voter. If its directory is empty it also starts the ledger, with
-// cfg.Peers as voters. It does not wait for a leader.
+// Open starts this voter. If its directory is empty and cfg.Peers is set, it bootstraps a new raft cluster with these
+// peers as voters. It does not wait for a leader.
 func Open(cfg Config) (*Ledger, error) {
 	addr, err := cfg.check()
 	if err != nil {
@@ -197,8 +198,8 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 		return err
 	}
 
-	// Only one request is in flight at a time: raft 1.8.0 can block forever in the pipeline of a
-	// leader that steps down, and entries are small and few.
+	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.8.0 can block forever when the leader steps
+	// down. That costs little, because the entries are small and few.
 	tc := &raft.NetworkTransportConfig{MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: dialTimeout, Logger: nullLogger()}
 	if l.stream, err = listen(cmp.Or(cfg.Listen, addr), addr, cfg.Identity); err != nil {
 		return fmt.Errorf("listen on %s: %w", cmp.Or(cfg.Listen, addr), err)
@@ -280,7 +281,8 @@ func (l *Ledger) followLeadership() {
 
 		term := l.raft.CurrentTerm()
 		if leads {
-			// The barrier waits until all entries of earlier leaders are applied.
+			// A new leader must not decide on a stale state, so its term is published only after the barrier, which
+			// waits until all entries of earlier leaders are applied.
 			hasCaughtUp := l.raft.Barrier(0).Error() == nil
 			if hasCaughtUp && l.raft.CurrentTerm() == term {
 				l.term.Store(term)
@@ -351,7 +353,7 @@ func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	if err != nil {
 		return fmt.Errorf("encode entry: %w", err)
 	}
-	// An unreadable entry in the log would stop all coordinators.
+	// Check that the entry can be decoded again. Once it is in the log, an unreadable entry would stop all coordinators.
 	if _, err := Decode(data); err != nil {
 		return err
 	}
@@ -364,7 +366,8 @@ func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	return err
 }
 
-// awaitUntil waits for a future of raft until ctx ends. Raft does not answer while its disk hangs.
+// awaitUntil waits for the result of a raft operation, but gives up when ctx ends. A raft.Future cannot be cancelled,
+// and blocks for as long as the disk hangs. The argument doing names the operation in errors.
 func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
 	done := make(chan error, 1)
 	// The goroutine ends when the disk answers, or raft is shut down.
@@ -378,7 +381,7 @@ func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
 	}
 }
 
-// await waits for a future of raft. It turns all errors that mean a lost leadership into ErrNotLeader.
+// await waits for the result of a raft operation. It turns all errors that mean a lost leadership into ErrNotLeader.
 func await(doing string, f raft.Future) error {
 	err := f.Error()
 	if err == nil {

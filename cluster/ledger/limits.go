@@ -68,7 +68,8 @@ func (s *State) checkAdmission(e Entry, j *Job) error {
 	case e.Admin:
 		return nil
 	case slices.Contains(s.Revoked, pki.Name{Role: pki.User, Name: j.Owner}.String()):
-		// TLS does not stop a revoked user whose requests a server forwards, so check the owner here.
+		// A revoked user can no longer connect, but `carillon serve` submits jobs for its users under its own
+		// certificate. TLS accepts that certificate, so the owner must be checked here.
 		return fmt.Errorf("its owner, %s, is revoked: %w", j.Owner, ErrVoid)
 	case ownerJobs >= s.Limits().OpenJobs:
 		return fmt.Errorf("%s has %d open jobs, and the limit for an owner is %d; submit again when one has ended: %w",
@@ -168,7 +169,8 @@ func (j *Job) impose(u Update) {
 	j.Imposed.TimeLimit = cmp.Or(u.TimeLimit, j.Imposed.TimeLimit)
 }
 
-// keepImposed applies an administrator's settings to a job that its owner has reopened.
+// keepImposed reapplies an administrator's hold, lowered priority and time limit to a job that was submitted again.
+// The new submission replaces j.Scheduling, which would otherwise lift them.
 func (j *Job) keepImposed() {
 	s := &j.Scheduling
 	s.Held = s.Held || j.IsHeldByAdmin()

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logWriter passes on raft's log lines, "time [LEVEL]  raft: text: key=value", at a
-// lower level: raft's information is of use only for debugging.
+// logWriter forwards raft's log lines, which look like "time [LEVEL]  raft: text: key=value", to slog. They are
+// useful only for debugging, so errors and warnings are logged as Info, and everything else as Debug.
 type logWriter struct{ log *slog.Logger }
 
 func (w logWriter) Write(line []byte) (int, error) {

@@ -12,7 +12,7 @@ import (
 
 // This file records which machines the cluster has, and which of them have failed.
 
-// Inventory changes State.Machines.
+// Inventory is the ledger entry that adds machines to State.Machines or removes them. Its ids are those of the agents.
 type Inventory struct {
 	Joined map[job.NodeID]schedule.Offer `json:"joined,omitempty"`
 	Gone   []job.NodeID                  `json:"gone,omitempty"`
@@ -37,7 +37,7 @@ type Strike struct {
 	Code    errcode.Code `json:"code"`
 	Error   string       `json:"error"`
 
-	// Apply takes these fields from the entry.
+	// State.Apply fills in these fields: the job's submission id, and the ledger's clock when the strike was recorded.
 	Submission string    `json:"submission,omitempty"`
 	Clock      time.Time `json:"clock,omitzero"`
 }

@@ -84,8 +84,8 @@ func (s *State) forget(id job.ID) {
 	s.Order = slices.DeleteFunc(slices.Clone(s.Order), func(other job.ID) bool { return other == id })
 }
 
-// forgetOldest evicts an ended job if there are more than MaxEndedJobs. It picks the owner with the most ended
-// jobs, so that no owner can push out the jobs of others, and evicts that owner's oldest. justEnded is exempt.
+// forgetOldest evicts an ended job if there are more than MaxEndedJobs. It evicts the oldest job of the owner with
+// the most ended jobs, so that no owner can push out the jobs of others. The job with the ID justEnded is kept.
 func (s *State) forgetOldest(justEnded job.ID) {
 	var others []*Job
 	counts := map[string]int{}

@@ -67,13 +67,15 @@ func readSnapshot(dir string) (State, uint64, error) {
 	return *f.state.Load(), meta.Index, nil
 }
 
-// Recovered returns the state with which a new ledger can continue. The old ledger may have issued later rosters
-// and checkpoints, so each open job gets new nodes, and continues from its HEAD in the store.
+// Recovered turns s, the last known state of a lost ledger, into the initial state of a new one. s may be out of
+// date: the lost ledger may have recorded newer rosters and checkpoints. Each open job therefore starts a new
+// submission with an empty roster, and resumes from its HEAD in the store. Jobs that were being cancelled are ended.
 func (s State) Recovered() State {
 	s.Jobs = copyOf(s.Jobs)
 	s.Revision++
 
-	// Raft terms restart at 1. Use a new ledger ID, so that the jobs' HEADs do not reject the low terms as stale.
+	// Each job's HEAD records the ID and Raft term of the ledger that owns it. The new ledger's terms restart at 1,
+	// so under the old ID its writes to HEAD would be rejected as those of a deposed leader.
 	s.ID = rand.Text()
 
 	for _, old := range s.OpenJobs() {

@@ -22,26 +22,26 @@ var ErrVoid = errors.New("nothing was changed")
 // State is all that the coordinators agreed on.
 type State struct {
 	Version int             `json:"version"`
-	ID      string          `json:"id,omitempty"` // a random id, which is written to the HEAD of each claimed job
+	ID      string          `json:"id,omitempty"` // a random id, which is written to a job's HEAD to mark this ledger as its owner
 	Jobs    map[job.ID]*Job `json:"jobs"`
 	Order   []job.ID        `json:"order"` // the jobs in the order of their submission
 
 	Usage map[string]Usage `json:"usage,omitempty"` // by owner
 	Audit []Action         `json:"audit,omitempty"`
 
-	Tokens  map[string]UsedToken `json:"tokens,omitempty"`
-	Revoked []string             `json:"revoked,omitempty"` // as role/name
+	Tokens  map[string]UsedToken `json:"tokens,omitempty"`  // the join tokens that machines have used
+	Revoked []string             `json:"revoked,omitempty"` // the names of revoked certificates, as role/name
 
-	ChangedLimits *Limits `json:"limits,omitempty"` // nil: the defaults; see Limits
+	ChangedLimits *Limits `json:"limits,omitempty"` // the users' limits; nil until an administrator changes the defaults
 
-	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // includes machines that have been silent for some minutes
+	Machines map[job.NodeID]schedule.Offer `json:"machines,omitempty"` // what each machine offers; a lost one stays for some minutes
 	Strikes  map[string][]Strike           `json:"strikes,omitempty"`  // by the machine's name, oldest first
 
 	// Clock is the ledger's own time, at its last entry. Each leader continues it with its monotonic clock, so durations do not
 	// depend on the coordinators' wall clocks. It stands still while there is no leader.
 	Clock time.Time `json:"clock,omitzero"`
-	// Superseded lists the object keys of the old backups that were found when this ledger was recovered. This ledger's
-	// own backups replace them.
+	// Superseded is set if this ledger was recovered from a lost one. It lists the object keys of the lost ledger's
+	// backups, which this ledger's own backups make obsolete.
 	Superseded []string `json:"superseded,omitempty"`
 	// Revision increases with each entry that needs a prompt backup, such as a user's action or a strike. The other
 	// entries can be reconstructed from checkpoints and heartbeats.
@@ -64,7 +64,8 @@ type Job struct {
 	Former          []job.NodeID   `json:"former,omitempty"` // the last maxFormer members of earlier rosters
 	History         []RosterChange `json:"history"`          // the last rosters of this submission, oldest first
 
-	// LastCheckpoint is the newest complete checkpoint, or nil. If a Claim entry has set it, its Chunks are empty.
+	// LastCheckpoint is the newest complete checkpoint, or nil. Its Chunks are empty if the ledger knows it only from
+	// reading the job's HEAD in the store.
 	LastCheckpoint *Checkpoint `json:"last_checkpoint"`
 	WentBack       string      `json:"went_back,omitempty"` // a message about the steps lost by going back to an older checkpoint
 	Removed        []string    `json:"removed"`             // the last maxRemoved checkpoints that were pruned
@@ -74,12 +75,12 @@ type Job struct {
 	Imposed    Update         `json:"imposed,omitzero"`  // the part of Scheduling that an administrator has set
 	Devices    int            `json:"devices,omitempty"` // number of devices that the owner is charged for
 	Resized    time.Time      `json:"resized,omitzero"`  // State.Clock when Devices last changed, or the job was submitted
-	Ran        time.Duration  `json:"ran,omitempty"`     // RunTime accumulated up to the time in Resized
+	Ran        time.Duration  `json:"ran,omitempty"`     // how long the job had run by the time in Resized
 
-	// BestSoFar is zero unless the job tracks its best checkpoint (job.Spec.TracksBest).
+	// BestSoFar holds the job's best evaluation. It is zero unless the job tracks its best checkpoint.
 	BestSoFar checkpoint.BestSoFar `json:"best_so_far,omitzero"`
 
-	Fired []job.Drill `json:"fired"` // the drills that have already been triggered
+	Fired []job.Drill `json:"fired"` // the drills (scripted kills and joins) that have already been triggered
 	Stop  *Stop       `json:"stop"`
 	End   *End        `json:"end"`
 }
@@ -101,8 +102,8 @@ const (
 	maxRemoved = 64
 )
 
-// HasTrained reports whether a node is or was a member of a roster. What other nodes report about the
-// training does not count (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
+// HasTrained reports whether a node is or was a member of one of the job's rosters. Only such a node's reports
+// about the training are trusted (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (j *Job) HasTrained(id job.NodeID) bool {
 	return j.Roster.Has(id) || slices.Contains(j.Former, id)
 }
@@ -268,12 +269,13 @@ func (j *Job) apply(e Entry) error {
 		}
 		j.Fired = append(slices.Clip(j.Fired), *e.Drill)
 	case j.IsCancelled() && (e.Stop != nil || e.Suspend != nil):
-		// The leader proposed this before it knew of the cancellation, which must not be undone.
+		// The leader proposed this entry before it knew that the job was cancelled. Applying it would undo the cancellation.
 		return fmt.Errorf("it is being stopped: %w", ErrVoid)
 	case e.Stop != nil:
 		j.Stop = e.Stop
 	case e.Suspend != nil:
-		// Remember the members, so that one that returns with unsaved steps still passes HasTrained.
+		// Record the members as former members before emptying the roster. One of them may come back with steps that
+		// were never saved, and only the reports of current and former members are trusted.
 		j.Former = formerMembers(j, roster.Roster{})
 		j.Stop = nil
 		j.Roster = j.Roster.Emptied()
@@ -285,7 +287,8 @@ func (j *Job) apply(e Entry) error {
 	return nil
 }
 
-// IsCancelled reports whether the job is being stopped permanently, and not only until other nodes come.
+// IsCancelled reports whether the job is being stopped permanently. A job that stops because all its nodes are
+// leaving is not cancelled: it can continue on new nodes.
 func (j *Job) IsCancelled() bool { return j.Stop != nil && j.Stop.Reason != AllLeave }
 
 // beginSubmission initializes the per-submission fields of a job that e creates or reopens.
@@ -363,7 +366,7 @@ func (j *Job) reopen(e Entry) {
 	j.Removed = nil
 	j.WentBack = ""
 
-	// Without a checkpoint, nothing depends on the backend of the old nodes.
+	// Without a checkpoint, training starts over, so the new nodes need not match the old nodes' fingerprint.
 	if j.LastCheckpoint == nil {
 		j.Fingerprint = Fingerprint{}
 	}
@@ -373,7 +376,8 @@ func (j *Job) reopen(e Entry) {
 func conflicts(a, b string) bool { return a != "" && b != "" && a != b }
 
 // setRoster makes r the current roster. r.Base must be the number of the current roster, which proves that r was
-// not derived from an outdated one. As an exception, r may replace a planned roster that has the same base
+// not derived from an outdated one. There is one exception: a planned roster that cannot begin, for example because
+// its joining node has died, may be replaced by another roster with the same Base
 // (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
 func (j *Job) setRoster(r roster.Roster, at time.Time) error {
 	want := job.RosterNumber{Incarnation: j.Incarnation, Count: j.Roster.Number.Count + 1}
@@ -412,7 +416,7 @@ func formerMembers(j *Job, r roster.Roster) []job.NodeID {
 	return former[max(0, len(former)-maxFormer):]
 }
 
-// Encode returns the snapshot's bytes.
+// Encode serializes the state for a snapshot.
 func (s *State) Encode() ([]byte, error) { return json.Marshal(s) }
 
 // DecodeState parses a snapshot. It refuses other versions and unknown fields.

@@ -16,12 +16,12 @@ import (
 	"carillon/cluster/pki"
 )
 
-// stream is raft's network layer between the coordinators: TCP, with mutual TLS 1.3 if there is an identity.
+// stream is raft's network layer between the coordinators: TCP, with mutual TLS 1.3 if they have certificates.
 type stream struct {
 	net.Listener
-	identity *pki.Identity     // nil: not encrypted
+	identity *pki.Identity     // this coordinator's certificate and key; nil disables TLS
 	addr     address           // the address at which the other coordinators reach this one
-	preamble [sha256.Size]byte // hash of the versions, which is sent at the start of each connection
+	preamble [sha256.Size]byte // hash of the ledger and protocol versions; the first bytes of each connection
 
 	mu          sync.Mutex // guards the fields below
 	conns       map[*handshakeConn]bool

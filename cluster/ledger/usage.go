@@ -28,7 +28,8 @@ func (u Usage) At(now time.Time) Usage {
 	devices := float64(u.Devices)
 	u.Time = now
 
-	// The conversions prevent fused multiply-adds. Only some processors would fuse, and the replicas would diverge.
+	// The float64 conversions stop the compiler from using fused multiply-adds. Those round differently and are used
+	// only on some architectures, so the coordinators' copies of the ledger would diverge.
 	u.Seconds += float64(devices * elapsed)
 	u.Recent = devices + float64((u.Recent-devices)*strictmath.Exp(-elapsed/usageTime.Seconds()))
 	return u
@@ -42,8 +43,8 @@ func (j *Job) RunTime(now time.Time) time.Duration {
 	return j.Ran + max(0, now.Sub(j.Resized))
 }
 
-// account charges a job's owner for its devices until now, if their number has changed. It modifies j, which must
-// be a private copy.
+// account updates the usage records when the number of a job's devices has changed. It charges the owner for the
+// time until now at the old number, and then records the new one. It modifies j, which must be a private copy.
 func (s *State) account(j *Job, now time.Time) {
 	devices := j.Roster.Devices()
 	if j.End != nil || j.Roster.Waits {

@@ -18,10 +18,10 @@ import (
 	"carillon/model/backend"
 )
 
-// RecomputeFlag is the name of the flag for Config.Recompute.
+// RecomputeFlag names the flag that turns on gradient checkpointing on the CPU.
 const RecomputeFlag = "recompute"
 
-// AllowProgramsFlag is the name of the flag for Config.AllowPrograms.
+// AllowProgramsFlag names the flag that lets a node run a job's grader scripts.
 const AllowProgramsFlag = "allow-grader-programs"
 
 // Command runs a node with the given flags until the job has ended. It also returns when stdin closes, which means
@@ -113,7 +113,7 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 
 	err := Run(ctx, cfg)
 	if errors.Is(err, ErrBusy) {
-		os.Exit(0) // This is a clean exit, because the node was leaving anyway.
+		os.Exit(0) // The node has left the job. Only exiting ends what is still running, such as a compilation.
 	}
 	if errors.Is(err, ErrRestart) {
 		subprocess.PrintError(stderr, err)

@@ -51,7 +51,8 @@ func (c compiler) compile(ctx context.Context, spec job.Spec, info wire.JobInfo,
 		return nil, err
 	}
 
-	// A failure may be due to a damaged copy in the cache. Recheck removes it, so that the next start fetches it again.
+	// Loading may fail because the cached copy of the model is damaged. After a failure, verify that copy and remove
+	// it if it is damaged, so that the node's next start downloads it again.
 	recheckCache := func(err error) error {
 		if ctx.Err() != nil {
 			return err
@@ -110,7 +111,8 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 		return nil, withDeviceCode(err)
 	}
 
-	// Extra XLA flags become part of the fingerprint, because the test batch may not show their effect.
+	// Extra XLA flags can change the results of training even if the test batch comes out the same. Hash them into
+	// the fingerprint, so that nodes with different flags do not match.
 	flags := be.Choice().XLAFlags()
 	if flags != "" {
 		c.log.Warn("XLA has further flags, which may change the bits", backend.FlagsEnv, flags)
@@ -144,7 +146,8 @@ func (c compiler) compileDir(ctx context.Context, spec job.Spec, dir string, inf
 	return m, err
 }
 
-// fingerprintOf runs the job's test batches under a watchdog. This also compiles the job's programs.
+// fingerprintOf computes the backend's fingerprint by running the job's test batches, which also compiles the job's
+// programs. A watchdog turns a hanging device into an error.
 func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]byte, error) {
 	q, err := allreduce.NewQuantizer(allreduce.Codec(spec.Compression), spec.Lanes)
 	if err != nil {

@@ -58,8 +58,8 @@ type connections struct {
 	control *wire.Control
 }
 
-// connect opens the connections. It gives up at once when ctx ends or the node should
-// leave, because no other process knows this node yet.
+// connect opens the connections. It gives up at once when ctx ends or a message arrives on the leave channel. No
+// other process knows this node yet, so it need not announce that it is leaving.
 func connect(ctx context.Context, lc wire.Config, cc wire.ControlConfig, leave <-chan string) (*connections, error) {
 	var c *connections
 	var err error

@@ -8,7 +8,8 @@ import (
 	"carillon/job"
 )
 
-// drillOf returns the drill of the given kind that targets the named node, or the zero Drill if there is none.
+// drillOf returns the drill of the given kind that targets the named node, or the zero Drill if there is none. A
+// drill is a scripted event: at a given step, a process is killed or a new node joins.
 func drillOf(drills []job.Drill, kind, name string) job.Drill {
 	for _, d := range drills {
 		if d.Kind == kind && d.Target == name {
@@ -28,8 +29,8 @@ func holdAfter(drills []job.Drill) (steps []uint64) {
 	return steps
 }
 
-// continueAfter returns the value of train.Orders.ContinueAfter, which ends rank 0's pause in a join drill. It is
-// the drill's step, or 0 as long as the leader is still waiting for the new node.
+// continueAfter reads from the leader's reply whether rank 0 may end its pause in a join drill. If so, it returns the
+// step after which rank 0 has paused. It returns 0 as long as the leader is still waiting for the new node.
 func continueAfter(reply wire.NodeReply) uint64 {
 	if reply.Hold {
 		return 0

@@ -16,7 +16,8 @@ const (
 	slowGarbage = 32 << 20  // bytes of garbage at which collectEverySecond starts one
 )
 
-// GCPercent returns the GOGC of a node with the given number of trainable parameters.
+// GCPercent returns the GOGC of a node with the given number of trainable parameters. It is maxGarbage as a
+// percentage of the training state's size, clamped to between 1 and 10.
 func GCPercent(trainable int) int {
 	return int(max(1, min(10, 100*maxGarbage/checkpoint.StateSize(trainable))))
 }

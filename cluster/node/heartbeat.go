@@ -20,7 +20,7 @@ import (
 // sent at once.
 const heartbeatInterval = 100 * time.Millisecond
 
-// report is the content of the next heartbeat.
+// report holds the node's status, from which heartbeats are built, and what the leader has said in its replies.
 type report struct {
 	activity train.Activity // progress of a download from the store
 
@@ -36,9 +36,9 @@ type report struct {
 	saver        *saver
 	generation   uint64         // the job's generation when trainer was made
 	damagedStep  uint64         // step of the newest checkpoint, if this node cannot read it
-	records      []train.Record // step records that the leader has not written yet
+	records      []train.Record // metrics of finished steps that the leader has not acknowledged yet
 	jobInfo      wire.JobInfo
-	othersTrain  bool      // the leader's last reply had a roster
+	othersTrain  bool      // whether the job had a roster, according to the leader's last reply
 	savedStep    uint64    // step of the newest checkpoint, according to the leader
 	lastReply    time.Time // when a leader last replied
 	keptOut      string    // why the leader excludes this node from the roster, or ""
@@ -55,7 +55,8 @@ func (n *node) Stepped(r train.Record) {
 	n.report.mu.Lock()
 	n.report.records = append(n.report.records, r)
 	if r.Seconds > 0 {
-		// This node took part in the step, and did not just fetch its result, so the other nodes can reach it.
+		// Only a step that this node took part in has a duration. Taking part proves that the other nodes can reach
+		// this one, so reset the count of removals from the roster, which is used to detect that they cannot.
 		n.report.reachability.removals = 0
 	}
 	if n.report.model != nil {
@@ -66,7 +67,7 @@ func (n *node) Stepped(r train.Record) {
 	n.Changed()
 }
 
-// Changed sends a heartbeat now.
+// Changed makes the heartbeat loop send a heartbeat now, because the node's status has changed.
 func (n *node) Changed() {
 	select {
 	case n.wake <- struct{}{}:
@@ -338,7 +339,7 @@ func hostname() string {
 // setJobInfo stores what the coordinators have sent about the job.
 func (n *node) setJobInfo(info wire.JobInfo) {
 	n.report.mu.Lock()
-	if n.report.jobInfo.DataHash == "" { // Once the info is complete, it is in use and must not change.
+	if n.report.jobInfo.DataHash == "" { // DataHash arrives last. From then on the info is in use, and must not change.
 		n.report.jobInfo = info
 	}
 	n.report.mu.Unlock()
@@ -349,8 +350,9 @@ func (n *node) setJobInfo(info wire.JobInfo) {
 	}
 }
 
-// offerRoster passes a roster to the links and the trainer. The trainer misses nothing if it does not exist yet,
-// because only ready nodes are put in a roster.
+// offerRoster passes a new roster to the connections to other nodes, and to the trainer. If there is no trainer yet,
+// nothing is lost, because only ready nodes are put in a roster. It restarts this node if the rosters show that the
+// other nodes cannot reach it through its coordinator.
 func (n *node) offerRoster(r roster.Roster) {
 	n.report.mu.Lock()
 	t := n.report.trainer

@@ -47,7 +47,8 @@ func (l stateLoader) first(ctx context.Context) (train.State, error) {
 	return s, err
 }
 
-// restore implements train.Config.Restore.
+// restore loads the newest checkpoint, or the state before the first step if nothing is saved. It reuses the vectors
+// of the given state. The trainer calls it, as train.Config.Restore, when no member has a later state.
 func (l stateLoader) restore(ctx context.Context, into train.State, received func()) (train.State, error) {
 	s, err := l.newest(ctx, into, received)
 	if !errors.Is(err, objstore.ErrNotExist) {
@@ -89,8 +90,9 @@ func (l stateLoader) initial(ctx context.Context, s train.State) (_ train.State,
 	return s, nil
 }
 
-// loadInitialWeights copies the tensors of a job's init_from adapter from the store to w. A saved regression head
-// predicts in the unit of the targets, such as dollars, so it is rescaled to the standardized targets of training.
+// loadInitialWeights copies the tensors of a job's init_from adapter from the store into the flat parameter vector w.
+// A regression head is rescaled on the way: it was saved to predict in the targets' own unit, such as dollars, but
+// training uses standardized targets.
 func loadInitialWeights(ctx context.Context, store objstore.Store, hash string, scale job.Scale, params []model.Param, w []float32) error {
 	tensors, err := fetchInit(ctx, store, hash)
 	if err != nil {

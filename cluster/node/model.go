@@ -25,18 +25,18 @@ type Model struct {
 	KeepReference func(context.Context, objstore.Store) error
 	Params        []train.Param
 	BaseHash      [32]byte           // hash of the base model's weights
-	Kind          string             // backend.Choice.DeviceKind
+	Kind          string             // the hardware, such as "cuda NVIDIA A10G" or "cpu amd64"
 	Fingerprint   string             // the compute backend's fingerprint, in hex
-	XLAFlags      string             // backend.Choice.XLAFlags
-	Timeline      *timeline.Recorder // nil unless TraceEnv is set
+	XLAFlags      string             // the extra flags that the user has set for XLA, or ""
+	Timeline      *timeline.Recorder // records a performance trace; nil unless CARILLON_TRACE is set
 }
 
-// Loaded has the operations on a loaded model that a node needs besides those of the engine.
+// Loaded is what a node needs from a loaded model besides the computation, which engine.Model provides.
 type Loaded interface {
-	// Weights returns the host buffer for the trainable parameters, [parameters]. The devices upload directly from it.
+	// Weights returns the flat vector of trainable parameters in host memory. They are copied to the devices from there.
 	Weights() []float32
-	// Initial returns the trainable parameters before the first step, [parameters]. If the job
-	// starts from an adapter, Initial reads it from the store.
+	// Initial returns the flat vector of trainable parameters as it is before the first step. If the job starts from
+	// an adapter, Initial reads it from the store.
 	Initial(context.Context, objstore.Store) ([]float32, error)
 	// Devices returns the numbers of the working GPUs or TPU chips, and how many have failed. On a CPU it returns
 	// nil and 0.
@@ -46,9 +46,9 @@ type Loaded interface {
 	Close()
 }
 
-// sessions implements Loaded with a session of package model on each device.
+// sessions implements Loaded with one model.Session per device.
 type sessions struct {
-	// The sessions share their host memory, so all[0] can provide it even after its device has failed.
+	// All sessions share one vector of weights in host memory. all[0] gives access to it even if its device has failed.
 	all      []*model.Session
 	pool     *engine.Pool
 	backend  *backend.Backend
@@ -63,7 +63,7 @@ func (s *sessions) Weights() []float32 { return s.all[0].Memory() }
 
 func (s *sessions) Initial(ctx context.Context, store objstore.Store) ([]float32, error) {
 	first := s.all[0]
-	if err := first.Reset(); err != nil { // A damaged checkpoint may have overwritten the weights.
+	if err := first.Reset(); err != nil { // Reading a damaged checkpoint may have overwritten some of the weights.
 		return nil, err
 	}
 

@@ -69,7 +69,7 @@ type Env struct {
 	OpenStore func(ctx context.Context, address string) (objstore.Store, error)
 	// Compile loads the job's model and compiles its programs. It tells setState what it is doing.
 	Compile func(ctx context.Context, spec job.Spec, info wire.JobInfo, setState func(string)) (*Model, error)
-	Kill    func() // how a drill kills this node
+	Kill    func() // ends this node abruptly, when a drill simulates a crash
 
 	Limits    train.Limits
 	MaxCopied int64 // size in bytes of the largest state that is copied for checkpoints; 0 means checkpoint.LargeState
@@ -171,12 +171,13 @@ func (n *node) work(ctx context.Context) (err error) {
 	}
 	defer func() {
 		n.writeTrace(m.Timeline)
-		if !errors.Is(err, watchdog.ErrHung) { // A hung call is still using the model.
+		if !errors.Is(err, watchdog.ErrHung) { // Closing would free the model while a hung device call still uses it.
 			m.Close()
 		}
 	}()
 
-	// With grader programs, the fingerprint depends on the data, and is reported further below.
+	// setCompiled reports the fingerprint to the leader. If the job runs grader scripts, the fingerprint must also
+	// cover their scores on some training examples, so setCompiled has to wait until the data is fetched.
 	if !spec.RunsPrograms() {
 		n.setCompiled(m)
 	}
@@ -277,7 +278,7 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 	case isDeviceFault(err):
 		n.reportFault(ctx, err, m.Pool.Faulty())
 	case err != nil && ctx.Err() == nil:
-		n.fail(err) // Report the error now, because storing the last chunks may take long.
+		n.fail(err) // Report the error now, because the deferred wait for checkpoint uploads may take long.
 	}
 	return err
 }

@@ -16,7 +16,8 @@ func (n *node) applyRevocations(revoked []string) {
 		n.Links.CloseRevoked()
 	}
 
-	// This runs after every reply, because a connection to a revoked coordinator may have been made since.
+	// Check the coordinators even if no name is new: this node may since have reconnected to a coordinator that
+	// was revoked earlier.
 	n.Control.CloseRevoked(n.cfg.Identity.Revoked)
 }
 

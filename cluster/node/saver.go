@@ -19,7 +19,7 @@ import (
 
 // saver uploads this node's share of each checkpoint's chunks in the background (upload.go). Usually it copies the
 // training state first, and training waits only for the copy. A state that is too large to copy is stored in
-// place: it is uploaded from the live vectors, and the next optimizer update waits in Release.
+// place: it is uploaded directly from the trainer's vectors, and Release holds up the next optimizer update meanwhile.
 type saver struct {
 	copying    bool // false if states are stored in place
 	job        job.ID
@@ -33,7 +33,7 @@ type saver struct {
 	mu         sync.Mutex    // guards the fields below, and the copies' fields
 	changed    chan struct{} // closed and replaced when a chunk is stored or fails, or an upload ends
 	copies     []*stateCopy  // the first one is the oldest, and is overwritten next
-	chunkEpoch uint64        // see acknowledge
+	chunkEpoch uint64        // from the leader's last reply; if it changes, all stored chunks are reported again
 	urgent     uint64        // the step that must be saved before machines shut down, or 0
 	skipped    uint64        // the last step whose checkpoint was skipped
 	storeError error         // why the last chunk was not stored
@@ -79,8 +79,8 @@ func prefault(n int64) []byte {
 }
 
 // CheckpointCopies returns how many copies of the state a node keeps for checkpoints, given the number of
-// trainable parameters. A large state has none. A job that saves only on a timer and at its end needs one. Other
-// jobs need two, because the previous copy may still be uploading.
+// trainable parameters. It is 0 if the state is too large to copy, and 1 if the job saves only on a timer and at its
+// end. A job that saves every saveSteps steps gets 2, because one copy may still be uploading when the next is due.
 func CheckpointCopies(saveSteps, maxSteps, trainable int) int {
 	return copiesOf(saveSteps, maxSteps, trainable, checkpoint.LargeState)
 }
@@ -97,7 +97,9 @@ func copiesOf(saveSteps, maxSteps, trainable int, maxCopied int64) int {
 	return 2
 }
 
-// Save implements train.Saver.
+// Save implements train.Saver. It starts to upload this node's share of the chunks of st, given the node's rank and
+// the roster's size. Rank -1 has no share. If all copies are still uploading, the checkpoint is skipped, unless
+// needed is true.
 func (s *saver) Save(st *train.State, rank, size int, needed bool) error {
 	s.prefaulted.Wait()
 	c := s.ensureCopy(st, needed)
@@ -141,7 +143,7 @@ func (s *saver) ensureCopy(st *train.State, isRequired bool) *stateCopy {
 
 	s.giveUp(oldest)
 
-	// Release the lock while copying, which is slow, because heartbeats need it.
+	// Copying is slow, so release the lock meanwhile. Holding it would block the heartbeats.
 	s.mu.Unlock()
 	next := s.newCopy(st, oldest.data)
 	s.mu.Lock()
@@ -189,7 +191,7 @@ func (s *saver) giveUp(c *stateCopy) {
 const storePatience = 5 * time.Second
 
 // Release implements train.Saver. It waits until no upload reads the live state any more, so that the trainer may
-// update it. It returns at once if the saver works on copies.
+// update it. While it waits, it calls stored regularly as a sign of life. It returns at once if the saver copies states.
 func (s *saver) Release(stored func()) {
 	if s.copying {
 		return
@@ -218,9 +220,10 @@ func (s *saver) Release(stored func()) {
 // leader needs to notice that another node's chunks are missing.
 const offerTime = 5 * time.Second
 
-// keepOnOffer keeps the state of an urgent checkpoint available for offerTime after the last upload. A checkpoint
-// is urgent if machines are about to shut down. They may not finish their uploads, and the leader then asks this
-// node for their chunks (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
+// keepOnOffer blocks until offerTime after the last upload if c is an urgent checkpoint, that is, one taken because
+// machines are about to shut down. Those machines may not finish their uploads, and the leader then asks this node
+// to upload their chunks. It can do so only as long as the next optimizer update has not overwritten the state
+// (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
 func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
 	lastBusy := time.Now()
 	for time.Since(lastBusy) < offerTime {
@@ -295,9 +298,9 @@ func (s *saver) report(hb *wire.NodeHeartbeat) {
 	hb.LargeState = !s.copying
 }
 
-// acknowledge records that the leader has received the chunks listed in the last heartbeat. epoch is the reply's
-// wire.NodeReply.ChunkEpoch. A changed epoch means that the leader may not know the earlier chunks, for example
-// after an election, so all chunks are reported again. Epoch 0 acknowledges nothing.
+// acknowledge records that the leader has received the chunks listed in the last heartbeat, so that later heartbeats
+// omit them. epoch is a number in the leader's reply. It changes when the leader may not know the earlier chunks, for
+// example after an election, and all chunks are then reported again. Epoch 0 acknowledges nothing.
 func (s *saver) acknowledge(epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -317,7 +320,7 @@ func (s *saver) acknowledge(epoch uint64) {
 	s.chunkEpoch = epoch
 }
 
-// setCommitted stops reporting the checkpoints up to the saved step.
+// setCommitted records the step of the newest complete checkpoint. Heartbeats no longer list its chunks or older ones.
 func (s *saver) setCommitted(saved uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

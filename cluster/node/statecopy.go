@@ -11,10 +11,10 @@ import (
 	"carillon/train"
 )
 
-// stateCopy is the state of one checkpoint, and the progress of this node's uploads of its chunks.
+// stateCopy holds the training state of one checkpoint, and tracks this node's uploads of its chunks.
 type stateCopy struct {
 	header wire.StoredChunk // describes the state in heartbeats
-	data   []byte           // encoded state; nil if the state is stored in place
+	data   []byte           // the serialized state; nil if it is too large to copy, and is uploaded from the trainer's vectors
 	state  train.State
 
 	started      map[int]bool       // chunks that this node is storing or has stored; nil until the copy has a state
@@ -30,7 +30,7 @@ type stateCopy struct {
 	retryAt      time.Time // earliest time for a new upload after a failed one
 }
 
-// chunkBuffers holds buffers for encoding the chunks of a state that is stored in place.
+// chunkBuffers holds buffers for serializing one chunk at a time, for states that are too large to copy as a whole.
 var chunkBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, checkpoint.ChunkSize)) }}
 
 // encoded returns a range of the encoded state, and a function that frees its memory.

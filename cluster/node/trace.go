@@ -8,8 +8,8 @@ import (
 	"carillon/model/backend"
 )
 
-// TraceEnv is the environment variable that names a directory for traces. Each node then records its programs, copies, all-reduces
-// and updates, and writes them to its TraceFile when it ends.
+// TraceEnv is the environment variable that names a directory for performance traces. If it is set, each node times its
+// compiled programs, memory copies, all-reduces and optimizer updates, and writes the trace to TraceFile when it ends.
 const TraceEnv = "CARILLON_TRACE"
 
 // TraceFile returns the path of a node's trace in a directory.

@@ -85,7 +85,7 @@ func OpenAuthority(dir string) (*Authority, error) {
 }
 
 // Issue writes the files of one process to dir: CA certificate, own certificate and key.
-// For a coordinator it adds the files of its Issuer.
+// A coordinator also gets what it needs to admit new nodes: an intermediate CA, and the key of the join tokens.
 func (a *Authority) Issue(n Name, validity time.Duration, dir string) error {
 	if err := n.check(); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (a *Authority) issueIntermediate(name string, notAfter time.Time, dir strin
 	tmpl.MaxPathLenZero = true
 	tmpl.KeyUsage = x509.KeyUsageCertSign
 	tmpl.PermittedURIDomains = []string{string(Node) + trustDomain}
-	tmpl.PermittedDNSDomainsCritical = true // This flag covers the URI domains too.
+	tmpl.PermittedDNSDomainsCritical = true // Despite its name, this marks all name constraints as critical.
 
 	key, text, err := newKey()
 	if err != nil {

@@ -26,7 +26,7 @@ type Identity struct {
 
 	mu        sync.Mutex // guards the fields below
 	checkedAt time.Time
-	modTimes  [3]time.Time // the files' modification times when they were last read
+	modTimes  [3]time.Time // modification times of the CA, certificate and key files when they were last read
 	roots     *x509.CertPool
 	cert      *tls.Certificate
 	name      Name
@@ -40,7 +40,7 @@ type Files struct {
 	Key  string
 }
 
-// FilesIn returns the paths in a directory that Authority.Issue or CertBundle.Save wrote.
+// FilesIn returns the paths of ca.crt, tls.crt and tls.key in dir.
 func FilesIn(dir string) Files {
 	return Files{
 		CA:   filepath.Join(dir, CAFile),
@@ -144,7 +144,7 @@ func (id *Identity) ServerTLS(allowNoCert bool, roles ...Role) *tls.Config {
 }
 
 // ClientTLS returns the configuration of a client whose server must have one of the roles.
-// Host names are not checked; see the package comment.
+// The server's host name is not checked: machines come and go, so certificates contain no host names.
 func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -157,7 +157,7 @@ func (id *Identity) ClientTLS(roles ...Role) *tls.Config {
 	}
 }
 
-// verify checks a peer's chain at the present time. It counts a failure, and wraps it in ErrRefused.
+// verify checks that a peer's certificate chain is valid now. A failure is counted for Refused, and wraps ErrRefused.
 func (id *Identity) verify(chain []*x509.Certificate, roles []Role) error {
 	_, err := id.check(chain, roles, id.clock.now())
 	if err != nil {
@@ -226,7 +226,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, at time.Time) 
 // reloadInterval is how often the files are checked for changes.
 const reloadInterval = time.Second
 
-// current returns the CAs and this process's certificate, and reads changed files first.
+// current returns the trusted CAs and this process's certificate. It first reloads the files if they have changed.
 func (id *Identity) current() (*x509.CertPool, *tls.Certificate) {
 	id.mu.Lock()
 	due := time.Since(id.checkedAt) >= reloadInterval

@@ -34,7 +34,7 @@ type issuerFiles struct {
 }
 
 // OpenIssuer opens the issuer in a coordinator's directory. It returns nil if there is none,
-// which is the case with a user's own CA.
+// which is the case if the cluster's certificates come from an external CA.
 func OpenIssuer(dir string) (*Issuer, error) {
 	i := &Issuer{dir: dir}
 	_, err := i.read()

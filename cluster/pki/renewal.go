@@ -44,7 +44,8 @@ func (id *Identity) CheckRenewal(machine string, oldCert, request []byte) error 
 		return err
 	}
 
-	// An expired chain is checked at the last moment of its validity.
+	// An expired chain would fail verification, so verify it as of the moment when it expired. Whether that was too
+	// long ago is checked separately below.
 	now := id.clock.now()
 	notAfter := chain[0].NotAfter
 	at := now
