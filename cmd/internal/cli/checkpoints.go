@@ -28,8 +28,9 @@ func checkpointsCommand() *cobra.Command {
 	return cmd
 }
 
-// verb returns a subcommand of `carillon checkpoints`, which opens the job's store and calls the function do. If the
-// usage line ends with NAME, the last argument is passed to that function as the name of a checkpoint.
+// verb builds a subcommand of `carillon checkpoints` from its usage line and help texts. The subcommand opens the
+// job's store, and passes it to the callback. If the usage line ends with NAME, as in "pin RUN NAME", the callback
+// also gets the last argument, which is the name of a checkpoint.
 func (f *storeFlags) verb(
 	use, short, long string, do func(cmd *cobra.Command, s objstore.Store, id job.ID, name string) error,
 ) *cobra.Command {

@@ -33,7 +33,8 @@ func (f *bundleFlags) add(cmd *cobra.Command) {
 	jsonFlag(cmd)
 }
 
-// write calls writeBundles with the path of the executable for the hosts, and tells the user what to do next.
+// write creates the bundles by calling writeBundles, and tells the user what to do with them. writeBundles gets the
+// path of the carillon executable to include in the hosts' bundles, and returns the bundles' paths.
 func (f bundleFlags) write(cmd *cobra.Command, dir string, writeBundles func(program string) ([]string, error)) error {
 	self, err := os.Executable()
 	if err != nil {

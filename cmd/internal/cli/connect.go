@@ -131,7 +131,7 @@ func clusterVerb(
 }
 
 // jobVerb returns a subcommand that sends a request about one job to a cluster. If the usage line has [JOB], the
-// argument is optional, and client.Resolve chooses the job.
+// argument is optional, and defaults to the user's only open job, or to their last job if none is open.
 func jobVerb(use, short, long string, do func(*cobra.Command, *client.Client, job.ID) error) *cobra.Command {
 	args := arguments(1, 1, "JOB")
 	if strings.Contains(use, "[JOB]") {

@@ -90,8 +90,9 @@ func (f coordinatorFlags) run(cmd *cobra.Command) error {
 	return f.serve(ctx, cfg)
 }
 
-// awaitLeave blocks until the coordinator should shut down. With --until-stdin-ends it ignores signals, because Slurm
-// signals all processes at once, and the nodes still need a leader to save their last checkpoint.
+// awaitLeave blocks until the coordinator should shut down. With --until-stdin-ends, as under `carillon launch`, it
+// ignores signals. Slurm signals all processes of a job at once, and if the coordinators exited then, the nodes would
+// have no leader to complete their last checkpoint.
 func (f coordinatorFlags) awaitLeave(ctx context.Context, leave <-chan string, log *slog.Logger) {
 	for {
 		select {

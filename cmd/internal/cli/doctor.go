@@ -40,7 +40,7 @@ The exit status is 1 if a check fails. Paste the output into a bug report.`,
 			}
 
 			if full {
-				// The report is written line by line, because a device may crash this process.
+				// Write each line to the file as it is printed, so that the report survives if a device crashes this process.
 				file, err := os.Create(out)
 				if err != nil {
 					return err

@@ -95,7 +95,7 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	}
 
 	if _, tooLarge := errors.AsType[*carillon.TooLargeError](err); tooLarge {
-		// Dropping the error's type suppresses the hint to use --force, which this command lacks.
+		// A TooLargeError is printed with a hint to use --force. This command has no such flag, so return only the text.
 		return errors.New(err.Error())
 	}
 	return err

@@ -36,7 +36,7 @@ func printHelp(cmd *cobra.Command, _ []string) {
 		add("Commands:\n", commandList(cmd, ""))
 	}
 
-	cmd.Flags().SortFlags = false // The common flags are defined first.
+	cmd.Flags().SortFlags = false // Keep the order of definition, which has the most used flags first.
 	add("Flags:\n", cmd.Flags().FlagUsagesWrapped(width))
 
 	fmt.Fprintln(cmd.OutOrStdout(), strings.Join(sections, "\n\n"))

@@ -34,8 +34,8 @@ import (
 	"carillon/study/verify"
 )
 
-// hints name the flag or the command that fixes an error. The errors of libraries mention neither, because they
-// also reach users of the Go API.
+// hints maps errors to the flag or command that fixes them. The errors' own messages cannot mention flags or commands,
+// because users of the Go API see them too.
 var hints = []struct {
 	matches func(error) bool
 	text    string
@@ -126,8 +126,8 @@ func hintForMissingFile(err error) string {
 		return "~ and variables are not expanded: write the full path"
 	}
 
-	// Suggest a similar name only for data files and recipes, whose names the user has typed. Other files, such as the
-	// numbered weight files of a model, always have similar names.
+	// Suggest a similar name only for data files and recipes, where the user may have made a typo. For other files it
+	// would mislead: if one of a model's numbered weight files is missing, the next one is no substitute.
 	isNamedByUser := records.IsFileName(path) || isYAML(path)
 	if similar, ok := hub.SimilarFile(path); ok && isNamedByUser {
 		return "did you mean " + similar + "?"

@@ -65,7 +65,8 @@ func setFlag(cmd *cobra.Command, set *[]string) {
 }
 
 // keyChanges converts the shorthand flags on the command line to recipe changes: --lr 1e-4 becomes
-// "learning_rate=1e-4". It returns an error if a value is invalid, or conflicts with overrides, the values of --set.
+// "learning_rate=1e-4". The overrides parameter holds the values of --set. It is an error if one of them gives the
+// same key a different value, or if a flag's value is invalid.
 func keyChanges(cmd *cobra.Command, overrides []string) (changes []string, err error) {
 	var given []*pflag.Flag
 	cmd.Flags().Visit(func(f *pflag.Flag) {
@@ -96,7 +97,7 @@ func keyChanges(cmd *cobra.Command, overrides []string) (changes []string, err e
 	return changes, nil
 }
 
-// valueOf returns a flag's value in the syntax of Recipe.With.
+// valueOf formats a flag's value as the VALUE of --set KEY=VALUE. In --template it expands escapes such as \n.
 func valueOf(f *pflag.Flag) string {
 	if list, ok := f.Value.(pflag.SliceValue); ok {
 		// The list is written as JSON, because an item may contain a comma.
@@ -108,7 +109,7 @@ func valueOf(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// allChanges returns all recipe changes as key=value: first the shorthand flags, then overrides, the values of --set.
+// allChanges returns all recipe changes as key=value: those of the shorthand flags, followed by the given values of --set.
 func allChanges(cmd *cobra.Command, overrides []string) ([]string, error) {
 	changes, err := keyChanges(cmd, overrides)
 	return append(changes, overrides...), err

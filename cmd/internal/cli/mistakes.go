@@ -48,7 +48,8 @@ var commandSynonyms = []synonym{
 	{"version", "--version"},
 }
 
-// flagSynonyms apply only to commands that have the suggested flag. Synonyms of recipe keys are in package recipe.
+// flagSynonyms maps other programs' flags to Carillon's. An entry applies only to commands that have the flag with
+// which its replacement begins. Synonyms of recipe keys are in package recipe.
 var flagSynonyms = []synonym{
 	{"base-model", "--base MODEL"},
 	{"lora qlora", "--method lora, and for QLoRA --set load_in_4bit=true"},
@@ -180,7 +181,7 @@ func commandsNamed(cmd *cobra.Command, name string) (paths []string) {
 // flagError returns the error for flags that cannot be parsed.
 func flagError(cmd *cobra.Command, err error) error {
 	if isParent(cmd) && cmd.Flags().NArg() > 0 {
-		// The flag belongs to a subcommand that does not exist.
+		// In `carillon trian --base x`, the real mistake is the unknown command, so report that instead of the flag.
 		return unknownCommand(cmd, cmd.Flags().Arg(0))
 	}
 

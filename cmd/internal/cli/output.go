@@ -43,7 +43,7 @@ func printValue(cmd *cobra.Command, name, value string) error {
 	return printResult(cmd, map[string]string{name: value}, value+"\n")
 }
 
-// aligned calls write(w, v), and returns the output with its tab-separated cells aligned in columns.
+// aligned formats v with the given function, and returns the text with its tab-separated cells aligned in columns.
 func aligned[T any](write func(io.Writer, T), v T) string {
 	var b strings.Builder
 	write(&b, v)

@@ -153,7 +153,7 @@ func fileOf(args []string) (string, error) {
 		return "", nil
 	}
 
-	// An argument such as new.csv is meant as a file, so it must not be taken for a text.
+	// The argument looks like a file name, such as new.csv. Report that the file is missing, instead of using it as a text.
 	if err != nil {
 		return "", err
 	}

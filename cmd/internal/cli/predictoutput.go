@@ -115,7 +115,7 @@ func (p *predictor) print(format func(io.Writer, carillon.Chunk) error) error {
 
 	err := p.predict(func(c carillon.Chunk) error {
 		if p.view.terminal {
-			p.view.end() // The next chunk draws the status line again.
+			p.view.end() // Clear the status line before printing. It is drawn again for the next batch.
 		}
 		if err := format(out, c); err != nil {
 			return err

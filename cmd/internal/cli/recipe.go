@@ -14,7 +14,7 @@ import (
 	"carillon/run"
 )
 
-// recipeArguments are the arguments of the commands that have recipeFlags.
+// recipeArguments is the arguments' part of the usage line, for the commands that read a recipe.
 const recipeArguments = "(DATA --base MODEL | RECIPE | RUN)"
 
 var oneRecipe = arguments(1, 1, "a data file, a recipe or a run")
@@ -25,7 +25,7 @@ type recipeFlags struct {
 	replay replayFlag
 	set    []string
 
-	// weightsOptional is set by commands that only inspect the plan, and so work without the base model's weights.
+	// weightsOptional is set by commands that train nothing, such as preview, and so work without the base model's weights.
 	weightsOptional bool
 }
 
@@ -92,7 +92,7 @@ func recipeOfRun(dir string) (carillon.Recipe, error) {
 	return r.Settings()
 }
 
-// newPlan returns the plan of a new job.
+// newPlan loads the recipe for a data file, recipe file or run, applies the flags, and prepares it as a new job.
 func (f recipeFlags) newPlan(cmd *cobra.Command, env carillon.Env, file string) (*carillon.Plan, error) {
 	recipe, err := f.recipe(cmd, file)
 	if err != nil {

@@ -18,7 +18,8 @@ func (f *replayFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar((*[]string)(f), "replay", nil, "mix in `FILE[=0.1]`, against forgetting")
 }
 
-// apply returns the recipe with a replayed dataset added for each --replay flag.
+// apply returns the recipe with an extra dataset for each --replay flag. Its examples are mixed into the training data
+// to reduce forgetting.
 func (f replayFlag) apply(cmd *cobra.Command, recipe carillon.Recipe) (carillon.Recipe, error) {
 	for _, value := range f {
 		path, fraction := splitFraction(value)

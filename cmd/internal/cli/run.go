@@ -67,7 +67,8 @@ func (f runFlags) env(cmd *cobra.Command) (carillon.Env, *view) {
 	return env, v
 }
 
-// plan makes the plan for a recipe, a data file, or the directory of a run.
+// plan prepares the job that arg names: a recipe, a data file, or the directory of a run. With --resume, the job
+// continues from its newest checkpoint.
 func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner carillon.Runner) (*carillon.Plan, error) {
 	changed := cmd.Flags().Changed
 	if f.name != "" && job.IDFor(f.name) != job.ID(f.name) {
@@ -79,7 +80,8 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return nil, usage(cmd, "%s is a run: --resume continues it, and --out DIR trains its recipe again", arg)
 	}
 	if repeatsRun && !changed("store") {
-		// The recipe's store already holds the earlier run's checkpoints, so reset it to the default.
+		// The copied recipe may name a store, which already holds the earlier run's checkpoints. Clear that key, so
+		// that the new run uses the default store.
 		f.set = append([]string{"store="}, f.set...)
 	}
 
@@ -99,8 +101,9 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 		return plan(recipe)
 	}
 
-	// --metric implies load_best_model_at_end. The exception is a linear model that is fitted without steps, and so has
-	// no checkpoints. Whether a job is fitted depends on its task, which is known only after planning.
+	// --metric chooses among checkpoints, so it implies load_best_model_at_end. But some methods may instead fit a
+	// linear model in one go, without steps or checkpoints. That depends on the task, which is known only after
+	// planning. For such a method, first plan without the setting, and keep that plan if it is such a fit.
 	if job.MethodNamed(recipe.Spec().Method).Fitted {
 		p, err := plan(recipe)
 		if err != nil {
@@ -257,7 +260,8 @@ func againCommand(cmd *cobra.Command, r *carillon.Run, store, suffix string, cha
 		name, _ := r.Job.Split()
 		args = append(args, "--name", string(name)+suffix)
 	} else if store != "" {
-		// The recipe's store already holds this run's checkpoints, so reset it to the default.
+		// The recipe names a store, which already holds this run's checkpoints. Clear that key, so that the new run
+		// uses the default store.
 		changes = append(slices.Clip(changes), "store=")
 	}
 

@@ -30,7 +30,8 @@ func (f *storeFlags) add(cmd *cobra.Command) {
 	flags.StringVar((*string)(&f.Job), "job", "", "`id` of the job, if the store holds several; NAME@OWNER for another user's")
 }
 
-// storedJob returns the job that the flags select. Its user is taken from the certificate, if there is one.
+// storedJob returns the job that the flags select. If the caller has a cluster certificate, the result includes the
+// user name in it, so that "--job NAME" also finds the caller's own job NAME@USER.
 func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
 	cert := certFlags{dir: cmp.Or(f.cluster.cert.dir, os.Getenv("CARILLON_TLS"))}
 	user, _ := cert.identity(cmd, pki.UserRoles...) // The error is ignored, because the store needs no certificate.
@@ -39,7 +40,8 @@ func (f storeFlags) storedJob(cmd *cobra.Command) carillon.StoredJob {
 	return f.StoredJob
 }
 
-// runOrStore returns an argument check that expects a run directory and n more arguments. --store makes the run optional.
+// runOrStore returns an argument check that expects a run directory and n more arguments. With --store, the run
+// directory may be omitted. The parameter what describes the arguments in the error message.
 func runOrStore(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if store, _ := cmd.Flags().GetString("store"); store != "" {

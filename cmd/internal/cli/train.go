@@ -110,7 +110,8 @@ func (f *trainFlags) parse(cmd *cobra.Command) (err error) {
 		return err
 	}
 
-	// A study uses the last checkpoint. Selecting the best one on a fold's validation data would inflate its score.
+	// With --metric, a run normally exports the checkpoint with the best validation score. A study must use the last
+	// checkpoint instead: it scores each fold on that same validation data, so choosing the best would inflate the score.
 	f.keepsLast = f.study.wanted()
 	return nil
 }

@@ -84,8 +84,9 @@ func (f trialFlags) check(cmd *cobra.Command) error {
 	return checkFolds(cmd, f.Folds)
 }
 
-// sayHowToContinue converts the error that has ended a series of trials. If the user interrupted a command that has
-// --resume, it prints how to continue, and returns ErrStopped.
+// sayHowToContinue returns the error to report after a series of trials has ended with err. That is err itself, unless
+// the user interrupted the command. In that case, if the command has a --resume flag, it prints how to continue and
+// returns ErrStopped; otherwise it returns the context's error.
 func sayHowToContinue(cmd *cobra.Command, err error) error {
 	if cmd.Context().Err() == nil {
 		return err

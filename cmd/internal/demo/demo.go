@@ -94,7 +94,8 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 		return err
 	}
 
-	// Only the hash of the second run matters. Setting OnResult skips the sample answers and the base model's evaluation.
+	// Only the adapter's hash is needed from the second run. Train treats a run with an OnResult callback as a trial,
+	// and saves the time for sample answers and for evaluating the base model. Hence the empty callback.
 	d.note("the same job on 1 node, without failures")
 	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
 	if err != nil {
@@ -114,7 +115,8 @@ func (d *demo) choose(ctx context.Context) (*carillon.Plan, error) {
 		return nil, err
 	}
 	if choice.Fallback {
-		// Training never falls back to another backend by itself, so the demo selects the fallback by name.
+		// The preferred backend is unavailable, and Choose has found a slower one. Training does not accept such a
+		// fallback unless it is requested by name, so request it.
 		d.note("backend: %s", choice.Why)
 		d.env.Backend = choice.Name
 	}

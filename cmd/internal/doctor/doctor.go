@@ -122,7 +122,8 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 		return c, false
 	}
 
-	// A fallback counts as a failure, because the user wants to know why the device or XLA is not used.
+	// A fallback means that XLA or the machine's device could not be used, and a slower backend was chosen. The
+	// remaining checks can run on it, but report it as a failure, because it is what the user needs to fix.
 	if c.Fallback {
 		d.fail("backend", c.Why)
 	} else {

@@ -119,8 +119,8 @@ func (r result) String() string {
 	return fmt.Sprintf("digest %.16s, loss %.4f, %.0f tokens/s", r.digest, r.loss, r.tokensPerSecond)
 }
 
-// train runs the test job on the given devices, or on all if devices is nil. It exports and evaluates nothing, so
-// that this process does not open a device.
+// train runs the test job on the given devices, or on all if devices is nil. Training happens in child processes.
+// Export and evaluation are skipped, because they would open a device in this process too.
 func (d *doctor) train(ctx context.Context, j *testJob, name string, devices []int) (result, error) {
 	env := carillon.Env{Backend: j.choice.Name, Devices: devices, Offline: d.env.Offline}
 	d.env.Progress("training", 0, 0)

@@ -46,7 +46,7 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 	}
 	report("cached programs", func() (string, error) { return m.cachedPrograms(ctx) })
 
-	// This check comes last, because the device may not recover from it.
+	// This check tries to exhaust the device's memory. It comes last, because the device may not recover from that.
 	if be.Choice().Memory > 0 {
 		report("out of memory", m.outOfMemory)
 	}
@@ -91,7 +91,8 @@ func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, err
 	return estimate.MeasureLoRALane(m.device, p.Spec)
 }
 
-// lane measures one lane, and reports its time per transformer block. The model's other layers are negligible.
+// lane times the forward and backward pass of one micro-batch with LoRA. It reports the total time divided by the
+// number of transformer blocks, since the test model's other layers take negligible time.
 func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 	l, err := m.measureLane(ctx, flash)
 	if !flash {

@@ -79,7 +79,8 @@ func (d *doctor) trace(ctx context.Context, j *testJob, file string) {
 	}
 }
 
-// offloadingLimit returns a device memory limit that forces offloading, in bytes: 1/8 above the job's predicted minimum.
+// offloadingLimit returns a device memory limit, in bytes, that forces the test job to offload tensors to the host.
+// The limit is 1/8 above the memory that the job is predicted to need when it offloads as much as possible.
 func (d *doctor) offloadingLimit(ctx context.Context, j *testJob) (int64, error) {
 	env := carillon.Env{Backend: j.choice.Name, Offline: d.env.Offline}
 	p, err := j.plan(ctx, env, "prediction")
