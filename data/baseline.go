@@ -17,8 +17,9 @@ import (
 	"carillon/internal/english"
 )
 
-// CheckBaseline checks that a column can serve as a baseline: it must hold predictions of the same kind as the examples'
-// outputs. Only validation examples are checked, unless scoresAll is set. An empty name means no baseline, and is valid.
+// CheckBaseline checks that a column can serve as a baseline, that is, as existing predictions whose scores are compared
+// with the model's. The column must hold values of the same kind as the examples' outputs. Only validation examples are
+// checked, unless scoresAll is set. An empty column name means no baseline, and is valid.
 func (c *Corpus) CheckBaseline(column string, scoresAll bool) error {
 	if column == "" {
 		return nil
@@ -142,7 +143,8 @@ func outputOf(x schema.Example) any {
 	return nil
 }
 
-// dateOf parses a split key that splitKeyOf has formatted as a date. It returns the zero time for any other key.
+// dateOf parses an example's SplitKey, which has the form "2006-01-02" or "2006-01-02 15:04:05" if the split_by column
+// holds dates. It returns the zero time for any other key.
 func dateOf(key string) time.Time {
 	t, err := time.Parse(time.DateTime, key)
 	if err != nil {
@@ -163,6 +165,7 @@ func subtractPeriod(t time.Time, n int, unit string) time.Time {
 		n *= 12
 	}
 
+	// Day 0 of a month is the last day of the month before, so go back n-1 months, and then to day 0.
 	endOfEarlierMonth := t.AddDate(0, 1-n, -t.Day())
 	isEndOfMonth := t.AddDate(0, 0, 1).Day() == 1
 	if isEndOfMonth || t.Day() > endOfEarlierMonth.Day() {

@@ -26,11 +26,12 @@ type Tokenized struct {
 	tok      *tokenizer.Tokenizer
 	info     shard.Info
 	rows     []shardRow
-	pools    []shard.Pool // sampling pools; nil if an epoch uses every row exactly once
+	pools    []shard.Pool // subsets of rows, each with its number of draws per epoch; nil if an epoch uses every row once
 }
 
-// Tokenize tokenizes the data for a resolved spec. Rows keep the order of the data, except that concatenated texts
-// come last, and then replayed rows.
+// Tokenize tokenizes the data for a spec whose defaults have all been filled in. Rows keep the order of the data, with
+// two exceptions. Rows cut from concatenated texts (packing_strategy: wrapped) come after the other rows, and the rows of
+// datasets with replay: true come last.
 func (c *Corpus) Tokenize(ctx context.Context, spec job.Spec, m Model, env Env) (t *Tokenized, err error) {
 	t = &Tokenized{settings: rowSettingsOf(spec), seed: spec.Seed, tok: m.Tokenizer}
 	if t.rows, t.Report, err = c.tokenizeRows(ctx, t.settings, m.Tokenizer, m.ContextLength, env); err != nil {

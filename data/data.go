@@ -59,7 +59,8 @@ func readAll(ctx context.Context, settings ReadSettings, base tasks.Base, env En
 	return all, report, nil
 }
 
-// read reads a training, test or replayed dataset. earlierSources describes the datasets that were already read.
+// read reads the dataset. earlierSources describes the datasets that were already read. The column settings of the
+// first of them are the defaults for a test dataset, and for a dataset with replay: true.
 func (s recipeDataset) read(
 	ctx context.Context, settings ReadSettings, base tasks.Base, earlierSources []Source, env Env,
 ) ([]schema.Example, Source, error) {
@@ -87,7 +88,7 @@ type recipeDataset struct {
 	job.Dataset
 	key        string // such as datasets[0]
 	validation bool   // from test_datasets
-	set        int    // value for schema.Example.Set
+	set        int    // i+1 for datasets[i] if it has a sampling weight, otherwise 0
 }
 
 // recipeDatasets returns the entries of the recipe's datasets, followed by the entries of its test_datasets.

@@ -19,8 +19,9 @@ type contentHash [16]byte
 
 func (f contentHash) String() string { return hex.EncodeToString(f[:]) }
 
-// dropDuplicates counts the examples that equal an earlier one of the same split, and
-// removes them if drop is set. Chunks of a longer text are not compared.
+// dropDuplicates counts the examples that equal an earlier one, and removes them if drop is set. A training example is
+// never a duplicate of a validation example, or vice versa. A long text may have been read as several consecutive
+// examples; such chunks are always kept.
 func (s *exampleSet) dropDuplicates(drop bool) int {
 	type content struct {
 		contentHash
@@ -61,7 +62,8 @@ func (s exampleSet) validationInputs() map[contentHash]bool {
 			validation[inputOf(x)] = true
 		}
 
-		// The score of a pair also leaks the score of the reversed pair.
+		// Scores such as similarity are symmetric: training on the pair (b, a) would reveal the score of the
+		// validation pair (a, b). So the reversed pair counts as a validation input too.
 		if x.Validation && x.Type == schema.TypeRegression && x.Text2 != "" {
 			validation[inputOf(schema.Example{Text: x.Text2, Text2: x.Text})] = true
 		}

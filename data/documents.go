@@ -14,12 +14,13 @@ import (
 
 // This file holds the code shared by embedding models and rerankers, which compare a text with documents.
 
-// tokenizeDocuments returns a group whose row i holds inputs[i] and the score targets[i]. If any row is dropped or
-// unusable, the whole group is left out.
+// tokenizeDocuments tokenizes the inputs of example x into one group of rows. Row i holds the tokens of inputs[i], with
+// targets[i] as its target score. If any row is dropped or unusable, the whole group is left out.
 func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
 	var g shard.Group
 	if x.Label != "" {
-		// A hash collision is harmless: the two classes merely do not serve as each other's negatives.
+		// Documents of the same class must not be used as each other's in-batch negatives, so the group carries a class
+		// id, which is a hash of the label. A collision is harmless: the two classes merely lose some negatives.
 		g.Class = 1 + int32(rng.HashName(x.Label)%math.MaxInt32)
 	}
 

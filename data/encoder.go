@@ -18,7 +18,7 @@ import (
 type encoder struct {
 	types          []string // accepted record types
 	encoderDecoder bool     // the task requires an encoder-decoder model, such as T5
-	byQuery        bool     // the query (Text) is the default split key
+	byQuery        bool     // by default, the validation split keeps all examples of one query (Text) together
 
 	// prepare checks the examples, and fills in the task-specific fields of facts, such as the labels. It must be idempotent.
 	prepare func(c *Corpus, settings taskSettings, facts *recipe.Data) error
@@ -33,7 +33,8 @@ type encoder struct {
 	warnings func(t *exampleTokenizer, examples []schema.Example) []string
 	// completeInfo sets the task's own fields of the shard's header.
 	completeInfo func(info *shard.Info, tok *tokenizer.Tokenizer) error
-	// forEvaluation applies the changes that batching makes to a validation row, such as the masking of masked_lm.
+	// forEvaluation returns a row as the model would receive it in a validation batch. For example, masked_lm
+	// normally masks tokens only when a batch is built, so this function applies those masks.
 	forEvaluation func(t *exampleTokenizer, row shard.Example) shard.Example
 	// preview decodes the labels of row i into p, whose input is already decoded. For a group of rows, it sets p.Headings.
 	preview func(t *Tokenized, i int, p *PreviewRow)

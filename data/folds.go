@@ -11,9 +11,11 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// holdOutFold holds out one of num_folds folds. Examples with the same split key stay in one fold. With dates, the folds
-// follow each other in time, after an initial period that is only trained on. Examples newer than the fold are removed,
-// because a model must not learn from the future.
+// holdOutFold divides the examples into settings.NumFolds folds for cross-validation, and marks fold settings.Fold as the
+// validation set. Examples with the same split key (their split_by value, or else their input) stay in one fold.
+//
+// If the keys are dates, the folds follow each other in time, after an initial period that is only trained on. Examples
+// newer than the validation fold are then removed, because a model must not learn from the future.
 func (v *ValidationSplit) holdOutFold(examples *exampleSet, settings ReadSettings) error {
 	index := examples.indexByKey()
 	parts := settings.NumFolds
@@ -118,9 +120,12 @@ func (f *foldSize) add(classes map[string]int) {
 	}
 }
 
-// crowding returns the cost of adding examples to the fold: the sum over all classes c of added[c] * f.classes[c] / sizes[c]².
-// added counts the new examples, and sizes the whole dataset. The fold with the lowest cost has the smallest increase in
-// the sum of (f.classes[c] / sizes[c])², so choosing it spreads each class evenly.
+// crowding measures how well the classes of some new examples are already represented in the fold. added holds the number
+// of new examples per class, and sizes the number per class in the whole dataset.
+//
+// The classes are spread evenly if the sum of (f.classes[c] / sizes[c])², over all folds f and classes c, is minimal. The
+// result is proportional to the part of that sum's increase that depends on which fold receives the new examples:
+// the sum over c of added[c] * f.classes[c] / sizes[c]².
 func (f *foldSize) crowding(added, sizes map[string]int) (sum float64) {
 	for _, class := range slices.Sorted(maps.Keys(added)) {
 		sum += float64(added[class]*f.classes[class]) / float64(sizes[class]*sizes[class])
@@ -152,8 +157,9 @@ func foldsInTime(index keyIndex, numFolds int) map[string]int {
 
 // keepFraction subsamples the training set to the fraction train_share, for a learning curve. A share of 0 keeps everything.
 //
-// It visits the split keys in random order, and keeps a key's examples if any of their classes has not reached its share
-// yet. A smaller subset is thus contained in every larger one, and no class is lost.
+// Examples with the same split key are kept or removed together. The keys are visited in a random order that does not
+// depend on share. A key is kept if, for one of its classes, the keys before it hold less than that share of the class's
+// examples. A smaller subset is thus contained in every larger one, and no class is lost.
 func (s *exampleSet) keepFraction(share float64, seed uint64) (removed int) {
 	if share == 0 || share == 1 {
 		return 0

@@ -62,7 +62,8 @@ func appendExample(b []byte, x *schema.Example) []byte {
 
 // appendLists appends an example's lists of words, labels or documents, if it has any.
 func appendLists(b []byte, x *schema.Example) []byte {
-	// A classification example gets its Positives from other examples (see pairByClass), so they are not hashed.
+	// When an embedding model trains on labeled texts, Positives is filled in later, with another text of the same
+	// class. That text is not part of the example's own content, so documents are hashed only if there is no label.
 	hasDocuments := len(x.Positives)+len(x.Negatives) > 0 && x.Label == ""
 	if !hasDocuments && len(x.Words)+len(x.Labels)+len(x.Absent) == 0 {
 		return b

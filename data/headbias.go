@@ -35,7 +35,8 @@ func (t *Tokenized) HeadBias() []float32 {
 	return bias
 }
 
-// labelCounts returns the expected count of each label in an epoch, and the number of rows in an epoch.
+// labelCounts returns the expected count of each label in an epoch, and the number of rows in an epoch. With weighted
+// sampling, each row counts as often as an epoch draws it on average.
 func (t *Tokenized) labelCounts() (counts []float64, rows float64) {
 	counts = make([]float64, len(t.settings.Labels))
 	for _, row := range t.rows {

@@ -8,7 +8,8 @@ import (
 )
 
 // inputFormat describes how a record is turned into the model's input, so that inference can do the same. It uses the
-// column names of the first dataset. Package recipe later adds the settings that come from the recipe.
+// column names of the first dataset. It sets only what follows from the data; settings such as source_prefix are added
+// later, when the recipe is resolved.
 func (c *Corpus) inputFormat() job.InputFormat {
 	var d job.Dataset
 	if len(c.report.Sources) > 0 {

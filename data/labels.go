@@ -60,7 +60,9 @@ func (c *Corpus) NameClasses(labels []string) bool {
 	return renamed || named
 }
 
-// nameClasses replaces each class number i by labels[i], and reports whether it did. Numeric labels are not applied.
+// nameClasses replaces each class number i by labels[i], and reports whether it did. It does nothing unless the classes
+// are indexes into labels, including 0. It also does nothing if labels contains a number: with the labels "1" and "0",
+// for example, the class 0 is already a name.
 func (s exampleSet) nameClasses(labels []string) bool {
 	found := s.classes()
 	isTakenOrNumber := func(name string) bool { return found[name] || isNumber(name) }
@@ -102,7 +104,8 @@ func (c *Corpus) fileClasses() []string {
 	return c.report.Sources[0].Classes
 }
 
-// inFileOrder returns the labels in the order of fileClasses. If any label is missing there, the order is unchanged.
+// inFileOrder returns the labels in the order in which the first dataset's file declares its classes. If the file does
+// not declare all of them, it returns labels unchanged.
 func (c *Corpus) inFileOrder(labels []string) []string {
 	ordered := slices.DeleteFunc(slices.Clone(c.fileClasses()), func(name string) bool { return !slices.Contains(labels, name) })
 	if !slices.Equal(slices.Sorted(slices.Values(ordered)), slices.Sorted(slices.Values(labels))) {

@@ -14,9 +14,11 @@ import (
 
 // This file is about jobs that start from a fine-tuned model, which has learned an input format.
 
-// KindAtStart returns the kind of model that a job's records are formatted for. It differs from the base model's kind only
-// in whether a decoder counts as a chat model. The recipe's chat_template takes precedence, then the format that the model
-// was fine-tuned with earlier (learned), and finally the base model's own kind.
+// KindAtStart returns the kind of model for which a job should format its records. That is base, the base model's kind,
+// except that a decoder may switch between plain prompts (tasks.Decoder) and a chat template (tasks.ChatModel).
+//
+// If the recipe sets chat_template, the result is ChatModel. Otherwise the job continues in the style of learned, the
+// input format with which the model was fine-tuned earlier. If that format has no style either, the result is base.
 func KindAtStart(base tasks.Base, r recipe.Recipe, learned job.InputFormat) tasks.Base {
 	switch {
 	case base != tasks.Decoder && base != tasks.ChatModel:

@@ -13,7 +13,7 @@ import (
 // removal of duplicates.
 type Corpus struct {
 	examples exampleSet
-	replayed exampleSet // examples that are mixed in against forgetting; nil if there are none
+	replayed exampleSet // examples of datasets with replay: true, mixed in to reduce forgetting; nil if there are none
 	report   Report
 }
 
@@ -50,8 +50,10 @@ func (c *Corpus) SetSplitKeys(name string) {
 	}
 }
 
-// Load reads the data of a spec, and holds out the validation set. If column settings must be inferred, it assumes that the
-// base model is a decoder. A resolved spec states the types of its datasets, and thus loads correctly for any base model.
+// Load reads the data of a spec, and holds out the validation set.
+//
+// If a dataset does not state its type and columns, they are inferred, and the result depends on the kind of base model.
+// Load assumes a decoder. The assumption does not matter for a spec from Corpus.Resolve, which states the types.
 func Load(ctx context.Context, spec job.Spec, env Env) (*Corpus, error) {
 	return loadFor(ctx, spec, tasks.Decoder, env)
 }
@@ -73,8 +75,9 @@ func Read(ctx context.Context, settings ReadSettings, base tasks.Base, env Env) 
 	return c, err
 }
 
-// Open reads and splits the data of a recipe. The default size of the validation set depends on the data, so Open fills
-// in facts.Split before it splits.
+// Open reads the data of a recipe, and holds out the validation set. The default of val_set_size depends on the number of
+// examples, and on whether they can be split at all. So Open first reads the data, records both in facts.Split, and
+// resolves the recipe's defaults again before it splits.
 func Open(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, base tasks.Base, env Env) (*Corpus, error) {
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {

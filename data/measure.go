@@ -14,9 +14,11 @@ import (
 	"carillon/job/tasks"
 )
 
-// Measure adds the number and the lengths of the examples to facts, which Resolve must have filled in first. It returns
-// the resulting spec, including learning rate, batch size, steps and lengths. It also repairs a chat template whose
-// answers have no end token (see chat.Template.WithEnd).
+// Measure adds the number and the lengths of the examples to facts, the properties from which the recipe's defaults are
+// derived. It returns the resulting spec, including learning rate, batch size, steps and lengths. Call Resolve first.
+//
+// If the chat template puts no end token after an answer, the model could not learn to stop. Measure then stores a
+// repaired template in facts.
 func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Facts, tok *tokenizer.Tokenizer, env Env) (job.Spec, error) {
 	spec, _, err := recipe.Resolve(r, *facts)
 	if err != nil {
@@ -30,7 +32,8 @@ func (c *Corpus) Measure(ctx context.Context, r recipe.Recipe, facts *recipe.Fac
 	facts.Files.ChatTemplate = cmp.Or(template, facts.Files.ChatTemplate)
 	facts.Base.MinLength = minSequenceLen(tok)
 
-	// The lengths are not measured yet, so this spec holds their upper limits.
+	// Measuring the examples takes a spec to tokenize with, but defaults such as sequence_len depend on the result.
+	// So resolve a provisional spec first, in which these defaults are upper limits.
 	if spec, _, err = recipe.Resolve(r, *facts); err != nil {
 		return spec, err
 	}
@@ -76,7 +79,8 @@ func (c *Corpus) measureLengths(
 	var report Report
 
 	if recipe.LimitFollowsData(r, spec, *facts) {
-		// This pass may raise sequence_len, so records that exceed the provisional value must not cause an error.
+		// The default sequence_len may rise to fit the data, so that answers are not cut off. This first pass finds the
+		// examples' full lengths. An example above the provisional limit may fit the final one, so it is no error yet.
 		lenient := rowSettingsOf(spec)
 		if lenient.ExcessLengthStrategy == "error" {
 			lenient.ExcessLengthStrategy = "drop"
@@ -96,7 +100,8 @@ func (c *Corpus) measureLengths(
 		return nil
 	}
 
-	// Reuse the rows of the first pass if they are complete. Otherwise tokenize with the final limit.
+	// If the pass above has run, and has neither dropped nor truncated an example, reuse its rows. Otherwise tokenize
+	// with the final length limit.
 	settings := rowSettingsOf(spec)
 	if rows == nil || report.Dropped+report.Truncated > 0 {
 		if rows, report, err = c.tokenizeRows(ctx, settings, tok, 0, env); err != nil {
@@ -110,7 +115,8 @@ func (c *Corpus) measureLengths(
 	return err
 }
 
-// measureRows appends the token count of each row to facts.Lengths, and the counts within each group to facts.Groups.
+// measureRows appends the token count of each row to facts.Lengths. If the task's examples are groups, such as a chosen
+// and a rejected answer, it also appends the lengths of each group's rows to facts.Groups.
 func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.Tokens) {
 	for _, x := range rows {
 		facts.Lengths = append(facts.Lengths, len(x.Tokens))
@@ -123,15 +129,18 @@ func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.
 		}
 	}
 
-	// sequence_len is derived from these lengths. Raise the longest to minLength, so that it is valid even for tiny texts.
+	// The default sequence_len is derived from these lengths, but must be at least minLength. If all texts are
+	// shorter than that, pretend that the longest has minLength tokens.
 	longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
 	facts.Lengths[longest] = max(facts.Lengths[longest], minLength)
 }
 
-// endTurns repairs a chat template that does not end its answers with a usable special token. It returns the text of
-// the repaired template, or "" if no repair is made. It adds warnings to the report about the missing token, and about
-// chat_template_kwargs that the template ignores. untrainedEnd means that the template has an end-of-turn token which
-// the model has never learned, and which the method cannot train.
+// endTurns repairs a chat template that does not end its answers with a usable special token, without which the model
+// cannot learn to stop. It returns the text of the repaired template, or "" if no repair is made. It adds warnings to the
+// report about the missing token, and about chat_template_kwargs that the template ignores.
+//
+// untrainedEnd means that the template has an end-of-turn token, but an unusable one: the base model was never trained on
+// that token, and the fine-tuning method cannot train it.
 func (c *Corpus) endTurns(spec job.Tokenization, tok *tokenizer.Tokenizer, untrainedEnd bool) (string, error) {
 	if !slices.ContainsFunc(c.examples, isChat) {
 		return "", nil

@@ -35,7 +35,7 @@ type Part struct {
 // cell is a combination of set, class and balance_by value (stratum). The rows of a cell form one pool. The class and the
 // stratum are zero unless the recipe balances by them.
 type cell struct {
-	set     int // see schema.Example.Set
+	set     int // i+1 for a weighted datasets[i], or 0 for the unweighted datasets
 	class   int32
 	stratum string
 }
@@ -57,8 +57,9 @@ func setSizes(keys job.Data, examples []schema.Example) []int {
 
 // drawsOfSets returns how many rows an epoch draws from each set, given the sizes of the sets.
 //
-// An epoch is one pass over set 0, and the other sets are scaled to match: with 900 unweighted rows, a dataset with the
-// fraction 0.1 gets 100 draws. If every dataset has a weight, all datasets that are not replayed take the place of set 0.
+// An epoch is one pass over set 0, the unweighted data, and the other sets are scaled to match: with 900 unweighted rows,
+// a dataset that should make up 0.1 of the epoch gets 100 draws. If every dataset has a weight, set 0 is empty. The scale
+// is then chosen so that the datasets without replay: true together get as many draws as they have rows.
 func drawsOfSets(keys job.Data, sizes []int) []float64 {
 	draws := keys.Fractions()
 	rows := sizes[0]
@@ -206,8 +207,8 @@ func (r Report) EpochRows() (n int) {
 	return cmp.Or(n, r.Train)
 }
 
-// mixLines returns the report's line for each of the Parts. The loss is a mean over tokens, so the lines also give each
-// part's fraction of the tokens.
+// mixLines returns the report's line for each of the Parts. A language model's loss is a mean over tokens, so a part with
+// long rows has more influence than its share of the rows suggests. The lines therefore also give its share of the tokens.
 func (r Report) mixLines() (lines []reportLine) {
 	if len(r.Parts) < 2 {
 		return nil

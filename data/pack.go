@@ -20,7 +20,8 @@ type packer struct {
 	maxLen int
 	tokens *spill.Keeper
 
-	// Both maps are keyed by schema.Example.Set, or by validationSet.
+	// Both maps have one key for each kind of example that is packed separately: 0 for the unweighted datasets, i+1
+	// for a weighted datasets[i], and validationSet for all validation examples.
 	pending map[int][]shardRow // examples that are not packed yet
 	packs   map[int][]shardRow
 }
@@ -50,7 +51,7 @@ func (p *packer) add(row shardRow) {
 	}
 }
 
-// flush packs the pending examples of one set.
+// flush packs the examples in p.pending[key].
 func (p *packer) flush(key int) {
 	for _, members := range bestFit(p.pending[key], p.maxLen) {
 		row := joinRows(p.pending[key], members)

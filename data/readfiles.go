@@ -71,8 +71,9 @@ type recordOrError struct {
 	err error
 }
 
-// read returns all records, including malformed ones. If a malformed record is certain to fail the job, it reads only a
-// little further, so that the error can say how common such records are.
+// read returns all records of a dataset, including malformed ones, which may later be skipped, or excluded by the split
+// or limit setting. If neither is possible, the first malformed record is an error. In that case read continues for only
+// a limited number of records, so that the error can say how common such records are.
 func (c *collector) read(ctx context.Context, d job.Dataset, env Env) (all []recordOrError, _ error) {
 	const (
 		lookAhead        = 1000 // records to read after the first bad one

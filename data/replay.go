@@ -15,8 +15,11 @@ import (
 	"carillon/job/tasks"
 )
 
-// readReplayed reads a dataset that is mixed in against forgetting. It first tries the columns of the job's first dataset.
-// A task without a head, such as causal_lm, may replay data of a different form, so it then falls back to inferring them.
+// readReplayed reads a dataset with replay: true, whose examples are mixed into training to reduce forgetting.
+//
+// It first tries the column settings of the job's first dataset. If that fails, and the task has no head (causal_lm, for
+// example), it infers the columns from the replayed dataset itself. Such a task can replay data of a different form, such
+// as plain text in a job that trains on conversations.
 func readReplayed(
 	ctx context.Context, d recipeDataset, settings ReadSettings, base tasks.Base, first Source, env Env,
 ) ([]schema.Example, Source, error) {

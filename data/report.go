@@ -48,7 +48,7 @@ type Report struct {
 	Dropped        int // examples longer than sequence_len or max_target_length, and removed
 	Truncated      int // examples truncated to sequence_len or max_target_length
 	LongTargets    int // dropped or truncated examples in which only the target is too long
-	LongestLeftOut int // length of the longest example that was dropped or truncated
+	LongestLeftOut int // original length in tokens of the longest example that was dropped or truncated
 
 	Unusable         int    // examples without a token to train on, or refused by the chat template
 	FirstUnusable    string // error of the first unusable example
@@ -56,7 +56,7 @@ type Report struct {
 	SplitChats       int    // conversations that became several examples
 	Mismatched       int    // conversations whose prompt is rendered differently in training and at inference
 	FirstMismatch    string // location and difference of the first mismatch
-	EmptyReasonings  int    // conversations in which an empty reasoning block has a loss
+	EmptyReasonings  int    // conversations that train the model to write an empty reasoning block
 	Divided          int    // token_cls examples that were split into several rows to fit sequence_len
 	WithoutLabels    int    // multi-label training examples with an empty label set
 	Unlabeled        int    // examples with the label -1, dropped
@@ -82,7 +82,7 @@ type Report struct {
 	OverlapDropped    bool
 	Labels            []LabelCount // in the order of class ids
 	Values            ValueRange   // range of the training targets, for tasks.Number
-	Scale             job.Scale    // scale of the targets, for tasks.Number
+	Scale             job.Scale    // the normalization of the targets, for tasks.Number
 
 	ContextLength int      // the most tokens that the base model takes; 0: unknown
 	ModelWarnings []string // problems found while tokenizing, such as unknown tokens

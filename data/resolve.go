@@ -14,8 +14,8 @@ import (
 	"carillon/job/tasks"
 )
 
-// Resolve adds the task, the labels and other properties of the examples to facts, and returns the resulting spec. It
-// checks that the data fits the recipe.
+// Resolve adds the task, the labels and other properties of the examples to facts, from which the recipe's defaults are
+// derived. It returns the spec with these defaults, and an error if the data does not fit the recipe.
 func (c *Corpus) Resolve(r recipe.Recipe, facts *recipe.Facts, encoderDecoder bool) (job.Spec, error) {
 	var err error
 	if facts.Data.Task, err = c.chooseTask(cmp.Or(r.Spec().TaskType, facts.Data.Task), encoderDecoder); err != nil {
@@ -51,7 +51,8 @@ func (c *Corpus) Describe(spec job.Spec, encoderDecoder bool) (recipe.Data, erro
 
 	keys := spec.Tokenization
 	if spec.InitFrom != "" {
-		// The chat template may be inherited from the initial adapter, so it is no error if this data does not use it.
+		// checkUnusedKeys rejects a chat template if the data has no conversations. With init_from, the template may be
+		// inherited from the initial adapter instead of set by the user, so exempt it from that check.
 		keys.ChatTemplate = ""
 		keys.ChatTemplateKwargs = ""
 	}

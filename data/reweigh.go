@@ -102,7 +102,8 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 			continue
 		}
 
-		// The counts are whole numbers, so the sums do not depend on the order of the map.
+		// Map order is random, and floating-point sums usually depend on the order. These sums are reproducible all the
+		// same, because whole numbers are added exactly.
 		n := float64(len(rows))
 		t.cells[c] = n
 		if c.stratum != "" {
@@ -114,7 +115,8 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 	return t
 }
 
-// fractions returns each cell's sampling probability within the set, and records the resulting row weights in summary.
+// fractions returns the fraction of the set's draws that each cell gets. It records in summary how strongly the rows of
+// each cell are over- or undersampled.
 //
 // A cell is weighted by the size that it would have if stratum and class were independent: count(stratum) * count(class) /
 // total (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination", algorithm 3).
@@ -152,11 +154,12 @@ func (t crossTable) fractions(settings rowSettings, summary *reweighed) map[cell
 type reweighed struct {
 	strata               map[string]bool
 	withStratum, missing int       // rows with and without a stratum
-	weights              []float64 // weight of a row in each cell
+	weights              []float64 // for each cell, its reweighted size divided by its actual size
 	empty, tiny          []string  // cells with no rows and with too few, as "stratum/class"
 }
 
-// limit returns min(wanted, maxRepeats*n), the number of draws from a cell of n rows. It records the cell in r.
+// limit caps the reweighted size that is wanted for cell c, which has n rows, at maxRepeats*n, and returns the result.
+// The model would memorize rows that are repeated more often. It also adds the cell to the statistics in r.
 func (r *reweighed) limit(c cell, class string, n, wanted float64) float64 {
 	if wanted > maxRepeats*n {
 		wanted = maxRepeats * n

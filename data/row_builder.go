@@ -14,8 +14,8 @@ import (
 type shardRow struct {
 	shard.Example
 	from    []string
-	set     int // see schema.Example.Set
-	stratum string
+	set     int    // i+1 if the row is from a weighted datasets[i], otherwise 0
+	stratum string // the example's value in the balance_by column, or ""
 }
 
 // rowBuilder makes the rows from the tokenized examples, in the order of the data, and
@@ -28,8 +28,8 @@ type rowBuilder struct {
 	packer   *packer   // nil unless whole examples are packed
 	tokens   spill.Keeper
 	lengths  []int  // the training examples' lengths
-	set      int    // Set of the current example
-	stratum  string // Stratum of the current example
+	set      int    // shardRow.set for the rows of the current example
+	stratum  string // shardRow.stratum for the rows of the current example
 }
 
 // These are the indexes of rowBuilder.streams.
@@ -70,7 +70,8 @@ func newRowBuilder(settings rowSettings, report Report) *rowBuilder {
 
 // add adds a tokenized example, or counts why it is not used.
 func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
-	// A row must not mix texts from datasets that are sampled with different weights.
+	// The streams may still hold text of the previous dataset. If this example's dataset is sampled separately, with
+	// its own weight, turn that text into rows now, so that no row mixes the two.
 	if x.Set != b.set {
 		b.flushAll()
 	}
@@ -122,9 +123,12 @@ func (b *rowBuilder) add(x schema.Example, tokenized tokenizedExample) {
 	}
 }
 
-// addText appends a plain text, or a chunk of one, to the training or validation stream. With packing_strategy: wrapped,
-// a row may span several texts. Otherwise a row ends with its text, or where the next chunk of that text is on the other
-// side of the validation split.
+// addText appends a plain text, or a chunk of a long one, to the training or validation stream, which is cut into rows of
+// sequence_len tokens.
+//
+// With packing_strategy: wrapped, a row may span several texts. Otherwise a row holds only contiguous text, so a stream is
+// flushed at the end of each text. It is also flushed when the next chunk of the text goes to the other stream, as happens
+// if some chunks are held out for validation.
 func (b *rowBuilder) addText(x schema.Example, tokens []int32) {
 	split, otherSplit := trainStream, validationStream
 	if x.Validation {

@@ -34,7 +34,8 @@ func spillValue(k *spill.Keeper, value any) any {
 	return value
 }
 
-// spillExample spills the texts that may have been built from a record's fields, for example by a template.
+// spillExample passes an example's texts through k. The strings of its record have been spilled already, so it handles
+// only the texts that may be new strings, such as a prompt that a template has built from several fields.
 func spillExample(k *spill.Keeper, x schema.Example) schema.Example {
 	x.Text = k.String(x.Text)
 	x.Prompt = k.String(x.Prompt)

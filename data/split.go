@@ -14,10 +14,10 @@ import (
 // splitAtRandom marks val_set_size of the examples for validation: a fraction if size is below 1, else
 // a number of examples.
 //
-// Examples with the same split key (see splitKeys) are held out together, one key at a time. The keys are ordered by
-// hash(seed, key), so adding a record to the data barely changes the split. The split is stratified by class, as far as
-// whole keys allow. A key stays in the training set if it holds the last training examples of a class, or if it would
-// dominate the validation set.
+// Related examples share a split key, such as their split_by value or their prompt, and are held out together, one key at
+// a time. The keys are ordered by hash(seed, key), so adding a record to the data barely changes the split. The split is
+// stratified by class, as far as whole keys allow. A key's examples stay in the training set if they include the last
+// training examples of a class, or if they are so many that they would dominate the validation set.
 //
 // It is an error if test_datasets have already provided validation examples.
 func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {

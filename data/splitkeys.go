@@ -16,8 +16,9 @@ const genericPromptExamples = 20
 
 func isGeneric(withPrompt, all int) bool { return withPrompt > max(genericPromptExamples, all/10) }
 
-// SharedFirstTexts finds the texts that begin several text pairs, such as a premise with several hypotheses, and maps each
-// to its number of pairs. Such pairs stay on one side of a split. Very frequent texts (see isGeneric) are omitted.
+// SharedFirstTexts finds the texts that are the first text of several pairs, such as a premise with several hypotheses, and
+// maps each to its number of pairs. The validation split keeps such pairs together. Texts that are so frequent that they
+// count as generic prompts are omitted, because the split may separate their pairs.
 func (c *Corpus) SharedFirstTexts() map[string]int {
 	counts := map[string]int{}
 	for _, x := range c.examples {
@@ -30,11 +31,12 @@ func (c *Corpus) SharedFirstTexts() map[string]int {
 	return counts
 }
 
-// splitKeys returns the split key of each example. Examples with the same key stay on one side of every split.
+// splitKeys returns the split key of each example. Examples with the same key all go to the training set, or all to the
+// validation set.
 //
 // An example whose SplitKey is set, for instance by split_by, keeps it. The other examples form a graph, in which two are
-// connected if they have the same hash or share a link, such as a prompt (see linksOf). Each connected component uses its
-// smallest hash as the key, so the key does not depend on the order of the records.
+// connected if the hash function gives them the same value, or if they have a part in common, such as their prompt.
+// Each connected component uses its smallest hash as the key, so the key does not depend on the order of the records.
 func splitKeys(examples []schema.Example, hash func(schema.Example) contentHash) []string {
 	keys := make([]string, len(examples))
 	linked := map[contentHash][]int{}
@@ -112,8 +114,8 @@ func linksOf(x schema.Example) []contentHash {
 		links = append(links, inputOf(schema.Example{Prompt: turns}))
 	}
 
-	// Pairs from one ranking, such as A > B and B > C, share an answer, but their common prefixes may differ. Link them
-	// by each whole text, too.
+	// Pairs from one ranking, such as A > B and B > C, share an answer. But if each prompt is the common prefix of its
+	// pair's two texts, the prompts may differ, and fail to link the pairs. So also link by prompt and answer together.
 	for _, answer := range x.Answers() {
 		links = append(links, contentOf(schema.Example{Text: answer.Prompt + answer.Completion, Messages: answer.Messages}))
 	}

@@ -16,8 +16,8 @@ import (
 //
 //   - Prompt and completion: the completion and the EOS token after it; with train_on_inputs the prompt too.
 //     The source and target of a seq2seq record are treated as prompt and completion.
-//   - Text: all tokens. Texts are concatenated, with an EOS token after each, and cut into rows.
-//     With sample_packing each text is an example of its own.
+//   - Text: all tokens. Each text is followed by an EOS token. With packing_strategy: wrapped, the texts are
+//     concatenated and then cut into rows; otherwise each text is cut into rows separately.
 //   - Conversation: what the assistant says, up to and including the end of its turn; with mask_history only in its last turn.
 //
 // The first token of a row or of a packed example has no loss, because no earlier token could predict it.
@@ -100,8 +100,11 @@ func (t *exampleTokenizer) encodeStart(text string) []int32 {
 }
 
 // tokenizeChat tokenizes a conversation, with a loss on the assistant's messages. The chat template writes all special
-// tokens. Some templates need several rows for one conversation (see chat.Template.Encode). Each row is then truncated or
-// dropped on its own, and the conversation counts as kept if any row remains.
+// tokens.
+//
+// Some templates render an answer differently once later turns follow; Qwen3's drops its reasoning. Such an answer gets
+// a row of its own, so one conversation may yield several rows. Each row is then truncated or dropped separately, and
+// the conversation counts as kept if any row remains.
 func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, error) {
 	rows, err := t.chat.Encode(chat.Conversation{Messages: x.Messages, Tools: x.Tools}, t.settings.MaskHistory)
 	if err != nil {

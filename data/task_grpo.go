@@ -27,7 +27,8 @@ func init() {
 	})
 }
 
-// graderWarnings runs each grader on the data's reference answers. It warns, for example, if they miss the full score.
+// graderWarnings grades the data's reference answers as if the model had written them. It warns if a grader does not
+// give them the full score, or would give it to a wrong answer.
 func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []string) {
 	graded := make([]grader.Record, len(examples))
 	for i, x := range examples {
@@ -35,7 +36,8 @@ func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []strin
 	}
 
 	for _, g := range t.settings.Graders {
-		// The error is ignored, because patterns and references were validated when they were read.
+		// SelfTest fails if the grader's regular expression or a reference answer is invalid. Both were validated when
+		// they were read, so the error is ignored.
 		warnings, _ := grader.SelfTest(g, graded)
 		all = append(all, warnings...)
 	}

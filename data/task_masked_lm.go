@@ -67,8 +67,9 @@ func encodeMasked(t *exampleTokenizer, x schema.Example, isContinuation bool) (t
 	return out, nil
 }
 
-// maskableExample adds the special tokens to a text, and labels the ordinary tokens, which package shard may mask. ok is
-// false if no token can be masked.
+// maskableExample returns a row with the text between the tokenizer's special tokens. Nothing is masked yet, but the labels
+// say what may be masked in a batch: an ordinary token is its own label, and a special token has shard.Ignore. ok is false
+// if no token can be masked.
 func (t *exampleTokenizer) maskableExample(text []int32) (x shard.Example, ok bool) {
 	x.Tokens, _ = t.single.wrap(text, nil)
 	x.Labels = slices.Clone(x.Tokens)
@@ -94,9 +95,11 @@ func masked(x shard.Example, probability float64, tok *tokenizer.Tokenizer, key 
 	return x
 }
 
+// setMaskToken stores what masking needs in the shard's header. Masking replaces some tokens with random ids below
+// info.Vocab. That must be the tokenizer's vocabulary size, because the model's embedding may have extra, unused rows.
 func setMaskToken(info *shard.Info, tok *tokenizer.Tokenizer) error {
-	info.Blank, _ = tok.MASK()   // checkMaskToken has verified that the token exists.
-	info.Vocab = tok.VocabSize() // Random replacements must be real tokens.
+	info.Blank, _ = tok.MASK() // checkMaskToken has verified that the token exists.
+	info.Vocab = tok.VocabSize()
 	return nil
 }
 
@@ -113,8 +116,9 @@ func previewMasked(t *Tokenized, i int, p *PreviewRow) {
 	p.Target = spansOf(t.tok, original, isMasked)
 }
 
-// maskKey returns the RNG key from which the masks of row i are drawn. A training row gets new masks whenever it is sampled,
-// and the result is for the first time.
+// maskKey returns the RNG key from which the masks of row i are drawn. A validation row always gets the same masks. A
+// training row's key depends on its position in the shuffled training order, and so changes each time the row is sampled.
+// maskKey returns the key for the first time.
 func (t *Tokenized) maskKey(i int) rng.Key {
 	row := t.rows[i]
 	if row.Validation {

@@ -22,7 +22,8 @@ func init() {
 	addEncoder(tasks.Reward, pairEncoder(scoredRow, prepareReward))
 }
 
-// rowEncoder builds the row for one side of a preference pair. If x is a conversation, turn holds its tokens (see lastTurn).
+// rowEncoder builds the row for one side of a preference pair: x holds the prompt with either the chosen or the rejected
+// answer. If x is a conversation, turn holds its tokens, with only that answer marked as trained.
 type rowEncoder func(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error)
 
 func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.Data) error) encoder {
@@ -59,7 +60,8 @@ func (rowOf rowEncoder) encodePair(t *exampleTokenizer, x schema.Example, _ bool
 
 		mismatch = cmp.Or(mismatch, turn.Mismatch)
 		if i == 0 {
-			// Empty reasoning matters only in the chosen answer, because the model learns to avoid the rejected one.
+			// The report warns if the model would learn to write an empty reasoning block, such as <think></think>. Only
+			// the chosen answer, which comes first, can teach that: the model learns to avoid the rejected one.
 			emptyReasoning = turn.EmptyReasoning
 		}
 

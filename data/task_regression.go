@@ -14,7 +14,8 @@ func init() {
 	addEncoder(tasks.Regression, numberEncoder)
 }
 
-// numberEncoder is for tasks that predict a number for a text, or for two texts. A row stores the bits of the number as float32.
+// numberEncoder is for tasks that predict a number for a text, or for two texts. Labels are int32, so a row's only label
+// holds the bit pattern of the number as a float32.
 var numberEncoder = encoder{
 	types:    []string{schema.TypeRegression},
 	encode:   encodeNumber,
@@ -81,7 +82,8 @@ func (s exampleSet) meanOfTargets(f func(y float64) float64) float64 {
 	sum := 0.0
 	for _, x := range s {
 		if !x.Validation {
-			// The outer conversion keeps Go from fusing a multiplication in f with this addition.
+			// On some processors, Go may fuse a multiplication in f and this addition into one FMA instruction, which rounds
+			// differently. The outer conversion forbids that, so the result is the same on every machine.
 			sum += float64(f(float64(float32(x.Value))))
 		}
 	}

@@ -51,7 +51,8 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 				validation[label], label, quoteNames(sortedLabels(counts)))
 		}
 
-		// A fold may hold all examples of a rare class. The class is still listed, although the model cannot learn it.
+		// In cross-validation, all examples of a rare class may end up in the validation fold, so this is no error. Keep
+		// the class in the list of labels, although this fold's model cannot learn it.
 		counts[label] = 0
 	}
 

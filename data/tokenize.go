@@ -78,7 +78,7 @@ type tokenizedExample struct {
 	err            error  // why the example is unusable
 	fullLen        int    // length before truncation
 	mismatch       string // how the prompt differs between training and inference, or ""
-	emptyReasoning bool   // an empty reasoning block has a loss
+	emptyReasoning bool   // the example trains the model to write an empty reasoning block
 
 	onlyTarget                 bool // the target is too long, and the source is not
 	splitChat                  bool // the chat template has made several rows of a conversation
@@ -241,7 +241,8 @@ func (t *exampleTokenizer) checkLength(x schema.Example, n, maxLen int, key stri
 	return dropped, fmt.Errorf("excess_length_strategy %q: expected drop, truncate or error", t.settings.ExcessLengthStrategy)
 }
 
-// skipOrFail handles an example that cannot be used. With on_bad_row: skip it marks the example, and otherwise returns an error.
+// skipOrFail handles an example that cannot be used. With on_bad_row: skip it returns a result with the outcome unusable,
+// and otherwise an error.
 func (t *exampleTokenizer) skipOrFail(x schema.Example, why error) (tokenizedExample, error) {
 	err := fmt.Errorf("%s: %w", x.From, why)
 	if !t.settings.skipBadRows {

@@ -53,7 +53,9 @@ func (t *exampleTokenizer) encodeInput(text, text2 string, limit int, side job.T
 	return input
 }
 
-// encodeSeparately packs texts into one row, each as sentence-transformers would encode it alone.
+// encodeSeparately builds the row for a classifier on top of an embedding model, which embeds each text separately. Each
+// text gets its own prompt and special tokens, as in sentence-transformers, and an equal share of limit. The results
+// are concatenated, and starts marks where the second text begins.
 func (t *exampleTokenizer) encodeSeparately(texts []string, limit int, side job.TruncationSide) encodedInput {
 	format := t.settings.Input
 	input := encodedInput{isBlank: true}
@@ -83,13 +85,14 @@ func (t *exampleTokenizer) encodeSeparately(texts []string, limit int, side job.
 type encodedTexts struct {
 	specialTokens
 	a, b    []int32
-	padding int32 // token to strip from the end of the row, or -1 (see paddingEOS)
+	padding int32 // the EOS token if it doubles as padding, which wrap strips from the end of the row; else -1
 }
 
 func (t *exampleTokenizer) encodeTexts(text, text2 string) encodedTexts {
 	texts := encodedTexts{specialTokens: t.single, a: t.tok.Encode(text, nil), padding: -1}
 
-	// An embedding is pooled over all tokens, so a trailing end-of-text token is kept.
+	// To match a classifier in Transformers, a trailing EOS token that doubles as padding is normally stripped from
+	// the row. An embedding model's pooling includes that token, so leave texts.padding unset for it.
 	if t.settings.TaskType.Output() == tasks.Vector {
 		return texts
 	}
@@ -184,7 +187,8 @@ func TokenizeInputs(
 	return examples, cut, tok.Err()
 }
 
-// aroundPair returns the special tokens for a text pair. With EOSBetweenTexts, EOS stands in for a missing separator.
+// aroundPair returns the special tokens for a text pair. Some tokenizers put no separator between the two texts. If the
+// input format sets EOSBetweenTexts, as a reranker's does, the EOS token is then used as the separator.
 func (t *exampleTokenizer) aroundPair() specialTokens {
 	special := t.double
 

@@ -59,9 +59,11 @@ func (s specialTokens) wrap(a, b []int32) (tokens []int32, second int) {
 	return tokens, second
 }
 
-// appendEOS appends the tokenizer's closing special tokens and an end-of-text token. If the answer already ends with that
-// token, appendEOS only removes the white space that chat templates write after it. The answer begins at tokens[from],
-// and the prompt before it is never changed.
+// appendEOS ends the answer in tokens[from:] with the tokenizer's closing special tokens and an EOS token. The prompt,
+// tokens[:from], is never changed.
+//
+// Data that was formatted with a chat template may already end with EOS and white space, as in "</s>\n". In that case
+// appendEOS appends nothing, and removes the white space.
 func (t *exampleTokenizer) appendEOS(tokens []int32, from int) []int32 {
 	for i := len(tokens) - 1; i >= from; i-- {
 		if tokens[i] == t.eos {

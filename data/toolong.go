@@ -42,7 +42,7 @@ func (r Report) CheckDropped(written recipe.Recipe, maxLen int) error {
 }
 
 // DescribeLength describes the effect of a different sequence_len, such as "sequence_len: 256, which drops 3.0 % of the
-// records". length must be a result of job.PaddedLength.
+// records". The report keeps only a histogram of lengths rounded up by job.PaddedLength, so length must be such a value.
 func (r Report) DescribeLength(length int) string {
 	tooLong := r.recordLengths.Above(length)
 	if tooLong == 0 {

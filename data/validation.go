@@ -87,8 +87,9 @@ func (v *ValidationSplit) split(examples exampleSet, size float64, seed uint64) 
 	return splitAtRandom(examples, size, seed)
 }
 
-// canHoldOut tries the split on a copy of the examples, and reports whether it succeeds. Related examples are held out
-// together, which can enlarge the validation set. More than a third of the data is accepted only if the user has set split_by.
+// canHoldOut tries the split on a copy of the examples, and reports whether it gives a usable validation set. Related
+// examples are held out together, so the set may turn out much larger than size asks for. A set with more than a third of
+// the data counts as unusable, unless the user has chosen the grouping with split_by.
 func (v *ValidationSplit) canHoldOut(examples exampleSet, size float64, settings ReadSettings) bool {
 	attempt := slices.Clone(examples)
 	if v.split(attempt, size, settings.Seed) != nil {

@@ -8,8 +8,9 @@ import (
 	"carillon/internal/data/schema"
 )
 
-// layouts lists the kinds of white space that some tokenizers, such as T5's, do not preserve. A tokenizer loses one if it
-// gives the same tokens for the fields text and collapsed.
+// layouts lists the kinds of white space that some tokenizers, such as T5's, do not preserve. In each entry, text is a
+// sample of the white space, and collapsed is what such a tokenizer reduces it to. If both give the same tokens, the
+// tokenizer loses that kind.
 var layouts = []struct{ name, text, collapsed string }{
 	{name: "line breaks", text: "\n", collapsed: " "},
 	{name: "indentation", text: "\n  ", collapsed: "\n "},

@@ -151,8 +151,8 @@ func probeCall() []Message {
 	return []Message{{Role: "user", Content: "ring"}, Message{Role: "assistant"}.WithCalls([]any{call})}
 }
 
-// withCallIDs numbers the calls that have no id, and gives the same ids to the results that follow them, in order. Mistral's
-// templates demand ids of nine characters, and ShareGPT has none.
+// withCallIDs gives each tool call without an id one such as "call00001", and assigns the same ids to the tool results that
+// follow, in order. Mistral's templates require ids of nine characters, but datasets in ShareGPT's format have no ids.
 func withCallIDs(messages []Message) []Message {
 	messages = slices.Clone(messages)
 

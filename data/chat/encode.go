@@ -17,7 +17,8 @@ type Row struct {
 	// inference. It is "" if the two are equal.
 	Mismatch string
 
-	// EmptyReasoning is set if the template has put an empty reasoning block before an answer, and that block has a loss.
+	// EmptyReasoning is set if the template has put an empty reasoning block, such as <think></think>, before an answer,
+	// and the model is trained to write that block.
 	EmptyReasoning bool
 }
 
@@ -81,8 +82,11 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 	return rowsWithLoss(rows), err
 }
 
-// markTrainedIn marks message i as trained in the shared row if possible, and otherwise in a new row that ends with the
-// message. It returns the row that it used.
+// markTrainedIn marks the tokens of message i as trained, and returns the row in which it has marked them.
+//
+// It prefers shared, an existing row that may continue with later messages. That works if the row renders message i as
+// it would be rendered last, and after the same prompt as at inference. Otherwise it makes a new row that ends with the
+// message.
 func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) {
 	prompt := ""
 	if i > 0 && e.Messages[i].Role == "assistant" {
@@ -101,7 +105,8 @@ func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) 
 		return nil, err
 	}
 
-	// A new row does not help if it differs from the generation prompt too, so prefer the shared row after all.
+	// If the new row does not start with the inference prompt either, an extra row gains nothing. Use the shared row
+	// after all, if the message can be found in it, and record the mismatch.
 	if row.mismatch(prompt) != "" {
 		if err := shared.markTrained(i); err == nil {
 			shared.Mismatch = cmp.Or(shared.mismatch(prompt), shared.Mismatch)
@@ -116,8 +121,8 @@ func (e *chatEncoder) markTrainedIn(shared *chatText, i int) (*chatText, error) 
 	return row, nil
 }
 
-// exclude sets Excluded for the tokens of all messages with LossOff. This is necessary only with train_on_inputs,
-// which would otherwise train on them.
+// exclude sets Row.Excluded for the tokens of the messages whose loss the dataset turns off explicitly (LossOff). This
+// is necessary only with train_on_inputs, which trains on every token that is not excluded.
 func (e *chatEncoder) exclude(rows []*chatText) error {
 	if !e.TrainOnInputs {
 		return nil
@@ -163,7 +168,7 @@ type chatText struct {
 	*chatEncoder
 	n      int
 	text   string
-	prompt string // the last message's generation prompt, if text starts with it
+	prompt string // the start of text, up to and including the last answer's generation prompt; "" if there is none
 	Row
 }
 
@@ -238,7 +243,7 @@ func withoutSpace(text string) string { return strings.Join(strings.Fields(text)
 
 // messageSpan is the position of a message in a row.
 type messageSpan struct {
-	from, to int    // Tokens[from:to] is the message without its header
+	from, to int    // Tokens[from:to] is the message without its role header, such as "<|im_start|>assistant\n"
 	rendered string // the row's text up to the end of the message
 }
 
@@ -269,7 +274,8 @@ func (t *chatText) span(i int) (messageSpan, error) {
 	return messageSpan{from: from, to: t.trimSpace(from, to), rendered: rendered}, nil
 }
 
-// leaveOut removes the NoLoss ranges of message i from the loss. The rendered text must end with that message.
+// leaveOut removes from the loss the parts of message i's content that the dataset excludes (Message.NoLoss). The
+// argument rendered is the row's text up to the end of that message.
 func (t *chatText) leaveOut(i int, rendered string) error {
 	m := t.Messages[i]
 	if len(m.NoLoss) == 0 {
@@ -318,8 +324,8 @@ func (e *chatEncoder) renderStart(n int, generationPrompt bool) (string, error) 
 	return e.render(e.Messages[:n], e.Tools, generationPrompt)
 }
 
-// promptOf returns the text that precedes the trained tokens of message i. The rendered text must end with that
-// message.
+// promptOf returns all text that precedes the trained tokens of message i. The argument rendered is the row's text up to
+// the end of that message.
 //
 // For the assistant, the result ends with the generation prompt. It need not be a prefix of the row's text: the
 // prompt may open a <think> block that the message lacks. Other roles have no generation prompt, so for them the
@@ -351,9 +357,11 @@ func (t *chatText) promptOf(i int, rendered string) (string, error) {
 	return prompt, nil
 }
 
-// headerOf renders m as message i, with a placeholder for its content, and returns all text before the placeholder.
-// As a check, the result must start with the history, which is the text of the earlier messages, and must be a prefix
-// of the rendered text.
+// headerOf returns all text before the content of message i: the earlier messages, and the message's role header, such as
+// "<|im_start|>user\n". To find it, headerOf renders m in the place of message i, with a placeholder as its content.
+//
+// The last two arguments serve as a check. history is the text of the earlier messages, and must be a prefix of the
+// result. The result must in turn be a prefix of rendered, the text that includes the real message.
 func (t *chatText) headerOf(i int, m Message, history, rendered string) (string, error) {
 	const placeholder = "CONTENT OF THE MESSAGE"
 	m.Content = placeholder
@@ -369,9 +377,12 @@ func (t *chatText) headerOf(i int, m Message, history, rendered string) (string,
 	return header, nil
 }
 
-// firstPrompt returns the prompt for a conversation that starts with the assistant, or "" if it cannot be found.
-// Many templates render nothing for an empty conversation. So firstPrompt gets the generation prompt, such as
-// "<|im_start|>assistant\n", by rendering it after the first turn, and then searches firstTurn for that string.
+// firstPrompt returns the text before the first answer of a conversation that starts with the assistant, or "" if it
+// cannot be found. firstTurn is the rendered first message.
+//
+// The usual way is to render the earlier messages with a generation prompt. Here there are none, and many templates
+// render nothing for an empty conversation. So firstPrompt renders the generation prompt after the first message, to learn
+// its text, such as "<|im_start|>assistant\n". It then cuts firstTurn after the first occurrence of that text.
 func (t *chatText) firstPrompt(firstTurn string) (string, error) {
 	withPrompt, err := t.renderStart(1, addGenerationPrompt)
 	if err != nil {

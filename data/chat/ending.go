@@ -11,8 +11,8 @@ import (
 // It does not match other closing tags, such as </answer>, which are ordinary text.
 var specialTag = regexp.MustCompile(`^<([\w|｜▁]+|/s)>`)
 
-// endAnswers is a prefix for templates that appends the end-of-text token to each answer. It skips messages with tool
-// calls, because the calls are rendered after the content.
+// endAnswers is Jinja code that, put before a chat template, appends the EOS token to the content of each answer. It skips
+// messages with tool calls: templates render the calls after the content, so the model would learn to stop before them.
 const endAnswers = `{%- set ended = namespace(all=[]) -%}
 {%- for m in messages -%}
 {%- set ended.all = ended.all + [dict(m, content=m.content + eos_token) if m.role == 'assistant' and not m.tool_calls else m] -%}
@@ -55,8 +55,9 @@ func (c *Template) WithEnd() (text, warning string) {
 		c.name, eos)
 }
 
-// WithoutUntrainedEnd returns the text of a template that ends answers with the end-of-text token instead of EndOfTurn,
-// and a warning. Use it for a model that cannot learn to generate EndOfTurn. If either token is missing, it calls WithEnd.
+// WithoutUntrainedEnd repairs a template whose end-of-turn token, such as <|im_end|>, the base model never learned, and the
+// fine-tuning method cannot train. It returns the source of a template that ends answers with the EOS token instead, and a
+// warning. If there is no end-of-turn token or no EOS token, it returns the result of WithEnd.
 func (c *Template) WithoutUntrainedEnd() (text, warning string) {
 	id, ends := c.EndOfTurn()
 	eos := c.tok.SpecialText("eos_token")

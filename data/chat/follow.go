@@ -34,6 +34,8 @@ func (t *chatText) followPrompt(answer string) {
 	case strings.HasPrefix(t.text, prompt):
 		from = len(prompt)
 	case !strings.HasPrefix(t.text, history):
+		// The template renders the earlier messages differently once the answer follows, so the texts cannot be aligned
+		// from their start. Look for the end of the prompt just before the answer instead.
 		answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
 		from = endOfCommon(t.text[:max(0, answerAt)], prompt)
 	case tag != "":
@@ -48,10 +50,12 @@ func (t *chatText) followPrompt(answer string) {
 	}
 }
 
-// splitContinuedTurn handles templates that merge an answer into the assistant's previous turn by dropping that
-// turn's ending. Gemma 4's template does so after a text with a tool call. Given the rendered earlier messages and
-// the generation prompt, it returns the prompt and the answer that the row should consist of. ok is false if the
-// turns were not merged.
+// splitContinuedTurn handles templates that merge the last answer into the assistant's previous turn, by omitting the text
+// that would end that turn. Gemma 4's template does so after a message that has both text and a tool call. At inference,
+// however, the previous turn has been ended when the model starts to answer, so the row must separate the two again.
+//
+// history is the rendered text of the earlier messages, and prompt is the same with the generation prompt. The row's text
+// should become turnPrompt + answer. ok is false if the template has not merged the turns.
 func (t *chatText) splitContinuedTurn(history, prompt string) (turnPrompt, answer string, ok bool) {
 	opening, extends := strings.CutPrefix(prompt, history)
 	if !extends || strings.HasPrefix(t.text, history) {
@@ -66,8 +70,8 @@ func (t *chatText) splitContinuedTurn(history, prompt string) (turnPrompt, answe
 
 	answer, hasOpening := strings.CutPrefix(answer, opening)
 	if !hasOpening && opensReasoning(t.ReasoningTags(), opening) {
-		// The generation prompt opens a reasoning block that the answer would never close, so omit the prompt.
-		// Row.Mismatch will report the difference.
+		// The generation prompt opens a reasoning block that the answer would never close. So let the answer follow the
+		// earlier messages directly. The row then differs from the prompt at inference, which Row.Mismatch will report.
 		return history, answer, true
 	}
 	return prompt, answer, true
@@ -112,9 +116,10 @@ func (t *chatText) insideBlock(prompt, tag string) int {
 	return len(t.text) - len(rest)
 }
 
-// afterHeader handles a prompt that consists of the usual assistant header plus white space or a closed block, such
-// as <think></think>. It returns the offset in the row's text at which the header ends. It returns 0 for any other
-// prompt, and for an answer that already contains the block's tags.
+// afterHeader handles a generation prompt that adds something to the role header of a finished answer: either white space,
+// or a closed block such as <think></think>. It returns the offset in the row's text at which the last answer's header
+// ends, which is where the addition belongs. It returns 0 for any other prompt, and if the answer already contains one of
+// the block's tags.
 func (t *chatText) afterHeader(prompt string) int {
 	header, err := t.headerOf(t.n-1, Message{Role: "assistant"}, "", t.text)
 	if err != nil {
@@ -149,7 +154,8 @@ func (t *chatText) encode(text string) []int32 {
 		return whole
 	}
 
-	// Some tokenizers put a space before each piece. That would change the text, so keep it whole in that case.
+	// Some tokenizers prepend a space to each text that they encode, which here would insert a space after the prompt.
+	// If the two parts decode to a different text, use the tokens of the whole text after all.
 	apart := t.tok.Encode(rest, t.tok.Encode(t.prompt, nil))
 	if t.tok.Decode(apart) != t.tok.Decode(whole) {
 		return whole
@@ -173,7 +179,8 @@ func (t *chatText) mismatch(prompt string) string {
 		t.tok.Decode(t.encode(prompt)[n:]), t.tok.Decode(t.Tokens[n:]))
 }
 
-// endOfCommon finds the longest suffix of prompt that occurs near the end of text, and returns the index after it, or 0.
+// endOfCommon locates the end of prompt in a text that matches only the prompt's last part, such as "[/INST]". It finds the
+// longest suffix of prompt that occurs near the end of text, and returns the offset in text after it, or 0 if there is none.
 // A few bytes may follow the match, such as the space before an answer.
 func endOfCommon(text, prompt string) int {
 	const (

@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// This file handles prompts that already contain the chat template's tags, such as "[INST] Hi [/INST]". TRL applies no
-// template to plain texts, so its users format them beforehand.
+// This file handles prompts that already contain the chat template's tags, such as "[INST] Hi [/INST]". Datasets made for
+// TRL may look like this, because TRL applies no template to plain texts. The template must not be applied a second time.
 
 // frame is what a template writes around a question and its answer.
 type frame struct {

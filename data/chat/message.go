@@ -59,7 +59,7 @@ func withField(object ordered.Object, key string, value any) ordered.Object {
 	return append(others, ordered.Field{Key: key, Value: value})
 }
 
-// Text returns the content of a message and its calls, as TextWithCalls writes them.
+// Text returns the content of a message, followed by one line for each tool call, such as ring({"bell":"tenor"}).
 func (m Message) Text() string {
 	var calls []ToolCall
 	for _, call := range m.ToolCalls() {
@@ -67,7 +67,8 @@ func (m Message) Text() string {
 		function, _ := wrapper.Map()["function"].(ordered.Object)
 		name, _ := function.Map()["name"].(string)
 
-		// Arguments that JSON cannot represent, such as NaN, become "", which matches no generated call.
+		// Ignore the error. Arguments that JSON cannot represent, such as NaN, become "", so an evaluation that
+		// compares this text with a generated call finds no match.
 		arguments, _ := json.Marshal(function.Map()["arguments"])
 
 		calls = append(calls, ToolCall{Name: name, Arguments: string(arguments)})

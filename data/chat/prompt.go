@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Prompt returns the tokens of a conversation followed by the generation prompt. The template is not applied to a
-// single message that already contains the template's tags.
+// Prompt returns the tokens of a conversation followed by the generation prompt. If the conversation is a single
+// message that is already formatted, such as "[INST] Hi [/INST]", the template is not applied a second time.
 func (c *Template) Prompt(x Conversation) ([]int32, error) {
 	if len(x.Messages) == 0 {
 		return nil, errors.New("there are no messages")

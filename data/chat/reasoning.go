@@ -22,8 +22,8 @@ func opensReasoning(tags job.ReasoningTags, prompt string) bool {
 	return tags.Open != "" && strings.HasSuffix(strings.TrimSpace(prompt), tags.Open)
 }
 
-// insertsEmptyReasoning reports whether the template has added an empty block, such as <think></think>, at the
-// start of the tokens of m.
+// insertsEmptyReasoning reports whether the template has put an empty reasoning block, such as <think></think>, in
+// front of the content of m. tokens is the message as the template rendered it.
 func (c *Template) insertsEmptyReasoning(m Message, tokens []int32) bool {
 	tags := c.ReasoningTags()
 	if tags.Close == "" || strings.Contains(m.Content, tags.Close) {
@@ -35,8 +35,9 @@ func (c *Template) insertsEmptyReasoning(m Message, tokens []int32) bool {
 	return strings.HasPrefix(trimStart(inside), tags.Close)
 }
 
-// ReasoningParser turns generated tokens into the model's reasoning and its answer. It needs the tokens, because the tags may be special
-// tokens, which a decoded text lacks. Reasoning that is never closed leaves the answer empty.
+// ReasoningParser splits generated tokens into the model's reasoning and its answer. It reads tokens rather than
+// text, because tags such as </think> may be special tokens, which decoding drops. If the closing tag never comes,
+// the answer is empty.
 type ReasoningParser struct {
 	tok    *tokenizer.Tokenizer
 	stream *tokenizer.Stream

@@ -35,7 +35,7 @@ type Template struct {
 	values   map[string]any // Jinja variables: special tokens such as bos_token, and chat_template_kwargs
 
 	system string // the default system message, or ""
-	frame  frame  // what the template writes around a question
+	frame  frame  // the tags that the template writes around a user message and its answer, such as [INST]
 
 	needsCallIDs       bool // the template accepts no tool call without an id
 	needsTextArguments bool // the template accepts the arguments of a call only as JSON text
@@ -77,7 +77,8 @@ func (c *Template) probeRequirements() {
 	plain := []Message{{Role: "user", Content: "b"}, {Role: "assistant", Content: "c"}}
 	c.refusesSystem = !accepts(WithSystem("a", plain)) && accepts(plain)
 
-	// The order matters: once needsTextArguments is set, render converts the arguments itself.
+	// Probe the arguments before the ids, because a template may have both requirements. Once needsTextArguments is
+	// set, render converts the arguments itself, so they cannot make the second probe fail.
 	withIDs := withCallIDs(probeCall())
 	c.needsTextArguments = !accepts(withIDs) && accepts(withTextArguments(withIDs))
 	c.needsCallIDs = !accepts(probeCall()) && accepts(withIDs)
@@ -160,7 +161,8 @@ func (c *Template) checkParallelCalls(x Conversation) error {
 	fewer := slices.Clone(x.Messages)
 	fewer[i] = fewer[i].WithCalls(fewer[i].ToolCalls()[:1])
 
-	// Ignore an error: a template that fails without the removed calls evidently uses them.
+	// If the text stays the same with only the first call, the template ignores the others. An error is fine here:
+	// a template that fails without the removed calls evidently uses them.
 	if other, _ := c.render(fewer, x.Tools, noGenerationPrompt); other == text {
 		return fmt.Errorf("chat template %s: it renders only the first tool call of message %d; "+
 			"give each call its own message and result, or use another chat_template", c.name, i+1)
@@ -168,8 +170,9 @@ func (c *Template) checkParallelCalls(x Conversation) error {
 	return nil
 }
 
-// checkRendersTools returns an error if the rendered text of x lacks one of the tool names, or is the same as for the
-// stripped conversation, which is x without its tools or without its calls.
+// checkRendersTools returns an error if the template leaves out the tool definitions or the tool calls of x.
+// stripped is a copy of x without them. The rendered text of x must differ from that of the copy, and must
+// contain each of the given function names.
 func (c *Template) checkRendersTools(x, stripped Conversation, names []string) error {
 	if names == nil {
 		return nil
