@@ -1,8 +1,9 @@
 // Package engine runs the lanes of a training step on the devices of one node. It knows neither other nodes nor architectures:
 // package train calls it from above, and package internal/model/devices implements its devices.
 //
-// A Step computes the lanes' gradients bucket by bucket, and turns each bucket into one vector of integers. An Update brings the
-// optimizer's new weights to the devices. Which device computes a lane, and when, never changes the bits.
+// A Step computes the lanes' gradients bucket by bucket, and quantizes and sums each bucket into one vector of
+// integers for the all-reduce. An Update brings the optimizer's new weights to the devices. The result is bitwise
+// identical no matter which device computes a lane, or when.
 //
 // Every call to a device runs under a watchdog. A device that returns an error leaves the Pool, and the step can be repeated on
 // the others (IsTransient). If the last device fails, or any device hangs or computes wrong results, the node must end.
@@ -45,7 +46,8 @@ type Config struct {
 	Sampler   shard.Sampler
 	Quantizer allreduce.Quantizer
 
-	// Progress is called after each batch, and each second while a call to a device is within its time limit.
+	// Progress signals that the engine is not stuck. It is called after each batch, and once a second during a call
+	// to a device, until that call exceeds the watchdog's timeout.
 	Progress func()
 	// Drill is a hook for injecting faults. It is called in the phases job.DuringForward and job.DuringBackward.
 	// Its steps count from 1.
@@ -73,7 +75,8 @@ func New(m Model, cfg Config) *Engine {
 	return e
 }
 
-// Expect tells the watchdog how long a step takes on other nodes. It is safe for concurrent use.
+// Expect tells the watchdog how long a step takes on other nodes. The watchdog derives its timeout from that until
+// this node has timed a step of its own. Expect is safe for concurrent use.
 func (e *Engine) Expect(stepTime time.Duration) { e.watchdog.Expect(stepTime) }
 
 // Concurrency returns how many lanes run at the same time.
@@ -84,7 +87,7 @@ func (e *Engine) Concurrency() (n int) {
 	return n
 }
 
-// SelfTest runs the test batch on each device. It drops all lanes, because the test needs their memory.
+// SelfTest runs the test batch on each device. It first discards the lanes in progress, to free their device memory.
 func (e *Engine) SelfTest() error {
 	e.DropLanes()
 

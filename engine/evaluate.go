@@ -36,12 +36,13 @@ func (e *Engine) Evaluation(lanes []int) Evaluation {
 	return ev
 }
 
-// Len returns how often Run calls its progress function.
+// Len returns the number of tasks, each of which is one or several batches. Run reports progress once per task.
 func (ev Evaluation) Len() int { return len(ev.tasks) }
 
-// Run returns the sum of the batches' counters. It calls progress concurrently.
+// Run evaluates the batches on all devices, and returns the sum of their counters, such as the loss and the number
+// of tokens. It calls progress after each task, possibly from several goroutines at once.
 func (ev Evaluation) Run(ctx context.Context, progress func()) (total allreduce.Counters, err error) {
-	// Free the device memory of training lanes that were started early, because the evaluation needs it.
+	// The next training step may already have started its lanes. Free their device memory for the evaluation.
 	ev.engine.ClosePasses()
 
 	results := make([]allreduce.Counters, len(ev.tasks))

@@ -45,7 +45,8 @@ func (l *lane) start(ctx context.Context) error {
 
 	var pass Pass
 	err := l.engine.call(l.device, &l.batch, func(progress func()) (err error) {
-		hasComputed := false // Drills wait for the second callback, so that they interrupt work in progress.
+		// An injected fault (Config.Drill) should interrupt work in progress, so the first callback skips it.
+		hasComputed := false
 		pass, err = l.device.Start(&l.batch, dropout, func() error {
 			if hasComputed {
 				cfg.Drill(l.step+1, job.DuringForward)
@@ -109,6 +110,7 @@ func (l *lane) backward(ctx context.Context, bucket int) error {
 	l.counters = l.pass.Result().Counters
 	l.engine.cfg.Drill(l.step+1, job.DuringBackward)
 
+	// Bucket 0 ends the backward pass. If the gradient is on the host, the lane no longer needs its device.
 	if bucket == 0 && !m.QuantizesOnDevice {
 		return l.close()
 	}

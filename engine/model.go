@@ -63,11 +63,12 @@ type Device interface {
 	Concurrency() int
 
 	// Upload sets the trainable parameters. It returns a host buffer with the same values, which all devices
-	// share. The caller must write later updates to that buffer. No pass may be open during the call.
+	// share. The caller must write later updates to that buffer. Every Pass must be closed before the call.
 	Upload(weights []float32) ([]float32, error)
 	// ReadBack returns the device's copy of a parameter.
 	ReadBack(name string) ([]float32, error)
-	// SelfTest runs a test batch that does not depend on the parameters. It returns ErrWrongResults if the result has changed.
+	// SelfTest runs a test batch whose result does not depend on the trainable parameters, and so must be the same
+	// every time. It returns ErrWrongResults if the result has changed.
 	SelfTest() error
 
 	// Start opens the pass of a training batch. During long work, such as sampling, it calls yield regularly, and
@@ -96,7 +97,8 @@ type Pass interface {
 	// Forward continues the forward pass through the layers of a bucket. It may prefetch the weights of bucket+1.
 	// It must not read the weights of later buckets, which the optimizer may still be updating.
 	Forward(bucket int) error
-	// SetOutputGradient is called before Backward if the model has a BatchLoss.
+	// SetOutputGradient supplies the gradient of a BatchLoss with respect to Result.Outputs, from which the backward
+	// pass starts. It is called before Backward, and only if the model has a BatchLoss.
 	SetOutputGradient(gradient []float32)
 
 	// Backward computes the next bucket's gradient, summed over the target tokens, and adds it to g.

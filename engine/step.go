@@ -21,7 +21,8 @@ type Step struct {
 	batchLoss allreduce.Counters // the counters of a BatchLoss; set only on the node that computes lane 0
 	elapsed   time.Duration      // the time spent running lanes
 
-	// reused is set if some lanes were computed by Prepare or by an earlier attempt. The timing is then not reported.
+	// reused is set if some lanes were computed ahead by Prepare, or in an interrupted attempt at this step. elapsed
+	// is then not the time of an ordinary step, so Timing does not report it.
 	reused bool
 }
 
@@ -101,8 +102,9 @@ func (s *Step) drop(unwanted func(*lane) bool) {
 	})
 }
 
-// place assigns each new lane to the device with the fewest lanes. Lanes are sorted by length, so ties are broken
-// in snake order (0, 1, 2, 2, 1, 0, ...) to balance the load.
+// place assigns each new lane to the device with the fewest lanes. The lanes are sorted by sequence length, so in
+// plain round-robin order the same device would get the longest lane of every round. To balance the load, ties
+// between devices are broken in snake order: 0, 1, 2, 2, 1, 0, ...
 func (s *Step) place(devices []*device) {
 	count := map[*device]int{}
 	for _, l := range s.lanes {
@@ -167,9 +169,12 @@ func (s *Step) Prepare(ctx context.Context) (more bool, err error) {
 	return len(next) > 0, err
 }
 
-// Gather runs the forward pass, and computes the model's BatchLoss. It passes allGather a slice with an element for
-// each lane of the job, and allGather must fill in the outputs of the other nodes' lanes. All nodes compute the same
-// loss, so only the node with lane 0 adds it to its counters.
+// Gather runs the forward pass, and computes the model's BatchLoss, which needs the outputs of all lanes of the job.
+// It passes allGather a slice with an element for each lane, and allGather must fill in the outputs of the other
+// nodes' lanes.
+//
+// All nodes compute the same loss, and their counters are later summed. To count the loss once, only the node with
+// lane 0 adds it to its counters.
 func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) error) error {
 	m := s.engine.model
 	cfg := s.engine.cfg
@@ -211,7 +216,8 @@ func (s *Step) Gather(ctx context.Context, allGather func(outputs [][]float32) e
 func (s *Step) Backward(ctx context.Context, bucket int) (allreduce.Counters, error) {
 	m := s.engine.model
 
-	// Run all lanes through one bucket at a time, so that the upload of the next bucket's weights overlaps with it.
+	// Before the first bucket of the backward pass, finish the forward pass. With streamed weights, all lanes advance
+	// together, bucket by bucket, so that they compute one bucket while the weights of the next are uploaded.
 	if m.StreamsWeights && bucket == m.Buckets.Count()-1 {
 		for b := range m.Buckets.Count() {
 			if err := s.forward(ctx, b); err != nil {
@@ -269,6 +275,8 @@ func (s *Step) Quantize(bucket int, sum []int32, exps []byte) (finish func() err
 	return func() error { return nil }, nil
 }
 
+// quantizeOnDevices implements Quantize in two phases. First, each device quantizes and sums the gradients of its
+// own lanes. Later, finish downloads these partial sums and adds them up.
 func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error, err error) {
 	e := s.engine
 	q := e.cfg.Quantizer
@@ -323,7 +331,7 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 	}
 
 	if err != nil {
-		// finish must run even now, so that the devices that have succeeded free their sums.
+		// Some devices may have succeeded, and hold a sum until it is downloaded. Run finish to free that memory.
 		finishErr := finish()
 		return nil, worst(fmt.Errorf("quantize the gradient: %w", err), finishErr)
 	}
