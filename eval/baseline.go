@@ -9,7 +9,7 @@ import (
 	"carillon/predict"
 )
 
-// baseline predicts without the model. ok is false if it has no prediction for the record.
+// baseline is a simple predictor with which the model is compared. ok is false if it has no prediction for the record.
 type baseline func(*Outcome) (out baselineOutput, ok bool)
 
 // baselineOutput is what a baseline gives for one record.

@@ -33,8 +33,8 @@ type Data struct {
 	metric   string // the main metric to report, or "" to use the main metric of the model's run
 	limit    int    // the number of examples to measure, or 0 for all
 
-	// sharedTexts contains each text that is the first of several text pairs, such as a premise with several
-	// hypotheses. See data.Corpus.SharedFirstTexts.
+	// sharedTexts maps each text that begins several text pairs, such as a premise with several hypotheses, to its
+	// number of pairs. Such pairs are not independent, so confidence intervals treat them as one sample.
 	sharedTexts map[string]int
 
 	choosesThreshold bool // whether a classifier's decision threshold is tuned on these records
@@ -174,7 +174,7 @@ func checkUnchanged(c *data.Corpus, hash string) error {
 
 func isPair(x schema.Example) bool { return x.Text2 != "" }
 
-// Like returns data with d's settings and other examples. The limit of eval_examples does not apply to them.
+// Like returns new Data with the given examples and d's settings. All of them are measured, whatever eval_examples says.
 func (d *Data) Like(examples []schema.Example) *Data {
 	return &Data{
 		Examples:  examples,

@@ -25,8 +25,9 @@ func EndingWarning(ctx context.Context, m *predict.Model, r *Result) (string, er
 			return "", nil
 		}
 
-		// A truncated answer proves nothing, because it may just be long. Test instead whether the model predicts a
-		// stop token after the reference answer.
+		// This record has no generated answer, or one that was cut off at the token limit. That proves nothing,
+		// because the answer may just be long. Test instead whether the model predicts a stop token after the
+		// reference answer.
 		if _, _, reference, _ := o.Example.Question(); reference != "" && len(conversations) < checkedEndings {
 			conversations = append(conversations, chat.Conversation{Messages: o.Example.Messages, Tools: o.Example.Tools})
 		}

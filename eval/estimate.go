@@ -23,7 +23,9 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 
 	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(r)))
 	if margin < noMargin {
-		// The jackknife sees no variance between the clusters. Use their number as the sample size instead.
+		// The jackknife has found no variance, for example because every prediction is right. For a proportion,
+		// Around then falls back on Wilson's interval. Records in one cluster are correlated, so the sample size
+		// for that interval is the number of clusters.
 		margin = 0
 		n = clusters
 	}
@@ -33,8 +35,9 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 // noMargin is the size below which a margin is a rounding error.
 const noMargin = 1e-12
 
-// sampleSize returns the number of examples that a metric is measured on, and the number of statistically
-// independent clusters that they form (see Outcome.cluster). For a metric of generated text, each prompt counts once.
+// sampleSize returns the number of examples that a metric is measured on, and the number of independent clusters
+// among them. A cluster is a set of correlated records, such as those with the same split_by value. For a metric
+// of generated text, each prompt counts as one example.
 func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
 	sample := r.measured()
 	if m.OfAnswers {
@@ -62,7 +65,8 @@ func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 	return metrics.JackknifeMargin(differences)
 }
 
-// maxBlocks limits the blocks of the jackknife, which computes the score again for each block.
+// The jackknife estimates the variance of a score by dividing the records into blocks, and computing the score
+// again with each block left out. maxBlocks limits the number of blocks, and so the cost.
 const maxBlocks = 40
 
 // blocks assigns each cluster of records to a block of the jackknife.
@@ -111,7 +115,8 @@ func withoutEachBlock(r *Result, m metrics.Metric, b blocks) []float64 {
 				continue
 			}
 
-			// Answers are slow to score, so they are kept only if the metric needs them.
+			// Scores computes all metrics, and those of generated text, such as ROUGE, are slow. Hide the generated
+			// answers from it unless m is such a metric.
 			kept := *o
 			kept.Answered = o.Answered && m.OfAnswers
 			rest.Outcomes = append(rest.Outcomes, kept)

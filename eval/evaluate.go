@@ -44,8 +44,8 @@ type Options struct {
 	CrossFit bool
 }
 
-// For returns a copy of o that can compute the metric m. If m scores generated text, as ROUGE does, For sets
-// Answers to the given number. A number that is not positive means AllAnswers.
+// For returns a copy of o with which the metric m can be computed. If m scores generated text, as ROUGE does, the
+// copy generates answers to the given number of prompts, or to all prompts if that number is not positive.
 func (o Options) For(m metrics.Metric, answers int) Options {
 	if m.OfAnswers {
 		o.Answers = cmp.Or(max(0, answers), AllAnswers)
@@ -125,8 +125,8 @@ func metricOf(r *run.Run) string {
 	return r.Scores.Main().Metric
 }
 
-// newOutcomes returns an empty outcome for each record. With eval_examples, it selects the same examples as the
-// training does.
+// newOutcomes returns an empty outcome for each record. If eval_examples limits the number of examples, it keeps
+// the same ones as the validation during training, and marks the others as left out.
 func newOutcomes(d *Data) []Outcome {
 	all := make([]Outcome, len(d.Examples))
 	for k := range all {
@@ -192,7 +192,8 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
 	}
 
-	// The data decides the input format, except for the parts that belong to the trained model.
+	// The data's input format overrides the model's. A few fields describe how the model was built or trained, such
+	// as an embedding classifier's prompts, so they are restored afterwards.
 	embeddings := adapted.Input.Embeddings
 	adapted.Input = d.settings.Input.Or(m.Input)
 	adapted.Input.AnswerLength = m.Input.AnswerLength
@@ -202,7 +203,8 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		adapted.Input.Prompts = m.Input.Prompts
 	}
 
-	// These tasks tokenize according to Network.Input, so set that too. Copy the network, because m shares it.
+	// Tasks without a head, and reward models, tokenize with the format in Network.Input instead of Model.Input, so
+	// set that too. Change a copy of the network, because the caller's model shares it.
 	if !task.HasHead() || task == tasks.Reward {
 		network := *adapted.Network
 		network.Input = adapted.Input

@@ -84,7 +84,8 @@ func (e Evaluation) Run(ctx context.Context, env run.Env) ([]Report, error) {
 	}
 
 	if source.run != nil {
-		// The run's model is the last one before the base model. Its linear baselines were fitted after training.
+		// Linear baselines, such as TF-IDF, are fitted only at the end of training. Copy the comparisons that the run
+		// recorded then into the report of the run's own model, which is the last one before the base model.
 		reports[baseIndex-1].KeepFittedBaselines(source.run.Scores)
 	}
 	return reports, nil

@@ -21,12 +21,12 @@ import (
 	"carillon/shard"
 )
 
-// These limits bound the cost of the linear baselines. Each is fitted to a sample of the training set's texts or
-// words, and is compared with the model on a sample of the validation set.
+// A linear baseline is fitted to a sample of the training set, and is compared with the model on a sample of the
+// validation set. The sizes of the samples are limited to bound the cost.
 const (
-	baselineTexts      = 2000
-	baselineWords      = 5000
-	baselineValidation = 2000
+	baselineTexts      = 2000 // training examples
+	baselineWords      = 5000 // training words, for token classification
+	baselineValidation = 2000 // validation examples
 )
 
 // The baseline on frozen embeddings is slow with a large base model. Above frozenParameters parameters, its number
@@ -55,7 +55,7 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		}
 	}
 
-	// A short test run must not spend more time on its baselines than on its steps.
+	// Use no more examples than the run has trained on, so that the baselines of a short test run stay cheap.
 	limit := baselineTexts
 	if spec.MaxSteps > 0 && !spec.IsFitted() {
 		limit = min(limit, spec.MaxSteps*spec.BatchSize)
@@ -69,7 +69,8 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 		words += len(examples[i].Words)
 	}
 
-	// Restore the order of the data, so that the linear model is cross-validated on the folds that `method: feature` uses.
+	// The sample was drawn in shuffled order. Fitting a linear model involves a cross-validation whose folds depend on
+	// the order, so restore the order of the data, to get the same folds as a job with `method: feature`.
 	slices.Sort(chosen)
 
 	var sample []schema.Example
@@ -109,7 +110,8 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 		return nil
 	}
 
-	// The error can be ignored: a job that needs the sentence-transformers modules has already checked them.
+	// Ignore the error, and fall back on mean pooling. If the job itself depended on the base model's
+	// sentence-transformers configuration, it would already have reported the error.
 	modules, _ := sentence.Read(settings.BaseModel)
 	settings.Pooling = cmp.Or(modules.Pooling, "mean")
 	format := b.frozenFormat(modules)
@@ -139,12 +141,14 @@ func (b Baselines) frozenFormat(modules sentence.Modules) job.InputFormat {
 	return format
 }
 
-// AddUntuned adds the model that the job has started from, if that model can do the same task.
+// AddUntuned adds the model before fine-tuning as a baseline: the init_from model, or else the base model. It does
+// so only if that model can already do the job's task.
 func (b Baselines) AddUntuned(ctx context.Context) error {
 	settings := b.Validation.settings
 
-	// For a task without labels, Result.Untuned already holds the base model's result. Only an init_from model
-	// remains to be added. Preference tasks and GRPO do not need that either: they compare with the model at step 0.
+	// A task with labels, such as classification, gets this baseline here. For other tasks, Result.Untuned already
+	// holds the base model's result, so only an init_from model remains to be added. Preference tasks and GRPO are
+	// already compared with the model at step 0, which includes the init_from weights.
 	continues := settings.InitFrom != "" && !b.Model.Task.ComparesAnswers()
 	isWanted := b.Model.Task.HasLabels() || continues
 	if !isWanted || settings.NewHead {
@@ -201,7 +205,8 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, fea
 	return b.add(ctx, kind, predict.NewLinear(m, kind.Name(), features, classifier))
 }
 
-// trainingLabels returns the labels of each text or each word of the training sample, encoded as in a shard.
+// trainingLabels returns the labels of each text of the training sample, or of each word for token classification.
+// As in a shard, a class is encoded as its index, and a regression target as the bits of a float32.
 func (b Baselines) trainingLabels() (rows [][]int32) {
 	classes := func(names ...string) (ids []int32) {
 		for _, name := range names {

@@ -33,8 +33,8 @@ type watchedRow struct {
 	outcome int // the record's index
 	in      shard.Batch
 
-	// fromEnd lists the positions that have a target token. They count from the end of the row, because prompt
-	// tuning puts virtual tokens in front.
+	// fromEnd lists the positions that have a target token, as distances from the end of the row. Prompt tuning
+	// prepends virtual tokens, so a position counted from the start could differ between the two models.
 	fromEnd []int
 	labels  []int32   // the target token at each position
 	states  []float32 // [len(fromEnd), width]: the initial model's hidden states at these positions
@@ -54,9 +54,9 @@ func forgettingOf(ctx context.Context, m *predict.Model, d *Data) (f run.Forgett
 	return w.Forgetting(ctx, m, Options{})
 }
 
-// NewWatch prepares to compare m, and other checkpoints of its run, with the initial model start. For a language
-// model it samples records from all over the data, up to maxTokens tokens. If the task predicts labels or
-// numbers, start may be nil.
+// NewWatch prepares to compare m, and other checkpoints of its run, with the run's initial model, given as start.
+// For a language model it takes a random sample of the records, up to maxTokens tokens. If the task predicts labels
+// or numbers, start may be nil.
 func NewWatch(ctx context.Context, m, start *predict.Model, d *Data, maxTokens int) (w *Watch, err error) {
 	w = &Watch{data: d, start: start}
 	switch {
@@ -127,7 +127,8 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watchedRow {
 	in, predicted := l.batchOf(x, target)
 	if l.model.Task.Output() == tasks.NextTokens {
-		// The last position predicts nothing.
+		// Each position predicts the next token, so the last one has no label. Add a placeholder for it, so that
+		// predicted ends where the row ends.
 		predicted = append(predicted, shard.Ignore)
 	}
 
@@ -208,8 +209,8 @@ func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f 
 	return f, nil
 }
 
-// answer adds the answers of m to its result r. Their length limit comes from the trained model and the
-// references, so it is the same for both models.
+// answer generates answers with m, which is the initial model or a checkpoint, and stores them in r. Both models
+// must get the same length limit, so it always comes from the checkpoint (trained) and the reference answers.
 func (w *Watch) answer(ctx context.Context, m, trained *predict.Model, r *Result, o Options) error {
 	m, err := forData(m, w.data)
 	if err != nil {
@@ -242,6 +243,7 @@ func (w *Watch) compare(ctx context.Context, m *predict.Model, o Options) (drift
 func (w *Watch) compareTokens(ctx context.Context, m *predict.Model) (driftResults, error) {
 	before := w.records.clone()
 	after := w.records.clone()
+	// The Loss fields of this copy hold the KL divergence, which is averaged per token in the same way as a loss.
 	divergence := w.records.clone()
 
 	for _, row := range w.rows {

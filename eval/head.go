@@ -19,7 +19,8 @@ type headScorer interface {
 	setTarget(o *Outcome, labels []string)
 	// loss returns Outcome.Loss and Outcome.Tokens, given the target and the prediction.
 	loss(o *Outcome, labels []string) (sum float64, tokens int)
-	// classes returns the true and the predicted classes, as the model spells them; nil if the task has none.
+	// classes returns the names of the true and the predicted classes, or nil if the task has no classes. A label
+	// that differs from a class name only in case is replaced by that name.
 	classes(o *Outcome, labels []string) (truth, predicted []string)
 	// constant returns the baseline that ignores its input, such as always predicting the majority class or the mean.
 	// A classifier's baseline has the class frequencies as its probabilities, which minimizes its loss.
@@ -81,8 +82,8 @@ func setMicroAverages(s *metrics.Scores, f1Metric string) {
 
 func listOrNone(all []string) string { return cmp.Or(strings.Join(all, ", "), "(none)") }
 
-// Classes returns the true and the predicted classes of a measured outcome's text, as the model spells them. They
-// are nil unless the task classifies entire texts.
+// Classes returns the true and the predicted classes of a measured outcome. It uses the model's class names, even
+// if the record writes them in another case. Both are nil unless the task classifies entire texts.
 func (r *Result) Classes(o *Outcome) (truth, predicted []string) {
 	if !r.Task.PerText() || !r.Task.HasLabels() {
 		return nil, nil

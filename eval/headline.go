@@ -8,7 +8,8 @@ import (
 	"carillon/predict"
 )
 
-// trivial is the baseline that shows whether a model has learned anything.
+// trivial is the simplest baseline of a task, such as a constant answer. A model that does not beat it has not
+// shown that it has learned anything.
 type trivial struct {
 	name   string  // a description, such as "always answering the mean"
 	result *Result // the baseline's result on the model's records
@@ -94,15 +95,16 @@ func (r *Result) Headline(m metrics.Metric) (h metrics.Headline, ok bool) {
 	h.BaselineValue = theirs[m.Key]
 	h.Standing = standingOf(r, t, theirs)
 
-	// Unclear means that the model leads in some metric, but not significantly. If it does not lead in the displayed
-	// metric, that verdict would contradict the numbers beside it.
+	// The verdict Unclear means that the model is ahead of the baseline, but not significantly. It is based on the
+	// metrics in t.evidence, but is displayed beside the scores in m. If the model is not ahead in m, the verdict
+	// would contradict those scores, so lower it.
 	if h.Standing == metrics.Unclear && m.Gain(h.Value, h.BaselineValue) <= 0 {
 		h.Standing = metrics.NoBetter
 	}
 	return h, true
 }
 
-// minGain is the fraction of the baseline's loss by which a model must be better to have a lead.
+// minGain is the smallest relative improvement of a loss that counts as being ahead of the baseline.
 const minGain = 0.01
 
 // standingOf judges whether the model beats the trivial baseline t, whose scores are in theirs. It returns "" (no

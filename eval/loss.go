@@ -64,6 +64,7 @@ func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []sche
 		n++
 	}
 
+	// Mask the shots, and also the row's first token, which would have no loss without the shots either.
 	ignored := slices.Repeat([]int32{shard.Ignore}, len(front)+1)
 	for _, t := range all {
 		for i, row := range t.Rows {
@@ -109,7 +110,7 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 	return g.Wait()
 }
 
-// maxRowsAtOnce limits the memory of activations.
+// maxRowsAtOnce is the number of rows that are evaluated concurrently. It bounds the memory for activations.
 const maxRowsAtOnce = 4
 
 // measure adds the losses of an example's rows to its outcome. target is the padded length from targetLength.

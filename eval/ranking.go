@@ -13,9 +13,9 @@ import (
 // withRankings scores a task in which each query orders documents. The records of one query share its ranking.
 type withRankings struct{}
 
-// HasOwnLoss reports whether a task's evaluation loss may differ from the validation loss of its training. Such
-// an evaluation loss does not depend on the batch size, the temperature or matryoshka_dims, and leaves out the
-// queries that cannot be ranked.
+// HasOwnLoss reports whether the loss that this package computes for a task may differ from the validation loss
+// during training. That is so for embedding models and rerankers. Unlike in training, their loss here does not
+// depend on the batch size, the temperature or matryoshka_dims, and omits the queries that cannot be ranked.
 func HasOwnLoss(task tasks.Task) bool {
 	return task.Output() == tasks.Vector || task == tasks.Reranker
 }

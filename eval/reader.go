@@ -74,7 +74,9 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	read.sharedTexts = c.SharedFirstTexts()
 	read.Skipped = c.Sources()[0].Skipped
 	read.Incomplete = c.Sources()[0].Incomplete
-	read.untrusted = spec.Graders == nil // Only graders that the user has named in changes are trusted.
+	// A grader can run a program. It is trusted if the user has named it in changes, but not if it was inherited
+	// from the model's run, which may come from someone else.
+	read.untrusted = spec.Graders == nil
 
 	return read, nil
 }
@@ -115,7 +117,8 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 	nameNumbers(given)
 	assumedOrder := nameNumbers(r.Labels)
 
-	// Default names such as LABEL_0 are only numbers themselves, so they need no warning.
+	// Warn that the order was assumed, unless the model has only transformers' default names LABEL_0, LABEL_1, ...,
+	// which are just numbers themselves.
 	if assumedOrder && r.Labels[0] != "LABEL_0" {
 		r.Env.Emit(run.Warning{Text: "the file has numeric labels, which are read in the model's order: " + numberedLabels(r.Labels) +
 			"; if the file has another order, set labels to the names in that order"})
@@ -137,8 +140,8 @@ func numberedLabels(labels []string) string {
 	return strings.Join(all, ", ")
 }
 
-// readAsTrained reads the single dataset that the settings in file name. It reads it for the model's task, and uses
-// the same columns as the training data if it can.
+// readAsTrained reads file.Datasets[0] for the model's task. If it can, it uses the same columns as for the model's
+// training data.
 func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, graders []job.Grader) (*data.Corpus, error) {
 	settings := file
 	settings.Datasets = []job.Dataset{r.WithFileKeys(ctx, file.Datasets[0])}
@@ -159,7 +162,8 @@ func (r reader) readAsTrained(ctx context.Context, file data.ReadSettings, grade
 
 	c, err := r.readWithFallback(ctx, settings)
 	if bad, ok := errors.AsType[*data.DatasetError](err); ok {
-		// The user has named a file, so remove the recipe key from the error.
+		// A DatasetError starts with the dataset's key in the recipe. The user has named only a file and has written
+		// no recipe, so return the error without that key.
 		return nil, bad.Err
 	}
 	if err != nil {
@@ -259,7 +263,8 @@ func inherit(file recipe.Recipe, trained model.Settings) model.Settings {
 		s.Graders = trained.Graders
 	}
 
-	// The method and the seed are needed to rebuild the model at step 0.
+	// Preference tasks and GRPO compare the model with itself at step 0. Rebuilding that model takes the tuning
+	// method and the seed of the run.
 	if s.InitFrom == "" && trained.TaskType.ComparesAnswers() {
 		s.Tuning = trained.Tuning
 		s.Seed = trained.Seed

@@ -24,16 +24,17 @@ type Outcome struct {
 	Bytes      int     // the size of a language model's target tokens, as text
 
 	atStart   *Outcome       // the reference model's outcome, for a preference task
-	means     metrics.Values // the record's value of each metric that is a mean over records
+	means     metrics.Values // this record's values of the metrics that are averaged over all records
 	target    float64        // the true number, or the index of the true class (-1 if the model lacks it)
-	ending    string         // the special token that ends the reference answer; decoded answers lack it
+	ending    string         // a special token at the end of the reference answer, which is cut off before scoring
 	documents int            // the number of documents that the record's query ranks
 	ranking   metrics.Values // the metrics of the model's order of these documents
 	atRandom  metrics.Values // the expected metrics of a random order
 	unknown   []string       // the record's labels that the model lacks
-	labels    []string       // Example.Labels in the model's spelling, and for multi_label in the model's order
+	labels    []string       // Example.Labels as the model's class names; for multi_label, in the model's order
 
-	// sharesText is set if the record is a text pair whose first text also begins other pairs. They form one cluster.
+	// sharesText is set if the record is a text pair whose first text also begins other pairs. Such pairs are
+	// correlated, so confidence intervals treat them as one sample.
 	sharesText bool
 
 	// baselines has the outputs of the baselines that had to be fitted or run.
@@ -71,8 +72,8 @@ type Result struct {
 
 	// Threshold is the decision threshold. It is 0 if the task has none, or if pooled folds have different thresholds.
 	Threshold float64
-	// CrossFitted means that some records were not classified with Threshold, but with a threshold that was tuned
-	// without them. See Options.CrossFit.
+	// CrossFitted means that Threshold was tuned on these same records, which would make the scores optimistic.
+	// Some records were therefore classified with another threshold, which was tuned without them.
 	CrossFitted bool
 	// Unlabeled means that the records have no answers. The outcomes then have only predictions, and Scores has
 	// only counts.
@@ -134,7 +135,7 @@ func (r *Result) Scores() metrics.Scores {
 	loss := r.losses().Estimate()
 	s.Values.Set(metrics.Loss, loss.Value)
 	if r.Task != tasks.GRPO {
-		// Only the loss of GRPO, which is minus the reward, can be negative.
+		// A loss cannot be negative, so clip its interval at 0. GRPO is the exception: its loss is minus the reward.
 		loss.Low = max(0, loss.Low)
 	}
 	s.SetInterval(metrics.Loss, loss)

@@ -21,7 +21,7 @@ type scorer interface {
 	scorePredictions(r *Result, s *metrics.Scores)
 }
 
-// subject is a model under evaluation. The model is a copy that forData has adapted to the data.
+// subject is a model under evaluation, with its data. The model is a copy that uses the data's input format.
 type subject struct {
 	*predict.Model
 	data *Data

@@ -17,8 +17,8 @@ import (
 
 // Subgroup holds the outcomes whose records have the same values in the fields that were passed to Result.By.
 type Subgroup struct {
-	// Value names the subgroup, such as "F/f, 18 to 29". Each field contributes the spellings of its value, a range
-	// of numbers, or NoValue.
+	// Value names the subgroup, such as "F/f, 18 to 29" for the fields gender and age. Each field contributes its
+	// value, a range of numbers, or NoValue. If the records write a value in several ways, slashes separate them.
 	Value string
 	// Indexes are the positions of the outcomes in the whole result.
 	Indexes []int
@@ -49,7 +49,8 @@ func (r *Result) By(fields string) (subgroups []Subgroup, err error) {
 		all[i] = o.Example.Record
 	}
 
-	// Find each record's value or range in each field, as a sort position and a name. The indexes are [record][field].
+	// First find the value, or the range of numbers, that each record has in each field. names[record][field] is its
+	// name, and ranks[record][field] its position in the field's sort order.
 	ranks := make([][]int, len(all))
 	names := make([][]string, len(all))
 	for _, field := range splitUnlessField(fields, ",", all) {
@@ -66,9 +67,10 @@ func (r *Result) By(fields string) (subgroups []Subgroup, err error) {
 		}
 	}
 
+	// Records with the same ranks in all fields form a subgroup.
 	members := map[string][]int{}
 	for i := range all {
-		key := fmt.Sprintf("%09d", ranks[i]) // The padding makes the keys sort like the ranks.
+		key := fmt.Sprintf("%09d", ranks[i]) // Zero padding makes the strings sort in numeric order.
 		members[key] = append(members[key], i)
 	}
 	if len(members) > maxSubgroups {
@@ -116,7 +118,7 @@ func splitUnlessField(text, separator string, all []records.Record) []string {
 	return parts
 }
 
-// level is a value of a field, or a range of its numbers.
+// level is one category of a field, with the records that fall into it: a single value, or a range of numbers.
 type level struct {
 	name    string
 	members []int // indexes of records

@@ -11,7 +11,7 @@ func init() {
 	addScorer(tasks.CausalLM, causalScorer{})
 }
 
-// causalScorer scores a language model that predicts continuous text, whose loss can be given per byte.
+// causalScorer scores a causal language model. It adds bits per byte to the metrics that all language models have.
 type causalScorer struct{ tokenScorer }
 
 func (t causalScorer) score(r *Result, s *metrics.Scores) {

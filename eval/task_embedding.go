@@ -17,9 +17,9 @@ func init() {
 	addScorer(tasks.Embedding, retrievalScorer{})
 }
 
-// retrievalScorer lets each query rank the documents of all records, as InformationRetrievalEvaluator of
-// sentence-transformers does. A text with a class is both a query and a document, and the other texts of its
-// class are relevant.
+// retrievalScorer evaluates an embedding model. For each query, it ranks the documents of all records, as
+// InformationRetrievalEvaluator of sentence-transformers does. With classification data, every text serves both as a
+// query and as a document, and the documents relevant to it are the other texts of its class.
 type retrievalScorer struct{ withRankings }
 
 // collection holds the documents of an evaluation.
@@ -59,7 +59,7 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 	}
 	documents := c.Texts
 
-	// The queries are embedded together with the documents.
+	// Append the queries to the collection, so that one call embeds everything. anchors[i] is the index of query i.
 	anchors := make([]int, len(queries))
 	for i, query := range queries {
 		prompt, _ := query[0].Example.Prompts(prompts)
@@ -85,7 +85,7 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 			o.Prediction.TextTruncated = cut[anchors[i]] || c.hasCut(o.Example, prompts, cut)
 		}
 
-		// The query ranks every document but its own text.
+		// Score every document against the query. The query's own text may be among the documents, so skip it.
 		text := c.Texts[anchors[i]]
 		var others []int
 		var scores, gains []float64

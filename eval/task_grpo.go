@@ -42,7 +42,8 @@ func (gradedScorer) score(r *Result, s *metrics.Scores) {
 func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
 	s := m.data.settingsFor(m.Task)
 	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
-	s.NumGenerations = 16 // With greedy decoding, this is the number of prompts in a batch.
+	// A batch has NumGenerations rows. Greedy decoding gives each prompt one row, so this sets the prompts per batch.
+	s.NumGenerations = 16
 
 	graded, err := m.sample(ctx, r, s, greedyDecoding)
 	if err != nil {
@@ -138,8 +139,7 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode d
 	return all, nil
 }
 
-// SampleAtStart samples and grades answers to n training prompts from all over the data, as the first step of a
-// job would.
+// SampleAtStart samples and grades answers to n randomly chosen training prompts, as the first step of a job would.
 func SampleAtStart(ctx context.Context, env run.Env, c *data.Corpus, spec job.Spec, n int) (all []run.SampledGroup, _ error) {
 	training := slices.DeleteFunc(slices.Clone(c.Examples()), func(x schema.Example) bool { return x.Validation })
 	d := newData(spec, training)

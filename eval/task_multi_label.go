@@ -79,6 +79,7 @@ func (labelSetScorer) scorePredictions(r *Result, s *metrics.Scores) {
 	setMicroAverages(s, metrics.MicroF1)
 }
 
+// constant gives every text the same set of labels. The logit of each label is the log-odds of its frequency.
 func (t labelSetScorer) constant(r *Result) trivial {
 	s := metrics.Scores{Values: metrics.Values{}, Examples: len(r.measured())}
 	t.scorePredictions(r, &s)

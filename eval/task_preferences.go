@@ -129,8 +129,8 @@ func (preferenceScorer) measure(ctx context.Context, m subject, r *Result, _ Opt
 func (o *Outcome) setAnswers(objective job.Objective, policy, reference []*Outcome) {
 	var pair []objectives.Row
 	for k := range 2 {
-		// The preference losses use only the count and the sum of the tokens' log-probabilities, so the whole sum
-		// can be assigned to the first token.
+		// The objective expects a log-probability for each token, but only their sum is known here. The preference
+		// losses use just the sum and the count, so put the whole sum on the first token and leave the others at 0.
 		outputs := make([]float64, policy[k].Tokens)
 		outputs[0] = -policy[k].Loss
 		pair = append(pair, objectives.Row{Outputs: outputs, Reference: []float64{-reference[k].Loss}})

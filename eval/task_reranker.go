@@ -73,7 +73,7 @@ type candidates struct {
 	scores, gains []float64
 }
 
-// add adds a document once, even if several triplets repeat it.
+// add adds a document unless it is already present. Several records with the same query may list the same document.
 func (c *candidates) add(documentID int, score, gain float64) {
 	if slices.Contains(c.documentIDs, documentID) {
 		return

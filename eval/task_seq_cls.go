@@ -116,7 +116,8 @@ func (classScorer) constant(r *Result) trivial {
 	p.Class = classes[commonest]
 	result := withPredictions(r, func(*Outcome) predict.Prediction { return p })
 
-	// Accuracy alone is not enough, because a model that finds a rare class may lose accuracy.
+	// With imbalanced classes, a model that has learned to find a rare class can be less accurate than always
+	// answering the majority class. The Matthews correlation still shows that it has learned something.
 	evidence := []string{metrics.Accuracy, metrics.Matthews}
 	return trivial{
 		name:     fmt.Sprintf("always answering %q", p.Class),

@@ -16,7 +16,8 @@ func init() {
 	addScorer(tasks.Similarity, cosineScorer{})
 }
 
-// cosineScorer compares the cosine similarity of two texts with their true score, on the scale of the training scores.
+// cosineScorer compares the cosine similarity of two texts with their true score. The cosine is first mapped to the
+// range of the scores in the training data, such as 0 to 5.
 type cosineScorer struct{}
 
 func (cosineScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {

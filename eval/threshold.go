@@ -58,8 +58,8 @@ func fitThreshold(r *Result) {
 	}
 }
 
-// withFittedThreshold applies Options.FitThreshold and Options.CrossFit. It returns a copy of r that has been
-// through fitThreshold, or r itself if neither option applies.
+// withFittedThreshold applies Options.FitThreshold and Options.CrossFit. It returns a copy of r with a tuned threshold
+// and cross-fitted predictions, or r itself if neither option applies.
 func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
 	isSet := m.CustomThreshold > 0 || !m.Task.HasThreshold(m.Labels)
 	isWanted := o.FitThreshold || o.CrossFit
@@ -70,15 +70,16 @@ func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Resul
 	fitted := r.clone()
 	fitThreshold(fitted)
 
-	// If tuning reproduces the model's stored threshold, that threshold is assumed to come from these records.
+	// CrossFit applies only if the model's stored threshold was tuned on these very records. Assume that it was if
+	// tuning on them has just given the same threshold again.
 	if o.FitThreshold || fitted.Threshold == m.StoredThreshold {
 		return fitted
 	}
 	return r
 }
 
-// ChooseThreshold returns the best threshold for a job's TrainingSample. Use it only if there is no validation
-// set, because a model is more confident on the examples that it was trained on.
+// ChooseThreshold returns the best decision threshold for a sample of a job's training examples. Use it only if there
+// is no validation set: a model is overconfident on its training examples, so the threshold may not suit new ones.
 func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sample []schema.Example) (float64, error) {
 	spec.EvalExamples = 0
 
@@ -89,7 +90,7 @@ func ChooseThreshold(ctx context.Context, m *predict.Model, spec job.Spec, sampl
 	return bestThreshold(r), nil
 }
 
-// spread returns a deterministic sample of at most limit elements, taken from all over the list.
+// spread returns a pseudorandom sample of at most limit elements. The sample is the same on every call.
 func spread[T any](all []T, limit int) []T {
 	if len(all) <= limit {
 		return all
@@ -109,8 +110,9 @@ var thresholdMetrics = []string{metrics.Accuracy, metrics.MicroF1, metrics.Macro
 // bestThreshold returns the multiple of 0.01 with the best score. A tie goes to the threshold that is nearest to
 // 0.5, and then to the lower one.
 //
-// It keeps 0.5 unless the gain is above 1/√n for n decisions, which is the widest 95 % margin of a proportion. A
-// smaller gain rests on a few examples, and may not generalize.
+// It keeps 0.5 unless another threshold improves the score by more than 1/√n, where n is the number of yes-or-no
+// decisions. That is the largest margin of error that a proportion of n can have at 95 % confidence, so a smaller
+// improvement may be chance.
 func bestThreshold(r *Result) float64 {
 	key := r.Metric
 	if !slices.Contains(thresholdMetrics, key) {

@@ -65,7 +65,7 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 	config := infer.GenerationConfig{KeepUnparsedCalls: true}
 	numbers := map[string]int{}
 
-	// The model's context may limit an answer further.
+	// Set the maximum length of an answer. An answer may be cut off earlier if it fills the model's context.
 	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength)
 
 	for _, out := range r.measured() {

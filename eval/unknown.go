@@ -9,8 +9,9 @@ import (
 	"carillon/predict"
 )
 
-// spell returns a label as the model spells it. If the model does not know the label, spell records it in
-// o.unknown. Such a label always counts as a wrong prediction. It is excluded from the loss, which would be infinite.
+// spell returns the model's class name for a record's label, which may differ from it in case. A label that the model
+// does not know is returned unchanged, and is recorded in o.unknown. Such a label always counts as a wrong
+// prediction. It is excluded from the loss, which would be infinite.
 func (o *Outcome) spell(label string, labels []string) string {
 	if class := predict.ClassOf(label, labels); class >= 0 {
 		return labels[class]

@@ -29,13 +29,14 @@ func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, chan
 	d = d.InFileOf(file)
 	rows, err := schema.ReadRecords(ctx, m.Env().Hub(), file)
 	if err != nil {
-		// ReadFile reports the error, or skips the bad record.
+		// Leave the error to ReadFile, which reports it, or skips the bad record if on_bad_row says so.
 		return ReadFile(ctx, m, d, changes...)
 	}
 	if hasNamedLabels(m, rows) {
 		return ReadFile(ctx, m, d, changes...)
 	}
 
+	// No column has the name of a label column, so look for one that contains the model's class names.
 	switch columns := columnsWithClasses(m, rows); len(columns) {
 	case 0:
 		return readUnlabeled(ctx, m, file, readerOf(m).inputFor(r))
@@ -70,8 +71,8 @@ func readUnlabeled(ctx context.Context, m *predict.Model, d job.Dataset, format 
 }
 
 // hasNamedLabels reports whether any record has a value in the training data's output column, or in a column with
-// a common name for labels. The values alone would not tell, because a column such as gender looks just like a
-// column of labels.
+// a common name for labels. It goes by the column's name, because an unrelated column with few distinct values, such
+// as gender, would look just like a column of labels.
 func hasNamedLabels(m *predict.Model, rows []records.Record) bool {
 	var columns []string
 	if m.Input.Dataset != nil {

@@ -85,7 +85,8 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 	ourScores := ours.Scores().Values
 	theirScores := theirs.Scores().Values
 
-	// ROUGE-L is the last resort for a language model, whose baseline may have no loss.
+	// Fall back on the task's usual metric, and then on ROUGE-L. A language model's baseline, such as copying the
+	// prompt, may have answers but no loss, so the two can be compared only by their answers.
 	for _, key := range []string{wanted, metrics.Usual(ours.Task, ours.Labels).Key, metrics.RougeL} {
 		_, inOurs := ourScores[key]
 		_, inTheirs := theirScores[key]
@@ -106,8 +107,9 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 	return c, false
 }
 
-// differingClusters returns the sample size of a paired test, in independent clusters of records (see
-// Outcome.cluster). As in McNemar's test, a record does not count if both classifiers predict the same for it.
+// differingClusters returns the sample size of a paired test. Correlated records, such as those with the same
+// split_by value, form a cluster and count once. As in McNemar's test, a record does not count if both classifiers
+// predict the same for it.
 func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
 	a := ours.measured()
 	b := theirs.measured()

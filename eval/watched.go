@@ -67,8 +67,8 @@ func checkWatchable(task tasks.Task, d *Data) error {
 	return nil
 }
 
-// generalSample returns the built-in sample in the form that a job trains on, but without the job's system
-// message and prefix.
+// generalSample returns the built-in texts in the form that a job trains on: prompts with completions, conversations,
+// or plain texts. It adds neither the job's system message nor the job's prompt prefix.
 func generalSample(task tasks.Task, input job.InputFormat) *Data {
 	d := &Data{}
 	for i, part := range strings.Split(strings.TrimSpace(general), "\n\n") {
