@@ -229,8 +229,9 @@ var unsupportedKinds = []struct {
 	},
 }
 
-// unsupportedKind returns the name of the model's kind in unsupportedKinds, or "". For a supported family only the
-// config is matched, because the model_type can mislead: a dense Granite 4 is a granitemoehybrid.
+// unsupportedKind returns the name of the entry in unsupportedKinds that matches the model, or "". A supported
+// model_type is never rejected for its name, only for its config. For example, a dense Granite 4 has no experts,
+// although its model_type, granitemoehybrid, contains "moe".
 func unsupportedKind(modelType string, config []byte) string {
 	_, isFamily := ByModelType[modelType]
 

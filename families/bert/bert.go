@@ -4,10 +4,9 @@
 //
 // They share one graph, a post-norm encoder. The type family describes their module names and small differences.
 //
-// Every token attends to all tokens of its row. Its token type ID (0 or 1, for the first or second text of a pair)
-// is its value in nn.Sequence.Mask minus 1.
-// The position of a token is the number of tokens before it, which matches Hugging Face if
-// the padding is on the right.
+// Every token attends to all tokens of its row. nn.Sequence.Mask also carries the token type IDs: it is 0 for
+// padding, 1 for the first text of a pair (type 0), and 2 for the second (type 1). The position of a token is the
+// number of tokens before it, which matches Hugging Face if the padding is on the right.
 //
 // Parameters are declared where the graph uses them, not in a separate list. A configuration
 // with an unsupported feature (relative positions, a decoder, an unknown activation) is
@@ -100,8 +99,8 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 	}, x)
 }
 
-// positionBias returns the relative position bias [1, H, T or 1, T], or nil if the family has none. The queries
-// come from x, and the keys from allTokens.
+// positionBias returns the relative position bias [1, H, T or 1, T], or nil if the family has none. It has a row
+// for each query token in x, which may be only the first token, and a column for each key token in allTokens.
 func (m Model) positionBias(p nn.Params, x, allTokens *Node) *Node {
 	if !m.family.relativeBias {
 		return nil
@@ -140,7 +139,7 @@ func (m Model) layer(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequenc
 	return norm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: a, FeedForward: true, Norm: norm}))
 }
 
-// attention lets each token of x attend to all tokens of allTokens [B, T, d].
+// attention computes multi-head attention, with queries from x [B, T or 1, d], and keys and values from allTokens [B, T, d].
 func (m Model) attention(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
 	f := m.family
 	d := m.HiddenSize

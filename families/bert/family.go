@@ -16,12 +16,12 @@ type family struct {
 	relativeBias      bool   // all layers add the same nn.RelativeBias to their attention scores
 	distilKeys        bool   // config.json has DistilBERT's names
 
-	layers                    string // parent module of the layers; the following modules are in each layer
+	layers                    string // the module that holds the layers; the names below are relative to one layer
 	query, key, value, output string
 	attentionNorm             string
 	up, down, outputNorm      string
-	attentionBottleneck       string // modules of AdapterHub's bottlenecks
-	outputBottleneck          string
+	attentionBottleneck       string // where AdapterHub puts the bottleneck adapter after attention
+	outputBottleneck          string // where it puts the one after the feed-forward sublayer
 
 	pooler          string // the module that pools the first token for the classifier; "": none
 	classifierDense string // the classifier's hidden layer; "": none

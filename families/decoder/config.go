@@ -1,8 +1,8 @@
 // Package decoder implements Llama (Touvron et al., 2023, https://arxiv.org/abs/2302.13971) and its variants as
 // transformers computes them: their config.json, their graph, and the tensor names in their files.
 //
-// All variants share one graph, and each is a row in variants.go. A key of config.json is refused by name, unless
-// the variant reads it or knows that it has no effect.
+// All variants share one graph, and a table in variants.go lists their differences. A key of config.json causes an
+// error that names it, unless the variant reads the key or knows that it has no effect.
 package decoder
 
 import (
@@ -36,7 +36,7 @@ type Config struct {
 	nn.Head
 
 	IsCausal                  bool     `json:"is_causal"`
-	UseBidirectionalAttention bool     `json:"use_bidirectional_attention"` // If set, sliding_window covers both sides.
+	UseBidirectionalAttention bool     `json:"use_bidirectional_attention"` // If set, sliding_window is the total of both sides.
 	LayerTypes                []string `json:"layer_types"`
 	SlidingWindow             *int     `json:"sliding_window"`
 	UseSlidingWindow          *bool    `json:"use_sliding_window"`
@@ -142,7 +142,7 @@ func (v variant) read(fields nn.Fields, check *nn.ConfigCheck) nn.Fields {
 	for key := range strings.FieldsSeq(factors) {
 		var factor float64
 		if err := json.Unmarshal(values[key], &factor); err != nil {
-			continue // The variant does not use the key, or decoding the Config will report the error.
+			continue // The variant lacks this key, or its value is not a number, which Decode will report.
 		}
 		check.Refuse(factor <= 0, "%s is %s; expected a positive number", key, values[key])
 	}

@@ -58,7 +58,7 @@ type block struct {
 	layer
 	p        nn.Params
 	s        nn.Sequence
-	shared   []*Node // keys and values that are passed on to later layers; see the type sharing
+	shared   []*Node // keys and values that later layers reuse instead of computing their own (Gemma 4)
 	cos, sin *Node   // cosines and sines of the rotary embeddings; nil until they are needed
 }
 
@@ -197,7 +197,8 @@ func (b *block) rotate(x *Node) *Node {
 	return nn.Rotate(x, b.cos, b.sin)
 }
 
-// queryScale returns 1 + β·ln(1 + ⌊position / original context⌋) [B, 1, T, 1].
+// queryScale returns the factors [B, 1, T, 1] that scale up the queries at positions beyond the original context, as
+// in Llama 4: 1 + llama_4_scaling_beta·ln(1 + ⌊position / original_max_position_embeddings⌋).
 func (b *block) queryScale() *Node {
 	at := b.s.Positions
 	original := Const(at.Graph(), int32(b.rope.OriginalMaxPositionEmbeddings))

@@ -39,7 +39,7 @@ func (c Config) checkGemma4(check *nn.ConfigCheck) {
 	}
 }
 
-// headShapeOf returns a layer's overrides of head_dim and num_key_value_heads. A size of 0 is not overridden.
+// headShapeOf returns a layer's own head_dim and num_key_value_heads. A field is 0 if the model-wide value applies.
 func (c gemma4Config) headShapeOf(l layer, check *nn.ConfigCheck) (override headShape) {
 	switch {
 	case c.PerLayerConfig != nil:
@@ -58,8 +58,8 @@ func (c gemma4Config) headShapeOf(l layer, check *nn.ConfigCheck) (override head
 // sharing describes a layer's part in KV sharing. The last num_kv_shared_layers layers compute no keys and values.
 // Each takes them from the last earlier layer that computes them and has the same attention type (full or sliding).
 //
-// A block returns only one tensor, so the shared keys and values are concatenated to the hidden states, and their
-// gradients flow back the same way.
+// Only one tensor passes from each layer to the next. To reach the later layers, the shared keys and values are
+// therefore concatenated to the hidden states along the last axis. Their gradients flow back the same way.
 type sharing struct {
 	stores  bool  // the layer passes its keys and values on to later layers
 	reuses  bool  // the layer takes its keys and values from an earlier layer

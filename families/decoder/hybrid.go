@@ -41,7 +41,8 @@ func (m Model) checkHybrid(check *nn.ConfigCheck) {
 	}
 }
 
-// adjustedWidth returns the width of the feed-forward sublayers for an intermediate_size.
+// adjustedWidth returns the width of the feed-forward sublayers for an intermediate_size. The two are equal unless
+// LFM2's block_auto_adjust_ff_dim is set.
 func (c hybridConfig) adjustedWidth(size int) int {
 	if !c.BlockAutoAdjustFFDim {
 		return size

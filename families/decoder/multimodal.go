@@ -42,7 +42,8 @@ func (w Multimodal) ParseConfig(data []byte) (Model, error) {
 		text["model_type"] = json.RawMessage(strconv.Quote(w.Text))
 	}
 
-	// The head belongs to the whole checkpoint, so its keys are copied from the top level into text_config.
+	// Keys that describe the head, such as architectures and tie_word_embeddings, are at the top level of config.json.
+	// The decoder is built from text_config alone, so copy them there.
 	const tie = "tie_word_embeddings"
 	outer := nn.FieldsOf(nn.Head{})
 	outer[tie] = json.RawMessage(strconv.FormatBool(w.Tied || string(text[tie]) == "true"))

@@ -35,7 +35,7 @@ type variant struct {
 	partialRotary    bool // rope_parameters may rotate only a part of each head
 	scalesFullOnly   bool // rope_scaling does not apply to sliding attention
 	scalesQueries    bool // the queries are scaled by their position, with llama_4_scaling_beta
-	layerScalar      bool // a buffer scales each block's output
+	layerScalar      bool // each layer's output is multiplied by the buffer layer_scalar
 	uniform          bool // all layers have one type, because transformers ignores layer_types
 	sinceVersion5    bool // transformers 4 does not have the variant
 }
@@ -48,7 +48,8 @@ const (
 	allHeads
 )
 
-// llamaDefaults lists the config.json keys that all variants read, with their defaults. A default of 0 means required.
+// llamaDefaults lists the config.json keys that all variants read, with their defaults. A size with the default 0 must
+// be given, either by config.json or by the variant's defaults.
 const llamaDefaults = `{"vocab_size": 0, "hidden_size": 0, "intermediate_size": 0, "num_hidden_layers": 0, "num_attention_heads": 0,
 	"max_position_embeddings": 0, "num_key_value_heads": null, "head_dim": null, "hidden_act": "silu", "initializer_range": 0.02,
 	"rms_norm_eps": 1e-6, "tie_word_embeddings": false, "is_causal": true, "layer_types": null,

@@ -109,7 +109,7 @@ func (c Config) validate(data json.RawMessage) error {
 
 // layer holds what differs between the layers.
 type layer struct {
-	window int // the value for nn.Scores.Window; 0 for full attention
+	window int // the sliding window, counting a token and its neighbors on one side; 0 for full attention
 	rotary nn.Rotary
 }
 

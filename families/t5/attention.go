@@ -32,7 +32,8 @@ func (a stack) selfAttention(p nn.Params, x *Node) *Node {
 }
 
 // bias returns the attention bias for t queries and n keys. It is the sum of the mask and the relative position
-// bias, whose table is stored in the first layer. The virtual tokens of prefix tuning precede the real tokens.
+// bias, whose table is stored in the first layer. The keys may outnumber the queries: they also include cached tokens
+// and the virtual tokens of prefix tuning, which count as earlier positions.
 func (a stack) bias(t, n int) *Node {
 	p := a.p.In("block", 0, "layer", 0, "SelfAttention")
 	distances := nn.Distances(p, t, n)
@@ -67,7 +68,7 @@ var roles = map[string]nn.Role{"q": nn.Query, "k": nn.Key, "v": nn.Value}
 func (m Model) heads(p nn.Params, name string, x *Node) *Node {
 	fan := m.DModel
 	if name == "q" {
-		// T5 does not scale the scores by 1/√d_kv, and starts with smaller query weights instead.
+		// T5 does not divide the attention scores by √d_kv. It makes the initial query weights that much smaller instead.
 		fan *= m.DKV
 	}
 	return nn.SplitHeads(m.linear(p.In(name).As(roles[name]), x, m.NumHeads*m.DKV, fan), m.NumHeads)

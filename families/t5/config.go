@@ -120,7 +120,7 @@ func (c *Config) readFeedForward() {
 	}
 }
 
-// headScale returns the factor of the decoder's output before the head, or 0 if the output is not scaled.
+// headScale returns the factor by which the decoder's output is multiplied before the LM head, or 0 for no scaling.
 func (c Config) headScale() float64 {
 	isScaled := c.TieWordEmbeddings
 	if c.ScaleDecoderOutputs != nil {
