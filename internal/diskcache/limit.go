@@ -20,7 +20,8 @@ type Limit struct {
 }
 
 // excess returns the entries to evict. The paths in keep are never evicted, but count towards the size. An entry that
-// is larger than the whole limit is evicted without counting, so that it does not cause older entries to be evicted.
+// is larger than the whole limit is always evicted. Its size is left out of the total, because it would otherwise
+// push all older entries out too.
 func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry) {
 	room := l.Size
 	var others []entry
@@ -49,8 +50,8 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 	return remove
 }
 
-// ParseSize returns the bytes of a size such as 50GB, or of a fraction of the disk that holds dir,
-// such as 20%.
+// ParseSize converts a size to bytes. The size is either absolute, such as 50GB, or a percentage of the disk that
+// holds dir, such as 20%.
 func ParseSize(text, dir string) (int64, error) {
 	if number, isPercent := strings.CutSuffix(text, "%"); isPercent {
 		percent, err := strconv.ParseFloat(number, 64)

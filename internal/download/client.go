@@ -13,7 +13,7 @@ import (
 // origin. Go's default client keeps the header for subdomains, other ports, and http after https.
 var Client = &http.Client{CheckRedirect: checkRedirect}
 
-// maxRedirects is the limit of Go's default client.
+// maxRedirects is the number of redirects at which a request fails. It is the same as in Go's default client.
 const maxRedirects = 10
 
 func checkRedirect(next *http.Request, earlier []*http.Request) error {

@@ -66,8 +66,8 @@ func (e *StatusError) Error() string {
 // parallel is how many files are fetched at a time.
 const parallel = 4
 
-// Files fetches files, several at a time. A transfer fails if the server sends nothing for the duration of silence.
-// progress may be nil. It is called concurrently with the number of bytes that have newly arrived.
+// Files fetches files, several at a time. silence is the longest time that the server may send nothing before a transfer
+// fails. If progress is not nil, it is called concurrently with the number of bytes that have newly arrived.
 func Files(ctx context.Context, files []File, silence time.Duration, progress func(n int64)) error {
 	if err := checkSpace(files); err != nil {
 		return err
@@ -117,7 +117,8 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 			return nil
 		}
 
-		// The wrong bytes may come from an earlier transfer that was resumed, so retry once from the beginning.
+		// The file has the wrong hash or length. The cause may be bad bytes in the partial file that was resumed.
+		// transfer has removed that file, so try once more, from the first byte.
 		if errors.Is(err, errDamaged) && !restarted {
 			restarted = true
 			previousSize = -1
@@ -140,7 +141,8 @@ func (f File) fetch(ctx context.Context, silence time.Duration, progress func(in
 
 // transfer makes one attempt to download the rest of the file. It calls show with the number of bytes on disk.
 func (f File) transfer(ctx context.Context, silence time.Duration, show func(have int64)) (err error) {
-	// Hashing a large partial file takes long, so it is done before the stall timer starts.
+	// openPartial hashes the bytes that are already on disk, which can take long. Do it before the stall timer starts,
+	// so that this time is not mistaken for a silent server.
 	out, have, err := f.openPartial()
 	if err != nil {
 		return err
@@ -196,7 +198,8 @@ func (f File) openPartial() (out *os.File, have int64, err error) {
 	}
 	f.Hash.Reset()
 
-	// A partial file of the full size or more cannot be resumed. It may be from an earlier version of the file.
+	// If the partial file already has the full size or more, there are no remaining bytes to request. It may be left
+	// from an earlier version of the file, so start over.
 	if info, err := out.Stat(); err == nil && info.Size() >= f.Size {
 		return out, 0, out.Truncate(0)
 	}

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// ReplaceDir creates or replaces the directory path. fill writes into an empty directory beside it, which is
-// then renamed. If fill returns an error, the old directory stays.
+// ReplaceDir creates or replaces the directory at path. It calls fill to write the contents into an empty temporary
+// directory, and then renames that to path. If fill returns an error, the old directory stays.
 func ReplaceDir(path string, fill func(dir string) error) error {
 	path = filepath.Clean(path)
 	parent := filepath.Dir(path)

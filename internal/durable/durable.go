@@ -2,7 +2,7 @@
 //
 // A file that is renamed before its bytes are on the disk can be empty after a power failure, and a rename
 // that is not synced can be lost. This package therefore syncs the files, renames them, and then syncs the
-// directory. A test in test/rules checks that state is written with this package.
+// directory. A test in test/rules checks that other packages write their persistent state through this one.
 package durable
 
 import (

@@ -33,8 +33,8 @@ func ListNames(present map[string]bool, wanted string) string {
 	return text
 }
 
-// distance returns the edit distance of two names. It returns the maximum if a name is too long to compare
-// cheaply, or if b is empty, so that such names sort alphabetically.
+// distance returns the edit distance of two names. If a name is too long to compare cheaply, or b is empty, it returns
+// a large constant. All such names then tie, and ListNames sorts them alphabetically.
 func distance(a, b string) int {
 	const maxLength = 100
 	if len(a) > maxLength || len(b) > maxLength || b == "" {

@@ -2,8 +2,8 @@
 //
 // A sentinel error that other processes must recognize is made by New, with a code of this package. The sender
 // of an error sends the code and the text that Split returns. The receiver passes both to New, and gets an
-// error that matches the sentinel. Heartbeats, the ledger, replies to requests and the last line of a child
-// process all carry errors in this form.
+// error that matches the sentinel. Heartbeats, the ledger, replies to requests and the last line that a failing
+// child process prints all carry errors in this form.
 //
 // If a chain of errors has several codes, only the first is sent. An error without a code, or with one that
 // the receiver does not know, keeps its text and matches no sentinel.
@@ -14,24 +14,24 @@ import "errors"
 // Code names a kind of error, and is "" for an unclassified one. The ledger stores codes, so they must never change.
 type Code string
 
-// The codes, each with its sentinel or its meaning.
+// The error codes. Where a code has a sentinel error, its name is in parentheses.
 const (
-	NotFinite         Code = "not_finite"         // allreduce.ErrNotFinite
-	OtherJob          Code = "other_job"          // checkpoint.ErrOtherJob
-	DamagedCheckpoint Code = "damaged_checkpoint" // leader.ErrDamagedCheckpoint
-	NoJob             Code = "no_job"             // api.ErrNoJob
-	OtherBackend      Code = "other_backend"      // leader.ErrOtherBackend
-	DeviceFailed      Code = "device_failed"      // engine.ErrDeviceFailed
-	DeviceHung        Code = "device_hung"        // watchdog.ErrHung
-	WrongResults      Code = "wrong_results"      // engine.ErrWrongResults
-	GraderFailed      Code = "grader_failed"      // grader.ErrFailed
-	StoreFull         Code = "store_full"         // objstore.ErrFull
+	NotFinite         Code = "not_finite"         // a gradient has a NaN or an infinity (allreduce.ErrNotFinite)
+	OtherJob          Code = "other_job"          // the checkpoint belongs to a different job (checkpoint.ErrOtherJob)
+	DamagedCheckpoint Code = "damaged_checkpoint" // the newest checkpoint is damaged (leader.ErrDamagedCheckpoint)
+	NoJob             Code = "no_job"             // a request names an unknown job (api.ErrNoJob)
+	OtherBackend      Code = "other_backend"      // a node's backend gives other bits than the job's (leader.ErrOtherBackend)
+	DeviceFailed      Code = "device_failed"      // a node's last device has failed (engine.ErrDeviceFailed)
+	DeviceHung        Code = "device_hung"        // a call to a device has exceeded its time limit (watchdog.ErrHung)
+	WrongResults      Code = "wrong_results"      // a self-test has failed, or memory is corrupted (engine.ErrWrongResults)
+	GraderFailed      Code = "grader_failed"      // an answer could not be graded (grader.ErrFailed)
+	StoreFull         Code = "store_full"         // the store has no space left (objstore.ErrFull)
 	StoreUnavailable  Code = "store_unavailable"  // a node cannot open or read the store
 	MachineFault      Code = "machine_fault"      // a machine's disk, driver or ports do not work, or its node is frozen
 	DeviceSetup       Code = "device_setup"       // a job cannot be loaded or compiled on an accelerator
 	Crashed           Code = "crashed"            // a node has ended without a message
-	OwnAddress        Code = "own_address"        // wire.ErrOwnAddress
-	Offline           Code = "offline"            // xlaplugin.ErrOffline
+	OwnAddress        Code = "own_address"        // a machine cannot detect its own address (wire.ErrOwnAddress)
+	Offline           Code = "offline"            // offline mode forbids downloading an XLA plugin (xlaplugin.ErrOffline)
 )
 
 type codedError struct {
@@ -72,7 +72,7 @@ func Of(err error) Code {
 	return ""
 }
 
-// Split returns the wire form of an error: the arguments of New. Both are "" for nil.
+// Split returns an error's code and text, from which another process can rebuild it with New. Both are "" for nil.
 func Split(err error) (code Code, text string) {
 	if err == nil {
 		return "", ""

@@ -8,7 +8,8 @@ import (
 )
 
 // Attention computes causal self-attention with cuDNN, in bfloat16. The scores [T, T] are never in memory (Dao
-// et al., 2022, https://arxiv.org/abs/2205.14135). q is [B, H, T, hd], k and v are [B, KV, T, hd].
+// et al., 2022, https://arxiv.org/abs/2205.14135). q is [B, H, T, hd], and k and v are [B, KV, T, hd], for B rows,
+// H query heads, KV key/value heads, T tokens and a head dimension of hd.
 func Attention(q, k, v *Node, scale float64) *Node {
 	half := func(x *Node) *Node { return ConvertDType(RepeatHeads(x, q.Shape().Dim(1)), dtypes.BFloat16) }
 	y, _ := BackendFusedScaledDotProductAttention(half(q), half(k), half(v), compute.AttentionAxesLayoutBHSD,
@@ -16,8 +17,9 @@ func Attention(q, k, v *Node, scale float64) *Node {
 	return ConvertDType(y, dtypes.Float32)
 }
 
-// RepeatHeads turns x [B, KV, T, hd] into [B, heads, T, hd]. go-xla can repeat the heads itself, but would then
-// sum their gradients in bfloat16.
+// RepeatHeads repeats the key or value heads for grouped-query attention, so that there is one for each query head:
+// x [B, KV, T, hd] becomes [B, heads, T, hd]. go-xla can repeat the heads itself, but would then sum the gradients of
+// the copies in bfloat16, which loses precision.
 func RepeatHeads(x *Node, heads int) *Node {
 	b := x.Shape().Dim(0)
 	kv := x.Shape().Dim(1)

@@ -20,8 +20,8 @@ func Total() int64 {
 	return withinLimit(int64(v.Total), 0)
 }
 
-// Available returns how much more this process can take without swapping. In a cgroup it
-// counts only this process against the limit.
+// Available returns how much more memory this process can allocate without swapping. If its cgroup has a memory limit,
+// the result is at most that limit minus this process's usage. Other processes in the cgroup are not subtracted.
 func Available() int64 {
 	v, err := mem.VirtualMemory()
 	if err != nil {

@@ -86,7 +86,7 @@ func (c Client) listingPath(r Repo, commit string) string {
 	return filepath.Join(c.repoDir(r), "trees", commit+".json")
 }
 
-// readListing returns all files of a commit, if the cache has a valid listing of them.
+// readListing reads the list of a commit's files from the cache. It returns an error if the list is missing or invalid.
 func (c Client) readListing(r Repo, commit string) ([]file, error) {
 	text, err := bounded.ReadFile(c.listingPath(r, commit), bounded.Config)
 	if err != nil {
@@ -161,7 +161,8 @@ func (s *Snapshot) lock(ctx context.Context, files []file) (unlock func(), err e
 
 		err := s.acquire(ctx, lock, f)
 		if filesystem.LacksLocks(err) {
-			// Remove the lock file. Where flock is unsupported, older versions of huggingface_hub would take it for a held lock.
+			// The attempt has created the lock file, so remove it. Where flock is unsupported, older versions of
+			// huggingface_hub treat the mere existence of that file as a held lock, and would wait for it.
 			_ = os.Remove(lock.Path())
 		}
 		if err != nil {

@@ -82,7 +82,7 @@ func entriesOf(dir string) (names []string, err error) {
 	return names, err
 }
 
-// uploadOf describes a file. It follows symbolic links, because the cache's snapshots consist of them.
+// uploadOf returns the upload for a local file. It follows symbolic links, because all files of a cached model are links.
 func uploadOf(path string) (*upload, error) {
 	info, err := os.Stat(path)
 	if err != nil {

@@ -61,7 +61,8 @@ func isTrue(value string) bool {
 	return slices.Contains([]string{"1", "ON", "YES", "TRUE"}, strings.ToUpper(value))
 }
 
-// expandHome replaces a leading ~ by the home directory. No shell does that for variables from Dockerfiles or services.
+// expandHome replaces a leading ~ by the home directory. A shell normally does this, but an environment variable that
+// is set in a Dockerfile or a service's configuration arrives with the ~ still in it.
 func expandHome(path string) string {
 	rest, ok := strings.CutPrefix(path, "~/")
 	if !ok {

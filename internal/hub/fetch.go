@@ -22,8 +22,8 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// Fetch downloads the files that want accepts into Dir. It refuses a file that exceeds the size limit for its kind,
-// and files that do not fit on the disk. It skips weight files that the model does not load.
+// Fetch downloads into s.Dir the files for which want returns true. It fails if a file exceeds the size limit for its
+// kind, or if the files do not fit on the disk. It skips weight files that the model does not load.
 func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error {
 	files := slices.DeleteFunc(slices.Clone(s.files), func(f file) bool { return !want(f.Path) })
 	if err := s.fetchUsed(ctx, files); err != nil {
@@ -37,7 +37,7 @@ func (s *Snapshot) Fetch(ctx context.Context, want func(path string) bool) error
 	return nil
 }
 
-// fetchUsed checks the sizes of files, and fetches all but the unused weights.
+// fetchUsed checks the files against their size limits and downloads them, except for weights that the model does not load.
 func (s *Snapshot) fetchUsed(ctx context.Context, files []file) (err error) {
 	if err := checkSizes(s.repo.Kind, files); err != nil {
 		return err
@@ -58,7 +58,8 @@ func (s *Snapshot) fetchUsed(ctx context.Context, files []file) (err error) {
 	return s.fetch(ctx, files, s.client.Progress)
 }
 
-// checkConfig fetches the config.json of a full model, and passes it to CheckConfig.
+// checkConfig downloads a model's config.json alone, so that the callback Client.CheckConfig can reject the model before
+// its weights are downloaded. Adapters are not checked.
 func (s *Snapshot) checkConfig(ctx context.Context, files []file) error {
 	config, hasConfig := find(files, "config.json")
 	isAdapter := slices.ContainsFunc(files, func(f file) bool { return slices.Contains(adapterWeights, f.Path) })
@@ -89,8 +90,8 @@ func (s *Snapshot) dropUnusedWeights(ctx context.Context, files []file) (_ []fil
 			return nil, err
 		}
 
-		// Without the Hub's list, files contains only what is on disk. Add the other shards that the index names, so
-		// that they are reported as missing.
+		// If the repository's list of files is unavailable, as it may be offline, files contains only what is on disk.
+		// Add the other shards that the index names, so that they are reported as missing.
 		for _, name := range used {
 			if _, found := find(files, name); !found && s.listingErr != nil {
 				files = append(files, file{Path: name})
@@ -150,7 +151,7 @@ func (s *Snapshot) missingBlobs(files []file) []file {
 	return slices.DeleteFunc(distinct(files), func(f file) bool { return exists(s.blob(f)) })
 }
 
-// add downloads the blobs of files, and links them into Dir.
+// add downloads the files' contents into the cache's directory blobs/, and links to them from s.Dir.
 func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) error {
 	if err := os.MkdirAll(filepath.Dir(s.blob(files[0])), dirMode); err != nil {
 		return err
@@ -192,7 +193,7 @@ func (s *Snapshot) add(ctx context.Context, files []file, progress io.Writer) er
 	return nil
 }
 
-// download fetches the blobs of distinct files.
+// download fetches the files' contents into blobs/. No two of the files may have the same hash.
 //
 // Two processes must never write the same partial file. Some network file systems enforce a lock only within one
 // machine, so the partial file's name contains the host name and the user ID. If no lock is held, the name is

@@ -73,7 +73,7 @@ const (
 	ReferenceFile = "verify.json"
 	// TemplatesDir is the directory of a model in which transformers keeps chat templates other than the default, as NAME.jinja.
 	TemplatesDir = "additional_chat_templates"
-	// CardFile describes a repository. A dataset's card is read, because it lists the splits.
+	// CardFile is the model card or dataset card. Carillon downloads a dataset's card, because it lists the splits.
 	CardFile = "README.md"
 )
 
@@ -107,7 +107,7 @@ func limitOf(kind Kind, file string) int64 {
 	return 0
 }
 
-// checkSizes returns an error if a file is too long to be read.
+// checkSizes returns an error if a file exceeds its size limit.
 func checkSizes(kind Kind, files []file) error {
 	for _, f := range files {
 		if limit := limitOf(kind, f.Path); limit > 0 && f.Size > limit {

@@ -14,8 +14,8 @@
 // If the Hub is unreachable or denies access, the cached snapshot is used. It is an error if that snapshot lacks a
 // needed file.
 //
-// The environment variables are those of Python's huggingface_hub. The token goes only to the scheme, host and port of
-// the endpoint.
+// The environment variables are those of Python's huggingface_hub. The access token is sent only to URLs with the same
+// scheme, host and port as the Hub's address.
 package hub
 
 import (
@@ -79,7 +79,8 @@ func ParseName(kind Kind, text string) (r Repo, ok bool) {
 	return Repo{Kind: kind, ID: id, Revision: cmp.Or(revision, "main")}, true
 }
 
-// SplitRevision divides a name such as Qwen/Qwen3-0.6B@REVISION. Anything else, such as a path with an @, has no revision.
+// SplitRevision splits a name such as Qwen/Qwen3-0.6B@REVISION at the @. If name is an existing path, or is not a valid
+// name of a repository, it is returned whole, with an empty revision.
 func SplitRevision(name string) (id, revision string) {
 	if exists(name) || !repoName.MatchString(name) {
 		return name, ""
@@ -90,7 +91,8 @@ func SplitRevision(name string) (id, revision string) {
 }
 
 // repoDir returns the repository's directory in the cache. Python's libraries cache a model under the name that they
-// were given, so openai-community/gpt2 may be in models--gpt2. repoDir uses that directory if only it exists.
+// were given, so openai-community/gpt2 may be in models--gpt2. repoDir returns that directory if it exists and the
+// one with the full name does not.
 func (c Client) repoDir(r Repo) string {
 	named := func(id string) string {
 		return filepath.Join(c.Cache, string(r.Kind)+"--"+strings.ReplaceAll(id, "/", "--"))
@@ -109,8 +111,8 @@ func exists(name string) bool {
 	return err == nil
 }
 
-// Portable undoes Locate. It returns NAME@COMMIT for the directory of a model in the cache, and any other path unchanged.
-// Trained models refer to their base model in this form, because the cached directory may be deleted.
+// Portable converts the directory of a cached model back to its name on the Hub, as NAME@COMMIT. It returns any other
+// path unchanged. Trained models refer to their base model in this form, because the cached directory may be deleted.
 func Portable(dir string) string {
 	absolute, err := filepath.Abs(dir)
 	if err != nil {

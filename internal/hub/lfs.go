@@ -35,7 +35,8 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	var objects []object
 	large := map[string]*upload{} // by hash
 	for _, f := range files {
-		// Content that is not on the disk is always sent in the commit itself.
+		// The LFS upload reads from the disk. A file that exists only in memory is therefore embedded in the commit
+		// request instead, even if the Hub has asked for LFS.
 		f.lfs = f.lfs && f.path != ""
 		if !f.lfs {
 			continue
@@ -84,8 +85,9 @@ func (c Client) sendLarge(ctx context.Context, r Repo, files []*upload) error {
 	return nil
 }
 
-// verifyHeader returns the header for the request that verifies a file. A server other than the Hub must not get
-// the token, so it gets the credentials that the Hub has provided for it.
+// verifyHeader returns the header for the LFS "verify" request, which confirms an upload. A request to the Hub is
+// authenticated by the user's access token. Any other server must not see that token, so it gets the credentials
+// that the Hub has supplied in verify.Header.
 func (c Client) verifyHeader(verify *action) http.Header {
 	h := http.Header{"Content-Type": {"application/json"}}
 	if !c.isHub(verify.Href) {
@@ -134,7 +136,8 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 		parts = append(parts, part{Number: number, ETag: etag})
 	}
 
-	// The URL is presigned, so the access token is removed.
+	// Complete the multipart upload. This URL is presigned and needs no access token, so the empty Authorization
+	// value suppresses the one that would otherwise be added.
 	header := http.Header{"Content-Type": {lfsMedia}, "Accept": {lfsMedia}, "Authorization": {}}
 	return c.post(ctx, to.Href, map[string]any{"oid": f.sum, "parts": parts}, nil, header)
 }

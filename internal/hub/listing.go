@@ -19,9 +19,9 @@ type file struct {
 	Type string  `json:"type"` // file or directory
 	Size int64   `json:"size"`
 	OID  string  `json:"oid"` // git's hash of the file
-	LFS  lfsInfo `json:"lfs"` // zero for small files
+	LFS  lfsInfo `json:"lfs"` // zero unless the file is stored in git LFS
 
-	XetHash string `json:"xetHash"` // not used, but cached for huggingface_hub
+	XetHash string `json:"xetHash"` // unused here; saved in the cache because huggingface_hub shares that file
 }
 
 // lfsInfo describes the content of a large file.
@@ -38,7 +38,7 @@ func (f file) check() error {
 	return nil
 }
 
-// find returns the file with a path.
+// find returns the file that has the given path.
 func find(files []file, path string) (f file, ok bool) {
 	i := slices.IndexFunc(files, func(f file) bool { return f.Path == path })
 	if i < 0 {
@@ -61,7 +61,7 @@ func (f file) sum() string {
 	return f.OID
 }
 
-// newHash returns the hash function that gives f.sum().
+// newHash returns the hash function with which to verify the file: SHA-256 for an LFS file, and otherwise git's blob hash.
 func (f file) newHash() hash.Hash {
 	if f.LFS.OID != "" {
 		return sha256.New()
@@ -132,7 +132,7 @@ const (
 	maxFiles = 1000 * maxPages
 )
 
-// pages returns the files on the page at an address, and on all that follow it.
+// pages reads a paginated list of files to its end. next is the URL of the first page.
 func (c Client) pages(ctx context.Context, r Repo, next string) (files []file, err error) {
 	for n := 0; next != ""; n++ {
 		if n == maxPages || len(files) > maxFiles {

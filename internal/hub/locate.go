@@ -17,7 +17,8 @@ import (
 
 // Locate returns the local directory of a model or an adapter. If name is an existing path, it is returned as it
 // is. Otherwise it names a repository on the Hugging Face Hub, which Locate downloads into the cache. Legacy names
-// without an owner, such as bert-base-uncased, work too. See IsPath for names that could be a path or a repository.
+// without an owner, such as bert-base-uncased, work too. A name that looks like a mistyped local path is an error, and
+// is not looked up on the Hub.
 func (c Client) Locate(ctx context.Context, name string) (dir string, err error) {
 	info, err := os.Stat(name)
 	if err == nil {

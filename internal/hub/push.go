@@ -145,11 +145,12 @@ func (c Client) describe(ctx context.Context, r Repo) (info repoInfo, err error)
 	return info, err
 }
 
-// ErrPublic is in the chain of Push's error if files that should be private might become public.
+// ErrPublic is wrapped by Push's error if a private upload was requested, but the repository is public or its
+// visibility is unknown. Its text completes a sentence, as in "NAME is public, so nothing was uploaded".
 var ErrPublic = errors.New("so nothing was uploaded")
 
-// checkVisibility returns an error if an existing repository should be private, and is not known to be.
-// infoErr is the error of the request for info.
+// checkVisibility returns an error if a private upload was requested, but the existing repository is public or its
+// visibility is unknown. info and infoErr are the results of asking the Hub about the repository.
 func checkVisibility(r Repo, private bool, info repoInfo, infoErr error) error {
 	switch {
 	case !private:

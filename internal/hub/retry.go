@@ -39,8 +39,9 @@ func (c Client) retry(ctx context.Context, request func() error) error {
 	}
 }
 
-// retryDelay returns how long to wait after an error and a number of earlier retries: as long as the server asks, or
-// else 1, 2 and 4 seconds. ok is false if the request should not be repeated.
+// retryDelay returns how long to wait before repeating a request that has failed with err. That is as long as the
+// server asks, or else 1, 2 or 4 seconds, depending on the number of retries so far. ok is false if the request should
+// not be repeated.
 func retryDelay(err error, retries int) (delay time.Duration, ok bool) {
 	refused, ok := errors.AsType[*download.StatusError](err)
 	if !ok || retries == maxRetries {

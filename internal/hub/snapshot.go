@@ -38,7 +38,7 @@ func (c Client) Resolve(ctx context.Context, r Repo) (*Snapshot, error) {
 		return cached, nil
 	}
 
-	// Do not wait for a busy server, because the cached snapshot can be used instead.
+	// Ask the Hub only once, without retries. If it is busy, the cached snapshot can be used instead of waiting.
 	current, err := c.current(ctx, r)
 	if err == nil {
 		return current, nil
@@ -50,7 +50,8 @@ func (c Client) Resolve(ctx context.Context, r Repo) (*Snapshot, error) {
 		return nil, err
 	}
 
-	// If a file turns out to be missing, the failed request is the reason that the user should see.
+	// Without a cached list of files, Fetch cannot download a missing file, and reports listingErr as the reason. So far
+	// that error only says that the list could not be read from disk. The failed request tells the user more.
 	if cached.listingErr != nil {
 		cached.listingErr = err
 	}

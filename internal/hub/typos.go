@@ -152,7 +152,7 @@ func AdviceForPath(path string) string {
 		return "give the directory that contains it, " + parent
 	}
 
-	entries, _ := os.ReadDir(path) // A file has no entries.
+	entries, _ := os.ReadDir(path) // If path is a file, this fails, and there is nothing to suggest.
 	for _, entry := range entries {
 		if inner := filepath.Join(path, entry.Name()); holdsModel(inner) {
 			return "give a directory in it, such as " + inner
@@ -168,15 +168,16 @@ func holdsModel(dir string) bool {
 	})
 }
 
-// SimilarFile returns the file that a path names once its typos are corrected.
+// SimilarFile returns an existing file whose path equals the given one apart from typos.
 func SimilarFile(path string) (similar string, ok bool) {
 	return similarPath(path, func(candidate string) bool { return exists(candidate) && !isDir(candidate) })
 }
 
-// similarDir returns the directory that a path names once the typos in its components are corrected.
+// similarDir returns an existing directory whose path equals the given one apart from typos.
 func similarDir(path string) (similar string, ok bool) { return similarPath(path, isDir) }
 
-// similarPath returns the path that is nearest to path among those for which isWanted is true.
+// similarPath corrects the typos in a path, one component at a time. It first corrects the parent directory, and then
+// picks the entry there that satisfies isWanted and has the most similar name, at most two edits away.
 func similarPath(path string, isWanted func(string) bool) (similar string, ok bool) {
 	path = filepath.Clean(path)
 	if isWanted(path) {

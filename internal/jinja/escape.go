@@ -7,12 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// simpleEscapes are the escapes of one character in a string.
+// simpleEscapes maps the character after a backslash, such as the n of \n, to the text that the escape stands for.
 var simpleEscapes = map[byte]string{
 	'\n': "", '\\': `\`, '\'': "'", '"': `"`, 'a': "\a", 'b': "\b", 'f': "\f", 'n': "\n", 'r': "\r", 't': "\t", 'v': "\v",
 }
 
-// hexDigits is the number of digits in each escape of a code point.
+// hexDigits is the number of hexadecimal digits that follow \x, \u and \U.
 var hexDigits = map[byte]int{'x': 2, 'u': 4, 'U': 8}
 
 // unescape decodes the escapes of a string as Python does: it leaves unknown ones unchanged.

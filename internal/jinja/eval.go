@@ -278,9 +278,10 @@ func (x *slice) bound(s *state, c *scope, which int, def int64) int64 {
 	}
 }
 
-// clamped evaluates the slice's start or end, and clamps it to a sequence of n items as Python does.
+// clamped evaluates the slice's start or end, and clamps it to a sequence of n items as Python does. It returns def,
+// without clamping, if the template omits that bound.
 func (x *slice) clamped(s *state, c *scope, which int, def, n, step int64) int64 {
-	const omitted = -maxText - 1 // outside the range to which bound limits its values
+	const omitted = -maxText - 1 // no real bound has this value, because x.bound limits them to ±maxText
 	v := x.bound(s, c, which, omitted)
 	if v == omitted {
 		return def

@@ -27,9 +27,9 @@ func (c *scope) get(name string) any {
 type state struct {
 	out    *strings.Builder
 	line   int  // the current tag's line
-	work   int  // the work done so far; see limits.go
-	limit  int  // the maximum work
-	depth  int  // nesting depth of macros and values
+	work   int  // the estimated cost of the rendering so far, in time and memory
+	limit  int  // the rendering fails when work exceeds this
+	depth  int  // current depth of macro calls and of recursion into lists and mappings
 	nested int  // nesting depth of expressions
 	jump   jump // a pending break or continue
 	err    error
@@ -132,7 +132,7 @@ func (n *set) assign(s *state, c *scope, value any) {
 	space.set(n.field, value)
 }
 
-// assign sets one variable to the value, or several to its items.
+// assign sets the target variable to value. With several targets, it unpacks the value, like Python's "a, b = value".
 func (s *state) assign(c *scope, targets []string, value any) {
 	if len(targets) == 1 {
 		c.names[targets[0]] = value

@@ -73,7 +73,7 @@ func methodFilter(method string) func(*state, any, args) any {
 	}
 }
 
-// requiredNumber returns the value as a number, and fails if it is not one.
+// requiredNumber returns v as a number. If it is not one, it records an error that starts with the given filter name.
 func (s *state) requiredNumber(what string, v any) float64 {
 	n, ok := asFloat(v)
 	if !ok {
@@ -288,7 +288,8 @@ func indented(s *state, v any, a args) any {
 	return strings.Join(lines, "\n")
 }
 
-// indentBy returns the indentation for a parameter, which is a number of spaces or a string.
+// indentBy converts a filter's indentation argument v, which is a number of spaces or a string, to the text to indent
+// with. It returns def if the argument was omitted.
 func (s *state) indentBy(what string, v any, def string) string {
 	if n, ok := v.(int64); ok {
 		return strings.Repeat(" ", int(min(max(n, 0), 1000)))

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// today is the fixed date that strftime_now returns: the default in Llama 3.2's template.
+// today is the date that strftime_now returns. It is fixed, so that a dataset renders to the same text every day. Llama
+// 3.2's chat template uses the same date as its default.
 var today = time.Date(2024, time.July, 26, 0, 0, 0, 0, time.UTC)
 
 // globals are the functions that every template has.

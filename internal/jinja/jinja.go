@@ -16,7 +16,7 @@ type Template struct {
 // Reads reports whether any expression in the template refers to the named variable.
 func (t *Template) Reads(name string) bool { return t.variables[name] }
 
-// Parse parses a template. Its errors contain the line.
+// Parse parses a template. Syntax errors include the line number.
 func Parse(source string) (*Template, error) {
 	if len(source) > maxSource {
 		return nil, fmt.Errorf("the template has %d bytes; the limit is %d", len(source), maxSource)

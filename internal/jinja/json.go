@@ -85,7 +85,8 @@ func (w *jsonWriter) dict(d *dict, depth int) {
 	})
 }
 
-// container writes n items between two brackets, each on its own line if there is an indentation.
+// container writes a JSON array or object, and calls item(i) to write each of its n elements. When pretty-printing,
+// each element is on its own line.
 func (w *jsonWriter) container(open, end string, n, depth int, item func(int)) {
 	w.text(open)
 	for i := 0; i < n && w.s.err == nil; i++ {

@@ -142,8 +142,9 @@ func (l *lexer) text(text string) {
 	}
 }
 
-// trimBefore trims the text that precedes a tag. The sign "-" removes all trailing white space, and "+" none.
-// Without a sign, it removes the indentation of a block or a comment that starts a line (Jinja's lstrip_blocks).
+// trimBefore trims the text that precedes a tag. sign is the tag's white space control: "-", as in {%-, removes all
+// trailing white space, and "+" removes none. Without a sign, it removes the indentation of a block or a comment that
+// starts a line (Jinja's lstrip_blocks).
 func (l *lexer) trimBefore(text string, kind tagKind, sign string) string {
 	if sign == "-" {
 		return strings.TrimRightFunc(text, isSpace)
@@ -191,7 +192,7 @@ func (l *lexer) comment() error {
 	return nil
 }
 
-// raw reads everything before {% endraw %} as text.
+// raw reads everything before {% endraw %} as text. If trim is set, as by {% raw -%}, it skips leading white space.
 func (l *lexer) raw(trim bool) error {
 	if trim {
 		l.trimAfter(blockTag, "-")
@@ -243,8 +244,8 @@ func (l *lexer) tag(kind tagKind, end tokenKind, closer string) error {
 	}
 }
 
-// endsTag reports whether rest starts with the end of a tag. sign is the white space control before closer: "-",
-// "+" or "".
+// endsTag reports whether rest starts with the closing delimiter, "}}" or "%}". sign is the white space control that
+// precedes the delimiter, as in -%}. It is "-", "+" or "".
 func endsTag(rest, closer string) (sign string, ok bool) {
 	if strings.HasPrefix(rest, closer) {
 		return "", true

@@ -10,19 +10,19 @@ const (
 	maxSource = 1 << 20  // bytes of a template
 	maxText   = 64 << 20 // bytes of a single text
 	maxDepth  = 100      // nested macros, values, tags and brackets
-	maxNested = 10_000   // nested evaluations: a chain of operators nests as deep as it is long
+	maxNested = 10_000   // depth of an expression's syntax tree; in a + b + c + ..., each operator adds a level
 	maxError  = 1000     // characters of an error message, which may quote a long string
-	maxWork   = 1 << 30  // units of work in one rendering; see below
+	maxWork   = 1 << 30  // units of work in one rendering, which is about a second
 )
 
-// The work of a rendering is counted in units of about a nanosecond. Each operation costs as
-// much as the size of what it touches: otherwise a loop around a comparison of two long texts
-// would be a few steps, and take hours.
+// Each rendering has a budget of work, so that no template can hang. These are the prices of operations, in units of
+// about a nanosecond. An operation is also charged for the size of the data that it touches. If only operations were
+// counted, a loop that compares two long strings could stay within the budget and still take hours.
 const (
 	nodeWork   = 64  // an evaluated expression
 	stepWork   = 256 // a tag, a loop iteration, or an item that is created
-	readWork   = 8   // a byte of a text or an item of a list that an operation reads
-	createWork = 4   // a created byte, which limits all texts together to 256 MiB
+	readWork   = 8   // reading one byte of a string, or one item of a list
+	createWork = 4   // creating one byte of text; the budget thus allows 256 MiB in total
 )
 
 // fail stores the first error, with the current line.
@@ -46,7 +46,7 @@ func (s *state) spend(work int) bool {
 // countSteps charges for tags, loop iterations or created items, and reports whether the rendering may continue.
 func (s *state) countSteps(steps int) bool { return s.spend(stepWork * steps) }
 
-// remainingSteps returns how many more steps are allowed.
+// remainingSteps returns how many more tags, loop iterations or created items the budget can pay for.
 func (s *state) remainingSteps() int64 { return int64(max(0, s.limit-s.work) / stepWork) }
 
 // countRead charges for reading values, and reports whether the rendering may continue. A string costs by its bytes,
@@ -67,7 +67,7 @@ func (s *state) countRead(values ...any) bool {
 	return s.spend(readWork * size)
 }
 
-// countBytes counts the work of creating a text of n bytes. Call it before creating the text.
+// countBytes charges for a text of n bytes that is about to be created, and reports whether the rendering may continue.
 func (s *state) countBytes(n int) bool {
 	if n > maxText {
 		s.fail("a text is longer than %d bytes", maxText)
@@ -75,7 +75,7 @@ func (s *state) countBytes(n int) bool {
 	return s.spend(createWork * n)
 }
 
-// limitText counts the work of creating a text. It returns the text, or "" if a limit is exceeded.
+// limitText charges for a text that has already been created. It returns the text, or "" if a limit is exceeded.
 func (s *state) limitText(text string) string {
 	if s.countBytes(len(text)) {
 		return text

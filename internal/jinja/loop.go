@@ -74,7 +74,7 @@ func (l *loop) field(name string) any {
 		return int64(n - l.i - 1)
 	case "length":
 		return int64(n)
-	case "depth": // recursive loops are not supported
+	case "depth": // The depth is constant, because recursive loops are not supported.
 		return int64(1)
 	case "depth0":
 		return int64(0)

@@ -265,6 +265,8 @@ func (s *state) replace(text string, a []any) any {
 
 // split implements split and rsplit. It calls atSep if a separator is given, and otherwise atSpace.
 func (s *state) split(text string, a []any, atSep func(text, sep string, n int) []string, atSpace func(text string, n int) []string) any {
+	// Limit the number of splits to what the rendering's work budget can pay for, so that a long text cannot allocate
+	// a huge list.
 	n := s.number("split", a[1], -1)
 	budget := s.remainingSteps()
 	if n < 0 || n > budget {
@@ -285,7 +287,8 @@ func (s *state) split(text string, a []any, atSep func(text, sep string, n int) 
 		parts = atSep(text, sep, int(n)+1)
 	}
 
-	// If the budget has limited the splits, there are budget+1 parts. This check then fails, so no partial result is returned.
+	// If the budget has cut the splitting short, the result is wrong. But there are then budget+1 parts, so charging
+	// for them exceeds the budget, and the rendering fails instead of using that result.
 	if !s.countSteps(len(parts)) {
 		return nil
 	}

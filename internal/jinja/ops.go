@@ -92,8 +92,8 @@ func asInt(v any) (int64, bool) {
 	return 0, false
 }
 
-// order compares two values: negative if a < b, positive if a > b, else 0. After an error it is
-// positive, which ends the comparison of two lists.
+// order returns a negative number if a < b, a positive one if a > b, and otherwise 0. After an error it returns 1
+// rather than 0, so that an enclosing comparison of two lists stops instead of going on to their next items.
 func (s *state) order(a, b any) int {
 	defer s.leave()
 	if !s.enter() || !s.spend(nodeWork) {
@@ -285,7 +285,7 @@ func (s *state) floatArithmetic(op string, x, y float64) any {
 	case "//":
 		return math.Floor(x / y)
 	case "%":
-		return x - float64(y*math.Floor(x/y)) // The conversion prevents a fused multiply-add.
+		return x - float64(y*math.Floor(x/y)) // The conversion prevents a fused multiply-add, which would round differently.
 	}
 	return strictmath.Pow(x, y)
 }

@@ -79,7 +79,8 @@ func (p *parser) deeper() {
 
 func (p *parser) shallower() { p.depth-- }
 
-// body parses nodes up to one of the end tags. It does not consume the end tag's name.
+// body parses nodes until it meets a tag whose name is in ends, such as {% endif %}. It consumes that tag's "{%", and
+// leaves the name for the caller to read.
 func (p *parser) body(ends ...string) []node {
 	p.deeper()
 	defer p.shallower()
@@ -282,7 +283,8 @@ func (p *parser) callTag(line int) node {
 	return n
 }
 
-// macroBody parses the body of a macro. The body runs only when called, so it cannot break an enclosing loop.
+// macroBody parses the body of a macro. A macro that is defined inside a loop does not run as part of that loop, so
+// the count of enclosing loops is reset, which makes a stray break or continue in the body an error.
 func (p *parser) macroBody(end string) []node {
 	loops := p.loops
 	p.loops = 0

@@ -196,7 +196,7 @@ func (p *parser) brackets() expr {
 	return x
 }
 
-// separated calls item for each item of a list with commas, up to and including the closing bracket.
+// separated parses a comma-separated list, up to and including its closing bracket. It calls item to parse each element.
 func (p *parser) separated(end string, item func()) {
 	for first := true; p.err == nil && !p.accept(end); first = false {
 		if !first {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/language"
 )
 
-// upper converts text to upper case. One character can become several (ß).
+// upper converts text to upper case. As in Python, one character can become several: ß becomes SS.
 func upper(text string) string { return cases.Upper(language.Und).String(text) }
 
 func lower(text string) string { return cases.Lower(language.Und).String(text) }

@@ -33,7 +33,8 @@ type (
 		name string
 		fn   func(*state, args) any
 
-		// macro is set only for macros. It returns the same macro with the variable "caller" bound.
+		// macro is set only for macros, and serves {% call %} blocks. It returns a copy of the macro in which the variable
+		// "caller" has the given value: a function that renders the block's body.
 		macro func(caller any) *function
 	}
 )
@@ -102,7 +103,7 @@ func kindOf(v any) string {
 	return "a loop"
 }
 
-// items returns the items of a value for a loop.
+// items returns what a for loop iterates over: a list's items, a mapping's keys, or a string's characters.
 func (s *state) items(v any) []any {
 	switch v := v.(type) {
 	case undefined:
@@ -203,8 +204,8 @@ func (s *state) reprList(l *list) string {
 	return s.limitText("(" + text + ")")
 }
 
-// formatFloat formats a number like Python: with the fewest digits, and with an exponent below
-// 1e-4 and from 1e16.
+// formatFloat formats a number like Python, with the fewest digits that identify it. It uses scientific notation if
+// the magnitude is below 1e-4, or at least 1e16.
 func formatFloat(f float64) string {
 	switch abs := math.Abs(f); {
 	case math.IsInf(f, 1):

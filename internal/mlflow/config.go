@@ -73,7 +73,7 @@ func newClient() (*Client, error) {
 		workspace: os.Getenv("MLFLOW_WORKSPACE"),
 		http: &http.Client{
 			Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: tlsConfig},
-			// A redirect usually leads to a login page, and would turn a POST into a GET.
+			// Do not follow redirects. One usually leads to a login page, and following it would turn a POST into a GET.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}, nil

@@ -77,7 +77,7 @@ func (pairs Pairs) Get(key string) (value string, ok bool) {
 	return "", false
 }
 
-// EnsureExperiment returns the id of the experiment with a name, and creates it if it is missing.
+// EnsureExperiment returns the id of the named experiment. It creates the experiment if it does not exist.
 func (c *Client) EnsureExperiment(ctx context.Context, name string) (string, error) {
 	type experiment struct {
 		ID string `json:"experiment_id"`
@@ -94,7 +94,7 @@ func (c *Client) EnsureExperiment(ctx context.Context, name string) (string, err
 	return created.ID, err
 }
 
-// GetRun returns the run with an id.
+// GetRun returns the run with the given id.
 func (c *Client) GetRun(ctx context.Context, id string) (Run, error) {
 	var response struct{ Run Run }
 	err := c.get(ctx, "runs/get", url.Values{"run_id": {id}}, &response)

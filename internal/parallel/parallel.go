@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// Chunks divides [0, n) into chunks of the given size, of which the last may be shorter. It calls do for each chunk,
-// on all cores, and waits for the calls. A core takes the next chunk as soon as it is free, which balances the load
-// if some chunks take longer than others.
+// Chunks divides [0, n) into chunks of the given size, of which the last may be shorter. It calls do(from, to) for
+// each chunk, on all cores, and waits for the calls. A core takes the next chunk as soon as it is free, which
+// balances the load if some chunks take longer than others.
 func Chunks(n, size int, do func(from, to int)) {
 	var next atomic.Int64
 	workers := min(runtime.GOMAXPROCS(0), (n+size-1)/size)
@@ -26,8 +26,9 @@ func Chunks(n, size int, do func(from, to int)) {
 	})
 }
 
-// Each calls do for 0 to n-1, in order, on at most workers goroutines, and waits for them. After an error
-// no more calls begin. It returns the error of the lowest index, which a plain loop would have returned.
+// Each calls do(i) for each i in [0, n), and waits for the calls. The indices are handed out in increasing order, and
+// the argument workers limits how many calls run at once. After an error no more calls begin. Each returns the error
+// of the lowest index, which is the one that a sequential loop would have returned.
 func Each(n, workers int, do func(i int) error) error {
 	errs := make([]error, n)
 	var failed atomic.Bool

@@ -11,5 +11,5 @@
 // JSON, the header padded with spaces to a multiple of 8 bytes, and the metadata {"format":"pt"}.
 //
 // The error for a damaged file names the file, the tensor and the expected value. Write
-// checks all numbers before it writes anything.
+// checks that the file's data type can represent all values before it writes anything.
 package safetensors

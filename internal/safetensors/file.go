@@ -70,7 +70,8 @@ func OpenDir(dir string) (*Dir, error) {
 	return d, nil
 }
 
-// checkIndex checks that each tensor is in the file that the index names.
+// checkIndex checks that each tensor is in the file that the index names. Both maps go from tensor names to file
+// names: fileOf according to the index, and found according to the files themselves.
 func checkIndex(fileOf, found map[string]string) error {
 	for _, tensor := range slices.Sorted(maps.Keys(fileOf)) {
 		if found[tensor] != fileOf[tensor] {
@@ -177,7 +178,7 @@ func (d *Dir) add(path string) error {
 	return nil
 }
 
-// index sorts the tensors of all files by name, which must be unique.
+// index sorts the tensors of all files by name, and builds d.byName. It returns an error if a name occurs twice.
 func (d *Dir) index() error {
 	slices.SortFunc(d.tensors, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
 

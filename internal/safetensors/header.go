@@ -42,8 +42,8 @@ type Info struct {
 	verbatim bool
 }
 
-// Verbatim returns a copy of t for which WriteEach copies the stored bytes, without converting or checking them. The
-// tensor's file must stay open until then.
+// Verbatim returns a copy of t that is marked so that WriteEach copies its stored bytes, without converting or
+// checking them. The tensor's file must stay open until WriteEach has returned.
 func (t Info) Verbatim() Info {
 	t.verbatim = true
 	return t
@@ -117,8 +117,8 @@ func parse(b []byte) ([]Info, error) {
 	return tensors, nil
 }
 
-// parseHeader reads the JSON object. A duplicate name is an error, which decoding into a
-// map would hide.
+// parseHeader parses the header's JSON object. It reads one key at a time in order to reject a duplicate tensor name,
+// which decoding into a map would silently accept.
 func parseHeader(b []byte) (map[string]entry, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	if t, err := d.Token(); err != nil || t != json.Delim('{') {
@@ -132,7 +132,7 @@ func parseHeader(b []byte) (map[string]entry, error) {
 			return nil, err
 		}
 
-		// Token returns an error for a key that is not a string.
+		// The assertion cannot fail: for a key that is not a string, Token would have returned an error.
 		name := key.(string)
 		if name == "__metadata__" {
 			// The metadata is not used, and an empty struct keeps none of it in memory.

@@ -57,11 +57,11 @@ func ToFloat16(f float32) uint16 {
 		return sign | 0x7e00
 	case b >= 0x477ff000: // 65520 and up round to infinity
 		return sign | 0x7c00
-	case b < 0x38800000: // below 2^-14: a multiple of 2^-24
+	case b < 0x38800000: // below 2^-14 the result is denormal, and counts units of 2^-24
 		return sign | uint16(math.RoundToEven(float64(math.Float32frombits(b))*(1<<24)))
 	}
 
-	// Round to even at bit 13, and change the exponent's bias from 127 to 15.
+	// Round away the 13 lowest bits of the mantissa, ties to even. Then change the exponent's bias from 127 to 15.
 	b += 0xfff + ((b >> 13) & 1)
 	return sign | uint16((b>>13)-(112<<10))
 }
@@ -70,7 +70,7 @@ func ToFloat16(f float32) uint16 {
 func toBFloat16(f float32) uint16 {
 	b := math.Float32bits(f)
 	if b&0x7fffffff > 0xff<<23 {
-		return uint16(b>>16) | 0x40 // NaN stays NaN
+		return uint16(b>>16) | 0x40 // Set a mantissa bit, so that truncation cannot turn a NaN into infinity.
 	}
 	return uint16((b + 0x7fff + b>>16&1) >> 16)
 }

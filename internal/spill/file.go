@@ -39,7 +39,7 @@ var written atomic.Int64
 // Written returns how many bytes this process has moved to disk.
 func Written() int64 { return written.Load() }
 
-// counter is a writer that only adds the length of its input to written.
+// counter is a writer that discards its input, and adds the input's length to the total that Written returns.
 type counter struct{}
 
 func (counter) Write(b []byte) (int, error) {
@@ -110,17 +110,17 @@ func (f *file) reserve(n int) (err error) {
 	return nil
 }
 
-// limitHeap makes the garbage collector run before the heap takes two thirds of the memory. The structures
-// that refer to spilled values stay on the heap, and the collector would otherwise let it grow to twice their
-// size. GOMEMLIMIT overrides this.
+// limitHeap sets Go's soft memory limit to at most two thirds of the machine's memory, unless GOMEMLIMIT is set.
+// Even when values are on disk, the structures that refer to them stay on the heap. By default the garbage collector
+// lets the heap grow to twice its live size, which for a large dataset could exhaust the memory.
 func limitHeap() {
 	if total := hostmemory.Total(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(min(total/3*2, debug.SetMemoryLimit(-1)))
 	}
 }
 
-// directory returns where the file is created. It prefers the cache to the temporary directory, which is often
-// in memory.
+// directory returns where the file is created. It prefers the user's cache directory, because the temporary
+// directory is often a tmpfs, where the file would take up memory after all.
 func directory() string {
 	if cache, err := diskcache.Root(); err == nil {
 		return cache

@@ -1,9 +1,10 @@
 // Package strictmath provides elementary functions, such as Exp and Log, that give bit-identical results on every
 // processor. Reproducible training depends on that.
 //
-// Package math does not promise that: it has different assembly for each architecture, and the compiler fuses products
-// with sums on arm64 and with GOAMD64=v3. Here every product is either inside math.FMA, which IEEE 754 defines exactly, or
-// inside a conversion, which forbids fusing (https://go.dev/ref/spec#Floating_point_operators).
+// Package math does not promise that: it has different assembly for each architecture, and on arm64 and with
+// GOAMD64=v3 the compiler fuses x*y + z into one instruction, which rounds once instead of twice. Here every product is
+// either inside math.FMA, which IEEE 754 defines exactly, or inside an explicit conversion such as float64(x*y), which
+// forbids fusing (https://go.dev/ref/spec#Floating_point_operators).
 //
 // The functions reduce their argument as in Cody and Waite (1980), and sum a Taylor series. Results are within a few units in
 // the last place of the true value. Special cases are those of package math.
@@ -11,7 +12,8 @@ package strictmath
 
 import "math"
 
-// Each constant is split into its nearest float64 and the remainder.
+// Argument reduction needs ln 2 and π/2 with more precision than one float64 has. Each is therefore split into
+// the nearest float64 and the remainder.
 const (
 	ln2        = 0x1.62e42fefa39efp-1
 	ln2Rest    = math.Ln2 - ln2
@@ -71,7 +73,8 @@ func Log(x float64) float64 {
 		k--
 	}
 
-	// The loop sums the series of log m = 2·artanh s.
+	// Now x = m·2ᵏ with m near 1, so log x = k·ln 2 + log m. With s = (m-1)/(m+1), log m = 2·artanh s, whose series is
+	// 2·(s + s³/3 + s⁵/5 + ...).
 	s := (m - 1) / (m + 1)
 	sum := 0.0
 	for n := 23.0; n > 0; n -= 2 {
@@ -101,7 +104,8 @@ func Tanh(x float64) float64 {
 		return math.Copysign(1-2/(Exp(float64(2*math.Abs(x)))+1), x)
 	}
 
-	// Near 0, the difference above would lose digits, so this divides the series of sinh by that of cosh.
+	// Near 0, the formula above subtracts two nearly equal numbers, which loses digits. Compute sinh x / cosh x from
+	// their series instead.
 	square := float64(x * x)
 	return float64(x*series(square, 1, 2, 8)) / series(square, 0, 2, 8)
 }
@@ -117,7 +121,7 @@ func Sincos(x float64) (sin, cos float64) {
 	sin = float64(r * series(square, 1, 2, 10))
 	cos = series(square, 0, 2, 10)
 
-	// Each iteration rotates by a quarter turn.
+	// These are the sine and cosine of r, and x = r + k·π/2. Each iteration adds π/2 to the angle.
 	for range k & 3 {
 		sin, cos = cos, -sin
 	}

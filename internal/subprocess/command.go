@@ -17,8 +17,8 @@ type Command struct {
 	Dir  string   // the working directory; "" inherits it from the parent
 	Env  []string // the whole environment; nil inherits it from the parent
 
-	// Stdin is the child's input. If it is nil, the child reads from a pipe that closes when the parent ends:
-	// see Context.
+	// Stdin is the child's input. If it is nil, the child reads from a pipe that closes when the parent ends.
+	// A child that calls subprocess.Context exits at that point, so that it does not outlive its parent.
 	Stdin  io.Reader
 	Stdout io.Writer
 	Stderr io.Writer
@@ -41,7 +41,8 @@ const (
 	OwnGroup
 
 	// GuardedGroup is a new process group whose members are all killed when the child or the parent ends.
-	// It is meant for programs that do not call subprocess.Context, and may start processes of their own.
+	// It is meant for programs, such as a user's script, that do not exit by themselves when their parent ends, and
+	// that may start processes of their own.
 	GuardedGroup
 )
 
@@ -135,7 +136,8 @@ func newGuardedGroup() (id int, kill func(), err error) {
 		return 0, nil, err
 	}
 
-	// The group is killed only once, because its id may be reused after Wait.
+	// Kill the group at most once. After leader.Wait the system may reuse the group's id, so a second kill could
+	// hit unrelated processes.
 	kill = sync.OnceFunc(func() {
 		_ = syscall.Kill(-leader.Process.Pid, syscall.SIGKILL)
 		_ = leader.Wait()

@@ -32,8 +32,8 @@ func FreePorts(n int) ([]string, error) {
 }
 
 // nextPorts returns the first of the next n ports to try. It cycles through the whole range before it repeats a
-// port, because a child may not yet listen on the port that it was given. The cycle begins at a random port, so
-// that two processes that search at the same time rarely collide.
+// port, because a port that was just given to a child still looks free until the child listens on it. The cycle
+// begins at a random port, so that two processes that search at the same time rarely collide.
 func nextPorts(n int) int {
 	taken := portsTaken.Add(uint64(n)) - uint64(n)
 	return lowestPort + int((portOffset()+taken)%(highestPort-lowestPort))

@@ -102,7 +102,7 @@ func (p *Process) ExitStatus() int {
 	if p.Running() {
 		return -1
 	}
-	return p.cmd.ProcessState.ExitCode() // ExitCode returns -1 for a nil state.
+	return p.cmd.ProcessState.ExitCode() // ProcessState may be nil, for which ExitCode safely returns -1.
 }
 
 // Killed reports whether a signal ended the child.

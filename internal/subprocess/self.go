@@ -8,8 +8,9 @@ import (
 
 var runsChildren atomic.Bool
 
-// AllowSelf declares that this program may be started as its own child process, because its main function
-// dispatches the child commands. carillon.RunChild calls it.
+// AllowSelf declares that this program may be started as its own child process: its main function recognizes the
+// command line of a child, such as a node, and runs that child instead of its usual work. carillon.RunChild does
+// this dispatching, and calls AllowSelf.
 func AllowSelf() { runsChildren.Store(true) }
 
 // Self returns the path of this program, for starting child processes. It fails unless AllowSelf was called: in a

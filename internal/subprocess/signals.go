@@ -20,8 +20,8 @@ func notifyStop(c chan<- os.Signal) {
 // signal.Notify resets that state.
 var hangupIgnored = signal.Ignored(syscall.SIGHUP)
 
-// duplicateSignalWindow is the time in which a second signal counts as a duplicate of the first: timeout(1) and
-// some supervisors signal a process, and then its process group.
+// duplicateSignalWindow is the time in which a second signal counts as a duplicate of the first, and not as a second
+// Ctrl-C. timeout(1) and some supervisors signal a process and then its process group, so the signal arrives twice.
 const duplicateSignalWindow = 250 * time.Millisecond
 
 // OnStop calls stop at the first Ctrl-C, SIGTERM or SIGHUP. It calls force, which may be nil, at each later Ctrl-C.

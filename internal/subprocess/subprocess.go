@@ -5,7 +5,8 @@
 // cannot be interrupted, such as a compilation, exits five seconds later anyway. A child that a user starts
 // by hand also runs until its standard input ends.
 //
-// A program that does not cooperate in this way, such as a user's script, runs in a GuardedGroup.
+// A program that does not cooperate in this way, such as a user's script, runs in a GuardedGroup: a process group
+// whose members are all killed when the parent ends.
 package subprocess
 
 import (
@@ -21,8 +22,9 @@ import (
 // exitTimeout is how long a child may take to return from main once its input has ended.
 const exitTimeout = 5 * time.Second
 
-// Context returns a context that is also cancelled when stdin ends. If the returned
-// function is not called within exitTimeout after that, the process exits with status 1.
+// Context lets a child process end with its parent. It returns a copy of ctx that is cancelled when stdin is closed.
+// The child then has exitTimeout to shut down and call the returned cancel function. Otherwise the process exits
+// with status 1.
 func Context(ctx context.Context, stdin io.Reader) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})

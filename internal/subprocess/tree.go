@@ -58,7 +58,7 @@ func (p *Process) tree() []*process.Process {
 	tree := []*process.Process{{Pid: int32(p.Pid())}}
 	for i := 0; i < len(tree); i++ {
 		tree = append(tree, children[tree[i].Pid]...)
-		delete(children, tree[i].Pid) // Reused ids could otherwise form a cycle.
+		delete(children, tree[i].Pid) // Visit each PID only once: reused PIDs could make the parent links form a cycle.
 	}
 	return tree
 }

@@ -44,7 +44,8 @@ func Align(s string) string {
 	return out.String()
 }
 
-// columnWidth returns the width of the widest cell in a column, which ends at the first row that lacks it.
+// columnWidth returns the width of the widest cell in a column. It measures from rows[0] downwards, and stops at the
+// first row that has no tab-terminated cell in that column.
 func columnWidth(rows [][]string, column int) int {
 	width := 0
 	for _, row := range rows {

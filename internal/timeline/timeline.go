@@ -15,7 +15,7 @@ import (
 // Span is an operation, and when it ran.
 type Span struct {
 	Process    string        // what ran the operation, such as "device 0"
-	Name       string        // Spans of one process and name share a track.
+	Name       string        // name of the operation, which also labels its row in the trace viewer
 	Begin, End time.Duration // time since the Recorder was created
 }
 
@@ -137,7 +137,8 @@ func (b *traceBuilder) processID(name string) int {
 	return pid
 }
 
-// freeTrack returns the process's first track that has the span's name and is free at its start, or adds a track.
+// freeTrack returns a track on which s overlaps no other span. It reuses the first track with the same process and
+// name whose last span has ended when s begins. If there is none, it adds a track.
 func (b *traceBuilder) freeTrack(pid int, s Span) *track {
 	for _, t := range b.tracks {
 		if t.pid == pid && t.name == s.Name && t.end <= s.Begin {

@@ -10,7 +10,7 @@ import (
 // addedToken is a token that is found in the text before it is split into words.
 type addedToken struct {
 	id             int32
-	text           string // normalized, if it is searched in normalized text
+	text           string // the text to search for; already normalized if the token has the option "normalized"
 	lstrip, rstrip bool   // the match includes the white space to the left, or to the right
 	singleWord     bool   // single_word: matches only if no letter or digit is next to it
 }
@@ -19,7 +19,7 @@ type addedToken struct {
 type matcher struct {
 	tokens    []addedToken
 	trie      *trie // maps the text of a token to its index
-	firstByte int   // the first byte of all tokens, -1 if they differ
+	firstByte int   // the byte that every token starts with, such as '<'; -1 if they differ
 }
 
 // newMatcher returns a matcher. If several tokens have the same text, the first one is used.
@@ -49,8 +49,8 @@ type found struct {
 	next     int // where the search continues
 }
 
-// find returns the first added token in text[at:]. The caller has already encoded text[:done], so a token with
-// lstrip takes no white space from there.
+// find returns the first added token in text[at:]. A token with lstrip also consumes the white space before it, but
+// never any of text[:done], which the caller has already encoded.
 func (m *matcher) find(text string, done, at int) (found, bool) {
 	for len(m.tokens) > 0 && at < len(text) {
 		n := m.skip(text[at:])
@@ -64,7 +64,7 @@ func (m *matcher) find(text string, done, at int) (found, bool) {
 		case !ok:
 			at++
 		case a.singleWord && touchesWord(text, at, at+len(a.text)):
-			// The search skips the whole match, and does not try a shorter token.
+			// A single_word token does not count inside a word. Continue after it, without trying a shorter token.
 			at += len(a.text)
 		default:
 			f := found{id: a.id, next: at + len(a.text)}

@@ -12,7 +12,7 @@ import (
 var (
 	runeOfByte [256]rune
 	byteOfRune = map[rune]byte{}
-	byteOrder  []byte // all bytes, sorted by their runes: the order of ids in files
+	byteOrder  []byte // all bytes, sorted by their runes, which is the order of their token ids
 )
 
 func init() {

@@ -18,7 +18,7 @@ type byteBPE struct {
 	unknown      int32            // id of the unknown token, or none
 	fuse         bool
 	merges       *mergeTable
-	ignoreMerges bool // a word that is a token is not merged (ignore_merges)
+	ignoreMerges bool // ignore_merges: a word found in the vocabulary becomes that one token directly
 }
 
 // newByteBPE reads the vocabulary and the merges. It skips tokens that are not written in
@@ -122,7 +122,7 @@ type chain struct {
 	waiting candidates
 }
 
-// chains reuses the memory of chains.
+// chains is a pool that saves allocating new buffers for each word.
 var chains = sync.Pool{New: func() any { return new(chain) }}
 
 func newChain(merges *mergeTable) *chain {
@@ -189,7 +189,7 @@ func (w *chain) offer(place int32) {
 	}
 }
 
-// join merges a candidate, unless one of its tokens has changed.
+// join merges a candidate's two tokens. It does nothing if another merge has used one of them since it was pushed.
 func (w *chain) join(c candidate) {
 	place := c.place()
 	l := &w.links[place]
@@ -201,7 +201,7 @@ func (w *chain) join(c candidate) {
 	l.id = c.id
 	l.right = right.right
 
-	// The invalid id makes join skip the candidates that start at the removed token.
+	// The heap may still hold a pair that starts with the removed token. An invalid id makes it fail the check above.
 	right.id = -1
 	if l.right >= 0 {
 		w.links[l.right].left = place
@@ -232,6 +232,7 @@ func (h *candidates) pop() candidate {
 	last := list[len(list)-1]
 	list = list[:len(list)-1]
 
+	// Sift down: starting at the vacant root, move the smaller child up until the last element fits into the gap.
 	for i := 0; len(list) > 0; {
 		child := 2*i + 1
 		if child+1 < len(list) && list[child+1].priority < list[child].priority {

@@ -119,9 +119,9 @@ func (t *Tokenizer) setTokens(f *file, isByteBPE bool) error {
 	return t.setAdded(f.AddedTokens)
 }
 
-// setVocab sets the name and the text of each token of the vocabulary. Byte-level BPE requires all names to be in
-// GPT-2's alphabet. For a ByteLevel decoder, the text is decoded in advance: the name "Ġthe" gets the text " the".
-// For other decoders, the text equals the name.
+// setVocab sets each token's name, which is its spelling in the vocabulary, and its text, which is what the decoder
+// receives. Byte-level BPE requires all names to be in GPT-2's alphabet. For a ByteLevel decoder, the text is decoded
+// in advance: the name "Ġthe" gets the text " the". For other decoders, the text equals the name.
 func (t *Tokenizer) setVocab(vocab map[string]int, isByteBPE, hasByteDecoder bool) error {
 	// The names are sorted, so that a file with several errors always reports the same one.
 	for _, name := range slices.Sorted(maps.Keys(vocab)) {

@@ -15,13 +15,13 @@ import (
 type charBPE struct {
 	ids              map[string]int
 	merges           *mergeTable
-	bytes            []int32 // ids by byte, or none; nil without byte_fallback
+	bytes            []int32 // id of each byte's token, such as "<0x0A>", or none; nil without byte_fallback
 	unknown          int32   // id of the unknown token, or none
 	fuse             bool
-	ignoreMerges     bool   // a word that is a token is not merged (ignore_merges)
+	ignoreMerges     bool   // ignore_merges: a word found in the vocabulary becomes that one token directly
 	continuingPrefix string // prefix of each character except the word's first (continuing_subword_prefix)
 	wordSuffix       string // suffix of the word's last character (end_of_word_suffix)
-	splittable       bool   // words can be split before a space mark: see isSplittable
+	splittable       bool   // cutting a word before each run of "▁" does not change its ids
 }
 
 // spaceMark is SentencePiece's character for a space.
@@ -52,7 +52,8 @@ func newCharBPE(f *fileModel) (model, error) {
 	return m, nil
 }
 
-// setUnknown sets the unknown token. It may be missing if every byte has a token.
+// setUnknown looks up the id of the unknown token, if the model names one. The vocabulary must contain that token,
+// unless byte fallback covers all 256 bytes, in which case it is never needed.
 func (m *charBPE) setUnknown(name *string) error {
 	m.unknown = none
 	if name == nil {
@@ -114,9 +115,10 @@ func (m *charBPE) encode(word string, dst []int32) []int32 {
 	return w.mergeAll(dst)
 }
 
-// split adds the tokens of the word's characters to a chain.
+// split appends the initial, unmerged tokens of a word to w. An unknown token is not added at once but kept pending,
+// so that with fuse_unk a run of unknown characters yields only one.
 func (m *charBPE) split(word string, w *chain) {
-	unknown := false // whether an unknown token still has to be added
+	unknown := false // whether an unknown token is pending
 	for at := 0; at < len(word); {
 		_, size := utf8.DecodeRuneInString(word[at:])
 		name := m.name(word, at, at+size)
@@ -152,7 +154,8 @@ func (m *charBPE) split(word string, w *chain) {
 	}
 }
 
-// name returns the name of the unmerged token for the character word[from:to], with prefix and suffix.
+// name returns the vocabulary's spelling of the character word[from:to]. Depending on the model's options, "a" may
+// be spelled "##a" if it continues a word, or "a</w>" if it ends one.
 func (m *charBPE) name(word string, from, to int) string {
 	name := word[from:to]
 	if from > 0 && m.continuingPrefix != "" {

@@ -39,7 +39,7 @@ func (p *component) withRole(role string) *component {
 	return p
 }
 
-// byteLevel is the type that converts bytes to GPT-2's alphabet and back.
+// byteLevel is the "type" of the components that convert bytes to GPT-2's alphabet and back.
 const byteLevel = "ByteLevel"
 
 // read decodes the options into the struct that dst points to. It returns an error for an
@@ -78,7 +78,7 @@ func optionError(err error) error {
 
 // set changes the value of an option.
 func (p *component) set(option string, value any) {
-	// The options are a valid object, which UnmarshalJSON has checked.
+	// Neither decoding nor encoding can fail, because UnmarshalJSON has checked that the options are a JSON object.
 	var options map[string]any
 	_ = json.Unmarshal(p.options, &options)
 	options[option] = value
@@ -174,7 +174,8 @@ type byteLevelOptions struct {
 	UseRegex       bool `json:"use_regex"`
 }
 
-// metaspaceOptions are the options of Metaspace, in new and old files.
+// metaspaceOptions are the options of Metaspace, the component that replaces spaces by a mark such as "▁". They
+// include those that only older versions of the tokenizers library write.
 type metaspaceOptions struct {
 	Replacement    string `json:"replacement"`
 	PrependScheme  string `json:"prepend_scheme"` // always, first, never

@@ -15,15 +15,15 @@ import (
 	"carillon/internal/bounded"
 )
 
-// config holds the settings in the files beside a tokenizer.json. As for the fast tokenizers of
-// transformers, some of them override tokenizer.json.
+// config holds the settings from tokenizer_config.json and the other files beside a tokenizer.json. Some of them
+// override tokenizer.json, as they do when transformers loads a fast tokenizer.
 type config struct {
 	file    string // path of tokenizer_config.json
 	exists  bool   // whether there is a tokenizer_config.json
 	class   string // tokenizer class, such as "LlamaTokenizer"; "" if unknown
 	tokens  tokenizerConfig
-	named   []specialTokensFile        // files with special tokens; the first has priority
-	model   map[string]string          // special tokens of the SentencePiece model, by role
+	named   []specialTokensFile        // tokenizer_config.json, which has priority, and special_tokens_map.json
+	model   map[string]string          // special tokens of the SentencePiece model, such as "bos_token": "<s>"
 	ids     map[string]json.RawMessage // fields of config.json
 	idsPath string                     // path of config.json
 	chat    string                     // chat template
@@ -44,7 +44,7 @@ type tokenizerConfig struct {
 	Chat         json.RawMessage      `json:"chat_template"`
 }
 
-// specialTokensFile holds the special tokens in a file, by role.
+// specialTokensFile is a JSON file that says which token has which role, such as "eos_token": "</s>".
 type specialTokensFile struct {
 	path  string
 	roles map[string]json.RawMessage
@@ -177,8 +177,8 @@ func (f *file) addsPrefixSpace() bool {
 	})
 }
 
-// addTokens adds the tokens in added_tokens_decoder, or else those in added_tokens.json. They may be missing
-// from tokenizer.json, or have other options there.
+// addTokens adds to f the tokens that tokenizer_config.json lists in added_tokens_decoder or, without that key, those
+// in added_tokens.json. tokenizer.json may lack them. If it has one with other options, added_tokens_decoder wins.
 func (c *config) addTokens(f *file) error {
 	known := map[string][]int{} // indexes in f.AddedTokens, by text
 	for i, a := range f.AddedTokens {

@@ -16,7 +16,7 @@ type decodeStep interface {
 	end() // called after the last piece
 }
 
-// startDecoder starts a decoder for one text.
+// startDecoder creates the state for decoding one text. The step that it returns passes its output to emit.
 type startDecoder func(emit func(string)) decodeStep
 
 // newDecoder creates the decoder that p describes. If p is nil, the decoder joins the pieces with spaces. A
@@ -106,8 +106,9 @@ func (r decodeSequence) end() {
 	}
 }
 
-// newDecodeStep creates one step. inParts means that an earlier Fuse was skipped, so that the step must treat
-// its pieces as parts of a single piece.
+// newDecodeStep creates one step. inParts is set if the step follows a Fuse or ByteLevel, which should join the text
+// into one piece, but newDecoder has left out that join to allow streaming. The step must then treat the pieces that
+// it receives as consecutive parts of a single one.
 func newDecodeStep(p *component, inParts bool) (startDecoder, error) {
 	switch p.Type {
 	case "Strip":

@@ -5,8 +5,9 @@
 // # Encoding and decoding
 //
 // Encode (encode.go) finds added tokens such as <|endoftext|> in the text (added.go). It
-// normalizes the text between them (normalize.go), finds the added tokens of normalized text,
-// and splits the rest into words (pretokenize.go). The model turns each word into ids:
+// normalizes the text between them (normalize.go), searches the result for the added tokens
+// that have the option "normalized", and splits the rest into words (pretokenize.go).
+// The model turns each word into ids:
 // byte-level BPE (bpe.go), BPE over characters with byte fallback (charbpe.go), WordPiece or
 // Unigram. The ids of words are cached. Encode adds no special tokens around a text: AddSpecialTokens and
 // AddSpecialTokensToPair do that (template.go). Decode and Stream use the same decoder; Stream returns text

@@ -4,16 +4,17 @@ import (
 	"unicode/utf8"
 )
 
-// edge says what precedes a section of text. It decides whether the section gets a prefix space.
+// edge says what precedes a section of text. Some tokenizers put a space or "▁" before a text, so that its first word
+// is encoded like any other. They use the edge to decide which sections get that prefix.
 type edge uint8
 
 const (
 	inner  edge = iota // an added token, or an earlier part of the text
 	front              // nothing: it is the start of the text
-	joined             // another text, which this one continues
+	joined             // a separately encoded text that this one continues, as in EncodeAfter
 )
 
-// from returns the edge of text[i:] if e is the edge of text.
+// from returns what precedes text[i:], given that e precedes the whole text.
 func (e edge) from(i int) edge {
 	if i > 0 {
 		return inner
@@ -27,8 +28,8 @@ func (t *Tokenizer) Encode(text string, dst []int32) []int32 {
 	return t.encode(text, front, dst)
 }
 
-// EncodeAfter appends to dst the ids of a text that continues another one. Unlike Encode, it never adds a
-// prefix space.
+// EncodeAfter appends to dst the ids of a text that continues another one. Unlike Encode, it omits the space or "▁"
+// that some tokenizers put before a text.
 func (t *Tokenizer) EncodeAfter(text string, dst []int32) []int32 {
 	return t.encode(text, joined, dst)
 }
@@ -50,7 +51,7 @@ const (
 	plain             // splits a section into words, and encodes them
 )
 
-// encodePass appends the ids of a section of text. It starts with the given pass.
+// encodePass runs the given pass and all later ones on a section of text, and appends the resulting ids to dst.
 func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []int32 {
 	switch pass {
 	case normalized:

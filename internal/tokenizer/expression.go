@@ -8,10 +8,12 @@ import (
 	"github.com/dlclark/regexp2/v2"
 )
 
-// expression returns a finder for a regular expression in the syntax of Oniguruma, which the
-// tokenizers library uses. If Go's regexp gives the same result, expression uses it, because
-// it takes linear time. Other expressions are matched with backtracking, which may take
-// exponential time: then the finder panics with limitError.
+// expression compiles a regular expression, and returns a function that finds all its matches in a text. The syntax
+// is that of Oniguruma, the engine of the tokenizers library.
+//
+// Go's regexp takes linear time, so it is used if the expression means the same there. Other expressions need a
+// backtracking engine, which may take exponential time. If a match takes longer than maxMatchTime, the returned
+// function panics with a limitError.
 func expression(expr string) (finder, error) {
 	if len(expr) > maxExpression {
 		return nil, fmt.Errorf("option \"pattern\": an expression of %d bytes; the limit is %d", len(expr), maxExpression)
@@ -112,9 +114,8 @@ func (t *translation) take(n int) {
 	t.at += n
 }
 
-// wordClass is \w inside a character class: Alphabetic, Mark, Decimal_Number and
-// Connector_Punctuation (https://www.unicode.org/reports/tr18/, annex C), and also six
-// numbers of Latin-1.
+// wordClass lists the characters of Oniguruma's \w, for use between brackets: Alphabetic, Mark, Decimal_Number and
+// Connector_Punctuation (https://www.unicode.org/reports/tr18/, annex C), and Latin-1's superscripts and fractions.
 const wordClass = `\p{L}\p{M}\p{Nd}\p{Nl}\p{Pc}Ⓐ-ⓩ🄰-🅉🅐-🅩🅰-🆉²³¹¼-¾`
 
 // escape translates the escape sequence at the start of rest.

@@ -18,9 +18,9 @@ import (
 // FileName is the tokenizer's file in a Hugging Face directory.
 const FileName = "tokenizer.json"
 
-// Open reads the tokenizer of a Hugging Face directory: tokenizer.json, else the SentencePiece
-// model tokenizer.model or spiece.model, else the files of a slow tokenizer. It also reads tokenizer_config.json,
-// special_tokens_map.json, config.json and the chat template, if they exist: see config.
+// Open reads the tokenizer of a Hugging Face directory: tokenizer.json, else the SentencePiece model tokenizer.model
+// or spiece.model, else the files of a slow tokenizer. It also reads tokenizer_config.json, special_tokens_map.json,
+// config.json and the chat template, if they exist. These name the special tokens, and can override some options.
 //
 // The special tokens depend on the tokenizer's class, which old files do not name. class is the default for
 // such files, for example "BertTokenizer", or "" if it is unknown. model.OpenTokenizer supplies it.
@@ -64,7 +64,7 @@ func VocabularyFiles() []string {
 type sourceFile struct {
 	path          string // the file to name in errors
 	data          []byte
-	specialTokens map[string]string // special tokens of a SentencePiece model, by role; nil for other formats
+	specialTokens map[string]string // special tokens of a SentencePiece model, such as "bos_token": "<s>"; else nil
 }
 
 // findSource returns a directory's tokenizer.json. If there is none, it converts the SentencePiece model, or the
@@ -170,7 +170,7 @@ func unmarshalStrict(data []byte, v any) error {
 		if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 			return fmt.Errorf("option %s is not supported", name)
 		}
-		// Decoding again gives an error with the position.
+		// The decoder's message does not say where the problem is. Decode again with unmarshal, whose message does.
 		return unmarshal(data, v)
 	}
 

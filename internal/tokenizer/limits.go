@@ -17,9 +17,9 @@ const (
 	maxSteps      = 100               // components in a Sequence
 	maxSequences  = 4                 // nesting depth of Sequences
 	maxSpecial    = 1000              // special tokens around a text
-	maxExtra      = 10_000            // extra_ids of T5, which has 100
+	maxExtra      = 10_000            // T5's sentinel tokens (extra_ids), usually 100
 	maxExpression = 16 << 10          // bytes of a regular expression
-	maxGrowth     = 64                // how many times longer a section of text may become; see checkGrowth
+	maxGrowth     = 64                // factor by which normalizing or decoding may lengthen a text
 )
 
 // These limits are variables so that tests can lower them.
@@ -28,8 +28,8 @@ var (
 	maxPiece     = 64 << 20         // bytes of a decoded piece
 )
 
-// limitError is the panic of a step that takes too much time or memory. Encoding and decoding
-// recover from it; see Err.
+// limitError is the value with which a normalizer, pre-tokenizer or decoder panics if it needs too much time or
+// memory. The Tokenizer recovers from the panic, and reports the error through Err.
 type limitError struct{ error }
 
 // checkGrowth panics with a limitError if normalizing or decoding has made a text too long. Otherwise a file

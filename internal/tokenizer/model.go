@@ -33,7 +33,7 @@ func newModel(f *fileModel, isByteBPE bool) (model, error) {
 
 // fileModel is the "model" object of a tokenizer.json, with the fields of all types.
 type fileModel struct {
-	Type                    string      `json:"type"` // "" in older files: see olderType
+	Type                    string      `json:"type"` // missing in older files, and then inferred from the other fields
 	Vocab                   fileVocab   `json:"vocab"`
 	Merges                  []fileMerge `json:"merges"`                    // BPE
 	Dropout                 *float64    `json:"dropout"`                   // BPE
@@ -116,7 +116,7 @@ func withFieldName(field string, err error) error {
 }
 
 // check returns an error for an id outside 0 to maxVocab-1, and for tokens that are too long.
-// BPE tokens may have any length, because the time for merging does not depend on it.
+// Only BPE tokens are exempt from the limit on a single token's length, because long ones do not slow BPE down.
 func (v *fileVocab) check(isBPE bool) error {
 	size := 0
 	for name, id := range v.ids {

@@ -71,7 +71,7 @@ var plainNormalizers = map[string]func(string) string{
 	byteLevel:      toAlphabet,
 }
 
-// anywhere returns a normalizer that does not depend on what comes before the text.
+// anywhere turns change into a normalizer that treats a section of text the same, whatever precedes it.
 func anywhere(change func(string) string) normalizer {
 	return func(text string, _ edge) string { return change(text) }
 }
@@ -85,7 +85,7 @@ func isASCII(text string) bool {
 	return true
 }
 
-// lowercase converts each character separately, so a final sigma gets no special form.
+// lowercase converts each character without regard to its context: Σ becomes σ, never the word-final form ς.
 func lowercase(text string) string {
 	// İ is the only character whose lower case has two code points.
 	text = strings.ReplaceAll(text, "İ", "i\u0307")
@@ -107,7 +107,8 @@ func stripAccents(text string) string {
 	}, text)
 }
 
-// nmt cleans text as SentencePiece's nmt_nfkc does before normalization.
+// nmt removes control characters, and replaces tabs, line breaks and some invisible characters by spaces. This is
+// the cleaning step of SentencePiece's normalization rule nmt_nfkc.
 func nmt(text string) string {
 	return strings.Map(func(r rune) rune {
 		switch {

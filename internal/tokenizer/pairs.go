@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// JoinsPairs reports whether no token comes between the two texts of a pair, as with the tokenizers of many decoders.
+// JoinsPairs reports whether the tokenizer concatenates a pair of texts without a separator such as [SEP], as the
+// tokenizers of many decoder-only models do.
 func (t *Tokenizer) JoinsPairs() bool {
 	const first, second = -1, -2 // placeholder ids that no vocabulary has
 	ids := t.AddSpecialTokensToPair([]int32{first}, []int32{second})
@@ -48,7 +49,8 @@ func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// templateItems converts slots to the format of tokenizer.json, and adds their special tokens to tokens.
+// templateItems converts a template such as "[CLS] A [SEP]" to the list of items that TemplateProcessing has in a
+// tokenizer.json. It also records each special token of the template in the tokens map, keyed by name.
 func (t *Tokenizer) templateItems(slots []slot, tokens object) (items []object) {
 	for _, s := range slots {
 		if s.text != specialIDs {

@@ -105,7 +105,7 @@ func (m *charsmap) find(text string) (string, bool) {
 
 		u := m.units[at]
 		if u&(unitIsLeaf|unitLabel) != uint32(text[i]) {
-			// The unit is a leaf, or belongs to another byte.
+			// The node has no child for this byte: the unit at the child's index is a leaf, or has a different label.
 			return "", false
 		}
 
@@ -118,7 +118,8 @@ func (m *charsmap) find(text string) (string, bool) {
 	return "", false
 }
 
-// children returns the offset of a node's children.
+// children returns the base index of the children of unit, whose own index is at. The child for a byte c has the
+// index base XOR c, and the leaf, if there is one, is at the base itself.
 func (m *charsmap) children(at, unit uint32) uint32 {
 	shift := (unit & (1 << 9)) >> 6 // 8 if bit 9 is set, else 0
 	return at ^ ((unit >> 10) << shift)

@@ -11,7 +11,7 @@ import (
 // its predecessor further. Exactly one of nextWord and allWords is set.
 type preTokenizer struct {
 	rewrite  func(text string, at edge) string // changes the text before it is split; may be nil
-	nextWord splitter                          // returns one word after the other
+	nextWord splitter                          // finds the first word, and is called again on the rest
 	allWords func(text string) [][]int         // returns all words at once, as [from, to)
 }
 

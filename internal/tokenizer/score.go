@@ -7,11 +7,12 @@ import (
 	"strings"
 )
 
-// parseScore parses a score of a Unigram vocabulary with the rounding of the tokenizers
-// library: all digits as one integer, rounded to a float64, then multiplied or divided by a
-// power of ten. The last bit may differ from the nearest float64, and it can decide ties
-// between two ways to split a word. parseScore returns false if text is not a JSON number or
-// is too large for a float64.
+// parseScore parses a score of a Unigram vocabulary. It returns false if text is not a JSON number, or is too large
+// for a float64.
+//
+// It rounds as the tokenizers library does: it reads all digits as one integer, converts that to a float64, and
+// multiplies or divides by a power of ten. strconv.ParseFloat could differ in the last bit, which is enough to
+// change the ids when two ways to split a word have nearly the same score.
 func parseScore(text []byte) (float64, bool) {
 	var number json.Number
 	if json.Unmarshal(text, &number) != nil || number == "" || text[0] == '"' {
@@ -38,8 +39,8 @@ func parseScore(text []byte) (float64, bool) {
 	return f, !math.IsInf(f, 0)
 }
 
-// splitNumber splits a JSON number, ignoring its sign: "-1.25e3" gives the digits 125, the exponent -2 and the
-// rest "3". Digits that do not fit into a uint64 are dropped.
+// splitNumber splits a JSON number, ignoring its sign. The part before the "e" equals digits × 10^exponent, and rest
+// is the text after the "e": "-1.25e3" gives 125, -2 and "3". Digits that do not fit into a uint64 are dropped.
 func splitNumber(number string) (digits uint64, exponent int, rest string) {
 	number = strings.TrimPrefix(number, "-")
 
@@ -55,7 +56,7 @@ func splitNumber(number string) (digits uint64, exponent int, rest string) {
 			overflows := digits > math.MaxUint64/10 || (digits == math.MaxUint64/10 && d > math.MaxUint64%10)
 			full = full || overflows
 			if full {
-				exponent++ // Dropping a digit divides by ten.
+				exponent++ // Make up for the dropped digit with a factor of ten.
 			} else {
 				digits = digits*10 + d
 			}

@@ -78,7 +78,8 @@ func readSPConfig(dir string) (spConfig, error) {
 	}
 	c.modelType = model.Type
 
-	// The old format added_tokens.json lacks the tokens' options, so it does not define how they match a text.
+	// Older directories list their added tokens only in added_tokens.json. That file lacks options such as lstrip,
+	// which decide how a token is matched in a text, so refuse the directory instead of guessing them.
 	old := filepath.Join(dir, "added_tokens.json")
 	if _, err := os.Stat(old); err == nil && c.Added == nil {
 		return c, fmt.Errorf("%s is not supported without a tokenizer.json; expected added_tokens_decoder in tokenizer_config.json", old)

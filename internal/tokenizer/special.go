@@ -49,9 +49,10 @@ func (t *Tokenizer) SpecialText(name string) string {
 // ChatTemplate returns the directory's chat template, "" if there is none.
 func (t *Tokenizer) ChatTemplate() string { return t.chatTemplate }
 
-// setSpecialTokens sets the special token of each role, from the first source that defines it:
-// tokenizer_config.json, special_tokens_map.json, the SentencePiece model, config.json (by
-// id), the tokenizer's class. For some classes it also replaces the post-processor: see setTemplate.
+// setSpecialTokens decides which token has each role, such as "eos_token". The first of these sources that defines
+// the role wins: tokenizer_config.json, special_tokens_map.json, the SentencePiece model, config.json (by id), and
+// the defaults of the tokenizer's class. For classes such as Llama's, it also replaces the post-processor with one
+// that follows add_bos_token and add_eos_token.
 func (c *config) setSpecialTokens(t *Tokenizer) error {
 	for _, role := range roles {
 		id, ok, err := c.role(t, role)
@@ -76,7 +77,7 @@ func (c *config) setSpecialTokens(t *Tokenizer) error {
 	return nil
 }
 
-// setStopTokens collects the stop tokens. An id outside the vocabulary, such as -1, stands for no token.
+// setStopTokens collects the tokens that end a generated text. It ignores ids outside the vocabulary, such as -1.
 func (c *config) setStopTokens(t *Tokenizer) error {
 	const key = "eos_token_id"
 
@@ -173,7 +174,7 @@ func roleID(field string, raw json.RawMessage, vocab int) (int32, bool, error) {
 
 // setTemplate replaces the post-processor of tokenizer.json with one that follows add_bos_token and add_eos_token.
 func (c *config) setTemplate(t *Tokenizer, f family) error {
-	// flagged returns the special token of a role if its flag is set.
+	// flagged returns the token that a setting such as add_bos_token adds, or nothing if the setting is off.
 	flagged := func(role, flag string, set bool) ([]int32, error) {
 		if !set {
 			return nil, nil
@@ -203,7 +204,7 @@ func (c *config) setTemplate(t *Tokenizer, f family) error {
 // family holds the properties of a tokenizer class.
 type family struct {
 	tokens   map[string]string // default special tokens by role
-	template bool              // add_bos_token and add_eos_token replace the post-processor
+	template bool              // the post-processor is rebuilt from add_bos_token and add_eos_token
 	bos      bool              // default of add_bos_token
 	bert     bool              // do_lower_case and similar settings override the options of BertNormalizer
 }

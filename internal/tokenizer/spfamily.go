@@ -173,7 +173,8 @@ func (f *spFile) add(m *spModel, c spConfig, extraTokens []string) error {
 }
 
 // addTo copies the tokens of added_tokens_decoder into the map added. They replace the entries with the same id,
-// because they also carry options such as lstrip. New tokens must have consecutive ids, starting at size.
+// because they also carry options such as lstrip. size is the vocabulary size so far: tokens that extend the
+// vocabulary must have consecutive ids from there on.
 func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 	ids := make([]int, 0, len(c.Added))
 	for key := range c.Added {

@@ -5,10 +5,11 @@ import (
 	"unicode/utf8"
 )
 
-// whole makes the text one word.
+// whole is a splitter that does not split: it treats the entire text as one word.
 func whole(text string) int { return len(text) }
 
-// gpt2 splits like GPT-2's regular expression, but faster:
+// gpt2 returns the length in bytes of the first word of text. It gives the same result as GPT-2's regular
+// expression, but faster:
 //
 //	's|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+
 //
@@ -89,7 +90,7 @@ func contraction(text string) int {
 	return 0
 }
 
-// run returns the end of the run of runes of kind k that starts at n.
+// run skips the runes of kind k at the start of text[n:], and returns the offset in text after the last of them.
 func run(text string, n int, k kind) int {
 	for n < len(text) {
 		next, size := kindAt(text[n:])

@@ -1,7 +1,9 @@
 package tokenizer
 
-// llama splits like Llama 3's regular expression (llamaStart, llamaEnd). digits is the maximum number of
-// digits in a word.
+// llama returns the length in bytes of the first word of text. It gives the same result as Llama 3's regular
+// expression, but faster. The parameter digits replaces the 3 in \p{N}{1,3}:
+//
+//	(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}{1,3}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+
 func llama(text string, digits int) int {
 	if n := contractionAnyCase(text); n > 0 {
 		return n
@@ -53,14 +55,15 @@ func contractionAnyCase(text string) int {
 		return 3
 	}
 
-	// The long s matches too, because its upper case is S.
+	// Ignoring case, 's also matches the archaic long s (ſ, two bytes), because its upper case is S.
 	if text[1:3] == "ſ" {
 		return 3
 	}
 	return 0
 }
 
-// digitRun returns the end of a run of at most limit digits, whose first digit ends at n.
+// digitRun returns the length in bytes of the digits at the start of text, counting at most limit of them. The
+// caller has already found the first digit, which has n bytes.
 func digitRun(text string, n, limit int) int {
 	for i := 1; i < limit && n < len(text); i++ {
 		k, size := kindAt(text[n:])

@@ -4,8 +4,8 @@ import "fmt"
 
 const isolated = "Isolated"
 
-// expressions are the regular expressions that are implemented by hand, which is many times
-// faster. Their matches cover the whole text.
+// expressions maps the regular expressions of GPT-2, Llama 3 and Qwen2 to hand-written equivalents, which are many
+// times faster. These expressions leave no gaps between their matches, so each word starts where the last one ended.
 var expressions = map[string]splitter{
 	`'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+`: gpt2,
 	llamaStart + `\p{N}{1,3}` + llamaEnd:                                         func(text string) int { return llama(text, 3) },

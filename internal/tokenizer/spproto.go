@@ -37,7 +37,7 @@ type spTrainer struct {
 	suffix       bool   // treat_whitespace_as_suffix
 	byteFallback bool
 	unk          int32
-	bos          int32 // bos, eos and pad: -1 for none
+	bos          int32 // token id, or -1 if the model has no such token; likewise eos and pad
 	eos          int32
 	pad          int32
 }

@@ -27,8 +27,8 @@ var plainTemplate = template{
 	pair:   []slot{{text: 0}, {text: 1}},
 }
 
-// AddSpecialTokens appends the ids of a text to dst, with the special tokens of the file's
-// post-processor: <s> A, [CLS] A [SEP], A </s>, or A.
+// AddSpecialTokens appends the ids of a text to dst, surrounded by the special tokens that the model expects. For
+// example, a text A becomes "<s> A" for Llama, "[CLS] A [SEP]" for BERT and "A </s>" for T5.
 func (t *Tokenizer) AddSpecialTokens(ids, dst []int32) []int32 {
 	return fill(dst, t.template.single, ids)
 }
@@ -100,7 +100,7 @@ type templateSlot struct {
 
 type templatePlace struct {
 	ID     string `json:"id"`
-	TypeID int32  `json:"type_id"` // ignored, because package data works out where the second text starts
+	TypeID int32  `json:"type_id"` // token type id; ignored, because package data works out where the second text starts
 }
 
 // templateTokens are the special tokens of a template, by name.
@@ -132,7 +132,8 @@ func newTemplateProcessing(p *component) (template, error) {
 	return template{single: single, pair: pair}, nil
 }
 
-// slots converts a template for one or two texts. Each text must occur once.
+// slots converts a template from its JSON form. texts is 1 for the template of a single text, which must contain A
+// exactly once, and 2 for that of a pair, which must also contain B exactly once.
 func (t templateTokens) slots(list []templateSlot, texts int) ([]slot, error) {
 	var slots []slot
 	seen := [2]int{}

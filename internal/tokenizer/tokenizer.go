@@ -26,7 +26,7 @@ type Tokenizer struct {
 	chatTemplate string
 	source       []byte // content of tokenizer.json
 
-	err       atomic.Pointer[error] // see Err
+	err       atomic.Pointer[error] // set when a text first exceeds a limit on time or memory
 	mu        sync.RWMutex          // guards wordCache
 	wordCache map[string][]int32
 }
@@ -38,8 +38,8 @@ type token struct {
 	added   bool
 }
 
-// maxWords limits the number of cached words. Natural text and source code have far fewer that
-// repeat.
+// maxWords is the number of words at which the cache is emptied. It is far more than the number of different words
+// that recur in natural text or source code.
 const maxWords = 1 << 18
 
 // longWord is the length of the longest cached word: longer ones rarely repeat.
@@ -72,8 +72,9 @@ func (t *Tokenizer) IsSpecial(id int32) bool { return t.has(id) && t.tokens[id].
 
 func (t *Tokenizer) has(id int32) bool { return id >= 0 && int(id) < len(t.tokens) }
 
-// chunker is a model that can encode a word in chunks. They are shorter than words and repeat
-// more often, so that caching them is useful.
+// chunker is a model that can cut a word into chunks and encode each alone, without changing the ids. This matters
+// for tokenizers such as Llama 2's, which treat a whole text as one word: that word would hardly ever be found in
+// the cache, but its chunks are.
 type chunker interface {
 	// firstChunk returns the length of the first chunk: 1 to len(word).
 	firstChunk(word string) int

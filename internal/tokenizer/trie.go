@@ -22,7 +22,9 @@ func newTrie(ids map[string]int) *trie {
 	names := slices.Sorted(maps.Keys(ids))
 	t := &trie{label: []byte{0}, id: []int32{none}}
 
-	under := []span{{to: len(names)}} // the names below each node
+	// Each node stands for a prefix, and under[n] is the range of the sorted names that start with node n's prefix.
+	// The slice is also the queue of the breadth-first walk: visiting a node appends its children.
+	under := []span{{to: len(names)}}
 	for n := 0; n < len(under); n++ {
 		t.first = append(t.first, int32(len(t.label)))
 

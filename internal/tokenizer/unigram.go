@@ -22,7 +22,7 @@ type unigram struct {
 	scores       []float64
 	unknown      int32
 	unknownScore float64 // an unknown character's score
-	bytes        []int32 // ids by byte, or none; nil without byte fallback
+	bytes        []int32 // id of each byte's token, such as "<0x0A>", or none; nil without byte fallback
 	paths        sync.Pool
 }
 
@@ -67,7 +67,7 @@ func (f *fileModel) byteTokens() []int32 {
 // byteToken returns the name of a byte's token.
 func byteToken(c int) string { return fmt.Sprintf("<0x%02X>", c) }
 
-// latticeNode is a position in a word with the best path to it.
+// latticeNode belongs to a byte offset i of a word. It records the best path, or split into pieces, of word[:i].
 type latticeNode struct {
 	score float64
 	from  int32 // start of the path's last piece; none: no path yet
@@ -132,6 +132,7 @@ func (s *latticeNode) offer(score float64, from int, id int32) {
 
 // backtrack appends the ids on the best path to the end of the word.
 func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int32 {
+	// search has linked each position to its predecessor. Add forward links, so that the ids can be read in order.
 	for at := int32(len(word)); at > 0; at = path[at].from {
 		path[path[at].from].to = at
 	}
@@ -153,8 +154,8 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 	return dst
 }
 
-// unknowns appends the ids of a run of unknown characters. The run as a whole may be in the vocabulary, and have
-// lost the search because of its low score. In that case its own id is used.
+// unknowns appends the ids for text, a run of unknown characters: its byte tokens with byte fallback, or else one
+// unknown token. As an exception, if the run as a whole is a piece of the vocabulary, that piece's id is used.
 func (m *unigram) unknowns(text string, dst []int32) []int32 {
 	if id, ok := m.ids[text]; ok {
 		return append(dst, int32(id))

@@ -9,8 +9,8 @@ import (
 	"carillon/internal/durable"
 )
 
-// Write writes tokenizer.json to a directory, which it creates: the same bytes that were
-// read. If there is an EOS token, it also writes a tokenizer_config.json with it.
+// Write creates dir and writes the tokenizer.json that was read into it, byte for byte. If there is an EOS token,
+// it also writes a tokenizer_config.json that names it.
 func (t *Tokenizer) Write(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("write tokenizer: %w", err)

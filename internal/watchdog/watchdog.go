@@ -43,7 +43,7 @@ type Watchdog struct {
 	running     int        // number of calls in progress
 	peak        load       // the maximum of each field over all calls that have returned
 	calibrated  bool
-	knownLength int           // longest row length that has been through a whole step
+	knownLength int           // longest row, in tokens, as of the last Calibrate
 	stepTime    time.Duration // duration of a step on other nodes
 	err         error
 }
@@ -55,7 +55,8 @@ type load struct {
 	took    time.Duration // duration without compile time
 }
 
-// Calibrate marks the calls so far as typical, so that the limit is derived from them. Call it after each step.
+// Calibrate must be called after each training step. It tells the watchdog that it has timed all the calls of a
+// step, so that it can derive the limit from the slowest one instead of using an estimate.
 func (w *Watchdog) Calibrate() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -152,7 +153,7 @@ func (w *Watchdog) check(l *load, lastProgress, waited time.Duration) error {
 	return w.err
 }
 
-// limit returns how long a call may take, without compiling. w.mu is held.
+// limit returns how long a call may take, not counting compile time. w.mu must be held.
 func (w *Watchdog) limit(l load) time.Duration {
 	switch {
 	case !w.calibrated && w.stepTime == 0:
@@ -161,8 +162,8 @@ func (w *Watchdog) limit(l load) time.Duration {
 		return max(minFirstLimit, slack*w.stepTime)
 	}
 
-	// Allow more time if the rows are longer, or more calls run at once, than ever before. The length counts twice,
-	// because the cost of attention is quadratic in it.
+	// Allow more time if the rows are longer, or more calls run at once, than ever before. The ratio of the lengths
+	// is squared, because the cost of attention is quadratic in the length.
 	usual := slack * (w.peak.took + tick)
 	lengthRatio := max(1, float64(l.length)/float64(max(1, w.knownLength)))
 	concurrencyRatio := max(1, float64(l.running)/float64(max(1, w.peak.running)))

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A Bundle is a plugin and its dependencies. It consists of files from one or more wheels, which are installed
-// in pip's layout so that the libraries find one another.
+// A Bundle is an XLA plugin and the libraries that it needs. Its files come from one or more Python wheels, and are
+// installed in pip's layout so that the libraries find one another.
 type Bundle struct {
 	name        string // directory name in the cache, including the version
 	platform    string // the wheels' GOOS/GOARCH
@@ -27,7 +27,8 @@ func (b Bundle) Name() string { return b.name }
 func (b Bundle) Requirement() string { return b.wheels[0].requirement() }
 
 // AsyncOffset returns the byte offset of xla::PjRtCpuClient::asynchronous_ in the pinned library, or 0 if it is
-// not known. See model/backend/UPGRADING.md.
+// not known. The backend clears that flag so that programs run on the calling thread. The plugin's C API has no option
+// for it, so it is written directly in memory. model/backend/UPGRADING.md says how to update the offset.
 func (b Bundle) AsyncOffset() int { return b.wheels[0].asyncOffset }
 
 // Size returns how many bytes are fetched.

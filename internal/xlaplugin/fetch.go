@@ -107,8 +107,9 @@ func addressOf(info *installer.PipPackageInfo, w wheel) (string, error) {
 	return "", fmt.Errorf("the registry has no such file in %s %s", w.pkg, w.version)
 }
 
-// absolute resolves a file's URL, which mirrors give relative to their list of files. go-xla does not return the
-// URL of that list, so the project's page is used as the base. It has the same host and path depth.
+// absolute makes the URL of a file absolute. Mirrors give it relative to the URL of their list of the package's
+// files, which go-xla does not reveal. page, the URL of the package's project page, serves as the base instead,
+// because it has the same host and the same number of path elements.
 func absolute(file, page string) (string, error) {
 	base, err := url.Parse(page)
 	if err != nil {

@@ -63,8 +63,8 @@ func (b Bundle) Find(dirs ...string) string {
 		}
 	}
 
-	// Use pip's copy only for a bundle that is a single library. For other bundles, nothing would check which
-	// versions of the dependencies pip has installed.
+	// pip may have installed the same plugin. Its copy is used only if the bundle is a single library, whose hash can
+	// be checked. A plugin such as CUDA's also loads other libraries, and nothing would check pip's versions of those.
 	if isTrusted && b.libraryOnly {
 		return b.findInPython(lib)
 	}

@@ -24,8 +24,8 @@ const maxPageSize = 16 << 20
 // user:password@ or token@. They are moved to an HTTP header, so that error messages with a URL do not leak them.
 type index string
 
-// header returns the HTTP header for a request to an address. Like pip, it also sends the index's credentials for
-// files on the same host.
+// header returns the HTTP header for a request to address. As with pip, it carries the index's credentials if
+// address is on the index's own server, whether it is a page of the index or a file to download.
 func (x index) header(address string) http.Header {
 	base, errBase := url.Parse(string(x))
 	other, errOther := url.Parse(address)
@@ -87,7 +87,7 @@ func findLink(page io.Reader, address *url.URL, file string) (*url.URL, error) {
 
 			link, err := address.Parse(attribute.Val)
 			if err == nil && path.Base(link.Path) == file {
-				// The fragment is the index's hash of the file. The pinned hash is checked instead.
+				// The link may end in "#sha256=...". Drop that, because the download is checked against our pinned hash.
 				link.Fragment = ""
 				return link, nil
 			}

@@ -29,7 +29,7 @@ import (
 // Source says where wheels come from. The zero value selects the index that PIP_INDEX_URL names, or else PyPI.
 type Source struct {
 	Offline bool   // use no network
-	Folder  string // a directory with the wheels, which implies Offline; "": look in the bundle's own directory
+	Folder  string // directory of downloaded wheels, which implies Offline; if "", the bundle's directory is searched
 	Index   string // the address of a package index
 }
 

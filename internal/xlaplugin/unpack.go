@@ -91,8 +91,8 @@ func writeStamp(dir string, w wheel, files map[string]int64) error {
 	return durable.WriteFile(stampOf(dir, w), b, 0o644)
 }
 
-// writeFile copies r into a file and syncs it: otherwise a later rename could reach the
-// disk before the bytes do.
+// writeFile copies r into a file and syncs it. The installation ends with a rename, which could otherwise reach the
+// disk before the contents do, so that a crash would leave an incomplete file in its final place.
 func writeFile(path string, r io.Reader) error {
 	f, err := os.Create(path)
 	if err != nil {

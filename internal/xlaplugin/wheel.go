@@ -23,7 +23,7 @@ type wheel struct {
 	// damage, not attacks: whoever can write to the user's cache can do worse anyway.
 	librarySize int64
 	libraryXXH3 string // the library's 128-bit XXH3 hash, in hex
-	asyncOffset int    // see Bundle.AsyncOffset
+	asyncOffset int    // CPU plugin only: byte offset of the field xla::PjRtCpuClient::asynchronous_
 }
 
 func (w wheel) requirement() string { return w.pkg + "==" + w.version }

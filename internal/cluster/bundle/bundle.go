@@ -1,4 +1,5 @@
-// Package bundle writes what the hosts and the users of a permanent cluster need, in one directory for each.
+// Package bundle writes the files for setting up a permanent cluster. Each host and each user gets a bundle: a
+// directory with everything that they need to join the cluster.
 //
 // Init creates this directory on the operator's machine, and Add extends it:
 //

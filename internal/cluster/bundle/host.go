@@ -95,7 +95,7 @@ func (c cluster) writeToken(dir string, authority *pki.Authority) error {
 
 // render executes the named template, and writes the result to the file of the same name in dir.
 func (v hostValues) render(dir, name string, mode os.FileMode) error {
-	// In a systemd unit, % begins a specifier.
+	// systemd expands sequences such as %h in a unit, so a literal %, as in a store's URL, must be doubled.
 	funcs := template.FuncMap{"escape": strings.NewReplacer("%", "%%").Replace}
 	t, err := template.New(name).Funcs(funcs).ParseFS(templates, "templates/"+name, "templates/common")
 	if err != nil {

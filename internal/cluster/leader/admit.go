@@ -7,20 +7,20 @@ import (
 	"carillon/internal/errcode"
 )
 
-// This file decides which nodes may take part in a job. Its functions are pure (see decide.go).
+// This file decides which nodes may take part in a job. Its functions only read a snapshot of the job, the view.
 
 // mayTrain reports whether a node may be in a roster.
 func (v *view) mayTrain(hb wire.NodeHeartbeat) bool { return !v.isOver(hb) && v.refusal(hb) == nil }
 
 // speaksForJob reports whether the leader trusts the steps, evaluations and checkpoint chunks that a node reports. It
-// trusts only current and former members that are neither outdated nor refused
-// (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
+// trusts only current and former members. Even those lose its trust if their state predates a rollback, or if they
+// may no longer take part in the job (cluster/PROTOCOL.md#v11-only-members-speak-for-the-job).
 func (v *view) speaksForJob(hb wire.NodeHeartbeat) bool {
 	return v.job.HasTrained(hb.ID) && !v.isOutdated(hb) && v.refusal(hb) == nil
 }
 
-// isOver reports whether a node has to exit, although nothing is wrong with it: the job was rolled back, or the node
-// has stopped and the job continues. Its machine may start a new node.
+// isOver reports whether a node has to exit, although nothing is wrong with it. Either its state predates a rollback,
+// or it has obeyed an instruction to stop, but the job is no longer stopping. Its machine may start a new node.
 func (v *view) isOver(hb wire.NodeHeartbeat) bool {
 	return v.isOutdated(hb) || (hb.Stopped && v.job.Stop == nil)
 }

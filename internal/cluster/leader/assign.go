@@ -19,7 +19,8 @@ type scheduler struct {
 	cluster schedule.Cluster                // the jobs and machines of the last schedule
 	history map[job.NodeID][]api.Assignment // the last maxAssignments assignments of each machine
 
-	// assigned holds the current job of each live machine. It is copy-on-write, because views read it without the lock.
+	// assigned holds the current job of each live machine. Snapshots of a job (type view) share this map and read it
+	// without the lock, so it is replaced as a whole and never modified afterwards.
 	assigned map[job.NodeID]api.Assignment
 	// hardware lists the distinct machine types seen in this Raft term, the newest first.
 	hardware []schedule.Hardware
@@ -32,8 +33,9 @@ const (
 	maxHardware      = 64
 )
 
-// assignMachines assigns the machines to jobs with schedule.Next. A new leader first waits for the machines of
-// running jobs to report. l.mu is held.
+// assignMachines decides which job each machine works for. It does nothing if this leader has just resumed from a stall,
+// because another leader may have been elected meanwhile. A newly elected leader first waits for one heartbeat
+// timeout, so that the machines of running jobs can report. l.mu is held.
 func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 	t := l.term
 	open := state.OpenJobs()

@@ -13,7 +13,7 @@ import (
 )
 
 // This file distinguishes a faulty job from faulty machines (cluster/PROTOCOL.md#a-permanent-cluster-waits). Its
-// functions are pure (see decide.go).
+// functions only read a snapshot of the job, the view.
 
 // cause classifies the error of a node by its origin.
 type cause int
@@ -21,7 +21,7 @@ type cause int
 const (
 	causeJob            cause = iota // the recipe, the data or the base model
 	causeInfrastructure              // the machine or the store
-	causeUnclear                     // the job or the infrastructure; see machinesToBlameJob
+	causeUnclear                     // could be either, such as a crash
 )
 
 // machinesToBlameJob is how many machines must fail with causeUnclear before the job is blamed instead of them.
@@ -38,8 +38,9 @@ func causeOf(code errcode.Code) cause {
 	}
 }
 
-// evidenceAgainstJob filters out the machines whose start failures say nothing about the job. It always drops those
-// with an infrastructure error. If fewer than machinesToBlameJob remain, it also drops those with an unclear error.
+// evidenceAgainstJob returns the machines whose attempts to start the job can show whether the job itself is faulty.
+// It drops those that have failed with an infrastructure error. If fewer than machinesToBlameJob remain, they are too
+// few to blame the job for an unclear error, such as a crash, so it also drops the machines with such an error.
 func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 	causeOn := func(m *machineState) cause {
 		_, err := v.failedStartsOf(m)
@@ -67,7 +68,8 @@ func failOnRepeatedFault(v *view) decision {
 		return decision{}
 	}
 
-	// Collect the strikes at steps that the job has not got past.
+	// Collect this job's strikes at its current step or later. The job has since got past the step of any earlier
+	// strike, so it does not always fail there.
 	var unpassed []ledger.Strike
 	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
 		for _, s := range v.strikes[machine] {
@@ -82,7 +84,8 @@ func failOnRepeatedFault(v *view) decision {
 		var machines []string
 		var ids []job.NodeID
 		for _, s := range unpassed {
-			// Wrong results are noticed only at the next test batch, so their steps may differ.
+			// Two failures are the same if they have the same code and step. For wrong results the code is enough: they
+			// are noticed only at a node's next test batch, so the same fault may be reported at different steps.
 			if s.Code == first.Code && (s.Step == first.Step || s.Quarantines()) {
 				machines = append(machines, s.Machine)
 				ids = append(ids, s.ID)

@@ -12,8 +12,9 @@ import (
 	"carillon/job"
 )
 
-// These timeouts decide when the leader reassigns the missing chunks of a checkpoint to its holders, the nodes that
-// have a copy of the state.
+// The nodes that have a copy of a training state, its holders, each upload some of its chunks. If the upload gets
+// stuck, for example because a holder has died, the leader divides the missing chunks among the remaining holders.
+// These timeouts say how long it waits before it does so.
 const (
 	// holderTimeout applies when no node reports an upload in progress.
 	holderTimeout = 2 * time.Second
@@ -40,15 +41,15 @@ type pendingCheckpoint struct {
 	firstSeen time.Time                // when a node first reported the checkpoint
 	storedAt  time.Time                // when the last new chunk was reported
 	idleSince time.Time                // when a node last reported an upload in progress
-	shares    map[job.NodeID][]int     // reassigned chunks by node, until the reply to its next heartbeat
+	shares    map[job.NodeID][]int     // the extra chunks that each node must upload, until the node has been told
 	dividedAt time.Time                // when the missing chunks were last divided into shares
 }
 
 // pendingCheckpoints are the checkpoints that are newer than the last saved one.
 type pendingCheckpoints map[checkpointKey]*pendingCheckpoint
 
-// addHeartbeat adds the chunks that a heartbeat reports, if they belong to this generation and to a step after
-// the saved one. It reports whether anything is new.
+// addHeartbeat records the uploaded chunks that a heartbeat reports. It ignores chunks of other generations, and of
+// steps up to saved, the step of the last committed checkpoint. It reports whether anything is new.
 func (ps pendingCheckpoints) addHeartbeat(now time.Time, hb wire.NodeHeartbeat, generation, saved uint64) (isNew bool) {
 	for _, chunk := range hb.Chunks {
 		if chunk.Generation != generation || chunk.Step <= saved {
@@ -136,8 +137,8 @@ func (ps pendingCheckpoints) newest(ok func(*pendingCheckpoint) bool) (best *pen
 	return best
 }
 
-// testThrough returns the step through which the nodes must verify their devices with a test batch. That is the step
-// of the newest pending checkpoint, or 0 if there is none. Emergency checkpoints need no test, and are skipped.
+// testThrough returns the step of the newest checkpoint that cannot be committed until the members have checked their
+// devices by computing a test batch, or 0 if there is none. Emergency checkpoints do not wait for that check.
 func (ps pendingCheckpoints) testThrough(isEmergency func(step uint64) bool) uint64 {
 	if p := ps.newest(func(p *pendingCheckpoint) bool { return !isEmergency(p.step) }); p != nil {
 		return p.step
@@ -217,10 +218,12 @@ func (v *view) uploaders(key checkpointKey) []job.NodeID {
 	return all
 }
 
-// takeShare returns the extra chunks that a node must upload, and removes them from the checkpoint's shares.
+// takeShare returns the chunks that were reassigned to a node for upload, and the step of their checkpoint. Each such
+// share is returned only once.
 //
-// If the upload of the newest checkpoint with holders is stuck, takeShare first divides its missing and lost chunks
-// among these holders. A lost chunk is requested only once after each setLost.
+// takeShare also creates the shares. It looks at the newest checkpoint whose state some node still holds. If its upload
+// is stuck, the missing and the lost chunks are divided among the holders. A lost chunk is handed out only once each
+// time that it is found to be lost.
 func (ps pendingCheckpoints) takeShare(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
 	isStuck := func(p *pendingCheckpoint) bool {
 		return min(now.Sub(p.idleSince), now.Sub(p.dividedAt)) >= holderTimeout

@@ -25,37 +25,40 @@ type view struct {
 	nodes            []*nodeState // the job's nodes, sorted by id
 	machines         machineTable
 	strikes          map[string][]ledger.Strike    // keyed by the machine's name
-	clock            time.Time                     // now, on the ledger's clock
-	permanent        bool                          // see Config
+	clock            time.Time                     // the ledger's own time, which stands still while there is no leader
+	permanent        bool                          // whether machines are added and repaired over time, so that jobs wait for them
 	canGetNodes      bool                          // whether a machine could start another node, now or later
-	assigned         map[job.NodeID]api.Assignment // keyed by the machine's id
+	assigned         map[job.NodeID]api.Assignment // the job that the scheduler has given to each machine, by machine id
 	heartbeatTimeout time.Duration
 }
 
 // leaderMemory is what the leader knows of a job that is neither in the ledger
 // nor in a heartbeat. The next leader rebuilds it.
 type leaderMemory struct {
-	jobSince time.Time // when the job's workers started
+	jobSince time.Time // when this leader started the job's storeWorker and metricsWorker
 
 	storeOpened  bool      // whether HEAD was read, and this ledger has claimed the store
 	headRead     time.Time // when HEAD was read last
 	headChanged  time.Time // when this leader first saw HEAD at savedStep
 	savedStep    uint64    // step of the checkpoint that HEAD points to
 	evalDue      bool      // whether the checkpoint of savedStep lacks its evaluation
-	verifiedStep uint64    // step of the checkpoint that the leader has verified last
+	verifiedStep uint64    // step of a checkpoint that a node reported as damaged, but the leader found intact
 
 	lastSave      time.Time // when a checkpoint was last requested or saved
 	saveFrom      uint64    // Rank 0 is asked for a checkpoint of this step or a later one.
 	emergencyFrom uint64    // first step whose checkpoint is urgent, because machines are about to be preempted
 	saveNow       uint64    // All members are asked to save this step at once.
-	lastNotice    time.Time // when a member with a large state was last asked to leave
+	lastNotice    time.Time // when a member with a large state was last asked to leave, as before a preemption
 
 	rollback  lasting      // how long a rollback has been due, because a node computes wrong results
-	followers []job.NodeID // nodes that are catching up in order to join; see roster.Followers
+	followers []job.NodeID // nodes that are applying the members' steps in order to join them
 	stopping  lasting      // how long the job has been stopping
-	unwritten lasting      // how long metrics.jsonl has been behind without progress
+	unwritten lasting      // how long steps have been waiting for metrics.jsonl while none was written
 	machines  machineHistory
-	struck    []job.NodeID // IDs of recently recorded strikes, so that a cleared one is not recorded again
+
+	// struck holds the IDs of recently recorded strikes. If a user clears a strike from the ledger while the failed
+	// node is still known, this list keeps the leader from recording the strike again.
+	struck []job.NodeID
 
 	// hasLostHead is true if the job's HEAD belongs to a different run. The job then fails without a rollback.
 	hasLostHead bool
@@ -147,7 +150,8 @@ func (v *view) fail(err error) decision {
 	return decision{entry: &ledger.Entry{End: end}, reason: end.Error}
 }
 
-// isPlanned reports whether a node is a member only of a planned roster, which may never begin.
+// isPlanned reports whether a node is about to join with a planned roster, but has not switched to it yet. Such a node
+// is listed as a member, although the switch may never happen.
 func (v *view) isPlanned(n *nodeState) bool {
 	r := v.job.Roster
 	return n.heartbeat.Roster != r.Number && r.IsJoiner(n.heartbeat.ID)
@@ -217,8 +221,8 @@ func awaitIntactCheckpoint(v *view) decision {
 	return decision{reason: fmt.Sprintf("the checkpoint of step %d is damaged: looking for the newest intact one", v.memory.savedStep)}
 }
 
-// needsOlderCheckpoint reports whether a node cannot read the newest checkpoint, and no node
-// has a state that is as new.
+// needsOlderCheckpoint reports whether the job may have to go back to an older checkpoint: a node has reported the
+// newest one as damaged, and no node has the state of that step or a later one in memory.
 func (v *view) needsOlderCheckpoint() bool {
 	saved := v.memory.savedStep
 	damaged := false
@@ -240,7 +244,8 @@ func (v *view) needsOlderCheckpoint() bool {
 	return damaged && isUnverified && v.job.End == nil
 }
 
-// changeRoster records the roster that roster.Next chooses. Nodes that are refused do not take part.
+// changeRoster records the roster that roster.Next chooses from the nodes that may train. If it is the first roster in
+// which a member's fingerprint differs from the job's, the job is first marked as mixed, which means not reproducible.
 func changeRoster(v *view) decision {
 	if v.job.Incarnation == 0 || v.spec.Lanes == 0 { // The store or the recipe is not known yet.
 		return decision{}

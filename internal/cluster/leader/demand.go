@@ -35,16 +35,17 @@ func (h machineHistory) startError() string {
 type problem struct {
 	kind   schedule.Problem
 	at     time.Time
-	starts int   // see wire.MachineHeartbeat.FailedStarts
+	starts int   // how often the machine's nodes have failed since the job's last new step
 	err    error // error of the last start
 }
 
 const (
-	// problemTimeout is how long a job avoids a machine.
+	// problemTimeout is how long a job avoids a machine after their last problem.
 	problemTimeout = 10 * time.Minute
-	// minStartup is the least time that moving a machine to another job costs.
+	// The scheduler takes a job's startup time as the cost of moving a machine to it. minStartup is a lower bound for
+	// the measured time.
 	minStartup = 3 * time.Second
-	// unknownStartup is the assumed cost of a move until the job's startup time is measured.
+	// unknownStartup is assumed until the job's startup time has been measured.
 	unknownStartup = 10 * time.Minute
 )
 
@@ -70,6 +71,7 @@ func (v *view) observeMachines() machineHistory {
 		p, hasProblem := v.memory.machines.problems[m.heartbeat.ID]
 		if v.isAssigned(m) {
 			kind, isReady := v.problemOf(m)
+			// An earlier problem is remembered until one of the machine's nodes is ready.
 			hasProblem = kind != 0 || (hasProblem && !isReady)
 			if kind != 0 {
 				p = problem{kind: kind, at: v.now}
@@ -153,7 +155,8 @@ func (v *view) needs() schedule.Needs {
 
 // pool returns the pool that the job's machines must belong to, or "" for any. A pool is a class of machines that
 // compute bitwise equal results, such as "cpu". A job that has trained keeps its pool, and a new job gets the one
-// with the most capacity. Busy and briefly silent machines count too, so that the result does not depend on timing.
+// with the most capacity. That capacity includes machines that are busy with other jobs or briefly silent. Otherwise
+// the pool, and with it the trained weights, would depend on when the job was submitted.
 func (v *view) pool() string {
 	if v.spec.Mixed {
 		return ""

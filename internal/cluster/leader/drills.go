@@ -56,7 +56,7 @@ func hasMemberNamed(r roster.Roster, name string) bool {
 // wait ends when each such node
 //   - is a member, or
 //   - is ready, but stays a spare because all lanes are taken, or
-//   - has already joined and died, which happens if the step is being repeated.
+//   - has joined and died before, and the job has come back to this step by resuming from a checkpoint.
 func (v *view) holdsForJoiner(step uint64) bool {
 	var names []string
 	for _, d := range v.job.Info.Drills {

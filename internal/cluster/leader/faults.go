@@ -10,6 +10,9 @@ import (
 )
 
 // This file decides what happens when devices fail, hang or compute wrong results. Its functions are pure (see decide.go).
+//
+// To detect wrong results, each device computes a fixed test batch at every checkpoint, and compares the output with
+// the one from its start. If they differ, all steps since the device's last passed test may be corrupted.
 
 // trains reports whether a node is alive and has not failed.
 func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Error == "" }
@@ -80,7 +83,8 @@ func (v *view) isEmergency(step uint64) bool {
 	return from > v.memory.savedStep && step >= from && step < v.lastStep()
 }
 
-// members returns the nodes of the roster, except the joiners of a planned roster, which may never begin.
+// members returns the nodes of the roster. It omits those that a planned roster adds, until they have switched to it,
+// because the switch may never happen.
 func (v *view) members() []*nodeState {
 	isMember := memberSet(v.job)
 	return slices.DeleteFunc(slices.Clone(v.nodes), func(n *nodeState) bool { return !isMember[n.heartbeat.ID] || v.isPlanned(n) })
@@ -99,8 +103,9 @@ func failOnMemberError(v *view) decision {
 	return decision{}
 }
 
-// canContinueAfter reports whether the job can go on after a member has failed. Its machine may be at fault, so
-// members on other machines first repeat the step without it. If the job is at fault, they soon fail, too.
+// canContinueAfter reports whether the job can go on after a member has failed. The error alone often does not tell
+// whether the machine or the job is at fault. So in a cluster, members on other machines get to repeat the step. If
+// the job is at fault, they soon fail too, and the job ends then.
 func (v *view) canContinueAfter(failed *nodeState) bool {
 	continues := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
 	switch code := failed.heartbeat.ErrorCode; {
@@ -147,8 +152,8 @@ func (v *view) holdsUnsavedState(failed *nodeState) bool {
 	return offersState && !slices.ContainsFunc(v.nodes, isHealthyHolder)
 }
 
-// awaitEmergencyCheckpoint holds back new rosters while a failed node saves its state. They would otherwise start from
-// an older checkpoint.
+// awaitEmergencyCheckpoint holds back new rosters while a failed node saves its state. A roster that began now would
+// start from an older checkpoint, and the steps since then would be lost.
 func awaitEmergencyCheckpoint(v *view) decision {
 	return decision{reason: v.savingFailedNode()}
 }

@@ -112,8 +112,8 @@ func (w storeWorker) claimHead(ctx context.Context, j *ledger.Job) error {
 		}
 	}
 
-	// Roster numbers begin with the incarnation, and must keep increasing if the job was resubmitted. So claim an
-	// incarnation above the last roster's.
+	// A roster's number is ordered first by incarnation, and must keep increasing when a job is resubmitted. Claim
+	// chooses a new incarnation above the claimant's, so pass it the incarnation of the job's last roster.
 	claimant := w.writer(j)
 	claimant.Incarnation = uint64(j.Roster.Number.Incarnation)
 	if _, err := checkpoint.Claim(ctx, w.l.cfg.Store, j.ID, claimant); err != nil {
@@ -190,7 +190,7 @@ func (w storeWorker) recordClaim(ctx context.Context, j *ledger.Job, head checkp
 	if claimed := w.job(); claimed != nil && claimed.WentBack != j.WentBack {
 		w.log.Error(claimed.WentBack)
 	}
-	w.l.locked(w.forgetChunks) // The nodes report the chunks that are still valid again.
+	w.l.locked(w.forgetChunks) // This makes the nodes report their uploaded chunks again.
 	return nil
 }
 

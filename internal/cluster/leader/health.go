@@ -20,7 +20,8 @@ func (l *Leader) Health() Health { return *l.health.Load() }
 // storePatience is how long a leader's requests to the object store may fail before it reports a fault.
 const storePatience = 15 * time.Second
 
-// checkHealth records errors for work that hangs, and returns why this leader cannot serve, or "". l.mu is held.
+// checkHealth returns why this coordinator cannot work as the leader, or "". It also sets an error on each job whose
+// access to the store or to the metrics file hangs. l.mu is held.
 func (l *Leader) checkHealth(now time.Time) string {
 	if l.term == nil {
 		return ""
@@ -70,7 +71,8 @@ func (l *Leader) faultWith(now time.Time, s *jobState) string {
 	return ""
 }
 
-// noteHangingWork sets errors for work that hangs instead of failing. l.mu is held.
+// noteHangingWork sets an error on the job if a write to the metrics file or the first read of HEAD takes too long. A
+// call that hangs never returns an error, so the problem would otherwise go unreported. l.mu is held.
 func (l *Leader) noteHangingWork(now time.Time, s *jobState) {
 	if s.memory.unwritten.duration(now) > gapTimeout+l.cfg.Patience {
 		s.setError(topicMetrics, errors.New("the file in "+l.cfg.OutputDir+" cannot be written; is the disk full or too slow?"))

@@ -42,6 +42,7 @@ func (l *Leader) Heartbeat(hb wire.NodeHeartbeat) (reply wire.NodeReply) {
 	now := time.Now()
 	state := l.cfg.Ledger.State()
 	j := state.Jobs[hb.Job]
+	// A fixed metrics file means that this cluster runs only one job.
 	if j == nil && len(state.Jobs) > 0 && l.cfg.MetricsFile != "" {
 		reply.Refused = fmt.Sprintf("this cluster trains job %s, not %s", state.Oldest().ID, hb.Job)
 		return reply
@@ -127,12 +128,13 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 	return slices.ContainsFunc(j.Roster.Members, func(m roster.Member) bool { return wire.MachineOf(m.Name) == machine })
 }
 
-// addReport takes the step metrics and the uploaded checkpoint chunks from a heartbeat, if its sender is trusted (see
-// speaksForJob). previous is the sender's previous heartbeat. l.mu is held.
+// addReport takes the step metrics and the uploaded checkpoint chunks from a heartbeat. It accepts them only from
+// current and former members that are neither refused nor outdated by a rollback. previous is the sender's previous
+// heartbeat. l.mu is held.
 func (l *Leader) addReport(v *view, s *jobState, previous, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	if !v.speaksForJob(hb) {
-		// A report from a node that was never a member is counted as refused. A stopped node's report is only
-		// ignored, because it may have been a member of a roster that was emptied since.
+		// A node that was never a member has nothing to report, so its report is counted as a refused message. A
+		// stopped node is not counted: it may be a member that the ledger forgot when the job was resubmitted.
 		hasReport := len(hb.Records)+len(hb.Chunks) > 0
 		if hasReport && !v.job.HasTrained(hb.ID) && !hb.Stopped {
 			l.cfg.Hub.Refuse("steps and checkpoints of nodes that never trained the job", hb.ID)
@@ -188,7 +190,8 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 	}
 
 	if hb.Roster.Less(j.Roster.Number) && len(j.Roster.Members) > 0 {
-		reply.Roster = &j.Roster // cluster/PROTOCOL.md#v2-repeat-a-lost-roster
+		// The node may have missed the published roster (cluster/PROTOCOL.md#v2-repeat-a-lost-roster).
+		reply.Roster = &j.Roster
 	}
 
 	// If the node's roster number is higher than the ledger's, a different ledger has issued it. A roster from an
@@ -242,8 +245,8 @@ func (v *view) saveDue() bool {
 	return every > 0 && v.now.Sub(v.memory.lastSave) >= every
 }
 
-// stepOf returns the last step that a node has finished. If the node was never a member, its claim is not trusted
-// beyond the step of the last checkpoint.
+// stepOf returns the last step that a node has finished. A node that was never a member could report any step, so its
+// step is capped at that of the last checkpoint.
 func (v *view) stepOf(hb *wire.NodeHeartbeat) uint64 {
 	if hb.Step <= v.memory.savedStep || v.job.HasTrained(hb.ID) {
 		return hb.Step

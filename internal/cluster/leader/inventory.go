@@ -18,7 +18,7 @@ type machineState struct {
 	heartbeat    wire.MachineHeartbeat // the newest heartbeat
 	lastSeen     time.Time
 	disconnected bool // The connection broke after lastSeen.
-	unheard      bool // The machine is known only from the ledger. lastSeen is then the time of machineTable.expect.
+	unheard      bool // The ledger lists the machine, but it has not reported. lastSeen is when the wait for it began.
 	draining     bool // A user has told the machine to leave.
 }
 
@@ -39,7 +39,7 @@ func (m *machineState) isPresent(now time.Time) bool {
 	return !m.heartbeat.Leaving && !m.draining && now.Sub(m.lastSeen) < absenceTimeout
 }
 
-// isOpening reports whether a machine is still opening its devices, and so does not know its kind yet.
+// isOpening reports whether a machine is still initializing its devices, and so cannot tell their model yet.
 func (m *machineState) isOpening() bool { return m.heartbeat.Offer.Kind == "" }
 
 // hardware returns what the machine has, including quarantined devices.

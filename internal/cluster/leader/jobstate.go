@@ -15,8 +15,9 @@ import (
 	"carillon/objstore"
 )
 
-// jobState is what a leader remembers of a job. Each submission and each term gets a new jobState, so a worker
-// that finishes late modifies only a state that is no longer used.
+// jobState is what a leader remembers of a job. It is shared with the job's two worker goroutines: the storeWorker
+// commits checkpoints, and the metricsWorker writes metrics.jsonl. Each submission and each Raft term gets a new
+// jobState, so a worker that finishes late modifies only a state that is no longer used.
 type jobState struct {
 	id         job.ID
 	submission string
@@ -27,22 +28,22 @@ type jobState struct {
 	cancel     context.CancelFunc // ends the workers at once
 	storeCh    chan struct{}      // wakes the storeWorker
 	metricsCh  chan struct{}      // wakes the metricsWorker
-	hasNews    atomic.Bool
+	hasNews    atomic.Bool        // whether something has happened that the main loop must look at immediately
 
-	// Only Run uses these.
-	decidedOn *ledger.Job
-	nextTick  time.Time
+	// Only the main loop, Leader.Run, uses these fields.
+	decidedOn *ledger.Job // the ledger's version of the job when the decision rules last ran
+	nextTick  time.Time   // when the rules run again, even if nothing has changed
 
 	// Leader.mu guards the fields below.
 	isActive    bool    // whether the job's workers were started
 	noStore     lasting // how long the leader has been waiting for its first read of HEAD
 	memory      leaderMemory
 	checkpoints pendingCheckpoints
-	chunkEpoch  uint64 // changes when forgetChunks is called; see wire.NodeReply
+	chunkEpoch  uint64 // sent to the nodes, which report all their uploaded chunks again when it changes
 	records     records
 	limits      reportLimits
 	errors      map[string]currentError // by topic
-	waiting     string                  // what the leader waits for, from decide
+	waiting     string                  // what the job waits for, for display
 }
 
 // stateOf returns the state of the job's present submission, and creates it if needed. Leader.mu is held.
@@ -75,8 +76,10 @@ func (t *term) stateOf(j *ledger.Job) *jobState {
 }
 
 // updateJobs ends the workers of jobs that have ended, assigns the machines, and starts the workers of jobs that need
-// them. It returns the active jobs, whose workers run. Of the queued jobs that have never run, only the oldest open
-// job is active, so that a long queue causes no requests to the store.
+// them. It returns the active jobs, which are those whose workers run.
+//
+// Workers poll the store, which would be costly for a long queue. So a new job becomes active only when it gets a
+// machine, is the oldest unfinished job, or is being stopped.
 func (l *Leader) updateJobs(ctx context.Context) map[*jobState]*ledger.Job {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -140,7 +143,8 @@ func (l *Leader) activate(ctx context.Context, s *jobState, j *ledger.Job) {
 	})
 }
 
-// forgetChunks begins a new list of stored chunks, so that the nodes report theirs again. Leader.mu is held.
+// forgetChunks drops all pending checkpoints, and changes chunkEpoch so that the nodes report their uploaded chunks
+// again. Leader.mu is held.
 func (s *jobState) forgetChunks() {
 	s.checkpoints = pendingCheckpoints{}
 	s.chunkEpoch = max(s.chunkEpoch+1, uint64(time.Now().UnixNano()))
@@ -189,7 +193,7 @@ func (s *jobState) setError(topic string, err error) {
 		return
 	}
 	if _, known := s.errors[topic]; known {
-		return // The messages are not compared, because they may name temporary files.
+		return // Even a different text is ignored: each retry may name a different temporary file.
 	}
 
 	s.log.Error(topic, "error", err)

@@ -86,13 +86,14 @@ func (v *view) eligibleMachines() machineTable {
 	return v.fittingMachines().where(func(m *machineState) bool { return m.isPresent(v.now) && m.alive(v.now, v.heartbeatTimeout) })
 }
 
-// workingMachines returns the fitting machines that have not failed to start the job, even if they are silent at
-// the moment. If some pools have at least min_nodes nodes, it returns only the machines of these pools.
+// workingMachines returns the machines that count when a job's pool is chosen: those that fit the job and have not
+// failed to start it, even if they are silent at the moment. Pools with fewer than min_nodes nodes are left out,
+// unless all pools are that small.
 func (v *view) workingMachines() machineTable {
 	working := v.fittingMachines().where(func(m *machineState) bool {
 		count, err := v.failedStartsOf(m)
-		// A machine with a repairable fault, such as a full disk, still counts. Otherwise the job could start in a
-		// different pool, and give different weights.
+		// In a permanent cluster, a machine with a repairable fault, such as a full disk, still counts. Otherwise a
+		// temporary fault could move the job to a different pool, where it would produce different weights.
 		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob
 		hasFailed := (count >= maxFailedStarts && !awaitsRepair) || (count > 0 && m.isOpening())
 		return !hasFailed && m.isPresent(v.now)
@@ -112,7 +113,7 @@ func (v *view) workingMachines() machineTable {
 	return working
 }
 
-// fitsRecipe reports whether a kind of machine, which may be unknown, may run the job.
+// fitsRecipe reports whether the recipe accepts a kind of machine. A kind that is not known yet ("") is accepted.
 func (v *view) fitsRecipe(kind string) bool {
 	return kind == "" || job.AcceptsDeviceKind(v.spec.DeviceKind, kind)
 }

@@ -44,7 +44,7 @@ type Config struct {
 	// wait out every fault of a machine or the store. Otherwise a job fails once no machine can continue it.
 	Permanent bool
 
-	StoreAddr   string // the store's address for the nodes; "": the one in the submission
+	StoreAddr   string // the store's address for the nodes; "": the address that each job was submitted with
 	OutputDir   string // directory of the jobs' metrics files
 	MetricsFile string // the name of the metrics file, if there is only one job; "": each job has its own
 
@@ -59,7 +59,7 @@ const (
 	// defaultHeartbeatTimeout is how long a node may be silent. Heartbeats come every
 	// 100 ms; on a machine whose cores are all busy, one may be several intervals late.
 	defaultHeartbeatTimeout = 2 * time.Second
-	// suspectTimeout replaces defaultHeartbeatTimeout for a member that another member suspects.
+	// suspectTimeout replaces defaultHeartbeatTimeout for a member that another member blames for a failed all-reduce.
 	suspectTimeout = time.Second
 	// joinWait is how long a roster with fewer nodes than requested is delayed, in case more become ready.
 	joinWait = 10 * time.Second
@@ -96,8 +96,8 @@ type Leader struct {
 type term struct {
 	number    uint64
 	since     time.Time
-	notedAt   time.Time            // when the ledger's clock was last advanced; see clockInterval
-	jobs      map[job.ID]*jobState // see stateOf
+	notedAt   time.Time            // when this leader last wrote the time to the ledger
+	jobs      map[job.ID]*jobState // the state of each job's current submission
 	scheduler scheduler
 	log       *slog.Logger
 }
@@ -180,7 +180,8 @@ func (l *Leader) housekeep(now time.Time) {
 
 	state := l.cfg.Ledger.State()
 
-	// After a long pause, such as a suspended host, the nodes and machines get time to report again.
+	// If this process was paused, for example on a suspended host, it has missed heartbeats. Give the nodes and
+	// machines time to report again, instead of declaring them all lost.
 	if now.Sub(l.Health().At) > l.cfg.HeartbeatTimeout {
 		for _, j := range state.OpenJobs() {
 			l.nodes.expectMembers(now, j)
@@ -272,10 +273,12 @@ func (l *Leader) beginTerm(number uint64) {
 	l.log.Info("this coordinator is the leader", "term", number)
 }
 
-// clockBase ties the ledger's clock to this process's monotonic clock, at the start of a term.
+// clockBase holds the readings of two clocks at the start of a term: began is this process's time, and clock is the
+// ledger's.
 type clockBase struct{ began, clock time.Time }
 
-// clock converts a time to the ledger's clock (see ledger.State.Clock).
+// clock converts a local time to the ledger's clock, on which the jobs' run times are measured. Each leader continues
+// that clock from the ledger's last entry, so differences between the coordinators' wall clocks do not matter.
 func (l *Leader) clock(now time.Time) time.Time {
 	base := l.clockBase.Load()
 	if base == nil {
@@ -321,7 +324,8 @@ func (l *Leader) stepDown() {
 	l.log.Info("this coordinator is no longer the leader", "term", t.number)
 }
 
-// oldestJob returns the oldest open job. If all jobs have ended it returns the last one, and without jobs nil.
+// oldestJob returns the oldest job that has not ended. If all jobs have ended, it returns the last one. If there are
+// no jobs, it returns nil.
 func (l *Leader) oldestJob() *ledger.Job {
 	s := l.cfg.Ledger.State()
 	return s.Oldest()
@@ -402,11 +406,11 @@ func (l *Leader) carryOut(ctx context.Context, s *jobState, d decision) {
 	l.followUp(s, d.entry)
 }
 
-// followUp does what an applied entry asks of the leader itself.
+// followUp carries out the side effects that an entry has on this leader, once Raft has applied it.
 func (l *Leader) followUp(s *jobState, e *ledger.Entry) {
 	switch {
 	case e.Eval != nil:
-		wake(s.storeCh) // A checkpoint may have waited for this entry.
+		wake(s.storeCh) // The step's checkpoint may have been waiting for its evaluation to be recorded.
 	case e.Strike != nil:
 		l.locked(func() {
 			kept := s.memory.struck[max(0, len(s.memory.struck)+1-maxStruck):]

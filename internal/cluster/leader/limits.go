@@ -15,18 +15,19 @@ import (
 	"carillon/train"
 )
 
-// Members are trusted with gradients, but a broken one must not exhaust the leader's memory. This
-// file has the bounds of their reports, and of the answers to users.
+// This file limits what members may report, so that a broken member cannot exhaust the leader's memory. It also limits
+// the size of replies to users.
 
 // reportLimits checks the steps and sizes that members report.
 type reportLimits struct {
 	stateSize int64 // in bytes; 0: not known yet
 }
 
-// maxStateSize bounds a state whose parameters the submission does not list, in bytes.
+// maxStateSize is the largest training state that a member may report, in bytes. It applies if the exact size is
+// unknown, because the job was submitted without a list of its parameters.
 const maxStateSize = 1 << 40
 
-// check returns which kind of report in a heartbeat is invalid, or "".
+// check describes what is invalid in a heartbeat, or returns "" if nothing is.
 func (l *reportLimits) check(j *ledger.Job, hb wire.NodeHeartbeat) string {
 	isBeyondEnd := func(r train.Record) bool { return r.Step > j.Info.Steps }
 	if hb.Step > j.Info.Steps || slices.ContainsFunc(hb.Records, isBeyondEnd) {
@@ -83,7 +84,7 @@ func stateSize(j *ledger.Job) int64 {
 // These constants limit the parts of a reply to a user, in bytes. They keep the reply within the 2 MiB of a message,
 // although JSON escaping can expand one byte to six.
 const (
-	maxNameSize   = 100       // a host's name, or a state
+	maxNameSize   = 100       // a host name, or a status word such as "compiling"
 	maxDetailSize = 200       // an error in a list of nodes or jobs
 	maxErrorSize  = 2 << 10   // an error in a status
 	maxListSize   = 512 << 10 // a list, as JSON

@@ -28,7 +28,8 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 
 	reportedJob := state.BySubmission(hb.Submission)
 	if reply.Leader && hb.Submission != "" && l.mayBeDeposed(now) {
-		// A leader that may have been replaced answers only if that leaves the machine with its current job.
+		// This leader may have been replaced without knowing it, and the new one may have assigned the machine its
+		// job. To avoid taking that job away, answer as the leader only if this scheduler assigns the same job.
 		reply.Leader = reportedJob != nil && reportedJob == l.term.scheduler.jobOf(&state, &hb)
 	}
 	if !reply.Leader {
@@ -125,7 +126,7 @@ func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 	return page, err
 }
 
-// describeMachine describes a machine with the job that it reports. l.mu is held.
+// describeMachine returns a machine's status for users, including the job that it works on. l.mu is held.
 func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineState) api.Machine {
 	hb := m.heartbeat
 	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))

@@ -15,9 +15,10 @@ import (
 	"carillon/train"
 )
 
-// metricsLog writes metrics.jsonl: one line per step, in order, each step once. A
-// deposed leader may not know it yet, so two leaders could write. Each locks the file, and reads
-// the last line again if the file has changed.
+// metricsLog writes metrics.jsonl: one line per step, in order, each step once.
+//
+// A leader that was replaced may not know it yet, so two leaders could write to the same file. Each therefore locks
+// the file for a write. If the other one has changed the file, it reads the last line to learn which step comes next.
 type metricsLog struct {
 	f        *os.File
 	size     int64         // size of the file after this leader's last write
@@ -111,7 +112,8 @@ func (l *metricsLog) lacks(e checkpoint.Eval) bool {
 }
 
 // append writes the records of steps that are not in the file yet, and returns the file's last step. It also adds the
-// validation loss of e to the line of e.Step. Of the existing lines, only the last one can be rewritten for that.
+// validation loss of the evaluation e to the line of e.Step, if that line is new or is the last one in the file.
+// Earlier lines are never rewritten.
 func (l *metricsLog) append(records []train.Record, e checkpoint.Eval) (uint64, error) {
 	err := l.withLock(func() error {
 		// If the size has changed, another leader has written to the file.

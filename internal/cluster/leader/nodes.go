@@ -34,7 +34,7 @@ type nodeTable struct {
 	byID    map[job.NodeID]*nodeState
 	sorted  []*nodeState  // the same nodes, sorted by id
 	timeout time.Duration // Config.HeartbeatTimeout
-	refused uint64        // connections and messages that members have reported as refused
+	refused uint64        // total number of connections and messages that members have refused
 }
 
 func newNodeTable(timeout time.Duration) nodeTable {
@@ -43,7 +43,8 @@ func newNodeTable(timeout time.Duration) nodeTable {
 
 // record stores a node's newest heartbeat, and returns the node's previous state. j is nil if the job is unknown.
 func (t *nodeTable) record(now time.Time, j *ledger.Job, hb wire.NodeHeartbeat) (previous nodeState) {
-	// The step metrics are buffered in jobState.records. Keep just one here, as a sign that the node is still sending some.
+	// The step metrics are buffered in jobState.records, and need not be stored twice. Keep just the first one, which
+	// tells the leader that this node still has metrics to deliver.
 	hb.Records = slices.Clone(hb.Records[:min(1, len(hb.Records))])
 	hasTrained := j != nil && j.HasTrained(hb.ID)
 	if !hasTrained {
@@ -129,7 +130,7 @@ func (t *nodeTable) lookup(j *ledger.Job, id job.NodeID) (n nodeState, known boo
 	return n, true
 }
 
-// change replaces the state of a node, if lookup knows it.
+// change applies a function to a copy of a node's state, and stores the copy. It ignores an unknown node.
 func (t *nodeTable) change(j *ledger.Job, id job.NodeID, change func(*nodeState)) {
 	if n, known := t.lookup(j, id); known {
 		change(&n)

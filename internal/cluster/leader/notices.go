@@ -10,7 +10,8 @@ import "time"
 // checkpoint.
 const noticeWindow = 2 * time.Minute
 
-// noteNotice records that a member with a large state was asked to leave after a step.
+// noteNotice records that a member with a large state got a preemption notice, when it had finished the given step. If
+// it is the second notice within noticeWindow, all members will be asked to save that step.
 func (m *leaderMemory) noteNotice(now time.Time, step uint64) {
 	isSecond := now.Sub(m.lastNotice) < noticeWindow
 	m.lastNotice = now

@@ -11,9 +11,9 @@ import (
 
 // Overview summarizes a cluster for monitoring.
 type Overview struct {
-	Jobs     map[job.State]int       // the listed jobs, by state
-	Machines map[string]int          // the listed machines, by state
-	Wanted   map[string]int          // see schedule.Wanted; nil until this leader has heard from the machines
+	Jobs     map[job.State]int       // the number of jobs in each state
+	Machines map[string]int          // the number of machines in each state
+	Wanted   map[string]int          // how many machines the jobs could use, by kind; nil until the scheduler has run
 	Usage    map[string]ledger.Usage // by owner
 	Warnings []string                // warnings about machines
 

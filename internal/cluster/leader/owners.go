@@ -47,7 +47,8 @@ func (l *Leader) ProposeFor(u User, action string, e ledger.Entry) error {
 	e.User = u.Name
 	e.Action = wire.Shorten(action, maxNameSize)
 
-	// A server may change any job, but is not exempt from the users' limits as an administrator is.
+	// A server that acts for users, with Admin set, may change any job. But only a real administrator may exceed
+	// the limits on priority and on the number of open jobs.
 	e.Admin = u.Admin && u.Via == ""
 	if u.Via != "" {
 		e.Action += ", through " + u.Via
@@ -67,7 +68,8 @@ func (l *Leader) Record(u User, id job.ID, action string) error {
 	return l.ProposeFor(u, action, ledger.Entry{Job: id, Note: &struct{}{}})
 }
 
-// Update changes a job's priority or time limit, or holds or releases it. A running job that is held saves, and gives up its machines.
+// Update changes a job's priority or time limit, or puts the job on hold, or releases it. If a running job is put on
+// hold, it saves a checkpoint and gives up its machines.
 func (l *Leader) Update(u User, r api.UpdateRequest) error {
 	if err := l.checkElected(); err != nil {
 		return err
@@ -98,7 +100,8 @@ func (l *Leader) Update(u User, r api.UpdateRequest) error {
 	return l.ProposeFor(u, strings.Join(actions, ", "), ledger.Entry{Job: r.Job, Update: &r.Update})
 }
 
-// SetLimits changes the limits of users. Jobs that are open keep their places and priorities.
+// SetLimits changes the highest priority and the number of open jobs that users are allowed. Jobs that were already
+// submitted are not affected.
 func (l *Leader) SetLimits(u User, update ledger.LimitsUpdate) error {
 	action := "limits"
 	if update.Priority != nil {

@@ -18,7 +18,8 @@ import (
 	"carillon/train"
 )
 
-// records buffers the steps that nodes have reported until they are written to metrics.jsonl.
+// records buffers the metrics that nodes have reported, one train.Record per step, until they are written to
+// metrics.jsonl.
 type records struct {
 	written   uint64                  // step through which the file is complete
 	pending   map[uint64]train.Record // records of later steps
@@ -134,8 +135,8 @@ func (r *records) next(now time.Time) (out []train.Record) {
 	return out
 }
 
-// isBehind reports whether the file lacks an evaluation or steps. That includes steps that a live node has yet to
-// report, because a heartbeat has room for only some records.
+// isBehind reports whether the metrics file lacks an evaluation or steps. A heartbeat holds a limited number of
+// records, so the file is also behind while a live node has more records to send.
 func (r *records) isBehind(v *view) bool {
 	hasMore := func(n *nodeState) bool {
 		hb := n.heartbeat
@@ -204,8 +205,8 @@ func (w metricsWorker) note(written uint64, err error) {
 	w.l.wakeFor(w.jobState)
 }
 
-// metricsPath returns the path of a job's metrics file. The default name includes the job's first submission,
-// because the names of jobs can be reused.
+// metricsPath returns the path of a job's metrics file. A later job may reuse the job's name, so the default file name
+// also includes the id of the job's first submission.
 func (l *Leader) metricsPath(j *ledger.Job) string {
 	if l.cfg.MetricsFile != "" {
 		return filepath.Join(l.cfg.OutputDir, l.cfg.MetricsFile)
@@ -229,7 +230,7 @@ func (l *Leader) removeOldMetrics() {
 		id := strings.TrimSuffix(stem, filepath.Ext(stem))
 		path := filepath.Join(l.cfg.OutputDir, name)
 		if j := l.jobByID(job.ID(id)); j == nil || l.metricsPath(j) != path {
-			_ = os.Remove(path) // After an error, the next job tries again.
+			_ = os.Remove(path) // After an error, this is tried again when the next job starts.
 		}
 	}
 }

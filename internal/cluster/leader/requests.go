@@ -108,7 +108,7 @@ func (l *Leader) open(u User, action string, id job.ID, s *ledger.Submit) error 
 
 	l.locked(func() {
 		if l.term != nil && l.term.jobs[id] != nil {
-			// The storeWorker waits for the job's identity, which this submission may have added.
+			// The storeWorker cannot claim HEAD without the job's identity hash, which this submission may have added.
 			wake(l.term.jobs[id].storeCh)
 		}
 
@@ -164,7 +164,7 @@ func (l *Leader) Stop(u User, r api.StopRequest) error {
 	j := l.listedJob(r.Job)
 	reason := wire.Shorten(cmp.Or(r.Reason, "cancelled by "+cmp.Or(u.Name, "a user")), maxDetailSize)
 	switch {
-	case reason == ledger.AllLeave: // This reason would only suspend the job.
+	case reason == ledger.AllLeave: // The ledger reads this reason as "suspend", so the job would not end.
 		return fmt.Errorf("the reason %q is reserved", reason)
 	case r.Job != "" && j == nil:
 		return noJobError(r.Job)
@@ -188,8 +188,8 @@ func (l *Leader) Stop(u User, r api.StopRequest) error {
 	return err
 }
 
-// Retry returns a job that has failed or was stopped to the queue. It continues from its last checkpoint. An open job is not an
-// error, because the request may be a repeated one.
+// Retry returns a job that has failed or was stopped to the queue. It continues from its last checkpoint. If the job is
+// already queued or running, Retry does nothing, because the client may be repeating its request.
 func (l *Leader) Retry(u User, id job.ID) error {
 	if err := l.checkElected(); err != nil {
 		return err
@@ -279,8 +279,8 @@ func (l *Leader) summarize(now time.Time, j *ledger.Job) api.JobSummary {
 // maxMetricsBytes limits the size of one answer of Metrics.
 const maxMetricsBytes = 512 << 10
 
-// Metrics returns one page of this coordinator's metrics file for a job, as JSON Lines. The file covers only the steps
-// during which this coordinator was the leader, so followers answer too.
+// Metrics returns one page of this coordinator's metrics file for a job, as JSON Lines. Each coordinator's file covers
+// only the steps during which it was the leader. Clients must therefore ask all coordinators, and followers answer too.
 func (l *Leader) Metrics(r api.MetricsRequest) ([]byte, error) {
 	j := l.listedJob(r.Job)
 	if j == nil {

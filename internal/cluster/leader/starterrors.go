@@ -16,7 +16,8 @@ const (
 	maxFailedRestarts = 100
 	// maxFailedMachines is how many failing machines are enough to give up a job, even if the cluster has more.
 	maxFailedMachines = 8
-	// driverWait is how long a job waits for a machine whose devices do not open: its driver may load late.
+	// driverWait is how long a job waits for a machine that cannot initialize its devices. The GPU driver may just not
+	// be loaded yet.
 	driverWait = time.Minute
 )
 
@@ -62,14 +63,16 @@ func (v *view) firstStartError() error {
 	return nil
 }
 
-// failedStarts returns the lowest failure count of the machines that could take the job, and one
-// of the errors. It returns 0 if a node is ready, or there is no machine.
+// failedStarts returns the lowest number of failed starts among the machines that could take the job, and that
+// machine's error. The count is 0 as long as any of them has not failed, or if there is no such machine.
 func (v *view) failedStarts() (count int, why error) {
 	machines := v.eligibleMachines()
 	if v.permanent {
 		machines = v.evidenceAgainstJob(machines)
 	}
 
+	// A large cluster need not try the job on every machine. If no node of the job was ever ready, and
+	// maxFailedMachines machines have failed repeatedly, only these machines are counted.
 	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *machineState) bool {
 		failed, err := v.failedStartsOf(m)
 		return failed < maxFailedStarts || m.isOpening() || errors.Is(err, ErrOtherBackend)
@@ -94,8 +97,8 @@ func (v *view) failedStarts() (count int, why error) {
 	return count, why
 }
 
-// failedStartsOf returns how often a machine has failed to start the job, and why. The machine may work for
-// another job by now.
+// failedStartsOf returns how often a machine has failed to start the job, and why. If the machine has moved on to
+// another job, its heartbeat no longer tells, so the result is what the leader has remembered.
 func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 	p := v.memory.machines.problems[m.heartbeat.ID]
 	if v.machineError(m) != "" && m.heartbeat.FailedStarts >= p.starts {
@@ -104,8 +107,8 @@ func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 	return p.starts, p.err
 }
 
-// machineError returns why a machine's devices do not open, or why its nodes of this job have failed. It returns
-// "" if one of these nodes is ready now.
+// machineError returns why a machine cannot initialize its devices, or why its nodes have failed in this job. It
+// returns "" if one of these nodes is ready now.
 func (v *view) machineError(m *machineState) string {
 	works := func(n *nodeState) bool {
 		hb := n.heartbeat

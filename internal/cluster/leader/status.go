@@ -122,7 +122,8 @@ func (l *Leader) stateAndReason(j *ledger.Job) (job.State, string) {
 	}
 }
 
-// slowest returns the name of the member that computes longest in a step, or "" unless several have been measured.
+// slowest returns the name of the member that computes longest in a step. It returns "" if fewer than two members have
+// reported their speed.
 func slowest(nodes []api.NodeStatus) string {
 	measured := slices.DeleteFunc(slices.Clone(nodes), func(n api.NodeStatus) bool { return n.Compute == 0 || n.State == api.StateLost })
 	if len(measured) < 2 {
@@ -200,8 +201,8 @@ func (v *view) skipsCheckpoints() bool {
 	})
 }
 
-// nodeStatuses describes the job's nodes: the members by rank, then the others. If a node was restarted
-// repeatedly, only the last maxEnded of its ended processes are listed, besides members.
+// nodeStatuses describes the job's nodes: the members by rank, then the others. Each restart of a node leaves the entry
+// of a dead process behind. Of those that are no longer members, only the newest four per node name are listed.
 func (v *view) nodeStatuses() (out []api.NodeStatus) {
 	const maxEnded = 4
 	ended := map[string]int{}

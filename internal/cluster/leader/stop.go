@@ -9,8 +9,8 @@ import (
 	"carillon/internal/cluster/wire"
 )
 
-// This file decides how a job stops before its last step
-// (cluster/PROTOCOL.md#saving-comes-first). Each node saves on its own, so saving needs no roster.
+// This file decides how a job stops before its last step (cluster/PROTOCOL.md#saving-comes-first). Each node uploads
+// its state without talking to the other nodes, so a job can save even if its roster no longer works.
 
 // stopAtTimeLimit stops a job whose run time has reached its limit.
 func stopAtTimeLimit(v *view) decision {
@@ -63,8 +63,8 @@ func (v *view) allLeave() (asked bool) {
 	return asked
 }
 
-// mustStop reports whether a node has to stop and save. Unless the job is cancelled, only nodes that are leaving
-// stop, and spares continue.
+// mustStop reports whether a node has to stop training and save. In a cancelled job, all nodes that have trained must.
+// If the job stops only because its members are leaving, just the leaving nodes must, and spares keep running.
 func (v *view) mustStop(hb wire.NodeHeartbeat) bool {
 	return v.job.Stop != nil && v.speaksForJob(hb) && (hb.Leaving || v.job.IsCancelled())
 }
@@ -96,8 +96,9 @@ func endWhenStopped(v *view) decision {
 // It includes time for a node to finish the computation that was under way.
 const lastTestTimeout = 5 * time.Second
 
-// afterLastTests delays the end or the suspension of a stopped job until its nodes have tested their devices. If a
-// test fails, the emergency checkpoint is discarded, so that the job does not resume from it.
+// afterLastTests delays the end or the suspension of a stopped job until its nodes have checked their devices with a
+// test batch. The job's last checkpoint was committed without waiting for that check. If a device fails it, the
+// checkpoint is discarded, so that the job does not resume from weights that may be corrupted.
 func (v *view) afterLastTests(d decision) decision {
 	if d.entry == nil || v.job.Stop == nil {
 		return d
@@ -117,8 +118,8 @@ func (v *view) afterLastTests(d decision) decision {
 	return d
 }
 
-// returnTimeout is how long the end of a stopped job waits for a silent node that may have unsaved
-// steps. The node may only be on a busy machine.
+// returnTimeout is how long the leader waits for a silent node that may have unsaved steps, before it ends or suspends
+// the job. Such a node need not be dead: its machine may just be too busy to send heartbeats.
 const returnTimeout = 30 * time.Second
 
 // unsaved returns why a stopped job cannot end yet, or "" if all its finished steps are saved.

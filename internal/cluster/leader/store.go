@@ -80,7 +80,8 @@ func (w storeWorker) sync(ctx context.Context) error {
 	if j == nil || j.Info.Identity == "" {
 		return nil
 	}
-	// After a fault, the only work left is a rollback.
+	// A job with a fatal error is about to end, and needs no more work at the store. The exception is a node with wrong
+	// results: the checkpoints that it may have corrupted must still be rolled back.
 	if w.remembered().fault != nil && w.view(j).corruptingNode() == nil {
 		return nil
 	}
@@ -104,7 +105,7 @@ func (w storeWorker) sync(ctx context.Context) error {
 	}
 }
 
-// completeCheckpoint returns the next checkpoint for the ledger, or nil.
+// completeCheckpoint returns the newest checkpoint that is fully uploaded and may be added to the ledger now, or nil.
 func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	j := w.job()
 	w.l.mu.Lock()
@@ -131,7 +132,7 @@ func (w storeWorker) completeCheckpoint() *ledger.Checkpoint {
 	return next
 }
 
-// commitNewest moves HEAD to the newest complete checkpoint of the ledger, then prunes
+// commitNewest moves HEAD to the newest complete checkpoint of the ledger, and then deletes old checkpoints
 // (cluster/PROTOCOL.md#raft-first-then-the-store).
 func (w storeWorker) commitNewest(ctx context.Context) error {
 	j := w.job()
@@ -190,7 +191,7 @@ func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 	defer w.l.mu.Unlock()
 
 	if time.Since(w.memory.jobSince) < holderTimeout {
-		return true // The nodes have not reported to this leader yet.
+		return true // This leader is new, so nodes that have the state may not have reported yet.
 	}
 
 	last := j.LastCheckpoint
@@ -200,7 +201,8 @@ func (w storeWorker) requestAgain(j *ledger.Job, chunks []int) bool {
 		return false
 	}
 
-	// If the checkpoint is not pending yet, the next heartbeat reports it.
+	// The checkpoint may be missing from w.checkpoints until a node's next heartbeat adds it. The failed commit is
+	// retried, so the chunks are requested then.
 	if p := w.checkpoints[key]; p != nil {
 		p.setLost(chunks, last.Chunks)
 	}
@@ -219,7 +221,8 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 		Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) },
 	}
 	if !w.view(j).havePassed(j.LastCheckpoint.Step) {
-		// A test batch may still fail, and the job then needs the previous checkpoint.
+		// Not all members have checked their devices since this step. If a check fails, the new checkpoint is discarded,
+		// and the job needs the previous one.
 		keep.Last = max(2, keep.Last)
 	}
 	if name := j.BestSoFar.Name; name != "" {

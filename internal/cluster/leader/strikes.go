@@ -17,10 +17,12 @@ import (
 const (
 	// wholeNode is the device index of a strike that concerns all devices of a node, or its host.
 	wholeNode = -1
-	// maxFailures is how many strikes make a machine unreliable, and after how many hangs a job leaves out a device.
+	// maxFailures is the threshold of two rules. After this many strikes, jobs prefer other machines. And after a
+	// device has hung this many times in one job, that job stops using it.
 	maxFailures = 2
-	// maxStruck is how many recorded strikes the leader remembers (leaderMemory.struck). It must exceed the number of
-	// failed nodes whose last heartbeat is still kept, or a cleared strike could be recorded again.
+	// maxStruck is how many IDs of recorded strikes the leader remembers. Strikes are derived from the last heartbeats
+	// of failed nodes, which are kept for a while. Without the IDs, a strike that an administrator has cleared would be
+	// recorded again from the same heartbeat. So the limit must exceed the number of such heartbeats.
 	maxStruck = 4096
 )
 
@@ -148,8 +150,8 @@ func (v *view) leftOut(name string) (devices []int, why string) {
 	return devices, why
 }
 
-// leftOutError returns an error if a starting node must not join the job, because all its devices are excluded (see
-// leftOut). A node that is already running is never refused here, because it may still have to save its state.
+// leftOutError returns an error if a starting node must not join the job, because the node as a whole is quarantined or
+// has hung repeatedly. A node that is already running is never refused here, because it may still have to save its state.
 func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	if hb.Ready {
 		return nil
@@ -162,8 +164,8 @@ func (v *view) leftOutError(hb wire.NodeHeartbeat) error {
 	return errcode.New(errcode.DeviceSetup, fmt.Sprintf("%s is left out of this job: %s", hb.Name, why))
 }
 
-// isFailing reports whether a machine cannot run the job through its own fault. That is the case if its error
-// code says so, if the job leaves it out, or if other nodes train the job.
+// isFailing reports whether a machine reports an error that is its own fault rather than the job's. That is assumed if
+// the error code says so, if the machine is quarantined or has hung repeatedly, or if other nodes train the job successfully.
 func (v *view) isFailing(m *machineState) bool {
 	if v.machineError(m) == "" {
 		return false

@@ -14,7 +14,7 @@ import (
 
 // Offer is the hardware that a machine reports.
 type Offer struct {
-	Kind         string `json:"kind"`          // backend.Choice.DeviceKind
+	Kind         string `json:"kind"`          // the model of the machine's GPUs, TPU chips or CPU
 	Nodes        int    `json:"nodes"`         // number of node processes
 	Accelerators int    `json:"accelerators"`  // number of GPUs or TPU chips
 	Cores        int    `json:"cores"`         // number of cores that XLA uses, if there are no accelerators
@@ -40,7 +40,7 @@ func (o Offer) Hardware(unusable int) Hardware {
 
 // Hardware describes a machine to the scheduler.
 type Hardware struct {
-	Kind         string // backend.Choice.DeviceKind
+	Kind         string // the model of the machine's GPUs, TPU chips or CPU
 	Nodes        int    // number of node processes, at least 1
 	Devices      int    // number of GPUs or TPU chips, at least Nodes
 	Cores        int    // 0 if the machine has GPUs or TPU chips
@@ -61,7 +61,7 @@ func Pool(kind string) string {
 type Needs struct {
 	Lanes, MinNodes, MaxNodes int    // 1 <= MinNodes <= MaxNodes <= Lanes
 	DeviceKind                string // the recipe's device_kind
-	Pool                      string // "": any
+	Pool                      string // the pool that the machines must belong to; "": any
 	Memory                    job.NodeMemory
 }
 
@@ -78,7 +78,8 @@ func (n *Needs) lackingMemory(h Hardware) string {
 	host := n.Memory.Host
 	device := n.Memory.Device
 	if h.Cores > 0 {
-		// The estimate is not multiplied by h.Nodes: a machine's nodes share the frozen weights, and divide the lanes.
+		// The machine trains on its CPUs. One node's estimate is enough even if the machine runs several nodes, because
+		// they share the frozen weights and divide the lanes.
 		host = n.Memory.CPU
 	}
 
@@ -157,8 +158,8 @@ const anyPool = "any"
 // Wanted returns how many machines the jobs could use, by pool. known lists the hardware that the cluster has,
 // or has had.
 //
-// A job that asks for a kind of device that is not in known counts as MinNodes machines. Their map key is the first
-// non-empty one of the job's Pool, its DeviceKind and anyPool.
+// If a job asks for a kind of device that the cluster has never had, the size of such machines is unknown, and the job
+// counts as wanting MinNodes of them. They are listed under the job's Pool, or else its DeviceKind, or else "any".
 func Wanted(jobs []Job, known []Hardware) map[string]int {
 	wanted := map[string]int{anyPool: 0}
 	for _, h := range known {

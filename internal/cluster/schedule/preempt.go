@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// payback limits the overhead of moving machines between jobs. A machine works for payback * Job.Startup before
-	// fair sharing moves it again.
+	// payback limits the overhead of moving machines between jobs. After a move, a machine spends Job.Startup on
+	// loading and compiling. It must then stay with the job for payback times as long before it is moved for the sake
+	// of fairness, so that about a tenth of its time at most is lost.
 	payback = 10
 	// MaxWait prevents starvation. After waiting this long, an owner's oldest job may take the machines that it needs
 	// to start, even if they exceed the owner's fair share.
@@ -52,7 +53,7 @@ func (m *slot) harm() harm {
 	return suspended
 }
 
-// cheapest returns the best machine for the job to take next, by compareCost. It returns nil if the job may take none.
+// cheapest returns the machine that the job can take with the least harm to other jobs, or nil if it may take none.
 func (r request) cheapest() (best *slot) {
 	for _, m := range r.machines {
 		wouldHelp := m.holder != r.job && r.job.Problems[m.ID] == 0
@@ -75,7 +76,8 @@ func (r request) compareCost(a, b *slot) int {
 		order = cmp.Or(r.compareTurns(b.holder, a.holder), cmp.Compare(a.sunkTime(), b.sunkTime()))
 	}
 
-	// Ties go to the most usable devices, then the fewest unused devices, the most cores and the least memory.
+	// Among equals, prefer the machine with the most devices that the job can use (one per lane). Then prefer the one
+	// that leaves the fewest devices unused, then the one with the most cores, and then the one with the least memory.
 	lanes := r.job.Lanes
 	return cmp.Or(
 		order,
@@ -86,7 +88,8 @@ func (r request) compareCost(a, b *slot) int {
 	)
 }
 
-// rank orders the machines that a job may take. A machine of a lower rank is taken first.
+// rank orders the machines that a job may take, lowest first: idle machines, machines that their job does not need,
+// unreliable machines of these two groups, and finally machines whose loss would slow or suspend their job.
 func (m *slot) rank() int {
 	switch harm := m.harm(); {
 	case harm >= slowed:
@@ -117,11 +120,11 @@ func (r request) mayTake(m *slot) bool {
 	case holder == nil:
 		return true
 	case holder.ID != m.Job:
-		// A machine moves at most once in a plan, so that Next terminates.
+		// This plan has already moved the machine. It may move only once, so that Next terminates.
 		return false
 	case m.harm() == harmless:
-		// A machine that its holder does not need is free to take. But if this request has already harmed the holder,
-		// that may be the only reason why the machine is not needed, so priority and fairness still apply.
+		// A machine that its holder does not need is free to take. But this request may itself have made the machine
+		// useless, for example by pushing the holder below MinNodes. In that case priority and fairness still apply.
 		return !slices.Contains(r.harmed, holder) || j.Priority > holder.Priority || r.isFair(m)
 	case !r.starts && j.endsWithin(payback*j.Startup):
 		// The job will end too soon to profit from another machine.

@@ -1,10 +1,12 @@
 // Package schedule decides which machine works for which job.
 //
-// Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs
-// take turns by priority, then by their owner's load, then by age. In its turn, a job takes as few machines as it
-// needs to start, or to shorten its step. It takes idle machines first, and then preempts other jobs (preempt.go).
-// If it cannot get enough machines, it takes none. Machines that stay idle are assigned to running jobs as warm
-// spares, which any other job may take at once.
+// Next is a pure function of the jobs, the machines with their present jobs, and the owners' recent usage. Jobs take
+// turns. The highest priority goes first, then the owner with the lowest load (present and recent use of devices),
+// then the job with the fewest devices, and then the oldest job.
+//
+// In its turn, a job takes as few machines as it needs to start, or to shorten its step. It takes idle machines first,
+// and then preempts other jobs (preempt.go). If it cannot get enough machines, it takes none. Machines that stay idle
+// are assigned to running jobs as warm spares, which any other job may take at once.
 //
 // A slow or failing machine does not count toward its job's capacity, so the job gets an additional one. A bad
 // schedule costs only time: moving a machine to a different job loses no step, and does not change the result.
@@ -65,7 +67,8 @@ type Cluster struct {
 func Next(c Cluster) []job.ID {
 	p := newPlan(c)
 
-	// The first job in line tries to grow. Success changes the order of the jobs, and a job that fails drops out.
+	// The first job in line tries to get more machines. If it does, the owners' loads have changed, so the line is
+	// sorted again. If it does not, it leaves the line.
 	turns := slices.SortedFunc(slices.Values(p.jobs), p.compareTurns)
 	for len(turns) > 0 {
 		grew := p.grow(turns[0])
@@ -169,9 +172,11 @@ func (p *plan) count(m *slot, sign int) {
 	}
 }
 
-// usageWeight is the weight of past usage in an owner's load: load = devices + usageWeight * average devices. It
-// must exceed 1, or the owner who holds a cluster's only machine would never lose it. With 4, two owners swap that
-// machine after half the time constant of the moving average.
+// usageWeight is the weight of past usage in an owner's load: load = devices + usageWeight * average devices.
+//
+// Suppose that two owners share a single device. The waiting owner gets it only if their load after the move, at
+// least 1, is no higher than the other's, which is usageWeight times an average below 1. So the weight must exceed 1,
+// or the device would never move. With 4, each owner keeps it for about half the time constant of the moving average.
 const usageWeight = 4
 
 // load returns an owner's present and recent use of devices. Fair sharing tries to equalize the owners' loads.
@@ -260,9 +265,10 @@ func (p *plan) undo(moved map[*slot]*allocation) {
 	}
 }
 
-// addSpare gives an idle machine to a running job as a spare, and reports whether it did. A job may exceed MaxNodes
-// by one machine. It gets that one only when its other machines are training, because a smaller spare might
-// otherwise be ready first, and take a place in the roster.
+// addSpare gives an idle machine to a running job as a spare, and reports whether it did.
+//
+// A job may have one machine more than MaxNodes allows in its roster. It gets that extra machine only once all its
+// other machines are training. Otherwise the spare could be ready first, and take the place of a larger machine.
 func (p *plan) addSpare(j *allocation) bool {
 	if !j.hasStarted() || j.healthy.nodes > j.MaxNodes {
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
-// runsOnAWS recognizes machines on Nitro and on Xen.
+// runsOnAWS reports whether the firmware's strings are those of an EC2 instance, on the Nitro or the Xen hypervisor.
 func runsOnAWS(firmware func(name string) string) bool {
 	return firmware("sys_vendor") == "Amazon EC2" || strings.Contains(firmware("product_version"), "amazon")
 }
@@ -40,13 +40,14 @@ func monitorAWS(ctx context.Context, notify func(Notice)) {
 	})
 }
 
-// readAWS returns the metadata at a path, or nil if it cannot be read. A notice's path exists only during the notice.
+// readAWS returns the metadata at a path, or nil if it cannot be read. That is the normal case for the path of an
+// interruption notice, which exists only once the notice has been given.
 func readAWS(ctx context.Context, client *imds.Client, path string) []byte {
 	out, err := client.GetMetadata(ctx, &imds.GetMetadataInput{Path: path})
 	if err != nil {
 		return nil // Status 404 means that there is no notice. After other errors, the next poll tries again.
 	}
 	defer out.Content.Close()
-	text, _ := io.ReadAll(out.Content) // A truncated text is not recognized as a notice.
+	text, _ := io.ReadAll(out.Content) // After a read error, the partial text matches no notice, and is ignored.
 	return text
 }

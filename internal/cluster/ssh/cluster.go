@@ -52,7 +52,7 @@ const (
 	stopTimeout = 30 * time.Second
 )
 
-// These offsets are added to Config.Port. Raft uses the port between them.
+// These offsets are added to Config.Port. Offset 1 is taken by the coordinators' Raft port.
 const (
 	coordinatorPortOffset = 0
 	nodePortOffset        = 2
@@ -299,7 +299,7 @@ func (c *Cluster) Monitor(ctx context.Context) error {
 
 // Stop ends all processes and removes the cluster's files from the hosts.
 func (c *Cluster) Stop() {
-	// The local secrets are removed first, because Slurm may kill this process while it waits.
+	// The local secrets are removed first, because Slurm may kill this process while it waits for the others to end.
 	os.RemoveAll(c.localDir)
 
 	// The nodes stop first, because they wait for the coordinators' permission to exit.

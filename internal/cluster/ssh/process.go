@@ -66,8 +66,9 @@ func (c *Cluster) start(i int, name string, args []string, secrets ...string) er
 	return p.WriteStdin(input)
 }
 
-// scriptInput returns what processScript reads: a line for each file with its bytes in octal, and a line for each environment
-// variable. An empty line ends each list.
+// scriptInput returns the standard input for processScript. It consists of two lists, and an empty line ends each:
+//   - the secret files, each as its name and its bytes in printf's octal escapes, such as `token \141\142`;
+//   - the environment variables, as KEY=value.
 func (c *Cluster) scriptInput(secrets []string) (string, error) {
 	var input strings.Builder
 	for _, path := range secrets {

@@ -13,7 +13,7 @@ import (
 const (
 	HubPort  = 7400 // a coordinator's port for nodes, users and other coordinators
 	RaftPort = 7401 // a coordinator's port for Raft, always its NATS port + 1
-	NodePort = 7402 // a node's port for other nodes; a machine's further nodes use the next ports
+	NodePort = 7402 // a node's port for other nodes; a second node on the same machine uses 7403, and so on
 )
 
 // hubAddress returns "host:port", with HubPort if s has no port.

@@ -26,7 +26,7 @@ type authenticator struct {
 	permissionsFor func(client pki.Name, connName string) *server.Permissions
 
 	secret     string // auth token with which this process connects to its own server
-	userSuffix string // random suffix of accepted clients' NATS user names, so that nobody can fake one
+	userSuffix string // secret suffix of the NATS user names that Check assigns, so that clients cannot forge them
 	srv        atomic.Pointer[server.Server]
 	refusals   *refusals
 
@@ -173,8 +173,9 @@ func (a *authenticator) closeRevoked(revoked func(pki.Name) bool) {
 	}
 }
 
-// parseUser returns the certificate name in a NATS user name that Check has assigned. A refused client keeps the
-// user name that it chose itself. That name lacks a.userSuffix, so ok is false.
+// parseUser extracts the certificate's name from a connection's NATS user name. Check sets the user name of each client
+// with an accepted certificate to that name plus the secret a.userSuffix. A refused client keeps whatever user name it
+// has sent, and could pose as someone else. But it cannot know the suffix, so ok is false for it.
 func (a *authenticator) parseUser(user string) (_ pki.Name, ok bool) {
 	name, ok := strings.CutSuffix(user, a.userSuffix)
 	if !ok {

@@ -10,8 +10,11 @@ import (
 	"carillon/allreduce"
 )
 
-// channel is one of a Mesh's parallel sets of connections, with a connection to each other member. It runs one
-// exchange at a time: it sends and receives the messages of one hop of an all-reduce.
+// channel is one of a Mesh's parallel sets of connections, with a connection to each other member.
+//
+// An all-reduce proceeds in hops. In each hop, this node sends at most one message to each member, and receives at
+// most one from each, which is called an exchange. A channel runs one exchange at a time. Messages travel in frames of
+// up to 60 KiB, which the receiver acknowledges for flow control.
 type channel struct {
 	mesh  *Mesh
 	index int
@@ -33,8 +36,8 @@ type channel struct {
 	pending *pendingExchange // nil between exchanges
 }
 
-// newChannel returns a channel without connections. It initializes its flow control from the round-trip times of
-// firstLinks, which are the links of channel 0.
+// newChannel returns a channel that is not connected yet. Flow control needs the round-trip time to each member, so it
+// takes those measured on firstLinks, the connections of channel 0.
 func newChannel(m *Mesh, index int, firstLinks []*link) *channel {
 	n := m.Size()
 	c := &channel{
@@ -54,8 +57,8 @@ func newChannel(m *Mesh, index int, firstLinks []*link) *channel {
 	return c
 }
 
-// connect opens the channel's connections just before its first exchange, so that a job with small gradients
-// has only the connections of channel 0.
+// connect opens the channel's connections, unless they are open. This is delayed until the channel's first exchange,
+// because a job with small gradients uses only channel 0, and need not open the others.
 func (c *channel) connect(ctx context.Context) error {
 	if c.conns != nil || c.ended.Load() {
 		return nil
@@ -84,7 +87,8 @@ func (c *channel) use(conns []*link) {
 	}
 }
 
-// begin starts a round of a step, and drops the frames of earlier ones. See Mesh.Begin.
+// begin starts the next collective operation, such as the all-reduce of one gradient bucket. It resets flow control,
+// and drops the queued frames of earlier operations.
 func (c *channel) begin(next op) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,7 +120,8 @@ func (c *channel) free() {
 	c.in = make([]receiveState, len(c.mesh.peers))
 }
 
-// exchange sends and receives the messages of one hop. See Mesh.Exchange.
+// exchange sends each non-nil out[r] to rank r, and receives a message of at most limit bytes from each rank that is
+// listed in the argument from. It returns the received messages by rank.
 func (c *channel) exchange(ctx context.Context, hop allreduce.Hop, out [][]byte, from []int, limit int) ([][]byte, error) {
 	c.exchanging.Lock()
 	defer c.exchanging.Unlock()

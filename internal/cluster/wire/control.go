@@ -144,8 +144,7 @@ func (c *Control) receiveRoster(m *nats.Msg) {
 }
 
 // SendHeartbeat sends a heartbeat to the leader and returns its reply. If no leader is found, it returns ErrNoLeader
-// together with the last reply of a follower, whose Roster is still valid. If no coordinator has replied, the reply
-// is the zero value.
+// together with the last reply of a follower. If no coordinator has replied, the reply is the zero value.
 func (c *Control) SendHeartbeat(ctx context.Context, hb NodeHeartbeat) (NodeReply, error) {
 	hb.Version = Version
 	hb.Error = Shorten(hb.Error, maxErrorSize)
@@ -209,7 +208,8 @@ func (c *Control) Request(ctx context.Context, verb string, payload []byte) (ans
 	return c.RequestAs(ctx, Users, verb, payload)
 }
 
-// RequestAs sends a request as the given kind of caller. Otherwise it behaves like Request.
+// RequestAs is like Request, but callers selects the group of handlers: those open to users, or those that only
+// coordinators may call.
 func (c *Control) RequestAs(ctx context.Context, callers Callers, verb string, payload []byte) ([]byte, error) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		return nil, err

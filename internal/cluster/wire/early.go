@@ -7,9 +7,9 @@ import (
 	"carillon/train/roster"
 )
 
-// All members exchange handshakes before the first all-reduce of a roster. A node may answer handshakes before
-// Form has connected it to every member, so the first frames of the others can arrive before Form returns.
-// These early frames are kept until then.
+// All members exchange handshakes before the first all-reduce of a roster. A node may answer these handshakes while
+// Links.Form is still connecting it to the members. The others then start the all-reduce, and their data frames arrive
+// before this node has a Mesh to receive them. This file buffers such early frames until the Mesh exists.
 
 // maxEarly limits the bytes of early frames that are buffered for each member. It is twice the initial flow-control
 // window, so a well-behaved member never reaches it.
@@ -19,7 +19,7 @@ const maxEarly = 2 * minWindow
 type upcoming struct {
 	number job.RosterNumber
 	kind   roster.Kind
-	sizes  map[job.NodeID]int // memory for each member's frames, in bytes
+	sizes  map[job.NodeID]int // bytes buffered from each member; only members have an entry
 	frames []frame            // the early frames, in order of arrival
 }
 
@@ -70,7 +70,7 @@ func (l *Links) keepEarly(f frame) {
 	u := l.upcoming[i]
 	size, isMember := u.sizes[f.from]
 	if !isMember || size+f.memory() > maxEarly {
-		l.refuse(f) // If the sender is a member, the gap in its sequence numbers will be noticed.
+		l.refuse(f) // If the sender is a member, its next frame reveals the loss, and the all-reduce fails.
 		return
 	}
 

@@ -89,7 +89,8 @@ func (l *Links) closePrevious(number job.RosterNumber, peers []Peer) error {
 	}
 
 	for p, conn := range l.requestLinks {
-		// A direct link breaks when its peer dies, but a link through a coordinator would leak, so close it here.
+		// A direct link breaks by itself when the former member exits. A link through a coordinator stays open as long
+		// as that coordinator runs, so it must be closed here.
 		if !slices.Contains(peers, p) && p.isRelayed() {
 			delete(l.requestLinks, p)
 			l.flushAndClose(conn)
@@ -150,8 +151,8 @@ func (l *Links) connectAll(ctx context.Context, self int, peers []Peer, channel 
 // answerTimeout is how long a peer may take to answer on an open connection.
 const answerTimeout = time.Second
 
-// probe repeats the handshake on an open connection, and reports whether the peer replies. This detects a half-open
-// connection, which TCP keeps for many minutes after a network failure.
+// probe repeats the version handshake on an open connection, and reports whether the peer replies. This detects a
+// half-open connection, which TCP keeps for many minutes after a network failure.
 func (l *Links) probe(ctx context.Context, conn *link) bool {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -164,7 +165,8 @@ func (l *Links) probe(ctx context.Context, conn *link) bool {
 	return conn.handshake(ctx, handshakeSubject(l.cfg.Job, conn.peer.ID, l.cfg.Self)) == nil
 }
 
-// closeSilent closes a frame link whose peer does not answer, and the request link to the same peer.
+// closeSilent closes a connection for frames whose peer does not answer. It also closes the separate connection that
+// carries requests to that peer.
 func (l *Links) closeSilent(to route, conn *link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -206,7 +208,7 @@ func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 	return conn, nil
 }
 
-// setMesh makes m the current mesh and delivers the frames that came early.
+// setMesh makes m the current mesh, and passes it the frames that arrived for its roster while Form was connecting.
 func (l *Links) setMesh(m *Mesh) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

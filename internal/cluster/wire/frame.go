@@ -16,22 +16,22 @@ import (
 // 64 bytes. All integers are little-endian. Unlike a header, a trailer leaves the data at the start of its buffer.
 // The layout of the last ten bytes is the same in every version.
 //
-//	 0 uint64  job: FNV-1a of its id
-//	 8 uint32  roster: incarnation
-//	12 uint32  roster: count
+//	 0 uint64  FNV-1a hash of the job's id
+//	 8 uint32  roster number: incarnation
+//	12 uint32  roster number: count
 //	16 uint64  step
-//	24 uint32  round
-//	28 uint32  piece of the message, from 0
-//	32 uint32  pieces in the message, at least 1
+//	24 uint32  round: numbers the collective operations within the step
+//	28 uint32  index of this piece in the message, from 0
+//	32 uint32  number of pieces in the message, at least 1
 //	36 uint16  source: the sender's rank
-//	38 uint16  hop within the phase
+//	38 uint16  hop: numbers the exchanges of messages within the phase
 //	40 uint64  sequence: counts the frames from source to this rank on this
 //	           roster and channel, from 0; 0 in an acknowledgement
-//	48 uint8   phase (allreduce.Phase); 255 is an acknowledgement, whose data is
+//	48 uint8   phase of the all-reduce; 255 is an acknowledgement, whose data is
 //	           a uint64: the total bytes that the acknowledging node has consumed
 //	           from its peer in this step and round, on this channel
 //	49 uint8   zero
-//	50 uint32  segment of the vector, which sets the channel
+//	50 uint32  segment of the gradient bucket, which determines the channel
 //	54 uint16  version
 //	56 uint32  "CRLN"
 //	60 uint32  CRC-32C of everything before it

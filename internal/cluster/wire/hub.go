@@ -25,9 +25,9 @@ type HubConfig struct {
 	Log       *slog.Logger
 }
 
-// Hub is a coordinator's own NATS server, to which nodes, users and other coordinators
-// connect. Nodes that accept no connections reach each other through it (relay.go). Hubs
-// are not clustered. It is safe for concurrent use.
+// Hub is a coordinator's embedded NATS server, to which nodes, users and other coordinators connect. It also relays
+// messages for nodes that cannot accept connections (relay.go). The coordinators' servers do not form a NATS cluster.
+// A Hub is safe for concurrent use.
 type Hub struct {
 	cfg      HubConfig
 	auth     *authenticator
@@ -57,8 +57,8 @@ func Serve(cfg HubConfig) (*Hub, error) {
 		// The system account reports lost connections.
 		o.NoSystemAccount = false
 
-		// A node that is reached through this server may read slowly. Close its connection
-		// only if it reads nothing at all.
+		// A node whose messages this server relays may be a slow consumer. Close its connection only if it reads
+		// nothing at all.
 		o.WriteTimeout = server.WriteTimeoutPolicyRetry
 	})
 	if err != nil {
@@ -157,8 +157,8 @@ func (h *Hub) HandleMachineHeartbeat(fn func(MachineHeartbeat) MachineReply) {
 	h.onMachine = fn
 }
 
-// HandleDisconnect sets the function that is called when a node's Control disconnects. This detects a killed node
-// within milliseconds. But the node may also be alive, in which case it reconnects and resumes its heartbeats.
+// HandleDisconnect sets the function that is called when the connection for a node's heartbeats ends. This detects a
+// killed node within milliseconds. But the node may also be alive, in which case it reconnects and resumes its heartbeats.
 func (h *Hub) HandleDisconnect(fn func(job.NodeID)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -302,8 +302,8 @@ func (h *Hub) answerMachine(m *nats.Msg) {
 	h.replyToHeartbeat(m, reply)
 }
 
-// checkHeartbeat returns why a heartbeat is refused, or "". It reports a different protocol version in preference to
-// parseErr, which the difference may have caused.
+// checkHeartbeat returns why a heartbeat is refused, or "". A heartbeat of a different protocol version may also fail
+// to parse, so the version is checked before parseErr, in order to report the real cause.
 func checkHeartbeat(m *nats.Msg, parseErr error, protocol int, id job.NodeID, textSize int) string {
 	switch {
 	case protocol != 0 && protocol != Version:

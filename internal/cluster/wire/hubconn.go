@@ -20,7 +20,7 @@ type hubConn struct {
 	dialer     *abortableDialer
 	lastError  atomic.Pointer[error] // why the coordinator could not be reached
 	server     serverName
-	madeAtLoss uint64 // the value of dialer.made when the last connection was lost
+	madeAtLoss uint64 // how many TCP connections the dialer had opened when the last working one was lost
 }
 
 // serverName remembers the name in the server's certificate from the last TLS handshake. It is used instead of
@@ -56,6 +56,7 @@ func (h *hubConn) redialDelay(attempt int) time.Duration {
 		h.madeAtLoss = made
 	}
 
+	// Each TCP connection opened since the loss has reached the coordinator, but has failed in the handshake.
 	refusals := made - h.madeAtLoss
 	doublings := min(refusals/refusalsPerDoubling, maxDoublings)
 	return min(redialInterval<<doublings, maxRedialInterval)

@@ -8,12 +8,14 @@ import (
 	"carillon/job/recipe"
 )
 
-// JobInfo describes a job, both in a submission and to the nodes. Fields are set as they become known:
-// a node compiles the model from Spec while the data is still being tokenized. Nodes get DataHash
-// only when the leader has checked the job's checkpoints.
+// JobInfo describes a job. A client sends it to submit the job, and the leader sends it to the nodes.
+//
+// Its fields are filled in as they become known, so that a node can compile the model from Spec while the data is
+// still being tokenized. The leader withholds DataHash, without which a node cannot train, until it has checked the
+// job's existing checkpoints.
 type JobInfo struct {
 	ID         job.ID          `json:"id"`
-	Submission string          `json:"submission,omitempty"` // set by the leader; a resumed job has a new submission, and new nodes
+	Submission string          `json:"submission,omitempty"` // set by the leader; changes when the job is resumed
 	Spec       json.RawMessage `json:"spec,omitempty"`       // job.Spec
 	Identity   string          `json:"identity,omitempty"`
 	DataHash   string          `json:"data_hash,omitempty"`
@@ -28,7 +30,7 @@ type JobInfo struct {
 	LeftOut     []int  `json:"left_out,omitempty"`    // the node's faulty devices, which it must not use
 
 	// These fields are for the coordinators, which do not pass them on to the nodes.
-	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters in flat order
+	Params     json.RawMessage `json:"params,omitempty"` // []checkpoint.Param: the trainable parameters, in the state's order
 	Drills     []job.Drill     `json:"drills,omitempty"`
 	Scheduling job.Scheduling  `json:"scheduling,omitzero"`
 }

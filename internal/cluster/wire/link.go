@@ -17,7 +17,7 @@ import (
 // Peer is a node and its address.
 type Peer struct {
 	ID   job.NodeID
-	Addr string // the result of the peer's Links.Addr
+	Addr string // "nats://host:port", or "hub://host:port" if a coordinator relays for the peer
 }
 
 // isRelayed reports whether the peer is reached through a coordinator.
@@ -45,7 +45,7 @@ type link struct {
 	nc     *nats.Conn
 	dialer *abortableDialer
 	rtt    time.Duration // the handshake's round-trip time
-	frames string        // the subject on which frames are sent; "" in a request link
+	frames string        // the NATS subject for all-reduce data; "" if the link carries only requests
 
 	mu       sync.Mutex // guards the fields below
 	err      error      // why the link ended, or nil while it is open

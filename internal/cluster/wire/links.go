@@ -55,7 +55,7 @@ type Links struct {
 
 	dropped  atomic.Uint64 // number of dropped frames, for tests
 	handlers handlers
-	closers  sync.WaitGroup // calls of flushAndClose under way
+	closers  sync.WaitGroup // goroutines that flush and close links that are no longer needed
 
 	forming sync.Mutex // held during Form
 
@@ -64,9 +64,9 @@ type Links struct {
 	verbs        map[string]bool
 	requestLinks map[Peer]*link
 	frameLinks   map[route]*link // links to the members of mesh
-	closing      map[*link]bool  // links that flushAndClose has not closed yet
+	closing      map[*link]bool  // links that are being flushed before they are closed
 	mesh         *Mesh           // the newest mesh; nil before the first Form
-	upcoming     []*upcoming     // rosters from Expect that are newer than the mesh's roster
+	upcoming     []*upcoming     // rosters that have no mesh yet, with the frames that have already arrived for them
 }
 
 // Open starts the node's server, or connects to a coordinator's, and receives messages

@@ -13,7 +13,7 @@ type MachineHeartbeat struct {
 	Version int        `json:"version"`
 	ID      job.NodeID `json:"id"` // new at each start of the agent
 	Host    string     `json:"host"`
-	Program string     `json:"program"`                      // version.Program
+	Program string     `json:"program"`                      // the version of Carillon on the machine
 	Expires time.Time  `json:"certificate_expires,omitzero"` // zero if the machine has no certificate, or renews it by itself
 
 	Devices []string       `json:"devices"` // device names for display, one for each node

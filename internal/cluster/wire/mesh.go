@@ -58,8 +58,9 @@ func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 // acknowledgements, but without NATS's few bytes per frame.
 func (m *Mesh) BytesSent() uint64 { return m.bytes.Load() }
 
-// Begin starts a round of a step. It drops buffered frames of earlier rounds. The pair (step, round) must never
-// decrease, and repeating the current pair has no effect. Within a round, each hop may be exchanged only once.
+// Begin starts a round of a training step. A round is one collective operation, such as the all-reduce of a gradient
+// bucket. Buffered frames of earlier rounds are dropped. The pair (step, round) must never decrease, and repeating the
+// current pair has no effect. Within a round, Exchange may be called only once for each hop.
 func (m *Mesh) Begin(step uint64, round uint32) {
 	for _, c := range m.channels {
 		c.begin(op{step: step, round: round})

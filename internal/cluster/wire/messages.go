@@ -33,15 +33,16 @@ type StoredChunk struct {
 	EvalDue bool              `json:"evaluation_due,omitempty"` // the sender was stopped before this state's evaluation had finished
 }
 
-// NodeHeartbeat is a node's report to the coordinators. Each heartbeat has the node's whole status, except for
-// acknowledged chunks. So a lost heartbeat does no harm, and a new leader needs only the next ones.
+// NodeHeartbeat is a node's report to the coordinators. Each heartbeat repeats the node's whole status, and omits only
+// the uploaded chunks that the leader has acknowledged. So a lost heartbeat does no harm, and a new leader needs no
+// earlier heartbeats.
 type NodeHeartbeat struct {
 	Version    int        `json:"version"` // the sender's protocol version
 	Job        job.ID     `json:"job"`
 	Submission string     `json:"submission,omitempty"` // the job submission that the sender works on; "": not known yet
 	ID         job.NodeID `json:"id"`
 	Name       string     `json:"name"`
-	Addr       string     `json:"addr"` // from Links.Addr
+	Addr       string     `json:"addr"` // the address at which other nodes reach this one
 	Host       string     `json:"host"`
 	PID        int        `json:"pid"`
 
@@ -49,7 +50,7 @@ type NodeHeartbeat struct {
 	Step    uint64           `json:"step"`              // the last finished step
 	Digest  string           `json:"digest"`            // digest of the state after Step, in hex
 	Failed  bool             `json:"failed,omitempty"`  // an all-reduce on Roster has failed
-	Stalled bool             `json:"stalled,omitempty"` // the reason for Failed is that the suspects made no progress
+	Stalled bool             `json:"stalled,omitempty"` // that all-reduce has failed because the Suspects made no progress
 	Ready   bool             `json:"ready,omitempty"`   // the node can train
 	Leaving bool             `json:"leaving,omitempty"`
 
@@ -62,11 +63,13 @@ type NodeHeartbeat struct {
 	Pace       roster.Pace `json:"pace,omitzero"`
 	Stopped    bool        `json:"stopped,omitempty"` // the node has obeyed NodeReply.Stop, and Step is its last step
 
-	Holding     uint64           `json:"holding,omitempty"`     // in a drill, the step after which rank 0 waits for a joining node
-	JoinAfter   uint64           `json:"join_after,omitempty"`  // in a drill, the step after which this node joins
+	// These two fields are used in a drill, a fault-tolerance test in which the user has scripted when a node joins.
+	Holding   uint64 `json:"holding,omitempty"`    // the step after which rank 0 is waiting for a joining node
+	JoinAfter uint64 `json:"join_after,omitempty"` // the step after which this node joins
+
 	Suspects    []job.NodeID     `json:"suspects,omitempty"`    // the nodes that the sender blames for Failed
 	Following   job.RosterNumber `json:"following,omitzero"`    // the roster that a joining node has (nearly) caught up with
-	Unreachable []job.NodeID     `json:"unreachable,omitempty"` // members that do not answer this node, if it follows a roster
+	Unreachable []job.NodeID     `json:"unreachable,omitempty"` // the members that a joining node cannot reach
 	NeedsPause  time.Duration    `json:"needs_pause,omitempty"` // how long the members must pause so that this node can catch up
 
 	Fingerprint string `json:"fingerprint,omitempty"` // the compute backend's fingerprint, in hex
@@ -75,7 +78,7 @@ type NodeHeartbeat struct {
 
 	Records     []train.Record   `json:"records,omitempty"`      // the step metrics after step NodeReply.Recorded
 	Eval        *checkpoint.Eval `json:"eval,omitempty"`         // the last finished evaluation
-	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // FullState entries, and uploaded chunks that are not acknowledged yet
+	Chunks      []StoredChunk    `json:"chunks,omitempty"`       // FullState entries, and uploaded chunks not yet acknowledged
 	Generation  uint64           `json:"generation,omitempty"`   // the job's generation when this node loaded its state
 	DamagedStep uint64           `json:"damaged_step,omitempty"` // step of the newest checkpoint, if this node cannot read it
 
@@ -83,13 +86,13 @@ type NodeHeartbeat struct {
 	SkippedCheckpoint uint64 `json:"skipped_checkpoint,omitempty"`
 	StoreError        string `json:"store_error,omitempty"` // why the node cannot store its checkpoint
 	StoreFull         bool   `json:"store_full,omitempty"`  // the reason for StoreError is that the store is full
-	LargeState        bool   `json:"large_state,omitempty"` // the node's state is too large to be copied
+	LargeState        bool   `json:"large_state,omitempty"` // the state is too large to copy in memory for an upload
 
 	DeviceCount   uint8  `json:"device_count,omitempty"`   // number of GPUs or TPU chips that work
 	FailedDevices uint8  `json:"failed_devices,omitempty"` // number of failed devices that the node continues without
 	Working       []int  `json:"working,omitempty"`        // the devices that still work, if any have failed
 	BadDevices    []int  `json:"bad_devices,omitempty"`    // the devices that Error is about; nil: all
-	Kind          string `json:"kind,omitempty"`           // backend.Choice.DeviceKind; "": not known yet
+	Kind          string `json:"kind,omitempty"`           // the model of the GPUs, TPU chips or CPU; "": not known yet
 
 	State        string        `json:"state,omitempty"`         // one word for display: installing, compiling, ready, …
 	Activity     string        `json:"activity,omitempty"`      // for display: what the node does besides steps, and its progress
@@ -128,8 +131,8 @@ func (hb NodeHeartbeat) textSize() int {
 	return n
 }
 
-// NodeReply is a coordinator's reply to a heartbeat. A follower's reply has no instructions: it names the leader, and
-// the newest roster that the follower knows.
+// NodeReply is a coordinator's reply to a heartbeat. A follower's reply has no instructions: it only names the leader,
+// and lists the revoked certificates.
 type NodeReply struct {
 	Version    int            `json:"version"`
 	Leader     bool           `json:"leader"`
@@ -168,7 +171,8 @@ type NodeReply struct {
 	// SaveNow tells the node to save the state of this step or a later one, without waiting for the step under way.
 	SaveNow uint64 `json:"save_now,omitempty"`
 
-	// In a drill, Hold is set until the joining node is ready. Meanwhile rank 0 starts no step after HoldAfter.
+	// Hold tells rank 0 to start no step after the step HoldAfter. It is set in a drill, while the members wait for the
+	// node that is scripted to join there.
 	HoldAfter uint64 `json:"hold_after,omitempty"`
 	Hold      bool   `json:"hold,omitempty"`
 

@@ -100,15 +100,15 @@ func (msg *message) add(f frame, limit int) error {
 // receiveState tracks the frames received from one rank.
 type receiveState struct {
 	sequence uint64  // the next frame's sequence number
-	last     []byte  // the last message, whose buffer the next one reuses
-	queue    []frame // frames of later exchanges, in order
+	last     []byte  // the previous message, whose buffer is reused for the next one
+	queue    []frame // frames that have arrived before their Exchange has begun, in order
 	queued   int     // memory for queue, in bytes
 	consumed uint64  // bytes passed to exchanges in the current round
 	acked    uint64  // consumed bytes that were acknowledged
 }
 
-// reset prepares for the round o. It zeroes the flow-control counters, drops the queued frames of earlier rounds, and
-// returns their number.
+// reset prepares for a new round, that is, the collective operation o. It zeroes the flow-control counters, drops the
+// queued frames of earlier rounds, and returns their number.
 func (s *receiveState) reset(o op) (dropped uint64) {
 	s.consumed = 0
 	s.acked = 0
@@ -132,8 +132,8 @@ func (s *receiveState) remove(match func(frame) bool, onRemoved func(frame)) (n 
 	return n
 }
 
-// nextAck returns the data of an acknowledgement, and marks the consumed bytes as acknowledged. It returns nil until
-// ackEvery bytes are unacknowledged.
+// nextAck returns the payload of an acknowledgement for all bytes consumed so far, and marks them as acknowledged. It
+// returns nil if fewer than ackEvery bytes have been consumed since the last acknowledgement.
 func (s *receiveState) nextAck() []byte {
 	if s.consumed-s.acked < ackEvery {
 		return nil

@@ -21,8 +21,9 @@ import (
 // relayScheme is the URL scheme in the address of a node that is reached through a coordinator.
 const relayScheme = "hub://"
 
-// relayPrefix marks the names of connections that relay messages between nodes. The coordinator must not mistake
-// them for control connections, because the end of a relay connection does not mean that the node has died.
+// relayPrefix begins the names of connections that relay messages between nodes. A coordinator takes the end of a
+// node's heartbeat connection as a sign that the node has died. Relay connections also end in normal operation, so the
+// prefix tells the two kinds apart.
 const relayPrefix = "@"
 
 // A relayed node pings its coordinator. This detects a dead coordinator, and keeps the NAT mapping of the connection

@@ -59,8 +59,8 @@ func (l *link) publish(ctx context.Context, subject, reply string, payload []byt
 	return withCause(ctx, l.nc.PublishMsg(&nats.Msg{Subject: subject, Reply: reply, Data: payload}))
 }
 
-// requestLink returns the link for requests to a node. If two callers dial at once, one
-// link is kept.
+// requestLink returns the connection for requests to a node, and dials one if there is none or it has broken. If two
+// callers dial at the same time, both get the connection that was established first.
 func (l *Links) requestLink(ctx context.Context, to Peer, verb string) (*link, error) {
 	if err := checkSubjectToken("verb", verb); err != nil {
 		return nil, err

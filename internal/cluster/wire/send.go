@@ -15,8 +15,9 @@ const (
 	minWindow = 1 << 20
 	maxWindow = 8 << 20
 
-	// ackEvery is how many bytes a receiver consumes between two acknowledgements. An exchange can leave up to that
-	// many bytes unacknowledged, so the next one starts with at least three quarters of minWindow available.
+	// ackEvery is how many bytes a receiver consumes between two acknowledgements. The last bytes of a message, up to
+	// this many, can stay unacknowledged and keep occupying the sender's window. The value is small enough to leave
+	// three quarters of minWindow free for the next message.
 	ackEvery = minWindow / 4
 
 	// minRelayedWindow replaces minWindow for a member that is reached through a coordinator. All channels to that
@@ -24,9 +25,10 @@ const (
 	// cannot be less than ackEvery, or the sender would stall before the first acknowledgement.
 	minRelayedWindow = ackEvery
 
-	// maxQueued limits the memory of the frames that are buffered from one rank, in bytes. A peer can be at most one
-	// step ahead, so it can fill two windows, and overshoot each by less than a frame. A third window allows for the
-	// memory overhead of small frames.
+	// maxQueued limits the memory of the frames that are buffered from one rank, in bytes. A peer that respects flow
+	// control stays below it. Such a peer is at most one step ahead of this node, so it can have sent one window for
+	// the current step and one for the next, each exceeded by less than a frame. The limit adds a third window for
+	// the bookkeeping memory of each frame, which matters when frames are small.
 	maxQueued = 3 * (maxWindow + frameData)
 )
 
@@ -36,13 +38,13 @@ func window(bytesPerSecond float64, rtt time.Duration, floor uint64) uint64 {
 	return max(floor, uint64(min(4*bytesPerSecond*rtt.Seconds(), maxWindow)))
 }
 
-// sendState tracks what this node has sent to one rank.
+// sendState is the flow-control state for what one channel sends to one rank.
 type sendState struct {
 	sequence uint64        // the next frame's sequence number
 	rtt      time.Duration // round-trip time of the handshake on channel 0
-	window   uint64        // bytes
+	window   uint64        // the flow-control window, in bytes
 	floor    uint64        // the smallest window
-	sent     uint64        // bytes of data sent in the current round
+	sent     uint64        // bytes of data sent since the last reset
 	acked    uint64        // sent bytes that the receiver has acknowledged
 	untimed  uint64        // the value of sent when the bandwidth measurement began
 	since    time.Time     // when the first byte of that measurement was sent
@@ -57,15 +59,15 @@ func newSendState(l *link) sendState {
 	return sendState{rtt: l.rtt, window: floor, floor: floor}
 }
 
-// reset zeroes the byte counters for a new round. The receiver resets its counters for the same round, and late
-// acknowledgements of the previous round are ignored.
+// reset zeroes the byte counters when the channel moves on to a new step, or to a new round of messages within a
+// step. The receiver zeroes its counters at the same point, and acknowledgements from before it are ignored.
 func (s *sendState) reset() {
 	s.sent = 0
 	s.acked = 0
 	s.restartTiming()
 }
 
-// restartTiming measures the link's speed from the next byte on.
+// restartTiming discards the current bandwidth measurement. A new one begins with the next byte that is sent.
 func (s *sendState) restartTiming() { s.untimed = s.sent }
 
 // reserve adds n bytes to those in flight, if the window allows it.
@@ -80,8 +82,9 @@ func (s *sendState) reserve(n int) bool {
 	return true
 }
 
-// handleAck records the total bytes that the receiver has consumed in this round, and resizes the window for the
-// measured bandwidth. If the window is the bottleneck, that bandwidth is window/rtt, so the window grows fourfold.
+// handleAck records the total bytes that the receiver has consumed since the last reset, and sets the window to
+// 4 * measured bandwidth * rtt. This lets a window that is too small grow quickly: while it holds the sender back,
+// the measured bandwidth is window/rtt, so the new window is four times the old one.
 func (s *sendState) handleAck(total uint64) error {
 	if total > s.sent {
 		return errors.New("it has acknowledged bytes that were never sent")
@@ -95,8 +98,8 @@ func (s *sendState) handleAck(total uint64) error {
 	return nil
 }
 
-// push sends frames to the ranks round-robin, until each message is sent or its flow-control window is full. It
-// reports whether all messages are sent.
+// push sends the message out[r] to each rank r, continuing where the last call stopped. It sends one frame to each
+// rank in turn, until each message is sent or its flow-control window is full. It reports whether all are sent.
 func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (allSent bool, err error) {
 	for {
 		progress := false
@@ -126,8 +129,8 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 	}
 }
 
-// reserve charges the next piece of message to rank r's flow-control window, and returns the piece's trailer. It
-// returns false if the window is full.
+// reserve makes room in rank r's flow-control window for the next frame of message, and returns the metadata that
+// is appended to that frame (its trailer). It returns false if the window is full.
 func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,7 +148,7 @@ func (c *channel) reserve(r int, hop allreduce.Hop, message []byte) (trailer, bo
 	return t, true
 }
 
-// trailer returns the trailer of a message of one piece. c.mu is held.
+// trailer returns the frame metadata for a message that fits into a single frame. The caller holds c.mu.
 func (c *channel) trailer(hop allreduce.Hop) trailer {
 	return trailer{
 		job:    c.mesh.links.jobHash,
@@ -157,7 +160,7 @@ func (c *channel) trailer(hop allreduce.Hop) trailer {
 	}
 }
 
-// send writes a frame to rank r's connection. A blocked write is aborted when ctx ends or the mesh fails (see unblock).
+// send writes a frame to rank r's connection. A blocked write is aborted when ctx ends or the mesh fails.
 func (c *channel) send(ctx context.Context, r int, t trailer, data []byte) error {
 	c.buf = t.appendTo(append(c.buf[:0], data...))
 	c.sending.Store(c.conns[r])

@@ -25,9 +25,9 @@ const (
 	// read, on both sides of a connection.
 	writeTimeout = 2 * time.Second
 
-	// frameWriteTimeout replaces writeTimeout for the sender of frames. It is long because the data in flight can exceed
-	// the socket's buffer, so writes on a slow but healthy link block for a while. A write to a frozen member is aborted
-	// by the exchange's context instead.
+	// frameWriteTimeout replaces writeTimeout on the connections that send all-reduce data. It is long because the data
+	// in flight can exceed the socket's buffer, so writes on a slow but healthy link block for a while. A frozen
+	// member does not cost the whole timeout, because a write is also aborted when its context ends.
 	frameWriteTimeout = time.Minute
 
 	// startTimeout is how long this process's own server may take to start, and to accept the process's own
@@ -133,14 +133,15 @@ func (l *serverLog) startError() error {
 	return l.lastFatal
 }
 
-// Fatalf stores the message.
+// Fatalf stores the message, so that startError can report why the server did not start.
 func (l *serverLog) Fatalf(format string, v ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastFatal = fmt.Errorf(format, v...)
 }
 
-// Errorf logs the message as a warning, at a limited rate. A permission violation also counts as a refusal.
+// Errorf logs the message as a warning, at a limited rate. If a client has violated its NATS permissions, Errorf
+// also increments the count of refusals.
 func (l *serverLog) Errorf(format string, v ...any) {
 	switch text := fmt.Sprintf(format, v...); {
 	case strings.Contains(text, " Violation "):

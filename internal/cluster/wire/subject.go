@@ -9,10 +9,12 @@ import (
 	"carillon/job"
 )
 
-// The NATS subjects. A node's subjects name the job and the node, so that a process that
-// got a dead node's port is not mistaken for it, and several nodes can be reached at one
-// server (relay.go). The sender comes last: with certificates, the server lets each client
-// send only in its own name.
+// These are the NATS subjects. A subject that addresses a node includes the job and the node's id, for two reasons.
+// A new process that listens on a dead node's port does not receive that node's messages. And a coordinator can
+// relay the messages of several nodes through its one server.
+//
+// The last token names the sender. With certificates, the server only lets a client publish on subjects that end
+// in its own name, so the receiver can trust that token.
 //
 //	carillon.<job>.<node>.greet.<from>                  version handshake
 //	carillon.<job>.<node>.frame.<channel>.<from>        frames of a peer
@@ -77,9 +79,11 @@ type Sender struct {
 	User        string // the certificate holder's name, or the user on whose behalf a pki.Server acts
 }
 
-// orderSubject returns the subject of a state-changing request. The verb must stay the fourth token. relayPermissions
-// lets nodes publish on patterns such as carillon.*.*.ask.*.<node>, and only the fourth token keeps those patterns
-// from matching an order.
+// orderSubject returns the subject of a state-changing request.
+//
+// The position of the verb matters for security. A coordinator that relays messages lets nodes publish on patterns
+// such as carillon.*.*.ask.*.<node>, whose first two wildcards also match "control.order". Only the fourth token
+// keeps a node from sending an order that way, so it must be the verb, and not a name that a client can choose.
 func orderSubject(verb, certificate, user string) string {
 	return controlPrefix + "order." + verb + "." + escapeDots(certificate) + "." + escapeDots(user)
 }

@@ -19,7 +19,7 @@ type Column struct {
 	Role Role   `json:"role"`
 	Note string `json:"note,omitempty"`
 
-	hints       hint
+	hints       hint // what the name suggests about the column's role
 	nearlyEmpty bool // too few records have a value for the column to be chosen or offered as the output
 	complete    bool // every record has a value
 
@@ -40,11 +40,11 @@ type Column struct {
 
 	items    map[string]int // occurrences of each list item
 	lengths  []int          // length of each record's list, or 0
-	whole    map[string]int // occurrences of each whole list, by its joined items
+	whole    map[string]int // occurrences of each whole list; the key is its items joined by newlines
 	spans    bool           // at least one list item is an entity span, such as [0, 6, "PER"]
 	tagged   bool           // a different column holds one label for each word of this column
 	nested   bool           // a value is binary, or a list of lists or objects
-	dayFirst bool           // 01/02/2024 is in February
+	dayFirst bool           // dates start with the day, so 01/02/2024 is 1 February
 }
 
 // profile collects statistics on each column of the records, and infers its Kind. The columns are in file order.
@@ -130,8 +130,9 @@ func (c *Column) add(value any, r records.Record, row int) {
 	}
 }
 
-// count counts one occurrence of a value. Once the column is large, only a copied prefix of each text is used as the key.
-// The full texts may have been spilled to disk, where the map's random reads would be slow.
+// count adds one occurrence of a value to c.counts. The texts of a large dataset may be in a memory-mapped file,
+// and using them as keys would make map lookups read from all over the disk. So once the keys total 32 MiB, a long
+// text is counted under an in-memory copy of its first 64 bytes.
 func (c *Column) count(cell string) {
 	const (
 		large     = 32 << 20
@@ -193,7 +194,7 @@ func countWords(text string) int {
 	return max(words, dense/2)
 }
 
-// repeats reports whether each value occurs at least this many times on average.
+// repeats reports whether the distinct values of the column occur, on average, at least the given number of times.
 func (c *Column) repeats(times float64) bool {
 	return float64(c.filled) >= times*float64(len(c.counts))
 }
@@ -201,7 +202,7 @@ func (c *Column) repeats(times float64) bool {
 // meanWords returns the mean number of words in a value.
 func (c *Column) meanWords() float64 { return float64(c.words) / float64(max(1, c.filled)) }
 
-// span returns the least and the greatest number, and whether all are whole.
+// span returns the minimum and maximum of the column's numbers, and whether all of them are integers.
 func (c *Column) span() (low, high float64, whole bool) {
 	low = math.Inf(1)
 	high = math.Inf(-1)
@@ -220,7 +221,8 @@ func (c *Column) isText() bool { return c.Kind == ShortText || c.Kind == LongTex
 // isTarget reports whether a classification or regression head could predict the column.
 func (c *Column) isTarget() bool { return slices.Contains([]Kind{Class, Number, Labels, Tags}, c.Kind) }
 
-// suits reports whether the column could be the output for a record type. If typ is "", it is the same as isTarget.
+// suits reports whether a head could predict the column in a dataset of record type typ. For example, regression
+// needs numbers. If typ is "", any classification or regression head will do.
 func (c *Column) suits(typ string) bool {
 	switch typ {
 	case "":
@@ -235,7 +237,7 @@ func (c *Column) suits(typ string) bool {
 	return c.Kind == Class
 }
 
-// isFlag reports whether the column has only 0 and 1, or false and true.
+// isFlag reports whether the column has only 0 and 1, or false and true, apart from a -1 that marks unlabeled records.
 func (c *Column) isFlag() bool {
 	if c.unlabeled {
 		return true

@@ -55,7 +55,8 @@ func (c *Column) hasDates() bool {
 	return c.meanWords() <= maxDateWords && float64(c.countNonDates(c.dateOrder())) <= (1-mostly)*float64(c.filled)
 }
 
-// countNonDates counts the values that timeInOrder rejects. It stops once there are too many for a date column.
+// countNonDates counts the values that do not parse as dates. order is monthFirstLayouts or dayFirstLayouts. The
+// count stops as soon as it exceeds 5% of the values, which is too many for a date column.
 func (c *Column) countNonDates(order []string) (others int) {
 	tooMany := int((1-mostly)*float64(c.filled)) + 1
 	for cell, n := range c.counts {

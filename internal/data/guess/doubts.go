@@ -23,7 +23,9 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 	}
 	c := outputs[0]
 
-	// Labels that end at 2 are not taken for scores, because entailment has the classes 0 to 2.
+	// A few distinct integers are guessed to be classes, but may be quantities. Warn if the column has a name such as
+	// "rating", or if it could be the similarity of two input texts, on a scale such as 0 to 5. The scale must reach
+	// at least 3, because entailment datasets also have two texts, and their labels 0, 1 and 2 really are classes.
 	lowest, highest, _ := c.span()
 	isScoreRange := lowest >= 0 && highest >= 3 && highest <= 10
 	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, withHint(heading)) && isScoreRange
@@ -42,7 +44,8 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 		}
 	}
 
-	// "-" and "?" often stand for a missing label, but are read as classes. Warn, unless "+" is a class too.
+	// "-" and "?" often stand for a missing label, but are read as classes. Warn, unless "+" occurs too, which shows
+	// that the symbols are real labels.
 	for _, mark := range []string{"-", "?"} {
 		if resolved.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
 			warnings = append(warnings,
@@ -78,8 +81,9 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 	}
 
-	// Equal inputs with different outputs suggest that an input column is missing. Warn above a fifth of the records if
-	// an input has only one correct output, and above half of them if a column is unused.
+	// Records with the same input but different outputs suggest that an input column is missing. In a task with one
+	// correct output, such as classification, warn if over a fifth of the records conflict. A prompt can have many
+	// valid answers, so for other tasks warn only if over half of the records conflict and some column is unused.
 	n := t.countConflicts(inputs, outputs)
 	hasOneAnswer := !generates(resolved.Type) && !schema.ComparesAnswers(resolved.Type)
 	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0

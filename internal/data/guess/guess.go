@@ -1,8 +1,9 @@
 // Package guess finds out what the columns of a dataset are, and which of them a model should read and predict.
 //
-// The contents of all records decide the Kind of each column. Formats such as Alpaca's or a chat's are known by their
-// fields. In any other table the output is a column of classes, labels or numbers, or a text if the base model can
-// generate one, and the texts are the input. Names only break ties. The order of the records does not matter.
+// Well-known formats, such as Alpaca or chat messages, are recognized by their field names. In any other table, each
+// column is classified by its values (its Kind). The output is then a column of classes, labels or numbers, or a
+// text column if the base model can generate text. The input is chosen from the remaining text columns. Column names
+// only break ties, and the order of the records does not matter.
 //
 // Only the settings that the recipe leaves unset are filled in: type, input, output and template. One choice of these
 // settings is called a reading. If several readings are plausible, the error is an *Undecided that lists them.
@@ -31,7 +32,7 @@ type Options struct {
 	RecordType string     // the only record type that Task accepts, or "" if it accepts several
 	Retrieves  bool       // Task also accepts records of the type "retrieval"
 
-	// These fields name columns that are reserved for other purposes, and are never guessed as input or output.
+	// The columns that the settings split_by, baseline and balance_by name. They are never guessed as input or output.
 	SplitBy, Baseline, BalanceBy string
 
 	Graders []job.Grader
@@ -99,7 +100,7 @@ type table struct {
 	records []records.Record
 	columns columns
 
-	noTemplate bool // the dataset's template is job.NoTemplate, so none may be added
+	noTemplate bool // the recipe says "template: none", so no template may be added
 }
 
 // column returns the column with a name, or nil.
@@ -257,7 +258,8 @@ func (t *table) completionsForBase(d job.Dataset) job.Dataset {
 	return d
 }
 
-// checkNoLabel returns an error if a known format would ignore a label column, which may be marking bad answers.
+// checkNoLabel asks the user to decide, with an *Undecided error, if records in a well-known format also have a label
+// column that the format does not read. The label may mark bad answers, which would be trained on like good ones.
 func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	for _, c := range t.columns {
 		isLabel := c.isTarget() && c.hinted(label) && !c.nearlyEmpty
@@ -276,7 +278,7 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 	return nil
 }
 
-// byContents completes a dataset from the kinds of its columns.
+// byContents fills in a dataset's missing output, type, input and template, judging by the values in its columns.
 func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
 	inputs := d.InputColumns()
 	output := d.Output
@@ -329,7 +331,8 @@ var errNothingToPredict = fmt.Errorf("no column has classes, labels or numbers, 
 	"which cannot generate text: name the output, use a generative model, or set task_type: %s (%s for queries and documents)",
 	tasks.MaskedLM, tasks.Embedding)
 
-// typeFor returns the record type for an output column, which may be "". A type that the dataset or task sets is kept.
+// typeFor returns the record type that suits the output column. output is "" if there is nothing to predict. If the
+// dataset or the task already determines the type, typeFor returns that one.
 func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 	if typ := cmp.Or(d.Type, t.RecordType); typ != "" {
 		return typ, nil
@@ -361,7 +364,8 @@ func (t *table) typeFor(d job.Dataset, output string) (string, error) {
 		output, c.Kind, len(c.counts), schema.TypeClassification)
 }
 
-// typeWithoutOutput returns the type for plain text. For an encoder, it returns an error that says what is missing.
+// typeWithoutOutput returns the record type for a table with no column to predict: plain text, for language modeling.
+// An encoder cannot generate text, so for an encoder it returns an error that suggests what to change.
 func (t *table) typeWithoutOutput() (string, error) {
 	if t.Base != tasks.Encoder {
 		return schema.TypeText, nil
@@ -381,13 +385,15 @@ func isForTables(typ string) bool {
 	return !slices.Contains([]string{schema.TypeMessages, "chat_template", schema.TypeShareGPT}, typ)
 }
 
-// generates reports whether a model learns to generate the output of a type.
+// generates reports whether records of this type train a model to generate an answer to a prompt.
 func generates(typ string) bool {
 	return slices.Contains([]string{schema.TypePromptCompletion, schema.TypeInstruction, schema.TypeAlpaca, schema.TypeSeq2Seq}, typ)
 }
 
-// needsTemplate reports whether a template must be added to turn the input columns into one text. That is the case
-// for values other than strings, for a plain decoder's prompt, and for several columns that are not a sentence pair.
+// needsTemplate reports whether a template must be added to turn the input columns into one text. One is needed if:
+//   - an input has values that are not strings, such as numbers;
+//   - the input is a prompt for a decoder without a chat template, which must be shown where its answer starts;
+//   - there are several inputs, unless they are two texts that a classifier can take as a sentence pair.
 func (t *table) needsTemplate(d job.Dataset) bool {
 	if d.Template != "" || t.noTemplate || d.Input == nil || d.Type == schema.TypeTokenCls {
 		return false

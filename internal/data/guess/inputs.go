@@ -29,7 +29,7 @@ func (t *table) findInputs(typ, output string) ([]string, error) {
 		texts = likeliest(texts)
 	}
 
-	// A column named system becomes the system message instead.
+	// A column named "system" becomes the system message, so keep it out of the user's message.
 	if typ == schema.TypeInstruction {
 		texts = texts.prefer(func(c *Column) bool { return c.Name != "system" })
 	}
@@ -74,7 +74,7 @@ func withChoices(texts, free columns) columns {
 	})
 }
 
-// inputs returns one reading for each candidate, with that column as the input.
+// inputs returns alternative settings to offer to the user: one for each candidate, with that column as the input.
 func inputs(candidates columns, output string) (readings []job.Dataset) {
 	for _, c := range candidates {
 		readings = append(readings, job.Dataset{Input: []string{c.Name}, Output: output})

@@ -17,7 +17,7 @@ type Kind string
 const (
 	Empty     Kind = "empty"
 	Constant  Kind = "one value"
-	ID        Kind = "id" // also an address or a code
+	ID        Kind = "id" // also a URL, an e-mail address, or a code such as "x7Fq"
 	Date      Kind = "date"
 	Class     Kind = "class"
 	Number    Kind = "number"
@@ -78,6 +78,7 @@ func (c *Column) hasPlaceholders() bool {
 	return mostAreNumbers && !c.hinted(text|question|answer) && (c.hasUnit || othersAreFew)
 }
 
+// kindOfLists classifies a column whose values are lists. The first rule that matches decides.
 func (c *Column) kindOfLists() Kind {
 	items := 0
 	words := 0
@@ -155,6 +156,8 @@ func sameLengths(a, b []int) bool {
 	return float64(same) >= mostly*float64(max(len(a), len(b)))
 }
 
+// kindOfNumbers decides whether a numeric column holds quantities, class numbers or identifiers. The first rule that
+// matches decides.
 func (c *Column) kindOfNumbers() Kind {
 	low, high, whole := c.span()
 	n := len(c.values)
@@ -202,7 +205,8 @@ func (c *Column) areFarApart() bool {
 	return c.hinted(amount) || (high >= 1000 && !isNamedCategory)
 }
 
-// hasSections reports whether the values are section numbers, which shows when both 1.1 and 1.10 occur.
+// hasSections reports whether the values are section numbers that serve as classes. The evidence is a pair such as
+// 1.1 and 1.10, which would be equal as decimals. The values must also occur five times each on average.
 func (c *Column) hasSections() bool {
 	for cell := range c.counts {
 		if strings.Contains(cell, ".") && !strings.HasSuffix(cell, "0") && c.counts[cell+"0"] > 0 {

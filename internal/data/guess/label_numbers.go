@@ -52,7 +52,8 @@ func (c *Column) hasLabelNumbers() bool {
 		}
 	}
 
-	// Real lists are sorted, or else their later labels also occur in first place.
+	// In lists of labels, either each cell is sorted, or the order is arbitrary, and then most labels that follow a
+	// separator also start some cell. If neither holds, the later numbers are more likely decimal places.
 	looksLikeLists := ascend || 2*shared >= len(later)
 	listsAreRare := 50*several < c.filled
 	if listsAreRare || grouped == several || !looksLikeLists {
@@ -69,8 +70,9 @@ func (c *Column) hasLabelNumbers() bool {
 	return mostHaveOneLabel && (nonNumbers > 0 || !c.areDecimals(later))
 }
 
-// areDecimals reports whether the numbers after the commas look like decimal places: there are at most three distinct
-// ones. In a column with a plural name such as "labels", they must also be halves or quarters.
+// areDecimals reports whether cells such as 3,5 are numbers with a decimal comma. endings is the set of numbers that
+// occur after a comma. They count as decimal places if there are at most three of them. A plural column name such as
+// "labels" suggests lists, so such a column must also have only the endings of halves and quarters: 25, 5, 50 or 75.
 func (c *Column) areDecimals(endings map[int]bool) bool {
 	quarters := []int{25, 5, 50, 75}
 	isPlural := c.hinted(label|target) && strings.HasSuffix(strings.ToLower(c.Name), "s")

@@ -65,7 +65,8 @@ func (t *table) adaptTrainingSettings(d job.Dataset) (adapted job.Dataset, ok bo
 		}.InFileOf(d)
 	}
 
-	// Record that there is no template, so that none is added when these settings are saved and read again.
+	// The model was trained without a template, but these columns might get an automatic one when the settings are
+	// saved and read again. An explicit "template: none" prevents that.
 	hasTwoInputs := schema.HasInstructions(adapted) && len(adapted.Input) == 2
 	if adapted.Template == "" && (hasTwoInputs || t.needsTemplate(adapted)) {
 		adapted.Template = job.NoTemplate

@@ -13,7 +13,7 @@ type hint uint
 
 const (
 	label    hint = 1 << iota // the column to predict
-	vague                     // set along with label for an ambiguous word, such as "class"
+	vague                     // set along with label if the word has other meanings too, as "class" does
 	target                    // a commonly predicted property, such as "sentiment"
 	amount                    // a target that is a quantity, even if it is an integer
 	answer                    // a text to generate
@@ -87,7 +87,8 @@ func hintsOf(name string) (last hint) {
 	case isTextOfOutput, isIDOfLabel:
 		return first | (last & (label | target) &^ vague)
 	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1:
-		// An unknown last word, as in target_audience, weakens the hint.
+		// A name such as target_audience contains a word for a label, but ends in an unknown word. It may mean
+		// something else, so it gets the weaker of the hints label and target.
 		return target
 	}
 	return last

@@ -91,7 +91,8 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 		return t.chooseTarget(targets)
 	}
 
-	// Without a type, the user may have meant the model to generate a text instead of predicting the target.
+	// There is a column of classes or numbers, but the recipe sets no type. With a generative base model, the user may
+	// want to train on the texts instead, so ask unless that column is clearly the one to predict.
 	if t.Base != tasks.Encoder && !t.isClear(targets[0], answers) {
 		return "", t.askWhatToLearn(slices.Concat(answers, targets), free)
 	}
@@ -124,9 +125,10 @@ func (t *table) chooseAnswer(answers, free columns, typ string) (string, error) 
 	return "", t.checkNoSparseLabel()
 }
 
-// checkNoSparseLabel returns an error if a column is named like a label, but is nearly empty. The user probably wants
-// to predict it, so falling back to language modeling would hide the problem. An encoder has no such fallback, so for
-// an encoder the error names any partly filled column of classes or numbers.
+// checkNoSparseLabel is called when no output column was found. It returns an error if a column is named like a
+// label, but was passed over for being nearly empty. The user probably wants to predict that column, and falling
+// back to language modeling would hide the problem. An encoder cannot fall back anyway, so for an encoder the error
+// points to any partly filled column of classes or numbers, whatever its name.
 func (t *table) checkNoSparseLabel() error {
 	for _, c := range t.free() {
 		isOnlyChoice := t.Base == tasks.Encoder && c.isTarget() && c.filled > 0 && !c.complete
@@ -151,8 +153,9 @@ func (t *table) checkTemplate(d job.Dataset) error {
 	return nil
 }
 
-// isClear reports whether c is clearly the column to predict, although the model could also learn to generate text. A
-// numeric column needs a telling name, because many text corpora have numeric metadata.
+// isClear reports whether the user clearly wants to predict c, rather than to generate one of the text columns in
+// answers. A column of classes qualifies if there are no such texts, or if it is named like an output. A numeric
+// column always needs a name such as "label" or "score", because many text corpora have numeric metadata.
 func (t *table) isClear(c *Column, answers columns) bool {
 	if c.Kind == Number {
 		return c.hinted(label|answer) || c.hasPlainName()
@@ -246,7 +249,7 @@ func (t *table) only(candidates columns) (string, error) {
 	return candidates[0].Name, nil
 }
 
-// outputs returns one reading for each candidate, with that column as the output.
+// outputs returns alternative settings to offer to the user: one for each candidate, with that column as the output.
 func outputs(candidates columns) (readings []job.Dataset) {
 	for _, c := range candidates {
 		readings = append(readings, job.Dataset{Output: c.Name})

@@ -9,9 +9,9 @@ import (
 	"carillon/job/tasks"
 )
 
-// asRetrieval completes a dataset of queries and their documents. ok is false for any other dataset. Two texts could also
-// be a prompt and its completion, so the columns must have conventional names, such as anchor and positive, unless the
-// type or the task asks for retrieval.
+// asRetrieval fills in the missing settings of a dataset of queries and their documents. ok is false for any other
+// dataset. Two text columns could just as well be a prompt and its completion. So they count as retrieval data only
+// if the type or the task asks for retrieval, or if they have conventional names, such as anchor and positive.
 func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 	inputs := d.InputColumns()
 	output := d.Output
@@ -48,7 +48,8 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		return d, false, nil
 	}
 
-	// The names do not decide, so the shortest text is taken for the query, and the next for the document.
+	// The columns do not have conventional names. Take the text column with the fewest words for the query, and the
+	// next shortest for the document.
 	taken := slices.Concat(inputs, []string{output, d.FieldNegative})
 	texts := t.free(taken...).texts()
 	slices.SortStableFunc(texts, func(a, b *Column) int { return a.words - b.words })
@@ -61,7 +62,8 @@ func (t *table) asRetrieval(d job.Dataset) (_ job.Dataset, ok bool, err error) {
 		texts = texts[1:]
 	}
 
-	// If text columns are left over, the choice was ambiguous. Report why the names did not fit instead.
+	// If text columns are left over, choosing by length is too uncertain. Return the schema's error instead, which
+	// says which fields it expected.
 	if len(texts) > 0 {
 		return d, true, schemaErr
 	}

@@ -83,7 +83,8 @@ func (t *table) findLeaks() (warnings []string) {
 // minEvidence is the minimum number of records needed to conclude that a column leaks the output.
 const minEvidence = 20
 
-// determines reports whether records with the same class or number in c have the same output.
+// determines reports whether the output could be looked up from c, a column of classes or numbers: records with the
+// same value in c nearly always have the same output. The values must repeat, or this would be trivially true.
 func (t *table) determines(c, output *Column) bool {
 	isClassOrNumber := c.Kind == Class || c.Kind == Number
 	if !isClassOrNumber || !c.repeats(5) || c.filled < minEvidence {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	manyTags = 200 // maximum number of distinct tags; more suggest ordinary words
-	minWords = 3   // minimum mean number of words in a tagged text
+	manyTags = 200 // a column with more distinct items than this holds ordinary words, not tags
+	minWords = 3   // the texts must average this many words, or the column is not taken for their tags
 )
 
 // findTagsOfTexts marks a column as Tags if it has one label for each word of another column. Unlike findTags, it handles

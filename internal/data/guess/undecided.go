@@ -26,8 +26,8 @@ func (t *table) undecided(why string, readings ...job.Dataset) error {
 	return &Undecided{Why: why, Columns: t.columns, Readings: readings[:min(len(readings), maxReadings)]}
 }
 
-// withWorkingReadings removes the alternatives from an *Undecided with which no record can be parsed. It returns
-// other errors unchanged.
+// withWorkingReadings tries out each alternative that an *Undecided would offer to the user, and drops those that
+// cannot parse a single record. It returns other errors unchanged.
 func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	u, ok := errors.AsType[*Undecided](err)
 	if !ok {
@@ -44,8 +44,9 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 	return t.undecided(u.Why, working...)
 }
 
-// try applies the settings in reading to d, and returns the reading if at least one record can then be parsed. If
-// the input column is still ambiguous, it returns one reading for each input column that works.
+// try tests one alternative, given as settings to add to d. It returns that alternative if at least one record can
+// then be parsed, and nil otherwise. If the alternative leaves the input column ambiguous, try extends it with each
+// possible input, and returns the extended alternatives that work.
 func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 	complete, _, err := t.completeLike(withKeys(d, reading))
 	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {

@@ -44,8 +44,8 @@ func (r Record) Number(field string) (x float64, ok bool) {
 	return 0, false
 }
 
-// parseNumber parses a number with a decimal point or a decimal comma. An ambiguous text, such as 1,234, is read
-// with mark as its decimal mark. If mark is 0, an ambiguous text is accepted only if plainNumber accepts it.
+// parseNumber parses a number with a decimal point or a decimal comma. mark is the column's decimal mark, '.' or ',',
+// and decides ambiguous texts such as 1,234. If mark is 0 (unknown), 1.234 is read as a decimal, and 1,234 is rejected.
 func parseNumber(text string, mark byte) (float64, bool) {
 	pointValue, isPoint := withPoint(text)
 	commaValue, isComma := withComma(text)

@@ -12,8 +12,10 @@ type columnTally struct {
 	hasNonWhole bool           // at least one cell is not a whole number
 	units       map[string]int // how many numbers have each unit; "" counts those without a unit
 
-	asWritten   neededMarks // the decimal marks that the cells require as written
-	withoutUnit neededMarks // the decimal marks that cells such as "3,5 €" require once the unit is removed
+	// Evidence for the column's decimal mark. Cells with a unit are tallied apart, because they only count as numbers
+	// if the column as a whole turns out to have a unit.
+	asWritten   neededMarks // from plain numbers, such as "3,5"
+	withoutUnit neededMarks // from cells such as "3,5 €", after removing the unit
 }
 
 // add counts a cell.

@@ -201,7 +201,8 @@ func isStrictCSV(text, delimiter, quote string) bool {
 func newCSVReader(text, delimiter string) *csv.Reader {
 	r := csv.NewReader(strings.NewReader(text))
 	r.Comma, _ = utf8.DecodeRuneInString(delimiter)
-	// table.check verifies the number of cells, so that a wrong number affects only one record.
+	// Accept any number of cells here. table.check later rejects a row of the wrong width as one bad record, so that
+	// the rest of the file can still be read.
 	r.FieldsPerRecord = -1
 	return r
 }

@@ -99,7 +99,8 @@ func tableDelimiter(text string) string {
 }
 
 // isTable reports whether nearly all lines have the same number of columns, and at least two columns are filled.
-// The second condition excludes code, whose lines start with tabs and end with semicolons.
+// The second condition excludes source code: its leading tabs and trailing semicolons can split the lines evenly,
+// but leave only one column with any text.
 func (s sample) isTable() bool {
 	const enoughRows = 5
 	if s.fit < nearlyAll || len(s.rows) < 2 || s.filledColumns() < 2 {
@@ -109,7 +110,8 @@ func (s sample) isTable() bool {
 		return true
 	}
 
-	// Unlike a table, prose has a space after each comma.
+	// Prose has a space after each comma or semicolon, and a table usually does not. So require at least one delimiter
+	// without a following space per row, on average.
 	unspaced := strings.Count(s.text, s.delimiter) - strings.Count(s.text, s.delimiter+" ")
 	asWide, _ := countAsWide(slices.Values(s.rows))
 	return len(s.rows) >= enoughRows && unspaced >= asWide
@@ -131,9 +133,10 @@ const (
 	singleQuote = "'"
 )
 
-// detectQuote returns the quote character of a table, by default the double quote. It considers the single quote
-// only if that gives valid CSV with equally wide rows, which apostrophes in a text rarely do. If both characters
-// give such CSV, the single quote wins if it opens at least one cell for every two rows.
+// detectQuote returns the quote character of a table, by default the double quote. Apostrophes in ordinary text
+// must not be mistaken for quotes, so the single quote is considered only if it parses as valid CSV with equally
+// wide rows. If the double quote does so too, the single quote must also be frequent: there must be at least half
+// as many cells that start with it as there are rows.
 func detectQuote(text, delimiter string) string {
 	opened := strings.Count(text, "\n"+singleQuote) + strings.Count(text, delimiter+singleQuote)
 	if strings.HasPrefix(text, singleQuote) {

@@ -169,8 +169,8 @@ func decodeAs(f *File, data []byte, name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: not %s: %w", f.Name, name, err)
 	}
 
-	// Decoders silently replace invalid bytes with U+FFFD. If the file really contains that character, encoding the
-	// text again gives the original bytes.
+	// Decoders silently replace invalid bytes with U+FFFD, but a valid file can contain that character too. To tell the
+	// two apart, encode the text again: only a valid file gives back its original bytes.
 	if at := bytes.Index(text, []byte("\uFFFD")); at >= 0 {
 		if back, _ := e.NewEncoder().Bytes(text); !bytes.Equal(back, data) {
 			return nil, fmt.Errorf("%s:%d: bytes that are not %s: expected UTF-8, or the file's encoding in the key encoding",

@@ -18,7 +18,8 @@ func hasHeader(rows []row) bool {
 	return votes >= 0 || (body > 0 && areColumnNumbers(rows[0].cells))
 }
 
-// titleRows returns the number of mostly empty rows above a row that is clearly a header.
+// titleRows returns how many rows of title precede the header, as is common in spreadsheets, or 0. Rows count as a
+// title if they are followed by a row that is clearly a header, and that has at least twice as many filled cells.
 func titleRows(rows []row) int {
 	const minBody = 2
 
@@ -37,8 +38,9 @@ func titleRows(rows []row) int {
 	return 0
 }
 
-// firstRowVotes scores the first row by summing headerVotes over its cells. A positive sum suggests a header. It
-// also returns the number of rows that the first row was compared with.
+// firstRowVotes estimates whether the first row is a header. Each of its cells is compared with the values below it,
+// and votes for a header (positive) or for data (negative). The results are the sum of the votes, and the number of
+// rows that the first row was compared with.
 func firstRowVotes(rows []row) (votes, compared int) {
 	first := rows[0].cells
 	body := slices.Clone(rows[1:min(len(rows), comparedRows)])
@@ -110,8 +112,9 @@ func valuesOf(rows []row, i int) (values []string) {
 	return values
 }
 
-// areClasses reports whether values come from a small set, so that a further value would very likely be a repeat.
-// The probability of a new value is about the fraction of the values that occur once (Good, 1953).
+// areClasses reports whether values come from a small, fixed set. A first cell that is not in such a set is probably
+// the column's name. The test is that one more value would be new with a probability below 5%. That probability is
+// estimated as the fraction of the values that occur only once (the Good-Turing estimate; Good, 1953).
 func areClasses(values []string) bool {
 	counts := map[string]int{}
 	for _, v := range values {

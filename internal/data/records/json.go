@@ -70,7 +70,7 @@ var lineMistakes = []struct {
 	{regexp.MustCompile(`^\pL[^{}]*$`), "if the file is a table or plain text, give it a name that ends in .csv or .txt"},
 }
 
-// adviceForLine returns a semicolon and the fix for a line that is not a JSON object, or "" if no fix is known.
+// adviceForLine returns a suffix for the error about a line that is not a JSON object: "; " and how to fix it, or "".
 func adviceForLine(line []byte) string {
 	for _, mistake := range lineMistakes {
 		if mistake.pattern.Match(bytes.TrimSpace(line)) {

@@ -13,7 +13,7 @@ type jsonArrayReader struct {
 	name  string
 	r     *bufio.Reader // the input, positioned after the opening bracket
 	n     int           // elements so far
-	line  int           // line number of the last byte, from 1
+	line  int           // line number of the last byte that was read, from 1
 	began int           // line on which the current element starts
 	text  []byte        // the current element's JSON, truncated if it exceeds maxRecord bytes
 	done  bool
@@ -144,7 +144,7 @@ func (a *jsonArrayReader) readElement() error {
 	}
 }
 
-// elementScanner finds the end of an element that may span several chunks.
+// elementScanner finds the end of an array element, whose bytes may arrive in several reads.
 type elementScanner struct {
 	depth           int // bracket nesting depth
 	quoted, escaped bool

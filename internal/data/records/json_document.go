@@ -31,7 +31,8 @@ func newJSONObjects(f *File, l lineReader, d job.Dataset) (rowReader, error) {
 		return recordsOfDocument(f, first, d.Field)
 	}
 
-	// The file is JSON Lines. Put the first record back, or its error, which may concern only that line.
+	// The file is JSON Lines, but finding that out has consumed its first line. Queue the result of that line to be
+	// returned first. An error is queued too, because it may concern only that line, and not the whole file.
 	return &queue{waiting: []queued{{record: first, err: err}}, rest: lines}, checkNoField(f.Name, d)
 }
 
@@ -109,7 +110,7 @@ func recordsOfDocument(f *File, document Record, field string) (rowReader, error
 }
 
 // hasOnlyRows reports whether every field is a list of lists, as in CLINC150: {"train": [["text", "label"], ...]}.
-// Only then are the inner lists taken for records.
+// In such a document each inner list is a record, although records are normally objects.
 func hasOnlyRows(fields map[string]any) bool {
 	for _, value := range fields {
 		rows, _ := value.([]any)

@@ -23,8 +23,8 @@ var (
 	// plainName matches a label that is one word or number, such as "spam" or "-1".
 	plainName = regexp.MustCompile(`^-?[\pL\d][\pL\d_:/+-]*$`)
 
-	// If the delimiter is a space, any first or last word would match plainName. So the label must look like
-	// "__label__spam" (fastTextLabel), or like "LOC:city" or a single digit (markedName).
+	// If the delimiter is a space, the first or last word of ordinary prose would pass for a label under plainName. So
+	// these stricter patterns apply: fastTextLabel matches "__label__spam", and markedName "LOC:city" or one digit.
 	fastTextLabel = regexp.MustCompile(`^` + fastTextPrefix + `\S+$`)
 	markedName    = regexp.MustCompile(`^([A-Z][A-Z_]+(:\w+)?|[-+]?\d)$`)
 )

@@ -19,9 +19,8 @@ type lineReader struct {
 // from returns the position of the last line that was read, such as "data.jsonl:7".
 func (l *lineReader) from() string { return fmt.Sprintf("%s:%d", l.name, l.n) }
 
-// next returns the next line without its line break. It is valid until the next call. A
-// line that is too long or not UTF-8 is a *Error, and the next call continues after
-// it.
+// next returns the next line without its line break. The slice is valid until the next call. For a line that is too
+// long or not UTF-8, next returns an *Error, and the following call continues with the line after it.
 func (l *lineReader) next() ([]byte, error) {
 	line, err := l.read()
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 )
 
-// maxDecompressed is the maximum size of a compressed Parquet file after decompression.
-// It is held in memory, because a Parquet file has its index at the end.
+// maxDecompressed limits the decompressed size in bytes of a file such as data.parquet.gz. Parquet has its index at
+// the end, so it cannot be read as a stream, and the whole decompressed file must be held in memory.
 const maxDecompressed = 1 << 30
 
 // parquetReader reads a Parquet file, one row group after the other.

@@ -10,10 +10,13 @@ import (
 	"carillon/internal/data/ordered"
 )
 
-// rowAssembler builds a record from a row's values. Each value has two levels: the
-// definition level says how deep in the schema the value exists, the repetition level
-// says which list it continues. (Melnik et al., 2010, "Dremel", section 4; for lists and
-// maps see https://github.com/apache/parquet-format/blob/master/LogicalTypes.md)
+// rowAssembler rebuilds a nested record from a Parquet row, which is a flat list of values for each leaf column.
+// Two numbers on each value encode the nesting. The definition level counts how many of the optional or repeated
+// fields on the path to the leaf are present, so a level below the maximum marks a null or an empty list. The
+// repetition level says in which of the enclosing lists the value starts a new element.
+//
+// See Melnik et al., 2010, "Dremel", section 4, and for lists and maps
+// https://github.com/apache/parquet-format/blob/master/LogicalTypes.md.
 //
 // The Parquet library's Schema.Reconstruct is not used, because it rounds decimals, rejects the lists that Parquet's
 // Java library writes, and silently drops values if the columns of a broken file do not match.
@@ -58,8 +61,9 @@ func (a *rowAssembler) check(ok bool) {
 // value consumes a column's value, which may be nil or a list.
 func (a *rowAssembler) value(c *parquet.Column) any { return a.collect(c, a.element) }
 
-// collect consumes a column's value, and calls read for each of its occurrences. The result is a list for a repeated
-// column, and otherwise the single occurrence or nil.
+// collect consumes a column's value. It handles nulls and repetition, and leaves the decoding of each element to the
+// read function. For a repeated column, it returns the list of elements, which may be empty. For any other column,
+// it returns the one element, or nil if that is null.
 func (a *rowAssembler) collect(c *parquet.Column, read func(*parquet.Column) any) any {
 	exists := a.head(c).DefinitionLevel() >= c.MaxDefinitionLevel()
 	switch {
@@ -97,7 +101,9 @@ func (a *rowAssembler) element(c *parquet.Column) any {
 	if logical != nil && len(c.Columns()) == 1 && inner.Repeated() {
 		switch logical.Value.(type) {
 		case *format.ListType:
-			// In the legacy layouts, the repeated column is itself the element.
+			// A standard Parquet list has three levels: the list, a repeated wrapper group, and the element. Older writers
+			// omit the wrapper, so that the repeated column is itself the element. These conditions recognize such
+			// lists, following the backward-compatibility rules in LogicalTypes.md.
 			isElement := len(inner.Columns()) != 1 || inner.Name() == "array" || inner.Name() == c.Name()+"_tuple"
 			if isElement {
 				return a.value(inner)
@@ -132,7 +138,8 @@ func (a *rowAssembler) object(pairs *parquet.Column) ordered.Object {
 	return fields
 }
 
-// rest returns the unread values of a column. For a Parquet group, it uses the first leaf column.
+// rest returns the unread values of a column. A Parquet group has no values of its own, so rest returns those of its
+// first leaf column, whose levels also tell whether the group is present or repeats.
 func (a *rowAssembler) rest(c *parquet.Column) []parquet.Value {
 	for !c.Leaf() {
 		c = c.Columns()[0]

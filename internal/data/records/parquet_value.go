@@ -89,8 +89,8 @@ func jsonNumber(c *parquet.Column, x float64, bits int) (any, error) {
 	return json.Number(strconv.FormatFloat(x, 'g', -1, bits)), nil
 }
 
-// utf8Text converts data to a string. Invalid UTF-8 is an error if the column is annotated with a logical type, and
-// is otherwise returned as bytes.
+// utf8Text converts the bytes of a Parquet value to a string. annotated says that the column declares a logical type,
+// such as STRING. In that case invalid UTF-8 is an error. Otherwise it is taken for binary data, and stays []byte.
 func utf8Text(c *parquet.Column, data []byte, annotated bool) (any, error) {
 	switch {
 	case utf8.Valid(data):

@@ -36,13 +36,13 @@ type Record struct {
 	From      string         // the position, for errors: "data.jsonl:48213", "data.parquet, row 7"
 	Continued bool           // plain text only: the next record continues this text
 
-	// AllFields is set if all objects in a column have the same keys, as in Parquet. A null inside an object may
-	// then stand for an absent key.
+	// AllFields is set for formats with a fixed schema, such as Parquet, where all objects in a column have the same
+	// keys. An object that originally lacked a key has a null there, so such a null may mean "absent".
 	AllFields bool
 }
 
-// Error reports a single bad record. The records after it can still be read, and the recipe's on_bad_row decides
-// whether they are.
+// Error reports a single bad record. Reading can continue after it. The recipe's on_bad_row decides whether the
+// caller skips the record or fails.
 type Error struct {
 	From string // file and line
 	Err  error

@@ -222,8 +222,8 @@ func (t *table) record(r row) (Record, error) {
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
-// check returns an error for a row that has the wrong number of cells, repeats the header, or is not UTF-8. A row may
-// lack trailing cells of columns that are left out anyway.
+// check returns an error for a row that has the wrong number of cells, repeats the header, or is not UTF-8. A short
+// row is accepted if its missing cells all belong to unnamed, empty columns, which do not become fields.
 func (t *table) check(cells []string) error {
 	n := len(cells)
 	isShort := len(t.cellIndex) > 0 && n <= t.cellIndex[len(t.cellIndex)-1]

@@ -40,8 +40,9 @@ type textReader struct {
 }
 
 // newTextOrTable reads a .txt file, or a file with an unknown extension. A file that looks like a table or has labeled
-// lines is read as a table, and any other file as plain text. If the recipe's type is text or completion, the table
-// is used only if it has a column named "text" or listed in d.Input.
+// lines is read as a table, and any other file as plain text. If the recipe asks for language modeling (type text
+// or completion), a table must also have a column to train on: one named "text", or one listed in d.Input. Without
+// such a column, the file is read as plain text after all.
 func newTextOrTable(f *File, r *bufio.Reader, d job.Dataset) (rowReader, error) {
 	if err := checkNoField(f.Name, d); err != nil {
 		return nil, err
@@ -166,8 +167,8 @@ func (t *textReader) fill() (int, error) {
 	}
 }
 
-// findChunk returns the length of the chunk up to the next empty line, or 0 if there is
-// none yet.
+// findChunk returns the length of the first chunk in t.text, which ends with the first empty line after minTextChunk
+// bytes. It returns 0 if no such line has been read yet.
 func (t *textReader) findChunk() int {
 	from := max(minTextChunk, t.seen-1)
 	if from >= len(t.text) {

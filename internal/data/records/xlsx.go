@@ -79,7 +79,8 @@ func (b workbook) choose(f *File, wanted string) (string, error) {
 	return sheets[i], nil
 }
 
-// rows returns the non-empty rows of a sheet, padded to the same width.
+// rows returns the non-empty rows of a sheet, padded to the same width. It reads the sheet twice, for the stored
+// values and for the values as Excel displays them, because dates and booleans are stored as plain numbers.
 func (b workbook) rows(sheet string) ([]row, error) {
 	rows, err := b.cells(sheet, excelize.Options{RawCellValue: true})
 	if err != nil {
@@ -100,8 +101,8 @@ func (b workbook) rows(sheet string) ([]row, error) {
 	return rectangle(rows), nil
 }
 
-// cells returns the cells of a sheet by row number. It limits their number, because a sheet does not store empty
-// cells, so that a small file could expand to fill the memory.
+// cells returns the cells of a sheet by row number. Empty cells take no space in the file, but they do in memory, so
+// a small file with a few far-apart cells could exhaust the memory. cells returns an error before that happens.
 func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, error) {
 	const cellBytes = 16
 
@@ -148,8 +149,8 @@ func rectangle(byLine map[int][]string) (rows []row) {
 	return rows
 }
 
-// value returns the text of a cell whose formatted and raw values differ. A number keeps all its digits and loses
-// its currency, and a date is written in ISO 8601.
+// value returns the text to use for a cell that Excel displays differently from how it stores it. A number is written
+// unrounded and without a currency symbol, and a date in ISO 8601. line counts rows from 1, and i columns from 0.
 func (b workbook) value(sheet string, line, i int, stored, shown string) string {
 	x, isNumber := plainNumber(stored)
 	switch {

@@ -42,8 +42,8 @@ func namedFields(d job.Dataset) (named []namedField) {
 	return named
 }
 
-// checkNamedFields returns an error if the recipe names a field that no record contains. It skips the fields of chat
-// messages, which datasetType.match checks.
+// checkNamedFields returns an error if the recipe names a field that no record contains. It skips settings such as
+// message_field_role, which name a field inside each chat message. datasetType.match checks those.
 func checkNamedFields(named []namedField, first []records.Record) error {
 	for _, n := range named {
 		if !isMessageKey(n.key) && !HasField(first, n.field) {

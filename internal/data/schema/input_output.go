@@ -11,8 +11,10 @@ import (
 	"carillon/job"
 )
 
-// secondInputKeys and outputKeys list the parts of an example that serve as its second input and as its output. The
-// main input needs no list, because it is always the first entry of datasetType.fields.
+// A recipe names its columns with the generic settings input and output, but each dataset type has its own keys for
+// the parts of an example, such as keyPrompt and keyCompletion. secondInputKeys lists the keys that a second input
+// column can fill, and outputKeys those that the output column can fill. The first input column needs no such list:
+// it always fills the type's first field.
 var (
 	secondInputKeys = []string{keyText2, keyInput}
 	outputKeys      = []string{keyCompletion, keyOutput, keyLabel, keyPositive, keyTarget, keyChosen, keyRejected}
@@ -75,7 +77,8 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 }
 
 // WithUsualInput adds Alpaca's optional column "input" (or "context") to a dataset that names only its instruction
-// column, if the records contain it. The settings may come from a different file, in which no instruction had an input.
+// column, if the records contain it. This matters when the settings of the training data are reused for another
+// file: if the training data had no such column, the inputs in the other file would otherwise be ignored.
 func WithUsualInput(d job.Dataset, all []records.Record) job.Dataset {
 	if !HasInstructions(d) || len(d.Input) != 1 || d.Template != "" {
 		return d
@@ -188,8 +191,8 @@ func (s Schema) afterTemplate(prompt, completion string) string {
 	return " " + completion
 }
 
-// AnsweredBy returns a copy of the example whose output comes from the given column of its record. ok is false if that
-// column has no value of the right kind.
+// AnsweredBy returns a copy of the example whose label or completion is read from a different column of its record,
+// such as one with the predictions of a baseline. ok is false if that column has no value of the right kind.
 func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	p := rowParser{
 		Schema: Schema{typ: x.Type, fields: map[string]string{keyLabel: column, keyCompletion: column}},

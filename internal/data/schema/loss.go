@@ -38,7 +38,8 @@ func (p *rowParser) marksLoss(name string) bool {
 }
 
 // markLoss sets which parts of a message are trained on, from roles_to_train and the message's fields. An unknown
-// field that may control the loss is an error, because ignoring it could train on text that is marked as wrong.
+// field whose name suggests that it controls the loss, such as "mask", is an error. Ignoring it could train the
+// model on text that the dataset's author meant to exclude.
 func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 	if len(p.rolesToTrain) > 0 {
 		m.Loss = chat.LossInput
@@ -70,8 +71,9 @@ func (p *rowParser) markLoss(m *chat.Message, fields map[string]any) error {
 	return nil
 }
 
-// switchLoss applies a boolean field to a message's loss. False always turns the loss off. True turns it on only if
-// the recipe names the field, because some programs write weight: 1 on every message, including the user's.
+// switchLoss applies a message's field such as "weight": 0 or "train": true. A false value always excludes the message
+// from the loss. A true value includes it only if the recipe's message_field_training names the field. Otherwise it
+// changes nothing, because some programs write weight: 1 on every message, including the user's.
 func switchLoss(m *chat.Message, value any, namedInRecipe bool) error {
 	on, err := isOn(value)
 	if err != nil {

@@ -53,7 +53,7 @@ func (p *rowParser) promptAndCompletion(x *Example) {
 	p.finishConversation(x)
 }
 
-// finishConversation parses the tools, and checks that at least one non-empty message has a loss.
+// finishConversation parses the tools, and checks that at least one non-empty message is trained on.
 func (p *rowParser) finishConversation(x *Example) {
 	x.Tools = p.tools()
 
@@ -64,8 +64,10 @@ func (p *rowParser) finishConversation(x *Example) {
 	}
 }
 
-// messages parses a list of messages. The key only selects the field name for errors. A tool call in a separate
-// message is merged into the preceding assistant message, because templates write a text and its calls in one turn.
+// messages parses a list of messages. key identifies the record's field that they come from, for error messages.
+//
+// Some formats store a tool call as a message of its own, after the assistant's text. Chat templates expect both
+// in one turn, so such a call is merged into the preceding assistant message.
 func (p *rowParser) messages(key string, turns []any) []chat.Message {
 	name := p.fields[key]
 	if len(turns) == 0 {

@@ -8,9 +8,9 @@ import (
 	"carillon/internal/data/records"
 )
 
-// Labels returns the sorted, distinct labels in a cell. The cell may be a list (see ListIn), a text such as "a|b"
-// that uses this separator, or a single label. An empty or null cell has no labels. ok is false for anything else:
-// an object, a list of lists, or a truncated list of quoted labels.
+// Labels returns the sorted, distinct labels in a cell. The cell may be a list, a list written as text such as
+// "['a', 'b']", a text such as "a|b" that uses this separator, or a single label. An empty or null cell has no
+// labels. ok is false for anything else: an object, a list of lists, or a truncated list of quoted labels.
 func (s Separator) Labels(cell any) (labels []string, ok bool) {
 	items, isList := ListIn(cell)
 	if !isList && cell != nil {
@@ -69,8 +69,9 @@ func findFlags(field string, first []records.Record) labelFlags {
 	return f
 }
 
-// tickedColumns returns the label columns that use a blank for 0: they contain a 1, but never a 0. A completely
-// blank column is included only if no column contains a 0.
+// tickedColumns returns the label columns in which a blank means 0, rather than a missing value. These are the
+// columns that contain a 1, but never a 0. A completely blank column gives no evidence of its own, so it is
+// included only if none of the other columns contains a 0 either.
 func tickedColumns(columns []string, all []records.Record) []string {
 	has := func(column string, flag bool) bool {
 		return slices.ContainsFunc(all, func(r records.Record) bool {
@@ -143,8 +144,8 @@ func (p *rowParser) multiLabel(x *Example) {
 		return
 	}
 
-	// An absent or empty field means that no label applies. Pass any other text through p.label, which reports
-	// placeholders such as NA as missing values.
+	// An absent or empty field is valid here, and means that no label applies. A placeholder such as NA means that the
+	// labels are unknown, and must not become a label named "NA". p.label reports it as a missing value.
 	cell, _ := records.LookUp(p.row.Fields, p.fields[keyLabel])
 	if strings.TrimSpace(records.Text(cell)) != "" {
 		cell = p.label()

@@ -19,7 +19,7 @@ import (
 // Input is a record whose class, number or answer is to be predicted.
 type Input struct {
 	Text, Text2 string   // Text2 is set only for pairs
-	Words       []string // for token_cls, the words of Text in order; if nil, splitWords finds them
+	Words       []string // for token_cls, the words of Text in order; if nil, Text is split at spaces and punctuation
 	System      string   // the default system message, used if the record has none
 	Problem     string   // why the record has no usable text, or ""
 	records.Record
@@ -39,7 +39,8 @@ func Texts(texts ...string) []Input {
 	return inputs
 }
 
-// inputType lists the usual names of the field that holds the text to predict for.
+// inputType is the dataset type of records at prediction time, which have one or two texts, but no output. It lists
+// the usual names of the field that holds the text.
 var inputType = datasetType{name: "input", fields: []typeField{
 	{key: keyText, names: []string{
 		"text", "sentence", "content", "review", "prompt", "question", "source", "document", "article", "tokens",
@@ -152,7 +153,8 @@ func (p *InputParser) Inputs(rows []records.Record) []Input {
 	return inputs
 }
 
-// As returns the input in the form that a model was trained on: a bare text goes into the model's template.
+// As returns the input in the form that a model was trained on. If training wrapped the column in a template, such
+// as "Review: {text}", As does the same. If the model expects a different number of texts, As sets Problem.
 func (in Input) As(f job.InputFormat) Input {
 	if in.filled || in.Problem != "" || strings.TrimSpace(in.Text) == "" {
 		return in

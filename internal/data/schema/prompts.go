@@ -13,8 +13,8 @@ import (
 	"carillon/objectives/grader"
 )
 
-// These constants name the argument of promptFields. A preference needs no prompt field, because its answers may
-// include the prompt.
+// These constants are the values for the argument of promptFields. The prompt is optional in preference data, where
+// the chosen and the rejected answer may each begin with it.
 const (
 	promptRequired = false
 	promptOptional = true
@@ -33,8 +33,8 @@ func promptFields(optional bool) []typeField {
 	}
 }
 
-// ComparesAnswers reports whether a type trains by comparing several answers to a prompt, as preferences and graded
-// prompts do.
+// ComparesAnswers reports whether a type trains by comparing several answers to one prompt: either a chosen and a
+// rejected answer from the data, or answers that the model samples and graders score.
 func ComparesAnswers(typ string) bool {
 	return slices.Contains([]string{TypePreference, TypeChatPreference, TypePrompt, TypeChatPrompt}, typ)
 }
@@ -65,8 +65,8 @@ func HasInstructions(d job.Dataset) bool {
 
 func isInstructionType(typ string) bool { return typ == TypeAlpaca || typ == TypeInstruction }
 
-// prompt parses a prompt, which is a text, an instruction or a list of messages. With asChat or a chat type, the
-// result is always a conversation.
+// prompt parses a prompt, which is a text, an instruction or a list of messages, into x.Prompt or x.Messages. A text
+// becomes a user message if asChat is true, or if the dataset's type is chat_prompt or chat_preference.
 func (p *rowParser) prompt(x *Example, asChat bool) {
 	x.Messages = p.turns(keyPrompt)
 	x.Tools = p.tools()
@@ -143,7 +143,7 @@ func (x Example) WithAnswer(answer chat.Message) Example {
 // A program grader gets all columns. Any other grader gets only the column that it compares with.
 func (p *rowParser) gradedPrompt(x *Example) {
 	x.Type = TypePrompt
-	const asChat = false // Only the type decides whether a text becomes a message.
+	const asChat = false // A text becomes a message only if the dataset's type is chat_prompt.
 	p.prompt(x, asChat)
 	if n := len(x.Messages); n > 0 {
 		if x.Messages[n-1].Role == "assistant" {

@@ -35,10 +35,11 @@ const (
 	TypeChatPrompt       = "chat_prompt"       // a prompt whose text becomes a message; its examples have the type prompt
 )
 
-// Example is a parsed record, before tokenization. The field comments name the types that use each field.
+// Example is a parsed record, before tokenization. Which fields are set depends on its Type. If only some dataset types
+// use a field, its comment starts with their names, as in "token_cls: the words".
 type Example struct {
 	Type               string // one of the constants above
-	Text, Text2        string // text, classification, regression; Text2 only for pairs
+	Text, Text2        string // text, classification, regression; Text2 is the second text of a pair
 	Prompt, Completion string // prompt_completion, alpaca, seq2seq (source and target)
 	Messages           []chat.Message
 	Tools              []any   // what the assistant can call, for the chat template
@@ -69,7 +70,7 @@ type Example struct {
 	From       string // file and line, for errors
 	Validation bool   // the example belongs to the validation set
 	Copied     bool   // the example is a counterfactual copy with swapped words, such as "she" for "he"
-	Set        int    // the dataset's number, from 1, or 0 if the dataset has no weight
+	Set        int    // position of its dataset in the recipe, from 1; 0 unless that dataset has its own sampling weight
 	Stratum    string // the value in the balance_by column, or ""
 
 	Record    records.Record // the example's source record
@@ -117,7 +118,8 @@ type Schema struct {
 	// Classes lists known class names. They are valid labels even if they look like a missing value, such as NA.
 	Classes []string
 
-	// Graders determine which columns an example of type prompt must have, and keeps in GraderColumns.
+	// Graders score the model's answers in a dataset of type prompt. Each record must have the columns that they
+	// read, and the parser copies these columns to Example.GraderColumns.
 	Graders []job.Grader
 }
 
@@ -169,7 +171,9 @@ func (t datasetType) schema(d job.Dataset, all []records.Record) (s Schema, err 
 		return s, err
 	}
 
-	// A prompt has a separate input only in Alpaca's format, or if the recipe names one.
+	// A prompt or preference dataset may have matched a column named "input" as an addition to its prompt. That is
+	// right only in Alpaca's format, where the prompt is in "instruction", or if the recipe asks for it. Otherwise
+	// drop the match: "input" may, for example, be the prompt's own column.
 	namesInput := slices.ContainsFunc(named, func(n namedField) bool { return n.key == keyInput })
 	if ComparesAnswers(s.typ) && s.fields[keyPrompt] != "instruction" && !namesInput {
 		delete(s.fields, keyInput)

@@ -85,8 +85,9 @@ func wordsStandAlone(cells map[string]int) bool {
 	return all > 0 && 4*alone >= 3*all
 }
 
-// findSeparator detects the separator of a field that is known to hold several labels. It needs less evidence for a
-// space than SeparatorOf does: it is enough that there are more distinct cells than distinct words.
+// findSeparator detects the separator of a field that is known to hold several labels. If SeparatorOf finds none,
+// findSeparator still chooses the space if there are more distinct cells than distinct words, which suggests that
+// the cells are combinations of one-word labels.
 func findSeparator(field string, all []records.Record) Separator {
 	cells := map[string]int{}
 	for _, r := range all {

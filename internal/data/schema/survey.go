@@ -11,8 +11,9 @@ import (
 	"carillon/job"
 )
 
-// Survey summarizes a first pass over the records to predict for. It allows processing the records one at a time,
-// with the same result as if all were in memory.
+// Survey summarizes a first pass over a dataset on which a model is to predict. Some decisions, such as which field
+// holds the text, depend on all records. The survey keeps just enough to make them, so that a second pass can stream
+// the records without holding them all in memory.
 type Survey struct {
 	// Records iterates over the dataset again, and yields the same records as ReadRecords. It stops at the first error.
 	Records iter.Seq2[records.Record, error]

@@ -31,8 +31,9 @@ func (x Example) WithTexts(change func(string) string) Example {
 	return x
 }
 
-// withContent applies change to a message's content. It changes the ranges with and without loss separately, so that
-// their boundaries are preserved.
+// withContent applies change to a message's content. m.NoLoss lists byte ranges that are excluded from the loss, and
+// change may alter the text's length. So the pieces inside and between these ranges are changed separately, and the
+// ranges are recomputed.
 func withContent(m chat.Message, change func(string) string) chat.Message {
 	old := m
 	at := 0

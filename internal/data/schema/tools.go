@@ -246,8 +246,9 @@ func objectOf(value any) any {
 	return ordered.Parse([]byte(text))
 }
 
-// withoutNulls removes null fields from objects if the record has AllFields. Parquet pads each object with a null
-// for every key that only other objects of its column have.
+// withoutNulls undoes the padding of Parquet and Arrow, which give each object a null for every key that only other
+// objects of its column have. The chat template would print those nulls. It removes null fields at any depth, but
+// only if the record is marked as padded (AllFields).
 func (p *rowParser) withoutNulls(value any) any {
 	if !p.row.AllFields {
 		return value
@@ -271,7 +272,8 @@ func (p *rowParser) withoutNulls(value any) any {
 }
 
 // hasNullProperty reports whether a tool definition contains a null parameter, as in "properties": {"city": null}.
-// That is invalid JSON Schema. It shows that Arrow has padded the record's objects with nulls, which must be removed.
+// That is invalid JSON Schema, so the author will not have written it. It shows that the record has passed through
+// Arrow and been padded with nulls, even if its file is now JSON.
 func hasNullProperty(value any) bool {
 	if list, ok := value.([]any); ok {
 		return slices.ContainsFunc(list, hasNullProperty)

@@ -94,8 +94,8 @@ func indexOfType(fits []Schema, typ string) int {
 	return slices.IndexFunc(fits, func(s Schema) bool { return s.typ == typ })
 }
 
-// severalTypes lists, for each schema, the first record that fits only that schema. It returns "" if some schema has
-// no such record.
+// severalTypes looks for evidence that a dataset mixes record types. For each schema, it names the type and the location
+// of the first record that fits only that schema. It returns "" if some schema has no such record.
 func severalTypes(fits []Schema, first []records.Record) string {
 	var at []string
 	for _, s := range fits {

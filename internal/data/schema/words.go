@@ -8,7 +8,7 @@ import (
 	"carillon/internal/data/records"
 )
 
-// taggedWords reads words and a label for each.
+// taggedWords fills in an example for token classification: the record's words, and one label for each word.
 func (p *rowParser) taggedWords(x *Example) {
 	x.Words = p.words()
 	x.Labels = p.tags()
@@ -20,8 +20,9 @@ func (p *rowParser) taggedWords(x *Example) {
 	}
 }
 
-// list returns the items of the field for key, and whether that field holds a list. An input text in brackets, such
-// as "[citation needed]", does not count as a list unless its items are quoted or it is valid JSON.
+// list returns the record's words (keyText) or tags (keyLabel) if they are given as a list, and reports whether they
+// are. A string such as "['a', 'b']" counts as a list too. Ordinary prose can also be in brackets, as in "[citation
+// needed]", so for words, such a string counts only if its items are quoted or it is valid JSON.
 func (p *rowParser) list(key string) ([]any, bool) {
 	value := p.cell(p.fields[key])
 	if text, _ := value.(string); key == keyText && strings.HasPrefix(text, "[") && !beginsList(text) {
@@ -79,7 +80,7 @@ func isNegative(tag string) bool {
 	return number < 0
 }
 
-// singleCharacterWords is the character class of punctuation marks and Chinese characters.
+// singleCharacterWords is the class of characters that are each a word by themselves: punctuation and Chinese characters.
 const singleCharacterWords = `[:punct:]\p{P}\p{Han}`
 
 // wordPattern matches one such character, or a run of other characters without white space.

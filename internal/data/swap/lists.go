@@ -26,7 +26,7 @@ type Lists struct {
 	root  node
 }
 
-// node is a node in the trie of all listed words. Its edges are characters, normalized by fold.
+// node is a node in the trie of all listed words. Its edges are characters, normalized so that letter case is ignored.
 type node struct {
 	next  map[rune]*node
 	list  []string // the list of the word that ends at this node, or nil if no word ends here
@@ -36,7 +36,7 @@ type node struct {
 // maxBytes is the maximum size of a file of word lists. It is small, because the lists are stored with a job's settings.
 const maxBytes = 64 << 10
 
-// Open reads word lists from the file named source. If source contains a line break, it is parsed as the lists instead.
+// Open reads word lists. source is either the path of a file or, if it contains a line break, the text of the lists.
 func Open(source string) (*Lists, error) {
 	if strings.Contains(source, "\n") {
 		return parse("word lists", source)

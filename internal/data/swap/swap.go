@@ -66,8 +66,8 @@ func (s *swapper) text(text string) string {
 	return b.String()
 }
 
-// replace returns the replacement for a word that was found after the preceding text, and ends at trie node n. It
-// also updates s.longest, and records the first replacement in s.Old and s.New.
+// replace returns the replacement for a listed word. n is the word's trie node, found is its spelling in the text, and
+// preceding is all text before it. replace also updates s.longest, and records the first replacement in s.Old and s.New.
 func (s *swapper) replace(n *node, found, preceding string) string {
 	old := n.list[n.index]
 	word := n.list[(n.index+s.shift)%len(n.list)]
@@ -96,6 +96,7 @@ func (l *Lists) match(text string, start int) (found *node, end int) {
 		n = n.next[fold(r)]
 		at += size
 
+		// One space in a listed phrase matches any run of white space in the text.
 		if n != nil && unicode.IsSpace(r) {
 			at = len(text) - len(strings.TrimLeftFunc(text[at:], unicode.IsSpace))
 		}
@@ -123,14 +124,15 @@ var unspaced = []*unicode.RangeTable{
 	unicode.Han, unicode.Hiragana, unicode.Katakana, unicode.Thai, unicode.Lao, unicode.Khmer, unicode.Myanmar,
 }
 
-// isBoundary reports whether a word can begin or end at a byte of a text.
+// isBoundary reports whether a word can begin or end at the given byte offset of the text.
 func isBoundary(text string, at int) bool {
 	before, _ := utf8.DecodeLastRuneInString(text[:at])
 	after, _ := utf8.DecodeRuneInString(text[at:])
 	return !unicode.IsMark(after) && (!joins(before) || !joins(after))
 }
 
-// joins reports whether r forms one word with neighboring word characters.
+// joins reports whether r is a character that continues a word: an underscore, or a letter, digit or combining mark
+// of a script that puts spaces between words.
 func joins(r rune) bool {
 	if r == '_' {
 		return true
@@ -143,9 +145,11 @@ func startsSentence(before string) bool {
 	return size == 0 || strings.ContainsRune(".!?\n", last)
 }
 
-// inCaseOf gives the replacement word the letter case of the word that was found in the text. With the list
-// "he, she", "He" becomes "She", and "HE" becomes "SHE". The argument listed is the found word as the list spells it.
-// If that is capitalized, as in "Paris, the capital", the replacement is capitalized only at the start of a sentence.
+// inCaseOf gives the replacement word the letter case of the word that it replaces. found is the replaced word as the
+// text spells it, and listed is the same word as the list spells it.
+//
+// With the list "he, she", "He" becomes "She", and "HE" becomes "SHE". With the list "Paris, the capital", the capital
+// letter belongs to the name, so "Paris" becomes "The capital" only at the start of a sentence.
 func inCaseOf(found, listed, word string, startsSentence bool) string {
 	isUpper := func(s string) bool { return s == strings.ToUpper(s) && s != strings.ToLower(s) }
 

@@ -9,7 +9,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Kernel is the work of one operation of a program, with the elementwise operations that are fused into it.
+// Kernel describes the cost of one GPU kernel: an operation together with the elementwise operations that are fused
+// into it.
 type Kernel struct {
 	FLOPs float64 // floating-point operations in matmuls
 	BF16  bool    // whether the matmuls have bfloat16 operands
@@ -45,8 +46,9 @@ type kernelList struct {
 	kernels []Kernel
 	stored  map[storedResult]bool
 
-	// read holds the nodes that elementwise operations have read. Operations with the same operand share a kernel,
-	// so each operand counts once.
+	// read holds the nodes whose bytes have already been counted as the input of an elementwise operation or a
+	// reduction. Such operations are assumed to be fused into one kernel if they share an operand, so the operand
+	// is read from memory only once.
 	read map[*Node]bool
 }
 
@@ -56,7 +58,8 @@ type storedResult struct {
 	dtype dtypes.DType
 }
 
-// store adds the kernel that computes n, after the kernels that compute its inputs.
+// store records that n's result is written to memory. It appends the kernel that computes n, after the kernels that
+// compute its inputs. It does nothing for a parameter, or for a result that is already stored.
 func (l *kernelList) store(n *Node) {
 	n = source(n)
 	result := storedResult{node: n, dtype: n.DType()}
@@ -104,8 +107,9 @@ func (l *kernelList) addInput(kernel, in *Node) (bytes int64) {
 	return bytes
 }
 
-// usedInputs returns the inputs of n that XLA computes. nn.Keep emits Where(true, saved, recomputed), of which only
-// the saved value is used.
+// usedInputs returns the inputs of n that XLA really computes. When a backward pass reuses a saved activation (nn.Keep),
+// its graph contains Where(true, saved, recomputed). The condition is constant, so XLA drops the recomputation, which
+// must not be counted.
 func usedInputs(n *Node) []*Node {
 	if in := n.Inputs(); n.Type() == NodeTypeWhere && in[0].Type() == NodeTypeConstant {
 		return in[1:2]
@@ -120,7 +124,8 @@ func flopsOf(n *Node) float64 {
 	first := n.Inputs()[0].Shape()
 	switch n.Type() {
 	case NodeTypeFusedScaledDotProductAttention:
-		// Causal attention has two matmuls over half of the scores. The queries are [B, heads, T, d].
+		// The queries are [B, heads, T, d]. Attention has two matmuls of 2*B*heads*T*T*d FLOPs each, and the causal mask
+		// halves that work. The backward pass, below, has five such matmuls.
 		return 2 * float64(first.Size()) * float64(first.Dim(2))
 	case NodeTypeFusedScaledDotProductAttentionVJP:
 		return 5 * float64(first.Size()) * float64(first.Dim(2))

@@ -12,7 +12,7 @@ import (
 //
 // It assumes that the compiler behaves like XLA:
 //   - Operations run in the order in which the graph was built.
-//   - Elementwise operations are fused into their readers. Fusion says when their results are stored anyway.
+//   - Elementwise operations are fused into their readers, and need no memory. The type Fusion lists the exceptions.
 //   - A buffer is freed after its last reader.
 type Liveness struct {
 	nodes      []*Node        // the nodes that the outputs depend on, in order
@@ -32,7 +32,7 @@ const (
 	AsOnGPU               // A result is stored if a matmul reads it.
 )
 
-// Needed returns the nodes in all that the outputs depend on, in their original order.
+// Needed filters a graph's nodes down to those that the outputs depend on, in their original order.
 func Needed(all, outputs []*Node) []*Node {
 	needed := map[*Node]bool{}
 	var need func(n *Node)
@@ -52,7 +52,7 @@ func Needed(all, outputs []*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(all), func(n *Node) bool { return !needed[n] })
 }
 
-// NewLiveness analyzes a graph. all must list its nodes in creation order.
+// NewLiveness analyzes a graph. The first argument must list all of its nodes, in creation order.
 func NewLiveness(all, outputs []*Node, fusing Fusion) *Liveness {
 	l := &Liveness{nodes: Needed(all, outputs), index: map[*Node]int{}, isOutput: map[*Node]bool{}}
 	for _, n := range outputs {
@@ -93,7 +93,8 @@ func (l *Liveness) markKept(fusing Fusion) {
 	}
 }
 
-// keepFusedInputs keeps the elementwise results that n reads, except for parameters that it can read in place.
+// keepFusedInputs marks n's elementwise inputs as stored, because n, such as a matmul, can only read from memory. A
+// transposed parameter is an exception: n reads the parameter itself, without a copy.
 func (l *Liveness) keepFusedInputs(n *Node) {
 	for _, in := range n.Inputs() {
 		if x := source(in); kindOf(x) == fused && !ofParameter(x) {
@@ -102,7 +103,7 @@ func (l *Liveness) keepFusedInputs(n *Node) {
 	}
 }
 
-// keepSharedReductionInputs keeps the elementwise results that have several readers, one of which is a reduction.
+// keepSharedReductionInputs marks an elementwise result as stored if it has several readers, one of which is a reduction.
 func (l *Liveness) keepSharedReductionInputs() {
 	readers := make([]int, len(l.nodes))
 	isReduced := make([]bool, len(l.nodes))
@@ -124,7 +125,8 @@ func (l *Liveness) keepSharedReductionInputs() {
 	}
 }
 
-// findLastReaders fills in l.reads and l.lastReader.
+// findLastReaders finds the last operation that reads each stored result, after which its buffer can be freed. A fused
+// node runs as part of its readers, so whatever it reads counts as read by them.
 func (l *Liveness) findLastReaders() {
 	l.reads = make([]map[int]bool, len(l.nodes))
 	l.lastReader = make([]int, len(l.nodes))
@@ -186,8 +188,8 @@ func (l *Liveness) Widened() (bytes int64) {
 	return bytes
 }
 
-// Padded returns the size of the bfloat16 weights that a GPU copies to pad them. Its matmuls need dimensions that
-// are multiples of 8 (XLA's CublasPadForGemms), and GPT-2, for example, has a vocabulary of 50,257 tokens.
+// Padded returns the extra memory for padded copies of bfloat16 weights on a GPU. XLA pads a matmul operand whose
+// dimensions are not multiples of 8 (CublasPadForGemms). An example is GPT-2's embedding matrix, with 50,257 rows.
 func (l *Liveness) Padded() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, operand := range l.bfloat16Operands() {
@@ -222,7 +224,8 @@ func (l *Liveness) bfloat16Operands() (operands []*Node) {
 	return operands
 }
 
-// resultBytes returns the size of a node's results. Each result of flash attention is as large as the queries.
+// resultBytes returns the total size of a node's results. For flash attention, it assumes that the output, and each of
+// the three gradients (of queries, keys and values), is as large as the queries.
 func resultBytes(n *Node) int64 {
 	switch n.Type() {
 	case NodeTypeFusedScaledDotProductAttention:
@@ -274,7 +277,7 @@ func ofParameter(n *Node) bool {
 	return kindOf(x) == given && x.DType() == n.DType()
 }
 
-// unconverted follows aliases, transposes and conversions to their input.
+// unconverted returns the node from which n is derived by nothing but aliases, transposes and dtype conversions.
 func unconverted(n *Node) *Node {
 	for kindOf(n) == alias || n.Type() == NodeTypeTranspose || n.Type() == NodeTypeConvertDType {
 		n = n.Inputs()[0]

@@ -47,8 +47,8 @@ func (s *beamSearch) Text() []int32 {
 	return s.finished[0].added
 }
 
-// Add extends the beams with the most probable next tokens. It looks at twice as many
-// candidates as it keeps, because some may be complete.
+// Add extends the beams with the most probable next tokens. Up to NumBeams candidates may end in the stop token, so it
+// considers twice that many, to have enough left to continue.
 func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 	n := s.config.NumBeams
 	length := 1 + len(s.beams[0].added)
@@ -74,7 +74,8 @@ func (s *beamSearch) Add(logits []float32) (tokens, from []int32) {
 		return make([]int32, n), make([]int32, n)
 	}
 
-	// Fill the batch with placeholder beams, whose score keeps them from being chosen.
+	// The model's batch has a fixed n rows for this prompt. If fewer beams are left, add placeholders, whose low score
+	// keeps them from being chosen.
 	for len(running) < n {
 		running = append(running, beam{added: running[0].added, from: running[0].from, token: running[0].token, score: minScore})
 	}

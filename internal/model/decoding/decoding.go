@@ -42,8 +42,8 @@ type Search interface {
 	Text() []int32
 }
 
-// NewSearch returns the search for the continuation of a text: a prompt, or a decoder's start token. index is the
-// prompt's index.
+// NewSearch starts the search for one prompt. text holds the tokens to continue: the prompt itself or, for an
+// encoder-decoder model, the decoder's start token. index is the prompt's position among all prompts.
 func (c Config) NewSearch(text []int32, index int) Search {
 	one := sampler{config: c, promptIndex: index, tokens: slices.Clone(text), promptLen: len(text)}
 	if c.NumBeams > 1 {

@@ -144,8 +144,8 @@ func (p Strategy) candidates(logits []float32) []candidate {
 	return all
 }
 
-// byLogit returns the tokens sorted by descending logit. Each element holds rank(logit) in its upper 32 bits
-// and the token in its lower 32 bits, because integers sort faster than pairs.
+// byLogit returns the tokens sorted by descending logit. Integers sort faster than pairs, so each element packs a sort
+// key for the logit into its upper 32 bits, and the token id into its lower 32 bits.
 func byLogit(logits []float32) []uint64 {
 	keys := make([]uint64, len(logits))
 	for i, x := range logits {
@@ -195,7 +195,8 @@ func Argmax(numbers []float32) int {
 	return best
 }
 
-// Draw returns the token at which the cumulative probability exceeds u, which lies in [0, 1). It needs no sorting.
+// Draw samples a token, given a uniform random number u in [0, 1). It adds up the probabilities in the order of the
+// token ids, and returns the token at which the sum exceeds u.
 func Draw(logProbs []float32, u float32) int32 {
 	// Tokens below this log-probability are skipped. Even a million of them have a total probability of only 1e-5.
 	const negligible = -25

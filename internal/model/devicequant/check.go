@@ -15,12 +15,15 @@ import (
 	"carillon/job/rng"
 )
 
-// checkSize is the length of the test gradients in Check: one block per float32 exponent, and a partial block.
+// checkSize is the length of the test gradients in Check. Values are quantized in blocks that share an exponent, so
+// there is a block for each of the 256 float32 exponents, plus a partial block to test the padding.
 const checkSize = 256*allreduce.Block + 100
 
-// Check verifies that the device quantizes gradients to the same exponents and integers as the host. The host
-// quantizes the lanes that were offloaded, so a difference would make a job's result depend on the device's memory.
-// Check uses two lanes with values of every magnitude, which are bfloat16 if half is set.
+// Check verifies that the device quantizes gradients to the same exponents and integers as the host. When device
+// memory runs short, some gradients are moved to the host and quantized there. If the two rounded differently, a
+// job's result would depend on how much memory the device has.
+//
+// Check uses two test gradients with values of every magnitude. They are bfloat16 if half is set.
 func (dq Quantizer) Check(q allreduce.Quantizer, half bool) error {
 	noise := []rng.Key{rng.NewKey(1, rng.ForFingerprint), rng.NewKey(2, rng.ForFingerprint)}
 	exps := make([]byte, allreduce.Blocks(checkSize))

@@ -1,8 +1,9 @@
 // Package devicequant quantizes and adds the gradients of a device's lanes on that device, so that device-to-host
 // traffic does not grow with the number of lanes. The integers are exactly those of allreduce.Quantizer.
 //
-// A lane's gradient stays on the device until the nodes have agreed on the exponents that scale it to integers. If
-// package offload evicts the gradient from the device meanwhile, it is quantized on the host.
+// A gradient is quantized in blocks of allreduce.Block values. Each block is scaled to integers by its largest exponent
+// over all lanes of all nodes, so a lane's gradient must wait on the device until the nodes have exchanged their
+// exponents. If package offload moves it to the host meanwhile to free memory, it is quantized there.
 package devicequant
 
 import (
@@ -32,8 +33,9 @@ type Lane struct {
 	owner  Quantizer
 }
 
-// Keep computes a gradient, float32 [size], by applying build to the inputs, and keeps it on the device. If half
-// is set, the gradient is rounded to bfloat16. name identifies the program in backend.Programs.
+// Keep computes a gradient, float32 [size], and leaves it on the device. The function build defines the graph that
+// computes it from the inputs, and name is the cache key of the compiled program. If half is set, the gradient is
+// rounded to bfloat16.
 func (dq Quantizer) Keep(name string, inputs []compute.Buffer, size int, half bool, build func(*Graph, []*Node) *Node) (*Lane, error) {
 	outputs, err := dq.Programs.Run(name, inputs, func(g *Graph, in []*Node) []*Node {
 		values := inBlocks(build(g, in))
@@ -67,7 +69,7 @@ func (dq Quantizer) exponents(values compute.Buffer) ([]byte, error) {
 	return exps, errors.Join(err, backend.Free(outputs...))
 }
 
-// Exponents returns the exponent of each block, as allreduce.MaxExponents computes it.
+// Exponents returns the largest biased float32 exponent in each block of the gradient.
 func (g *Lane) Exponents() []byte { return g.exps }
 
 // Close frees the gradient.

@@ -9,8 +9,9 @@ import (
 	"carillon/nn"
 )
 
-// These graphs scale floats by changing their exponent bits, and never add denormals. They therefore give the host's
-// integers even on a device that flushes denormals to zero, or with a compiler that fuses multiply-adds.
+// The graphs in this file must give exactly the same integers as the quantizer on the host, although a device may flush
+// denormals to zero, and its compiler may fuse multiply-adds. To be immune to both, they scale floats by changing the
+// exponent bits instead of multiplying, and never add denormals.
 
 // inBlocks pads a vector with zeros, and reshapes it to [blocks, allreduce.Block].
 func inBlocks(x *Node) *Node {
@@ -35,15 +36,16 @@ func constant(beside *Node, x int32) *Node { return Const(beside.Graph(), x) }
 // allreduce.MaxExponents.
 func exponents(x *Node) *Node { return ConvertDType(ReduceMax(exponentOf(bitsOf(x)), 1), dtypes.Uint8) }
 
-// integers quantizes one lane x [blocks, Block] to int32, exactly as q.SumLanes does. exps holds the shared
-// exponents, uint8 [blocks, 1], and key is the lane's random key, uint32 [2].
+// integers quantizes one lane's gradient x [blocks, Block] to int32, exactly as q.SumLanes does on the host. exps holds
+// each block's largest exponent over all lanes, uint8 [blocks, 1]. key, uint32 [2], seeds the stochastic rounding.
 func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 	bits := bitsOf(x)
 	e := BroadcastToDims(ConvertDType(exps, dtypes.Int32), x.Shape().Dimensions...)
 	k := Sub(constant(e, int32(q.Bits()-1+126)), e)
 
-	// Each value is scaled by 2^k. It becomes zero if it is denormal before or after that. A whole block becomes zero
-	// if its shared exponent is 0 (only zeros and denormals) or 255 (an infinity or NaN).
+	// Each value is multiplied by 2^k, which brings its block's largest magnitude below 2^(q.Bits()-1). A value becomes
+	// zero if it is denormal before or after that. A whole block becomes zero if its shared exponent is 0 (only zeros
+	// and denormals) or 255 (an infinity or NaN).
 	isNormal := GreaterThan(exponentOf(bits), Max(Neg(k), constant(e, 0)))
 	hasScale := LogicalAnd(GreaterThan(e, constant(e, 0)), LessThan(e, constant(e, 255)))
 	isKept := LogicalAnd(isNormal, hasScale)
@@ -67,7 +69,8 @@ func integers(q allreduce.Quantizer, x, exps, key *Node) *Node {
 
 func floor(x *Node) *Node { return ConvertDType(Floor(x), dtypes.Int32) }
 
-// uniform returns random numbers [blocks, Block] that equal rng.Key.Uniform at each flat index.
+// uniform returns random numbers in [0, 1), with the shape [blocks, Block]. Element i of the flattened result equals
+// what rng.Key.Uniform(i) gives on the host.
 func uniform(key *Node, blocks int) *Node {
 	g := key.Graph()
 	shape := shapes.Make(dtypes.Uint32, blocks, allreduce.Block)
@@ -80,6 +83,7 @@ func uniform(key *Node, blocks int) *Node {
 
 	top := Bitcast(BitwiseShiftRightLogical(nn.RandomBits(key, high, low), word(8)), dtypes.Int32)
 
-	// This multiplication is exact, so fusing it with the caller's addition changes nothing.
+	// Scale the 24 random bits to [0, 1). The compiler may fuse this multiplication with the caller's addition. That
+	// cannot change the result, because multiplying by a power of two needs no rounding.
 	return MulScalar(ConvertDType(top, dtypes.Float32), 1.0/(1<<24))
 }

@@ -23,8 +23,8 @@ import (
 type Sum struct {
 	quantizer allreduce.Quantizer
 	dtype     dtypes.DType
-	exps      compute.Buffer // uint8 [blocks, 1]; nil before the first lane
-	values    compute.Buffer // [blocks, allreduce.Block]; nil before the first lane
+	exps      compute.Buffer // the shared exponent of each block, uint8 [blocks, 1]; nil before the first lane
+	values    compute.Buffer // the sum so far, [blocks, allreduce.Block]; nil before the first lane
 }
 
 // SumBytes returns the size in bytes of each integer in a Sum over the given number of lanes.
@@ -37,9 +37,11 @@ func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
 	return dtypes.Int32
 }
 
-// Quantize quantizes and adds the lanes of one device, with the same result as q.SumLanes, and closes them. noise
-// holds each lane's random key. Offloaded lanes are passed to onHost instead of being uploaded again. On success,
-// the caller must call Download on the result.
+// Quantize quantizes and adds the lanes of one device, with the same result as q.SumLanes, and closes them. exps holds
+// the shared exponent of each block, and noise each lane's key for stochastic rounding.
+//
+// A lane that was offloaded to the host is left out of the sum and passed to onHost, so that the caller can quantize
+// it there. On success, the caller must call Download on the result.
 func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key, onHost func(allreduce.Lane)) (_ *Sum, err error) {
 	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
 
@@ -108,7 +110,8 @@ func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
 	return err
 }
 
-// Download moves the sum to the host, where it is valid until release is called. The device may run programs meanwhile.
+// Download moves the sum to the host, where it is valid until release is called. The device may run other programs
+// during the download.
 func (s *Sum) Download() (sum allreduce.DeviceSum, release func(), err error) {
 	switch {
 	case s.values == nil:

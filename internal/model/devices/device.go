@@ -22,8 +22,8 @@ type device struct {
 	session  *model.Session
 	expected []byte // the result of the test batch when the node started
 
-	// keeping lists the passes whose gradients wait on the device for Quantize. It needs no lock, because a device
-	// that quantizes runs one pass at a time.
+	// keeping lists the passes whose gradients wait on the device for Quantize. It needs no lock, because gradients
+	// are kept only on devices that run one pass at a time.
 	keeping []*pass
 }
 
@@ -57,7 +57,8 @@ func (d *device) Unload() error { return d.session.Unload() }
 
 func (d *device) ReadBack(name string) ([]float32, error) { return d.session.ReadBack(name) }
 
-// prepareSelfTest checks the device's quantizer, if it is used, and records the result that SelfTest will expect.
+// prepareSelfTest runs the test batch, and records the result that each later SelfTest must reproduce. If gradients
+// are quantized on the device, it first checks that the device rounds them exactly as the host does.
 func (d *device) prepareSelfTest(q allreduce.Quantizer) (err error) {
 	if d.set.Model.QuantizesOnDevice {
 		if err := d.session.CheckQuantizer(q); err != nil {
@@ -144,7 +145,8 @@ type pass struct {
 	// groups is set only if the loss compares several rows of an example, as DPO's does. In that case, Start has
 	// already run the whole forward pass.
 	groups *groups.Lane
-	// backward computes the gradient. If groups is set, it is nil until resume, and stays nil if the gradient is zero.
+	// backward computes the gradient. If groups is set, it is created only when the backward pass begins, and stays
+	// nil if the gradient is zero.
 	backward *model.Backward
 	loss     float32
 
@@ -161,7 +163,8 @@ func (p *pass) Forward(bucket int) error {
 
 func (p *pass) SetOutputGradient(gradient []float32) { p.groups.SetWeights(gradient) }
 
-// resume sets p.backward if the loss compares rows. For other tasks, Start has already set it.
+// resume prepares the backward pass of a loss that compares rows, by getting p.backward from p.groups. For other
+// losses it does nothing, because Start has already set p.backward.
 func (p *pass) resume() (err error) {
 	if p.groups != nil {
 		p.backward, err = p.groups.Backward()
@@ -194,7 +197,7 @@ func (p *pass) BackwardOnDevice(noise rng.Key) (exps []byte, err error) {
 	return p.kept.Exponents(), nil
 }
 
-// freeGradient frees a kept gradient that was not quantized.
+// freeGradient frees the gradient that BackwardOnDevice has left on the device, unless Quantize has consumed it.
 func (p *pass) freeGradient() error {
 	if p.kept == nil {
 		return nil

@@ -19,7 +19,7 @@ import (
 // Options describe the job of a Set.
 type Options struct {
 	Settings      model.Settings // the job's settings, with BaseModel set to a directory on this machine
-	AllowPrograms bool           // whether the job's graders may run its user's code
+	AllowPrograms bool           // whether graders may execute programs that the job's submitter supplies
 	Log           *slog.Logger
 }
 
@@ -29,12 +29,13 @@ type Set struct {
 
 	devices     []*device
 	objective   *groups.Objective // nil unless the loss compares several rows of an example
-	activations int64             // the memory of a running lane in bytes, or 0 if only one lane is open at a time
+	activations int64             // bytes of activations per lane; left at 0 if lanes never overlap in time
 	testBatch   TestBatch
-	freeMemory  func() // on its first call, returns the memory used for loading to the operating system
+	freeMemory  func() // returns the garbage from loading the model to the OS; only its first call acts
 }
 
-// NewSet returns a device for each session. The sessions must share their parameters on the host (Model.NewSessionBeside).
+// NewSet returns a set with one device for each session. The sessions must share one copy of the parameters on the
+// host, as those made by Model.NewSessionBeside do.
 func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 	s := &Set{freeMemory: sync.OnceFunc(debug.FreeOSMemory)}
 	first := sessions[0]
@@ -89,13 +90,15 @@ func NewSet(sessions []*model.Session, o Options) (*Set, error) {
 type TestBatch struct {
 	Rows      int
 	Lengths   []int
-	TargetLen int // the length of the decoder's rows
+	TargetLen int // the length of the target sequences, for an encoder-decoder model
 	Seed      uint64
 }
 
-// Fingerprint hashes each device's results on the test batches, and checks that the device quantizes like q. Devices
-// that fail or disagree are removed from the pool; engine.Pool.KeepMatching says how jobFingerprint affects that. It
-// returns the fingerprint of the remaining devices, and records the results that their self-tests must reproduce.
+// Fingerprint tests all devices, removes the faulty ones from the pool, and returns the fingerprint of the others. It
+// also records the results that their later self-tests must reproduce.
+//
+// A device is faulty if a test batch fails on it, if it quantizes differently from the host's quantizer q, or if it
+// has the wrong fingerprint. The right one is jobFingerprint if any device has it, and otherwise the most common one.
 func (s *Set) Fingerprint(b TestBatch, q allreduce.Quantizer, jobFingerprint string) ([32]byte, error) {
 	s.testBatch = b
 

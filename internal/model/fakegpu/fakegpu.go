@@ -1,8 +1,8 @@
 // Package fakegpu makes a backend on the host behave like a GPU, so that the code for devices can run without one.
 //
-// The fake GPU shares no buffers with the host, and fails as a device does when its memory is full. It multiplies
-// bfloat16 factors with float32 sums, and computes what cuDNN's flash attention is documented to compute. It shows
-// nothing about a real device's speed or bits.
+// The fake GPU shares no buffers with the host, and fails as a device does when its memory is full. Its bfloat16
+// matmuls accumulate in float32, and it computes what cuDNN's flash attention is documented to compute. It does not
+// reproduce a real device's speed or exact rounding.
 package fakegpu
 
 import (
@@ -14,7 +14,8 @@ import (
 	"github.com/gomlx/compute/shapes"
 )
 
-// device is a fake GPU. It counts the bytes of its buffers independently of package offload.
+// device is a fake GPU. It keeps its own count of the memory in use, so that a mistake in the accounting of package
+// offload leads to an out-of-memory error, as on a real GPU.
 type device struct {
 	compute.Backend
 	limit     int64
@@ -146,14 +147,15 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	execute := func() ([]compute.Buffer, error) { return p.Executable.Execute(onHost, donate, number) }
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
 
-	// Release what was allocated, except for the outputs.
+	// The reservation above covered scratch memory and outputs. Release it, except for the outputs, which live on.
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
 		outputs[i] = &buffer{Buffer: b, device: d, size: size}
 		need -= size
 	}
 	if err == nil {
-		// The memory of the donated inputs now belongs to outputs.
+		// The program has consumed the donated inputs. Release their bytes here, and set their sizes to 0, so that
+		// Finalize does not release them a second time.
 		for _, b := range donated {
 			need += b.size
 			b.size = 0

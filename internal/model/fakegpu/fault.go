@@ -18,7 +18,7 @@ import (
 type Fault struct {
 	device int
 	after  int64  // number of programs that run correctly first
-	kind   string // a key of faults
+	kind   string // how the device misbehaves: "fail", "hang", "abort", "slow" or "wrong"
 }
 
 // execution runs a program on the host.
@@ -65,7 +65,7 @@ func (f Fault) Of(device int) Fault {
 	return f
 }
 
-// run runs a device's nth program, counted from 1.
+// run executes the device's nth program, counted from 1. It injects the fault once n exceeds f.after.
 func (f Fault) run(n int64, host compute.Backend, execute execution) ([]compute.Buffer, error) {
 	if f.kind == "" || n <= f.after {
 		return execute()

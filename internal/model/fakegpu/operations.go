@@ -39,7 +39,8 @@ func (f function) FusedScaledDotProductAttention(
 	p := f.weights(q, k, layout, c)
 	output := f.toBFloat16(f.matmul(p, 3, v, 2))
 
-	// cuDNN returns softmax statistics [B, H, T] for the backward pass. The fake ignores them, so only the shape matters.
+	// cuDNN also returns softmax statistics [B, H, T] for the backward pass. The fake backward pass recomputes the
+	// softmax instead, so any tensor of that shape will do.
 	state := must(f.ReduceMax(p, 3))
 	return output, []compute.Value{state}, nil
 }
@@ -108,7 +109,7 @@ func (f function) toBFloat16(x compute.Value) compute.Value {
 	return must(f.ConvertDType(x, dtypes.BFloat16))
 }
 
-// failure is the panic value of must. The function catch recovers it, and turns it back into an error.
+// failure wraps the error with which must() panics, so that a deferred catch() can tell it from other panics.
 type failure struct{ error }
 
 func must[T any](x T, err error) T {

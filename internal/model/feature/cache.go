@@ -43,8 +43,9 @@ type Encoder struct {
 // length is padded to full size, so larger batches would waste more work.
 const batchTokens = 512
 
-// BatchRows returns the batch size for texts that are padded to the given length. It is 1 on the Go backend, which
-// rounds the last rows of a matmul differently. A text's vector would otherwise depend on its position in the batch.
+// BatchRows returns the batch size for texts that are padded to the given length. The Go backend rounds the last rows
+// of a matmul differently from the others, so a text's vector would depend on its position in the batch. On that
+// backend, the batch size is therefore 1.
 func (e Encoder) BatchRows(length int) int {
 	if e.Backend == backend.Go {
 		return 1
@@ -52,7 +53,7 @@ func (e Encoder) BatchRows(length int) int {
 	return max(1, batchTokens/length)
 }
 
-// textID is the hash of a text's tokens and segments.
+// textID identifies a text in the cache. It hashes the tokens and, for a pair of texts, where each one starts.
 type textID = [sha256.Size]byte
 
 func idOf(x shard.Example) textID {

@@ -67,8 +67,8 @@ func isNotFinite(x float32) bool {
 	return math.IsNaN(float64(x)) || math.IsInf(float64(x), 0)
 }
 
-// read maps a cache file into memory, and fills the gaps in e.Texts from it. To save time, it verifies the hash only
-// if the file contains a needed text. It removes a damaged file.
+// read maps a cache file into memory, and takes from it the vectors that e.Texts still lacks. To save time, it verifies
+// the file's hash only if the file contains such a vector. It removes a damaged file.
 func (e *Encoded) read(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -105,7 +105,7 @@ func (e *Encoded) read(path string) error {
 	return nil
 }
 
-// parseTexts parses the content of a file before its hash. ok is false if a text is empty or truncated.
+// parseTexts parses the records of a cache file, without the trailing hash. ok is false if a record is empty or truncated.
 func parseTexts(data []byte) (texts map[textID][]float32, ok bool) {
 	texts = map[textID][]float32{}
 	for len(data) >= headerSize {

@@ -34,12 +34,12 @@ type Classifier struct {
 	Task      tasks.Task        `json:"task_type"`
 	Base      string            `json:"base_model"`
 	BaseHash  string            `json:"base_sha256"`
-	BaseBits  int               `json:"base_bits,omitempty"` // see job.Model.BaseBits
+	BaseBits  int               `json:"base_bits,omitempty"` // quantization of the base model: 4 or 8 bits, or 0 for none
 	Pooling   string            `json:"pooling"`
 	Kind      tasks.LinearModel `json:"classifier"`
 	Labels    []string          `json:"labels"`
 	C         float64           `json:"c"`                   // inverse regularization strength
-	Threshold float64           `json:"threshold,omitempty"` // see job.Objective
+	Threshold float64           `json:"threshold,omitempty"` // decision threshold of a binary or multi-label classifier
 	job.InputFormat
 
 	// The outputs are weights·x + bias, with weights [outputs, width]. A binary classifier has a single output, the
@@ -112,7 +112,8 @@ func (t *training) labeled(examples []shard.Example, texts [][]float32) (vectors
 	return vectors, labels
 }
 
-// target decodes an example's labels from a shard: a class index, or for a regression the bits of a float32.
+// target returns an example's class index, or its target value in a regression. Shards store labels as int32, so for
+// a regression, labels[0] holds the bits of a float32.
 func (c *Classifier) target(labels []int32) float64 {
 	if c.Task.Output() == tasks.Number {
 		return float64(math.Float32frombits(uint32(labels[0])))
@@ -182,8 +183,9 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 	return fmt.Sprintf("logistic regression with C %g, %s %.4f in cross-validation", strength, measured, loss), nil
 }
 
-// chooseRidge fits a ridge regression. It standardizes the targets, because the solver's gradient tolerance is
-// absolute. It then converts the weights and the mean squared error back to the targets' original scale.
+// chooseRidge fits a ridge regression, and returns its weights, its C and its mean squared error in cross-validation.
+// The solver stops when the gradient falls below a fixed threshold, which would happen too early with very small
+// targets. The targets are therefore standardized, and the results are converted back to the original scale.
 func chooseRidge(
 	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
 ) (w []float64, strength, squared float64, err error) {
@@ -352,16 +354,16 @@ func (c *Classifier) read(files *safetensors.Dir) error {
 	return errors.Join(files.Float32("output.weight", c.weights), files.Float32("output.bias", c.bias))
 }
 
-// Fit fits the linear model of a task to arbitrary rows, with a quick search for the regularization strength.
-// labels holds the labels of each row, encoded as in a shard. The result has no base model, and is only meant
-// for calling Scores.
+// Fit fits the linear model of a task to features that the caller supplies, such as TF-IDF vectors, with a quick search
+// for the regularization strength. labels holds each row's class indexes, or for a regression the bits of a float32.
+// The result has no base model, and is only meant for calling Scores.
 func Fit(rows linear.Rows, labels [][]int32, settings model.Settings) (*Classifier, error) {
 	c := &Classifier{Task: settings.TaskType, Labels: settings.Labels}
 	_, err := c.fit(rows, labels, settings, linear.Search{Seed: settings.Seed, Quick: true})
 	return c, err
 }
 
-// Scores returns the Outputs of each row.
+// Scores returns, for each row, the logit of each class, or a regression's predicted value.
 func (c *Classifier) Scores(rows linear.Rows) [][]float64 {
 	m := linear.Model{Classes: max(1, len(c.Labels))}
 	for o, bias := range c.bias {

@@ -23,7 +23,7 @@ var (
 	llama  = architecture{name: "llama", activations: "silu swish", ropeTypes: "default linear yarn llama3"}
 	gemma3 = architecture{name: "gemma3", activations: "gelu_pytorch_tanh gelu_new gelu_fast", ropeTypes: "default linear"}
 
-	// architectures lists the supported values of model_type.
+	// architectures maps each supported model_type of config.json to llama.cpp's architecture for it.
 	architectures = map[string]architecture{
 		"llama":       llama,
 		"mistral":     llama,
@@ -124,7 +124,8 @@ func (c config) plainRotary(ropeType string) nn.Rotary {
 		OriginalMaxPositionEmbeddings: r.OriginalMaxPositionEmbeddings,
 	}
 
-	rotary, _ := plain.Rotary(c.full.HeadDim, c.MaxPositionEmbeddings) // The decoder has checked these values.
+	// The error is ignored, because package decoder validated these values when it parsed config.json.
+	rotary, _ := plain.Rotary(c.full.HeadDim, c.MaxPositionEmbeddings)
 	return rotary
 }
 

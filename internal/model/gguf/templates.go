@@ -18,7 +18,7 @@ import (
 
 const (
 	templateFile    = "chat_template.jinja"
-	templateKey     = "tokenizer.chat_template" // metadata key of the default template; other templates append ".NAME"
+	templateKey     = "tokenizer.chat_template" // GGUF metadata key of the default template; other keys end in ".NAME"
 	defaultTemplate = "default"
 )
 

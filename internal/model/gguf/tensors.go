@@ -38,8 +38,9 @@ var moduleNames = map[nn.Role]string{
 const norms = nn.AttentionNorm | nn.PostAttentionNorm | nn.QueryNorm | nn.KeyNorm | nn.FeedForwardNorm | nn.PostFeedForwardNorm |
 	nn.FinalNorm
 
-// tensors returns a GGUF tensor for each parameter of the model in dir. The values are read from files on demand.
-// Matrices get the requested type, or f16 if their rows cannot be divided into whole quantization blocks.
+// tensors returns a GGUF tensor for each parameter of the model in dir. The values are not read until they are needed.
+// Two-dimensional tensors get the element type given by the argument matrices, or f16 if their rows cannot be
+// divided into whole quantization blocks. All other tensors are f32.
 func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all []tensor, err error) {
 	params, err := model.ParamsIn(dir, model.Options{})
 	if err != nil {

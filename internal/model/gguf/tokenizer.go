@@ -81,7 +81,8 @@ type tokenizerFile struct {
 }
 
 // describeTokenizer adds the tokenizer and the chat templates to the metadata.
-// size is the model's vocab_size, which may exceed the number of the tokenizer's tokens.
+// size is the model's vocab_size, which may exceed the number of the tokenizer's tokens. chat says whether the model
+// is for conversations, which decides how leading spaces are handled where llama.cpp cannot match the tokenizer.
 func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
 	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
@@ -127,7 +128,8 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		case a.Special:
 			kind = controlToken
 		case f.Model.ByteFallback && strings.Trim(a.Content, "▁") == "":
-			// These tokens are Gemma's indentation. llama.cpp would print a userToken literally, instead of as spaces.
+			// Gemma encodes indentation with added tokens that consist only of "▁", SentencePiece's symbol for a space.
+			// llama.cpp would print a userToken literally, so mark them as normal tokens, which it prints as spaces.
 			kind = normalToken
 		}
 		errs = append(errs, set(a.ID, a.Content, kind))
@@ -165,8 +167,8 @@ var phi3Name = regexp.MustCompile(`(?i)(phi)-?3`)
 //
 // The name affects tokenization. GGUF cannot express that a token strips the whitespace after it (rstrip), so
 // llama.cpp enables this for the special tokens of any model whose name contains "phi3" or "phi-3". It then fails
-// unless the vocabulary contains Phi-3's special tokens. describeName therefore breaks up an accidental match in
-// the name, and appends "(Phi-3)" only if the tokenizer needs the stripping and has those tokens.
+// unless the vocabulary contains Phi-3's special tokens. describeName therefore rewrites any "phi3" in the name
+// as "phi 3", and appends "(Phi-3)" only if the tokenizer needs the stripping and has those tokens.
 func (f tokenizerFile) describeName(m *metadata, name string, tokens []string) {
 	name = phi3Name.ReplaceAllString(name, "$1 3")
 
@@ -225,7 +227,9 @@ func (f tokenizerFile) merges() []string {
 	return all
 }
 
-// scoresOf returns the scores of SentencePiece's tokens. A token that an earlier merge produces has a higher score.
+// scoresOf converts a list of BPE merges to one score per token, which is how SentencePiece expresses the order of
+// merges. The token produced by the first merge scores -1, that of the second -2, and so on. A token that no merge
+// produces scores 0.
 func scoresOf(tokens, merges []string) []float32 {
 	first := map[string]int{}
 	for i, merge := range merges {
@@ -243,7 +247,7 @@ func scoresOf(tokens, merges []string) []float32 {
 
 // preTokenizerName returns the value of tokenizer.ggml.pre for a pre-tokenizer.
 func preTokenizerName(raw json.RawMessage) (string, error) {
-	// The signatures are distinct, so the order of the map does not matter.
+	// At most one known pre-tokenizer can match, so the map's random iteration order does not matter.
 	for name, known := range preTokenizers {
 		want, err := json.Marshal(known)
 		if err == nil && signature(want) == signature(raw) {
@@ -292,7 +296,8 @@ func (f tokenizerFile) describeRoles(m *metadata, dir string, tokens []string) e
 		}
 	}
 
-	// If add_bos_token is missing, assume that the BOS token is added if the post-processor mentions it.
+	// If tokenizer_config.json has no add_bos_token, guess its value: a post-processor that mentions the BOS token
+	// probably adds it to each text.
 	bos := specialTokenText(config["bos_token"])
 	addBOS := string(config["add_bos_token"]) == "true"
 	if config["add_bos_token"] == nil {

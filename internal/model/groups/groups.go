@@ -4,10 +4,11 @@
 // A lane reads its rows from the tokenized dataset or, for GRPO, samples and grades them. It sorts the rows by
 // length, divides them into batches, and runs the forward pass of each batch to get the outputs y. The task's
 // objectives.GroupLoss then computes w = d loss / d y on the host. This package calls w the weights, because the
-// backward pass differentiates the weighted sum w·y. With in-batch negatives the loss needs the outputs of all
-// lanes, so the caller gathers them between the two passes.
+// backward pass differentiates the weighted sum w·y, which by the chain rule has the same gradient as the loss. With
+// in-batch negatives the loss needs the outputs of all lanes, so the caller gathers them between the two passes.
 //
-// Errors may come from the caller's yield function or from a grader. Do not treat those as a fault of the device.
+// The caller passes in a callback, yield, which can abort a lane by returning an error. Graders can fail too. An
+// error from this package therefore does not always mean that the device is faulty.
 package groups
 
 import (
@@ -40,11 +41,11 @@ type Lane struct {
 	session  *model.Session
 	dropout  rng.Key
 	groups   []objectives.Group
-	rows     []*objectives.Row // the rows that the passes compute, in batch order
+	rows     []*objectives.Row // the rows that are run through the model, in their order in batches
 	batches  []shard.Batch
 	counters allreduce.Counters
 	backward *model.Backward // nil if there are no batches, and after Free
-	weighted bool            // whether backward.SetWeights has been called
+	weighted bool            // whether backward has been given d loss / d y
 }
 
 // Forward runs the forward pass of a lane. It also computes the loss, except for a task with in-batch negatives,
@@ -105,7 +106,8 @@ func rowsOf(groups ...objectives.Group) (rows []*objectives.Row) {
 }
 
 // Sample returns num_generations graded answers for each prompt of a batch. In an evaluation it returns one greedy
-// answer instead. The random numbers are derived from the prompt's position in the job.
+// answer instead. Each answer's random numbers depend only on the seed, the answer's index and the prompt's position
+// in the order of training examples, so every node would sample the same answers.
 func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yield func() error) ([]objectives.Group, error) {
 	c := o.Settings.Sampling(b.Len, evaluation)
 	c.Yield = yield
@@ -172,8 +174,8 @@ func (l *Lane) layOut(settings model.Settings) {
 		}
 	}
 
-	// A device that quantizes the gradients itself needs a gradient for every lane, even one of zeros. So if all
-	// groups were skipped, compute the first one anyway.
+	// When gradients are quantized on the device instead of the host, every lane has to leave a gradient there, even
+	// if it is all zeros. So if all groups were skipped, compute the first one anyway.
 	isTraining := l.dropout != rng.Key{}
 	if l.rows == nil && l.session.QuantizesOnDevice() && isTraining {
 		l.rows = rowsOf(l.groups[0])
@@ -190,8 +192,8 @@ func (l *Lane) layOut(settings model.Settings) {
 	}
 }
 
-// eachRow calls use with each row and that row's part of values. values holds one flattened [rows, width] matrix
-// for each batch.
+// eachRow calls the function use for each row, with the part of values that belongs to the row. values holds one
+// flattened [rows, width] matrix for each batch. For a task that generates text, the part covers only the answer.
 func (l *Lane) eachRow(values [][]float32, use func(r *objectives.Row, values []float32)) {
 	for i, r := range l.rows {
 		batchSize := l.batches[0].Rows
@@ -247,7 +249,7 @@ func (o Objective) BatchLoss(batches []shard.Batch, outputs [][]float32) ([][]fl
 // Counters returns the lane's loss and metrics. They are zero if BatchLoss computes the loss.
 func (l *Lane) Counters() allreduce.Counters { return l.counters }
 
-// Outputs returns the outputs of all rows, in the order of the batch.
+// Outputs returns the concatenated outputs of all rows, in the order of the batch that was passed to Forward.
 func (l *Lane) Outputs() (all []float32) {
 	for _, r := range rowsOf(l.groups...) {
 		all = append(all, convert[float32](r.Outputs)...)
@@ -255,7 +257,8 @@ func (l *Lane) Outputs() (all []float32) {
 	return all
 }
 
-// SetWeights sets the gradient of the loss with respect to each of Outputs.
+// SetWeights sets the gradient of the loss with respect to the lane's outputs. weights has the same layout as the
+// result of Outputs.
 func (l *Lane) SetWeights(weights []float32) {
 	for _, r := range rowsOf(l.groups...) {
 		r.Gradient = convert[float64](weights[:len(r.Outputs)])
@@ -263,8 +266,9 @@ func (l *Lane) SetWeights(weights []float32) {
 	}
 }
 
-// Backward returns the backward pass, or nil if the gradient is zero. After Free it first repeats the forward
-// pass, which gives the same bits (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
+// Backward returns the lane's backward pass, ready to run, or nil if the gradient is zero. If Free has discarded the
+// activations, Backward first repeats the forward pass, which gives bit-identical results. This is gradient caching
+// (Gao et al., 2021, https://arxiv.org/abs/2101.06983).
 func (l *Lane) Backward() (_ *model.Backward, err error) {
 	if l.weighted || len(l.batches) == 0 {
 		return l.backward, nil
@@ -286,7 +290,7 @@ func (l *Lane) Backward() (_ *model.Backward, err error) {
 	return l.backward, l.backward.SetWeights(weights)
 }
 
-// Free frees the activations of the passes.
+// Free releases the lane's activations. The outputs and their gradients are kept, so Backward can still be called.
 func (l *Lane) Free() error {
 	b := l.backward
 	l.backward = nil

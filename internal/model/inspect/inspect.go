@@ -26,9 +26,11 @@ import (
 const (
 	Adapter    = "adapter"
 	Model      = "model"
-	Classifier = "classifier"   // a classifier that was trained with `method: feature`
-	Words      = "bag of words" // a classifier without a language model; its Report has Kind Classifier and Method Words
-	Run        = "run"
+	Classifier = "classifier" // a classifier that was trained with `method: feature`
+	// Words is a classifier without a language model. Only KindOf returns it as a kind: a Report lists such a
+	// directory as a Classifier whose Method is Words.
+	Words = "bag of words"
+	Run   = "run"
 )
 
 // kinds lists the file that identifies each kind of directory. The first match counts.
@@ -59,7 +61,7 @@ type Report struct {
 	Format string `json:"format,omitempty"` // the file layout: PEFT or AdapterHub
 	Method string `json:"method,omitempty"`
 	Base   string `json:"base_model,omitempty"` // the base model, as the adapter names it
-	// Task and Labels describe a model or an adapter, as in a recipe.
+	// Task and Labels are the task and the class names of a model or an adapter, spelled as in a recipe.
 	Task   tasks.Task `json:"task_type,omitempty"`
 	Labels []string   `json:"labels,omitempty"`
 	// Threshold is the decision threshold that is stored with a classifier.
@@ -67,7 +69,7 @@ type Report struct {
 	// Section holds an adapter's hyperparameters in the form of a recipe's section for the method, such as `lora:`.
 	// For a classifier it holds the contents of feature.json.
 	Section json.RawMessage `json:"section,omitempty"`
-	// InitSHA256 is the init_sha256 of a job that starts from the adapter.
+	// InitSHA256 is the hash that a recipe can give as init_sha256, to verify that it starts from exactly this adapter.
 	InitSHA256 string `json:"init_sha256,omitempty"`
 
 	// These fields describe a model.
@@ -87,7 +89,7 @@ type Report struct {
 	// These fields describe the weights, if the directory has any.
 	Parameters int      `json:"parameters,omitempty"` // number of parameters; shared tensors count once
 	Bytes      int64    `json:"bytes,omitempty"`
-	SHA256     string   `json:"sha256,omitempty"` // the weights files' hash: adapter_sha256 of an export
+	SHA256     string   `json:"sha256,omitempty"` // hash of the weights files, which a run records as adapter_sha256
 	Tensors    []Tensor `json:"tensors,omitempty"`
 
 	Jobs []Job `json:"jobs,omitempty"` // a run's jobs

@@ -66,7 +66,8 @@ func (r *Report) readModel() {
 	if r.Labels != nil {
 		r.Task = model.OwnTask(r.Dir)
 	}
-	// The error is ignored here, because describeModel reports it.
+	// ReadTask fails only if the model's metadata file is unreadable or invalid. describeModel reads the threshold
+	// from the same file and reports the error then, so it is ignored here.
 	if task, _ := export.ReadTask(r.Dir); task != "" {
 		r.Task = task
 	}

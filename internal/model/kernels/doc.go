@@ -1,8 +1,8 @@
 // Package kernels computes matmuls and sums for XLA's CPU plugin, in a defined order.
 //
-// Float additions round, so their order changes the result. XLA and every BLAS choose it by the
-// processor, the shapes and the number of threads. These kernels do not, and give the same bits with
-// AVX2, AVX-512 and NEON, on any number of threads.
+// Floating-point additions round, so their order changes the result. XLA and every BLAS choose the order depending
+// on the processor, the shapes and the number of threads. These kernels always use the same order, and so give
+// bit-identical results with AVX2, AVX-512 and NEON, on any number of threads.
 //
 // The package also has a kernel that dequantizes 4-bit weights. It gives the same bits as XLA's own loop, but is faster.
 //
@@ -26,8 +26,8 @@
 // have the algorithms, a file for each instruction set has their vector operations, and ffi.c connects them to
 // XLA. Package backend puts the calls into the graph.
 //
-// A matmul runs on the thread that runs its program. If XLA's pool has more threads than there are batches being
-// computed, the idle threads take some of its columns.
+// A matmul runs on the thread that executes the XLA program containing it. If XLA's pool has more threads than there
+// are batches being computed, the idle threads help by computing some columns of the result.
 //
 // The package is empty unless the build has cgo, for Linux on amd64 or arm64.
 package kernels

@@ -15,7 +15,7 @@ import (
 )
 
 // MaxISAEnv is the environment variable that names the best instruction set that the kernels may use. For example,
-// "avx2" disables AVX-512. It changes the speed, not the bits.
+// "avx2" disables AVX-512. It affects only the speed, never the results.
 const MaxISAEnv = "CARILLON_MAX_ISA"
 
 // An ISA is an instruction set and its kernels.
@@ -45,7 +45,7 @@ func Best() (*ISA, error) {
 
 func (isa ISA) String() string { return isa.Name }
 
-// Use makes all calls in this process use these kernels. It may be called while programs run.
+// Use switches the whole process to the kernels of this instruction set. It may be called while XLA programs run.
 func (isa ISA) Use() { C.carillon_use(isa.kernels) }
 
 // Available returns the names of the instruction sets that this processor has, the fastest first.

@@ -115,7 +115,7 @@ func (d driver) attribute(device, attribute C.int) (int, error) {
 
 // memory returns the free and the total bytes of a device.
 func (d driver) memory(device C.int) (free, total int64, err error) {
-	// The current CUDA context is a property of the thread.
+	// CUDA keeps a current context for each OS thread, so this goroutine must not move to another thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 
@@ -170,7 +170,8 @@ func (d driver) call(name string, invoke func(function unsafe.Pointer) C.int) er
 
 // errorName returns the name of a CUresult, such as CUDA_ERROR_OUT_OF_MEMORY.
 func (d driver) errorName(result C.int) string {
-	// Every function of the toolkit's stub library fails with this code, even cuGetErrorName.
+	// The CUDA toolkit ships a stub of libcuda, meant only for linking. All its functions fail with this code,
+	// including cuGetErrorName, so the code's name has to be spelled out here.
 	const stubLibrary = 34
 	if result == stubLibrary {
 		return "CUDA_ERROR_STUB_LIBRARY"

@@ -23,7 +23,7 @@ import (
 // dependencies. Carillon's programs do not need cuFFT, cuSOLVER or cuSPARSE.
 var libraries = []string{
 	"cu13/lib/libcudart.so.13",
-	"cu13/lib/libnvrtc-builtins.so.13.*", // NVRTC loads it for each compilation, and has no search path of its own
+	"cu13/lib/libnvrtc-builtins.so.13.*", // NVRTC needs this to compile, but would not find it by itself
 	"cu13/lib/libnvrtc.so.13",
 	"cu13/lib/libnvJitLink.so.13",
 	"cu13/lib/libcublasLt.so.13",
@@ -69,9 +69,10 @@ func Preload(dir string) (missing []string, err error) {
 	return missing, nil
 }
 
-// checkComplete returns an error if a program or a library is truncated. It would crash the process that loads it.
+// checkComplete returns an error if the executable or library at path is truncated, because loading such a file
+// would crash the process.
 func checkComplete(path string) error {
-	// Opening reads the section headers, which are at the end of the file.
+	// elf.Open reads the section headers, which are at the end of the file, so a truncated file gives an EOF error.
 	f, err := elf.Open(path)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%s is truncated; delete the plugin's directory, and install it again", path)
@@ -87,7 +88,7 @@ type library struct{ handle unsafe.Pointer }
 
 // open loads a library by its path or its name. The error is the dynamic loader's.
 func open(name string, mode C.int) (library, error) {
-	runtime.LockOSThread() // Each thread has its own dlerror.
+	runtime.LockOSThread() // dlerror must run on the same thread as the dlopen that failed.
 	defer runtime.UnlockOSThread()
 
 	text := C.CString(name)

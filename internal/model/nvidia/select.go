@@ -13,7 +13,7 @@ type GPU struct {
 	Number      int // index among the GPUs that this process sees
 	Name        string
 	Capability  float64 // the compute capability, such as 8.9
-	Total, Free int64   // bytes; Free is what remains beside this process's CUDA context
+	Total, Free int64   // memory in bytes; Free excludes what this process's CUDA context takes
 	Exclusive   bool    // whether the compute mode allows only one process at a time
 	Watchdog    bool    // whether the GPU drives a display, so that the driver ends kernels that take seconds
 	Err         error   // why this process cannot use the GPU, or nil
@@ -35,7 +35,8 @@ const (
 	ProcessBytes = contextBytes + libraryBytes
 )
 
-// Usable returns how many bytes of the free memory may hold tensors.
+// Usable returns how many bytes of the free memory may hold tensors. It leaves libraryBytes for NVIDIA's libraries,
+// but never more than a third of the free memory.
 func (g GPU) Usable() int64 { return max(g.Free-libraryBytes, g.Free*2/3) }
 
 // memory describes the GPU's free and occupied memory, for messages.
@@ -48,7 +49,7 @@ func (g GPU) memory() string {
 // runs only on the GPU model that it was compiled for, and different GPU models do not give bit-identical results.
 type Selection struct {
 	GPUs   []GPU
-	Unused []string // a sentence for each other GPU, with the reason
+	Unused []string // a message for each GPU that was not selected, which says why
 }
 
 // Fullest returns the selected GPU with the least free memory. That GPU limits all others, because XLA takes the
@@ -86,8 +87,8 @@ type Criteria struct {
 }
 
 // Select chooses the GPU model whose working GPUs have the most memory in total, and returns those GPUs. It
-// compares total memory and not free memory, because a resumed job must get the GPU model that it began on. If no
-// GPU is usable, the error says what is wrong with each.
+// compares total memory, because free memory varies over time, and a resumed job must get the GPU model that it
+// began on. If no GPU is usable, the error says what is wrong with each.
 func (m Machine) Select(c Criteria) (Selection, error) {
 	if c.CUDA13 && m.CUDAVersion < 13000 {
 		return Selection{}, oldDriverError(fmt.Sprintf("supports CUDA %d.%d", m.CUDAVersion/1000, m.CUDAVersion%1000/10))
@@ -125,7 +126,7 @@ func (m Machine) Select(c Criteria) (Selection, error) {
 	return s, nil
 }
 
-// checkGPU returns an error if g cannot train together with the best GPU.
+// checkGPU returns an error if g cannot train together with best, the emptiest GPU of the chosen GPU model.
 func (c Criteria) checkGPU(g, best GPU) error {
 	if err := g.problem(c.CUDA13); err != nil {
 		return err

@@ -36,7 +36,7 @@ func List(ctx context.Context) ([]SMIDevice, error) {
 
 	const query = "--query-gpu=name,compute_cap,memory.total,driver_version"
 
-	// GKE and WSL 2 have nvidia-smi in directories of their own.
+	// GKE and WSL 2 install nvidia-smi in directories that may not be in PATH, so try those too.
 	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} {
 		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
 		cmd.WaitDelay = time.Second
@@ -71,7 +71,7 @@ var driverVersion = regexp.MustCompile(`\b\d{3}\.\d+(\.\d+)?`)
 // DriverVersion returns the version of NVIDIA's kernel module, or "" if it is not known. root is the directory
 // that contains sys and proc, normally "/".
 func DriverVersion(root string) string {
-	// gVisor has only the file in /proc.
+	// Try /proc as well as /sys, because the file in /sys does not exist in a gVisor sandbox.
 	for _, file := range []string{"sys/module/nvidia/version", "proc/driver/nvidia/version"} {
 		text, _ := os.ReadFile(filepath.Join(root, file))
 		if version := driverVersion.Find(text); version != nil {
@@ -84,8 +84,9 @@ func DriverVersion(root string) string {
 // brokenDriver matches the errors of nvidia-smi that mean that CUDA will fail too.
 var brokenDriver = regexp.MustCompile(`version mismatch|couldn't communicate with the NVIDIA driver`)
 
-// Check returns an error if the pinned CUDA plugin cannot work on this machine: the driver is broken or too old,
-// or every GPU is too old. This saves the user a useless download of 2 GB. root is passed to DriverVersion.
+// Check returns an error if the version of XLA's CUDA plugin that Carillon pins cannot work on this machine: the
+// driver is broken or too old, or every GPU is too old. This saves the user a useless download of 2 GB. root is the
+// directory that contains sys and proc, normally "/".
 func Check(ctx context.Context, root string) error {
 	gpus, err := List(ctx)
 	if err != nil && brokenDriver.MatchString(err.Error()) {

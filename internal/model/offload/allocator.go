@@ -9,14 +9,15 @@ import (
 	"github.com/gomlx/compute"
 )
 
-// Allocator is XLA's BFC allocator for a GPU. A Device checks that an allocation will succeed before making it,
-// because a failure is costly: the allocator waits for ten seconds before it refuses, and XLA never frees what it
-// had already allocated for that program.
+// Allocator shows the state of XLA's memory allocator for a GPU, the BFC (best fit with coalescing) allocator.
+// A Device uses it to check that an allocation will succeed before making it, because a failure is costly: the
+// allocator waits for ten seconds before it refuses, and XLA never frees what it had already allocated for the
+// program that failed.
 type Allocator interface {
 	Stats() AllocatorStats
 	// Address returns where a buffer of the backend starts.
 	Address(compute.Buffer) int64
-	// Launched returns a channel with a buffer of one, which receives a value when a program has allocated its memory.
+	// Launched returns a channel of capacity 1, which receives a value each time a program has allocated its memory.
 	Launched() <-chan struct{}
 }
 
@@ -41,7 +42,9 @@ const (
 // given size, not counting alignment.
 func InternalFragmentation(allocation int64) int64 { return min(allocation, maxInternalFragmentation) }
 
-// blockFor returns how large a free block must be for the allocations to succeed in any order.
+// blockFor returns how large a contiguous free block must be for allocations of these sizes to succeed in any order.
+// That is their aligned sum, plus a margin if there are several. Without the margin, the allocator could give one
+// of them the whole block instead of splitting it, and leave nothing for the rest.
 func blockFor(allocations ...int64) (bytes int64) {
 	var largest int64
 	var count int
@@ -85,9 +88,9 @@ func (d *Device) checkFree(sum, largest int64) error {
 		format(sum), format(largest), format(s.Free), format(s.LargestBlock))
 }
 
-// compact defragments the device's memory by evicting all buffers, even pinned ones. It then waits until a block
-// of the given size is free, or the device is empty. The caller must also hold d.running, so that no program is
-// using the buffers.
+// compact defragments the device's memory by evicting all buffers, even the inputs of a program that is about to run.
+// It then waits until a block of the given size is free, or the device is empty. The caller must also hold
+// d.running, so that no program is using the buffers.
 func (d *Device) compact(bytes int64) error {
 	d.awaitCopiesLocked()
 	for b := range d.resident {

@@ -5,16 +5,17 @@ package offload
 // counted in program executions, and doubles with each failure (exponential backoff).
 type budget struct {
 	bytes       int64 // the current budget; 0 means no limit
-	limit       int64 // the largest budget; 0 means no limit
+	limit       int64 // the initial budget, to which it grows back; 0 means no limit
 	backoff     int   // number of programs between two increases
-	sinceChange int   // programs since the last change
+	sinceChange int   // number of programs run since the budget last changed
 }
 
 const (
 	firstBackoff = 256 // about as many program executions as a few lanes need
 	maxBackoff   = 1 << 24
 
-	// unlimitedBytes exceeds the memory of any device. A budget that grows beyond it is reset to its limit.
+	// unlimitedBytes exceeds the memory of any device. Without a limit, a lowered budget would grow forever, so it is
+	// reset to 0 (no limit) once it passes this size.
 	unlimitedBytes = 1 << 50
 )
 

@@ -12,14 +12,14 @@ import (
 type role uint8
 
 const (
-	none    role = iota // below every buffer's role; as the upTo argument of a method, it forbids eviction
+	none    role = iota // no buffer has this role, so a method that may evict "up to none" evicts nothing
 	parked              // results that are not needed soon, such as activations saved for the backward pass
 	weights             // a model's weights
 	working             // all other inputs and results
 )
 
-// buffer is a tensor on the device, on the host, or on both. Its values do not change unless it is donated.
-// Device.mu guards its fields.
+// buffer is a tensor on the device, on the host, or on both. Its values do not change, unless it is donated to a
+// program, which lets the program overwrite it with an output. Device.mu guards its fields.
 type buffer struct {
 	device    *Device
 	shape     shapes.Shape
@@ -27,8 +27,8 @@ type buffer struct {
 	onDevice  compute.Buffer // the device's copy, or nil
 	host      func() any     // returns the values as a slice; nil if the host lacks them
 	pins      int            // number of operations that need the buffer to stay on the device
-	uploading bool           // whether the buffer is in Device.uploads
-	lastUse   uint64         // value of Device.clock at the last use
+	uploading bool           // whether a background upload of the buffer is queued or running
+	lastUse   uint64         // logical time of the last use (Device.clock), for the eviction order
 	address   int64          // address of onDevice, if the device has an Allocator
 }
 
@@ -96,7 +96,8 @@ func (d *Device) copyToHost(b *buffer, flat any) error {
 // fits reports whether the given number of additional bytes stays within the budget.
 func (d *Device) fits(bytes int64) bool { return d.budget.bytes == 0 || d.used+bytes <= d.budget.bytes }
 
-// hasRoom reports whether the additional bytes stay within the budget, and a contiguous block of the given size is free.
+// hasRoom checks both conditions for an allocation: the budget must allow the given number of additional bytes, and
+// the allocator must have a contiguous free range whose size is at least block.
 func (d *Device) hasRoom(bytes, block int64) bool { return d.fits(bytes) && d.hasBlock(block) }
 
 func (d *Device) reserve(bytes int64) {
@@ -176,7 +177,9 @@ func (d *Device) victim(upTo role) (first *buffer) {
 	return first
 }
 
-// evictsBefore implements the eviction order in the package comment.
+// evictsBefore reports whether a should be evicted before b. The lower role goes first, and within a role the least
+// recently used buffer. Weights are the exception: those with a copy on the host go first, and among equals the
+// most recently used. The package comment gives the reasons.
 func evictsBefore(a, b *buffer) bool {
 	switch {
 	case a.role != b.role:

@@ -115,7 +115,8 @@ func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 	}
 }
 
-// uploadInBackground queues buffers for upload. The caller must have checked them with fitsBesideCopies.
+// uploadInBackground queues buffers for upload. Background uploads never evict anything, so the caller must have
+// checked with fitsBesideCopies that there is room for them.
 func (d *Device) uploadInBackground(all []*buffer) {
 	idle := len(d.uploads) == 0
 	for _, b := range all {
@@ -127,7 +128,7 @@ func (d *Device) uploadInBackground(all []*buffer) {
 	}
 
 	if idle && len(d.uploads) > 0 {
-		go d.runUploads() // Finalize waits for it.
+		go d.runUploads() // The goroutine ends when the queue is empty, which Device.Finalize waits for.
 	}
 }
 

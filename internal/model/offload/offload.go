@@ -9,8 +9,8 @@
 //  1. Results that the caller has passed to Park, such as activations saved for the backward pass. The oldest go
 //     first, because the backward pass needs them last.
 //  2. Weights. Those with a copy on the host go first, because they need no download. Among equals, the most
-//     recently used go first. A model's blocks run in a cycle, so this keeps a fixed set of blocks on the device,
-//     and streams the others.
+//     recently used go first. A model's layers run in a cycle, so the layer that has just run is the last to be
+//     needed again. This keeps a fixed set of layers on the device, and streams the others.
 //  3. All other buffers, the least recently used first.
 //
 // If the free memory is fragmented, the Device instead evicts adjacent buffers, chosen so that the fewest bytes have
@@ -24,7 +24,8 @@
 //
 // An allocation can fail although the buffers should fit, for example because of another process. The Device then
 // lowers its memory budget for a while, and tries again. It returns the error only when nothing is left to evict.
-// It cannot retry a program with donated inputs, which the program may have overwritten: see ErrDonationLost.
+// It cannot retry a program with donated inputs, that is, inputs whose memory the program reuses for its outputs.
+// They may already be overwritten, so the caller gets ErrDonationLost, and has to compute them again.
 package offload
 
 import (
@@ -56,27 +57,27 @@ type Device struct {
 	used     int64 // bytes used by resident buffers and by the running program
 	resident map[*buffer]bool
 	next     []*buffer // buffers to prefetch during the next program
-	clock    uint64    // counts the uses of buffers
+	clock    uint64    // logical time, which advances with each use of a buffer
 	stats    Stats
 
-	firstAddress int64 // the lowest address that any buffer has had
+	firstAddress int64 // the lowest address that any buffer has had; taken as the start of the allocator's pool
 
 	uploads   []*buffer // queue of background uploads, the running one first; their bytes count as used
-	downloads int       // number of downloads that are running without mu
-	copied    sync.Cond // signals the end of each of these uploads and downloads
+	downloads int       // number of downloads in progress that have released mu while they copy
+	copied    sync.Cond // broadcast when a background upload or one of those downloads ends
 
 	staging  atomic.Pointer[[]uint64] // host memory that Borrow reuses
 	timeline *timeline.Recorder       // the recorder passed to Record, or nil
 	process  string                   // the device's name in the timeline
 }
 
-// Stats are counters since the Device was made. The host waits for the device once for each program and each download.
+// Stats describes a Device's memory use, and its activity since it was created.
 type Stats struct {
 	Up, Down            int64 // bytes copied to the device, and from it
 	Used                int64 // bytes on the device now
 	Peak                int64 // the maximum of Used, including the temporary memory of programs
 	Budget              int64 // bytes that may be in use now; 0 means no limit
-	Programs, Downloads int64
+	Programs, Downloads int64 // numbers of program runs and of downloads; each makes the host wait for the device
 	Compactions         int64 // how often all buffers were evicted because of fragmentation
 }
 
@@ -154,8 +155,8 @@ func (d *Device) BufferFromFlatData(_ compute.DeviceNum, flat any, shape shapes.
 	return b, err
 }
 
-// upload copies a buffer to the device. It calls done at the end with d.mu still held, so that no eviction can
-// happen in between.
+// upload copies a buffer to the device, and then calls the function done without releasing d.mu in between. That
+// lets done drop the host's copy safely: otherwise an eviction could come first, and the only copy would be lost.
 func (d *Device) upload(b *buffer, done func()) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -172,7 +173,7 @@ func (d *Device) upload(b *buffer, done func()) error {
 	if !d.hasBlock(b.size()) {
 		// Eviction has not freed a large enough block: a running program still holds memory, or XLA has not freed
 		// the evicted buffers yet. Wait for the program to finish, and defragment the memory if that does not help.
-		// d.mu is released meanwhile, because d.running must be locked first.
+		// d.mu is released meanwhile, because the lock order is d.running before d.mu.
 		d.mu.Unlock()
 		d.running.Lock()
 		defer d.running.Unlock()
@@ -216,7 +217,7 @@ func (d *Device) Move(flat any, shape shapes.Shape) compute.Buffer {
 	return b
 }
 
-// Park says that results are not needed for a while, so that they are evicted first.
+// Park marks program results as not needed for a while, which makes them the first buffers to be evicted.
 func (d *Device) Park(results []compute.Buffer) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -258,8 +259,8 @@ func (d *Device) retry(need int64, attempt func() error) error {
 
 		_, donated := err.(afterDonation)
 		if d.isCopying() {
-			// Buffers cannot be evicted while they are being copied. Wait for the copies, and if possible retry
-			// without lowering the budget.
+			// Buffers cannot be evicted while they are being copied, so wait for the copies. Then retry with the same
+			// budget, unless the failed program may have overwritten its donated inputs.
 			d.awaitCopiesLocked()
 			if !donated {
 				continue
@@ -283,6 +284,7 @@ func (d *Device) retry(need int64, attempt func() error) error {
 // IsOutOfMemory reports whether an error is a failed allocation of PJRT or of one of NVIDIA's libraries.
 func IsOutOfMemory(err error) bool { return outOfMemory.MatchString(err.Error()) }
 
-// outOfMemory matches the text of an error, which is all that go-xla provides. Code 8 is RESOURCE_EXHAUSTED.
+// outOfMemory matches the messages of failed allocations. The text has to be matched, because go-xla has no typed
+// errors. "code=8" is PJRT's status RESOURCE_EXHAUSTED.
 var outOfMemory = regexp.MustCompile(
 	`(?i)code=8\)|RESOURCE_EXHAUSTED|out.of.memory|_STATUS_\w*ALLOC(ATION)?_FAILED|resource allocation failed`)

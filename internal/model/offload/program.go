@@ -73,8 +73,8 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, _ compute.Devi
 	return outputs, d.explain(err)
 }
 
-// allocationSizes returns the size in bytes of each allocation that an execution makes. An output that reuses the
-// memory of a donated input counts as 0. Such outputs are matched with the inputs by their size.
+// allocationSizes returns the size in bytes of each allocation that an execution makes: first the scratch memory,
+// then the outputs. Each donated input is assumed to be reused for an output of the same size, which then counts as 0.
 func (p *program) allocationSizes(inputs []*buffer, donate []bool) []int64 {
 	outputBytes := slices.Clone(p.outputBytes)
 	for i, b := range inputs {
@@ -254,7 +254,8 @@ func (d *Device) awaitLaunch(ended <-chan struct{}) {
 	select {
 	case <-launched:
 	case <-ended:
-		// Drain the channel, so that the next program does not receive this program's signal.
+		// The program may have signalled its launch before it ended. Discard that signal, or the next call would
+		// mistake it for the launch of the next program.
 		select {
 		case <-launched:
 		default:
@@ -280,7 +281,7 @@ func (d *Device) prefetch() {
 		return
 	}
 
-	// Buffers have to be evicted first, which must not happen during a copy.
+	// The buffers fit only if others are evicted. Eviction must not overlap a copy, so skip the prefetch if one is running.
 	if d.isCopying() {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 // placed describes the address range that a buffer occupies on the device.
 type placed struct {
 	start, end int64 // addresses; the end includes any padding that the allocator may have added
-	cost       int64 // cost of evicting the buffer
+	cost       int64 // cost of evicting the buffer, in bytes to copy
 	fixed      bool  // whether the buffer must stay on the device
 }
 
@@ -38,7 +38,7 @@ func cheapestWindow(all []placed, bytes int64) (from, to int, ok bool) {
 			left++
 		}
 
-		// Extend the window. It must not contain a fixed buffer, so start again behind one.
+		// Extend the window by all[right]. If that buffer cannot be evicted, start a new, empty window after it.
 		cost += all[right].cost
 		if all[right].fixed {
 			left = right + 1
@@ -87,7 +87,7 @@ func (d *Device) evictWindow(block int64, upTo role) error {
 		return nil
 	}
 
-	// The indices are shifted by one because of the first sentinel.
+	// from and to are indices into the slice all, which starts with a sentinel. Subtract 1 to index buffers.
 	for _, b := range buffers[from-1 : to-1] {
 		if err := d.evict(b); err != nil {
 			return err

@@ -22,12 +22,12 @@ func blockShapes(dims []int, code dtypes.DType, width int) []shapes.Shape {
 	return []shapes.Shape{shapes.Make(code, n, width), shapes.Make(dtypes.Float32, n, 1)}
 }
 
-// minMagnitude is the magnitude up to which a whole block is treated as zeros. Above it no dequantized value is
-// denormal, so the results do not depend on whether a backend flushes denormals to zero.
+// If no value in a block has a magnitude above minMagnitude, the whole block is quantized to zeros. This ensures that
+// no dequantized value is denormal, so the results do not depend on whether a backend flushes denormals to zero.
 const minMagnitude = 1e-30
 
-// eachBlock calls do for each block of x, on all cores. It passes the block's index, its largest magnitude, and
-// its values divided by that magnitude.
+// eachBlock calls the function do for each block of x, on all cores. It passes the block's index, its largest
+// magnitude, and its values divided by that magnitude.
 func eachBlock(x []float32, do func(b int, largest float32, normalized *[block]float32)) {
 	parallel.Chunks(blocksOf(len(x)), chunk/block, func(from, to int) {
 		var normalized [block]float32
@@ -43,6 +43,7 @@ func eachBlock(x []float32, do func(b int, largest float32, normalized *[block]f
 
 // normalize scales x to [-1, 1], and returns the largest magnitude that x had before.
 func normalize(x *[block]float32) float32 {
+	// With the sign bit cleared, the bit patterns of floats sort in the same order as their magnitudes.
 	var top uint32
 	for _, v := range x {
 		top = max(top, math.Float32bits(v)&^(1<<31))

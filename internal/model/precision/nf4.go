@@ -50,6 +50,8 @@ func nf4Code(normalized float32) (code uint8) {
 }
 
 func (nf4Format) Decode(stored []*Node, dims []int) *Node {
+	// Unpack the two codes of each byte: duplicate a block's bytes, and shift the second copy right by 4 bits. No mask
+	// is needed, because choose looks only at the low 4 bits.
 	bytes := ConvertDType(stored[0], dtypes.Int32)
 	halves := shapes.Make(dtypes.Int32, bytes.Shape().Dim(0), 2, halfBlock)
 	shift := MulScalar(Iota(bytes.Graph(), halves, 1), int32(4))

@@ -77,7 +77,7 @@ func (bfloat16Format) Encode(x []float32) []any {
 	return []any{half}
 }
 
-// ToBFloat16 fills half with x in the format BFloat16. It converts a long vector on all cores.
+// ToBFloat16 rounds x to bfloat16, and stores the result in the slice half. It converts a long vector on all cores.
 func ToBFloat16(half []bfloat16.BFloat16, x []float32) {
 	if len(x) > chunk {
 		parallel.Chunks(len(x), chunk, func(from, to int) { ToBFloat16(half[from:to], x[from:to]) })

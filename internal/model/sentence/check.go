@@ -10,7 +10,7 @@ import (
 	"carillon/nn"
 )
 
-// knownClasses are the modules that this package can run.
+// knownClasses are the Python class names of the sentence-transformers modules that this package supports.
 var knownClasses = []string{"Transformer", "Pooling", "Dense", "Normalize"}
 
 // CheckClasses returns an error if the model in dir lists an unknown module, such as the LogitScore of a reranker
@@ -29,8 +29,9 @@ func CheckClasses(dir string) error {
 	return nil
 }
 
-// CheckReranker returns an error if the model in dir cannot be the base model of a reranker. That is the case if
-// it formats or scores a query-document pair in an unsupported way, which fine-tuning would silently drop.
+// CheckReranker returns an error if the model in dir cannot be the base model of a reranker, because it formats or
+// scores a query-document pair in an unsupported way, for example with a prompt. Without this check, fine-tuning
+// would silently ignore that part of the model's configuration.
 func CheckReranker(dir string) error {
 	err := CheckClasses(dir)
 	if err == nil {

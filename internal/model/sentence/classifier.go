@@ -12,14 +12,15 @@ import (
 	"carillon/internal/safetensors"
 )
 
-// HeadModule is the name of a Classifier among a model's parameters.
+// HeadModule is the prefix of a Classifier's parameter names in a model, as in "classifier.weight".
 const HeadModule = "classifier"
 
-// ClassifierWeights is the path of a Classifier's weights in a model's directory, with slashes.
+// ClassifierWeights is the slash-separated path of a Classifier's weights file, relative to the model's directory.
 const ClassifierWeights = hub.ClassifierDir + "/" + safetensors.SingleFile
 
-// Classifier is a trained linear layer that turns an embedding, or the features of a pair, into logits or a number. It is stored
-// as a Dense module (run/FORMAT.md#a-classifier-on-an-embedding-model).
+// Classifier is a trained linear layer on top of an embedding model, which outputs logits or a regression value. Its
+// input is the embedding of a text or, for a pair of texts, a vector of features computed from both embeddings. It is
+// stored as a Dense module of sentence-transformers (run/FORMAT.md#a-classifier-on-an-embedding-model).
 type Classifier struct {
 	Weight []float32 // [outputs, inputs]
 	Bias   []float32 // [outputs]
@@ -52,7 +53,7 @@ const identity = "torch.nn.modules.linear.Identity"
 // Inputs returns the length of the vectors that the layer takes.
 func (c *Classifier) Inputs() int { return len(c.Weight) / len(c.Bias) }
 
-// Tensors returns the weight and the bias as the parameters of a module.
+// Tensors returns the layer's parameters, named module+".weight" and module+".bias".
 func (c *Classifier) Tensors(module string) []safetensors.Tensor {
 	return []safetensors.Tensor{
 		{Name: module + ".weight", Shape: []int{len(c.Bias), c.Inputs()}, Data: c.Weight},
@@ -73,7 +74,7 @@ func (c *Classifier) write(dir string) error {
 	return writeJSON(dir, map[string]any{hub.ClassifierDir + "/config.json": config})
 }
 
-// PairWidth returns the number of features of a pair, given the width of one embedding.
+// PairWidth returns the size of a Classifier's input for a pair of texts, given the size of one embedding.
 func PairWidth(width int) int { return 3*width + 1 }
 
 // PairFeaturesInPython is the PyTorch expression for the features of a pair of normalized embeddings u and v.

@@ -20,7 +20,7 @@ type Dense struct {
 	In         int    `json:"in_features"`
 	Out        int    `json:"out_features"`
 	Bias       bool   `json:"bias"`
-	Activation string `json:"activation_function"` // a class of PyTorch
+	Activation string `json:"activation_function"` // name of a PyTorch class, such as "torch.nn.Tanh"
 
 	subdir  string
 	tensors map[string][]float32
@@ -103,8 +103,11 @@ func (m Modules) Width(transformer int) int {
 	return m.Dense[len(m.Dense)-1].Out
 }
 
-// Apply returns the embeddings [B, Width] for the hidden states x [B, T, d], without normalizing them. If the rows
-// of s are packed pairs, it returns their pairFeatures. LoadDense must have been called.
+// Apply pools the hidden states x [B, T, d] and runs the Dense layers. It returns the embeddings [B, Width], without
+// normalizing them. LoadDense must have been called.
+//
+// If s.Packed is set, each row holds a pair of texts. Apply then embeds the two texts separately, and returns the
+// features that a classifier of pairs takes, [B, PairWidth(Width)].
 func (m Modules) Apply(p nn.Params, x *Node, s nn.Sequence) *Node {
 	if !s.Packed {
 		return m.project(p, nn.Poolings[m.Pooling](x, s.Mask))
@@ -138,7 +141,8 @@ func (d Dense) files() []string {
 	return []string{d.subdir + "/config.json", d.subdir + "/" + safetensors.SingleFile}
 }
 
-// DenseFiles lists the files that the Dense layers are read from, with slashes. It is empty if there are none.
+// DenseFiles returns the slash-separated paths of the files needed to load the model's Dense layers and Classifier,
+// including modules.json and the pooling configuration. It returns nil if the model has no such layer.
 func (m Modules) DenseFiles() (files []string) {
 	for _, d := range m.Dense {
 		files = append(files, d.files()...)

@@ -73,7 +73,7 @@ func ReadWith(dir, pooling string) (Modules, error) {
 		return m, fmt.Errorf("pooling: %s; the model's Dense layers expect %s", m.Pooling, ownPooling)
 	}
 
-	// Prepare fails if the default prompt does not exist.
+	// Prepare an empty text, only to check that default_prompt_name refers to a prompt that exists.
 	_, err = m.Prepare("", "")
 	return m, err
 }
@@ -116,8 +116,9 @@ func (m *Modules) read(dir string) error {
 	return nil
 }
 
-// otherOptions lists the keys that hub.PromptsFile and hub.TransformerFile may have besides the fields of Modules.
-// The modality "message" is not allowed, because it would apply the chat template to each text.
+// otherOptions lists the keys that the configuration files of sentence-transformers may have besides the fields of
+// Modules. Harmless keys may have any value, and Neutral keys only the values given here. For example, modality_config
+// must not list the modality "message", with which sentence-transformers would apply the chat template to each text.
 var otherOptions = nn.Keys{
 	Harmless: "max_seq_length similarity_fn_name unpad_inputs",
 	Neutral: `transformer_task="feature-extraction" module_output_name="token_embeddings" truncate_dim=null processing_kwargs={}|null
@@ -127,7 +128,7 @@ var otherOptions = nn.Keys{
 
 func checkOptions(dir string) error {
 	for _, file := range []string{hub.PromptsFile, hub.TransformerFile} {
-		// Modules.read reports a file that cannot be read.
+		// A read error is ignored here, because the caller reads the same file next, and reports the error then.
 		var options nn.Fields
 		_ = readJSON(dir, file, &options)
 
@@ -239,7 +240,8 @@ func (m Modules) Roles() job.Prompts {
 	}
 }
 
-// WithPrompts returns a copy of m whose prompts are replaced by a recipe's. If p.Custom is false, it returns m unchanged.
+// WithPrompts returns a copy of m with the prompts p instead of the model's own. If the recipe has set no prompts
+// (p.Custom is false), it returns m unchanged.
 func (m Modules) WithPrompts(p job.Prompts) Modules {
 	if !p.Custom {
 		return m

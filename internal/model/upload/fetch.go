@@ -108,8 +108,8 @@ func (p piece) fetch(ctx context.Context, store objstore.Store, path string, off
 		return err
 	}
 
-	// Reporting damage takes another request. It must wait until the download is closed, because a store limits
-	// the number of open requests.
+	// Marking the piece as damaged takes another request to the store. A store limits the number of open requests,
+	// so making it inside download, while the piece's body is still open, could block forever.
 	if damage != "" {
 		return reportDamage(ctx, store, checkpoint.ModelPieceKey(p.SHA256), damage)
 	}

@@ -54,7 +54,8 @@ func (m Model) Keys() []string {
 	return keys
 }
 
-// Put stores the objects that the store lacks, and replaces those that a reader has found damaged.
+// Put uploads the model's pieces, and then its manifest. It skips objects that are already in the store, unless a
+// download has marked them as damaged.
 func (m Model) Put(ctx context.Context, store objstore.Store, progress Progress) error {
 	done := int64(0)
 	total := m.manifest.size()

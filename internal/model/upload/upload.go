@@ -12,13 +12,13 @@
 // Every piece is verified when it is fetched. The directory, named by the model's hash,
 // appears complete or not at all, also after a power failure. If two processes of a machine
 // get the same model at once, one fetches it and the other waits. A model that does not fit on
-// the disk is not fetched. Get reports an object that is damaged in the store, and the next Put
-// replaces it (package inputs).
+// the disk is not fetched. If Get finds a damaged object in the store, it marks the object there,
+// and the next Put replaces it. Package inputs implements these marks.
 //
-// Get only looks at the sizes of the files that are there already, because reading a large
-// model takes minutes. That is enough: they were synced before the directory got its name, and
-// whoever loads the model computes its hash. If the hash is wrong, Recheck reads the files, and
-// removes a damaged copy.
+// If the model is already cached, Get checks only the sizes of its files, because reading a large
+// model takes minutes. That is enough: the files were synced before the directory got its final name,
+// and loading the model computes its hash anyway. If that hash is wrong, call Recheck, which reads
+// the files, and removes the copy if it is damaged.
 package upload
 
 import (
@@ -120,8 +120,8 @@ func Recheck(ctx context.Context, store objstore.Store, hash, cache string) erro
 	return err
 }
 
-// withCopy calls do with a model's manifest and the directory of its cached copy. It holds a file lock meanwhile,
-// so that no other process changes the directory.
+// withCopy calls the function do with a model's manifest and the directory of its cached copy. It holds a file lock
+// meanwhile, so that no other process changes the directory.
 func withCopy(
 	ctx context.Context, store objstore.Store, hash, cache string, do func(m manifest, dir string) error,
 ) (dir string, err error) {

@@ -15,8 +15,9 @@ import (
 	"carillon/run"
 )
 
-// idTag is the MLflow tag that holds the run's TrackingID. MLflow's own id is known only from the response that creates
-// a run, and that response can be lost. Looking runs up by this tag keeps a retry from creating a duplicate.
+// idTag is the MLflow tag that holds Carillon's own id for a run, its TrackingID. MLflow's id is known only from the
+// response to the request that creates the run, and that response can be lost. Looking runs up by this tag keeps a
+// retry from creating a duplicate.
 const idTag = "carillon.tracking_id"
 
 // mlflowRun is a run on an MLflow server.
@@ -58,7 +59,8 @@ func newMLflow(env run.Env, r *run.Run, config *mlflow.Config) *mlflowRun {
 	}
 }
 
-// runName names a run after its directory, because the trials of a sweep share the name of their job.
+// runName returns the name under which MLflow shows a run: its directory, without the working directory as a prefix.
+// The job's name would not do, because all trials of a sweep have the same one.
 func runName(dir string) string {
 	workingDir, err := os.Getwd()
 	if err != nil {
@@ -192,6 +194,6 @@ func statusOf(state job.State) mlflow.Status {
 	case job.Failed:
 		return mlflow.Failed
 	default:
-		return mlflow.Running // The job continues in a cluster.
+		return mlflow.Running // This process has stopped reporting, but the job continues in a cluster.
 	}
 }

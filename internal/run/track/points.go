@@ -26,7 +26,8 @@ type point struct {
 // lastSteps maps the name of each metric to the last step for which it has a value.
 type lastSteps map[string]uint64
 
-// advance returns the points that come after the last step of their metric, and records their steps.
+// advance filters out duplicates. It returns only the points whose step is greater than the one that l holds for
+// their metric, and updates l to include them.
 func (l lastSteps) advance(points []point) (later []point) {
 	for _, p := range points {
 		if last, ok := l[p.name]; !ok || p.step > last {
@@ -39,8 +40,9 @@ func (l lastSteps) advance(points []point) (later []point) {
 
 // stepPoints returns the metrics of steps, under the names that transformers' Trainer gives them in TensorBoard.
 //
-// A step records its duration, but no timestamp. The last step therefore gets the time now, and the earlier steps are
-// dated by subtracting durations. All timestamps are clamped to at least earliest.
+// A step records its duration, but no timestamp. The last step is therefore assumed to have ended at the given
+// current time, and the steps before it are dated by subtracting durations. The argument earliest is a lower bound
+// for all timestamps.
 func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point) {
 	var secondsAgo float64
 	for _, m := range steps {
@@ -77,8 +79,8 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 }
 
 // scorePoints returns the scores of the evaluated checkpoints under "eval/", and the scores of the exported model under
-// "result/". Trackers compare runs by the last value of a metric. Under "eval/", that is the value of the last
-// checkpoint, which need not be the exported one.
+// "result/". The second prefix is needed because trackers compare runs by the last value of a metric. Under "eval/",
+// that is the value of the last checkpoint, which need not be the exported one.
 func scorePoints(r run.Record, now time.Time) (points []point) {
 	add := func(prefix string, step uint64, values metrics.Values) {
 		for _, key := range slices.Sorted(maps.Keys(values)) {

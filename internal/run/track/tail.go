@@ -16,8 +16,9 @@ type tail struct {
 	step   uint64 // step in that line
 }
 
-// read returns the new lines. It also repeats the last line of the previous call, because the leader may have added a
-// validation loss to it. If the file was truncated or replaced, read returns all lines.
+// read returns the lines that were added since the previous call. It also returns that call's last line again, because
+// the cluster's leader, which writes the file, may since have added a validation loss to that line. If the file was
+// truncated or replaced, read returns all lines.
 func (t *tail) read() []train.Metrics {
 	lines, last := readLines(t.path, t.offset)
 

@@ -101,7 +101,7 @@ func newEvent(at time.Time, step uint64) message {
 
 // eventFile summarizes an event file, up to its first incomplete or damaged record.
 type eventFile struct {
-	id    string // the run's TrackingID
+	id    string // id of the run that wrote the file
 	steps lastSteps
 	size  int // size of the intact records, in bytes
 }

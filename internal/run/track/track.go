@@ -1,9 +1,9 @@
 // Package track shows a run in experiment trackers while it trains: always in TensorBoard, and in MLflow on request.
 //
-// A Reporter follows the run's metrics.jsonl, turns its lines into points, and queues them for each tracker. A goroutine
-// per tracker writes them. It first asks the tracker for the last step of each metric, and writes only later steps.
-// Stored points are never replaced: a resumed job repeats some steps, but computes the same values for them, unless it
-// mixes backends.
+// A Reporter follows the run's metrics.jsonl, and turns its lines into points, each the value of one metric at one
+// step. Each tracker has a queue of points, and a goroutine that writes them. The goroutine first asks the tracker for
+// the last step of each metric, and writes only later steps. Stored points are never replaced: a resumed job repeats
+// some steps, but computes the same values for them, unless its nodes use different backends.
 //
 // A tracker's error causes a warning and a retry. Training never waits for a tracker, and Finish waits for a limited
 // time. A resumed run writes the points that are still missing.
@@ -28,9 +28,11 @@ import (
 // pollInterval is the time between two reads of metrics.jsonl.
 const pollInterval = time.Second
 
-// NewID returns a TrackingID for a run, whose Identity must be set. The id is normally random, and kept in run.json.
-// A job whose recipe sets "store" can be resumed without run.json, and must get the same id again. Its id is therefore
-// a hash of the store, the job's name and its identity.
+// NewID returns the id by which trackers recognize a run, also after it is resumed. r.Identity must be set.
+//
+// The id is normally random, and kept in run.json. But a job whose recipe sets "store" can be resumed from that store
+// alone, without run.json, and must get the same id again. Its id is therefore a hash of the store's location, the
+// job's name and its identity.
 func NewID(r run.Record, spec job.Spec) string {
 	seed := rand.Text()
 	if spec.Store != "" && !r.IsFitted() {
@@ -66,7 +68,8 @@ func Start(ctx context.Context, env run.Env, r *run.Run, config *mlflow.Config) 
 		reporter.queues = append(reporter.queues, startQueue(ctx, env, newMLflow(env, r, config)))
 	}
 
-	// The earlier steps of a resumed run must come before any that the caller adds.
+	// A resumed run already has steps in its metrics file. Queue them before returning: Add drops steps older than
+	// the newest that it has seen, so they would be lost if the caller added a later step first.
 	reporter.Add(reporter.file.read())
 
 	ctx, reporter.stopPolling = context.WithCancel(ctx)

@@ -59,8 +59,8 @@ func FakeGPUOnGo(t testing.TB, memory int64) *backend.Backend {
 	return backend.OnDevice(device, backend.Choice{Kind: backend.FakeGPU, Memory: memory}, slog.New(slog.DiscardHandler))
 }
 
-// TimedFakeGPU returns a fake GPU that computes on the backend host. It delays programs and copies to simulate the
-// given speed.
+// TimedFakeGPU returns a fake GPU that runs its computations on the given backend. It delays programs and copies to
+// simulate the given speed.
 func TimedFakeGPU(host *backend.Backend, speed fakegpu.Speed) *backend.Backend {
 	return backend.OnDevice(fakegpu.NewTimed(host.Compute(), speed), backend.Choice{Kind: backend.FakeGPU}, slog.New(slog.DiscardHandler))
 }
@@ -74,7 +74,7 @@ func Device(t testing.TB) *backend.Backend {
 	return FakeGPU(t, 0)
 }
 
-// Each runs test in two subtests: with the backend that Go returns, and with the backend that CPU returns.
+// Each runs test in two subtests: on the pure Go backend, and on XLA. The second is skipped if XLA is not available.
 func Each(t *testing.T, test func(t *testing.T, be *backend.Backend)) {
 	t.Run(backend.Go, func(t *testing.T) { test(t, Go(t)) })
 	name := backend.CPU

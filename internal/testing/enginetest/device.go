@@ -34,16 +34,17 @@ const (
 	Download Call = "download"
 )
 
-// Device is a fake engine.Device whose gradient depends on the weights, the batch and the dropout key. It reads the
-// weights as early as a real device may prefetch them. If the engine starts a pass before those weights are
-// updated, the gradient changes, and a test can detect that.
+// Device is a fake engine.Device whose gradient depends on the weights, the batch and the dropout key. Like a real
+// device that prefetches, its forward pass reads the weights one gradient bucket ahead. If the engine lets a pass get
+// that far before those weights are updated, the gradient changes, and a test can detect that.
 type Device struct {
 	ID      int
 	Buckets engine.Buckets
 	Cores   int // number of lanes that run at the same time; 0 means 1
-	Width   int // number of outputs per row, for a BatchLoss
+	Width   int // outputs per row, for a loss over the outputs of all lanes; if 0, each lane returns its own loss
 
-	// Kind, if not nil, simulates a type of GPU: devices that return different numbers compute different gradients.
+	// Kind, if not nil, returns a number that stands for the device's GPU model. As with real GPUs, devices of
+	// different kinds compute different gradients from the same inputs.
 	Kind func() uint64
 	// Before, if not nil, is a hook for each call. It can block to delay the call, or return an error to fail it.
 	Before func(Call) error

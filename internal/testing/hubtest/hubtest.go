@@ -38,8 +38,8 @@ type Server struct {
 	Gated map[string]bool // repositories that need Token
 
 	mu           sync.Mutex
-	requestHook  http.HandlerFunc // set by Answer
-	downloadHook http.HandlerFunc // set by AnswerFiles
+	requestHook  http.HandlerFunc // hook for all requests, or nil
+	downloadHook http.HandlerFunc // hook for file downloads, or nil
 	repos        map[string]map[string][]byte
 	private      map[string]bool
 	objects      map[string][]byte // large files that were sent, by their SHA-256
@@ -68,7 +68,7 @@ func Start(t *testing.T) *Server {
 		"HF_HUB_CACHE", "HUGGINGFACE_HUB_CACHE", "HF_TOKEN", "HF_TOKEN_PATH",
 		"HF_HUB_OFFLINE", "TRANSFORMERS_OFFLINE", "HF_DATASETS_OFFLINE", "HF_HUB_DISABLE_SYMLINKS",
 	} {
-		t.Setenv(name, "") // Setenv restores the variable after the test.
+		t.Setenv(name, "") // This only makes the test restore the variable when it ends.
 		os.Unsetenv(name)
 	}
 	return s
@@ -105,7 +105,7 @@ func (s *Server) Files(repo string) map[string][]byte {
 	return maps.Clone(s.repos[repo])
 }
 
-// Commit returns the name of a repository's newest commit.
+// Commit returns the hash of a repository's newest commit.
 func (s *Server) Commit(repo string) string { return commit(s.Files(repo)) }
 
 // Requests returns the requests since the last call, as METHOD PATH.
@@ -381,7 +381,8 @@ func preupload(w http.ResponseWriter, r *http.Request) {
 	answer(w, map[string]any{"files": files})
 }
 
-// batch implements the batch API of git LFS. It returns an upload address for each missing file, and for each part.
+// batch implements the batch API of git LFS. It returns an upload URL for each file that the server lacks. For a file
+// larger than partSize, it also returns one URL for each part of a multipart upload.
 func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 	var want struct {
 		Objects []struct {

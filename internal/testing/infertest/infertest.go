@@ -24,7 +24,8 @@ const config = `{"model_type": "gpt2", "architectures": ["GPT2LMHeadModel"], "vo
 "n_layer": 1, "n_positions": 64, "n_inner": null, "activation_function": "gelu_new", "layer_norm_epsilon": 1e-05,
 "initializer_range": 0.02, "tie_word_embeddings": true, "bos_token_id": 259, "eos_token_id": 259}`
 
-// T5 is the config.json of a minimal model with an encoder and a decoder. Pinned job identities depend on its bytes.
+// T5 is the config.json of a minimal model with an encoder and a decoder. Do not even reformat it: its bytes are
+// hashed into job identities, which tests compare with recorded values.
 const T5 = `{"model_type": "t5", "architectures": ["T5ForConditionalGeneration"], "vocab_size": 260, "d_model": 16, "d_kv": 8, "d_ff": 24,
 "num_heads": 2, "num_layers": 1, "num_decoder_layers": 1, "is_encoder_decoder": true, ` +
 	`"decoder_start_token_id": 0, "pad_token_id": 0, "eos_token_id": 259,
@@ -40,7 +41,7 @@ func BaseWithSeed(be *backend.Backend, dir string, seed uint64) error {
 }
 
 // Make writes a model to dir, given the text of its config.json. The weights are drawn at random from seed, and the
-// tokenizer has vocab tokens.
+// argument vocab is the size of the tokenizer's vocabulary.
 func Make(be *backend.Backend, dir, config string, vocab int, seed uint64) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

@@ -86,7 +86,7 @@ type request struct {
 
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	var body request
-	_ = json.NewDecoder(r.Body).Decode(&body) // A GET request has no body.
+	_ = json.NewDecoder(r.Body).Decode(&body) // The error is ignored, because a GET request has no body to decode.
 	body.ID = cmp.Or(body.ID, r.FormValue("run_id"))
 
 	s.mu.Lock()
@@ -164,6 +164,6 @@ func logBatch(data *mlflow.RunData, batch mlflow.RunData) error {
 
 	data.Metrics = append(data.Metrics, batch.Metrics...)
 	data.Params = append(data.Params, batch.Params...)
-	data.Tags = append(batch.Tags, data.Tags...) // New tags go first, because Get returns the first match.
+	data.Tags = append(batch.Tags, data.Tags...) // A lookup returns the first match, so prepend to override old values.
 	return nil
 }

@@ -44,7 +44,7 @@ func (p *Process) Form(ctx context.Context, r roster.Roster, broken func(job.Nod
 	return m, nil
 }
 
-// Mesh implements train.Mesh, which documents the methods.
+// Mesh holds a process's simulated connections to the members of one roster. It implements train.Mesh.
 type Mesh struct {
 	process *Process
 	roster  roster.Roster
@@ -53,7 +53,8 @@ type Mesh struct {
 	round   uint32
 }
 
-// Begin sets the step and the round that the following messages belong to.
+// Begin sets the step and the round that the following messages belong to. A round is one collective operation
+// within a step, such as the all-reduce of a gradient bucket.
 func (m *Mesh) Begin(step uint64, round uint32) {
 	m.step = step
 	m.round = round
@@ -68,7 +69,7 @@ func (m *Mesh) Rank() int { return m.roster.Rank(m.process.ID) }
 // Size returns the number of members.
 func (m *Mesh) Size() int { return len(m.peers) }
 
-// ID returns the member of a rank.
+// ID returns the node id of the member with the given rank.
 func (m *Mesh) ID(rank int) job.NodeID { return m.peers[rank].ID }
 
 // Close unregisters the callback that was passed to Form.

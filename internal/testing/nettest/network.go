@@ -47,7 +47,7 @@ func New(latency time.Duration) *Network {
 	}
 }
 
-// Break injects a fault into the given ways, until fix is called.
+// Break injects a fault into the given directions of links. The returned function removes the fault.
 func (n *Network) Break(f Fault, ways ...Way) (fix func()) {
 	n.change(func() {
 		for _, w := range ways {
@@ -71,7 +71,7 @@ func (n *Network) Reach(a, b *Process) bool {
 	return n.whyUnreachable(a, b, false) == nil && n.whyUnreachable(b, a, false) == nil
 }
 
-// change calls f with n.mu held, and makes every await check its condition again.
+// change calls f with n.mu held, and then wakes all goroutines that wait in await, so that they see the new state.
 func (n *Network) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -123,7 +123,7 @@ func (n *Network) fault(from, to *Process) (sum Fault) {
 	return sum
 }
 
-// retransmission is the delay of a packet that was lost twice.
+// retransmission is the extra delay of a message that a lossy link drops. It corresponds to a packet that is lost twice.
 const retransmission = 600 * time.Millisecond
 
 // arrival returns when a message arrives. It returns the zero time while the link is cut or the receiver does not
@@ -142,8 +142,8 @@ func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time
 	return sent.Add(n.latency + f.Delay + f.PerKB*time.Duration(size)/1000)
 }
 
-// whyUnreachable returns the error that one process would get from contacting another now, or nil. connected says
-// that a connection already exists, so that a firewall has no effect. The caller must hold n.mu.
+// whyUnreachable returns the error that one process would get from contacting another now, or nil. If connected is
+// true, a connection already exists, so that a firewall has no effect. The caller must hold n.mu.
 func (n *Network) whyUnreachable(from, to *Process, connected bool) error {
 	there := n.fault(from, to)
 	back := n.fault(to, from)

@@ -24,8 +24,8 @@ var (
 type Process struct {
 	ID      job.NodeID
 	Machine string
-	// BeforeExchange, if not nil, is called before each hop of an all-reduce, and may modify the outgoing messages.
-	// If it returns an error, the hop fails. Set it before the process uses the network.
+	// BeforeExchange, if not nil, is called before each exchange of messages (hop) in an all-reduce, and may modify the
+	// outgoing messages. If it returns an error, the exchange fails. Set it before the process uses the network.
 	BeforeExchange func(ctx context.Context, step uint64, hop allreduce.Hop, out [][]byte) error
 
 	net *Network
@@ -164,7 +164,8 @@ func (p *Process) connect(ctx context.Context, to []*Process, alreadyOpen map[jo
 
 	errs := make([]error, len(to))
 
-	// The error of await can be ignored: after a timeout, errs says which peers are missing.
+	// Wait until every peer has accepted or refused the connection. The error of await can be ignored: after a
+	// timeout, errs already holds errTimeout for each peer that has not answered.
 	_ = p.net.await(ctx, func() time.Time {
 		for i, o := range to {
 			errs[i] = p.net.whyUnreachable(p, o, alreadyOpen[o.ID])

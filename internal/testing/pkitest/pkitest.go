@@ -31,14 +31,13 @@ func New(t testing.TB) *Authority {
 	return &Authority{Dir: dir, ca: a}
 }
 
-// Issue writes certificates for "role/name" that are valid for a day, and returns their
-// directory.
+// Issue writes certificates that are valid for a day, and returns their directory. name has the form "ROLE/NAME".
 func (a *Authority) Issue(t testing.TB, name string) (dir string) {
 	t.Helper()
 	return a.IssueFor(t, name, 24*time.Hour)
 }
 
-// IssueFor writes certificates for "role/name" with the given validity, and returns their directory.
+// IssueFor is like Issue, but the certificates are valid for the given duration.
 func (a *Authority) IssueFor(t testing.TB, name string, validity time.Duration) (dir string) {
 	t.Helper()
 	n, err := pki.ParseName(name)
@@ -53,7 +52,7 @@ func (a *Authority) IssueFor(t testing.TB, name string, validity time.Duration) 
 	return dir
 }
 
-// Identity issues certificates for "role/name" and loads them.
+// Identity issues certificates like Issue, and loads them.
 func (a *Authority) Identity(t testing.TB, name string) *pki.Identity {
 	t.Helper()
 	id, err := pki.Load(pki.FilesIn(a.Issue(t, name)))

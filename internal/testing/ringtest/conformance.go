@@ -128,7 +128,8 @@ func deadline(t *testing.T, meshes []allreduce.Mesh) {
 	}
 }
 
-// sums runs a step with each algorithm, and compares the bits with a single rank's result.
+// sums all-reduces the same gradients with each algorithm, and checks that the result is bit-identical to what a
+// single rank computes alone.
 func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 	const lanes = 5
 	q, err := allreduce.NewQuantizer(allreduce.Q8, lanes)
@@ -157,7 +158,7 @@ func sums(t *testing.T, meshes []allreduce.Mesh, values int) {
 	})
 }
 
-// check calls do for all ranks at once, and reports their errors.
+// check calls the function do concurrently for all ranks, and reports their errors.
 func check(t *testing.T, meshes []allreduce.Mesh, do func(ctx context.Context, m allreduce.Mesh) error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -175,13 +176,14 @@ const Directive = "after this step, roster 1.2"
 // Segments returns the length to pass to Gradients, so that an all-reduce among the given number of ranks splits
 // the gradient into n segments. n must be at most 2*allreduce.Channels.
 func Segments(ranks, n int) int {
-	// Gradients leaves every fourth block zero, and zero blocks are not sent. The factor 4/3 makes up for them.
+	// Gradients fills every fourth quantization block with zeros, and the all-reduce does not send such blocks. So
+	// the gradient needs 4/3 as many blocks as the segments hold.
 	blocks := ranks * n * allreduce.PieceBlocks * 4 / 3
 	return blocks*allreduce.Block + 1000
 }
 
-// Gradients returns a gradient of n values for each lane. Every fourth block is zero in all
-// lanes, and the others are of many magnitudes.
+// Gradients returns a pseudorandom gradient of n values for each lane. Every fourth quantization block (allreduce.Block
+// values) is zero in all lanes, and the other blocks differ widely in magnitude.
 func Gradients(lanes, n int) [][]float32 {
 	g := make([][]float32, lanes)
 	for l := range g {

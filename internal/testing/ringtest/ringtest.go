@@ -33,8 +33,8 @@ type mailbox struct {
 	from, to int
 }
 
-// mailboxSize is the number of messages that a mailbox buffers. It leaves a margin, because a rank is never more
-// than one all-reduce ahead of another.
+// mailboxSize is the number of messages that a mailbox buffers. Consecutive all-reduces use the same mailboxes, but
+// a rank is never more than one all-reduce ahead of another, so with this size a sender never has to wait.
 const mailboxSize = 4
 
 // fault is an injected failure. It fires once, when its rank first reaches the hop.
@@ -111,7 +111,7 @@ func (g *Group) Meshes() []allreduce.Mesh {
 	return all
 }
 
-// Each calls do for all ranks at once, waits for them, and returns their errors by rank.
+// Each calls the function do concurrently for all ranks, waits for the calls, and returns their errors by rank.
 func Each(meshes []allreduce.Mesh, do func(m allreduce.Mesh) error) []error {
 	errs := make([]error, len(meshes))
 	var wg sync.WaitGroup
@@ -193,7 +193,7 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 			continue
 		}
 
-		msg = append([]byte{}, msg...) // The caller may modify out afterwards.
+		msg = append([]byte{}, msg...) // Copy the message, because the caller may reuse its buffer.
 		if corrupt != nil {
 			msg = corrupt(msg)
 		}
@@ -213,7 +213,8 @@ func (r *rank) receive(ctx context.Context, hop allreduce.Hop, from []int) ([][]
 	for _, f := range from {
 		b := r.group.mailbox(mailbox{hop: hop, from: f, to: r.number})
 
-		// A message that arrived before the connection broke is still delivered.
+		// A message that arrived before the connection broke must still be delivered. Look for one first, because
+		// the next select would choose at random between the message and the broken connection.
 		select {
 		case in[f] = <-b:
 			continue

@@ -32,7 +32,7 @@ type Server struct {
 	Endpoint string // http://127.0.0.1:PORT or https://
 	Bucket   string
 	CA       string // path of the server's certificate; empty without TLS
-	Dir      string // directory with the buckets; empty if EndpointEnv is used
+	Dir      string // directory with the buckets; empty if the tests use an external server
 
 	namespace string // random key prefix that isolates tests which share a bucket
 }

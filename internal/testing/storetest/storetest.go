@@ -193,8 +193,9 @@ func raceSwap(t *testing.T, s objstore.Store) {
 	}
 }
 
-// increment adds one to the counter, and retries after a conflict. It stores the writer's number next to the count,
-// so that two writers never store the same content, which could have the same tag.
+// increment adds one to the object "counter" by compare-and-swap, and retries after a conflict. It stores the writer's
+// number next to the count, because a store may derive its tags (ETags) from the content. The writes of two writers
+// could otherwise not be told apart.
 func increment(ctx context.Context, s objstore.Store, writer int) error {
 	for {
 		b, tag, err := objstore.ReadAll(ctx, s, "counter")

@@ -9,9 +9,10 @@ import (
 
 // Bubble runs a test in virtual time, with synctest.Test.
 //
-// Under the race detector, it sets GOMAXPROCS to 1 while the test runs. All timers of a bubble share one context
-// of the detector, which crashes if two threads fire timers at once (https://go.dev/issue/78156). The detector
-// still finds races on one thread, because it looks for unsynchronized accesses.
+// Under the race detector, it sets GOMAXPROCS to 1 while the test runs. This works around a bug in Go: all timers of
+// a synctest bubble share one piece of the detector's state, and the detector crashes if two threads fire timers at
+// once (https://go.dev/issue/78156). It still finds races on one thread, because it looks for missing
+// synchronization, and does not need the accesses to be simultaneous.
 func Bubble(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 

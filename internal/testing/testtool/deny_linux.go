@@ -13,7 +13,8 @@ import (
 func Deny(t testing.TB, call uint32, errno unix.Errno) {
 	t.Helper()
 
-	// A seccomp filter belongs to a thread. The thread is never unlocked, so it ends with the goroutine.
+	// A seccomp filter applies to one thread, and cannot be removed. Lock the goroutine to its thread, and never
+	// unlock it: Go then ends the thread with the goroutine, instead of reusing it for others.
 	runtime.LockOSThread()
 
 	filter := []unix.SockFilter{

@@ -122,8 +122,9 @@ func NoRaceExitDelay() {
 
 const raceOptions = "GORACE"
 
-// Overlap runs more tests at once than there are cores, for a package whose tests mostly wait. Call it in TestMain.
-// It does nothing under the race detector, where the same tests are CPU-bound and would starve each other's heartbeats.
+// Overlap sets how many parallel tests run at once (-test.parallel), so that a package whose tests mostly wait can
+// run more of them than there are cores. Call it in TestMain. It does nothing under the race detector, which makes
+// the same tests CPU-bound: running that many at once would make their nodes miss heartbeats.
 func Overlap(tests int) {
 	if Raced {
 		return

@@ -80,11 +80,13 @@ func Command(t testing.TB, name string, args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(context.Background(), Limit(t))
 	cmd := exec.CommandContext(ctx, name, args...)
 
-	// The children of the process may keep its output open.
+	// Wait also waits for the process's output to be closed. A child process can inherit the output and keep it open
+	// after its parent was killed, so without WaitDelay, Wait could block forever.
 	cmd.WaitDelay = 10 * time.Second
 
 	t.Cleanup(func() {
-		// cancel kills the process only in the background, and the test binary may exit first.
+		// Cancelling the context kills the process too, but from another goroutine. The test binary could exit before
+		// that goroutine runs and leave the process behind, so kill it here.
 		if cmd.Process != nil {
 			_ = cmd.Process.Kill()
 		}

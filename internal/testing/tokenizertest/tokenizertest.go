@@ -13,9 +13,9 @@ import (
 	"slices"
 )
 
-// Write writes a byte-level BPE tokenizer into dir, as GPT-2's. It has size tokens: the 256 bytes, merges of the
-// most frequent pairs in text (Sennrich et al., 2016, https://arxiv.org/abs/1508.07909), and the special tokens,
-// of which the first is the EOS token.
+// Write trains a byte-level BPE tokenizer like GPT-2's on text, and writes its files into dir. size is the vocabulary
+// size. The vocabulary consists of the 256 bytes, the merges of the most frequent pairs (Sennrich et al., 2016,
+// https://arxiv.org/abs/1508.07909), and the special tokens. The first special token is the EOS token.
 func Write(dir, text string, size int, special ...string) error {
 	names, words := alphabet(text)
 	merges := [][2]string{}

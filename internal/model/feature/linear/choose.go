@@ -5,14 +5,15 @@ import (
 	"math"
 )
 
-// strengths are the values of C that are tried: penalties from strong to weak.
+// strengths are the values of C that are tried. As in scikit-learn, C is the inverse strength of the L2 penalty.
 var strengths = []float64{0.001, 0.01, 0.1, 1, 10, 100, 1000}
 
 // Search says how C is chosen.
 type Search struct {
 	Seed uint64 // seed for assigning rows to folds
 
-	// Quick bounds the work for a model with many weights. The result is then approximate: see chooseQuickly.
+	// Quick trades accuracy for speed if the model has many weights. The search then validates on one fold instead of
+	// five, and stops each fit after a few iterations.
 	Quick bool
 }
 

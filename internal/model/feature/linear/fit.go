@@ -45,8 +45,8 @@ var (
 	loose = tolerance{fraction: 1e-4, steps: 2, maxSteps: 1000}
 )
 
-// solve minimises the objective for c with L-BFGS. It starts from f.w, and stores the solution there. L-BFGS works on
-// the whitened variables z, in which it converges faster.
+// solve minimises the objective for c with L-BFGS. It starts from f.w, and stores the solution there. white is a
+// preconditioner: a linear map from the weights to variables z, in which L-BFGS converges faster.
 func (f *fit) solve(c float64, white whitening, tol tolerance) error {
 	f.c = c
 	white.fromWeights(f.w)

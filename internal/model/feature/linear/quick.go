@@ -8,14 +8,16 @@ import (
 // fewWeights is the number of weights that can be fitted to convergence in about a second.
 const fewWeights = 256
 
-// rough allows only a few iterations. They suffice, because each fit is warm-started from the previous one.
+// rough stops L-BFGS after a few iterations. They suffice, because each fit starts from the weights of an earlier one.
 var rough = tolerance{fraction: 1e-3, steps: 2, maxSteps: 20, history: 5}
 
-// chooseQuickly approximates choose. It validates on one fold instead of five, and takes few steps for each strength.
+// chooseQuickly picks the regularization strength and fits all rows, like choose, but faster and less exactly. It
+// validates on one fold instead of five, and runs only a few iterations for each strength.
 func chooseQuickly(rows Rows, y targets, seed uint64) (choice, error) {
 	folds := foldsOf(rows.Len(), foldKey(seed))
 
-	// With fewer rows than columns, whitening costs more time than it saves. A table without dense matrices disables it.
+	// Whitening preconditions L-BFGS with the Gram matrix. With fewer rows than columns, that costs more time than it
+	// saves. In that case, skip newTable's dense copy of the rows: gram is then nil, which turns whitening off.
 	t := &table{rows: rows, folds: folds}
 	if rows.Len() > rows.Width() {
 		t = newTable(rows, folds)
@@ -28,8 +30,8 @@ func chooseQuickly(rows Rows, y targets, seed uint64) (choice, error) {
 	x, at = t.without(noFold)
 	final := newFit(x, y.subset(at), rows.Width())
 
-	// Do not stop early. A strong penalty leaves only the intercepts to learn, and the loss on a single fold may then
-	// rise before it falls.
+	// Try every strength, even after the loss has got worse. The first penalties are so strong that little but the
+	// intercepts is learned, and the loss on a single fold may then rise before it falls.
 	best := choice{loss: math.Inf(1)}
 	for _, strength := range strengths {
 		if err := probe.solve(strength, whiten(gram, strength*y.curvature()), rough); err != nil {

@@ -6,8 +6,8 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// Rows are copied into dense matrices only within two limits. maxWidth bounds the Gram matrix, which has
-// width × width elements, and maxNumbers bounds the copy at 1 GiB.
+// Fitting is faster on a dense float64 copy of the rows, but that copy is made only within two limits. maxWidth bounds
+// the Gram matrix, which has width × width elements, and maxNumbers bounds the copy at 1 GiB.
 const (
 	maxWidth   = 1024
 	maxNumbers = 1 << 27

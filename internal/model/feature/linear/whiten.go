@@ -6,13 +6,16 @@ import (
 	"gonum.org/v1/gonum/mat"
 )
 
-// whitening is a preconditioner: the change of variables z = Lᵀ·w, after which L-BFGS needs few steps. L is the
-// Cholesky factor of factor*XᵀX + I, an upper bound on the objective's Hessian (Böhning, 1992). The term I comes from
-// the penalty, and so omits the intercept. The zero value is the identity.
+// whitening is a preconditioner: it changes variables from the weights w to z = Lᵀ·w, after which L-BFGS needs few
+// steps. The zero value is the identity.
+//
+// L is the Cholesky factor of factor*XᵀX + I, an upper bound on the objective's Hessian (Böhning, 1992). X is the design
+// matrix, and factor is C times the largest second derivative of a row's loss. I is the Hessian of the L2 penalty,
+// with a 0 for the intercept, which is not penalized.
 type whitening struct{ l *mat.TriDense }
 
-// whiten returns the whitening for gram = XᵀX. It also serves for a subset of X's rows, such as a training fold. If
-// gram is nil or the factorization fails, whiten returns the identity.
+// whiten returns the whitening for gram = XᵀX. The bound on the Hessian also holds for any subset of X's rows, so all
+// folds of a cross-validation can share it. If gram is nil or the factorization fails, whiten returns the identity.
 func whiten(gram *mat.SymDense, factor float64) (w whitening) {
 	if gram == nil {
 		return w
@@ -48,7 +51,7 @@ func (w whitening) gradient(x []float64) {
 	w.each(x, func(l blas64.Triangular, v blas64.Vector) { blas64.Trsv(blas.NoTrans, l, v) })
 }
 
-// each calls fn with L and the part of x that belongs to each output.
+// each calls fn with L and each row of x, which is [outputs, width+1]. It does nothing if w is the identity.
 func (w whitening) each(x []float64, fn func(l blas64.Triangular, v blas64.Vector)) {
 	if w.l == nil {
 		return

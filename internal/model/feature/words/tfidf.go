@@ -87,7 +87,7 @@ func (v *vocabulary) rows(texts []string) sparse {
 			}
 		}
 
-		// Sorting gives the sums over the row a fixed order.
+		// The entries come from a map, in random order. Sort them, so that sums over the row always round the same way.
 		slices.SortFunc(row, func(a, b entry) int { return cmp.Compare(a.column, b.column) })
 		s.rows = append(s.rows, normalize(row))
 	}

@@ -3,7 +3,8 @@
 // A text is a sparse row of its unigrams and bigrams, weighted by TF-IDF as in scikit-learn.
 // Package internal/model/feature/linear fits the regression, whose regularization strength is chosen by cross-validation.
 //
-// A damaged file is an error that names it. Words that were not in the training texts are ignored.
+// Words that were not in the training texts are ignored. If a saved classifier is damaged, Open returns an error
+// that names the file.
 //
 // Package compare trains this classifier beside the other methods, and recommends it if none is better.
 package words
@@ -33,7 +34,7 @@ type Classifier struct {
 	Weights [][]float64 `json:"weights"`
 }
 
-// format is the version of the file.
+// format is the version of the file format that Save writes and Open accepts.
 const format = 1
 
 // Fit trains a classifier on the examples outside the validation set.
