@@ -64,19 +64,22 @@ func (s Spec) PassShapes() (rows int, lengths []int) {
 	return p.Rows, p.Lengths
 }
 
-// Passes returns the passes of a lane for an objective, with examples of at most sequenceLen tokens.
+// Passes works out how a lane is divided into forward and backward passes: how many rows each pass has, the lengths
+// that they may be padded to, and how many passes there can be. sequenceLen is the length if there are no buckets.
 func (b Batching) Passes(o Objective, sequenceLen int) Passes {
 	p := Passes{Rows: b.MicroBatchSize, Lengths: b.LengthBuckets}
 	if len(p.Lengths) == 0 {
 		p.Lengths = []int{sequenceLen}
 	}
 
-	// Rows of similar length waste little padding, so a pass takes twice as many of them. The rows of a group are
-	// about equally long, except for an embedding model's queries and documents.
+	// A pass pads all its rows to one length. Where the rows of a group are about equally long, such as a chosen and a
+	// rejected answer, that wastes little, so a pass takes 2*micro_batch_size rows. This does not apply to embedding
+	// models, whose queries are much shorter than their documents.
 	similarRows := o.TaskType.HasGroups() && o.TaskType.Output() != tasks.Vector && o.GroupRows != 1
 
 	switch {
 	case o.TaskType.Example() == tasks.Prompt:
+		// The model samples num_generations answers to each prompt. A row holds the prompt and one answer.
 		var withAnswers []int
 		for _, prompt := range p.Lengths {
 			withAnswers = append(withAnswers, prompt+o.MaxCompletionLength)

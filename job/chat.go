@@ -11,7 +11,7 @@ import (
 )
 
 // Roles maps the role names in datasets and in roles_to_train to those of chat templates. A tool call counts as
-// an answer of the assistant, so it contributes to the loss.
+// a message of the assistant, so it contributes to the loss.
 var Roles = map[string]string{
 	"system": "system", "developer": "system",
 	"user": "user", "human": "user", "prompter": "user",

@@ -133,7 +133,7 @@ func (d Dataset) Select(n int) (indices []int) {
 		return indices
 	}
 
-	// Uint32 is a bijection, so this random order has no ties.
+	// Shuffle by sorting on a hash of each index. key.Uint32 gives different indices different hashes, so no two tie.
 	key := rng.NewKey(0, rng.ForLimit)
 	slices.SortFunc(indices, func(a, b int) int { return cmp.Compare(key.Uint32(uint64(a)), key.Uint32(uint64(b))) })
 	return slices.Sorted(slices.Values(indices[:d.Limit]))
@@ -157,8 +157,9 @@ func sliceIndex(text string, defaultIndex, n int) int {
 	return min(n, max(0, i))
 }
 
-// WithInferred returns a copy of datasets, with unset settings such as the type and the columns taken from
-// saved. A resumed job thus reuses what its first run inferred from the records.
+// WithInferred returns a copy of datasets in which unset settings, such as the type and the columns, are filled in.
+// They come from saved, the same datasets as the job's first run recorded them. A resumed job thus reuses what that
+// run inferred from the records.
 func WithInferred(datasets, saved []Dataset) []Dataset {
 	datasets = slices.Clone(datasets)
 	for i, s := range saved[:min(len(saved), len(datasets))] {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Drill is a scripted event: a process is killed, or a node joins late, at a given step.
+// Drill is a scripted test of fault tolerance: at a given step, a process is killed or a new node joins.
 type Drill struct {
 	Kind   string `json:"kind"`             // DrillKill or DrillJoin
 	Target string `json:"target"`           // a node's name, such as n1, or DrillCoordinator
@@ -22,8 +22,9 @@ const (
 	DrillCoordinator = "coordinator"
 )
 
-// The phases of a step. DuringForward includes sampling, and exists only for tasks with groups. DuringGather
-// exists only for tasks whose loss compares the rows of all lanes.
+// The phases of a step in which a drill can kill a node. DuringForward includes the sampling of answers, and exists
+// only for tasks with groups, such as DPO and GRPO. DuringGather is the all-gather in which the nodes exchange their
+// lanes' outputs. It exists only for tasks whose loss compares the rows of all lanes.
 const (
 	DuringForward  = "forward"
 	DuringGather   = "gather"

@@ -49,8 +49,9 @@ type Fixable struct {
 func (e *Fixable) Error() string { return e.Err.Error() }
 func (e *Fixable) Unwrap() error { return e.Err }
 
-// firstDataset is a placeholder in Fixable.Changes. The code that finds an error does not know which dataset it
-// is reading, so its caller inserts the right prefix with InDataset.
+// firstDataset is the provisional prefix of a suggested change to a dataset, as in "datasets.0.output=x". The code
+// that finds an error does not know which of the recipe's datasets it is reading. Its caller does, and corrects the
+// prefix with InDataset.
 const firstDataset = "datasets.0."
 
 // FixableInDataset wraps err in a *Fixable that suggests the change "datasets.0.KEY=VALUE" for each value.
@@ -81,8 +82,8 @@ func InDataset(dataset string, err error) error {
 	return err
 }
 
-// NotFixable removes the changes of a *Fixable in err's chain, and returns err. Use it for errors in a file
-// that is not one of the recipe's datasets.
+// NotFixable removes the suggested changes of a *Fixable in err's chain, and returns err. Use it for errors in a
+// file that is not one of the recipe's datasets, where changing the settings of those datasets would not help.
 func NotFixable(err error) error {
 	if e, ok := errors.AsType[*Fixable](err); ok {
 		e.Changes = nil

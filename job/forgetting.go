@@ -10,7 +10,8 @@ const (
 	WatchGeneral = "general" // the built-in English sample
 )
 
-// Watched returns the files that forgetting is measured on; WatchGeneral may be among them. The task must be known.
+// Watched returns the files that forgetting is measured on; WatchGeneral may be among them. The default depends on
+// TaskType, which must already be set.
 func (s Spec) Watched() (files []string) {
 	switch {
 	case s.Watch == "" && s.TaskType.Generates() && !s.ReinitWeights:
@@ -32,7 +33,9 @@ const (
 	minStepsForCurve   = 40
 )
 
-// WatchesState reports whether forgetting is measured after an intermediate step. steps is the job's total.
+// WatchesState reports whether forgetting is measured on the checkpoint of a step. The measurements are spread
+// evenly: with 4 watch points and 100 steps in total, it is true for 25, 50 and 75. It is always false for step 0
+// and for the last step.
 func (s Spec) WatchesState(step, steps uint64) bool {
 	if step == 0 || step >= steps {
 		return false

@@ -66,7 +66,8 @@ func (t Tokenization) Format() InputFormat {
 	return f
 }
 
-// Or returns f, with its unset template, prompt and length settings taken from a model's training format.
+// Or returns f, with its unset template, prompt and length settings filled in from the argument, which is the format
+// that a model was trained with.
 func (f InputFormat) Or(learned InputFormat) InputFormat {
 	f.ChatTemplate = cmp.Or(f.ChatTemplate, learned.ChatTemplate)
 	f.ChatTemplateKwargs = cmp.Or(f.ChatTemplateKwargs, learned.ChatTemplateKwargs)
@@ -111,12 +112,13 @@ func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLe
 // ReadsPairs reports whether the model was trained on pairs of texts.
 func (f InputFormat) ReadsPairs() bool { return f.Text2 != "" || f.Embeddings == 2 }
 
-// TextLimit divides an example's token limit among its separately encoded texts.
+// TextLimit returns the maximum number of tokens per text, given the limit for a whole example. That is half the
+// limit if the model embeds the two texts of a pair separately, and otherwise all of it.
 func (f InputFormat) TextLimit(limit int) int { return limit / max(1, f.Embeddings) }
 
-// EmbeddingsFor returns the number of texts that a model with pooling encodes separately (see
-// InputFormat.Embeddings). It is 0 for a frozen language model, which can compare two texts only if it reads
-// them together.
+// EmbeddingsFor returns how many texts of an example are embedded separately, when a classifier is trained on a
+// model's pooled embeddings: 2 for pairs of texts, and otherwise 1. It returns 0 if the task does not label whole
+// texts. It also returns 0 for a frozen language model, which can compare two texts only if it reads them together.
 func EmbeddingsFor(task tasks.Task, pairs, isFrozenLanguageModel bool) int {
 	switch {
 	case !task.LabelsTexts() || isFrozenLanguageModel:

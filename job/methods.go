@@ -12,12 +12,12 @@ type Method struct {
 	Aliases []string // names in other trainers, for suggestions in error messages
 
 	// Examples is the recommended minimum number of training examples, or 0. With fewer, full fine-tuning
-	// overfits, and prompts do not converge.
+	// overfits, and prompt and prefix tuning do not converge.
 	Examples int
 
-	// LearningRate is the default learning rate. The rates for adapter, prompt and prefix were the best or
-	// second best of five on a small encoder and 1,600 short texts. The libraries' own
-	// defaults (1e-4, 1e-3, 5e-3) learned little or nothing there in a few hundred steps.
+	// LearningRate is the default learning rate. For the methods adapter, prompt and prefix, we tried five rates on a
+	// small encoder with 1,600 short texts, and chose the best or second best. With the defaults of the original
+	// libraries (1e-4, 1e-3, 5e-3), that model learned little or nothing in a few hundred steps.
 	LearningRate float64
 	// MaxRate, if set, makes the default rate min(MaxRate, rate * 768 / hidden size), so that one value suits models
 	// of any size. The maximal update parametrization scales Adam's rate in this way (Yang et al., 2022, table 8).
@@ -31,8 +31,8 @@ type Method struct {
 	// OtherRate, if set, overrides all these rates for some settings of the method.
 	OtherRate *OtherRate
 
-	Fitted        bool // a task with a head is learned by fitting a linear model; see IsFitted
-	FullModel     bool // the result is a full model, not an adapter; see ExportsFullModel
+	Fitted        bool // for tasks with a head, it fits a linear model instead of training in steps
+	FullModel     bool // the result is a full model instead of an adapter, unless a linear model is fitted
 	Merges        bool // the adapter can be merged into the base model
 	InitFrom      bool // training can continue from an existing adapter
 	ChangesOutput bool // the untrained adapter already changes the model's output
@@ -88,7 +88,7 @@ var Methods = []Method{
 		InitFrom:      true,
 		ChangesOutput: true,
 		OtherRate: &OtherRate{
-			Rate:    3e-4, // par_bn scales its outputs by 4
+			Rate:    3e-4, // lower, because the parallel adapter par_bn multiplies its output by 4
 			When:    "for par_bn",
 			Applies: func(s Tuning) bool { return s.Bottleneck != nil && s.Bottleneck.Architecture == "par_bn" },
 		},

@@ -10,8 +10,8 @@ const (
 	SoftmaxLoss  = "softmax"
 )
 
-// StepMetrics returns the names of the metrics that each step reports besides its loss. A step reports only the
-// values, in this order.
+// StepMetrics returns the names of the metrics that each step reports besides its loss. Steps report their metrics
+// as a list of numbers without names, so the order of these names says which number is which.
 func (s Objective) StepMetrics() []string {
 	names := slices.Clone(s.TaskType.Groups().Metrics)
 	for _, g := range s.Graders {

@@ -25,8 +25,8 @@ func wordsOfKind(text string) []string {
 	return strings.FieldsFunc(strings.ToLower(text), isSeparator)
 }
 
-// CheckNodes returns an error if Nodes is not between MinNodes and MaxNodes. Package recipe does not check
-// this, because a cluster ignores Nodes.
+// CheckNodes returns an error if Nodes is not between MinNodes and MaxNodes. This is separate from the validation of
+// a recipe, because a cluster ignores Nodes, so that the same recipe is valid there.
 func (s Placement) CheckNodes() error {
 	switch {
 	case s.MinNodes > s.Nodes:

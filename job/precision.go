@@ -22,7 +22,8 @@ func CheckBaseBits(bits int) error {
 }
 
 // BaseNote returns a message that compares the base model's current precision with its precision in training.
-// bits is the quantization used in training. If it is 0, there is nothing to report, and BaseNote returns "".
+// bits is the quantization used in training, and unquantized says that the model is now loaded without it. If bits
+// is 0, there is nothing to report, and BaseNote returns "".
 func BaseNote(bits int, unquantized bool) string {
 	switch {
 	case bits == 0:

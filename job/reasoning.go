@@ -11,8 +11,8 @@ type ReasoningTags struct {
 	Close string `json:"close"`
 }
 
-// reasoningTags lists the known tags. They cannot be detected by rendering a message, because many chat
-// templates only strip reasoning, and never write it.
+// reasoningTags lists the known tags. A fixed list is needed, because rendering a sample message with a model's chat
+// template does not reveal its tags: many templates only strip reasoning from messages, and never write it.
 var reasoningTags = []ReasoningTags{
 	{Open: "<think>", Close: "</think>"},             // Qwen, DeepSeek, SmolLM3, OLMo
 	{Open: "<|channel>thought", Close: "<channel|>"}, // Gemma 4

@@ -7,8 +7,8 @@ type SamplerConfig struct {
 	Seed       uint64
 	Lanes      int
 	MicroBatch int // number of rows per lane
-	// Epochs is the number of passes over the data, each of shard.Set.EpochLen rows. The last batch is filled up with
-	// empty rows. 0 means that the data repeats until max_steps ends the job.
+	// Epochs is the number of passes over the training data. If the data ends within the last batch, that batch is
+	// filled up with empty rows. 0 means that the data repeats until max_steps ends the job.
 	Epochs float64
 	// Buckets are the possible lengths of a batch, ascending. A batch gets the
 	// smallest that fits the lane's examples.
@@ -16,16 +16,16 @@ type SamplerConfig struct {
 	// EvalExamples limits the number of evaluated validation examples. 0 means no limit.
 	EvalExamples int
 	// Balanced turns on class-balanced sampling with replacement: each row draws a class uniformly, and then one of
-	// its examples. It applies only to tasks.OneClass. A shard that already stores sampling weights (its pools) has
-	// the balancing built in.
+	// its examples. It applies only to single-label classification. It is ignored if the shard stores its own sampling
+	// weights, as for a weighted mix of datasets, because those weights already include the balancing.
 	Balanced bool
-	// TokenDropout is the fraction of a training row's tokens that are replaced by a blank token,
-	// in [0, 1). The first token of each example in the row is never replaced.
+	// TokenDropout is the fraction of a training row's tokens that are replaced by a placeholder, such as the mask
+	// token. It is in [0, 1). The first token of each example in the row is never replaced.
 	TokenDropout float64
 	// MLMProbability is the fraction of a row's tokens that are masked and predicted, in
-	// (0, 1]. It is 0 unless the task's output is tasks.MaskedTokens.
+	// (0, 1]. It is 0 except for masked language modeling.
 	MLMProbability float64
-	// TargetLen is the padded length of targets. It applies only to tasks.TargetTokens.
+	// TargetLen is the length, in tokens, to which an encoder-decoder model's target texts are padded.
 	TargetLen int
 	// Generations is the number of answers that GRPO samples per prompt, or 0 for other tasks.
 	Generations int

@@ -18,7 +18,7 @@ func (s Scale) Factor() float64 { return float64(cmp.Or(s.Std, 1)) }
 // Standardize returns (y - Mean) / Std.
 func (s Scale) Standardize(y float64) float64 { return (y - float64(s.Mean)) / s.Factor() }
 
-// InUnit is the inverse of Standardize.
+// InUnit converts a standardized value back to the targets' original unit: z*Std + Mean.
 func (s Scale) InUnit(z float64) float64 { return float64(z*s.Factor()) + float64(s.Mean) }
 
 // Loss converts a squared error of unstandardized targets to the loss that training minimizes: squared / Std².

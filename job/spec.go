@@ -390,7 +390,8 @@ type Placement struct {
 	CPUThreads int `json:"cpu_threads"`
 }
 
-// ReportsToMLflow reports whether report_to includes MLflow. The process that waits for the job does the logging.
+// ReportsToMLflow reports whether report_to includes MLflow. The metrics are sent there by the process that waits
+// for the job, not by the nodes.
 func (s Saving) ReportsToMLflow() bool {
 	return slices.Contains(s.ReportTo, "mlflow")
 }

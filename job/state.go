@@ -10,7 +10,7 @@ const (
 	Held      State = "held"      // the job gets no machines until it is released
 	Preparing State = "preparing" // the data is being read and checked
 	Waiting   State = "waiting"   // the job is scheduled, and waits for nodes
-	Running   State = "running"   // the job trains; run.json keeps saying so if the launching process dies or detaches
+	Running   State = "running"   // the job trains; also left in run.json if the launching process dies or detaches
 	Stopping  State = "stopping"  // the last finished step is being saved
 )
 

@@ -33,11 +33,12 @@ func CheckStoredThreshold(threshold float64) error {
 	return nil
 }
 
-// ChoosesThreshold reports whether the result's threshold is tuned on the data. The spec must be resolved.
+// ChoosesThreshold reports whether a classifier's decision threshold is tuned on the data, instead of staying fixed.
+// The spec must already have its defaults filled in.
 //
 // The threshold is not tuned if the user has set class weights: they state the cost of each mistake, and tuning
-// would undo them. Nor is it tuned for the accuracy of two unweighted classes, where 0.5 is already optimal (the
-// Bayes classifier), and any other value would overfit the validation set.
+// would undo them. Nor is it tuned for a binary classifier that is trained without class balancing and judged by
+// accuracy or loss. There 0.5 is already optimal (the Bayes classifier), and tuning would overfit the validation set.
 func (s Spec) ChoosesThreshold() bool {
 	switch {
 	case !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0:

@@ -13,15 +13,18 @@ import (
 const maxBuckets = 4
 
 // batchLengths simulates an epoch, and returns the length of the longest row of each micro-batch. As in training,
-// a step draws its examples at random, and sorts them by length. The order does not depend on the job's seed. If a
-// lane splits its rows into several passes (see job.Passes), each pass counts as a micro-batch.
+// a step draws its examples at random, and sorts them by length. The simulation has a fixed seed, not the job's.
+//
+// If an example has several rows, such as a query and its documents, a lane may need several forward passes for
+// them. Each pass is padded separately, so it counts as a micro-batch here.
 func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 	// An example is represented by the lengths of its rows.
 	shuffled := slices.Clone(tokens.Groups)
 	if shuffled == nil {
 		shuffled = slices.Collect(slices.Chunk(tokens.Lengths, 1))
 	} else {
-		// Make sure that one bucket reaches sequence_len, whose smallest valid value may exceed every row.
+		// sequence_len has a minimum, so with very short texts it can exceed every row. tokens.Lengths has been
+		// adjusted for that, but tokens.Groups has not. Add a micro-batch of that length, so that it gets a bucket.
 		longest = []int{s.SequenceLen}
 	}
 
@@ -41,6 +44,7 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 		for lane := range slices.Chunk(step, s.MicroBatchSize) {
 			rows := slices.Concat(lane...)
 			slices.Sort(rows)
+			// The passes take passRows rows each, starting with the longest. rows[i] is the longest row of its pass.
 			for i := len(rows) - 1; i >= 0; i -= max(1, passRows) {
 				longest = append(longest, rows[i])
 			}
@@ -49,8 +53,9 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 	return longest
 }
 
-// chooseLengths returns ascending length buckets, up to maxLen, for micro-batches of these lengths. It starts with
-// a bucket for the longest micro-batch, and greedily adds buckets that save at least a tenth of the tokens.
+// chooseLengths picks the lengths that batches are padded to, given the unpadded length of each micro-batch. The
+// result is ascending, and at most maxLen. It starts with one bucket for the longest micro-batch. It then keeps adding
+// the bucket that saves the most padding, as long as that cuts the total number of tokens by at least a tenth.
 func chooseLengths(lengths []int, maxLen int) []int {
 	count := map[int]int{} // number of micro-batches, by padded length
 	for _, n := range lengths {

@@ -71,7 +71,8 @@ func (r *resolver) problemOf(k *key) *keyError {
 		case !hasSection:
 			return nil
 		case job.MethodNamed(r.spec.Method).Name == "":
-			// The key "method" reports an unknown method, so do not add a second error.
+			// The method's name is unknown, which the check of the key "method" reports. Do not also complain that
+			// this section does not belong to that method.
 			return nil
 		case k.method != r.spec.Method:
 			problem := fmt.Sprintf("configures method %s, but method is %s; leave one of the two out", k.method, r.spec.Method)
@@ -79,7 +80,8 @@ func (r *resolver) problemOf(k *key) *keyError {
 		}
 	}
 
-	// The zero value is allowed even if the task does not accept the key.
+	// A key that does not apply to the task, such as beta for a classifier, is left at zero. That is no mistake,
+	// even if zero is outside the key's bounds.
 	if isZero(v) && !k.accepts(r.spec.TaskType) {
 		return nil
 	}
@@ -187,7 +189,8 @@ func describeValue(v reflect.Value) string {
 	return fmt.Sprint(reflect.Indirect(v))
 }
 
-// knowsData reports whether the facts that the defaults depend on are complete.
+// knowsData reports whether the defaults that depend on the data can be chosen yet. That is so once the examples have
+// been counted, or if the job is resumed and takes these values from its saved spec.
 func (r *resolver) knowsData() bool { return r.facts.Saved != nil || r.facts.Tokens.Examples > 0 }
 
 // isPending reports whether a key's value is still to be chosen from the data.
@@ -203,7 +206,7 @@ func when(isWrong bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// ofEntry adapts a check of a job.Dataset or a job.Grader to the type of key.checkEntry.
+// ofEntry wraps a check of a job.Dataset or a job.Grader, so that checks of both fit into the same field of a key.
 func ofEntry[T any](check func(T) string) func(any) string {
 	return func(entry any) string { return check(entry.(T)) }
 }

@@ -5,9 +5,9 @@ import (
 	"carillon/job/tasks"
 )
 
-// Facts are the properties of the data and the model that defaults depend on. They become known in stages, because
-// the settings determine how the data is read, so planning resolves a recipe several times. A zero value means
-// that the fact is not known yet.
+// Facts are the properties of the data and the model that defaults depend on. The dependency goes both ways: the
+// default sequence_len follows from the examples' lengths, but reading the examples already takes settings. A recipe
+// is therefore resolved several times, with more facts each time. A zero value means that a fact is not known yet.
 //
 // Facts include nothing about the machines, so that a job gives the same bits wherever it runs.
 type Facts struct {
@@ -32,7 +32,7 @@ type Facts struct {
 // Files holds the contents of the files that a recipe names. The contents replace the file names in the spec,
 // because they are part of the job's identity, and other machines need them.
 type Files struct {
-	Swap         string       // the word lists of the recipe key swap
+	Swap         string       // the word lists for counterfactual augmentation (recipe key "swap")
 	ChatTemplate string       // the Jinja source, if it comes from a file or Carillon had to patch it
 	Graders      []job.Grader // the graders, with the text of each program
 }
@@ -48,7 +48,7 @@ type Base struct {
 
 	Pooling   string      // the pooling in the model's sentence-transformers configuration
 	Prompts   job.Prompts // the prompts in the model's sentence-transformers configuration
-	HostTable string      // the name of a per-layer embedding table that is too large for a GPU, or ""
+	HostTable string      // name of Gemma 4's per-layer embedding table, which is too large for a GPU, or ""
 	NewPooler string      // the name of a pooler that the task needs, if the model's weights lack it
 
 	// UntrainedEnd means that the model never learned the chat template's end-of-turn token, and that the method
@@ -58,7 +58,7 @@ type Base struct {
 	// These fields describe the head that the job starts with, which may come from the adapter.
 	Labels         []string // the classes of a trained head
 	NewEncoderHead bool     // the model is an encoder, and its classification head is untrained
-	OtherHead      bool     // the head was trained for another task; see job.Objective.NewHead
+	OtherHead      bool     // the head was trained for another task, labels or scale, so it is reinitialized
 }
 
 // Adapter describes the adapter that init_from names.
@@ -73,8 +73,8 @@ type Adapter struct {
 // Split describes the examples before the validation split.
 type Split struct {
 	Examples int
-	// Impossible means that the default validation fraction cannot be held out, because too many examples must
-	// stay on the same side of the split (see split_by).
+	// Impossible means that the default validation fraction cannot be held out. Some examples must stay on the same
+	// side of the split, such as those with the same value in the split_by column, and these sets can be too large.
 	Impossible bool
 }
 
@@ -93,37 +93,38 @@ type Data struct {
 
 // Tokens describes the examples after tokenizing.
 type Tokens struct {
-	Examples   int  // number of examples per epoch, excluding replayed ones
+	Examples   int  // number of examples per epoch, excluding datasets with replay: true
 	Validation int  // number of validation examples; 0 with packing or plain text
 	OnlyText   bool // all examples are plain text
 
-	// Records is a histogram of the records' lengths before truncation. Plain text is not counted. It is nil unless
-	// LimitFollowsData is true.
+	// Records is a histogram of the records' lengths before truncation. Plain text is not counted. It serves to raise
+	// the default sequence_len so that a decoder's answers are not cut off, and is nil for jobs that do not do that.
 	Records LengthCounts
 
-	// The following lengths are in tokens. They are measured after the recipe's provisional length limit is applied.
+	// The following lengths are in tokens. sequence_len may still have to be chosen from them, so they are measured
+	// with the examples limited to the largest value that it could get.
 	Lengths []int   // length of each example; nil if examples are packed
 	Groups  [][]int // lengths of each example's rows, for a task with groups
 	Target  int     // length of the longest target, for seq2seq_lm
 	// ReplaysText means that a dataset with replay: true is plain text, so its rows are a full sequence_len long.
 	ReplaysText bool
-	Replayed    []Longest // maximum lengths of each replayed dataset whose examples cannot be split
+	Replayed    []Longest // maximum lengths in each dataset with replay: true, except plain text
 
 	StopTokens    []int32           // the tokens that end a sampled answer
 	ReasoningTags job.ReasoningTags // the tags around the reasoning in a sampled answer
 
-	// These fields are known only after tokenizing with the final lengths.
+	// These fields are known only after sequence_len is final, and the data has been tokenized with it.
 	LongestAnswer int
 	GroupRows     int       // number of rows of the largest group
 	HeadBias      []float32 // the initial bias of a new classification head
-	RareClass     string    // the name of a rare class, if any; see job.IsRare
+	RareClass     string    // a class with at most a quarter as many examples as the most common one, or ""
 }
 
 // Longest is the length of a dataset's longest example and of its longest target, in tokens.
 type Longest struct{ Example, Target int }
 
 // NeedsLengths reports whether a default of the recipe depends on the lengths in Tokens. Measuring them takes a pass of the
-// tokenizer over all examples. s is the recipe's spec so far.
+// tokenizer over all examples. s is the spec resolved from r with the facts that are known so far.
 func NeedsLengths(r Recipe, s job.Spec) bool {
 	hasBatch := r.Has("lanes") && r.Has("micro_batch_size")
 	hasLengths := r.Has("length_buckets") && (r.Has("max_target_length") || s.TaskType != tasks.Seq2SeqLM)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// foreignKey holds the advice for some keys of Axolotl, LLaMA-Factory, TRL or transformers. Keys that merely
-// have a different name in Carillon are in suggestedKeys.
+// foreignKey describes keys of Axolotl, LLaMA-Factory, TRL or transformers that Carillon does not have, and what to
+// tell a user who writes one in a recipe. Keys that merely have a different name in Carillon are in suggestedKeys.
 type foreignKey struct {
 	kind   foreignKind
 	keys   string // space-separated key names, in which * matches any characters
@@ -27,7 +27,7 @@ const (
 	alwaysOn                       // Carillon's behavior is fixed, and cannot be turned off
 )
 
-// foreignKeys is searched in order.
+// foreignKeys is searched in order, and the first match wins: "dpo_beta" must come before "dpo_*".
 var foreignKeys = []foreignKey{
 	// The objective
 	{different, "stage", "the task follows from the data; for dpo or rm write task_type: dpo or reward; ppo and kto are not supported"},

@@ -29,11 +29,13 @@ func IsInIdentity(name string) bool {
 // model, the data and the initial adapter replace their paths.
 func Identity(s job.Spec, base, data [32]byte) [32]byte {
 	m := identityFields(s)
+	// A run that can be extended with a larger max_steps must remain the same job when that happens.
 	if s.CanContinue() {
 		delete(m, "max_steps")
 	}
 
-	// Blockwise attention rounds differently, so a version of Carillon that lacks it must not join this job.
+	// Rows above this length get blockwise attention, which rounds differently from dense attention. Hashing that
+	// fact keeps a version of Carillon without blockwise attention from joining the job.
 	if s.SequenceLen+s.MaxCompletionLength > job.MaxDenseAttention {
 		m["attention"] = "blockwise"
 	}
@@ -101,7 +103,7 @@ func identityFields(s job.Spec) map[string]any {
 		}
 	}
 
-	// bfd is the default, so it must hash like an unset key.
+	// "bfd" (best-fit decreasing) is the default strategy, so it must give the same hash as leaving the key unset.
 	if s.PackingStrategy == "bfd" {
 		delete(m, "packing_strategy")
 	}
@@ -120,8 +122,9 @@ func specFields(s job.Spec) map[string]any {
 	return m
 }
 
-// CheckVersion returns job.ErrOtherVersion if this program computes a different identity for the spec, the base
-// model and the data. identity, baseHash and dataHash are in hex.
+// CheckVersion recomputes the identity of a job from its spec and the hashes of its base model and data. If the result
+// differs from the given identity, another version of Carillon planned the job, and it returns job.ErrOtherVersion.
+// All three hashes are in hex.
 func CheckVersion(s job.Spec, identity, baseHash, dataHash string) error {
 	if !job.IsSHA256(baseHash) || !job.IsSHA256(dataHash) {
 		return fmt.Errorf("the base model and the data have hashes %q and %q; expected 64 hex digits each", baseHash, dataHash)

@@ -14,8 +14,8 @@ import (
 type key struct {
 	name string // the full name, such as lanes, lora.r or datasets.path
 
-	// A key that the recipe does not set takes the first default that these fields give: learned, choose, derive,
-	// value. If all give nil, the default is the zero value of the key's type.
+	// If the recipe does not set the key, four fields are asked for a default, in this order: learned, choose, derive
+	// and value. The first result that is not nil is used. If there is none, the key gets the zero value of its type.
 
 	// value is a constant default.
 	value any
@@ -42,7 +42,7 @@ type key struct {
 
 	bounds  *bounds
 	choices *choices
-	// optional means that the zero value stands for an unset key, although bounds or choices do not allow it.
+	// optional means that the zero value stands for "not set", and is accepted even if bounds or choices exclude it.
 	optional bool
 	// check returns what is wrong with the value, or with its combination with other keys, or "".
 	check func(r *resolver) string
@@ -81,7 +81,8 @@ var (
 	keysByName       = map[string]*key{}
 )
 
-// init builds the table. A variable initializer would be cyclic, because some rows look up other rows.
+// init builds the table of keys. A variable initializer would be an initialization cycle, because the functions of
+// some keys look up other keys in the table.
 func init() {
 	rows := slices.Concat(
 		modelKeys(),
@@ -111,7 +112,7 @@ func init() {
 	slices.SortFunc(keysInFieldOrder, func(a, b *key) int { return slices.Compare(position(a), position(b)) })
 }
 
-// forTraining marks all rows as trainingOnly.
+// forTraining marks all the given keys as trainingOnly.
 func forTraining(rows []key) []key {
 	for i := range rows {
 		rows[i].trainingOnly = true

@@ -80,8 +80,9 @@ const (
 	maxBatch      = 32
 	stepsPerEpoch = 125
 
-	// A task with a head gets a batch size of at least headBatch if it has headBatchExamples examples. An example
-	// with one label gives a noisy gradient, and in a batch of 8 a single hard example can destroy a classifier.
+	// A task with a classification or regression head gets a batch size of at least headBatch, provided that there
+	// are headBatchExamples examples or more. An example with only one label gives a noisy gradient, and in a batch
+	// of 8 a single hard example can destroy a classifier.
 	headBatch         = 16
 	headBatchExamples = 160
 
@@ -93,9 +94,9 @@ const (
 	laneTokens = 512
 	laneValues = 1 << 20
 
-	// Each lane reads all weights and writes a whole gradient, which takes longer than computing a few tokens. So
-	// the number of lanes is halved if each would have fewer than minLaneTokens tokens. A model with a hidden size
-	// above smallWidth keeps its lanes, because it needs many machines.
+	// A lane has a fixed cost: it reads all weights and writes a whole gradient. With few tokens in a lane, that cost
+	// dominates, so the number of lanes is halved if each would get fewer than minLaneTokens tokens. This is not done
+	// for a hidden size above smallWidth: such a model needs many machines, and each machine needs at least one lane.
 	minLaneTokens = 256
 	smallWidth    = 1024
 )
@@ -147,7 +148,7 @@ func (r *resolver) lanesFor(batch int) int {
 	return best
 }
 
-// wantedBatchSize returns the batch size for the number of examples, whatever their lengths.
+// wantedBatchSize returns the batch size that suits the size of the dataset, without regard to memory.
 func (r *resolver) wantedBatchSize() int {
 	task := r.spec.TaskType
 	examples := r.facts.Tokens.Examples
@@ -242,7 +243,8 @@ func checkBatchSize(r *resolver) string {
 		return fmt.Sprintf("%d, but lanes %d x micro_batch_size %d is %d; leave one of the three out",
 			s.BatchSize, s.Lanes, s.MicroBatchSize, s.Lanes*s.MicroBatchSize)
 	case r.facts.Saved != nil:
-		// The checkpoint belongs to a different job. Resuming reports that error.
+		// A resumed job takes lanes or micro_batch_size from its checkpoint, so the mismatch means that the recipe has
+		// changed. Resuming will report that the checkpoint belongs to a different job.
 		return ""
 	case r.wrote("lanes"):
 		return fmt.Sprintf("%d cannot be divided among %d lanes; expected a multiple of lanes, such as %d", s.BatchSize, s.Lanes,
@@ -322,7 +324,7 @@ func chooseBuckets(r *resolver) (any, string) {
 func checkBuckets(r *resolver) string {
 	buckets := r.spec.LengthBuckets
 	if r.spec.SequenceLen < 2 && !r.wrote("length_buckets") {
-		// The check of sequence_len reports this error.
+		// The default buckets are invalid only because sequence_len is too small. That key reports the error.
 		return ""
 	}
 

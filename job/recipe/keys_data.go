@@ -121,12 +121,12 @@ func ValidationSize(examples int) float64 {
 	case examples < 10000:
 		return 0.1
 	}
-	return 1000 // this measures an accuracy to within three percentage points
+	return 1000 // a count, not a fraction: 1000 examples measure an accuracy to within three percentage points
 }
 
 // completeDatasets returns the recipe's datasets or test_datasets, with their inferred type and columns filled in.
-// A new job takes these from asRead, the datasets as package data has read them. A resumed job takes them from its
-// checkpoint.
+// A new job takes these from asRead, which holds the same entries as package data completed them while reading the
+// files. A resumed job takes them from its checkpoint.
 func (r *resolver) completeDatasets(list *key, asRead []job.Dataset) []job.Dataset {
 	datasets := r.recipe.datasets(list)
 
@@ -138,8 +138,8 @@ func (r *resolver) completeDatasets(list *key, asRead []job.Dataset) []job.Datas
 	return datasets
 }
 
-// maxWeights limits the sum of the weights if other datasets must fill the remainder. With a smaller remainder,
-// an epoch would be impractically long.
+// maxWeights limits the sum of the datasets' weights, which are fractions of the training examples, when other
+// datasets must fit into the remaining fraction. The smaller that fraction, the longer an epoch must be to hold them.
 const maxWeights = 0.999
 
 func checkDatasets(r *resolver) string {

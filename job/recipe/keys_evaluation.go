@@ -148,7 +148,8 @@ func chooseMaxLossIncrease(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	// Leave it off for a run that can be extended with a larger max_steps, because it would prevent that.
+	// This run could later be extended with a larger max_steps. That is impossible for a run that may export an earlier
+	// checkpoint than its last, so leave max_loss_increase off.
 	if s.CanContinue() {
 		return nil, ""
 	}

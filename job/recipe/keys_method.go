@@ -198,7 +198,7 @@ func (r *resolver) checkNoise(amount float64) string {
 		"%v is not supported with task_type %s, which needs exact log-probabilities; expected 0", amount, r.spec.TaskType)
 }
 
-// checkEach returns the problem of the first entry of a map that is not valid.
+// checkEach returns an error message for the first invalid entry of a map, in key order, or "" if all are valid.
 func checkEach[T any](entries map[string]T, expected string, isValid func(string, T) bool) string {
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		if !isValid(name, entries[name]) {
@@ -208,8 +208,8 @@ func checkEach[T any](entries map[string]T, expected string, isValid func(string
 	return ""
 }
 
-// bottleneckKeys returns the keys of method adapter. As in AdapterHub, most defaults follow from the architecture.
-// Package methods has those presets.
+// bottleneckKeys returns the keys of bottleneck adapters (method: adapter). As in AdapterHub, bottleneck.architecture
+// selects a preset that supplies most defaults. The presets are in package methods, so those keys have no default here.
 func bottleneckKeys() []key {
 	return []key{
 		{

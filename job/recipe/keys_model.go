@@ -52,7 +52,7 @@ func modelKeys() []key {
 		{
 			name:         "gradient_checkpointing",
 			doc:          "false; a local job on the CPU turns it on if it would not fit otherwise",
-			unsaved:      true, // a saved "false" would disable the automatic fallback when memory is short
+			unsaved:      true, // saving "false" would stop a rerun from turning it on when memory is short
 			remote:       anyValue,
 			trainingOnly: true,
 		},

@@ -125,7 +125,7 @@ func chooseLabels(r *resolver) (any, string) {
 
 // chooseBalance weights the classes if one of them is rare, unless the recipe weights its datasets.
 func chooseBalance(r *resolver) (any, string) {
-	// A class with fewer examples may be a labeling mistake, and its weight would be huge.
+	// A class with fewer examples than this may be a labeling mistake, and its weight would be huge.
 	const minWeighted = 10
 
 	sizes := slices.Sorted(maps.Values(r.facts.Data.Classes))
@@ -258,8 +258,9 @@ func (r *resolver) mustPool() bool {
 	return r.spec.TaskType.Output() == tasks.Vector || r.spec.IsFitted()
 }
 
-// choosePooling keeps the pooling that an embedding model was trained with. The classification head of
-// transformers would read the first token, which in such a model says little about the text.
+// choosePooling keeps the pooling that an embedding model was trained with, even when it becomes a classifier. Without
+// pooling, the usual classification head of transformers would read the first token, which in such a model says little
+// about the text. Other models get mean pooling, but only if the job requires one vector per text.
 func choosePooling(r *resolver) (any, string) {
 	s := r.spec
 	base := r.facts.Base
@@ -291,7 +292,8 @@ func checkPooling(r *resolver) string {
 		"%s with method %s gives no model that sentence-transformers can run; remove the key, or use method lora", s.Pooling, s.Method)
 }
 
-// embeddings returns the number of texts that a classifier encodes separately; see job.InputFormat.Embeddings.
+// embeddings returns how many texts of an example a classifier on top of an embedding model encodes separately: 1, or
+// 2 for text pairs. It returns 0 for all other models.
 func (r *resolver) embeddings() int {
 	s := r.spec
 	if s.Pooling == "" || s.Pooling == job.NoPooling {
@@ -302,7 +304,8 @@ func (r *resolver) embeddings() int {
 	return job.EmbeddingsFor(s.TaskType, r.facts.Data.Pairs, isFrozenLanguageModel)
 }
 
-// groupKeys returns the keys of the tasks whose examples have several rows.
+// groupKeys returns the keys of the tasks whose loss compares several rows per example: embeddings, reranking,
+// preference tuning and GRPO.
 func groupKeys() []key {
 	const asInTRL = "as in TRL"
 

@@ -84,7 +84,9 @@ func runKeys() []key {
 			remote: anyValue,
 		},
 		{name: "device_kind", doc: "none, the kind with the most GPUs", remote: anyValue},
-		{name: "mixed", remote: anyValue}, // outside the identity, because checkpoints record whether backends were mixed
+		// The key mixed only permits mixing backends, and so is outside the identity too. Checkpoints record whether
+		// backends really were mixed.
+		{name: "mixed", remote: anyValue},
 		{name: "cpu_threads", doc: "0, all cores of the machine", bounds: between(0, 256), remote: anyValue},
 	}
 

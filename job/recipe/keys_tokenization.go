@@ -129,7 +129,7 @@ func tokenizationKeys() []key {
 	}
 }
 
-// ifChats returns the value if the task can read conversations, and otherwise nil.
+// ifChats returns value if the task can train on conversations, and otherwise nil.
 func (r *resolver) ifChats(value any) any {
 	if task := r.spec.TaskType; task.Output() != tasks.NextTokens && task != tasks.Reward {
 		return nil
@@ -147,7 +147,7 @@ const (
 	coveredPercent = 99
 )
 
-// SetsLength reports whether the recipe limits the length of an example itself.
+// SetsLength reports whether the recipe explicitly sets the maximum length of an example.
 func (r Recipe) SetsLength() bool { return r.Has("sequence_len") || r.Has("length_buckets") }
 
 // LimitFollowsData reports whether the default length limit may rise above usualLimit to fit the data. It may for

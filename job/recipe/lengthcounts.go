@@ -7,13 +7,14 @@ import (
 	"carillon/job"
 )
 
-// LengthCounts is a histogram that maps a padded length (see job.PaddedLength) to its number of records.
+// LengthCounts is a histogram of the records' lengths in tokens. Its keys are rounded up, as lengths are for padding
+// (job.PaddedLength), and its values are numbers of records.
 type LengthCounts map[int]int
 
 // Add counts a record of n tokens.
 func (c LengthCounts) Add(n int) { c[job.PaddedLength(n)]++ }
 
-// Above returns the number of records that are longer than a padded length.
+// Above returns the number of records whose padded length exceeds limit.
 func (c LengthCounts) Above(limit int) int {
 	records := 0
 	for length, n := range c {

@@ -142,7 +142,8 @@ func lookUp(section, name, value string) (string, error) {
 		return "", spellingError(section, name, value)
 	}
 
-	// A wildcard in foreignKeys may also match a misspelled key, which should be reported as a typo.
+	// The table of other trainers' keys has wildcard patterns, which may also match a misspelling of one of our keys.
+	// So a name within one edit of one of ours is reported as a typo, unless the table lists it literally.
 	f, isForeign := findForeignKey(full)
 	_, distance := nearestKey(section, name)
 	isTypo := distance <= 1 && !slices.Contains(strings.Fields(f.keys), full)
@@ -167,7 +168,8 @@ func spellingError(section, name, value string) error {
 	return fmt.Errorf("%s: write %s: %s", text, here, value)
 }
 
-// unknownKeyError names the section that the key belongs to, or the most similar key.
+// unknownKeyError returns the error for a name that is not a key of the given section. If the name is a key of another
+// section, the error says where it belongs. Otherwise it suggests a similar key, if there is one.
 func unknownKeyError(section, name string) error {
 	full := joinName(section, name)
 

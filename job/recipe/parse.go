@@ -170,7 +170,8 @@ func (p *parser) readKey(name string, n *yaml.Node) {
 	}
 }
 
-// readValue stores a node in v: a scalar, a list, an entry of a list, or a map. name is its name in errors.
+// readValue parses the YAML node n into v, which may be a scalar, a list, a map, a dataset or a grader. Errors refer
+// to the value as name, such as "datasets[0].path".
 func (p *parser) readValue(v reflect.Value, name string, n *yaml.Node) {
 	n = followAlias(n)
 

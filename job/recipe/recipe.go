@@ -19,8 +19,8 @@ import (
 type Recipe struct {
 	// Name is the job's name: by default, the name of the recipe's file.
 	Name job.ID
-	// Untrusted means that someone else may have written the recipe, because it comes from a run, a server's
-	// client or a JSON file. Its grader programs run only with the user's consent.
+	// Untrusted means that someone else may have written the recipe, because it comes from a run directory, a client
+	// of the server or a JSON file. The scripts that it names as GRPO graders then run only with the user's consent.
 	Untrusted bool
 
 	file   string // the file name in errors
@@ -116,8 +116,8 @@ func (r Recipe) Written() []string {
 // Notes describes the side effects of calls to With, such as max_steps removing num_epochs.
 func (r Recipe) Notes() []string { return slices.Clone(r.notes) }
 
-// Spec resolves the recipe without any facts, and ignores mistakes. Use it to read settings that do not depend on
-// the data, such as base_model.
+// Spec fills in the recipe's defaults without knowing anything about the data or the model, and ignores mistakes. Use
+// it to read settings that depend on neither, such as base_model.
 func (r Recipe) Spec() job.Spec { return resolve(r, Facts{}).spec }
 
 // Validate returns the mistakes that can be found without reading the data or the model.

@@ -86,7 +86,8 @@ func resolve(recipe Recipe, facts Facts) *resolver {
 	return r
 }
 
-// complete replaces a key's value with the result of k.complete.
+// complete applies the key's post-processing, such as replacing a path with the file's contents. If the key had an
+// empty default, the value now comes from that step, so the key's reason is recorded as its explanation.
 func (r *resolver) complete(k *key) {
 	wasEmpty := isEmpty(k.in(&r.spec))
 	k.set(&r.spec, k.complete(r))
@@ -211,8 +212,8 @@ func (r *resolver) turnOffInheritedDropout() {
 	}
 }
 
-// ifTrained returns reason if the job runs training steps. A job that only fits a linear model ignores settings
-// such as the batch size. It gets "", because a default without a reason is not shown to the user.
+// ifTrained hides the explanation of a default that only matters to training steps, such as the batch size. It returns
+// reason, or "" if the job only fits a linear model. A default without a reason is not announced to the user.
 func (r *resolver) ifTrained(reason string) string {
 	if r.spec.IsFitted() {
 		return ""
@@ -248,7 +249,8 @@ func (r *resolver) setDerivedFields() {
 	}
 }
 
-// inputFormat adds the keys that also apply at inference to the format of the records.
+// inputFormat returns the description of the model's inputs that is saved for inference. It combines what was inferred
+// from the records with the settings that inference must repeat, such as prompts and length limits.
 func (r *resolver) inputFormat() job.InputFormat {
 	s := r.spec
 	s.Input = r.facts.Data.Format

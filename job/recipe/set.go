@@ -159,9 +159,9 @@ func (r *Recipe) removeExcluded(k *key, changed map[*key]bool) {
 	}
 }
 
-// noteKeptRate adds a note if the method changes while an explicit learning rate stays. That rate is probably
-// wrong, because the methods' defaults differ thirtyfold. It is easy to overlook, because the recipe that a run
-// saves always sets learning_rate.
+// noteKeptRate adds a note if With changes the method but keeps the recipe's explicit learning rate. That rate is
+// probably wrong for the new method, because the methods' defaults differ thirtyfold. The user may never have chosen
+// it: the recipe that a run saves always sets learning_rate.
 func (r *Recipe) noteKeptRate(original Recipe, changed map[*key]bool) {
 	method := keysByName["method"]
 	rate := keysByName["learning_rate"]
@@ -175,8 +175,9 @@ func (r *Recipe) noteKeptRate(original Recipe, changed map[*key]bool) {
 	}
 }
 
-// reconcileBatchKeys removes an unchanged key if the changes have made batch_size differ from lanes times
-// micro_batch_size. It prefers to keep batch_size, which matters most to the result.
+// reconcileBatchKeys restores batch_size = lanes * micro_batch_size if With has broken that equation. It removes one of
+// the three keys that With did not change, so that this key is recomputed from the other two. It prefers to keep
+// batch_size, which matters most to the result.
 func (r *Recipe) reconcileBatchKeys(changed map[*key]bool) {
 	micro := keysByName["micro_batch_size"]
 	lanes := keysByName["lanes"]
@@ -259,8 +260,8 @@ func (r Recipe) datasets(list *key) []job.Dataset {
 	return slices.Clone(datasets)
 }
 
-// changeDatasets returns the list with one key of the dataset at index changed. An empty index selects all datasets
-// that are not replayed. The text "null" or "" unsets the key.
+// changeDatasets applies the change name=text to one dataset of the list, and returns the new list. index is that
+// dataset's position in decimal, or "" for all datasets without replay: true. A text of "null" or "" unsets the key.
 func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Dataset, error) {
 	datasets := r.datasets(list)
 

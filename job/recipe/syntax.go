@@ -29,7 +29,8 @@ func syntaxError(err error, text []byte) error {
 		return fmt.Errorf("not YAML: %w", err)
 	}
 
-	// Do not quote JSON. The server writes a recipe as one line of JSON, with paths that its clients must not see.
+	// For JSON, do not show the offending line. The server writes a whole recipe as one line of JSON, with paths that
+	// its clients must not see.
 	if json.Valid(text) {
 		return fmt.Errorf("cannot read the JSON: %s", load.Message)
 	}

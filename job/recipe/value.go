@@ -18,7 +18,7 @@ import (
 // setScalar stores a YAML scalar in a string, bool, integer or float. It converts nothing: a
 // number in quotes is text, and text where a number belongs is an error.
 func setScalar(v reflect.Value, n *yaml.Node) error {
-	// Kwargs are written as a mapping, but stored as a string.
+	// chat_template_kwargs is a mapping in YAML, but arrives here because its Go type is a string that holds JSON.
 	if k, ok := v.Addr().Interface().(*job.Kwargs); ok {
 		return setKwargs(k, n)
 	}

@@ -38,9 +38,11 @@ func (r *Recipe) UnmarshalJSON(text []byte) (err error) {
 	return err
 }
 
-// Complete returns a recipe that explicitly sets the values of s, which must have been resolved from r. With the
-// same facts it resolves to s, even if a default changes. A few chosen values are returned in leftOut instead,
-// because setting them has further effects: an explicit sequence_len also truncates inputs at inference.
+// Complete returns a recipe that spells out the values of the spec s, which must have been resolved from r. For the
+// same data and model, that recipe gives s again, even if a later version of Carillon has other defaults.
+//
+// A few defaults are returned in leftOut instead, because setting them has further effects. For example, an explicit
+// sequence_len also truncates inputs at inference.
 func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 	all = Recipe{Name: r.Name, Untrusted: r.Untrusted, file: r.file, stem: r.stem, values: map[*key]written{}}
 
@@ -53,7 +55,8 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 		isWritten := r.Has(k.name)
 		isUnset := (k.optional && isZero(v)) || (isEmpty(v) && !isWritten)
 
-		// If no default was chosen, keep the key unset, so that one can still be chosen when other keys change.
+		// Some keys, such as val_set_size, get a default only if the data and the other settings call for one. If this
+		// key got none, leave it unset. An explicit zero would prevent a default after the user edits the recipe.
 		nothingChosen := k.choose != nil && isZero(v) && !isWritten
 		if isUnset || nothingChosen {
 			continue

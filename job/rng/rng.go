@@ -13,8 +13,8 @@ type Key [2]uint32
 // Purpose separates the random numbers of different uses.
 type Purpose uint32
 
-// The purposes. The parentheses list the further arguments of NewKey, where "position" is a row's index among
-// all rows that the job trains on. Never renumber a purpose, because the results of all jobs would change.
+// The purposes. The parentheses list the coordinates that callers pass to NewKey after the purpose. "Position" is a
+// row's index among all rows that the job trains on. Never renumber a purpose: the results of all jobs would change.
 const (
 	ForExamples          Purpose = 1  // the permutation of an epoch (epoch)
 	ForDropout           Purpose = 2  // dropout masks (step, lane)
@@ -28,10 +28,11 @@ const (
 	ForSampling          Purpose = 10 // the next token in text generation (index of the prompt)
 	ForMasking           Purpose = 11 // the masked tokens and their replacements (position)
 	ForValidationMasking Purpose = 12 // the masked tokens of a validation example, with seed 0 (hash of its tokens)
-	ForPools             Purpose = 13 // the order of a weighted subset (pool) of the examples (pool, pass)
+	ForPools             Purpose = 13 // the order of a subset of the examples that is drawn by weight (subset, pass over it)
 
-	// ForGeneralTexts has two uses. It generates the texts of the KL penalty (index of the text). It also selects a
-	// lane's text in each step, with the lane's dropout key as the seed.
+	// ForGeneralTexts is for the texts on which the KL penalty (kl_weight) is computed, and has two uses. One is
+	// sampling those texts (number of texts). The other is picking the text that a lane uses in a step, for which
+	// the lane's dropout key serves as the seed.
 	ForGeneralTexts Purpose = 15
 
 	ForSweep       Purpose = 18 // the settings that a sweep tries (hash of the recipe key, round)

@@ -110,7 +110,7 @@ const (
 // taskRow describes a task.
 type taskRow struct {
 	name     Task
-	code     uint32   // the task's number in shards, which must never change
+	code     uint32   // identifies the task in shard files, so it must never change
 	aliases  []string // names in other trainers, for suggestions in error messages
 	output   Output
 	example  Example
@@ -307,7 +307,8 @@ func preferences(name Task, code uint32, beta float64, groups Groups) taskRow {
 		code:    code,
 		output:  NextTokens,
 		example: Pair,
-		// The learning rate is reduced, because the full rate soon makes the chosen answer unlikely, too.
+		// These tasks get a quarter of the method's learning rate. The full rate soon lowers the probability of the
+		// chosen answer along with that of the rejected one.
 		defaults: Defaults{ExcessLength: "drop", MinSteps: 12, MinEpochs: 1, MaxEpochs: 3, Beta: beta, RateFactor: 0.25},
 		metrics:  slices.Concat(groups.Metrics, []string{"logps/accuracies", "loss"}),
 		hf:       textGeneration,
