@@ -23,7 +23,8 @@ type StoredJob struct {
 	Store string
 	// Job is the job's ID. The default is the run's job, or the only job in the store.
 	Job job.ID
-	// User qualifies a Job without an owner: Open prefers JOB@USER if the store holds such a job.
+	// User is the current user. A cluster stores a job as NAME@OWNER, so if Job is a plain name, Open first looks for
+	// that name with User as the owner.
 	User string
 
 	// Modifies means that the caller will change or delete checkpoints. A store outside the run's directory must then

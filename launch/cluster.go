@@ -39,11 +39,12 @@ type Cluster struct {
 	// Scheduling sets the job's priority, hold and time limit. Train fills in Scheduling.Memory.
 	Scheduling job.Scheduling
 
-	// checkAlive returns an error once the coordinators have lost their quorum. Only Hosts sets this field.
+	// checkAlive returns an error once the coordinators have lost their quorum. It is nil, except in the temporary
+	// cluster that the Hosts runner starts for one job.
 	checkAlive func() error
 }
 
-// isTemporary reports whether Hosts has started the cluster for this one job.
+// isTemporary reports whether the cluster was started by the Hosts runner, for this one job.
 func (c Cluster) isTemporary() bool { return c.checkAlive != nil }
 
 // ErrStillRunning is in the chain of Train's error if the job continues in the cluster.
@@ -83,7 +84,7 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 	err := mon.follow(ctx)
 	t.inCluster = !mon.status.State.HasEnded()
 	if err != nil {
-		// Send the last metrics to the trackers, because they may explain the failure.
+		// The last metrics may explain the failure, so send them to the experiment trackers, such as MLflow.
 		if mon.status.State == job.Failed {
 			_, _ = mon.fetchAndReport(ctx, 0)
 		}
@@ -94,8 +95,8 @@ func (c Cluster) train(ctx context.Context, t *training) error {
 		return err
 	}
 
-	// This process did not see an attached job start. Take its run time from the cluster, and leave the time to its
-	// first step unknown.
+	// If the job was submitted earlier and this process only attached to it, our own clock missed its start. Take the
+	// run time from the cluster, and leave the time to the first step unknown.
 	if t.attached {
 		t.startTime = time.Now().Add(-time.Duration(mon.status.RunTime * float64(time.Second)))
 		t.run.FirstStep = 0
@@ -146,14 +147,15 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 		return err
 	}
 
-	// A memory requirement keeps the job queued until a large enough machine is free. A temporary cluster never
-	// gets further machines, so its job states none.
+	// Stating the job's memory requirement keeps it queued until a large enough machine is free. A temporary cluster
+	// never gets further machines, so the job could wait forever, and no requirement is stated.
 	info.Scheduling = c.Scheduling
 	if !c.isTemporary() {
 		info.Scheduling.Memory = NewMemoryPlan(t.spec, t.plan.Base).lowerBound()
 	}
 
-	// Set inCluster first. If the reply is lost, submit fails although the cluster has accepted the job.
+	// Assume from here on that the cluster has the job. Even if submit fails, the job may have been accepted, with only
+	// the reply lost.
 	t.inCluster = true
 	return submit(ctx, c.Client, info)
 }
@@ -181,7 +183,7 @@ func (c Cluster) prepare(ctx context.Context, t *training) (err error) {
 			"; check that they are running, and their addresses and ports")
 	})
 	if c.isTemporary() {
-		// The advice would be wrong, because this process has started the coordinators itself.
+		// This process has started the coordinators itself, so do not ask the user to check them.
 		notice.Stop()
 	}
 
@@ -217,7 +219,8 @@ func (c Cluster) JobID(name job.ID) job.ID {
 	return name.OwnedBy(c.Client.User())
 }
 
-// attach sets up the run's directory for a job that was already submitted. It replaces beginWithStore.
+// attach takes over a job that is already in the cluster, so that this process can wait for it and export its result.
+// It locks and sets up the run's directory, and checks that the recipe, the model and the data still match the job.
 func (t *training) attach(ctx context.Context, s api.Status) error {
 	if err := t.lockDir(); err != nil {
 		return err

@@ -30,8 +30,9 @@ func chooseBackend(ctx context.Context, env run.Env, j MemoryPlan) (backend.Choi
 	return c, nil
 }
 
-// noteBackend tells the user which backend was chosen. An ordinary CPU backend is reported only as a detail. Any
-// other backend gets a note. So does a CPU whose description has remarks, such as why a GPU is not used.
+// noteBackend tells the user which backend was chosen. A plain CPU backend is unremarkable, and is reported as a minor
+// detail. A more prominent note is shown for a GPU, and for a CPU whose description has a remark after a semicolon,
+// such as why a GPU is not used.
 func noteBackend(env run.Env, c backend.Choice) {
 	hasRemarks := strings.Contains(c.Why, "; ")
 	if hasRemarks || c.Kind != backend.CPU {

@@ -9,7 +9,8 @@ import (
 	"carillon/train/roster"
 )
 
-// nodeNames returns the names of a job's nodes: n1 to nN, and then the nodes that join drills add later.
+// nodeNames returns the names of a job's nodes: n1, n2 and so on for the initial ones, followed by those that drills
+// add later. A drill is a scripted event that tests fault tolerance: at a given step, it kills a process or adds a node.
 func nodeNames(nodes int, drills []job.Drill) []string {
 	var names []string
 	for i := range nodes {
@@ -23,8 +24,8 @@ func nodeNames(nodes int, drills []job.Drill) []string {
 	return names
 }
 
-// checkDrills rejects drills (scripted kills and joins) that can never fire. Their steps are checked only against
-// max_steps, because with num_epochs the last step depends on the data.
+// checkDrills rejects drills that could never happen. A step beyond the end of the job is detected only if max_steps
+// is set, because with num_epochs the last step depends on the data.
 func checkDrills(batching job.Batching, placement job.Placement, drills []job.Drill) error {
 	all := nodeNames(placement.Nodes, drills)
 	for i, d := range drills {

@@ -24,7 +24,7 @@ type evaluator struct {
 	wroteReference bool            // whether verify.json has been written
 }
 
-// newEvaluator reads the files that the recipe keys probes and watch name. Call it before training, so that an
+// newEvaluator reads the files listed under the recipe keys "probes" and "watch". Call it before training, so that an
 // invalid file is rejected early.
 func newEvaluator(ctx context.Context, t *training) (*evaluator, error) {
 	probes, err := predict.ReadProbes(ctx, t.env, t.spec.Probes, t.spec.TaskType, t.spec.Input)
@@ -89,7 +89,7 @@ func (e *evaluator) finish(ctx context.Context) error {
 // evaluate evaluates the export on the validation examples, if there are any, and measures what it has forgotten.
 func (e *evaluator) evaluate(ctx context.Context) error {
 	if e.data.validation == 0 {
-		_ = e.readSource(ctx) // If this fails, run.json merely lacks the number of examples.
+		_ = e.readSource(ctx) // This only describes the data in run.json, so a failure is harmless.
 		e.watchAlone(ctx)
 		return nil
 	}
@@ -188,7 +188,8 @@ func (e *evaluator) score(ctx context.Context, m *predict.Model, d *eval.Data, r
 		e.checkEndings(ctx, m, result)
 	}
 
-	// Embedding models and rerankers keep the loss from training, because package eval defines their loss differently.
+	// Replace the validation loss measured during training with that of the exported model. Embedding models and
+	// rerankers are the exception: package eval defines their loss differently, so it would not match the loss curve.
 	if r.ValidationLoss == nil || !eval.HasOwnLoss(m.Task) {
 		r.ValidationLoss = new(result.StandardizedLoss(e.spec.TargetScale))
 	}

@@ -17,7 +17,8 @@ type keptExamples struct {
 	trainedOn      []int            // for each file of the recipe key watch, how many of its records were trained on
 }
 
-// examples returns the examples for evaluating the job. A resumed job reads its data at the first call.
+// examples returns the examples for evaluating the job, and caches them. A resumed job may not have read its data
+// files yet, and then does so at the first call.
 func (t *training) examples(ctx context.Context) (*keptExamples, error) {
 	if t.kept != nil {
 		return t.kept, nil

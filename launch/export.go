@@ -38,12 +38,13 @@ const (
 type ExportOptions struct {
 	Format ExportFormat // Native by default
 	Out    string       // the directory to create; by default one inside the run's directory
-	Base   string       // overrides the base model that the result names
+	Base   string       // the base model, instead of the one recorded with the trained model
 
 	// Dtype is the type of the weights. For Merged it is float32, float16 or bfloat16, by default that of the base
 	// model. For GGUF it is f16 or q8_0 (the default).
 	Dtype string
-	// Scale, from 0 to 1, gives the weights base + Scale x (result - base): see export.Scaled. The default is 1.
+	// Scale interpolates between the base model (0) and the trained model (1, the default). The exported weights are
+	// base + Scale * (trained - base).
 	Scale *float64
 	// Unquantized merges into the base model's own weights, even if the adapter was trained on quantized ones.
 	Unquantized bool
@@ -99,8 +100,9 @@ func (o ExportOptions) Check() error {
 // meansGGUF matches wrong format names by which a user probably means GGUF, such as "q4_k_m" or "ollama".
 var meansGGUF = regexp.MustCompile(`(?i)^i?q\d|llama|gguf|ggml`)
 
-// Export writes a model for other programs. name is a run, an adapter, a full model or a name on the Hub, and may be "" if o names
-// a store. A run that has no result yet is exported from its checkpoint.
+// Export writes a trained model in a format that other programs can load. The model is given by name: the directory of
+// a run, an adapter or a full model, or a name on the Hub. name may be "" if o.Store is set. A run that has not written
+// its trained model yet is exported from its checkpoint.
 func Export(ctx context.Context, env run.Env, name string, o ExportOptions) (ExportResult, error) {
 	if err := o.Check(); err != nil {
 		return ExportResult{}, job.BadInput(err)
@@ -278,7 +280,7 @@ func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scal
 
 	options := export.MergeOptions{Unquantized: x.Unquantized, Dtype: x.Dtype}
 	if x.Format == GGUF {
-		options.Dtype = "float32" // The GGUF file is made from unrounded weights.
+		options.Dtype = "float32" // The GGUF file is converted from this merged model, so avoid rounding twice.
 		if err := gguf.Check(base); err != nil {
 			return export.Scaled{}, job.BadInput(err)
 		}
@@ -318,7 +320,7 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 // recordedBase, the name that is stored with the trained model.
 func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, error) {
 	if x.run != nil {
-		// The run's base path stays valid if the run and the base model have moved together.
+		// Prefer the path in the run's recipe, which is still valid after the run and the base model have been moved together.
 		if recipe, err := x.run.Settings(); err == nil {
 			recordedBase = recipe.Spec().BaseModel
 		}

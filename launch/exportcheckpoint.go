@@ -16,7 +16,8 @@ import (
 	"carillon/run/report"
 )
 
-// fromCheckpoint exports in the format Native. If Out is empty, the export becomes the run's result.
+// fromCheckpoint exports a checkpoint in the format that training writes. If Out is empty, the export goes to the
+// usual place in the run's directory, and is recorded as the run's trained model.
 func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
 	isResult := x.Out == ""
 
@@ -96,8 +97,9 @@ func (x exporter) checkJob(m checkpoint.Manifest) error {
 	return nil
 }
 
-// chosenState returns the name of the checkpoint with the best metric_for_best_model. It returns "" if the run has
-// not scored its checkpoints, and then warns if the recipe asks for that choice.
+// chosenState returns the name of the checkpoint with the best metric_for_best_model. Checkpoints are scored only at
+// the end of a run, so it returns "" for a run that has not got that far, or has trained further since. In that case
+// it warns if the recipe asks for the best checkpoint by a metric.
 func (x exporter) chosenState(newestStep uint64, spec job.Spec) string {
 	if r := x.run; r != nil && r.Choice != nil && r.Steps == newestStep {
 		return r.Choice.Best().Checkpoint

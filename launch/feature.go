@@ -16,8 +16,8 @@ import (
 	"carillon/shard"
 )
 
-// fit runs method feature in this process: it fits a linear model to the frozen base model's embeddings. There are
-// no checkpoints, so the store only caches the embeddings.
+// fit runs a job with "method: feature" in this process: it fits a linear model to the frozen base model's embeddings.
+// There are no checkpoints, so the store only caches the embeddings.
 func (l Local) fit(ctx context.Context, t *training) error {
 	if err := l.checkFit(ctx, t); err != nil {
 		return job.BadInput(err)
@@ -54,7 +54,8 @@ func (l Local) checkFit(ctx context.Context, t *training) error {
 		return err
 	}
 
-	// Allow a refit of the same examples to replace the earlier result, so that it can reuse the cached embeddings.
+	// An output directory that already holds a model is normally refused. Allow it if that model was fitted to the same
+	// examples, so that fitting again with other settings can reuse the embeddings cached there.
 	sameExamples := func(r *run.Run) bool {
 		return r.Method == t.spec.Method && r.ExamplesSHA256 == fmt.Sprintf("%x", corpus.Hash())
 	}

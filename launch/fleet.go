@@ -187,8 +187,8 @@ func (f *fleet) superviseNodes(s api.Status) error {
 			continue
 		}
 
-		// Tell the user about a failure only if the leader does not report it. Decide that at the second poll after
-		// the exit, because the status of the first poll may be older than the exit.
+		// The node has exited for good. Tell the user if it failed, unless the leader's status already carries its error.
+		// Wait for the second poll after the exit, because the first poll's status may have been fetched before the exit.
 		p.pollsSinceExit++
 		reported := slices.ContainsFunc(s.Nodes, func(n api.NodeStatus) bool { return n.Name == p.Name && n.Error != "" })
 		if p.pollsSinceExit == 2 && p.Err() != nil && !reported {

@@ -114,7 +114,8 @@ func (e *evaluator) watchFile(ctx context.Context, m, start *predict.Model, i in
 	file := e.spec.Watched()[i]
 	o := eval.Options{Answers: e.Answers}
 	if file == job.WatchGeneral {
-		// The built-in prompts have many right answers, so comparing generated text with one of them would say little.
+		// "watch: general" selects built-in prompts that have many right answers. Comparing generated text with just
+		// one of them would say little, so generate none.
 		o.Answers = 0
 	}
 
@@ -268,7 +269,8 @@ func (e *evaluator) watchedStates(ctx context.Context) ([]checkpoint.Manifest, e
 	r := e.run
 	steps := e.spec.TotalSteps(e.data.train)
 
-	// A full model saves no extra checkpoints by default, so its curve uses the last few regular ones.
+	// Checkpoints of a full model are large, so by default none is saved just for this curve. Use the last few regular
+	// checkpoints instead.
 	const maxStates = 3
 	takesAny := e.spec.ExportsFullModel() && e.spec.WatchPoints == 0
 

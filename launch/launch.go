@@ -124,7 +124,7 @@ type training struct {
 	hasRecord bool // whether run.json has been written
 	lock      *flock.Flock
 
-	attached    bool   // whether an earlier process submitted the job
+	attached    bool   // whether this process only waits for a job that an earlier process submitted
 	resumedStep uint64 // the step of the checkpoint from which the job continues
 
 	watched []*eval.Data  // the datasets on which forgetting is measured, in the order of spec.Watched
@@ -218,9 +218,9 @@ func (t *training) lockDir() error {
 	return nil
 }
 
-// claimDir checks that this run may use the output directory. It rejects a directory in which a different job has
-// trained. If the same job has left an exported model there, mayReplace decides. A resumed run also takes over the
-// recipe from the earlier run.json.
+// claimDir checks that this run may use the output directory. It rejects a directory in which a job of another name
+// has trained. If a job of the same name has left an exported model there, the callback mayReplace decides whether it
+// may be overwritten. For a resumed run, claimDir also copies the original recipe from the earlier run.json.
 func (t *training) claimDir(mayReplace func(earlier *run.Run) bool) error {
 	if !run.Is(t.run.Dir) {
 		return nil
@@ -308,7 +308,8 @@ func (t *training) recordOutcome(ctx context.Context, err error) error {
 	stoppedAsAsked := t.NoResult && r.State == job.Stopped && err == nil && ctx.Err() == nil
 	interrupted := ctx.Err() != nil && errors.Is(err, context.Canceled)
 
-	// A job that may still run in a cluster, or that NoResult has stopped, keeps its current state.
+	// Keep the current state in two cases: the job may still be running in a cluster, or it has stopped without an
+	// export because the caller asked for none (NoResult), which is not an error.
 	if t.inCluster || stoppedAsAsked {
 		saveErr := r.Save()
 		return cmp.Or(err, saveErr)

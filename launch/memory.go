@@ -59,7 +59,8 @@ func (j MemoryPlan) workspace() int64 {
 	return 0
 }
 
-// minDeviceBytes returns the bytes that a device must hold even if everything else is offloaded.
+// minDeviceBytes returns the smallest device memory that can run the job: enough for one block, or the head, with its
+// activations, while all other tensors are offloaded to the host.
 func (j MemoryPlan) minDeviceBytes() int64 {
 	bytes := j.Base.Memory.Least + j.workspace()
 	if j.Kind == backend.CUDA {
@@ -81,7 +82,8 @@ func (j MemoryPlan) nodeMemory(nodes int) NodeMemory {
 	passes := j.Passes()
 	copies := node.CheckpointCopies(j.SaveSteps, j.MaxSteps, j.Base.TrainableSize)
 
-	// The host serves all lanes of the node, whereas each device holds only its share of the lanes.
+	// A node's lanes are divided among its devices. So host memory depends on the lanes per node, and device memory on
+	// the lanes per device.
 	lanes := (j.Lanes + nodes - 1) / nodes
 	devices := max(1, j.Devices)
 	lanesPerDevice := (lanes + devices - 1) / devices
@@ -136,12 +138,13 @@ func (j MemoryPlan) frozenHint() string {
 func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	m := j.Base.Memory
 	if m.Buckets.Count() > 1 {
-		// The gradients of tied weights stay on the device from one bucket to the next. For the running lane, they are
-		// already counted as activations.
+		// Tied weights, such as shared input and output embeddings, get gradients at several points of the backward
+		// pass, so each lane keeps their partial gradient on the device between buckets. One lane is subtracted, because
+		// the running lane's copy is already counted among its activations.
 		device = (lanes - 1) * m.Tied
 	}
 	if m.Buckets.Count() > 1 && m.Quantizes {
-		// The previous bucket's quantized sum also stays there, while it is being downloaded.
+		// The previous bucket's quantized sum also stays on the device while it is being copied to the host.
 		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // Package recipe has validated the codec.
 		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
 	}
@@ -157,8 +160,9 @@ func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	return int64(max(1, j.Devices)) * m.Bucket, device + lanes*m.Bucket
 }
 
-// offloaded returns how many of the needed bytes move to the host, given a device's capacity (0 if unknown).
-// Once it offloads, the device keeps reserve bytes free to stream the data back in.
+// offloaded returns how many of the needed bytes do not fit on a device of the given capacity, and move to the host.
+// A device that offloads also needs free space to copy tensors back in when they are used; reserve is the size of that
+// space. A capacity of 0 means unknown, and nothing is offloaded.
 func offloaded(needed, capacity, reserve int64) int64 {
 	if capacity == 0 || needed <= capacity {
 		return 0
@@ -166,8 +170,9 @@ func offloaded(needed, capacity, reserve int64) int64 {
 	return min(needed, needed-capacity+reserve)
 }
 
-// offloadedAtMost returns the peak of the offloaded bytes. If one XLA program needs over a quarter of a GPU's
-// memory, everything else may have to be evicted to free a contiguous block.
+// offloadedAtMost returns the peak host memory for tensors offloaded from one device, if the job would like to keep
+// the wanted number of bytes there. That is usually just the excess. But if one XLA program needs over a quarter of a
+// GPU's memory, all other tensors may have to be evicted to free a contiguous block for it.
 func (j MemoryPlan) offloadedAtMost(wanted int64) int64 {
 	bytes := offloaded(wanted, j.DeviceMemory, j.minDeviceBytes())
 	mayCompact := j.Kind == backend.CUDA && j.DeviceMemory < 4*j.minDeviceBytes()
@@ -235,7 +240,7 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 
 // sumBytes returns the memory of the all-reduce:
 //   - the int32 buffers for one or two gradient buckets
-//   - the packed results of the last few steps, which are kept for nodes that missed them
+//   - the compressed gradient sums of the last few steps, which are kept for nodes that missed them
 //   - the messages in flight
 func (j MemoryPlan) sumBytes(paramBytes, bucket int64, nodes int) int64 {
 	partial, finished := j.sumBits()
@@ -269,8 +274,8 @@ func (j MemoryPlan) activationsHint() string {
 	return hint
 }
 
-// garbageFactor is the ratio of the peak garbage to the amount that node.GCPercent allows. The collector starts at that
-// bound, and more garbage is created while it runs.
+// garbageFactor is the ratio of a node's peak garbage to the amount that its GOGC setting (node.GCPercent) allows. It
+// is above 1, because more garbage is created while Go's collector runs.
 const garbageFactor = 1.5
 
 // MemoryPlan holds the settings and facts that determine a job's memory. The fields are copies, so a caller can change
@@ -312,7 +317,7 @@ type Prediction struct {
 	Coordinators   int
 	NodesLeft      int        // the number of nodes after two are lost
 	SeparateDevice bool       // the compute device has its own memory
-	DeviceMemory   int64      // see MemoryPlan
+	DeviceMemory   int64      // the bytes of each device that a node may use; 0 if unknown
 	DeviceLeast    int64      // the bytes that a device needs if everything else is offloaded
 	Node           NodeMemory // the memory of each node
 	Lost           NodeMemory // the memory of each remaining node after two are lost
@@ -349,8 +354,8 @@ func (j MemoryPlan) Predict() Prediction {
 	}
 }
 
-// Host returns the machine's memory that all processes need together: with all nodes, and after
-// two are lost.
+// Host returns the host memory that all of the job's processes need together. all is the total with every node
+// running, and lost is the total after two nodes have failed.
 func (p Prediction) Host() (all, lost int64) {
 	others := int64(p.Coordinators+1) * coordinatorBytes // This process counts as one more coordinator.
 	all = int64(p.Nodes)*p.nodeHostBytes(p.Node) + others
@@ -371,7 +376,8 @@ func (p Prediction) nodeHostBytes(n NodeMemory) int64 {
 	return n.Host() + n.Device()
 }
 
-// OnBackend recomputes the model's memory for j.Kind. It returns an error if that backend cannot train the job.
+// OnBackend returns the plan with the model's memory estimates recomputed for the backend in j.Kind, such as CUDA. It
+// returns an error if that backend cannot train the job.
 func (j MemoryPlan) OnBackend() (_ MemoryPlan, err error) {
 	if backend.IsDevice(j.Kind) || j.BF16 {
 		j.Base.Memory, err = model.MemoryOn(j.Kind, j.Settings)

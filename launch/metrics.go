@@ -45,8 +45,8 @@ func (mon *monitor) fetchMetrics(ctx context.Context, after uint64) ([]train.Met
 	return mon.client.Metrics(ctx, mon.run.Job, after)
 }
 
-// saveMetrics writes the metrics of a cluster's job, which has ended, to the run's directory. It merges the lines of
-// earlier submissions, the lines collected during the job, and a final fetch.
+// saveMetrics writes the per-step metrics of a cluster's job, which has ended, to the run's directory. It merges three
+// sources: the file from before the job was resumed, the metrics collected while it ran, and a final fetch.
 func (mon *monitor) saveMetrics(ctx context.Context, collected *collector) error {
 	earlier, err := mon.run.Curve()
 	if err != nil {
@@ -79,7 +79,8 @@ func writeMetrics(path string, lines []train.Metrics) error {
 	return durable.WriteFile(path, text.Bytes(), 0o644)
 }
 
-// collector copies the metrics of a cluster's job while the job runs, because a coordinator may lose its disk.
+// collector keeps a copy of the metrics of a cluster's job while the job runs. Fetching them only at the end would
+// miss the steps that were stored by a coordinator that has since lost its disk.
 type collector struct {
 	fetch func(ctx context.Context, after uint64) ([]train.Metrics, error)
 	lines []train.Metrics // sorted by step

@@ -23,7 +23,7 @@ type monitor struct {
 
 	// keepRunning leaves the job running when the context ends.
 	keepRunning bool
-	// waitsForLeader lifts the time limit on waiting for a leader.
+	// waitsForLeader keeps polling however long the coordinators have no leader, instead of failing after leaderTimeout.
 	waitsForLeader bool
 	// supervise checks the job's processes. An error means that the job cannot continue.
 	supervise func(api.Status) error
@@ -115,8 +115,9 @@ func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 	return s.State.HasEnded(), nil
 }
 
-// noteAnswer updates mon.unanswered after a status request. A failed request adds at most twice its timeout. If it
-// took longer, this process was suspended, and that time must not count against the coordinators.
+// noteAnswer tracks how long the leader has been silent: a failed status request adds its duration, and a reply resets
+// the total. A request that took over twice its timeout means that this process was suspended, as on a sleeping laptop.
+// The excess is not added, because the coordinators are not to blame for it.
 func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
 	mon.unanswered += min(took, 2*statusTimeout)
 	if answered {
@@ -182,9 +183,9 @@ func (mon *monitor) update(s api.Status) {
 		}
 	}
 
-	// Show an error only once two consecutive statuses contain it. A fatal error is returned to the caller, and would
-	// otherwise appear twice. After a rollback to an older checkpoint, show errors at once, because the job may finish
-	// before the next status.
+	// An error in the status may be about to fail the job. It is then returned to the caller, and showing it here would
+	// print it twice. So wait until two consecutive statuses contain it. After a rollback to an older checkpoint, show
+	// errors at once, because the job may finish before the next status.
 	wentBack := s.Generation != mon.status.Generation && s.State != job.Failed
 	for _, e := range s.Errors {
 		if wentBack || slices.Contains(mon.status.Errors, e) {
@@ -213,7 +214,7 @@ func (mon *monitor) noteWaiting(s api.Status) {
 		return
 	}
 
-	// Skip transient reasons: two consecutive statuses must give the same one.
+	// The reason for waiting may be momentary, so show it only if two consecutive statuses give the same one.
 	if !s.State.IsInQueue() || s.Waiting != mon.status.Waiting {
 		return
 	}
@@ -255,7 +256,8 @@ func (mon *monitor) updateRosters(s api.Status) {
 // noteLostSteps tracks the job's highest step, and tells the user if a new roster must repeat more than one step.
 // It says nothing about a rollback from a damaged checkpoint (a new generation), which the leader reports itself.
 func (mon *monitor) noteLostSteps(s api.Status) {
-	// A new leader may report too low a step until a member has sent a heartbeat. That is not a loss.
+	// A new leader may report too low a step until a member has sent it a heartbeat. So a lower step means lost work
+	// only if the status lists a member.
 	hasMember := len(s.Nodes) > 0 && s.Nodes[0].Rank >= 0
 	newRoster := s.Roster.Number != mon.status.Roster.Number
 

@@ -46,7 +46,8 @@ func (e *LongerError) Error() string {
 		"without warmup_ratio, load_best_model_at_end and max_loss_increase. To train longer, start another run from its result"
 }
 
-// withLongerAdvice returns a *LongerError if only the number of steps differs, and else err.
+// withLongerAdvice wraps err in a *LongerError if the recipe differs from the checkpoint's only in max_steps or
+// num_epochs. Otherwise it returns err unchanged. diff holds a sentence per differing key, which starts with its name.
 func (t *training) withLongerAdvice(diff []string, err error) error {
 	for _, d := range diff {
 		if !strings.HasPrefix(d, "max_steps ") && !strings.HasPrefix(d, "num_epochs ") {

@@ -32,8 +32,8 @@ func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan)
 			break // The recipe allows no other length, for example because it sets length_buckets.
 		}
 
-		// Stop at the first length that does not fit, except at MaxDenseAttention. The next length switches to
-		// blockwise attention, and may fit although it is twice as long.
+		// If a length does not fit, longer ones will not either, so stop. The exception is the longest length that uses
+		// dense attention: the next one uses blockwise attention, which needs less memory, and may fit after all.
 		if check(shorter) == nil {
 			fitting = length
 		} else if length != job.MaxDenseAttention {

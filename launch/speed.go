@@ -12,8 +12,8 @@ import (
 	"carillon/model/backend"
 )
 
-// StepTime estimates the time of one training step on the machines m. j is the memory plan for one of these machines,
-// and lane is the cost of one lane, from model.LaneCost.
+// StepTime estimates the time of one training step on the machines m. j is the memory plan for one of these machines.
+// The argument lane lists the work of computing one lane, by gradient bucket, as returned by model.LaneCost.
 func (j MemoryPlan) StepTime(p *plan.Plan, lane []cost.Bucket, m steptime.Machines) steptime.Step {
 	// Package recipe has validated the codec and the algorithm, so these calls cannot fail.
 	quantizer, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes)
@@ -30,8 +30,8 @@ func (j MemoryPlan) StepTime(p *plan.Plan, lane []cost.Bucket, m steptime.Machin
 	}, m)
 }
 
-// Fill returns the mean length of a batch's rows, including padding, as a fraction of the longest length. The plan must
-// have its data.
+// Fill returns the mean padded length of the training rows, as a fraction of the longest length bucket. For example,
+// it is 0.25 if rows are padded to 128 tokens on average, and to 512 at most. The plan must have read its dataset.
 func Fill(p *plan.Plan) float64 {
 	r := p.Report()
 	length := float64(r.Tokens) / float64(r.Train) * float64(r.Padding.Computed) / float64(r.Padding.Text)

@@ -19,7 +19,7 @@ import (
 	"carillon/shard"
 )
 
-// ErrNoRun is in the chain of Resume's error if the job never had a store.
+// ErrNoRun is in the chain of Resume's error if a local job's output directory has no store, so nothing was trained there.
 var ErrNoRun = errors.New("there is no run to resume here")
 
 // Resume plans a job that continues from its newest checkpoint, or from step 0 if it has none. A nil runner
@@ -157,7 +157,9 @@ func (t *training) findStartingPoint(ctx context.Context) error {
 		return t.startFresh()
 	}
 
-	// A resumed job may replace the model that it has exported. startFromCheckpoint rejects any other job.
+	// The store has a checkpoint, so this may be a resumed job, which is allowed to overwrite the model that it exported
+	// earlier. Accept such a model in the output directory for now. If the plan does not resume that same job,
+	// startFromCheckpoint rejects it below.
 	if err := t.claimDir(func(*run.Run) bool { return true }); err != nil {
 		return err
 	}
@@ -201,9 +203,9 @@ func (t *training) startFromCheckpoint(ctx context.Context, m checkpoint.Manifes
 	return t.resumeFrom(m)
 }
 
-// leavesCheckToNodes reports whether a cluster's nodes will read the newest checkpoint, so that this machine need not
-// download it to check it. If the nodes find damage, the leader falls back to an older checkpoint and reports that.
-// It returns false if no steps remain or the manifest is damaged, because no node would read the checkpoint then.
+// leavesCheckToNodes reports whether this machine can skip downloading the newest checkpoint to check it for damage.
+// It can if a cluster's nodes are about to load that checkpoint anyway: should they find damage, the leader falls back
+// to an older one. No node would load it if no steps remain, or if its manifest is unreadable.
 func (t *training) leavesCheckToNodes(ctx context.Context) bool {
 	if _, isLocal := t.runner().(Local); isLocal || t.data == nil {
 		return false

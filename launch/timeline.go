@@ -79,8 +79,9 @@ func leaderEvents(known run.Timeline, previous, s api.Status) (events []run.Time
 // rosterEvents returns events for new rosters, and for nodes that have left or joined. A status lists the members
 // of only its newest roster, so all joins and departures since the previous status are attributed to that roster.
 func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent) {
-	// Departures are abrupt if a roster was forced. They are also abrupt if the job was just resubmitted and has no
-	// roster yet: any members still in the timeline then belong to an earlier attempt that was killed.
+	// abrupt decides whether a node that is gone from the roster has failed or has left in an orderly way, if its own
+	// state does not tell. It has failed if a new roster was forced, not planned. The same holds if the job was just
+	// resubmitted and has no roster yet: members still in the timeline then belong to an earlier attempt that was killed.
 	abrupt := len(s.Rosters) == 0
 
 	for _, c := range s.Rosters {

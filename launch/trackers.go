@@ -39,7 +39,8 @@ func (t *training) trackingID() string {
 	return track.NewID(t.run.Record, t.spec)
 }
 
-// startReporting starts to send the run's metrics to TensorBoard and, if configured, MLflow. Call it after t.begin.
+// startReporting starts to send the run's metrics to TensorBoard and, if configured, MLflow. Call it only after
+// t.begin has given the run its tracking ID.
 func (t *training) startReporting(ctx context.Context) {
 	t.reporter = track.Start(ctx, t.env, t.run, t.mlflow)
 }
@@ -53,8 +54,8 @@ func (t *training) finishReporting() {
 	}
 }
 
-// fetchAndReport fetches the metrics after a step, and passes them on to the trackers. It fetches the last known step
-// again, because the leader may have added a validation loss to it.
+// fetchAndReport fetches the metrics of new steps, and passes them on to the experiment trackers. The argument after is
+// the last step fetched so far. That step is fetched again, because the leader may since have added a validation loss.
 func (mon *monitor) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
 	lines, err := mon.fetchMetrics(ctx, max(after, 1)-1)
 	mon.reporter.Add(lines)

@@ -32,7 +32,8 @@ type Estimate struct {
 	// BusyLanes is the smallest number of lanes that fits into memory and keeps the devices busy for 80 % of a step
 	// (busyEnough). It is 0 if no number of lanes does both.
 	BusyLanes int
-	// BusyMemory is the host memory, in bytes, that each remaining machine needs for BusyLanes after two are lost.
+	// BusyMemory is the host memory, in bytes, that a machine needs if the job has BusyLanes lanes. It includes the
+	// lanes that the machine takes over if two other machines fail.
 	BusyMemory int64
 
 	Save     steptime.Save
@@ -140,7 +141,7 @@ func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 
 	j = setup{Machines: m, job: p, plan: launch.NewMemoryPlan(p.Spec, p.Base)}
 	j.plan.Nodes = m.Count
-	j.plan.ReinitWeights = true // The shapes then come from config.json, without any weights.
+	j.plan.ReinitWeights = true // Take the tensor shapes from config.json, because the weights may not be downloaded.
 	j.plan.Kind = m.Device.Kind
 	j.plan.Devices = m.Devices
 	j.plan.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
@@ -152,7 +153,8 @@ func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 	return j, err
 }
 
-// busyLanes returns Estimate's BusyLanes and BusyMemory. It tries multiples of the number of devices.
+// busyLanes returns the smallest number of lanes that keeps the devices busy enough and fits into memory, and the host
+// memory that a machine then needs. It tries multiples of the number of devices, and returns zeros if none will do.
 func (j setup) busyLanes() (lanes int, memory int64) {
 	all := j.Count * j.Devices
 	for lanes := all; lanes <= job.MaxLanes; lanes += all {
@@ -171,7 +173,8 @@ var whatToRent = map[string]string{
 	steptime.Updating: "rent more cores, or fewer devices",
 }
 
-// remedy returns advice on how to keep the devices busier. busyLanes is Estimate.BusyLanes.
+// remedy returns advice on how to keep the devices busier. busyLanes is a number of lanes that would do so, or 0 if
+// there is none.
 func (j setup) remedy(busyLanes int) string {
 	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
 	lanes := j.plan.Lanes

@@ -16,15 +16,19 @@ import (
 
 // Lane holds the measured and the predicted cost of one lane's forward and backward pass on a device.
 type Lane struct {
-	Time, Roofline         time.Duration // measured time and its lower bound, which is 0 for an unknown device
+	// Time is the median duration of the pass. Roofline is a lower bound for it, computed from the device's peak
+	// FLOP/s and memory bandwidth, or 0 if those are unknown.
+	Time, Roofline         time.Duration
 	FLOPs                  float64
-	Programs, Downloads    int64 // how many programs and downloads the host waited for
+	Programs, Downloads    int64 // how often the host waited for a compiled program, and for a copy from the device
 	Activations, Predicted int64 // measured and predicted peak bytes, including the libraries' workspaces
 	Gradient               []float32
 }
 
-// MeasureLoRALane measures one lane of a causal language model on a device, with the job's longest batch. It replaces
-// the job's method with LoRA of rank 8. The caller cannot do that, because a recipe refuses LoRA on random weights.
+// MeasureLoRALane measures one lane of a causal language model on a device, with the job's longest batch.
+//
+// It uses LoRA of rank 8, whatever the job's method is. This allows LoRA to be measured on a model with random weights
+// (reinit_weights). A recipe cannot ask for that, because it allows random weights only with method full.
 func MeasureLoRALane(device *backend.Backend, spec job.Spec) (l Lane, err error) {
 	settings := model.SettingsOf(spec)
 	settings.Method = "lora"

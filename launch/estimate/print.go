@@ -34,7 +34,7 @@ func (e Estimate) String() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// phase formats the duration of a phase, followed by the time for which each resource is busy.
+// phase formats the duration of a step's forward or backward phase, and how long each resource is busy during it.
 func phase(p steptime.Phase) string {
 	var texts []string
 	for _, r := range p.Resources {
@@ -48,7 +48,8 @@ func (e Estimate) checkpointText() string {
 		humanize.Bytes(uint64(e.Save.Bytes)), seconds(e.Save.Seconds), seconds(e.Save.Pause))
 }
 
-// noticeText says whether a checkpoint fits into the preemption notices of Google Cloud and Azure (30 s), and of AWS (120 s).
+// noticeText says whether a checkpoint can be saved between a preemption notice and the machine's shutdown. Google
+// Cloud and Azure give 30 s of notice, and AWS gives 120 s.
 func (e Estimate) noticeText() string {
 	const loss = "the steps since the last checkpoint are lost if all machines go at once"
 	switch {

@@ -14,7 +14,7 @@ import (
 type Traffic struct {
 	Nodes int     // the number of nodes that have a lane
 	Bytes float64 // the most bytes that a node sends in a step; 0 for a single node
-	Steps uint64  // 0 if unknown
+	Steps uint64  // the number of steps of the job; 0 if unknown
 }
 
 // TrafficOf returns the traffic of a plan on the given number of nodes.
@@ -66,7 +66,9 @@ func (t Traffic) zoneCost() float64 {
 		return 0
 	}
 
-	pairs := 0 // pairs of a sender and a receiver in different zones
+	// Count the pairs of a sender and a receiver that are in different zones. Each node is assumed to send an equal share
+	// of its bytes to every other node.
+	pairs := 0
 	for zone := range zones {
 		inZone := (t.Nodes + zone) / zones
 		pairs += inZone * (t.Nodes - inZone)

@@ -32,7 +32,8 @@ func Command(ctx context.Context, _ []string, stdin io.Reader, out io.Writer) er
 	go func() { replies <- r.answer(ctx, s) }()
 	go func() { replies <- reply{Error: encodeError(r.Worker.awaitLimit())} }()
 	go func() {
-		// The child must not outlive its parent, because a restarted parent may need the run's directory at once.
+		// The parent keeps stdin open, so the end of stdin means that it has exited. The child must then exit too, because a
+		// restarted parent may need the run's directory at once.
 		_, _ = io.Copy(io.Discard, stdin)
 		replies <- reply{Error: encodeError(errors.New("the parent has ended"))}
 	}()
@@ -59,7 +60,8 @@ func (r request) answer(ctx context.Context, s *sender) (answer reply) {
 // checks these limits itself, because the parent polls the memory less often, and cannot count the spilled bytes.
 func (w Worker) awaitLimit() error {
 	if w.MaxMemory > 0 {
-		debug.SetMemoryLimit(w.MaxMemory / 4 * 3) // Collect garbage early, so that it does not trigger the limit.
+		// Make the garbage collector work harder from 3/4 of the limit. Otherwise mere garbage could exceed the limit.
+		debug.SetMemoryLimit(w.MaxMemory / 4 * 3)
 	}
 
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}

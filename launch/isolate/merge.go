@@ -11,7 +11,7 @@ import (
 	"carillon/run"
 )
 
-// mergeFactor times the base model's size is enough disk space for a merged model and its GGUF file.
+// mergeFactor estimates the disk space for a merged model and its GGUF file, as a multiple of the base model's size.
 const mergeFactor = 4
 
 // merge is the request of Worker.Merge.

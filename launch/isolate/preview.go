@@ -27,7 +27,7 @@ type Preview struct {
 	Columns []string
 	Rows    [][]string // the first records, with shortened cells
 
-	Roles             map[string]guess.Role // the role of each column, by name
+	Roles             map[string]guess.Role // how the job uses each column, such as for the text or the label
 	Task              tasks.Task            // "" if the recipe cannot be trained; the fields below are then empty
 	Train, Validation int                   // the numbers of examples
 	Labels            []data.LabelCount     // the first labels, up to previewLabels
@@ -91,7 +91,7 @@ func (v *Preview) fill(ctx context.Context, w Worker, recipe recipe.Recipe) erro
 	memory, err := launch.Local{}.PredictMemory(ctx, w.Env, p)
 	v.Memory, _ = memory.Host()
 	if tooLarge, ok := errors.AsType[*launch.TooLargeError](err); ok {
-		// This is only a warning, because a cluster may have enough memory.
+		// The job is too large for this machine. Only warn about that, because a cluster may have enough memory.
 		v.Warnings = append(v.Warnings, tooLarge.Error())
 		return nil
 	}
@@ -103,7 +103,7 @@ func (v *Preview) readRows(ctx context.Context, env run.Env, d job.Dataset) erro
 	var rows []records.Record
 	for r, err := range records.Read(ctx, env.Hub(), d) {
 		if err != nil {
-			break // plan.Make decides whether this error matters.
+			break // plan.Make reads the same data afterwards, and reports the error if it prevents training.
 		}
 		if len(rows) == previewRows {
 			break

@@ -23,9 +23,9 @@ type Job struct {
 	Multiplier float64
 
 	// Cluster is where the job is submitted, or nil to train locally. Train does not wait for a submitted job.
-	// A job that cannot run in a cluster (Planned.Fitted) is planned, but not submitted.
+	// A job that only fits a linear model cannot run in a cluster. It is planned, but not submitted.
 	Cluster *client.Target
-	// Owner is the job's owner in Cluster: see client.Client.For.
+	// Owner is the user on whose behalf the job is submitted to Cluster. "" means the user of the connection.
 	Owner string
 	// Attach fetches and evaluates the result of a job that was submitted to Cluster earlier.
 	Attach bool
@@ -35,7 +35,7 @@ type Job struct {
 type Planned struct {
 	Recipe    recipe.Recipe // the recipe for resuming the job, with Job.Multiplier applied
 	Epochs    float64
-	BatchSize int  // examples of a step
+	BatchSize int  // the number of examples per step
 	Fitted    bool // whether the method only fits a linear model, which cannot be done in a cluster
 }
 

@@ -48,7 +48,7 @@ func (p *Plan) AnnounceSettings(env run.Env) {
 	}
 }
 
-// DescribeSettings returns a table of all settings, with the source of each value and the reason for a default.
+// DescribeSettings returns a table of all settings. It shows where each value came from, and why a default was chosen.
 func (p *Plan) DescribeSettings() string {
 	const maxWidth = 40
 

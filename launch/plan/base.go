@@ -90,11 +90,13 @@ func (p *Plan) adoptModules() error {
 
 // inspectBase sets p.Base, which includes the shapes and the hash of the base model.
 //
-// If the task needs a pooler layer that the base model lacks, LoRA must train and save a new one. That changes the
-// trainable parameters, so inspectBase then inspects the model a second time.
+// Some tasks need a pooler, such as the dense layer that BERT applies to its first token. If the base model's files lack
+// it, a LoRA job must train a new one, so the pooler is added to lora.modules_to_save. That changes the trainable
+// parameters, so inspectBase then inspects the model a second time.
 func (p *Plan) inspectBase(ctx context.Context) (err error) {
 	s := model.SettingsOf(p.Spec)
-	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil // The shapes then come from config.json alone.
+	// If the weights are missing, treat them as random, so that Inspect takes the shapes from config.json alone.
+	s.ReinitWeights = s.ReinitWeights || p.noWeights != nil
 	if p.Base, err = model.Inspect(s); err != nil {
 		return err
 	}
@@ -133,7 +135,8 @@ func (p *Plan) noteBase() {
 		p.warn("the job uses only the base model's transformer: the Dense layers in its " + hub.ModulesFile + " are not run or exported")
 	}
 
-	// An unsupported module is only worth a warning here. If the task needed it, planning would have failed earlier.
+	// The base model may list a sentence-transformers module that Carillon does not support. A warning is enough here:
+	// if the task needed that module, planning would have failed earlier.
 	if err := sentence.CheckClasses(p.Spec.BaseModel); err != nil {
 		p.warn("the job uses only the base model's transformer: " + err.Error())
 	}
@@ -156,7 +159,7 @@ func (p *Plan) warn(text string) {
 	p.tokenized.Report.ModelWarnings = append(slices.Clone(p.tokenized.Report.ModelWarnings), text)
 }
 
-// checkIsModel says what to use instead if dir has no config.json.
+// checkIsModel returns an error if dir has no config.json. The error suggests what the user may have meant.
 func checkIsModel(dir string) error {
 	lacks := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))

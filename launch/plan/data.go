@@ -34,11 +34,13 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		return err
 	}
 
-	// Some datasets fit several tasks. Choose the task that suits the base model.
+	// Some datasets fit several tasks. For example, queries with documents can train an embedding model or a reranker.
+	// Choose the task that suits the base model.
 	switch first := p.corpus.Sources()[0]; {
 	case first.Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel):
 		p.facts.Data.Task = tasks.Reranker
-	case first.FieldRejected != "" && base == tasks.Encoder: // An encoder cannot generate answers.
+	case first.FieldRejected != "" && base == tasks.Encoder:
+		// The data has chosen and rejected answers. An encoder cannot generate answers, but it can learn to score them.
 		p.facts.Data.Task = tasks.Reward
 	case !p.Recipe.Has("task_type") && p.corpus.HasScoredPairs() && p.comparesEmbeddings():
 		p.facts.Data.Task = tasks.Similarity
@@ -188,8 +190,9 @@ func (p *Plan) measure(ctx context.Context, env run.Env) error {
 	return err
 }
 
-// needsSeparator reports whether the EOS token must separate the texts of a pair (job.InputFormat.EOSBetweenTexts). A head
-// that is already trained keeps the format that it has learned.
+// needsSeparator reports whether a reranker needs an EOS token between the query and the document. That is the case for
+// a decoder whose tokenizer would join the two texts with nothing in between. If the job starts from a trained head,
+// it keeps the format that this head was trained with.
 func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokenizer) (bool, error) {
 	if spec.TaskType != tasks.Reranker {
 		return false, nil
@@ -204,8 +207,8 @@ func needsSeparator(spec job.Spec, adapter recipe.Adapter, tok *tokenizer.Tokeni
 	return model.Traits(spec.BaseModel).Causal && hasEOS && tok.JoinsPairs(), nil
 }
 
-// describeRows collects the facts that are known only after tokenizing. They do not affect tokenization, so the data
-// need not be tokenized again.
+// describeRows collects the facts that are known only after tokenizing, such as the length of the longest answer. The
+// settings derived from them do not affect tokenization, so the data need not be tokenized again.
 func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 	report := p.Report()
 	facts := &p.facts.Tokens
@@ -223,7 +226,8 @@ func (p *Plan) describeRows(ctx context.Context, _ run.Env) error {
 		return nil
 	}
 
-	// The loss compares several rows of each example. Their number affects the memory estimate, so compute it again.
+	// The loss compares several rows of each example, such as a query and its documents. The memory estimate in p.Base
+	// depends on the number of these rows, which was unknown until now, so inspect the model again.
 	if err := p.resolve(); err != nil {
 		return err
 	}

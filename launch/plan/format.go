@@ -15,9 +15,11 @@ import (
 	"carillon/run"
 )
 
-// readFormat reads the input format of the model that the job starts from.
+// readFormat reads the input format, such as the chat template and the system message, that the init_from adapter or
+// the base model was trained with.
 func (p *Plan) readFormat(context.Context, run.Env) (err error) {
-	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // A missing model is reported first.
+	// If the base model is missing or unsupported, report that, rather than an error about its format.
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil {
 		return err
 	}
 	if p.Spec.ReinitWeights {
@@ -46,9 +48,11 @@ func (p *Plan) noteFormat() {
 	}
 }
 
-// hasUntrainedEnd reports whether the chat template ends a turn with a token that the job cannot learn to generate
-// (recipe.Base.UntrainedEnd). The EOS token is assumed to be trained. The model's other stop tokens are not, because
-// an exported model always lists its end-of-turn token as a stop token, whether or not it has learned that token.
+// hasUntrainedEnd reports whether the chat template ends a turn with a token, such as <|im_end|>, that the base model
+// never learned and that the job's method cannot train. The fine-tuned model would then be unable to end its answers.
+//
+// The EOS token is assumed to be trained. Any other token is checked, even if the model lists it as a stop token,
+// because an exported model always lists its end-of-turn token there, whether or not it has learned that token.
 func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 	if p.Spec.TaskType.Output() != tasks.NextTokens {
 		return false
@@ -65,9 +69,11 @@ func (p *Plan) hasUntrainedEnd(tok *tokenizer.Tokenizer) bool {
 }
 
 // templateAsSaved converts the recipe's chat_template to the form that a checkpoint stores, so that a resumed job can
-// compare the two. A file name is replaced by the file's text, and a template that does not end its answers is repaired.
+// compare the two. It repeats what was done when the job began: a file name is replaced by the file's text, and a
+// template that puts no special token after an answer is patched to put the EOS token there.
 //
-// saved is the template in the checkpoint. It shows whether the job replaced an untrained end-of-turn token with EOS.
+// The job may also have replaced the end-of-turn token with EOS, because the base model never learned that token. If
+// this replacement gives saved, which is the template in the checkpoint, then saved is returned.
 func (p *Plan) templateAsSaved(saved string) (template string, err error) {
 	template = p.Spec.ChatTemplate
 	if strings.HasSuffix(template, ".jinja") {

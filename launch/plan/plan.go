@@ -244,7 +244,8 @@ func (p *Plan) readAdapter(context.Context, run.Env) error {
 	if p.Spec.InitFrom == "" {
 		return nil
 	}
-	if _, err := model.KindOf(p.Spec.BaseModel); err != nil { // A missing model is reported first.
+	// If the base model is missing or unsupported, report that, rather than an error about the adapter.
+	if _, err := model.KindOf(p.Spec.BaseModel); err != nil {
 		return err
 	}
 
@@ -271,7 +272,7 @@ func (p *Plan) inspectNew(ctx context.Context, env run.Env) error {
 // (MakePreview).
 func (p *Plan) CheckWeights() error { return job.BadInput(p.noWeights) }
 
-// inspect checks the method and the lengths against the base model.
+// inspect sets p.Base, and checks that the base model supports the job's method and sequence lengths.
 func (p *Plan) inspect(ctx context.Context) error {
 	if err := p.inspectBase(ctx); err != nil {
 		return err

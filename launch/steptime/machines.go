@@ -28,7 +28,7 @@ type Machines struct {
 // Device is a GPU or a TPU chip, as in its vendor's data sheet. Rates are for dense matrices.
 type Device struct {
 	Name          string
-	Kind          string  // the kind of backend
+	Kind          string  // the backend that drives it: backend.CUDA or backend.TPU
 	Memory        float64 // bytes
 	BF16, Float32 float64 // peak FLOP/s; Float32 is the rate without tensor cores, because TF32 is off
 	Bandwidth     float64 // memory bandwidth in bytes per second
@@ -55,7 +55,7 @@ var knownDevices = []Device{
 	{Name: "L4", Kind: backend.CUDA, Memory: 24e9, BF16: 121e12, Float32: 30e12, Bandwidth: 300e9},
 	{Name: "L40S", Kind: backend.CUDA, Memory: 48e9, BF16: 362e12, Float32: 91e12, Bandwidth: 864e9},
 	{Name: "RTX4090", Kind: backend.CUDA, Memory: 24e9, BF16: 165e12, Float32: 82e12, Bandwidth: 1008e9},
-	// On a TPU, a float32 matmul takes six passes.
+	// A TPU computes a float32 matmul as six bfloat16 matmuls, so its float32 rate is a sixth of its bfloat16 rate.
 	{Name: "v5e", Kind: backend.TPU, Memory: 16e9, BF16: 197e12, Float32: 197e12 / 6, Bandwidth: 819e9},
 }
 

@@ -10,11 +10,11 @@ import (
 
 // These values are assumptions about machines that we have not measured (docs/cluster/large-models.md).
 const (
-	RooflineFraction = 0.7   // the fraction of a device's roofline that its kernels reach
+	RooflineFraction = 0.7   // kernels run at this fraction of the speed that Device.Roofline allows
 	copyRate         = 10e9  // bytes per second between the host and each device, from unpinned memory
 	waitSeconds      = 1e-4  // a device's idle time after each program, until the host has started the next
 	linkFraction     = 0.9   // the fraction of a link's bits that carry data
-	memoryRate       = 2e9   // host memory bandwidth per core in bytes per second; smaller hosts count as 25 cores
+	memoryRate       = 2e9   // bytes per second of host memory bandwidth per core, counting at least 25 cores
 	maxSendRate      = 3.6e9 // bytes per second that a machine can send on all its all-reduce connections
 	maxStoreRate     = 2.8e9 // bytes per second that a machine uploads to S3: 32 parallel requests of 85 to 90 MB/s
 )
@@ -36,17 +36,17 @@ var (
 	snapshotWork = hostWork{seconds: 1.5e-9, bytes: 12}  // hashing the state for a checkpoint, or copying it
 )
 
-// rates are the speeds of some machines. Machines.rates derives them, and tests set their own.
+// rates holds the speeds from which the time of a step is computed. Machines.rates derives them, and tests set their own.
 type rates struct {
 	machines, devices int
 
 	kernel  func(cost.Kernel) float64 // a kernel's time in seconds
-	program float64                   // a program's overhead in seconds
-	copy    float64                   // bytes per second for each device
+	program float64                   // the seconds for which a device idles after each compiled program
+	copy    float64                   // bytes per second between the host and each device
 
 	cores              float64
-	memory, link, send float64 // bytes per second
-	update             float64 // seconds for each parameter
+	memory, link, send float64 // bytes per second of the host's memory, its network link, and its all-reduce connections
+	update             float64 // the seconds that the optimizer update takes per parameter
 }
 
 func (m Machines) rates() rates {
@@ -65,7 +65,8 @@ func (m Machines) rates() rates {
 	return r
 }
 
-// host returns the seconds that w takes for n parameters or bytes. The cores or the memory bandwidth are the bottleneck.
+// host returns the seconds that the work w takes for n parameters or bytes. The time is limited either by the cores or
+// by the memory bandwidth, whichever is slower.
 func (r rates) host(w hostWork, n float64) float64 {
 	return n * max(w.seconds/r.cores, w.bytes/r.memory)
 }
@@ -86,12 +87,17 @@ func (r rates) lanesOfDevice(j Job) int { return ceilDiv(j.Lanes, r.machines*r.d
 
 // stages are the seconds that one gradient bucket takes in each stage of a step, for all lanes.
 type stages struct {
+	// The host runs the optimizer (update) and copies the new weights to a device (upload), which then runs the
+	// forward pass.
 	update, upload, forward float64
 
-	backward, quantize float64 // computing on a device
-	blockingCopies     float64 // copies for which the backward pass waits
-	download, add      float64 // downloading the devices' sums, and adding them on the host
-	link, send, pack   float64 // the all-reduce
+	backward, quantize float64 // the backward pass, and quantizing its gradients, both on a device
+	blockingCopies     float64 // copies between a device and the host for which the backward pass waits
+	download, add      float64 // downloading each device's sum of gradients, and adding these sums on the host
+
+	// The all-reduce takes time on the network (link), on the cores that send the messages (send), and on the cores
+	// that encode the gradient (pack).
+	link, send, pack float64
 }
 
 func (r rates) stages(j Job, b cost.Bucket) stages {
@@ -108,8 +114,10 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 	}
 
 	if j.QuantizesOnDevice {
-		// Each lane runs three more programs. They concatenate its float32 gradients and convert them to the precision
-		// of the weights, find the exponents, and quantize. Their time depends on the bytes that they read and write.
+		// Quantizing on the device takes three more programs for each lane. The first concatenates the float32 gradients
+		// and converts them to the precision of the weights. The second finds the exponent by which each block of values
+		// is scaled. The third quantizes the gradient and adds it to the device's sum. The time of each program is
+		// estimated from the bytes that it reads and writes.
 		program := func(bytes float64) float64 { return r.program + r.kernel(cost.Kernel{Bytes: bytes}) }
 		gradient := float64(b.WeightBytes)
 		sum := size * float64(devicequant.SumBytes(j.Quantizer, int(lanes)))
@@ -134,9 +142,11 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 
 // usualShare returns the typical traffic of a dense gradient, as a fraction of allreduce.MaxBytesSent.
 //
-// MaxBytesSent assumes the worst case: an extra bit that only the largest possible integer needs, and log2(lanes) bits
-// for carries. In practice the extra bit is unused, and a sum of independent lanes grows with √lanes, so it needs only
-// half as many carry bits.
+// The all-reduce sends each value twice: in the sum of a machine's lanes, and in the finished sum of all lanes.
+// MaxBytesSent assumes the worst case for the width of these integers, but real gradients need fewer bits:
+//   - Both sums have a bit that only the largest possible integer needs. It is normally unused.
+//   - A sum of n lanes can be n times as large as one lane, which takes log2(n) more bits. But a sum of independent
+//     values typically grows by √n, which takes half as many.
 func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
 	partial, finished := q.SumBits()
 	doublings := bits.Len(uint(lanesOfMachine) - 1)

@@ -23,7 +23,8 @@ func SaveOf(parameters int, step Step, m Machines) Save {
 
 	snapshot := r.host(snapshotWork, float64(parameters))
 	if s.Bytes > checkpoint.LargeState {
-		// A large state is uploaded without a copy, so the next optimizer update must wait until the upload has ended.
+		// A large state is uploaded without being copied first, so the optimizer must not change it until the upload has
+		// ended. The rest of a step can run meanwhile, and training pauses only for as long as the upload outlasts it.
 		s.Pause = snapshot + max(0, storing-(step.Seconds()-step.Update))
 	} else {
 		snapshot *= 2 // A small state is copied as well as hashed.

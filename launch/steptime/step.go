@@ -16,13 +16,13 @@ import (
 // Job is what the time of a step depends on, besides the machines.
 type Job struct {
 	Lanes     int
-	Buckets   []cost.Bucket // the work of a lane with the longest batch
+	Buckets   []cost.Bucket // for each gradient bucket, the work of one lane with the longest batch
 	Fill      float64       // the mean length of a batch, as a fraction of the longest
 	Quantizer allreduce.Quantizer
 	Algorithm allreduce.Algorithm
 
 	QuantizesOnDevice bool
-	Offloaded         int64 // the bytes that do not fit on a device
+	Offloaded         int64 // the bytes that do not fit on a device, and are moved to the host's memory
 }
 
 // A Resource is something that a step may wait for, and the seconds for which it is busy.
@@ -41,7 +41,8 @@ const (
 	Updating  = "the update on the host"
 )
 
-// Phase is a part of a step. Its resources work concurrently as far as the pipeline allows. The devices are listed first.
+// Phase is the forward or the backward part of a step. Its resources work partly in parallel, so their seconds need not
+// add up to Seconds. The first resource is always Computing.
 type Phase struct {
 	Seconds   float64
 	Resources []Resource
@@ -101,7 +102,8 @@ func (r rates) step(j Job) Step {
 	if j.QuantizesOnDevice && len(buckets) > 1 {
 		s.Forward.Seconds = streamedForward(buckets) + offloading
 	} else {
-		firstLane := forward / lanes // Only the first lane overlaps with the uploads.
+		// The whole update ends first. The first lane then runs while the new weights are uploaded, and the others follow.
+		firstLane := forward / lanes
 		s.Forward.Seconds = update + max(upload, firstLane) + forward - firstLane + offloading
 	}
 
@@ -122,9 +124,9 @@ func (r rates) step(j Job) Step {
 	return s
 }
 
-// streamedForward returns the seconds from the start of an optimizer update to the end of the next forward pass, if the
-// two overlap (engine.Update). The device prefetches one bucket ahead, so it can start on bucket i only after the host
-// has updated bucket i+1.
+// streamedForward returns the seconds from the start of an optimizer update to the end of the next forward pass, if that
+// pass starts on the first buckets while the host is still updating the later ones. While the device computes bucket i,
+// the weights of bucket i+1 are uploaded. So it can start on bucket i only after the host has updated bucket i+1.
 func streamedForward(buckets []stages) float64 {
 	updated := buckets[0].update // when the host has updated the buckets that are needed so far
 	var began, ended float64     // when the previous bucket's forward pass began and ended
@@ -133,7 +135,7 @@ func streamedForward(buckets []stages) float64 {
 		if i+1 < len(buckets) {
 			updated += buckets[i+1].update
 		}
-		if i == 0 { // Nothing prefetches the first bucket.
+		if i == 0 { // The first bucket's upload has no earlier bucket to overlap with, so it starts only now.
 			began = updated
 		}
 
@@ -148,7 +150,7 @@ func streamedForward(buckets []stages) float64 {
 func pipelinedBackward(buckets []stages) float64 {
 	var now float64
 	var background float64 // when the background download and all-reduce end
-	var allReduce float64  // the duration of the next all-reduce
+	var allReduce float64  // how long the previous bucket's all-reduce takes; it has not started yet
 
 	for _, b := range slices.Backward(buckets) {
 		now = max(now+b.backward+b.blockingCopies, background)
