@@ -46,7 +46,7 @@ type Adapter struct {
 
 	LNBefore, LNAfter bool   // whether the bottleneck normalizes its input and its output
 	OriginalLNBefore  bool   // whether the bottleneck's input is LN(x + a) instead of a
-	ResidualBeforeLN  bool   // if false, the bottleneck's input replaces a in the residual sum
+	ResidualBeforeLN  bool   // if false, the bottleneck's input replaces the sublayer's output in the residual sum
 	CrossAdapter      bool   // whether cross-attention gets a bottleneck too
 	InitWeights       string // bert, houlsby or mam_adapter
 }

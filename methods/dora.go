@@ -18,8 +18,8 @@ const magnitudeSuffix = ".lora_magnitude_vector"
 //
 //	W' = m/|W + s·B·A| · (W + s·B·A)
 //
-// The norm is a constant in the gradient, as in section 4.3 of the paper. m starts at
-// |W|. Dropout applies to both corrections, as in PEFT:
+// No gradient flows through the norm, as in section 4.3 of the paper. m starts at |W|. The output is that of the frozen
+// layer plus two corrections, one for the magnitude and one from LoRA. As in PEFT, dropout applies only to these two:
 //
 //	y = x·Wᵀ + (m/|…| - 1)·drop(x)·Wᵀ + m/|…|·s·drop(x)·(B·A)ᵀ + b
 func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
@@ -41,6 +41,7 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 	frozen := m.Apply(x)
 	y := nn.MulVector(Add(frozen, low), factor)
 
+	// With dropout, y so far has drop(x)·Wᵀ where the formula's first term is x·Wᵀ. Add the difference.
 	if x != m.X {
 		y = Add(y, Sub(m.Apply(m.X), frozen))
 	}

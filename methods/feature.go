@@ -22,7 +22,7 @@ func newFeature(settings Settings) (nn.Method, error) {
 // outputLayer is the name of the output layer's weight in files.
 const outputLayer = "lm_head.weight"
 
-// Trains returns true for the model's own output layer.
+// Trains returns true for the output layer of a language model, unless that layer is tied to the embeddings.
 func (f feature) Trains(name string) (string, bool) {
 	return outputLayer, f.languageModel && name == outputLayer
 }

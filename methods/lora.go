@@ -31,7 +31,7 @@ type LoRA struct {
 	ranks           patterns[int]
 	alphas          patterns[float64]
 	embeddingLR     float64 // learning rate multiplier for embeddings under LoRA+
-	refuseUnmatched bool    // see Settings
+	refuseUnmatched bool    // whether a pattern, exclusion or layer number that matches no module is an error
 }
 
 func init() { register("lora", newLoRA) }
@@ -76,10 +76,12 @@ func (l LoRA) trainsWhole(name string) bool {
 	return InHead(name) || slices.ContainsFunc(l.ModulesToSave, func(m string) bool { return inModule(name, m) })
 }
 
-// inModule reports whether a parameter belongs to a module. Like PEFT, it compares the end of the module's path.
+// inModule reports whether the named parameter belongs to a module. As in PEFT, the end of the module's path is enough:
+// "model.norm.weight" and "model.layers.0.input_layernorm.weight" both belong to "norm".
 func inModule(name, module string) bool { return strings.Contains(name, module+".") }
 
-// TrainsBias returns true for the biases that the setting Bias selects.
+// TrainsBias reports whether the bias of the linear layer at path is trained, and returns its name in PEFT's files.
+// The setting lora.bias selects the biases: "all", or "lora_only" for those of the targeted layers.
 func (l LoRA) TrainsBias(path string) (string, bool) {
 	target := l.targets.selects(path)
 	switch {
@@ -120,13 +122,14 @@ func (l LoRA) Check(modules, parameters []string) error {
 
 // checkSaved returns an error if an entry of modules_to_save matches no module that has parameters.
 func (l LoRA) checkSaved(modules, parameters []string) error {
-	// PEFT may list head modules in a saved classifier that exist only in other architectures. Skip the check, so that
-	// such an adapter still loads.
+	// When PEFT saves a classifier's adapter, modules_to_save may list head modules that exist only in other
+	// architectures. Skip the check for such a saved adapter, which would otherwise fail to load.
 	if !l.refuseUnmatched && slices.ContainsFunc(parameters, InHead) {
 		return nil
 	}
 
-	// A tied output layer has no parameter of its own, but is a valid entry. Pretend that every module has a weight.
+	// modules_to_save may name an lm_head that is tied to the embeddings, and so has no parameter under its own name.
+	// Add a weight's name for every module, so that the search below finds it too.
 	for _, path := range modules {
 		parameters = append(parameters, path+".weight")
 	}
@@ -208,8 +211,9 @@ func (l LoRA) Linear(p nn.Params, m nn.Linear) *Node {
 	return Add(y, nn.MatT(MulScalar(low, l.Scale(path)), b))  // [..., out]
 }
 
-// checkedRank returns the rank for a weight [out, in], and panics if it exceeds max(in, out). The limit is not
-// min(in, out), because a DeltaNet has very narrow layers, with a single output for each head.
+// checkedRank returns the rank for a weight [out, in], and panics if it exceeds max(in, out). The natural limit,
+// min(in, out), would refuse ordinary ranks for DeltaNet (linear attention), where some layers have only one output
+// for each attention head.
 func (l LoRA) checkedRank(path string, in, out int) int {
 	r := l.Rank(path)
 	key := "lora.r"

@@ -21,12 +21,13 @@ import (
 // (embedding → linear → tanh → linear). (Li and Liang, 2021,
 // https://arxiv.org/abs/2101.00190; names, shapes and order as in PEFT.)
 //
-// In an encoder-decoder model, only the decoder's self-attention has a prefix. Decoder layer i
-// uses the slots 4i and 4i+1 mod 2L, where L is the number of encoder layers. That is how PEFT reads its files.
+// In an encoder-decoder model, only the decoder's self-attention has a prefix, and the layout follows a quirk of PEFT:
+// L is the number of encoder layers, and decoder layer i takes its key from slot 4i mod 2L and its value from the next
+// slot. Several layers may therefore share their slots.
 type Prefix struct {
 	N          int
 	Projection bool
-	Hidden     int    // width of the network's hidden layer; 0: H·hd
+	Hidden     int    // width of the projection network's hidden layer; 0 means H·hd
 	Init       string // text, sample_vocab, zero or random; defaults to text if Text is set, else to sample_vocab
 	Text       string
 }
@@ -61,7 +62,8 @@ func (m Prefix) Input(_ nn.Params, s nn.Sequence) nn.Sequence {
 
 // KeysValues returns the prefixes of all blocks [2·layers, N·H·hd].
 func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
-	// A stack that does not start at layer 0 is the decoder of an encoder-decoder model.
+	// In an encoder-decoder model the decoder's layers are numbered after the encoder's. So s.First is the number of
+	// encoder layers for such a decoder, and 0 otherwise.
 	decoder := s.First > 0
 
 	d := s.KVHeads * s.HeadDim
@@ -72,6 +74,7 @@ func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
 		return all
 	}
 
+	// Row 2l of the result is the key of decoder layer l, from slot 4l mod n. Row 2l+1 is its value, from the next slot.
 	order := make([]int32, 2*s.Count)
 	for i := range order {
 		order[i] = int32((4*(i/2) + i%2) % n)

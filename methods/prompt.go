@@ -54,7 +54,7 @@ func (Prompt) Trains(name string) (string, bool) { return headKey(name) }
 // NumVirtualTokens returns N.
 func (m Prompt) NumVirtualTokens() int { return m.N }
 
-// Input puts the prompt before s.
+// Input puts the prompt before the token embeddings of s, and extends the positions, the mask and the labels to match.
 func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
 	g := p.Graph()
 	b := s.X.Shape().Dim(0)
@@ -73,7 +73,7 @@ func (m Prompt) Input(p nn.Params, s nn.Sequence) nn.Sequence {
 	return s
 }
 
-// prepend inserts N copies of number before each row of x [B, T].
+// prepend adds N columns at the start of x [B, T], and fills them with the given number.
 func (m Prompt) prepend(number int32, x *Node) *Node {
 	front := BroadcastToDims(Scalar(x.Graph(), dtypes.Int32, number), x.Shape().Dim(0), m.N)
 	return Concatenate([]*Node{front, x}, 1)
@@ -139,7 +139,7 @@ func (m Prompt) initFromLabels(b nn.Base, d int, dst []float32) error {
 	return nil
 }
 
-// mean fills dst with the mean of rows.
+// mean averages the rows of a flattened matrix [n, len(dst)] into dst.
 func mean(rows, dst []float32) {
 	for i := range dst {
 		sum := 0.0

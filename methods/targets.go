@@ -154,7 +154,7 @@ func (t targets) has(path string) bool {
 		return false
 	}
 
-	// A module that is named by its full path is a target in any layer.
+	// layers_to_transform does not restrict a module that target_modules names by its full path.
 	return slices.Contains(t.include.names, path) || t.inLayers(path)
 }
 
@@ -195,7 +195,8 @@ func (t targets) inLayers(path string) bool {
 func (t targets) check(modules []string) error {
 	namesErr := t.checkNames(modules)
 
-	// Check for a timeout only now, because checkNames does the matching. A timeout explains why nothing has matched.
+	// A regular expression that has timed out matches nothing, so namesErr would be misleading. Report the timeout
+	// instead. It is known only now, because checkNames does the matching.
 	if err := t.include.expression.err(); err != nil {
 		return err
 	}
@@ -357,7 +358,7 @@ func (p patterns[T]) check(changed []string) error {
 	return nil
 }
 
-// err returns an error if matching has timed out. All patterns share one timeout flag.
+// err returns an error if matching has timed out. Asking the first pattern is enough, because all share one timeout flag.
 func (p patterns[T]) err() error {
 	if len(p) == 0 {
 		return nil
