@@ -52,8 +52,8 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 	return 100 * math.Exp(brevity+logs/maxOrder)
 }
 
-// bleuTokenizer chooses the tokenizer, which is normally tokens13a. If most references use a script without spaces,
-// each character of such a script becomes a token, much as in sacreBLEU's tokenizer for Chinese.
+// bleuTokenizer chooses the tokenizer, which is normally that of mteval-v13a. If most references use a script without
+// spaces, each character of such a script becomes a token, much as in sacreBLEU's tokenizer for Chinese.
 func bleuTokenizer(references [][]string) func(string) []string {
 	unspaced := 0
 	for _, texts := range references {

@@ -34,7 +34,7 @@ type Score struct {
 // Class returns the score of class i.
 func (c Confusion) Class(i int) Score { return c.Tally(i).Score() }
 
-// Tally returns the counts of class i against the rest.
+// Tally returns how often class i occurs, is predicted, and is predicted correctly.
 func (c Confusion) Tally(i int) Tally {
 	t := Tally{Right: c[i][i]}
 	for k := range c {

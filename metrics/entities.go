@@ -81,7 +81,8 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	return types, tallies
 }
 
-// Spans returns the entities that tags mark. If the model's labels are not entity tags, each word is a span.
+// Spans returns the entities that the tags of a text's words mark. labels lists all tags that the model knows. If they
+// are not entity tags, but for example parts of speech, each word becomes a span of its own.
 func Spans(tags, labels []string) (all []Span) {
 	if MarkEntities(labels) {
 		return Entities(tags)

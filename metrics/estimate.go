@@ -31,9 +31,10 @@ func JackknifeMargin(replicates []float64) float64 {
 
 // Around returns the estimate value ± margin for a score that was measured on n examples.
 //
-// A proportion gets Wilson's interval instead, which stays between 0 and 1, and has a positive width even if all
-// examples are right. It uses the effective sample size that the margin implies, but at most n (Korn and Graubard,
-// Survey Methodology 24, 1998).
+// A proportion, such as an accuracy, gets Wilson's interval instead, which stays between 0 and 1, and has a positive
+// width even if all examples are right. That interval assumes independent examples. To allow for correlated ones, n is
+// lowered to the number of independent examples that would give the same margin (the effective sample size: Korn and
+// Graubard, Survey Methodology 24, 1998).
 func (m Metric) Around(value, margin float64, n int) Estimate {
 	if !m.isFraction {
 		return m.clip(Estimate{Value: value, Low: value - margin, High: value + margin})
@@ -48,11 +49,12 @@ func (m Metric) Around(value, margin float64, n int) Estimate {
 	return Estimate{Value: value, Low: min(low, value), High: max(high, value)}
 }
 
-// OverFolds returns the estimate of a cross-validation. pooled is the score of all folds' records together. OverFolds
-// widens its interval, if necessary, to the margin of Student's t over the scores of the single folds.
+// OverFolds returns the estimate of a cross-validation. pooled is the score of all folds' records together, and folds
+// has the score of each fold. The result is pooled, with a wider interval if the folds vary so much that their own
+// 95 % margin (Student's t) is larger.
 //
-// It does not average the folds, because that would hide a class that occurs in only some of them (Forman and Scholz,
-// Apples-to-apples in cross-validation studies, 2010).
+// The value is not the mean of the folds' scores, because that would hide a class that occurs in only some of them
+// (Forman and Scholz, Apples-to-apples in cross-validation studies, 2010).
 func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 	margin := Margin(folds)
 	return m.clip(Estimate{

@@ -14,9 +14,9 @@ import (
 type Headline struct {
 	Metric string `json:"metric"`
 	Estimate
-	Examples int       `json:"examples"`         // the number of scored examples, or of generated answers (Metric.OfAnswers)
+	Examples int       `json:"examples"`         // the number of examples, or of generated answers, that were scored
 	Right    *int      `json:"right,omitempty"`  // the number of right predictions, if the metric is a classifier's accuracy
-	Groups   int       `json:"groups,omitempty"` // the number of clusters of related examples; 0 if all are independent
+	Groups   int       `json:"groups,omitempty"` // the number of sets of correlated examples; 0 if all are independent
 	Seeds    []float64 `json:"seeds,omitempty"`  // the score for each seed, if Value is their mean
 
 	Baseline      string   `json:"baseline,omitempty"` // a description such as `always answering "yes"`; "" without a baseline
@@ -122,9 +122,9 @@ func (h Headline) Doubt() string {
 }
 
 // Lead returns by how much h is better than another headline of the same metric, and whether that is significant
-// at p = 0.05. The difference must exceed √(a² + b²), where a and b are the margins by which the two intervals reach
-// toward each other (Newcombe, 1998, method 10). This assumes independent samples. If both models were scored on the
-// same records, a paired test is more sensitive.
+// at p = 0.05. The difference must exceed √(a² + b²), where a is the distance from the higher score down to its lower
+// bound, and b from the lower score up to its upper bound (Newcombe, 1998, method 10). This assumes independent
+// samples. If both models were scored on the same records, a paired test is more sensitive.
 func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 	gain = Named(h.Metric).Gain(h.Value, other.Value)
 	if h.Value < other.Value {
@@ -135,8 +135,8 @@ func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 	return gain, hasIntervals && h.Value-other.Value > math.Hypot(h.Value-h.Low, other.High-other.Value)
 }
 
-// MeanOverSeeds returns the headline of runs that differ only by their seed: the mean score, the mean bounds, and the
-// worst standing.
+// MeanOverSeeds returns the headline of runs that differ only by their seed. It averages the scores and the bounds of
+// their intervals. The comparison with the baseline (Standing) is that of the worst run.
 func MeanOverSeeds(runs []Headline) Headline {
 	mean := runs[0]
 	n := float64(len(runs))

@@ -19,8 +19,9 @@ func AveragePrecision(scores []float64, isPositive []bool) float64 {
 	}
 	slices.Sort(positives)
 
-	// Each positive's score is a threshold. reaching[k] counts the examples whose score reaches exactly the k lowest
-	// thresholds, so the sum of reaching[k+1:] is the number of examples that are predicted positive at positives[k].
+	// Each positive's score is a threshold, and an example is predicted positive if its score is at least that high.
+	// reaching[k] counts the examples that pass the k lowest thresholds and no more. So the number of examples that are
+	// predicted positive at the threshold positives[k] is the sum of reaching[k+1:].
 	reaching := make([]int, len(positives)+1)
 	for _, x := range scores {
 		reached := sort.Search(len(positives), func(k int) bool { return positives[k] > x })
@@ -88,7 +89,8 @@ func ranksOf(x []float64) []float64 {
 
 	ranks := make([]float64, len(x))
 	for from := 0; from < len(order); {
-		// A run of ties starts with one element, because NaN is not equal to itself.
+		// Find the run order[from:to] of equal numbers. Start at from+1: NaN is not equal to itself, so starting at
+		// from could give an empty run, and the loop would never end.
 		to := from + 1
 		for to < len(order) && x[order[to]] == x[order[from]] {
 			to++

@@ -7,7 +7,7 @@ import (
 	"gonum.org/v1/gonum/floats"
 )
 
-// minRelevantGain is the lowest gain of a document that counts as relevant.
+// minRelevantGain is the lowest gain (nDCG's graded relevance, here from 0 to 1) at which a document counts as relevant.
 const minRelevantGain = 0.5
 
 // OfRanking returns the ranking metrics of one query, given the score and the gain (0 to 1) of each document. It
@@ -30,6 +30,7 @@ func OfRanking(scores, gains []float64) Values {
 	noneYet := 1.0 // the probability that no earlier document is relevant
 
 	for rank, score := range byScore[:min(depth, len(scores))] {
+		// Each document with this score is equally likely to have this rank, so use the mean of their gains.
 		var tied []float64
 		for i, gain := range gains {
 			if scores[i] == score {

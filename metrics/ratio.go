@@ -4,7 +4,8 @@ package metrics
 type Term struct {
 	Sum, Weight float64
 
-	// Cluster is an ID that statistically dependent records share. It is "" for an independent record.
+	// Cluster is an ID that correlated records share, such as those with the same split_by value. They count as one
+	// observation in a confidence interval. It is "" for an independent record, which is a cluster of its own.
 	Cluster string
 }
 
@@ -26,8 +27,8 @@ func (r Ratio) Value() float64 {
 	return sum / weight
 }
 
-// Influence returns how far each cluster moves the ratio up or down: the linearized terms of the ratio estimator
-// (Cochran, Sampling Techniques, 1977, section 2.11 and chapter 9).
+// Influence returns how far each cluster of records moves the ratio up or down, to first order. The spread of these
+// values gives the ratio's standard error (Cochran, Sampling Techniques, 1977, section 2.11 and chapter 9).
 func (r Ratio) Influence() []float64 { return r.InfluenceOnDifference(nil) }
 
 // InfluenceOnDifference returns how far each cluster moves r.Value() - other.Value(). A cluster may have records in

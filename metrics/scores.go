@@ -80,7 +80,7 @@ type Scores struct {
 
 	Values    Values                `json:"metrics"`
 	Intervals map[string][2]float64 `json:"intervals,omitempty"` // 95 % confidence, by metric
-	Headline  *Headline             `json:"headline,omitempty"`  // may be nil; see Main
+	Headline  *Headline             `json:"headline,omitempty"`  // the main score with its interval and baseline; may be nil
 
 	Baseline    *Baseline    `json:"baseline,omitempty"`
 	Comparisons []Comparison `json:"comparisons,omitempty"` // one for each baseline, the strongest first
@@ -89,8 +89,8 @@ type Scores struct {
 	TFIDF     Values  `json:"tfidf,omitempty"`     // the metrics of the TF-IDF baseline
 	Documents float64 `json:"documents,omitempty"` // the mean number of documents that are ranked per query
 
-	// These fields are set for a classifier. Confusion is indexed by Labels followed by Unknown.Labels. The Tallies
-	// of a multi-label model use the same order.
+	// These fields are set for a classifier. The rows and columns of Confusion are the model's Labels, followed by
+	// the labels that only the data has (Unknown.Labels). The Tallies of a multi-label model use the same order.
 	Labels    []string  `json:"labels,omitempty"`
 	Confusion Confusion `json:"confusion,omitempty"`
 	Threshold float64   `json:"threshold,omitempty"` // the decision threshold of a binary or multi-label model

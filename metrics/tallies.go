@@ -12,7 +12,7 @@ type Tally struct {
 	Support   int `json:"support"`   // true positives and false negatives
 }
 
-// Add counts one text or span, in which the label may occur and may be predicted.
+// Add counts one text or span. occurs says whether it really has the label, and predicted whether the model gave it.
 func (t *Tally) Add(occurs, predicted bool) {
 	if occurs {
 		t.Support++
@@ -53,8 +53,8 @@ func (all Tallies) MacroF1() float64 {
 	return meanF1(len(all), func(i int) Score { return all[i].Score() })
 }
 
-// BestConstant returns the best constant prediction for n texts: the indexes of the labels that maximize the micro F1
-// if every text is given all of them.
+// BestConstant finds the best baseline that gives all n texts the same set of labels. It returns the indexes of the
+// labels in the set with the highest micro F1. The candidates are the k most frequent labels, for each k.
 func (all Tallies) BestConstant(n int) (best []int) {
 	order := make([]int, len(all))
 	for i := range order {

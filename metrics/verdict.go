@@ -45,11 +45,13 @@ const (
 	Unclear Standing = "unclear" // the difference is not significant
 	Worse   Standing = "worse"
 
-	NoBetter Standing = "no_better" // only in a Headline: the model has no lead
-	FarWorse Standing = "far_worse" // only in a Headline: the model's loss is a multiple of the baseline's
+	// These two occur only in a Headline, which compares the model with the trivial baseline.
+	NoBetter Standing = "no_better" // the baseline is about as good as the model, or better
+	FarWorse Standing = "far_worse" // the model's loss is far above the baseline's, so training has diverged
 )
 
 // Comparison is a paired test of a model and a baseline by one metric, on the records for which both have a prediction.
+// Correlated records, such as those with the same split_by value, form a cluster, and count as one observation.
 type Comparison struct {
 	Kind     BaselineKind `json:"alternative"`
 	Name     string       `json:"name"` // the description of the baseline
@@ -137,8 +139,9 @@ func (s Scores) Fitted() (fitted []Comparison) {
 	return fitted
 }
 
-// KeepFittedBaselines copies the comparisons that were recorded after training into s, if s is a repetition of that
-// evaluation. Otherwise s would lack the linear baselines, which are fitted only during training. recorded may be nil.
+// KeepFittedBaselines replaces the comparisons of s with those that were recorded right after training, if s has the
+// same main score, threshold and user-supplied baseline, and so repeats that evaluation. The linear baselines are
+// fitted only during training, so a later evaluation would otherwise lack them. recorded may be nil.
 func (s *Scores) KeepFittedBaselines(recorded *Scores) {
 	if recorded == nil || recorded.Fitted() == nil {
 		return

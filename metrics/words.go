@@ -28,7 +28,8 @@ func FoldNumerals(text string) string {
 			return r
 		}
 
-		// Unicode encodes each set of digits consecutively from 0 to 9. Sets can be adjacent, hence the modulo.
+		// Unicode encodes each script's digits consecutively from 0 to 9, so a digit's value is its distance from the
+		// first digit of the run. One set of ten can directly follow another, so take that distance modulo 10.
 		zero := r
 		for unicode.IsDigit(zero - 1) {
 			zero--
