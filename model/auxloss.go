@@ -19,9 +19,9 @@ import (
 //
 //	task's loss per token + weight · term's loss per token
 //
-// The term is computed on a "general text", which the base model has generated (generaltexts.go). For each training
-// batch, one such text runs in a separate pass without dropout. The term affects only the gradient, and is not
-// included in the reported loss.
+// The term is computed not on the training data, but on a "general text": one of several texts that the base model has
+// generated (generaltexts.go). For each training batch, one such text runs in a separate pass without dropout. The term
+// affects only the gradient, and is not included in the reported loss.
 type lossTerm struct {
 	weight func(Settings) float64 // A weight of 0 turns the term off.
 	// loss returns the loss [B, T] at each position, given the logits [B, T, V] of the model and of the base model.
@@ -75,12 +75,13 @@ func (s *Session) addTerms(settings Settings) error {
 
 	s.terms = all
 
-	// The device now also holds a frozen copy of the base parameters that the method trains.
+	// The unmodified base model needs all its parameters on the device as frozen weights, including the originals of
+	// those that the method trains. So count its frozen bytes instead of this session's.
 	s.frozenBytes = all.base.frozenBytes
 	return nil
 }
 
-// keys returns the program key of each enabled term. It returns nothing if t is nil.
+// keys returns, for each enabled term, the key that identifies the compiled programs of its pass. t may be nil.
 func (t *terms) keys() (keys []programKey) {
 	if t == nil {
 		return nil
@@ -165,7 +166,7 @@ func (b *unitGraph) termLoss(p nn.Params, in runNodes) *Node {
 	key := b.key
 	x, seq := s.task.hidden(s.model.arch, p, in.inputs)
 
-	// Skip the method's virtual tokens.
+	// Prompt tuning puts virtual tokens before the text. Keep only the text's positions, to match the base model's logits.
 	text := AxisRange(x.Shape().Dim(1) - key.outputLen())
 	logits := s.model.arch.Logits(p, Slice(x, AxisRange(), text))
 	tokenLosses := lossTerms[key.term-1].loss(logits, in.baseLogits)

@@ -13,34 +13,40 @@ import (
 	"carillon/shard"
 )
 
-// Backward is the backward pass of a batch. It returns the gradient of the flat vector one bucket
-// (Session.Buckets) at a time, the last bucket first. The trainable parameters cannot change until
-// Close.
+// Backward is the backward pass of a batch. Each call of Next computes one gradient bucket (Session.Buckets), starting
+// with the last bucket. The trainable parameters cannot change until Close.
+//
+// On the device, parameters and their gradients are stored in packs. A pack is a buffer that holds one large trainable
+// tensor or several small ones.
 type Backward struct {
 	*pass
 	at        cursor                 // how far the forward pass has run
 	buckets   int                    // the number of gradient buckets that are still to be computed
 	visits    int                    // the number of units whose backward pass has not run yet
 	loss      float32                // the batch's loss, known after the first call of Next
-	dy        []compute.Buffer       // the output gradient of the next unit to process
-	pending   map[int][]packGradient // partial gradients of tied parameters, by pack index; see emitGradients
+	dy        []compute.Buffer       // the gradient of the next unit's outputs; before Next, the last unit's inputs
+	pending   map[int][]packGradient // gradients of tied parameters that wait for an earlier unit, by pack index
 	downloads downloads              // the queued downloads of the loss and the gradients
-	terms     []*Backward            // more passes that add to the gradient: auxiliary losses, or batches of StartRows
+
+	// terms are further passes that run along with this one, and add to its gradient. They compute auxiliary losses,
+	// such as a KL penalty, or the remaining batches if StartRows was given several.
+	terms []*Backward
 }
 
 // passScope says how much of the model a pass runs.
 type passScope uint8
 
 const (
-	// wholeModel runs every block and every loss chunk.
+	// wholeModel runs every transformer block, and computes the loss of all tokens.
 	wholeModel passScope = iota
-	// eachProgramOnce skips the blocks and loss chunks whose program has already run. The result is useless for
+	// eachProgramOnce runs each compiled program only once. It skips a block that shares its program with an earlier
+	// block, and if the loss is computed in chunks of tokens, all chunks but the first. The result is useless for
 	// training, but it is a quick test of what a device computes.
 	eachProgramOnce
 )
 
-// Start runs the forward pass of a batch and of the recipe's loss terms. dropout is the random key for dropout.
-// The zero key turns dropout off.
+// Start runs the forward pass of a batch, and of any auxiliary losses, such as a KL penalty. dropout is the random key
+// for dropout. The zero key turns dropout off.
 func (s *Session) Start(in shard.Batch, dropout rng.Key) (*Backward, error) {
 	return s.start(in, dropout, wholeModel)
 }
@@ -103,9 +109,9 @@ func newBackward(r *pass, scope passScope) *Backward {
 	}
 }
 
-// Forward continues the forward pass through the units of a gradient bucket. The parameters must be up to date through
-// that bucket, and on a device also in the following bucket, which is prefetched. Forward never runs the model's last
-// unit, because Next runs it together with its backward pass.
+// Forward continues the forward pass to the end of the given gradient bucket. The optimizer may still be updating later
+// buckets, but it must have finished this one. On a device it must also have finished the next one, whose weights are
+// prefetched. Forward never runs the model's last unit, because Next runs it together with its backward pass.
 func (b *Backward) Forward(bucket int) error {
 	end := b.session.units.last(b.key.kind)
 	if buckets := b.session.trainables.buckets; bucket+1 < len(buckets) {
@@ -128,8 +134,8 @@ func (b *Backward) runForward() error { return b.Forward(b.buckets - 1) }
 // Next computes the gradient of the next bucket. It calls add for each piece of the gradient, with the piece's offset in
 // the bucket. Pieces may overlap, and must be summed. They are in the backend's memory, so add must not retain them.
 //
-// Next returns the loss of the batch, summed over its labeled tokens (for a classifier, over its rows). The
-// loss terms add to the gradient only.
+// Next returns the loss of the batch, summed over its labeled tokens (for a classifier, over its rows). Auxiliary
+// losses add to the gradient, but not to this loss.
 func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err error) {
 	from := b.session.trainables.buckets[b.buckets-1].from
 	addInBucket := func(at int, piece []float32) { add(at-from, piece) }
@@ -176,8 +182,9 @@ func (b *Backward) hasNext() bool {
 	return b.visits > 0 && !runsBefore(b.visited[b.visits-1].unit, b.session.trainables.buckets[b.buckets].unit)
 }
 
-// prefetchNext prefetches the weights and the saved activations of the next unit. At the end of a bucket it
-// prefetches only the weights, because other lanes run before this one continues.
+// prefetchNext starts copying the next unit's weights and saved activations to the device. If that unit is in the next
+// bucket, it copies only the weights. The other lanes compute the current bucket before this lane continues, so its
+// activations would occupy device memory long before they are needed.
 func (b *Backward) prefetchNext() {
 	if b.hasNext() {
 		b.prefetch(b.visited[b.visits-1].unit, b.visited[b.visits-1].saved()...)
@@ -203,7 +210,9 @@ func (b *Backward) backwardLast(x []compute.Buffer, sink gradientSink) error {
 	u := b.session.units.last(b.key.kind)
 	key := unitKey{programKey: b.key, Unit: u, gradient: true, wanted: b.session.units.wanted(u, len(x))}
 
-	// If the device runs out of memory, the partial sums are lost. The device then lowers its budget, so start over.
+	// The program adds each chunk's gradients to the running sums in place. If it runs out of device memory, the sums
+	// may be corrupt, and it returns ErrDonationLost. The device has then lowered its memory budget, so that it offloads
+	// more to the host. Start again from the first chunk.
 	result, err := b.sumChunks(key, x)
 	for errors.Is(err, offload.ErrDonationLost) {
 		result, err = b.sumChunks(key, x)
@@ -212,7 +221,8 @@ func (b *Backward) backwardLast(x []compute.Buffer, sink gradientSink) error {
 		return err
 	}
 
-	// Download only a loss that Next reports. That excludes auxiliary terms, and losses that the host computes (rows.go).
+	// Download the loss only if Next reports it. Next does not report an auxiliary loss. A loss that compares the rows
+	// of a group, such as DPO's, is computed on the host (rows.go), so the program's output is not the real loss.
 	reportsLoss := b.key.term == 0 && !b.session.task.name.HasGroups()
 	if reportsLoss {
 		for i := range result.losses {
@@ -228,14 +238,15 @@ func (b *Backward) backwardLast(x []compute.Buffer, sink gradientSink) error {
 	return errors.Join(dropErr, b.emitGradients(u, result.program, result.gradients[key.wanted:], sink))
 }
 
-// chunkSums is the result of running the last unit on all chunks of the loss.
+// chunkSums is the result of running the last unit on a batch, one chunk of its tokens at a time.
 type chunkSums struct {
 	program   *program
 	losses    []compute.Buffer // the loss of each chunk
 	gradients []compute.Buffer // summed over the chunks: first for the unit's inputs, then for its packs
 }
 
-// sumChunks runs the gradient program of the last unit on each chunk of the loss (see lossChunks).
+// sumChunks runs the gradient program of the last unit on its input x, one chunk of the tokens at a time, and sums the
+// gradients. A language model needs several chunks if the logits of all tokens would take too much memory.
 func (b *Backward) sumChunks(key unitKey, x []compute.Buffer) (chunkSums, error) {
 	zeros, err := b.zeros(b.session.sumShapes(key, backend.ShapesOf(x)))
 	if err != nil {
@@ -258,12 +269,13 @@ func (b *Backward) sumChunks(key unitKey, x []compute.Buffer) (chunkSums, error)
 	return sums, err
 }
 
-// backwardUnit runs the backward pass of one unit. It replaces b.dy with the gradients of the unit's inputs. If all
-// blocks of a stack read the same input, such as the encoder's output, its gradient accumulates from block to block.
+// backwardUnit runs the backward pass of one unit. It replaces b.dy with the gradients of the unit's inputs. Blocks
+// may share an input, as all blocks of a decoder share the encoder's output. Its gradient accumulates from block to block.
 func (b *Backward) backwardUnit(v visit, sink gradientSink) error {
 	key := unitKey{programKey: b.key, Unit: v.unit, gradient: true, wanted: b.session.units.wanted(v.unit, len(v.in))}
 
-	// The gradients of the shared inputs start at zero in the last block of a stack, which runs first.
+	// The last block of an encoder or decoder runs first, when b.dy has only the gradient of the hidden states. Append
+	// zeros for the shared inputs, to which this block and the earlier ones add their gradients.
 	withoutGradient := v.in[min(len(b.dy), key.wanted):key.wanted]
 	missing, err := b.zeros(backend.ShapesOf(withoutGradient))
 	if err != nil {

@@ -63,6 +63,7 @@ func (b baseValues) KeysValues(ids []int32) (all []float32, err error) {
 			return err
 		}
 
+		// The KV cache has a key tensor and a value tensor for each layer. Transpose tensor i into all[:, i, :, :].
 		slots := slices.Concat(r.cache...)
 		for i, shape := range backend.ShapesOf(slots) {
 			x, err := backend.Download[float32](slots[i]) // [1, H, T, hd]

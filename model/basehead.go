@@ -43,7 +43,8 @@ func (t task) useOfHead(arch families.Architecture) headUse {
 	case sameOutputs && sameClasses(own.labels, t.labels) && !t.newHead:
 		return keptHead
 	case own.name.Output() == tasks.Number && isBinary:
-		// The base model is a cross-encoder. softmax(0, score) equals the sigmoid that it was trained with.
+		// The base model is a cross-encoder with one output, and sigmoid(output) is its probability of class 1. The
+		// logits (0, output) give the same probability under softmax, so the classifier starts with the same predictions.
 		return widenedHead
 	}
 	return replacedHead
@@ -69,7 +70,7 @@ func (m *Model) classifierFor(t task, settings Settings) (*sentence.Classifier, 
 }
 
 // vectorWidth returns the length of a row's embedding, given the hidden size of the transformer. For a row with a pair
-// of texts, it returns the length of the pair's combined features.
+// of texts, it returns the length of their combined features: both embeddings, their difference and their cosine.
 func (t task) vectorWidth(transformer int) int {
 	if t.packed {
 		return sentence.PairWidth(t.modules.Width(transformer))
@@ -77,7 +78,8 @@ func (t task) vectorWidth(transformer int) int {
 	return t.modules.Width(transformer)
 }
 
-// fromBaseClassifier returns the values of the named parameter in t.baseClassifier, or nil if it is not there.
+// fromBaseClassifier returns the values of the named parameter in the classifier that the base model applies to its
+// sentence embeddings. It returns nil if the job does not start from that classifier, or the parameter is not in it.
 func (t task) fromBaseClassifier(name string) []float32 {
 	if t.baseClassifier == nil {
 		return nil

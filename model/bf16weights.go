@@ -8,9 +8,11 @@ import (
 	"carillon/internal/model/precision"
 )
 
-// bf16Weights is the host's bfloat16 copy of the trainable parameters. The sessions of all devices share it, so
-// a pack is converted only once after each Upload, when the first device needs it. Session.Converter updates
-// the copy without an Upload.
+// bf16Weights is the host's bfloat16 copy of the trainable parameters, from which the devices get their weights. The
+// sessions of all devices share it, so that each value is converted only once. It is updated in one of two ways:
+//   - Session.Upload marks it as out of date. Each pack (the parameters in one device buffer) is then converted when
+//     the first device needs it.
+//   - The function from Session.Converter converts a range right away, after the optimizer has updated that range.
 type bf16Weights struct {
 	mu    sync.Mutex
 	flat  []bfloat16.BFloat16 // allocated on first use

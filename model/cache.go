@@ -50,8 +50,8 @@ func (in runNodes) useCache(p nn.Params, key programKey, cached []*Node, recurre
 		return cache
 	}
 
-	// Reorder the self-attention cache or the recurrent state with the beams. The cross-attention cache is the same for
-	// all beams of a prompt, so it stays as it is.
+	// In beam search, a row may continue another row of the previous step, so it takes over that row's self-attention
+	// cache or recurrent state. The cross-attention cache is the same for all beams of a prompt, so it stays as it is.
 	self, cross := splitCache(cached)
 	perBeam := slices.Clone(self)
 	if key.beams > 1 {
@@ -79,9 +79,11 @@ func (m *Model) isRecurrent(layer int) bool {
 	return all != nil && layer != nn.Between && all[layer]
 }
 
-// cacheNodes returns the cache tensors that a block outputs, in useCache's order. The program that reads the prompts
-// (firstLogits) repeats them for each beam, and pads self-attention to key.slots tokens. Other programs omit
-// cross-attention.
+// cacheNodes returns the cache tensors that a block outputs: the keys and values of self-attention followed by those of
+// cross-attention, or the state of a recurrent block.
+//
+// The prefill, which reads the prompts, creates the cache. It pads self-attention to the cache's capacity (key.slots
+// tokens), and repeats all rows for each beam. Other programs omit cross-attention, which never changes.
 func cacheNodes(key programKey, cache *nn.KVCache) (all []*Node) {
 	switch {
 	case cache == nil:
@@ -152,7 +154,7 @@ func (b *textBatch) growCache() error {
 	return nil
 }
 
-// growBlock replaces the self-attention buffers in a block's cache by copies with room for added more tokens.
+// growBlock replaces the self-attention buffers in a block's cache by copies that are longer by the given number of tokens.
 func (b *textBatch) growBlock(block []compute.Buffer, added int) error {
 	pad := func(_ *Graph, in []*Node) []*Node {
 		keys, values := in[0], in[1]

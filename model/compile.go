@@ -15,20 +15,21 @@ import (
 	"carillon/nn"
 )
 
-// programCache compiles the programs of a session on first use. It is an LRU cache of up to maxProgramSets sets.
+// programCache compiles the programs of a session on first use. It groups them into sets, one for each kind of pass and
+// batch shape, and keeps the maxProgramSets sets that were used most recently.
 type programCache struct {
 	session *Session
 	mu      sync.Mutex // guards the fields below
 	uses    uint64     // the number of lookups so far, which orders the sets by last use
 	sets    map[programKey]*programSet
-	numbers map[[2]uint32]compute.Buffer // the device buffers that programCache.number has created
+	numbers map[[2]uint32]compute.Buffer // the device buffers for the programs' "number" input, by their contents
 }
 
 func newProgramCache(s *Session) *programCache {
 	return &programCache{session: s, sets: map[programKey]*programSet{}, numbers: map[[2]uint32]compute.Buffer{}}
 }
 
-// programSet holds the programs of all units for one programKey. Different sets can compile concurrently.
+// programSet holds the programs of all units for one kind of pass and batch shape. Different sets can compile concurrently.
 type programSet struct {
 	mu       sync.Mutex
 	programs map[unitKey]*program
@@ -36,7 +37,8 @@ type programSet struct {
 	lastUse  uint64               // the value of programCache.uses at the last lookup; guarded by programCache.mu
 }
 
-// blockProgram identifies a block's program within its stack.
+// blockProgram identifies the compiled program of a transformer block within its stack, which is the model's encoder
+// or decoder. Blocks with the same blockProgram can share their gradient program.
 type blockProgram struct {
 	stack       int
 	hasGradient bool
@@ -80,7 +82,7 @@ func (s *Session) limitPrograms() {
 		return
 	}
 
-	// A running pass holds s.mu for reading.
+	// A running pass holds s.mu for reading, so the write lock is available only if no program is running.
 	if !s.mu.TryLock() {
 		return
 	}
@@ -187,8 +189,10 @@ func (set *programSet) free() {
 	}
 }
 
-// number returns the buffer for a program's "number" input: the index of the block or loss chunk, and of its first
-// dropout site. These are inputs instead of constants, so that blocks can share a program. The buffer is cached.
+// number returns the cached device buffer for a program's "number" input, which holds two integers. They are inputs
+// instead of constants, so that all blocks can share one program:
+//   - layer is the index of the block. For a loss that is computed in chunks of tokens, it is the index of the chunk.
+//   - site is the sequence number of the unit's first dropout operation in the pass. It selects the random numbers.
 func (c *programCache) number(layer int, site uint32) (compute.Buffer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

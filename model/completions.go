@@ -30,11 +30,12 @@ type Sampling struct {
 	MaxTokens       int          // maximum length of an answer
 	Stop            []int32      // the stop tokens
 	Keys            []rng.Key    // one random key per answer, or nil for greedy decoding
-	Yield           func() error // see decoding.Config
+	Yield           func() error // if set, called before each block, so that other work can use the session meanwhile
 }
 
-// Sampling returns the settings for sampling from prompts that are padded to length. Training samples NumGenerations
-// answers per prompt. An evaluation fills the same number of rows with more prompts, and one answer for each.
+// Sampling returns the settings for sampling from prompts that are padded to the given length. Training samples
+// NumGenerations answers per prompt. An evaluation samples one answer each for NumGenerations times as many prompts, so
+// that its batches have the same number of rows.
 func (s Settings) Sampling(length int, evaluation bool) Sampling {
 	c := Sampling{
 		Prompts:   s.MicroBatchSize,
@@ -94,7 +95,8 @@ func (s *Session) sample(prompts [][]int32, c Sampling, choose func(row int, log
 		return err
 	}
 
-	// The prefill has copied each prompt to c.Answers rows. These rows are independent, so turn off beam reordering.
+	// The answers were declared as beams only so that the prefill copies each prompt's KV cache to c.Answers rows. From
+	// here on each row continues itself, so turn off the reordering of rows that beam search does at each step.
 	b.beams = 1
 
 	tokens := make([]int32, len(b.positions))

@@ -118,7 +118,8 @@ func (d *downloads) flush() (err error) {
 	})
 }
 
-// concatenateBits concatenates tensors as integers, so that no device flushes denormal floats to zero.
+// concatenateBits flattens and concatenates tensors as uint32 bit patterns. If they were handled as floats, a device
+// might flush denormal values to zero.
 func concatenateBits(_ *Graph, in []*Node) []*Node {
 	flat := make([]*Node, len(in))
 	for i, x := range in {

@@ -23,7 +23,7 @@ type builtProgram struct {
 	graph    *Graph
 	outputs  []*Node
 	gradient bool
-	largest  bool // whether this is the unit's largest program
+	largest  bool // true for the program that sets the unit's peak memory: its gradient, or else its forward pass
 	runs     int  // how often one lane runs the program
 }
 
@@ -62,7 +62,8 @@ func (d dryRun) eachProgram(fn func(builtProgram)) (kept int64) {
 		} else {
 			v.kept = keeps
 
-			// The program takes the gradients of the outputs, and of the inputs that all blocks share.
+			// The gradient program takes the gradients of the unit's outputs. Blocks may also share inputs, such as the
+			// encoder's output. If those need a gradient, the program also takes their running sums, and adds to them.
 			shared := in[min(len(in), 1):]
 			v.dy = append(outputs, shared...)[:max(len(outputs), back.wanted)]
 		}
@@ -77,7 +78,7 @@ func (d dryRun) eachProgram(fn func(builtProgram)) (kept int64) {
 			kept += int64(shape.ByteSize())
 		}
 
-		// The outputs replace the first inputs. The remaining inputs are shared by all blocks of the stack.
+		// The next unit gets this unit's outputs, followed by any inputs that all blocks share, such as the encoder's output.
 		in = append(outputs, in[min(len(in), len(outputs)):]...)
 	}
 
@@ -85,7 +86,7 @@ func (d dryRun) eachProgram(fn func(builtProgram)) (kept int64) {
 		for layer := nn.Between; layer < l.Count; layer++ {
 			enter(nn.Unit{Stack: i, Layer: layer})
 		}
-		in = in[:1] // Only the hidden states leave a stack.
+		in = in[:1] // After the last block of an encoder or decoder, only the hidden states are passed on.
 	}
 	enter(s.units.last(key.kind))
 	return kept

@@ -39,7 +39,8 @@ func (m *Model) modulesWith(pooling string) (sentence.Modules, error) {
 		return sentence.Modules{}, fmt.Errorf("pooling %q is unknown; expected one of %q", pooling, slices.Sorted(maps.Keys(nn.Poolings)))
 	}
 
-	// Unreadable modules are no error here, because the caller has chosen the pooling, which also works without them.
+	// The model's sentence-transformers modules apply only if they have the requested pooling. If they differ, or
+	// cannot be read, use that pooling alone, without Dense layers.
 	own, err := sentence.Read(m.dir)
 	isOwnPooling := err == nil && own.Pooling == pooling
 	if !isOwnPooling {
@@ -78,7 +79,8 @@ func (t task) vectors(arch families.Architecture, p nn.Params, in inputs) *Node 
 // Mask. Pooling cls needs padding on the right.
 func (e *Encoder) Features(in shard.Batch) ([]float32, error) { return e.FeaturesYielding(in, nil) }
 
-// FeaturesYielding works like Features, but calls yield before each block (see decoding.Config.Yield).
+// FeaturesYielding works like Features, but calls yield before each transformer block, so that other work can run
+// meanwhile. An error from yield ends the computation.
 func (e *Encoder) FeaturesYielding(in shard.Batch, yield func() error) ([]float32, error) {
 	texts := shard.Batch{Rows: in.Rows, Len: in.Len, Tokens: in.Tokens, Mask: in.Mask}
 	return e.session.firstOutput(programKey{kind: pooled}, texts, yield)

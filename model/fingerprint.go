@@ -28,7 +28,8 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 	sums := make([][sha256.Size]byte, len(all))
 	errs := make([]error, len(all))
 
-	// Perturb the parameters in place, because a copy of them may not fit into memory.
+	// Use the initial parameters plus noise. Change them in place and reset them afterwards, because a copy of them may
+	// not fit into memory.
 	err := all[0].Reset()
 	perturb(all[0].trainables.flat, key)
 	for i, s := range all {
@@ -62,7 +63,8 @@ type testBatch struct {
 	target  int // the length of the decoder's rows
 }
 
-// hashGradients hashes the gradients of a batch of each length.
+// hashGradients hashes the gradients of a batch of each length. If the job samples answers, as GRPO does, it also
+// hashes the outputs of the sampling programs.
 func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]byte, err error) {
 	samplings := t.session.task.samplings
 	sums := make([][]byte, len(lengths)+len(samplings))
@@ -76,8 +78,9 @@ func (t testBatch) hashGradients(lengths []int, workers int) (sum [sha256.Size]b
 	})
 
 	if err == nil && t.session.terms != nil {
-		// Hash the general texts too, because a single differently sampled token changes the job's result.
-		// The gradients have already used the texts, so this call cannot fail.
+		// An auxiliary loss, such as the KL penalty, is computed on texts that each node samples from the base model. Hash
+		// them too, because a node that has sampled even one token differently would compute different gradients.
+		// The passes above have already generated the texts, so this call cannot fail.
 		texts, _ := t.session.terms.texts()
 		for _, text := range texts {
 			sums = append(sums, floatbytes.Of(text.Tokens), floatbytes.Of(text.Targets))
@@ -109,7 +112,8 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 	return h.Sum(nil), errors.Join(err, b.Close())
 }
 
-// perturb adds small random numbers to the parameters, so that no zero weight hides a part of the gradient.
+// perturb adds small random numbers to the parameters. Some start at zero, such as LoRA's B, which makes the gradient of
+// others zero on every device. That part of the computation would then go untested.
 func perturb(flat []float32, key rng.Key) {
 	parallel.Chunks(len(flat), 1<<16, func(from, to int) {
 		for i := from; i < to; i++ {
@@ -175,7 +179,8 @@ func (t testBatch) addDecoder(in *shard.Batch) {
 
 // writeFloats hashes the bits of x, little-endian.
 func writeFloats(h hash.Hash, x []float32) {
-	// Hash in pieces, as checkpoint.NextDigest does.
+	// Go cannot preempt the assembly code of SHA-256. Hash in small pieces, because a garbage collection would otherwise
+	// stall all goroutines until the hash is done, including those that send heartbeats.
 	for piece := range slices.Chunk(x, 1<<18) {
 		h.Write(floatbytes.Of(piece))
 	}

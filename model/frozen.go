@@ -55,7 +55,8 @@ func (m *Model) moveFrozen(decls []nn.Decl, bf16 bool) error {
 	})
 }
 
-// move moves one parameter to the devices of the model and of its replicas. The caller must hold m.mu.
+// move moves one parameter to the model's device, and to those of its replicas, which are the same model on the
+// machine's other devices. The caller must hold m.mu.
 func (m *Model) move(r reader, d nn.Decl, f precision.Format) error {
 	stored, err := r.encoded(d, f)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"carillon/job"
 )
 
-// Prompts are processed in batches of at most generateRows rows. Rows are padded on the
-// right to a job.PaddedLength that is a multiple of generateStep, so that few programs are compiled.
+// Generate processes prompts in batches of at most generateRows rows. Each row length needs its own compiled programs,
+// so rows are padded on the right: to a multiple of generateStep, and then to a standard length (job.PaddedLength).
 const (
 	generateRows = 16
 	generateStep = 16

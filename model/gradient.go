@@ -15,7 +15,7 @@ import (
 )
 
 // Gradient returns the loss of a batch, summed over its labeled tokens (for a classifier, over its rows). It
-// fills grad, which must have Size elements, with the gradient of that loss and of the recipe's loss terms.
+// fills grad, which must have Size elements, with the gradient of that loss and of any auxiliary losses.
 // dropout is the random key for dropout. The zero key turns dropout off.
 func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (loss float32, err error) {
 	if len(grad) != s.trainables.size {
@@ -36,13 +36,14 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 	return loss, errors.Join(err, b.Close())
 }
 
-// Loss returns the summed loss of a batch like Gradient, but without dropout and noise. It reuses the programs of
-// Gradient, so a session that trains need not compile anything.
+// Loss returns the summed loss of a batch like Gradient, but without dropout and NEFTune's noise. It reuses the programs
+// of Gradient, so a session that trains need not compile anything.
 func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 	return s.LossYielding(in, nil)
 }
 
-// LossYielding works like Loss, but calls yield before each block (see decoding.Config.Yield).
+// LossYielding works like Loss, but calls yield before each transformer block, so that other work can use the session
+// meanwhile. That work must restore the session's parameters before yield returns. An error from yield ends the pass.
 func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32, err error) {
 	b, err := s.openTask(in, rng.Key{}, wholeModel)
 	if err != nil {
@@ -68,7 +69,7 @@ func (s *Session) Evaluate(in shard.Batch) (loss float32, outputs []float32, err
 	return s.EvaluateYielding(in, nil)
 }
 
-// EvaluateYielding works like Evaluate, but calls yield before each block (see decoding.Config.Yield).
+// EvaluateYielding works like Evaluate, but calls yield before each block, so that other work can use the session.
 func (s *Session) EvaluateYielding(in shard.Batch, yield func() error) (loss float32, outputs []float32, err error) {
 	err = s.runBatch(programKey{kind: lossOnly}, in, make([]uint32, in.Rows), func(r *pass) error {
 		r.yield = yield
@@ -122,7 +123,8 @@ func (s *Session) Logits(in shard.Batch) ([]float32, error) {
 }
 
 // EachLogits calls fn with the logits [vocabulary] after each token of a text, in order. fn must not retain
-// the logits. The model must be decoder-only. yield works like decoding.Config.Yield, and may be nil.
+// the logits. The model must be decoder-only. yield, if not nil, is called between blocks and between groups of tokens,
+// so that other work can use the session meanwhile.
 func (s *Session) EachLogits(text []int32, yield func() error, fn func(position int, logits []float32)) error {
 	if !s.task.name.Generates() || s.task.hasDecoder {
 		return errors.New("only a model without an encoder predicts the tokens of a prompt")
@@ -142,7 +144,7 @@ func (s *Session) EachLogits(text []int32, yield func() error, fn func(position 
 	width := s.model.config.Width
 	vocab := s.model.config.Vocab
 
-	// Skip the method's virtual tokens.
+	// Prompt tuning puts virtual tokens before the text. Skip their hidden states.
 	states = states[len(states)-in.Len*width:]
 
 	for at := 0; at < len(text); at += driftTokens {
@@ -183,8 +185,10 @@ func (t task) key(key programKey, in shard.Batch) programKey {
 	return key
 }
 
-// runBatch checks a batch, opens a pass for it, and calls fn with the pass. For a gradient pass, extra is the result of
-// dropoutInput. For other passes it holds one position per row, at which a prefill computes the logits.
+// runBatch checks a batch, opens a pass for it, and calls fn with the pass.
+//
+// extra is a small input of all programs in the pass. For a gradient, it is the dropout key as dropoutInput encodes it.
+// Otherwise it has one position per row, at which a prefill computes the logits. Other passes give zeros.
 func (s *Session) runBatch(k programKey, in shard.Batch, extra []uint32, fn func(*pass) error) error {
 	if err := s.checkInput(in); err != nil {
 		return err
@@ -215,7 +219,7 @@ func (s *Session) startBatch(key programKey, in shard.Batch, extra []uint32) (*p
 	return r, nil
 }
 
-// uploadBatch uploads the inputs of a batch, in the order in which runNodes declares them.
+// uploadBatch uploads the inputs of a batch. Their order must match that of the graph's parameters (runNodes).
 func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
 	s := r.session
 	if err := r.upload(extra, shapes.Make(dtypes.Uint32, len(extra))); err != nil {
@@ -240,7 +244,9 @@ func (r *pass) uploadBatch(in shard.Batch, extra []uint32) error {
 	}
 
 	if r.key.kind == gradients && s.task.name.HasGroups() {
-		// The gradient of the loss with respect to the outputs is not known yet. Upload ones until SetWeights sets it.
+		// A loss that compares rows, such as DPO's, is computed on the host after the forward pass. Its gradient with
+		// respect to the model's outputs is an input of the programs, but is not known yet. Upload ones as a
+		// placeholder, which SetWeights replaces.
 		shape := s.rowOutputsShape(r.key)
 		return r.upload(slices.Repeat([]float32{1}, shape.Size()), shape)
 	}

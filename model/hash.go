@@ -34,7 +34,8 @@ func Files(dir string, opts Options) ([]string, error) {
 		names = append(names, weights...)
 	}
 
-	// An error is reported when the modules are used.
+	// An embedding model may have Dense layers in files of their own (sentence-transformers modules). If the modules
+	// cannot be read, leave them out. A job that needs them reports the error.
 	modules, _ := sentence.Read(dir)
 	names = append(names, modules.DenseFiles()...)
 	slices.Sort(names)

@@ -23,7 +23,7 @@ type head struct {
 
 	// rowTarget converts a row's target for the graph. It is set only for tasks with exactly one target per row.
 	rowTarget func(t task, target int32) int32
-	// labelSets says that the targets are passed as a separate input, inputs.labelSets.
+	// labelSets is true for multi_label. Its targets, a 0 or 1 for each row and label, are a separate input of the graph.
 	labelSets bool
 
 	// outputs returns the outputs and targets that the loss is computed from (see objectives.Inputs).
@@ -43,7 +43,7 @@ type headInputs struct {
 	params   nn.Params
 	batch    inputs
 	states   *Node       // the last hidden states [B, T, d], including virtual tokens
-	sequence nn.Sequence // the input sequence after the method has changed it
+	sequence nn.Sequence // the input sequence, including any virtual tokens of the fine-tuning method
 }
 
 // head returns the head for the task's output.

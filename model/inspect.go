@@ -21,16 +21,16 @@ import (
 // Facts describes a base model and a method. The facts are found without running the model.
 type Facts struct {
 	Config
-	Hash          [sha256.Size]byte // the hash of the base model's files; see HashDir
-	Trainables    []Param           // the tensors that the method trains, in flat order
+	Hash          [sha256.Size]byte // the hash of the base model's configuration, tokenizer and weights
+	Trainables    []Param           // the tensors that the method trains, in their order in the flat parameter vector
 	TrainableSize int               // the number of trainable parameters
 	Total         int               // the number of all parameters, including those that the method and the head add
-	TotalBytes    int64             // the size of all parameters without bf16, as in an evaluation
+	TotalBytes    int64             // the bytes of all parameters when the setting bf16 is off, as it is in an evaluation
 	VirtualTokens int               // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory            // the memory that a gradient needs
 	CouldFlash    bool              // whether the model and the recipe allow flash attention
 	HeadNote      string            // a message about what happens to the base model's task head, or ""
-	NewPooler     bool              // whether the task needs a pooler that the base model's files lack; see NewPooler
+	NewPooler     bool              // whether the task needs a pooler layer, such as BERT's, that the model's files lack
 }
 
 // KindOf returns the kind of the model in dir, which determines how data is read. It returns an error if the
@@ -92,7 +92,7 @@ func ReadArchitecture(dir string) (modelType string, arch families.Architecture,
 	return families.Parse(config.JSON())
 }
 
-// ReadTraits returns the traits of the model in dir.
+// ReadTraits returns the properties of the architecture of the model in dir, such as its width and context length.
 func ReadTraits(dir string) (nn.Traits, error) {
 	arch, err := architectureIn(dir)
 	if err != nil {

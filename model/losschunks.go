@@ -14,8 +14,8 @@ import (
 
 // These limits cap the number of logits that are computed at once for a language model's loss. With a large
 // vocabulary, the logits of all tokens would need more memory than everything else, so the last unit runs on
-// one chunk of the tokens at a time. The chunks are larger on a device, where each run reads the head's weights
-// again. Tests change the limits.
+// one chunk of the tokens at a time. Each chunk reads all of the head's weights again, so a GPU or TPU uses fewer and
+// larger chunks. Tests change the limits.
 var (
 	logitsLimit       = 1 << 25
 	deviceLogitsLimit = 1 << 28
@@ -42,14 +42,15 @@ func (s *Session) lossChunks(key programKey, u nn.Unit, x shapes.Shape) (chunks,
 
 // lossChunk is the range of a batch's tokens whose loss one run of a program computes.
 type lossChunk struct {
-	// first is the index of the chunk's first token in the flattened batch, as int32.
+	// first is the index in the flattened batch of the first token that no earlier chunk has covered, as int32.
 	first *Node
 	// rows holds the indices of the chunk's tokens, as int32 [size, 1]. All chunks have the same size, so the last one
 	// may overlap its predecessor: 10 tokens in chunks of 4 give 0-3, 4-7 and 6-9, where the last chunk has first = 8.
 	rows *Node
 }
 
-// newLossChunk returns the chunk that the program's "number" input selects, or nil if the loss is not chunked.
+// newLossChunk returns the chunk whose index is number[0], or nil if the loss is not chunked. The index is an input of
+// the program, so that one compiled program serves all chunks.
 func (b *unitGraph) newLossChunk(number *Node, in []*Node) *lossChunk {
 	if len(in) == 0 {
 		return nil
@@ -85,6 +86,8 @@ func (l *lossChunk) addTo(all, chunk *Node) *Node {
 	dims := all.Shape().Dimensions
 	size := chunk.Shape().Dim(1)
 
+	// Each token of the batch looks up its row in the chunk. A token outside the chunk reads the nearest row, which is
+	// then replaced by zeros.
 	begin := Reshape(Slice(l.rows, AxisElem(0), AxisElem(0)))
 	at := Sub(Iota(all.Graph(), shapes.Make(dtypes.Int32, dims[0]*dims[1], 1), 0), begin)
 	fromBegin := GreaterOrEqual(at, ZerosLike(at))
@@ -96,7 +99,7 @@ func (l *lossChunk) addTo(all, chunk *Node) *Node {
 }
 
 // sum adds the chunk's gradients to the totals of the earlier chunks. The first numInputs gradients belong to the
-// unit's inputs, and the rest to its parameter packs.
+// unit's inputs, and the rest to its packs (the device buffers that hold its trainable parameters).
 func (l *lossChunk) sum(totals, chunk []*Node, numInputs int) []*Node {
 	for i := range chunk {
 		if i < numInputs {

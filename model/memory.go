@@ -23,10 +23,10 @@ type Memory struct {
 	Buckets     engine.Buckets // the gradient buckets, which are computed one after the other
 	Bucket      int64          // size of the largest bucket
 	Tied        int64          // gradients of tied parameters, which a lane keeps from one bucket to another
-	Quantizes   bool           // see Session.QuantizesOnDevice
-	Least       int64          // the minimum device memory: the largest program together with its inputs and weights
-	Unfused     int64          // Activations on the Go backend, which fuses no operations
-	Operations  int            // nodes of the gradient's graph
+	Quantizes   bool           // whether the device quantizes the gradients, instead of the host
+	Least       int64          // the minimum if all else is offloaded: the largest program with its inputs and weights
+	Unfused     int64          // what Activations would be on the Go backend, which fuses no operations
+	Operations  int            // the number of operations in the largest graph of a unit
 }
 
 // GradientMemory estimates the memory for a gradient of a job's longest batch from its graph,
@@ -133,11 +133,13 @@ func (m *Memory) addGroups(s *Session, settings Settings) {
 	}
 }
 
-// addQuantization adds the memory of Backward.Keep: the float32 pieces of a bucket, and their concatenation.
+// addQuantization adds the memory for quantizing on the device. The float32 gradients of a bucket's tensors stay on the
+// device, where they are concatenated into one vector (Backward.Keep).
 func (m *Memory) addQuantization(s *Session) {
 	pieces := m.Bucket + m.Tied
 	if s.model.backendKind == backend.FakeGPU {
-		// XLA on the CPU concatenates the pieces before it converts them.
+		// The fake GPU runs XLA on the CPU, which stores the concatenation in float32 before it converts it to bfloat16.
+		// That takes one more bucket.
 		pieces += m.Bucket
 	}
 
@@ -156,5 +158,6 @@ func (m *Memory) addDownloads(s *Session) {
 }
 
 // keeps reports whether the outputs of linear layers are saved for the backward pass instead of recomputed.
-// Both ways give the same bits. The Go backend saves nothing, because it would recompute the outputs anyway.
+// Both ways give the same bits. Nothing is saved with gradient checkpointing, or on the Go backend. The gradient's
+// graph still contains the operations behind a saved value, and unlike XLA, the Go backend would run them anyway.
 func (s *Session) keeps() bool { return !s.task.recompute && s.model.backendKind != backend.Go }

@@ -88,13 +88,13 @@ type Model struct {
 	hash        func() ([sha256.Size]byte, error) // the result of HashDir, computed on first use
 	params      []nn.Decl                         // parameters that the files hold
 	dir         string
-	replicas    []*Model          // the same model on other devices, see LoadOn
+	replicas    []*Model          // the same model on other devices, to which m also moves the frozen parameters
 	tensors     map[string]string // parameter -> tensor in dir's files; nil with ReinitWeights
 
 	mu       sync.Mutex                     // guards the fields below
 	buffers  map[bufferKey][]compute.Buffer // frozen parameters on the device
 	shared   *sharedWeights                 // the mapped file with the frozen parameters, or nil
-	files    *safetensors.Dir               // the weight files, opened by the first call of readRow
+	files    *safetensors.Dir               // the weight files, opened on demand for embeddings that stay on the host
 	shareErr error                          // why ShareDir could not be used
 }
 

@@ -12,15 +12,17 @@ import (
 type inputs struct {
 	tokens, labels, mask, positions *Node      // int32 [B, T]
 	decoderTokens, decoderLabels    *Node      // int32 [B, Td]; nil without a decoder
-	labelSets                       *Node      // multi_label: int32 [B, labels], see shard.Batch.Targets
+	labelSets                       *Node      // for multi_label: int32 [B, labels], 1 if the row has the label, else 0
 	chunk                           *lossChunk // the tokens whose loss is computed, or nil for all tokens
 }
 
-// targets returns the target of each row, int32 [B]: the first of its labels.
+// targets returns the class or regression target of each row, int32 [B]. It is stored in the first column of labels.
 func (in inputs) targets() *Node { return Squeeze(Slice(in.labels, AxisRange(), AxisElem(0)), 1) }
 
-// batchNodes creates the inputs of a graph for a batch: an int32 [4, B, T], for multi_label
-// an int32 [B, labels], and for a model with a decoder an int32 [2, B, Td].
+// batchNodes creates the graph's inputs for a batch, all of type int32:
+//   - the tokens, labels, mask and positions, stacked as [4, B, T]
+//   - for multi_label, the targets [B, labels]
+//   - for an encoder-decoder model, the decoder's tokens and labels, stacked as [2, B, Td]
 func (t task) batchNodes(g *Graph, key programKey) inputs {
 	batch := Parameter(g, "batch", shapes.Make(dtypes.Int32, 4, key.rows, key.len))
 	in := inputs{
@@ -52,14 +54,19 @@ func batchSlice(x *Node, i int) *Node {
 // runNodes holds the input nodes that all programs of a pass share.
 type runNodes struct {
 	inputs
-	dropout *Node // uint32 [3]: see nn.NewParams; nil without gradients
+	dropout *Node // uint32 [3]: the two words of the random key, then 1 if dropout is on; nil without gradients
 	at      *Node // uint32 [B]: the position in each row at which a prefill computes the logits
-	step    *Node // a generation step's inputs, int32 [stepInputs, B]
-	states  *Node // the hidden states for headLogits and headDrift [n, d]
+	step    *Node // int32 [3, B]: each row's newest token, its position and its parent beam, in a generation step
+	states  *Node // [n, d]: the hidden states, for programs that run only the language model's head
 
-	baseLogits *Node // the logits to compare with: [B, T, V] for a loss term, [n, V] for headDrift
-	factor     *Node // [1]: the scale factor of a loss term
-	weights    *Node // the gradient of the loss with respect to rowOutputs
+	// baseLogits are another model's logits to compare with. Their shape is [B, T, V] for an auxiliary loss, such as the
+	// KL penalty, and [n, V] if only the head runs.
+	baseLogits *Node
+	// factor [1] multiplies an auxiliary loss.
+	factor *Node
+	// weights is set for a loss that compares rows, such as DPO's, which the host computes from the model's outputs. It
+	// is the gradient of that loss with respect to these outputs.
+	weights *Node
 }
 
 // runNodes creates the input nodes that all programs of a pass share. They depend on the kind of program, and

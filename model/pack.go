@@ -18,8 +18,9 @@ import (
 // slicing it out of a shared buffer costs more than a separate transfer.
 const packLimit = 1 << 16
 
-// pack is a buffer of trainable parameters on the device, and a range of the flat vector: one large
-// tensor in its shape, or many small ones one after the other.
+// pack is a device buffer of trainable parameters. It holds either one large tensor in its own shape, or many small
+// ones that are flattened and concatenated. On the host, all trainable parameters form one flat vector, and each pack
+// is a contiguous range of it.
 type pack struct {
 	shape   shapes.Shape
 	from    int            // offset in the flat vector
@@ -104,7 +105,8 @@ func compareUnits(a, b nn.Unit) int {
 	return cmp.Or(cmp.Compare(a.Stack, b.Stack), cmp.Compare(a.Layer, b.Layer))
 }
 
-// bucket is a range of the flat vector whose gradient is complete after a unit's backward pass.
+// bucket is a gradient bucket: the range [from, to) of the flat vector. unit is the first unit that reads any of it,
+// so the bucket's gradient is complete after that unit's backward pass.
 type bucket struct {
 	from, to int
 	unit     nn.Unit

@@ -9,7 +9,7 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// adder receives the pieces of a gradient, each with its offset in the flat vector.
+// adder receives the pieces of a gradient, each with its offset in the flat vector of all trainable parameters.
 type adder func(at int, piece []float32)
 
 // addInto returns the adder that adds to a vector.
@@ -21,9 +21,11 @@ func addInto(vector []float32) adder {
 	}
 }
 
-// packGradient holds the gradient that a unit's program returns for a pack. A dense gradient is one buffer with
-// the pack's shape. An embedding table [V, d] may have a sparse gradient as in PyTorch, because a lane touches few
-// of its rows. That is two buffers: the gradient of the rows that were looked up [..., d], and their ids, int32 [...].
+// packGradient holds the gradient of a pack, which is one device buffer of trainable parameters.
+//
+// A dense gradient is one buffer with the pack's shape. An embedding table [V, d] may have a sparse gradient as in
+// PyTorch, because a lane touches few of its rows. A sparse gradient is two buffers: the gradient of the rows that
+// were looked up [..., d], and their ids, int32 [...].
 type packGradient []compute.Buffer
 
 // gradientSink receives the gradient of a pack, and is responsible for freeing it.
@@ -43,7 +45,7 @@ func toHost(d *downloads, add adder) gradientSink {
 			rows := p.shape.Dim(0)
 			width := p.shape.Dim(1)
 			for i, id := range as[int32](words[1]) {
-				// Clamp the id, as the lookup does.
+				// The forward lookup clamps an id that is out of range, so the gradient belongs to the clamped row.
 				row := max(0, min(int(id), rows-1))
 				add(p.from+width*row, values[i*width:][:width])
 			}
@@ -80,8 +82,9 @@ func onlyLookup(table *Node) *Node {
 	return lookup
 }
 
-// wantedOf returns the nodes to differentiate for a pack, and a function that turns their gradients into the
-// program's outputs (see packGradient). The gradient is dense unless allowSparse is true.
+// wantedOf returns the graph nodes whose gradients make up the gradient of pack p: the pack's tensors, or for a
+// sparse gradient, the result of the embedding lookup. The returned function turns the gradients of those nodes into
+// program outputs, in the layout of a packGradient. The gradient is dense unless allowSparse is true.
 func (b *unitGraph) wantedOf(p pack, allowSparse bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
 	for _, x := range p.tensors {
 		wanted = append(wanted, b.trained[b.session.trainables.decls[x.decl].Key])

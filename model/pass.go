@@ -21,22 +21,22 @@ import (
 type pass struct {
 	session *Session
 	key     programKey
-	trained *trainables             // the session's trainable parameters, or their reference copy
+	trained *trainables             // the session's trainable parameters, or those of its reference model
 	fixed   []compute.Buffer        // the inputs that all programs share
 	tokens  []int32                 // the tokens of the batch, or of a generation step
 	live    map[compute.Buffer]bool // the buffers that the pass owns, and frees when it is closed
 	site    uint32                  // the next unused dropout site
 	visited []visit                 // the units that have run forward, recorded for the backward pass
 	cache   [][]compute.Buffer      // the KV cache of each block that has one
-	chunk   int                     // the index of the current loss chunk, see lossChunks
-	scope   passScope               // whether repeated programs are skipped
-	yield   func() error            // see decoding.Config; may be nil
+	chunk   int                     // which chunk of the tokens the last unit is computing the loss for
+	scope   passScope               // whether to run all blocks, or to test each distinct program once
+	yield   func() error            // called before each unit to let other work use the session; may be nil
 }
 
 // visit holds the forward-pass values that a unit's gradient needs.
 type visit struct {
 	unit     nn.Unit
-	site     uint32           // the first dropout site
+	site     uint32           // the unit's first dropout site
 	in, kept []compute.Buffer // the unit's inputs, and its saved activations
 }
 
@@ -124,7 +124,7 @@ func (r *pass) advance(at *cursor, stopAt nn.Unit) (err error) {
 
 	for runsBefore(at.unit, stopAt) {
 		if r.yield != nil {
-			// The callback may block, so release the session, and do not count this thread as busy meanwhile.
+			// The callback may block. While it runs, unlock the session, and let the matmul kernels count this thread as idle.
 			done()
 			r.session.unlocked(func() { err = r.yield() })
 			done = backend.Computing()
@@ -164,7 +164,7 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 			return nil, err
 		}
 		if p.firstBlock != u.Layer {
-			// An earlier block has already run this program, so pass the input through.
+			// This pass tests each program only once, and an earlier block has run this one. Pass the input through.
 			return slices.Clip(in[:1]), nil
 		}
 	}
@@ -186,6 +186,7 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 
 	switch {
 	case step:
+		// A step outputs only the tensors that change. Keep the rest: the keys and values of cross-attention.
 		r.cache[u.Layer] = append(slices.Clone(cached), v.cache[len(cached):]...)
 	case len(cached) > 0:
 		r.cache = append(r.cache, cached)
@@ -220,7 +221,8 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 		return nil, nil, err
 	}
 
-	// Each loss chunk has its own range of dropout sites.
+	// Blocks share a program, and so do the chunks of the loss, so an input tells the program which block or chunk it
+	// is running. Each chunk has its own range of dropout sites, so that the chunks get different random numbers.
 	number, err := r.session.programs.number(max(0, key.Layer)+r.chunk, site+uint32(r.chunk)<<20)
 	if err != nil {
 		return nil, nil, err
@@ -241,6 +243,7 @@ func (r *pass) execute(key unitKey, site uint32, v values[compute.Buffer]) (*pro
 		inputs[slices.Index(inputs, nil)] = rows
 	}
 
+	// p.donated holds indices into v.all(), which comes after the shared inputs and the number.
 	donate := make([]bool, len(inputs))
 	for _, i := range p.donated {
 		donate[len(r.fixed)+1+i] = true

@@ -17,15 +17,15 @@ import (
 type programKind uint8
 
 const (
-	gradients       programKind = iota // the loss, and the gradient of each pack
+	gradients       programKind = iota // the loss, and the gradients of the trainable parameters
 	lossOnly                           // the loss, and a classifier's outputs [B, n]
 	allLogits                          // the logits [B, T, V] at all positions
 	lastStates                         // the input [B, T, d] of the language model's head
-	pooled                             // the output of task.modules: [B, d], or [B, T, d] without pooling
+	pooled                             // the output of an embedding model: [B, d], or [B, T, d] without pooling
 	tokenEmbeddings                    // the token embeddings [B, T, d]
 	keysValues                         // the keys and values of each block
 	headLogits                         // the logits [n, V] for given hidden states [n, d]
-	headDrift                          // a Drift for given hidden states, labels and another model's logits
+	headDrift                          // the losses and KL divergence, given hidden states, labels and another model's logits
 	firstLogits                        // prefill: [B, V] at one position of each row, and the KV cache
 	stepLogits                         // generation step: [B, V] after one more token of each row, and the KV cache
 )
@@ -38,7 +38,7 @@ type programKey struct {
 	slots     int  // capacity of the KV cache, in tokens
 	beams     int  // rows generated per prompt; a generation step reorders its rows if this is above 1
 	logProbs  bool // whether generation returns log-probabilities at the task's temperature instead of logits
-	term      int  // 1 + the index in lossTerms, or 0 for the task's own loss
+	term      int  // 0 for the task's own loss, or i+1 for the auxiliary loss lossTerms[i]
 }
 
 func (k programKey) String() string {
@@ -51,7 +51,7 @@ func (k programKey) String() string {
 	return fmt.Sprintf("%d x %d tokens", k.rows, k.len)
 }
 
-// outputLen returns the length of the rows that have logits.
+// outputLen returns the number of positions per row that have logits. In an encoder-decoder model they are the decoder's.
 func (k programKey) outputLen() int {
 	if k.target > 0 {
 		return k.target
@@ -99,7 +99,7 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 //   - the batch (runNodes)
 //   - the index of the block, and of its first dropout site (programCache.number)
 //   - the results of other programs (values.all)
-//   - the packs of trainable parameters
+//   - the packs, which are buffers that each hold one or more trainable tensors
 //   - the frozen parameters
 //
 // A forward program returns the unit's outputs, the KV cache, and the activations that are saved for the backward pass.
@@ -107,8 +107,8 @@ func convert[A, B any](v values[A], f func(A) B) values[B] {
 type program struct {
 	executable  compute.Executable
 	packs       []int            // indices of the packs that the program reads
-	packOutputs []int            // in a gradient program: the number of outputs for each pack, see packGradient
-	frozen      []compute.Buffer // the frozen parameters; a nil entry stands for the rows of hostTable
+	packOutputs []int            // in a gradient program: the outputs per pack, 1 for a dense gradient and 2 for a sparse one
+	frozen      []compute.Buffer // the frozen parameters; a nil entry is filled with the batch's rows of hostTable
 	hostTable   *nn.Decl         // an embedding table that stays on the host (hosttable.go), or nil
 	donated     []int            // the indices in values.all of the inputs whose memory an output reuses
 	outputs     int              // number of outputs, not counting the KV cache and saved activations
@@ -122,7 +122,7 @@ type unitGraph struct {
 	session *Session
 	graph   *Graph
 	key     unitKey
-	program *program         // the record of the graph's inputs and outputs
+	program *program         // describes the graph's inputs and outputs; filled in as they are created
 	trained map[string]*Node // the unit's trainable tensors, by nn.Decl.Key
 }
 
@@ -149,8 +149,9 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	first, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
 
-	// If the host computes the loss (rows.go), the last unit has a forward program just to produce the outputs. Its
-	// gradient program repeats that work, so there is no need to save activations.
+	// In training, the last unit normally has only a gradient program. If the host computes the loss, as for DPO, the
+	// unit also has a forward program, which gives the host the outputs. The gradient program recomputes those
+	// outputs, so that forward program need not save activations.
 	onlyReadsOutputs := s.task.name.HasGroups() && key.Unit == s.units.last(key.kind)
 	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !onlyReadsOutputs
 
@@ -164,7 +165,8 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	p.outputs = len(outputs)
 
 	if key.gradient && in.chunk != nil {
-		// The first output is the loss. The gradients accumulate over the chunks, in the memory of v.dy.
+		// The loss is computed for one chunk of the tokens at a time. Here v.dy holds the summed gradients of the
+		// earlier chunks. Return this chunk's loss, found[0], and add its gradients to the sums in place.
 		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
 		sums := in.chunk.sum(v.dy, found[1:], key.wanted)
 		return b.aliasOutputs(v, v.dy, 1, append(found[:1], sums...))
@@ -194,7 +196,7 @@ func (b *unitGraph) aliasOutputs(v values[*Node], inputs []*Node, first int, out
 	return outputs
 }
 
-// numberShape is the shape of a program's "number" input; see programCache.number.
+// numberShape is the shape of a program's "number" input: the index of the block or loss chunk, and of its first dropout site.
 var numberShape = shapes.Make(dtypes.Uint32, 2)
 
 // parameter returns the node of a parameter: a trainable tensor, or a new input for a frozen one.
@@ -219,7 +221,7 @@ func (b *unitGraph) parameter(d nn.Decl) *Node {
 	return f.Decode(stored, d.Shape)
 }
 
-// params returns the parameters of a graph for the task.
+// params returns the nn.Params from which the layers of g get their parameters, with the task's precision and attention kernel.
 func (t task) params(g *Graph, method nn.Method, source func(nn.Decl) *Node, dropout *Node) nn.Params {
 	p := nn.NewParams(g, method, source, dropout)
 	if t.bf16 {
@@ -267,7 +269,8 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 		}
 	}
 
-	// The last unit and Backward.Keep add gradients on the device, so they need dense gradients.
+	// Only the host can add sparse gradients, so they must be dense wherever the device adds them: in the last unit,
+	// which sums over the chunks of the loss, and in every unit if the gradient stays on the device for quantization.
 	allowSparse := key.Unit != s.units.last(key.kind) && !s.QuantizesOnDevice()
 
 	// Differentiate with respect to the inputs, and then the packs. The nodes of pack k are wrt[ends[k]:ends[k+1]].
@@ -283,7 +286,8 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 
 	found := Gradient(loss, wrt...)
 
-	// All blocks of a stack share the inputs after the first, so those gradients accumulate.
+	// The first input holds the hidden states. The others, such as the encoder's output, are read by every block of
+	// the stack, so add this block's gradient to the sum over the later blocks, which arrives in v.dy.
 	for i := 1; i < key.wanted; i++ {
 		found[i] = Add(found[i], v.dy[i])
 	}

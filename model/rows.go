@@ -27,8 +27,10 @@ func (s *Session) rowOutputsShape(key programKey) shapes.Shape {
 	return shapes.Make(dtypes.Float32, key.rows, cmp.Or(s.task.outputs, key.len))
 }
 
-// rowOutputs returns y in a forward program, and the sum of w·y in a gradient program. If y holds
-// log-probabilities, it includes the virtual tokens, and covers one loss chunk at a time.
+// rowOutputs returns y in a forward program, and the sum of w·y in a gradient program.
+//
+// For a language model, this y also has entries for the virtual tokens of prompt tuning, which get the weight 0. If
+// the logits are too large to compute at once, y covers only the current chunk of the batch's tokens.
 func (b *unitGraph) rowOutputs(p nn.Params, in runNodes) *Node {
 	t := b.session.task
 	w := in.weights
@@ -60,15 +62,15 @@ func (s *Session) promptTokens() int {
 // StartRows runs the forward half of a pass for each batch, and returns the outputs of each batch. A row's
 // output is its embedding, its score, or the log-probability of the next token wherever that token has a label.
 //
-// Call SetWeights before the backward half, which sums the gradients of all passes. yield works like
-// decoding.Config.Yield.
+// Call SetWeights before the backward half, which sums the gradients of all passes. yield, if not nil, is called
+// between units, so that other work can use the session meanwhile. An error from it ends the pass.
 func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func() error) (*Backward, [][]float32, error) {
 	s.mu.RLock()
 
 	var passes []*Backward
 	var outputs [][]float32
 	for i, in := range batches {
-		// Each pass has its own range of dropout sites.
+		// Each pass numbers its dropout operations from a different start, so that it gets different random numbers.
 		b, y, err := s.forwardRows(s.trainables, in, dropout, uint32(i)<<16, yield)
 		if err != nil {
 			s.mu.RUnlock()
@@ -80,7 +82,7 @@ func (s *Session) StartRows(batches []shard.Batch, dropout rng.Key, yield func()
 		outputs = append(outputs, y)
 	}
 
-	// The first pass runs and closes the others.
+	// The caller gets only the first Backward. Attach the others to it, so that they run and are closed with it.
 	passes[0].terms = passes[1:]
 	return passes[0], outputs, nil
 }
@@ -180,7 +182,8 @@ func (b *Backward) readOutputs() ([]float32, error) {
 			return err
 		}
 
-		// The last chunk may overlap the previous one, so copy only its end.
+		// All chunks have the same size, so the last one may begin with tokens of the previous one. For example, 10
+		// tokens in chunks of 4 give 0-3, 4-7 and 6-9. Skip those repeated tokens.
 		chunk, err := backend.Download[float32](outputs[0])
 		rest := all[min(b.chunk*len(chunk), len(all)):]
 		overlap := max(0, len(chunk)-len(rest))
@@ -198,7 +201,7 @@ func (b *Backward) readOutputs() ([]float32, error) {
 // SetWeights sets the gradient of the loss with respect to each output of StartRows.
 func (b *Backward) SetWeights(weights [][]float32) error {
 	for i, r := range append([]*Backward{b}, b.terms...) {
-		// Replace the previous weights, which are the last input.
+		// The forward half ran with placeholder weights as the last of the shared inputs. Replace them.
 		r.fixed = r.fixed[:len(r.fixed)-1]
 		if err := r.upload(weights[i], b.session.rowOutputsShape(r.key)); err != nil {
 			return err

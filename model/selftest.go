@@ -40,8 +40,9 @@ func (s *Session) swapWeights(weights *[]compute.Buffer) {
 	s.trainables.weights, *weights = *weights, s.trainables.weights
 }
 
-// testWeights returns a buffer of random numbers for each pack. All buffers are prefixes of one vector, so the
-// test needs only the host memory of the largest pack. The caller must call free, even after an error.
+// testWeights returns a buffer of random numbers for each pack (each device buffer of trainable parameters). All are
+// made from the start of one host vector, so the test needs only the host memory of the largest pack. The caller
+// must call free, even after an error.
 func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free func() error, err error) {
 	size := 0
 	for _, p := range t.packs {

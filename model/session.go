@@ -12,8 +12,8 @@ import (
 	"carillon/nn"
 )
 
-// Param is a trainable tensor: elements [Offset, Offset+product of Shape) of the flat
-// vector.
+// Param describes a trainable tensor. All trainable tensors are stored one after the other in a "flat vector", in
+// which this one occupies the elements [Offset, Offset+product of Shape).
 type Param struct {
 	Name   string // Hugging Face's or PEFT's state-dict key
 	Shape  []int
@@ -23,7 +23,7 @@ type Param struct {
 }
 
 // Session is a model with a fine-tuning method applied, ready to train or to generate. It is safe for concurrent
-// use. Upload waits until running calls have ended.
+// use. Upload, which replaces the trainable parameters, waits until running calls have ended.
 type Session struct {
 	model  *Model
 	method nn.Method
@@ -36,9 +36,10 @@ type Session struct {
 
 	mu         sync.RWMutex // guards the memory of trainables; read-locked while a program runs
 	trainables *trainables
-	reference  *trainables // see KeepReference; may be nil
+	reference  *trainables // a frozen copy of trainables, the reference model of losses such as DPO; may be nil
 
-	// building is held while a graph is built, because a fine-tuning method may record the calls it receives.
+	// building is held while a graph is built. Building calls the fine-tuning method, which may update its own state
+	// in those calls, so two graphs must not be built at once.
 	building sync.Mutex
 	programs *programCache
 }
@@ -132,10 +133,10 @@ func (s *Session) Task() tasks.Task { return s.task.name }
 // Labels returns the names of a classifier's classes, by number.
 func (s *Session) Labels() []string { return s.task.labels }
 
-// Params returns the trainable tensors in flat order. The caller must not modify the slice.
+// Params returns the trainable tensors in their order in the flat vector. The caller must not modify the slice.
 func (s *Session) Params() []Param { return s.trainables.params }
 
-// Buckets returns the gradient buckets of the flat vector, which are computed one after the other (Backward).
+// Buckets returns the boundaries of the gradient buckets in the flat vector. The backward pass computes one bucket at a time.
 func (s *Session) Buckets() (bounds engine.Buckets) {
 	for _, b := range s.trainables.buckets {
 		bounds = append(bounds, b.from)

@@ -17,7 +17,8 @@ type Settings struct {
 	// The learning rates only determine the multipliers in Param.Rate, because a session runs no optimizer.
 	LearningRate, HeadLearningRate float64
 
-	RefuseUnmatched bool // see methods.Settings
+	// RefuseUnmatched makes it an error if a module pattern, an exclusion or a layer number of the method matches nothing.
+	RefuseUnmatched bool
 }
 
 // SettingsOf returns the settings of a job.

@@ -34,12 +34,12 @@ type task struct {
 	hasDecoder     bool                 // whether the model has an encoder and a decoder
 	segmentIDs     bool                 // whether the mask also carries token type ids, as for BERT's text pairs
 	modules        sentence.Modules     // the modules that turn hidden states into an embedding vector
-	pooledHead     bool                 // whether the head is a linear layer on the embedding, instead of transformers' head
-	baseClassifier *sentence.Classifier // the base model's pooled head, if the task starts from it
+	pooledHead     bool                 // whether the head is a linear layer on the pooled embedding, not Hugging Face's head
+	baseClassifier *sentence.Classifier // with pooledHead: the base model's own such layer, if training starts from it
 	smoothing      float64              // label_smoothing_factor
 	temperature    float64              // the sampling temperature, or 0 if the task does not sample
-	samplings      []Sampling           // all sampling shapes that the job uses
-	baseHead       headUse              // what happens to the base model's head
+	samplings      []Sampling           // the batch shapes in which the job generates answers, as GRPO does
+	baseHead       headUse              // whether the base model's head is kept or replaced
 }
 
 // ownTask returns the task that a base model was trained for, according to its config.json.
@@ -258,7 +258,8 @@ func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, ou
 		// The loss compares several rows, and the host computes it (rows.go). Return zero as a placeholder.
 		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
 	case name.HasGroups():
-		// For tasks such as DPO and GRPO, the loss of a single row is the ordinary next-token loss.
+		// DPO and GRPO train on a loss that the host computes from several rows. This function looks at single rows,
+		// so it returns the ordinary next-token loss for them.
 		name = tasks.CausalLM
 	}
 

@@ -84,9 +84,9 @@ func contains(decls []nn.Decl, d nn.Decl) bool {
 type tensorMatch struct {
 	traits     nn.Traits
 	params     map[string]nn.Decl // parameter name -> declaration
-	tensors    map[string]string  // parameter -> tensor
-	unused     map[string]string  // tensor -> why no parameter needs it
-	copies     map[string]string  // tensor -> the tied parameter that it repeats
+	tensors    map[string]string  // parameter name -> name of its tensor in the files
+	unused     map[string]string  // tensor name -> why no parameter needs it
+	copies     map[string]string  // tensor name -> the tied parameter that it repeats
 	mismatches []string           // a message for each mismatch
 }
 

@@ -59,7 +59,7 @@ func (g generation) newTextBatch(prompts [][]int32) *textBatch {
 	return b
 }
 
-// generate runs steps until all searches are done, and returns their texts.
+// generate runs steps until all searches are done, and returns their texts. Each search chooses the tokens for one prompt.
 func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err error) {
 	b.session.limitPrograms()
 	b.session.mu.RLock()
@@ -72,7 +72,7 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	parentRows := make([]int32, len(b.positions))
 	logits, err := b.prefill()
 	for err == nil {
-		// Release the session, because a callback may block until a client reads the text.
+		// The searches call the streaming callbacks, which may block until a client reads the text. Unlock the session meanwhile.
 		var more bool
 		b.session.unlocked(func() { more = b.add(searches, logits, tokens, parentRows) })
 		if !more {
@@ -119,6 +119,7 @@ func (b *textBatch) prefill() ([]float32, error) {
 	key.beams = b.beams
 	key.logProbs = b.logProbs
 
+	// Tell the program at which position of each row to compute the logits.
 	extra := make([]uint32, b.in.Rows)
 	for r := range extra {
 		extra[r] = uint32(b.positions[r*b.beams])
@@ -159,7 +160,8 @@ func (b *textBatch) step(tokens, parentRows []int32) ([]float32, error) {
 	return b.run(r)
 }
 
-// run runs the model, keeps the new KV cache, and returns the logits. After an error the cache can only be freed.
+// run runs the model, keeps the new KV cache, and returns the logits. The cache is updated in place, so after an
+// error it is unusable, and the caller can only free it.
 func (b *textBatch) run(r *pass) (logits []float32, err error) {
 	defer func() { err = errors.Join(err, r.close()) }()
 

@@ -19,8 +19,8 @@ import (
 	"carillon/nn"
 )
 
-// trainables are the trainable parameters of a session: their layout in the flat vector, and their memory on the host and
-// on the device.
+// trainables are the trainable parameters of a session. The host stores them one after the other in a flat vector.
+// The device stores them in packs: buffers that each hold one large tensor, or many small ones.
 type trainables struct {
 	model *Model
 	task  task
@@ -34,12 +34,13 @@ type trainables struct {
 
 	// Session.mu guards the fields below and their memory.
 	weights []compute.Buffer // one device buffer per pack
-	flat    []float32        // all trainable parameters in host memory; see Session.Memory
-	half    *bf16Weights     // a bfloat16 copy of t.flat; the sessions of all devices share both
+	flat    []float32        // the flat vector, in host memory
+	half    *bf16Weights     // a bfloat16 copy of flat; like flat, it is shared by the sessions of all devices
 	pin     *runtime.Pinner  // pins t.flat if the buffers point directly into it; nil if they are copies
 }
 
-// layOut arranges the trainable parameters of an outline into packs and buckets. It does not allocate their values.
+// layOut arranges the trainable parameters that o declares into packs and gradient buckets. It does not allocate
+// their values.
 func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 	t := &trainables{model: m, task: task, half: &bf16Weights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
@@ -133,7 +134,8 @@ func (t *trainables) readInitial(flat []float32) error {
 					return err
 				}
 
-				// A saved regression head predicts on the targets' original scale. Convert it to standardized targets.
+				// A saved regression head predicts on the targets' original scale, but training uses standardized targets.
+				// Rescale such a head accordingly. Other parameters are left as they are.
 				methods.UnfoldScale(d.Name, dst, t.task.scale)
 			}
 		}
@@ -279,8 +281,10 @@ func alignedVector(size int) []float32 {
 // afterwards, and must not run a program in between.
 func (s *Session) Memory() []float32 { return s.trainables.flat }
 
-// ReadBack downloads a trainable tensor from the device, so that it can be compared with the host's copy. Rounding to
-// bfloat16 does not show up as a difference: for each correctly rounded value, ReadBack returns the host's float32.
+// ReadBack downloads a trainable tensor from the device, so that it can be compared with the host's copy.
+//
+// A tensor that the device stores as bfloat16 would differ from the host's float32 through rounding alone. So wherever
+// the device has the correctly rounded value, ReadBack returns the host's value, and only real corruption shows.
 func (s *Session) ReadBack(name string) ([]float32, error) {
 	i := slices.IndexFunc(s.trainables.params, func(p Param) bool { return p.Name == name })
 	if i < 0 {

@@ -2,7 +2,8 @@ package model
 
 import "carillon/nn"
 
-// units describes the order in which the units of a model run.
+// units describes the order in which the units of a model run: the layers before a stack of transformer blocks, then
+// each of its blocks, and so on for each stack, and finally the head.
 type units struct {
 	stacks     []nn.Layers // the stacks of blocks
 	hasDecoder bool        // whether the stacks are an encoder and a decoder

@@ -23,7 +23,7 @@ const (
 // Tokens that pretraining never saw get the same gradients, so their rows in the head end up nearly equal (Land and Bartolo, 2024,
 // https://arxiv.org/abs/2405.05417). No hidden state can then prefer one of them to the others.
 //
-// The result is false if the weights cannot be read. Inspect reports that.
+// The result is false if the weights cannot be read. Reporting that error is left to Inspect.
 func CannotLearnToken(settings Settings, token int32) bool {
 	traits := Traits(settings.BaseModel)
 	if settings.ReinitWeights || settings.trainsHead(traits.LMHead) {
@@ -59,7 +59,7 @@ func (s Settings) trainsHead(name string) bool {
 	}
 
 	return len(s.UnfrozenParameters) == 0 || slices.ContainsFunc(s.UnfrozenParameters, func(pattern string) bool {
-		matches, _ := regexp.MatchString(pattern, name+".weight") // The recipe has checked the pattern.
+		matches, _ := regexp.MatchString(pattern, name+".weight") // An invalid pattern was rejected when the recipe was read.
 		return matches
 	})
 }

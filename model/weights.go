@@ -17,7 +17,7 @@ import (
 // mapped files count toward the memory of the process.
 type reader struct {
 	model *Model
-	files *safetensors.Dir // nil with ReinitWeights
+	files *safetensors.Dir // nil if no file is needed, as with random weights (ReinitWeights)
 }
 
 // has reports whether the base model has a parameter.
@@ -66,8 +66,8 @@ func (r reader) value(d nn.Decl, dst []float32) error {
 	return nil
 }
 
-// matchFiles assigns the files' tensors to parameters, and sets m.params to the
-// parameters that the files hold. With ReinitWeights, m.params are the parameters of the model's own task.
+// matchFiles assigns the tensors in the weight files to parameters, and sets m.params to the parameters that the
+// files hold. With ReinitWeights it reads no file, and m.params are just the required parameters.
 func (m *Model) matchFiles(p fileParams) error {
 	m.params = p.required
 	if m.options.ReinitWeights {

@@ -18,7 +18,7 @@ import (
 type accelerator struct {
 	kind     string
 	evidence string                 // how such a device is detected, for error messages
-	present  func(root string) bool // reports whether the system under root has such a device
+	present  func(root string) bool // reports whether the machine has such a device; root is "/" except in tests
 	files    []string               // the plugin's file names, relative to pluginDirs
 	flags    []xlaFlag              // XLA flags that make the results reproducible
 	env      []setting              // environment variables for the plugin and its libraries
@@ -39,7 +39,8 @@ var cuda = accelerator{
 		{name: "NVIDIA_TF32_OVERRIDE", value: "0"},
 		// cuBLAS needs one workspace per stream for reproducible bits.
 		{name: "CUBLAS_WORKSPACE_CONFIG", value: ":4096:8"},
-		// A program must have allocated its memory when its launch returns; see offload.Allocator.
+		// Package offload relies on a program having allocated its memory by the time its launch returns. With
+		// asynchronous dispatch, the allocation could come later.
 		{name: "PJRT_GPU_ENABLE_ASYNC_DISPATCH", value: ""},
 		// Carillon offloads buffers and sizes the memory pool itself.
 		{name: "TF_FORCE_UNIFIED_MEMORY", value: ""},
@@ -105,7 +106,8 @@ func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, 
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, ctx.Err())
 		}
 		if errors.Is(err, ErrFlashAttention) || (o.RequireXLA && errors.Is(err, ErrDeviceTest)) {
-			// Do not fall back, because no other backend gives this job's bits.
+			// Do not fall back to another backend. Its results would not match this device's bit for bit, which would
+			// silently change the job's weights.
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, err)
 		}
 		reasons = append(reasons, notUsed(d.kind, err))
@@ -119,7 +121,8 @@ var ErrDeviceTest = errors.New("the device test has failed")
 
 func notUsed(kind string, err error) string { return kind + " is not used: " + oneLine(err) }
 
-// prepare finds the device's plugin and tests the device. It downloads the plugin if the user named the device.
+// prepare finds the device's plugin and tests the device. It downloads a missing plugin only if the user asked for
+// this kind of device explicitly, not with Auto.
 func (o Options) prepare(ctx context.Context, d accelerator) (Choice, error) {
 	path, err := o.findPlugin(ctx, d)
 	if err != nil {

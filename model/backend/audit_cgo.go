@@ -20,7 +20,8 @@ func MachineDependent() []string {
 // dotOpcode is the encoded opcode field (tag, length and value) of a matmul in XLA's HloInstructionProto.
 const dotOpcode = "\x12\x03dot"
 
-// audit records the machine-dependent operations of a serialized program, which contains HLO and object files.
+// audit searches a compiled, serialized CPU program for the operations that MachineDependent reports, and records
+// them. The program contains HLO, which shows the matmuls, and ELF object files, which show the library calls.
 func (reg *registry) audit(c *client, program []byte) {
 	if !c.onCPU {
 		return

@@ -95,7 +95,8 @@ type Options struct {
 	Log      *slog.Logger // logger for warnings, such as overridden environment variables; may be nil
 
 	// RequireXLA turns two of Auto's fallbacks into errors: when the CPU plugin cannot be installed or opened, and when
-	// a device fails its test. A fallback would silently change a job's bits. A build without XLA still falls back.
+	// a device fails its test. Backends round differently, so a fallback would silently change a job's results. A build
+	// without XLA still falls back.
 	RequireXLA bool
 	// Preallocate reserves the usable memory of each GPU up front, as one pool. Otherwise the pool grows in regions that
 	// never merge, so an allocation can fail although much memory is free (jax-ml/jax#788).
@@ -106,7 +107,7 @@ type Options struct {
 	ProgramDir string           // the directory for compiled programs; by default they are under CacheDir
 
 	// Prober is the command that starts the device test in a child process, which must call ProbeCommand. The test's
-	// flags are appended to it. If Prober is empty, opening a device requires Tried.
+	// flags are appended to it. If Prober is empty, a device can only be opened if Tried is set.
 	Prober []string
 	// Tried skips the device test, because the parent process has already run it.
 	Tried bool

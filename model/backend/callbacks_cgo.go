@@ -11,7 +11,8 @@ import (
 	"unsafe"
 )
 
-// These callbacks have their own file, because cgo does not allow exports in a file that defines C functions.
+// The plugin's C functions named below are redirected to these Go callbacks. They have their own file, because cgo
+// does not allow exports in a file that defines C functions.
 
 // carillonCreate replaces the plugin's PJRT_Client_Create.
 //

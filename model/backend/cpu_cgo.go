@@ -58,7 +58,8 @@ var sameCodeFlags = map[string][]xlaFlag{
 // log of that width, and would call those functions in the C library, which differs between machines.
 const sameMath = "xla_cpu_disable_platform_dependent_math,-enable-epilogue-vectorization=false"
 
-// serialLoops keeps XLA from parallelizing its loops. It is set if every thread has a batch of its own.
+// serialLoops keeps XLA from parallelizing its loops. It is set if at least as many batches run at once as there are
+// threads, so that no thread is idle.
 var serialLoops = xlaFlag{
 	name:   "xla_disable_hlo_passes",
 	value:  "cpu-parallel-task-assigner",
@@ -122,7 +123,8 @@ func openCPU(ctx context.Context, o Options) (*Backend, error) {
 	return b, nil
 }
 
-// processor describes this machine's processor for the cache key, since compiled programs use its instructions.
+// processor describes this machine's processor. The description is part of the cache key of compiled programs,
+// because a program that was compiled for one processor may use instructions that another lacks.
 func processor() string {
 	text, _ := os.ReadFile("/proc/cpuinfo")
 	first, _, _ := strings.Cut(string(text), "\n\n")

@@ -15,8 +15,8 @@ import (
 // backend has read it.
 var openMu sync.Mutex
 
-// A setting is an environment variable that changes the engine's bits, and the value to
-// set; "" means unset.
+// A setting is an environment variable that can change the numerical results, and the value to give it. An empty
+// value unsets the variable.
 type setting struct{ name, value string }
 
 // settings returns what must be set before any backend is opened. environ is os.Environ(),
@@ -27,7 +27,7 @@ func settings(threads int, environ []string) []setting {
 		// XLA sizes its thread pool by these two variables, or else by the host's cores.
 		{name: "NPROC", value: pool},
 		{name: "PJRT_NPROC", value: pool},
-		// XLA's flags control fast math and optimization levels, and an unknown one aborts the process.
+		// Clear inherited XLA flags: they can enable fast math or change optimizations, and an unknown one aborts the process.
 		{name: "XLA_FLAGS", value: ""},
 		{name: "XLA_DEBUG_OPTIONS", value: ""},
 		// GoMLX's fusion switch changes the operations of a graph.

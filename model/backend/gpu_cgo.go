@@ -56,8 +56,9 @@ func (o Options) gpuOptions(selection nvidia.Selection) string {
 	fullest := selection.Fullest()
 	pool := fullest.Usable()
 	if o.Preallocate {
-		// Cap only a preallocated pool. A pool that grows on demand fragments, and needs room beyond o.Memory. Package
-		// offload still keeps the buffers within o.Memory.
+		// Cap the pool at o.Memory only if it is preallocated. A pool that grows on demand becomes
+		// fragmented, so it needs more than o.Memory bytes to hold that many bytes of buffers. Package offload keeps
+		// the buffers themselves within o.Memory in both cases.
 		pool = lesserLimit(pool, o.Memory)
 	}
 	if o.Preallocate && pool < o.Memory/10*9 {

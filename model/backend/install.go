@@ -12,8 +12,9 @@ import (
 	"carillon/internal/xlaplugin"
 )
 
-// Install returns the path of the pinned plugin for o.Name, and installs it first if needed. Auto means the CPU
-// plugin. The machine need not have the device. If its GPU cannot run the plugin, Install fails before downloading.
+// Install returns the path of the plugin for o.Name, in the version that Carillon pins, and installs it first if
+// needed. Auto means the CPU plugin. The machine need not have the device. But if it has a GPU that cannot run the
+// plugin, Install fails before downloading.
 func Install(ctx context.Context, o Options) (path string, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
@@ -45,7 +46,8 @@ func CheckXLA(ctx context.Context, o Options) error {
 }
 
 // InstallFor prepares this process to compile for a kind of device that the machine need not have. It installs the
-// bundle if needed, sets the environment variables that Open would set for that device, and returns the plugin's path.
+// bundle b (a plugin and its dependencies) if needed, sets the environment variables that Open would set for that
+// device, and returns the plugin's path.
 func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options) (plugin string, err error) {
 	if o, err = o.withDefaults(); err != nil {
 		return "", err
@@ -61,7 +63,7 @@ func InstallFor(ctx context.Context, kind string, b xlaplugin.Bundle, o Options)
 	return plugin, err
 }
 
-// install returns the path of a bundle's verified library, and installs the bundle first if needed.
+// install returns the path of a bundle's plugin, and installs the bundle first if needed. The plugin's file is verified.
 func (o Options) install(ctx context.Context, b xlaplugin.Bundle) (string, error) {
 	if path := o.installed(b); path != "" {
 		return path, nil

@@ -79,7 +79,7 @@ func ExhaustMemory(device *Backend) (refusal string, err error) {
 	programs := NewPrograms(device.Offload().Backend)
 	defer programs.Close()
 
-	// Allocate a row of 4,096 bytes for every 2,048 bytes of memory.
+	// A row of 1,024 float32 values takes 4,096 bytes, so Memory/2048 rows take twice the device's memory.
 	outputs, err := programs.Run("too large", nil, zeros(int(device.choice.Memory/2048), 1024))
 	if err == nil {
 		return "", Free(outputs...)

@@ -65,5 +65,5 @@ func MallocEnv() []string {
 	return []string{tunablesVar + "=" + strings.TrimPrefix(all, ":")}
 }
 
-// ViewAlignment is the alignment, in bytes, that View needs: the size of XLA's widest vectors.
+// ViewAlignment is the alignment, in bytes, of host memory that XLA uses in place (Backend.View): the size of its widest vectors.
 const ViewAlignment = 64

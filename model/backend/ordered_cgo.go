@@ -17,16 +17,17 @@ import (
 )
 
 // ordered wraps XLA's CPU backend. It hands float32 matmuls and sums to package kernels, which adds in a defined
-// order.
+// order, so that the rounding does not depend on the processor or the number of threads.
 type ordered struct{ *xla.Backend }
 
 func (o ordered) Builder(name string) compute.Builder {
 	return orderedBuilder{Builder: o.Backend.Builder(name)}
 }
 
-// UseExpansionKernel speeds up the dequantization of a weight. y must be the graph that computes the weight from its
-// codes, scales and levels, and is replaced with kernels.Expansion, which gives the same values. With XLA's own
-// loop, dequantizing takes half as long as the matmuls of a short text.
+// UseExpansionKernel speeds up the dequantization of a weight. y must be the node that computes the weight from its
+// quantized form: the codes, the scales of their blocks, and the table of levels that the codes stand for. y is
+// changed to call kernels.Expansion, which gives the same values. XLA's own loop is slow: it takes half as long as
+// the matmuls of a short text.
 func (ordered) UseExpansionKernel(y, codes, scales, levels *graph.Node) error {
 	return replace(valueOf(y), kernels.Expansion(y.Shape().Dim(0)), valueOf(codes), valueOf(scales), valueOf(levels))
 }
@@ -37,7 +38,8 @@ func (b orderedBuilder) Main() compute.Function { return orderedFunction{Functio
 
 type orderedFunction struct{ compute.Function }
 
-// DotGeneral implements compute.Function.
+// DotGeneral implements compute.Function. It lets XLA build the matmul, which checks the operands and finds the
+// result's shape. For float32 it then substitutes the matmul of package kernels.
 func (f orderedFunction) DotGeneral(
 	lhs compute.Value, lhsSummed, lhsBatch []int, rhs compute.Value, rhsSummed, rhsBatch []int, config compute.DotGeneralConfig,
 ) (compute.Value, error) {

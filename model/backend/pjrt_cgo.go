@@ -92,7 +92,7 @@ const (
 // plugin is an open library with PJRT's API.
 type plugin struct {
 	api             *C.api
-	registerKernels func() error // registers the custom calls on its first call
+	registerKernels func() error // registers the functions of package kernels with XLA; only the first call has an effect
 }
 
 // plugins holds the open plugins of this process by path. It is guarded by openMu.
@@ -245,7 +245,8 @@ func (a *allocator) Address(b compute.Buffer) int64 {
 	return int64(uintptr(pointer))
 }
 
-// Stats returns the allocator's state. Memory that it may still take from the driver counts as free.
+// Stats returns the allocator's state. The pool may not have grown to its limit yet, and the room left for growth
+// counts as a free block.
 func (a *allocator) Stats() offload.AllocatorStats {
 	m := C.memory_args{device: a.device}
 	ok := call(a.plugin, deviceMemoryStats, &m)

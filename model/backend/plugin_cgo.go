@@ -67,7 +67,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		return nil, cmp.Or(noDriver, pluginLog.explain(err))
 	}
 
-	// Discard the logged errors, since XLA has recovered from them.
+	// Opening has succeeded, so XLA has recovered from any errors that it logged. Do not blame a later failure on them.
 	pluginLog.take()
 
 	if be.NumDevices() == 0 {
@@ -110,7 +110,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 }
 
 // deviceOptions are appended to the plugin's path when go-xla opens it. They select float32 matmuls in full
-// precision and disable buffers that are shared with the host, whatever go-xla infers from the path.
+// precision, and disable buffers that are shared with the host. Without them, go-xla would guess both from the path.
 const deviceOptions = ",tf32=false,shared_buffers=false"
 
 // multiplyAsOnCUDA renames the plugin to "cuda", because only then does go-xla request the highest precision for

@@ -29,7 +29,7 @@ func (b *Backend) xla() (*xla.Backend, bool) {
 	return be, ok
 }
 
-// CanView reports whether View works.
+// CanView reports whether the backend can compute on existing host memory without copying it, which View needs.
 func (b *Backend) CanView() bool {
 	be, ok := b.xla()
 	if !ok || b.Kind() != CPU || !be.HasSharedBuffers() {
@@ -93,7 +93,8 @@ func temporaryBytes(x compute.Executable) int64 {
 	return 0
 }
 
-// externalExecutable is implemented by executables that were built with the Absent backend and compiled outside of go-xla.
+// externalExecutable is a program for a device that the machine does not have. Such a program is built with the Absent
+// backend, and compiled outside of go-xla.
 type externalExecutable interface {
 	ProgramID() uintptr
 	TemporaryBytes() int64

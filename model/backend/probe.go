@@ -33,12 +33,12 @@ type TestResult struct {
 	Memory int64    `json:"memory"`           // the bytes that XLA may allocate on a device; 0 if unknown
 	Passed []int    `json:"passed"`           // the numbers of the devices that may be used
 	Failed []string `json:"failed,omitempty"` // the reason for each device that has failed the test
-	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to the largest value of its tensor
+	Worst  float64  `json:"worst"`            // the largest difference from the Go backend, relative to its tensor's largest value
 
-	// The remaining fields are copied from the Choice of the probe process.
-	Exclusive bool     `json:"exclusive,omitempty"`
-	Unused    []string `json:"unused,omitempty"`
-	Notes     []string `json:"notes,omitempty"`
+	// The remaining fields are copied from the Choice of the backend that the test has opened.
+	Exclusive bool     `json:"exclusive,omitempty"` // only one process at a time can open the devices
+	Unused    []string `json:"unused,omitempty"`    // a reason for each of the machine's devices that was not opened
+	Notes     []string `json:"notes,omitempty"`     // what the user should know about the devices
 }
 
 // Test checks a backend, given by its Choice.Name, in a separate process, because a device may crash or hang.
@@ -114,7 +114,7 @@ func (p probeProcess) run(ctx context.Context) (TestResult, error) {
 		Stdout: &stdout,
 		Stderr: &stderr,
 
-		// A process that hangs in the driver cannot be killed.
+		// A process that hangs in the driver cannot be killed, so stop waiting for it to exit after this long.
 		AbandonAfter: 5 * time.Second,
 	}
 	child, err := command.Start()
@@ -164,7 +164,7 @@ func crashLine(stderr []byte) string {
 }
 
 // ProbeCommand is the main function of the process that Options.Prober starts to test a device. It opens
-// the plugin, runs the probe graph, compares the results with the Go backend's and prints
+// the plugin, runs a small fixed computation (the probe graph), compares the results with the Go backend's, and prints
 // a TestResult as one line of JSON. It ends when ctx ends, or soon after stdin closes.
 func ProbeCommand(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	return probeWith(ctx, args, stdin, stdout, stderr, runProbeGraph)

@@ -9,8 +9,9 @@ import (
 	"carillon/internal/flash"
 )
 
-// The test of flash attention uses grouped-query attention. Its length spans several of cuDNN's tiles and is not
-// a multiple of the tile size, because the sums across tiles are where bits could differ between runs.
+// These are the dimensions for the test of flash attention, which uses grouped-query attention. cuDNN works on tiles
+// of the sequence, and the sums across tiles are where results could differ between runs. The length therefore
+// spans several tiles, and ends in a partial one.
 const (
 	flashRows    = 2
 	flashLen     = 520

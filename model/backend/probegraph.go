@@ -131,8 +131,8 @@ func runGraph[Func ExecGraphFn](
 	return runs, nil
 }
 
-// RunTestGraphs runs the programs of the device test once, and ignores their results. It is meant for a backend
-// that only compiles.
+// RunTestGraphs runs the programs of the device test once, and ignores their results. On a backend that compiles
+// programs for an absent device without computing anything, this checks that they compile.
 func RunTestGraphs(b *Backend) error {
 	if _, err := runProbeGraph(b.compute, 1); err != nil {
 		return err
@@ -155,7 +155,7 @@ func compareOutputs(runs [][]probeOutput, want []probeOutput) (worst float64, er
 				got.name, diff, got.tolerance)
 		}
 
-		// Only outputs that are computed in bfloat16 have a larger tolerance.
+		// Leave the bfloat16 outputs out of worst. They are the only ones with a tolerance of 1e-3 or more.
 		if got.tolerance < 1e-3 {
 			worst = max(worst, diff)
 		}

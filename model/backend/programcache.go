@@ -78,8 +78,8 @@ func (p cachedProgram) read() []byte {
 	return program
 }
 
-// write stores a compiled program, and trims the cache to its limits. Trimming needs no lock, because a program
-// is read in one piece. Errors are ignored, since the cache only saves time.
+// write stores a compiled program, and trims the cache to its limits. Trimming needs no lock: readers load a whole
+// file at once, so deleting it causes at most a cache miss. Errors are ignored, since the cache only saves time.
 func (p cachedProgram) write(data []byte) {
 	sum := sha256.Sum256(data)
 	_ = durable.WriteFile(p.path, append(sum[:], data...), 0o600)

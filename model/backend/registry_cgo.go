@@ -27,7 +27,7 @@ type registry struct {
 	shared           map[programID]unsafe.Pointer  // PJRT handles of the loaded programs
 	users            map[unsafe.Pointer][]*client  // reference counts: a program's client is listed once for each reference
 	allocators       map[unsafe.Pointer]*allocator // allocators by device handle
-	machineDependent []string                      // the result of MachineDependent
+	machineDependent []string                      // the operations in CPU programs whose results may depend on the machine
 }
 
 // client holds the settings of one PJRT client.
@@ -36,7 +36,9 @@ type client struct {
 	cache programCache
 	onCPU bool // whether the plugin is the pinned CPU plugin
 
-	asyncOffset int // the offset for runOnCaller, or 0 if it is not known for this plugin
+	// asyncOffset is the byte offset of the switch for asynchronous dispatch in XLA's C++ client object, which
+	// runOnCaller turns off. It is 0 if it is not known for this plugin.
+	asyncOffset int
 }
 
 // programID names a program in this process.
@@ -76,7 +78,8 @@ func (c *client) open(path, goXLAOptions string, options pjrt.NamedValuesMap) (*
 		}
 	}
 
-	// The path is absolute, which keeps go-xla from looking for other plugins.
+	// go-xla calls back into registry.create, which finds c in the field opening. The path is absolute, which keeps
+	// go-xla from looking for other plugins.
 	processRegistry.opening = c
 	be, err := xla.NewWithOptions(path+goXLAOptions, options)
 	if err != nil {

@@ -25,7 +25,8 @@ const (
 )
 
 func init() {
-	// AdapterHub's directories have no peft_type, so openAs calls openHub directly.
+	// Readers are registered by the peft_type in adapter_config.json. AdapterHub's files have none, so register only
+	// the writer. openAs recognizes these adapters itself.
 	addFormat("adapter", "", writeHub, reader{})
 }
 
@@ -81,7 +82,7 @@ var phmDefaults = map[string]any{
 	"shared_phm_rule": true,
 }
 
-// MarshalJSON adds phmDefaults.
+// MarshalJSON encodes the configuration together with the keys of phmDefaults.
 func (c bottleneckConfig) MarshalJSON() ([]byte, error) {
 	type plain bottleneckConfig
 	return encodeSorted(plain(c), phmDefaults)
@@ -121,7 +122,8 @@ func (s *scaling) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*float64)(&s.number))
 }
 
-// factors holds the reduction factors: a default for all layers, and exceptions for single layers.
+// factors holds the reduction factors, by which a bottleneck is narrower than the model's hidden size: a default for
+// all layers, and exceptions for single layers.
 type factors struct {
 	all  float64
 	each map[string]float64
@@ -129,7 +131,7 @@ type factors struct {
 
 const otherLayers = "default"
 
-// MarshalJSON writes a single number if that is enough.
+// MarshalJSON writes a single number if no layer has its own factor, and otherwise a map.
 func (f factors) MarshalJSON() ([]byte, error) {
 	if len(f.each) == 0 {
 		return json.Marshal(f.all)

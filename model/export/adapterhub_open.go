@@ -69,7 +69,8 @@ func parseHub(data []byte) (c hubConfig, info AdapterInfo, err error) {
 
 // checkBottleneckKeys rejects unknown options in AdapterHub's adapter_config.json. It ignores empty ones, such as null.
 func checkBottleneckKeys(data []byte) error {
-	// Encoding a configuration lists the known options, except for "architecture", which is omitted when empty.
+	// Get the names of the known options by encoding an empty configuration. That omits "architecture", which is
+	// therefore allowed separately below.
 	encoded, err := json.Marshal(bottleneckConfig{})
 	if err != nil {
 		return err
@@ -92,8 +93,8 @@ func checkBottleneckKeys(data []byte) error {
 	return nil
 }
 
-// taskFromClass returns the task of a class in transformers. It returns "" for a sequence classifier, whose task
-// depends on the shape of its head.
+// taskFromClass returns the task of a class in transformers. It returns "" for a ...ForSequenceClassification class,
+// where only the number of the head's outputs tells classification from regression.
 func taskFromClass(modelType, class string) tasks.Task {
 	// ForConditionalGeneration names both encoder-decoder models and decoders with a vision tower.
 	generation := "ForCausalLM"

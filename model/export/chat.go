@@ -47,8 +47,8 @@ func readChatTemplate(dir string) (string, error) {
 	return string(text), err
 }
 
-// withoutChatTemplate returns the part of an input format that metadataFile stores. The chat template has its own
-// file, where transformers finds it.
+// withoutChatTemplate returns the part of an input format that is saved in carillon.json. The chat template has its
+// own file, where transformers finds it.
 func withoutChatTemplate(format job.InputFormat) job.InputFormat {
 	format.ChatTemplate = ""
 	return format
@@ -77,7 +77,8 @@ func writeModelTemplate(dir string, settings Settings) error {
 		return err
 	}
 
-	// If the template cannot be opened, the job cannot have used it, so write it unchanged.
+	// Setting the defaults needs a parsed template. If parsing fails, the job cannot have trained with this template,
+	// so it is written unchanged.
 	text := tok.ChatTemplate()
 	if t, err := chat.Open("", tok); err == nil {
 		text = t.TextWithDefaults(kwargs)

@@ -161,9 +161,9 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 	return nil
 }
 
-// setPadToken sets pad_token_id in a classifier's configuration if the base model has none, because transformers
-// classifies the last token before the padding. It uses the tokenizer's pad token, or else the end-of-text token, with
-// which such models are usually padded.
+// setPadToken sets pad_token_id in a classifier's configuration if the base model has none. transformers classifies
+// a text by its last token, and needs that id to find the token in a padded batch. setPadToken uses the tokenizer's
+// pad token, or else the end-of-text token, with which such models are usually padded.
 func setPadToken(config map[string]json.RawMessage, baseDir string) {
 	if pad := string(config["pad_token_id"]); pad != "" && pad != "null" {
 		return
@@ -177,7 +177,7 @@ func setPadToken(config map[string]json.RawMessage, baseDir string) {
 		}
 	}
 
-	// transformers rejects a list of tokens as pad_token_id.
+	// eos_token_id may be a list of tokens, which transformers would reject as pad_token_id. Use only a single id.
 	if eos, ok := config["eos_token_id"]; ok && eos[0] != '[' {
 		config["pad_token_id"] = eos
 	}

@@ -3,10 +3,11 @@
 // either fully trained or has an adapter merged into it. The package also reads adapters in both formats, for
 // inference, merging and training.
 //
-// FromStore exports a checkpoint of a job. The manifest lists the tensors, and the spec says how they are stored. A
-// node's memory is never used, so an export always equals a saved state. The SHA-256 of the weights file identifies the
-// result. That file contains no time, path or version, so the same job gives the same hash wherever it ran. A
-// directory is written under a temporary name, and atomically replaces an earlier export of the same name.
+// FromStore exports a checkpoint of a job. The checkpoint's manifest lists the tensors, and the job's settings
+// determine the format. Weights are never taken from a running node, so an export always equals a saved state. The
+// SHA-256 of the weights file identifies the result. That file contains no time, path or version, so the same job
+// gives the same hash wherever it ran. A directory is written under a temporary name, and atomically replaces an
+// earlier export of the same name.
 //
 // Open reads an adapter of either library, and converts its configuration and tensor names to Carillon's.
 // LoadInitWeights turns the adapter into the initial weights of a job with init_from.

@@ -146,8 +146,8 @@ func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]s
 	return tensors, err
 }
 
-// maxEntries limits the number of values in an adapter's configuration, because every module name in it is compared
-// with the model's module names.
+// maxEntries limits the number of values in an adapter's configuration. Every module name in it is compared with the
+// model's module names, so a huge list would take very long to load.
 const maxEntries = 50_000
 
 // openAs reads the adapter in dir in the format that its configuration names.
@@ -273,8 +273,9 @@ func encode(config any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// checkEarlierAdapter returns an error unless dir holds an adapter that Carillon has exported. Other libraries are
-// recognized by their adapter_config.json, which contains peft_version or lacks a final newline.
+// checkEarlierAdapter returns an error unless dir holds an adapter that Carillon has exported, which a new export may
+// replace. An adapter that another library saved is recognized by its adapter_config.json: that file contains
+// peft_version, or differs from Carillon's formatting, for example by lacking the final newline.
 func checkEarlierAdapter(dir string) error {
 	files := adapterFiles
 	if _, err := os.Stat(filepath.Join(dir, metadataFile)); err == nil {

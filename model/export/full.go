@@ -206,7 +206,8 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 		}
 	}
 
-	// Set a pad token only for a decoder. RoBERTa derives its position IDs from pad_token_id, which must not change.
+	// A decoder that classifies needs pad_token_id to find the last token of a text. Leave encoders alone: RoBERTa
+	// derives its position IDs from pad_token_id, so setting it could change the results.
 	traits := model.Traits(baseDir)
 	readsLastToken := settings.TaskType.HasHead() && traits.Causal
 	if readsLastToken {
@@ -245,8 +246,10 @@ func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
 
 	set("torch_dtype", "dtype", strconv.Quote(cmp.Or(settings.SaveDtype, "float32")))
 	if untied {
-		set("tie_word_embeddings", "scale_decoder_outputs", "false") // The head's weight includes T5's scale.
-		delete(config, "tie_embedding")                              // This is LFM2's name for tie_word_embeddings.
+		// T5 scales the decoder's output before a tied head. An untied head has that factor in its weight, so the
+		// scaling is turned off too.
+		set("tie_word_embeddings", "scale_decoder_outputs", "false")
+		delete(config, "tie_embedding") // This is LFM2's name for tie_word_embeddings.
 	}
 }
 

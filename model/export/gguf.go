@@ -96,7 +96,7 @@ func ollamaTemplate(t *chat.Template, tok *tokenizer.Tokenizer) (string, error) 
 	)
 	render := func(messages ...chat.Message) (string, error) {
 		ids, err := t.Prompt(chat.Conversation{Messages: messages})
-		bos := tok.Decode(tok.AddSpecialTokens(nil, nil)) // llama.cpp adds <s> itself.
+		bos := tok.Decode(tok.AddSpecialTokens(nil, nil)) // Strip the start token, which llama.cpp adds itself.
 		return strings.TrimPrefix(tok.Decode(ids), bos), err
 	}
 
@@ -113,13 +113,14 @@ func ollamaTemplate(t *chat.Template, tok *tokenizer.Tokenizer) (string, error) 
 		return "", nil
 	}
 
-	// Some templates add the generation prompt only to the last user message.
+	// userSuffix is the markup after the last user message, including the generation prompt. Some templates write
+	// different markup after earlier user messages. The Go template must then test whether a message is the last.
 	if !strings.HasPrefix(beforeAnswer, userSuffix) {
 		userSuffix = "{{ if eq (len (slice $.Messages $i)) 1 }}" + userSuffix + "{{ else }}" + beforeAnswer + "{{ end }}"
 	}
 
 	// The markup before a user message depends on what precedes it: nothing, a system message or the assistant's
-	// reply. Rendering fails if the template does not support system messages.
+	// reply. A template without support for system messages fails to render one, and that case is then left out.
 	userPrefix := "{{ if eq $i 0 }}" + opening
 	systemTurn := ""
 	if withSystem, err := render(chat.Message{Role: "system", Content: system}, user); err == nil {

@@ -25,7 +25,7 @@ type InitWeights struct {
 	File string
 	// SHA256 is the hash of File in hex, which the recipe calls init_sha256.
 	SHA256 string
-	// BaseBits is the base model's quantization in the run that trained the adapter. See job.Model.BaseBits.
+	// BaseBits is the number of bits to which the base model was quantized when the adapter was trained, or 0 if it was not.
 	BaseBits int
 	// Note tells the user why the job does not start from the adapter's head. It may be empty.
 	Note string
@@ -121,8 +121,9 @@ func EncodeInitFile(tensors []safetensors.Tensor) (file, sum string, err error) 
 	return b.String(), hex.EncodeToString(h[:]), nil
 }
 
-// matchHead removes the head from both tensors and trainables if the adapter's head does not fit the job. It then also
-// returns a note for the user.
+// matchHead decides whether the job can start from the adapter's head. from and tensors describe the adapter, and
+// settings and trainables the job. If the head fits, both lists are returned unchanged. Otherwise they are returned
+// without the head, so that the job initializes a new one, together with a note for the user.
 func matchHead(
 	settings model.Settings, from Settings, tensors []safetensors.Tensor, trainables []checkpoint.Param,
 ) ([]safetensors.Tensor, []checkpoint.Param, string) {

@@ -34,7 +34,8 @@ type scaler struct {
 	sameHead bool
 	// unscaled collects the parameters that keep their fine-tuned values.
 	unscaled []string
-	// adjust converts the base model's stored values to those that training started from. It may be nil.
+	// adjust converts a base parameter, as read from the files, to the values that training started from, for example by
+	// quantizing it. It may be nil.
 	adjust func(name string, x []float32)
 }
 
@@ -58,7 +59,7 @@ func newScaler(scale float64, baseDir string, task tasks.Task, labels []string, 
 }
 
 // apply interpolates dst, the fine-tuned values of a parameter, in place. inBase is the parameter's name in base, or ""
-// if base lacks it. Each product is rounded before it is added, so that all machines give the same bits.
+// if base lacks it. The explicit conversions prevent fused multiply-adds, so that all machines give the same bits.
 func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase string) error {
 	if s == nil || s.scale == 1 {
 		return nil
@@ -85,8 +86,8 @@ func (s *scaler) apply(dst []float32, name string, base *safetensors.Dir, inBase
 }
 
 // ScaleModel interpolates between the base model in baseDir and the full model in resultDir, which was trained from it,
-// and writes the model to dir. scale is in [0, 1]: see Scaled. Data types, configuration and tokenizer come from
-// resultDir. Apart from their heads, both models must have the same parameters.
+// and writes the model to dir. scale ranges from 0 (the base model) to 1 (the trained model). Data types, configuration
+// and tokenizer come from resultDir. Apart from their heads, both models must have the same parameters.
 func ScaleModel(dir, baseDir, resultDir string, scale float64) (out Scaled, err error) {
 	if sameDir(dir, baseDir) || sameDir(dir, resultDir) {
 		return out, fmt.Errorf("%s is the directory of the base model or of the result; name another one", dir)

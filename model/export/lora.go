@@ -67,7 +67,7 @@ var peftDefaults = map[string]any{
 	"use_qalora": false, "velora_config": nil,
 }
 
-// MarshalJSON adds peftDefaults.
+// MarshalJSON encodes the configuration together with the keys of peftDefaults.
 func (c loraConfig) MarshalJSON() ([]byte, error) {
 	type plain loraConfig
 	return encodeSorted(plain(c), peftDefaults)
@@ -127,8 +127,8 @@ func writeLoRA(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum str
 	return a.writePEFT(dir, c, tensors)
 }
 
-// lora returns the contents of adapter_config.json. As in PEFT, all-linear is replaced by the adapted modules, because
-// its meaning depends on the model.
+// lora returns the contents of adapter_config.json. adapted lists the full paths of the modules that have LoRA tensors.
+// As in PEFT, that list replaces the target "all-linear", whose meaning depends on the model.
 func (a AdapterInfo) lora(adapted []string) loraConfig {
 	l := a.LoRA
 	c := loraConfig{
@@ -171,8 +171,9 @@ func (a AdapterInfo) lora(adapted []string) loraConfig {
 	return c
 }
 
-// modulesToSave returns the modules that are saved in full. For a classifier, PEFT adds methods.HeadModules, and the
-// modules whose names end in one of those, such as pre_classifier.
+// modulesToSave returns the value of modules_to_save, the modules that are saved in full. It starts with the given
+// modules. For a classifier it adds the head as PEFT does: "classifier", "score", and the modules whose names end in
+// one of those, such as pre_classifier.
 func (a AdapterInfo) modulesToSave(modules []string, tensors []safetensors.Tensor) []string {
 	if !a.TaskType.HasHead() {
 		return modules

@@ -29,7 +29,8 @@ type MergeOptions struct {
 }
 
 // MergeScaled merges the adapter in adapterDir into the base model in baseDir, and writes a Hugging Face model to dir.
-// Each weight is rounded to its dtype only after merging. scale is in [0, 1], and 1 is a plain merge: see Scaled.
+// Each weight is rounded to its dtype only after merging. scale multiplies the adapter's change to the weights: 0
+// gives the base model, and 1 is a plain merge.
 //
 // Adapters that change more than weights (prompts, prefixes, bottlenecks) cannot be merged. An adapter that was trained on a
 // quantized base is merged into the quantized values.

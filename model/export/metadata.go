@@ -29,10 +29,10 @@ type metadata struct {
 	Version    int      `json:"version"`
 	Base       string   `json:"base_sha256,omitempty"` // the base model's hash, only for an adapter
 	BaseName   string   `json:"base_model,omitempty"`  // the model that a full model was trained from
-	BaseBits   int      `json:"base_bits,omitempty"`   // the base model's quantization during training
+	BaseBits   int      `json:"base_bits,omitempty"`   // the bits to which the base model was quantized in training, or 0
 	Labels     []string `json:"labels,omitempty"`
 	MultiLabel bool     `json:"multi_label,omitempty"` // whether an adapter is a multi-label classifier
-	Threshold  float64  `json:"threshold,omitempty"`   // see job.Objective
+	Threshold  float64  `json:"threshold,omitempty"`   // a classifier's decision threshold, or 0 for the default
 	// Task is set only if the head does not imply the task. For example, a reranker's head looks like a regression's.
 	Task tasks.Task `json:"task_type,omitempty"`
 	job.InputFormat
@@ -115,7 +115,7 @@ func ReadLearnedFormat(baseDir, adapterDir string) (job.InputFormat, error) {
 }
 
 // ReadBase returns the name of the base model that the full model in dir was trained from, or "" if it is unknown.
-// bits is the base model's quantization during training, see job.Model.BaseBits.
+// bits is the number of bits to which the base model was quantized during training, or 0 if it was not.
 func ReadBase(dir string) (name string, bits int, err error) {
 	m, err := metadataIn(dir)
 	return m.BaseName, m.BaseBits, err
@@ -230,7 +230,8 @@ func decodeMetadata(data []byte) (m metadata, err error) {
 		return m, err
 	}
 
-	// Ignore the chat template, which may be a path. A downloaded model must not make Carillon read a local file.
+	// Ignore a chat template in this file. That setting may be the path of a template, with which a downloaded model
+	// could make Carillon read a local file.
 	m.InputFormat = withoutChatTemplate(m.InputFormat)
 
 	if m.Version != metadataVersion {

@@ -10,9 +10,10 @@ import (
 	"carillon/job/tasks"
 )
 
-// pooledHead is the head of a classifier on an embedding model. Such a classifier is stored as an embedding model, with
-// its head as a sentence.Classifier beside it. No class of transformers pools in the same way, so neither config.json
-// nor adapter_config.json may call it a classifier.
+// pooledHead is the head of a classifier on an embedding model: a linear layer on the pooled embedding.
+//
+// No classifier class of transformers pools in the same way, so loading the model as one would give wrong predictions.
+// Its config.json or adapter_config.json therefore describes a plain embedding model, and the head is stored beside it.
 type pooledHead struct {
 	task  tasks.Task
 	layer *sentence.Classifier
@@ -53,7 +54,8 @@ func readPooledHead(dir string, task tasks.Task, labels []string) (pooledHead, e
 	return pooledHead{task: task, layer: layer}, nil
 }
 
-// errNoMetadata is returned if a classifier's metadata is missing. It would otherwise load as a plain embedding model.
+// errNoMetadata is returned for a directory that has a pooled head, but no carillon.json that describes it. Without
+// this error, the classifier would silently load as a plain embedding model.
 var errNoMetadata = errors.New("it has " + sentence.ClassifierWeights + ", but no " + metadataFile + " that describes the classifier")
 
 // ReadPooledClassifier returns the settings of the full model in dir, if it is a classifier on an embedding model.

@@ -80,6 +80,7 @@ func isTemplatesDir(dir string) bool {
 func isModuleDir(dir string) bool {
 	isModuleFile := func(name string) bool { return hub.IsModuleFile(filepath.Base(dir) + "/" + name) }
 
-	hasModuleName := isModuleFile(configFile) // Any module may have a config.json, so only the directory's name decides.
+	// Any module may have a config.json, so asking about that file tests only the directory's name.
+	hasModuleName := isModuleFile(configFile)
 	return hasModuleName && checkOnlyFiles(dir, isModuleFile) == nil
 }

@@ -18,8 +18,9 @@ func OpenOn(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	return info, tensors, err
 }
 
-// openRenamed opens an adapter, and converts its module paths to Carillon's. PEFT takes the paths from the class that
-// it has wrapped, which may be the model without its head, or only the text model of a multimodal checkpoint.
+// openRenamed opens an adapter, and converts its module paths to Carillon's. PEFT's paths are relative to the model
+// class that it wrapped, so they may lack a prefix: "encoder.layer.0" in a BertModel is "bert.encoder.layer.0" here.
+// They also differ if PEFT wrapped only the text model of a multimodal checkpoint.
 func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error) {
 	info, tensors, err := Open(dir)
 	if err != nil {
@@ -83,9 +84,9 @@ func withKeys[V any](m map[string]V, rename func(string) string) map[string]V {
 	return out
 }
 
-// changesNothing reports whether an adapter's tensor has no effect: all zeros for LoRA's B, or all ones for IA3. That
-// happens in a vision tower that was trained only on texts. LoRA's A and DoRA's magnitudes always pass, because B
-// alone shows whether a module was trained.
+// changesNothing reports whether an adapter's tensor has no effect: all zeros for LoRA's B, or all ones for IA3. A
+// vision tower's tensors keep these initial values if the adapter was trained only on texts. The result is always true
+// for LoRA's A and DoRA's magnitudes, because B alone shows whether a module was trained.
 func changesNothing(t safetensors.Tensor) bool {
 	if strings.HasSuffix(t.Name, ".lora_A.weight") || strings.Contains(t.Name, ".lora_magnitude_vector") {
 		return true

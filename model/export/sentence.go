@@ -111,7 +111,7 @@ func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []s
 		tensors[i].Name = strings.Replace(t.Name, peftPrefix+a.traits.Root+".", peftPrefix, 1)
 	}
 
-	// targetOnly modifies a.LoRA or a.IA3, so stop sharing them with the caller.
+	// The call below rewrites the target modules in a.LoRA or a.IA3. Replace that pointer first, as the caller shares it.
 	if a.LoRA != nil {
 		a.LoRA = new(*a.LoRA)
 	} else {

@@ -13,17 +13,17 @@ type Settings struct {
 
 	TaskType  tasks.Task // "" if unknown
 	Labels    []string   // the names of the classes, by number
-	Threshold float64    // see job.Objective
+	Threshold float64    // a classifier's decision threshold, or 0 for the default
 	Pooling   string     // an embedding model's pooling, or "" for the base model's
 
 	Input job.InputFormat
 
-	BaseBits      int    // the base model's quantization during training, see job.Model.BaseBits
+	BaseBits      int    // the bits to which the base model was quantized in training, or 0
 	ReinitWeights bool   // the training started from random weights
 	SaveDtype     string // the type of a full model's weights
 	Mixed         bool   // trained on mixed hardware, and so not reproducible
 
-	head pooledHead // see withoutPooledHead
+	head pooledHead // the head of a classifier on an embedding model, which is saved apart from the other weights
 }
 
 // SettingsOf returns the export settings of a job. The caller must set Mixed, which only a checkpoint's manifest records.

@@ -251,8 +251,9 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	return nil
 }
 
-// parseSoftPrompt reads the adapter_config.json of a prompt or a prefix. It ignores the
-// initialization, which does not matter once there are weights. A projected prefix is read as a plain prefix.
+// parseSoftPrompt reads the adapter_config.json of a prompt or a prefix. It ignores the initialization, which does not
+// matter once there are weights. It also ignores prefix_projection, because the saved tensor is already the output of
+// the projection network.
 func parseSoftPrompt(data []byte) (info AdapterInfo, err error) {
 	var c softConfig
 	if err := json.Unmarshal(data, &c); err != nil {
@@ -301,7 +302,8 @@ func taskFromPEFT(name *string) (tasks.Task, error) {
 	return "", fmt.Errorf("task_type is %q; expected one of %s", *name, strings.Join(known, ", "))
 }
 
-// peftTasks lists the default task for each of PEFT's task types. For example, SEQ_CLS may also be a regression.
+// peftTasks lists the task that is assumed for each of PEFT's task types. One type can cover several tasks: SEQ_CLS is
+// read as classification, although PEFT also uses it for regression.
 var peftTasks = []tasks.Task{tasks.CausalLM, tasks.Seq2SeqLM, tasks.SeqCls, tasks.TokenCls, tasks.Embedding}
 
 // taskNamedInPEFT returns the task that is assumed for one of PEFT's task types, or "".

@@ -21,7 +21,7 @@ import (
 
 // Result describes an export.
 type Result struct {
-	SHA256 string              // the weights file's hash, in hex: adapter_sha256
+	SHA256 string              // hash of the exported weights, in hex; a run records it as adapter_sha256
 	Step   uint64              // steps done in the exported checkpoint
 	Newest checkpoint.Manifest // the job's newest checkpoint, which need not be the exported one
 }
@@ -29,18 +29,19 @@ type Result struct {
 // ErrBaseMoved is wrapped by FromStore's error if the base model is no longer where the spec says. Retry with a baseDir.
 var ErrBaseMoved = errors.New("the job's base model has moved")
 
-// Job selects the checkpoint to export. The ID alone is not enough, because job names can be reused and HEAD can move.
+// Job selects the checkpoint to export. The ID alone is not enough: since the caller last saw the job, another job
+// may have reused its name, or an older checkpoint may have been restored. Identity and Step detect these cases.
 type Job struct {
 	ID job.ID
 	// Identity is the expected hash of the job's settings, in hex. If it is empty, any checkpoint is accepted.
 	Identity string
 	// Step is the step that the newest checkpoint must have reached.
 	Step uint64
-	// State names the checkpoint to export. If it is empty, the newest checkpoint is exported, or the best one if
-	// checkpoint.Manifest.ExportsBest says so.
+	// State names the checkpoint to export. If it is empty, the newest checkpoint is exported. The best one is
+	// exported instead if the recipe sets load_best_model_at_end, or if the loss has become much worse since.
 	State string
 
-	// Progress is called by one goroutine at a time. It may be nil.
+	// Progress, if set, receives the name of the current stage and how far it has got. Calls never overlap.
 	Progress func(what string, done, total int)
 }
 
@@ -74,10 +75,9 @@ func (j Job) check(m checkpoint.Manifest) error {
 	return nil
 }
 
-// FromStore exports the newest checkpoint of a job to the directory out, or the best one
-// if checkpoint.Manifest.ExportsBest says so. The result is a full model or an adapter, as
-// job.Methods says. baseDir is the base model's directory, or "" to use the directory in the job's
-// spec. The error is objstore.ErrNotExist if the job has saved nothing.
+// FromStore exports the checkpoint that want selects to the directory out. The result is a full model or an adapter,
+// depending on the job's fine-tuning method. baseDir is the base model's directory, or "" to use the directory in
+// the job's spec. The error is objstore.ErrNotExist if the job has saved nothing.
 func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir string) (Result, error) {
 	if want.Progress == nil {
 		want.Progress = func(string, int, int) {}
@@ -148,7 +148,8 @@ func readTrained(ctx context.Context, store objstore.Store, m checkpoint.Manifes
 	return weights, err
 }
 
-// fromWeights exports a checkpoint.
+// fromWeights writes a checkpoint's trained weights to the directory out, as a full model or as an adapter. It
+// returns the SHA-256 of the exported weights.
 func fromWeights(m checkpoint.Manifest, weights []float32, out, baseDir string) (sum string, err error) {
 	var spec job.Spec
 	if err := json.Unmarshal(m.Spec, &spec); err != nil {
@@ -203,7 +204,8 @@ func exportFullyTrained(out, baseDir string, settings Settings, tensors []safete
 	return FullModel(out, baseDir, settings, append(tensors, buffers...))
 }
 
-// hasKeptTensors reports whether the model in dir has tensors that an export must copy. See keptTensors.
+// hasKeptTensors reports whether the model in dir has tensors that Carillon does not use but must copy into an
+// export, such as a vision tower.
 func hasKeptTensors(dir string) bool {
 	traits := model.Traits(dir)
 	files, err := safetensors.OpenDir(dir)
@@ -216,7 +218,7 @@ func hasKeptTensors(dir string) bool {
 	return keptTensors(files, traits) != nil
 }
 
-// tensorsOf splits the trainables into the tensors that the manifest lists.
+// tensorsOf splits the flat vector of trained weights into the tensors that the manifest lists, without copying.
 func tensorsOf(m checkpoint.Manifest, weights []float32) (tensors []safetensors.Tensor) {
 	for _, p := range m.Params {
 		n := safetensors.Info{Shape: p.Shape}.Size()
@@ -226,8 +228,8 @@ func tensorsOf(m checkpoint.Manifest, weights []float32) (tensors []safetensors.
 	return tensors
 }
 
-// foldScale undoes the standardization of a regression's targets in its output layer, in place. The exported model
-// then predicts in the targets' original unit.
+// foldScale rescales the output layer of a regression model, in place. The model was trained on standardized
+// targets, but the exported model has to predict in the targets' original unit.
 func foldScale(scale job.Scale, tensors []safetensors.Tensor) {
 	for _, t := range tensors {
 		methods.FoldScale(t.Name, t.Data, scale)

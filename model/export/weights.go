@@ -69,9 +69,8 @@ func WeightsFiles(dir string) ([]string, error) {
 	return files, err
 }
 
-// WeightsSHA256 returns the hash that identifies an export, adapter_sha256: the SHA-256
-// in hex of its weights file, or of all of them one after the other, in the order of
-// WeightsFiles.
+// WeightsSHA256 returns the SHA-256, in hex, of an export's weights files, concatenated in the order of WeightsFiles.
+// This hash identifies the export, and a run records it as adapter_sha256.
 func WeightsSHA256(dir string) (string, error) {
 	files, err := WeightsFiles(dir)
 	if err != nil {

@@ -31,7 +31,8 @@ type slot struct {
 // BaseName is the name of a Model without an adapter.
 const BaseName = "base"
 
-// OpenBase loads the model in dir. bits quantizes its weights, as model.Options.Bits does.
+// OpenBase loads the model in dir. If bits is 8 or 4, the weights of the blocks' linear layers are quantized to that
+// many bits. If it is 0, nothing is quantized.
 func OpenBase(be *backend.Backend, dir string, bits int) (b *Base, err error) {
 	b = &Base{dir: dir, slots: map[string]*slot{}, chats: map[job.InputFormat]*chat.Template{}}
 	if b.model, err = model.Load(be, dir, model.Options{Bits: bits}); err != nil {

@@ -18,7 +18,7 @@ func (a *Model) CountEndings(ctx context.Context, conversations []chat.Conversat
 	}
 	stops := template.StopTokens()
 
-	const maskHistory = true // Only the last answer counts as trained.
+	const maskHistory = true // Mark only the last answer's tokens as trained, so that endOfAnswer skips earlier ones.
 
 	var prompts []prompt
 	for _, x := range conversations {

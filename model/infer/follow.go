@@ -110,8 +110,8 @@ func (f *follower) choose(logits []float32, bestLogit float32) (token int32, ok 
 // These are the scores of follower.match.
 const (
 	mismatch     = 0
-	visibleMatch = 1 // the texts match only after the function visible has cleaned them
-	exactMatch   = 2 // the number of matching bytes is added, so that a longer token wins
+	visibleMatch = 1 // the texts match only if white space, broken characters and reasoning tags are ignored
+	exactMatch   = 2 // the texts match byte for byte; the matched length is added, so that a longer token wins
 )
 
 // match scores how well a token continues the text. Higher is better.

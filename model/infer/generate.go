@@ -45,7 +45,8 @@ type GenerationConfig struct {
 	// set, the calls remain in the answer's text. Otherwise a conversation with tools is an error.
 	KeepUnparsedCalls bool
 
-	choose func(prompt int, logits []float32) int32 // see decoding.Config.Choose
+	// choose, if set, replaces sampling: it picks the next token for the prompt with the given index.
+	choose func(prompt int, logits []float32) int32
 }
 
 // Answer is a generated text.
@@ -95,7 +96,7 @@ func (a *Model) prompt(text string) prompt {
 	const marker = -1
 	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
 
-	// A text that a chat template has rendered already starts with the special tokens.
+	// A text that came from a chat template may already start with the special tokens. Do not add them twice.
 	hasFront := front <= len(tokens) && slices.Equal(tokens[:front], withSpecial[:front])
 	if hasFront {
 		return prompt{tokens: tokens, stops: a.stopTokens()}
@@ -161,8 +162,8 @@ func (a *Model) generateTokens(prompts [][]int32, c decoding.Config) ([][]int32,
 	return [][]int32{added}, err
 }
 
-// yield returns a decoding.Config.Yield that lets other requests run. They may load a different adapter into the
-// shared session, so the function then restores this model's adapter.
+// yield returns a callback with which a long computation pauses to let other requests run. They may load a different
+// adapter into the shared session, so the callback restores this model's adapter before it returns.
 func (a *Model) yield(ctx context.Context) func() error {
 	return func() error {
 		if err := timeslice.Yield(ctx); err != nil {

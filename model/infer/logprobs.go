@@ -46,7 +46,7 @@ func (a *Model) logprobOf(token int32, logits []float32, top int) Logprob {
 }
 
 // tokenText returns a token's text as it appears in the middle of a text. Decoded alone, a SentencePiece token
-// would lose its leading space.
+// would lose its leading space. To detect that, tokenText decodes two copies and looks for a space between them.
 func (a *Model) tokenText(id int32) string {
 	alone := a.tok.Decode([]int32{id})
 	twice := a.tok.Decode([]int32{id, id})

@@ -10,7 +10,7 @@ import (
 )
 
 // Model is a base model with or without an adapter, ready for inference. Models that share a Base must not be used
-// concurrently, except that one may run while another yields (package timeslice).
+// concurrently. They can take turns, however: one may run while another is paused in timeslice.Yield.
 type Model struct {
 	*Base
 	name       string // the adapter's name, for messages
@@ -57,7 +57,7 @@ func (a *Model) Session() (*model.Session, error) {
 	return slot.session, nil
 }
 
-// Task returns the model's task: a task_type of a recipe.
+// Task returns the model's task, which a recipe calls task_type.
 func (a *Model) Task() tasks.Task { return a.session().Task() }
 
 // Labels returns the names of a classifier's classes, by number.

@@ -211,7 +211,8 @@ func (b *Base) openChat(format job.InputFormat) (t *chat.Template, err error) {
 		return nil, fmt.Errorf("%s %w: specify one, such as chatml or a file that ends in .jinja", b.dir, ErrNoTemplate)
 	}
 
-	// Leave this pointer out of the cache key, because it changes whenever an adapter is reloaded.
+	// The format is the cache key, but its Dataset pointer changes whenever an adapter is reloaded. Clear it, or each
+	// reload would add another copy of the template to the cache.
 	format.Dataset = nil
 	if b.chats[format] == nil {
 		b.chats[format], err = chat.OpenFormat(format, b.tok)
