@@ -48,7 +48,8 @@ func MergeHeads(x *Node) *Node {
 // The last keys are those of the new tokens. A distance is 0 for a token's own key, and negative for earlier keys.
 func Distances(p Params, t, n int) *Node {
 	if c := p.b.cache; c.stepping() {
-		// In a generation step the new token's key is at c.Slot, and the slots after it are empty.
+		// In a generation step the keys come from the KV cache. The new token's key is not the last one: it is at
+		// index c.Slot of the cache, and the slots after it are empty. Any other keys (n-slots) precede the cache.
 		b := c.Slot.Shape().Dim(0)
 		slots := c.SelfAttention[0].Shape().Dim(2)
 		ownKey := Reshape(AddScalar(c.Slot, int32(n-slots)), b, 1, 1)
@@ -84,8 +85,7 @@ func hideUnless(visible *Node, prefixLen int) *Node {
 }
 
 // causalMask returns the bias [B, 1, t, n] that Attention adds to the scores of t tokens and n keys:
-// it hides later keys, padding, and the other segments of a packed row. The first n-t keys
-// come from prefix tuning.
+// it hides later keys, padding, and the other examples in a packed row. The first n-t keys come from prefix tuning.
 func causalMask(p Params, s Sequence, t, n, window int) *Node {
 	later := HideLater(Distances(p, t, n), window)
 	if s.Mask == nil {
@@ -109,8 +109,8 @@ func PaddingMask(s Sequence, prefixLen int) *Node {
 // v [B, KV, S, hd] and bias [B or 1, H or 1, T or 1, S] (Vaswani et al., 2017,
 // https://arxiv.org/abs/1706.03762). With fewer key heads than query heads, H/KV
 // neighbouring query heads share one (grouped-query attention: Ainslie et al., 2023,
-// https://arxiv.org/abs/2305.13245). These query heads form an axis of one matmul, so no key or value
-// is copied.
+// https://arxiv.org/abs/2305.13245). The query heads of a group are multiplied with their shared key head in a
+// single matmul, so the keys and values need not be repeated.
 func Attention(q, k, v, bias *Node, scale float64) *Node {
 	return Scores{Scale: scale}.attention(q, k, v, bias)
 }

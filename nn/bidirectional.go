@@ -6,8 +6,8 @@ import (
 	"carillon/internal/strictmath"
 )
 
-// BidirectionalAttention is an encoder's self-attention [B, H, T, hd] for q [B, H, T, hd], and the k and v [B, KV, T, hd] of the
-// same tokens.
+// BidirectionalAttention computes an encoder's self-attention, in which a token also sees later tokens. The result
+// and q are [B, H, T, hd], and k and v are [B, KV, T, hd].
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	t := q.Shape().Dim(2)
 	bias := PaddingMask(s, 0)
@@ -68,7 +68,8 @@ type RelativeBias struct {
 	Bidirectional        bool // half of the buckets are for later keys
 }
 
-// Of returns the bias [B, H, t, n] for Distances [B, t, n], from a table [Buckets, H].
+// Of looks up the bias [B, H, t, n] in the learned table [Buckets, H]. distances [B, t, n] holds each key's position
+// minus each query's position.
 func (r RelativeBias) Of(table, distances *Node) *Node {
 	n := distances.Shape().Dim(2)
 	rows := make([]int32, 2*n-1) // rows[i] is the bucket of the distance i+1-n

@@ -16,8 +16,9 @@ func (s Sequence) isLong() bool { return s.Tokens.Shape().Dim(1) > job.MaxDenseA
 // blockSize returns the number of queries in a block, for a row of t tokens. Changing it changes the rounding, and
 // so the trained weights.
 //
-// The blocks are unrolled, because a GPU waits for the host in each iteration of a loop. Each block therefore adds
-// compile time, and 16 blocks are a good compromise. The upper limit keeps the memory of very long rows linear in t.
+// The loop over the blocks is unrolled in the graph, because a GPU waits for the host in each iteration of a real
+// loop. More blocks therefore take longer to compile, while fewer need more memory; 16 is a good compromise. The
+// upper limit on a block's size keeps the memory of very long rows linear in t.
 func blockSize(t int) int {
 	const (
 		blocks   = 16
@@ -36,10 +37,13 @@ func blockSize(t int) int {
 // t the query, s the key, and d the head's width.
 type blockwise struct {
 	Scores
-	causal   bool
-	size     int   // number of queries in a block
-	prefix   int   // number of keys that prefix tuning has put before the tokens' keys
-	segments *Node // float32 [B, prefix+T]; a token attends only to its own segment, and to the prefix
+	causal bool
+	size   int // number of queries in a block
+	prefix int // number of keys that prefix tuning has put before the tokens' keys
+
+	// segments (float32 [B, prefix+T]) holds the number of the example that each token of a row belongs to. A token
+	// attends only to tokens with the same number, and to the prefix.
+	segments *Node
 }
 
 // These constants name the values of newBlockwise's causal argument.
@@ -53,10 +57,12 @@ func newBlockwise(s Sequence, k *Node, sc Scores, causal bool) blockwise {
 	t := s.Mask.Shape().Dim(1)
 	prefix := k.Shape().Dim(2) - t
 
-	// Padding is a segment too, so every query sees at least its own key.
+	// Padding has the number 0 in the mask, and is treated as a segment of its own. That way even a padding token
+	// sees at least one key: its own.
 	segments := s.Mask
 	if !s.Packed {
-		segments = MinScalar(segments, int32(1)) // The two texts of a pair see each other.
+		// The mask numbers the two texts of a pair 1 and 2. They must see each other, so put both in segment 1.
+		segments = MinScalar(segments, int32(1))
 	}
 	segments = ConvertDType(PadZeros(segments, 1, prefix, 0), dtypes.Float32)
 
@@ -230,10 +236,10 @@ func (b *attentionBlock) waitFor(results ...*Node) {
 	b.zero = SchedulingBarrier(ScalarZero(results[0].Graph(), dtypes.Float32), results...)
 }
 
-// inTurn returns x + 0, where the zero depends on the results that were passed to waitFor.
+// inTurn returns x + 0. The zero comes from waitFor, so nothing that uses the sum can run before this block's turn.
 func (b *attentionBlock) inTurn(x *Node) *Node { return Add(x, b.zero) }
 
-// queryRows returns the block's rows of x [..., T, n].
+// queryRows returns the rows of x [..., T, n] that belong to the block's queries.
 func (b *attentionBlock) queryRows(x *Node) *Node {
 	return b.inTurn(SliceAxis(x, -2, AxisRange(b.queries.from, b.queries.to)))
 }
@@ -244,7 +250,7 @@ func (b *attentionBlock) forEachKey(x *Node) *Node {
 	return ExpandDims(SliceAxis(Squeeze(x, -1), -1, AxisRange(b.queries.from, b.queries.to)), 2)
 }
 
-// keyRows returns the block's rows of x [B, KV, prefix+T, hd].
+// keyRows returns the rows of x [B, KV, prefix+T, hd] that belong to the block's keys.
 func (b *attentionBlock) keyRows(x *Node) *Node {
 	return b.inTurn(SliceAxis(x, 2, AxisRange(b.keys.from, b.keys.to)))
 }

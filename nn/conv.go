@@ -17,7 +17,8 @@ func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Nod
 		padded = Concatenate([]*Node{cache.Recurrent[convInputs], x}, 1)
 		cache.Recurrent[convInputs] = SliceAxis(padded, 1, AxisRange(1))
 	case cache != nil:
-		// Prefill saves the inputs of each prompt's last tokens. Prompts are padded on the right.
+		// This is the prefill. The first generation step will need the inputs of each prompt's last kernelSize-1
+		// tokens, so save them. Prompts are padded on the right, so these tokens are at a different place in each row.
 		var last []*Node
 		for i := 1; i < kernelSize; i++ {
 			last = append(last, PickRows(padded, AddScalar(LastTokens(s.Mask), int32(i))))
@@ -26,6 +27,8 @@ func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Nod
 	}
 
 	y := MulVector(x, weights[kernelSize-1])
+	// Add the term of each earlier token. A term is dropped if that token's number in the mask differs from the
+	// current token's, because it is then padding or part of another example.
 	for i := range kernelSize - 1 {
 		earlier := SliceAxis(padded, 1, AxisRange(i, i+t))
 		if s.Mask != nil {

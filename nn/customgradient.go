@@ -38,7 +38,8 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 	for i := range y {
 		outputs[i] = IdentityWithCustomGradient(y[i], func(_, v *Node) *Node {
 			if used {
-				// Another call of Gradient has begun, so forget the gradients of the previous one.
+				// An input has already consumed dy, so this gradient belongs to a new backward pass over the same
+				// graph. Forget the gradients of the previous pass.
 				dy = make([]*Node, len(y))
 				used = false
 			}
@@ -93,7 +94,7 @@ func unbind(x *Node) []*Node {
 }
 
 // SplitLast cuts the last axis of x into parts of these sizes, like torch.split. Its gradient is written by hand,
-// for the same reason as in unbind.
+// because autodiff would add up one full-size tensor of mostly zeros for each part.
 func SplitLast(x *Node, sizes ...int) []*Node {
 	forward := func(x *Node) (parts []*Node) {
 		from := 0

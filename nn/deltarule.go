@@ -6,15 +6,16 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// DeltaRule holds the inputs of the gated delta rule (Yang et al., 2025, https://arxiv.org/abs/2412.06464, section 3). Each
-// head has a state S [dk, dv], which is zero where a segment begins. For each token:
+// DeltaRule holds the inputs of the gated delta rule, a form of linear attention (Yang et al., 2025,
+// https://arxiv.org/abs/2412.06464, section 3). Each head has a state S [dk, dv], which is zero where a segment
+// begins. A segment is one example of a packed row, or else the whole row. For each token:
 //
 //	S ← exp(Decay)·S,   S ← S + Beta·k(v − Sᵀk)ᵀ,   output = Sᵀq
 //
 // Its matmuls stay in float32 even with bf16, as in transformers.
 type DeltaRule struct {
-	Q, K, V     *Node // [B, H, T, dk], and V [B, H, T, dv]
-	Decay, Beta *Node // [B, H, T, 1]; Decay is at most 0
+	Q, K, V     *Node // the queries and keys [B, H, T, dk], and the values [B, H, T, dv]
+	Decay, Beta *Node // [B, H, T, 1]: the logarithm of the forget gate (at most 0), and the writing strength
 }
 
 // Apply returns the outputs [B, H, T, dv]. Padding leaves the state unchanged. During generation, the block must
@@ -85,8 +86,9 @@ func chunkSize(t int) int {
 	return size
 }
 
-// chunked applies the rule to inputs [H, N, C, n] that are cut into N chunks of C tokens, with their segments [H, N, C, 1].
-// It also returns the last state [H, dk, dv]. Only two matmuls of each chunk depend on the previous chunk.
+// chunked applies the rule to inputs [H, N, C, n] that are cut into N chunks of C tokens. Here H counts the heads of
+// all rows. segments [H, N, C, 1] holds each token's segment number. chunked returns the outputs and the final state
+// [H, dk, dv]. All chunks are computed in parallel, except for two matmuls each that need the previous chunk's state.
 func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	g := r.Q.Graph()
 	h := r.Q.Shape().Dim(0)
@@ -108,7 +110,9 @@ func (r DeltaRule) chunked(segments *Node) (y, state *Node) {
 	sinceStart := masked(continues, Exp(total))
 	untilEnd := Reshape(last(between), h, n, c, 1)
 
-	// Solve the recurrence within all chunks at once. For an incoming state S, a chunk writes the values u − w·S.
+	// Each token adds k·valueᵀ to the state, where value = Beta·(v − Sᵀk) depends on the values of the tokens before it.
+	// Within a chunk, this is a triangular system of equations. Solve it for all chunks at once, leaving the state S
+	// at the chunk's start unknown: the chunk's values are then u − w·S.
 	scores := func(x *Node) *Node { return Mul(einsum32(x, r.K, "hnik", "hnjk", "hnij"), between) }
 	inverse := invertUnitLower(scores(Mul(r.K, r.Beta)))
 	u := unbind(matmul32(inverse, Mul(r.V, r.Beta)))

@@ -8,18 +8,20 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// Dropout sets elements of x to zero with probability rate and scales the others by
-// 1/(1-rate), if the program's dropout is on (Srivastava et al., 2014,
-// https://jmlr.org/papers/v15/srivastava14a.html). Element i of the model's n-th dropout
-// (from 0, in building order) is kept if key.Uint32(n<<32|i) >= rate·2^32, where key is
-// an input of the program.
+// Dropout sets elements of x to zero with probability rate, and scales the others by 1/(1-rate) (Srivastava et al.,
+// 2014, https://jmlr.org/papers/v15/srivastava14a.html).
+//
+// The compiled program takes a random key as an input, with a flag that turns dropout on or off. The model's dropout
+// layers are numbered from 0, in the order in which they are built. Layer n keeps element i if
+// key.Uint32(n<<32|i) >= rate·2^32.
 func (p Params) Dropout(x *Node, rate float64) *Node {
 	inOtherUnit := p.b.unit != nil && !p.b.unit.active
 	if rate <= 0 || p.b.dropout == nil || inOtherUnit {
 		return x
 	}
 
-	// A unit counts its dropouts from 0, so add the number of dropouts in the units before it.
+	// site is this dropout layer's number in the whole model. If only one unit is being built, p.b.dropouts counts
+	// only that unit's layers, so add the number of dropout layers in the units before it.
 	site := constUint32(p.b.graph, p.b.dropouts)
 	if u := p.b.unit; u != nil {
 		site = Add(site, element(u.Number, 1))

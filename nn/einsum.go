@@ -7,7 +7,8 @@ import (
 	. "github.com/gomlx/gomlx/core/graph"
 )
 
-// bf16Alias is the alias of a node that marks graphs with bfloat16 matmuls.
+// bf16Alias is the name of a dummy node that UseBF16 adds to a graph. The matmul functions receive only nodes, and no
+// Params, so they look for this node to learn whether to use bfloat16.
 const bf16Alias = "/products of bfloat16"
 
 // UseBF16 rounds the operands of all later matmuls in the graph to bfloat16, also

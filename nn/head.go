@@ -51,7 +51,7 @@ func (h Head) hasClassSuffix(suffix string) bool {
 // classifies reports whether the model has a classifier's head.
 func (h Head) classifies() bool { return h.HeadTask() != "" }
 
-// problemFits reports whether a task supports this combination of problem_type and number of labels.
+// problemFits reports whether Carillon has a task for this head's combination of problem_type and number of labels.
 func (h Head) problemFits() bool {
 	if h.hasClassSuffix(ForTokens) {
 		// A token classifier has no problem_type.

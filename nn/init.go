@@ -55,8 +55,8 @@ func TruncatedNormal(std float64) Init {
 	}
 }
 
-// approxNormal returns a number with standard deviation 1: the sum of twelve uniform
-// numbers minus 6. It uses no function whose bits differ between machines.
+// approxNormal returns the i-th of a series of roughly standard normal numbers: the sum of twelve uniform numbers,
+// minus 6. An exact method would need functions such as the logarithm, which round differently on different machines.
 func approxNormal(key rng.Key, i uint64) float64 {
 	sum := -6.0
 	for j := range uint64(12) {

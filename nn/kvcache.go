@@ -10,8 +10,8 @@ import (
 // KVCache holds a block's keys and values of earlier tokens during generation, so that no token
 // is computed twice.
 type KVCache struct {
-	// Slot (int32 [B]) is the index in SelfAttention of each row's new token. It is nil during
-	// prefill, when the block sets SelfAttention and CrossAttention.
+	// Slot (int32 [B]) is the position in the cache at which each row's new token is stored. It is nil during prefill,
+	// when the block fills SelfAttention and CrossAttention from the whole prompt.
 	Slot *Node
 	// SelfAttention holds two tensors [B, KV, slots, hd]: the keys and the values. It does not include the keys and
 	// values of prefix tuning.

@@ -8,7 +8,7 @@ type Linear struct {
 	W       *Node // [In, Out] if InOut, else [Out, In]
 	Bias    *Node // [Out] or nil
 	In, Out int
-	InOut   bool // the layout of GPT-2's Conv1D
+	InOut   bool // whether W is stored transposed, as in GPT-2's Conv1D
 	Role    Role
 	Name    string // the name of parameter W
 }

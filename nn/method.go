@@ -82,8 +82,8 @@ type VirtualTokens interface{ NumVirtualTokens() int }
 // Residuals is a method that changes a sublayer's contribution to the residual stream
 // (bottleneck adapters).
 type Residuals interface {
-	// Residual returns the new residual stream; r.X + r.A [B, T, d] is the stream without
-	// the method. p is the module of the method's parameters.
+	// Residual returns the new residual stream; r.X + r.A [B, T, d] is the stream without the method. p is the module
+	// under which the method adds its parameters.
 	Residual(p Params, r Residual) *Node
 }
 
@@ -94,7 +94,7 @@ type Sequence struct {
 	Positions *Node // int32 [B, T]
 
 	// Mask (int32 [B, T]) is 0 for padding and positive for tokens. In a packed row or a pair of texts, it holds
-	// the number of the token's segment, from 1. It is nil in a generation step.
+	// the number of the example or text that the token belongs to (its segment), from 1. It is nil in a generation step.
 	Mask *Node
 
 	Packed   bool  // whether a row holds several examples that do not attend to each other
@@ -111,8 +111,8 @@ type Residual struct {
 	Norm        func(*Node) *Node // the norm after the sum; nil in models with norms before the sublayers
 }
 
-// EmbeddingOf returns the embeddings [B, T, d] of ids (int32 [B, T]) from table [V, d] at
-// p, which the method may change.
+// EmbeddingOf looks up ids (int32 [B, T]) in the table [V, d] of module p, and returns the embeddings [B, T, d]. They
+// include any change that the fine-tuning method makes.
 func EmbeddingOf(p Params, table, ids *Node) *Node {
 	p.b.modules = append(p.b.modules, p.path)
 	if m, ok := p.b.method.(Embeddings); ok {
@@ -158,13 +158,14 @@ func AddResidual(p Params, r Residual) *Node {
 
 // materialize returns x, and forces XLA to compute x and its gradient only once, and to store them in memory.
 //
-// XLA on the CPU recomputes sums and products of tensors for each operation that reads
-// them. The residual stream is such a sum, and each block reads it several times: block n
-// would add up the outputs of all blocks before it, and the backward pass would repeat
-// their norms. The work would grow with the square of the depth (a quarter of a step of
-// BERT base). XLA computes expensive operations such as divisions only once. So x is
-// divided by a 1 that XLA cannot recognise as constant, which changes no bit. Without a
-// backward pass this is not worth it.
+// On the CPU, XLA does not store cheap results such as sums, but recomputes them for each operation that reads them.
+// The residual stream is such a sum, and each block reads it several times. Block n would thus add up the outputs of
+// all blocks before it, and the backward pass would repeat their norms. This work grows with the square of the depth,
+// and would take a quarter of a step for BERT base.
+//
+// XLA does store the results of expensive operations, such as divisions. So x is divided by 1, which changes no bit.
+// The 1 is computed from the program's dropout input, so that XLA cannot optimize the division away. A graph without
+// that input is not used for training, and is left alone: the division only pays off with a backward pass.
 func materialize(p Params, x *Node) *Node {
 	if p.b.dropout == nil {
 		return x

@@ -18,7 +18,7 @@ type Decl struct {
 	Decay        bool         // whether weight decay applies
 	Matrix       bool         // whether only matmuls and lookups read the parameter, so that it can be stored as bfloat16
 	Buffer       bool         // whether this is a buffer, which no method trains
-	PerToken     bool         // whether this is a table that is read with Params.TokenRows
+	PerToken     bool         // whether this is a large embedding table, of which a program may get only the batch's rows
 	Role         Role         // role of the parameter's module
 	Unit         Unit         // the first unit that uses the parameter; valid only if the whole graph is built
 	InBlock      bool         // whether this is the weight of a linear layer in a block, which can be quantized
@@ -49,8 +49,8 @@ type builder struct {
 	nodes    map[string]*Node
 	modules  []string // paths of the linear layers and embeddings so far
 	dropout  *Node    // uint32 [3]: two words of an rng.Key, then 1 or 0 for dropout on or off; may be nil
-	dropouts uint32   // number of dropout sites so far
-	one      *Node    // the divisor that materialize uses; nil until it is needed
+	dropouts uint32   // number of dropout layers so far
+	one      *Node    // a 1 computed at run time; materialize divides by it to make XLA store a tensor
 	cache    *KVCache // set for text generation
 	flash    flashState
 
@@ -59,7 +59,7 @@ type builder struct {
 	at     Unit              // the current unit, if the whole graph is built
 	users  map[string][]Unit // the units that use a parameter, by its name
 	layer  int               // index of the current block in the full model
-	added  []*Node           // the keys and values that the method adds in the current block
+	added  []*Node           // the keys and the values that prefix tuning adds to the current block, or nil
 }
 
 // NewParams returns the Params of a graph's root module. source is called once for each parameter, and returns the

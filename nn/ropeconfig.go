@@ -88,7 +88,8 @@ func (r RopeConfig) linear(rotary *Rotary) error {
 }
 
 // proportional is p-RoPE (Barbero et al., 2025, https://arxiv.org/abs/2410.06205). The frequencies are computed for
-// the whole head. The highest partial_rotary_factor of them are kept, and the others are set to zero.
+// the whole head, but only the highest ones are kept, and the others are set to zero. partial_rotary_factor is the
+// fraction to keep.
 func (r RopeConfig) proportional(rotary *Rotary) error {
 	clear(rotary.Frequencies[int(float64(len(rotary.Frequencies))*r.PartialRotaryFactor):])
 	return r.linear(rotary)
@@ -98,7 +99,7 @@ func (r RopeConfig) proportional(rotary *Rotary) error {
 func (r RopeConfig) blend(frequency, kept float64) float64 {
 	kept = min(max(kept, 0), 1)
 
-	// The conversion prevents a fused multiply-add.
+	// The conversion prevents a fused multiply-add, with which some processors would round differently.
 	return float64(kept*frequency) + (1-kept)*frequency/r.Factor
 }
 
@@ -118,7 +119,8 @@ func (r RopeConfig) llama3(rotary *Rotary) error {
 	return nil
 }
 
-// yarn is YaRN (Peng et al., 2023, https://arxiv.org/abs/2309.00071, section 3), with the ramp of transformers.
+// yarn is YaRN (Peng et al., 2023, https://arxiv.org/abs/2309.00071, section 3). It keeps the high frequencies, and
+// divides the low ones by the scaling factor. In between it interpolates by the frequency's index, as transformers does.
 func (r RopeConfig) yarn(rotary *Rotary) error {
 	fast := cmp.Or(r.BetaFast, 32)
 	slow := cmp.Or(r.BetaSlow, 1)
@@ -127,7 +129,8 @@ func (r RopeConfig) yarn(rotary *Rotary) error {
 		return fmt.Errorf("rope_type yarn has beta_slow %v and beta_fast %v; expected 0 < slow ≤ fast", slow, fast)
 	}
 
-	// pairWith returns the index of the pair that makes this many rotations within the original context.
+	// pairWith returns the fractional index of the pair of dimensions that makes the given number of full rotations
+	// within the original context.
 	pairWith := func(waves float64) float64 {
 		return float64(pairs) * strictmath.Log(r.OriginalMaxPositionEmbeddings/(2*math.Pi*waves)) / strictmath.Log(r.RopeTheta)
 	}

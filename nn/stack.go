@@ -60,7 +60,8 @@ func (p Params) addedKeysValues(s Layers, layer int, prefixes *Node) []*Node {
 	return unbind(Reshape(rows, 1, 2, -1, s.KVHeads, s.HeadDim))
 }
 
-// OfLayer returns all[layer] for a shared input that has an element for each block of the stack.
+// OfLayer returns all[layer], for a tensor that is passed to every block of a stack and holds one element for each.
+// The index is not compiled in as a constant, so the blocks can still share one program.
 func (p Params) OfLayer(layer int, all *Node) *Node {
 	at := p.layerNode(layer)
 	dims := all.Shape().Dimensions

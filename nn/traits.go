@@ -11,7 +11,7 @@ import (
 // Traits holds the sizes, capabilities and tensor names of a model. Each family's Model embeds it.
 type Traits struct {
 	Context      int   // longest sequence, in tokens
-	Depth, Heads int   // number of layers, including a decoder's, and attention heads per layer
+	Depth, Heads int   // the number of layers (encoder and decoder together), and of attention heads per layer
 	EncoderDepth int   // layers of the encoder, if there is a decoder too
 	KVHeads      int   // key-value heads in the first layer; 0 means the same as Heads
 	Causal       bool  // a token attends only to those before it, so that the model can continue a text
@@ -33,7 +33,7 @@ type Traits struct {
 	Names
 }
 
-// NoCacheInTransformers is a value for Traits.NoPrefix.
+// NoCacheInTransformers is a common reason why a model does not support prefix tuning, for Traits.NoPrefix.
 const NoCacheInTransformers = "transformers gives its attention no KV cache, so PEFT could not run the result"
 
 // Describe returns the traits.
@@ -64,10 +64,10 @@ type Tokens struct {
 	Vocab, Width         int     // the table is [Vocab, Width]
 	Std                  float64 // standard deviation of the initial values
 	Tied                 bool    // the head uses the table, and has no weight of its own
-	MayUntie             bool    // whether a different head in the files overrides Tied, as in transformers 5
+	MayUntie             bool    // whether to ignore Tied if the stored head differs from the table, as transformers 5 does
 	EmbedScale           float64 // the factor of the embeddings; 0: none
 	HeadScale            float64 // the factor of the head's input; 0: none
-	LogitScale, LogitCap float64 // the factor of the logits, and the limit for soft capping them afterwards; 0: none
+	LogitScale, LogitCap float64 // the logits are multiplied by LogitScale, and then soft-capped at LogitCap; 0: none
 }
 
 // Embed returns the token embeddings [B, T, d] of ids (int32 [B, T]).
@@ -123,8 +123,12 @@ func (t Tokens) weight(p Params, module, owner string) *Node {
 
 // Names maps the tensor names in a family's files to parameter names.
 type Names struct {
-	Root   string            // module of the model without its head
-	Below  []string          // submodules of Root; files without a head omit Root, so their names begin with these
+	// Root is the module that holds the model without its head, such as "bert".
+	Root string
+	// Below lists the submodules of Root, such as "encoder". A model that was saved without a head omits Root from
+	// its tensor names, so Root is prepended to any name that begins with one of these.
+	Below []string
+
 	Copies map[string]string // maps the name of a duplicate tensor to the parameter that it duplicates
 	Unused []UnusedTensors
 

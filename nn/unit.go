@@ -17,12 +17,13 @@ type Unit struct{ Stack, Layer int }
 // with one stack, Unit{0, Between} thus holds the embeddings, and Unit{1, Between} holds the head.
 const Between = -1
 
-// UnitBuilder builds one unit of a model's graph. The code of all earlier units runs too, but gets zeros in place
-// of parameters. The unit must not use any node that depends on those zeros.
+// UnitBuilder builds one unit of a model's graph. A model is a single Go function, so the only way to reach a unit
+// is to run the code before it. That code gets zeros in place of parameters, and the unit must not use any node that
+// depends on those zeros.
 type UnitBuilder struct {
 	Unit
 	First  int     // index of the first stack that the code builds; not 0 if it starts in the middle of the model
-	In     []*Node // for a block: x and its stack's shared inputs; for other units: the previous stack's outputs
+	In     []*Node // for a block: the hidden states and its stack's shared inputs; otherwise the previous stack's outputs
 	Number *Node   // uint32 [2]: the block's index in its stack, and the number of dropouts before the unit
 
 	// Keep is set for a forward program that saves its expensive results, such as the outputs of linear layers.
@@ -84,7 +85,7 @@ func (u *UnitBuilder) enterStack(p Params, s Layers, block func(int, []*Node) *N
 		return u.In[0]
 	}
 
-	// The unit comes later, and will not use this placeholder.
+	// The unit comes later, so skip this stack. Its input has the right shape to serve as a placeholder for its output.
 	return in[0]
 }
 
