@@ -66,7 +66,8 @@ func negativeLogLikelihood(logits, class *Node) (nll, labeled *Node) {
 	return Sub(lse, picked), labeled
 }
 
-// LogLikelihood returns the LogProbabilities of logits [..., C] at each class (int32 [...]), or 0 for IgnoreIndex.
+// LogLikelihood returns the log-probability that logits [..., C] give to each class (int32 [...]). It is 0 where the
+// class is IgnoreIndex.
 func LogLikelihood(logits, class *Node) *Node {
 	nll, labeled := negativeLogLikelihood(logits, class)
 	return Where(labeled, Neg(nll), ZerosLike(nll))

@@ -100,8 +100,10 @@ func inBatchNegatives(o job.Objective, groups []Group) (s Sums) {
 
 // relevances labels every document of the batch for every anchor, as [anchors][documents].
 //
-// It masks false negatives. Two groups are related if they share the anchor text or the class, so a group is also
-// related to itself. A document is a false negative if its text equals the anchor or a positive of a related group.
+// Another group's document may happen to be a correct match for an anchor, and must not be trained as a negative.
+// Such false negatives are labeled as masked. Two groups are related if they share the anchor text or the class, so a
+// group is also related to itself. A document is a false negative if its text equals the anchor or a positive of a
+// related group.
 func relevances(groups []Group) [][]relevance {
 	// Number the texts from 1, so that equal texts have the same number.
 	numbers := map[string]int{}
@@ -134,7 +136,8 @@ func relevances(groups []Group) [][]relevance {
 			}
 		}
 
-		// Label each document by its text, except for the positives of the current group.
+		// Give each document the label of its text: masked or negative. The loop above has masked the current group's
+		// own positives too, so label those as positive here.
 		for k, g := range groups {
 			for row := 1; row < len(g.Rows); row++ {
 				label := byText[texts[k][row]]
@@ -148,8 +151,9 @@ func relevances(groups []Group) [][]relevance {
 	return all
 }
 
-// squaredCosineError is (cos(a, b) − b's target)² (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084,
-// section 3; CosineSimilarityLoss in sentence-transformers).
+// squaredCosineError is the squared difference between the cosine similarity of a group's two texts and the target
+// score, which the second row holds (Reimers and Gurevych, 2019, https://arxiv.org/abs/1908.10084, section 3;
+// CosineSimilarityLoss in sentence-transformers).
 func squaredCosineError(_ job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
 		a := g.Rows[0]

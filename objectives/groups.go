@@ -12,7 +12,7 @@ import (
 // Group holds the rows of one example that a loss compares, after the forward pass.
 type Group struct {
 	Rows  []Row
-	Class int32 // the example's class, or 0 for none; see shard.Group
+	Class int32 // examples of the same class are not used as negatives for each other; 0: no class
 }
 
 // Row is a row of a group, with what the model has computed for it.
@@ -36,7 +36,7 @@ type Row struct {
 // Sums are a loss and its metrics, each summed over groups.
 type Sums struct {
 	Loss    float64
-	Divisor int       // the gradient's denominator: the number of groups or of sampled tokens
+	Divisor int       // what the summed gradient is divided by: the number of groups, or of sampled tokens for GRPO
 	Metrics []float64 // in the order of job.Objective.StepMetrics
 }
 

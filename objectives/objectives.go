@@ -20,7 +20,7 @@ import (
 //	TokenClasses                            [B, T, classes]  [B, T] classes
 //	OneClass                                [B, classes]     [B] classes
 //	ClassSet                                [B, classes]     [B, classes] 0 or 1
-//	Number                                  [B, 1]           [B] the bits of a standardized float32
+//	Number                                  [B, 1]           [B] a standardized float32, bit-cast to int32
 //
 // With a large vocabulary the loss is computed in chunks: B is then 1, and T a range of the batch's tokens.
 type Inputs struct {

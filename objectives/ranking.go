@@ -30,7 +30,8 @@ func ranking(groups []Group, lossType string) (s Sums) {
 		loss, slopes, hit := softmaxLoss(scores, labels)
 		n := float64(len(g.Rows))
 		if lossType != job.SoftmaxLoss {
-			// Replace the loss by the binary cross-entropy, −ln σ(score) + (1 − target)·score, and keep only hit.
+			// Replace the softmax loss and its derivatives by those of the binary cross-entropy, which is
+			// −ln σ(score) + (1 − target)·score. The metric hit (whether a positive ranks first) applies to both losses.
 			loss = 0
 			for i, r := range g.Rows {
 				positiveLoss, slope := logistic(scores[i])

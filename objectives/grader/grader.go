@@ -57,7 +57,8 @@ var (
 
 	// checks are the built-in graders that need no reference.
 	checks = map[string]func(Answer) bool{
-		"regex": func(Answer) bool { return true }, // Set.scores gives 0 if the pattern does not match.
+		// Every grader scores 0 if its pattern does not match (Set.scores), so regex has nothing more to check.
+		"regex": func(Answer) bool { return true },
 		"ended": func(a Answer) bool { return a.Ended },
 		"json": func(a Answer) bool {
 			return json.Valid([]byte(a.Completion)) && strings.IndexAny(strings.TrimSpace(a.Completion), "{[") == 0

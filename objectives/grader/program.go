@@ -102,7 +102,8 @@ func run(program string, answers []Answer, yield func() error) ([]float64, error
 		return nil, err
 	}
 
-	// The interpreter is called directly, because the directory may not allow executing files.
+	// Run the interpreter named in the #! line instead of the script itself, because the temporary directory may be
+	// mounted noexec.
 	interpreter, _, _ := strings.Cut(strings.TrimPrefix(program, "#!"), "\n")
 	var stdout limitedBuffer
 	var stderr subprocess.Tail
