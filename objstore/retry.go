@@ -53,7 +53,8 @@ func (s retryStore) do(ctx context.Context, call func() error) error {
 		attempts++
 		err := call()
 		if firstFailure.IsZero() {
-			// The clock starts after the first call, because a large object may take longer than the timeout.
+			// Measure the timeout from the end of the first attempt. Transferring a large object may take longer
+			// than the timeout, and would otherwise never be retried.
 			firstFailure = time.Now()
 		}
 
@@ -114,8 +115,8 @@ func (s retryStore) Remove(ctx context.Context, key string) error {
 	return s.do(ctx, func() error { return s.Store.Remove(ctx, key) })
 }
 
-// List continues after the last key that fn got. An error of fn is returned without a retry,
-// even if it is ErrTemporary.
+// List repeats a listing that has failed, but skips the keys that it has already passed to fn. An error from fn is
+// returned without a retry, even if it is ErrTemporary.
 func (s retryStore) List(ctx context.Context, prefix string, fn func(key string) error) error {
 	last := ""
 	var fnErr error

@@ -38,8 +38,8 @@ var (
 	ErrTemporary = errors.New("the store is temporarily unavailable")
 )
 
-// MaxSwap is the largest value that CompareAndSwap stores, in bytes. (S3 clients and servers
-// may drop the condition of large writes.)
+// MaxSwap is the largest value that CompareAndSwap stores, in bytes. The limit exists because S3 clients and servers
+// may ignore the If-Match condition of a large upload, which would then overwrite the object unconditionally.
 const MaxSwap = 64 << 10
 
 // Info describes an object.

@@ -38,7 +38,7 @@ var _ objstore.Store = (*Store)(nil)
 // Store is a directory of objects. It holds no open files between calls.
 type Store struct{ root string }
 
-// staleAfter is the age at which a file under .tmp is no longer in use.
+// staleAfter is the age at which a file under .tmp is taken to be left over from a killed process.
 const staleAfter = 24 * time.Hour
 
 // Open returns the store in the directory path, and creates the directory if necessary.

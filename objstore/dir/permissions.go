@@ -12,9 +12,9 @@ import (
 	"carillon/internal/durable"
 )
 
-// The umask decides the permissions of new files and directories. In a shared directory, its Unix group also gets
-// full access, as in a shared Git repository. Otherwise one user with the usual umask of 022 would create
-// directories to which no other account can write.
+// The umask decides the permissions of new files and directories. In a shared directory (group-writable, with the
+// setgid bit), the group also gets read and write access to them, as in a shared Git repository. Otherwise one user
+// with the usual umask of 022 would create directories to which no other account can write.
 
 // isSharedDir reports whether a directory has the setgid bit, and its group may write to it.
 func isSharedDir(path string) bool {
@@ -35,7 +35,8 @@ func shareWithGroup(f *os.File, bits fs.FileMode) error {
 		return err
 	}
 
-	// systemd's RestrictSUIDSGID would refuse even a chmod that changes nothing.
+	// Skip the chmod if the bits are already set. In a systemd service with RestrictSUIDSGID, any chmod that includes
+	// the setgid bit fails, even if it changes nothing.
 	if info.Mode()&bits == bits {
 		return nil
 	}

@@ -83,7 +83,8 @@ func transport(secure bool, caBundle string) (*http.Transport, error) {
 		return nil, err
 	}
 
-	// A large checkpoint uses more connections than the default of 16.
+	// By default only 16 idle connections per host are kept for reuse. A large checkpoint is transferred over more
+	// than that, so raise the limit to avoid reconnecting.
 	t.MaxIdleConnsPerHost = t.MaxIdleConns
 
 	if caBundle == "" || !secure {

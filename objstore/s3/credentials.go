@@ -46,8 +46,8 @@ func newChain() *chain {
 	return c
 }
 
-// hasRole reports whether to request the credentials of an IAM role. AWS_EC2_METADATA_DISABLED avoids
-// the wait for a timeout on machines without a metadata service.
+// hasRole reports whether to request the credentials of an IAM role. On a machine without a metadata service, that
+// request may have to time out, so users can turn it off with AWS_EC2_METADATA_DISABLED.
 func hasRole() bool {
 	roleEnv := []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"}
 	for _, name := range roleEnv {
@@ -58,8 +58,8 @@ func hasRole() bool {
 	return !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 
-// roleClient returns the HTTP client that fetches a role's credentials. It follows no redirect, which would take
-// the token of the machine, container or web identity to another server.
+// roleClient returns the HTTP client that fetches a role's credentials. Its requests carry a secret token, so it
+// follows no redirects, which could leak the token to another server.
 func roleClient() *http.Client {
 	dialer := &net.Dialer{Timeout: 2 * time.Second}
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

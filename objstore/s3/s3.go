@@ -77,8 +77,8 @@ func (s *Store) key(key string) string {
 	return s.address.Prefix + "/" + key
 }
 
-// PutIfAbsent implements objstore.Store. It reads r twice, so the bytes of a reader that
-// cannot seek are kept in memory.
+// PutIfAbsent implements objstore.Store. It reads r twice: once for the checksum, and once for the upload. If r cannot
+// seek, its bytes are therefore kept in memory.
 func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size int64) error {
 	if err := objstore.CheckCall(ctx, key); err != nil {
 		return err
@@ -157,7 +157,7 @@ const storedPerSecond = 32 << 20
 // not exist. sum is the SHA-256 of the body.
 func (s *Store) put(ctx context.Context, op, key string, r io.Reader, size int64, sum []byte, old string) (tag string, err error) {
 	opts := minio.PutObjectOptions{
-		DisableContentSha256: true, // The checksum header below takes its place.
+		DisableContentSha256: true, // The server verifies the body with the checksum header below instead.
 		UserMetadata:         map[string]string{"x-amz-checksum-sha256": base64.StdEncoding.EncodeToString(sum)},
 		ServerSideEncryption: s.sse,
 	}

@@ -37,7 +37,8 @@ func (w *watchdog) reset() { w.timer.Reset(w.timeout) }
 // stop suspends the watchdog while nobody is waiting for the connection.
 func (w *watchdog) stop() { w.timer.Stop() }
 
-// try makes one request with a watchdog and explains its error.
+// try makes one request, and cancels it if it stalls. It translates a failure to an error of package objstore, with op
+// as the prefix of the message.
 func (s *Store) try(ctx context.Context, op string, do func(context.Context, *watchdog) error) error {
 	tryCtx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
