@@ -72,11 +72,12 @@ func (e Embedder) EmbedWithPrompt(ctx context.Context, promptName string, texts 
 	return vectors, tokens, err
 }
 
-// open creates the model's embedding head on first use.
+// open sets up the pooling and normalization that turn the model's hidden states into embeddings, on first use.
 func (e Embedder) open() error {
 	m := e.model
 
-	// A model without a head can still embed.
+	// CheckOpen fails for a model that has no task head, because it cannot predict. Embedding needs only the hidden
+	// states, so ignore that particular error.
 	err := m.CheckOpen()
 	onlyLacksHead := m != nil && err == m.noHead
 	if err != nil && !onlyLacksHead {

@@ -96,7 +96,8 @@ func (r Reader) isUsable(row records.Record, inputColumns []string) bool {
 		}
 	}
 
-	// Prefer the training file's explicit encoding to one that the parser had to guess.
+	// If the training file had an explicit encoding, distrust a parse that had to guess one. WithFileKeys then
+	// chooses the training file's encoding instead of the guess.
 	if r.File.Encoding != "" && row.File != nil && row.File.GuessedEncoding {
 		return false
 	}

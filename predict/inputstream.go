@@ -64,8 +64,8 @@ func StreamLines(name string, r io.Reader) InputStream {
 // records and to find their fields. The stream then reads the file a second time, so the file must not be a pipe,
 // and ctx must stay valid until the stream ends.
 //
-// StreamFile fails if a record in the first chunk cannot be read. For an unreadable record in a later chunk, it emits
-// a warning, and returns a stream that fails when it reaches that record.
+// PredictStream predicts the inputs in chunks. StreamFile fails if a record in the first chunk cannot be read. For an
+// unreadable record in a later chunk, it emits a warning, and returns a stream that fails when it reaches that record.
 func (r Reader) StreamFile(ctx context.Context, d job.Dataset) (InputStream, error) {
 	d = r.WithFileKeys(ctx, d)
 

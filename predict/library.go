@@ -7,7 +7,7 @@ import (
 )
 
 // Library opens models on demand, and keeps one copy of each base model. Only one goroutine at a time may use the
-// library and its models. That goroutine can yield to others through package timeslice.
+// library and its models. During a long computation, it can give other goroutines a turn with timeslice.Yield.
 type Library struct{ loader *loader }
 
 // NewLibrary returns an empty library. Its models refuse a text of more than maxPromptTokens tokens, unless that

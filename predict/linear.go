@@ -86,8 +86,8 @@ func OpenFrozen(ctx context.Context, m *Model, settings model.Settings, format j
 	return features, encoder, nil
 }
 
-// WithFeatureCache returns a copy of m that caches the embeddings of its texts in dir, if m is a classifier of the
-// method "feature". Otherwise it returns m.
+// WithFeatureCache returns a copy of m that caches the embeddings of its texts in dir. This applies only to a linear
+// classifier on frozen embeddings (method "feature"). Any other model is returned unchanged.
 func WithFeatureCache(m *Model, dir string) *Model {
 	if m.cached == nil {
 		return m

@@ -33,7 +33,8 @@ type Model struct {
 	StoredThreshold float64 // the decision threshold in the model's files; 0 if there is none
 	CustomThreshold float64 // the override from WithThreshold; 0 if there is none
 
-	// AtStepZero is set if the model has its run's initial weights. For DPO, such a model is its own reference model.
+	// AtStepZero is set if the model has the weights with which its run started. DPO uses those weights as its
+	// reference model, so an evaluation of this model needs no separate pass for the reference.
 	AtStepZero bool
 
 	// Network is the neural network. It is nil for a linear classifier.
@@ -48,11 +49,11 @@ type Model struct {
 	base     *infer.Base           // the base model of an adapter or a linear classifier; nil for other models
 	noHead   error                 // why the model can only embed; nil if it can also predict
 
-	// onEvent, if it is set, receives the events of a prediction instead of the loader's Env.
+	// onEvent, if it is set, replaces Env.OnEvent for this copy of the model. PredictStream uses it to rescale progress.
 	onEvent func(run.Event)
 }
 
-// Training holds the settings of a run that also apply to new records.
+// Training holds the settings of a model's run that are needed to read and evaluate new data as the run did.
 type Training struct {
 	File     job.Dataset // the first dataset
 	SplitBy  string      // the recipe's split_by
@@ -77,8 +78,8 @@ func (m *Model) use(network *infer.Model) {
 				return err
 			}
 
-			// While this request yielded the device, a different request may have swapped in its own adapter.
-			// Session swaps this model's adapter back in.
+			// yield lets other requests use the device in the middle of this batch. They share the base model, and may
+			// have swapped in a different adapter. Calling Session again swaps this model's adapter back in.
 			_, err := network.Session()
 			return err
 		})

@@ -57,6 +57,8 @@ func (m *Model) Rerank(ctx context.Context, query string, documents ...string) (
 		return nil, err
 	}
 
+	// A published cross-encoder has one output, so it opens as a regression model. Unlike a regression model that
+	// Carillon has trained, it does not record the format of its training data.
 	isPublished := m.Task == tasks.Regression && m.Input.Dataset == nil
 	if m.Task != tasks.Reranker && !isPublished {
 		return nil, job.BadInput(fmt.Errorf("%s is for task_type %s; expected a %s", m.Name, m.Task, tasks.Reranker))

@@ -8,7 +8,7 @@
 // copy of the model can be verified later.
 //
 // Texts are truncated to the length that the user set for training, or else to the model's own limit, and their
-// predictions are marked. A model or a file that cannot be used causes a *job.InputError.
+// predictions have TextTruncated set. A model or a file that cannot be used causes a *job.InputError.
 package predict
 
 import (
@@ -104,11 +104,11 @@ type loader struct {
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // the notes that were already emitted
-	several bool            // whether there are several models, so that notes must name them
+	several bool            // whether there are several models, so that a note must say which one it is about
 	closers []func() error
 	closed  bool
 
-	takesHeadless   bool // whether a model without a head is opened, for embedding only
+	takesHeadless   bool // whether to accept a model whose head cannot be loaded; it can then only embed
 	maxPromptTokens int  // the token count above which a text is refused; 0 means no limit
 }
 
@@ -169,7 +169,7 @@ func attachRun(m *Model, r *run.Run) {
 	}
 }
 
-// locate returns the directory of a model, or of a run's result.
+// locate returns the local directory of the named model. If name is a run, that is the model which the run produced.
 func (l *loader) locate(ctx context.Context, name string) (string, error) {
 	if name == "" {
 		return "", job.BadInput(errors.New("no base model is named, and no adapter names its own"))
@@ -281,8 +281,8 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 	return nil
 }
 
-// noHeadError explains why a model can only embed texts. cause is the error from loading its head, and names tensors.
-// The message omits cause for a pretrained encoder, where a missing head is normal.
+// noHeadError explains why a model can only embed texts. cause is the error from loading its head, which goes into
+// details such as tensor names. The message omits it for a pretrained encoder, where a missing head is normal.
 func noHeadError(m *Model, cause error) error {
 	kind, err := model.KindOf(m.Dir)
 

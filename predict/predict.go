@@ -56,7 +56,7 @@ type Options struct {
 	Chat bool
 	// NoChat treats each text as a raw prompt, even if the model was trained on conversations or instructions.
 	NoChat bool
-	// System is the system message for inputs that have none. The default is the system message of the training.
+	// System is the system message for inputs that have none. The default is the one that the model was trained with.
 	System string
 
 	infer.GenerationConfig

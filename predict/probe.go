@@ -76,8 +76,8 @@ func ReadProbes(ctx context.Context, env run.Env, file string, task tasks.Task, 
 	return probes, nil
 }
 
-// defaultProbes returns a probe for each of defaultTexts. If the model reads several columns, the following texts
-// fill the other columns.
+// defaultProbes returns a probe for each of defaultTexts. If the model reads several columns, probe i has text i in
+// the first column, text i+1 in the second, and so on.
 func defaultProbes(format job.InputFormat) (probes []Probe) {
 	for i, text := range defaultTexts {
 		in := schema.Input{Text: text}
@@ -98,7 +98,7 @@ func defaultProbes(format job.InputFormat) (probes []Probe) {
 func probeOf(in schema.Input, format job.InputFormat) Probe {
 	text, messages := in.Prompt(format)
 	if messages != nil && in.Text2 != "" {
-		// A reward model takes a prompt and an answer.
+		// An input with both a conversation and a second text is for a reward model: Text is the prompt, Text2 the answer.
 		return Probe{Text: in.Text, Text2: in.Text2}
 	}
 	if messages == nil {
@@ -227,7 +227,8 @@ func (p Prober) Answers(ctx context.Context, n int) (texts []string, err error) 
 	return texts, err
 }
 
-// Follow checks whether texts could be a language model's greedy answers to the probes; see infer.Model.Follow.
+// Follow verifies the answers that a different engine, such as llama.cpp, gave to the probes. It feeds the model each
+// of the texts (teacher forcing). A text fits if each of its first n tokens has a logit within margin of the best one.
 func (p Prober) Follow(ctx context.Context, texts []string, n int, margin float64) ([]Fit, error) {
 	if err := p.Model.CheckGenerates(); err != nil {
 		return nil, err

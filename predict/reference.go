@@ -95,8 +95,8 @@ func (p Prober) WriteReference(ctx context.Context) (err error) {
 	return r.write(m.Dir)
 }
 
-// WriteHashes writes a verify.json with file hashes but no probes, for a model that could not be run. The error that
-// prevented the run is stored in NoProbes.
+// WriteHashes writes a verify.json with file hashes but no probes, for a model whose outputs could not be computed.
+// The given error says what prevented that, and is stored in NoProbes.
 func WriteHashes(dir string, why error) error { return Reference{NoProbes: why.Error()}.write(dir) }
 
 func (r Reference) write(dir string) (err error) {
@@ -152,7 +152,7 @@ func HashFiles(dir string) (map[string]string, error) {
 
 // Backend returns the kind of backend and of processor that compute the model, such as "cpu/amd64".
 func (m *Model) Backend() string {
-	if m.loader.backend == nil { // A bag of words opens no backend.
+	if m.loader.backend == nil { // A bag-of-words classifier is computed in plain Go, without a backend.
 		return backend.Choice{Kind: backend.Go}.Platform()
 	}
 	return m.loader.backend.Choice().Platform()

@@ -9,11 +9,11 @@ import (
 	"carillon/run"
 )
 
-// The number of inputs in a chunk. It never depends on time or on the machine, because the inputs of a chunk are
-// batched together, and the shape of a batch can change the last bits of its outputs.
+// A stream of inputs is processed in chunks of these sizes. The sizes are fixed so that predictions are reproducible:
+// the inputs of a chunk are batched together, and the shape of a batch can change the last bits of its outputs.
 const (
-	headChunkSize   = 2048 // enough to fill batches with texts of similar length
-	answerChunkSize = 64   // generating an answer takes far longer
+	headChunkSize   = 2048 // for models that generate no text; enough to fill batches with texts of similar length
+	answerChunkSize = 64   // for models that generate text, which takes far longer per input
 )
 
 func chunkSize(task tasks.Task) int {
@@ -108,7 +108,7 @@ func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input,
 }
 
 // forChunk returns a copy of the model that reports progress within a chunk as progress within the whole stream.
-// offset is the index of the chunk's first input, chunkLen its number of inputs, and streamLen the stream's number.
+// The chunk has chunkLen inputs and starts at index offset, in a stream of streamLen inputs.
 func forChunk(m *Model, offset, chunkLen, streamLen int) *Model {
 	inChunk := *m
 	inChunk.onEvent = func(event run.Event) {

@@ -120,8 +120,8 @@ func (t Table) WriteJSON(w io.Writer) error {
 	return nil
 }
 
-// WriteCSV writes the records as comma-separated values. A text that a spreadsheet would run as a formula gets an
-// apostrophe.
+// WriteCSV writes the records as comma-separated values. A text that a spreadsheet would run as a formula, such as
+// "=A1", is prefixed with an apostrophe.
 func (t Table) WriteCSV(w io.Writer) error {
 	header, lines := t.cells(nil)
 	return writeCSV(w, append([][]string{header}, lines...))

@@ -44,8 +44,8 @@ func TokenizeGroups(
 	return groups, leftOut, nil
 }
 
-// Pad returns a batch with one row and its labels, padded to length tokens. The decoder's row of an
-// encoder-decoder model is padded to target tokens.
+// Pad returns a batch with one row and its labels. length is the number of tokens to which the row is padded. For an
+// encoder-decoder model, target is the padded length of the decoder's row.
 func Pad(m *Model, row shard.Example, length, target int) shard.Batch {
 	task := m.Task
 	if task.ComparesAnswers() {
