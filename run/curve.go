@@ -61,6 +61,7 @@ func (c Curve) Collapse() (Collapse, bool) {
 		return Collapse{}, false
 	}
 
+	// Look for a dip in the training loss: some tenth of the steps must be clearly lower than both the start and the end.
 	first := c.meanLoss(0, min(0.1, startSteps/float64(len(c))))
 	_, last := c.Ends()
 
@@ -72,6 +73,7 @@ func (c Curve) Collapse() (Collapse, bool) {
 		return Collapse{}, false
 	}
 
+	// The collapse is confirmed if the validation loss has the same dip.
 	var evaluated Collapse
 	for _, m := range c {
 		if m.EvalLoss == nil {
@@ -88,6 +90,8 @@ func (c Curve) Collapse() (Collapse, bool) {
 		return evaluated, true
 	}
 
+	// Otherwise, trust the training loss only if the run is long and has lost nearly all of its progress, and no good
+	// final validation loss contradicts that.
 	isBeyondNoise := len(c) >= 10*startSteps && last > learned*first
 	endsWell := evaluated.Step > 0 && evaluated.Last < learned*first
 	return Collapse{Best: lowest, Last: last}, isBeyondNoise && !endsWell

@@ -18,8 +18,9 @@ type Env struct {
 	Devices []int `json:",omitempty"`
 	// Offline uses only the models, datasets and XLA plugins that are on this machine.
 	Offline bool
-	// AllowPrograms permits grader programs from untrusted recipes: the recipe in a run's directory, or a request to
-	// the server. The grader programs in the user's own recipe always run.
+	// AllowPrograms lets untrusted recipes run external programs as graders, which score a model's answers. A recipe is
+	// untrusted if it comes from a run's directory or from a request to the server. The user's own recipe may always
+	// run them.
 	AllowPrograms bool `json:",omitempty"`
 	// OnEvent receives the events, and may be nil. Several goroutines may call it at once.
 	OnEvent func(Event) `json:"-"`
@@ -87,8 +88,8 @@ func (e Env) TrainingOptions(threads int) backend.Options {
 func (e Env) BackendOptions(threads int) backend.Options {
 	o := backend.Options{Name: e.Backend, Threads: threads, Devices: e.Devices, Offline: e.Offline, Progress: e}
 
-	// The backend tests GPUs and TPUs in a child process, `carillon probe`. If this program cannot start itself, the
-	// backend skips those devices, and reports why.
+	// The backend tests GPUs and TPUs by running `carillon probe` as a child process. If this program cannot start a
+	// copy of itself, Prober stays empty. The backend then skips those devices, and reports why.
 	if self, err := subprocess.Self(); err == nil {
 		o.Prober = []string{self, "probe"}
 	}

@@ -42,7 +42,7 @@ type Status struct {
 	Unit           string         // the unit of Step.Tokens: "tokens", or "examples" if each example has one label
 	Members        []string       // the nodes that train
 	Nodes          []string       // name and state of each node, or only the state if there is one node
-	Activities     []string       // the nodes that evaluate, save, or fetch the state, each with its progress
+	Activities     []string       // a progress text for each node that is evaluating, saving, or fetching the training state
 }
 
 // Saved says that a checkpoint is complete.

@@ -9,14 +9,14 @@ import (
 
 // Forgetting measures how much worse a model has become on a watched file, which is one that the recipe key "watch"
 // names. It compares the run's result with the starting model: the adapter of init_from, or else the base model.
-type Forgetting struct {
+type Forgetting struct { // a path, or "general" for the built-in sample of English text
 	File     string         `json:"file,omitempty"` // a path, or job.WatchGeneral
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // the records that were measured
 	Tokens   int            `json:"tokens,omitempty"`   // the number of tokens that count in a language model's loss
 	Cut      int            `json:"cut,omitempty"`      // the examples that were truncated
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the number of skipped records, by reason
-	Before   metrics.Values `json:"before,omitempty"`   // the starting model's scores; nil if it had a new head
+	Before   metrics.Values `json:"before,omitempty"`   // the starting model's scores; nil if its head was untrained
 	Drift                   // the result's scores
 	Curve    []Drift        `json:"curve,omitempty"` // the scores by step; nil if only the result was measured
 

@@ -16,10 +16,11 @@ import (
 type Health struct {
 	// Weighted means that the classes have weights, so a step's loss varies with its number of rare examples.
 	Weighted bool
-	// Classifies turns off the warning about overfitting, because a classifier's validation loss can rise while its
-	// accuracy still improves. See tasks.Task.IsJudgedByLoss.
+	// Classifies means that the model is judged by a metric such as accuracy, and not by its loss. This turns off the
+	// warning about overfitting, because a classifier's validation loss can rise while its accuracy still improves.
 	Classifies bool
-	// ExportsBest means that the job already exports its best checkpoint if it overfits, so no warning suggests that.
+	// ExportsBest means that the job exports its best checkpoint instead of its last. The warning about overfitting
+	// then does not suggest load_best_model_at_end.
 	ExportsBest bool
 
 	step        uint64    // last step seen
@@ -101,8 +102,8 @@ func (h *Health) judgeReward(mean float64) string {
 	return fmt.Sprintf("the reward has fallen from %.4f to %.4f: try a third of the learning rate", highest, mean)
 }
 
-// window returns the number of steps over which the loss is averaged. It is longer with class weights, which triple
-// the variance if one example in ten is rare.
+// window returns the number of steps over which the loss is averaged. Class weights make the loss noisier: if one
+// example in ten belongs to a rare class, they triple its variance. The window is then three times as long.
 func (h *Health) window() int {
 	if h.Weighted {
 		return 3 * healthWindow
@@ -124,7 +125,9 @@ func (h *Health) judge(mean float64, steps uint64) string {
 		return fmt.Sprintf("the loss has risen from %.4f to %.4f: try a third of the learning rate", h.lowest, mean)
 
 	case !h.checkedFlat && h.step >= max(steps*2/3, 3*uint64(h.window())):
-		h.checkedFlat = true // A repeated check would sooner or later take noise for a flat loss.
+		// Check for a flat loss only once, late in the job. If every window were checked, noise would sooner or later
+		// cause a false warning.
+		h.checkedFlat = true
 		if mean < hardlyLower*h.first {
 			return ""
 		}

@@ -11,8 +11,8 @@ type Pace struct {
 	from  uint64
 }
 
-// Left returns the time until the last step, or 0 if it is not known yet. The first call starts the measurement, and
-// a call with a step before that start restarts it.
+// Left returns the time until the last step, or 0 if it is not known yet. The first call starts measuring the speed.
+// If the job later goes back to a step before that call's, as in a rollback, the measurement starts again.
 func (p *Pace) Left(now time.Time, step, steps uint64) time.Duration {
 	if p.since.IsZero() || step < p.from {
 		*p = Pace{since: now, from: step}

@@ -30,7 +30,7 @@ type Record struct {
 	Identity        string `json:"identity"`
 	BaseSHA256      string `json:"base_sha256"`
 	DataSHA256      string `json:"data_sha256"`                // the tokenized data
-	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the texts, and the validation split
+	ExamplesSHA256  string `json:"examples_sha256,omitempty"`  // the examples as text, and which of them are held out
 	AdapterSHA256   string `json:"adapter_sha256,omitempty"`   // the exported weights
 	Digest          string `json:"digest,omitempty"`           // the final training state
 	NotReproducible bool   `json:"not_reproducible,omitempty"` // whether the run mixed backends that compute different bits
@@ -79,7 +79,7 @@ type Origin struct {
 	Programs    []string          `json:"programs,omitempty"`    // versions of the program that began and resumed the run
 	Backend     string            `json:"backend,omitempty"`     // the backend of a local run, such as cpu/amd64
 	Fingerprint string            `json:"fingerprint,omitempty"` // hash of the test batch's output on the job's first nodes
-	XLAFlags    string            `json:"xla_flags,omitempty"`   // the user's XLA flags (backend.FlagsEnv)
+	XLAFlags    string            `json:"xla_flags,omitempty"`   // the value of $CARILLON_XLA_FLAGS
 	DataFiles   map[string]string `json:"data_files,omitempty"`  // the SHA-256 of each file's examples, by its path
 	Spec        json.RawMessage   `json:"spec,omitempty"`        // job.Spec: all settings, also the derived ones
 }

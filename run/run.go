@@ -68,7 +68,8 @@ func FeatureCache(spec job.Spec) string {
 	return filepath.Join(StoreOf(spec.Saving), "features")
 }
 
-// IsFitted reports whether the run fitted a linear model in one process, without steps. See [job.Spec.IsFitted].
+// IsFitted reports whether the run fitted a linear model to convergence in one process. Such a run has no steps, nodes
+// or checkpoints.
 func (r Record) IsFitted() bool {
 	return job.IsFitted(r.Method, r.Task)
 }
@@ -140,8 +141,8 @@ func (r *Run) SetExport(name string) {
 	}
 }
 
-// RecordExport makes dir the result of the run in its parent directory, if there is such a run. If the hash of the
-// weights has changed, it removes the scores of the earlier result.
+// RecordExport updates run.json after a model was exported to dir. If dir is a subdirectory of a run, it becomes that
+// run's result. If the new weights have a different hash, the recorded scores no longer describe them, and are removed.
 func RecordExport(dir, sha256 string) error {
 	if !Is(filepath.Dir(dir)) {
 		return nil
@@ -273,8 +274,8 @@ func RecipeFile(id job.ID) string {
 	return string(cmp.Or(name, id)) + ".yaml"
 }
 
-// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. spec must have been resolved
-// from r. The paths in the file work from any directory.
+// WriteRecipe writes a recipe with all settings to dir, and returns the file's name. spec must be the result of
+// resolving the recipe r. Local paths are made absolute, so that the file works from any directory.
 func WriteRecipe(dir string, id job.ID, r recipe.Recipe, spec job.Spec) (name string, err error) {
 	all, chosen := r.Complete(spec)
 

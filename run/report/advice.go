@@ -23,8 +23,8 @@ type Training struct {
 // Advise says what to try if the model has collapsed, is no better than the trivial baseline, or misses a rare class.
 // Otherwise it returns nil.
 func (t Training) Advise() *run.Advice {
-	// Without a reward signal, neither more steps nor a different learning rate help. The warning run.NoSignal
-	// already says what to do.
+	// If GRPO gave all answers to a prompt the same reward, there was no gradient, so neither more steps nor a different
+	// learning rate would help. The run already has a warning that says what to do instead.
 	if _, lacks := t.Curve.LacksSignal(); lacks {
 		return nil
 	}
@@ -64,7 +64,8 @@ func (t Training) Advise() *run.Advice {
 }
 
 // adviseAfterCollapse returns advice if the run has exported a model whose loss fell and then rose again, and otherwise
-// nil. A task that is judged by its loss needs no advice, because max_loss_increase exports its best checkpoint.
+// nil. A run that exports its best checkpoint needs no such advice. That happens with load_best_model_at_end, and by
+// default (max_loss_increase) for the tasks whose main metric is the loss.
 func (t Training) adviseAfterCollapse() *run.Advice {
 	collapse, ok := t.Curve.Collapse()
 	if !ok || t.Spec.TaskType.IsJudgedByLoss() || t.Spec.LoadBestModelAtEnd {
@@ -150,7 +151,7 @@ func (t Training) wasTooShort() bool {
 		return false
 	}
 
-	// The factor is above 2 because the planner doubles the default rate for small datasets.
+	// The planner doubles the default rate for small datasets. Allow a factor of 2.5, so that such a rate counts as usual.
 	hasUsualRate := t.Spec.LearningRate < 2.5*t.defaultRate()
 	return t.Steps < fewSteps || (hasUsualRate && t.Steps < recipe.MinSteps)
 }

@@ -12,8 +12,9 @@ import (
 	"carillon/run"
 )
 
-// comparisonLines returns the scores of the baselines that were fitted for a classifier or a regression, or says
-// which baselines are missing from the comparison.
+// comparisonLines returns the report's lines about baselines. For a classifier or a regression, they give the scores of
+// the linear models that were fitted for comparison. Otherwise they may say which baseline the model was not compared
+// with: those linear models, or a column of the dataset in which the user has supplied existing predictions.
 func comparisonLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Kind == metrics.Column }
@@ -26,7 +27,8 @@ func comparisonLines(s metrics.Scores) []string {
 		return fittedLines(s)
 	}
 
-	// Missing baselines matter only if the verdict says that the model wins.
+	// No linear baselines were fitted. Mention that only if the model beats all other baselines, because the missing ones
+	// might have beaten it.
 	if s.Task.LabelsTexts() && s.Strongest().Standing == metrics.Better {
 		return []string{"the verdict leaves out TF-IDF and the frozen embeddings: only a single run's validation set is scored with them"}
 	}

@@ -136,8 +136,8 @@ func recipeAndScores(dir string) (saved recipe.Recipe, scores string) {
 		saved = settings
 	}
 	if trained, err := recipe.DecodeSpec(r.Origin.Spec); err == nil && trained.HeadLearningRate > 0 {
-		// The saved recipe mentions an automatic head_learning_rate only in a comment, so set it explicitly for the card.
-		// The call cannot fail, because the run has trained with this rate.
+		// If head_learning_rate was chosen automatically, the saved recipe has it only as a YAML comment, which is lost
+		// on loading. Set it explicitly, so that the card shows it. This cannot fail: the run has trained with this rate.
 		saved, _ = saved.With(fmt.Sprint("head_learning_rate=", trained.HeadLearningRate))
 	}
 

@@ -167,7 +167,7 @@ func (s Series) draw(p *plot.Plot, ink color.Color, joined bool) error {
 		p.Add(line)
 	}
 	if s.Name != "" {
-		p.Legend.Add(s.Name+"  ", symbol) // The spaces keep a wider font from touching the symbol.
+		p.Legend.Add(s.Name+"  ", symbol) // The spaces leave a gap before the symbol, in case the viewer's font is wider.
 	}
 	return nil
 }
@@ -205,7 +205,9 @@ func (plainTicks) Ticks(low, high float64) []plot.Tick {
 
 func (c Chart) render(p *plot.Plot, width vg.Length) ([]byte, error) {
 	canvas := vgsvg.New(width, 7*vg.Centimeter+c.machines.height())
-	area := draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0) // A wider font needs room for the last tick's label.
+
+	// Leave a margin on the right. Otherwise a viewer that substitutes a wider font would clip the last tick's label.
+	area := draw.Crop(draw.New(canvas), 0, -2*vg.Millimeter, 0, 0)
 
 	if len(c.machines.rows) == 0 {
 		p.Draw(area)

@@ -118,7 +118,7 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	}
 
 	if objective.TaskType.ComparesAnswers() {
-		// A preference task cannot mix ordinary text into its data, so replay is not an option.
+		// Replay means mixing samples of the watched text into the training data, which a preference task cannot do.
 		all = append(all, "lower the learning rate")
 	} else {
 		all = append(all, "replay such data during training")

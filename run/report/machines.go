@@ -86,6 +86,7 @@ func newMachinePanel(timeline run.Timeline, lastStep uint64) machinePanel {
 
 // nodeRow returns the row of a node, and adds it if necessary.
 func (m *machinePanel) nodeRow(name string) *machineRow {
+	// The row at index maxNodeRows, if it exists, is shared by all nodes that came too late to get their own.
 	for i, row := range m.rows {
 		if row.name == name || i == maxNodeRows {
 			return row
@@ -127,7 +128,7 @@ func (m machinePanel) drawUnder(loss *plot.Plot, canvas draw.Canvas) {
 	text := loss.Y.Tick.Label
 	text.Font.Size = 10
 
-	// The axis covers all events, and begins to the right of the longest name.
+	// The plot and the panel share the X axis. Extend it to the last event, and leave room on its left for the rows' names.
 	var nameWidth vg.Length
 	loss.X.Min = 0
 	for _, row := range m.rows {

@@ -22,7 +22,8 @@ type Preview struct {
 	Sampled   []run.SampledGroup // graded answers, if the task has graders
 }
 
-// warnings returns the warnings about the data. It adds run.NoSignal if no prompt's sampled answers differ in reward.
+// warnings returns the warnings about the data. It also warns that GRPO has nothing to learn from if, for every prompt,
+// all sampled answers got the same reward.
 func (p Preview) warnings() []string {
 	all := append([]string{}, p.Report.Warnings()...)
 	hasSignal := func(g run.SampledGroup) bool { return slices.Min(g.Rewards) < slices.Max(g.Rewards) }
@@ -79,7 +80,7 @@ type rowLabels struct {
 	summary    string         // a suffix for the row's heading, such as ", 12 with loss"
 	json       map[string]any // fields for the row's JSON object
 	inText     bool           // whether to mark which tokens of the text count in the loss
-	targetName string         // the heading of PreviewRow.Target
+	targetName string         // the heading of a second text below the input, such as a decoder's target
 }
 
 func labelsOf(task tasks.Task, row data.PreviewRow) (l rowLabels) {
@@ -187,7 +188,8 @@ var bracketed = palette{trained: marks{before: "⟦", after: "⟧"}}
 
 func (p palette) head(text string) string { return p.heading.around(text) }
 
-// row returns the segments of a row as text, each with a heading if there are several.
+// row formats a row for display. A row may have several segments, such as packed examples or the texts of a pair, and
+// each of them then gets a heading.
 func (p palette) row(task tasks.Task, row data.PreviewRow) string {
 	var b strings.Builder
 	labels := labelsOf(task, row)
@@ -237,7 +239,8 @@ func (p palette) text(segment data.Segment, showLoss bool) string {
 	return b.String() + "\n"
 }
 
-// visible replaces control characters, which a terminal would obey, and marks line breaks.
+// visible replaces control characters, which a terminal would obey, with their Unicode pictures, such as ␛. It also
+// shows each line break as ↵.
 func visible(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if r < ' ' && r != '\n' && r != '\t' {

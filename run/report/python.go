@@ -29,7 +29,7 @@ u, v = model.encode(["Some text", "Another text"], convert_to_tensor=True).cpu()
 logits = head(` + sentence.PairFeaturesInPython + `)
 `
 
-// pooledUsage returns the lines of Python that predict with a classifier on an embedding model.
+// pooledUsage returns Python code that runs a model whose head takes the pooled embeddings of one text, or of a pair.
 func pooledUsage(name string, r inspect.Report, input job.InputFormat) string {
 	code := fmt.Sprintf(textUsage, name)
 	if input.Embeddings == 2 {

@@ -10,7 +10,7 @@ import (
 	"carillon/run"
 )
 
-// genericNames are names of files that say nothing about their data.
+// genericNames are file names that say nothing about the data. A job may be named after such a file.
 var genericNames = []string{"train", "training", "data", "dataset"}
 
 // title returns the job's name. A generic name is prefixed with the data's directory, as in "reviews/train".

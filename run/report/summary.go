@@ -9,7 +9,7 @@ import (
 	"carillon/run"
 )
 
-// NotReproducible is the warning for a result with Record.NotReproducible.
+// NotReproducible is the warning for a run that mixed different backends, so that it cannot be repeated bit for bit.
 const NotReproducible = "backends that compute different bits have trained this job (mixed: true): its result is NOT REPRODUCIBLE"
 
 // Summary returns lines about a finished run: its duration, the path and the hash of its result, and its scores.
