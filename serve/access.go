@@ -54,7 +54,9 @@ func (a *access) admit(r *http.Request, needed keys.Role) (keys.Key, error) {
 	}
 
 	if a.loopback && len(all) == 0 {
-		// Checking the host prevents DNS rebinding, in which a foreign page makes its own name resolve to this server.
+		// Without API keys, the only protection is that clients must be on this machine. A foreign web page could get
+		// around that by making its own name resolve to 127.0.0.1 (DNS rebinding). The browser then sends that name in the
+		// Host header, so refuse unknown hosts.
 		if !a.knowsHost(r.Host) {
 			return key, httperr.New(http.StatusForbidden, "unknown_host",
 				"Host is %.100q: without keys this server answers only as localhost, and as the hosts that the operator allows", r.Host)

@@ -120,7 +120,8 @@ func conversationOf(messages []message, tools []json.RawMessage) (c carillon.Con
 	return c, nil
 }
 
-// offeredTools returns the tools that the model may call. The server can neither force a call nor limit their number.
+// offeredTools returns the tools that the model may call. It refuses a request that forces a tool call or forbids
+// parallel calls, because the server cannot enforce either.
 func (r chatRequest) offeredTools() ([]json.RawMessage, error) {
 	switch {
 	case r.ToolChoice == "none":
@@ -193,7 +194,8 @@ type chatFormatter struct {
 	begun  bool // whether a chunk of the current choice was sent; only the first chunk names the role
 }
 
-// choice implements completionFormat.choice.
+// choice returns the fields of one choice of a chat completion. In a stream, it is called with each chunk of text, and
+// r is nil until the choice's last chunk.
 func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 	m := object{"content": text}
 	choice := object{"delta": m}

@@ -72,7 +72,8 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 		config.TopLogprobs = *request.Logprobs
 	}
 
-	// N is clamped so that the product cannot overflow. generation.check rejects a number that is out of range.
+	// The client controls N, so clamp it to keep the product from overflowing. An N that is out of range is still out of
+	// range after clamping, so the request is rejected before anything is generated.
 	choices := len(request.Prompt) * min(max(0, request.N), maxChoices+1)
 	g := generation{model: request.Model, config: config, choices: choices}
 	g.answer = func(ctx context.Context, m *predict.Model, i int, c carillon.GenerationConfig) (predict.Reply, error) {
@@ -120,7 +121,7 @@ func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c cari
 	return a, err
 }
 
-// textChoice implements completionFormat.choice.
+// textChoice returns the fields of one choice of a text completion. In a stream, r is nil until the last chunk.
 func textChoice(text string, r *predict.Reply) object {
 	if r == nil || r.Logprobs == nil {
 		return object{"text": text}
@@ -132,7 +133,8 @@ func textChoice(text string, r *predict.Reply) object {
 		if finite(l.Logprob) != nil {
 			top = object{l.Token: finite(l.Logprob)}
 
-			// The most likely token is written last, so that it wins among tokens with the same text.
+			// top is keyed by the token's text, which different tokens can share. Go from the least to the most likely
+			// token, so that such an entry ends up with the highest log-probability.
 			for _, other := range slices.Backward(l.Top) {
 				top[other.Token] = finite(other.Logprob)
 			}
@@ -200,7 +202,7 @@ func (s *Server) writeCompletion(out *stream, r *http.Request, c completionForma
 	for i, reply := range replies {
 		choices = append(choices, withReasoning(c.choiceAt(i, reply.Text, &reply), reply.Reasoning))
 		if reply.PromptCut {
-			head["text_cut"] = true // This extension reports a truncated prompt, as in /v1/predict.
+			head["text_cut"] = true // This field, which OpenAI's API lacks, says that the prompt was truncated.
 		}
 	}
 	return writeJSON(out.w, http.StatusOK, withHead(choices...))

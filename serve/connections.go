@@ -13,7 +13,7 @@ import (
 const maxConnections = 512
 
 // connections limits the number of open connections. At the limit, each new connection evicts one that is not busy with
-// an authorized request. There always is one to evict, because maxRequests is smaller than maxConnections.
+// an authorized request. There always is one to evict, because the limit on concurrent requests (maxRequests) is lower.
 type connections struct {
 	mu       sync.Mutex // guards the fields below, and the fields of each connection
 	open     map[net.Conn]*connection
@@ -94,7 +94,8 @@ func (cs *connections) setBusy(r *http.Request, busy bool) {
 	}
 }
 
-// addressOf returns the IP address in host:port. For IPv6 it returns the /64 prefix, because one machine can own all of it.
+// addressOf returns the IP address in host:port, which identifies a client. For IPv6 it returns the /64 prefix, because
+// one machine can use all addresses with that prefix.
 func addressOf(remote string) string {
 	withPort, _ := netip.ParseAddrPort(remote) // The address of a TCP connection always parses.
 	ip := withPort.Addr().Unmap()

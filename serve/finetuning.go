@@ -63,7 +63,8 @@ func (s *Server) fileContent(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer content.Close()
 
-	// Force a download. If a browser rendered an uploaded HTML file, it would have the server's origin.
+	// Force a download. If a browser displayed an uploaded HTML file, the file's scripts would run with the server's
+	// origin, and could call the API as the user.
 	w.Header().Set("Content-Type", "application/octet-stream")
 	http.ServeContent(w, r, "", f.Created, content)
 	return nil

@@ -42,7 +42,7 @@ type sampling struct {
 const (
 	maxStops       = 16
 	maxStopLength  = 1 << 10 // bytes
-	maxChoices     = 256     // prompts times n
+	maxChoices     = 256     // the number of prompts times the parameter n
 	maxTopLogprobs = 20
 	maxLogprobs    = 1 << 17 // log-probabilities in a response, including the top tokens
 )
@@ -219,7 +219,8 @@ func (s *stream) sendText(ctx context.Context, text []byte) {
 	}
 }
 
-// write sends the queued events to the client. It ignores errors, because net/http then cancels the request's context.
+// write sends the queued events to the client. It can ignore a failed write, because net/http then cancels the
+// request's context, which stops the generation.
 func (s *stream) write() {
 	defer close(s.written)
 	for text := range s.events {

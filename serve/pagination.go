@@ -54,8 +54,9 @@ func pageOf(r *http.Request, items []object, defaultLimit int, otherParams ...st
 	return listOf(items[:min(limit, len(items))], hasMore), nil
 }
 
-// itemsAfter returns the items that follow the cursor, which is an id. Ids end with a number, so it compares them
-// instead of searching, and works even if the cursor's item was deleted. direction is 1 if the ids ascend, or else -1.
+// itemsAfter returns the items that follow the cursor, which is the id of the last item on the previous page. That item
+// may have been deleted since, so itemsAfter does not search for it. It compares the ids instead, which end in an
+// increasing number. direction is 1 if the items are in ascending order, and -1 if they are in descending order.
 func itemsAfter(items []object, cursor string, direction int) ([]object, error) {
 	if cursor == "" || items == nil {
 		return items, nil
@@ -69,6 +70,7 @@ func itemsAfter(items []object, cursor string, direction int) ([]object, error) 
 
 	return slices.DeleteFunc(items, func(item object) bool {
 		id := item["id"].(string)
+		// Compare the lengths first, so that "-9" comes before "-10".
 		order := cmp.Or(cmp.Compare(len(id), len(cursor)), cmp.Compare(id, cursor))
 		return direction*order <= 0
 	}), nil

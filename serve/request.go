@@ -19,7 +19,7 @@ var ignoredParams = strings.Fields(`user metadata store service_tier safety_iden
 	keep_alive cache_prompt request_id`)
 
 // noOpValues lists parameters that some or all routes do not implement, each with the JSON values that have no effect.
-// Such a route accepts these values, and rejects all others.
+// A route that lacks the parameter accepts only these values: frequency_penalty may be 0, for example, but not 0.5.
 var noOpValues = map[string][]string{
 	"best_of":              {"1"},
 	"logit_bias":           {"{}"},
@@ -77,7 +77,7 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 		return nil
 	}
 
-	// Decoding null fails only if the struct has no such field.
+	// Find out whether the struct has this field by decoding {name: null} into it, which fails only for an unknown field.
 	isKnown := decodeField(name, nil, into) == nil
 	if !isKnown {
 		return checkUnknown(name, text)
@@ -85,8 +85,9 @@ func decodeParam(name string, text json.RawMessage, into any) error {
 
 	err := decodeField(name, text, into)
 	if err != nil {
-		// The value may contain unknown fields that are null, which are allowed, so try again without them. This is
-		// not the first attempt because it sorts the keys of objects, and a chat template renders them in their order.
+		// The strict decoder also rejects unknown nested fields that are null, although they are harmless. Remove all
+		// nulls and try again. This is only a fallback, because re-encoding the value sorts the keys of its objects. That
+		// could change the prompt: a chat template renders objects, such as tools, in the order of their keys.
 		err = decodeField(name, withoutNulls(parse(text)), into)
 	}
 	if err == nil {

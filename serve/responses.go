@@ -140,7 +140,8 @@ func (f *responseFormatter) response(r *predict.Reply) object {
 
 	output := []object{f.item(r)}
 	if r.Reasoning != "" {
-		// The reasoning comes last, because the streamed events have already given the message output_index 0.
+		// Streamed events refer to the message as output_index 0. The message must therefore stay first, and the
+		// reasoning goes after it.
 		content := []object{{"type": "reasoning_text", "text": r.Reasoning}}
 		output = append(output, object{"id": "rs_" + f.id, "type": "reasoning", "summary": []object{}, "content": content})
 	}
@@ -157,7 +158,7 @@ func (f *responseFormatter) response(r *predict.Reply) object {
 		o["incomplete_details"] = object{"reason": "max_output_tokens"}
 	}
 	if r.PromptCut {
-		o["text_cut"] = true // This extension reports a truncated prompt, as in /v1/predict.
+		o["text_cut"] = true // This field, which OpenAI's API lacks, says that the prompt was truncated.
 	}
 	return o
 }

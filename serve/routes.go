@@ -15,7 +15,8 @@ import (
 	"carillon/serve/keys"
 )
 
-// handler answers a request. If it returns an error after it has written, the connection is aborted.
+// handler answers a request. A returned error is sent to the client. If part of the response was already written, the
+// connection is aborted instead.
 type handler func(http.ResponseWriter, *http.Request) error
 
 // route is a URL pattern with its handler, and the role that an API key needs for it.
@@ -60,7 +61,7 @@ func (s *Server) routes() []route {
 		{"GET /{$}", keys.Look, s.pages.Runs},
 		{"GET /page.js", keys.Look, s.pages.Script},
 		{"GET /runs/{id}", keys.Look, s.pages.Run},
-		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes the data, so keys.Look is not enough.
+		{"GET /runs/{id}/report", keys.Train, s.pages.Report}, // A report quotes training data, which the role Look may not read.
 		{"GET /runs/{id}/download/{kind}", keys.Train, s.download},
 		{"POST /runs/{id}", keys.Train, s.pages.Change},
 		{"GET /compare", keys.Look, s.pages.Compare},
@@ -74,7 +75,8 @@ func (s *Server) routes() []route {
 	}
 }
 
-// These are the limits of concurrent requests. One client gets at most half of each: see quota.Slots.
+// These limit the number of concurrent requests: in total, and of those that run a model. One client may use at most
+// half of each limit.
 const (
 	maxRequests      = 256
 	maxModelRequests = 32
@@ -94,7 +96,8 @@ func (s *Server) handler() http.Handler {
 		timeout := max(transferTime, s.config.RequestTimeout+stallTime)
 		timed := &timedWriter{ResponseWriter: w, deadline: time.Now().Add(timeout)}
 
-		// net/http flushes its buffer after the handler returns, which needs a new deadline.
+		// net/http writes the rest of its buffer after the handler returns. The last write deadline may have passed by
+		// then, so set a new one.
 		defer timed.extend()
 
 		limitBody(w, r)
@@ -145,8 +148,8 @@ func (s *Server) serveRoute(w *timedWriter, r *http.Request, rt route) {
 	s.writeError(w, r, err)
 }
 
-// closeAfterResponse keeps an unauthorized client from holding its connection. The server waits at most a second for
-// the request's body.
+// closeAfterResponse keeps an unauthorized client from holding its connection open. net/http still reads the rest of
+// the request's body before it closes the connection, so that read is limited to a second.
 func closeAfterResponse(w http.ResponseWriter) {
 	w.Header().Set("Connection", "close")
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(time.Second))
@@ -237,7 +240,8 @@ func (s *Server) forClient(r *http.Request, err error) httperr.Error {
 		err = httperr.New(http.StatusRequestTimeout, "timeout",
 			"the request has taken more than %v, which is the limit", s.config.RequestTimeout)
 	case r.Context().Err() != nil:
-		// A stalled request also ends the context. Its client may still be listening, so send a proper error.
+		// The context ends when the client disconnects, but also when its request body arrives too slowly. In that case
+		// the client may still be listening, so send a proper error.
 		err = httperr.New(http.StatusRequestTimeout, "timeout", "the request has stalled, or was cancelled")
 	}
 

@@ -67,7 +67,8 @@ type Config struct {
 	UploadDisk      int64         // bytes for all uploads; by default, a quarter of the disk
 }
 
-// These are the defaults of Config. Prompts are limited because their memory grows with the square of their length.
+// These are the defaults of Config. Prompts are limited because the memory for attention grows with the square of their
+// length.
 const (
 	DefaultMaxPromptTokens = 4096
 	DefaultMaxNewTokens    = 2048

@@ -1,5 +1,6 @@
-// Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits, so a
-// plain SHA-256 is enough. The file is read for each request, so a change takes effect immediately.
+// Package keys keeps a server's API keys in a file. It stores only their hashes. A key has 130 random bits and cannot
+// be guessed, so it is hashed with plain SHA-256 instead of a slow, salted password hash. The file is read for each
+// request, so a change takes effect immediately.
 package keys
 
 import (
@@ -53,7 +54,8 @@ type Key struct {
 	SHA256  string    `json:"sha256"`
 	Created time.Time `json:"created"`
 
-	// A revoked key stays in the file, so that revoking the last key does not open the server to everyone.
+	// Revoked marks a key that is no longer accepted. The key stays in the file, because a server on localhost
+	// requires no authentication if it has no keys. Deleting the last key would open it to every local user.
 	Revoked bool `json:"revoked,omitempty"`
 }
 

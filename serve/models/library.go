@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// maxBases is how many full models a library may already hold when it opens one more model.
+	// maxBases limits the full models (as opposed to adapters) in memory. A library that holds more than this
+	// number opens no model that is new to it.
 	maxBases = 3
 
 	// maxOpened limits how many different models a library opens in its lifetime, because even an evicted model
@@ -21,7 +22,8 @@ const (
 	maxAdapters = 4
 )
 
-// library is a set of open models that are closed together. Only the request that holds the device may use it.
+// library is a set of open models that are closed together. It is not safe for concurrent use: a request may use it
+// only while it holds the scheduler's lock on the compute device.
 type library struct {
 	*predict.Library
 	open     map[string]*predict.Model // models by path; nil for a model that was evicted or deleted
@@ -46,7 +48,8 @@ func (l *library) model(ctx context.Context, e Entry) (*predict.Model, error) {
 	if m == nil {
 		var err error
 		if m, err = l.Open(ctx, carillon.NamedModel{Name: e.ID, Path: e.Path}); err != nil {
-			// The error is not wrapped, so that it is never reported as the client's fault.
+			// Use %v instead of %w. The cause may be an input error, which the server would answer with status 400,
+			// but a model that cannot be opened is not the client's fault.
 			return nil, fmt.Errorf("model %s cannot be opened: %v", e.ID, err)
 		}
 		l.open[e.Path] = m

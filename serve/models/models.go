@@ -31,15 +31,15 @@ import (
 type Entry struct {
 	ID      string
 	Title   string // the display name, if it differs from ID
-	Path    string // the argument for carillon.Open
+	Path    string // a local path or a Hugging Face repository
 	Created time.Time
 	Encoder bool // whether this is a base model that cannot generate text
 }
 
 // Catalog holds the models of a server. It is safe for concurrent use.
 type Catalog struct {
-	// Missing is optional. It returns the path for an id that is not listed, or "" if there is none. Set it before
-	// the first request.
+	// Missing is an optional fallback for a model id that is not listed, such as that of a job's checkpoint. It
+	// returns the model's path, or "" if there is no such model. Set it before the first request.
 	Missing func(ctx context.Context, id string) (path string, err error)
 
 	env             carillon.Env
@@ -176,7 +176,7 @@ func (c *Catalog) tidy() {
 	for _, dir := range c.deleted {
 		for path, m := range c.current.open {
 			if path == dir || strings.HasPrefix(path, dir+string(filepath.Separator)) {
-				// A full model can be freed only with its whole library.
+				// An adapter can be dropped on its own, but a full model is freed only when its library is closed.
 				if m != nil && !m.IsAdapter() {
 					c.current.stale = true
 				}

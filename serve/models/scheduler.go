@@ -13,8 +13,11 @@ const (
 	maxInFlight = 4
 )
 
-// scheduler shares the device round-robin among the clients, and each client's turns among that client's requests.
-// Its locks are channels of capacity 1, because Go wakes the blocked senders of a channel in FIFO order.
+// scheduler lets requests take turns on the compute device, in two levels of round-robin. The clients take turns,
+// and whenever it is a client's turn, the next of that client's requests runs for one time slice.
+//
+// The locks are channels of capacity 1 instead of mutexes. Go wakes the blocked senders of a channel in FIFO order,
+// which is what produces the round-robin order.
 type scheduler struct {
 	device chan struct{} // the lock that a request holds while it computes
 
@@ -32,22 +35,24 @@ type client struct {
 	next chan struct{}
 }
 
-// turn implements timeslice.Turn for one request.
+// turn is one request's handle on the scheduler, with which the model yields the device between time slices. It
+// implements timeslice.Turn.
 type turn struct {
 	next, device chan struct{}
 	since        time.Time
 }
 
-// IsOver implements timeslice.Turn.
+// IsOver reports whether the request has used up its time slice.
 func (t *turn) IsOver() bool { return time.Since(t.since) > timeSlice }
 
-// Release implements timeslice.Turn.
+// Release lets the next request use the device.
 func (t *turn) Release() {
 	<-t.device
 	<-t.next
 }
 
-// Acquire implements timeslice.Turn. It cannot be cancelled, because a request also needs the device to clean up.
+// Acquire waits for the device, and starts a new time slice. The wait cannot be cancelled, because even a cancelled
+// request must hold the device while it cleans up.
 func (t *turn) Acquire() {
 	t.next <- struct{}{}
 	t.device <- struct{}{}

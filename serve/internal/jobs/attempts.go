@@ -14,7 +14,9 @@ import (
 	"carillon/run"
 )
 
-// This file has the methods of Queue with which the Worker begins, updates and ends its attempts at jobs.
+// This file has the methods of Queue with which the Worker begins, updates and ends its attempts. An attempt is one try
+// at one stage of a job. A local job has a single stage. A job for a cluster has three: submitting it, following its
+// progress, and scoring its result.
 
 // beginAttempt picks the oldest job that can run now, gives it a new attempt, and saves its record. stop must cancel the
 // attempt's context. It returns false if no job can run, or if the disk is full.
@@ -95,7 +97,8 @@ func (q *Queue) setClusterState(jobCtx context.Context, id string, state job.Sta
 	}
 }
 
-// recordPlan saves a job's plan. If that fails, it stops the job, which could not be resumed without the plan.
+// recordPlan saves the hyperparameters that the planner has chosen for a job. Their presence also tells later attempts
+// to resume the job instead of starting it. If the record cannot be written, recordPlan therefore stops the attempt.
 func (q *Queue) recordPlan(id string, p carillon.Planned) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -105,7 +108,8 @@ func (q *Queue) recordPlan(id string, p carillon.Planned) {
 
 	multiplier := cmp.Or(j.Asked().Multiplier, 1)
 	if multiplier != 1 && j.Chosen == nil {
-		// The planned recipe has the multiplied learning rate, which a resumed job must keep.
+		// The request's learning_rate_multiplier is applied only at the job's first start. Store the planned recipe, which
+		// has the multiplied rate, so that a resumed job uses the same rate.
 		next.Recipe, _ = json.Marshal(p.Recipe)
 	}
 	next.Chosen = &Hyperparameters{
@@ -134,14 +138,15 @@ type outcome struct {
 	failure error
 }
 
-// tryEndAttempt saves an attempt's outcome, and releases the job that beginAttempt returned. If the record cannot be
-// written, it keeps the attempt and returns false, and the caller must try again later. It gives up on the record
-// instead if the job is being deleted, or if the server is shutting down.
+// tryEndAttempt saves an attempt's outcome, and frees the job for its next attempt. The argument taken is the job as
+// beginAttempt returned it. If the record cannot be written, the attempt stays open and the result is false: the caller
+// must try again later. But if the job is being deleted, or the server is shutting down, the attempt ends unrecorded.
 func (q *Queue) tryEndAttempt(serverCtx, jobCtx context.Context, taken Job, o outcome) (ended bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	// Clients cancel jobCtx while they hold q.mu, so checking it here cannot miss a pause or a cancellation.
+	// A request to pause or cancel the job cancels jobCtx while it holds q.mu. Check jobCtx under the same lock, so that
+	// no such request can arrive between this check and the saving of the new state.
 	interrupted := jobCtx.Err() != nil
 
 	j, _ := q.find(taken.ID)

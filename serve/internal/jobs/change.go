@@ -84,7 +84,8 @@ func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttemp
 			return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
 		}
 
-		// A held job is still in the cluster's queue. Change only has to release it, so the record stays as it is.
+		// A held job is still in the cluster's queue, but gets no machines. The caller resumes it by asking the cluster
+		// to release it, so the server's record needs no change.
 		if j.State == job.Held {
 			return *j, true, nil
 		}

@@ -88,8 +88,8 @@ func (rs *Results) openRun(ctx context.Context, id string) (*carillon.Run, objst
 	return r, store, err
 }
 
-// checkpointModel implements models.Catalog.Missing. Given a checkpoint's model id, it exports the checkpoint if
-// necessary, and returns the directory. It returns "" if the id names no checkpoint.
+// checkpointModel lets clients query a checkpoint like a model. The model catalog calls it for an id that it does not
+// know. It exports the checkpoint if necessary, and returns the directory, or "" if the id names no checkpoint.
 func (rs *Results) checkpointModel(ctx context.Context, model string) (path string, err error) {
 	final, _, _ := strings.Cut(model, checkpointMark)
 	j, ok := rs.queue.jobOfModel(final)

@@ -67,8 +67,8 @@ func (q *Queue) erase(ctx context.Context, id string, updateRecord func(*Job) er
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	// Clear the mark even after an error, so that the deletion can be retried. The job still exists, because
-	// beginErasing refuses a concurrent deletion.
+	// Clear j.deleting even after an error, so that the deletion can be retried. find cannot fail: while the flag was
+	// set, no other request could delete the job.
 	j, _ := q.find(id)
 	j.deleting = false
 	if removeErr != nil {
@@ -156,8 +156,9 @@ func (q *Queue) DeleteFile(id string) error {
 	return q.files.remove(id)
 }
 
-// checkUnneeded returns an error if the model that producer has trained cannot be deleted because of the other job.
-// The other job needs the model while it trains from it, and afterwards if its result is an adapter on that model.
+// checkUnneeded returns an error if the second job depends on the model that the first job has produced, so that this
+// model must not be deleted. A job depends on a model until it has finished fine-tuning it, and beyond that if the
+// job's result is an adapter on that model.
 func (q *Queue) checkUnneeded(producer, other Job) error {
 	var recipe struct {
 		Base string `json:"base_model"`

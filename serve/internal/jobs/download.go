@@ -169,7 +169,8 @@ func (rs *Results) downloadMerged(ctx context.Context, id string, r *carillon.Ru
 		endings = []string{".gguf", export.Modelfile, "WARNING.txt"}
 	}
 
-	// Free the helper slot before the transfer, so that a slow client does not delay other merges.
+	// Only a few merges and previews may run at once. Free this one's slot as soon as the merge is done, so that a client
+	// that downloads slowly does not block the others.
 	dir, err := process.Merge(ctx, r.Dir, format)
 	free()
 	if err != nil {

@@ -72,7 +72,8 @@ func appendEvent(path string, e Event) error {
 		return err
 	}
 
-	// The newline comes first, because a crash may have truncated the previous line.
+	// Write the newline before the event instead of after it. If a crash has truncated the previous line, this event then
+	// still gets a line of its own.
 	line, encodeErr := json.Marshal(e)
 	_, err = f.Write(append([]byte("\n"), line...))
 	return errors.Join(encodeErr, err, f.Close())
@@ -161,8 +162,8 @@ func (l *listener) add(e Event) {
 	}
 }
 
-// resetStarts clears a job's count of starts. It is called after each checkpoint, so that only a job that makes no
-// progress reaches maxStarts.
+// resetStarts clears a job's count of starts, and is called after each checkpoint. A job fails once the count exceeds
+// maxStarts, which should happen only if it keeps crashing without making progress.
 func (q *Queue) resetStarts(id string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

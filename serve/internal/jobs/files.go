@@ -216,7 +216,8 @@ func (s *FileStore) Get(id string) (File, error) {
 	return File{}, httperr.NotFound("file", id)
 }
 
-// remove deletes a file. Its record goes first, so that readRecords finishes an interrupted deletion.
+// remove deletes a file. It removes the record first: if the server crashes midway, its next start finds a directory
+// without a record, and deletes the rest.
 func (s *FileStore) remove(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

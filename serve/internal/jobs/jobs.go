@@ -48,8 +48,9 @@ type Service struct {
 
 // Open reads the files and jobs in the server's directory, and adds the models of finished jobs to the catalog.
 func Open(c Config) (*Service, error) {
-	// The redactor gets a rule for each model in the catalog. Create it before the jobs' models are added, whose paths
-	// the rule for the server's directory already covers.
+	// The redactor hides the server's paths from clients, with one rule for each model that is in the catalog now. Create
+	// it before the jobs' models are added. They need no rules, because they are inside the server's directory, which is
+	// hidden anyway.
 	redactor := newRedactor(c)
 
 	if err := os.RemoveAll(c.scratchDir()); err != nil {
@@ -66,7 +67,8 @@ func Open(c Config) (*Service, error) {
 		return nil, err
 	}
 
-	// Test with a made-up name whether the server's certificate may act on behalf of its API keys.
+	// In the cluster, each job should belong to the API key that created it. This requires a certificate that lets the
+	// server act for other users. Test that with the made-up user name "key".
 	if c.Cluster != nil && c.Cluster.For("key").User() != "key" {
 		c.Env.Emit(run.Warning{Text: "the cluster takes all keys for one owner; issue a certificate with the role server"})
 	}

@@ -48,7 +48,8 @@ func (r Request) MethodWith(h Hyperparameters) map[string]any {
 	return map[string]any{"type": name, name: Section{Hyperparameters: &h, Grader: r.Method.section().Grader}}
 }
 
-// setMethod sets the recipe keys for the request's method. The task of supervised training is inferred from the data.
+// setMethod sets the recipe keys for the request's method. For supervised training it sets none, so that task_type is
+// inferred from the data.
 func (r Request) setMethod(keys map[string]any) (err error) {
 	m := cmp.Or(r.Method, &Method{Type: supervised})
 	beta := r.Asked().Beta
@@ -119,7 +120,8 @@ const (
 	insideSum
 )
 
-// gradersOf translates an OpenAI grader into built-in graders: one for each term of a sum, and otherwise one.
+// gradersOf translates an OpenAI grader into built-in graders. A weighted sum becomes one grader per term, and any other
+// type becomes a single grader.
 func gradersOf(text json.RawMessage, position graderPosition) ([]job.Grader, error) {
 	if len(text) > MaxKeysSize {
 		return nil, httperr.Invalid("grader", "%d bytes; expected at most %d", len(text), MaxKeysSize)

@@ -74,7 +74,7 @@ func (r Request) Asked() Hyperparameters {
 // The limits of a request.
 const (
 	maxBatchSize = 1 << 16
-	MaxKeysSize  = 64 << 10 // bytes in Request.Carillon, or in the YAML of a form
+	MaxKeysSize  = 64 << 10 // bytes of recipe keys, in Request.Carillon or in the web UI's form
 
 	// The metadata has the same limits as at OpenAI.
 	maxMetadata      = 16
@@ -260,7 +260,8 @@ func (r Request) setOwnKeys(keys map[string]any) error {
 // checkRemoteKeys returns an error if the request sets a recipe key that is forbidden for remote clients. spec is the
 // job's whole recipe, including the keys that the server has set.
 func (r Request) checkRemoteKeys(spec job.Spec) error {
-	// Parse the client's keys to resolve their aliases. Ignore the error, because they are not a complete recipe.
+	// Find out which keys the client has set. A key may have aliases, so let the recipe parser give the canonical names.
+	// Ignore its error, because the client's keys alone are not a complete recipe.
 	text, _ := json.Marshal(r.Carillon)
 	clientRecipe, _ := recipe.Parse("carillon", text)
 	written := clientRecipe.Written()

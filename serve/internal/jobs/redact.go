@@ -65,7 +65,8 @@ func (r Redactor) WithoutPaths(text string) string {
 	return text
 }
 
-// withoutInputPaths removes only the paths of models and uploaded files. Use it for a text that contains a user's data.
+// withoutInputPaths removes only the paths of models and uploaded files. Use it for a text that contains a user's data,
+// which WithoutPaths could alter if it happens to mention a path such as the server's home directory.
 func (r Redactor) withoutInputPaths(text string) string {
 	for _, rule := range r.rules {
 		if !rule.broad {

@@ -29,10 +29,10 @@ type Result struct {
 	Method      string            `json:"method"`
 	IsFullModel bool              `json:"full_model,omitempty"`
 	Headline    *metrics.Headline `json:"headline,omitempty"` // nil if the model was not evaluated
-	Verdict     string            `json:"verdict,omitempty"`  // see metrics.Scores.Verdict
+	Verdict     string            `json:"verdict,omitempty"`  // a sentence that compares the model with its strongest baseline
 	Scores      metrics.Values    `json:"scores,omitempty"`
 	Warnings    []string          `json:"warnings,omitempty"`
-	Downloads   []string          `json:"downloads,omitempty"` // kinds of Downloads
+	Downloads   []string          `json:"downloads,omitempty"` // what can be downloaded, such as "adapter" or "gguf"
 }
 
 // maxWarnings limits the warnings in a job's record. The job's events keep all of them.
@@ -76,7 +76,8 @@ func Warnings(events []Event) (all []string) {
 	return all
 }
 
-// resultPrefix is the prefix of a ResultFile id. Such a file is not stored, but generated whenever it is read.
+// resultPrefix begins the id of a job's result file, which lists its losses as CSV. Such a file is not stored, but
+// generated whenever it is read.
 const resultPrefix = "file-result-"
 
 // ResultFile returns the id of the file with a job's losses.

@@ -43,6 +43,7 @@ const (
 	local      stage = "local"     // A process trains and evaluates on this machine.
 )
 
+// hasResult reports whether the stage produces the job's trained model if it succeeds.
 func (s stage) hasResult() bool { return s == scoring || s == local }
 
 // attempt is one execution of a job's stage.
@@ -80,6 +81,8 @@ func (w *Worker) Run(ctx context.Context) {
 func (w *Worker) runAttempt(ctx, jobCtx context.Context, j Job) {
 	err := w.train(jobCtx, j)
 
+	// The end of an attempt does not stop the job in the cluster. Stop it there if it has failed, or if a client has
+	// paused or cancelled it.
 	stopInCluster := sync.OnceFunc(func() { w.queue.stopOrWarn(ctx, j.ID) })
 	next, _ := afterAttempt(j, nil, err, jobCtx.Err() != nil)
 	if next.State == job.Failed || errors.Is(context.Cause(jobCtx), errAsked) {
@@ -88,7 +91,7 @@ func (w *Worker) runAttempt(ctx, jobCtx context.Context, j Job) {
 
 	w.recordOutcome(ctx, jobCtx, j, err)
 
-	// A client may have stopped the job since the check above.
+	// Check again, because a client may have paused or cancelled the job while the outcome was being recorded.
 	if errors.Is(context.Cause(jobCtx), errAsked) {
 		stopInCluster()
 	}
@@ -174,7 +177,7 @@ func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure e
 	id := taken.ID
 	attempt := taken.attempt
 	if errors.Is(failure, carillon.ErrDiskLimit) {
-		_ = os.RemoveAll(w.config.RunDir(id)) // If this fails, deleting the job tries again.
+		_ = os.RemoveAll(w.config.RunDir(id)) // If this fails, the files stay until the job is deleted.
 	}
 
 	o := outcome{failure: failure}

@@ -156,7 +156,8 @@ func (p *Pages) settingsOf(a, b shownRun) *report.Table {
 		recipe, _ := s.Run.Settings() // If the recipe cannot be read, the defaults are shown.
 		_ = json.Unmarshal(recipe.Spec().Encode(), &keys)
 
-		// A fitted method, such as "feature", runs no training steps, so most settings do not apply to it.
+		// This run has fitted a linear model without training steps, as the method "feature" does. Most settings
+		// are about training steps, so show only the few that apply.
 		if s.Run.IsFitted() {
 			keys = map[string]any{"method": keys["method"], "base_model": keys["base_model"], "feature": keys["feature"]}
 		}

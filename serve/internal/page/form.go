@@ -138,8 +138,8 @@ func choseRoles(form url.Values) bool {
 	return len(form["role"]) == len(form["column"]) && strings.Join(form["role"], ",") != form.Get("guessed")
 }
 
-// checkRoles returns an error if the user has deselected all input columns or all output columns. The job would
-// silently guess those columns again.
+// checkRoles returns an error if the user has deselected all input columns or all output columns. The recipe would
+// then name no column for that role, so the job would guess one, and silently undo the user's choice.
 func checkRoles(form url.Values) error {
 	if !choseRoles(form) {
 		return nil
@@ -189,8 +189,9 @@ type column struct {
 	Role guess.Role
 }
 
-// columnsOf returns the columns with the roles that the user has chosen. If the user has chosen none, it returns the
-// guessed roles, and stores them in the form.
+// columnsOf returns the file's columns with the roles that the user has chosen. If the user has changed no role, it
+// returns the roles that the preview has guessed. It then also stores them in the form's hidden field "guessed", so
+// that choseRoles can detect a change when the form is submitted.
 func columnsOf(form url.Values, p carillon.Preview) (all []column) {
 	chosen := choseRoles(form) && slices.Equal(form["column"], p.Columns)
 
@@ -213,7 +214,8 @@ func columnsOf(form url.Values, p carillon.Preview) (all []column) {
 	return all
 }
 
-// fixesOf returns a link for each change that would fix an error. The link opens the form with that change applied.
+// fixesOf turns the recipe changes that an error suggests, each of the form key=value, into links. A link opens the
+// same form again, with its change applied.
 func fixesOf(form url.Values, changes []string) (all []figure) {
 	for _, change := range changes {
 		fixed := maps.Clone(form)

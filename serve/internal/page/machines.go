@@ -67,7 +67,7 @@ func (p *Pages) addCluster(ctx context.Context, t *report.Table, f facts) error 
 	for _, m := range machines {
 		var nodes []string
 		for _, n := range m.Nodes {
-			// Lost nodes are left out, because the machine's state shows whether the loss matters.
+			// Do not list nodes that the cluster has lost. If the machine itself is affected, the state column says so.
 			if n.State != api.StateLost {
 				nodes = append(nodes, fmt.Sprintf("%s at step %d", cmp.Or(n.Error, n.KeptOut, n.Activity, n.State), n.Step))
 			}
@@ -118,7 +118,8 @@ func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (m
 
 	spans := map[string][]span{}
 	for _, m := range machines {
-		// Go back in time from when the machine was last heard from. Each span ends where the next one begins.
+		// The history records only when each span began. Walk it backwards: the newest span ends when the machine
+		// was last heard from, m.Silent seconds ago, and each older span ends where its successor begins.
 		right := 100 * m.Silent / length.Seconds()
 		for _, a := range slices.Backward(m.History) {
 			left := max(0, 100-100*now.Sub(a.Since).Seconds()/length.Seconds())

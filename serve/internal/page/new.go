@@ -55,7 +55,8 @@ func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 		return p.showForm(w, r, r.PostForm, err)
 	}
 
-	// A file that exceeds the limits of a preview can still be trained on.
+	// Preview the job first, to find mistakes before it is queued. A preview has its own limits on memory and
+	// columns. If it fails because of those, start the job anyway, since training may still succeed.
 	preview, err := p.jobs.Worker.Preview(r.Context(), request)
 	if err != nil && !preview.OverLimit {
 		return p.showForm(w, r, r.PostForm, err)

@@ -39,7 +39,8 @@ func New(service *jobs.Service) *Pages {
 	return p
 }
 
-// plainWords rewrites the recipe terms in messages, because the pages never show a recipe.
+// plainWords replaces or removes the parts of a message that refer to recipe keys, such as "datasets[0]". A user
+// of the pages fills in a form and never sees the recipe, so these keys would mean nothing to them.
 var plainWords = strings.NewReplacer(
 	"test_datasets[0]", "the validation file",
 	"datasets[0]: ", "",

@@ -12,8 +12,8 @@ import (
 	"carillon/serve/internal/jobs"
 )
 
-// curve returns the metrics of the run's steps. A cluster delivers them to the run's directory only at the end, so
-// later steps are taken from the job's events and its live status.
+// curve returns the metrics of the run's steps. It starts with those in the run's directory. A job on a cluster
+// writes its metrics there only when it ends, so any newer steps are added from the job's events and live status.
 func (s shownRun) curve() (c run.Curve) {
 	if s.Run != nil {
 		c, _ = s.Run.Curve() // If the file cannot be read, all steps come from the events.
@@ -80,7 +80,8 @@ func (s shownRun) figures(c run.Curve) (all []figure) {
 	return all
 }
 
-// unit returns the unit of a run's throughput, for when there is no live status that names it.
+// unit returns what the run's throughput counts: "examples" or "tokens". It is the fallback for a run that has no
+// live status, which would name the unit.
 func (s shownRun) unit() string {
 	if s.Run != nil && s.Run.Task.PerText() {
 		return "examples"
@@ -93,7 +94,8 @@ func (s shownRun) unit() string {
 func (s shownRun) stepTimeFraction(c run.Curve) float64 {
 	lastStep := float64(c[len(c)-1].Step)
 
-	// The curve and the events may cover only some of the steps, so both times are extrapolated to all steps.
+	// The curve and the events may cover only some of the steps. The step time and the wall-clock time are
+	// therefore both estimated as the mean time per known step, multiplied by the number of steps.
 	var stepSeconds float64
 	for _, m := range c {
 		stepSeconds += m.Seconds * lastStep / float64(len(c))

@@ -107,7 +107,8 @@ func (s shownRun) warnings() []string {
 	case s.Job.Error != "":
 		return []string{s.Job.Error}
 	case s.Result.Method != "":
-		// Omit a warning that the advice starts with, so that the page does not show it twice.
+		// The run's advice may begin by quoting one of the warnings. The page shows the advice too, so omit that
+		// warning here.
 		return slices.DeleteFunc(slices.Clone(s.Result.Warnings), func(warning string) bool {
 			return s.Run != nil && s.Run.Advice != nil && strings.HasPrefix(s.Run.Advice.Text, warning)
 		})
