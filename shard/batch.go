@@ -33,12 +33,12 @@ type Batch struct {
 	//   - tasks.TargetTokens: the token ids that the decoder should produce.
 	Targets []int32
 
-	// DecoderTokens, [Rows*TargetLen], are the inputs of an encoder-decoder model's decoder: the targets shifted right,
-	// with DecoderStart first and 0 for Ignore, as in Hugging Face's T5.
+	// DecoderTokens, [Rows*TargetLen], are the inputs of an encoder-decoder model's decoder. As in Hugging Face's T5,
+	// each row is the decoder's start token, followed by the targets shifted right, with Ignore replaced by 0.
 	DecoderTokens []int32
 
-	// Groups is used instead of the tensors above if the task's examples consist of several rows (see Group). Real
-	// is then the number of groups, and Rows the total number of their rows.
+	// Groups is used instead of the tensors above if an example consists of several rows, such as a chosen and a
+	// rejected answer. Real is then the number of groups, and Rows the total number of their rows.
 	Groups []Group
 
 	picks []pick  // the examples in the rows that are not padding
@@ -126,9 +126,10 @@ func bucket(buckets []int, n int) int {
 	return buckets[i]
 }
 
-// dropTokens applies token dropout: it replaces a random fraction of a row's tokens by Info.Blank. The random
-// numbers are seeded with the example's position in the job. The first token of each segment is kept, because it
-// may be a start token such as [CLS].
+// dropTokens applies token dropout: it replaces each token of a row, with probability p.TokenDropout, by the shard's
+// placeholder token (Info.Blank). position is the index of the example in the sequence of all examples that the job
+// trains on, and seeds the random numbers. The first token of each text in the row is kept, because it may be a
+// start token such as [CLS].
 func (s *Set) dropTokens(b *Batch, row int, p Sampler, position uint64) {
 	key := rng.NewKey(p.Seed, rng.ForTokenDropout, position)
 	at := row * b.Len

@@ -18,8 +18,10 @@ var errNoExamples = errors.New("there is no training example")
 
 // Build writes the examples as one shard to path, atomically, and returns its hash. The same
 // examples in the same order give the same bytes. It returns an error if an example is invalid
-// for info's task (see Example), or if there is no training example. The optional pools
-// decide how often the training examples are drawn.
+// for info's task (see Example), or if there is no training example.
+//
+// pools is optional. It divides the training examples into subsets, and says how many examples each epoch draws
+// from each subset.
 func Build(path string, info Info, examples []Example, pools ...Pool) (Hash, error) {
 	h, order, err := prepare(info, examples, pools)
 	if err != nil {

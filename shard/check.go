@@ -26,7 +26,8 @@ func check(data []byte) (*Set, error) {
 		sum:  sha256.New(),
 	}
 
-	// Finish the hash even if an example is invalid, because a wrong hash shows that the cause is a damaged file.
+	// Finish the hash even if an example is invalid. If the hash is wrong too, the file was damaged after it was
+	// written, and that is the more useful error to report.
 	fault := c.examples()
 	c.hash(int(h.hashAt()))
 	c.set.hash = Hash(c.sum.Sum(nil))
@@ -46,8 +47,8 @@ func damaged(got Hash, stored []byte, fault error) error {
 	return err
 }
 
-// hashStep is how far, in bytes, validation runs ahead of hashing. It is small, so that the bytes are still in the
-// CPU's cache when they are hashed.
+// hashStep is how many bytes are validated before they are added to the hash. Validation and hashing alternate in
+// such small pieces so that the bytes are still in the CPU's cache when they are read the second time.
 const hashStep = 64 << 10
 
 // checker reads a shard from start to end.
@@ -78,7 +79,8 @@ func (c *checker) examples() error {
 	return c.totals()
 }
 
-// example validates example i. It also advances the totals and the hash, and extends the set's table of classes.
+// example validates example i, and adds it to the running totals and the hash. For single-label classification, it
+// also records the example's class, which balanced sampling needs.
 func (c *checker) example(i int) error {
 	if err := c.set.checkRow(i); err != nil {
 		return err
@@ -109,7 +111,8 @@ func (c *checker) example(i int) error {
 	return nil
 }
 
-// checkRow checks row i of the index, so that entry(i) is valid.
+// checkRow checks the offset and the lengths that the file's index gives for example i, so that reading the example
+// cannot go out of bounds.
 func (s *Set) checkRow(i int) error {
 	begin, row := s.row(i)
 	end := binary.LittleEndian.Uint64(row)
@@ -125,7 +128,8 @@ func (s *Set) checkRow(i int) error {
 	return nil
 }
 
-// addClass adds training example i to the table of classes.
+// addClass records that training example i has the class label. The file stores the examples sorted by class, so
+// each class is one range of indexes, and the example either extends the last range or starts a new one.
 func (s *Set) addClass(i int, label int32) error {
 	if n := len(s.classes); n > 0 {
 		last := &s.classes[n-1]

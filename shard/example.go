@@ -39,7 +39,8 @@ type Example struct {
 
 	Validation bool // used only for evaluation
 
-	// Pool tells Build which of its pools a training example belongs to. It is 0 if there are no pools.
+	// Pool is the index of the subset that a training example belongs to, if the shard mixes several subsets in
+	// fixed proportions. It refers to the pools that are passed to Build, and is 0 if there are none.
 	Pool int
 }
 
@@ -78,7 +79,7 @@ func (x *Example) check(info Info) error {
 		return x.checkTokenClasses(info)
 	case tasks.OneClass, tasks.Number:
 		return x.checkAnswer(info)
-	case tasks.Vector: // All such tasks have groups, and were handled above.
+	case tasks.Vector: // Embedding tasks always have groups, so checkGroup has handled them above.
 	}
 	return info.Task.Check()
 }

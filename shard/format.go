@@ -8,7 +8,7 @@ import (
 	"carillon/job/tasks"
 )
 
-// A shard file has the following layout. All numbers are little-endian.
+// A shard file has the following layout. All numbers are little-endian, and a word is 32 bits.
 //
 //	header   72 bytes: magic; uint32 version, task, vocabulary, classes, blank,
 //	         decoder start, longest example, longest target; uint64 training
@@ -19,12 +19,12 @@ import (
 //	pools    only in version 3, 16 bytes per pool: uint64 examples, draws
 //	hash     SHA-256 of everything before
 //
-// An example starts where the previous one ends, so the same examples always give the same
-// bytes. A causal example without labels has its tokens as labels.
+// Each example starts where the previous one ends, without padding, so the same examples always give the same
+// bytes. For causal language modelling, an example may store no labels, which means that they equal its tokens.
 const (
 	magic      = "CARSHARD"
 	version    = 2
-	withPools  = 3 // the version of a shard that has pools
+	withPools  = 3 // the version of a shard that mixes subsets of its examples (pools) in fixed proportions
 	headerSize = 72
 	entrySize  = 16
 	hashSize   = sha256.Size

@@ -35,7 +35,7 @@ type Row struct {
 	Target float32 // label of a document or candidate: 1 if it is right, 0 if it is wrong, or a score
 }
 
-// maxGroupRows limits the memory of a lane.
+// maxGroupRows limits the size of a group, because all of its rows must fit into the memory of one micro-batch.
 const maxGroupRows = 1 << 10
 
 // Example wraps the group in an Example. The group must have at least one row.
@@ -101,10 +101,11 @@ func fitsTask(rows int, task tasks.Task) bool {
 	case tasks.Prompt:
 		return rows == 1
 	case tasks.Pair:
-		// A reward model's loss takes any number of candidates, as a reranker's does.
+		// A reward model can rank any number of answers. The other tasks of this kind compare exactly two rows.
 		return rows == 2 || task == tasks.Reward
 	case tasks.Candidates:
-		// A reranker reads the query and a document in a single row.
+		// An embedding model needs one row for the query, and at least one for a document. A reranker reads the
+		// query and a document together in one row, so a single row is enough.
 		return rows >= 2 || task == tasks.Reranker
 	}
 	return false

@@ -7,11 +7,12 @@ import (
 	"unicode/utf8"
 )
 
-// A file stores a group in the place of an example's labels (shard/FORMAT.md#shard-version-2):
+// An example that is a group has no labels, so the file stores the group where the labels would be
+// (shard/FORMAT.md#shard-version-2). It is encoded as these int32 values, called words:
 //
-//	class, number of rows
-//	for each row: start, bits of the target, length, tokens
-//	the code points of the record
+//	Group.Class, number of rows
+//	for each row: Row.Start, the float32 bits of Row.Target, number of tokens, tokens
+//	the Unicode code points of Group.Record
 const (
 	groupHeaderWords = 2
 	rowHeaderWords   = 3

@@ -13,7 +13,8 @@ type Info struct {
 	Vocab   int // ids are in [0, Vocab)
 	Classes int // number of classes, or 0 if the task has none
 
-	// Blank is the id that replaces a token in token dropout and in tasks.MaskedTokens, or -1 if there is none.
+	// Blank is the id of the placeholder token, such as [MASK], that token dropout and masked language modelling put
+	// in the place of a real token. It is -1 if there is none.
 	Blank int32
 
 	// DecoderStart is the first id of a decoder's input. It is 0 except for tasks.TargetTokens.

@@ -47,8 +47,8 @@ func (m Masking) Apply(key rng.Key, tokens, labels []int32) {
 // replaced, and two for a random token.
 const drawsPerToken = 4
 
-// lowestDraw returns the index of the selectable token with the lowest random number; -1 if no
-// token is selectable.
+// lowestDraw returns the index of the token that is closest to being selected: the one with the lowest random
+// number among those not labeled Ignore, or -1 if there is none. Apply always selects this token.
 func (m Masking) lowestDraw(key rng.Key, labels []int32) int {
 	best := -1
 	lowest := uint32(0)
@@ -64,8 +64,8 @@ func (m Masking) lowestDraw(key rng.Key, labels []int32) int {
 	return best
 }
 
-// replacement returns the input for a selected token. at is the index of its first random
-// number.
+// replacement returns what the model sees instead of a selected token: [MASK], a random token, or the token itself.
+// The token's random numbers begin at index at of key's random stream.
 func (m Masking) replacement(key rng.Key, at uint64, token int32) int32 {
 	switch u := key.Uniform(at + 1); {
 	case u < maskedFraction:

@@ -23,8 +23,10 @@ type Pool struct {
 // poolSize is the size of a row in the file's table of pools.
 const poolSize = 16
 
-// mix assigns a pool to each position in a job's sequence of examples. Its fields are the prefix sums of
-// Pool.Examples and of Pool.Draws. A shard without pools uses the zero value.
+// mix assigns a pool to each position in a job's sequence of examples. A shard without pools uses the zero value.
+//
+// first[i] is the index of pool i's first example. draws[i] is the number of draws per epoch of all pools before i.
+// Both slices have one extra element at the end, which holds the total.
 type mix struct{ first, draws []uint64 }
 
 func newMix(pools []Pool) mix {
@@ -56,7 +58,9 @@ func (m mix) draw(position uint64) (pool int, earlier uint64) {
 		part := m.draws[middle] - m.draws[from]
 		all := m.draws[to] - m.draws[from]
 
-		// The position belongs to the first half if it increases that half's rounded share.
+		// Of the first n positions, round(n*part/all) go to the first half of the pools. If that count grows when
+		// this position is included, the position goes to the first half. Either way, the position is then
+		// renumbered to count only the positions of its own half.
 		inFirstHalf := fractionOf(position, part, all)
 		if fractionOf(position+1, part, all) > inFirstHalf {
 			to = middle
@@ -94,7 +98,7 @@ func passKey(seed uint64, pool int, pass uint64) rng.Key {
 }
 
 // FirstPositionIn returns the position at which a job first draws an example, given as an index within its pool.
-// The running time grows with the result.
+// It searches the positions one by one, so a late position takes long to find.
 func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
 	m := newMix(pools)
 	want := unpermute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples))

@@ -107,7 +107,8 @@ func filled(dst []int32, n int, v int32) []int32 {
 	return dst
 }
 
-// setTokens copies an example's tokens into a row of padding, and numbers its segments in the mask.
+// setTokens copies an example's tokens into a row, which must contain only padding. It sets the mask to 1 for the
+// tokens of the example's first text, to 2 for those of the second text, and so on.
 func (b *Batch) setTokens(row int, x Example) {
 	at := row * b.Len
 	copy(b.Tokens[at:at+b.Len], x.Tokens)
@@ -121,7 +122,7 @@ func (b *Batch) setTokens(row int, x Example) {
 	}
 }
 
-// setLabels copies an example's labels into a row of padding.
+// setLabels copies an example's labels into a row of b.Labels or b.Targets. The row must contain only padding.
 func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 	labels := b.Labels[row*b.Len:][:b.Len]
 	targets := b.Targets[row*b.TargetLen:][:b.TargetLen]
@@ -148,7 +149,8 @@ func (b *Batch) setLabels(row int, x Example, decoderStart int32) {
 }
 
 // shiftRight writes the decoder's input to dst: the start token, followed by the target without its last token.
-// dst must be all zeros, so that Ignore becomes 0. Both slices must have the same length, at least 1.
+// Ignore is not a valid input and must become 0. It is simply skipped, so dst must be all zeros at the start. Both
+// slices must have the same length, at least 1.
 func shiftRight(dst, target []int32, start int32) {
 	dst[0] = start
 	for i, id := range target[:len(target)-1] {

@@ -13,15 +13,16 @@ func Permute(key rng.Key, i, n uint64) uint64 { return permute(key, i, n, false)
 // unpermute is the inverse of Permute: it returns the index at which the permutation has the given element.
 func unpermute(key rng.Key, element, n uint64) uint64 { return permute(key, element, n, true) }
 
-// FirstPosition returns the position of a training example in the first epoch of a job with n
-// training examples: the inverse of Permute.
+// FirstPosition returns how many other examples a job draws before the given one in its first epoch. n is the number
+// of training examples.
 func FirstPosition(seed, example, n uint64) uint64 {
 	return unpermute(rng.NewKey(seed, rng.ForExamples, 0), example, n)
 }
 
-// permute runs a 4-round Feistel network, or its inverse, on the smallest power of four that
-// is at least n. Results of n or more are permuted again until they are below n (cycle
-// walking), on average fewer than four times.
+// permute maps i to another number in [0, n) with a 4-round Feistel network, or with its inverse. The network splits
+// a number into two halves with equally many bits, so it permutes [0, m), where m is the smallest power of four
+// that is at least n. A result of n or more is fed through the network again until it is below n (cycle walking).
+// On average, that takes fewer than four passes.
 func permute(key rng.Key, i, n uint64, inverse bool) uint64 {
 	half := uint((bits.Len64(n-1) + 1) / 2)
 	mask := uint64(1)<<half - 1
@@ -44,15 +45,15 @@ func permute(key rng.Key, i, n uint64, inverse bool) uint64 {
 	}
 }
 
-// epoch returns the epoch and the training example of position p: epoch = p / n, and the
-// example is element p mod n of that epoch's permutation.
+// epoch returns the epoch in which a job makes its p-th draw, and the training example that it draws. With n
+// training examples, the epoch is p / n, and the example is element p mod n of that epoch's permutation.
 func (s *Set) epoch(seed, p uint64) (epoch uint64, example int) {
 	n := s.header.train
 	epoch = p / n
 	return epoch, int(Permute(rng.NewKey(seed, rng.ForExamples, epoch), p%n, n))
 }
 
-// example returns the training example of a position.
+// example returns the index of the training example at a position in the sequence of all examples that a job draws.
 func (s *Set) example(p Sampler, position uint64) int {
 	if s.mix.pools() > 0 {
 		return s.mix.example(p.Seed, position)

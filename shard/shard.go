@@ -99,7 +99,7 @@ func parse(data []byte) (*Set, error) {
 // Close unmaps the file. The Set must not be used any more.
 func (s *Set) Close() error { return s.unmap() }
 
-// Hash returns the data hash.
+// Hash returns the SHA-256 that identifies the shard's content.
 func (s *Set) Hash() Hash { return s.hash }
 
 // Info returns the properties of all examples.
@@ -146,7 +146,8 @@ func (s *Set) copyOf(i int, validation bool) Example {
 }
 
 // read copies an example from the file into buf, which it grows if necessary. It returns the example, whose slices
-// alias the buffer, and the buffer for reuse. A Group is left encoded in Labels (see unpack).
+// alias the buffer, and the buffer for reuse. The file stores a Group in the place of the labels, and read does not
+// decode it: the caller does that with Example.unpack.
 func (s *Set) read(e entry, buf []int32) (x Example, words []int32) {
 	n := e.tokens + e.labels + e.starts
 	words = slices.Grow(buf[:0], n)[:n]
