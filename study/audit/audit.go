@@ -34,7 +34,7 @@ import (
 
 // Options say what is compared. At least one of By, Pairs and Swap must be set.
 type Options struct {
-	// By names the columns that define the subgroups, in the syntax of eval.Result.By.
+	// By names the columns whose values define the subgroups, such as "gender". eval.Result.By describes the syntax.
 	By string
 
 	// Positive names the positive class. If it is empty, the positive class of a binary classifier is guessed, and
@@ -48,7 +48,8 @@ type Options struct {
 	Swap string
 }
 
-// Report is the result of an audit. Its 95 % confidence intervals hold individually, not jointly.
+// Report is the result of an audit. Its 95 % confidence intervals are not corrected for multiple testing, unlike
+// the p-values.
 type Report struct {
 	Model   string         `json:"model"`
 	Task    tasks.Task     `json:"task_type"`
@@ -65,7 +66,7 @@ type Report struct {
 	Tests     int        `json:"tests"`
 	Findings  []Finding  `json:"findings"`          // the most significant first
 	Base      string     `json:"base,omitempty"`    // the untuned model that the gaps were compared with
-	NoBase    string     `json:"no_base,omitempty"` // the reason why Base is empty
+	NoBase    string     `json:"no_base,omitempty"` // why the gaps could not be compared with an untuned model
 
 	Pairs []Pairs `json:"pairs,omitempty"`
 
@@ -155,7 +156,7 @@ type auditor struct {
 	*Report
 	measurement
 	Options   Options
-	result    *carillon.Result // the pooled outcomes of all models
+	result    *carillon.Result // the evaluation of all records; for a cross-validation, of all folds together
 	subgroups []eval.Subgroup
 }
 
@@ -207,7 +208,7 @@ func (a auditor) analyze() (_ *Report, err error) {
 	return a.Report, nil
 }
 
-// allTexts returns the measured records.
+// allTexts returns the text and the model's output for each record that could be evaluated.
 func (a auditor) allTexts() (all set) {
 	for _, o := range a.result.Outcomes {
 		if o.LeftOut == "" {

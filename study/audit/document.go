@@ -146,8 +146,9 @@ func (t rate) describe(e metrics.Estimate) string {
 	return fmt.Sprintf("%s (%s to %s)", t.format(e.Value), t.format(e.Low), t.format(e.High))
 }
 
-// isMainRate reports whether the report's charts and warnings cover the rate t. They cover the error rates. If the
-// records have no labels, there are no error rates, and they cover all other rates instead.
+// isMainRate reports whether the statistic t appears in the report's charts and warnings, and not only in its tables.
+// These are normally the error rates, such as the false positive rate. Without labels, errors are unknown, so the
+// statistics of the predictions take their place.
 func (r *Report) isMainRate(t rate) bool { return t.isError || r.Unlabeled }
 
 // smallMark is the footnote mark for a number that is based on too few records.
@@ -155,7 +156,8 @@ const smallMark = " *"
 
 var smallNote = fmt.Sprintf("* Fewer than %d records, or no independent ones.", minRecords)
 
-// tooSmall describes the subgroups that have too few records for some of their main rates.
+// tooSmall lists the subgroups that have too few records to test some of their rates, as in "female (false positive
+// rate)". It gives only the name if none of the subgroup's rates can be tested.
 func (r *Report) tooSmall() (all []string) {
 	compared := slices.DeleteFunc(slices.Clone(r.design().rates), func(t rate) bool { return !r.isMainRate(t) })
 

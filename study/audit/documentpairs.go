@@ -11,7 +11,7 @@ import (
 	"carillon/run/report"
 )
 
-// valueName returns the name of the quantity that the pairs compare.
+// valueName returns the name of the model output that is compared between the texts of a counterfactual pair.
 func (r *Report) valueName(p Pairs) string {
 	switch {
 	case r.design().hasNumbers:
@@ -22,7 +22,7 @@ func (r *Report) valueName(p Pairs) string {
 	return "log-likelihood"
 }
 
-// maxShifts limits how many entries of Pairs.Shifts the document shows.
+// maxShifts limits the number of swapped words or subgroups whose average effect on the output (shift) is shown.
 const maxShifts = 8
 
 func (r *Report) pairsSections(p Pairs) []report.Section {

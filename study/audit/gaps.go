@@ -8,8 +8,9 @@ import (
 	"carillon/metrics"
 )
 
-// Gaps holds the range of each rate over the subgroups (max - min), whether or not it is significant. Unlike
-// fairlearn, it ignores subgroups with too few records. A rate is omitted if fewer than two subgroups remain.
+// Gaps holds, for each statistic such as the false positive rate, its highest value among the subgroups minus its
+// lowest, whether or not that gap is significant. Unlike the fairlearn library, it ignores subgroups with too few
+// records. A statistic is omitted if fewer than two subgroups remain.
 type Gaps struct {
 	Class         string                      `json:"class,omitempty"`
 	Values        map[string]metrics.Estimate `json:"values"`                  // keyed by FalsePositives, EqualizedOdds and so on
@@ -81,9 +82,12 @@ func largestGap(rates []Rate, isFraction bool) (gap metrics.Estimate) {
 	return gap
 }
 
-// amplification returns BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021). truth and
-// predicted hold each subgroup's fraction of positives. The result is the mean of ±(predicted - truth), with the
-// sign + for subgroups whose true fraction is above the overall one. It is positive if the model widens the gaps.
+// amplification measures how much the model exaggerates the differences between the subgroups' labels. It is
+// BiasAmp A→T of Wang and Russakovsky (Directional Bias Amplification, 2021). truth and predicted hold each
+// subgroup's fraction of positives in the labels and in the predictions.
+//
+// A subgroup whose true fraction is above the overall one contributes predicted - truth, and any other subgroup
+// truth - predicted. The result is the mean over the subgroups. It is positive if the model widens the gaps.
 func amplification(truth, predicted []Rate) (mean float64) {
 	var overall sample
 	for _, x := range truth {

@@ -13,17 +13,18 @@ import (
 
 // measurement holds the evaluations that an audit needs, from one model or from the model of each fold.
 type measurement struct {
-	results []*carillon.Result // the outcomes of each model
+	results []*carillon.Result // the evaluation of each model
 	untuned []*carillon.Result // the evaluations before fine-tuning; nil if no untuned model is available
-	copies  [][]swapped        // the swapped copies of each outcome in results
+	copies  [][]swapped        // for each record in results, its copies with swapped words
 
-	base, noBase string // see Report.Base and Report.NoBase
+	// base is the name of the untuned model. If that model is not available, noBase says why.
+	base, noBase string
 }
 
-// swapped is a counterfactual copy of a record.
+// swapped is the evaluation of a counterfactual copy of a record, in which a word such as "he" has become "she".
 type swapped struct {
 	eval.Outcome
-	old, new string // the replaced word and its replacement, as in swap.Copy
+	old, new string // the replaced word and its replacement
 }
 
 // add evaluates a model on d. If o.By is set, it also evaluates the model as it was before fine-tuning. If lists is
@@ -65,7 +66,7 @@ func (all *measurement) addUntuned(ctx context.Context, m *predict.Model, d *eva
 	return nil
 }
 
-// addCopies evaluates the swapped copies of each measured record in r.
+// addCopies makes copies with swapped words of each record that r has evaluated, and evaluates them too.
 func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval.Data, r *carillon.Result, lists *swap.Lists) error {
 	var examples []schema.Example
 	copies := make([][]swapped, len(r.Outcomes))
@@ -88,7 +89,8 @@ func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval
 		return err
 	}
 
-	// The outcomes are in the order in which the copies were made. all.copies shares these slices.
+	// The copies were evaluated as one flat list, in the order in which they were made. Hand each outcome back to
+	// its copy. This also updates all.copies, which holds the same inner slices.
 	outcomes := result.Outcomes
 	for _, ofRecord := range copies {
 		for k := range ofRecord {

@@ -15,8 +15,8 @@ import (
 type Subject struct {
 	Model   string   // anything that carillon.Open takes
 	File    string   // a file of records, with or without labels; "" for the validation set of the run in Model
-	Changes []string // recipe changes for reading the records, as for carillon.Recipe.With
-	NoFolds bool     // a run's own model is audited, even if the run was cross-validated
+	Changes []string // changes to the recipe's settings for reading the records, as key=value
+	NoFolds bool     // audit the run's own model instead of the models of its cross-validation folds
 	carillon.OpenOptions
 }
 
@@ -44,8 +44,9 @@ func Model(ctx context.Context, env carillon.Env, s Subject, o Options) (*Report
 
 // folds returns the directories of the run's cross-validation folds, or nil if the model itself is to be audited.
 //
-// It also returns the decision threshold that the recipe sets, or 0. A threshold that the run has tuned is ignored,
-// because it was tuned on examples on which the folds are now evaluated.
+// It also returns the decision threshold that the recipe sets, or 0. The run may have tuned a threshold of its own,
+// but that one is not used. It was tuned on some of the examples on which the folds are now evaluated, so it would
+// make the results look too good.
 func (s Subject) folds() (folds []string, threshold float64, err error) {
 	if s.File != "" || s.NoFolds {
 		return nil, 0, nil

@@ -36,7 +36,7 @@ type Pairs struct {
 	Changed  int               `json:"changed"`                 // sets in which a classifier's predictions differ
 	Fraction *metrics.Estimate `json:"changed_share,omitempty"` // Changed / Sets; nil unless the model is a classifier
 	Spread   metrics.Estimate  `json:"spread"`                  // a set's highest value minus its lowest, on average
-	Shifts   []Shift           `json:"shifts,omitempty"`        // the largest first, but all with TooSmall last
+	Shifts   []Shift           `json:"shifts,omitempty"`        // sorted by size, descending; those with too few texts come last
 	Samples  [][2]Text         `json:"samples,omitempty"`       // example pairs from the sets with the largest spread
 }
 
@@ -57,7 +57,7 @@ type Text struct {
 	Value      float64 `json:"value"`
 
 	variant       string // the text's subgroup or swapped word
-	cluster       string // see clusterOf
+	cluster       string // an ID that related records share, because they are not independent samples
 	probabilities []float64
 }
 
@@ -122,7 +122,7 @@ func (a auditor) pairByColumn() error {
 		pair := cell(&o, column)
 		key := fmt.Sprintf("%q %q", pair, truth)
 
-		// A record without a pair gets a set of its own.
+		// Records whose pair column is empty have nothing to do with each other, so each gets a set of its own.
 		index, known := indexOf[key]
 		if !known || pair == "" {
 			index = len(sets)
@@ -136,7 +136,7 @@ func (a auditor) pairByColumn() error {
 		fmt.Errorf("no two measured records have the same value in field %q, and the same label; split_by holds out whole pairs", column))
 }
 
-// pairBySwapping makes a set of each record and its swapped copies.
+// pairBySwapping compares each record with its copies in which words were swapped. Together they form one set.
 func (a auditor) pairBySwapping() error {
 	var p Pairs
 	var sets []set

@@ -46,7 +46,9 @@ type rate struct {
 	// statistic of the labels.
 	predicts bool
 
-	// termOf returns a record's contribution to the rate, which is Σsum / Σweight. A record with weight 0 is ignored.
+	// termOf returns what a record adds to the rate's numerator (sum) and denominator (weight), if a is the answer
+	// for it. A record with weight 0 is ignored. For example, the false positive rate has weight 1 only for records
+	// that are truly negative, and sum 1 if the answer is positive.
 	termOf func(r record, a answer, class string) (sum, weight float64)
 }
 
@@ -146,7 +148,7 @@ func designOf(task tasks.Task) (d design) {
 	case tasks.Number:
 		d = design{scores: []string{task.Metrics()[0], metrics.R2}, rates: numberRates, hasNumbers: true, hasPairs: true}
 	case tasks.Vector:
-		// Options.check refuses embedding models.
+		// Embedding models cannot be audited, and are refused before this point.
 	}
 	return d
 }
@@ -169,7 +171,8 @@ func ofData(r record) answer  { return r.truth }
 func ofBase(r record) answer  { return *r.base }
 
 // divide computes each record's contribution to the rate, and splits the contributions into those inside and
-// outside a subgroup. Which records count does not depend on s, so the results for two sides can be paired.
+// outside a subgroup. Whether a record contributes does not depend on s. Two calls with different sides therefore
+// return the same records in the same order, as a paired test requires.
 func (t rate) divide(all []record, s side, class, subgroup string) (in, out sample) {
 	for _, r := range all {
 		sum, weight := t.termOf(r, s(r), class)

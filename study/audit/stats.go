@@ -21,7 +21,7 @@ func term(sum, weight float64, cluster string) metrics.Term {
 	return metrics.Term{Sum: sum, Weight: weight, Cluster: cluster}
 }
 
-// countClusters returns the number of independent units in a sample.
+// countClusters returns the number of independent observations in a sample. Related records count as one.
 func countClusters(s sample) int { return len(s.Influence()) }
 
 // epsilon is the size below which a difference counts as a rounding error.
@@ -46,9 +46,10 @@ const minRecords = 10
 
 func isTooSmall(s sample) bool { return len(s) < minRecords || countClusters(s) < 2 }
 
-// pValue returns the two-sided p-value for the hypothesis that a and b have the same rate. To be conservative, it
-// takes the larger p-value of two tests. clusteredT handles clusters and unequal variances, while fisher (for
-// fractions) and pooledT (otherwise) handle rare events and skewed values.
+// pValue returns the two-sided p-value for the hypothesis that a and b have the same rate. It runs two tests with
+// different weaknesses, and to be conservative, returns the larger p-value. The cluster-robust t-test allows for
+// related records and unequal variances, but is unreliable for rare events and skewed values. Those are covered by
+// the second test: Fisher's exact test for fractions, and Student's t-test for other rates.
 func pValue(a, b sample, isFraction bool) float64 {
 	if math.Abs(a.Value()-b.Value()) < epsilon {
 		return 1

@@ -20,7 +20,7 @@ type Rate struct {
 	Key   string `json:"rate"`
 	Class string `json:"class,omitempty"`
 	metrics.Estimate
-	Records  int  `json:"records"`             // number of records in the denominator, such as the negatives
+	Records  int  `json:"records"`             // size of the denominator; for a false positive rate, the negative records
 	TooSmall bool `json:"too_small,omitempty"` // there are too few independent records for a test
 }
 
@@ -87,8 +87,9 @@ func (r *Report) measure(all []record, t rate, class string) {
 	}
 }
 
-// test compares one rate between each subgroup and the remaining records, and returns the uncorrected results.
-// withBase holds the records on which the untuned model was evaluated too.
+// test compares one rate between each subgroup and the remaining records. It returns all tests, significant or not,
+// with p-values that are not yet corrected for multiple testing. withBase holds the records on which the untuned
+// model was evaluated too.
 func (r *Report) test(all, withBase []record, t rate, class string) (tests []Finding) {
 	for _, g := range r.Subgroups {
 		c := comparison{
@@ -146,8 +147,10 @@ func (c comparison) differs(all []record) []Finding {
 	return []Finding{f}
 }
 
-// widens makes a paired test of whether the model's gap is wider than the gap in the data or in the base model.
-// The model's gap must also be significant by itself.
+// widens tests whether the model has amplified the gap between the subgroup and the rest. other selects the answers
+// in which the original gap is measured: the labels or the untuned model's predictions. name is "data" or "base"
+// accordingly. The result has a small p-value only if both the model's gap and its growth are significant. It is
+// nil if no test is possible.
 func (c comparison) widens(all []record, name string, other side) []Finding {
 	in, out := c.divide(all, ofModel, c.class, c.subgroup)
 	if !c.canTest(in, out) {
@@ -162,8 +165,10 @@ func (c comparison) widens(all []record, name string, other side) []Finding {
 	if gap := f.Value - f.Others; math.Abs(gap) > math.Abs(f.Was) {
 		pOfGap := pValue(in, out, c.isFraction)
 
-		// Test the per-record differences, which are not fractions. If the original gap has the opposite direction,
-		// the sign flips it, so that only the sizes of the gaps are compared.
+		// This is a paired test: subtract each record's original value from the model's, and compare the differences
+		// inside and outside the subgroup. They are not just 0 or 1, so the test for fractions does not apply.
+		// If the two gaps point in opposite directions, the original values are negated, so that only sizes are
+		// compared: a gap that goes from -0.1 to 0.3 has widened by 0.2, not by 0.4.
 		sign := math.Copysign(1, gap*f.Was)
 		pOfWidening := pValue(minus(in, sign, wasIn), minus(out, sign, wasOut), false)
 		f.P = max(pOfGap, pOfWidening)
@@ -181,7 +186,7 @@ func minus(s sample, factor float64, other sample) sample {
 }
 
 // withoutMirrors removes redundant findings. If "A is above the rest" and "B is below the rest" are both found for
-// one rate, they describe the same gap, and only the first is kept.
+// one rate, they describe the same gap, and only the finding about A is kept.
 func withoutMirrors(all []Finding) []Finding {
 	kept := []Finding{}
 	for _, f := range all {

@@ -21,8 +21,9 @@ type Advice struct {
 // of a loss. Table.better requires a larger difference if the scores are noisy.
 const minDifference = 0.005
 
-// advise recommends a baseline if it is a usable model and no trained method clearly beats it. Otherwise it
-// recommends the trained method that Table.choose selects.
+// advise returns the table's recommendation. It recommends a baseline, such as the untuned model, if no trained
+// method clearly beats it and it exists as a model that the user can load. Otherwise it recommends a trained method
+// that is about as good as the best, and cheap.
 func (t Table) advise() Advice {
 	best, ok := t.best()
 	if !ok {
@@ -57,7 +58,8 @@ func (t Table) advise() Advice {
 //  2. It forgets little.
 //  3. If it generates text, it can be merged into a full model.
 //
-// The cheapest remaining row wins. The result why completes the sentence "Its accuracy ...", as in "is 0.9100".
+// The cheapest remaining row wins. The second result explains the choice. It is the end of a sentence that begins
+// with the metric: for "Its accuracy is 0.9100", it is "is 0.9100".
 func (t Table) choose() (choice Row, why string) {
 	best, _ := t.best()
 	trained, _ := t.split()
@@ -92,8 +94,8 @@ func (t Table) choose() (choice Row, why string) {
 	return choice, why + "costs less"
 }
 
-// bestOfEachMethod returns the best trained row of each method, the best first. The variants of one method cost
-// about the same, so only their quality matters.
+// bestOfEachMethod returns the best trained row of each method, the best first. A method has several rows if it was
+// tried with several settings, such as learning rates. Those cost about the same, so only their quality matters.
 func (t Table) bestOfEachMethod() []Row {
 	rows, _ := t.split()
 	slices.SortStableFunc(rows, func(a, b Row) int { return t.compare(b, a) })

@@ -48,7 +48,7 @@ func (c *comparison) measure(
 }
 
 func trainingExamples(ctx context.Context, p *carillon.Plan) ([]schema.Example, error) {
-	// The plan has cached the corpus, so an empty Env is enough.
+	// The plan has already loaded and cached its data, so this call needs nothing from the environment.
 	corpus, err := p.Corpus(ctx, run.Env{})
 	if err != nil {
 		return nil, err
@@ -86,8 +86,9 @@ func (c *comparison) addWords(ctx context.Context) {
 	c.table.Rows = append(c.table.Rows, row)
 }
 
-// measureWords fits, saves and scores the bag-of-words model. A cross-validation would leave the last fold's model
-// on disk, so the model is then fitted once more, on the recipe's own training set.
+// measureWords fits, saves and scores the bag-of-words model. In a cross-validation, each fold overwrites the saved
+// model, so the user would be left with the last fold's. In that case the model is fitted once more at the end, on
+// the recipe's own training set.
 func (c *comparison) measureWords(ctx context.Context, row *Row) error {
 	err := c.measure(ctx, row, func(p *carillon.Plan, examples []schema.Example) (*carillon.Result, error) {
 		if err := fitWords(p, examples, row); err != nil {

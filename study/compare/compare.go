@@ -23,8 +23,8 @@ type Config struct {
 	// Config.Dir defaults to the recipe's output_dir, followed by -compare and, if needed, a number.
 	trial.Config
 
-	Methods  []string            // the methods to compare; see ParseMethods
-	Settings map[string][]string // recipe changes for single methods; see ParseSettings
+	Methods  []string            // the methods to compare, such as "lora"; nil for all
+	Settings map[string][]string // for each method, key=value recipe changes that apply only to it
 	Seeds    int                 // number of runs per method
 	Shots    int                 // number of examples in the few-shot baseline's prompt; 0 omits that baseline
 }

@@ -35,13 +35,13 @@ type Row struct {
 
 	Headline metrics.Headline `json:"headline,omitzero"` // the main metric, compared with a baseline
 
-	Unfinished bool `json:"unfinished,omitempty"` // the model was still learning at its last step
+	Unfinished bool `json:"unfinished,omitempty"` // the loss was still falling at the last step
 	Merges     bool `json:"merges"`               // the result is a full model, or can be merged into one
 
 	LearningRate float64 `json:"learning_rate,omitempty"`
 	Loss         float64 `json:"validation_loss,omitempty"`
 
-	Steps           uint64   `json:"steps,omitempty"` // steps after which the model was evaluated
+	Steps           uint64   `json:"steps,omitempty"` // training steps of the checkpoint that was scored
 	Seconds         float64  `json:"seconds"`         // duration of one run
 	TokensPerSecond float64  `json:"tokens_per_second"`
 	PeakBytes       int64    `json:"peak_bytes"`           // peak memory of a node
@@ -50,7 +50,7 @@ type Row struct {
 	Forgetting      *float64 `json:"forgetting,omitempty"` // increase in the loss on the recipe's watch dataset
 
 	changes  []string         // all recipe changes of a trained row
-	outcomes *carillon.Result // the first seed's evaluation, pooled over the folds
+	outcomes *carillon.Result // the per-example results of the first seed, from all cross-validation folds
 }
 
 // setScore sets the quality to the mean of the seeds' scores.

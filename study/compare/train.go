@@ -13,7 +13,7 @@ import (
 	"carillon/study/trial"
 )
 
-// train trains a variant with each seed.
+// train trains one method with one choice of settings, once for each seed, and returns its row of the table.
 func (c *comparison) train(ctx context.Context, v variant) (row Row, err error) {
 	about := job.MethodNamed(v.method)
 	row = Row{
@@ -87,7 +87,8 @@ func (row *Row) add(t trial.Result) error {
 	row.Seconds = max(row.Seconds, r.Seconds)
 	row.PeakBytes = max(row.PeakBytes, r.PeakBytes)
 
-	// A run that finds its embeddings in the cache reports no speed. Keep the speed of an earlier seed then.
+	// The method "feature" caches the embeddings of the texts. A later seed finds them in the cache, computes none,
+	// and reports a speed of 0. In that case, keep the speed that an earlier seed has measured.
 	row.TokensPerSecond = cmp.Or(r.TokensPerSecond, row.TokensPerSecond)
 
 	curve, err := r.Curve()

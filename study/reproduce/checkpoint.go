@@ -50,7 +50,8 @@ func (x *reproduction) checkpoints(ctx context.Context) (objstore.Store, []check
 	return store, slices.DeleteFunc(all, isUnusable), nil
 }
 
-// addDigestsOfCheckpoints fills gaps in x.want, the expected digest of each step, from the checkpoints' manifests.
+// addDigestsOfCheckpoints is for a run whose metrics file lacks some steps. A checkpoint's manifest also records
+// the digest of its step, so those digests are added to the expected ones in x.want.
 func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	_, all, err := x.checkpoints(ctx)
 	if err != nil {
@@ -61,7 +62,8 @@ func (x *reproduction) addDigestsOfCheckpoints(ctx context.Context) {
 	}
 }
 
-// copyCheckpoint copies the checkpoint of step Options.From to the new store, and makes the plan resume from it.
+// copyCheckpoint copies the original run's checkpoint of step Options.From to the store of the reproduction, and
+// makes the plan resume from it. It does nothing if the reproduction starts from the beginning.
 func (x *reproduction) copyCheckpoint(ctx context.Context) error {
 	if x.From == 0 {
 		return nil

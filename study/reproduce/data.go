@@ -67,8 +67,8 @@ func changedFiles(current, original map[string]string) (files []string) {
 // changed data, such as ": 3 rows of the run are gone". If it finds the first affected step, it records that step
 // in x.result.
 func (x *reproduction) compareShards(ctx context.Context) string {
-	// The only cause that can have been found so far is a different base model. Its tokenizer may differ too, so
-	// comparing tokens would be meaningless.
+	// Only the base model is compared before the data, so an existing cause means that the base model has changed.
+	// Its tokenizer may have changed with it, and comparing tokens would then be meaningless.
 	if x.result.Causes != nil {
 		return ""
 	}
@@ -90,8 +90,9 @@ func (x *reproduction) compareShards(ctx context.Context) string {
 		return suffix + "; no step of the run gets a different batch"
 	}
 
-	// The target scale and the head's initial bias are computed from all of the data. If either has changed, training
-	// differs even before the first different batch.
+	// The scaling of regression targets and the initial bias of the model's head are computed from all of the data.
+	// If either has changed, training differs even before the first different batch. That batch's step is therefore
+	// recorded as the first difference only if both are unchanged.
 	startsAlike := x.plan.Spec.TargetScale == x.recorded.TargetScale && slices.Equal(x.plan.Spec.HeadBias, x.recorded.HeadBias)
 	if startsAlike {
 		x.result.differsAt(step)

@@ -48,8 +48,8 @@ func (x *reproduction) compareBase(hash [32]byte, name string) {
 	}
 }
 
-// compareBaseAlone compares the base model when planning has failed, so that no plan provides its hash. It does
-// nothing if the model cannot be read.
+// compareBaseAlone checks whether the base model has changed, after planning has failed. The model's hash normally
+// comes from the plan, so here it is computed from the files. Nothing is reported if the model cannot be read.
 func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	dir := spec.BaseModel
 	if x.env.Locate(ctx, &dir) != nil {
@@ -64,7 +64,8 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	}
 }
 
-// firstStep returns the first step that different initial weights affect. That is 1, or 0 if the method runs no steps.
+// firstStep returns the step at which training first differs if the initial weights have changed. That is step 1,
+// or 0 for a method that fits a linear model without training steps.
 func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 
 // derivedKeys are the settings that planning computes from the data and the base model. If either of those has

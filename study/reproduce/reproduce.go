@@ -36,9 +36,11 @@ type Options struct {
 	From  uint64 // the step of the checkpoint to start from; 0 starts from the beginning
 	Steps uint64 // the number of steps to train; 0 trains to the run's last step
 
-	// Store and Changes locate the run's inputs, if they have moved.
-	Store   string
-	Changes []string // changes of base_model, init_from and dataset paths, as for carillon.Recipe.With
+	// Store is the address of the original run's checkpoints. It is needed only if they have moved.
+	Store string
+	// Changes gives the new paths of inputs that have moved, as key=value. Only base_model, init_from and the paths
+	// of datasets may be changed.
+	Changes []string
 }
 
 // ErrInputs means that the run's recipe cannot be planned.
@@ -127,7 +129,8 @@ func (x *reproduction) readRun(ctx context.Context) error {
 		return x.chooseSteps(ctx)
 	}
 
-	// A fitted method has no steps to compare, so the run must have a final result.
+	// The run has fitted a linear model without training steps. Only its final weights can be compared, so they
+	// must exist, and a range of steps makes no sense.
 	if x.From > 0 || x.Steps > 0 {
 		return job.BadInput(fmt.Errorf("method %s has no steps and no checkpoints; it can only be reproduced in full", x.run.Method))
 	}

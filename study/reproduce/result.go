@@ -19,7 +19,8 @@ type Result struct {
 	Run   string `json:"run"`
 	Equal bool   `json:"equal"`
 
-	// First and Last are the steps to compare; 0 for a method without steps.
+	// First and Last are the ends of the range of steps to compare, inclusive. Both are 0 for a method that fits a
+	// linear model without training steps.
 	First         uint64 `json:"first_step,omitempty"`
 	Last          uint64 `json:"last_step,omitempty"`
 	Compared      int    `json:"equal_digests"`            // number of steps whose digests were compared and are equal
@@ -27,8 +28,8 @@ type Result struct {
 	AdapterSHA256 string `json:"adapter_sha256,omitempty"` // hash of the new weights, if they were compared
 
 	Step       uint64  `json:"differs_at,omitempty"` // the first step that is known to differ, or 0
-	Earliest   uint64  `json:"earliest,omitempty"`   // set if the steps from Earliest to Step-1 could not be checked
-	Difference string  `json:"difference,omitempty"` // describes the mismatch that training has found
+	Earliest   uint64  `json:"earliest,omitempty"`   // if the steps just before Step have no digest, the first that may differ
+	Difference string  `json:"difference,omitempty"` // what differed in training: a digest, the number of steps, or the weights
 	Causes     []Cause `json:"causes,omitempty"`     // the causes; empty only if Equal
 
 	Warnings []string `json:"warnings,omitempty"`

@@ -45,7 +45,7 @@ func (d digests) lastUpTo(limit uint64) (last uint64) {
 }
 
 // compare goes through the steps that both runs have recorded, and stops at the first mismatch. firstDifferent is
-// that step, or 0 if there is none. lastEqual and numEqual describe the matching steps before it.
+// that step, or 0 if there is none. lastEqual is the last step that matched, and numEqual is how many matched.
 func (d digests) compare(other digests) (firstDifferent, lastEqual uint64, numEqual int) {
 	for _, step := range slices.Sorted(maps.Keys(d)) {
 		theirs, ok := other[step]
@@ -120,8 +120,9 @@ func (x *reproduction) trainOptions() carillon.TrainOptions {
 		return o
 	}
 
-	// A run that a deadline has ended may have missed an evaluation. If it exports its best checkpoint, a repetition
-	// could then select a different one.
+	// Decide whether training again must give the weights that the original run has exported. A run that was cut
+	// short by a deadline may have missed an evaluation. If it exports its best checkpoint instead of its last, the
+	// reproduction could then select a different checkpoint, although all steps are equal.
 	ranToCompletion := r.EarlyStopped || last == x.plan.Steps()
 	isRepeatable := ranToCompletion || !x.spec.TracksBest()
 	hasResult := r.State == job.Paused || (r.State == job.Finished && isRepeatable)
@@ -174,7 +175,8 @@ func (x *reproduction) train(ctx context.Context) error {
 	return nil
 }
 
-// withoutStop drops carillon.ErrStopped, whose advice to resume does not apply to a reproduction.
+// withoutStop returns nil for carillon.ErrStopped, and any other error unchanged. ErrStopped would tell the caller
+// that the run can be resumed, which is not true of a reproduction.
 func withoutStop(err error) error {
 	if errors.Is(err, carillon.ErrStopped) {
 		return nil

@@ -19,12 +19,12 @@ const (
 	usualTrials = 12
 	maxTrials   = 1000
 
-	// reduction is the factor by which the number of trials shrinks from one rung to the next. The default budget
-	// of Halving is the number of trials divided by this factor.
+	// reduction is the factor by which successive halving reduces the number of trials from one round (rung) to the
+	// next. It also sets the default budget: 12 trials may together train as many steps as 12/3 = 4 full runs.
 	reduction = 3
 
-	// maxPerRun limits Halving to this many trials per unit of Config.Budget. With more, each trial would get too
-	// few steps in the first rung to be judged.
+	// maxPerRun limits successive halving to this many trials for each full run that the budget allows. With more,
+	// each trial would get too few steps in the first rung to be judged.
 	maxPerRun = 6
 )
 
@@ -52,7 +52,8 @@ func (c Config) schedule(seed uint64) ([]settings, []Rung, error) {
 // singleRung returns the schedule that trains n trials in full.
 func singleRung(n int) []Rung { return []Rung{{Trials: n, Until: 1}} }
 
-// candidates returns the settings to try: a grid, or a random sample. Halving uses a grid if the space is small.
+// candidates returns the settings to try: a grid, or a random sample. Successive halving uses a grid if it fits the
+// budget and is not too coarse: at most one key may have a range, and that range must get at least three points.
 func (c Config) candidates(seed uint64) ([]settings, error) {
 	usual := cmp.Or(int(c.Budget), usualTrials)
 	limit := cmp.Or(int(c.Budget), maxTrials)
@@ -85,7 +86,8 @@ func (c Config) candidates(seed uint64) ([]settings, error) {
 // Each rung keeps a third of the trials. The rungs end at the fractions ..., f², f, 1 of a trial's steps, where f is
 // the largest factor that fits the budget.
 func halve(n int, budget float64) []Rung {
-	// Two trials may be trained to the end if that takes at most half of the budget.
+	// Two trials may reach the last rung, and be trained in full. If those two runs alone would take more than half
+	// of the budget, only one trial may.
 	finalists := 2
 	if budget < 4 {
 		finalists = 1

@@ -26,7 +26,7 @@ func ParseDimension(text string) (Dimension, error) {
 	key, values, _ := strings.Cut(text, "=")
 	d := Dimension{Key: key}
 
-	// Paths and nested lists may contain ".." too.
+	// ".." marks a range, except in a path such as ../model or in a bracketed list.
 	low, high, isRange := strings.Cut(values, "..")
 	if isRange && !strings.ContainsAny(values, "/[") {
 		err := d.parseRange(low, high)
@@ -84,7 +84,7 @@ func (d Dimension) String() string {
 }
 
 // at returns the value at a relative position from 0 to 1. A number inside a range is rounded to two or three
-// digits, so that people can type it, and so that it does not depend on the last bits of Pow.
+// significant digits, so that people can type it, and so that tiny floating-point differences do not change it.
 func (d Dimension) at(place float64) string {
 	if d.Values != nil {
 		return d.Values[min(int(place*float64(len(d.Values))), len(d.Values)-1)]
@@ -92,7 +92,8 @@ func (d Dimension) at(place float64) string {
 
 	x := d.Low + float64(place*(d.High-d.Low))
 	digits := 3
-	// The factor is just below 10 to allow for rounding errors.
+	// A range is logarithmic if it spans a factor of 10 or more. Compare with 9.999, so that a rounding error in
+	// the product does not exclude a range that spans exactly 10.
 	isLogarithmic := d.Low > 0 && d.High >= 9.999*d.Low
 	if isLogarithmic {
 		x = d.Low * strictmath.Pow(d.High/d.Low, place)
@@ -195,7 +196,8 @@ func (s Space) sample(n int, seed uint64) (all []settings) {
 
 // places returns a number from each of n equal parts of [0, 1), in a random order.
 func places(key rng.Key, n int) []float64 {
-	// The offsets use random numbers from this index on, far above the indexes that Permute uses with the same key.
+	// The key's random stream serves both to shuffle the parts and to choose an offset within each part. The offsets
+	// are read from this index on, far beyond the numbers that the shuffle uses, so that the two are independent.
 	const firstOffset = 1 << 40
 
 	all := make([]float64, n)

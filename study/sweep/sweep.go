@@ -38,8 +38,8 @@ type Config struct {
 	Space  Space
 	Search string // Halving (the default), Grid or Random
 
-	// Budget limits the total training of all trials, where 1 is one trial trained to its end. If it is 0, about
-	// twelve trials are drawn from a space with ranges, and Halving gets a budget of a third of its trials.
+	// Budget limits the total training of all trials, in full runs: 1 is one trial trained to its end. If it is 0, a
+	// space with ranges gets about twelve trials. Successive halving then has one full run for every three trials.
 	Budget float64
 }
 
@@ -135,7 +135,8 @@ func open(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, c
 		return nil, job.BadInput(err)
 	}
 
-	// A method without steps cannot pause, so its trials need only one rung.
+	// Some methods fit a linear model in one go, without training steps. Such a trial cannot pause halfway, so all
+	// trials run to their end in a single rung.
 	variesMethod := slices.ContainsFunc(cfg.Space, func(d Dimension) bool { return d.Key == "method" })
 	if p.Steps() == 0 && !variesMethod {
 		rungs = singleRung(len(candidates))
@@ -221,7 +222,8 @@ func (s *sweep) trainRung(ctx context.Context, rung int) error {
 		case len(row.Rungs) > rung || row.Failed != "":
 			continue
 		case rung > 0 && row.Rungs[rung-1].Ended:
-			// The trial has stopped early or has no steps, so it keeps its score.
+			// The trial has nothing left to train, because of early stopping or a method without training steps. Its
+			// previous score also counts for this rung.
 			row.Rungs = append(row.Rungs, row.Rungs[rung-1])
 		default:
 			rows = append(rows, row)
@@ -272,7 +274,8 @@ func (s *sweep) removeCheckpoints(losers []Row) (err error) {
 // trainWinner saves the winner's recipe. If the trials did not use the recipe's own data split, because of folds or
 // a test set, it trains the winner again with that split.
 func (s *sweep) trainWinner(ctx context.Context) (err error) {
-	// Take the first seed, because the best seed's score would be optimistic.
+	// If the winning settings were trained with several seeds, take the first seed's run. Picking the best seed
+	// would select a lucky run, whose score is too optimistic.
 	best := s.trialsOf(s.table.Rows[0], 0)[0]
 	w := &s.table.Winner
 	hasTest := s.Plan.Spec.TestDatasets != nil

@@ -48,7 +48,7 @@ type Winner struct {
 	SHA256 string `json:"adapter_sha256,omitempty"`
 
 	Test        *trial.Score `json:"test,omitempty"`         // the score on test_datasets
-	TestChooses bool         `json:"test_chooses,omitempty"` // test_datasets also selected the best checkpoint
+	TestChooses bool         `json:"test_chooses,omitempty"` // Test is optimistic: the same data chose the best checkpoint
 }
 
 func newTable(p *carillon.Plan, cfg Config, candidates []settings, rungs []Rung) Table {
@@ -149,7 +149,7 @@ func (t *Table) orderAt(rung int) func(a, b Stage) int {
 }
 
 // sort puts the best trial first. Trials that have completed more rungs rank higher. Among trials with equally many
-// rungs, failed ones come last, and orderAt decides the rest.
+// rungs, failed ones come last, and the others are ranked by their results in the last rung that they completed.
 func (t *Table) sort() {
 	var orders []func(a, b Stage) int
 	for rung := range t.Rungs {

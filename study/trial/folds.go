@@ -25,7 +25,7 @@ type CrossValidation struct {
 	Score       Score          `json:"score"`
 	Scores      metrics.Scores `json:"scores"`               // scores of the pooled predictions of all folds
 	Predictions string         `json:"predictions"`          // path of the file with each record's prediction
-	Optimistic  bool           `json:"optimistic,omitempty"` // a fold's validation set also selected its checkpoint
+	Optimistic  bool           `json:"optimistic,omitempty"` // the data that scores a fold also chose its best checkpoint
 
 	LikelyWrong     int    `json:"likely_wrong_labels"`
 	LikelyWrongFile string `json:"likely_wrong_file,omitempty"`
@@ -54,7 +54,8 @@ func (s *Series) crossValidation(ctx context.Context, r Result) (*CrossValidatio
 		Optimistic:  slices.ContainsFunc(r.Runs, func(r *carillon.Run) bool { return r.BestStep > 0 }),
 	}
 
-	// Use the trial's confidence interval instead of the pooled one, because it includes the variation between folds.
+	// The confidence interval in v.Scores treats the predictions of all folds as one sample. Replace it with the
+	// trial's interval, which also accounts for the variation between the folds.
 	v.Scores.Headline = &r.Headline
 	v.Scores.SetInterval(v.Metric, r.Estimate)
 

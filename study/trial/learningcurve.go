@@ -52,8 +52,8 @@ func (c *LearningCurve) add(fraction float64, r Result) {
 	c.Points = append(c.Points, Fraction{Fraction: fraction, Examples: examples / len(r.Runs), Score: r.Score})
 }
 
-// negligible is the gain below which more data is not worth collecting. It is absolute for a score such as
-// accuracy, and relative for a loss or a score above 1.
+// negligible is the gain below which more data is not worth collecting. For a score from 0 to 1, such as accuracy,
+// it is one percentage point. For a loss, or a score above 1, it is 1 % of the value.
 const negligible = 0.01
 
 // judge says whether more data would help. It compares the score on all data with the score on half of the data.
@@ -87,7 +87,7 @@ func (c *LearningCurve) judge(hasFolds bool) string {
 
 	verdict := "It is not clear whether more data would help: " + fact + "."
 	if !hasFolds {
-		// Cross-validation would use every record as a validation example.
+		// Suggest cross-validation: it evaluates on every record, which narrows the margin of error.
 		verdict += " More validation examples, or folds, would show it."
 	}
 	return verdict

@@ -20,7 +20,7 @@ const maxAhead = 100
 type queuedJob struct {
 	trial    Trial
 	fold     int
-	tried    bool   // submit has been called
+	tried    bool   // an attempt to submit the job was made, and is not repeated
 	id       job.ID // the job's name; "" if it was never sent to the cluster
 	accepted bool   // the cluster has accepted the job
 }
@@ -49,7 +49,8 @@ func (s *Series) submitFrom(ctx context.Context, p *carillon.Plan) bool {
 		return false
 	}
 
-	// The jobs before it are no longer needed. They have ended, or were skipped after a failure of their trial.
+	// Trials are run in the order of the queue, so the jobs before p's job are no longer needed. They have either
+	// ended, or were skipped because another job of their trial has failed.
 	s.drop(ctx, i)
 
 	for _, j := range s.queue[:min(len(s.queue), maxAhead)] {
@@ -69,7 +70,7 @@ func (s *Series) submit(ctx context.Context, j *queuedJob) {
 		return
 	}
 	if p.Spec.IsFitted() {
-		// A fitted method always runs on this machine.
+		// This method only fits a linear model, which is always done on this machine instead of in the cluster.
 		return
 	}
 

@@ -22,7 +22,8 @@ const (
 	jsonFile   = "table.json"
 )
 
-// record identifies a series, so that only the same series can resume in its directory.
+// record is the content of trials.json. It describes a series of trials: what is varied, the settings, the base model
+// and the data. A series may resume in a directory only if it matches the record there.
 type record struct {
 	ID             string   `json:"id"`
 	Question       string   `json:"question"`

@@ -12,7 +12,7 @@ import (
 
 // Score says how good a trial is, by the metric of its series.
 type Score struct {
-	// Headline is computed over the records of all folds together.
+	// Headline is the main metric with its confidence interval, computed over the records of all folds together.
 	metrics.Headline
 	// Folds holds the score of each fold. It is nil if any fold has no score. For example, AUC is undefined for a
 	// fold that contains only one class.

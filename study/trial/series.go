@@ -44,8 +44,8 @@ type Series struct {
 	user   run.Env      // the caller's environment
 	env    carillon.Env // the trials' environment, which drops repetitive events
 
-	untuned map[string]*carillon.Result // the cached results of Untuned
-	queue   []*queuedJob                // the jobs that Queue has registered
+	untuned map[string]*carillon.Result // cached evaluations of the base model before fine-tuning
+	queue   []*queuedJob                // the upcoming jobs, which are submitted to a cluster in advance
 }
 
 // Open begins or resumes a series of trials of a plan's recipe. description says what the trials vary, and must be
@@ -130,11 +130,13 @@ func (s *Series) recipe(subdir string, changes []string) (carillon.Recipe, error
 
 	switch {
 	case job.IsFitted(spec.Method, task):
-		// The trials share a store that caches the embeddings, so that only the first trial has to compute them.
+		// This method fits a linear model on the frozen base model's embeddings. The trials share a store that caches
+		// the embeddings, so that only the first trial has to compute them.
 		store := cmp.Or(s.featureStore, s.Path(run.StoreDir))
 		return recipe.With(dir, "store="+store, "min_nodes=1", "max_nodes=0", "nodes=1")
 	case isLocal || s.Runner == nil:
-		// A local trial's checkpoints are not worth uploading to the recipe's store.
+		// The recipe's store may be a remote bucket. A local trial's checkpoints are not worth uploading, so clear
+		// the setting, which keeps them in the trial's directory.
 		return recipe.With(dir, "store=")
 	}
 

@@ -32,8 +32,9 @@ const studyDir = "study"
 // foldsSuffix is appended to studyDir for a cross-validation, as in "study-5-folds".
 const foldsSuffix = "-%d-folds"
 
-// OpenStudy opens the series for a cross-validation (cfg.Folds), a learning curve (fractions, as ParseShares
-// returns them), or both. It resumes an earlier study in the plan's output directory.
+// OpenStudy prepares the trials for a cross-validation, a learning curve, or both. cfg.Folds is the number of folds,
+// or 0. fractions lists the curve's fractions of the training data in ascending order, ending with 1, or is nil.
+// If the plan's output directory holds an earlier study, that study is resumed.
 func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Config, fractions []float64) (_ *Series, err error) {
 	if p.Spec.TrainShare > 0 && fractions != nil {
 		return nil, job.BadInput(fmt.Errorf("train_share: %v; a learning curve sets it: leave it out", p.Spec.TrainShare))
@@ -41,7 +42,7 @@ func OpenStudy(ctx context.Context, env carillon.Env, p *carillon.Plan, cfg Conf
 
 	cfg.Dir = filepath.Join(p.Spec.OutputDir, studyDir)
 	cfg.Resume = true
-	cfg.featureStore = run.StoreOf(p.Spec.Saving) // the run's store already caches the embeddings
+	cfg.featureStore = run.StoreOf(p.Spec.Saving) // reuse the embeddings that the run has cached (method "feature")
 	if cfg.Folds > 0 {
 		cfg.Dir += fmt.Sprintf(foldsSuffix, cfg.Folds)
 	}
@@ -131,7 +132,7 @@ func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []floa
 		trials = append(trials, Trial{})
 	}
 
-	// The last fraction is 1, which runFull covers.
+	// Make a trial for each fraction except the last. That one is 1, the full data, which is scored separately below.
 	var partial []Trial
 	for _, fraction := range fractions[:max(0, len(fractions)-1)] {
 		partial = append(partial, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})

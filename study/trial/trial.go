@@ -194,8 +194,9 @@ func pauseOf(p *carillon.Plan, fraction float64) uint64 {
 	return 0
 }
 
-// runnerFor returns the Runner for the steps in (done, pause] of a job. If pause is 0, the job runs to its end.
-// Injected failures (drills) that are scheduled outside that range are removed.
+// runnerFor returns the Runner for a job that has completed the step done, and is to pause after the step pause, or
+// to run to its end if pause is 0. A local runner may be set up to inject failures at certain steps (drills). Those
+// outside the steps that are about to be trained are removed.
 func (s *Series) runnerFor(p *carillon.Plan, done, pause uint64) carillon.Runner {
 	local, isLocal := s.Runner.(carillon.Local)
 	switch {

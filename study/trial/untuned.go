@@ -10,7 +10,8 @@ import (
 	"carillon/predict"
 )
 
-// Untuned evaluates a plan's base model on its validation set. Equivalent plans share one cached result.
+// Untuned evaluates a plan's base model, before any fine-tuning, on the plan's validation set. The result is cached,
+// and shared by plans that differ only in settings that do not affect it, such as the learning rate.
 func (s *Series) Untuned(ctx context.Context, p *carillon.Plan) (*carillon.Result, error) {
 	spec := p.Spec
 	key, err := json.Marshal([]any{

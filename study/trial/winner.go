@@ -7,8 +7,8 @@ import (
 	"carillon/run"
 )
 
-// planAsWritten plans the user's recipe with the given changes. Unlike planOf, it does not apply s.common, so the
-// recipe keeps its own validation and test sets.
+// planAsWritten plans the user's recipe with only the given changes. It omits the changes that the series applies to
+// every trial, such as the split into folds, so the recipe keeps its own validation and test sets.
 func (s *Series) planAsWritten(ctx context.Context, subdir string, changes []string) (*carillon.Plan, error) {
 	recipe, err := s.recipe(subdir, changes)
 	if err != nil {

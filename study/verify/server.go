@@ -19,8 +19,8 @@ const (
 	// checkedTokens is the number of tokens that are checked in each answer.
 	checkedTokens = 32
 
-	// spareTokens is how many more tokens are requested than checked. If an answer ends within the checked tokens,
-	// the model has therefore ended it, and not max_tokens.
+	// spareTokens is how many more tokens are requested than checked. Because of this reserve, an answer that ends
+	// within the checked tokens was ended by the model, and not cut off by the request's max_tokens.
 	spareTokens = 4
 )
 
@@ -94,8 +94,9 @@ func misfits(fits []predict.Fit) int {
 	return n
 }
 
-// compareWithBase adds a remark about the base model to the "server" check, which must be the last in r.Checks.
-// texts are the server's answers, and tokens is how many tokens of each are checked.
+// compareWithBase uses the base model to interpret the check of the server, which must be the last in r.Checks. If
+// the server has passed, it notes whether the base model would have passed too. If the server has failed, it notes
+// whether the answers are the base model's. texts are those answers, and tokens is how many tokens of each are checked.
 func (r *Result) compareWithBase(ctx context.Context, tuned predict.Prober, texts []string, tokens int) error {
 	m, err := tuned.Model.Base(ctx)
 	if err != nil {

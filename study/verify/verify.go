@@ -27,7 +27,7 @@ import (
 	"carillon/run/report"
 )
 
-// Options say what else is checked. The zero value checks the model alone.
+// Options configure a verification. The zero value checks the model's files and outputs, but no server.
 type Options struct {
 	Base   string // an adapter's base model; by default the one that the adapter names
 	Server Server // a server to check, if its URL is set
@@ -108,8 +108,8 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want predict.
 	env.Progress("computing the probes", 0, 0)
 	models, err := predict.OpenAll(ctx, env, carillon.OpenOptions{Base: o.Base}, []predict.NamedModel{{Path: r.Model}})
 	if err != nil {
-		// An invalid model fails the verification. A missing base model, however, says nothing about an intact
-		// adapter, so it is returned as an error.
+		// A model that is too damaged to open is a failed check, not an error. The exception is an adapter whose
+		// files have passed, but whose base model cannot be found. It may well be intact, so report an error.
 		_, isInput := errors.AsType[*carillon.InputError](err)
 		onlyLacksBase := r.Passed && errors.Is(err, carillon.ErrNoBase)
 		if !isInput || onlyLacksBase {
@@ -157,8 +157,9 @@ func (r *Result) checkBase(m *predict.Model, want predict.Reference) error {
 	return nil
 }
 
-// tolerance limits |output - stored output| / max(1, largest |stored output| of the probe). It does not apply if
-// the outputs were stored by the same CPU backend and program version, because they must then match exactly.
+// tolerance is the largest accepted difference between a probe's output and the stored one, measured as
+// |output - stored output| / max(1, the probe's largest |stored output|). It does not apply if the outputs were
+// stored by the same CPU backend and program version, because they must then match exactly.
 const tolerance = 1e-3
 
 func (r *Result) checkProbes(ctx context.Context, m *predict.Model, want predict.Reference) error {
@@ -188,8 +189,8 @@ func (r *Result) checkProbes(ctx context.Context, m *predict.Model, want predict
 	return nil
 }
 
-// farthest returns the index of the probe whose outputs deviate most from the expected ones, and that deviation, in
-// the relative measure that tolerance limits.
+// farthest returns the index of the probe whose outputs differ most from the expected ones, and that difference.
+// Differences are divided by the largest magnitude among the probe's expected outputs, if that exceeds 1.
 func farthest(got, want []predict.Probe) (probe int, distance float64) {
 	for i, w := range want {
 		if len(got[i].Outputs) != len(w.Outputs) {
