@@ -12,14 +12,14 @@ import (
 	"carillon/model/backend"
 )
 
-// absent is a device whose buffers have only shapes. Its programs are really compiled, but executing one only adds its
-// cost to a total.
+// absent stands in for a GPU or TPU that this machine does not have. Its buffers have shapes, but no data. Programs
+// are compiled by the real compiler, but executing one only adds its estimated cost to a total.
 type absent struct {
 	compute.Backend
 	target   *target
 	programs map[*program]bool // the programs that were compiled for this device
 	cost     cost              // total cost of all executions
-	donated  int64             // bytes donated in all executions
+	donated  int64             // total bytes of input buffers that executions were allowed to overwrite
 }
 
 func newAbsent(t *target) *absent {
@@ -62,11 +62,11 @@ func (b builder) Compile() (compute.Executable, error) {
 	return &executable{program: p, device: b.device, outputs: outputs}, nil
 }
 
-// program is a distinct program, compiled for a target.
+// program describes a program that was compiled for a target. Executables with the same StableHLO text share one.
 type program struct {
 	id        uintptr
-	temporary int64
-	aliased   int64
+	temporary int64 // bytes of memory besides inputs and outputs
+	aliased   int64 // bytes of input memory that the outputs reuse
 	cost      cost
 }
 

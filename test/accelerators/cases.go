@@ -39,7 +39,7 @@ var configs = map[string]string{
 		"num_heads":12,"decoder_start_token_id":0,"pad_token_id":0}`,
 }
 
-// small returns the config.json of a small model with further keys.
+// small returns the config.json of a small model. keys holds additional JSON members, such as `"head_dim":64`.
 func small(modelType string, layers int, keys string) string {
 	return fmt.Sprintf(`{"model_type":%q,"vocab_size":512,"hidden_size":128,"intermediate_size":256,"num_hidden_layers":%d,
 		"num_attention_heads":2,"max_position_embeddings":256,%s}`, modelType, layers, keys)
@@ -51,8 +51,8 @@ func llama(vocab, width, hidden, layers, heads, kvHeads int, tied bool) string {
 	return fmt.Sprintf(config, vocab, width, hidden, layers, heads, kvHeads, tied)
 }
 
-// sets are named lists of cases. A case consists of a model, a method, rows x tokens, and any keys of the map options.
-// The option flash is ignored on a TPU.
+// sets are the lists of cases that the flag -set chooses from. A case is a string of words: a model from configs, a
+// method, the batch size as rows x tokens, and any words from the options map. "flash" is ignored on a TPU.
 var sets = map[string][]string{
 	"short": {"llama lora 2x128 bf16 flash 4bit", "llama35m full 1x16 bf16"},
 	"tiny": {
@@ -113,7 +113,7 @@ var options = map[string][]string{
 	"generate":      {},
 }
 
-// methodKeys are the keys that the recipe of a case has for its method.
+// methodKeys maps a fine-tuning method to the recipe keys that all cases with that method set.
 var methodKeys = map[string][]string{
 	"lora":   {"lora.r=8", "lora.lora_alpha=16", "lora.lora_dropout=0", "lora.target_modules=all-linear"},
 	"prefix": {"prefix.num_virtual_tokens=20", "prefix.prefix_init=random"},
@@ -144,7 +144,8 @@ func specOf(words []string, base string) (job.Spec, error) {
 	}
 
 	spec, _, err := recipe.Resolve(r, recipe.Facts{})
-	// The models have no weight files. A recipe accepts reinit_weights only with method full, so it is set here.
+	// The models have no weight files, so their weights must be initialized instead of loaded. Resolve accepts
+	// reinit_weights only for full fine-tuning, so the field is set afterwards.
 	spec.ReinitWeights = true
 	return spec, err
 }

@@ -1,8 +1,9 @@
 //go:build cgo && linux && amd64
 
 // Command accelerators compiles Carillon's programs for GPUs and a TPU v5e with XLA's pinned plugins, without needing
-// the hardware. The real engine runs a step on a device whose buffers have only shapes. The command fails if a program
-// is refused, has a loop, or has a float32 matmul under bf16. It prints memory, bytes moved and the roofline time.
+// the hardware. It runs the real code of a training step on a stand-in device, whose buffers have shapes but no data.
+// It fails if the compiler rejects a program, or if a program has a loop, or a float32 matmul in a bf16 job. It
+// prints the memory use, the bytes moved, and the time according to the roofline model.
 //
 //	accelerators [-targets l4,a100,h100,v5e] [-set short|tiny|real] [-yardstick DIR] [CASE...]
 //
@@ -118,7 +119,8 @@ func (r result) String() string {
 	return text
 }
 
-// measureYardsticks prints the total cost of the programs in each subdirectory of dir.
+// measureYardsticks prints the cost of the JAX programs that yardstick.py has written to dir, for comparison with
+// Carillon's. It prints one total for each subdirectory.
 func (t *target) measureYardsticks(dir string) error {
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.mlir"))
 	if err != nil || len(files) == 0 {
@@ -142,7 +144,8 @@ func (t *target) measureYardsticks(dir string) error {
 	return nil
 }
 
-// addRuns adds the cost of the program in a file to sum. The file's name begins with the number of executions.
+// addRuns compiles the program in file, and adds its cost to sum once for each execution. The file's name gives the
+// number of executions: "16-NAME.mlir" counts 16 times.
 func (t *target) addRuns(sum *cost, file string) error {
 	var runs int
 	if _, err := fmt.Sscanf(filepath.Base(file), "%d-", &runs); err != nil {

@@ -66,7 +66,8 @@ func gpuCost(d steptime.Device) func(*instruction) cost {
 	}
 }
 
-// libraryCall returns the kernel's custom call, or nil. XLA wraps a custom call in a fusion if its operands are slices.
+// libraryCall returns the instruction with which a kernel calls a library such as cuBLAS (a "custom-call"), or nil.
+// It also looks inside a fusion, because XLA wraps the call in one if its operands are slices.
 func (in *instruction) libraryCall() *instruction {
 	for _, x := range append([]*instruction{in}, in.fused...) {
 		if x.Opcode == "custom-call" && len(x.operands) > 0 {
@@ -76,11 +77,13 @@ func (in *instruction) libraryCall() *instruction {
 	return nil
 }
 
-// flops counts the floating-point operations of a call to cuBLAS or cuDNN. With Triton off, they do all matmuls.
+// flops counts the floating-point operations of a call to cuBLAS or cuDNN. These libraries compute all matmuls,
+// because XLA's own Triton matmuls are disabled.
 func (in *instruction) flops() float64 {
 	result := in.Shape.first()
 
-	// Fused attention has two matmuls forward and five backward. It is causal, so it computes half of the scores.
+	// cuDNN's fused attention ("fmha") does two matmuls forward and five backward. Each would take 2 * elements *
+	// sequence length (axis 2) operations, but causal attention computes only half of the scores.
 	if strings.Contains(in.CustomCallTarget, "fmha") {
 		if strings.Contains(in.CustomCallTarget, "Backward") {
 			return 5 * result.elements() * result.dim(2)
@@ -128,6 +131,7 @@ func (in *instruction) bytesMoved() float64 {
 // bytesSliced returns the bytes that a fusion reads from an operand, if it only gathers or slices that operand.
 // Otherwise it returns infinity.
 func (in *instruction) bytesSliced(operand int) (n float64) {
+	// aliases marks the fused instructions that stand for the whole operand: its parameter, and casts of it.
 	aliases := map[*instruction]bool{}
 	for _, x := range in.fused {
 		reads := slices.ContainsFunc(x.operands, func(o *instruction) bool { return aliases[o] })
@@ -136,7 +140,7 @@ func (in *instruction) bytesSliced(operand int) (n float64) {
 			aliases[x] = x.ParameterNumber.String() == strconv.Itoa(operand)
 		case !reads:
 		case x.Opcode == "bitcast" || x.Opcode == "convert":
-			// A fusion converts only the elements that it needs.
+			// Inside a fusion, a cast reads only the elements that later instructions use, so count those instead.
 			aliases[x] = true
 		case x.Opcode == "gather" || x.Opcode == "slice" || x.Opcode == "dynamic-slice":
 			n += x.Shape.bytes()

@@ -29,14 +29,14 @@ type result struct {
 	programs       int     // number of distinct programs, including those for evaluation and generation
 	weights        int64   // bytes on the device between steps
 	peak           int64   // peak bytes on the device
-	predicted      int64   // peak bytes according to the memory table
+	predicted      int64   // peak bytes as launch.MemoryPlan predicts them
 	estimated      float64 // seconds on a GPU, as train --dry-run estimates them from the graphs
 	downloads      int64   // number of blocking copies from the device
 	aliasedCache   int64   // bytes of the KV cache that are updated in place
 	copiedPerParam float64 // bytes uploaded and downloaded per trainable parameter
 }
 
-// run is a case on an absent device.
+// run holds the state of one case while it runs on the stand-in device.
 type run struct {
 	spec    job.Spec
 	device  *absent
@@ -115,9 +115,10 @@ func (r *run) load(t *target, words []string) (err error) {
 	return err
 }
 
-// check returns an error if a program that has run would be slow.
+// check returns an error if the executed programs contain something that is slow on a real device: a loop, or a
+// float32 matmul in a bf16 job.
 func (r *run) check() error {
-	// The delta rule of Qwen3.5 stays in float32.
+	// Qwen3.5 is exempt, because its linear attention (the gated delta rule) is always computed in float32.
 	wantsOnlyBF16 := r.spec.BF16 && filepath.Base(r.spec.BaseModel) != "qwen3_5"
 
 	switch c := r.device.cost; {

@@ -22,7 +22,7 @@ type target struct {
 	bundle     xlaplugin.Bundle
 	topology   string
 	options    map[string]string // options for creating the topology
-	moreFlags  string            // XLA flags in addition to those of a real device
+	moreFlags  string            // XLA flags to add to those that Carillon sets for a real device
 	env        map[string]string
 	device     steptime.Device // a GPU's roofline parameters
 	kernelCost func(*instruction) cost
@@ -39,15 +39,15 @@ var gpuConfig string
 // capabilities in the CUDA programming guide.
 type gpu struct {
 	Name, Capability      string
-	Cores                 int
-	FPUs, Threads         int     // numbers per core
+	Cores                 int     // streaming multiprocessors
+	FPUs, Threads         int     // floating-point units per core, and maximum threads per core
 	Clock                 float64 // GHz
 	Memory, Bandwidth, L2 int64
 	SharedBytes           int // shared memory per core
 	TensorFlops           int // bfloat16 multiply-adds per tensor core and cycle
 }
 
-// SharedBytesOfBlock is the most shared memory that a block can ask for.
+// SharedBytesOfBlock returns the most shared memory that one CUDA thread block can use.
 func (g gpu) SharedBytesOfBlock() int { return g.SharedBytes - 1024 }
 
 func gpuTarget(name string, g gpu) *target {
@@ -64,8 +64,8 @@ func gpuTarget(name string, g gpu) *target {
 		device:     device,
 		kernelCost: gpuCost(device),
 		options:    map[string]string{"target_config": config.String(), "topology": "1x1x1"},
-		// deterministic_ops disables Triton's matmuls anyway. But without this flag, XLA asks the missing device for
-		// cuBLAS's algorithms.
+		// Carillon sets xla_gpu_deterministic_ops, which already disables Triton's matmuls. But unless they are also
+		// disabled explicitly, XLA queries the GPU for cuBLAS's algorithms, and there is no GPU here.
 		moreFlags: " --xla_gpu_enable_triton_gemm=false",
 	}
 }

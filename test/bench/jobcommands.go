@@ -19,8 +19,8 @@ const (
 	chatTitle    = "`chat` with SmolLM2, tokens/s"
 )
 
-// command measures the README's first command. Its first run fills an empty cache of compiled
-// programs, which the later ones use.
+// command times the README's first "carillon train" command from start to end, and the same job in Hugging Face's
+// Trainer. An extra first run starts with an empty compilation cache, and is reported separately as "cold".
 func (j *jobs) command(ctx context.Context) ([][]string, error) {
 	// The dry run downloads the model and XLA, so that no measurement includes a download.
 	if _, err := timeOf(j.train(ctx, mails, "--dry-run", "--out", filepath.Join(j.dir, "dry"))); err != nil {
@@ -55,7 +55,7 @@ func (j *jobs) command(ctx context.Context) ([][]string, error) {
 	return commandLines(all, first), nil
 }
 
-// whole measures Trainer's script from start to end.
+// whole runs the entire job with Hugging Face's Trainer, and returns the wall time of the Python process.
 func (t *trainerJob) whole(ctx context.Context, out string) (usage, error) {
 	text, err := json.Marshal(t)
 	if err != nil {
@@ -86,7 +86,8 @@ func commandLines(all pairs, first usage) [][]string {
 // question makes the model give an answer of about two dozen tokens, which ends before the length limit.
 const question = "Describe a church bell in one sentence."
 
-// chat measures decoding. Each side is started once, and its first answer is left out.
+// chat compares the generation speed of "carillon chat" with that of transformers. Each program is started once,
+// and its first answer is a warm-up that is not counted.
 func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
 	theirs, err := startStepper(ctx, nil, os.Getenv(pythonEnv), jobsScript, "chat", smolLM, question)
 	if err != nil {
@@ -117,7 +118,7 @@ func (j *jobs) chat(ctx context.Context) (lines [][]string, err error) {
 	return [][]string{chatLine(all, float64(len(pieces)-1))}, nil
 }
 
-// ask asks the question in a new conversation.
+// ask sends the question to "carillon chat" in a new conversation, and times the answer. pieces are its expected tokens.
 func ask(chat *child, pieces []string) (usage, error) {
 	if _, err := fmt.Fprintf(chat.in, "/new\n%s\n", question); err != nil {
 		return usage{}, err
@@ -141,7 +142,7 @@ func timeAnswer(r io.Reader, pieces []string) (u usage, err error) {
 
 		if start.IsZero() {
 			start = time.Now()
-			// If several tokens came at once, the clock would start late.
+			// The clock must start at the first token. If this read returned more, their time would go uncounted.
 			if got != pieces[0] {
 				return u, fmt.Errorf("the answer begins with %q at once, not with its first token", got)
 			}

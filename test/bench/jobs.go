@@ -22,9 +22,9 @@ const (
 type jobs struct {
 	exe   string         // path of the carillon program, or "" to build it
 	sms   string         // path of the SMS Spam Collection, if there is one
-	only  *regexp.Regexp // pattern for the names of the rows to measure
-	pairs int
-	dir   string // temporary directory of the current row
+	only  *regexp.Regexp // selects, by name, the rows of the report's tables to measure
+	pairs int            // how often each row is measured, with both Carillon and Python
+	dir   string         // temporary directory of the current row
 }
 
 // jobRow is one measurement, which fills one or more rows of a table.
@@ -43,7 +43,7 @@ const (
 	smolLM = "HuggingFaceTB/SmolLM2-135M-Instruct"
 )
 
-// mails are the arguments of the README's first command.
+// mails holds the arguments of the README's first "carillon train" command.
 var mails = []string{"recipes/data/mails.csv", "--base", miniLM}
 
 func (j *jobs) stepRows() (rows []jobRow) {
@@ -82,7 +82,7 @@ func (j *jobs) commandRows() []jobRow {
 	}
 }
 
-// section measures the rows, and writes the section.
+// section runs the selected measurements, and adds a section with their results to the report.
 func (j *jobs) section(ctx context.Context, r *report) error {
 	r.section("Default jobs vs. Trainer and PEFT")
 	versions, err := j.check(ctx)
@@ -112,7 +112,8 @@ func (j *jobs) section(ctx context.Context, r *report) error {
 	return j.table(ctx, r, j.commandRows(), "command", "carillon", "Python", "ratio")
 }
 
-// check refuses settings with which nothing can be measured. It returns the versions of Python's libraries.
+// check verifies that at least one row is selected, and that Python has the required libraries. It returns the
+// versions of those libraries.
 func (j *jobs) check(ctx context.Context) (versions string, err error) {
 	var names []string
 	for _, row := range append(j.stepRows(), j.commandRows()...) {
@@ -197,7 +198,7 @@ type pair struct{ ours, theirs usage }
 
 type pairs []pair
 
-// inTurns measures n pairs. The side that begins changes from pair to pair.
+// inTurns calls ours and theirs n times each, and pairs their results. They take turns at going first.
 func inTurns(n int, ours, theirs func(i int) (usage, error)) (all pairs, err error) {
 	sides := [2]func(int) (usage, error){ours, theirs}
 	for i := range n {

@@ -14,7 +14,7 @@ import (
 	"carillon/job"
 )
 
-// training is a job whose steps are measured.
+// training is a job whose step time is compared between two sides: Carillon, and a Python script.
 type training struct {
 	name, title string
 	args        []string // arguments of carillon train
@@ -83,7 +83,8 @@ func (j *jobs) canMeasure(t training) error {
 		return nil
 	}
 
-	// A program that ignores maxISAEnv would use all instructions, while Trainer would not.
+	// The carillon binary may come from another version. If it ignored maxISAEnv, only Python would be limited to
+	// AVX2, which is unfair. So check that the binary contains the variable's name.
 	program, err := os.ReadFile(j.exe)
 	if err != nil {
 		return err
@@ -94,8 +95,9 @@ func (j *jobs) canMeasure(t training) error {
 	return nil
 }
 
-// warmUp starts both sides, and pauses them after their first steps. Python loads its libraries while
-// Carillon starts, and then waits for the job that Carillon has chosen.
+// warmUp starts both sides, and pauses them after their first steps. Python must train with the settings and
+// batches that Carillon chooses, so it waits for them on its standard input. warmUp sends them once Carillon has
+// warmed up, and also returns them.
 func (j *jobs) warmUp(ctx context.Context, t training, ours, theirs *pausableRun) (*trainerJob, error) {
 	script := trainerCommand(ctx, "steps", theirs.dir)
 	if t.script != "" {
@@ -126,8 +128,8 @@ func (j *jobs) train(ctx context.Context, args []string, more ...string) *exec.C
 	return exec.CommandContext(ctx, j.exe, slices.Concat([]string{"train"}, args, more)...)
 }
 
-// windows chooses n windows of size consecutive steps, and returns the step before each. No window includes an
-// evaluation or a checkpoint, so none includes the last of the job's total steps.
+// windows chooses n ranges of steps to time, in a job of total steps, and returns the step before each range. A range
+// has size steps. It avoids the steps that also evaluate or save a checkpoint, including the job's last step.
 func windows(spec job.Spec, total, size uint64, n int) (starts []uint64, err error) {
 	due := func(step uint64, every int) bool { return every > 0 && step%uint64(every) == 0 }
 

@@ -4,12 +4,12 @@
 // Two programs are compared in pairs of alternating runs, and the result is the median of the ratios. It therefore
 // matters little if the machine is busy for a while. These are the measurements:
 //
-//   - default jobs beside Hugging Face's Trainer, with -jobs (jobs.go, jobs.py)
+//   - default jobs compared with Hugging Face's Trainer, with -jobs (jobs.go, jobs.py)
 //   - the gradient and the optimizer, through the benchmarks of their packages (gotest.go)
 //   - everything in a step except the gradient (overhead.go)
 //   - the startup time (startup.go)
-//   - each method beside PyTorch (methods.go, methods.py)
-//   - a real model beside transformers and PEFT, with -model (realmodel.go)
+//   - each fine-tuning method compared with PyTorch (methods.go, methods.py)
+//   - a real model compared with transformers and PEFT, with -model (realmodel.go)
 //
 // If a section of the default run lacks XLA, a base model or Python, the report says so. Any other error ends the
 // program, and no report is printed.

@@ -16,14 +16,15 @@ import (
 	"carillon/model/backend"
 )
 
-// pythonEnv is the environment variable that names a Python interpreter with PyTorch, PEFT and
-// adapters. Without it the methods are not measured.
+// pythonEnv is the environment variable that names a Python interpreter with the packages torch, peft and
+// adapters. If it is not set, the fine-tuning methods are not compared with PyTorch.
 const pythonEnv = "CARILLON_PYTHON"
 
 // everyMethod matches every method.
 var everyMethod = regexp.MustCompile("")
 
-// measured is the result of a method on a shape: medians over pairs of steps.
+// measured compares Carillon ("ours") with PyTorch ("theirs") for one fine-tuning method on one model. The two
+// take turns running a step, and the times and ratios are medians over these pairs of steps.
 type measured struct {
 	trained         int        // number of trainable parameters
 	ours, theirs    float64    // seconds per step
@@ -32,7 +33,7 @@ type measured struct {
 	versions        string
 }
 
-// methodPairs returns the usual number of pairs for a method.
+// methodPairs returns the default number of steps that Carillon and PyTorch each run to measure a method.
 func methodPairs(quick bool) int {
 	if quick {
 		return 2
@@ -40,7 +41,8 @@ func methodPairs(quick bool) int {
 	return 10
 }
 
-// methodsSection measures each method whose "shape/method" matches the pattern only. turns is the number of pairs of steps.
+// methodsSection compares Carillon with PyTorch for each model and method whose name, such as "gpt2/lora", matches
+// the given pattern. turns is the number of steps that each of them runs.
 func methodsSection(ctx context.Context, r *report, turns int, only *regexp.Regexp) error {
 	r.section("Each method vs. PyTorch")
 	if os.Getenv(pythonEnv) == "" {
@@ -182,8 +184,9 @@ func startPython(ctx context.Context, s shape, method, dir string) (*stepper, er
 		strconv.Itoa(s.rows), strconv.Itoa(s.length), strconv.Itoa(s.target), strconv.Itoa(s.lanes))
 }
 
-// sameLoss makes sure that both sides compute the same. Methods that start from their own
-// random values have different losses, so only the number of parameters is compared.
+// sameLoss checks that Carillon and PyTorch have the same number of trainable parameters, and the same first loss.
+// The loss is not compared for methods such as prompt tuning, whose random initial values change the model's output:
+// the two programs draw different values.
 func sameLoss(method string, ours, theirs stepReport) error {
 	if ours.Trained != theirs.Trained {
 		return fmt.Errorf("%s: %d trainable parameters, PyTorch has %d", method, ours.Trained, theirs.Trained)

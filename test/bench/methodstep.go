@@ -18,12 +18,12 @@ import (
 	"carillon/model/backend"
 )
 
-// stepVerb is the argument that starts this program as a process that runs steps of a
-// method.
+// stepVerb is the argument with which this program starts itself as a child process. The child runs Carillon's
+// training steps in a comparison with PyTorch.
 const stepVerb = "method-step"
 
-// stepReport is a line that a stepper prints. The first has the loss and the number of trainable parameters, the
-// next ones have the time of a step, and the last has the peak memory.
+// stepReport is a JSON line that the child process prints. The first has the loss and the number of trainable
+// parameters, each of the next has the time of one step, and the last has the peak memory.
 type stepReport struct {
 	Loss     float64 `json:"loss,omitempty"`
 	Trained  int     `json:"trained,omitempty"`
@@ -35,9 +35,9 @@ type stepReport struct {
 	Pieces []string `json:"pieces,omitempty"` // the text of each token of a chat's answer
 }
 
-// methodStep runs a step of a method for each line of input: a forward and a backward
-// pass, for method feature only a forward pass. A step includes the transfer of the
-// trained parameters to the device, and of the gradient back.
+// methodStep is the main function of the child process. For each line of input, it runs one step of a fine-tuning
+// method: a forward and a backward pass, or only a forward pass for the method "feature". A step includes copying
+// the trainable parameters to the device, and the gradient back.
 func methodStep(args []string, in io.Reader, out io.Writer) error {
 	if len(args) != 4 {
 		return fmt.Errorf("%s has %d arguments; want a shape, a method, a model's directory and a number of lanes", stepVerb, len(args))
@@ -92,7 +92,8 @@ func serve(in io.Reader, out *json.Encoder, step func() (float64, error), first 
 	return out.Encode(stepReport{Peak: peakMemory()})
 }
 
-// stepOf returns a function that runs a step and returns the same loss as PyTorch.
+// stepOf returns a function that runs one step, and a report with the number of trainable parameters. The function
+// returns the mean loss, as PyTorch does, or for the method "feature" the mean absolute value of the features.
 func stepOf(m *model.Model, s shape, method string) (func() (float64, error), stepReport, error) {
 	in := s.lane()
 	if method == "feature" {

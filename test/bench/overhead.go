@@ -18,7 +18,7 @@ import (
 	"carillon/train/roster"
 )
 
-// overheadVerb is the argument that starts this program as a node of overheadSection.
+// overheadVerb is the argument with which this program starts itself as a node, to measure the per-step overhead.
 const overheadVerb = "around-node"
 
 // nodeRequest is a message to an overheadNode. The first names the shard, and the node replies with its address.
@@ -30,7 +30,8 @@ type nodeRequest struct {
 	Roster roster.Roster `json:"roster"`
 }
 
-// nodeReply is a message from an overheadNode. The first has its address, and the second the times of its windows.
+// nodeReply is a message from an overheadNode. The first has its address. The second has its step times, with one
+// value for each window of overheadWindow steps.
 type nodeReply struct {
 	ID   job.NodeID `json:"id"`
 	Addr string     `json:"addr"`
@@ -38,7 +39,8 @@ type nodeReply struct {
 	Wall []float64  `json:"wall"` // wall time, milliseconds per step
 }
 
-// The job is the one whose gradient gradientSection measures: a LoRA of 32,768 parameters.
+// The fake model has 32,768 trainable parameters, like the LoRA adapter that gradientSection times. The overhead
+// can therefore be compared with the time of that gradient.
 const (
 	overheadSize   = 32768
 	overheadLanes  = 8

@@ -19,8 +19,8 @@ import (
 	"carillon/train"
 )
 
-// overheadNode is a node with a real trainer, real links and real data. Only its model is
-// fake: it returns a constant gradient.
+// overheadNode runs a node that measures the cost of a step apart from the model. Its trainer, network connections
+// and data loading are real, but the model is fake, and returns a constant gradient.
 func overheadNode(in io.Reader, out io.Writer) error {
 	requests := json.NewDecoder(in)
 	replies := json.NewEncoder(out)
@@ -66,7 +66,7 @@ func overheadNode(in io.Reader, out io.Writer) error {
 		return err
 	}
 
-	// The node stays until its input ends, because other nodes may still request the last sum.
+	// Keep running until the parent closes the input, because slower nodes may still request the last gradient sum.
 	_, _ = io.Copy(io.Discard, in)
 	return nil
 }
@@ -76,13 +76,13 @@ type node struct {
 	enginetest.Device
 	trainer  *train.Trainer
 	gradient []float32
-	cpu      []float64 // milliseconds per step, one value per window
-	wall     []float64
+	cpu      []float64     // processor milliseconds per step, for each window of overheadWindow steps
+	wall     []float64     // the same in wall time
 	usage    time.Duration // processor time at the start of the window
 	began    time.Time
 }
 
-// testGradient returns random values of a gradient's usual size.
+// testGradient returns random values whose magnitude is typical of a gradient.
 func testGradient() []float32 {
 	key := rng.NewKey(2, rng.ForFingerprint)
 	g := make([]float32, overheadSize)
@@ -148,7 +148,8 @@ func (p constantPass) Backward(g *allreduce.Gradient) error {
 	return nil
 }
 
-// Stepped ends a window every overheadWindow steps. The first window is a warm-up.
+// Stepped records the mean step time after each window of overheadWindow steps. It skips the first window, which is
+// a warm-up.
 func (n *node) Stepped(r train.Record) {
 	if r.Step%overheadWindow != 0 {
 		return
@@ -169,7 +170,7 @@ func (n *node) Changed() {}
 
 func (n *node) Release(func()) {}
 
-// Save is called once, after the last step.
+// Save stores nothing. It tells the trainer that the final checkpoint is saved, as a leader would, so that Run returns.
 func (n *node) Save(s *train.State, _, _ int, _ bool) error {
 	n.trainer.SetOrders(train.Orders{Saved: s.Step})
 	return nil

@@ -28,7 +28,8 @@ type pausableRun struct {
 	processes []*process.Process // the command and its descendants, each of which has its own process group
 }
 
-// pollInterval is much shorter than a window, but long enough that polling takes almost no processor time.
+// pollInterval is how often metrics.jsonl is read. It is much shorter than one measurement, but long enough that
+// polling takes almost no processor time.
 const pollInterval = 5 * time.Millisecond
 
 func (r *pausableRun) start(cmd *exec.Cmd, env []string) error {
@@ -90,8 +91,9 @@ func (r *pausableRun) measure(ctx context.Context, after, n uint64) (usage, erro
 	return usage{wall: u.wall / float64(n), cpu: u.cpu / float64(n)}, err
 }
 
-// runTo lets the command run to the end of a step, and pauses it. The pause comes some milliseconds
-// into the next step, so each window gains as much at its start as it loses at its end.
+// runTo resumes the command, pauses it once it has finished the given step, and returns the time used in between.
+// Because of polling, the command has already run some milliseconds of the next step by then. This does not bias
+// the result, since the previous pause was late in the same way.
 func (r *pausableRun) runTo(ctx context.Context, step uint64) (usage, error) {
 	before, errBefore := r.processorTime()
 	start := time.Now()

@@ -13,8 +13,8 @@ import (
 	"carillon"
 )
 
-// waits holds the durations of a command in seconds: with an empty cache of compiled programs, with a full cache,
-// and in Python.
+// waits holds the durations of repeated runs of a command, in seconds. first has Carillon's with an empty
+// compilation cache, later has Carillon's with a filled cache, and theirs has Python's.
 type waits struct{ first, later, theirs []float64 }
 
 func (w waits) row(what string) []string {
@@ -138,7 +138,7 @@ func answerInPython(ctx context.Context, base string) (float64, error) {
 	return timeOf(exec.CommandContext(ctx, os.Getenv(pythonEnv), "test/bench/methods.py", "generate", base, prompt, tokens))
 }
 
-// recipe trains on batches of the same size as the shape llama.
+// recipe is the recipe for timing the first step. Its batch of 8 x 128 tokens matches what firstStepInPython runs.
 const recipe = `base_model: %s
 datasets: [{path: recipes/data/comments.jsonl, type: prompt_completion}]
 length_buckets: [128]

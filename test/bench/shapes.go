@@ -8,8 +8,8 @@ import (
 	"carillon/shard"
 )
 
-// A shape is a model and the batch of a step. test/bench/methods.py has a model with the same
-// name.
+// A shape names a model to benchmark, and gives the dimensions of its batch. test/bench/methods.py knows each
+// model by the same name.
 type shape struct {
 	name, title string
 	rows        int      // rows in all lanes together

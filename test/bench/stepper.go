@@ -53,7 +53,7 @@ func (s *stepper) step() error {
 	return s.readReport()
 }
 
-// finish ends the steps and reads the last report.
+// finish closes the child's input, and reads the final report that it then prints, which has its peak memory.
 func (s *stepper) finish() error {
 	if err := s.in.Close(); err != nil {
 		return err

@@ -27,11 +27,11 @@ type trainerJob struct {
 type example struct {
 	Tokens []int32     `json:"input_ids"`
 	Labels any         `json:"labels"`         // a class, or the ids of tokens
-	Rows   []shard.Row `json:"rows,omitempty"` // A group has only this field.
+	Rows   []shard.Row `json:"rows,omitempty"` // set instead of the fields above if the example is a group of rows, as in DPO
 }
 
-// trainerCommand returns the command that reads a trainerJob from its input. Carillon has fetched the
-// model before, so Trainer need not wait for the hub.
+// trainerCommand returns the Python command that reads a trainerJob from its input, and runs it with Hugging Face's
+// Trainer. It runs offline: Carillon has already downloaded the model, and requests to the Hub would only add time.
 func trainerCommand(ctx context.Context, verb, out string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Getenv(pythonEnv), jobsScript, verb, out)
 	cmd.Env = append(cmd.Environ(), "HF_HUB_OFFLINE=1")
@@ -115,7 +115,7 @@ func examplesOf(b *shard.Batch, task tasks.Task) (all []example) {
 		case tasks.TargetTokens:
 			e.Labels = slices.Clone(trimPadding(b.Targets[row*b.TargetLen:][:b.TargetLen], shard.Ignore))
 		case tasks.NextTokens, tasks.MaskedTokens, tasks.ClassSet, tasks.TokenClasses, tasks.Number, tasks.Vector:
-			// The example keeps the labels of its tokens.
+			// Keep the per-token labels that were set above.
 		}
 		all = append(all, e)
 	}

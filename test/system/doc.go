@@ -3,7 +3,7 @@
 //
 // The test program starts itself as nodes, coordinators and launchers, as carillon does. A typical test disturbs
 // a run, and compares it with an undisturbed run on one node. The adapter's SHA-256 must be the same, every step
-// must be recorded once with the same digest, and every drill must have fired.
+// must be recorded once with the same digest, and every scripted failure or join (a drill) must have happened.
 //
 // With -bits (make e2e SUITE=determinism), the tests also train recipes/demo.yaml on the demo's base model.
 package system

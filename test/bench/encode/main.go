@@ -1,8 +1,8 @@
 // Command encode times the tokenizer for test/bench/encode.py.
 //
-// encode DIR FILE reads the tokenizer in DIR and the JSON list of texts in FILE. For each line on standard input,
-// it encodes all texts once on one thread, and prints the seconds, the number of ids and their checksum. The caller
-// can therefore run another tokenizer between two lines.
+// "encode DIR FILE" reads the tokenizer in DIR and the JSON list of texts in FILE. For each line on standard input,
+// it encodes all texts once on one thread, and prints the seconds, the number of ids and their checksum. Waiting for
+// a line lets the caller alternate these runs with those of another tokenizer.
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 )
 
 func main() {
-	// The garbage collector must not use another core.
+	// This measures single-core speed, so keep the garbage collector from running on a second core.
 	runtime.GOMAXPROCS(1)
 	if err := run(os.Args[1:], os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "encode:", err)
