@@ -21,7 +21,7 @@ type catchUp struct {
 	saving     *saving
 	membership *membership
 	fetcher    *fetcher
-	load       func(ctx context.Context, into State, received func()) (State, error) // Config.Restore
+	load       func(ctx context.Context, into State, received func()) (State, error) // loads the newest checkpoint
 	reporter   Reporter
 	log        *slog.Logger
 }
@@ -82,7 +82,8 @@ func (c *catchUp) withMembers(ctx context.Context, from []roster.Member, target 
 	return nil
 }
 
-// replayMissedSums fetches and applies the gradient sums of the missed steps, in order.
+// replayMissedSums fetches and applies the gradient sums of the missed steps, in order. It returns errNotKept if
+// the members no longer have them, or if this node has no state to apply them to.
 func (c *catchUp) replayMissedSums(ctx context.Context, from []roster.Member, to handshake) error {
 	if c.replica.state.isEmpty() {
 		return errNotKept
@@ -107,8 +108,8 @@ func (c *catchUp) replay(sum *gradientSum, other job.NodeID, at proof) error {
 		return fatal(&divergenceError{Step: rec.Step, A: c.self, B: other, DigestA: rec.Digest, DigestB: theirs})
 	}
 
-	// Report the previous step, because the nodes that ran it may have died before they reported it. A node
-	// reports nothing until it is a member.
+	// The metrics of the previous step are still pending, and are about to be replaced. Report them, because the
+	// nodes that ran that step may have died before they could. Only members report steps to the leader.
 	current := c.membership.roster()
 	if current.Has(c.self) {
 		c.replica.report()
@@ -145,7 +146,8 @@ func (c *catchUp) restore(ctx context.Context, minStep uint64) error {
 // replaceState calls fill to build a new state in the memory of the current one. fill also returns the state's
 // hash. While it runs, and after an error, the node's state is empty (cluster/PROTOCOL.md#a-node-holds-one-state).
 func (c *catchUp) replaceState(fill func(into State) (State, [32]byte, error)) error {
-	// Drop the pending record of the old state's step, which the other nodes reported long ago.
+	// The metrics of the old state's last step may still be waiting to be reported. Drop them: the nodes that went
+	// on from that step have reported it already.
 	c.replica.setRecord(nil)
 
 	if old := c.replica.state; !old.isEmpty() {

@@ -39,7 +39,7 @@ type collectives struct {
 
 	began      time.Time     // the start of the step
 	reduced    time.Time     // the end of its last all-reduce
-	computing  time.Duration // time between the two that was spent on this node's own lanes
+	computing  time.Duration // time from began to reduced that was spent on this node's own lanes
 	sentBefore uint64        // mesh.BytesSent at the start of the step
 }
 
@@ -63,7 +63,8 @@ func (t *Trainer) newCollectives(mesh Mesh, r roster.Roster) *collectives {
 	}
 }
 
-// allGather fills in the outputs of the other members' lanes.
+// allGather exchanges the outputs of the forward pass, for a loss that compares all lanes. outputs is indexed by
+// lane. The caller sets this node's entries, and allGather fills in those of the other members.
 func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error {
 	c.computing = time.Since(c.began) // So far, the step has run only the forward pass.
 
@@ -80,12 +81,16 @@ func (c *collectives) allGather(ctx context.Context, outputs [][]float32) error 
 	return allreduce.AllGather(ctx, c.mesh, outputs, lanes)
 }
 
-// round returns the round number, for Mesh.Begin, in which a bucket's exponents are exchanged. Buckets are processed
-// from last to first, so the last bucket has round 1. A bucket's all-reduce uses the following round.
+// round returns the number of the round of messages in which agree runs for a bucket. Rounds count up within a step,
+// while the backward pass yields the buckets from last to first, so the last bucket has round 1. The bucket's
+// all-reduce uses the following round.
 func (c *collectives) round(bucket int) uint32 { return uint32(c.updater.buckets.Count() - bucket) }
 
-// agree replaces exps by the largest exponents of all nodes. It also records the sum of the nodes' counters,
-// and rank 0's directive.
+// agree makes all members quantize a bucket with the same scales, so that their integers can be added. exps has one
+// scale exponent for each block of gradient values, and agree replaces each by its maximum over all members.
+//
+// The same messages carry each member's counters, such as its loss, and rank 0's directive. agree stores the sum of
+// the counters and the directive in c.
 func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, local allreduce.Counters, proposed directive) error {
 	defer c.cfg.Timeline.Begin(hostProcess, exponentsSpan)()
 
@@ -111,8 +116,8 @@ func (c *collectives) agree(ctx context.Context, bucket int, exps []byte, local 
 func (c *collectives) allReduce(ctx context.Context, bucket int) error {
 	defer c.cfg.Timeline.Begin(hostProcess, allReduceSpan)()
 
-	// Stop serving the state while the all-reduce needs the network. With several buckets the server keeps
-	// running, because an all-reduce is nearly always in progress.
+	// Stop sending the training state to joining nodes while the all-reduce needs the network. With several
+	// buckets an all-reduce is nearly always in progress, so pausing would leave those nodes no time at all.
 	u := c.updater
 	if u.buckets.Count() == 1 {
 		defer c.server.pause()()

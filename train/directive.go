@@ -8,7 +8,7 @@ import (
 	"carillon/job"
 )
 
-// directive is the message that rank 0 sends to all members in each step, together with the exponents. It makes
+// directive is the message that rank 0 sends to all members in each step, just before the all-reduce. It makes
 // all members save or switch rosters after the same step.
 type directive struct {
 	Algorithm allreduce.Algorithm // algorithm of this step's all-reduce
@@ -61,7 +61,8 @@ func (t *Trainer) proposeDirective() directive {
 	return d
 }
 
-// applyDirective follows the directive of a finished step, and keeps the step's record until it is reported.
+// applyDirective is called after a step. It schedules a checkpoint if the directive asks for one, and stores the
+// step's metrics, rec, to be reported later.
 func (t *Trainer) applyDirective(d directive, rec Record) {
 	if d.Save {
 		t.saving.announce(rec.Step)

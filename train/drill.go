@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// holdTimeout is how long rank 0 waits for a node that a drill adds. It is generous, because that node has to start
-// and compile the model on a busy machine.
+// holdTimeout is how long rank 0 waits for a scripted join. It is generous, because the new node has to start and
+// compile the model on a busy machine.
 const holdTimeout = 5 * time.Minute
 
-// drill makes rank 0 wait for the nodes that a drill, a scripted test of failures and joins, adds to the job.
-// Otherwise a short job could end before they have joined.
+// A drill is a test of fault tolerance that kills and adds nodes at scripted steps. This type makes rank 0, and with
+// it the whole job, wait for each added node. Otherwise a short job could end before the node has joined.
 type drill struct {
-	holdAfter  []uint64 // Config.HoldAfter
+	holdAfter  []uint64 // the steps after which a node is added
 	membership *membership
 	reporter   Reporter
 	changes    *signal
 
-	holding       atomic.Uint64 // Status.Holding
-	continueAfter atomic.Uint64 // Orders.ContinueAfter
+	holding       atomic.Uint64 // the step after which rank 0 is now waiting, or 0
+	continueAfter atomic.Uint64 // set to that step when the leader allows rank 0 to continue
 }
 
 func (d *drill) setOrders(o Orders) {

@@ -6,8 +6,9 @@ import (
 	"carillon/allreduce"
 )
 
-// evaluate computes the validation loss if it is due after this step. The nodes all-reduce only their counters.
-// If the all-reduce fails, the next roster repeats the evaluation.
+// evaluate computes the validation loss if it is due after this step. Each member evaluates its share of the
+// validation set, and an all-reduce adds up their losses and token counts. If that fails, the next roster repeats
+// the evaluation.
 func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	step := t.replica.step()
 	due := t.saving.isEvaluationStep(step) && step != t.replica.evaluated

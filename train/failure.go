@@ -9,7 +9,7 @@ import (
 	"carillon/internal/errcode"
 )
 
-// These errors are the causes with which the context of a roster is canceled.
+// A node's work on a roster runs under its own context. These errors are the causes for canceling that context.
 var (
 	errSuperseded = errors.New("superseded") // a newer roster has arrived
 	errLost       = errors.New("lost")       // a member died, or will not take part in this all-reduce

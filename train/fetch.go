@@ -23,18 +23,18 @@ type fetcher struct {
 	activity  *Activity
 	sliceSize int           // parameters per slice
 	partial   *partialState // the state that is being fetched, or nil
-	applyTime time.Duration // Limits.ApplyTime
+	applyTime time.Duration // artificial delay before a fetched sum is applied, for tests
 	window    requestWindow
 
 	received   atomic.Int64 // total bytes received, of gradient sums and state slices
-	needsPause atomic.Int64 // the time.Duration that Status reports as Following.NeedsPause
+	needsPause atomic.Int64 // a time.Duration: how long the members must pause for this node to catch up, or 0
 }
 
 // proof identifies a state, so that a node can verify the copy that it has fetched or computed.
 type proof struct {
 	step      uint64
 	digest    [32]byte // State.Digest
-	stateHash [32]byte // checkpoint.StateHash of the vectors
+	stateHash [32]byte // hash of the weights and the optimizer's moments
 }
 
 // The answer to a request for a gradient sum or a slice of the state consists of the version (1 byte), the step
@@ -122,7 +122,8 @@ type sumRequest struct {
 // errNotKept says that a peer no longer has the requested sum.
 var errNotKept = errors.New("the peer no longer has it")
 
-// fetchedSum is a step's gradient sum in its canonical encoding, with the proof of the resulting state.
+// fetchedSum is a step's gradient sum, with the hashes of the state that applying it must produce. The sum is in its
+// canonical encoding, which is the same bytes on every node.
 type fetchedSum struct {
 	at        proof
 	canonical []byte
@@ -181,7 +182,8 @@ func (f *fetcher) fetchSum(ctx context.Context, from []roster.Member, step uint6
 			return at, canonical, nil
 		}
 
-		// Keep the first error that is not errNotKept, because that member may still have the sum.
+		// errNotKept must mean that no member has the sum. A member that failed in another way, such as a timeout,
+		// may still have it, so the first such error takes precedence.
 		if errors.Is(failure, errNotKept) {
 			failure = fmt.Errorf("fetch the sum of step %d from %v: %w", step, peer.ID, err)
 		}
@@ -228,7 +230,7 @@ func (f *fetcher) fetchCanonical(ctx context.Context, peer roster.Member, all []
 		}
 		chunk := canonical[request.Off:min(request.Off+chunkSize, total)]
 
-		// Ask the members in turn, and fall back to peer, which has served the first chunk.
+		// Spread the chunks over the members, round-robin. If one fails, ask peer, which is known to have had the sum.
 		other := all[int(i)%len(all)]
 		err := f.fetchChunk(ctx, other, request, chunk)
 		if err != nil && other.ID != peer.ID {

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// followTimeout is the timeout for the handshakes of a node that follows the members' steps in order to join.
-	// It is short, so that one silent member does not make the node miss steps.
+	// followTimeout is how long a joining node waits for the members to answer its handshake. It is short, because
+	// the members keep training, and the node would fall behind while it waited for one that is silent.
 	followTimeout = time.Second
 	// retryDelay is how long a node waits after errTooSlow before it fetches the state again.
 	retryDelay = time.Minute
@@ -143,8 +143,8 @@ func (j *joiner) hasStarted(r roster.Roster, mine handshake, others []handshake)
 	return started, nil
 }
 
-// followStep catches up if other nodes are ahead, and updates this node's Following. It fetches nothing while a
-// member is unreachable, because the node could not join anyway.
+// followStep catches up if other nodes are ahead, and sets the progress that the next heartbeats report to the
+// leader. It fetches nothing while a member is unreachable, because this node could not join anyway.
 func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, silent silences) (err error) {
 	f := Following{Unreachable: silent.unreachable()}
 	newest, from := sources(r, others)

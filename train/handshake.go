@@ -16,8 +16,8 @@ import (
 const Protocol = 5
 
 // handshake is the message in which a node describes itself to the other members of a roster. A node sends it only
-// after its all-reduces on older rosters have ended. Until training resumes, its step changes only by catching
-// up, during which it may temporarily be 0.
+// after its all-reduces on older rosters have ended, so none of them can advance Step afterwards. Until training
+// resumes, Step changes only if the node catches up. It is 0 while the node fetches or restores a whole state.
 type handshake struct {
 	Protocol  int              `json:"protocol"`
 	Node      job.NodeID       `json:"node"`
@@ -95,7 +95,7 @@ func (g *greeter) handshake(n job.RosterNumber) handshake {
 	}
 }
 
-// at returns this node's location in the job, for logs and errors.
+// at returns the job, roster, step and node ID with which logs and errors are labeled.
 func (g *greeter) at(r roster.Roster) job.Location {
 	return job.Location{Job: g.job, Roster: r.Number, Step: g.replica.step(), Node: g.self}
 }

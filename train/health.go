@@ -21,14 +21,14 @@ func badMemory(step uint64) error {
 // health decides when this node's devices run their test batch. Only the trainer's goroutine uses it, but any
 // goroutine may call setOrders or read the field untested.
 type health struct {
-	runTest  func() error // runs the test batch on each device
-	marks    func() saveMarks
+	runTest  func() error     // runs the test batch on each device
+	marks    func() saveMarks // tells which steps have been saved, and whether the node must stop
 	isMember func() bool
 	reporter Reporter
 	changes  *signal
 
 	untested    atomic.Uint64 // first step that this node has worked on since its last test, or 0
-	testThrough atomic.Uint64 // Orders.TestThrough
+	testThrough atomic.Uint64 // the leader wants the work up to and including this step tested
 }
 
 func (h *health) setOrders(o Orders) {
@@ -44,9 +44,10 @@ func (h *health) noteWork(step uint64) {
 	}
 }
 
-// testDue reports whether the test batch should run now. The devices must have computed something since their last
-// test. The test is then due if a checkpoint that includes this work is waiting for it, or if the node is no longer
-// a member. It is never due after the order to stop, because testAfterStop handles that case.
+// testDue reports whether the test batch should run now. That requires the devices to have computed something since
+// their last test. In addition, either a checkpoint includes that work and cannot be committed without the test, or
+// the node is no longer a member. After the order to stop it returns false: saving the state comes first, and
+// testAfterStop runs the test afterwards.
 func (h *health) testDue() bool {
 	untested := h.untested.Load()
 	testThrough := h.testThrough.Load()

@@ -35,7 +35,7 @@ type liveness struct {
 
 	work         atomic.Uint64        // rises with each computed lane and each received piece of data
 	peerProgress atomic.Uint64        // rises when another node has made progress
-	mesh         atomic.Pointer[Mesh] // the current roster's mesh; nil before the first
+	mesh         atomic.Pointer[Mesh] // the connections to the current roster's members; nil before the first roster
 	answered     sync.Map             // job.NodeID to the time.Time of its last answer
 }
 
@@ -90,7 +90,7 @@ func (l *liveness) answerPing(job.NodeID, []byte) ([]byte, error) {
 	return binary.LittleEndian.AppendUint64(nil, l.progress()), nil
 }
 
-// progress counts what this node has computed, fetched and exchanged.
+// progress returns a number that rises whenever this node computes, fetches or sends something. Only its changes matter.
 func (l *liveness) progress() uint64 {
 	mesh := l.mesh.Load()
 	if mesh == nil {

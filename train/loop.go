@@ -160,6 +160,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 	}
 
+	// The leader may ask the members to pause for a joining node. If rank 0 waits, the others wait for it.
 	if r.PauseLimit > 0 && mesh.Rank() == 0 && !t.saving.finished() {
 		if err := t.pauseForJoiner(ctx, r); err != nil {
 			return err
@@ -176,6 +177,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 			t.cfg.Reporter.Changed()
 			return nil
 		}
+		// A roster with fewer than min_nodes members only saves the state, and runs no step.
 		if r.Waits {
 			return nil
 		}
@@ -221,7 +223,8 @@ func (t *Trainer) saveFirst(ctx context.Context, mesh Mesh, r roster.Roster) err
 		return err
 	}
 
-	if r.Waits { // No step follows, so the Saver can keep reading the state.
+	// A roster with fewer than min_nodes members runs no step, so the upload can finish in the background.
+	if r.Waits {
 		return nil
 	}
 	return t.saving.awaitStored()

@@ -28,8 +28,8 @@ type membership struct {
 	planned    roster.Roster            // the highest planned roster so far
 	lastAsked  job.RosterNumber         // the last roster that this node has asked the coordinators for
 	handshakes map[job.NodeID]handshake // the last handshake of each node
-	released   bool                     // Orders.Released
-	follows    bool                     // Orders.Follow
+	released   bool                     // this node has left the job, and the leader allows it to exit
+	follows    bool                     // the leader wants this node to keep up with the members' steps, so that it can join
 	following  Following
 	attempt    attempt
 }
@@ -88,7 +88,7 @@ func (m *membership) setOrders(o Orders) {
 	}
 
 	// A leaving node may still be waiting in an all-reduce that the other members have abandoned for a new roster.
-	// Nothing else would tell it so, so abort the all-reduce when the leader releases the node.
+	// The leader's permission to exit is the only sign of this that the node gets, so abort the all-reduce now.
 	if released {
 		m.attempt.abort(fmt.Errorf("this node is released: %w", errSuperseded))
 	}
@@ -144,9 +144,9 @@ func (m *membership) offer(r roster.Roster) {
 	m.changes.wake()
 }
 
-// missedBase reports whether this node never received the base of the planned roster p. If so, the node has been
-// dropped from the roster without knowing it: the leader plans p only after all members of the base have confirmed
-// the base. The caller must hold m.mu.
+// missedBase reports whether this node never received the base of the planned roster p. The leader plans p only
+// after all members of the base have confirmed that they are on it. A node that missed the base is therefore not
+// among its members, and has been dropped without knowing it. The caller must hold m.mu.
 func (m *membership) missedBase(p roster.Roster) bool {
 	return m.current.Number.Less(p.Base) && m.forced.Number.Less(p.Base)
 }
@@ -168,16 +168,16 @@ func (m *membership) next(lastStepSaved bool) (r roster.Roster, over bool) {
 
 	switch {
 	case isPending && m.isOnBase(p):
-		// A member switches when rank 0 has announced the switch, or at once if its all-reduce failed
-		// (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). A newer planned roster takes the place of the
-		// announced one.
+		// A member switches when rank 0 has announced the switch. If its all-reduce failed, no announcement will
+		// arrive, so it switches at once (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). If the leader has
+		// since replaced the announced roster by a newer plan, the member switches to that one.
 		isAnnounced := !m.attempt.announced.IsZero() && !p.Number.Less(m.attempt.announced)
 		if isAnnounced || m.attempt.failed {
 			return p, false
 		}
 	case isPending && !over:
-		// This node does not train on the base, so it waits for no announcement. It either joins p, or only takes
-		// note of which nodes train now.
+		// Only the members of p's base receive rank 0's announcement, so this node must not wait for it. If it is in
+		// p, it starts to join. Otherwise it adopts p as a spare, in order to know which nodes are training.
 		if p.Has(m.self) || !member || m.missedBase(p) {
 			return p, false
 		}
@@ -236,8 +236,9 @@ func (m *membership) standBy(r roster.Roster) {
 	m.attempt = attempt{failed: leaves && m.attempt.failed}
 }
 
-// plan returns the number of the planned roster that follows the current one, or zero. The roster is ready if
-// every new member has sent a handshake on it, and is at most two steps behind the step that starts now.
+// plan returns the number of the planned roster that follows the current one, or zero. ready tells whether the
+// members can switch to it without a long wait: every joining node has sent a handshake for that roster, and would
+// have at most two steps to catch up on after the step that starts now.
 func (m *membership) plan() (_ job.RosterNumber, ready bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -257,7 +258,7 @@ func (m *membership) plan() (_ job.RosterNumber, ready bool) {
 	return p.Number, true
 }
 
-// announce records the planned roster that rank 0 has announced, zero for none.
+// announce records that rank 0 has told the members to switch to the planned roster n. Zero means no switch.
 func (m *membership) announce(n job.RosterNumber) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -285,7 +286,9 @@ func (m *membership) hear(h handshake) (known bool) {
 	hasMovedOn := m.current.Has(h.Node) && m.current.Number.Less(h.Roster) && h.Step <= m.step()
 
 	switch {
-	case m.attempt.synchronized && m.isAhead(h): // cluster/PROTOCOL.md#v8-a-later-handshake-wins
+	case m.attempt.synchronized && m.isAhead(h):
+		// That member already completed this step on an earlier roster, so it will never send its gradients for it
+		// (cluster/PROTOCOL.md#v8-a-later-handshake-wins).
 		m.attempt.abort(fmt.Errorf("%v is already at step %d: %w", h.Node, h.Step, errLost))
 	case hasMovedOn:
 		m.attempt.abort(fmt.Errorf("%v is at step %d and has switched to roster %v: %w", h.Node, h.Step, h.Roster, errLost))
@@ -333,7 +336,9 @@ func (m *membership) fail(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.released { // The others train without this node, and need no new roster.
+	// Reporting a failure makes the leader force a new roster. That is pointless if this node has left the job,
+	// because the others already train without it.
+	if m.released {
 		return
 	}
 

@@ -69,7 +69,8 @@ func (r Record) Unit() string {
 	return "tokens"
 }
 
-// objectiveMetrics computes the value of StepInfo.Objective from a step's counters.
+// objectiveMetrics returns the metrics that the training objective reports for a step, by name. They are means,
+// computed from the step's totals in c. If the task shows its loss as a reward, that reward is included.
 func objectiveMetrics(objective job.Objective, c allreduce.Counters) map[string]float64 {
 	means := c.Metrics(objective.StepMetrics())
 	if name := objective.TaskType.LossName(); means != nil && name != tasks.AsLoss {

@@ -15,11 +15,13 @@ import (
 type Orders struct {
 	// Stop tells the node to abandon its step or evaluation, and to save the last finished state.
 	Stop bool
-	// SaveFrom requests a checkpoint of this step or, if that has passed, of the next step that begins.
+	// SaveFrom requests a checkpoint after the given step or, if it is too late for that, after the next step to begin.
 	SaveFrom uint64
-	// SaveNow requests a checkpoint of this step or a later one, without waiting for the running step.
+	// SaveNow requests an immediate checkpoint of the last completed step, without waiting for the running one. Its
+	// value is the earliest step whose checkpoint satisfies the request.
 	SaveNow uint64
-	// TestThrough tells the node to run its test batch if it has untested work from this step or an earlier one.
+	// TestThrough tells the node to check its devices with the test batch, if it has worked on the given step or an
+	// earlier one since its last test.
 	TestThrough uint64
 	// Saved is the step of the newest committed checkpoint. A checkpoint of a step with an evaluation counts only
 	// once the result of that evaluation is recorded.
@@ -32,8 +34,8 @@ type Orders struct {
 	Follow bool
 	// StepTime is the duration of a recent step on any node, or 0 if it is unknown.
 	StepTime time.Duration
-	// ContinueAfter lets rank 0 continue if it is waiting after this step for a node that a drill adds (see
-	// Status.Holding). The leader sets it once the new node is in the newest roster, or has become a spare.
+	// ContinueAfter is for drills, the scripted tests in which rank 0 waits after a step for a new node to join. The
+	// leader ends the wait by setting it to that step, once the new node is in the newest roster or has become a spare.
 	ContinueAfter uint64
 }
 
@@ -83,7 +85,7 @@ type Status struct {
 	Pace roster.Pace
 	// Stopped means that the node has obeyed Orders.Stop, and passed the state of Step to the Saver.
 	Stopped bool
-	// Holding is the step after which rank 0 is waiting for a drill's joiner, or 0.
+	// Holding is the step after which rank 0 is waiting for a node that a drill adds, or 0.
 	Holding uint64
 	// Eval is the last finished evaluation.
 	Eval checkpoint.Eval

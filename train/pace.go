@@ -9,8 +9,8 @@ import (
 	"carillon/train/roster"
 )
 
-// A node measures how fast it computes, so that the leader can give it a fitting number of lanes
-// (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
+// A node measures its pace, the time that it takes per lane and per token, so that the leader can give faster nodes
+// more lanes (cluster/PROTOCOL.md#lanes-follow-the-measured-speed).
 
 const (
 	// Each step gives one sample of the speed. A measurement lasts for at least paceSteps samples and paceTime. Its
@@ -21,13 +21,13 @@ const (
 	// slower than that discards the history, so that a real slowdown shows at once.
 	paceHistory   = 3
 	clearSlowdown = 2.5
-	// spareInterval is the time between the samples of a spare that was too slow to train.
+	// spareInterval is how often a node takes a sample after it was left out of the roster for being too slow.
 	spareInterval = 20 * time.Second
 )
 
 // paceMeter measures a node's pace. Only the trainer's goroutine uses it.
 type paceMeter struct {
-	member  roster.Member // this node, when it last had lanes
+	member  roster.Member // this node's roster entry, with its lanes, at the time of the last sample
 	step    uint64        // last step in which all of the member's lanes had examples
 	fastest roster.Pace   // fastest sample of the current measurement
 	samples int
@@ -37,7 +37,8 @@ type paceMeter struct {
 
 // add records the timing of a member's lanes as a sample, and returns the pace if that completes a measurement.
 func (m *paceMeter) add(now time.Time, member roster.Member, timing engine.Timing) (_ roster.Pace, complete bool) {
-	if timing.Lanes == 0 || timing.Lanes < len(member.Lanes) { // Some lanes are empty at the end of an epoch.
+	// At the end of an epoch, some lanes may have no examples. Skip such a step, which would look too fast.
+	if timing.Lanes == 0 || timing.Lanes < len(member.Lanes) {
 		return roster.Pace{}, false
 	}
 
@@ -80,15 +81,15 @@ func fastest(p roster.Pace, others ...roster.Pace) roster.Pace {
 	return p
 }
 
-// notePace adds a sample, and publishes a complete measurement.
+// notePace adds a sample. If that completes a measurement, the next heartbeats report the new pace.
 func (t *Trainer) notePace(member roster.Member, timing engine.Timing) {
 	if p, complete := t.meter.add(time.Now(), member, timing); complete {
 		t.pace.Store(&p)
 	}
 }
 
-// awaitAsSpare waits until ready returns true or ctx ends. Meanwhile it runs the test batch when that is due,
-// and calls measureSpare at intervals.
+// awaitAsSpare waits until ready returns true or ctx ends. Meanwhile it runs the test batch when that is due. A node
+// that was left out for being too slow also keeps measuring its pace.
 func (t *Trainer) awaitAsSpare(ctx context.Context, ready func() bool) error {
 	for {
 		interval, cancel := context.WithTimeout(ctx, spareInterval)
@@ -114,7 +115,8 @@ func (t *Trainer) measureSpare(ctx context.Context) error {
 		return nil
 	}
 
-	// Run only as many lanes as the engine computes at once, because a new roster may need this node at any time.
+	// A new roster may need this node at any time, so keep the measurement short: run only as many lanes as the
+	// engine computes in parallel.
 	member := t.meter.member
 	member.Lanes = member.Lanes[:min(len(member.Lanes), t.engine.Concurrency())]
 

@@ -16,7 +16,8 @@ const (
 	// the transfer for minFetchTime.
 	minFetchTime = 30 * time.Second
 	maxFetchTime = 4 * time.Minute
-	// idlePause is how long a pause lasts after the joiner's last request. The joiner hashes the state in that time.
+	// idlePause is how long a pause continues after the joining node's last request for data. It gives that node
+	// time to verify the hash of the state that it has fetched.
 	idlePause = 15 * time.Second
 )
 
@@ -71,7 +72,8 @@ func (t *Trainer) pauseForJoiner(ctx context.Context, r roster.Roster) error {
 			return nil
 		}
 
-		if err := t.health.testIfDue(); err != nil { // A checkpoint may be waiting for the test.
+		// A checkpoint is committed only after all members have run their test batch, so do not put that off.
+		if err := t.health.testIfDue(); err != nil {
 			return err
 		}
 

@@ -24,11 +24,11 @@ type replica struct {
 	batchSize int // examples in a step
 	data      *shard.Set
 
-	onDevice [32]byte // the digest of the state whose parameters the devices have
+	onDevice [32]byte // digest of the state whose weights were last uploaded to the devices
 
 	mu sync.Mutex // guards the fields below; it is never held during an update
 	snapshot
-	unreported *Record // the last step's record, until it is reported
+	unreported *Record // the last step's metrics, until they are reported
 }
 
 // snapshot is a copy of a replica's fields at one moment. The weights and moments are shared, not copied. They
@@ -36,7 +36,7 @@ type replica struct {
 type snapshot struct {
 	state     State
 	hash      [32]byte        // checkpoint.StateHash of state
-	evaluated uint64          // last step whose evaluation all members have
+	evaluated uint64          // last step whose evaluation is done, and need not be repeated for any member
 	lastEval  checkpoint.Eval // the last evaluation that this node knows
 }
 
@@ -92,7 +92,8 @@ func (r *replica) replace(s State, hash [32]byte) {
 	r.changes.wake()
 }
 
-// uploaded records that the devices have the current weights. w replaces the state's weight vector.
+// uploaded records that the devices have the current weights. w holds the same values as the state's weight vector,
+// and replaces it, because the upload may have moved the weights to other memory.
 func (r *replica) uploaded(w []float32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -112,7 +113,8 @@ func (r *replica) setEvaluation(counters allreduce.Counters) {
 	r.changes.wake()
 }
 
-// repeatEvaluationAfter marks any evaluation after the given step as not done, because a member lacks it.
+// repeatEvaluationAfter is called with the last step that another member has evaluated. If this node has evaluated a
+// later step, it marks that evaluation as not done. The other member needs everyone to take part in repeating it.
 func (r *replica) repeatEvaluationAfter(step uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -182,7 +184,8 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 	}
 	rec.Digest = hex.EncodeToString(digest[:])
 
-	// The update takes seconds for a large model. Heartbeats need r.mu, so only this part holds it.
+	// Take the lock only now. The update above takes seconds for a large model, and holding r.mu for that long
+	// would block the heartbeats, which read the step and the digest.
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -25,13 +25,13 @@ const noRank = -1
 // concurrent use.
 type saving struct {
 	spec      job.Spec
-	steps     uint64 // Config.Steps
+	steps     uint64 // number of steps in the whole job
 	data      *shard.Set
 	saver     Saver
 	reporter  Reporter
 	replica   *replica
 	changes   *signal
-	work      *atomic.Uint64 // liveness.work; raised while an update waits for the Saver, so that the wait counts as progress
+	work      *atomic.Uint64 // the node's progress counter; raised while waiting for the Saver, so that this does not look like a hang
 	endPasses func()         // ends the forward and backward passes that still read the weights
 
 	stateLock chan struct{} // held while the state changes, or is passed to the Saver
@@ -46,7 +46,7 @@ type saveMarks struct {
 	saved        uint64 // step of the newest committed checkpoint (Orders.Saved)
 	savedLocally uint64 // the last step whose state the Saver got
 	saveFrom     uint64 // rank 0 has to announce a checkpoint of this step or a later one
-	saveNow      uint64 // Orders.SaveNow
+	saveNow      uint64 // the leader wants an immediate checkpoint of this step or a later one
 	saveAfter    uint64 // rank 0 has announced a checkpoint of this step
 	stop         bool   // this node has to stop
 	stopped      bool   // it has stopped, and the Saver has its last state
@@ -146,8 +146,8 @@ func (s *saving) isEvaluationStep(step uint64) bool {
 // isMultiple reports whether a step is at the end of an interval. An interval of 0 means never.
 func isMultiple(step uint64, interval int) bool { return interval > 0 && step%uint64(interval) == 0 }
 
-// isNeeded reports whether the job requires the checkpoint of a step. Other checkpoints may be skipped, because a
-// later one replaces them.
+// isNeeded reports whether the job requires the checkpoint of a step, because it is the last one or may be loaded
+// after training. Other checkpoints serve only to resume, so they may be skipped: a later one does just as well.
 func (s *saving) isNeeded(m saveMarks, step uint64) bool {
 	return step == m.final || s.isReadLater(step)
 }
@@ -191,8 +191,8 @@ func (s *saving) saveIfDue(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, needed) })
 }
 
-// saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. With noRank, it
-// only makes the state available to the leader.
+// saveAnyway saves this rank's share of the state, whether or not a checkpoint is due. With noRank, the Saver gets
+// the state, but uploads only the chunks that the leader later asks for.
 func (s *saving) saveAnyway(rank, size int) error {
 	return s.withState(func() error { return s.save(rank, size, true) })
 }
@@ -200,8 +200,8 @@ func (s *saving) saveAnyway(rank, size int) error {
 // isUrgent reports whether Orders.SaveNow requires the state to be saved now, concurrently with the running step.
 //
 // There are two exceptions. If the state's evaluation is due, it must finish first, because its result cannot be
-// added to the checkpoint later. If the job requires this checkpoint anyway (see isNeeded), saveIfDue saves it
-// before another step starts.
+// added to the checkpoint later. If the job requires this checkpoint anyway, such as that of its last step,
+// saveIfDue saves it before another step starts.
 func (s *saving) isUrgent() bool {
 	m := s.current()
 	now := s.replica.current()
@@ -227,8 +227,9 @@ func (s *saving) saveIfUrgent(rank, size int) error {
 // awaitStored waits until the Saver no longer reads the state. This takes time only if the state was too large to
 // copy, and is being uploaded in place.
 //
-// It returns at once if the job requires the checkpoint (see isNeeded), because Saver.Release might abandon it. No
-// step starts before such a checkpoint is committed anyway.
+// Waiting means calling Saver.Release, which abandons the checkpoint if the store is down. That must not happen to a
+// checkpoint that the job requires, so for those awaitStored returns at once. This is safe, because no step starts
+// before such a checkpoint is committed.
 func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
@@ -299,8 +300,8 @@ func (s *saving) changeState(change func() error) error {
 	return s.withState(func() error {
 		s.saver.Release(func() { s.work.Add(1) })
 
-		// The order to stop may have arrived during Release. The job must then end with the state that was just
-		// stored, so do not change it.
+		// Release may have waited for the upload of a large state, and the order to stop may have arrived meanwhile.
+		// Skip the change in that case. Otherwise the node would have to upload a whole state again before it stops.
 		if s.current().stop {
 			return errStopped
 		}

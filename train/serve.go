@@ -34,7 +34,8 @@ func SumsInMemory(size, nodes int, joining bool) int {
 	case keep > 1 || nodes > 1:
 		return keep + 1
 	}
-	return 1 // sumMemory reuses the only kept sum.
+	// A single node with a large model builds each sum in the memory of the previous one.
+	return 1
 }
 
 // stateServer serves slices of the published state, and the most recent gradient sums, to the fetchers of other
@@ -49,7 +50,7 @@ type stateServer struct {
 	resumed   chan struct{} // closed when the pause ends; nil if the server is not paused
 	sums      []finishedSum // the last sums, for nodes that missed them
 	spare     []byte        // memory of the last sum that was removed
-	joinedBy  uint64        // last step at which at least sumsForJoiners sums are kept
+	joinedBy  uint64        // up to this step, keep at least sumsForJoiners sums, because a node is joining
 	lastAsked time.Time     // when a node that is not a member last asked for data
 }
 
@@ -93,7 +94,8 @@ func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// If this node trains a large model alone, no other node can have missed the one sum that it keeps.
+	// Sums are kept only for other nodes. If there is no other member and none is joining, the single sum that is
+	// kept of a large model can be overwritten, which saves the memory for a second one.
 	lastSumUnused := alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy
 	if lastSumUnused {
 		s.spare = s.sums[0].canonical
@@ -105,7 +107,8 @@ func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 	return b
 }
 
-// pause stops serving slices, because an all-reduce needs the network or an update changes the vectors.
+// pause stops serving slices of the state until resume is called. It is used while an all-reduce needs the network,
+// and while the optimizer changes the state.
 func (s *stateServer) pause() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,10 +58,10 @@ func (s *State) encodeSlice(from, to int) []byte {
 type partialState struct {
 	State              // Step and Updates are those of the oldest slice
 	sliceSize int      // elements per slice; the last slice may be shorter
-	proof     proof    // identifies the newest state that a peer has reported
+	proof     proof    // step and hashes of the newest state that a peer has reported
 	measured  transfer // the last measurement that covers enough bytes to estimate the link speed
 	mu        sync.Mutex
-	steps     []int64 // each slice's step, or missing
+	steps     []int64 // the step that each slice is at, or the constant missing
 	arrived   int     // number of slices that have arrived
 	stepping  bool    // the gradient sum of step Step+1 is being applied
 }
@@ -127,15 +127,17 @@ func (p *partialState) add(i int, at proof, data []byte) error {
 	return nil
 }
 
-// noteProof keeps the proof of the newest state.
+// noteProof records the step and hashes that a peer has reported, unless newer ones are known. The complete state is
+// verified against them.
 func (p *partialState) noteProof(at proof) {
 	if at.step >= p.proof.step {
 		p.proof = at
 	}
 }
 
-// beginStep begins to apply the sum of the step after p.Step. The returned function updates only the slices that
-// are still at p.Step. More slices may be added concurrently.
+// beginStep prepares to apply the gradient sum of step p.Step+1. The returned function restricts the optimizer's
+// update to the slices that are at p.Step: the others have not arrived, or already include that update. More slices
+// may be added concurrently.
 func (p *partialState) beginStep() rangeUpdater {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -221,8 +223,9 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 		} else {
 			err = f.fetchSlices(ctx, from, p)
 		}
-		// Measure the link even after an error, because the estimate of the pause below needs its speed.
 
+		// Measure the transfer before checking err. If it failed for being too slow, the link's speed determines
+		// how long a pause to ask the members for.
 		soFar := transfer{
 			elapsed:  time.Since(began),
 			received: f.received.Load() - receivedBefore,
@@ -250,8 +253,9 @@ func (f *fetcher) complete(ctx context.Context, from []roster.Member, p *partial
 	return nil
 }
 
-// dropSlicesAfter discards the partial state if it is ahead of the step at which the members wait for this node.
-// The nodes that ran the later step have died, so the remaining slices of that step would never arrive.
+// dropSlicesAfter discards the partial state if it is ahead of the given step, at which the members wait for this
+// node. That happens if the nodes that ran a later step have died. The missing slices of that later step would
+// never arrive.
 func (f *fetcher) dropSlicesAfter(step uint64) {
 	if f.partial != nil && f.partial.proof.step > step {
 		f.partial = nil
@@ -276,7 +280,8 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 			return false
 		}
 
-		// Only a worker's first request waits for the end of an all-reduce.
+		// Members serve no slices during an all-reduce. A worker's first request waits for them to resume. Later
+		// requests do not wait, so that the caller can use that time to fetch a gradient sum.
 		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, isFirst)
 		if err != nil {
 			if isFirst {
@@ -287,13 +292,15 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 		answered.Store(true)
 		if !more {
-			// Stop all workers. Otherwise a few members would serve all the remaining slices.
+			// This member has paused, or is too far ahead. Stop the workers that ask the other members as well.
+			// Otherwise those few members would have to serve all the remaining slices.
 			enough.Store(true)
 		}
 		return more
 	})
 
-	if answered.Load() { // It is enough that one member has answered.
+	// Ignore errors as long as some member answers. The caller requests the slices that are still missing again.
+	if answered.Load() {
 		return ctx.Err()
 	}
 	return errors.Join(errs...)

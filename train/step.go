@@ -62,15 +62,17 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 			return err
 		}
 
-		// 2. Agree on one exponent for each block of 256 values: the largest in any lane of any node.
-		// The same messages add up the counters (tokens, losses) and carry rank 0's directive.
+		// 2. Agree with the other nodes on the scale for quantizing each block of 256 values: the largest exponent
+		// that the block has in any lane. The same messages add up the counters (tokens, losses) and carry rank 0's
+		// directive.
 		sum, exps := t.updater.buffers(bucket)
 		lanes.MaxExponents(exps)
 		if err := nodes.agree(ctx, bucket, exps, counters, t.proposeDirective()); err != nil {
 			return err
 		}
 
-		// The network is free now, and the previous bucket has arrived on the host. Start its stage 4.
+		// 4, for the previous bucket: all-reduce its integers in the background. They have reached the host by now,
+		// and stage 2 no longer needs the network.
 		if bucket < last {
 			background.start(func() error { return nodes.allReduce(ctx, bucket+1) })
 		}
@@ -83,7 +85,7 @@ func (t *Trainer) gradient(ctx context.Context, lanes *engine.Step, nodes *colle
 		background.start(func() error { return engineError(download()) })
 	}
 
-	// 4. All-reduce the integers of all nodes. Only the final bucket is left.
+	// 4. All-reduce the integers of bucket 0. The loop has already started that for all other buckets.
 	if err := background.wait(nil); err != nil {
 		return err
 	}
@@ -116,7 +118,8 @@ func (t *Trainer) update(ctx context.Context, nodes *collectives, nextLanes []in
 		return nil
 	})
 
-	// Wait for the devices only after changeState has returned, so that an emergency checkpoint never waits for them.
+	// Wait for the devices only now that changeState has released the state's lock. An emergency checkpoint needs
+	// that lock, and must not be held up by a slow or hung device.
 	deviceErr := fatal(devices.End())
 	if err != nil {
 		return err

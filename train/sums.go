@@ -81,8 +81,9 @@ func (u *updater) newSum(step uint64, canonical []byte) *gradientSum {
 	}
 }
 
-// reserve returns a buffer for the largest possible encoded sum, reusing b if possible. Growing the buffer bucket
-// by bucket would temporarily double its memory. The operating system allocates only the pages that are written.
+// reserve returns the buffer in which to encode a sum, reusing b if possible. With several buckets, it allocates
+// the largest possible size up front, because growing the buffer later would temporarily double its memory. The
+// unused part costs nothing, as the operating system provides only the pages that are written.
 func (u *updater) reserve(b []byte) []byte {
 	// One extra bit per value is enough for the encoding's metadata: exponents, bit widths and counters.
 	_, bits := u.quantizer.SumBits()
@@ -176,8 +177,8 @@ func (g *gradientSum) norm() float64 {
 	return math.Sqrt(total)
 }
 
-// rangeUpdater updates the elements [from, to) of the flat vectors by calling update on subranges, which it may
-// do concurrently.
+// rangeUpdater decides how the optimizer's update is run on the elements [from, to) of the weights and moments. It
+// calls update on subranges, possibly concurrently. It may also hash them, or skip those that need no update.
 type rangeUpdater func(from, to int, update func(from, to int))
 
 // apply applies the optimizer's update to s, dequantizing the gradient as it goes. It calls updateRange once for each

@@ -128,12 +128,11 @@ type Config struct {
 	// state dst. It is called if no member has a later state. It must call onProgress whenever data arrives.
 	Restore func(ctx context.Context, dst State, onProgress func()) (State, error)
 
-	// These fields configure drills (see job.Drill). Kill is called in phase KillDuring of step KillAt, unless that
-	// is 0. After each step in HoldAfter, rank 0 waits for a new node.
-	KillAt     uint64
-	KillDuring string
-	Kill       func()
-	HoldAfter  []uint64
+	// These fields configure drills, which are scripted failures and joins that test fault tolerance.
+	KillAt     uint64   // step in which Kill is called, or 0 for never
+	KillDuring string   // phase of that step, such as job.DuringGather
+	Kill       func()   // kills this process
+	HoldAfter  []uint64 // steps after which rank 0 waits for a new node to join
 
 	Log      *slog.Logger
 	Timeline *timeline.Recorder // optional

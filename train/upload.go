@@ -7,7 +7,8 @@ const readBackEvery = 50
 
 // upload copies the parameters to the devices, unless they have them. Its errors are fatal.
 func (t *Trainer) upload() error {
-	// This also skips an empty state, for which both digests are zero.
+	// A state that is still to be fetched or restored has no valid weights. It is skipped here too, because its
+	// digest and onDevice are both zero.
 	if t.replica.onDevice == t.replica.state.Digest {
 		return nil
 	}

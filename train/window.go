@@ -62,8 +62,9 @@ func (w *requestWindow) run(request func(worker int, isFirst bool) (more bool)) 
 // observe records the round-trip time of a request. If the link has room, it grows the window by one worker, which
 // the caller must start. Otherwise it reports whether the link is congested.
 //
-// The window grows below 1.5 times the fastest round trip, and the link counts as congested above 4 times. The gap
-// is more than a factor of two, because a growing window doubles in each round trip.
+// The window grows while a round trip takes less than 1.5 times the fastest one, and the link counts as congested
+// above 4 times. A growing window doubles in each round trip, which can double the round-trip time too. The two
+// thresholds are more than a factor of two apart, so that this overshoot alone does not count as congestion.
 func (w *requestWindow) observe(roundTrip time.Duration) (grown, congested bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -3,7 +3,7 @@
 //
 // The same input gives the same bits on every machine, and on any number of cores. All
 // operations are float32 in a fixed order. Each product is rounded before it is added,
-// because Go may fuse the two otherwise. Norms are added up in float64, block by block.
+// because Go may otherwise use a fused multiply-add on some CPUs. Norms are added up in float64, block by block.
 // Values that are computed once for each step (learning rate, bias corrections, clip
 // factor) are float64, and rounded to float32 before use. There is no state here: the bias
 // corrections depend only on the number of updates.

@@ -29,9 +29,10 @@ const (
 
 // relativeTo returns how many times slower p is than other, or 1 if they count as equal or one is unknown.
 //
-// Lanes differ in length, and a device's time may be anything from constant to proportional to that length, so
-// neither the time per lane nor the time per token is a fair measure alone. Of the two ratios, the one closer to 1
-// is used. If they disagree about which node is slower, the result is 1.
+// The two nodes were measured on lanes of different lengths. A device's time may be independent of that length,
+// proportional to it, or anything between, so neither the time per lane nor the time per token is fair by itself.
+// Both ratios are therefore computed, and the one closer to 1 is used. If they disagree about which node is slower,
+// the result is 1. Taking the median of the two ratios and 1 does just that.
 func (p Pace) relativeTo(other Pace) float64 {
 	if !p.isKnown() || !other.isKnown() || math.Abs(p.Lane-other.Lane) < equalLane.Seconds() {
 		return 1
@@ -73,8 +74,8 @@ type Balance struct {
 
 const (
 	// Lanes are reassigned at once if that speeds up a step by a factor of largeGain. A speedup of only smallGain
-	// must wait for a back-off period, which doubles with each reassignment (see backOff). A straggler always waits
-	// for that period before it rejoins.
+	// must wait for a back-off period, which doubles with each reassignment. A node that was left out for being too
+	// slow always waits for that period before it rejoins.
 	smallGain = 1.1
 	largeGain = 1.5
 	// calmBalance is the time without a change after which the back-off is reset.
@@ -90,8 +91,8 @@ func (b Balance) isPaused(now time.Time) bool {
 // IsStraggler reports whether the node of this name is a spare because it was too slow to help.
 func (r Roster) IsStraggler(name string) bool { return slices.Contains(r.Balance.Stragglers, name) }
 
-// withLanes assigns the lanes to the nodes, and returns them as members. Lanes take memory, so no member gets
-// more than it would in a roster of MinNodes equal nodes.
+// withLanes assigns the lanes to the nodes by their speed, and returns the nodes as members. Each lane takes memory,
+// so even a very fast node gets no more lanes than if they were divided evenly among MinNodes nodes.
 func (v *view) withLanes(nodes []Heartbeat) []Member {
 	workers := make([]worker, len(nodes))
 	typical := typicalPace(nodes)
@@ -108,7 +109,7 @@ func (v *view) withLanes(nodes []Heartbeat) []Member {
 	return members
 }
 
-// stepTime returns the seconds that the slowest of some members would compute in a step.
+// stepTime estimates the seconds of computation in a step with these members, which is the time of the slowest one.
 func (v *view) stepTime(members []Member) (seconds float64) {
 	for _, m := range members {
 		b := v.byID[m.ID]
@@ -152,9 +153,9 @@ func (v *view) rebalance() (Roster, string) {
 	return r, r.Reason
 }
 
-// splitOffSlow divides the living members into those that stay and those that become spares. A member becomes a
-// spare if it would get no lane, or if it is slow and a spare that may be faster is waiting for its place. Those
-// waiting spares are returned as replacements.
+// splitOffSlow divides the living members into those that stay (helping) and those that become spares (slow). A
+// member becomes a spare if it would get no lane. It also does if it is much slower than the median member, and the
+// roster is full while another node waits for a place. Those waiting nodes are returned as replacements.
 func (v *view) splitOffSlow() (helping, slow, replacements []Heartbeat) {
 	var spares []Heartbeat
 	if len(v.alive) == v.maxMembers() {
@@ -188,7 +189,8 @@ func (v *view) helps(b Heartbeat) bool {
 	if v.cur.Balance.isPaused(v.now) {
 		return false
 	}
-	if !b.Pace.isKnown() { // The node has been restarted, so it gets a new chance.
+	// A node that was measured as too slow, but now reports no pace, has been restarted. Give it a new chance.
+	if !b.Pace.isKnown() {
 		return true
 	}
 

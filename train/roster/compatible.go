@@ -68,8 +68,9 @@ const maxBranches = 1000
 // largest returns the largest subset of nodes without a conflict (a maximum independent set). It branches on the
 // node with the most conflicts: either that node is left out, or all its neighbors are.
 //
-// recentFailures counts each node's failures on the current roster, and breaks ties. Otherwise a node that reaches
-// nobody could drive out the others one by one. branches is the remaining budget of the search.
+// recentFailures counts each node's failures on the current roster. Among nodes with equally many conflicts, the
+// one with the most such failures is left out. Otherwise a node that can reach nobody could win each tie, and drive
+// out the healthy nodes one by one. branches is the number of times that the search may still branch.
 func (p conflictGraph) largest(nodes, recentFailures []int, branches *int) []int {
 	set := newNodeSet(len(p))
 	for _, i := range nodes {

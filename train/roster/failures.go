@@ -43,15 +43,15 @@ func (f Failure) pause() time.Duration {
 // backOff returns firstPause, doubled n times, up to maxPause.
 func backOff(n int) time.Duration { return min(maxPause, firstPause<<min(n, 10)) }
 
-// keepsApart reports whether the two nodes must not be in one roster now. A clock that was
-// set back ends the pause.
+// keepsApart reports whether the two nodes must not be in one roster now. If the clock was set back to before the
+// failure, it returns false, rather than keep them apart for longer.
 func (f Failure) keepsApart(now time.Time) bool {
 	ago := now.Sub(f.Time)
 	return ago >= 0 && ago < f.pause()
 }
 
-// isOver reports whether the failure can be forgotten: calmSteps steps have passed, and so has calmTime plus twice the
-// pause. The second pause gives the two nodes time to get into the same roster again.
+// isOver reports whether the failure can be forgotten, which takes calmSteps steps and three periods of time: the
+// pause for which the two nodes are kept apart, as long again for them to get back into one roster, and calmTime.
 func (f Failure) isOver(now time.Time, step uint64) bool {
 	return now.Sub(f.Time) > 2*f.pause()+calmTime && step >= f.Step+calmSteps
 }
@@ -172,7 +172,7 @@ func (v *view) apart(a, b string) (_ Failure, ok bool) {
 	return Failure{}, false
 }
 
-// fits reports whether a node may train with all these members.
+// fits reports whether node b may train with these members, that is, no failure keeps it apart from any of them.
 func (v *view) fits(b Heartbeat, members []Heartbeat) bool {
 	return !slices.ContainsFunc(members, func(m Heartbeat) bool {
 		_, apart := v.apart(b.Name, m.Name)

@@ -50,6 +50,8 @@ func deal(lanes, limit int, workers []worker) [][]int {
 		first := finish(earliest)
 		round := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return finish(s) > first })
 
+		// Reverse every other round, for the snake order. A final round with too few lanes for all devices is never
+		// reversed, so that the leftover lanes go to the first workers.
 		isComplete := len(round) <= lanes-lane
 		if round[0].lanes%2 == 0 && isComplete {
 			slices.Reverse(round)

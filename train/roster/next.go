@@ -25,7 +25,7 @@ type Heartbeat struct {
 	Finished    bool             // the node has run and evaluated the job's last step, and is saving it
 	CannotStore bool             // the job waits for a checkpoint that this node fails to store
 	Pace        Pace
-	JoinAfter   uint64           // step after which a drill lets the node join
+	JoinAfter   uint64           // in a drill (a scripted test), the node may join only after this step
 	Suspects    []job.NodeID     // nodes that may have caused the failure
 	Fingerprint string           // fingerprint of the compute backend, or "" if it is not known yet
 	Following   job.RosterNumber // the roster whose members this joining node has (nearly) caught up with; zero if none
@@ -41,7 +41,7 @@ type Heartbeat struct {
 
 // Policy is what a job requires of its rosters.
 type Policy struct {
-	Incarnation      uint32        // the ledger's claim on the job, which becomes part of each roster number
+	Incarnation      uint32        // first part of each roster number; it increases whenever a ledger claims the job
 	Saved            uint64        // the step of the newest checkpoint
 	Lanes            int           // the job's lanes, at least 1
 	Nodes            int           // how many nodes start together
@@ -76,10 +76,10 @@ type Policy struct {
 //  6. If members want to leave, or nodes can join, a planned roster follows, once all
 //     members have reported that they are on cur
 //     (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). A node can join when it reaches all
-//     members and has their state, so that nobody waits for it (see Followers).
+//     members and has already fetched their state, so that nobody waits for it.
 //  7. If a planned roster has not begun, and one of its new members cannot join, another
 //     planned roster replaces it (cluster/PROTOCOL.md#v10-replace-a-plan-that-cannot-begin).
-//     If an all-reduce failed on a node that it leaves out, a forced roster follows.
+//     If an all-reduce failed on a node that is leaving through the planned roster, a forced roster follows.
 //  8. If a joining node cannot catch up, a planned roster makes the current members pause for it
 //     (cluster/PROTOCOL.md#the-members-pause-once).
 //  9. If another assignment of the lanes would shorten a step, a planned roster follows.
@@ -197,14 +197,17 @@ func (v *view) newRoster(members []Heartbeat, why string) Roster {
 	r.LastPause = v.cur.LastPause
 	r.LastPause.Joined = r.LastPause.Joined || r.Has(r.LastPause.For)
 
-	hasHalved := 2*len(members) <= r.Peak // cluster/PROTOCOL.md#a-shrinking-roster-saves
+	// When half of the members are gone, the others get twice as many lanes and may run out of memory, so they save
+	// first (cluster/PROTOCOL.md#a-shrinking-roster-saves). If the previous roster was to save, and no checkpoint
+	// has been committed since, the new roster takes that over.
+	hasHalved := 2*len(members) <= r.Peak
 	saveIsPending := v.cur.Saves && v.cur.Saved == r.Saved
 	r.Saves = r.Waits || hasHalved || saveIsPending
 	if hasHalved {
 		r.Peak = len(members)
 	}
 
-	// Forget the stragglers that are members again, or have gone.
+	// Update the list of nodes that were left out for being too slow: remove those that are members again, or have gone.
 	r.Balance.Stragglers = slices.DeleteFunc(slices.Clone(r.Balance.Stragglers), func(name string) bool {
 		hasName := func(b Heartbeat) bool { return b.Name == name }
 		return slices.ContainsFunc(members, hasName) || !slices.ContainsFunc(v.heartbeats, hasName)

@@ -24,8 +24,8 @@ const (
 	// A pause may last twice as long as the node expects, plus joinPauseMargin, but at most maxJoinPause.
 	joinPauseMargin = 30 * time.Second
 	maxJoinPause    = 10 * time.Minute
-	// The next pause starts no earlier than joinPauseSpacing times the limit of the previous one. Each wasted
-	// pause doubles this interval, up to maxWasted times.
+	// The time between the starts of two pauses is at least joinPauseSpacing times the first one's Limit. Each pause
+	// in a row whose node did not join, or did not stay, doubles that time. It doubles at most maxWasted times.
 	joinPauseSpacing = 5
 	maxWasted        = 6
 )
@@ -38,7 +38,8 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining
 	}
 
 	ago := max(0, now.Sub(p.Time))
-	if b.ID == p.For && ago < p.Limit { // Resume a pause that another roster may have cut short.
+	// Any change of the roster ends a pause. If b's own pause was cut short in this way, grant the rest of it.
+	if b.ID == p.For && ago < p.Limit {
 		return p, p.Limit - ago
 	}
 
@@ -51,7 +52,7 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining
 		next.Wasted = min(max(0, p.Wasted)+1, maxWasted)
 	}
 
-	// If the last pause has made the roster larger, the next one may follow at once.
+	// If the last pause paid off, because its node joined and the roster has grown, the next one may follow at once.
 	hasGrown := next.Wasted == 0 && members > p.Members
 	if !hasGrown && ago < (joinPauseSpacing*p.Limit)<<next.Wasted {
 		return p, 0

@@ -79,8 +79,11 @@ func (v *view) joinAndLeave() (Roster, string) {
 	return r, r.Reason
 }
 
-// isWelcome reports whether a candidate may join these members once it has their state. Its heartbeat must be
-// recent, or a dead node that was just left out as a suspect could join again.
+// isWelcome reports whether a candidate may join these members once it has their state.
+//
+// Among other things, its last heartbeat must be within SuspectTimeout. A member that is suspected of a failure is
+// dropped after that time, but counts as a living candidate until the longer HeartbeatTimeout. Without this check, a
+// dead node could be added again right after it was dropped.
 func (v *view) isWelcome(b Heartbeat, members []Heartbeat) bool {
 	return v.isRecent(b) && len(members) < v.maxMembers() && v.fits(b, members) && v.helps(b)
 }
@@ -95,7 +98,9 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 		isJoiner := func(b Heartbeat) bool { return b.ID == m.ID }
 		hasFinished := slices.ContainsFunc(v.heartbeats, func(b Heartbeat) bool { return isJoiner(b) && b.Finished })
 		if hasFinished {
-			continue // The other members are about to finish too, so the plan need not be replaced.
+			// The joiner has already finished the job's last step, so the members are about to finish too. There
+			// is no point in replacing the plan.
+			continue
 		}
 
 		i := slices.IndexFunc(candidates, isJoiner)
@@ -144,7 +149,7 @@ func Followers(now time.Time, cur Roster, heartbeats []Heartbeat, p Policy) (ids
 		return !v.helps(b)
 	})
 
-	// A node that is slow, or does not reach all members, must not take the place of a better one.
+	// There may be more candidates than free places. Prefer those that reach all members, and then the faster ones.
 	slices.SortStableFunc(candidates, func(a, b Heartbeat) int {
 		slower := cmp.Compare(a.Pace.relativeTo(v.typical), b.Pace.relativeTo(v.typical))
 		return cmp.Or(cmp.Compare(len(a.Unreachable), len(b.Unreachable)), slower)

@@ -40,8 +40,9 @@ func (v *view) noneCanStore() bool {
 	return !slices.ContainsFunc(v.alive, func(b Heartbeat) bool { return !b.CannotStore })
 }
 
-// addUploader makes a forced roster with a node that has the state, and may be able to store it. It replaces the last member
-// if the roster is full (cluster/PROTOCOL.md#a-member-that-cannot-store-has-not-finished).
+// addUploader is for a checkpoint that no member can store, for example because their credentials have expired. It
+// makes a forced roster that adds a node which has fetched the state, so that this node can try. If the roster is
+// full, the node replaces the last member (cluster/PROTOCOL.md#a-member-that-cannot-store-has-not-finished).
 func (v *view) addUploader() (Roster, string) {
 	const why = "no member can store the checkpoint"
 	members := v.alive[:min(len(v.alive), v.maxMembers()-1)]

@@ -31,7 +31,8 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 		return v.forced(v.alive, fmt.Sprintf("a sum failed on %s, and no node is lost", failed[0].Name))
 	}
 
-	// A single member may be keeping out several spares that cannot reach it. Swap them in if that gives a larger roster.
+	// Some members must be left out. Choose again with the spares included: if several spares conflict with only
+	// one member, dropping that member and adding them may give a larger roster.
 	withSpares := v.compatible(slices.Concat(v.alive, v.spares()))
 	if size := min(len(withSpares), v.maxMembers()); size > len(members) {
 		members = withSpares[:size]
@@ -42,8 +43,9 @@ func (v *view) retry(failed []Heartbeat) (Roster, string) {
 // reportTime is how long the leader waits for the other members to report a failed all-reduce.
 const reportTime = 300 * time.Millisecond
 
-// waitForReports returns the reason to delay the new roster after a failed all-reduce, or "" if there is none. The
-// leader waits for a new heartbeat from each suspect, and gives the other members time to report their own suspects.
+// waitForReports returns the reason to delay the new roster after a failed all-reduce, or "" if there is none. A
+// suspected member may be dead, so the leader waits for a new heartbeat from it before putting it in another roster.
+// It also gives the other members time to report whom they suspect.
 func (v *view) waitForReports(failed []Heartbeat) string {
 	for _, f := range failed {
 		for _, id := range f.Suspects {
@@ -67,7 +69,8 @@ func (v *view) spares() []Heartbeat {
 	return slices.DeleteFunc(v.candidates(), func(b Heartbeat) bool { return b.Step+2 < v.step })
 }
 
-// whyLeftOut explains, for each of the nodes that is not in next, with which member it has failed.
+// whyLeftOut returns a message about the given nodes that are missing from next, the new roster's members. For each,
+// it names a member with which that node's all-reduces have failed.
 func (v *view) whyLeftOut(nodes, next []Heartbeat) string {
 	var why []string
 	for _, b := range nodes {

@@ -44,7 +44,7 @@ type Roster struct {
 	Joiners  int      `json:"joiners,omitempty"`  // number of new members of a planned roster; they have the last ranks
 	Replaces bool     `json:"replaces,omitempty"` // the roster replaces another planned one with the same base
 	Saves    bool     `json:"saves,omitempty"`    // the members save the state before their first step
-	Peak     int      `json:"peak,omitempty"`     // largest number of members since their number last halved
+	Peak     int      `json:"peak,omitempty"`     // most members since the last halving; shrinking to half of it sets Saves
 	Waits    bool     `json:"waits,omitempty"`    // the roster is smaller than the job's minimum, and runs no step
 	Balance  Balance  `json:"balance,omitzero"`
 	Failures Failures `json:"failures,omitempty"` // which nodes could not train together
@@ -81,7 +81,7 @@ func (r Roster) staying() []Member {
 	return r.Members[:len(r.Members)-joiners]
 }
 
-// Emptied returns the roster without members. It keeps its number, from which the next one counts.
+// Emptied returns the roster without members. It keeps its number, so that the next roster gets a higher one.
 func (r Roster) Emptied() Roster {
 	r.Members = nil
 	r.Joiners = 0

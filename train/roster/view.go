@@ -83,8 +83,9 @@ func (v *view) classifyMembers() {
 	}
 }
 
-// suspicions maps each suspected node to a member that suspects it, preferably one that has timed out waiting
-// for it on cur.
+// suspicions maps each node that is blamed for a failed all-reduce to a member that blames it. It prefers a member
+// that has timed out waiting for the node on the current roster, because only such a report can make a node count
+// as lost while it still sends heartbeats.
 func (v *view) suspicions() map[job.NodeID]*Heartbeat {
 	by := map[job.NodeID]*Heartbeat{}
 	for _, m := range v.cur.Members {
@@ -171,8 +172,8 @@ func (v *view) candidates() []Heartbeat {
 	return out
 }
 
-// isDue reports whether it is time for a node to join. A drill can delay this until step b.JoinAfter. The delay is
-// ignored if all members are lost, because the job would never reach that step.
+// isDue reports whether it is time for a node to join. A drill (a scripted test) can delay this until step
+// b.JoinAfter. The delay is ignored if all members are lost, because the job would never reach that step.
 func (v *view) isDue(b Heartbeat) bool {
 	allLost := len(v.alive) == 0 && len(v.lost) > 0
 	return b.JoinAfter <= v.step || allLost
