@@ -46,8 +46,8 @@ type Env = run.Env
 func LoadRecipe(path string) (Recipe, error) { return recipe.Load(path) }
 
 // NewRecipe returns a recipe that fine-tunes a base model on a dataset with LoRA. base is a directory, or a name
-// on the Hugging Face Hub. [NewPlan] chooses the task, the columns that data does not name, and all other
-// settings. To choose a setting yourself, call the recipe's With method.
+// on the Hugging Face Hub. [NewPlan] chooses the task and all other settings, including the columns to train on if
+// the Dataset does not name them. To choose a setting yourself, call the recipe's With method.
 func NewRecipe(base string, data Dataset) Recipe { return recipe.New(base, data) }
 
 // NewPlan reads a recipe's data and base model, chooses the settings that the recipe leaves unset, and rejects a
