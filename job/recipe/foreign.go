@@ -116,6 +116,10 @@ var foreignKeys = []foreignKey{
 		different, "gradient_accumulation_steps",
 		"write batch_size, the global batch on any number of nodes: %s x micro_batch_size x your number of devices",
 	},
+	{
+		different, "per_device_train_batch_size per_gpu_train_batch_size",
+		"write batch_size, the global batch on any number of nodes: %s x your accumulation steps x your number of devices",
+	},
 	{switchedOn, "auto_find_batch_size", "the batch size changes the result; write batch_size yourself"},
 	{alwaysOn, "optimizer optim", "the optimizer is always AdamW, in float32"},
 	{

@@ -297,7 +297,7 @@ func TestParseRefuses(t *testing.T) {
 		},
 		{
 			small + "per_device_train_batch_size: 2\n",
-			"r.yaml:4: per_device_train_batch_size is spelled micro_batch_size here: write micro_batch_size: 2",
+			"r.yaml:4: per_device_train_batch_size is not a key here: write batch_size, the global batch on any number of nodes: 2 x",
 		},
 		{small + "max_seq_length: 128\n", "write sequence_len: 128"},
 		{small + "sequence_length: 128\n", "write sequence_len: 128"},
