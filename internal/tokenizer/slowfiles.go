@@ -25,7 +25,7 @@ const (
 // BertJapaneseTokenizer and CLIPTokenizer, use the same file names with a different meaning.
 var slowClasses = map[string][]string{
 	bertVocab: {"", "BertTokenizer", "DistilBertTokenizer", "ElectraTokenizer", "MobileBertTokenizer"},
-	bpeVocab:  {"", "GPT2Tokenizer", "RobertaTokenizer", "BartTokenizer"},
+	bpeVocab:  {"", "GPT2Tokenizer", "RobertaTokenizer"},
 }
 
 func checkSlowClass(dir, file, class string) error {
