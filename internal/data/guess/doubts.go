@@ -2,6 +2,7 @@ package guess
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -42,6 +43,12 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
 				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
 		}
+	}
+
+	// If the user has forgotten the labels, a column of senders or authors may be the only one that looks like classes.
+	if given.Output == "" && c.looksLikeMetadata() {
+		warnings = append(warnings, fmt.Sprintf("the model will learn to predict %q, which does not look like a label; "+
+			"add a column of labels, or confirm it with output: %[1]s", c.Name))
 	}
 
 	// "-" and "?" often stand for a missing label, but are read as classes. Warn, unless "+" occurs too, which shows
@@ -93,6 +100,26 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 				n, len(t.records), inputs.names()))
 	}
 	return warnings
+}
+
+// address matches an email address or a URL.
+var address = regexp.MustCompile(`^(\S+@\S+\.\w+|https?://\S+)$`)
+
+// looksLikeMetadata reports whether the column is named like metadata, such as "author", or holds only addresses.
+func (c *Column) looksLikeMetadata() bool {
+	if c.hinted(label | target | answer) {
+		return false
+	}
+	if c.hinted(metadata) {
+		return true
+	}
+
+	for value := range c.counts {
+		if !address.MatchString(value) {
+			return false
+		}
+	}
+	return len(c.counts) > 0
 }
 
 func hasRole(role Role) func(*Column) bool { return func(c *Column) bool { return c.Role == role } }

@@ -166,6 +166,21 @@ func TestSerializedConversationsAreNotTakenForText(t *testing.T) {
 	}
 }
 
+func TestMetadataAsTheOutputGetsAWarning(t *testing.T) {
+	for column, value := range map[string]string{"from": "user%d@example.com", "author": "writer%d"} {
+		all := recordsOf(t, "t.csv", csvOf("body,"+column, 60, func(i int) string {
+			return fmt.Sprintf("this is what the mail number %d says,"+value, i, i%3)
+		}))
+
+		for output, want := range map[string]bool{"": true, column: false} {
+			r, err := Read(job.Dataset{Output: output}, all, Options{Base: tasks.Encoder})
+			if got := strings.Join(r.Warnings, "; "); err != nil || strings.Contains(got, "does not look like a label") != want {
+				t.Errorf("%s with the output %q: %v, warnings %q", column, output, err, got)
+			}
+		}
+	}
+}
+
 func TestDoubts(t *testing.T) {
 	for layout, want := range map[string]string{
 		"text:long label:int2":                                "",
