@@ -203,8 +203,8 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 		return fmt.Errorf("task_type %s needs an encoder such as BERT; this model is decoder-only, for %s or a task with labels",
 			t.name, own)
 	}
-	return fmt.Errorf("task_type %s needs a decoder-only model such as GPT-2; this model is an encoder, or has is_causal: false; "+
-		"use data with labels, or set task_type: %s to train it on texts", t.name, own)
+	return fmt.Errorf("task_type %s needs a decoder-only model such as Qwen/Qwen3-0.6B; "+
+		"this model is an encoder, or has is_causal: false; use data with labels, or set task_type: %s for plain texts", t.name, own)
 }
 
 // String names the task in an error: "seq_cls with 2 labels (bad, good)".

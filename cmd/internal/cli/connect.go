@@ -92,7 +92,8 @@ func (f *clusterFlags) dial(cmd *cobra.Command) (*client.Client, error) {
 		return nil, err
 	}
 	if f.coordinators == "" {
-		return nil, required(cmd, "coordinators")
+		return nil, usage(cmd, "this command needs a running cluster: name it with --coordinators HOST or --tls BUNDLE, "+
+			"or create one with carillon cluster init; carillon train and carillon launch need none")
 	}
 	id, err := f.cert.identity(cmd, pki.UserRoles...)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
@@ -81,6 +82,8 @@ var hints = []struct {
 	{wraps(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
 	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{wraps(ssh.ErrNoProgram), "pass the program for that platform with --program"},
+	{wraps(ssh.ErrConnection), "ssh HOST must work without a prompt: check the name and that sshd runs, and try ssh-copy-id HOST"},
+	{wraps(syscall.EADDRINUSE), "stop the program that uses this port, or choose another port"},
 	{wraps(ssh.ErrNoSlurm), "name the hosts with --hosts"},
 	{wraps(carillon.ErrOtherBackend), "--set mixed=true does that"},
 	{wraps(carillon.ErrDamagedCheckpoint), "run the same command with --resume"},

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -51,6 +52,8 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		"predict a hello --generation top=1":                  "expected one of the keys",
 		"eval testdata/data/classes.csv a":                    "is not a model",
 		"chat me/a hello there":                               "carillon predict me/a 'hello there'",
+		"jobs status":                                         "carillon cluster init",
+		"train r.yaml --per_device_train_batch_size 8":        "write batch_size",
 		"export a --gguf q8_0":                                "use --format gguf",
 		"export a --dtype float16":                            "add --format merged",
 		"export a --format gguf --dtype q4_0":                 "llama-quantize",
@@ -62,6 +65,19 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		if status != 2 || !strings.Contains(message, fix) {
 			t.Errorf("carillon %s: status %d, %q; want 2 and %q", typed, status, message, fix)
 		}
+	}
+}
+
+func TestABusyPortGetsItsFix(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+
+	status, message := output(t, Carillon(), "serve", "--dir", t.TempDir(), "--backend", "go", "--listen", taken.Addr().String())
+	if status != 1 || !strings.Contains(message, "--listen") || !strings.Contains(message, "choose another port") {
+		t.Errorf("status %d, %q; want 1 and the flag to change", status, message)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"math"
 	"strconv"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -129,6 +130,9 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	}
 
 	s, err := serve.Listen(cmd.Context(), env, f.config)
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("--listen %s: %w", f.config.Listen, syscall.EADDRINUSE)
+	}
 	listening.Store(true)
 	v.end()
 	if err != nil {

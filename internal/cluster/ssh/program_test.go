@@ -1,6 +1,7 @@
 package ssh
 
 import (
+	"errors"
 	"os"
 	"runtime"
 	"strings"
@@ -47,5 +48,16 @@ func TestAnInstalledProgramIsFoundDespiteALoginScript(t *testing.T) {
 
 	if path, err := c.installProgram(t.Context(), Host{}, programs{p}); err != nil || path != p.remotePath() {
 		t.Errorf("got %q, %v; want %q", path, err, p.remotePath())
+	}
+}
+
+func TestAFailedConnectionDiffersFromAFailedScript(t *testing.T) {
+	for status, want := range map[string]bool{"255": true, "1": false} {
+		runner := SSH{Program: []string{"sh", "-c", "echo the reason >&2; exit " + status}}
+
+		_, err := runScript(t.Context(), runner, Host{Name: "a"}, "true", nil)
+		if err == nil || errors.Is(err, ErrConnection) != want || !strings.HasSuffix(err.Error(), "the reason") {
+			t.Errorf("status %s: got %v", status, err)
+		}
 	}
 }

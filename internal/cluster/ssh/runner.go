@@ -41,6 +41,12 @@ func (s Srun) Command(h Host, script string) []string {
 // shellQuote quotes a string for the shell.
 func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
+// ErrConnection means that ssh could not reach a host or log in, or that it lost the connection.
+var ErrConnection = errors.New("the SSH connection failed")
+
+// sshFailureStatus is the exit status of ssh for an error of its own, as opposed to one of the remote command.
+const sshFailureStatus = 255
+
 // runScript runs a script on a host and returns its output.
 func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Reader) (string, error) {
 	command := c.Command(h, script)
@@ -50,6 +56,9 @@ func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Re
 	out, err := cmd.Output()
 	if err != nil {
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+			if _, isSSH := c.(SSH); isSSH && exit.ExitCode() == sshFailureStatus {
+				err = ErrConnection
+			}
 			err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
 		}
 		return "", fmt.Errorf("host %s: %w", h.Name, err)
