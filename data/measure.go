@@ -135,9 +135,9 @@ func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.
 	facts.Lengths[longest] = max(facts.Lengths[longest], minLength)
 }
 
-// endTurns repairs a chat template that does not end its answers with a usable special token, without which the model
-// cannot learn to stop. It returns the text of the repaired template, or "" if no repair is made. It adds warnings to the
-// report about the missing token, and about chat_template_kwargs that the template ignores.
+// endTurns repairs a chat template that does not end its answers with a usable special token, without which the model cannot
+// learn to stop. It returns the text of the repaired template, or "" if no repair is made. A warning about the token replaces
+// the report's ModelWarnings. A warning about chat_template_kwargs that the template ignores is appended to them.
 //
 // untrainedEnd means that the template has an end-of-turn token, but an unusable one: the base model was never trained on
 // that token, and the fine-tuning method cannot train it.

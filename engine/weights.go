@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Upload sets the trainable parameters of all devices, and drops all lanes. It returns the buffer to which the
-// caller must write later updates. That is either weights itself, or a copy that the devices read directly.
+// Upload discards the passes in progress, and sets the trainable parameters of every working device. It returns the buffer to
+// which the caller must write later updates. That is either weights itself, or a copy that the devices read directly.
 func (e *Engine) Upload(weights []float32) ([]float32, error) {
 	e.DropLanes()
 
@@ -50,11 +50,12 @@ func (e *Engine) Verify(name string, host []float32) error {
 	return unlessTransient(err)
 }
 
-// Update passes new weights to the devices while the optimizer changes them in place, from the first bucket on.
+// An Update keeps the devices in sync while one optimizer step changes the weights in place. Call Changed for each updated
+// range, Finished for each bucket in ascending order, and then End.
 //
-// If the model streams its weights, the forward pass of the next step runs concurrently, one bucket behind the
-// optimizer (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass does not modify the weights. End
-// pauses it, and the next step resumes it.
+// If the weights are uploaded during the forward pass (Model.StreamsWeights), the next step's forward pass runs concurrently,
+// one bucket behind the optimizer (cluster/PROTOCOL.md#the-forward-pass-follows-the-update). That pass does not modify the
+// weights. End pauses it, and the next step resumes it.
 //
 // The methods of a nil Update do nothing.
 type Update struct {
@@ -80,8 +81,8 @@ func (e *Engine) BeginUpdate(ctx context.Context, weights []float32, stepsDone u
 	return u
 }
 
-// follow frees the outdated weights on the devices. If the model streams its weights, follow then runs the next
-// step's forward pass as the optimizer finishes the buckets.
+// follow frees the outdated weights on the devices. If Model.StreamsWeights is set, follow then runs the next step's forward
+// pass as the optimizer finishes the buckets.
 func (u *Update) follow(ctx context.Context, stepsDone uint64, nextLanes []int) error {
 	e := u.engine
 	if err := e.onEachDevice(e.model.Pool.working(), func(_ int, d *device) error { return d.Unload() }); err != nil {

@@ -35,8 +35,8 @@ func storedBaseline(kind metrics.BaselineKind) baseline {
 	}
 }
 
-// pairWith prepares a paired comparison of the model (ours) with a baseline (theirs). Both results contain the same
-// records: the measured records for which the baseline has a prediction.
+// pairWith prepares a paired comparison of the model (ours) with a baseline (theirs). Both results contain the same records:
+// those on which the model was scored, and for which the baseline has a prediction.
 func pairWith(r *Result, b baseline) (ours, theirs *Result) {
 	ours = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}
 	theirs = &Result{Task: r.Task, Labels: r.Labels, predictionsOnly: true}

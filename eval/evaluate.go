@@ -125,8 +125,8 @@ func metricOf(r *run.Run) string {
 	return r.Scores.Main().Metric
 }
 
-// newOutcomes returns an empty outcome for each record. If eval_examples limits the number of examples, it keeps
-// the same ones as the validation during training, and marks the others as left out.
+// newOutcomes returns an empty outcome for each record. If eval_examples limits the number of examples, it keeps the same
+// ones as the validation during training, and sets LeftOut for the others.
 func newOutcomes(d *Data) []Outcome {
 	all := make([]Outcome, len(d.Examples))
 	for k := range all {

@@ -40,7 +40,8 @@ func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ me
 }
 
 // InOrderOf returns a copy of a result from Pool, sorted in the order of the corpus. Records that were in no fold's
-// validation set are added as left out. datasets is the number of training datasets, which come first in c.Sources.
+// validation set get an unscored Outcome, with the reason in LeftOut. datasets is the number of training datasets, which come
+// first in c.Sources.
 func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 	byPlace := map[string][]Outcome{}
 	for _, o := range r.Outcomes {

@@ -97,7 +97,7 @@ func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) e
 	return nil
 }
 
-// chooseRows fills w.rows until they contain maxTokens tokens, and marks the remaining records as left out.
+// chooseRows fills w.rows until they contain maxTokens tokens, and sets LeftOut for the remaining records.
 func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 	target := l.targetLength(tokens)
 	budget := maxTokens

@@ -85,7 +85,7 @@ type Result struct {
 	predictionsOnly bool                         // whether Scores ignores losses and probabilities
 }
 
-// measured returns the outcomes that are not left out.
+// measured returns the outcomes whose LeftOut is empty: those that have been scored, or are still to be scored.
 func (r *Result) measured() (all []*Outcome) {
 	for i := range r.Outcomes {
 		if r.Outcomes[i].LeftOut == "" {
@@ -95,7 +95,7 @@ func (r *Result) measured() (all []*Outcome) {
 	return all
 }
 
-// examples returns the examples of the measured outcomes.
+// examples returns the examples of the outcomes whose LeftOut is empty.
 func (r *Result) examples() (all []schema.Example) {
 	for _, o := range r.measured() {
 		all = append(all, o.Example)
@@ -103,7 +103,7 @@ func (r *Result) examples() (all []schema.Example) {
 	return all
 }
 
-// leaveOut sets LeftOut of the i-th measured outcome to reasons[i]. An empty reason keeps the outcome.
+// leaveOut sets LeftOut of r.measured()[i] to reasons[i]. An empty reason keeps the outcome.
 func (r *Result) leaveOut(reasons []string) {
 	for i, o := range r.measured() {
 		o.LeftOut = reasons[i]

@@ -51,8 +51,8 @@ func untunedBaseline(r *Result) (trivial, bool) {
 	return t, r.Untuned != nil
 }
 
-// tokenizeGroups tokenizes the prompt and the answers of each measured outcome. An outcome that needs more than
-// limit tokens is marked as left out, so the returned examples correspond to r.measured() after the call.
+// tokenizeGroups tokenizes the prompt and the answers of each outcome in r.measured(). It sets LeftOut for those that need
+// more than limit tokens, so the returned examples correspond to r.measured() after the call.
 func (m subject) tokenizeGroups(ctx context.Context, r *Result, limit int) ([]shard.Example, error) {
 	groups, leftOut, err := predict.TokenizeGroups(ctx, m.Model, r.examples(), limit)
 	if err != nil {

@@ -42,7 +42,7 @@ func (gradedScorer) score(r *Result, s *metrics.Scores) {
 func (gradedScorer) measure(ctx context.Context, m subject, r *Result, options Options) error {
 	s := m.data.settingsFor(m.Task)
 	s.MaxCompletionLength = cmp.Or(options.MaxNewTokens, s.MaxCompletionLength)
-	// A batch has NumGenerations rows. Greedy decoding gives each prompt one row, so this sets the prompts per batch.
+	// Answer 16 prompts per batch. With greedy decoding, the sampler uses NumGenerations only as the batch size.
 	s.NumGenerations = 16
 
 	graded, err := m.sample(ctx, r, s, greedyDecoding)
@@ -100,8 +100,8 @@ const (
 	randomSampling                 // num_generations answers for each prompt
 )
 
-// sample generates and grades answers to the measured prompts. It leaves out the prompts that are too long for an
-// answer to fit into the model's context.
+// sample generates and grades answers for the outcomes of r whose LeftOut is empty. If a prompt is too long for an answer to
+// fit into the model's context, sample sets LeftOut instead.
 func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode decoding) (all []objectives.Group, err error) {
 	o, err := m.newSampler(s)
 	if err != nil {

@@ -140,7 +140,7 @@ func (o *Outcome) setAnswers(objective job.Objective, policy, reference []*Outco
 	o.means[metrics.LikelierChosen] = wins(policy[1].Loss - policy[0].Loss)
 }
 
-// answerLosses returns two outcomes for each measured record, with the summed losses of its chosen and its rejected
+// answerLosses returns two outcomes for each record in r.measured(), with the summed losses of its chosen and its rejected
 // answer. The losses of the model at step 0 are cached in m.data.
 func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
 	known := m.data.atStart

@@ -27,8 +27,7 @@ func (f feature) Trains(name string) (string, bool) {
 	return outputLayer, f.languageModel && name == outputLayer
 }
 
-// Linear gives a model with tied embeddings an output layer of its own, initially a copy
-// of them.
+// Linear gives a model with tied embeddings an output layer of its own, initially a copy of the embeddings.
 func (f feature) Linear(p nn.Params, m nn.Linear) *Node {
 	if f.languageModel && m.Role == nn.LMHead && m.Name != outputLayer {
 		m.W = p.TrainableFrom(outputLayer, nn.CopyOf(m.Name), m.Out, m.In)

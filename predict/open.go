@@ -100,7 +100,7 @@ func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedMode
 type loader struct {
 	env     run.Env
 	options OpenOptions
-	base    string // the base model for adapters, or "" to use the one that the next adapter names
+	base    string // the base of the model being opened; starts as options.Base, and attachBase fills it in if empty
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // the notes that were already emitted

@@ -104,7 +104,8 @@ func CanTake(m *Model, in schema.Input, o Options) bool {
 	return problemWith(m, in.As(m.Input), o) == ""
 }
 
-// predictUsable returns a prediction for each input, and marks those that the model cannot take as left out.
+// predictUsable returns a prediction for each input. If the model cannot take an input, the prediction holds only the reason,
+// in LeftOut.
 func predictUsable(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error) {
 	all := make([]Prediction, len(inputs))
 	usable := []schema.Input{}

@@ -18,7 +18,7 @@ type Forgetting struct { // a path, or "general" for the built-in sample of Engl
 	LeftOut  map[string]int `json:"left_out,omitempty"` // the number of skipped records, by reason
 	Before   metrics.Values `json:"before,omitempty"`   // the starting model's scores; nil if its head was untrained
 	Drift                   // the result's scores
-	Curve    []Drift        `json:"curve,omitempty"` // the scores by step; nil if only the result was measured
+	Curve    []Drift        `json:"curve,omitempty"` // the scores by step; nil if only the exported model was scored
 
 	// BaseBits and BeforeBits are the bits per weight of a quantized base model, for the result and for the starting
 	// model. They are 0 without quantization.

@@ -28,7 +28,7 @@ type health struct {
 	changes  *signal
 
 	untested    atomic.Uint64 // first step that this node has worked on since its last test, or 0
-	testThrough atomic.Uint64 // the leader wants the work up to and including this step tested
+	testThrough atomic.Uint64 // the last step whose work the leader wants covered by a device test
 }
 
 func (h *health) setOrders(o Orders) {

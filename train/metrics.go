@@ -69,8 +69,8 @@ func (r Record) Unit() string {
 	return "tokens"
 }
 
-// objectiveMetrics returns the metrics that the training objective reports for a step, by name. They are means,
-// computed from the step's totals in c. If the task shows its loss as a reward, that reward is included.
+// objectiveMetrics returns the metrics that the training objective reports for a step, by name. They are means, computed from
+// the step's totals in c. For tasks such as GRPO, whose reported loss is the negated reward, it adds the mean reward.
 func objectiveMetrics(objective job.Objective, c allreduce.Counters) map[string]float64 {
 	means := c.Metrics(objective.StepMetrics())
 	if name := objective.TaskType.LossName(); means != nil && name != tasks.AsLoss {

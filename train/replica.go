@@ -11,7 +11,7 @@ import (
 	"carillon/shard"
 )
 
-// replica is this node's copy of the training state, with the results of its last step.
+// replica is this node's copy of the training state, with the results of its latest step.
 //
 // Only the trainer's goroutine changes it, inside saving.changeState, and only that goroutine may read the fields of the
 // snapshot directly. Other goroutines call current.
@@ -28,7 +28,7 @@ type replica struct {
 
 	mu sync.Mutex // guards the fields below; it is never held during an update
 	snapshot
-	unreported *Record // the last step's metrics, until they are reported
+	unreported *Record // the latest step's metrics, until they are sent to the Reporter
 }
 
 // snapshot is a copy of a replica's fields at one moment. The weights and moments are shared, not copied. They
@@ -130,7 +130,7 @@ func (r *replica) setRecord(rec *Record) {
 	r.unreported = rec
 }
 
-// setSeconds corrects the duration of the last step, unless it has been reported.
+// setSeconds corrects the duration of the latest step, unless it has been reported.
 func (r *replica) setSeconds(seconds float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,7 +140,7 @@ func (r *replica) setSeconds(seconds float64) {
 	}
 }
 
-// report passes the last step's record and evaluation to the reporter, at most once.
+// report passes the latest step's record and evaluation to the reporter, at most once.
 func (r *replica) report() {
 	r.mu.Lock()
 	rec := r.unreported

@@ -45,9 +45,9 @@ type saveMarks struct {
 	final        uint64 // the job's last step
 	saved        uint64 // step of the newest committed checkpoint (Orders.Saved)
 	savedLocally uint64 // the last step whose state the Saver got
-	saveFrom     uint64 // rank 0 has to announce a checkpoint of this step or a later one
-	saveNow      uint64 // the leader wants an immediate checkpoint of this step or a later one
-	saveAfter    uint64 // rank 0 has announced a checkpoint of this step
+	saveFrom     uint64 // the leader asks rank 0 to announce a checkpoint of a step >= saveFrom
+	saveNow      uint64 // the leader wants an immediate checkpoint of a step >= saveNow
+	saveAfter    uint64 // the step for which rank 0 has announced a checkpoint
 	stop         bool   // this node has to stop
 	stopped      bool   // it has stopped, and the Saver has its last state
 }
@@ -212,7 +212,8 @@ func (s *saving) isUrgent() bool {
 	return isOrdered && !lacksEvaluation && !s.isNeeded(m, step)
 }
 
-// saveIfUrgent reports the last step and saves this rank's share of the state, if isUrgent is true.
+// saveIfUrgent sends the latest step's record to the Reporter, and saves this rank's share of the state. It does nothing
+// unless isUrgent is true.
 func (s *saving) saveIfUrgent(rank, size int) error {
 	return s.withState(func() error {
 		if !s.isUrgent() {
@@ -224,12 +225,11 @@ func (s *saving) saveIfUrgent(rank, size int) error {
 	})
 }
 
-// awaitStored waits until the Saver no longer reads the state. This takes time only if the state was too large to
-// copy, and is being uploaded in place.
+// awaitStored waits for the upload of an optional checkpoint whose state was too large to copy, and is being read in place.
+// If the store is down, the checkpoint is abandoned.
 //
-// Waiting means calling Saver.Release, which abandons the checkpoint if the store is down. That must not happen to a
-// checkpoint that the job requires, so for those awaitStored returns at once. This is safe, because no step starts
-// before such a checkpoint is committed.
+// A checkpoint that the job requires must not be abandoned, so for those awaitStored returns at once. This is safe, because
+// no step starts before such a checkpoint is committed.
 func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
@@ -237,8 +237,8 @@ func (s *saving) awaitStored() error {
 	return s.changeState(func() error { return nil })
 }
 
-// saveLast carries out the order to stop: it waits for a running update, and saves this rank's share of the
-// state. A member also reports its last step.
+// saveLast carries out the order to stop: it waits for a running update, and saves this rank's share of the state. A member
+// also sends the latest step's record to the Reporter.
 func (s *saving) saveLast(rank, size int) error {
 	s.stateLock <- struct{}{}
 	defer func() { <-s.stateLock }()

@@ -140,7 +140,7 @@ type Config struct {
 
 // Limits let tests treat a small model like a large one. A zero value selects the default.
 type Limits struct {
-	SliceSize int // parameters in a slice of a fetched state
+	SliceSize int // parameters per request when a node fetches a peer's state
 	KeptSums  int // gradient sums that a node keeps for nodes that missed them
 
 	ApplyTime time.Duration // artificial delay before a fetched sum is applied

@@ -83,8 +83,7 @@ func (a *agent) requestIdentity(ctx context.Context) (*pki.Identity, error) {
 	return pki.Load(pki.FilesIn(a.certDir()))
 }
 
-// certMatchesToken reports whether the certificate belongs to the token's cluster, or there is
-// no token.
+// certMatchesToken reports whether the certificate belongs to the token's cluster. Without a token, it returns true.
 func (a *agent) certMatchesToken() bool {
 	if a.cfg.Token == "" {
 		return true

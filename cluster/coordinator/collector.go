@@ -18,7 +18,7 @@ type jobGauge struct {
 	value func(scrape) (value float64, known bool)
 }
 
-// scrape is what the leader reports about a job.
+// scrape holds the leader's information about one job, from which the job's Prometheus gauges are computed.
 type scrape struct {
 	api.Status
 	summary  api.JobSummary

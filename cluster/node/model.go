@@ -31,7 +31,7 @@ type Model struct {
 	Timeline      *timeline.Recorder // records a performance trace; nil unless CARILLON_TRACE is set
 }
 
-// Loaded is what a node needs from a loaded model besides the computation, which engine.Model provides.
+// Loaded gives access to a model's weights in host memory and to the status of its devices. Close releases the model.
 type Loaded interface {
 	// Weights returns the flat vector of trainable parameters in host memory. They are copied to the devices from there.
 	Weights() []float32

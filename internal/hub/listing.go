@@ -21,7 +21,7 @@ type file struct {
 	OID  string  `json:"oid"` // git's hash of the file
 	LFS  lfsInfo `json:"lfs"` // zero unless the file is stored in git LFS
 
-	XetHash string `json:"xetHash"` // unused here; saved in the cache because huggingface_hub shares that file
+	XetHash string `json:"xetHash"` // unused here; kept because huggingface_hub reads the same cached listing
 }
 
 // lfsInfo describes the content of a large file.

@@ -69,7 +69,7 @@ var residentLines = regexp.MustCompile(`(?m)^Rss(?:Anon|Shmem):\s*(\d+) kB`)
 func residentBytes(p *process.Process) (bytes int64) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Pid))
 	if err != nil {
-		// Only Linux has that file. Elsewhere, fall back to the total RSS.
+		// Only Linux has /proc/PID/status. Elsewhere, fall back to the total RSS.
 		info, err := p.MemoryInfo()
 		if err != nil {
 			return 0

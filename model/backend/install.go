@@ -33,8 +33,8 @@ func Install(ctx context.Context, o Options) (path string, err error) {
 	return o.install(ctx, b)
 }
 
-// CheckXLA installs the CPU plugin if o.Name is Auto and this build has XLA. If that fails, it returns the error
-// that Open would return with Options.RequireXLA. It neither opens nor tests anything.
+// CheckXLA lets a caller that will need XLA later fail early. It installs the CPU plugin if needed, without opening it, and
+// wraps a failure in ErrNoXLA. It does nothing unless o.Name is Auto and this build has XLA.
 func CheckXLA(ctx context.Context, o Options) error {
 	if cmp.Or(o.Name, Auto) != Auto || !HasXLA() {
 		return nil

@@ -121,7 +121,8 @@ type operand struct {
 	summedFirst         bool
 }
 
-// arrange returns x as an operand. It transposes x only if x has neither of an operand's two layouts.
+// arrange merges the axes of x into [batch, summed, free] or [batch, free, summed]. It transposes x only if its axes are in
+// neither order.
 func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operand, err error) {
 	shape := f.shape(x)
 	size := func(axes []int) int {

@@ -77,8 +77,8 @@ func writeModelTemplate(dir string, settings Settings) error {
 		return err
 	}
 
-	// Setting the defaults needs a parsed template. If parsing fails, the job cannot have trained with this template,
-	// so it is written unchanged.
+	// Write a template that does not parse unchanged. Training would have failed if it had used that template, so there are
+	// no kwargs to preserve as defaults.
 	text := tok.ChatTemplate()
 	if t, err := chat.Open("", tok); err == nil {
 		text = t.TextWithDefaults(kwargs)

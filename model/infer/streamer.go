@@ -32,7 +32,7 @@ func (s *textStreamer) push(token int32) {
 	}
 }
 
-// add adds a piece of the reasoning, and then a piece of the text.
+// add handles the decoder's output. Reasoning is emitted at once; the answer's text is first checked for stop strings.
 func (s *textStreamer) add(reasoning, text string) {
 	s.reasoning.WriteString(reasoning)
 	if reasoning != "" && s.onReasoning != nil {

@@ -118,7 +118,7 @@ func remedies(objective job.Objective, tuning job.Tuning) (all []string) {
 	}
 
 	if objective.TaskType.ComparesAnswers() {
-		// Replay means mixing samples of the watched text into the training data, which a preference task cannot do.
+		// Preference tasks cannot mix the watched text into their data, so suggest a lower learning rate instead.
 		all = append(all, "lower the learning rate")
 	} else {
 		all = append(all, "replay such data during training")

@@ -105,7 +105,8 @@ func (x *reproduction) copyToNewStore(ctx context.Context, from objstore.Store, 
 	return x.putShard(ctx, to)
 }
 
-// findStart returns the newest checkpoint of step Options.From. If there is none, the error lists the usable steps.
+// findStart returns the checkpoint of step x.From, or the newest if a rollback has left several of that step. If there is
+// none, the error lists the usable steps.
 func (x *reproduction) findStart(all []checkpoint.Manifest) (checkpoint.Manifest, error) {
 	steps := []uint64{0}
 	for _, m := range slices.Backward(all) {

@@ -17,7 +17,8 @@ func (s *Series) planAsWritten(ctx context.Context, subdir string, changes []str
 	return carillon.NewPlan(ctx, s.env, recipe)
 }
 
-// WriteBest writes the changed recipe, with all its resolved settings, to best.yaml. It returns the file's path.
+// WriteBest applies changes, the winning trial's key=value overrides, to the user's recipe, and writes the resolved recipe to
+// best.yaml. It returns the file's path.
 func (s *Series) WriteBest(ctx context.Context, changes []string) (string, error) {
 	p, err := s.planAsWritten(ctx, "best", changes)
 	if err != nil {
@@ -33,8 +34,8 @@ func (s *Series) WriteBest(ctx context.Context, changes []string) (string, error
 	return s.Path(name), err
 }
 
-// TrainWinner trains the changed recipe with its original data split. It returns the run's directory, and its score on the
-// recipe's test_datasets if there are any.
+// TrainWinner trains the user's recipe on its original data split, with the winning trial's overrides in changes. It returns
+// the run's directory, and its score on the recipe's test_datasets if there are any.
 func (s *Series) TrainWinner(ctx context.Context, changes []string) (dir string, test *Score, err error) {
 	p, err := s.planAsWritten(ctx, "winner", changes)
 	if err != nil {

@@ -116,8 +116,7 @@ func (v *view) lostJoiners(candidates []Heartbeat) (why []string) {
 	return why
 }
 
-// isNear reports whether a node that is not a member has the members' state, or nearly, and
-// reaches them all.
+// isNear reports whether a joining node is keeping up with the members' steps, and can reach every member.
 func (v *view) isNear(b Heartbeat) bool {
 	caughtUp := b.Following == v.cur.Number || (v.planned && b.Following == v.cur.Base)
 	return caughtUp && len(b.Unreachable) == 0

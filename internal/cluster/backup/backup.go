@@ -38,7 +38,7 @@ type envelope struct {
 	Signature pki.Signature   `json:"signature,omitzero"`
 }
 
-// document is what the signature covers.
+// document is the signed part of a backup: the ledger's state and a timestamp.
 type document struct {
 	Time  time.Time       `json:"time"`
 	State json.RawMessage `json:"state"`

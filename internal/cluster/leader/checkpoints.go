@@ -33,7 +33,7 @@ type pendingCheckpoint struct {
 	checkpointKey
 	size      int64                    // the state's size in bytes; 0: not known yet
 	hashes    checkpoint.Hashes        // the state's hashes, which are reported with its size
-	evaluated bool                     // whether a node has evaluated the state, or no evaluation is due
+	evaluated bool                     // false until a node reports the state with no evaluation outstanding
 	eval      *checkpoint.Eval         // the state's evaluation, or nil
 	chunks    map[int]checkpoint.Chunk // the chunks that nodes have stored, by index
 	lost      map[int]bool             // reported chunks that are not in the store
@@ -41,7 +41,7 @@ type pendingCheckpoint struct {
 	firstSeen time.Time                // when a node first reported the checkpoint
 	storedAt  time.Time                // when the last new chunk was reported
 	idleSince time.Time                // when a node last reported an upload in progress
-	shares    map[job.NodeID][]int     // the extra chunks that each node must upload, until the node has been told
+	shares    map[job.NodeID][]int     // reassigned chunks, by node; takeShare removes the entry that it returns
 	dividedAt time.Time                // when the missing chunks were last divided into shares
 }
 

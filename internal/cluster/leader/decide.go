@@ -45,9 +45,9 @@ type leaderMemory struct {
 	verifiedStep uint64    // step of a checkpoint that a node reported as damaged, but the leader found intact
 
 	lastSave      time.Time // when a checkpoint was last requested or saved
-	saveFrom      uint64    // Rank 0 is asked for a checkpoint of this step or a later one.
+	saveFrom      uint64    // Rank 0 is asked for a checkpoint of a step >= saveFrom.
 	emergencyFrom uint64    // first step whose checkpoint is urgent, because machines are about to be preempted
-	saveNow       uint64    // All members are asked to save this step at once.
+	saveNow       uint64    // All members are asked for an immediate checkpoint of a step >= saveNow.
 	lastNotice    time.Time // when a member with a large state was last asked to leave, as before a preemption
 
 	rollback  lasting      // how long a rollback has been due, because a node computes wrong results

@@ -40,7 +40,7 @@ type problem struct {
 }
 
 const (
-	// problemTimeout is how long a job avoids a machine after their last problem.
+	// problemTimeout is how long a job avoids a machine after the job last failed or ran poorly on it.
 	problemTimeout = 10 * time.Minute
 	// The scheduler takes a job's startup time as the cost of moving a machine to it. minStartup is a lower bound for
 	// the measured time.

@@ -122,7 +122,7 @@ func (v *view) canContinueAfter(failed *nodeState) bool {
 	}
 }
 
-// hasUntriedMachine reports whether another machine could take over: one whose device has not failed at this step.
+// hasUntriedMachine reports whether another machine could take over: one whose device has not failed at the given step.
 func (v *view) hasUntriedMachine(step uint64) bool {
 	tried := map[string]bool{}
 	for _, n := range v.nodes {

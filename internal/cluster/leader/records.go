@@ -192,7 +192,7 @@ func (w metricsWorker) run(path string) {
 	}
 }
 
-// note records the last step in the file, or the error.
+// note records the result of a write to metrics.jsonl. written is the newest step in the file.
 func (w metricsWorker) note(written uint64, err error) {
 	w.l.mu.Lock()
 	defer w.l.mu.Unlock()

@@ -221,8 +221,8 @@ func (w storeWorker) prune(ctx context.Context, j *ledger.Job) error {
 		Step: func(step uint64) bool { return s.KeepsState(step, j.Info.Steps) },
 	}
 	if !w.view(j).havePassed(j.LastCheckpoint.Step) {
-		// Not all members have checked their devices since this step. If a check fails, the new checkpoint is discarded,
-		// and the job needs the previous one.
+		// Not all members have checked their devices since the newest checkpoint's step. If a check fails, the new checkpoint
+		// is discarded, and the job needs the previous one.
 		keep.Last = max(2, keep.Last)
 	}
 	if name := j.BestSoFar.Name; name != "" {

@@ -165,10 +165,10 @@ type NodeReply struct {
 	// Stop tells the node to drop its step or evaluation, and to save the last finished state.
 	Stop bool `json:"stop,omitempty"`
 
-	// SaveFrom asks for a checkpoint of this step or a later one. Rank 0 schedules one, unless it already has.
+	// SaveFrom asks for a checkpoint of a step >= SaveFrom. Rank 0 schedules one, unless it already has.
 	SaveFrom uint64 `json:"save_from,omitempty"`
 
-	// SaveNow tells the node to save the state of this step or a later one, without waiting for the step under way.
+	// SaveNow tells the node to save the state of a step >= SaveNow, without waiting for the step under way.
 	SaveNow uint64 `json:"save_now,omitempty"`
 
 	// Hold tells rank 0 to start no step after the step HoldAfter. It is set in a drill, while the members wait for the

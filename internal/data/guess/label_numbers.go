@@ -70,9 +70,10 @@ func (c *Column) hasLabelNumbers() bool {
 	return mostHaveOneLabel && (nonNumbers > 0 || !c.areDecimals(later))
 }
 
-// areDecimals reports whether cells such as 3,5 are numbers with a decimal comma. endings is the set of numbers that
-// occur after a comma. They count as decimal places if there are at most three of them. A plural column name such as
-// "labels" suggests lists, so such a column must also have only the endings of halves and quarters: 25, 5, 50 or 75.
+// areDecimals reports whether cells such as 3,5 are numbers with a decimal comma. endings is the set of numbers that occur
+// after a comma. Decimals such as ratings have few distinct endings, so the set may have at most three members. A plural
+// column name such as "labels" suggests lists, so such a column must also have only the endings of halves and quarters: 25,
+// 5, 50 or 75.
 func (c *Column) areDecimals(endings map[int]bool) bool {
 	quarters := []int{25, 5, 50, 75}
 	isPlural := c.hinted(label|target) && strings.HasSuffix(strings.ToLower(c.Name), "s")

@@ -80,9 +80,8 @@ type tokenizerFile struct {
 	} `json:"model"`
 }
 
-// describeTokenizer adds the tokenizer and the chat templates to the metadata.
-// size is the model's vocab_size, which may exceed the number of the tokenizer's tokens. chat says whether the model
-// is for conversations, which decides how leading spaces are handled where llama.cpp cannot match the tokenizer.
+// describeTokenizer adds the tokenizer and the chat templates to the metadata. size is the model's vocab_size, which may
+// exceed the number of the tokenizer's tokens. chat says whether the model is for conversations; see describeSpace.
 func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	var f tokenizerFile
 	if err := readJSON(dir, "tokenizer.json", &f); err != nil {
