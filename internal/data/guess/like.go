@@ -2,11 +2,16 @@ package guess
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 
 	"carillon/internal/data/schema"
 	"carillon/job"
 )
+
+// ErrNoLabels means that evaluation data lacks the column that the model was trained to predict.
+var ErrNoLabels = errors.New("the records have no labels to compare the predictions with")
 
 // completeLike fills in the missing settings of a dataset so that it is read like the model's training data, t.Like.
 // It falls back to t.complete if there is no training data, or if the dataset has its own type or template.
@@ -21,6 +26,10 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 	trained := t.Like.InputColumns()
 	if d.Output == "" && t.column(t.Like.Output) != nil {
 		d.Output = t.Like.Output
+	}
+
+	if d.Output == "" && t.lacksLabels() {
+		return d, false, fmt.Errorf("%w: add the column %q, or set output to the column that has them", ErrNoLabels, t.Like.Output)
 	}
 
 	inferred, _, err := t.complete(d)
@@ -40,6 +49,13 @@ func (t *table) completeLike(d job.Dataset) (_ job.Dataset, guessed bool, err er
 	}
 	return inferred, true,
 		fmt.Errorf("the model reads the columns %q, and these records have %q: set input to as many columns", trained, inputs)
+}
+
+// lacksLabels reports whether the task needs labels, but the records have only the model's inputs, IDs, dates and other
+// metadata. A guess would then fall on whatever looks most like classes, such as the senders of mails.
+func (t *table) lacksLabels() bool {
+	mayHoldLabels := func(c *Column) bool { return !c.hinted(key|moment) && !c.looksLikeMetadata() }
+	return needsHead(t.RecordType) && !slices.ContainsFunc(t.free(t.Like.InputColumns()...), mayHoldLabels)
 }
 
 // adaptTrainingSettings applies the settings of the training data to d's file. Columns that d names replace the

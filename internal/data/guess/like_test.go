@@ -1,6 +1,8 @@
 package guess
 
 import (
+	"errors"
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -47,5 +49,16 @@ func TestSavedKeysReadRecordsInTheSameWay(t *testing.T) {
 		if !reflect.DeepEqual(first, want) || !reflect.DeepEqual(resumed, want) {
 			t.Errorf("%q: first %+v, resumed %+v; want %+v", tt.other, first, resumed, want)
 		}
+	}
+}
+
+func TestSendersDoNotReplaceMissingLabels(t *testing.T) {
+	trained := job.Dataset{Type: schema.TypeClassification, Input: []string{"body"}, Output: "category"}
+	unlabeled := recordsOf(t, "new.csv", csvOf("id,from,body", 60, func(i int) string {
+		return fmt.Sprintf("%d,user%d@example.com,this is what the mail number %d says", i, i%3, i)
+	}))
+
+	if _, err := Read(job.Dataset{}, unlabeled, Options{Like: &trained, RecordType: trained.Type}); !errors.Is(err, ErrNoLabels) {
+		t.Errorf("got %v, want ErrNoLabels", err)
 	}
 }

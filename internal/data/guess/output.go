@@ -105,16 +105,18 @@ func (t *table) findOutput(d job.Dataset, inputs []string) (string, error) {
 	return t.chooseTarget(targets)
 }
 
+// needsHead reports whether a record type has labels or numbers, which a classification or regression head predicts.
+func needsHead(typ string) bool { return slices.Contains(slices.Collect(maps.Values(typeByKind)), typ) }
+
 // chooseAnswer returns the text column to generate, or "" for language modeling.
 func (t *table) chooseAnswer(answers, free columns, typ string) (string, error) {
 	answers = answers.prefer(func(c *Column) bool { return !c.hinted(question) })
-	needsHead := slices.Contains(slices.Collect(maps.Values(typeByKind)), typ)
 	switch {
 	case len(answers) == 1:
 		return answers[0].Name, nil
 	case len(answers) > 1:
 		return "", t.askWhatToLearn(answers, free)
-	case needsHead && len(free) > 1:
+	case needsHead(typ) && len(free) > 1:
 		candidates := free.where(func(c *Column) bool { return c.Kind != LongText && c.Kind != Empty })
 		return "", t.undecided("no column has the values that type "+typ+" predicts", outputs(candidates)...)
 	case typ != "":
