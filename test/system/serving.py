@@ -21,7 +21,7 @@ def refused(kind, call, **params):
 
 
 def check_job(client, job, folder):
-    carillon("train", "recipes/data/chats.jsonl", "--base", BASE, "--set", "num_epochs=10", "--out", folder / "by-hand")
+    carillon("train", "recipes/data/chats.jsonl", "--base", BASE, "--set", "num_epochs=5", "--out", folder / "by-hand")
     want = json.loads((folder / "by-hand/run.json").read_text())["adapter_sha256"]
     assert job.carillon["adapter_sha256"] == want, (job, want)
     print("the hash of carillon train:", want)
