@@ -78,7 +78,7 @@ func (a *access) admit(r *http.Request, needed keys.Role) (keys.Key, error) {
 // request (https://fetch.spec.whatwg.org/#http-cors-protocol).
 func (a *access) allowOrigin(h http.Header, r *http.Request) (isPreflight bool) {
 	origin := r.Header.Get("Origin")
-	if !slices.Contains(a.origins, origin) || !strings.HasPrefix(r.URL.Path, "/v1/") {
+	if !slices.Contains(a.origins, origin) || !isAPIPath(r.URL.Path) {
 		return false
 	}
 

@@ -93,6 +93,7 @@ func TestAJobGivesTheAdapterOfTrain(t *testing.T) {
 	s.refuses(s.do("DELETE /v1/models/tiny", ""), 403, "the operator's")
 	s.ok("DELETE /v1/models/"+model, "")
 	s.refuses(s.do("GET /v1/models/"+model, ""), 404, "no model")
+	s.refuses(s.do("GET /models/"+model, ""), 404, "base_url must end in /v1")
 	s.answer(further)
 }
 

@@ -82,10 +82,13 @@ const (
 	maxModelRequests = 32
 )
 
+// anyURL is the pattern that matches the requests that no route does.
+const anyURL = "/"
+
 // handler returns the handler of all routes.
 func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
-	for _, rt := range append(s.routes(), route{pattern: "/", role: keys.Look, handle: unknownRoute}) {
+	for _, rt := range append(s.routes(), route{pattern: anyURL, role: keys.Look, handle: unknownRoute}) {
 		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) { s.serveRoute(w.(*timedWriter), r, rt) })
 	}
 
@@ -187,7 +190,20 @@ func (s *Server) queued(handle handler) handler {
 }
 
 func unknownRoute(_ http.ResponseWriter, r *http.Request) error {
-	return httperr.New(http.StatusNotFound, "unknown_url", "this server has no %s %.200s", r.Method, r.URL.Path)
+	advice := ""
+	if !isAPIPath(r.URL.Path) {
+		advice = "; an API client's base_url must end in /v1"
+	}
+	return httperr.New(http.StatusNotFound, "unknown_url", "this server has no %s %.200s%s", r.Method, r.URL.Path, advice)
+}
+
+func isAPIPath(path string) bool { return strings.HasPrefix(path, "/v1/") }
+
+// wantsJSON reports whether a request gets its errors as JSON instead of a page. An unknown URL gets a page only in a
+// browser, because the request may come from an API client with a wrong base URL.
+func wantsJSON(r *http.Request) bool {
+	isBrowser := strings.Contains(r.Header.Get("Accept"), "text/html")
+	return isAPIPath(r.URL.Path) || (r.Pattern == anyURL && !isBrowser)
 }
 
 // asJSON returns a handler that calls makeBody, and sends the result as JSON.
@@ -213,7 +229,7 @@ func writeJSON(w http.ResponseWriter, status int, value any) error {
 	return nil
 }
 
-// writeError sends an error as a JSON object on the API's routes, and as a page on all others.
+// writeError sends an error as a JSON object to an API client, and as a page to a browser.
 func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := s.forClient(r, err)
 	switch e.Status {
@@ -226,7 +242,7 @@ func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 		w.Header().Set("X-Should-Retry", "false")
 	}
 
-	if strings.HasPrefix(r.URL.Path, "/v1/") {
+	if wantsJSON(r) {
 		_ = writeJSON(w, e.Status, errorObject(e)) // Encoding strings cannot fail.
 	} else {
 		s.pages.Error(w, r, e)

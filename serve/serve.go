@@ -90,6 +90,9 @@ var (
 	ErrNeedsKey = errors.New("needs an API key")
 )
 
+// ErrDirInUse is in the chain of Listen's error if a running server has locked Config.Dir.
+var ErrDirInUse = errors.New("another server keeps its files and jobs in this directory")
+
 // Server serves models and trains jobs. Create it with Listen.
 type Server struct {
 	env      carillon.Env
@@ -184,7 +187,7 @@ func (s *Server) open(ctx context.Context, c Config) error {
 		return err
 	}
 	if !locked {
-		return job.BadInput(fmt.Errorf("another server is using %s; give each server its own folder", c.Dir))
+		return job.BadInput(fmt.Errorf("%s: %w", c.Dir, ErrDirInUse))
 	}
 
 	if s.models, err = models.New(ctx, s.env, c.Models, c.MaxPromptTokens); err != nil {

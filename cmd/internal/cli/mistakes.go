@@ -108,6 +108,7 @@ var foreignFlags = []struct {
 	advice string
 }{
 	{"epochs", `(val|valid|validation|eval|test|dev)(-(file|data|dataset|set|path)s?)*`, useValidationFile},
+	{"epochs", `per-(device|gpu)-train-batch-size`, "use --batch-size, the number of examples in a step on all devices together"},
 	{"epochs", `4-?bit|bits|quantize|quantization`, "use --set load_in_4bit=true"},
 	{"epochs", `8-?bit`, "use --set load_in_8bit=true"},
 	{"epochs", `dry-run`, "carillon train RECIPE --dry-run checks the recipe and the data, and starts nothing"},
@@ -321,6 +322,14 @@ func adviceForArgument(cmd *cobra.Command, arg string) string {
 		return "--resume takes no value: it continues from the run's newest checkpoint"
 	case cmd.Name() == "node":
 		return "name the coordinators with --coordinators"
+	}
+
+	// Python's argparse separates the items of a list by spaces.
+	for _, name := range []string{"input", "hosts", "coordinators", "devices"} {
+		if flags.Changed(name) {
+			first := strings.Trim(flags.Lookup(name).Value.String(), "[]")
+			return "if it is part of a list, use commas: --" + name + " " + shellescape.Quote(first+","+arg)
+		}
 	}
 	return ""
 }
