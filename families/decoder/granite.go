@@ -19,7 +19,12 @@ var granite4 = variant{
 	},
 	normalize:   normalizeGranite4,
 	fusedGateUp: true,
+
+	layerTypeInVersion4: graniteAttention,
 }
+
+// graniteAttention is Granite 4's name for full attention in transformers 4. Version 5 reads it too.
+const graniteAttention = "attention"
 
 // granite4Config holds the keys that only Granite 4 has.
 type granite4Config struct {
@@ -34,7 +39,7 @@ func normalizeGranite4(c *Config, check *nn.ConfigCheck) {
 	hasMamba := c.LayerTypes == nil
 	for i, layerType := range c.LayerTypes {
 		switch layerType {
-		case "attention": // the name in transformers 4
+		case graniteAttention:
 			c.LayerTypes[i] = nn.FullAttention
 		case linearAttention:
 			hasMamba = true

@@ -2,9 +2,11 @@ package decoder
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 
 	"carillon/nn"
 )
@@ -151,6 +153,10 @@ func (m Model) traits(root string) nn.Traits {
 
 	if !m.sinceVersion5 {
 		t.Version4 = m.ForVersion4("rope_theta", "rope_local_base_freq")
+	}
+	if m.layerTypeInVersion4 != "" {
+		layerTypes := slices.Repeat([]string{m.layerTypeInVersion4}, len(m.layers))
+		t.Version4["layer_types"], _ = json.Marshal(layerTypes) // Encoding strings cannot fail.
 	}
 	if m.RopeLocalBaseFreq == 0 {
 		delete(t.Version4, "rope_local_base_freq")

@@ -20,6 +20,9 @@ type variant struct {
 	layerType func(c Config, layer int) string
 	recurrent string // the type of the layers without attention, or ""
 
+	// layerTypeInVersion4 is what transformers 4 calls every layer in layer_types, if it rejects version 5's name.
+	layerTypeInVersion4 string
+
 	// normalize runs the variant's additional checks, and rewrites its settings in Llama's terms. It may be nil.
 	normalize func(c *Config, check *nn.ConfigCheck)
 
