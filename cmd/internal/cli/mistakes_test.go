@@ -76,7 +76,7 @@ func TestABusyPortGetsItsFix(t *testing.T) {
 	}
 	defer taken.Close()
 
-	status, message := output(t, Carillon(), "serve", "--dir", t.TempDir(), "--backend", "go", "--listen", taken.Addr().String())
+	status, message := output(t, Carillon(), "serve", "model", "--dir", t.TempDir(), "--backend", "go", "--listen", taken.Addr().String())
 	if status != 1 || !strings.Contains(message, "--listen") || !strings.Contains(message, "choose another port") {
 		t.Errorf("status %d, %q; want 1 and the flag to change", status, message)
 	}

@@ -143,11 +143,14 @@ func (t *table) checkSerializedMessages(given, resolved job.Dataset) error {
 	}
 
 	for _, c := range t.columns.where(func(c *Column) bool { return c.Role != NotUsed }) {
-		isOtherText := func(r records.Record) bool {
-			cell := c.cell(r)
-			return cell != "" && !serializedMessages.MatchString(cell)
+		serialized := 0
+		for _, r := range t.records {
+			if serializedMessages.MatchString(c.cell(r)) {
+				serialized++
+			}
 		}
-		if c.filled > 0 && !slices.ContainsFunc(t.records, isOtherText) {
+
+		if 2*serialized > len(t.records) {
 			return fmt.Errorf("the conversations in %q are strings, not lists of messages: save the lists as JSON lines, in pandas with "+
 				`to_json("chats.jsonl", orient="records", lines=True); or set type: %s to train on the strings`, c.Name, schema.TypeText)
 		}
