@@ -10,12 +10,16 @@ import (
 // are never quantized.
 type Counters [16]int64
 
-// These constants are the indices of Counters. Indices 4, 5 and 7 are reserved, and their counters are zero.
+// These constants are the indices of Counters. Index 7 is reserved, and its counter is zero.
 const (
 	Tokens   = 0 // what the summed gradient is divided by: the number of target tokens, examples or groups
 	Examples = 1
 	Loss     = 2 // summed loss in units of 2^-20 (FixedPointLoss)
 	BadLoss  = 3 // the number of lanes whose loss is not finite; they add 0 to Loss
+
+	// The following counters are set only when a single-label classifier is evaluated.
+	Classified = 4 // the number of examples
+	Correct    = 5 // the number of examples whose label has the highest logit
 
 	// The following counters are set only by tasks whose loss compares a group of rows, such as a chosen and a rejected
 	// answer. Loss and the metrics are then sums over all groups.
@@ -57,6 +61,14 @@ func (c Counters) MeanLoss() float64 {
 		return meanLoss(c[Loss], c[Groups])
 	}
 	return meanLoss(c[Loss], c[Tokens])
+}
+
+// Accuracy returns the fraction of the classified examples that are correct. ok is false if none were classified.
+func (c Counters) Accuracy() (accuracy float64, ok bool) {
+	if c[Classified] == 0 {
+		return 0, false
+	}
+	return float64(c[Correct]) / float64(c[Classified]), true
 }
 
 // Metrics maps names[i] to the mean per group of the counter FirstMetric+i. It returns nil if c[Groups] is 0.

@@ -74,7 +74,8 @@ type Device interface {
 	// Start opens the pass of a training batch. During long work, such as sampling, it calls yield regularly, and
 	// stops if yield returns an error.
 	Start(b *shard.Batch, dropout rng.Key, yield func() error) (Pass, error)
-	// Evaluate runs a batch without dropout, and returns what Pass.Result would.
+	// Evaluate runs a batch without dropout, and returns what Pass.Result would. For a single-label classifier, it
+	// also counts the correct predictions.
 	Evaluate(b *shard.Batch, yield func() error) (Result, error)
 
 	// The methods below are called only with Model.QuantizesOnDevice.

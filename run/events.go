@@ -38,6 +38,7 @@ type Status struct {
 	Steps          uint64         // total number of steps of the job
 	Step           *train.Metrics // the newest step; nil before the first
 	ValidationLoss *float64       // loss of the newest evaluation
+	Accuracy       *float64       // a single-label classifier's accuracy in the newest evaluation
 	ValidationStep uint64         // step of the newest evaluation
 	Unit           string         // the unit of Step.Tokens: "tokens", or "examples" if each example has one label
 	Members        []string       // the nodes that train

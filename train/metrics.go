@@ -18,7 +18,8 @@ type Metrics struct {
 	GradNorm        float64  `json:"grad_norm"`
 	Tokens          int64    `json:"tokens"` // target tokens
 	TokensPerSecond float64  `json:"tokens_per_second"`
-	EvalLoss        *float64 `json:"eval_loss,omitempty"` // mean over the target tokens of the validation set
+	EvalLoss        *float64 `json:"eval_loss,omitempty"`     // mean over the target tokens of the validation set
+	EvalAccuracy    *float64 `json:"eval_accuracy,omitempty"` // a single-label classifier's accuracy on the validation set
 }
 
 // NewMetrics converts a step's Record, whose losses are totals, to Metrics, whose losses are means per token.
@@ -34,10 +35,18 @@ func NewMetrics(r Record) Metrics {
 		m.TokensPerSecond = float64(m.Tokens) / r.Seconds
 	}
 	if r.EvalCounters != nil {
-		m.EvalLoss = new(r.EvalCounters.MeanLoss())
+		m.SetEvaluation(*r.EvalCounters)
 	}
 
 	return m
+}
+
+// SetEvaluation sets the validation metrics, given the counters of the evaluation after the step.
+func (m *Metrics) SetEvaluation(c allreduce.Counters) {
+	m.EvalLoss = new(c.MeanLoss())
+	if accuracy, ok := c.Accuracy(); ok {
+		m.EvalAccuracy = &accuracy
+	}
 }
 
 // ReadMetrics reads a metrics file. It ignores an unfinished last line, which a full disk or a

@@ -180,8 +180,19 @@ func checkNodesAgree(t *testing.T, r *carillon.Run) {
 	}
 
 	curve := must(r.Curve())
-	if got := *curve[len(curve)-1].EvalLoss; math.Abs(got-*r.ValidationLoss) > 1e-4 {
-		t.Errorf("the nodes measured a loss of %v, and the run has %v", got, *r.ValidationLoss)
+	last := curve[len(curve)-1]
+	if math.Abs(*last.EvalLoss-*r.ValidationLoss) > 1e-4 {
+		t.Errorf("the nodes measured a loss of %v, and the run has %v", *last.EvalLoss, *r.ValidationLoss)
+	}
+
+	if r.Task != tasks.SeqCls {
+		return
+	}
+	if last.EvalAccuracy == nil {
+		t.Fatal("the nodes measured no accuracy")
+	}
+	if want := r.Scores.Values[metrics.Accuracy]; *last.EvalAccuracy != want {
+		t.Errorf("the nodes measured an accuracy of %v, and the run has %v", *last.EvalAccuracy, want)
 	}
 }
 

@@ -164,7 +164,11 @@ func (v *view) showStatus(s run.Status) {
 
 	if validation != nil && s.ValidationStep != v.validated {
 		v.validated = s.ValidationStep
-		fmt.Fprintf(v.w, "validation %s after step %d\n", s.Step.LossName().Format(*validation), s.ValidationStep)
+		scores := s.Step.LossName().Format(*validation)
+		if s.Accuracy != nil {
+			scores += fmt.Sprintf(", accuracy %.4f", *s.Accuracy)
+		}
+		fmt.Fprintf(v.w, "validation %s after step %d\n", scores, s.ValidationStep)
 	}
 }
 
@@ -185,6 +189,9 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	}
 	if s.ValidationLoss != nil {
 		line += fmt.Sprintf("  validation %.4f", m.LossName().Of(*s.ValidationLoss))
+		if s.Accuracy != nil {
+			line += fmt.Sprintf(", accuracy %.4f", *s.Accuracy)
+		}
 	}
 	for _, name := range []string{"accuracy", "rewards/accuracies", "frac_reward_zero_std"} {
 		if x, ok := m.Objective[name]; ok {

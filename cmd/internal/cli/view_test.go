@@ -58,6 +58,7 @@ func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
 			Steps:          3,
 			Step:           &train.Metrics{StepInfo: train.StepInfo{Step: step}},
 			ValidationLoss: new(0.25),
+			Accuracy:       new(0.75),
 			ValidationStep: 1,
 			Nodes:          []string{"compiling"},
 			Activities:     []string{"compiling"},
@@ -65,7 +66,7 @@ func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
 	}
 
 	got := out.String()
-	if strings.Count(got, "0.2500") != 1 || !strings.Contains(got, "\nvalidation loss 0.2500 after step 1\nstep 2/3") ||
+	if strings.Count(got, "0.2500") != 1 || !strings.Contains(got, "\nvalidation loss 0.2500, accuracy 0.7500 after step 1\nstep 2/3") ||
 		strings.Contains(got, "compiling") {
 		t.Error(got)
 	}

@@ -9,9 +9,11 @@ import (
 	"carillon/allreduce"
 	"carillon/engine"
 	"carillon/internal/hostmemory"
+	"carillon/internal/model/decoding"
 	"carillon/internal/model/devicequant"
 	"carillon/internal/model/groups"
 	"carillon/job/rng"
+	"carillon/job/tasks"
 	"carillon/model"
 	"carillon/shard"
 )
@@ -108,6 +110,9 @@ func (d *device) Start(b *shard.Batch, dropout rng.Key, yield func() error) (_ e
 }
 
 func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, error) {
+	if b.Task == tasks.SeqCls {
+		return d.evaluateClassifier(b, yield)
+	}
 	if d.set.objective == nil {
 		loss, err := d.session.LossYielding(*b, yield)
 		return engine.ResultOf(b, loss), err
@@ -118,6 +123,27 @@ func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, er
 		return engine.Result{}, err
 	}
 	return p.Result(), p.Close()
+}
+
+// evaluateClassifier counts the correct predictions besides the loss. The loss alone misleads, because it rises as a
+// classifier grows confident, while its accuracy still improves.
+func (d *device) evaluateClassifier(b *shard.Batch, yield func() error) (engine.Result, error) {
+	loss, logits, err := d.session.EvaluateYielding(*b, yield)
+	if err != nil {
+		return engine.Result{}, err
+	}
+
+	result := engine.ResultOf(b, loss)
+	result.Counters[allreduce.Classified] = int64(b.Real)
+
+	classes := len(logits) / b.Rows
+	for row, label := range b.Targets[:b.Real] {
+		predicted := decoding.Argmax(logits[row*classes : (row+1)*classes])
+		if predicted == int(label) {
+			result.Counters[allreduce.Correct]++
+		}
+	}
+	return result, nil
 }
 
 func (d *device) Quantize(q allreduce.Quantizer, exps []byte, onHost func(allreduce.Lane)) (engine.Download, error) {

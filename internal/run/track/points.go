@@ -74,6 +74,9 @@ func stepPoints(steps []train.Metrics, earliest, now time.Time) (points []point)
 		if m.EvalLoss != nil {
 			add("eval/"+string(loss), loss.Of(*m.EvalLoss))
 		}
+		if m.EvalAccuracy != nil {
+			add("eval/accuracy", *m.EvalAccuracy)
+		}
 	}
 	return points
 }

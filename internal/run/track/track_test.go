@@ -40,13 +40,14 @@ func newRun(t *testing.T) *run.Run {
 	return r
 }
 
-// curve returns the steps 1 to n, with a validation loss after those that are evaluated.
+// curve returns the steps 1 to n, with a validation loss and accuracy after those that are evaluated.
 func curve(n uint64, evaluated ...uint64) (lines []train.Metrics) {
 	for i := range n {
 		lines = append(lines, train.Metrics{StepInfo: train.StepInfo{Step: i + 1}})
 	}
 	for _, step := range evaluated {
 		lines[step-1].EvalLoss = new(1.0)
+		lines[step-1].EvalAccuracy = new(1.0)
 	}
 	return lines
 }
@@ -129,6 +130,7 @@ func TestEventsFollowTheMetricsFile(t *testing.T) {
 
 		checkSteps(t, "train/loss", eventSteps(r, "train/loss"), 1, 2, 3, 4)
 		checkSteps(t, "eval/loss", eventSteps(r, "eval/loss"), 2, 3)
+		checkSteps(t, "eval/accuracy", eventSteps(r, "eval/accuracy"), 2, 3)
 	})
 }
 
@@ -160,7 +162,7 @@ func TestResumedRunContinuesItsRecords(t *testing.T) {
 	r.Steps = 5
 	r.Sources[0].Value = job.Canonical(5)
 	r.Scores = &metrics.Scores{Values: metrics.Values{"accuracy": 1, "rewards/why?/mean": 1}}
-	r.Choice = &run.Choice{States: []run.ScoredState{{Step: 3, Values: metrics.Values{"accuracy": 1}}}}
+	r.Choice = &run.Choice{States: []run.ScoredState{{Step: 3, Values: metrics.Values{"accuracy": 1, "macro_f1": 1}}}}
 	for range 2 {
 		report(t, r, curve(5, 3, 5), config)
 	}
@@ -168,7 +170,8 @@ func TestResumedRunContinuesItsRecords(t *testing.T) {
 	for name, want := range map[string][]int64{
 		"train/loss":               {1, 2, 3, 4, 5},
 		"eval/loss":                {3, 5},
-		"eval/accuracy":            {3},
+		"eval/accuracy":            {3, 5},
+		"eval/macro_f1":            {3},
 		"result/accuracy":          {5},
 		"result/rewards/why_/mean": {5},
 	} {
