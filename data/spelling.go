@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+
+	"github.com/agnivade/levenshtein"
 
 	"carillon/internal/data/schema"
 )
@@ -71,6 +75,63 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 	}
 	return chosen
 }
+
+// misspellingWarnings returns a warning for each rare class whose name is probably a typo of a common class. Such classes
+// are not merged, because similar names can have different meanings.
+func (r Report) misspellingWarnings() (warnings []string) {
+	const minRatio = 5 // how many times more examples the common class must have
+
+	size := func(l LabelCount) int { return l.Train + l.Validation }
+	for _, rare := range r.Labels {
+		for _, common := range r.Labels {
+			isRare := size(rare) > 0 && minRatio*size(rare) <= size(common)
+			if isRare && isTypo(spellingKey(rare.Name), spellingKey(common.Name)) {
+				warnings = append(warnings, fmt.Sprintf("the label %q (%s) looks like a misspelling of %q: if so, correct it in the data",
+					rare.Name, plural(size(rare), "example"), common.Name))
+				break
+			}
+		}
+	}
+	return warnings
+}
+
+// isTypo reports whether two labels differ in one word, by one letter or by two swapped letters. Short words, numbers and
+// first letters must be equal, because they distinguish real classes such as "grade a" and "grade b", or "typical" and
+// "atypical".
+func isTypo(a, b string) bool {
+	const minLetters = 4
+
+	edits := levenshtein.ComputeDistance(a, b)
+	if edits > 2 {
+		return false
+	}
+
+	wordsOfA := labelWords.FindAllString(a, -1)
+	wordsOfB := labelWords.FindAllString(b, -1)
+	if len(wordsOfA) != len(wordsOfB) {
+		return false
+	}
+
+	for i := range wordsOfA {
+		x := []rune(wordsOfA[i])
+		y := []rune(wordsOfB[i])
+		if slices.Equal(x, y) {
+			continue
+		}
+
+		areLongWords := min(len(x), len(y)) >= minLetters && unicode.IsLetter(x[0])
+		if !areLongWords || x[0] != y[0] {
+			return false
+		}
+
+		hasSameLetters := slices.Equal(slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y)))
+		return hasSameLetters || edits == 1
+	}
+	return false
+}
+
+// labelWords matches the words and the numbers in a label.
+var labelWords = regexp.MustCompile(`\pL+|\pN+`)
 
 // Spelling records that Label was merged into Class, from which it differs only in case or white space.
 type Spelling struct {

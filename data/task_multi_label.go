@@ -37,5 +37,8 @@ func previewLabelSet(t *Tokenized, _ int, p *PreviewRow) {
 }
 
 func describeLabelSets(r Report) description {
-	return description{lines: []reportLine{r.labelsLine(r.Examples)}, warnings: untrainedLabelWarnings(r)}
+	return description{
+		lines:    []reportLine{r.labelsLine(r.Examples)},
+		warnings: append(r.misspellingWarnings(), untrainedLabelWarnings(r)...),
+	}
 }

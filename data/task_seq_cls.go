@@ -104,9 +104,17 @@ func describeClasses(r Report) description {
 		d.warn("%d classes for %s: these may be answers, ids or numbers, not classes; check output and type",
 			n, plural(r.Examples, "example"))
 	}
-	if few, many := r.extremes(); many.Train > 10*few.Train && r.Balance == "none" {
+
+	misspellings := r.misspellingWarnings()
+	d.warnings = append(d.warnings, misspellings...)
+
+	// Balancing would give a misspelled class a large weight, so the data must be corrected first.
+	few, many := r.extremes()
+	isUnbalanced := many.Train > 10*few.Train && r.Balance == "none"
+	if isUnbalanced && misspellings == nil {
 		d.warn("class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	}
+
 	if r.MaybeUnlabeled {
 		d.warn(`the label -1 counts as a class; if it means that there is no label, set labels: ["0", "1"]`)
 	}

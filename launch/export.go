@@ -83,6 +83,10 @@ func (o ExportOptions) Check() error {
 	case Merged:
 		return nil
 	case GGUF:
+		if directory, isFileName := strings.CutSuffix(o.Out, ".gguf"); isFileName {
+			return fmt.Errorf("out %s: expected a directory such as %s, which receives the GGUF file, a Modelfile and the merged model",
+				o.Out, directory)
+		}
 		if o.Dtype != "" && !slices.Contains(gguf.Types, o.Dtype) {
 			return fmt.Errorf("dtype %s: expected %s for gguf; llama-quantize makes other types from f16",
 				o.Dtype, strings.Join(gguf.Types, " or "))

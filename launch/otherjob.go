@@ -9,6 +9,26 @@ import (
 	"carillon/run"
 )
 
+// hasCheckpointError explains why a new job cannot start where the checkpoint m is. It advises resuming only if the
+// checkpoint has the job's settings, because resuming would fail otherwise.
+func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
+	saved, err := recipe.DecodeSpec(m.Spec)
+	if err != nil {
+		return err
+	}
+
+	key := t.locationKey()
+	differences := recipe.Differences(t.spec, saved)
+
+	switch {
+	case len(differences) == 0:
+		return fmt.Errorf("%s %w of step %d: resume the job, or choose another %s", t.location(), ErrHasCheckpoint, m.Step, key)
+	case key == "output_dir":
+		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, differences[0])
+	}
+	return fmt.Errorf("%s holds another job: %s; choose another %s", t.location(), differences[0], key)
+}
+
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
 func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	saved, err := recipe.DecodeSpec(m.Spec)

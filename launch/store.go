@@ -184,8 +184,7 @@ func (t *training) startFresh() error {
 // startFromCheckpoint checks that the plan resumes the job that saved m, and prepares to continue that job.
 func (t *training) startFromCheckpoint(ctx context.Context, m checkpoint.Manifest) (err error) {
 	if !t.plan.Resume {
-		return job.BadInput(fmt.Errorf("%s %w of step %d: resume the job, or choose another %s",
-			t.location(), ErrHasCheckpoint, m.Step, t.locationKey()))
+		return job.BadInput(t.hasCheckpointError(m))
 	}
 
 	if err := t.checkSameJob(m); err != nil {

@@ -177,7 +177,8 @@ func SimilarFile(path string) (similar string, ok bool) {
 func similarDir(path string) (similar string, ok bool) { return similarPath(path, isDir) }
 
 // similarPath corrects the typos in a path, one component at a time. It first corrects the parent directory, and then
-// picks the entry there that satisfies isWanted and has the most similar name, at most two edits away.
+// picks the entry there that satisfies isWanted and has the most similar name, at most two edits away. Another
+// file extension counts as two edits.
 func similarPath(path string, isWanted func(string) bool) (similar string, ok bool) {
 	path = filepath.Clean(path)
 	if isWanted(path) {
@@ -199,6 +200,11 @@ func similarPath(path string, isWanted func(string) bool) (similar string, ok bo
 	for _, entry := range entries {
 		candidate := filepath.Join(parent, entry.Name())
 		edits := levenshtein.ComputeDistance(name, strings.ToLower(entry.Name()))
+		hasSameStem := withoutExtension(name) == withoutExtension(strings.ToLower(entry.Name()))
+		if hasSameStem && !entry.IsDir() {
+			edits = min(edits, 2)
+		}
+
 		if edits <= maxEdits && isWanted(candidate) {
 			similar = candidate
 			maxEdits = edits - 1
@@ -206,3 +212,5 @@ func similarPath(path string, isWanted func(string) bool) (similar string, ok bo
 	}
 	return similar, similar != ""
 }
+
+func withoutExtension(name string) string { return strings.TrimSuffix(name, filepath.Ext(name)) }

@@ -139,23 +139,32 @@ type lineError struct {
 	line int
 	key  string
 	err  error
+
+	isFromFlag bool // the wrong value was given on the command line, or to Recipe.With
 }
 
 // errorOf returns a *job.InputError with a line for each problem, or nil.
 func (r Recipe) errorOf(problems []*keyError) error {
 	var all []lineError
 	for _, problem := range problems {
-		all = append(all, lineError{line: r.lineOf(problem.key), err: problem})
+		isFromFlag := r.values[keysByName[problem.key]].source == FromFlag
+		all = append(all, lineError{line: r.lineOf(problem.key), isFromFlag: isFromFlag, err: problem})
 	}
 	return r.join(all)
 }
 
-// join combines errors into a *job.InputError. It sorts them by line, and prefixes each with its file and line.
+// join combines errors into a *job.InputError. It sorts them by line, and prefixes each with its file and line,
+// unless the wrong value is not from the file.
 func (r Recipe) join(errs []lineError) error {
 	slices.SortStableFunc(errs, func(a, b lineError) int { return a.line - b.line })
 
 	var all []error
 	for _, e := range errs {
+		if e.isFromFlag {
+			all = append(all, e.err)
+			continue
+		}
+
 		place := cmp.Or(r.file, string(r.Name), "recipe")
 		if e.line > 0 {
 			place = fmt.Sprintf("%s:%d", place, e.line)

@@ -132,11 +132,11 @@ func TestBadChanges(t *testing.T) {
 	}
 }
 
-// An error must not point to a line whose value was changed.
+// An error must not blame the file for a value that was changed.
 func TestErrorsOfChangedKeysHaveNoLine(t *testing.T) {
 	err := with(t, recipeOf(t, small+"lanes: 2\nmin_nodes: 3\nmax_nodes: 3"), "lanes=0", "min_nodes=4").Validate()
 	text := fmt.Sprint(err)
-	if !strings.HasPrefix(text, "r.yaml: lanes: 0;") || !strings.Contains(text, "\nr.yaml:6: max_nodes: 3 is below") {
+	if !strings.HasPrefix(text, "lanes: 0;") || !strings.Contains(text, "\nr.yaml:6: max_nodes: 3 is below") {
 		t.Error(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"carillon/job"
+	"carillon/job/recipe"
 	"carillon/metrics"
 	"carillon/run"
 )
@@ -57,6 +58,12 @@ func trainingLine(r run.Record) string {
 	}
 	if r.ValidationLoss != nil {
 		line += ", validation " + r.Task.LossName().Format(*r.ValidationLoss)
+	}
+
+	// The losses that were shown during training have class weights, but the final evaluation has none.
+	isClassWeights := func(s recipe.Setting) bool { return s.Key == "class_weights" }
+	if r.Scores != nil && slices.ContainsFunc(r.Sources, isClassWeights) {
+		line += " without class weights"
 	}
 
 	if r.Choice != nil {

@@ -68,7 +68,7 @@ var hints = []struct {
 	{wraps(reproduce.ErrNoStore), "name it with --store"},
 	{wraps(verify.ErrWhichModel), "name it with --name"},
 	{wraps(verify.ErrRefused), "set " + apiKeyEnv},
-	{wraps(serve.ErrNeedsTLS), "name it with --https-cert and --https-key"},
+	{wraps(serve.ErrNeedsTLS), "name it with --https-cert and --https-key; or omit --listen, and reach the server with ssh -L"},
 	{wraps(serve.ErrDirInUse), "start each with its own --dir, or give all models to one server"},
 	{wraps(serve.ErrNeedsKey), "carillon serve keys create NAME makes one"},
 	{wraps(grader.ErrNotAllowed), "read it in the run's recipe; --allow-grader-programs runs it"},
@@ -138,10 +138,34 @@ func hintForMissingFile(err error) string {
 		return "did you mean " + similar + "?"
 	}
 
-	if dir, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
-		return "paths are relative to the working directory, " + dir
+	if filepath.IsAbs(path) {
+		return ""
 	}
-	return ""
+	return hintForRelativePath(path)
+}
+
+// hintForRelativePath looks for a missing relative path in the directories around the working directory. A user may have
+// entered the directory of a recipe, or may expect a recipe's paths to be relative to it.
+func hintForRelativePath(path string) string {
+	const rule = "paths are relative to the working directory"
+
+	dir, err := os.Getwd()
+	if err != nil {
+		return ""
+	}
+
+	nearby := []string{filepath.Join("..", path), filepath.Join("..", "..", path)}
+	entries, _ := os.ReadDir(dir) // An unreadable directory gives no suggestions.
+	for _, entry := range entries {
+		nearby = append(nearby, filepath.Join(entry.Name(), path))
+	}
+
+	for _, candidate := range nearby {
+		if _, err := os.Stat(candidate); err == nil {
+			return rule + ": write " + candidate
+		}
+	}
+	return rule + ", " + dir
 }
 
 // withCommands returns the text of an error, followed by command lines that would avoid the error. args are the

@@ -87,6 +87,10 @@ func keyChanges(cmd *cobra.Command, overrides []string) (changes []string, err e
 			return nil, usage(cmd, "--template joins columns, as in 'Q: {question}'; for a chat template, use --set chat_template=NAME")
 		}
 
+		if change == "method=qlora" {
+			return nil, usage(cmd, "for QLoRA, use --method lora --set load_in_4bit=true")
+		}
+
 		for _, other := range overrides {
 			if strings.HasPrefix(other, keyOf(f)+"=") && other != change {
 				return nil, usage(cmd, "--set %s and --%s both set %s: omit one", other, f.Name, keyOf(f))

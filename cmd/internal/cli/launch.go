@@ -74,6 +74,14 @@ func (f launchFlags) run(cmd *cobra.Command, arg string) (err error) {
 		return err
 	}
 
+	// Reading a large dataset takes minutes, so report a missing host file first. A file that exists may be a pipe, which
+	// can be read only once.
+	if _, err := os.Stat(f.hosts.List); err != nil && f.hosts.List != "" {
+		if _, err := ssh.ReadHosts(f.hosts.List); err != nil {
+			return err
+		}
+	}
+
 	env, v := f.env(cmd)
 	defer v.end()
 

@@ -325,13 +325,20 @@ func adviceForArgument(cmd *cobra.Command, arg string) string {
 	}
 
 	// Python's argparse separates the items of a list by spaces.
-	for _, name := range []string{"input", "hosts", "coordinators", "devices"} {
-		if flags.Changed(name) {
-			first := strings.Trim(flags.Lookup(name).Value.String(), "[]")
-			return "if it is part of a list, use commas: --" + name + " " + shellescape.Quote(first+","+arg)
+	advice := ""
+	flags.Visit(func(f *pflag.Flag) {
+		if takesList(f) {
+			first := strings.Trim(f.Value.String(), "[]")
+			advice = "if it is part of a list, use commas: --" + f.Name + " " + shellescape.Quote(first+","+arg)
 		}
-	}
-	return ""
+	})
+	return advice
+}
+
+// takesList reports whether a flag takes several items, separated by commas. The flags that it names are strings, because
+// they also accept a file, an environment variable or a word such as "all".
+func takesList(f *pflag.Flag) bool {
+	return f.Value.Type() == "stringSlice" || slices.Contains([]string{"hosts", "coordinators", "devices"}, f.Name)
 }
 
 // asIn returns ", as in: " followed by the command's first example, or "" if it has none.

@@ -18,6 +18,8 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		"cluster drain n1":           "carillon cluster nodes drain",
 		"version":                    "carillon --version",
 
+		"train d.csv --base m --method qlora":          "--method lora --set load_in_4bit=true",
+		"export runs/a --format gguf --out model.gguf": "expected a directory such as model,",
 		"train d.csv --model m":                        "use --base MODEL",
 		"train d.csv --model_name_or_path m":           "use --base MODEL",
 		"train --data d.csv":                           "as in: carillon train mails.csv",
@@ -84,8 +86,11 @@ func TestABusyPortGetsItsFix(t *testing.T) {
 
 func TestWrongPathsGetTheirFix(t *testing.T) {
 	for typed, fix := range map[string]string{
-		"train ~/r.yaml":     "write the full path",
-		"train nowhere.yaml": "relative to the working directory",
+		"train ~/r.yaml":                                         "write the full path",
+		"train nowhere.yaml":                                     "relative to the working directory",
+		"train data/classes.csv --base ./testdata":               "write testdata/data/classes.csv",
+		"train testdata/data/classes.xlsx --base ./testdata":     "did you mean testdata/data/classes.csv?",
+		"launch r.yaml --hosts testdata/surface":                 "did you mean testdata/surface.txt?",
 		"train testdata/data/classes.csv --base ./testdata/data": "has no config.json; give",
 	} {
 		status, message := output(t, Carillon(), strings.Fields(typed)...)

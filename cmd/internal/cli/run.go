@@ -20,6 +20,7 @@ import (
 	"carillon"
 	"carillon/job"
 	"carillon/job/tasks"
+	"carillon/metrics"
 	"carillon/model/export"
 	"carillon/run"
 	"carillon/run/report"
@@ -195,7 +196,11 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
 		_, err = io.WriteString(w, describeResult(cmd, r, store))
-		cmd.PrintErrf("use it: %s\nmore about the run: %s\n", useCommand(r), relative(r.Path(cmp.Or(r.Files.Report, run.RecordFile))))
+		hasDiverged := r.Scores != nil && r.Scores.Main().Standing == metrics.FarWorse
+		if !hasDiverged {
+			cmd.PrintErrf("use it: %s\n", useCommand(r))
+		}
+		cmd.PrintErrf("more about the run: %s\n", relative(r.Path(cmp.Or(r.Files.Report, run.RecordFile))))
 	}
 	return err
 }

@@ -3,12 +3,16 @@ package ssh
 import (
 	"bufio"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"os"
 	"strconv"
 	"strings"
+
+	"carillon/internal/hub"
 )
 
 // maxSlots is the highest value of Host.Slots.
@@ -35,6 +39,9 @@ func ReadHosts(path string) ([]Host, error) {
 	if err != nil {
 		if strings.Contains(path, ",") {
 			return parseHostList(path)
+		}
+		if similar, ok := hub.SimilarFile(path); ok && errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%w; did you mean %s?", err, similar)
 		}
 		return nil, fmt.Errorf("%w; expected a host file, or hosts with commas, as in \"gpu1,gpu2\" or \"gpu1,\"", err)
 	}
