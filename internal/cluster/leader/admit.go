@@ -36,27 +36,31 @@ func (v *view) refusal(hb wire.NodeHeartbeat) error {
 		return err
 	}
 
-	j := v.job
-	first := j.Fingerprint
-	hasOtherIdentity := hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity
-	fingerprintsKnown := j.Incarnation > 0 && first.Hash != "" && hb.Fingerprint != ""
-
-	switch {
-	case !v.fitsRecipe(hb.Kind):
+	if !v.fitsRecipe(hb.Kind) {
 		return fmt.Errorf("%s on %s is of the kind %q, and device_kind is %q; change the key, or use another machine",
 			hb.ID, hb.Host, hb.Kind, v.spec.DeviceKind)
-	case hasOtherIdentity:
+	}
+
+	j := v.job
+	hasOtherIdentity := hb.Identity != "" && j.Info.Identity != "" && hb.Identity != j.Info.Identity
+	if hasOtherIdentity {
 		return fmt.Errorf("%s does not have this job's recipe, base model or data (identity %.16s, expected %.16s); "+
 			"start it with the same ones", hb.ID, hb.Identity, j.Info.Identity)
-	case !fingerprintsKnown || hb.Fingerprint == first.Hash || v.spec.Mixed:
-		return nil
-	case first.Node == "":
-		return fmt.Errorf("the compute backend of %s on %s gives different bits than the one that began this job "+
-			"(fingerprint %.16s, expected %.16s); %w", hb.ID, hb.Host, hb.Fingerprint, first.Hash, ErrOtherBackend)
-	default:
-		return fmt.Errorf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %w",
-			first.Node, first.Host, first.Hash, hb.ID, hb.Host, hb.Fingerprint, ErrOtherBackend)
 	}
+
+	want := j.Fingerprint
+	fingerprintsKnown := j.Incarnation > 0 && want.Hash != "" && hb.Fingerprint != ""
+	hasOtherBackend := fingerprintsKnown && hb.Fingerprint != want.Hash
+	if !hasOtherBackend || v.spec.Mixed {
+		return nil
+	}
+
+	if want.Node == "" { // The job's fingerprint comes from a checkpoint.
+		return fmt.Errorf("the compute backend of %s on %s gives different bits than the one that began this job "+
+			"(fingerprint %.16s, expected %.16s); %w", hb.ID, hb.Host, hb.Fingerprint, want.Hash, ErrOtherBackend)
+	}
+	return fmt.Errorf("the compute backends of two hosts give different bits: %s on %s (fingerprint %.16s) and %s on %s (%.16s); %w",
+		want.Node, want.Host, want.Hash, hb.ID, hb.Host, hb.Fingerprint, ErrOtherBackend)
 }
 
 // ErrOtherBackend is in the chain of the error if a node's backend computes different bits from the job's.

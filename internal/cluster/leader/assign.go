@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -58,7 +57,7 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		s := t.stateOf(j)
 		v := l.view(now, s, j)
 		s.memory.machines = v.observeMachines()
-		v.memory = s.memory
+		v.memory = s.memory // A view has a copy of the memory.
 
 		mayRun := !j.Scheduling.Held && !j.IsCancelled() && s.whyUnclaimed(j) == ""
 		if mayRun && v.spec.Lanes > 0 {
@@ -72,10 +71,11 @@ func (l *Leader) assignMachines(now time.Time, state *ledger.State) {
 		}
 	}
 
-	for i, id := range schedule.Next(c) {
-		if m := &c.Machines[i]; id != m.Job {
-			l.log.Info("assignment", "machine", m.ID.Name(), "from", m.Job, "to", id)
-			m.Job = id
+	for i, nextJob := range schedule.Next(c) {
+		m := &c.Machines[i]
+		if nextJob != m.Job {
+			l.log.Info("assignment", "machine", m.ID.Name(), "from", m.Job, "to", nextJob)
+			m.Job = nextJob
 			m.For = 0
 		}
 	}
@@ -110,7 +110,9 @@ func (s *scheduler) describe(now time.Time, state *ledger.State, n *machineState
 	if j := s.jobOf(state, &n.heartbeat); j != nil {
 		m.Job = j.ID
 		m.Trains = hasMemberOn(j, n.name)
-		m.For = now.Sub(cmp.Or(s.assigned[m.ID].Since, now))
+		if since := s.assigned[m.ID].Since; !since.IsZero() {
+			m.For = now.Sub(since)
+		}
 	}
 
 	return m

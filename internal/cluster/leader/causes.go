@@ -50,11 +50,11 @@ func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 		return causeOf(errcode.Of(err))
 	}
 
-	machines = machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
-	if len(machines) >= machinesToBlameJob {
-		return machines
+	witnesses := machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
+	if len(witnesses) >= machinesToBlameJob {
+		return witnesses
 	}
-	return machines.where(func(m *machineState) bool { return causeOn(m) == causeJob })
+	return witnesses.where(func(m *machineState) bool { return causeOn(m) == causeJob })
 }
 
 // failOnRepeatedFault ends a job if the devices of machinesToBlameJob machines have failed in the same way, and
@@ -68,22 +68,11 @@ func failOnRepeatedFault(v *view) decision {
 		return decision{}
 	}
 
-	// Collect this job's strikes at its current step or later. The job has since got past the step of any earlier
-	// strike, so it does not always fail there.
-	var unpassed []ledger.Strike
-	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
-		for _, s := range v.strikes[machine] {
-			isOfJob := s.Submission == v.job.Submission && (s.Quarantines() || v.job.HasTrained(s.ID))
-			if isOfJob && s.Step >= v.step() {
-				unpassed = append(unpassed, s)
-			}
-		}
-	}
-
-	for _, first := range unpassed {
+	strikes := v.strikesSinceProgress()
+	for _, first := range strikes {
 		var machines []string
 		var ids []job.NodeID
-		for _, s := range unpassed {
+		for _, s := range strikes {
 			// Two failures are the same if they have the same code and step. For wrong results the code is enough: they
 			// are noticed only at a node's next test batch, so the same fault may be reported at different steps.
 			if s.Code == first.Code && (s.Step == first.Step || s.Quarantines()) {
@@ -101,6 +90,20 @@ func failOnRepeatedFault(v *view) decision {
 		}
 	}
 	return decision{}
+}
+
+// strikesSinceProgress returns this job's strikes at its current step or later, sorted by machine. The job has got past
+// the step of any earlier strike, so it does not always fail there.
+func (v *view) strikesSinceProgress() (strikes []ledger.Strike) {
+	for _, machine := range slices.Sorted(maps.Keys(v.strikes)) {
+		for _, s := range v.strikes[machine] {
+			isOfJob := s.Submission == v.job.Submission && (s.Quarantines() || v.job.HasTrained(s.ID))
+			if isOfJob && s.Step >= v.step() {
+				strikes = append(strikes, s)
+			}
+		}
+	}
+	return strikes
 }
 
 // failOnFullStore fails a job if a node reports that the store is full. A permanent cluster waits for space instead.
@@ -136,28 +139,37 @@ func failWithoutMachines(v *view) decision {
 		}
 	}
 
-	hasUnsavedSteps := func(n *nodeState) bool { return v.trains(n) && n.heartbeat.Step > v.memory.savedStep }
 	needed := v.needs().MinNodes
-	if nodes >= needed || slices.ContainsFunc(v.members(), hasUnsavedSteps) || v.savingFailedNode() != "" {
+	if nodes >= needed {
+		return decision{}
+	}
+
+	hasUnsavedSteps := func(n *nodeState) bool { return v.trains(n) && n.heartbeat.Step > v.memory.savedStep }
+	if slices.ContainsFunc(v.members(), hasUnsavedSteps) || v.savingFailedNode() != "" {
 		return decision{}
 	}
 
 	var reasons []string
 	for _, m := range v.machines {
-		_, startErr := v.failedStartsOf(m)
-		switch health := healthOf(v.strikes, m); {
-		case health.isQuarantined:
-			reasons = append(reasons, m.name+" computes wrong results")
-		case startErr != nil:
-			reasons = append(reasons, startErr.Error())
-		case m.heartbeat.Leaving:
-			reasons = append(reasons, m.name+" has left")
-		case !m.isPresent(v.now):
-			reasons = append(reasons, m.name+" is lost")
-		default:
-			reasons = append(reasons, fmt.Sprintf("%s is of the kind %q", m.name, m.heartbeat.Offer.Kind))
-		}
+		reasons = append(reasons, v.whyUnusable(m))
 	}
 	return v.fail(fmt.Errorf("too few machines can run the job (%d of %d nodes): %s; step %d is saved",
 		nodes, needed, wire.Shorten(strings.Join(reasons, ", "), maxErrorSize), v.job.SavedStep()))
+}
+
+// whyUnusable says why a machine cannot run the job. If nothing else is wrong with the machine, it names its kind.
+func (v *view) whyUnusable(m *machineState) string {
+	_, startErr := v.failedStartsOf(m)
+	switch {
+	case healthOf(v.strikes, m).isQuarantined:
+		return m.name + " computes wrong results"
+	case startErr != nil:
+		return startErr.Error()
+	case m.heartbeat.Leaving:
+		return m.name + " has left"
+	case !m.isPresent(v.now):
+		return m.name + " is lost"
+	default:
+		return fmt.Sprintf("%s is of the kind %q", m.name, m.heartbeat.Offer.Kind)
+	}
 }

@@ -96,18 +96,7 @@ func (ps pendingCheckpoints) get(now time.Time, key checkpointKey) *pendingCheck
 // chunk: it says that the node holds the whole state, and carries the state's size, hashes and evaluation.
 func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) {
 	if c.Index == wire.FullState {
-		if c.Storing && now.Sub(p.storedAt) < storingTimeout {
-			p.idleSince = now
-		}
-		isNew = !p.evaluated && !c.EvalDue
-		if isNew {
-			p.evaluated = true
-			p.eval = c.Eval
-		}
-
-		p.size = c.Size
-		p.hashes = c.Hashes
-		return isNew
+		return p.addFullState(now, c)
 	}
 
 	old, isKnown := p.chunks[c.Index]
@@ -119,6 +108,25 @@ func (p *pendingCheckpoint) add(now time.Time, c wire.StoredChunk) (isNew bool) 
 	p.chunks[c.Index] = c.Chunk
 	p.storedAt = now
 	delete(p.lost, c.Index)
+	return true
+}
+
+// addFullState records that a node holds the whole state. It reports whether this is the first report with no evaluation
+// outstanding.
+func (p *pendingCheckpoint) addFullState(now time.Time, c wire.StoredChunk) (isNew bool) {
+	p.size = c.Size
+	p.hashes = c.Hashes
+
+	isProgressing := c.Storing && now.Sub(p.storedAt) < storingTimeout
+	if isProgressing {
+		p.idleSince = now
+	}
+
+	if p.evaluated || c.EvalDue {
+		return false
+	}
+	p.evaluated = true
+	p.eval = c.Eval
 	return true
 }
 
@@ -219,23 +227,9 @@ func (v *view) uploaders(key checkpointKey) []job.NodeID {
 }
 
 // takeShare returns the chunks that were reassigned to a node for upload, and the step of their checkpoint. Each such
-// share is returned only once.
-//
-// takeShare also creates the shares. It looks at the newest checkpoint whose state some node still holds. If its upload
-// is stuck, the missing and the lost chunks are divided among the holders. A lost chunk is handed out only once each
-// time that it is found to be lost.
+// share is returned only once. takeShare first creates new shares if an upload is stuck.
 func (ps pendingCheckpoints) takeShare(now time.Time, id job.NodeID, holders func(checkpointKey) []job.NodeID) (step uint64, chunks []int) {
-	isStuck := func(p *pendingCheckpoint) bool {
-		return min(now.Sub(p.idleSince), now.Sub(p.dividedAt)) >= holderTimeout
-	}
-
-	// This test comes first, so that most heartbeats need not scan all nodes for holders.
-	if ps.newest(isStuck) != nil {
-		p := ps.newest(func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 })
-		if p != nil && p.size > 0 && isStuck(p) {
-			p.divide(now, holders(p.checkpointKey))
-		}
-	}
+	ps.divideIfStuck(now, holders)
 
 	p := ps.newest(func(p *pendingCheckpoint) bool { return len(p.shares[id]) > 0 })
 	if p == nil {
@@ -247,13 +241,35 @@ func (ps pendingCheckpoints) takeShare(now time.Time, id job.NodeID, holders fun
 	return p.step, chunks
 }
 
+// divideIfStuck looks at the newest checkpoint whose state some node still holds. If its upload is stuck, the chunks
+// that the store lacks are divided among the holders.
+func (ps pendingCheckpoints) divideIfStuck(now time.Time, holders func(checkpointKey) []job.NodeID) {
+	isStuck := func(p *pendingCheckpoint) bool {
+		return now.Sub(p.idleSince) >= holderTimeout && now.Sub(p.dividedAt) >= holderTimeout
+	}
+	hasHolder := func(p *pendingCheckpoint) bool { return len(holders(p.checkpointKey)) > 0 }
+
+	// This test comes first, so that most heartbeats need not scan all nodes for holders.
+	if ps.newest(isStuck) == nil {
+		return
+	}
+
+	p := ps.newest(hasHolder)
+	if p != nil && p.size > 0 && isStuck(p) {
+		p.divide(now, holders(p.checkpointKey))
+	}
+}
+
 // divide divides the missing and the lost chunks among some holders. The assignment rotates over time, so that a
-// holder that stores nothing cannot hold up the checkpoint.
+// holder that stores nothing cannot hold up the checkpoint. A lost chunk is handed out only once each time that it is
+// found to be lost.
 func (p *pendingCheckpoint) divide(now time.Time, holders []job.NodeID) {
 	chunks := p.missing()
-	for i, lost := range p.lost {
-		if lost && !p.requested {
-			chunks = append(chunks, i)
+	if !p.requested {
+		for i, isLost := range p.lost {
+			if isLost {
+				chunks = append(chunks, i)
+			}
 		}
 	}
 

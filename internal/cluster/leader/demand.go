@@ -64,38 +64,45 @@ func (v *view) assignedNodes() (n int) {
 
 // observeMachines returns the history of the job's machines, updated with the last heartbeats.
 func (v *view) observeMachines() machineHistory {
-	seen := v.memory.machines
-	seen.problems = map[job.NodeID]problem{}
+	history := v.memory.machines
+	history.problems = map[job.NodeID]problem{}
 
 	for _, m := range v.machines {
-		p, hasProblem := v.memory.machines.problems[m.heartbeat.ID]
-		if v.isAssigned(m) {
-			kind, isReady := v.problemOf(m)
-			// An earlier problem is remembered until one of the machine's nodes is ready.
-			hasProblem = kind != 0 || (hasProblem && !isReady)
-			if kind != 0 {
-				p = problem{kind: kind, at: v.now}
-			}
-			if !isReady {
-				p.starts, p.err = v.failedStartsOf(m)
-			}
-		}
-
-		if hasProblem {
-			seen.problems[m.heartbeat.ID] = p
+		if p, hasProblem := v.updatedProblem(m); hasProblem {
+			history.problems[m.heartbeat.ID] = p
 		}
 	}
 
 	for _, n := range v.nodes {
 		if n.heartbeat.Ready {
-			seen.startup = max(seen.startup, minStartup, n.heartbeat.Startup)
+			history.startup = max(history.startup, minStartup, n.heartbeat.Startup)
 		}
 	}
 
 	if v.assignedNodes() >= v.needs().MinNodes {
-		seen.lastHad = v.clock
+		history.lastHad = v.clock
 	}
-	return seen
+	return history
+}
+
+// updatedProblem returns the problem to remember of a machine, if there is one. An earlier problem is kept until the
+// machine has a different one, or has a ready node in this job.
+func (v *view) updatedProblem(m *machineState) (_ problem, hasProblem bool) {
+	p, hadProblem := v.memory.machines.problems[m.heartbeat.ID]
+	if !v.isAssigned(m) {
+		return p, hadProblem
+	}
+
+	kind, isReady := v.problemOf(m)
+	if kind != 0 {
+		p = problem{kind: kind, at: v.now}
+	}
+	if isReady {
+		return p, kind != 0
+	}
+
+	p.starts, p.err = v.failedStartsOf(m)
+	return p, kind != 0 || hadProblem
 }
 
 // problemOf returns the problem of an assigned machine, or 0 if it has none, and whether it has a node that is ready.
@@ -107,10 +114,8 @@ func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
 		return schedule.Failing, false
 	}
 
-	i := slices.IndexFunc(v.nodes, func(n *nodeState) bool {
-		return n.machine() == m.name && n.heartbeat.Ready && v.trains(n) && v.mayTrain(n.heartbeat)
-	})
-	if i < 0 {
+	ready := v.readyNodeOn(m)
+	if ready == nil {
 		patience := max(time.Minute, 3*cmp.Or(v.memory.machines.startup, unknownStartup))
 		if v.now.Sub(v.lastSignOf(m)) > patience {
 			return schedule.Degraded, false
@@ -118,15 +123,27 @@ func (v *view) problemOf(m *machineState) (_ schedule.Problem, isReady bool) {
 		return 0, false
 	}
 
-	b := v.rosterHeartbeat(v.nodes[i])
-	outpaces := func(n *nodeState) bool { return v.trains(n) && b.Pace.IsMuchSlowerThan(n.heartbeat.Pace) }
+	node := v.rosterHeartbeat(ready)
+	isMuchFaster := func(other *nodeState) bool {
+		return v.trains(other) && node.Pace.IsMuchSlowerThan(other.heartbeat.Pace)
+	}
 	switch {
-	case roster.KeptOut(v.now, v.job.Roster, b) != "":
+	case roster.KeptOut(v.now, v.job.Roster, node) != "":
 		return schedule.Failing, true
-	case b.CannotStore || slices.ContainsFunc(v.nodes, outpaces):
+	case node.CannotStore || slices.ContainsFunc(v.nodes, isMuchFaster):
 		return schedule.Degraded, true
 	}
 	return 0, true
+}
+
+// readyNodeOn returns a node on a machine that is ready, healthy and allowed to train the job, or nil.
+func (v *view) readyNodeOn(m *machineState) *nodeState {
+	for _, n := range v.nodes {
+		if n.machine() == m.name && n.heartbeat.Ready && v.trains(n) && v.mayTrain(n.heartbeat) {
+			return n
+		}
+	}
+	return nil
 }
 
 // lastSignOf returns the time of the last heartbeat from a ready node on m, or of m's assignment if that is later.

@@ -58,32 +58,35 @@ func hasMemberNamed(r roster.Roster, name string) bool {
 //   - is ready, but stays a spare because all lanes are taken, or
 //   - has joined and died before, and the job has come back to this step by resuming from a checkpoint.
 func (v *view) holdsForJoiner(step uint64) bool {
-	var names []string
+	var joiners []string
 	for _, d := range v.job.Info.Drills {
 		if d.Kind == job.DrillJoin && d.Step == step {
-			names = append(names, d.Target)
+			joiners = append(joiners, d.Target)
 		}
 	}
 
-	ready := map[string]bool{}
+	isReady := map[string]bool{}
 	for _, n := range v.nodes {
 		if n.heartbeat.JoinAfter == step {
-			names = append(names, n.heartbeat.Name)
+			joiners = append(joiners, n.heartbeat.Name)
 		}
 		if n.heartbeat.Ready && v.alive(n) {
-			ready[n.heartbeat.Name] = true
+			isReady[n.heartbeat.Name] = true
 		}
 	}
 
-	full := len(v.job.Roster.Members) >= v.spec.Lanes
-	for _, name := range names {
-		died := hadMemberNamed(v.job, name) && !ready[name]
-		isSpare := full && ready[name]
-		if !hasMemberNamed(v.job.Roster, name) && !isSpare && !died {
+	if len(joiners) == 0 {
+		return true // No joining node is known yet, so wait for its first heartbeat.
+	}
+
+	allLanesTaken := len(v.job.Roster.Members) >= v.spec.Lanes
+	for _, name := range joiners {
+		isMember := hasMemberNamed(v.job.Roster, name)
+		isSpare := allLanesTaken && isReady[name]
+		hasDied := hadMemberNamed(v.job, name) && !isReady[name]
+		if !isMember && !isSpare && !hasDied {
 			return true
 		}
 	}
-
-	// If no joining node is known yet, wait for its first heartbeat.
-	return len(names) == 0
+	return false
 }

@@ -21,7 +21,10 @@ func (v *view) trains(n *nodeState) bool { return v.alive(n) && n.heartbeat.Erro
 // several, it returns the one that affects the earliest step.
 func (v *view) corruptingNode() (first *nodeState) {
 	for _, n := range v.nodes {
-		if hb := &n.heartbeat; v.mayHaveCorrupted(hb) && (first == nil || hb.Untested < first.heartbeat.Untested) {
+		if !v.mayHaveCorrupted(&n.heartbeat) {
+			continue
+		}
+		if first == nil || n.heartbeat.Untested < first.heartbeat.Untested {
 			first = n
 		}
 	}
@@ -66,11 +69,14 @@ func (v *view) isTestedOrExempt(step uint64) bool {
 
 // havePassed reports whether every healthy member has computed the given step, and has passed a test batch since.
 func (v *view) havePassed(step uint64) bool {
-	return !slices.ContainsFunc(v.members(), func(n *nodeState) bool {
+	for _, n := range v.members() {
 		hb := &n.heartbeat
 		isUntested := hb.Untested > 0 && hb.Untested <= step
-		return v.trains(n) && (hb.Step < step || isUntested)
-	})
+		if v.trains(n) && (hb.Step < step || isUntested) {
+			return false
+		}
+	}
+	return true
 }
 
 // isEmergency reports whether the checkpoint of a step is urgent, because the job is stopping or machines may be preempted.
@@ -107,13 +113,15 @@ func failOnMemberError(v *view) decision {
 // whether the machine or the job is at fault. So in a cluster, members on other machines get to repeat the step. If
 // the job is at fault, they soon fail too, and the job ends then.
 func (v *view) canContinueAfter(failed *nodeState) bool {
-	continues := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
-	switch code := failed.heartbeat.ErrorCode; {
+	code := failed.heartbeat.ErrorCode
+	trainsElsewhere := func(n *nodeState) bool { return v.trains(n) && n.machine() != failed.machine() }
+
+	switch {
 	case code == errcode.DeviceHung:
 		return true
 	case !v.canGetNodes:
 		return false
-	case code == errcode.WrongResults || slices.ContainsFunc(v.members(), continues):
+	case code == errcode.WrongResults || slices.ContainsFunc(v.members(), trainsElsewhere):
 		return true
 	case v.permanent && causeOf(code) != causeJob:
 		return true

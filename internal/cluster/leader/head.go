@@ -30,15 +30,13 @@ func (w storeWorker) syncHead(ctx context.Context, j *ledger.Job) error {
 
 	v := w.view(j)
 	culprit := v.corruptingNode()
-	if culprit == nil {
-		if v.needsOlderCheckpoint() {
-			return w.recoverFromDamage(ctx, j)
-		}
+	if culprit == nil && v.needsOlderCheckpoint() {
+		return w.recoverFromDamage(ctx, j)
+	}
 
-		wasReadRecently := v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval
-		if wasReadRecently {
-			return nil
-		}
+	wasReadRecently := v.memory.storeOpened && v.now.Sub(v.memory.headRead) < headInterval
+	if wasReadRecently && culprit == nil { // A rollback does not wait for the next poll.
+		return nil
 	}
 
 	head, err := w.readHead(ctx, j)

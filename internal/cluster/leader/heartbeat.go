@@ -129,8 +129,8 @@ func hasMemberOn(j *ledger.Job, machine string) bool {
 }
 
 // addReport takes the step metrics and the uploaded checkpoint chunks from a heartbeat. It accepts them only from
-// current and former members that are neither refused nor outdated by a rollback. previous is the sender's previous
-// heartbeat. l.mu is held.
+// current and former members that are neither refused nor outdated by a rollback. If it takes the chunks, it sets
+// reply.ChunkEpoch. previous is the sender's previous heartbeat. l.mu is held.
 func (l *Leader) addReport(v *view, s *jobState, previous, hb wire.NodeHeartbeat, reply *wire.NodeReply) {
 	if !v.speaksForJob(hb) {
 		// A node that was never a member has nothing to report, so its report is counted as a refused message. A
@@ -221,17 +221,25 @@ func (l *Leader) fillOrders(v *view, s *jobState, hb wire.NodeHeartbeat, reply *
 // not save.
 func (v *view) isReleased(n *nodeState) bool {
 	hb := n.heartbeat
-	switch {
-	case hb.Error != "":
+	if hb.Error != "" {
 		return !v.holdsUnsavedState(n) && !v.mayHaveCorrupted(&hb)
-	case !hb.Leaving || v.job.Roster.Has(hb.ID):
+	}
+
+	if !hb.Leaving || v.job.Roster.Has(hb.ID) {
 		return false
-	case !v.job.HasTrained(hb.ID):
-		return true
-	case hb.Step <= v.memory.savedStep && !slices.ContainsFunc(v.members(), v.trains):
+	}
+	if !v.job.HasTrained(hb.ID) {
 		return true
 	}
-	return v.job.Stop == nil && !v.allLeave() && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
+
+	// The node is a former member, whose state the store or the present members may still need.
+	isSaved := hb.Step <= v.memory.savedStep
+	if isSaved && !slices.ContainsFunc(v.members(), v.trains) {
+		return true
+	}
+
+	isStopping := v.job.Stop != nil || v.allLeave()
+	return !isStopping && roster.Released(hb.ID, v.job.Roster, v.rosterHeartbeats(v.nodes))
 }
 
 // followers returns the nodes that have to keep up with the members' steps, in order to join.

@@ -99,7 +99,8 @@ func (l *Leader) updateJobs(ctx context.Context) map[*jobState]*ledger.Job {
 	active := map[*jobState]*ledger.Job{}
 	for i, j := range state.OpenJobs() {
 		s := t.stateOf(j)
-		needsWorkers := i == 0 || j.Incarnation > 0 || j.Stop != nil
+		isOldest := i == 0
+		needsWorkers := isOldest || j.Incarnation > 0 || j.Stop != nil
 		if !s.isActive && (needsWorkers || t.scheduler.hasMachines(j.ID)) {
 			l.activate(ctx, s, j)
 		}

@@ -28,6 +28,10 @@ func (o offer) plus(devices, cores int) offer {
 	return offer{devices: o.devices + devices, cores: o.cores + cores, count: o.count + 1}
 }
 
+func (o offer) compare(other offer) int {
+	return cmp.Or(cmp.Compare(o.devices, other.devices), cmp.Compare(o.cores, other.cores), cmp.Compare(o.count, other.count))
+}
+
 // bestKind returns the kind of machine with the largest total capacity.
 func bestKind(machines machineTable) string {
 	offers := map[string]offer{}
@@ -51,16 +55,13 @@ func bestOf(nodes []*nodeState, key func(*nodeState) string) string {
 }
 
 // largest returns the key of the offer with the most GPUs or TPU chips. Cores break a tie, and then the count.
-func largest(offers map[string]offer) (best string) {
-	for i, name := range slices.Sorted(maps.Keys(offers)) {
-		a := offers[name]
-		b := offers[best]
-		order := cmp.Or(cmp.Compare(a.devices, b.devices), cmp.Compare(a.cores, b.cores), cmp.Compare(a.count, b.count))
-		if i == 0 || order > 0 {
-			best = name
-		}
+func largest(offers map[string]offer) string {
+	if len(offers) == 0 {
+		return ""
 	}
-	return best
+
+	keys := slices.Sorted(maps.Keys(offers)) // Of equal offers, MaxFunc returns the first.
+	return slices.MaxFunc(keys, func(a, b string) int { return offers[a].compare(offers[b]) })
 }
 
 func kindOf(n *nodeState) string        { return n.heartbeat.Kind }
@@ -91,24 +92,25 @@ func (v *view) eligibleMachines() machineTable {
 // unless all pools are that small.
 func (v *view) workingMachines() machineTable {
 	working := v.fittingMachines().where(func(m *machineState) bool {
-		count, err := v.failedStartsOf(m)
+		failures, err := v.failedStartsOf(m)
 		// In a permanent cluster, a machine with a repairable fault, such as a full disk, still counts. Otherwise a
 		// temporary fault could move the job to a different pool, where it would produce different weights.
 		awaitsRepair := v.permanent && causeOf(errcode.Of(err)) != causeJob
-		hasFailed := (count >= maxFailedStarts && !awaitsRepair) || (count > 0 && m.isOpening())
-		return !hasFailed && m.isPresent(v.now)
+		neverStarts := failures >= maxFailedStarts && !awaitsRepair
+		cannotOpenDevices := failures > 0 && m.isOpening()
+		return !neverStarts && !cannotOpenDevices && m.isPresent(v.now)
 	})
 
-	nodes := map[string]int{}
+	nodesInPool := map[string]int{}
 	for _, m := range working {
-		nodes[schedule.Pool(m.heartbeat.Offer.Kind)] += m.hardware().Nodes
+		nodesInPool[schedule.Pool(m.heartbeat.Offer.Kind)] += m.hardware().Nodes
 	}
 
-	enough := working.where(func(m *machineState) bool {
-		return m.isOpening() || nodes[schedule.Pool(m.heartbeat.Offer.Kind)] >= v.spec.MinNodes
+	inLargePools := working.where(func(m *machineState) bool {
+		return m.isOpening() || nodesInPool[schedule.Pool(m.heartbeat.Offer.Kind)] >= v.spec.MinNodes
 	})
-	if len(enough) > 0 {
-		return enough
+	if len(inLargePools) > 0 {
+		return inLargePools
 	}
 	return working
 }
@@ -131,16 +133,18 @@ func setFingerprint(v *view) decision {
 		return decision{reason: waiting}
 	}
 
-	p := v.policy()
-	p.Fingerprint = bestOf(ready, fingerprintOf)
+	best := bestOf(ready, fingerprintOf)
 	if v.canGetNodes && !v.spec.Mixed {
-		next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), p)
+		// Wait until a roster could start with this fingerprint.
+		policy := v.policy()
+		policy.Fingerprint = best
+		next, why := roster.Next(v.now, v.job.Roster, v.rosterHeartbeats(v.accepted()), policy)
 		if next.Number == v.job.Roster.Number {
 			return decision{reason: why}
 		}
 	}
 
-	i := slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == p.Fingerprint })
+	i := slices.IndexFunc(ready, func(n *nodeState) bool { return fingerprintOf(n) == best })
 	hb := &ready[i].heartbeat
 	f := &ledger.Fingerprint{Hash: hb.Fingerprint, Node: hb.ID, Host: hb.Host, Kind: hb.Kind}
 	reason := fmt.Sprintf("the job takes nodes like %s, with backend fingerprint %.16s", f.Node, f.Hash)
@@ -156,8 +160,8 @@ func recordKind(v *view) decision {
 	}
 
 	for _, n := range v.members() {
-		f.Kind = kindOf(n)
-		if f.Kind != "" && fingerprintOf(n) == f.Hash {
+		if kindOf(n) != "" && fingerprintOf(n) == f.Hash {
+			f.Kind = kindOf(n)
 			return decision{entry: &ledger.Entry{Fingerprint: &f}, reason: "the job trains on " + f.Kind}
 		}
 	}
@@ -177,16 +181,22 @@ func (v *view) readyOfBestKind() (ready []*nodeState, waiting string) {
 
 	working := v.workingMachines()
 	best := bestKind(working)
-	isOfBestKind := func(n *nodeState) bool { return poolOf(n) == schedule.Pool(best) }
-	if !slices.ContainsFunc(ready, isOfBestKind) {
-		waited := v.now.Sub(slices.MinFunc(ready, readyFirst).readySince)
-		if len(working) > 0 && !v.spec.Mixed && waited < kindWait {
-			return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
-		}
-		best = bestOf(ready, kindOf)
+	if ofBestKind := inPoolOf(best, ready); len(ofBestKind) > 0 {
+		return ofBestKind, ""
 	}
 
-	return slices.DeleteFunc(ready, func(n *nodeState) bool { return poolOf(n) != schedule.Pool(best) }), ""
+	waited := v.now.Sub(slices.MinFunc(ready, readyFirst).readySince)
+	if len(working) > 0 && !v.spec.Mixed && waited < kindWait {
+		return nil, fmt.Sprintf("the machines with the most GPUs or cores (%s) are not ready yet", cmp.Or(best, "of unknown kind"))
+	}
+
+	bestReady := bestOf(ready, kindOf)
+	return inPoolOf(bestReady, ready), ""
+}
+
+// inPoolOf returns the nodes that are in the same pool as a kind of machine.
+func inPoolOf(kind string, nodes []*nodeState) []*nodeState {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *nodeState) bool { return poolOf(n) != schedule.Pool(kind) })
 }
 
 func readyFirst(a, b *nodeState) int { return a.readySince.Compare(b.readySince) }

@@ -133,7 +133,8 @@ func (l *Leader) Run(ctx context.Context) {
 		l.publish()
 
 		tick.Reset(idleInterval)
-		if l.lead(ctx) {
+		isBusy := l.lead(ctx)
+		if isBusy {
 			tick.Reset(tickInterval)
 		}
 
@@ -245,19 +246,22 @@ func (l *Leader) lead(ctx context.Context) (busy bool) {
 		proposals.Go(func() { _ = l.commit(ctx, *e) }) // After an error, the next iteration tries again.
 	}
 
-	for s, j := range l.updateJobs(ctx) {
-		busy = true
+	active := l.updateJobs(ctx)
+	for s, j := range active {
 		hasNews := s.hasNews.Swap(false)
 		isUnchanged := !hasNews && s.decidedOn == j
 		if isUnchanged && time.Now().Before(s.nextTick) {
 			continue
 		}
-		if d := l.decideNext(s, j); d.entry != nil {
-			d.entry.Generation = j.Generation
-			proposals.Go(func() { l.carryOut(ctx, s, d) })
+
+		d := l.decideNext(s, j)
+		if d.entry == nil {
+			continue
 		}
+		d.entry.Generation = j.Generation
+		proposals.Go(func() { l.carryOut(ctx, s, d) })
 	}
-	return busy
+	return len(active) > 0
 }
 
 func (l *Leader) beginTerm(number uint64) {

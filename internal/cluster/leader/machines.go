@@ -39,7 +39,8 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 
 	if reportedJob != nil {
 		s := l.term.stateOf(reportedJob)
-		l.view(now, s, reportedJob).describeWork(m, &reply)
+		v := l.view(now, s, reportedJob)
+		v.fillProgress(m, &reply)
 
 		// Request an emergency checkpoint when a member's machine first reports that it may be preempted.
 		isNewlyAtRisk := hb.AtRisk && (previous == nil || !previous.heartbeat.AtRisk)
@@ -51,15 +52,16 @@ func (l *Leader) MachineHeartbeat(hb wire.MachineHeartbeat) wire.MachineReply {
 
 	reply.Drain = m.draining
 	health := healthOf(state.Strikes, m)
-	switch j := l.term.scheduler.jobOf(&state, &hb); {
+	assignedJob := l.term.scheduler.jobOf(&state, &hb)
+	switch {
 	case nameErr != nil:
 		reply.Refused = nameErr.Error()
 		reply.NameTaken = true
 	case health.isQuarantined:
 		reply.Refused = health.quarantine
-	case j != nil && j.Incarnation > 0:
+	case assignedJob != nil && assignedJob.Incarnation > 0:
 		// A machine gets its job only once the leader has claimed the job's HEAD, so no job starts while the store is down.
-		reply.Job = newJobInfo(j)
+		reply.Job = newJobInfo(assignedJob)
 	}
 	return reply
 }
@@ -71,24 +73,25 @@ func (l *Leader) recordMachine(now time.Time, state *ledger.State, hb wire.Machi
 	}
 	m := newMachineState(now, hb)
 
-	if old := l.machines.named(m.name); old != nil {
-		switch {
-		case old.heartbeat.ID == hb.ID:
-			m.draining = old.draining
-		case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
-			return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
-		default:
-			// The machine's agent has restarted under a new ID.
-			l.keepLog(state, old)
-		}
+	old := l.machines.named(m.name)
+	switch {
+	case old == nil:
+		// The machine is new.
+	case old.heartbeat.ID == hb.ID:
+		m.draining = old.draining
+	case !old.disconnected && now.Sub(old.lastSeen) <= defaultHeartbeatTimeout:
+		return m, fmt.Errorf("another machine has the name %s; give each machine its own name", m.name)
+	default:
+		// The machine's agent has restarted under a new ID.
+		l.keepLog(state, old)
 	}
 
 	l.machines.put(m)
 	return m, nil
 }
 
-// describeWork tells a machine how its work for the job is going.
-func (v *view) describeWork(m *machineState, reply *wire.MachineReply) {
+// fillProgress fills in the fields of reply that tell a machine how its work for the job is going.
+func (v *view) fillProgress(m *machineState, reply *wire.MachineReply) {
 	reply.Step = v.step()
 	reply.Failing = v.isFailing(m)
 
@@ -129,7 +132,11 @@ func (l *Leader) Machines(r api.MachinesRequest) ([]api.Machine, error) {
 // describeMachine returns a machine's status for users, including the job that it works on. l.mu is held.
 func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineState) api.Machine {
 	hb := m.heartbeat
-	v := l.view(now, &jobState{}, cmp.Or(state.BySubmission(hb.Submission), &ledger.Job{}))
+	j := state.BySubmission(hb.Submission)
+	if j == nil {
+		j = &ledger.Job{} // The machine is idle, but a view needs a job.
+	}
+	v := l.view(now, &jobState{}, j)
 	health := healthOf(state.Strikes, m)
 
 	out := api.Machine{
@@ -141,7 +148,7 @@ func (l *Leader) describeMachine(now time.Time, state *ledger.State, m *machineS
 		Silent:  now.Sub(m.lastSeen).Seconds(),
 		Error:   wire.Shorten(v.machineError(m), maxErrorSize),
 		Health:  cmp.Or(health.quarantine, health.failures),
-		Job:     v.job.ID,
+		Job:     j.ID,
 		History: slices.Clone(l.term.scheduler.history[hb.ID]),
 		Program: hb.Program,
 		Expires: hb.Expires,
@@ -276,9 +283,12 @@ func (l *Leader) keepLog(state *ledger.State, m *machineState) {
 }
 
 // LostLogs returns the logs that this coordinator has kept of a job's lost machines, the newest first.
-func (l *Leader) LostLogs(id job.ID) (logs []api.LostLog) {
-	l.locked(func() { logs = slices.Clone(l.lostLogs) })
-	slices.Reverse(logs)
-	logs, _ = fit(slices.DeleteFunc(logs, func(log api.LostLog) bool { return log.Job != id }))
-	return logs
+func (l *Leader) LostLogs(id job.ID) []api.LostLog {
+	var all []api.LostLog
+	l.locked(func() { all = slices.Clone(l.lostLogs) })
+
+	ofJob := slices.DeleteFunc(all, func(log api.LostLog) bool { return log.Job != id })
+	slices.Reverse(ofJob)
+	newest, _ := fit(ofJob)
+	return newest
 }

@@ -186,24 +186,25 @@ func (t *nodeTable) removeStale(now time.Time, jobs map[job.ID]*ledger.Job) {
 	}
 	t.forgetIf(func(n *nodeState) bool { return now.Sub(n.lastSeen) > staleNodeTimeout && !isMember(n) })
 
-	count := map[string]int{}
+	nodesOn := map[string]int{}
 	for _, n := range t.sorted {
-		count[n.machine()]++
+		nodesOn[n.machine()]++
 	}
-	if !slices.ContainsFunc(t.sorted, func(n *nodeState) bool { return count[n.machine()] > maxNodesPerMachine }) {
+	isOnCrowdedMachine := func(n *nodeState) bool { return nodesOn[n.machine()] > maxNodesPerMachine }
+	if !slices.ContainsFunc(t.sorted, isOnCrowdedMachine) {
 		return
 	}
 
-	clear(count)
-	excess := map[*nodeState]bool{}
+	newerOn := map[string]int{} // how many non-members of each machine the loop has passed
+	isExcess := map[*nodeState]bool{}
 	for _, n := range slices.SortedFunc(maps.Values(t.byID), newestFirst) {
 		if isMember(n) {
 			continue
 		}
-		count[n.machine()]++
-		excess[n] = count[n.machine()] > maxNodesPerMachine
+		isExcess[n] = newerOn[n.machine()] >= maxNodesPerMachine
+		newerOn[n.machine()]++
 	}
-	t.forgetIf(func(n *nodeState) bool { return excess[n] })
+	t.forgetIf(func(n *nodeState) bool { return isExcess[n] })
 }
 
 func newestFirst(a, b *nodeState) int { return b.lastSeen.Compare(a.lastSeen) }

@@ -15,13 +15,14 @@ const noticeWindow = 2 * time.Minute
 func (m *leaderMemory) noteNotice(now time.Time, step uint64) {
 	isSecond := now.Sub(m.lastNotice) < noticeWindow
 	m.lastNotice = now
-	m.saveNow = 0
 	if !isSecond {
+		m.saveNow = 0
 		return
 	}
 
 	m.saveNow = step
-	if m.emergencyFrom <= m.savedStep || step < m.emergencyFrom {
+	isEmergencyPending := m.emergencyFrom > m.savedStep
+	if !isEmergencyPending || step < m.emergencyFrom {
 		m.emergencyFrom = step
 	}
 }

@@ -92,42 +92,47 @@ func (r *records) addHeartbeat(hb wire.NodeHeartbeat) (fault error) {
 	return nil
 }
 
+// compareDigest returns an error if a digest differs from the first one that was reported for its step. If it is the
+// first one, compareDigest remembers it.
 func (r *records) compareDigest(id job.NodeID, step uint64, digest string) (fault error) {
-	first, ok := r.digests[step]
-	switch {
-	case !ok:
-		r.digests[step] = digestReport{digest: digest, node: id}
-		if len(r.digests) > 2*keptDigests {
-			for _, old := range slices.Sorted(maps.Keys(r.digests))[:keptDigests] {
-				delete(r.digests, old)
-			}
+	if first, isKnown := r.digests[step]; isKnown {
+		if first.digest != digest {
+			return fmt.Errorf("step %d has digest %.16s on %s and %.16s on %s: one of the two machines computes or stores wrong values",
+				step, first.digest, first.node, digest, id)
 		}
-	case first.digest != digest:
-		return fmt.Errorf("step %d has digest %.16s on %s and %.16s on %s: one of the two machines computes or stores wrong values",
-			step, first.digest, first.node, digest, id)
+		return nil
+	}
+
+	r.digests[step] = digestReport{digest: digest, node: id}
+	if len(r.digests) > 2*keptDigests {
+		steps := slices.Sorted(maps.Keys(r.digests))
+		for _, old := range steps[:keptDigests] {
+			delete(r.digests, old)
+		}
 	}
 	return nil
 }
 
-// next returns the records to write now: those that follow the file's last step.
+// next returns the records to write now: those that follow the file's last step. It also keeps r.gapSince up to date.
 func (r *records) next(now time.Time) (out []train.Record) {
-	at := r.written + 1
+	first := r.written + 1
 	gapHasExpired := !r.gapSince.IsZero() && now.Sub(r.gapSince) >= gapTimeout
 	if gapHasExpired && len(r.pending) > 0 {
 		// Skip the lost records.
-		at = slices.Min(slices.Collect(maps.Keys(r.pending)))
+		first = slices.Min(slices.Collect(maps.Keys(r.pending)))
 	}
 
-	for ; ; at++ {
-		rec, ok := r.pending[at]
+	for step := first; ; step++ {
+		rec, ok := r.pending[step]
 		if !ok {
 			break
 		}
 		out = append(out, rec)
 	}
 
+	hasGap := len(out) == 0 && len(r.pending) > 0
 	switch {
-	case len(out) > 0 || len(r.pending) == 0:
+	case !hasGap:
 		r.gapSince = time.Time{}
 	case r.gapSince.IsZero():
 		r.gapSince = now

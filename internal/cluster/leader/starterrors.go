@@ -2,7 +2,6 @@ package leader
 
 import (
 	"errors"
-	"slices"
 	"time"
 )
 
@@ -30,7 +29,11 @@ func failOnStartErrors(v *view) decision {
 
 	count, why := v.failedStarts()
 	hasTrained := v.job.LastCheckpoint != nil && len(v.job.History) > 0
-	if count < maxFailedStarts || (hasTrained && count < maxFailedRestarts) {
+	limit := maxFailedStarts
+	if hasTrained {
+		limit = maxFailedRestarts
+	}
+	if count < limit {
 		return decision{}
 	}
 
@@ -73,9 +76,9 @@ func (v *view) failedStarts() (count int, why error) {
 
 	// A large cluster need not try the job on every machine. If no node of the job was ever ready, and
 	// maxFailedMachines machines have failed repeatedly, only these machines are counted.
-	givenUp := slices.DeleteFunc(slices.Clone(machines), func(m *machineState) bool {
+	givenUp := machines.where(func(m *machineState) bool {
 		failed, err := v.failedStartsOf(m)
-		return failed < maxFailedStarts || m.isOpening() || errors.Is(err, ErrOtherBackend)
+		return failed >= maxFailedStarts && !m.isOpening() && !errors.Is(err, ErrOtherBackend)
 	})
 	wasNeverReady := v.memory.machines.startup == 0
 	if len(givenUp) >= maxFailedMachines && wasNeverReady {
@@ -110,16 +113,15 @@ func (v *view) failedStartsOf(m *machineState) (count int, why error) {
 // machineError returns why a machine cannot initialize its devices, or why its nodes have failed in this job. It
 // returns "" if one of these nodes is ready now.
 func (v *view) machineError(m *machineState) string {
-	works := func(n *nodeState) bool {
-		hb := n.heartbeat
-		isReady := v.alive(n) && hb.Ready && hb.Error == ""
-		return n.machine() == m.name && isReady && v.mayTrain(hb)
+	if m.heartbeat.Error == "" {
+		return ""
+	}
+	if m.isOpening() {
+		return m.heartbeat.Error // A machine without devices can run no job.
 	}
 
-	if m.heartbeat.Error == "" || m.isOpening() {
-		return m.heartbeat.Error
-	}
-	if m.heartbeat.Submission != v.job.Submission || slices.ContainsFunc(v.nodes, works) {
+	isAboutOtherJob := m.heartbeat.Submission != v.job.Submission
+	if isAboutOtherJob || v.readyNodeOn(m) != nil {
 		return ""
 	}
 	return m.heartbeat.Error

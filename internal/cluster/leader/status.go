@@ -42,16 +42,17 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 		},
 	}
 
-	s.Errors = l.machineWarnings(now)
 	if j == nil {
-		s.Errors = fitErrors(s.Errors)
+		s.Errors = fitErrors(l.machineWarnings(now))
 		return s
 	}
 
+	problems := l.machineWarnings(now)
 	state := t.stateOf(j)
 	for _, e := range state.errors {
-		s.Errors = append(s.Errors, e.text)
+		problems = append(problems, e.text)
 	}
+	slices.Sort(problems)
 
 	s.Job = j.ID
 	s.Owner = j.Owner
@@ -68,14 +69,15 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	s.Mixed = j.Mixed
 	s.Advice = roster.Advice(l.specs.get(j).Lanes, j.Roster.Members)
 
-	v := l.view(now, state, j)
 	s.Record = state.records.last
 	s.Evaluated = state.records.evaluated
 	s.RecordedStep = state.records.written
 	s.Ending = j.Stop != nil || state.waiting == waitingForMetrics
 	s.MetricsError = state.errors[topicMetrics].text
 
+	v := l.view(now, state, j)
 	if !state.memory.storeOpened || j.End != nil {
+		// This leader does not follow the job's HEAD, so only the ledger knows the saved step.
 		v.memory.savedStep = j.SavedStep()
 	}
 	s.SavedStep = v.memory.savedStep
@@ -85,8 +87,7 @@ func (l *Leader) newStatus(now time.Time, j *ledger.Job) api.Status {
 	s.Slowest = slowest(nodes)
 	s.Nodes, s.MoreNodes = fit(nodes)
 
-	slices.Sort(s.Errors)
-	s.Errors = fitErrors(append(s.Errors, v.errors()...))
+	s.Errors = fitErrors(append(problems, v.errors()...))
 	return s
 }
 
@@ -175,11 +176,15 @@ func (v *view) errors() (all []string) {
 				"the store does not respond, or is too slow for save_steps")
 	}
 
+	// The nodes are visited from the oldest to the newest, so that a machine's newer errors replace its older ones.
 	byMachine := map[string]string{}
-	for _, n := range slices.Backward(slices.SortedFunc(slices.Values(v.nodes), newestFirst)) {
-		if hb := n.heartbeat; hb.Error != "" {
+	nodes := slices.SortedFunc(slices.Values(v.nodes), newestFirst)
+	for _, n := range slices.Backward(nodes) {
+		hb := &n.heartbeat
+		switch {
+		case hb.Error != "":
 			byMachine[n.machine()] = n.errorOf(string(hb.ID)).Error()
-		} else if hb.StoreError != "" && v.alive(n) && v.job.End == nil {
+		case hb.StoreError != "" && v.alive(n) && v.job.End == nil:
 			byMachine[n.machine()] = hb.Name + ": " + hb.StoreError
 		}
 	}

@@ -44,7 +44,8 @@ func stopWhenAllLeave(v *view) decision {
 // allLeave reports whether the job is about to lose its state: a node that holds the state was asked to leave, and no
 // healthy member stays. Nodes that leave on their own (GaveUp), such as after network failures, are ignored, because
 // the job should replace them instead of stopping.
-func (v *view) allLeave() (asked bool) {
+func (v *view) allLeave() bool {
+	holderLeaves := false
 	for _, n := range v.nodes {
 		hb := n.heartbeat
 		isWorking := v.alive(n) && !hb.GaveUp && hb.Error == ""
@@ -53,14 +54,16 @@ func (v *view) allLeave() (asked bool) {
 		}
 
 		isMember := v.job.Roster.Has(hb.ID) && !v.isPlanned(n)
-		switch {
-		case hb.Leaving:
-			asked = asked || isMember || hb.Step > v.memory.savedStep
-		case isMember:
+		if isMember && !hb.Leaving {
 			return false
 		}
+
+		holdsState := isMember || hb.Step > v.memory.savedStep
+		if holdsState && hb.Leaving {
+			holderLeaves = true
+		}
 	}
-	return asked
+	return holderLeaves
 }
 
 // mustStop reports whether a node has to stop training and save. In a cancelled job, all nodes that have trained must.
@@ -105,8 +108,10 @@ func (v *view) afterLastTests(d decision) decision {
 	}
 
 	endsCleanly := d.entry.Suspend != nil || (d.entry.End != nil && d.entry.End.Error == "")
-	waited := min(v.memory.stopping.duration(v.now), v.now.Sub(v.memory.headChanged))
-	if !endsCleanly || waited >= lastTestTimeout {
+	sinceStop := v.memory.stopping.duration(v.now)
+	sinceSave := v.now.Sub(v.memory.headChanged)
+	hasTimedOut := sinceStop >= lastTestTimeout && sinceSave >= lastTestTimeout
+	if !endsCleanly || hasTimedOut {
 		return d
 	}
 
@@ -141,7 +146,8 @@ func (v *view) unsaved() string {
 		isMember := v.job.Roster.Has(hb.ID)
 		canSave := n.alive(v.now, returnTimeout) && !hb.GaveUp && hb.Error == ""
 		unheard := isMember && !hb.Ready // This leader has had no heartbeat from the member yet.
-		if !canSave || (!unheard && !v.mustStop(hb)) {
+		isAwaited := canSave && (unheard || v.mustStop(hb))
+		if !isAwaited {
 			continue
 		}
 

@@ -27,12 +27,20 @@ func (w storeWorker) run(ctx context.Context) {
 	tick := time.NewTicker(storeRetryInterval)
 	defer tick.Stop()
 
-	for more := ctx.Err() == nil; more; more = w.awaitWork(w.storeCh, tick.C) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	for {
 		err := w.sync(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		w.noteError(err)
+
+		if !w.awaitWork(w.storeCh, tick.C) {
+			return
+		}
 	}
 }
 
@@ -165,7 +173,8 @@ func (w storeWorker) handleCommitError(ctx context.Context, j *ledger.Job, head 
 	}
 
 	if missing, ok := errors.AsType[*checkpoint.MissingError](err); ok {
-		if !w.requestAgain(j, missing.Chunks) {
+		canBeRepaired := w.requestAgain(j, missing.Chunks)
+		if !canBeRepaired {
 			w.log.Error("checkpoint abandoned: no node has its missing chunks any more", job.LogStep, j.LastCheckpoint.Step, "error", err)
 			return w.followHead(ctx, j, "")
 		}

@@ -95,19 +95,20 @@ type machineHealth struct {
 }
 
 func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHealth) {
-	var why string
+	var lastQuarantine, lastFailure string
 	failures := 0
 	for _, s := range strikes[m.name] {
 		if s.Quarantines() {
 			h.devices = append(h.devices, devicesOf(s)...)
-			why = s.Error
-			continue
+			lastQuarantine = s.Error
+		} else {
+			failures++
+			lastFailure = s.Error
 		}
+	}
 
-		failures++
-		if failures >= maxFailures {
-			h.failures = fmt.Sprintf("it has failed %d times within a day, so jobs prefer other machines: %s", failures, s.Error)
-		}
+	if failures >= maxFailures {
+		h.failures = fmt.Sprintf("it has failed %d times within a day, so jobs prefer other machines: %s", failures, lastFailure)
 	}
 	if len(h.devices) == 0 {
 		return h
@@ -122,7 +123,8 @@ func healthOf(strikes map[string][]ledger.Strike, m *machineState) (h machineHea
 	if !h.isQuarantined {
 		subject = fmt.Sprintf("the devices %.100s of %s are", fmt.Sprint(h.devices), m.name)
 	}
-	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon cluster nodes clear %s: %s", subject, m.name, why)
+	h.quarantine = fmt.Sprintf("%s quarantined until an administrator runs carillon cluster nodes clear %s: %s",
+		subject, m.name, lastQuarantine)
 	return h
 }
 
@@ -141,7 +143,8 @@ func (v *view) leftOut(name string) (devices []int, why string) {
 			if isHang {
 				hangs[d]++
 			}
-			if (s.Quarantines() || hangs[d] >= maxFailures) && !slices.Contains(devices, d) {
+			isBanned := s.Quarantines() || hangs[d] >= maxFailures
+			if isBanned && !slices.Contains(devices, d) {
 				devices = append(devices, d)
 				why = s.Error
 			}
