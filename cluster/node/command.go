@@ -103,15 +103,16 @@ func Command(ctx context.Context, args []string, stdin io.Reader, stderr io.Writ
 	stopNotifying := context.AfterFunc(ctx, func() { leave <- "signal" })
 	defer stopNotifying()
 
-	ctx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
+	// A leaving node keeps working, so it runs with a context that ends only when stdin closes.
+	runCtx, stop := subprocess.Context(context.WithoutCancel(ctx), stdin)
 	defer stop()
 
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(GCPercent(0)) // This is adjusted once the number of parameters is known.
-		go collectEverySecond(ctx)
+		go collectEverySecond(runCtx)
 	}
 
-	err := Run(ctx, cfg)
+	err := Run(runCtx, cfg)
 	if errors.Is(err, ErrBusy) {
 		os.Exit(0) // The node has left the job. Only exiting ends what is still running, such as a compilation.
 	}

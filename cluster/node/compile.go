@@ -158,11 +158,13 @@ func fingerprintOf(set *devices.Set, spec job.Spec, jobFingerprint string) ([32]
 	batch := devices.TestBatch{Rows: rows, Lengths: lengths, TargetLen: spec.SamplerConfig().TargetLen, Seed: spec.Seed}
 
 	var fingerprint [32]byte
-	err = new(watchdog.Watchdog).Run(0, func(func()) (err error) {
+	runTestBatches := func(func()) (err error) {
 		fingerprint, err = set.Fingerprint(batch, q, jobFingerprint)
 		return err
-	})
-	if err != nil {
+	}
+
+	var dog watchdog.Watchdog
+	if err := dog.Run(0, runTestBatches); err != nil {
 		return [32]byte{}, err
 	}
 	return fingerprint, nil
@@ -198,13 +200,15 @@ func (c compiler) load(be *backend.Backend, settings model.Settings, leftOut []i
 	first := models[0]
 	go func() { _, _ = first.Hash() }()
 
-	var session *model.Session
 	var all []*model.Session
+	var previous *model.Session // nil for the first device
 	for _, m := range models {
-		if session, err = m.NewSessionBeside(session, settings); err != nil {
+		session, err := m.NewSessionBeside(previous, settings)
+		if err != nil {
 			return nil, nil, err
 		}
 		all = append(all, session)
+		previous = session
 	}
 
 	if err := first.ShareError(); err != nil {

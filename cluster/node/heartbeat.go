@@ -305,7 +305,8 @@ func (n *node) noteReply(reply wire.NodeReply) (*train.Trainer, *saver) {
 	for len(r.records) > 0 && r.records[0].Step <= reply.Recorded {
 		r.records = r.records[1:]
 	}
-	if len(r.records) > maxRecords && len(r.records) < backlog {
+	hasShrunk := len(r.records) < backlog
+	if hasShrunk && len(r.records) > maxRecords {
 		// The leader is accepting records, so send more of the backlog at once.
 		n.Changed()
 	}

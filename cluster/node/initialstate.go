@@ -50,16 +50,16 @@ func (l stateLoader) first(ctx context.Context) (train.State, error) {
 // restore loads the newest checkpoint, or the state before the first step if nothing is saved. It reuses the vectors
 // of the given state. The trainer calls it, as train.Config.Restore, when no member has a later state.
 func (l stateLoader) restore(ctx context.Context, into train.State, received func()) (train.State, error) {
-	s, err := l.newest(ctx, into, received)
+	saved, err := l.newest(ctx, into, received)
 	if !errors.Is(err, objstore.ErrNotExist) {
-		return s, err
+		return saved, err
 	}
 
-	s, err = l.initial(ctx, into)
+	initial, err := l.initial(ctx, into)
 	if err != nil && ctx.Err() == nil {
 		l.node.fail(err)
 	}
-	return s, err
+	return initial, err
 }
 
 // newest loads the newest checkpoint, and tells the leader if it is damaged. It calls received whenever bytes arrive.

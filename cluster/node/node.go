@@ -287,18 +287,18 @@ func (n *node) train(ctx context.Context, spec job.Spec, info wire.JobInfo, m *M
 // gets the state from the other nodes. If they do not have it, the leader goes back to an older checkpoint, and
 // this node restarts.
 func (n *node) noteDamage(ctx context.Context, store objstore.Store, err error) error {
-	step := uint64(0)
+	damagedStep := uint64(0) // Any other result withdraws an earlier report.
 	if errors.Is(err, checkpoint.ErrDamaged) {
 		n.log.Error("cannot read the newest checkpoint", "error", err)
-		head, _, herr := checkpoint.ReadHead(ctx, store, n.cfg.Job)
-		if herr != nil {
-			return errors.Join(err, herr)
+		head, _, headErr := checkpoint.ReadHead(ctx, store, n.cfg.Job)
+		if headErr != nil {
+			return errors.Join(err, headErr)
 		}
-		step = head.Step
+		damagedStep = head.Step
 	}
 
 	n.report.mu.Lock()
-	n.report.damagedStep = step
+	n.report.damagedStep = damagedStep
 	n.report.mu.Unlock()
 	return err
 }

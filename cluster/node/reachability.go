@@ -37,10 +37,13 @@ func (c *reachability) update(r roster.Roster, self job.NodeID) (unreachable boo
 	c.newest = r.Number
 	c.member = r.Has(self)
 
-	if wasMember && !c.member && time.Since(c.lastUnanswered) > unansweredTimeout {
+	wasRemoved := wasMember && !c.member
+	if wasRemoved && time.Since(c.lastUnanswered) > unansweredTimeout {
 		c.removals++
 	}
-	if !wasMember && c.member {
+
+	hasJoined := !wasMember && c.member
+	if hasJoined {
 		c.lastUnanswered = time.Time{}
 	}
 

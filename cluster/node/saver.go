@@ -132,10 +132,10 @@ func (s *saver) ensureCopy(st *train.State, isRequired bool) *stateCopy {
 
 	oldest := s.copies[0]
 	newest := s.copies[len(s.copies)-1]
-	switch {
-	case newest.header.Step == st.Step && newest.started != nil:
+	if newest.hasStep(st.Step) {
 		return newest
-	case oldest.uploads > 0 && !isRequired:
+	}
+	if oldest.uploads > 0 && !isRequired {
 		s.skipped = st.Step
 		s.log.Warn("checkpoint skipped: an earlier one is still being stored", "step", st.Step)
 		return nil
@@ -191,8 +191,8 @@ func (s *saver) giveUp(c *stateCopy) {
 const storePatience = 5 * time.Second
 
 // Release implements train.Saver. It waits until no upload reads the live state any more, so that the trainer may
-// update it. While it waits, it calls stored regularly as a sign of life. It returns at once if the saver copies states.
-func (s *saver) Release(stored func()) {
+// update it. While it waits, it calls signOfLife regularly. It returns at once if the saver copies states.
+func (s *saver) Release(signOfLife func()) {
 	if s.copying {
 		return
 	}
@@ -201,7 +201,7 @@ func (s *saver) Release(stored func()) {
 	defer s.mu.Unlock()
 
 	c := s.copies[len(s.copies)-1]
-	s.keepOnOffer(c, stored)
+	s.keepOnOffer(c, signOfLife)
 
 	c.reused = true
 	for c.uploads > 0 {
@@ -212,7 +212,7 @@ func (s *saver) Release(stored func()) {
 		}
 
 		s.awaitChange(time.After(time.Second))
-		stored()
+		signOfLife()
 	}
 }
 
@@ -224,7 +224,7 @@ const offerTime = 5 * time.Second
 // machines are about to shut down. Those machines may not finish their uploads, and the leader then asks this node
 // to upload their chunks. It can do so only as long as the next optimizer update has not overwritten the state
 // (cluster/PROTOCOL.md#a-second-notice-saves). s.mu is held, and released while waiting.
-func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
+func (s *saver) keepOnOffer(c *stateCopy, signOfLife func()) {
 	lastBusy := time.Now()
 	for time.Since(lastBusy) < offerTime {
 		isUrgent := s.urgent > 0 && s.urgent == c.header.Step
@@ -234,7 +234,7 @@ func (s *saver) keepOnOffer(c *stateCopy, stored func()) {
 
 		wasBusy := c.uploads > 0
 		s.awaitChange(time.After(time.Second))
-		stored()
+		signOfLife()
 		if wasBusy || c.uploads > 0 {
 			lastBusy = time.Now()
 		}

@@ -30,6 +30,9 @@ type stateCopy struct {
 	retryAt      time.Time // earliest time for a new upload after a failed one
 }
 
+// hasStep reports whether the copy holds a state, and that is the state of the given step.
+func (c *stateCopy) hasStep(step uint64) bool { return c.header.Step == step && c.started != nil }
+
 // chunkBuffers holds buffers for serializing one chunk at a time, for states that are too large to copy as a whole.
 var chunkBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, checkpoint.ChunkSize)) }}
 

@@ -21,7 +21,7 @@ const putRetryDelay = time.Second
 // not stored them, or the store has lost them.
 func (s *saver) storeChunks(step uint64, chunks []int) {
 	s.mu.Lock()
-	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.header.Step == step && c.started != nil })
+	i := slices.IndexFunc(s.copies, func(c *stateCopy) bool { return c.hasStep(step) })
 	if i < 0 || len(chunks) == 0 {
 		s.mu.Unlock()
 		return
@@ -39,8 +39,8 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	chunks = c.claimChunks(chunks)
-	if len(chunks) == 0 {
+	claimed := c.claimChunks(chunks)
+	if len(claimed) == 0 {
 		return
 	}
 
@@ -51,13 +51,15 @@ func (s *saver) upload(c *stateCopy, chunks []int) {
 	s.uploads.Go(func() {
 		defer cancel()
 
-		ctx := objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) })
-		g, ctx := errgroup.WithContext(ctx)
+		reportingCtx := objstore.OnRetry(ctx, func(err error) { s.noteFailure(c, err) })
+		g, groupCtx := errgroup.WithContext(reportingCtx)
 		g.SetLimit(checkpoint.Concurrency(c.header.Size))
-		for _, i := range chunks {
-			g.Go(func() error { return s.storeChunk(ctx, c, i) })
+		for _, i := range claimed {
+			g.Go(func() error { return s.storeChunk(groupCtx, c, i) })
 		}
-		s.endUpload(c, g.Wait())
+
+		err := g.Wait()
+		s.endUpload(c, err)
 	})
 }
 

@@ -408,6 +408,6 @@ var mutants = []mutant{
 		"now.lastEval.Step != step && ", "false && ",
 		[]string{"train TestUrgentCheckpointWaitsForItsEvaluation"}},
 	{"a-second-notice-saves", "the update waits only for the node's own share", "cluster/node/saver.go",
-		"s.keepOnOffer(c, stored)", "",
+		"s.keepOnOffer(c, signOfLife)", "",
 		[]string{"test/sim TestStaggeredNoticesSave"}},
 }
