@@ -27,16 +27,17 @@ type UsedToken struct {
 	Requests []string `json:"requests"`
 }
 
-// applyCluster applies e if it is about the cluster, and reports whether it is.
-func (s *State) applyCluster(e Entry) (isAboutCluster bool, err error) {
+// applyEntry applies an entry about the cluster, and passes any other to applyToJob. A used join token and a repeated
+// revocation are left out of the audit log.
+func (s *State) applyEntry(e Entry) error {
 	switch {
 	case e.Redeem != nil:
-		return true, s.redeem(*e.Redeem)
+		return s.redeem(*e.Redeem)
 	case e.Note != nil:
 		s.expireStrikes()
 	case e.Revoke != nil:
 		if slices.Contains(s.Revoked, e.Revoke.Name) {
-			return true, nil
+			return nil
 		}
 		s.revoke(*e.Revoke)
 	case e.Inventory != nil:
@@ -48,11 +49,11 @@ func (s *State) applyCluster(e Entry) (isAboutCluster bool, err error) {
 	case e.Limits != nil:
 		s.changeLimits(*e.Limits)
 	default:
-		return false, nil
+		return s.applyToJob(e)
 	}
 
 	s.audit(e)
-	return true, nil
+	return nil
 }
 
 // redeem counts a use of a token.

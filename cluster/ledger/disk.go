@@ -62,14 +62,15 @@ func readLog(log raft.LogStore, afterIndex uint64, visit func(Entry)) error {
 // DiskError returns an error if the last write to this voter's log has failed, or if a write has been in progress
 // for longer than timeout.
 func (l *Ledger) DiskError(timeout time.Duration) error {
-	l.disk.mu.Lock()
-	defer l.disk.mu.Unlock()
+	d := l.disk
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	if d := l.disk; !d.began.IsZero() && time.Since(d.began) > timeout {
+	if !d.began.IsZero() && time.Since(d.began) > timeout {
 		return fmt.Errorf("its disk has not answered for %v", time.Since(d.began).Round(time.Second))
 	}
-	if l.disk.err != nil {
-		return fmt.Errorf("it cannot write to its disk: %w", l.disk.err)
+	if d.err != nil {
+		return fmt.Errorf("it cannot write to its disk: %w", d.err)
 	}
 	return nil
 }

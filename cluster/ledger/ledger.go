@@ -140,14 +140,17 @@ func (c Config) check() (addr string, err error) {
 		}
 	}
 
-	switch {
-	case len(c.Peers) > 0 && len(c.Peers)%2 == 0:
-		return "", fmt.Errorf("%d coordinators: expected 1, or 3 (of which one may fail), or 5", len(c.Peers))
-	case len(c.Peers) > 0 && !slices.ContainsFunc(c.Peers, func(p Peer) bool { return p.ID == c.ID }):
-		return "", fmt.Errorf("coordinator %q is not among its peers %v", c.ID, c.Peers)
+	if len(c.Peers) > 0 {
+		if len(c.Peers)%2 == 0 {
+			return "", fmt.Errorf("%d coordinators: expected 1, or 3 (of which one may fail), or 5", len(c.Peers))
+		}
+		if !slices.ContainsFunc(c.Peers, func(p Peer) bool { return p.ID == c.ID }) {
+			return "", fmt.Errorf("coordinator %q is not among its peers %v", c.ID, c.Peers)
+		}
 	}
 
-	for _, a := range append([]string{addr, cmp.Or(c.Listen, addr)}, addrs(c.Peers)...) {
+	ownAddrs := []string{addr, cmp.Or(c.Listen, addr)}
+	for _, a := range slices.Concat(ownAddrs, addrs(c.Peers)) {
 		host, _, err := net.SplitHostPort(a)
 		if err != nil {
 			return "", fmt.Errorf("raft address of coordinator %s: %w", c.ID, err)
@@ -198,14 +201,16 @@ func (l *Ledger) open(cfg Config, addr string) (err error) {
 		return err
 	}
 
-	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.8.0 can block forever when the leader steps
-	// down. That costs little, because the entries are small and few.
-	tc := &raft.NetworkTransportConfig{MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: dialTimeout, Logger: nullLogger()}
-	if l.stream, err = listen(cmp.Or(cfg.Listen, addr), addr, cfg.Identity); err != nil {
-		return fmt.Errorf("listen on %s: %w", cmp.Or(cfg.Listen, addr), err)
+	listenAddr := cmp.Or(cfg.Listen, addr)
+	l.stream, err = listen(listenAddr, addr, cfg.Identity)
+	if err != nil {
+		return fmt.Errorf("listen on %s: %w", listenAddr, err)
 	}
 	l.stream.preamble = sha256.Sum256(fmt.Appendf(nil, "%d %s", Version, cfg.Protocol))
-	tc.Stream = l.stream
+
+	// MaxRPCsInFlight: 1 turns off pipelined replication, in which raft 1.8.0 can block forever when the leader steps
+	// down. That costs little, because the entries are small and few.
+	tc := &raft.NetworkTransportConfig{Stream: l.stream, MaxPool: maxPool, MaxRPCsInFlight: 1, Timeout: dialTimeout, Logger: nullLogger()}
 	l.transport = &transport{NetworkTransport: raft.NewNetworkTransportWithConfig(tc)}
 
 	rc := cfg.raft(logWriter{log: cfg.Log}, l.notify)

@@ -75,14 +75,15 @@ func (s *State) addStrike(e Entry) {
 
 	strikes = append(strikes, strike)
 	if len(strikes) > maxStrikes {
-		oldest := slices.IndexFunc(strikes, func(old Strike) bool { return !old.Quarantines() })
-		if oldest < 0 {
+		// Evict the oldest strike that is not a quarantine.
+		evicted := slices.IndexFunc(strikes, func(old Strike) bool { return !old.Quarantines() })
+		if evicted < 0 {
 			// All strikes are quarantines, and evicting the oldest would release a faulty device. To prevent that,
 			// widen the newest quarantine to all devices of the machine.
-			oldest = 0
+			evicted = 0
 			strikes[maxStrikes].Devices = nil
 		}
-		strikes = slices.Delete(strikes, oldest, oldest+1)
+		strikes = slices.Delete(strikes, evicted, evicted+1)
 	}
 
 	s.Strikes = copyOf(s.Strikes)

@@ -97,6 +97,7 @@ func (s *State) forgetOldest(justEnded job.ID) {
 	}
 
 	if len(others) >= MaxEndedJobs {
+		// MaxFunc returns the first of the jobs whose owner has the most, which is the oldest.
 		oldest := slices.MaxFunc(others, func(a, b *Job) int { return cmp.Compare(counts[a.Owner], counts[b.Owner]) })
 		s.forget(oldest.ID)
 	}

@@ -125,14 +125,8 @@ func (s *State) Apply(e Entry) error {
 		next.Revision++
 	}
 
-	isAboutCluster, err := next.applyCluster(e)
-	if err != nil {
+	if err := next.applyEntry(e); err != nil {
 		return err
-	}
-	if !isAboutCluster {
-		if err := next.applyToJob(e); err != nil {
-			return err
-		}
 	}
 
 	*s = next
@@ -172,20 +166,16 @@ func (s *State) applyToJob(e Entry) error {
 
 // jobAfter returns a copy of the job old with e applied. old is nil if the job does not exist yet.
 func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
-	next := Job{ID: e.Job, Submitted: e.Time}
-	isByLeader := e.Submission != ""
+	if err := checkCurrent(e, old); err != nil {
+		return nil, err
+	}
 
-	switch {
-	case e.Job == "" || (old == nil && e.Submit == nil):
-		return nil, fmt.Errorf("it was never submitted: %w", ErrVoid)
-	case old == nil:
+	var next Job
+	if old == nil {
+		next = Job{ID: e.Job, Submitted: e.Time}
 		next.beginSubmission(e)
 		next.FirstSubmission = next.Submission
-	case isByLeader && e.Submission != old.Submission:
-		return nil, fmt.Errorf("it was submitted again since: %w", ErrVoid)
-	case isByLeader && (e.Eval != nil || e.End != nil) && e.Generation != old.Generation:
-		return nil, fmt.Errorf("it has gone back to an older checkpoint since: %w", ErrVoid)
-	default:
+	} else {
 		next = *old
 	}
 
@@ -203,13 +193,32 @@ func (s *State) jobAfter(e Entry, old *Job) (*Job, error) {
 		}
 	}
 
+	entersQueue := e.Submit != nil && (old == nil || old.End != nil)
 	switch {
-	case e.Submit != nil && (old == nil || old.End != nil):
+	case entersQueue:
 		return &next, s.checkAdmission(e, &next)
 	case e.Update != nil && !e.Admin:
 		return &next, s.checkUpdate(*e.Update, old)
 	}
 	return &next, nil
+}
+
+// checkCurrent returns an error if e is about a job that does not exist, or if the leader has proposed e for an earlier
+// submission or generation of the job old. old is nil if the job does not exist yet.
+func checkCurrent(e Entry, old *Job) error {
+	isByLeader := e.Submission != ""
+
+	switch {
+	case e.Job == "" || (old == nil && e.Submit == nil):
+		return fmt.Errorf("it was never submitted: %w", ErrVoid)
+	case old == nil || !isByLeader:
+		return nil
+	case e.Submission != old.Submission:
+		return fmt.Errorf("it was submitted again since: %w", ErrVoid)
+	case (e.Eval != nil || e.End != nil) && e.Generation != old.Generation:
+		return fmt.Errorf("it has gone back to an older checkpoint since: %w", ErrVoid)
+	}
+	return nil
 }
 
 // endsAtOnce reports whether stop can end the job immediately. That is so if the job is cancelled before it has

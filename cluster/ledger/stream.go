@@ -59,9 +59,11 @@ func (s *stream) Accept() (net.Conn, error) {
 		if s.identity != nil {
 			c = tls.Server(c, s.identity.ServerTLS(false, pki.Coordinator))
 		}
-		if conn, err := s.track(&handshakeConn{Conn: c, stream: s}); err == nil {
-			return conn, nil
+		conn, err := s.track(&handshakeConn{Conn: c, stream: s})
+		if err != nil {
+			continue // The stream is silent, and track has closed the connection.
 		}
+		return conn, nil
 	}
 }
 

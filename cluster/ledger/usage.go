@@ -96,6 +96,8 @@ func (s *State) audit(e Entry) {
 	for _, a := range s.Audit {
 		counts[a.User]++
 	}
+
+	// MaxFunc returns the first of the actions whose user has the most, which is the oldest.
 	oldest := slices.MaxFunc(s.Audit, func(a, b Action) int { return cmp.Compare(counts[a.User], counts[b.User]) })
 	i := slices.Index(s.Audit, oldest)
 	s.Audit = slices.Delete(s.Audit, i, i+1)

@@ -105,31 +105,34 @@ func (n *Needs) rounds(c capacity) int {
 	if c.nodes < n.MinNodes {
 		return math.MaxInt
 	}
-	devices := c.devices * min(c.nodes, n.MaxNodes) / c.nodes
+
+	// At most MaxNodes nodes train. Assume that they have the average number of devices.
+	members := min(c.nodes, n.MaxNodes)
+	devices := c.devices * members / c.nodes
 	return (n.Lanes + devices - 1) / devices
 }
 
 // WhyQueued returns a message for the user that explains why the scheduler gives a job no machines.
 func (c Cluster) WhyQueued(j Job) string {
 	var kinds []string
-	var lacking string
-	var nodes, failing, outranking int
+	var lackingMemory string
+	var fittingNodes, failingNodes, higherPriorityNodes int
 	for _, m := range c.Machines {
 		kinds = append(kinds, m.Kind)
 		if !j.fitsKind(m.Hardware) {
 			continue
 		}
 		if why := j.lackingMemory(m.Hardware); why != "" {
-			lacking = why
+			lackingMemory = why
 			continue
 		}
 
-		nodes += m.Nodes
+		fittingNodes += m.Nodes
 		if j.Problems[m.ID] == Failing {
-			failing += m.Nodes
+			failingNodes += m.Nodes
 		}
 		if slices.ContainsFunc(c.Jobs, func(other Job) bool { return other.ID == m.Job && other.Priority > j.Priority }) {
-			outranking += m.Nodes
+			higherPriorityNodes += m.Nodes
 		}
 	}
 
@@ -137,16 +140,16 @@ func (c Cluster) WhyQueued(j Job) string {
 	switch {
 	case len(kinds) == 0:
 		return "the cluster has no machine that is ready"
-	case nodes < j.MinNodes && lacking != "":
-		return fmt.Sprintf("too few machines have %s, which the job needs with min_nodes: %d", lacking, j.MinNodes)
-	case nodes == 0:
+	case fittingNodes < j.MinNodes && lackingMemory != "":
+		return fmt.Sprintf("too few machines have %s, which the job needs with min_nodes: %d", lackingMemory, j.MinNodes)
+	case fittingNodes == 0:
 		return fmt.Sprintf("no machine has device_kind %q; the cluster has: %s",
 			cmp.Or(j.Pool, j.DeviceKind), strings.Join(slices.Compact(kinds), ", "))
-	case nodes < j.MinNodes:
-		return fmt.Sprintf("min_nodes is %d, and the cluster has %d that fit", j.MinNodes, nodes)
-	case nodes-failing < j.MinNodes:
+	case fittingNodes < j.MinNodes:
+		return fmt.Sprintf("min_nodes is %d, and the cluster has %d that fit", j.MinNodes, fittingNodes)
+	case fittingNodes-failingNodes < j.MinNodes:
 		return "the machines that fit have failed to run it; it waits for a repair or for another machine"
-	case nodes-outranking < j.MinNodes:
+	case fittingNodes-higherPriorityNodes < j.MinNodes:
 		return "jobs of a higher priority have the machines"
 	}
 	return "older jobs have the machines, or other owners whose turn has not ended; a higher priority takes them at once"

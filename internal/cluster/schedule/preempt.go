@@ -167,11 +167,14 @@ func (r request) isFair(m *slot) bool {
 	switch {
 	case j.Owner == holder.Owner && r.starts:
 		// A job may slow its owner's other jobs in order to start, but may suspend only younger ones.
-		return !suspends || j.age < holder.age
+		return !suspends || j.position < holder.position
 	case j.Owner == holder.Owner:
 		// The move must not leave the job with more devices than the holder.
 		return j.working.devices+m.Devices <= holder.working.devices-lost
-	case r.starts && r.isOverdue(), r.ownerWaits && !suspends:
+	case r.starts && r.isOverdue():
+		return true
+	case r.ownerWaits && !suspends:
+		// An owner who has no running job may slow the jobs of others.
 		return true
 	case r.load(j.Owner)+float64(m.Devices) > r.load(holder.Owner)-float64(lost):
 		// The move would leave the job's owner with a higher load than the holder's owner.
@@ -185,6 +188,7 @@ func (r request) isFair(m *slot) bool {
 // isOverdue reports whether the job has waited for MaxWait, and no older job of its owner runs.
 func (r request) isOverdue() bool {
 	j := r.job
-	runsFirst := func(older *allocation) bool { return older.Owner == j.Owner && older.hasStarted() }
-	return j.Waited >= MaxWait && !slices.ContainsFunc(r.jobs[:j.age], runsFirst)
+	olderJobs := r.jobs[:j.position]
+	runsForSameOwner := func(other *allocation) bool { return other.Owner == j.Owner && other.hasStarted() }
+	return j.Waited >= MaxWait && !slices.ContainsFunc(olderJobs, runsForSameOwner)
 }

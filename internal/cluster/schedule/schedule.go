@@ -119,9 +119,9 @@ type plan struct {
 // allocation is a job with the capacity that a plan gives it.
 type allocation struct {
 	*Job
-	age     int      // position in the queue; 0 is the oldest job
-	healthy capacity // the job's machines that have no problem
-	working capacity // the healthy and the degraded machines
+	position int      // place in the queue; 0 is the oldest job
+	healthy  capacity // the job's machines that have no problem
+	working  capacity // the healthy and the degraded machines
 }
 
 func (j *allocation) hasStarted() bool { return j.working.nodes >= j.MinNodes }
@@ -136,7 +136,7 @@ func newPlan(c Cluster) *plan {
 	p := &plan{Cluster: c, devices: map[string]int{}}
 	byID := map[job.ID]*allocation{}
 	for i := range c.Jobs {
-		j := &allocation{Job: &c.Jobs[i], age: i}
+		j := &allocation{Job: &c.Jobs[i], position: i}
 		p.jobs = append(p.jobs, j)
 		byID[j.ID] = j
 	}
@@ -197,7 +197,7 @@ func (p *plan) compareTurns(a, b *allocation) int {
 		cmp.Compare(b.Priority, a.Priority),
 		cmp.Compare(p.load(a.Owner), p.load(b.Owner)),
 		cmp.Compare(size(a), size(b)),
-		cmp.Compare(a.age, b.age),
+		cmp.Compare(a.position, b.position),
 	)
 }
 
@@ -206,7 +206,7 @@ func (p *plan) compareTurns(a, b *allocation) int {
 func (p *plan) grow(j *allocation) bool {
 	r := request{plan: p, job: j, starts: !j.hasStarted(), ownerWaits: p.runningJobs(j.Owner) == 0}
 	oldRounds := j.rounds(j.healthy)
-	taken := map[*slot]*allocation{}
+	previousHolders := map[*slot]*allocation{}
 
 	for oldRounds > 1 && j.healthy.nodes < j.MaxNodes {
 		m := r.cheapest()
@@ -217,7 +217,7 @@ func (p *plan) grow(j *allocation) bool {
 		if m.harm() > harmless {
 			r.harmed = append(r.harmed, m.holder)
 		}
-		taken[m] = m.holder
+		previousHolders[m] = m.holder
 		p.move(m, j)
 
 		if j.rounds(j.healthy) < oldRounds {
@@ -225,7 +225,7 @@ func (p *plan) grow(j *allocation) bool {
 		}
 	}
 
-	p.undo(taken)
+	p.undo(previousHolders)
 	return false
 }
 
@@ -238,29 +238,29 @@ func (p *plan) replaceIfUnreliable(m *slot) {
 	}
 
 	oldRounds := j.rounds(j.healthy)
-	moved := map[*slot]*allocation{m: j}
+	previousHolders := map[*slot]*allocation{m: j}
 	p.move(m, nil)
 
 	for j.rounds(j.healthy) > oldRounds && j.healthy.nodes < j.MaxNodes {
 		other := request{plan: p, job: j}.cheapest()
 		if other == nil || other.Unreliable || other.harm() > harmless {
-			p.undo(moved)
+			p.undo(previousHolders)
 			return
 		}
-		moved[other] = other.holder
+		previousHolders[other] = other.holder
 		p.move(other, j)
 	}
 
 	// Undo a replacement that slows the job, because the job would just take the unreliable machine back. The
 	// exception is a job that is limited to one machine, which has no room to take it back.
 	if j.rounds(j.healthy) > oldRounds && j.MaxNodes > m.Nodes {
-		p.undo(moved)
+		p.undo(previousHolders)
 	}
 }
 
 // undo returns machines to their previous jobs.
-func (p *plan) undo(moved map[*slot]*allocation) {
-	for m, holder := range moved {
+func (p *plan) undo(previousHolders map[*slot]*allocation) {
+	for m, holder := range previousHolders {
 		p.move(m, holder)
 	}
 }
@@ -274,7 +274,10 @@ func (p *plan) addSpare(j *allocation) bool {
 		return false
 	}
 
-	isStarting := func(m *slot) bool { return m.holder == j && j.Problems[m.ID] == 0 && (m.Job != j.ID || !m.Trains) }
+	isStarting := func(m *slot) bool {
+		trainsJob := m.Job == j.ID && m.Trains
+		return m.holder == j && j.Problems[m.ID] == 0 && !trainsJob
+	}
 	if j.healthy.nodes == j.MaxNodes && slices.ContainsFunc(p.machines, isStarting) {
 		return false
 	}
@@ -293,18 +296,18 @@ func (p *plan) addSpare(j *allocation) bool {
 // problems with them.
 func (p *plan) retryIdle(j *allocation) {
 	var idle []*slot
-	all := capacity{}
+	var withIdle capacity // the job's own machines and the idle ones
 	for _, m := range p.machines {
 		switch {
 		case m.holder == j:
-			all = all.add(1, m.Hardware)
+			withIdle = withIdle.add(1, m.Hardware)
 		case m.holder == nil && j.Fits(m.Hardware):
 			idle = append(idle, m)
-			all = all.add(1, m.Hardware)
+			withIdle = withIdle.add(1, m.Hardware)
 		}
 	}
 
-	if j.healthy.nodes < j.MaxNodes && j.rounds(all) < j.rounds(j.healthy) {
+	if j.healthy.nodes < j.MaxNodes && j.rounds(withIdle) < j.rounds(j.healthy) {
 		for _, m := range idle {
 			p.move(m, j)
 		}
