@@ -96,8 +96,9 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 	}
 
 	client, hasCertificate := clientName(c.GetTLSConnectionState())
-	p := a.permissionsFor(client, opts.Name)
-	authorized := p != nil && checkSubjectToken("name", opts.Name) == nil && (hasCertificate || a.allowAnonymous)
+	granted := a.permissionsFor(client, opts.Name)
+	hasValidName := checkSubjectToken("name", opts.Name) == nil
+	authorized := granted != nil && hasValidName && (hasCertificate || a.allowAnonymous)
 
 	// The certificate may have been revoked since the TLS handshake.
 	revoked := hasCertificate && a.identity.Revoked(client)
@@ -107,13 +108,13 @@ func (a *authenticator) Check(c server.ClientAuthentication) bool {
 		a.refusals.add("unauthorized connections", c.RemoteAddress())
 		return false
 	case !hasCertificate:
-		return a.admitAnonymous(c, p)
+		return a.admitAnonymous(c, granted)
 	case a.hasTooMany(client):
 		a.refusals.add("connections over a machine's limit", client)
 		return false
 	}
 
-	c.RegisterUser(&server.User{Username: client.String() + a.userSuffix, Permissions: p})
+	c.RegisterUser(&server.User{Username: client.String() + a.userSuffix, Permissions: granted})
 	return true
 }
 
@@ -248,16 +249,17 @@ func tlsOptions(cfg *tls.Config, check func(tls.ConnectionState) error) []nats.O
 		return nil
 	}
 
-	if check != nil {
-		trusted := cfg.VerifyConnection
-		cfg = cfg.Clone()
-		cfg.VerifyConnection = func(s tls.ConnectionState) error {
-			if err := trusted(s); err != nil {
-				return err
-			}
-			return check(s)
-		}
+	if check == nil {
+		return []nats.Option{nats.Secure(cfg), nats.TLSHandshakeFirst()}
 	}
 
-	return []nats.Option{nats.Secure(cfg), nats.TLSHandshakeFirst()}
+	verifyTrust := cfg.VerifyConnection
+	withCheck := cfg.Clone()
+	withCheck.VerifyConnection = func(s tls.ConnectionState) error {
+		if err := verifyTrust(s); err != nil {
+			return err
+		}
+		return check(s)
+	}
+	return []nats.Option{nats.Secure(withCheck), nats.TLSHandshakeFirst()}
 }

@@ -271,9 +271,10 @@ func (c *channel) finish(out [][]byte, from []int) [][]byte {
 
 	in := make([][]byte, len(c.mesh.peers))
 	for _, r := range from {
-		in[r] = c.pending.ranks[r].data
 		if r == c.mesh.rank {
-			in[r] = append([]byte{}, out[r]...)
+			in[r] = append([]byte{}, out[r]...) // This node's message to itself is only copied.
+		} else {
+			in[r] = c.pending.ranks[r].data
 		}
 		c.in[r].last = in[r]
 	}

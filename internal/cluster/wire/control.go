@@ -178,7 +178,7 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 	}
 
 	refusals := 0
-	err = c.sendToLeader(ctx, heartbeatTimeout, subject, data, func(text []byte) error {
+	handleReply := func(text []byte) error {
 		var reply Reply
 		if err := json.Unmarshal(text, &reply); err != nil {
 			return fmt.Errorf("parse the reply: %w", err)
@@ -194,8 +194,9 @@ func sendHeartbeat[Reply heartbeatReply](ctx context.Context, c *Control, subjec
 			return &NotLeaderError{Addr: addr}
 		}
 		return nil
-	})
-	if err != nil {
+	}
+
+	if err := c.sendToLeader(ctx, heartbeatTimeout, subject, data, handleReply); err != nil {
 		return lastReply, fmt.Errorf("heartbeat: %w", err)
 	}
 	return lastReply, nil
@@ -252,9 +253,7 @@ func (c *Control) requestWithRetry(ctx context.Context, subject string, payload 
 			return answer, withCause(ctx, err)
 		}
 
-		select {
-		case <-time.After(redialInterval):
-		case <-ctx.Done():
+		if !sleep(ctx, redialInterval) {
 			return answer, withCause(ctx, err)
 		}
 	}
@@ -318,9 +317,11 @@ func (c *Control) sendToLeader(
 		switch {
 		case errors.As(err, &notLeader):
 			// Follow only one redirect, because two coordinators may name each other.
-			if j := c.index(notLeader.Addr); j >= 0 && j != i && !redirected {
-				untried = slices.DeleteFunc(untried, func(k int) bool { return k == j })
-				untried = slices.Insert(untried, 0, j)
+			leader := c.index(notLeader.Addr)
+			namesOther := leader >= 0 && leader != i
+			if namesOther && !redirected {
+				untried = slices.DeleteFunc(untried, func(k int) bool { return k == leader })
+				untried = slices.Insert(untried, 0, leader)
 				redirected = true
 			}
 		case IsRemote(err):

@@ -182,14 +182,14 @@ func (l *Links) closeSilent(to route, conn *link) {
 // connectPeer returns the frame link of a route. It reuses an open link if the peer still answers on it.
 func (l *Links) connectPeer(ctx context.Context, p route) (*link, error) {
 	l.mu.Lock()
-	conn := l.frameLinks[p]
+	old := l.frameLinks[p]
 	l.mu.Unlock()
 
-	if conn != nil && conn.alive() {
-		if l.probe(ctx, conn) {
-			return conn, nil
+	if old != nil && old.alive() {
+		if l.probe(ctx, old) {
+			return old, nil
 		}
-		l.closeSilent(p, conn)
+		l.closeSilent(p, old)
 	}
 
 	conn, err := dialLink(ctx, l.cfg, p.Peer, frameWriteTimeout)

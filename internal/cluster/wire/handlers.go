@@ -54,23 +54,34 @@ func (h *handlers) subscribe(nc *nats.Conn, subject string, fn func(*nats.Msg)) 
 			fn(m)
 		}
 	})
-	if err == nil {
-		err = nc.FlushTimeout(writeTimeout)
+	if err != nil {
+		h.logSubscribeError(subject, err)
+		return sub
 	}
-	if err != nil && !errors.Is(err, nats.ErrConnectionClosed) {
-		h.log.Error("subscribe to messages for this process", "subject", subject, "error", err)
+
+	if err := nc.FlushTimeout(writeTimeout); err != nil {
+		h.logSubscribeError(subject, err)
 	}
 	return sub
+}
+
+// logSubscribeError logs err, unless it only says that the connection is closed.
+func (h *handlers) logSubscribeError(subject string, err error) {
+	if !errors.Is(err, nats.ErrConnectionClosed) {
+		h.log.Error("subscribe to messages for this process", "subject", subject, "error", err)
+	}
 }
 
 // start registers a running handler. After stop it returns false, and the handler must not run.
 func (h *handlers) start() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.stopped {
-		h.running.Add(1)
+
+	if h.stopped {
+		return false
 	}
-	return !h.stopped
+	h.running.Add(1)
+	return true
 }
 
 // stop waits for the running handlers, and prevents others from starting.

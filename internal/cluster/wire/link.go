@@ -121,17 +121,18 @@ func (l *link) setOnBroken(onBroken func(error)) {
 	}
 }
 
+// handleError marks the link as broken, and passes its first error to onBroken.
 func (l *link) handleError(err error) {
 	l.mu.Lock()
 	if l.err == nil {
 		l.err = fmt.Errorf("connection to %s broke: %w", l.peer.ID, err)
 	}
 	onBroken := l.onBroken
-	err = l.err
+	firstErr := l.err
 	l.mu.Unlock()
 
 	if onBroken != nil {
-		onBroken(err)
+		onBroken(firstErr)
 	}
 }
 

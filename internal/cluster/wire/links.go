@@ -97,9 +97,10 @@ func Open(cfg Config) (*Links, error) {
 		return nil, err
 	}
 
-	handshakePrefix := len(handshakeSubject(cfg.Job, cfg.Self, ""))
+	prefixLen := len(handshakeSubject(cfg.Job, cfg.Self, ""))
 	l.handlers.answer(l.nc, handshakeSubject(cfg.Job, cfg.Self, "*"), senderMachine, func(m *nats.Msg) {
-		auth.respond(m, m.Subject[handshakePrefix:]+".", binary.LittleEndian.AppendUint16(nil, Version))
+		from := m.Subject[prefixLen:]
+		auth.respond(m, from+".", binary.LittleEndian.AppendUint16(nil, Version))
 	})
 
 	for channel := range allreduce.Channels {

@@ -153,7 +153,7 @@ func (c *channel) expectFrom(r int) {
 	msg.missing = true
 	msg.data = c.in[r].last[:0]
 	c.pending.missing++
-	c.in[r].remove(c.isExpected, c.addFrame)
+	c.in[r].remove(c.isExpected, c.addFrame) // This moves the message's frames from the queue to the exchange.
 }
 
 // isExpected reports whether the current exchange waits for f. c.mu is held.

@@ -96,15 +96,15 @@ func (l *Links) addRequestLink(conn *link) (*link, error) {
 	}
 	l.mu.Unlock()
 
-	switch {
-	case keep:
+	if keep {
 		conn.setOnBroken(func(error) { l.removeRequestLink(conn) })
 		return conn, nil
-	case closed:
-		conn.close()
+	}
+
+	conn.close()
+	if closed {
 		return nil, errClosed
 	}
-	conn.close()
 	return old, nil
 }
 

@@ -102,8 +102,8 @@ func (s *sendState) handleAck(total uint64) error {
 // rank in turn, until each message is sent or its flow-control window is full. It reports whether all are sent.
 func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (allSent bool, err error) {
 	for {
-		progress := false
-		allSent = true
+		madeProgress := false
+		isWindowFull := false
 
 		for i := 1; i < len(out); i++ {
 			r := (c.mesh.rank + i) % len(out) // Each rank starts with a different receiver.
@@ -113,18 +113,19 @@ func (c *channel) push(ctx context.Context, hop allreduce.Hop, out [][]byte) (al
 
 			t, ok := c.reserve(r, hop, out[r])
 			if !ok {
-				allSent = false
+				isWindowFull = true
 				continue
 			}
 			if err := c.send(ctx, r, t, pieceAt(out[r], c.cursor[r])); err != nil {
 				return false, err
 			}
 			c.cursor[r]++
-			progress = true
+			madeProgress = true
 		}
 
-		if !progress {
-			return allSent, nil
+		// After a round without progress, each message is either sent or held up by its window.
+		if !madeProgress {
+			return !isWindowFull, nil
 		}
 	}
 }
