@@ -161,7 +161,8 @@ func (a *agent) lock() (unlock func(), err error) {
 		os.Remove(pid)
 		l.Unlock()
 	}
-	return unlock, durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
+	err = durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
+	return unlock, err
 }
 
 // forwardNotices passes the cloud's preemption notices, and the caller's request to leave, to the supervisor.
@@ -301,10 +302,13 @@ func (a *agent) warnNoAnswer(err error) {
 	}
 	a.lastWarned = now
 
-	if _, expired := a.identity.CheckExpiry(now); expired != nil && a.hasExternalCert() {
-		err = expired
+	// The likely cause is an expired certificate, if it is one that the agent cannot renew.
+	cause := err
+	_, expiryErr := a.identity.CheckExpiry(now)
+	if expiryErr != nil && a.hasExternalCert() {
+		cause = expiryErr
 	}
-	a.log.Warn("no coordinator answers; trying again", "error", err)
+	a.log.Warn("no coordinator answers; trying again", "error", cause)
 
 	select {
 	case a.unanswered <- struct{}{}:

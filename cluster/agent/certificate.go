@@ -40,26 +40,22 @@ func (a *agent) loadIdentity(ctx context.Context) (*pki.Identity, error) {
 
 	dir := a.certDir()
 	id, err := pki.Load(pki.FilesIn(dir))
-	if err != nil {
-		switch {
-		case a.cfg.Token != "":
-			return a.requestIdentity(ctx)
-		case errors.Is(err, fs.ErrNotExist):
-			return nil, nil
-		}
-		return nil, err
+	isForThisMachine := err == nil && id.Name().Name == a.cfg.Name && a.certMatchesToken()
+	if !isForThisMachine && a.cfg.Token != "" {
+		return a.requestIdentity(ctx)
 	}
 
-	isForThisMachine := id.Name().Name == a.cfg.Name && a.certMatchesToken()
-	if !isForThisMachine {
-		if a.cfg.Token != "" {
-			return a.requestIdentity(ctx)
-		}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case !isForThisMachine:
 		return nil, fmt.Errorf("%s: the certificate is for %s; get one for this machine with a token (carillon cluster ca token)",
 			dir, id.Name())
 	}
 
-	a.identity = id
+	a.identity = id // rejoin authenticates with it.
 	if time.Now().Before(id.Expires()) {
 		return id, nil
 	}
@@ -201,30 +197,34 @@ func renewalDue(now, renewed time.Time) bool {
 
 // renew renews the certificate over the agent's existing connection. If that fails, it falls back to rejoin.
 func (a *agent) renew(ctx context.Context) error {
-	connected, cancel := context.WithTimeout(ctx, renewRetry)
-	defer cancel()
-	bundle, err := a.renewConnected(connected)
+	renewCtx, cancelRenew := context.WithTimeout(ctx, renewRetry)
+	defer cancelRenew()
+	bundle, err := a.renewConnected(renewCtx)
 	if err == nil {
 		return bundle.SaveRenewed(a.certDir())
 	}
 
-	ctx, cancel = context.WithTimeout(ctx, renewRetry)
-	defer cancel()
-	return a.rejoin(ctx)
+	rejoinCtx, cancelRejoin := context.WithTimeout(ctx, renewRetry)
+	defer cancelRejoin()
+	return a.rejoin(rejoinCtx)
 }
 
 // rejoin renews a certificate with which the machine can no longer connect, such as an expired one. It authenticates
 // with the old certificate's private key. If the coordinators refuse that, it uses the join token.
 func (a *agent) rejoin(ctx context.Context) error {
-	bundle, err := a.joinWithOldCert(ctx)
-	if wire.IsRemote(err) && a.cfg.Token != "" {
-		refusal := err
-		if bundle, err = a.joinWithToken(ctx); err != nil {
-			err = errors.Join(refusal, err)
-		}
+	bundle, certErr := a.joinWithOldCert(ctx)
+	if certErr == nil {
+		return bundle.SaveRenewed(a.certDir())
 	}
-	if err != nil {
-		return err
+
+	wasRefused := wire.IsRemote(certErr)
+	if !wasRefused || a.cfg.Token == "" {
+		return certErr
+	}
+
+	bundle, tokenErr := a.joinWithToken(ctx)
+	if tokenErr != nil {
+		return errors.Join(certErr, tokenErr)
 	}
 	return bundle.SaveRenewed(a.certDir())
 }

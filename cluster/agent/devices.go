@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -32,8 +31,10 @@ func parseDevices(text, root string) ([]Device, error) {
 	case text == "all":
 		// If the machine has an accelerator, ask for it by name. backend.Auto could fall back to the CPU if the
 		// accelerator does not open, and so hide the problem.
-		kind := backend.Accelerator(root)
-		return []Device{{Name: cmp.Or(kind, backend.CPU), Backend: cmp.Or(kind, backend.Auto)}}, nil
+		if accelerator := backend.Accelerator(root); accelerator != "" {
+			return []Device{{Name: accelerator, Backend: accelerator}}, nil
+		}
+		return []Device{{Name: backend.CPU, Backend: backend.Auto}}, nil
 
 	case kind == backend.FakeGPU:
 		return []Device{{Name: text, Backend: text}}, backend.CheckName(text)

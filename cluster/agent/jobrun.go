@@ -100,7 +100,8 @@ const (
 
 // superviseNode runs and restarts a device's node until it is told to leave.
 func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeStart) {
-	for delay := minRestartDelay; start.Leave.Err() == nil; delay = min(2*delay, maxRestartDelay) {
+	delay := minRestartDelay
+	for start.Leave.Err() == nil {
 		began := time.Now()
 		err := s.runNode(ctx, run, start)
 		start.Attempt++
@@ -123,6 +124,7 @@ func (s *Supervisor) superviseNode(ctx context.Context, run *jobRun, start NodeS
 		case <-time.After(delay):
 		case <-start.Leave.Done():
 		}
+		delay = min(2*delay, maxRestartDelay)
 	}
 }
 

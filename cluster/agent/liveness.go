@@ -49,10 +49,12 @@ func (l *liveness) observe(alive []string) {
 	defer l.mu.Unlock()
 
 	for name, n := range l.nodes {
-		n.misses++
 		if slices.Contains(alive, name) {
 			n.misses = 0
+			continue
 		}
+
+		n.misses++
 		if n.misses > int(frozenTimeout/heartbeatInterval) {
 			n.kill(errFrozen)
 		}

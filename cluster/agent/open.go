@@ -43,7 +43,7 @@ func (a *agent) openDevices(ctx context.Context) (schedule.Offer, error) {
 type opening struct {
 	mu       sync.Mutex     // guards the fields below
 	offer    schedule.Offer // zero until the devices are open
-	failures int
+	attempts int            // until the devices are open, all of these have failed
 	err      error
 }
 
@@ -74,7 +74,7 @@ func (o *opening) set(offer schedule.Offer, err error) {
 	defer o.mu.Unlock()
 	o.offer = offer
 	o.err = err
-	o.failures++
+	o.attempts++
 }
 
 // report adds the machine's hardware to a heartbeat. If the devices are not open yet, it adds the last error instead.
@@ -86,7 +86,7 @@ func (o *opening) report(hb *wire.MachineHeartbeat) {
 	hb.Offer.Nodes = len(hb.Devices)
 	if hb.Offer.Kind == "" {
 		hb.State = "opening"
-		hb.FailedStarts = o.failures
+		hb.FailedStarts = o.attempts
 		hb.ErrorCode, hb.Error = errcode.Split(o.err)
 	}
 }

@@ -21,7 +21,7 @@ const (
 
 // keepBackup backs up the ledger while this coordinator leads, until ctx ends.
 func (c *Coordinator) keepBackup(ctx context.Context) {
-	var revision uint64
+	var writtenRevision uint64
 	var writtenAt time.Time
 
 	delay := backupInterval
@@ -35,7 +35,7 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 		delay = backupInterval
 		term := c.ledger.Term()
 		state := c.ledger.State()
-		isCurrent := state.Revision == revision && time.Since(writtenAt) < maxBackupAge
+		isCurrent := state.Revision == writtenRevision && time.Since(writtenAt) < maxBackupAge
 		if term == 0 || state.Revision == 0 || isCurrent {
 			continue
 		}
@@ -52,7 +52,7 @@ func (c *Coordinator) keepBackup(ctx context.Context) {
 		}
 
 		c.backupError.Store(nil)
-		revision = state.Revision
+		writtenRevision = state.Revision
 		writtenAt = time.Now()
 		delay += min(time.Since(began), backupRetryDelay) // Wait longer after a slow backup, to leave the store time for others.
 	}

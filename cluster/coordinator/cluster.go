@@ -46,14 +46,14 @@ func (k *ClusterConfig) FindAdvertise() error {
 	}
 
 	for _, other := range k.Join {
-		host, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
+		otherHost, _, _ := net.SplitHostPort(strings.TrimPrefix(other, "nats://"))
 		localIP, err := wire.OutboundIP(other)
 		if err != nil {
 			continue
 		}
 
 		ip := net.ParseIP(localIP)
-		isOtherMachine := localIP != host && ip != nil && !ip.IsLoopback()
+		isOtherMachine := localIP != otherHost && ip != nil && !ip.IsLoopback()
 		if isOtherMachine {
 			k.Advertise = localIP
 			return nil
@@ -169,24 +169,26 @@ func loadOrCreateID(dir, name string) (string, error) {
 
 	// A power failure can leave a newly written ID file empty. In that case, use the copy of the ID in the ledger.
 	id := cmp.Or(strings.TrimSpace(string(text)), ledger.VoterID(ledgerDir(dir)))
-	switch {
-	case id == "" && ledger.HasState(ledgerDir(dir)):
+	if id != "" {
+		if owner := job.NodeID(id).Name(); owner != name {
+			return "", fmt.Errorf("%s: this directory belongs to coordinator %s, not %s", path, owner, name)
+		}
+		return id, nil
+	}
+
+	if ledger.HasState(ledgerDir(dir)) {
 		// Do not create a new ID: the same Raft log would then belong to two voters, and could be counted twice.
 		return "", fmt.Errorf("%s is missing or empty, but there is a ledger beside it: "+
 			"write this coordinator's id into the file, as carillon cluster coordinators list shows it (%s-...); "+
 			"or move %s away, and this coordinator joins as a new one", path, name, dir)
-	case id != "":
-		if job.NodeID(id).Name() != name {
-			return "", fmt.Errorf("%s: this directory belongs to coordinator %s, not %s", path, job.NodeID(id).Name(), name)
-		}
-		return id, nil
 	}
 
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
-	id = string(job.NewNodeID(name))
-	return id, durable.WriteFile(path, []byte(id+"\n"), 0o600)
+	newID := string(job.NewNodeID(name))
+	err = durable.WriteFile(path, []byte(newID+"\n"), 0o600)
+	return newID, err
 }
 
 // waitForPeers blocks until this coordinator can become part of a Raft cluster. For a new cluster, it waits for all

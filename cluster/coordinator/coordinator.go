@@ -224,7 +224,10 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	for _, hub := range c.hubs() {
 		background.Go(func() { c.exchangeReports(ctx, hub) })
 	}
-	background.Go(func() { cancel(c.pollLedger(ctx)) })
+	background.Go(func() {
+		err := c.pollLedger(ctx)
+		cancel(err)
+	})
 
 	c.leader.Run(ctx)
 
@@ -233,7 +236,9 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	c.leader.Wait()
 	background.Wait()
 
-	if cause := context.Cause(ctx); !errors.Is(cause, ctx.Err()) {
+	cause := context.Cause(ctx)
+	isPlainShutdown := errors.Is(cause, ctx.Err())
+	if !isPlainShutdown {
 		err = errors.Join(cause, err)
 	}
 	return err

@@ -31,7 +31,10 @@ type report struct {
 func successor(current report, others []report) (best *report, why string) {
 	for _, r := range others {
 		reason := r.servesBetter(current)
-		if reason != "" && (best == nil || r.compare(*best) > 0) {
+		if reason == "" {
+			continue
+		}
+		if best == nil || r.compare(*best) > 0 {
 			best = &r
 			why = reason
 		}
@@ -121,7 +124,9 @@ func (c *Coordinator) supervise(ctx context.Context) {
 
 		now := time.Now()
 		term := c.ledger.Term()
-		if g := c.gaveUp.Load(); g != nil && term > g.term {
+		last := c.gaveUp.Load()
+		leadsAgain := last != nil && term > last.term
+		if leadsAgain {
 			c.gaveUp.Store(nil)
 		}
 
@@ -156,10 +161,12 @@ func (c *Coordinator) ownReport(now time.Time) report {
 	}
 
 	h := c.leader.Health()
-	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard)}
-	r.Details = c.ownDetails()
-	if g := c.gaveUp.Load(); g != nil && now.Sub(g.at) < resignationMemory && !c.ledger.Elected() {
-		r.Fault = fmt.Sprintf("stepped down at %s: %s", g.at.Format(time.TimeOnly), g.why)
+	r := report{ID: c.voterID(), Fault: h.Fault, Heard: h.Heard, Reached: slices.Clone(h.Heard), Details: c.ownDetails()}
+
+	last := c.gaveUp.Load()
+	resignedRecently := last != nil && now.Sub(last.at) < resignationMemory
+	if resignedRecently && !c.ledger.Elected() {
+		r.Fault = fmt.Sprintf("stepped down at %s: %s", last.at.Format(time.TimeOnly), last.why)
 	}
 
 	for _, id := range c.hub.Nodes() {

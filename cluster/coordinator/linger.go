@@ -26,7 +26,8 @@ func (c *Coordinator) lingering(parent context.Context) (ctx context.Context, st
 
 	return ctx, func() {
 		cancel()
-		if !unregister() {
+		isLingering := !unregister() // unregister fails once the function has started.
+		if isLingering {
 			<-done
 		}
 	}

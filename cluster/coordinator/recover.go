@@ -58,6 +58,7 @@ func FindSources(ctx context.Context, dir string, store objstore.Store, id *pki.
 		found = append(found, Source{Backup: b, Where: key})
 	}
 
+	// Refuse a backup if any copy of the ledger lists its signer as revoked.
 	var revoked []string
 	for _, s := range found {
 		revoked = append(revoked, s.State.Revoked...)
@@ -164,7 +165,8 @@ func (c *Coordinator) awaitEmptyMajority(ctx context.Context) error {
 				return errors.Join(err, os.Remove(recoveryPath(c.cfg.Dir)))
 			}
 		}
-		if 2*(len(peers)+1) > len(c.cfg.Cluster.Join) {
+		formsMajority := 2*(len(peers)+1) > len(c.cfg.Cluster.Join)
+		if formsMajority {
 			return nil
 		}
 
