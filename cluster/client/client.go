@@ -271,29 +271,40 @@ func (c *Client) Resolve(ctx context.Context, name job.ID) (job.ID, error) {
 		return name, err
 	}
 
-	id := name
-	open := []string{}
+	var own []api.JobSummary
 	for _, j := range all {
 		if j.ID == name.OwnedBy(c.User()) {
 			return j.ID, nil
 		}
-		if name != "" || j.Owner != c.User() {
-			continue
+		if j.Owner == c.User() {
+			own = append(own, j)
 		}
+	}
 
-		switch {
-		case !j.State.HasEnded():
-			id = j.ID
+	if name != "" {
+		return name, nil
+	}
+	return defaultJob(own)
+}
+
+// defaultJob returns the only open job among a user's jobs, or else the last job, or else "". Several open jobs are an error.
+func defaultJob(own []api.JobSummary) (job.ID, error) {
+	var open []string
+	for _, j := range own {
+		if !j.State.HasEnded() {
 			open = append(open, string(j.ID))
-		case len(open) == 0:
-			id = j.ID
 		}
 	}
 
-	if len(open) > 1 {
+	switch {
+	case len(open) > 1:
 		return "", fmt.Errorf("you have %d open jobs; name one: %s", len(open), wire.Shorten(strings.Join(open, ", "), 400))
+	case len(open) == 1:
+		return job.ID(open[0]), nil
+	case len(own) > 0:
+		return own[len(own)-1].ID, nil
 	}
-	return id, nil
+	return "", nil
 }
 
 // Update changes a job's priority or time limit, or holds or releases it.
@@ -357,14 +368,15 @@ func (c *Client) StopAll(ctx context.Context, reason string, ids ...job.ID) erro
 			continue // There may be no leader at the moment.
 		}
 
-		all = slices.DeleteFunc(all, func(j api.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
-		if len(all) == 0 {
+		remaining := slices.DeleteFunc(all, func(j api.JobSummary) bool { return j.State.HasEnded() || !slices.Contains(ids, j.ID) })
+		if len(remaining) == 0 {
 			return nil
 		}
 
 		// Stop the newest jobs first. Stopping an older, running job first would let one of the queued ones start.
-		for _, j := range slices.Backward(all) {
-			if err := c.Stop(ctx, api.StopRequest{Job: j.ID, Reason: reason}); wire.IsRemote(err) {
+		for _, j := range slices.Backward(remaining) {
+			err := c.Stop(ctx, api.StopRequest{Job: j.ID, Reason: reason})
+			if wire.IsRemote(err) { // After any other error, the next round tries again.
 				return err
 			}
 		}

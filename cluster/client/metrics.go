@@ -20,7 +20,7 @@ import (
 // which it was the leader, so all are asked. If only some answer, Metrics returns their metrics with ErrPartial.
 func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.Metrics, error) {
 	lines := map[uint64]train.Metrics{}
-	var partial error
+	var firstErr error // of a request that only some coordinators have answered
 	for {
 		payload, err := json.Marshal(api.MetricsRequest{Job: id, After: after})
 		if err != nil {
@@ -31,7 +31,9 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 		if err != nil && len(answers) == 0 {
 			return nil, err
 		}
-		partial = cmp.Or(partial, err)
+		if firstErr == nil {
+			firstErr = err
+		}
 
 		completeThrough, err := mergeMetrics(lines, answers, after)
 		if err != nil {
@@ -44,10 +46,10 @@ func (c *Client) Metrics(ctx context.Context, id job.ID, after uint64) ([]train.
 	}
 
 	all := slices.SortedFunc(maps.Values(lines), func(a, b train.Metrics) int { return cmp.Compare(a.Step, b.Step) })
-	if partial != nil {
-		partial = fmt.Errorf("%w: %w", ErrPartial, partial)
+	if firstErr != nil {
+		return all, fmt.Errorf("%w: %w", ErrPartial, firstErr)
 	}
-	return all, partial
+	return all, nil
 }
 
 // ErrPartial is in the chain of Metrics' error if a coordinator does not answer. The
@@ -69,7 +71,9 @@ func mergeMetrics(lines map[uint64]train.Metrics, answers [][]byte, afterStep ui
 			last = m.Step
 		}
 
-		if last > afterStep && (completeThrough == 0 || last < completeThrough) {
+		hasNewSteps := last > afterStep
+		endsEarliest := completeThrough == 0 || last < completeThrough
+		if hasNewSteps && endsEarliest {
 			completeThrough = last
 		}
 	}

@@ -87,16 +87,16 @@ func (i *Issuer) Certify(request []byte, name string) (CertBundle, error) {
 	}
 
 	now := i.clock.now()
-	notAfter := files.cert.NotAfter
-	if now.Before(files.cert.NotBefore) || now.After(notAfter) {
+	if now.Before(files.cert.NotBefore) || now.After(files.cert.NotAfter) {
 		return CertBundle{}, fmt.Errorf("the issuer's certificate is valid from %s to %s, but this coordinator's clock says %s; "+
 			"set the clock, or renew the certificate with carillon cluster ca issue",
-			files.cert.NotBefore.Format(time.RFC3339), notAfter.Format(time.RFC3339), now.Format(time.RFC3339))
+			files.cert.NotBefore.Format(time.RFC3339), files.cert.NotAfter.Format(time.RFC3339), now.Format(time.RFC3339))
 	}
 
 	// The certificate is valid for nodeValidity, but must not outlive its issuer.
-	if usualExpiry := now.Add(nodeValidity); usualExpiry.Before(notAfter) {
-		notAfter = usualExpiry
+	notAfter := now.Add(nodeValidity)
+	if notAfter.After(files.cert.NotAfter) {
+		notAfter = files.cert.NotAfter
 	}
 	der, err := files.certify(Name{Role: Node, Name: name}, key, notAfter)
 	return CertBundle{CA: files.roots, Cert: certPEM(der, files.cert.Raw)}, err

@@ -86,18 +86,18 @@ func ParseName(s string) (Name, error) {
 // NameOf returns the name in a certificate's URI.
 func NameOf(cert *x509.Certificate) (Name, error) {
 	for _, u := range cert.URIs {
-		role, ok := strings.CutSuffix(u.Host, trustDomain)
-		name := strings.TrimPrefix(u.Path, "/")
-		if u.Scheme != "spiffe" || !ok {
+		role, isOurDomain := strings.CutSuffix(u.Host, trustDomain)
+		if u.Scheme != "spiffe" || !isOurDomain {
 			continue
 		}
 
-		switch r := Role(role); r {
+		n := Name{Role: Role(role), Name: strings.TrimPrefix(u.Path, "/")}
+		switch n.Role {
 		case Coordinator, Node, User, Server, Admin, issuer:
-			n := Name{Role: r, Name: name}
 			return n, n.check()
+		default:
+			return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node, user, server or admin", u)
 		}
-		return Name{}, fmt.Errorf("certificate: unknown role in its URI %s; expected coordinator, node, user, server or admin", u)
 	}
 	return Name{}, errors.New("certificate: no URI of the form spiffe://ROLE.carillon/NAME")
 }

@@ -278,16 +278,16 @@ func (c *Cluster) Monitor(ctx context.Context) error {
 		}()
 	}
 
-	lost := 0
+	lostCoordinators := 0
 	for {
 		select {
 		case p := <-ended:
 			err := fmt.Errorf("%s has ended: %w (log: %s)", p.Name, p.ExitError(), filepath.Join(c.cfg.LogDir, p.Name+".log"))
 			c.cfg.Note(err.Error())
 			if isCoordinator(p) {
-				lost++
+				lostCoordinators++
 			}
-			hasMajority := 2*(len(c.coordinators)-lost) > len(c.coordinators)
+			hasMajority := 2*(len(c.coordinators)-lostCoordinators) > len(c.coordinators)
 			if !hasMajority {
 				return err
 			}

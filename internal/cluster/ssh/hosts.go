@@ -99,9 +99,9 @@ func parseHost(line string) (h Host, err error) {
 	slots := ""
 
 	// MPICH writes the slots as host:N.
-	if name, n, ok := strings.Cut(h.Name, ":"); ok && net.ParseIP(h.Name) == nil {
-		h.Name = name
-		slots = n
+	isIP := net.ParseIP(h.Name) != nil // An IPv6 address has colons, too.
+	if !isIP {
+		h.Name, slots, _ = strings.Cut(h.Name, ":")
 	}
 
 	for _, field := range fields[1:] {

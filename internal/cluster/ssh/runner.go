@@ -55,15 +55,23 @@ func runScript(ctx context.Context, c Runner, h Host, script string, stdin io.Re
 
 	out, err := cmd.Output()
 	if err != nil {
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			if _, isSSH := c.(SSH); isSSH && exit.ExitCode() == sshFailureStatus {
-				err = ErrConnection
-			}
-			err = fmt.Errorf("%w: %s", err, strings.TrimSpace(string(exit.Stderr)))
-		}
-		return "", fmt.Errorf("host %s: %w", h.Name, err)
+		return "", fmt.Errorf("host %s: %w", h.Name, scriptError(c, err))
 	}
 	return strings.TrimSpace(string(out)), nil
+}
+
+// scriptError adds a failed script's standard error to err. If ssh itself has failed, it replaces err with ErrConnection.
+func scriptError(c Runner, err error) error {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return err
+	}
+
+	stderr := strings.TrimSpace(string(exit.Stderr))
+	if _, isSSH := c.(SSH); isSSH && exit.ExitCode() == sshFailureStatus {
+		return fmt.Errorf("%w: %s", ErrConnection, stderr)
+	}
+	return fmt.Errorf("%w: %s", err, stderr)
 }
 
 // startScript starts a script on a host. The script ends when this process closes its input.
