@@ -143,15 +143,18 @@ func Push(ctx context.Context, env Env, dir, repository string, public bool) (ur
 	if err := hub.CheckTypo(dir); err != nil {
 		return "", job.BadInput(err)
 	}
-	if dir, err = run.ResultIn(dir); err != nil {
+	resultDir, err := run.ResultIn(dir)
+	if err != nil {
 		return "", err
 	}
 
 	generated := map[string]string{}
-	if !report.HasCard(dir) {
-		if generated[report.CardFile], err = report.Card(ctx, repo.ID, dir); err != nil {
+	if !report.HasCard(resultDir) {
+		card, err := report.Card(ctx, repo.ID, resultDir)
+		if err != nil {
 			return "", err
 		}
+		generated[report.CardFile] = card
 	}
-	return env.Hub().Push(ctx, repo, dir, generated, !public, "Upload by Carillon")
+	return env.Hub().Push(ctx, repo, resultDir, generated, !public, "Upload by Carillon")
 }

@@ -45,17 +45,8 @@ func (l *lane) start(ctx context.Context) error {
 
 	var pass Pass
 	err := l.engine.call(l.device, &l.batch, func(progress func()) (err error) {
-		// An injected fault (Config.Drill) should interrupt work in progress, so the first callback skips it.
-		hasComputed := false
-		pass, err = l.device.Start(&l.batch, dropout, func() error {
-			if hasComputed {
-				cfg.Drill(l.step+1, job.DuringForward)
-			}
-			hasComputed = true
-
-			progress()
-			return interruption(ctx)
-		})
+		yield := l.yieldFunc(ctx, progress)
+		pass, err = l.device.Start(&l.batch, dropout, yield)
 		return err
 	})
 	if err != nil {
@@ -64,6 +55,21 @@ func (l *lane) start(ctx context.Context) error {
 
 	l.pass = pass
 	return nil
+}
+
+// yieldFunc returns the function that Device.Start calls repeatedly as it computes. It injects a fault (Config.Drill)
+// only from its second call on, when work is in progress.
+func (l *lane) yieldFunc(ctx context.Context, progress func()) func() error {
+	isFirstCall := true
+	return func() error {
+		if !isFirstCall {
+			l.engine.cfg.Drill(l.step+1, job.DuringForward)
+		}
+		isFirstCall = false
+
+		progress()
+		return interruption(ctx)
+	}
 }
 
 // forward continues the forward pass up to and including a bucket.

@@ -30,16 +30,17 @@ type Step struct {
 // started early, or finished in an interrupted attempt at the same step, Begin reuses them. It frees all other lanes.
 func (e *Engine) Begin(number uint64, lanes []int) *Step {
 	old := e.step
-	oldCount := len(old.lanes)
+	hadAsManyLanes := len(old.lanes) == len(lanes)
 
+	// Only the lanes that can be reused stay in old.
 	working := e.model.Pool.working()
 	old.drop(func(l *lane) bool {
 		lost := l.device != nil && !slices.Contains(working, l.device)
 		return lost || l.step != number || !slices.Contains(lanes, l.number)
 	})
 
-	unchanged := len(old.lanes) == oldCount && oldCount == len(lanes)
-	if unchanged && oldCount > 0 {
+	isSameStep := hadAsManyLanes && len(old.lanes) == len(lanes)
+	if isSameStep && len(lanes) > 0 {
 		return old
 	}
 
@@ -104,7 +105,7 @@ func (s *Step) drop(unwanted func(*lane) bool) {
 
 // place assigns each new lane to the device with the fewest lanes. The lanes are sorted by sequence length, so in
 // plain round-robin order the same device would get the longest lane of every round. To balance the load, ties
-// between devices are broken in snake order: 0, 1, 2, 2, 1, 0, ...
+// between devices are broken in snake order: 0, 1, 2, 2, 1, 0, ... To that end, place reverses devices after each round.
 func (s *Step) place(devices []*device) {
 	count := map[*device]int{}
 	for _, l := range s.lanes {
@@ -304,7 +305,7 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 	}
 
 	downloads := make([]Download, len(devices))
-	err = e.onEachDevice(devices, func(i int, d *device) (err error) {
+	quantizeErr := e.onEachDevice(devices, func(i int, d *device) (err error) {
 		downloads[i], err = d.Quantize(q, exps, onHost)
 		return err
 	})
@@ -330,10 +331,10 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		return nil
 	}
 
-	if err != nil {
+	if quantizeErr != nil {
 		// Some devices may have succeeded, and hold a sum until it is downloaded. Run finish to free that memory.
 		finishErr := finish()
-		return nil, worst(fmt.Errorf("quantize the gradient: %w", err), finishErr)
+		return nil, worst(fmt.Errorf("quantize the gradient: %w", quantizeErr), finishErr)
 	}
 	return finish, nil
 }

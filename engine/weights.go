@@ -13,10 +13,12 @@ import (
 func (e *Engine) Upload(weights []float32) ([]float32, error) {
 	e.DropLanes()
 
+	// Each device gets the buffer that the previous one has returned, so that all share one.
+	buffer := weights
 	for _, d := range e.model.Pool.working() {
 		var shared []float32
 		err := e.call(d, nil, func(func()) (err error) {
-			shared, err = d.Upload(weights)
+			shared, err = d.Upload(buffer)
 			return err
 		})
 		if IsTransient(err) {
@@ -26,9 +28,9 @@ func (e *Engine) Upload(weights []float32) ([]float32, error) {
 			return nil, fmt.Errorf("copy the parameters to the device: %w", err)
 		}
 
-		weights = shared
+		buffer = shared
 	}
-	return weights, nil
+	return buffer, nil
 }
 
 // Verify reads a parameter back from each device. The error wraps ErrWrongResults if a copy differs from the host's.
