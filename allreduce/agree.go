@@ -39,12 +39,12 @@ func Agree(ctx context.Context, m Mesh, exps []byte, counters Counters, directiv
 	}
 
 	a := agreement{exps: exps, counters: counters, directive: directive}
-	agree := a.twoShot
+	var err error
 	if m.Size() <= fanOutRanks {
-		agree = a.fanOut
+		err = a.fanOut(ctx, m)
+	} else {
+		err = a.twoShot(ctx, m)
 	}
-
-	err := agree(ctx, m)
 	return a.counters, a.directive, err
 }
 
@@ -121,28 +121,29 @@ func (a *agreement) twoShot(ctx context.Context, m Mesh) error {
 	}
 
 	// Hop 0: each owner computes the maxima of its piece.
-	from, to := piece(m.Rank())
-	out := make([][]byte, m.Size())
+	ownFrom, ownTo := piece(m.Rank())
+	toOwners := make([][]byte, m.Size())
 	for _, r := range others(m) {
-		out[r] = a.message(piece(r))
+		toOwners[r] = a.message(piece(r))
 	}
-	err := exchange(ctx, m, Hop{Phase: PhaseExponents}, out, others(m), maxMessage(to-from), func(r int, msg []byte) error {
-		return a.addMessage(r, msg, from, to)
+	err := exchange(ctx, m, Hop{Phase: PhaseExponents}, toOwners, others(m), maxMessage(ownTo-ownFrom), func(r int, msg []byte) error {
+		return a.addMessage(r, msg, ownFrom, ownTo)
 	})
 	if err != nil {
 		return err
 	}
 
 	// Hop 1: the owners of pieces that are not empty broadcast their maxima.
-	out = make([][]byte, m.Size())
-	if from < to {
-		out = toAll(m, slices.Clone(a.exps[from:to]))
+	maxima := make([][]byte, m.Size())
+	if ownFrom < ownTo {
+		maxima = toAll(m, slices.Clone(a.exps[ownFrom:ownTo]))
 	}
 	owners := slices.DeleteFunc(others(m), func(r int) bool {
 		from, to := piece(r)
 		return from == to
 	})
-	return exchange(ctx, m, Hop{Phase: PhaseExponents, N: 1}, out, owners, len(a.exps)/m.Size()+1, func(r int, msg []byte) error {
+	maxPiece := len(a.exps)/m.Size() + 1
+	return exchange(ctx, m, Hop{Phase: PhaseExponents, N: 1}, maxima, owners, maxPiece, func(r int, msg []byte) error {
 		from, to := piece(r)
 		return a.setMaxima(msg, from, to)
 	})

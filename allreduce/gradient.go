@@ -41,8 +41,17 @@ func (g *Gradient) Add(at int, x []float32) {
 
 // addToBlocks adds x to g[at : at+len(x)]. That range must touch exactly the blocks [from, to).
 func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
-	switch {
-	case presentBlocks(g.exps[from:to]) == 0:
+	allAbsent := presentBlocks(g.exps[from:to]) == 0
+
+	// Bisect the range until it is all absent, or a single present block.
+	if !allAbsent && to-from > 1 {
+		middle := (from + to) / 2
+		g.addToBlocks(from, middle, at, x[:middle*Block-at])
+		g.addToBlocks(middle, to, middle*Block, x[middle*Block-at:])
+		return
+	}
+
+	if allAbsent {
 		// All these blocks count as zero, but their memory may hold stale values. Copy x instead of adding it, and
 		// zero the rest of the first and the last block.
 		values := blocks(g.values, from, to)
@@ -50,15 +59,7 @@ func (g *Gradient) addToBlocks(from, to, at int, x []float32) {
 		clear(values[:offset])
 		n := copy(g.values[at:], x)
 		clear(values[offset+n:])
-
-	case to-from > 1:
-		// Bisect the range until it is all absent, or a single present block.
-		middle := (from + to) / 2
-		g.addToBlocks(from, middle, at, x[:middle*Block-at])
-		g.addToBlocks(middle, to, middle*Block, x[middle*Block-at:])
-		return
-
-	default:
+	} else {
 		for i, v := range x {
 			g.values[at+i] += v
 		}

@@ -163,18 +163,19 @@ func (p pieces) blockOffsets(n int, msg []byte, exps []byte, r int) ([]int, erro
 	from, to := p.Range(r)
 
 	at := make([]int, to-from+1)
+	offset := 0
 	for b := from; b < to; b++ {
-		size := 0
 		if p.agreed[b] != absent && exps[b] != absent {
-			var err error
-			if size, err = packedBlockSize(msg[at[b-from]:], min(Block, n-b*Block)); err != nil {
+			size, err := packedBlockSize(msg[offset:], min(Block, n-b*Block))
+			if err != nil {
 				return nil, fmt.Errorf("block %d: %w", b, err)
 			}
+			offset += size
 		}
-		at[b-from+1] = at[b-from] + size
+		at[b-from+1] = offset
 	}
 
-	if rest := len(msg) - at[to-from]; rest > 0 {
+	if rest := len(msg) - offset; rest > 0 {
 		return nil, fmt.Errorf("%d bytes are left after the last block", rest)
 	}
 	return at, nil

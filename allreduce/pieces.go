@@ -38,10 +38,14 @@ func partition(exps []byte, ranks int) pieces {
 
 // skipPresent skips n present blocks, starting at block b. It returns the next present block, or len(exps).
 func skipPresent(exps []byte, b, n int) int {
-	for ; b < len(exps) && (n > 0 || exps[b] == absent); b++ {
-		if exps[b] != absent {
-			n--
+	for ; b < len(exps); b++ {
+		if exps[b] == absent {
+			continue
 		}
+		if n == 0 {
+			return b
+		}
+		n--
 	}
 	return b
 }

@@ -124,13 +124,15 @@ func (q Quantizer) add(sum []int32, exps []byte, lanes []Lane, mode int32) {
 
 // addBlock quantizes the block g on exponent e, and adds it to sum. first is the index of g[0] in the vector.
 func (q Quantizer) addBlock(sum []int32, e int, g []float32, noise rng.Key, first uint64) {
+	k := q.bits - 1 + 126 - e // 2^k is the scale in the formula of SumLanes.
+
 	switch q.codec {
 	case Q8:
-		addNoisy(sum, q.bits-1+126-e, g, noise, first)
+		addNoisy(sum, k, g, noise, first)
 	case Q16:
-		addNearest(sum, q.bits-1+126-e, g)
+		addNearest(sum, k, g)
 	case Q32:
-		addNearest64(sum, q.bits-1+126-e, g)
+		addNearest64(sum, k, g)
 	}
 }
 

@@ -15,8 +15,8 @@ func ringReduce(ctx context.Context, m Mesh, p pieces, sum []int32) error {
 			msg = p.packPartial(sum, send)
 		}
 
-		err := ringHop(ctx, m, Hop{Phase: PhaseReduce, N: uint16(h)}, msg, p.maxPartial(receive), func(_ int, msg []byte) error {
-			return p.addPartial(sum, receive, msg)
+		err := ringHop(ctx, m, Hop{Phase: PhaseReduce, N: uint16(h)}, msg, p.maxPartial(receive), func(_ int, in []byte) error {
+			return p.addPartial(sum, receive, in)
 		})
 		if err != nil {
 			return err
