@@ -80,7 +80,11 @@ func newStreamHasher(stateSize int64) *streamHasher {
 }
 
 func (h *streamHasher) Write(b []byte) (int, error) {
-	for rest := b; len(rest) > 0 && h.size > 0; {
+	if h.size <= 0 { // A state without parameters has no blocks.
+		return len(b), nil
+	}
+
+	for rest := b; len(rest) > 0; {
 		left := h.leftInBlock()
 		n := min(int64(len(rest)), left)
 

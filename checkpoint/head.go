@@ -181,11 +181,6 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	next.Manifest = key
 	next.EvalDue = m.EvalDue
 
-	current, _, err := ReadHead(ctx, store, m.Job)
-	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
-		return Head{}, err
-	}
-
 	update := func(current Head) (Head, error) {
 		if err := next.checkFollows(current); err != nil {
 			return current, err
@@ -202,12 +197,16 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 	}
 
 	// Check that HEAD would move before writing anything.
-	planned, err := update(current)
-	if err != nil {
-		return current, err
+	previous, _, err := ReadHead(ctx, store, m.Job)
+	if err != nil && !errors.Is(err, objstore.ErrNotExist) {
+		return Head{}, err
 	}
-	if planned == current {
-		return current, nil
+	planned, err := update(previous)
+	if err != nil {
+		return previous, err
+	}
+	if planned == previous {
+		return previous, nil
 	}
 
 	if err := checkStored(ctx, store, m); err != nil {
@@ -224,9 +223,9 @@ func Commit(ctx context.Context, store objstore.Store, leader Head, m Manifest) 
 
 	// A checkpoint that was saved before its evaluation is committed again once the evaluation is done. Remove the
 	// first manifest then. A failure is harmless, because the two differ only by the evaluation.
-	sameCheckpoint := path.Dir(current.Manifest) == path.Dir(key)
-	if current.EvalDue && moved.Manifest == key && sameCheckpoint {
-		_ = store.Remove(ctx, current.Manifest)
+	sameCheckpoint := path.Dir(previous.Manifest) == path.Dir(key)
+	if previous.EvalDue && moved.Manifest == key && sameCheckpoint {
+		_ = store.Remove(ctx, previous.Manifest)
 	}
 	return moved, nil
 }

@@ -57,12 +57,13 @@ func EachManifest(ctx context.Context, store objstore.Store, fn func(Manifest) e
 // isManifestKey reports whether a key has the form JOB/NAME/manifest-SHA256.json.
 func isManifestKey(key string) bool {
 	parts := strings.Split(key, "/")
-	if _, ok := manifestHash(key); !ok || len(parts) != 3 {
+	if len(parts) != 3 {
 		return false
 	}
 
 	_, _, isName := parseName(parts[1])
-	return isName && strings.HasPrefix(parts[2], manifestPrefix)
+	_, hasHash := manifestHash(key)
+	return isName && hasHash && strings.HasPrefix(parts[2], manifestPrefix)
 }
 
 // visitManifest calls fn with a manifest, if it still exists.

@@ -95,14 +95,15 @@ func Load(ctx context.Context, store objstore.Store, id job.ID, read func(Manife
 			return Manifest{}, err
 		}
 
-		if err = read(m); err == nil {
+		readErr := read(m)
+		if readErr == nil {
 			return m, nil
 		}
 
 		latest, latestErr := Latest(ctx, store, id)
 		moved := latestErr == nil && latest.Name() != m.Name()
 		if !moved {
-			return Manifest{}, errors.Join(err, latestErr)
+			return Manifest{}, errors.Join(readErr, latestErr)
 		}
 	}
 }
@@ -201,14 +202,14 @@ func eachChunk(ctx context.Context, m Manifest, read func(ctx context.Context, i
 	g.SetLimit(Concurrency(m.Size))
 	for i, r := range Ranges(m.Size) {
 		g.Go(func() error {
-			if err := read(ctx, i, r); !errors.Is(err, objstore.ErrNotExist) {
-				return err
+			err := read(ctx, i, r)
+			if errors.Is(err, objstore.ErrNotExist) {
+				mu.Lock()
+				defer mu.Unlock()
+				missing = append(missing, i)
+				return nil
 			}
-
-			mu.Lock()
-			defer mu.Unlock()
-			missing = append(missing, i)
-			return nil
+			return err
 		})
 	}
 

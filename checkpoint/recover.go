@@ -75,23 +75,24 @@ func (r *Recovered) String() string {
 // A checkpoint counts as damaged only after three failed reads under the same HEAD. A single read may have been
 // corrupted in transit, or the checkpoint may have been pruned because HEAD has moved on.
 func checkHead(ctx context.Context, store objstore.Store, id job.ID) (head Head, damage, err error) {
-	for tries := 0; tries < 2; {
-		now, _, err := ReadHead(ctx, store, id)
+	for failedReads := 0; failedReads < 3; failedReads++ {
+		current, _, err := ReadHead(ctx, store, id)
 		if err != nil {
 			return head, nil, err
 		}
-		if now.Manifest == "" {
+		if current.Manifest == "" {
 			return head, nil, fmt.Errorf("job %s has saved nothing yet: %w", id, objstore.ErrNotExist)
 		}
 
-		if now == head {
-			tries++
-		} else {
-			head = now
-			tries = 0
+		if current != head {
+			head = current
+			failedReads = 0
 		}
 
 		_, err = verify(ctx, store, head.Manifest)
+		if err == nil {
+			return head, nil, nil
+		}
 		if !errors.Is(err, ErrDamaged) {
 			return head, nil, err
 		}
@@ -206,9 +207,10 @@ func newestIntact(ctx context.Context, store objstore.Store, id job.ID, step uin
 		}
 		for _, key := range c.manifests {
 			m, err := verify(ctx, store, key)
-			if !errors.Is(err, ErrDamaged) {
-				return m, err
+			if errors.Is(err, ErrDamaged) {
+				continue
 			}
+			return m, err
 		}
 	}
 
@@ -223,8 +225,8 @@ func verify(ctx context.Context, store objstore.Store, key string) (Manifest, er
 	}
 
 	// One bad object makes the checkpoint unusable, so return at the first.
-	for key, err := range damageOf(ctx, store, m) {
-		return m, confirmMissing(ctx, store, key, err)
+	for badKey, damage := range damageOf(ctx, store, m) {
+		return m, confirmMissing(ctx, store, badKey, damage)
 	}
 	return m, nil
 }

@@ -57,15 +57,17 @@ func EncodeRange(buf []byte, r Range, w, m, v []float32, updates uint64) []byte 
 // eachVector calls do for each vector that overlaps the range r of the encoded state. It passes the vector's
 // bytes within the range, and their offset from r.From.
 func eachVector(r Range, vectors [][]float32, do func(vector []byte, at int64)) {
-	from := int64(stateHeader)
+	vectorStart := int64(stateHeader)
 	for _, x := range vectors {
 		b := floatbytes.Of(x)
-		first := max(r.From, from)
-		next := min(r.To, from+int64(len(b)))
-		if first < next {
-			do(b[first-from:next-from], first-r.From)
+		vectorEnd := vectorStart + int64(len(b))
+
+		from := max(r.From, vectorStart)
+		to := min(r.To, vectorEnd)
+		if from < to {
+			do(b[from-vectorStart:to-vectorStart], from-r.From)
 		}
-		from += int64(len(b))
+		vectorStart = vectorEnd
 	}
 }
 

@@ -92,20 +92,23 @@ func (s retryStore) PutIfAbsent(ctx context.Context, key string, r io.Reader, si
 
 func (s retryStore) CompareAndSwap(ctx context.Context, key, old string, value []byte) (tag string, err error) {
 	replyLost := false
-	err = s.do(ctx, func() error {
+	err = s.do(ctx, func() (err error) {
 		tag, err = s.Store.CompareAndSwap(ctx, key, old, value)
 		if replyLost && errors.Is(err, ErrStale) {
 			// An earlier attempt may have succeeded, in which case the object has the new value.
 			current, currentTag, readErr := ReadAll(ctx, s.Store, key)
 			if readErr == nil && bytes.Equal(current, value) {
 				tag = currentTag
-				err = nil
-			} else if errors.Is(readErr, ErrTemporary) {
-				err = readErr
+				return nil
+			}
+			if errors.Is(readErr, ErrTemporary) {
+				return readErr
 			}
 		}
 
-		replyLost = replyLost || errors.Is(err, ErrTemporary)
+		if errors.Is(err, ErrTemporary) {
+			replyLost = true
+		}
 		return err
 	})
 	return tag, err
@@ -192,18 +195,19 @@ func (r *resumingReader) Read(p []byte) (n int, err error) {
 			}
 		}
 
-		n, err = r.r.Read(p[:min(int64(len(p)), r.end-r.off)])
+		var readErr error
+		n, readErr = r.r.Read(p[:min(int64(len(p)), r.end-r.off)])
 		r.off += int64(n)
-		switch {
-		case n > 0 || err == nil:
+		if n > 0 || readErr == nil {
 			return nil
-		case err == io.EOF: // The body is shorter than its announced size.
-			err = fmt.Errorf("get %s: %w: the body ended at byte %d of %d", r.key, ErrTemporary, r.off, r.end)
 		}
 
-		// The next attempt opens a new body.
-		_ = r.Close()
-		return err
+		_ = r.Close() // The next attempt opens a new body.
+
+		if readErr == io.EOF { // The body is shorter than its announced size.
+			return fmt.Errorf("get %s: %w: the body ended at byte %d of %d", r.key, ErrTemporary, r.off, r.end)
+		}
+		return readErr
 	})
 	return n, err
 }

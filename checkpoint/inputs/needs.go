@@ -25,13 +25,14 @@ type needs struct {
 // The holds must be read first. A job stores a manifest before it releases its hold, so in this order at least one
 // of the two is seen.
 func readNeeds(ctx context.Context, store objstore.Store, released []job.ID) (needs, error) {
+	const failure = "cannot tell which inputs are needed, so none is removed: %w"
+
 	n := needs{inputs: map[string]bool{}}
-	err := n.addHolds(ctx, store, released)
-	if err == nil {
-		err = checkpoint.EachManifest(ctx, store, n.addManifest)
+	if err := n.addHolds(ctx, store, released); err != nil {
+		return n, fmt.Errorf(failure, err)
 	}
-	if err != nil {
-		return n, fmt.Errorf("cannot tell which inputs are needed, so none is removed: %w", err)
+	if err := checkpoint.EachManifest(ctx, store, n.addManifest); err != nil {
+		return n, fmt.Errorf(failure, err)
 	}
 	return n, nil
 }

@@ -290,20 +290,20 @@ func (s *Store) keys(prefix string) (keys []string, err error) {
 			return err
 		}
 
-		switch {
-		case path != top && strings.HasPrefix(d.Name(), "."):
-			if d.IsDir() {
-				return fs.SkipDir
-			}
+		isHidden := path != top && strings.HasPrefix(d.Name(), ".")
+		if isHidden && d.IsDir() {
+			return fs.SkipDir
+		}
+		if isHidden || !d.Type().IsRegular() {
 			return nil
-		case d.Type().IsRegular():
-			rel, err := filepath.Rel(s.root, path)
-			if err != nil {
-				return err
-			}
-			if key := filepath.ToSlash(rel); strings.HasPrefix(key, prefix) {
-				keys = append(keys, key)
-			}
+		}
+
+		rel, err := filepath.Rel(s.root, path)
+		if err != nil {
+			return err
+		}
+		if key := filepath.ToSlash(rel); strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
 		}
 		return nil
 	})

@@ -46,14 +46,16 @@ const maxPublishAttempts = 16
 // publish calls link to give a temporary file the object's name, and syncs the directory.
 // It creates the directory first, and again if a concurrent Remove deleted it.
 func publish(root *os.Root, tmp, key string, link func(from, to string) error) error {
-	var err error
-	for range maxPublishAttempts {
-		if err = mkdirAll(root, filepath.Dir(key)); err == nil {
-			err = link(tmp, key)
+	attempt := func() error {
+		if err := mkdirAll(root, filepath.Dir(key)); err != nil {
+			return err
 		}
-		if !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
+		return link(tmp, key)
+	}
+
+	err := attempt()
+	for attempts := 1; errors.Is(err, fs.ErrNotExist) && attempts < maxPublishAttempts; attempts++ {
+		err = attempt()
 	}
 	if err != nil {
 		return err

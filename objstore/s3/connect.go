@@ -16,18 +16,18 @@ import (
 func connect(a Address) (*Store, error) {
 	s := &Store{address: a, stallTimeout: stallTimeout}
 
-	set, err := a.complete()
+	config, err := a.complete()
 	if err != nil {
 		return s, err
 	}
-	s.endpoint = set.endpoint
+	s.endpoint = config.endpoint
 
-	u, err := parseEndpoint(set.endpoint)
+	u, err := parseEndpoint(config.endpoint)
 	if err != nil {
 		return s, err
 	}
 
-	transport, err := transport(u.Scheme == "https", set.caBundle)
+	httpTransport, err := transport(u.Scheme == "https", config.caBundle)
 	if err != nil {
 		return s, err
 	}
@@ -39,9 +39,9 @@ func connect(a Address) (*Store, error) {
 	client, err := minio.New(u.Host, &minio.Options{
 		Creds:        s.credentials,
 		Secure:       u.Scheme == "https",
-		Region:       set.region,
-		Transport:    transport,
-		BucketLookup: a.lookup(set.endpoint != awsEndpoint),
+		Region:       config.region,
+		Transport:    httpTransport,
+		BucketLookup: a.lookup(config.endpoint != awsEndpoint),
 		// Make a single attempt, and leave retries to objstore.Retry. If the library retried a conditional write
 		// after a lost reply, it would report its own successful write as a conflict.
 		MaxRetries: 1,

@@ -108,15 +108,21 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, r io.Reader, size i
 
 	_, err = s.put(ctx, "put "+key, key, body, size, sum.Sum(nil), "")
 	if errors.Is(err, errConflict) {
-		// Another process has written the object, or is still writing it.
-		if err = s.mustBeAbsent(ctx, key); err == nil {
-			err = fmt.Errorf("put %s: another process is writing it: %w", key, objstore.ErrTemporary)
-		}
+		err = s.explainConflict(ctx, key)
 	}
 	if errors.Is(err, objstore.ErrStale) {
 		return fmt.Errorf("put %s: %w", key, objstore.ErrExist)
 	}
 	return err
+}
+
+// explainConflict returns the error of a PutIfAbsent that has collided with another process. That process has either
+// written the object, or is still writing it.
+func (s *Store) explainConflict(ctx context.Context, key string) error {
+	if err := s.mustBeAbsent(ctx, key); err != nil {
+		return err
+	}
+	return fmt.Errorf("put %s: another process is writing it: %w", key, objstore.ErrTemporary)
 }
 
 // statFirstSize is the size above which PutIfAbsent checks first whether the object exists.
@@ -127,13 +133,13 @@ const statFirstSize = 64 << 10
 // mustBeAbsent returns objstore.ErrExist if the object exists.
 func (s *Store) mustBeAbsent(ctx context.Context, key string) error {
 	_, err := s.stat(ctx, key)
-	switch {
-	case err == nil:
-		return fmt.Errorf("put %s: %w", key, objstore.ErrExist)
-	case !errors.Is(err, objstore.ErrNotExist):
+	if errors.Is(err, objstore.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
-	return nil
+	return fmt.Errorf("put %s: %w", key, objstore.ErrExist)
 }
 
 // CompareAndSwap implements objstore.Store.
