@@ -107,20 +107,20 @@ func (a Adapter) Residual(p nn.Params, r nn.Residual) *Node {
 		return Add(sum, a.bottleneck(p, layer, r.X))
 	}
 
-	in := r.A
-	out := r.A
+	bottleneckInput := r.A
 	if a.OriginalLNBefore {
-		in = sum
+		bottleneckInput = sum
 		if r.Norm != nil {
-			in = r.Norm(sum)
+			bottleneckInput = r.Norm(sum)
 		}
 	}
 
+	sublayerTerm := r.A
 	if !a.ResidualBeforeLN {
-		out = in
+		sublayerTerm = bottleneckInput
 	}
 
-	return Add(Add(r.X, out), a.bottleneck(p, layer, in))
+	return Add(Add(r.X, sublayerTerm), a.bottleneck(p, layer, bottleneckInput))
 }
 
 // appliesTo reports whether a sublayer has a bottleneck.

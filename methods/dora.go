@@ -31,37 +31,37 @@ func (l LoRA) doraLinear(p nn.Params, m nn.Linear, init nn.Init) *Node {
 	magnitude := p.TrainableFrom(key+magnitudeSuffix, rowNorms(m.Name, m.InOut, m.In, m.Out), m.Out)
 
 	factor := Div(magnitude, norms(m, MulScalar(b, s), a)) // [out]
-	x := p.Dropout(m.X, l.LoraDropout)
+	dropped := p.Dropout(m.X, l.LoraDropout)
 
 	// The bias is not scaled, so it is added last.
-	bias := m.Bias
-	m.Bias = nil
+	withoutBias := m
+	withoutBias.Bias = nil
 
-	low := nn.MatT(MulScalar(nn.MatT(x, a), s), b) // [..., out]
-	frozen := m.Apply(x)
-	y := nn.MulVector(Add(frozen, low), factor)
+	correction := nn.MatT(MulScalar(nn.MatT(dropped, a), s), b) // [..., out]
+	frozen := withoutBias.Apply(dropped)
+	y := nn.MulVector(Add(frozen, correction), factor)
 
 	// With dropout, y so far has drop(x)·Wᵀ where the formula's first term is x·Wᵀ. Add the difference.
-	if x != m.X {
-		y = Add(y, Sub(m.Apply(m.X), frozen))
+	if dropped != m.X {
+		y = Add(y, Sub(withoutBias.Apply(m.X), frozen))
 	}
-	if bias != nil {
-		y = nn.AddVector(y, bias)
+	if m.Bias != nil {
+		y = nn.AddVector(y, m.Bias)
 	}
 	return y
 }
 
 // norms returns the row norms |W + B·A| [out], without a gradient.
 func norms(m nn.Linear, b, a *Node) *Node {
-	w := nn.Mat(b, a) // [out, in]
-	axis := 1
+	correction := nn.Mat(b, a) // [out, in]
+	inputAxis := 1
 	if m.InOut {
-		w = Transpose(w, 0, 1) // [in, out]
-		axis = 0
+		correction = Transpose(correction, 0, 1) // [in, out]
+		inputAxis = 0
 	}
 
-	w = Add(m.W, w)
-	return StopGradient(Sqrt(ReduceSum(Mul(w, w), axis)))
+	w := Add(m.W, correction)
+	return StopGradient(Sqrt(ReduceSum(Mul(w, w), inputAxis)))
 }
 
 // rowNorms returns an initializer that computes the row norms of the named base weight.

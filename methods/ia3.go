@@ -69,16 +69,17 @@ func (m IA3) Check(modules, _ []string) error {
 // A fused query-key-value projection is scaled as a whole.
 func (m IA3) Linear(p nn.Params, l nn.Linear) *Node {
 	key := peftPrefix + p.Path() + ".ia3_l"
-	named := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)
+	isNamed := m.targets.changesLinear(p.Path(), l.Role == nn.LMHead)
 
-	defaultInput := m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down)
-	defaultOutput := m.defaults && l.Role.Has(nn.Key|nn.Value)
+	inputByName := isNamed && m.feedForward.has(p.Path())
+	inputByRole := m.defaults && len(m.feedForward.names) == 0 && l.Role.Has(nn.Down)
+	outputByRole := m.defaults && l.Role.Has(nn.Key|nn.Value)
 
 	switch {
-	case named && m.feedForward.has(p.Path()), defaultInput:
+	case inputByName || inputByRole:
 		factors := Reshape(p.Trainable(key, nn.One, 1, l.In), l.In)
 		return l.Apply(nn.MulVector(l.X, factors))
-	case named, defaultOutput:
+	case isNamed || outputByRole:
 		y := l.Apply(l.X)
 		factors := Reshape(p.Trainable(key, nn.One, l.Out, 1), l.Out)
 		return nn.MulVector(y, factors)

@@ -20,21 +20,26 @@ type Merger interface {
 // Merge adds a module's correction to its weight, W + s·B·A. With DoRA it then scales the
 // rows to their trained magnitudes.
 func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
-	path, ok := strings.CutSuffix(w.Name, ".weight")
-	key := peftPrefix + path
-	a := trained[key+".lora_A.weight"]
-	b := trained[key+".lora_B.weight"]
-	if e := trained[key+".lora_embedding_A"]; e.Name != "" {
-		a = e
-		b = trained[key+".lora_embedding_B"]
-		inOut = true
-	}
-	if !ok || a.Name == "" {
+	path, isWeight := strings.CutSuffix(w.Name, ".weight")
+	if !isWeight {
 		return nil, nil
 	}
 
-	if err := checkShapes(w, a, b, inOut); err != nil {
-		return nil, err
+	key := peftPrefix + path
+	a := trained[key+".lora_A.weight"]
+	b := trained[key+".lora_B.weight"]
+	if embeddingA := trained[key+".lora_embedding_A"]; embeddingA.Name != "" {
+		a = embeddingA
+		b = trained[key+".lora_embedding_B"]
+		inOut = true // An embedding table is always [in, out]: it has a row for each token.
+	}
+	if a.Name == "" {
+		return nil, nil
+	}
+
+	if !correctionFits(w, a, b, inOut) {
+		return nil, fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
+			a.Name, a.Shape, b.Name, b.Shape, w.Shape)
 	}
 
 	sum := addLoRA(w, a, b, l.Scale(path), inOut)
@@ -54,23 +59,20 @@ func (l LoRA) Merge(w safetensors.Tensor, inOut bool, trained map[string]safeten
 	return used, nil
 }
 
-// checkShapes returns an error if a correction does not fit the weight.
-func checkShapes(w, a, b safetensors.Tensor, inOut bool) error {
-	fits := len(w.Shape) == 2 && len(a.Shape) == 2 && len(b.Shape) == 2 && a.Shape[0] == b.Shape[1]
-	if fits {
-		out := w.Shape[0]
-		in := w.Shape[1]
-		if inOut {
-			out, in = in, out
-		}
-		fits = a.Shape[1] == in && b.Shape[0] == out
+// correctionFits reports whether the product B·A exists, and has as many inputs and outputs as the weight.
+func correctionFits(w, a, b safetensors.Tensor, inOut bool) bool {
+	if len(w.Shape) != 2 || len(a.Shape) != 2 || len(b.Shape) != 2 {
+		return false
 	}
 
-	if !fits {
-		return fmt.Errorf("tensors %s %v and %s %v do not fit the weight of shape %v: the adapter is for another base model",
-			a.Name, a.Shape, b.Name, b.Shape, w.Shape)
+	out := w.Shape[0]
+	in := w.Shape[1]
+	if inOut {
+		out, in = in, out
 	}
-	return nil
+
+	sameRank := a.Shape[0] == b.Shape[1]
+	return sameRank && a.Shape[1] == in && b.Shape[0] == out
 }
 
 // addLoRA returns W + s·B·A in W's layout. Each product is rounded (no fused
@@ -130,30 +132,29 @@ func setRowNorms(w []float64, m []float32, in int, inOut bool) {
 func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetensors.Tensor) (used []string, err error) {
 	path, isBias := strings.CutSuffix(w.Name, ".bias")
 	path, _ = strings.CutSuffix(path, ".weight")
-	l := trained[peftPrefix+path+".ia3_l"]
-	if l.Name == "" || path == w.Name {
+	isWeightOrBias := path != w.Name
+	factors := trained[peftPrefix+path+".ia3_l"]
+	if !isWeightOrBias || factors.Name == "" {
 		return nil, nil
 	}
 
-	byInput := m.feedForward.has(path)
-	if isBias && byInput {
+	scalesInputs := m.feedForward.has(path)
+	if isBias && scalesInputs {
 		return nil, nil
 	}
-	if isBias {
-		inOut = true // As in an [in, out] weight, the last axis of a bias is the outputs.
-	}
 
-	// The first axis holds the inputs of an [in, out] weight, and the outputs of an [out, in] weight.
-	onFirstAxis := byInput == inOut
+	// The first axis holds the inputs of an [in, out] weight, and the outputs of an [out, in] weight. The outputs of a
+	// bias are on its last axis.
+	onFirstAxis := !isBias && scalesInputs == inOut
 	axis := len(w.Shape) - 1
 	if onFirstAxis {
 		axis = 0
 	}
 
-	n := len(l.Data)
+	n := len(factors.Data)
 	if n == 0 || w.Shape[axis] != n {
 		return nil, fmt.Errorf("tensor %s %v does not fit the parameter of shape %v: the adapter is for another base model",
-			l.Name, l.Shape, w.Shape)
+			factors.Name, factors.Shape, w.Shape)
 	}
 
 	for i := range w.Data {
@@ -161,7 +162,7 @@ func (m IA3) Merge(w safetensors.Tensor, inOut bool, trained map[string]safetens
 		if onFirstAxis {
 			at = i / (len(w.Data) / n)
 		}
-		w.Data[i] = float32(float64(w.Data[i]) * float64(l.Data[at]))
+		w.Data[i] = float32(float64(w.Data[i]) * float64(factors.Data[at]))
 	}
-	return []string{l.Name}, nil
+	return []string{factors.Name}, nil
 }

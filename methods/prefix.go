@@ -65,21 +65,25 @@ func (m Prefix) KeysValues(p nn.Params, s nn.Layers) *Node {
 	// In an encoder-decoder model the decoder's layers are numbered after the encoder's. So s.First is the number of
 	// encoder layers for such a decoder, and 0 otherwise.
 	decoder := s.First > 0
+	slots := 2 * s.Count
+	if decoder {
+		slots = 2 * s.First
+	}
 
 	d := s.KVHeads * s.HeadDim
-	n := 2 * cmp.Or(s.First, s.Count)
-	slots := Reshape(m.tensor(p, n, d, decoder), m.N, n, d)
-	all := Reshape(TransposeAllAxes(slots, 1, 0, 2), n, m.N*d)
+	byToken := Reshape(m.tensor(p, slots, d, decoder), m.N, slots, d)
+	bySlot := Reshape(TransposeAllAxes(byToken, 1, 0, 2), slots, m.N*d)
 	if !decoder {
-		return all
+		return bySlot
 	}
 
-	// Row 2l of the result is the key of decoder layer l, from slot 4l mod n. Row 2l+1 is its value, from the next slot.
+	// Row 2l of the result is the key of decoder layer l, from slot 4l mod slots. Row 2l+1 is its value, from the next slot.
 	order := make([]int32, 2*s.Count)
 	for i := range order {
-		order[i] = int32((4*(i/2) + i%2) % n)
+		layer := i / 2
+		order[i] = int32((4*layer + i%2) % slots)
 	}
-	return nn.Embedding(all, Const(p.Graph(), order))
+	return nn.Embedding(bySlot, Const(p.Graph(), order))
 }
 
 // tensor returns the prefix [N, slots·d].
@@ -88,20 +92,17 @@ func (m Prefix) tensor(p nn.Params, slots, d int, decoder bool) *Node {
 		return m.project(p, slots, d)
 	}
 
-	init := cmp.Or(m.Init, "sample_vocab")
-	if m.Init == "" && m.Text != "" {
-		init = "text"
-	}
-
 	switch {
-	case init == "random":
+	case m.Init == "random":
 		return p.Trainable(promptKey, nn.Normal(1), m.N, slots*d)
-	case init == "zero" || (decoder && m.Init == ""):
+	case m.Init == "zero" || (decoder && m.Init == ""):
 		return p.Trainable(promptKey, nn.Zero, m.N, slots*d)
 	case decoder:
 		panic(fmt.Errorf("prefix.prefix_init is %s; expected zero or random: this model's decoder layers share prefix slots, "+
-			"which cannot start as the keys of each", init))
+			"which cannot start as the keys of each", m.Init))
 	}
+
+	// text and sample_vocab both start from the base model's keys and values.
 	return p.TrainableFrom(promptKey, m.initValues, m.N, slots*d)
 }
 

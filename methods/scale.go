@@ -40,7 +40,7 @@ func rescale(name string, values []float32, s job.Scale, convert func(job.Scale,
 	}
 
 	if !IsOutputBias(name) {
-		s.Mean = 0
+		s.Mean = 0 // The weight is only scaled, and not shifted.
 	}
 
 	for i, x := range values {

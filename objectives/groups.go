@@ -110,7 +110,8 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 		return 0, slopes, hit
 	}
 
-	var total, negativesSlope float64
+	// Until the last loop, the slope of a negative holds its unnormalized softmax, and total is the normalizer.
+	total := 0.0
 	for i, label := range labels {
 		if label == negative {
 			slopes[i] = strictmath.Exp(logits[i] - top[negative])
@@ -120,6 +121,7 @@ func softmaxLoss(logits []float64, labels []relevance) (loss float64, slopes []f
 
 	// The loss of a positive is −ln σ(logit − L), where L is the log-sum-exp of the negatives. negativesSlope is the
 	// derivative of the loss with respect to L.
+	negativesSlope := 0.0
 	for i, label := range labels {
 		if label == positive {
 			term, slope := logistic(logits[i] - top[negative] - strictmath.Log(total))

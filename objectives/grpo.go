@@ -27,36 +27,65 @@ const maxRatio = 2
 // group whose rewards are all equal has no gradient, so its Outputs may be nil.
 func grpo(o job.Objective, groups []Group) (s Sums) {
 	for _, g := range groups {
-		n := float64(len(g.Rows))
-		scores := make([]float64, len(o.Graders))
+		mean, std := g.rewardStats()
 
-		var mean, squares, clipped, gap float64
 		tokens := 0
 		for _, r := range g.Rows {
-			mean += float64(r.Target)
-			clipped += indicator(!r.Ended)
 			tokens += len(r.Reference)
-			addScaled(scores, 1/n, r.Scores)
-		}
-		mean /= n
 
-		for _, r := range g.Rows {
-			squares += float64((float64(r.Target) - mean) * (float64(r.Target) - mean))
-		}
-
-		// The advantage is the reward, standardized within the group.
-		for _, r := range g.Rows {
-			advantage := (float64(r.Target) - mean) / (math.Sqrt(squares/max(n-1, 1)) + 1e-4)
+			// The advantage is the reward, standardized within the group.
+			advantage := (float64(r.Target) - mean) / (std + 1e-4)
 			for i, logP := range r.Outputs {
-				gap += math.Abs(logP - r.Reference[i])
-				r.Gradient[i] = -advantage * min(strictmath.Exp(logP-r.Reference[i]), maxRatio)
+				ratio := min(strictmath.Exp(logP-r.Reference[i]), maxRatio)
+				r.Gradient[i] = -advantage * ratio
 			}
 		}
 
-		metrics := []float64{indicator(!g.HasSignal()), float64(tokens) / n, clipped / n, gap / float64(tokens)}
-		s.add(-mean, tokens, append(metrics, scores...)...)
+		s.add(-mean, tokens, g.samplingMetrics(tokens, len(o.Graders))...)
 	}
 	return s
+}
+
+// rewardStats returns the mean and the sample standard deviation of the rewards of a group's answers.
+func (g Group) rewardStats() (mean, std float64) {
+	n := float64(len(g.Rows))
+
+	total := 0.0
+	for _, r := range g.Rows {
+		total += float64(r.Target)
+	}
+	mean = total / n
+
+	squares := 0.0
+	for _, r := range g.Rows {
+		deviation := float64(r.Target) - mean
+		squares += float64(deviation * deviation)
+	}
+	return mean, math.Sqrt(squares / max(n-1, 1))
+}
+
+// samplingMetrics returns the metrics of a group of sampled answers, in the order of job.Objective.StepMetrics.
+// tokens is the total length of the answers.
+func (g Group) samplingMetrics(tokens, graders int) []float64 {
+	n := float64(len(g.Rows))
+
+	var truncated, logProbDiff float64
+	meanScores := make([]float64, graders)
+	for _, r := range g.Rows {
+		truncated += indicator(!r.Ended)
+		addScaled(meanScores, 1/n, r.Scores)
+		for i, logP := range r.Outputs {
+			logProbDiff += math.Abs(logP - r.Reference[i])
+		}
+	}
+
+	metrics := []float64{
+		indicator(!g.HasSignal()),     // frac_reward_zero_std
+		float64(tokens) / n,           // completions/mean_length
+		truncated / n,                 // completions/clipped_ratio
+		logProbDiff / float64(tokens), // sampling/sampling_logp_difference/mean
+	}
+	return append(metrics, meanScores...)
 }
 
 // HasSignal reports whether the rewards of a group's answers differ. Otherwise its gradient is zero.

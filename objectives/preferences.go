@@ -32,10 +32,13 @@ func ofPairs(loss func(o job.Objective, chosen, rejected *answer) float64) Group
 				pair[i] = answer{logP: sum(r.Outputs), reference: sum(r.Reference), tokens: float64(len(r.Outputs))}
 			}
 
-			c := &pair[0]
-			r := &pair[1]
-			value := loss(o, c, r)
-			s.add(value, 1, indicator(c.reward > r.reward), c.reward-r.reward, c.reward, r.reward, c.logP, r.logP)
+			chosen := &pair[0]
+			rejected := &pair[1]
+			pairLoss := loss(o, chosen, rejected) // This also sets the reward and the slope of both answers.
+
+			accuracy := indicator(chosen.reward > rejected.reward)
+			margin := chosen.reward - rejected.reward
+			s.add(pairLoss, 1, accuracy, margin, chosen.reward, rejected.reward, chosen.logP, rejected.logP)
 
 			for i, row := range g.Rows {
 				for token := range row.Gradient {
@@ -85,18 +88,18 @@ func orpo(o job.Objective, c, r *answer) float64 {
 	r.reward = o.Beta * r.logP / r.tokens
 
 	// logOdds returns ln(p/(1-p)) and 1-p, where p is the geometric mean of the tokens' probabilities.
-	logOdds := func(a *answer) (odds, complement float64) {
+	logOdds := func(a *answer) (value, complement float64) {
 		// In float32, p can round to 1. The lower limit keeps the logarithm finite.
 		complement = max(1-strictmath.Exp(a.logP/a.tokens), 1e-7)
 		return a.logP/a.tokens - strictmath.Log(complement), complement
 	}
 
-	chosen, notChosen := logOdds(c)
-	rejected, notRejected := logOdds(r)
-	loss, slope := logistic(chosen - rejected)
+	chosenLogOdds, chosenComplement := logOdds(c)
+	rejectedLogOdds, rejectedComplement := logOdds(r)
+	loss, slope := logistic(chosenLogOdds - rejectedLogOdds)
 
-	c.slope = o.Beta * slope / (notChosen * c.tokens)
-	r.slope = -o.Beta * slope / (notRejected * r.tokens)
+	c.slope = o.Beta * slope / (chosenComplement * c.tokens)
+	r.slope = -o.Beta * slope / (rejectedComplement * r.tokens)
 	supervised := c.addSupervised(1)
 	return float64(o.Beta*loss) + supervised
 }

@@ -137,10 +137,13 @@ func visibleText(g job.Grader, text string) string {
 
 // patternOf returns a grader's pattern, or else one that matches a whole answer.
 func patternOf(g job.Grader) (*regexp.Regexp, error) {
-	if g.IgnoreCase && g.Pattern != "" {
-		g.Pattern = "(?i)" + g.Pattern
+	if g.Pattern == "" {
+		return regexp.Compile("(?s).*")
 	}
-	return regexp.Compile(cmp.Or(g.Pattern, "(?s).*"))
+	if g.IgnoreCase {
+		return regexp.Compile("(?i)" + g.Pattern)
+	}
+	return regexp.Compile(g.Pattern)
 }
 
 // gradedPart returns the pattern's last non-empty match in an answer. The last match counts because a model may
@@ -203,19 +206,8 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		return nil, err
 	}
 
-	// The column holds a list of references, or a single one.
-	var values []json.RawMessage
-	if json.Unmarshal(columns[Field(g)], &values) != nil || len(values) == 0 {
-		values = []json.RawMessage{columns[Field(g)]}
-	}
-
-	for _, value := range values {
-		var text string
-		if json.Unmarshal(value, &text) != nil && string(value) != "[]" {
-			text = string(value) // A value that is not a string, such as a number, is used as written.
-		}
-
-		text = visibleText(g, text)
+	for _, value := range valuesOf(columns[Field(g)]) {
+		text := visibleText(g, textOf(value))
 		if text == "" {
 			return nil, fmt.Errorf("field %q is %.60s; expected a reference for %s", Field(g), cmp.Or(string(value), "missing"), g.Type)
 		}
@@ -231,6 +223,30 @@ func References(g job.Grader, record json.RawMessage) (references []string, err 
 		}
 	}
 	return references, nil
+}
+
+// valuesOf returns the elements of a column that holds a list. Anything else, even an empty list, is a single value.
+func valuesOf(column json.RawMessage) []json.RawMessage {
+	var list []json.RawMessage
+	isList := json.Unmarshal(column, &list) == nil
+	if isList && len(list) > 0 {
+		return list
+	}
+	return []json.RawMessage{column}
+}
+
+// textOf returns the text of a JSON string, and "" for null and an empty list. Any other value, such as a number, is
+// used as written.
+func textOf(value json.RawMessage) string {
+	if string(value) == "[]" {
+		return ""
+	}
+
+	var text string
+	if err := json.Unmarshal(value, &text); err != nil {
+		return string(value)
+	}
+	return text
 }
 
 func score(right bool) float64 {

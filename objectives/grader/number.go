@@ -133,13 +133,16 @@ func valueOf(digits string) (value *big.Rat, ok bool) {
 	if parts == nil {
 		return nil, false
 	}
+	wholePart := parts[1]
+	fractionPart := parts[2]
 
-	value, ok = new(big.Rat).SetString(parts[2])
-	if !ok || value.RatString() != parts[2] {
+	value, ok = new(big.Rat).SetString(fractionPart)
+	inLowestTerms := ok && value.RatString() == fractionPart
+	if !inLowestTerms {
 		return nil, false
 	}
 
-	if whole, isMixed := new(big.Rat).SetString(parts[1]); isMixed {
+	if whole, isMixed := new(big.Rat).SetString(wholePart); isMixed {
 		value.Add(value, whole)
 	}
 	return value, true
