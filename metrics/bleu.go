@@ -34,22 +34,23 @@ func corpusBLEU(answers []string, references [][]string) float64 {
 		}
 	}
 
-	logs := 0.0
-	smooth := 1.0
+	if matches[0] == 0 || slices.Contains(totals[:], 0) {
+		return 0
+	}
+
+	logPrecisions := 0.0
+	smoothing := 1.0
 	for n := range maxOrder {
-		switch {
-		case matches[0] == 0 || totals[n] == 0:
-			return 0
-		case matches[n] == 0:
-			smooth *= 2
-			logs += math.Log(1 / (smooth * float64(totals[n])))
-		default:
-			logs += math.Log(float64(matches[n]) / float64(totals[n]))
+		if matches[n] == 0 {
+			smoothing *= 2
+			logPrecisions += math.Log(1 / (smoothing * float64(totals[n])))
+		} else {
+			logPrecisions += math.Log(float64(matches[n]) / float64(totals[n]))
 		}
 	}
 
-	brevity := min(0, 1-float64(referenceLength)/float64(length))
-	return 100 * math.Exp(brevity+logs/maxOrder)
+	logBrevityPenalty := min(0, 1-float64(referenceLength)/float64(length))
+	return 100 * math.Exp(logBrevityPenalty+logPrecisions/maxOrder)
 }
 
 // bleuTokenizer chooses the tokenizer, which is normally that of mteval-v13a. If most references use a script without

@@ -97,19 +97,19 @@ func meanF1(classes int, scoreOf func(class int) Score) float64 {
 // https://doi.org/10.1016/j.compbiolchem.2004.09.006): 1 for all right, 0 for no better than chance.
 func (c Confusion) Matthews() float64 {
 	n := float64(c.Examples())
-	agreed := 0.0
-	truths := 0.0
-	answers := 0.0
+	products := 0.0
+	supportSquares := 0.0
+	predictedSquares := 0.0
 
 	for i := range c {
 		tally := c.Tally(i)
-		t := float64(tally.Support)
-		p := float64(tally.Predicted)
+		support := float64(tally.Support)
+		predicted := float64(tally.Predicted)
 
-		agreed += t * p
-		truths += t * t
-		answers += p * p
+		products += support * predicted
+		supportSquares += support * support
+		predictedSquares += predicted * predicted
 	}
 
-	return (float64(c.Correct())*n - agreed) / math.Sqrt((n*n-answers)*(n*n-truths))
+	return (float64(c.Correct())*n - products) / math.Sqrt((n*n-predictedSquares)*(n*n-supportSquares))
 }

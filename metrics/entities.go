@@ -59,9 +59,9 @@ func splitTag(tag string) (prefix, typ string) {
 // ends match. TallySpans returns the sorted types, and a tally for each type.
 func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 	byType := map[string]Tally{}
-	add := func(s Span, occurs, predicted bool) {
+	add := func(s Span, occurs, isPredicted bool) {
 		t := byType[s.Type]
-		t.Add(occurs, predicted)
+		t.Add(occurs, isPredicted)
 		byType[s.Type] = t
 	}
 
@@ -70,7 +70,9 @@ func TallySpans(truth, predicted [][]Span) (types []string, tallies Tallies) {
 			add(s, true, slices.Contains(predicted[i], s))
 		}
 		for _, s := range predicted[i] {
-			add(s, false, !slices.Contains(truth[i], s))
+			if !slices.Contains(truth[i], s) { // The loop above has counted the right predictions.
+				add(s, false, true)
+			}
 		}
 	}
 

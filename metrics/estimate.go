@@ -66,10 +66,13 @@ func (m Metric) OverFolds(pooled Estimate, folds []float64) Estimate {
 
 // clip limits an interval to the range of the metric.
 func (m Metric) clip(e Estimate) Estimate {
-	if m.isFraction || m.Lower || m.OfAnswers {
+	isNeverNegative := m.isFraction || m.Lower || m.OfAnswers
+	if isNeverNegative {
 		e.Low = max(0, e.Low)
 	}
-	if !m.Lower && m.Key != BLEU && !m.unbounded {
+
+	mayExceedOne := m.Lower || m.Key == BLEU || m.unbounded
+	if !mayExceedOne {
 		e.High = min(1, e.High)
 	}
 	return e

@@ -127,12 +127,15 @@ func (h Headline) Doubt() string {
 // samples. If both models were scored on the same records, a paired test is more sensitive.
 func (h Headline) Lead(other Headline) (gain float64, significant bool) {
 	gain = Named(h.Metric).Gain(h.Value, other.Value)
+
+	higher, lower := h, other
 	if h.Value < other.Value {
-		h, other = other, h
+		higher, lower = other, h
 	}
 
 	hasIntervals := h.Low < h.High && other.Low < other.High
-	return gain, hasIntervals && h.Value-other.Value > math.Hypot(h.Value-h.Low, other.High-other.Value)
+	margin := math.Hypot(higher.Value-higher.Low, lower.High-lower.Value)
+	return gain, hasIntervals && higher.Value-lower.Value > margin
 }
 
 // MeanOverSeeds returns the headline of runs that differ only by their seed. It averages the scores and the bounds of

@@ -56,7 +56,8 @@ func (c *Calibration) Add(probability float64, occurred bool) {
 
 // ExpectedError returns the expected calibration error (Guo et al. 2017, "On Calibration of Modern Neural Networks",
 // equation 3): the mean distance between a bin's probability and its frequency, weighted by the size of the bin.
-func (c *Calibration) ExpectedError() (sum float64) {
+func (c *Calibration) ExpectedError() float64 {
+	sum := 0.0
 	for _, x := range c.excess {
 		sum += math.Abs(x)
 	}
@@ -67,16 +68,19 @@ func (c *Calibration) ExpectedError() (sum float64) {
 // negative example. It is NaN unless there are examples of both kinds.
 func AUC(scores []float64, isPositive []bool) float64 {
 	ranks := ranksOf(scores)
-	sum := 0.0
-	n := 0
+	rankSum := 0.0
+	positives := 0
 	for i, yes := range isPositive {
 		if yes {
-			sum += ranks[i]
-			n++
+			rankSum += ranks[i]
+			positives++
 		}
 	}
+	negatives := len(isPositive) - positives
 
-	return (sum - float64(n*(n+1))/2) / float64(n*(len(isPositive)-n))
+	// This is the Mann-Whitney U statistic: the number of pairs in which the positive example has the higher score.
+	pairsWon := rankSum - float64(positives*(positives+1))/2
+	return pairsWon / float64(positives*negatives)
 }
 
 // ranksOf returns the rank of each number, from 1. Equal numbers have their mean rank.

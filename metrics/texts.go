@@ -39,17 +39,17 @@ func OfTexts(answers []string, references [][]string) Values {
 
 // OfPair compares one answer with one reference. It returns all metrics of OfTexts except BLEU.
 func OfPair(answer, reference string) Values {
-	a, b := squadWords(answer, reference)
-	v := Values{ExactMatch: 0, TokenF1: f1(common(a, b, 1))}
-	if slices.Equal(a, b) {
+	squadAnswer, squadReference := squadWords(answer, reference)
+	v := Values{ExactMatch: 0, TokenF1: f1(common(squadAnswer, squadReference, 1))}
+	if slices.Equal(squadAnswer, squadReference) {
 		v[ExactMatch] = 1
 	}
 
-	a = rougeWords(answer)
-	b = rougeWords(reference)
-	v[Rouge1] = f1(common(a, b, 1))
-	v[Rouge2] = f1(common(a, b, 2))
-	v[RougeL] = f1(longestCommon(a, b), len(a), len(b))
+	rougeAnswer := rougeWords(answer)
+	rougeReference := rougeWords(reference)
+	v[Rouge1] = f1(common(rougeAnswer, rougeReference, 1))
+	v[Rouge2] = f1(common(rougeAnswer, rougeReference, 2))
+	v[RougeL] = f1(longestCommon(rougeAnswer, rougeReference), len(rougeAnswer), len(rougeReference))
 	return v
 }
 
@@ -83,9 +83,10 @@ func longestCommon(a, b []string) int {
 		diagonal := 0 // the value in the previous row and the previous column
 		for k, y := range b {
 			above := row[k+1]
-			row[k+1] = max(row[k+1], row[k])
 			if x == y {
 				row[k+1] = diagonal + 1
+			} else {
+				row[k+1] = max(above, row[k])
 			}
 			diagonal = above
 		}

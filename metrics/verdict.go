@@ -3,6 +3,7 @@ package metrics
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 )
@@ -71,7 +72,7 @@ const MinGroups = 6
 // Decided returns a copy of c whose Standing is computed from the scores, the margin and the number of clusters.
 func (c Comparison) Decided() Comparison {
 	switch gain := c.Gain(); {
-	case c.Groups < MinGroups || max(gain, -gain) <= c.Margin:
+	case c.Groups < MinGroups || math.Abs(gain) <= c.Margin:
 		c.Standing = Unclear
 	case gain > 0:
 		c.Standing = Better

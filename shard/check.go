@@ -28,21 +28,21 @@ func check(data []byte) (*Set, error) {
 
 	// Finish the hash even if an example is invalid. If the hash is wrong too, the file was damaged after it was
 	// written, and that is the more useful error to report.
-	fault := c.examples()
+	exampleErr := c.examples()
 	c.hash(int(h.hashAt()))
 	c.set.hash = Hash(c.sum.Sum(nil))
 
 	if stored := data[h.hashAt():]; !bytes.Equal(c.set.hash[:], stored) {
-		return nil, damaged(c.set.hash, stored, fault)
+		return nil, damaged(c.set.hash, stored, exampleErr)
 	}
-	return c.set, fault
+	return c.set, exampleErr
 }
 
-// damaged returns the error for a hash mismatch. If fault, the error about an invalid example, is not nil, it is appended.
-func damaged(got Hash, stored []byte, fault error) error {
+// damaged returns the error for a hash mismatch. It appends the error about an invalid example, if there is one.
+func damaged(got Hash, stored []byte, exampleErr error) error {
 	err := fmt.Errorf("content hash %v differs from the stored %x: damaged", got, stored)
-	if fault != nil {
-		err = fmt.Errorf("%w (%w)", err, fault)
+	if exampleErr != nil {
+		err = fmt.Errorf("%w (%w)", err, exampleErr)
 	}
 	return err
 }
@@ -105,7 +105,8 @@ func (c *checker) example(i int) error {
 		c.hash(end)
 	}
 
-	if c.seen.info.Task.Output() == tasks.OneClass && !x.Validation && c.set.mix.pools() == 0 {
+	hasClassRanges := c.seen.info.Task.Output() == tasks.OneClass && c.set.mix.pools() == 0
+	if hasClassRanges && !x.Validation {
 		return c.set.addClass(i, x.Labels[0])
 	}
 	return nil

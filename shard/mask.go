@@ -27,14 +27,14 @@ const (
 // token itself, or Ignore if it must not be selected. Apply sets the labels of tokens that are
 // not selected to Ignore. It selects at least one token: without a label there is no loss.
 func (m Masking) Apply(key rng.Key, tokens, labels []int32) {
-	lowest := m.lowestDraw(key, labels)
+	alwaysSelected := m.lowestDraw(key, labels)
 	for i := range labels {
 		if labels[i] == Ignore {
 			continue
 		}
 
 		at := uint64(i) * drawsPerToken
-		selected := i == lowest || float64(key.Uniform(at)) < m.Probability
+		selected := i == alwaysSelected || float64(key.Uniform(at)) < m.Probability
 		if selected {
 			tokens[i] = m.replacement(key, at, tokens[i])
 		} else {

@@ -101,9 +101,12 @@ func passKey(seed uint64, pool int, pass uint64) rng.Key {
 // It searches the positions one by one, so a late position takes long to find.
 func FirstPositionIn(seed uint64, pools []Pool, pool, example int) uint64 {
 	m := newMix(pools)
-	want := unpermute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples))
-	for position := want; ; position++ {
-		if p, earlier := m.draw(position); p == pool && earlier == want {
+	drawsBefore := unpermute(passKey(seed, pool, 0), uint64(example), uint64(pools[pool].Examples))
+
+	// The example follows that many draws from its own pool. Draws from other pools can only delay it.
+	for position := drawsBefore; ; position++ {
+		drawnPool, earlier := m.draw(position)
+		if drawnPool == pool && earlier == drawsBefore {
 			return position
 		}
 	}

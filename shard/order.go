@@ -57,8 +57,10 @@ func longestFirst(a, b pick) int {
 func (s *Set) lanePicks(dst []pick, p Sampler, step uint64, lane int) []pick {
 	size := uint64(p.Lanes) * uint64(p.MicroBatch)
 	first := step * size
-	end := s.endPosition(p)
-	remaining := end - min(end, first)
+	remaining := uint64(0)
+	if end := s.endPosition(p); first < end {
+		remaining = end - first
+	}
 
 	sp := span{
 		first:    first,

@@ -81,7 +81,7 @@ func (b *Batch) reset(rows, length, real int) {
 func (b *Batch) resetTargets(info Info, targetLen int) {
 	b.Task = info.Task
 
-	decoder := 0
+	decoderSize := 0
 	switch b.Task.Output() {
 	case tasks.NextTokens, tasks.MaskedTokens, tasks.TokenClasses, tasks.Vector:
 		b.TargetLen = 0
@@ -91,11 +91,11 @@ func (b *Batch) resetTargets(info Info, targetLen int) {
 		b.TargetLen = info.Classes
 	case tasks.TargetTokens:
 		b.TargetLen = targetLen
-		decoder = b.Rows * targetLen
+		decoderSize = b.Rows * targetLen
 	}
 
 	b.Targets = filled(b.Targets, b.Rows*b.TargetLen, Ignore)
-	b.DecoderTokens = filled(b.DecoderTokens, decoder, 0)
+	b.DecoderTokens = filled(b.DecoderTokens, decoderSize, 0)
 }
 
 // filled returns a slice of n values v. It uses dst's memory if that is large enough.
