@@ -19,7 +19,7 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	t.health.noteWork(step)
 	evaluation := t.engine.Evaluation(lanes)
 	end := t.activity.Begin("evaluating", 0, int64(evaluation.Len()))
-	counters, err := evaluation.Run(ctx, func() { t.activity.Add(1) })
+	local, err := evaluation.Run(ctx, func() { t.activity.Add(1) })
 	end()
 	if err != nil {
 		return engineError(err)
@@ -28,10 +28,11 @@ func (t *Trainer) evaluate(ctx context.Context, mesh Mesh, lanes []int) error {
 	mesh.Begin(step, evaluationRound)
 	sumCtx, cancel := t.liveness.untilStalled(ctx, memberTimeout)
 	defer cancel()
-	if counters, err = allreduce.SumCounters(sumCtx, mesh, counters); err != nil {
+	total, err := allreduce.SumCounters(sumCtx, mesh, local)
+	if err != nil {
 		return err
 	}
 
-	t.replica.setEvaluation(counters)
+	t.replica.setEvaluation(total)
 	return nil
 }

@@ -145,26 +145,29 @@ func (j *joiner) hasStarted(r roster.Roster, mine handshake, others []handshake)
 
 // followStep catches up if other nodes are ahead, and sets the progress that the next heartbeats report to the
 // leader. It fetches nothing while a member is unreachable, because this node could not join anyway.
-func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, silent silences) (err error) {
-	f := Following{Unreachable: silent.unreachable()}
+func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake, others []handshake, silent silences) error {
+	unreachable := silent.unreachable()
 	newest, from := sources(r, others)
-	behind := newest.Step > mine.Step || (newest.hasState() && !mine.hasState())
-	if behind && len(f.Unreachable) == 0 {
+	isBehind := newest.Step > mine.Step || (newest.hasState() && !mine.hasState())
+
+	var err error
+	if isBehind && len(unreachable) == 0 {
 		err = j.catchUp.withMembers(ctx, from, newest)
 	}
 
-	if err == nil && silent.none() && !j.replica.state.isEmpty() {
-		f.Roster = r.Number
+	report := Following{Unreachable: unreachable, TooSlow: errors.Is(err, errTooSlow)}
+	isKeepingUp := err == nil && silent.none() && !j.replica.state.isEmpty()
+	if isKeepingUp {
+		report.Roster = r.Number
 	}
-	f.TooSlow = errors.Is(err, errTooSlow)
-	j.membership.setFollowing(f)
+	j.membership.setFollowing(report)
 
 	willRetry := err != nil && !isFatal(err) && ctx.Err() == nil && !errors.Is(err, errStopped)
 	if willRetry {
 		j.log.Warn("following the job to join it", job.LogAt, j.greeter.at(r), "error", err)
 	}
 
-	if f.TooSlow {
+	if report.TooSlow {
 		ctx, cancel := context.WithTimeout(ctx, retryDelay)
 		defer cancel()
 

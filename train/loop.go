@@ -32,6 +32,7 @@ func (t *Trainer) Run(ctx context.Context) error {
 		return err
 	}
 
+	// The node has been ordered to stop, and stopOnOrder is saving the state.
 	if err := savers.Wait(); err != nil {
 		return err
 	}
@@ -167,13 +168,13 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 	}
 
-	var last directive
+	var lastDirective directive
 	for {
 		if err := t.betweenSteps(ctx, mesh, r); err != nil {
 			return err
 		}
-		if t.saving.finished() || !last.Switch.IsZero() {
-			t.membership.announce(last.Switch)
+		if t.saving.finished() || !lastDirective.Switch.IsZero() {
+			t.membership.announce(lastDirective.Switch)
 			t.cfg.Reporter.Changed()
 			return nil
 		}
@@ -193,7 +194,7 @@ func (t *Trainer) runSteps(ctx context.Context, mesh Mesh, r roster.Roster) erro
 		}
 
 		var err error
-		if last, err = t.step(ctx, mesh, r); err != nil {
+		if lastDirective, err = t.step(ctx, mesh, r); err != nil {
 			return err
 		}
 	}

@@ -166,8 +166,7 @@ func (m *membership) next(lastStepSaved bool) (r roster.Roster, over bool) {
 	p := m.planned
 	isPending := m.current.Number.Less(p.Number)
 
-	switch {
-	case isPending && m.isOnBase(p):
+	if isPending && m.isOnBase(p) {
 		// A member switches when rank 0 has announced the switch. If its all-reduce failed, no announcement will
 		// arrive, so it switches at once (cluster/PROTOCOL.md#v7-a-planned-roster-names-its-base). If the leader has
 		// since replaced the announced roster by a newer plan, the member switches to that one.
@@ -175,18 +174,23 @@ func (m *membership) next(lastStepSaved bool) (r roster.Roster, over bool) {
 		if isAnnounced || m.attempt.failed {
 			return p, false
 		}
-	case isPending && !over:
-		// Only the members of p's base receive rank 0's announcement, so this node must not wait for it. If it is in
-		// p, it starts to join. Otherwise it adopts p as a spare, in order to know which nodes are training.
-		if p.Has(m.self) || !member || m.missedBase(p) {
-			return p, false
-		}
+		return roster.Roster{}, over
+	}
+	if over {
+		return roster.Roster{}, true
 	}
 
-	if !over && !member && m.follows {
+	// Only the members of p's base receive rank 0's announcement, so this node must not wait for it. If it is in
+	// p, it starts to join. Otherwise it adopts p as a spare, in order to know which nodes are training.
+	isSpare := !member || m.missedBase(p)
+	if isPending && (p.Has(m.self) || isSpare) {
+		return p, false
+	}
+
+	if !member && m.follows {
 		return m.current, false
 	}
-	return roster.Roster{}, over
+	return roster.Roster{}, false
 }
 
 // isOnBase reports whether this node is a member of the roster that p follows. m.mu is held.

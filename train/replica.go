@@ -176,9 +176,9 @@ func (r *replica) optimizerStep(g *gradientSum, devices *engine.Update) (Record,
 	}
 
 	// NextDigest hashes the sum in the background, while updateState changes the weights.
-	newDigest := checkpoint.NextDigest(s.Digest, g.canonical)
+	finishDigest := checkpoint.NextDigest(s.Digest, g.canonical)
 	stateHash, err := r.updater.updateState(s, r.hash, g, devices)
-	digest := newDigest(stateHash)
+	digest := finishDigest(stateHash) // This waits for the hashing, so it is called after an error too.
 	if err != nil {
 		return Record{}, err
 	}

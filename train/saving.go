@@ -234,6 +234,8 @@ func (s *saving) awaitStored() error {
 	if s.isNeeded(s.current(), s.replica.step()) {
 		return nil
 	}
+
+	// changeState waits until the Saver no longer reads the state, so make an empty change.
 	return s.changeState(func() error { return nil })
 }
 

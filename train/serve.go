@@ -44,14 +44,14 @@ type stateServer struct {
 	roster func() roster.Roster // returns the current roster; it takes membership.mu, so mu must not be held
 	keep   int                  // how many sums to keep
 
-	mu        sync.Mutex // guards the fields below; taken after replica.mu
-	state     State      // shares its vectors with the trainer
-	proof     proof
-	resumed   chan struct{} // closed when the pause ends; nil if the server is not paused
-	sums      []finishedSum // the last sums, for nodes that missed them
-	spare     []byte        // memory of the last sum that was removed
-	joinedBy  uint64        // up to this step, keep at least sumsForJoiners sums, because a node is joining
-	lastAsked time.Time     // when a node that is not a member last asked for data
+	mu            sync.Mutex // guards the fields below; taken after replica.mu
+	state         State      // shares its vectors with the trainer
+	proof         proof
+	resumed       chan struct{} // closed when the pause ends; nil if the server is not paused
+	sums          []finishedSum // the last sums, for nodes that missed them
+	spare         []byte        // memory of the last sum that was removed
+	keepMoreUntil uint64        // up to this step, keep at least sumsForJoiners sums, because a node is joining
+	lastAsked     time.Time     // when a node that is not a member last asked for data
 }
 
 type finishedSum struct {
@@ -77,7 +77,7 @@ func (s *stateServer) publish(state State, hash [32]byte, sum []byte) {
 	}
 
 	keep := s.keep
-	if state.Step <= s.joinedBy {
+	if state.Step <= s.keepMoreUntil {
 		keep = max(keep, sumsForJoiners)
 	}
 	for len(s.sums) >= keep {
@@ -96,7 +96,7 @@ func (s *stateServer) sumMemory(step uint64, alone bool) []byte {
 
 	// Sums are kept only for other nodes. If there is no other member and none is joining, the single sum that is
 	// kept of a large model can be overwritten, which saves the memory for a second one.
-	lastSumUnused := alone && s.keep == 1 && len(s.sums) == 1 && step > s.joinedBy
+	lastSumUnused := alone && s.keep == 1 && len(s.sums) == 1 && step > s.keepMoreUntil
 	if lastSumUnused {
 		s.spare = s.sums[0].canonical
 		s.sums = nil
@@ -202,7 +202,7 @@ func (s *stateServer) answerSum(from job.NodeID, payload []byte) ([]byte, error)
 
 // noteJoiner records a request of a node that is not a member. s.mu is held.
 func (s *stateServer) noteJoiner() {
-	s.joinedBy = s.state.Step + joinerSteps
+	s.keepMoreUntil = s.state.Step + joinerSteps
 	s.lastAsked = time.Now()
 }
 

@@ -109,12 +109,13 @@ func (p *partialState) add(i int, at proof, data []byte) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	switch {
-	case p.arrived == 0:
+	isOutdated := at.step < p.Step || (at.step == p.Step && p.stepping)
+	if p.arrived > 0 && isOutdated {
+		return nil
+	}
+	if p.arrived == 0 {
 		p.Step = at.step
 		p.Updates = binary.LittleEndian.Uint64(data)
-	case at.step < p.Step || (at.step == p.Step && p.stepping):
-		return nil
 	}
 
 	for k, vector := range [][]float32{p.W, p.M, p.V} {
@@ -149,8 +150,8 @@ func (p *partialState) beginStep() rangeUpdater {
 		first := from / p.sliceSize
 		end := (to + p.sliceSize - 1) / p.sliceSize
 
-		parallel.Chunks(end-first, 1, func(i, _ int) {
-			i += first
+		parallel.Chunks(end-first, 1, func(k, _ int) {
+			i := first + k
 			if steps[i] == int64(p.Step) {
 				sliceFrom, sliceTo := p.bounds(i)
 				update(max(from, sliceFrom), min(to, sliceTo))
@@ -193,7 +194,8 @@ func (f *fetcher) fetchState(ctx context.Context, from []roster.Member, dst Stat
 	}
 
 	f.partial = nil // If the state turns out to be damaged, all of it is fetched again.
-	if hash = checkpoint.StateHash(p.W, p.M, p.V); hash != p.proof.stateHash {
+	hash = checkpoint.StateHash(p.W, p.M, p.V)
+	if hash != p.proof.stateHash {
 		return State{}, hash, fmt.Errorf(
 			"the state of step %d is damaged: its hash is %.8x, expected %.8x; one of the machines has bad memory",
 			p.Step, hash, p.proof.stateHash)
@@ -272,11 +274,11 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 	}
 	close(wanted)
 
-	var answered, enough atomic.Bool
+	var anyAnswered, timeForSum atomic.Bool
 	errs := make([]error, minRequests)
 	f.window.run(func(worker int, isFirst bool) bool {
 		i, ok := <-wanted
-		if !ok || (enough.Load() && !isFirst) {
+		if !ok || (timeForSum.Load() && !isFirst) {
 			return false
 		}
 
@@ -290,17 +292,17 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 			return false
 		}
 
-		answered.Store(true)
+		anyAnswered.Store(true)
 		if !more {
 			// This member has paused, or is too far ahead. Stop the workers that ask the other members as well.
 			// Otherwise those few members would have to serve all the remaining slices.
-			enough.Store(true)
+			timeForSum.Store(true)
 		}
 		return more
 	})
 
 	// Ignore errors as long as some member answers. The caller requests the slices that are still missing again.
-	if answered.Load() {
+	if anyAnswered.Load() {
 		return ctx.Err()
 	}
 	return errors.Join(errs...)
@@ -341,7 +343,7 @@ func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *par
 
 	last := p.proof.step
 	return f.eachSum(ctx, from, p.Step+1, last, func(fetched fetchedSum) error {
-		change := p.beginStep()
+		updateRange := p.beginStep()
 		if fetched.at.step == last {
 			// An error can be ignored, because fetcher.complete requests the missing slices again.
 			fetching.Go(func() { _ = f.fetchSlices(ctx, from, p) })
@@ -352,7 +354,7 @@ func (f *fetcher) applyNewSums(ctx context.Context, from []roster.Member, p *par
 			return err
 		}
 
-		f.updater.apply(&p.State, sum, nil, change)
+		f.updater.apply(&p.State, sum, nil, updateRange)
 		p.endStep(fetched.at, sum.counters[allreduce.Tokens] > 0)
 		return nil
 	})

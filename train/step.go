@@ -29,7 +29,10 @@ func (t *Trainer) step(ctx context.Context, mesh Mesh, r roster.Roster) (directi
 	}
 	t.notePace(self, lanes.Timing())
 
-	return nodes.directive, t.update(ctx, nodes, self.Lanes)
+	if err := t.update(ctx, nodes, self.Lanes); err != nil {
+		return directive{}, err
+	}
+	return nodes.directive, nil
 }
 
 // gradient computes the gradient of the global batch, and leaves it in nodes.total.

@@ -57,35 +57,38 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 			previous = others
 		}
 
-		next, err := nextSyncAction(mine, r.Rank(t.cfg.Self), others)
+		action, err := nextSyncAction(mine, r.Rank(t.cfg.Self), others)
 		if err != nil {
 			return fatal(err)
 		}
 
-		more := false
-		switch next {
+		var isIdle bool
+		var actionErr error
+		switch action {
 		case syncProceed:
 			if t.membership.beginTraining() {
 				t.greeter.adopt(others)
 				return nil
 			}
 		case syncPrepare:
-			more, err = t.prepare(ctx, r)
+			var more bool
+			more, actionErr = t.prepare(ctx, r)
+			isIdle = !more
 		case syncCatchUp:
-			err = t.catchUp.withWaitingMembers(ctx, r, handshakesOn(r.Number, others))
+			actionErr = t.catchUp.withWaitingMembers(ctx, r, handshakesOn(r.Number, others))
 		case syncRestore:
-			err = t.catchUp.restore(ctx, newestSaved(t.greeter.handshake(r.Number), others))
-		case syncWait: // The node sleeps below.
+			actionErr = t.catchUp.restore(ctx, newestSaved(t.greeter.handshake(r.Number), others))
+		case syncWait:
+			isIdle = true
 		}
-		if isFatal(err) {
-			return err
+		if isFatal(actionErr) {
+			return actionErr
 		}
-		if err != nil && ctx.Err() == nil {
-			t.cfg.Log.Warn("catching up", job.LogAt, t.greeter.at(r), "error", err)
+		if actionErr != nil && ctx.Err() == nil {
+			t.cfg.Log.Warn("catching up", job.LogAt, t.greeter.at(r), "error", actionErr)
 		}
 
-		idle := err != nil || next == syncWait || (next == syncPrepare && !more)
-		if idle {
+		if isIdle || actionErr != nil {
 			sleep(ctx, handshakeInterval, changed)
 		}
 	}
@@ -153,36 +156,36 @@ const (
 // The highest step wins. A node that is behind catches up, and repeats the handshake
 // (cluster/PROTOCOL.md#v3-repeat-the-handshake).
 func nextSyncAction(mine handshake, self int, others []handshake) (syncAction, error) {
-	lowest := mine.Step
-	highest := mine.Step
+	lowestStep := mine.Step
+	highestStep := mine.Step
 	saved := newestSaved(mine, others)
-	var missing, empty bool
+	var anyMissing, anyWithoutState bool
 
 	for i, h := range others {
 		if i == self {
 			continue
 		}
 		if h.Node == "" || h.Roster != mine.Roster {
-			missing = true
+			anyMissing = true
 			continue
 		}
 		if err := checkCompatible(mine, h); err != nil {
 			return 0, err
 		}
 
-		lowest = min(lowest, h.Step)
-		highest = max(highest, h.Step)
-		empty = empty || !h.hasState()
+		lowestStep = min(lowestStep, h.Step)
+		highestStep = max(highestStep, h.Step)
+		anyWithoutState = anyWithoutState || !h.hasState()
 	}
 
 	switch {
-	case highest > mine.Step && highest >= saved:
+	case highestStep > mine.Step && highestStep >= saved:
 		return syncCatchUp, nil
-	case missing:
+	case anyMissing:
 		return syncWait, nil
 	case saved > mine.Step || !mine.hasState():
 		return syncRestore, nil
-	case lowest < mine.Step || empty:
+	case lowestStep < mine.Step || anyWithoutState:
 		return syncPrepare, nil
 	}
 	return syncProceed, nil

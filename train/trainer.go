@@ -13,9 +13,10 @@
 //
 //   - The replica holds the trainable parameters, AdamW's moments, the step and the digest. An updater applies sums to them.
 //   - The membership knows the rosters, and decides which one is next. A greeter exchanges the handshakes.
-//   - saving decides which states become checkpoints, and when the state may change.
-//   - catchUp gets missed sums or the whole state from the stateServers of other nodes. A joiner repeats that until it is a member.
-//   - health tests this node's devices, and liveness monitors the other nodes.
+//   - The saving component decides which states become checkpoints, and when the state may change.
+//   - The catchUp component gets missed sums or the whole state from the stateServers of other nodes. A joiner repeats
+//     that until it is a member.
+//   - The health component tests this node's devices, and the liveness component monitors the other nodes.
 //   - The engine runs batches on the devices.
 //
 // # Failure

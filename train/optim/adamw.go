@@ -68,6 +68,7 @@ func (a *AdamW) newUpdate(updates uint64, lr, clip float64) update {
 		eps:  float32(a.Epsilon),
 	}
 
+	// Fill in keep and step, for elements without weight decay or a learning rate of their own.
 	u.constants = u.forGroup(ParamGroup{})
 	return u
 }
@@ -123,9 +124,12 @@ func (a *AdamW) eachGroup(u update, from, to int, fn func(c constants, from, to 
 		if group.From >= to {
 			break
 		}
-		fn(u.constants, at, max(at, group.From))
-		fn(u.forGroup(group), max(at, group.From), min(to, group.To))
-		at = min(to, group.To)
+
+		groupFrom := max(at, group.From)
+		groupTo := min(to, group.To)
+		fn(u.constants, at, groupFrom) // the elements before the group, which are in none
+		fn(u.forGroup(group), groupFrom, groupTo)
+		at = groupTo
 	}
 	fn(u.constants, at, to)
 }

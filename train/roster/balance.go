@@ -131,11 +131,14 @@ func (v *view) rebalance() (Roster, string) {
 	newTime := v.stepTime(v.withLanes(helping))
 	timeAfterJoins := v.stepTime(v.withLanes(slices.Concat(helping, replacements)))
 
+	// A large gain is taken at once. A modest one must be worth a change, and waits for the end of the back-off.
 	gainIsModest := currentTime < largeGain*newTime
-	replacingHelps := len(slow) > 0 && timeAfterJoins <= currentTime
-	isBetter := currentTime >= smallGain*newTime || replacingHelps
-	if gainIsModest && (!isBetter || v.cur.Balance.isPaused(v.now)) {
-		return v.cur, ""
+	if gainIsModest {
+		replacingHelps := len(slow) > 0 && timeAfterJoins <= currentTime
+		isWorthwhile := currentTime >= smallGain*newTime || replacingHelps
+		if !isWorthwhile || v.cur.Balance.isPaused(v.now) {
+			return v.cur, ""
+		}
 	}
 
 	why := fmt.Sprintf("lanes follow the measured speed, %.3g s a step for %.3g s", min(newTime, timeAfterJoins), currentTime)

@@ -13,12 +13,12 @@ func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 		return nodes
 	}
 
-	apart := make(conflictGraph, len(nodes))
+	conflicts := make(conflictGraph, len(nodes))
 	all := make([]int, len(nodes))
-	recent := make([]int, len(nodes))
+	recentFailures := make([]int, len(nodes))
 	for i, a := range nodes {
 		all[i] = i
-		apart[i] = newNodeSet(len(nodes))
+		conflicts[i] = newNodeSet(len(nodes))
 
 		for j, b := range nodes {
 			f := v.failures.between(a.Name, b.Name)
@@ -26,17 +26,17 @@ func (v *view) compatible(nodes []Heartbeat) []Heartbeat {
 				continue
 			}
 			if f.keepsApart(v.now) {
-				apart[i].add(j)
+				conflicts[i].add(j)
 			}
 			if f.Roster == v.cur.Number {
-				recent[i]++
+				recentFailures[i]++
 			}
 		}
 	}
 
 	branches := maxBranches
 	var out []Heartbeat
-	for _, i := range apart.largest(all, recent, &branches) {
+	for _, i := range conflicts.largest(all, recentFailures, &branches) {
 		out = append(out, nodes[i])
 	}
 	return out
@@ -68,28 +68,10 @@ const maxBranches = 1000
 // largest returns the largest subset of nodes without a conflict (a maximum independent set). It branches on the
 // node with the most conflicts: either that node is left out, or all its neighbors are.
 //
-// recentFailures counts each node's failures on the current roster. Among nodes with equally many conflicts, the
-// one with the most such failures is left out. Otherwise a node that can reach nobody could win each tie, and drive
-// out the healthy nodes one by one. branches is the number of times that the search may still branch.
+// recentFailures is passed to mostConflicted. branches is the number of times that the search may still branch.
 func (p conflictGraph) largest(nodes, recentFailures []int, branches *int) []int {
-	set := newNodeSet(len(p))
-	for _, i := range nodes {
-		set.add(i)
-	}
-
-	worst := -1
-	maxConflicts := 0
-	for _, i := range nodes {
-		n := p[i].common(set)
-		if n == 0 {
-			continue
-		}
-		if n > maxConflicts || (n == maxConflicts && recentFailures[i] >= recentFailures[worst]) {
-			worst = i
-			maxConflicts = n
-		}
-	}
-	if worst < 0 {
+	worst, maxConflicts := p.mostConflicted(nodes, recentFailures)
+	if maxConflicts == 0 {
 		return nodes
 	}
 
@@ -104,6 +86,30 @@ func (p conflictGraph) largest(nodes, recentFailures []int, branches *int) []int
 		return withWorst
 	}
 	return withoutWorst
+}
+
+// mostConflicted returns the node that has the most conflicts with the given nodes, and the number of these conflicts.
+// If no nodes conflict, it returns -1 and 0.
+//
+// recentFailures counts each node's failures on the current roster. Among nodes with equally many conflicts, the one
+// with the most such failures is chosen. Otherwise a node that can reach nobody could survive each tie, and drive out
+// the healthy nodes one by one. If the failures are equal too, the later node is chosen.
+func (p conflictGraph) mostConflicted(nodes, recentFailures []int) (worst, maxConflicts int) {
+	set := newNodeSet(len(p))
+	for _, i := range nodes {
+		set.add(i)
+	}
+
+	worst = -1
+	for _, i := range nodes {
+		conflicts := p[i].common(set)
+		isTie := worst >= 0 && conflicts == maxConflicts
+		if conflicts > maxConflicts || (isTie && recentFailures[i] >= recentFailures[worst]) {
+			worst = i
+			maxConflicts = conflicts
+		}
+	}
+	return worst, maxConflicts
 }
 
 func without(nodes []int, out func(int) bool) []int {

@@ -47,8 +47,8 @@ func deal(lanes, limit int, workers []worker) [][]int {
 	for lane := 0; lane < lanes; {
 		// Each of the devices that tie for the earliest finish gets one lane in this round.
 		earliest := slices.MinFunc(slots, func(a, b *slot) int { return cmp.Compare(finish(a), finish(b)) })
-		first := finish(earliest)
-		round := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return finish(s) > first })
+		earliestFinish := finish(earliest)
+		round := slices.DeleteFunc(slices.Clone(slots), func(s *slot) bool { return finish(s) > earliestFinish })
 
 		// Reverse every other round, for the snake order. A final round with too few lanes for all devices is never
 		// reversed, so that the leftover lanes go to the first workers.

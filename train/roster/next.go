@@ -134,7 +134,8 @@ func (v *view) begin() (Roster, string) {
 	}
 
 	moreMayCome := v.now.Sub(lastReady(ready)) < v.joinWait()
-	if len(ready) < want && (len(ready) < minNodes || moreMayCome) {
+	mayStartWithFewer := len(ready) >= minNodes && !moreMayCome
+	if len(ready) < want && !mayStartWithFewer {
 		return v.cur, why
 	}
 

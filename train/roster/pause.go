@@ -48,13 +48,16 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining
 		return next, next.Limit
 	}
 
-	if !p.Joined || p.For.Name() == b.Name {
+	// If the last joiner asks again, it did not stay.
+	lastWasWasted := !p.Joined || p.For.Name() == b.Name
+	if lastWasWasted {
 		next.Wasted = min(max(0, p.Wasted)+1, maxWasted)
 	}
 
 	// If the last pause paid off, because its node joined and the roster has grown, the next one may follow at once.
 	hasGrown := next.Wasted == 0 && members > p.Members
-	if !hasGrown && ago < (joinPauseSpacing*p.Limit)<<next.Wasted {
+	spacing := (joinPauseSpacing * p.Limit) << next.Wasted
+	if !hasGrown && ago < spacing {
 		return p, 0
 	}
 	return next, next.Limit
@@ -65,8 +68,8 @@ func (p Pause) next(now time.Time, b Heartbeat, members int) (_ Pause, remaining
 func (v *view) pauseFor(candidates []Heartbeat) (_ Roster, ok bool) {
 	for _, b := range candidates {
 		pause, remaining := v.cur.LastPause.next(v.now, b, len(v.alive))
-		isGranted := pause == v.cur.LastPause && v.cur.PauseLimit > 0
-		if remaining == 0 || isGranted {
+		isAlreadyGranted := pause == v.cur.LastPause && v.cur.PauseLimit > 0
+		if remaining == 0 || isAlreadyGranted {
 			continue
 		}
 		if len(b.Unreachable) > 0 || !v.isWelcome(b, v.alive) {

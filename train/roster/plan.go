@@ -39,11 +39,13 @@ func (v *view) withoutLeavers() (members []Heartbeat, why []string) {
 func (v *view) joinAndLeave() (Roster, string) {
 	candidates := v.candidates()
 	why := v.lostJoiners(candidates)
+	mustReplacePlan := len(why) > 0
+
 	for _, b := range v.alive {
 		if b.Finished {
 			return v.cur, "the job is about to end"
 		}
-		if b.Roster != v.cur.Number && len(why) == 0 {
+		if b.Roster != v.cur.Number && !mustReplacePlan {
 			return v.cur, fmt.Sprintf("%s is not on roster %v yet", b.Name, v.cur.Number)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 // (cluster/PROTOCOL.md#a-job-waits-below-min-nodes).
 func (v *view) refill() (Roster, string) {
 	members, why := v.withoutLeavers()
+	hasLeavers := len(why) > 0
 	staying := len(members)
 	if staying == 0 {
 		return v.cur, "" // If all members want to leave, the coordinators stop the job.
@@ -29,7 +30,7 @@ func (v *view) refill() (Roster, string) {
 		joiners := strings.Join(namesOf(members[staying:]), ", ")
 		why = append(why, joiners+" can train")
 		return v.forced(members, strings.Join(why, ", "))
-	case len(why) > 0:
+	case hasLeavers:
 		return v.forced(members[:staying], strings.Join(why, ", "))
 	}
 	return v.cur, fmt.Sprintf("%d nodes are ready, and min_nodes is %d", len(members), v.minMembers())

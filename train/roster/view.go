@@ -87,34 +87,35 @@ func (v *view) classifyMembers() {
 // that has timed out waiting for the node on the current roster, because only such a report can make a node count
 // as lost while it still sends heartbeats.
 func (v *view) suspicions() map[job.NodeID]*Heartbeat {
-	by := map[job.NodeID]*Heartbeat{}
+	accusers := map[job.NodeID]*Heartbeat{}
 	for _, m := range v.cur.Members {
-		f := v.byID[m.ID]
-		if f == nil || !f.Failed {
+		accuser := v.byID[m.ID]
+		if accuser == nil || !accuser.Failed {
 			continue
 		}
 
-		for _, id := range f.Suspects {
-			if id != f.ID && (by[id] == nil || v.hasTimedOut(f)) {
-				by[id] = f
+		for _, id := range accuser.Suspects {
+			if id != accuser.ID && (accusers[id] == nil || v.hasTimedOut(accuser)) {
+				accusers[id] = accuser
 			}
 		}
 	}
-	return by
+	return accusers
 }
 
 func (v *view) hasTimedOut(f *Heartbeat) bool { return f.Stalled && f.Roster == v.cur.Number }
 
 // areStillOn reports whether all these members are known to be on roster r, and at least one is alive.
-func (v *view) areStillOn(r job.RosterNumber, members []Member) (alive bool) {
+func (v *view) areStillOn(r job.RosterNumber, members []Member) bool {
+	anyAlive := false
 	for _, m := range members {
 		b := v.byID[m.ID]
 		if b == nil || b.Roster != r {
 			return false
 		}
-		alive = alive || v.lostReason(*b) == ""
+		anyAlive = anyAlive || v.lostReason(*b) == ""
 	}
-	return alive
+	return anyAlive
 }
 
 // lostReason says why a node is lost, or "" if it is not.
