@@ -105,7 +105,9 @@ func (o Options) chooseDevice(ctx context.Context) (c Choice, reasons []string, 
 		if ctx.Err() != nil {
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, ctx.Err())
 		}
-		if errors.Is(err, ErrFlashAttention) || (o.RequireXLA && errors.Is(err, ErrDeviceTest)) {
+
+		forbidsFallback := errors.Is(err, ErrFlashAttention) || (o.RequireXLA && errors.Is(err, ErrDeviceTest))
+		if forbidsFallback {
 			// Do not fall back to another backend. Its results would not match this device's bit for bit, which would
 			// silently change the job's weights.
 			return Choice{}, nil, fmt.Errorf("open the %s backend: %w", d.kind, err)

@@ -28,9 +28,15 @@ func (reg *registry) audit(c *client, program []byte) {
 	}
 
 	found := slices.Repeat([]string{"dot"}, bytes.Count(program, []byte(dotOpcode)))
-	for i := bytes.Index(program, []byte(elf.ELFMAG)); i >= 0; i = bytes.Index(program, []byte(elf.ELFMAG)) {
-		found = append(found, libraryCalls(program[i:])...)
-		program = program[i+1:]
+	rest := program
+	for {
+		start := bytes.Index(rest, []byte(elf.ELFMAG))
+		if start < 0 {
+			break
+		}
+
+		found = append(found, libraryCalls(rest[start:])...)
+		rest = rest[start+1:]
 	}
 
 	reg.mu.Lock()

@@ -195,7 +195,8 @@ func Driver(kind string) string {
 // Flags returns the flags with which a child process opens exactly this backend.
 func (c Choice) Flags() []string {
 	flags := []string{"--backend", c.Name, "--offline"}
-	if c.Name != c.Kind {
+	namesDevice := c.Name != c.Kind // as in "cuda:FILE" or "fakegpu:N"
+	if namesDevice {
 		flags = append(flags, "--tried")
 	}
 	if c.Threads > 0 {

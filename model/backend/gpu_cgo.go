@@ -60,10 +60,11 @@ func (o Options) gpuOptions(selection nvidia.Selection) string {
 		// fragmented, so it needs more than o.Memory bytes to hold that many bytes of buffers. Package offload keeps
 		// the buffers themselves within o.Memory in both cases.
 		pool = lesserLimit(pool, o.Memory)
-	}
-	if o.Preallocate && pool < o.Memory/10*9 {
-		o.Log.Warn("less of the GPU's memory is free than before, so more may be offloaded", "usable", humanize.Bytes(uint64(pool)),
-			"expected", humanize.Bytes(uint64(o.Memory)))
+
+		if pool < o.Memory/10*9 {
+			o.Log.Warn("less of the GPU's memory is free than before, so more may be offloaded", "usable", humanize.Bytes(uint64(pool)),
+				"expected", humanize.Bytes(uint64(o.Memory)))
+		}
 	}
 
 	return fmt.Sprintf(",visible_devices=%s,preallocate=%t,memory_fraction=%.9f",

@@ -80,7 +80,7 @@ func (f orderedFunction) ReduceSum(x compute.Value, axes ...int) (compute.Value,
 		axes = sequence(f.shape(x).Rank())
 	}
 	if len(axes) == 0 {
-		return x, nil
+		return x, nil // x is a scalar.
 	}
 
 	a, err := f.arrange(x, sequence(axes[0]), axes)
@@ -144,9 +144,12 @@ func (f orderedFunction) arrange(x compute.Value, batch, summed []int) (a operan
 		summedFirst: slices.IsSorted(slices.Concat(batch, summed, free)),
 	}
 
-	if order := slices.Concat(batch, free, summed); !a.summedFirst && !slices.IsSorted(order) {
-		a.value, err = f.Transpose(x, order...)
+	summedLast := slices.Concat(batch, free, summed)
+	if a.summedFirst || slices.IsSorted(summedLast) {
+		return a, nil
 	}
+
+	a.value, err = f.Transpose(x, summedLast...)
 	return a, err
 }
 

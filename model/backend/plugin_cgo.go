@@ -43,7 +43,7 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	defer restore()
 
 	options := deviceOptions
-	hasGPUs := false
+	hasGPUs := false // whether selectGPUs has chosen the devices
 
 	// A plugin that the user supplies may work without NVIDIA's driver. Report a missing driver only if opening fails.
 	var noDriver error
@@ -61,8 +61,8 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 		}
 	}
 
-	var client client
-	be, err := client.open(path, options, nil)
+	var deviceClient client
+	be, err := deviceClient.open(path, options, nil)
 	if err != nil {
 		return nil, cmp.Or(noDriver, pluginLog.explain(err))
 	}
@@ -75,11 +75,11 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 	}
 	multiplyAsOnCUDA(be)
 
-	// inClient maps the PJRT client's device indices to the machine's device numbers. The two differ if only some of the
-	// GPUs were selected.
-	inClient := c.Devices
+	// deviceNumbers holds the machine's number for each device of the PJRT client. It differs from the client's index if
+	// only some of the GPUs were selected.
+	deviceNumbers := c.Devices
 	if !hasGPUs {
-		inClient = sequence(be.NumDevices())
+		deviceNumbers = sequence(be.NumDevices())
 		if c.Devices, err = o.usable(be.NumDevices()); err != nil {
 			return nil, fmt.Errorf("open %s: %w", path, err)
 		}
@@ -91,19 +91,22 @@ func openDevice(o Options, c Choice) (*Backend, error) {
 
 	// The loop runs backward, so that c.Device ends up as the model of the first device.
 	for _, number := range slices.Backward(c.Devices) {
-		model, memory := client.describe(pjrtClient.AddressableDevices()[slices.Index(inClient, number)])
+		index := slices.Index(deviceNumbers, number)
+		model, memory := deviceClient.describe(pjrtClient.AddressableDevices()[index])
 		c.Device = cmp.Or(model, c.Device)
 		c.Memory = lesserLimit(memory, c.Memory)
 	}
-	client.cache = o.programCache(path, fileVersion(path), environment, c.Device, pjrtClient.PlatformVersion(), Driver(c.Kind), processor())
+	deviceClient.cache = o.programCache(
+		path, fileVersion(path), environment, c.Device, pjrtClient.PlatformVersion(), Driver(c.Kind), processor(),
+	)
 
-	return onDevices(c, o.Log, func(number int, cache *offload.Options) compute.Backend {
-		index := slices.Index(inClient, number)
-		cache.Number = compute.DeviceNum(index)
-		cache.Explain = pluginLog.explain
+	return onDevices(c, o.Log, func(number int, offloadOptions *offload.Options) compute.Backend {
+		index := slices.Index(deviceNumbers, number)
+		offloadOptions.Number = compute.DeviceNum(index)
+		offloadOptions.Explain = pluginLog.explain
 
 		if hasGPUs && c.Memory > 0 {
-			cache.Allocator = client.allocatorOf(pjrtClient.AddressableDevices()[index])
+			offloadOptions.Allocator = deviceClient.allocatorOf(pjrtClient.AddressableDevices()[index])
 		}
 		return be
 	}), nil

@@ -151,12 +151,14 @@ var crashLines = regexp.MustCompile(`(?m)^(F\d{4} .*|.*Unknown flags? in XLA_FLA
 
 // crashLine returns a suffix for an error message, such as ": panic: out of memory", or "" if stderr is empty.
 func crashLine(stderr []byte) string {
-	line := strings.TrimSpace(string(stderr))
-	if match := crashLines.FindString(line); match != "" {
-		line = match
+	text := strings.TrimSpace(string(stderr))
+
+	line := crashLines.FindString(text)
+	if line == "" {
+		line = text[strings.LastIndexByte(text, '\n')+1:] // Fall back to the last line.
 	}
 
-	line = strings.TrimSpace(line[strings.LastIndexByte(line, '\n')+1:])
+	line = strings.TrimSpace(line)
 	if line == "" {
 		return ""
 	}
