@@ -183,6 +183,7 @@ func writeHub(dir string, a AdapterInfo, tensors []safetensors.Tensor) (sum stri
 			return nil
 		}
 
+		// With a head, the hash of both weights files replaces that of the first.
 		sum, err = a.writeHead(tmp, c, head)
 		return err
 	})

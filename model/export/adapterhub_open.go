@@ -86,7 +86,9 @@ func checkBottleneckKeys(data []byte) error {
 	}
 
 	for key, value := range c.Config {
-		if _, ok := known[key]; !ok && !emptyValues[string(value)] && key != "architecture" {
+		_, isKnown := known[key]
+		isAllowed := isKnown || key == "architecture"
+		if !isAllowed && !emptyValues[string(value)] {
 			return fmt.Errorf("config: %s is %s; the key is unknown", key, value)
 		}
 	}

@@ -119,12 +119,15 @@ func setTask(config map[string]json.RawMessage, settings Settings) error {
 	var modelType string
 	_ = json.Unmarshal(config["model_type"], &modelType) // className reports an invalid type.
 
-	purpose := "ForMaskedLM"
-	if family, ok := families.ByModelType[modelType]; ok {
-		purpose = family.Heads[0]
-	}
-	if !settings.TaskType.PredictsTokens() {
+	var purpose string
+	family, isKnownFamily := families.ByModelType[modelType]
+	switch {
+	case !settings.TaskType.PredictsTokens():
 		purpose = settings.TaskType.HF().Class
+	case isKnownFamily:
+		purpose = family.Heads[0] // the language model
+	default:
+		purpose = "ForMaskedLM"
 	}
 
 	// Remove the entries that describe the base model's head.

@@ -15,23 +15,26 @@ import (
 func (a *AdapterInfo) takeCopies(tensors []safetensors.Tensor) []safetensors.Tensor {
 	var trained []safetensors.Tensor
 	for _, t := range tensors {
-		key := strings.TrimPrefix(t.Name, peftPrefix)
-		name, isBaseLayer := strings.CutSuffix(key, ".base_layer.weight")
-		if !isBaseLayer {
-			name = strings.TrimSuffix(name, ".weight")
-		}
-
-		module := name[strings.LastIndex(name, ".")+1:]
-		isEmbedding := key == name+".weight" && slices.Contains(embeddingLayers, module)
-		isFrozenEmbedding := isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
-
-		if isBaseLayer || isFrozenEmbedding {
-			a.copies = append(a.copies, safetensors.Tensor{Name: name + ".weight", Shape: t.Shape, Data: t.Data})
+		if path, isCopy := a.copiedModule(t.Name); isCopy {
+			a.copies = append(a.copies, safetensors.Tensor{Name: path + ".weight", Shape: t.Shape, Data: t.Data})
 		} else {
 			trained = append(trained, t)
 		}
 	}
 	return trained
+}
+
+// copiedModule reports whether a tensor of a LoRA adapter is the copy of a frozen weight, and returns its module's path.
+func (a AdapterInfo) copiedModule(tensor string) (path string, isCopy bool) {
+	key := strings.TrimPrefix(tensor, peftPrefix)
+	if path, isBaseLayer := strings.CutSuffix(key, ".base_layer.weight"); isBaseLayer {
+		return path, true
+	}
+
+	path, isWeight := strings.CutSuffix(key, ".weight")
+	module := path[strings.LastIndex(path, ".")+1:]
+	isEmbedding := isWeight && slices.Contains(embeddingLayers, module)
+	return path, isEmbedding && !slices.Contains(a.LoRA.ModulesToSave, module)
 }
 
 // embeddingLayers are the modules that PEFT saves in full automatically (its EMBEDDING_LAYER_NAMES).

@@ -128,22 +128,29 @@ func Open(dir string) (AdapterInfo, []safetensors.Tensor, error) {
 // readModules reads the sentence-transformers files of an embedding model's adapter, and sets a.Pooling. For a
 // classifier on an embedding model, it also appends the head to tensors. Other adapters are left unchanged.
 func (a *AdapterInfo) readModules(dir string, tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
-	switch {
-	case a.Input.Embeddings > 0:
+	if a.Input.Embeddings > 0 {
 		head, err := readPooledHead(dir, a.TaskType, a.Labels)
 		if err != nil {
 			return nil, err
 		}
 		tensors = append(tensors, head.layer.Tensors(peftPrefix+sentence.HeadModule)...)
-	case sentence.HasClassifier(dir):
-		return nil, errNoMetadata
-	case a.TaskType.Output() != tasks.Vector:
-		return tensors, nil
+		return tensors, a.readPooling(dir)
 	}
 
+	if sentence.HasClassifier(dir) {
+		return nil, errNoMetadata
+	}
+	if a.TaskType.Output() == tasks.Vector {
+		return tensors, a.readPooling(dir)
+	}
+	return tensors, nil
+}
+
+// readPooling sets a.Pooling from the sentence-transformers files in dir.
+func (a *AdapterInfo) readPooling(dir string) error {
 	modules, err := sentence.Read(dir)
 	a.Pooling = modules.Pooling
-	return tensors, err
+	return err
 }
 
 // maxEntries limits the number of values in an adapter's configuration. Every module name in it is compared with the

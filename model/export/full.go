@@ -110,8 +110,8 @@ func publishModel(
 		if err := writeModelMetadata(tmp, baseDir, settings); err != nil {
 			return err
 		}
-		if write := writerFor(settings.TaskType).generation; write != nil {
-			return write(tmp)
+		if writeGeneration := writerFor(settings.TaskType).generation; writeGeneration != nil {
+			return writeGeneration(tmp)
 		}
 
 		return nil

@@ -56,10 +56,10 @@ func GGUF(dir, weightType string) (path string, notes []string, err error) {
 
 // modelfileOf returns the Modelfile (https://docs.ollama.com/modelfile) for a GGUF file: its default system message,
 // chat template and stop token.
-func modelfileOf(file string, tok *tokenizer.Tokenizer, usualSystem string) (string, error) {
+func modelfileOf(file string, tok *tokenizer.Tokenizer, systemMessage string) (string, error) {
 	text := "FROM ./" + file + "\n"
-	if usualSystem != "" && !strings.Contains(usualSystem, `"""`) { // A Modelfile cannot escape triple quotes.
-		text += fmt.Sprintf("SYSTEM \"\"\"%s\"\"\"\n", usualSystem)
+	if systemMessage != "" && !strings.Contains(systemMessage, `"""`) { // A Modelfile cannot escape triple quotes.
+		text += fmt.Sprintf("SYSTEM \"\"\"%s\"\"\"\n", systemMessage)
 	}
 	if tok.ChatTemplate() == "" {
 		return text, nil

@@ -144,8 +144,7 @@ func matchHead(
 		return tensors, trainables, ""
 	}
 
-	note := fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
-		settings.InitFrom, from.Labels, settings.Labels)
+	var note string
 	switch {
 	case len(adapterHead) == 0:
 		note = fmt.Sprintf("%s has no head: the job starts with a new one", settings.InitFrom)
@@ -155,6 +154,9 @@ func matchHead(
 		note = fmt.Sprintf("the head of %s is not used: it is for another pooling, or another number of texts", settings.InitFrom)
 	case settings.NewHead && from.TaskType.Output() == tasks.Number:
 		note = fmt.Sprintf("the head of %s is not used: its predictions are in a different unit than these targets", settings.InitFrom)
+	default:
+		note = fmt.Sprintf("the head of %s is not used: it is for labels %q, and the job's for %q",
+			settings.InitFrom, from.Labels, settings.Labels)
 	}
 	return tensorsWithoutHead, trainablesWithoutHead, note
 }
@@ -228,10 +230,14 @@ func checkSameScale(ours, theirs job.Tuning, tensors []safetensors.Tensor) error
 	}
 
 	for _, t := range tensors {
-		path, _, ok := splitLoRAKey(t.Name)
+		path, _, isLoRA := splitLoRAKey(t.Name)
+		if !isLoRA {
+			continue
+		}
+
 		ourScale := ourMethod.(methods.LoRA).Scale(path)
 		theirScale := theirMethod.(methods.LoRA).Scale(path)
-		if ok && ourScale != theirScale {
+		if ourScale != theirScale {
 			return fmt.Errorf("it scales the update of %s by %v, and the recipe's section lora (lora_alpha, use_rslora, "+
 				"alpha_pattern) by %v; remove the section to use the adapter's", path, theirScale, ourScale)
 		}

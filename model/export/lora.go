@@ -90,7 +90,9 @@ func (m modules) MarshalJSON() ([]byte, error) {
 // UnmarshalJSON reads a list or a string. A string is a regular expression, even if it looks like a name.
 func (m *modules) UnmarshalJSON(data []byte) error {
 	var text string
-	if json.Unmarshal(data, &text) != nil || string(data) == "null" {
+	err := json.Unmarshal(data, &text)
+	isString := err == nil && string(data) != "null"
+	if !isString {
 		return json.Unmarshal(data, (*[]string)(m))
 	}
 
@@ -107,7 +109,9 @@ type layers []int
 // UnmarshalJSON reads a number or a list.
 func (l *layers) UnmarshalJSON(data []byte) error {
 	var one int
-	if json.Unmarshal(data, &one) != nil || string(data) == "null" {
+	err := json.Unmarshal(data, &one)
+	isNumber := err == nil && string(data) != "null"
+	if !isNumber {
 		return json.Unmarshal(data, (*[]int)(l))
 	}
 	*l = layers{one}
@@ -235,14 +239,14 @@ var loraSuffixes = []string{"lora_A.weight", "lora_B.weight", "lora_embedding_A"
 
 // splitLoRAKey splits a tensor's name in PEFT into the module's path and one of loraSuffixes.
 func splitLoRAKey(key string) (path, suffix string, ok bool) {
-	path, ok = strings.CutPrefix(key, peftPrefix)
-	if !ok {
+	name, hasPrefix := strings.CutPrefix(key, peftPrefix)
+	if !hasPrefix {
 		return "", "", false
 	}
 
-	for _, suffix := range loraSuffixes {
-		if path, ok := strings.CutSuffix(path, "."+suffix); ok {
-			return path, suffix, true
+	for _, candidate := range loraSuffixes {
+		if module, found := strings.CutSuffix(name, "."+candidate); found {
+			return module, candidate, true
 		}
 	}
 	return "", "", false
@@ -251,13 +255,17 @@ func splitLoRAKey(key string) (path, suffix string, ok bool) {
 // isTrained reports whether key is PEFT's name for a parameter that l trains in full, such as a bias or a head.
 func isTrained(l methods.LoRA, key string) bool {
 	name, hasPrefix := strings.CutPrefix(key, peftPrefix)
-	if path, ok := strings.CutSuffix(name, ".base_layer.bias"); ok {
+	if !hasPrefix {
+		return false
+	}
+
+	if path, isBias := strings.CutSuffix(name, ".base_layer.bias"); isBias {
 		trainedKey, ok := l.TrainsBias(path)
-		return hasPrefix && ok && trainedKey == key
+		return ok && trainedKey == key
 	}
 
 	trainedKey, ok := l.Trains(name)
-	return hasPrefix && ok && trainedKey == key
+	return ok && trainedKey == key
 }
 
 // checkLoRATensors returns an error if the tensors of a module are incomplete or have the wrong shapes.

@@ -81,10 +81,11 @@ func (c loraConfig) info() (AdapterInfo, error) {
 
 // extraModulesToSave returns modules without duplicates, and without those that PEFT adds by itself. For a classifier,
 // PEFT adds every module whose name ends in "classifier" or "score".
-func extraModulesToSave(modules []string, classifier bool) (list []string) {
+func extraModulesToSave(modules []string, isClassifier bool) (list []string) {
 	for _, m := range modules {
-		head := classifier && slices.ContainsFunc(methods.HeadModules, func(end string) bool { return strings.HasSuffix(m, end) })
-		if !slices.Contains(list, m) && !head {
+		hasHeadName := slices.ContainsFunc(methods.HeadModules, func(end string) bool { return strings.HasSuffix(m, end) })
+		isAddedByPEFT := isClassifier && hasHeadName
+		if !isAddedByPEFT && !slices.Contains(list, m) {
 			list = append(list, m)
 		}
 	}

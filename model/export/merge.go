@@ -164,10 +164,11 @@ func newMerger(
 		return nil, nil, err
 	}
 	for i, t := range infos {
+		dtype := t.DType
 		if settings.SaveDtype != "" {
-			t.DType = dtypes[settings.SaveDtype]
+			dtype = dtypes[settings.SaveDtype]
 		}
-		infos[i].DType = storedType(settings, t.Name, t.DType)
+		infos[i].DType = storedType(settings, t.Name, dtype)
 
 		// Keep a multimodal model's original tensor names, to match its vision tower, which is copied verbatim.
 		if m.traits.Multimodal && t.Name != m.untied {
@@ -248,14 +249,15 @@ func (m *merger) planTensors(baseDir string, settings Settings) (infos []safeten
 	}
 
 	// Untie the head from the token embeddings if training has made the two differ.
-	_, ownHead := m.trained[traits.LMHead+".weight"]
-	adapted := !traits.Bare && m.changes(traits.Table, traits.LMHead)
-	unties := traits.Tied && (ownHead || adapted)
-	i := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == traits.Table+".weight" })
-	if unties && i >= 0 {
+	_, isHeadTrained := m.trained[traits.LMHead+".weight"]
+	isEitherAdapted := !traits.Bare && m.changes(traits.Table, traits.LMHead)
+	mustUntie := traits.Tied && (isHeadTrained || isEitherAdapted)
+	tableIndex := slices.IndexFunc(infos, func(t safetensors.Info) bool { return t.Name == traits.Table+".weight" })
+	if mustUntie && tableIndex >= 0 {
+		table := infos[tableIndex]
 		m.untied = traits.LMHead + ".weight"
-		m.tensors[m.untied] = m.tensors[infos[i].Name]
-		infos = append(infos, safetensors.Info{Name: m.untied, Shape: infos[i].Shape, DType: infos[i].DType})
+		m.tensors[m.untied] = m.tensors[table.Name]
+		infos = append(infos, safetensors.Info{Name: m.untied, Shape: table.Shape, DType: table.DType})
 	}
 
 	if traits.Pooler != "" && m.task.HasHead() {

@@ -210,9 +210,9 @@ func (a *AdapterInfo) readMetadata(dir string) error {
 	a.BaseBits = m.BaseBits
 	a.Threshold = m.Threshold
 	a.BaseSHA256 = m.Base
-	a.Input = m.InputFormat
 	a.Mixed = m.Mixed
-	a.Input.ChatTemplate = template
+	a.Input = m.InputFormat
+	a.Input.ChatTemplate = template // The metadata's input format never has a template.
 
 	if a.TaskType == tasks.SeqCls && m.MultiLabel {
 		a.TaskType = tasks.MultiLabel

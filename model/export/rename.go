@@ -37,29 +37,35 @@ func openRenamed(dir, baseDir string) (AdapterInfo, []safetensors.Tensor, error)
 	var renamed []safetensors.Tensor
 	for _, t := range tensors {
 		name := strings.TrimPrefix(t.Name, peftPrefix)
-		switch unused := traits.UnusedAs(name); {
-		case !unused.Kept:
-			t.Name = peftPrefix + traits.ParamName(name)
-			renamed = append(renamed, t)
-		case !changesNothing(t):
-			return info, nil, fmt.Errorf("%s: tensor %s changes a part of the base model that Carillon does not run (%s); "+
-				"merge this adapter with PEFT", dir, t.Name, unused.Reason)
+
+		// Drop the tensors for a part of the model that does not run, such as a vision tower.
+		if unused := traits.UnusedAs(name); unused.Kept {
+			if !changesNothing(t) {
+				return info, nil, fmt.Errorf("%s: tensor %s changes a part of the base model that Carillon does not run (%s); "+
+					"merge this adapter with PEFT", dir, t.Name, unused.Reason)
+			}
+			continue
 		}
+
+		t.Name = peftPrefix + traits.ParamName(name)
+		renamed = append(renamed, t)
 	}
 	for i, t := range info.copies {
 		info.copies[i].Name = traits.ParamName(t.Name)
 	}
 
 	sameNames := slices.EqualFunc(tensors, renamed, func(a, b safetensors.Tensor) bool { return a.Name == b.Name })
-	if !sameNames {
-		err = info.targetOnly(renamed)
-		info.renamePatterns(traits)
+	if sameNames {
+		return info, renamed, nil
 	}
+
+	err = info.setTargetModules(renamed)
+	info.renamePatterns(traits)
 	return info, renamed, err
 }
 
 // renamePatterns converts the full module paths in LoRA's rank_pattern and alpha_pattern to Carillon's paths, in place.
-func (a AdapterInfo) renamePatterns(traits nn.Traits) {
+func (a *AdapterInfo) renamePatterns(traits nn.Traits) {
 	l := a.LoRA
 	if l == nil {
 		return
@@ -99,8 +105,8 @@ func changesNothing(t safetensors.Tensor) bool {
 	return !slices.ContainsFunc(t.Data, func(x float32) bool { return x != neutral })
 }
 
-// targetOnly sets the adapter's target modules to exactly those that have tensors.
-func (a AdapterInfo) targetOnly(tensors []safetensors.Tensor) error {
+// setTargetModules sets the adapter's target modules to exactly those that have tensors.
+func (a *AdapterInfo) setTargetModules(tensors []safetensors.Tensor) error {
 	if l := a.LoRA; l != nil {
 		byModule, err := a.loraTensors(tensors)
 		l.TargetModules = slices.Sorted(maps.Keys(byModule))

@@ -118,7 +118,7 @@ func (a AdapterInfo) withoutRoot(tensors []safetensors.Tensor) (AdapterInfo, []s
 		a.IA3 = &job.IA3{}
 	}
 
-	err := a.targetOnly(tensors)
+	err := a.setTargetModules(tensors)
 	return a, tensors, err
 }
 
@@ -140,20 +140,30 @@ func (a AdapterInfo) checkModules(dir, baseDir string) error {
 		return nil
 	}
 
-	var roles, dense [2]any
-	for i, srcDir := range []string{dir, baseDir} {
-		m, err := sentence.Read(srcDir)
-		if err := errors.Join(err, m.LoadDense(srcDir, model.Traits(baseDir).Width)); err != nil {
-			return err
+	load := func(srcDir string) (sentence.Modules, error) {
+		m, readErr := sentence.Read(srcDir)
+		denseErr := m.LoadDense(srcDir, model.Traits(baseDir).Width)
+		if err := errors.Join(readErr, denseErr); err != nil {
+			return m, err
 		}
+
 		if srcDir == baseDir {
-			m = m.WithPrompts(a.Input.Prompts)
+			// The base model runs with the prompts that the adapter was trained with.
+			return m.WithPrompts(a.Input.Prompts), nil
 		}
-		roles[i] = m.Roles()
-		dense[i] = m.Dense
+		return m, nil
 	}
 
-	if !reflect.DeepEqual(roles[0], roles[1]) || !reflect.DeepEqual(dense[0], dense[1]) {
+	adapter, err := load(dir)
+	if err != nil {
+		return err
+	}
+	base, err := load(baseDir)
+	if err != nil {
+		return err
+	}
+
+	if !reflect.DeepEqual(adapter.Roles(), base.Roles()) || !reflect.DeepEqual(adapter.Dense, base.Dense) {
 		return fmt.Errorf("%s has other Dense layers or prompts than its base model; merge it with sentence-transformers", dir)
 	}
 	return nil

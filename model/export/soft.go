@@ -125,24 +125,20 @@ func (a AdapterInfo) soft(t safetensors.Tensor) (c softConfig, err error) {
 		c.Submodules = 2
 	}
 
-	rows := 0
-	if p := a.Prompt; a.Method == "prompt" && p != nil {
+	fits := false
+	switch {
+	case a.Method == "prompt" && a.Prompt != nil:
 		c.PEFTType = "PROMPT_TUNING"
-		c.Tokens = p.NumVirtualTokens
-		rows = p.NumVirtualTokens * c.Submodules
-	}
-	if p := a.Prefix; a.Method == "prefix" && p != nil {
+		c.Tokens = a.Prompt.NumVirtualTokens
+		fits = c.Tokens != 0 && t.Shape[0] == c.Tokens*c.Submodules
+	case a.Method == "prefix" && a.Prefix != nil:
 		c.PEFTType = "PREFIX_TUNING"
-		c.Tokens = p.NumVirtualTokens
-		rows = p.NumVirtualTokens
+		c.Tokens = a.Prefix.NumVirtualTokens
 		c.TokenDim = t.Shape[1] / (2 * c.Layers)
 		c.Heads = cmp.Or(a.traits.KVHeads, c.Heads)
+		fits = c.Tokens != 0 && t.Shape[0] == c.Tokens && t.Shape[1]%(2*c.Layers*c.Heads) == 0
 	}
 
-	fits := rows != 0 && t.Shape[0] == rows
-	if fits && a.Method == "prefix" {
-		fits = t.Shape[1]%(2*c.Layers*c.Heads) == 0
-	}
 	if !fits {
 		return c, fmt.Errorf("tensor %q has shape %v, which does not fit %d virtual tokens in %d layers of %d heads",
 			t.Name, t.Shape, c.Tokens, c.Layers, c.Heads)
@@ -185,16 +181,16 @@ func (a AdapterInfo) prefix(c softConfig) prefixConfig {
 
 // projectPrefix computes the prefix from its network: tanh(E·W0ᵀ + b0)·W2ᵀ + b2.
 func projectPrefix(tensors []safetensors.Tensor) ([]safetensors.Tensor, error) {
-	by := map[string]safetensors.Tensor{}
+	byName := map[string]safetensors.Tensor{}
 	for _, t := range tensors {
-		by[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
+		byName[strings.TrimPrefix(t.Name, "prompt_encoder.")] = t
 	}
 
-	x := by["embedding.weight"]
-	w0 := by["transform.0.weight"]
-	b0 := by["transform.0.bias"]
-	w2 := by["transform.2.weight"]
-	b2 := by["transform.2.bias"]
+	x := byName["embedding.weight"]
+	w0 := byName["transform.0.weight"]
+	b0 := byName["transform.0.bias"]
+	w2 := byName["transform.2.weight"]
+	b2 := byName["transform.2.bias"]
 
 	complete := len(tensors) == 5 && len(x.Shape) == 2 && len(w0.Shape) == 2 && len(w2.Shape) == 2
 	weightsFit := complete && w0.Shape[1] == x.Shape[1] && w2.Shape[1] == w0.Shape[0]
@@ -235,17 +231,16 @@ func checkSoftPrompt(a AdapterInfo, tensors []safetensors.Tensor) error {
 	}
 
 	rows := soft.Shape[0]
-	want := 0
-	if p := a.Prefix; p != nil {
-		want = p.NumVirtualTokens
+
+	var want int
+	if a.Prefix != nil {
+		want = a.Prefix.NumVirtualTokens
 	} else {
 		want = a.Prompt.NumVirtualTokens
-		if rows == 2*want { // An encoder-decoder model has two prompts.
-			return nil
-		}
 	}
 
-	if rows != want {
+	isTwoPrompts := a.Prefix == nil && rows == 2*want // An encoder-decoder model has two prompts.
+	if rows != want && !isTwoPrompts {
 		return fmt.Errorf("tensor %q has %d rows; the configuration says %d", soft.Name, rows, want)
 	}
 	return nil

@@ -83,32 +83,34 @@ func FromStore(ctx context.Context, store objstore.Store, want Job, out, baseDir
 		want.Progress = func(string, int, int) {}
 	}
 
-	var m checkpoint.Manifest
+	var selected checkpoint.Manifest
 	var weights []float32
-	newest, err := checkpoint.Load(ctx, store, want.ID, func(newest checkpoint.Manifest) (err error) {
+	readSelected := func(newest checkpoint.Manifest) (err error) {
 		if err := want.check(newest); err != nil {
 			return err
 		}
-		if m, err = selectCheckpoint(ctx, store, newest, want.State); err != nil {
+		if selected, err = selectCheckpoint(ctx, store, newest, want.State); err != nil {
 			return err
 		}
-		weights, err = readTrained(ctx, want.withProgress(store, m), m)
+		weights, err = readTrained(ctx, want.withProgress(store, selected), selected)
 		return err
-	})
+	}
+
+	newest, err := checkpoint.Load(ctx, store, want.ID, readSelected)
 	if err != nil {
 		return Result{}, err
 	}
 
 	want.Progress("export: writing "+out, 0, 0)
-	sum, err := fromWeights(m, weights, out, baseDir)
+	sum, err := fromWeights(selected, weights, out, baseDir)
 	if err != nil {
-		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, m.Step, out, err)
+		return Result{}, fmt.Errorf("export job %s step %d to %s: %w", want.ID, selected.Step, out, err)
 	}
 
 	// Callers load the result next. Free the weights now, or the heap could grow to twice their size before the next
 	// garbage collection.
 	debug.FreeOSMemory()
-	return Result{SHA256: sum, Step: m.Step, Newest: newest}, nil
+	return Result{SHA256: sum, Step: selected.Step, Newest: newest}, nil
 }
 
 // selectCheckpoint returns the named checkpoint. Without a name, it returns the best checkpoint if the job asks for

@@ -129,10 +129,10 @@ func readTensors(path string) ([]safetensors.Tensor, error) {
 	return tensors, nil
 }
 
-// storedType returns the type in which a parameter is stored. usual is the type of the model's other parameters.
-func storedType(settings Settings, name string, usual safetensors.DType) safetensors.DType {
+// storedType returns the type in which a parameter is stored. modelDType is the type of the model's other parameters.
+func storedType(settings Settings, name string, modelDType safetensors.DType) safetensors.DType {
 	if writerFor(settings.TaskType).float32Output && methods.InOutputLayer(name) {
 		return safetensors.F32
 	}
-	return usual
+	return modelDType
 }
