@@ -50,7 +50,8 @@ func (b *Base) Alone(task tasks.Task, labels []string) (*Model, error) {
 
 	settings := model.Settings{Objective: job.Objective{TaskType: cmp.Or(task, recorded), Labels: labels}}
 	hasOwnLabels := labels == nil || slices.Equal(labels, classifier.Labels)
-	if classifier.TaskType != "" && settings.TaskType == classifier.TaskType && hasOwnLabels {
+	hasClassifierTask := classifier.TaskType != "" && settings.TaskType == classifier.TaskType
+	if hasClassifierTask && hasOwnLabels {
 		settings = classifier.ForSession()
 	}
 
@@ -138,7 +139,7 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 		return nil
 	}
 
-	hash, err := model.HashDir(info.Base, model.Options{})
+	theirs, err := model.HashDir(info.Base, model.Options{})
 	if err != nil {
 		return err
 	}
@@ -148,8 +149,8 @@ func (b *Base) checkBase(info export.AdapterInfo) error {
 		return err
 	}
 
-	if hash != ours {
-		return fmt.Errorf("it is for the base model %s with hash %.6x…, and %s has %.6x…", info.Base, hash, b.dir, ours)
+	if theirs != ours {
+		return fmt.Errorf("it is for the base model %s with hash %.6x…, and %s has %.6x…", info.Base, theirs, b.dir, ours)
 	}
 	return nil
 }

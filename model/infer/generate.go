@@ -94,14 +94,14 @@ func (a *Model) prompt(text string) prompt {
 
 	// Count the leading special tokens: add the special tokens around a dummy ID, and see where that ID ends up.
 	const marker = -1
-	front := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
+	leading := slices.Index(a.tok.AddSpecialTokens([]int32{marker}, nil), marker)
 
 	// A text that came from a chat template may already start with the special tokens. Do not add them twice.
-	hasFront := front <= len(tokens) && slices.Equal(tokens[:front], withSpecial[:front])
-	if hasFront {
+	hasLeading := leading <= len(tokens) && slices.Equal(tokens[:leading], withSpecial[:leading])
+	if hasLeading {
 		return prompt{tokens: tokens, stops: a.stopTokens()}
 	}
-	return prompt{tokens: withSpecial[:front+len(tokens)], stops: a.stopTokens()}
+	return prompt{tokens: withSpecial[:leading+len(tokens)], stops: a.stopTokens()}
 }
 
 // isSeq2Seq reports whether this is an encoder-decoder model, such as T5.
@@ -143,7 +143,9 @@ func (a *Model) generate(ctx context.Context, prompts []prompt, config Generatio
 		answer.Tokens = s.tokens
 		answer.PromptTokens = len(tokens[i])
 		answer.PromptCut = prompts[i].cut
-		answer.Cut = !s.stopped && len(added[i]) == config.MaxNewTokens && !prompts[i].isEndedBy(added[i])
+
+		reachedLimit := len(added[i]) == config.MaxNewTokens
+		answer.Cut = reachedLimit && !s.stopped && !prompts[i].isEndedBy(added[i])
 	}
 	return answers, cmp.Or(ctx.Err(), a.tok.Err())
 }
@@ -196,14 +198,14 @@ func (a *Model) newStreamers(prompts []prompt, config GenerationConfig) []*textS
 
 // streamConfig returns a decoding.Config that pushes each generated token to its prompt's streamer.
 func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []*textStreamer, config GenerationConfig) decoding.Config {
-	m := decoding.Config{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Strategy: config.Strategy, Choose: config.choose}
+	c := decoding.Config{MaxNewTokens: config.MaxNewTokens, StopToken: -1, Strategy: config.Strategy, Choose: config.choose}
 	if eos, ok := a.tok.EOS(); ok {
-		m.StopToken = eos
+		c.StopToken = eos
 	}
 
-	m.Yield = a.yield(ctx)
-	m.OnToken = func(i int, token int32) { streamers[i].push(token) }
-	m.IsComplete = func(i int, added []int32) bool {
+	c.Yield = a.yield(ctx)
+	c.OnToken = func(i int, token int32) { streamers[i].push(token) }
+	c.IsComplete = func(i int, added []int32) bool {
 		if ctx.Err() != nil || prompts[i].isEndedBy(added) {
 			return true
 		}
@@ -216,5 +218,5 @@ func (a *Model) streamConfig(ctx context.Context, prompts []prompt, streamers []
 		}
 		return streamers[i].stopped
 	}
-	return m
+	return c
 }

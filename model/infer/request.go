@@ -60,10 +60,10 @@ func (r Request) CheckEcho(maxTokens int) error {
 // checkLength checks that a prompt of n tokens has at most maxTokens, and that it fits into the model's context
 // together with an answer of answerTokens.
 func (r Request) checkLength(n, answerTokens, maxTokens int) error {
-	context := r.Model.Context()
+	contextLen := r.Model.Context()
 	isSeq2Seq := r.Model.isSeq2Seq()
-	hasInputLimit := maxTokens > 0 && (maxTokens < context || isSeq2Seq)
-	exceedsContext := n > context || (!isSeq2Seq && n+answerTokens > context)
+	hasInputLimit := maxTokens > 0 && (maxTokens < contextLen || isSeq2Seq)
+	exceedsContext := n > contextLen || (!isSeq2Seq && n+answerTokens > contextLen)
 
 	switch {
 	case n == 0:
@@ -72,7 +72,7 @@ func (r Request) checkLength(n, answerTokens, maxTokens int) error {
 		// Keep the wording of this error and the next one, because LiteLLM recognizes them by their text.
 		return &PromptError{Reason: fmt.Sprintf("has %d tokens; the maximum input length is %d", n, maxTokens), TooLong: true}
 	case exceedsContext:
-		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, answerTokens, context)
+		reason := fmt.Sprintf("has %d tokens; with %d more it is longer than the model's context length of %d", n, answerTokens, contextLen)
 		return &PromptError{Reason: reason, TooLong: true}
 	}
 	return nil
@@ -182,13 +182,19 @@ func (r Request) chatPrompt(number int, config GenerationConfig) (prompt, error)
 	t = t.With(config.ChatTemplateKwargs)
 
 	p := prompt{stops: t.StopTokens(), reasoning: t.ReasoningTags()}
-	if p.tokens, err = t.Prompt(r.Conversation); err == nil {
-		p.calls, err = t.CallFormat(r.Conversation)
+	misfit := func(err error) error {
+		return &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
 	}
 
-	staysText := config.KeepUnparsedCalls && errors.Is(err, chat.ErrCallsNotJSON)
-	if err != nil && !staysText {
-		return p, &PromptError{Prompt: number, Reason: "does not fit the chat template: " + err.Error()}
+	p.tokens, err = t.Prompt(r.Conversation)
+	if err != nil {
+		return p, misfit(err)
+	}
+
+	p.calls, err = t.CallFormat(r.Conversation)
+	callsStayInText := config.KeepUnparsedCalls && errors.Is(err, chat.ErrCallsNotJSON)
+	if err != nil && !callsStayInText {
+		return p, misfit(err)
 	}
 	return p, nil
 }

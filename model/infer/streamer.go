@@ -49,12 +49,13 @@ func (s *textStreamer) addText(text string) {
 	}
 
 	s.pending += text
-	final, found := cutAtStop(s.pending, s.stops)
-	s.stopped = found
-	if !found {
-		final = s.pending[:len(s.pending)-s.partialStop()]
+	if beforeStop, found := cutAtStop(s.pending, s.stops); found {
+		s.stopped = true
+		s.emit(beforeStop)
+		return
 	}
-	s.emit(final)
+
+	s.emit(s.pending[:len(s.pending)-s.partialStop()])
 }
 
 // partialStop returns the length of the longest suffix of pending that is a prefix of a stop string.
@@ -88,7 +89,7 @@ func (s *textStreamer) finish() string {
 }
 
 // cutAtStop returns text up to the first stop string in it.
-func cutAtStop(text string, stops []string) (rest string, found bool) {
+func cutAtStop(text string, stops []string) (before string, found bool) {
 	at := len(text)
 	for _, stop := range stops {
 		if i := strings.Index(text, stop); i >= 0 && i < at {
