@@ -2,6 +2,7 @@ package model
 
 import (
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/gomlx/compute"
@@ -48,36 +49,37 @@ type terms struct {
 
 // addTerms sets up the auxiliary loss terms that the settings enable, if any. It moves nothing to the device.
 func (s *Session) addTerms(settings Settings) error {
-	all := &terms{}
-	isOn := false
+	var weights []float64
 	for _, term := range lossTerms {
-		all.weights = append(all.weights, term.weight(settings))
-		isOn = isOn || term.weight(settings) > 0
+		weights = append(weights, term.weight(settings))
 	}
-	if !isOn {
+	if !slices.ContainsFunc(weights, func(weight float64) bool { return weight > 0 }) {
 		return nil
 	}
 
-	t := task{name: s.task.name, bf16: s.task.bf16}.forArchitecture(s.model.arch)
-	o, err := s.model.outline(noMethod{}, t)
+	baseTask := task{name: s.task.name, bf16: s.task.bf16}.forArchitecture(s.model.arch)
+	o, err := s.model.outline(noMethod{}, baseTask)
 	if err != nil {
 		return err
 	}
 
-	all.shape = generalShape(s.Context())
-	all.base = s.model.newSession(noMethod{}, t, o)
-	all.texts = sync.OnceValues(func() ([]shard.Batch, error) {
-		if err := s.model.moveFrozen(o.decls, t.bf16); err != nil {
+	t := &terms{
+		weights: weights,
+		shape:   generalShape(s.Context()),
+		base:    s.model.newSession(noMethod{}, baseTask, o),
+	}
+	t.texts = sync.OnceValues(func() ([]shard.Batch, error) {
+		if err := s.model.moveFrozen(o.decls, baseTask.bf16); err != nil {
 			return nil, err
 		}
-		return all.generateTexts(settings.KLTexts, settings.Seed)
+		return t.generateTexts(settings.KLTexts, settings.Seed)
 	})
 
-	s.terms = all
+	s.terms = t
 
 	// The unmodified base model needs all its parameters on the device as frozen weights, including the originals of
 	// those that the method trains. So count its frozen bytes instead of this session's.
-	s.frozenBytes = all.base.frozenBytes
+	s.frozenBytes = t.base.frozenBytes
 	return nil
 }
 

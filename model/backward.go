@@ -145,12 +145,12 @@ func (b *Backward) Next(add func(at int, piece []float32)) (loss float32, err er
 // nextOfAll computes the next bucket's gradients for b and then for each of b.terms, and passes them to sink.
 func (b *Backward) nextOfAll(sink gradientSink) (loss float32, err error) {
 	for _, r := range append([]*Backward{b}, b.terms...) {
-		if err = r.next(sink); err != nil {
-			break
+		if err := r.next(sink); err != nil {
+			return b.loss, errors.Join(err, b.downloads.cancel())
 		}
 	}
 
-	err = b.downloads.finish(err)
+	err = b.downloads.flush() // This completes the download of b.loss.
 	return b.loss, err
 }
 
@@ -298,21 +298,21 @@ func (b *Backward) backwardUnit(v visit, sink gradientSink) error {
 // A tied parameter is read by several units, such as the embeddings and the head. It belongs to the gradient bucket of
 // the earliest of these units, so its gradients wait in b.pending until the backward pass reaches that unit.
 func (b *Backward) emitGradients(u nn.Unit, p *program, outputs []compute.Buffer, sink gradientSink) (err error) {
-	for k, i := range p.packs {
-		g := packGradient(outputs[:p.packOutputs[k]])
+	for k, packIndex := range p.packs {
+		gradient := packGradient(outputs[:p.packOutputs[k]])
 		outputs = outputs[p.packOutputs[k]:]
 
-		pack := b.session.trainables.packs[i]
-		b.pending[i] = append(b.pending[i], g)
+		pack := b.session.trainables.packs[packIndex]
+		b.pending[packIndex] = append(b.pending[packIndex], gradient)
 		if !pack.isFirstReadBy(u) {
-			b.park(g...)
+			b.park(gradient...)
 			continue
 		}
 
-		for _, g := range b.pending[i] {
-			err = errors.Join(err, sink(pack, b.take(g)))
+		for _, pending := range b.pending[packIndex] {
+			err = errors.Join(err, sink(pack, b.take(pending)))
 		}
-		delete(b.pending, i)
+		delete(b.pending, packIndex)
 	}
 	return err
 }

@@ -104,10 +104,11 @@ func (c *programCache) findProgram(set *programSet, key unitKey, v values[comput
 
 	// A block that has the same forward program as an earlier block also shares that block's gradient program.
 	forward := set.programs[unitKey{programKey: key.programKey, Unit: key.Unit}]
-	if forward != nil && forward.firstBlock != key.Layer {
-		first := key
-		first.Layer = forward.firstBlock
-		shared, err := c.findProgram(set, first, v)
+	repeatsEarlierBlock := forward != nil && forward.firstBlock != key.Layer
+	if repeatsEarlierBlock {
+		earlierKey := key
+		earlierKey.Layer = forward.firstBlock
+		shared, err := c.findProgram(set, earlierKey, v)
 		if err != nil {
 			return nil, err
 		}

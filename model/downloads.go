@@ -64,14 +64,10 @@ func (d *downloads) limit() int64 {
 	return joinLimit
 }
 
-// finish flushes the queue if err is nil. Otherwise it frees the queued buffers without downloading them.
-func (d *downloads) finish(err error) error {
-	if err == nil {
-		return d.flush()
-	}
-
+// cancel frees the queued buffers without downloading them.
+func (d *downloads) cancel() error {
 	_, all := d.takeQueue()
-	return errors.Join(err, backend.Free(all...))
+	return backend.Free(all...)
 }
 
 // takeQueue empties the queue, and returns it and its buffers.
@@ -104,7 +100,7 @@ func (d *downloads) flush() (err error) {
 	if err != nil {
 		return oneLine{error: err}
 	}
-	all = append(all, joined...)
+	all = append(all, joined...) // The deferred call frees the concatenation, too.
 
 	return offload.Read(joined[0], func(words []uint32) {
 		for _, x := range queue {

@@ -29,67 +29,74 @@ type builtProgram struct {
 
 // eachProgram builds the programs of a pass without compiling them, and calls fn for each. It returns the size
 // in bytes of all activations that are saved for the backward pass.
-func (d dryRun) eachProgram(fn func(builtProgram)) (kept int64) {
-	s := d.session
-	key := d.key
-
+func (d dryRun) eachProgram(fn func(builtProgram)) (keptBytes int64) {
 	var in []shapes.Shape // the input shapes of the next unit
-	enter := func(u nn.Unit) {
-		v := values[shapes.Shape]{in: in}
-		last := u == s.units.last(key.kind)
-		hasGradient := !runsBefore(u, s.units.lowest)
+	for i, stack := range d.session.units.stacks {
+		for layer := nn.Between; layer < stack.Count; layer++ {
+			outputs, kept := d.buildUnit(nn.Unit{Stack: i, Layer: layer}, in, fn)
+			for _, shape := range slices.Concat(outputs, kept) {
+				keptBytes += int64(shape.ByteSize())
+			}
 
-		forwardRuns := 1
-		if last {
-			// The last unit runs forward and backward in a single program.
-			forwardRuns = 0
-		}
-
-		runs := 1
-		if len(in) > 0 {
-			runs, _ = s.lossChunks(key, u, in[0])
-		}
-
-		outputs, keeps := d.build(unitKey{programKey: key, Unit: u}, v, func(g *Graph, all []*Node) {
-			fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: forwardRuns})
-		})
-
-		back := unitKey{programKey: key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
-		if last {
-			v.dy = s.sumShapes(back, in)
-			outputs = nil
-			keeps = nil
-		} else {
-			v.kept = keeps
-
-			// The gradient program takes the gradients of the unit's outputs. Blocks may also share inputs, such as the
-			// encoder's output. If those need a gradient, the program also takes their running sums, and adds to them.
-			shared := in[min(len(in), 1):]
-			v.dy = append(outputs, shared...)[:max(len(outputs), back.wanted)]
-		}
-
-		if hasGradient {
-			d.build(back, v, func(g *Graph, all []*Node) {
-				fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: runs})
-			})
-		}
-
-		for _, shape := range append(outputs, keeps...) {
-			kept += int64(shape.ByteSize())
-		}
-
-		// The next unit gets this unit's outputs, followed by any inputs that all blocks share, such as the encoder's output.
-		in = append(outputs, in[min(len(in), len(outputs)):]...)
-	}
-
-	for i, l := range s.units.stacks {
-		for layer := nn.Between; layer < l.Count; layer++ {
-			enter(nn.Unit{Stack: i, Layer: layer})
+			// The next unit gets this unit's outputs, followed by any inputs that all blocks share, such as the encoder's output.
+			shared := in[min(len(in), len(outputs)):]
+			in = slices.Concat(outputs, shared)
 		}
 		in = in[:1] // After the last block of an encoder or decoder, only the hidden states are passed on.
 	}
-	enter(s.units.last(key.kind))
-	return kept
+
+	d.buildLastUnit(in, fn)
+	return keptBytes
+}
+
+// buildUnit builds the programs of a unit other than the last, and calls fn for each. It returns the shapes of the
+// unit's outputs and of its saved activations.
+func (d dryRun) buildUnit(u nn.Unit, in []shapes.Shape, fn func(builtProgram)) (outputs, kept []shapes.Shape) {
+	s := d.session
+	hasGradient := !runsBefore(u, s.units.lowest)
+
+	outputs, kept = d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in}, func(g *Graph, all []*Node) {
+		fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: 1})
+	})
+	if !hasGradient {
+		return outputs, kept
+	}
+
+	// The gradient program takes the gradients of the unit's outputs. Blocks may also share inputs, such as the
+	// encoder's output. If those need a gradient, the program also takes their running sums, and adds to them.
+	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
+	shared := in[min(len(in), 1):]
+	dy := slices.Concat(outputs, shared)[:max(len(outputs), key.wanted)]
+
+	d.build(key, values[shapes.Shape]{in: in, kept: kept, dy: dy}, func(g *Graph, all []*Node) {
+		fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: 1})
+	})
+	return outputs, kept
+}
+
+// buildLastUnit builds the programs of the unit that computes the loss, and calls fn for each.
+func (d dryRun) buildLastUnit(in []shapes.Shape, fn func(builtProgram)) {
+	s := d.session
+	u := s.units.last(d.key.kind)
+	hasGradient := !runsBefore(u, s.units.lowest)
+
+	// The forward program does not run, because the gradient program computes the loss, too.
+	d.build(unitKey{programKey: d.key, Unit: u}, values[shapes.Shape]{in: in}, func(g *Graph, all []*Node) {
+		fn(builtProgram{unit: u, graph: g, outputs: all, largest: !hasGradient, runs: 0})
+	})
+	if !hasGradient {
+		return
+	}
+
+	chunks := 1
+	if len(in) > 0 {
+		chunks, _ = s.lossChunks(d.key, u, in[0])
+	}
+
+	key := unitKey{programKey: d.key, Unit: u, gradient: true, wanted: s.units.wanted(u, len(in))}
+	d.build(key, values[shapes.Shape]{in: in, dy: s.sumShapes(key, in)}, func(g *Graph, all []*Node) {
+		fn(builtProgram{unit: u, graph: g, outputs: all, gradient: true, largest: true, runs: chunks})
+	})
 }
 
 // build builds the graph of a unit, and passes it to fn. For a forward program, it returns the shapes of the

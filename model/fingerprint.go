@@ -30,7 +30,7 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 
 	// Use the initial parameters plus noise. Change them in place and reset them afterwards, because a copy of them may
 	// not fit into memory.
-	err := all[0].Reset()
+	firstResetErr := all[0].Reset()
 	perturb(all[0].trainables.flat, key)
 	for i, s := range all {
 		errs[i] = s.Upload(s.trainables.flat)
@@ -47,10 +47,11 @@ func Fingerprints(all []*Session, rows int, lengths []int, target int, seed uint
 	}
 	devices.Wait()
 
-	err = errors.Join(err, all[0].Reset())
+	secondResetErr := all[0].Reset()
+	resetErr := errors.Join(firstResetErr, secondResetErr)
 	for i, s := range all {
 		uploadErr := s.Upload(s.trainables.flat)
-		errs[i] = cmp.Or(err, errs[i], uploadErr)
+		errs[i] = cmp.Or(resetErr, errs[i], uploadErr)
 	}
 	return sums, errs
 }
@@ -99,17 +100,28 @@ func (t testBatch) hashGradient(in shard.Batch) ([]byte, error) {
 	}
 
 	h := sha256.New()
-	if t.session.task.name.HasGroups() {
-		var outputs []float32
-		outputs, err = b.readOutputs()
-		writeFloats(h, outputs)
-	}
-
-	for i := 0; err == nil && i < len(t.session.trainables.buckets); i++ {
-		_, err = b.Next(func(_ int, piece []float32) { writeFloats(h, piece) })
-	}
+	err = t.writeBackward(h, b)
 	writeFloats(h, []float32{b.loss})
 	return h.Sum(nil), errors.Join(err, b.Close())
+}
+
+// writeBackward runs the backward half of a pass, and hashes the gradient. If the loss compares rows, it first hashes
+// their outputs.
+func (t testBatch) writeBackward(h hash.Hash, b *Backward) error {
+	if t.session.task.name.HasGroups() {
+		outputs, err := b.readOutputs()
+		writeFloats(h, outputs)
+		if err != nil {
+			return err
+		}
+	}
+
+	for range t.session.trainables.buckets {
+		if _, err := b.Next(func(_ int, piece []float32) { writeFloats(h, piece) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // perturb adds small random numbers to the parameters. Some start at zero, such as LoRA's B, which makes the gradient of

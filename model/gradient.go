@@ -29,11 +29,12 @@ func (s *Session) Gradient(in shard.Batch, dropout rng.Key, grad []float32) (los
 
 	clear(grad)
 	for _, bucket := range slices.Backward(s.trainables.buckets) {
-		if loss, err = b.Next(addInto(grad[bucket.from:])); err != nil {
-			break
+		loss, err = b.Next(addInto(grad[bucket.from:]))
+		if err != nil {
+			return loss, errors.Join(err, b.Close())
 		}
 	}
-	return loss, errors.Join(err, b.Close())
+	return loss, b.Close()
 }
 
 // Loss returns the summed loss of a batch like Gradient, but without dropout and NEFTune's noise. It reuses the programs
@@ -56,8 +57,11 @@ func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32
 	}
 
 	defer backend.Computing()()
-	err = b.backwardLast(b.dy, discard)
-	err = b.downloads.finish(err)
+	if err := b.backwardLast(b.dy, discard); err != nil {
+		return b.loss, errors.Join(err, b.downloads.cancel(), b.Close())
+	}
+
+	err = b.downloads.flush() // This completes the download of b.loss.
 	return b.loss, errors.Join(err, b.Close())
 }
 

@@ -132,7 +132,10 @@ func (t task) batch(in shard.Batch) []int32 {
 	t.fillLabels(labels, in)
 	for from := 0; from < n; from += in.Len {
 		to := from + in.Len
-		t.fillPositions(in.Mask[from:to], labels[from:to], mask[from:to], positions[from:to])
+		segments := in.Mask[from:to]
+		t.ignoreSegmentStarts(labels[from:to], segments)
+		t.fillMask(mask[from:to], segments)
+		t.fillPositions(positions[from:to], segments)
 	}
 	return all
 }
@@ -163,23 +166,46 @@ func (t task) fillLabels(labels []int32, in shard.Batch) {
 	}
 }
 
-// fillPositions fills in the mask and the position ids of a row. As in transformers, a token's position is the
-// number of unmasked tokens before it, and padding repeats the previous position. In a packed row, the positions
-// restart with each segment, and the first token of a segment has no loss, because no token predicts it.
-func (t task) fillPositions(segments, labels, mask, positions []int32) {
-	seen := int32(0)
-	for i, segment := range segments {
-		if t.packed && i > 0 && segment != segments[i-1] {
-			seen = 0
+// ignoreSegmentStarts removes the label of each token that starts a new segment of a packed row, because no token
+// predicts it.
+func (t task) ignoreSegmentStarts(labels, segments []int32) {
+	for i := range segments {
+		if t.startsSegment(segments, i) {
 			labels[i] = nn.IgnoreIndex
 		}
+	}
+}
 
+// startsSegment reports whether the row is packed, and token i is in another segment than the token before it.
+func (t task) startsSegment(segments []int32, i int) bool {
+	return t.packed && i > 0 && segments[i] != segments[i-1]
+}
+
+// fillMask fills in the mask of a row: the segment numbers if the model reads them, and otherwise 1 for each token
+// that is not padding.
+func (t task) fillMask(mask, segments []int32) {
+	if t.packed || t.segmentIDs {
+		copy(mask, segments)
+		return
+	}
+
+	for i, segment := range segments {
 		if segment != 0 {
-			seen++
 			mask[i] = 1
 		}
-		if t.packed || t.segmentIDs {
-			mask[i] = segment
+	}
+}
+
+// fillPositions fills in the position ids of a row. As in transformers, a token's position is the number of unmasked
+// tokens before it, and padding repeats the previous position. In a packed row, the positions restart with each segment.
+func (t task) fillPositions(positions, segments []int32) {
+	seen := int32(0)
+	for i, segment := range segments {
+		if t.startsSegment(segments, i) {
+			seen = 0
+		}
+		if segment != 0 {
+			seen++
 		}
 		positions[i] = max(seen-1, 0)
 	}

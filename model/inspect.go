@@ -169,9 +169,11 @@ func HeadHasBias(dir string, task tasks.Task) bool {
 // The method may be empty. Inspect hashes the weights, but only a session checks them for NaN.
 func Inspect(settings Settings) (Facts, error) {
 	f, err := inspect(settings, "")
-	if err == nil {
-		f.Hash, err = HashDir(settings.BaseModel, settings.Options())
+	if err != nil {
+		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}
+
+	f.Hash, err = HashDir(settings.BaseModel, settings.Options())
 	if err != nil {
 		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}
@@ -260,7 +262,8 @@ func (f *Facts) declare(m *Model, settings Settings, fn func(*Session) error) er
 	f.TrainableSize = s.trainables.size
 	for _, d := range o.decls {
 		f.Total += d.Size()
-		if !d.PerToken || d.Key != "" {
+		staysOnHost := d.PerToken && d.Key == ""
+		if !staysOnHost {
 			f.TotalBytes += precision.Bytes(m.formatOf(d, false), d.Shape)
 		}
 	}

@@ -98,17 +98,18 @@ func (l *lossChunk) addTo(all, chunk *Node) *Node {
 	return Add(all, Reshape(Where(inside, rows, ZerosLike(rows)), dims...))
 }
 
-// sum adds the chunk's gradients to the totals of the earlier chunks. The first numInputs gradients belong to the
+// sum returns the totals of the earlier chunks plus this chunk's gradients. The first numInputs gradients belong to the
 // unit's inputs, and the rest to its packs (the device buffers that hold its trainable parameters).
-func (l *lossChunk) sum(totals, chunk []*Node, numInputs int) []*Node {
-	for i := range chunk {
+func (l *lossChunk) sum(totals, gradients []*Node, numInputs int) []*Node {
+	sums := make([]*Node, len(gradients))
+	for i, gradient := range gradients {
 		if i < numInputs {
-			chunk[i] = l.addTo(totals[i], chunk[i])
+			sums[i] = l.addTo(totals[i], gradient)
 		} else {
-			chunk[i] = Add(totals[i], chunk[i])
+			sums[i] = Add(totals[i], gradient)
 		}
 	}
-	return chunk
+	return sums
 }
 
 // sumShapes returns the shapes of the gradient accumulators of a unit that runs in chunks: one for each input
@@ -136,7 +137,8 @@ func (r *pass) eachChunk(x []compute.Buffer, run func() error) error {
 	}
 
 	defer func() { r.chunk = 0 }()
-	for r.chunk = range chunks {
+	for i := range chunks {
+		r.chunk = i
 		if err := run(); err != nil {
 			return err
 		}

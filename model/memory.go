@@ -104,12 +104,13 @@ func (p builtProgram) workspace(backendKind string) int64 {
 	case backend.FakeGPU:
 		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
 		return l.Peak() + l.Widened() + outputs
+	default:
+		l := cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU)
+		if p.gradient {
+			return l.Peak() + outputs
+		}
+		return l.Peak()
 	}
-
-	if !p.gradient {
-		outputs = 0
-	}
-	return cost.NewLiveness(nodes, p.outputs, cost.AsOnCPU).Peak() + outputs
 }
 
 // addGroups adds the memory for a loss that compares several rows, as in DPO or GRPO: a lane's additional passes, the

@@ -71,33 +71,50 @@ type runNodes struct {
 
 // runNodes creates the input nodes that all programs of a pass share. They depend on the kind of program, and
 // their order must match the order in which the pass uploads its inputs.
-func (b *unitGraph) runNodes() (in runNodes) {
+func (b *unitGraph) runNodes() runNodes {
+	switch b.key.kind {
+	case stepLogits:
+		return b.stepNodes()
+	case headLogits, headDrift:
+		return b.headNodes()
+	case gradients:
+		return b.trainingNodes()
+	default:
+		at := Parameter(b.graph, "at", shapes.Make(dtypes.Uint32, b.key.rows))
+		batch := b.session.task.batchNodes(b.graph, b.key.programKey)
+		return runNodes{at: at, inputs: batch}
+	}
+}
+
+// stepNodes creates the input nodes of a generation step.
+func (b *unitGraph) stepNodes() (in runNodes) {
+	in.step = Parameter(b.graph, "step", shapes.Make(dtypes.Int32, stepInputs, b.key.rows))
+	if b.session.task.hasDecoder {
+		in.mask = Parameter(b.graph, "mask", shapes.Make(dtypes.Int32, b.key.rows, b.key.len))
+	}
+	return in
+}
+
+// headNodes creates the input nodes of a pass that runs only the language model's head.
+func (b *unitGraph) headNodes() (in runNodes) {
+	config := b.session.model.config
+	in.states = Parameter(b.graph, "states", shapes.Make(dtypes.Float32, b.key.rows, config.Width))
+	in.labels = Parameter(b.graph, "labels", shapes.Make(dtypes.Int32, b.key.rows))
+	if b.key.kind == headDrift {
+		in.baseLogits = Parameter(b.graph, "base_logits", shapes.Make(dtypes.Float32, b.key.rows, config.Vocab))
+	}
+	return in
+}
+
+// trainingNodes creates the input nodes of a pass that computes gradients.
+func (b *unitGraph) trainingNodes() (in runNodes) {
 	s := b.session
 	g := b.graph
 	key := b.key.programKey
 
-	switch key.kind {
-	case stepLogits:
-		in.step = Parameter(g, "step", shapes.Make(dtypes.Int32, stepInputs, key.rows))
-		if s.task.hasDecoder {
-			in.mask = Parameter(g, "mask", shapes.Make(dtypes.Int32, key.rows, key.len))
-		}
-		return in
-	case headLogits, headDrift:
-		in.states = Parameter(g, "states", shapes.Make(dtypes.Float32, key.rows, s.model.config.Width))
-		in.labels = Parameter(g, "labels", shapes.Make(dtypes.Int32, key.rows))
-		if key.kind == headDrift {
-			in.baseLogits = Parameter(g, "base_logits", shapes.Make(dtypes.Float32, key.rows, s.model.config.Vocab))
-		}
-		return in
-	case gradients:
-		in.dropout = Parameter(g, "dropout", shapes.Make(dtypes.Uint32, 3))
-	default:
-		in.at = Parameter(g, "at", shapes.Make(dtypes.Uint32, key.rows))
-	}
-
+	in.dropout = Parameter(g, "dropout", shapes.Make(dtypes.Uint32, 3))
 	in.inputs = s.task.batchNodes(g, key)
-	if key.kind == gradients && s.task.name.HasGroups() {
+	if s.task.name.HasGroups() {
 		in.weights = Parameter(g, "weights", s.rowOutputsShape(key))
 	}
 
@@ -110,24 +127,12 @@ func (b *unitGraph) runNodes() (in runNodes) {
 
 // outputs builds the whole model for the kind of program, and returns its output nodes.
 func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
-	s := b.session
-	key := b.key
+	t := b.session.task
 	arch := b.session.model.arch
 
-	switch key.kind {
+	switch b.key.kind {
 	case gradients, lossOnly:
-		if key.term > 0 {
-			return []*Node{b.termLoss(p, in)}
-		}
-		if in.weights != nil {
-			return []*Node{b.rowOutputs(p, in)}
-		}
-
-		loss, outputs := s.task.loss(arch, p, in.inputs)
-		if s.task.outputs == 0 || key.kind == gradients {
-			return []*Node{loss}
-		}
-		return []*Node{loss, outputs}
+		return b.lossOutputs(p, in)
 	case tokenEmbeddings:
 		return []*Node{arch.Embed(p, in.tokens)}
 	case headLogits:
@@ -135,28 +140,51 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	case headDrift:
 		return []*Node{driftNode(arch.Logits(p, in.states), in)}
 	case stepLogits:
-		x := s.task.stepHidden(arch, p, in)
+		x := t.stepHidden(arch, p, in)
 		return []*Node{b.nextLogits(p, Squeeze(x, 1))}
 	case pooled, keysValues:
 		// For keysValues the caller ignores this output, and reads only the KV cache.
-		return []*Node{s.task.vectors(arch, p, in.inputs)}
-	}
-
-	x, seq := s.task.hidden(arch, p, in.inputs)
-	if key.kind == lastStates {
+		return []*Node{t.vectors(arch, p, in.inputs)}
+	case lastStates:
+		x, _ := t.hidden(arch, p, in.inputs)
 		return []*Node{x}
-	}
-	if key.kind == allLogits {
+	case allLogits:
+		x, _ := t.hidden(arch, p, in.inputs)
 		return []*Node{arch.Logits(p, x)}
+	default: // firstLogits
+		return b.prefillOutputs(p, in)
+	}
+}
+
+// lossOutputs returns the loss. When a classifier or a regression is evaluated, the outputs of its head follow.
+func (b *unitGraph) lossOutputs(p nn.Params, in runNodes) []*Node {
+	if b.key.term > 0 {
+		return []*Node{b.termLoss(p, in)}
+	}
+	if in.weights != nil {
+		return []*Node{b.rowOutputs(p, in)}
 	}
 
-	// A prefill returns the logits at one position of each row, repeated for each beam.
-	virtual := x.Shape().Dim(1) - key.outputLen()
-	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtual)))
+	t := b.session.task
+	loss, outputs := t.loss(b.session.model.arch, p, in.inputs)
+	if t.outputs == 0 || b.key.kind == gradients {
+		return []*Node{loss}
+	}
+	return []*Node{loss, outputs}
+}
 
-	all := []*Node{repeatRows(b.nextLogits(p, x), key.beams)}
-	if s.task.hasDecoder {
-		all = append(all, repeatRows(seq.Mask, key.beams))
+// prefillOutputs returns the logits at one position of each row, and for an encoder-decoder model also the encoder's
+// mask. Both are repeated for each beam.
+func (b *unitGraph) prefillOutputs(p nn.Params, in runNodes) []*Node {
+	t := b.session.task
+	x, seq := t.hidden(b.session.model.arch, p, in.inputs)
+
+	virtualTokens := x.Shape().Dim(1) - b.key.outputLen()
+	x = nn.PickRows(x, AddScalar(ConvertDType(in.at, dtypes.Int32), int32(virtualTokens)))
+
+	all := []*Node{repeatRows(b.nextLogits(p, x), b.key.beams)}
+	if t.hasDecoder {
+		all = append(all, repeatRows(seq.Mask, b.key.beams))
 	}
 	return all
 }

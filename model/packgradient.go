@@ -85,7 +85,7 @@ func onlyLookup(table *Node) *Node {
 // wantedOf returns the graph nodes whose gradients make up the gradient of pack p: the pack's tensors, or for a
 // sparse gradient, the result of the embedding lookup. The returned function turns the gradients of those nodes into
 // program outputs, in the layout of a packGradient. The gradient is dense unless allowSparse is true.
-func (b *unitGraph) wantedOf(p pack, allowSparse bool) (wanted []*Node, outputs func(gradients []*Node) []*Node) {
+func (b *unitGraph) wantedOf(p pack, allowSparse bool) (wanted []*Node, format func(gradients []*Node) []*Node) {
 	for _, x := range p.tensors {
 		wanted = append(wanted, b.trained[b.session.trainables.decls[x.decl].Key])
 	}

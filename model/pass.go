@@ -169,8 +169,8 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 		}
 	}
 
-	step := r.key.kind == stepLogits && u.Layer != nn.Between
-	if step {
+	readsCache := r.key.kind == stepLogits && u.Layer != nn.Between
+	if readsCache {
 		v.cache = r.cache[u.Layer]
 	}
 
@@ -180,32 +180,31 @@ func (r *pass) enter(u nn.Unit, in []compute.Buffer) ([]compute.Buffer, error) {
 		return nil, err
 	}
 
-	y := all[:p.outputs]
+	y := slices.Clip(all[:p.outputs])
 	cached := all[p.outputs : p.outputs+p.cached]
 	kept := all[p.outputs+p.cached:]
 
 	switch {
-	case step:
-		// A step outputs only the tensors that change. Keep the rest: the keys and values of cross-attention.
+	case readsCache:
+		// A generation step outputs only the tensors that change. Keep the rest: the keys and values of cross-attention.
 		r.cache[u.Layer] = append(slices.Clone(cached), v.cache[len(cached):]...)
 	case len(cached) > 0:
 		r.cache = append(r.cache, cached)
 	}
 
 	if r.key.kind == gradients {
-		v := visit{
-			unit: u,
-			site: r.site,
-			in:   in,
-			kept: kept,
-		}
-		r.visited = append(r.visited, v)
+		record := visit{unit: u, site: r.site, in: in, kept: kept}
+		r.visited = append(r.visited, record)
 		r.site += p.dropouts
-		r.park(v.saved()...)
-	} else if len(in) > 0 {
-		err = r.drop(in[0])
+		r.park(record.saved()...)
+		return y, nil
 	}
-	return slices.Clip(y), err
+
+	// No backward pass follows, so the input hidden states can be freed. The first unit has none.
+	if len(in) == 0 {
+		return y, nil
+	}
+	return y, r.drop(in[0])
 }
 
 // drop frees buffers that are no longer needed.

@@ -146,8 +146,8 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	params := s.task.params(g, s.method, b.parameter, in.dropout)
 	cache := in.useCache(params, key.programKey, v.cache, s.model.isRecurrent(key.Layer))
 
-	first, _ := s.units.stacksOf(key.kind)
-	u := &nn.UnitBuilder{Unit: key.Unit, First: first, In: v.in, Number: number, Kept: v.kept}
+	firstStack, _ := s.units.stacksOf(key.kind)
+	u := &nn.UnitBuilder{Unit: key.Unit, First: firstStack, In: v.in, Number: number, Kept: v.kept}
 
 	// In training, the last unit normally has only a gradient program. If the host computes the loss, as for DPO, the
 	// unit also has a forward program, which gives the host the outputs. The gradient program recomputes those
@@ -165,35 +165,49 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	p.outputs = len(outputs)
 
 	if key.gradient && in.chunk != nil {
-		// The loss is computed for one chunk of the tokens at a time. Here v.dy holds the summed gradients of the
-		// earlier chunks. Return this chunk's loss, found[0], and add its gradients to the sums in place.
-		found := b.gradientNodes(outputs, values[*Node]{in: u.In})
-		sums := in.chunk.sum(v.dy, found[1:], key.wanted)
-		return b.aliasOutputs(v, v.dy, 1, append(found[:1], sums...))
+		return b.chunkGradientNodes(outputs, v, in.chunk, u.In)
 	}
 	if key.gradient {
 		return b.gradientNodes(outputs, v)
 	}
 
-	all := append(slices.Clone(outputs), cacheNodes(key.programKey, cache)...)
-	p.cached = len(all) - len(outputs)
+	newCache := cacheNodes(key.programKey, cache)
+	p.cached = len(newCache)
 
 	// Update the KV cache in place, except in beam search, which has to copy it to reorder the rows.
-	if key.kind == stepLogits && key.beams <= 1 && p.cached > 0 {
-		b.aliasOutputs(v, v.cache[:p.cached], len(outputs), all)
+	if key.kind == stepLogits && key.beams <= 1 {
+		b.aliasOutputs(v, v.cache[:len(newCache)], newCache, len(outputs))
 	}
-	return append(all, u.Kept...)
+
+	// If u.Keep is set, u.Build has collected the activations to save in u.Kept.
+	return slices.Concat(outputs, newCache, u.Kept)
 }
 
-// aliasOutputs lets outputs[first+i] reuse the memory of inputs[i] where possible (buffer donation). It returns
-// the outputs.
-func (b *unitGraph) aliasOutputs(v values[*Node], inputs []*Node, first int, outputs []*Node) []*Node {
+// chunkGradientNodes is gradientNodes for a loss that is computed for one chunk of the tokens at a time. chunkInputs is
+// the chunk's part of v.in, and v.dy holds the summed gradients of the earlier chunks. The program returns this chunk's
+// loss, and adds its gradients to the sums in place.
+func (b *unitGraph) chunkGradientNodes(outputs []*Node, v values[*Node], chunk *lossChunk, chunkInputs []*Node) []*Node {
+	nodes := b.gradientNodes(outputs, values[*Node]{in: chunkInputs})
+	loss := nodes[0]
+	sums := chunk.sum(v.dy, nodes[1:], b.key.wanted)
+
+	b.aliasOutputs(v, v.dy, sums, 1)
+	return append([]*Node{loss}, sums...)
+}
+
+// aliasOutputs lets outputs[i] reuse the memory of inputs[i] where possible (buffer donation). The inputs are nodes of v.
+// first is the index of outputs[0] among all outputs of the program.
+func (b *unitGraph) aliasOutputs(v values[*Node], inputs, outputs []*Node, first int) {
 	for i, x := range inputs {
-		if x.Shape().Equal(outputs[first+i].Shape()) && backend.Alias(x, first+i) {
+		if !x.Shape().Equal(outputs[i].Shape()) {
+			continue
+		}
+
+		isAliased := backend.Alias(x, first+i)
+		if isAliased {
 			b.program.donated = append(b.program.donated, slices.Index(v.all(), x))
 		}
 	}
-	return outputs
 }
 
 // numberShape is the shape of a program's "number" input: the index of the block or loss chunk, and of its first dropout site.
@@ -245,8 +259,9 @@ func (b *unitGraph) addTrained() {
 		dims := pack.shape.Dimensions
 		stored := Parameter(b.graph, fmt.Sprintf("pack_%d", k+1), f.Shapes(dims)[0])
 
-		for k, n := range pack.split(f.Decode([]*Node{stored}, dims), t.decls) {
-			b.trained[t.decls[pack.tensors[k].decl].Key] = n
+		nodes := pack.split(f.Decode([]*Node{stored}, dims), t.decls)
+		for j, tensor := range pack.tensors {
+			b.trained[t.decls[tensor.decl].Key] = nodes[j]
 		}
 	}
 }
@@ -259,13 +274,14 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	p := b.program
 
 	// The last unit differentiates the loss. Other units differentiate the sum of outputs·dy, a vector-Jacobian product.
-	loss := outputs[0]
+	var objective *Node
 	if len(v.dy) == 0 {
-		all = append(all, loss)
+		objective = outputs[0]
+		all = append(all, objective)
 	} else {
-		loss = ReduceAllSum(Mul(outputs[0], v.dy[0]))
+		objective = ReduceAllSum(Mul(outputs[0], v.dy[0]))
 		for i := 1; i < len(outputs); i++ {
-			loss = Add(loss, ReduceAllSum(Mul(outputs[i], v.dy[i])))
+			objective = Add(objective, ReduceAllSum(Mul(outputs[i], v.dy[i])))
 		}
 	}
 
@@ -276,27 +292,27 @@ func (b *unitGraph) gradientNodes(outputs []*Node, v values[*Node]) (all []*Node
 	// Differentiate with respect to the inputs, and then the packs. The nodes of pack k are wrt[ends[k]:ends[k+1]].
 	wrt := slices.Clone(v.in[:key.wanted])
 	ends := []int{key.wanted}
-	var finish []func([]*Node) []*Node
+	var formatters []func(gradients []*Node) []*Node
 	for _, i := range p.packs {
-		wanted, f := b.wantedOf(s.trainables.packs[i], allowSparse)
+		wanted, format := b.wantedOf(s.trainables.packs[i], allowSparse)
 		wrt = append(wrt, wanted...)
-		finish = append(finish, f)
 		ends = append(ends, len(wrt))
+		formatters = append(formatters, format)
 	}
 
-	found := Gradient(loss, wrt...)
+	grads := Gradient(objective, wrt...)
 
 	// The first input holds the hidden states. The others, such as the encoder's output, are read by every block of
 	// the stack, so add this block's gradient to the sum over the later blocks, which arrives in v.dy.
 	for i := 1; i < key.wanted; i++ {
-		found[i] = Add(found[i], v.dy[i])
+		grads[i] = Add(grads[i], v.dy[i])
 	}
 
-	all = append(all, found[:key.wanted]...)
-	for k, f := range finish {
-		outputs := f(found[ends[k]:ends[k+1]])
-		all = append(all, outputs...)
-		p.packOutputs = append(p.packOutputs, len(outputs))
+	all = append(all, grads[:key.wanted]...)
+	for k, format := range formatters {
+		packOutputs := format(grads[ends[k]:ends[k+1]])
+		all = append(all, packOutputs...)
+		p.packOutputs = append(p.packOutputs, len(packOutputs))
 	}
 	return all
 }

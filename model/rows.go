@@ -122,13 +122,13 @@ func KeepReference(all ...*Session) (err error) {
 			weights: make([]compute.Buffer, len(t.packs)),
 		}
 
-		first := all[0].reference
+		// The first session allocates the host's copy, and the others share it.
 		if s == all[0] {
-			err = first.allocate()
-			copy(first.flat, t.flat)
+			err = s.reference.allocate()
+			copy(s.reference.flat, t.flat)
 		} else {
-			s.reference.flat = first.flat
-			s.reference.half = first.half
+			s.reference.flat = all[0].reference.flat
+			s.reference.half = all[0].reference.half
 		}
 
 		err = errors.Join(err, s.reference.renew())

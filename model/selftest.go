@@ -21,8 +21,8 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 		return nil, err
 	}
 
-	s.swapWeights(&weights)
-	defer s.swapWeights(&weights)
+	previous := s.swapWeights(weights)
+	defer s.swapWeights(previous)
 
 	t := testBatch{
 		session: s,
@@ -33,11 +33,14 @@ func (s *Session) SelfTest(rows, length, target int, seed uint64) (hash []byte, 
 	return t.hashGradient(t.input(length))
 }
 
-func (s *Session) swapWeights(weights *[]compute.Buffer) {
+// swapWeights makes the programs read other buffers as their trainable parameters.
+func (s *Session) swapWeights(weights []compute.Buffer) (previous []compute.Buffer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.trainables.weights, *weights = *weights, s.trainables.weights
+	previous = s.trainables.weights
+	s.trainables.weights = weights
+	return previous
 }
 
 // testWeights returns a buffer of random numbers for each pack (each device buffer of trainable parameters). All are
@@ -54,24 +57,24 @@ func (t *trainables) testWeights(key rng.Key) (weights []compute.Buffer, free fu
 
 	var pin runtime.Pinner
 	pin.Pin(&test.flat[0])
+	free = func() error {
+		defer pin.Unpin()
+		return backend.Free(weights...)
+	}
 
+	usesViews := t.pin != nil
 	for _, p := range t.packs {
 		p.from = 0
 		var b compute.Buffer
-		if t.pin != nil {
+		if usesViews {
 			b, err = t.model.engine.View(p.slice(test.flat, 0), p.shape)
 		} else {
 			b, err = test.packBuffer(p)
 		}
 		if err != nil {
-			break
+			return weights, free, err
 		}
 		weights = append(weights, b)
 	}
-
-	free = func() error {
-		defer pin.Unpin()
-		return backend.Free(weights...)
-	}
-	return weights, free, err
+	return weights, free, nil
 }

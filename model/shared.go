@@ -250,11 +250,12 @@ func (m *Model) write(l layout, path string) error {
 		return err
 	}
 
-	err = errors.Join(m.writeTo(f, l), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
+	writeErr := m.writeTo(f, l)
+	if err := errors.Join(writeErr, f.Close()); err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
 	}
-	if err != nil {
+
+	if err := os.Rename(f.Name(), path); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	return nil

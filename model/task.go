@@ -163,9 +163,9 @@ func (m *Model) taskFor(settings Settings) (t task, err error) {
 
 	t.outputs = t.modules.Width(m.config.Width)
 	if slices.ContainsFunc(settings.MatryoshkaDims, func(n int) bool { return n > t.outputs }) {
-		err = fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", settings.MatryoshkaDims, t.outputs)
+		return t, fmt.Errorf("matryoshka_dims: %v; the model's embeddings have only %d numbers", settings.MatryoshkaDims, t.outputs)
 	}
-	return t, err
+	return t, nil
 }
 
 // check returns an error if the task is invalid or does not fit the architecture.
@@ -188,12 +188,15 @@ func (t task) checkArchitecture(arch families.Architecture) error {
 	_, classifies := arch.(families.Classifier)
 	own := languageTask(arch)
 	embeds := t.name.Output() == tasks.Vector || t.pooledHead
-	supported := t.name.Output() == own.Output() || (classifies && t.name.HasHead()) || (embeds && !t.hasDecoder)
+
+	fitsLanguageHead := t.name.Output() == own.Output()
+	fitsClassifier := classifies && t.name.HasHead()
+	fitsEmbedding := embeds && !t.hasDecoder
 
 	switch {
 	case embeds && arch.Describe().Multimodal:
 		return fmt.Errorf("task_type %s needs a model for text alone; this one is multimodal", t.name)
-	case supported:
+	case fitsLanguageHead || fitsClassifier || fitsEmbedding:
 		return nil
 	case t.hasDecoder:
 		return fmt.Errorf("task_type %s: an encoder-decoder model supports only %s", t.name, own)
@@ -252,18 +255,19 @@ func (t task) hidden(arch families.Architecture, p nn.Params, in inputs) (*Node,
 func (t task) loss(arch families.Architecture, p nn.Params, in inputs) (loss, outputs *Node) {
 	outputs, targets := t.headOutputs(arch, p, in)
 
-	name := t.name
-	switch {
-	case name.HasGroups() && !name.Generates():
-		// The loss compares several rows, and the host computes it (rows.go). Return zero as a placeholder.
-		return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
-	case name.HasGroups():
+	lossTask := t.name
+	if t.name.HasGroups() {
+		if !t.name.Generates() {
+			// The loss compares several rows, and the host computes it (rows.go). Return zero as a placeholder.
+			return ScalarZero(outputs.Graph(), dtypes.Float32), outputs
+		}
+
 		// DPO and GRPO train on a loss that the host computes from several rows. This function looks at single rows,
 		// so it returns the ordinary next-token loss for them.
-		name = tasks.CausalLM
+		lossTask = tasks.CausalLM
 	}
 
-	objective, err := objectives.Of(name)
+	objective, err := objectives.Of(lossTask)
 	if err != nil {
 		// Graph-building code reports errors by panicking, as GoMLX does. The function try recovers them.
 		panic(err)

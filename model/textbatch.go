@@ -71,7 +71,11 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 	tokens := make([]int32, len(b.positions))
 	parentRows := make([]int32, len(b.positions))
 	logits, err := b.prefill()
-	for err == nil {
+	if err != nil {
+		return nil, err
+	}
+
+	for {
 		// The searches call the streaming callbacks, which may block until a client reads the text. Unlock the session meanwhile.
 		var more bool
 		b.session.unlocked(func() { more = b.add(searches, logits, tokens, parentRows) })
@@ -80,12 +84,15 @@ func (b *textBatch) generate(searches []decoding.Search) (texts [][]int32, err e
 		}
 
 		logits, err = b.step(tokens, parentRows)
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	for _, search := range searches {
 		texts = append(texts, search.Text())
 	}
-	return texts, err
+	return texts, nil
 }
 
 // add passes the logits to each unfinished search. For each row r, it stores the chosen token in tokens[r], and the row

@@ -44,15 +44,15 @@ type trainables struct {
 func layOut(m *Model, method nn.Method, task task, o outline) *trainables {
 	t := &trainables{model: m, task: task, half: &bf16Weights{}}
 	t.decls = slices.DeleteFunc(slices.Clone(o.decls), func(d nn.Decl) bool { return d.Key == "" })
-	t.packs = packsOf(t.decls, o.params.Users)
+	t.packs = packsOf(t.decls, o.params.Users) // This also sorts t.decls into the order of the flat vector.
 
 	for _, d := range t.decls {
 		t.params = append(t.params, Param{Name: d.Key, Shape: d.Shape, Offset: t.size, Decay: d.Decay})
 		t.size += d.Size()
 	}
 
-	if m, ok := method.(nn.Rates); ok {
-		for i, rate := range m.Rates(t.decls) {
+	if withRates, ok := method.(nn.Rates); ok {
+		for i, rate := range withRates.Rates(t.decls) {
 			t.params[i].Rate = rate
 		}
 	}
@@ -114,33 +114,42 @@ func (t *trainables) readInitial(flat []float32) error {
 	return t.model.read(t.decls, func(r reader) error {
 		for i, d := range t.decls {
 			dst := flat[t.params[i].Offset:][:d.Size()]
-			key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
-			pretrained := t.fromBase(d, dst)
-
-			switch {
-			case d.InitFromBase != nil:
-				if err := d.InitFromBase(baseValues{model: t.model}, key, dst); err != nil {
-					return fmt.Errorf("initial values of %s: %w", d.Key, err)
-				}
-			case t.task.fromBaseClassifier(d.Name) != nil:
-				copy(dst, t.task.fromBaseClassifier(d.Name))
-				methods.UnfoldScale(d.Name, dst, t.task.scale)
-			case pretrained == nil && methods.IsOutputBias(d.Name):
-				copy(dst, t.task.bias)
-			case pretrained == nil:
-				d.Init(key, dst)
-			default:
-				if err := r.value(d, pretrained); err != nil {
-					return err
-				}
-
-				// A saved regression head predicts on the targets' original scale, but training uses standardized targets.
-				// Rescale such a head accordingly. Other parameters are left as they are.
-				methods.UnfoldScale(d.Name, dst, t.task.scale)
+			if err := t.readInitialTensor(r, d, dst); err != nil {
+				return err
 			}
 		}
 		return nil
 	})
+}
+
+// readInitialTensor writes the Initial values of one parameter to dst, which must hold zeros.
+func (t *trainables) readInitialTensor(r reader, d nn.Decl, dst []float32) error {
+	key := rng.NewKey(t.seed, rng.ForInit, rng.HashName(d.Key))
+	pretrainedPart := t.pretrainedPart(d, dst)
+	isNew := pretrainedPart == nil
+
+	switch {
+	case d.InitFromBase != nil:
+		if err := d.InitFromBase(baseValues{model: t.model}, key, dst); err != nil {
+			return fmt.Errorf("initial values of %s: %w", d.Key, err)
+		}
+	case t.task.fromBaseClassifier(d.Name) != nil:
+		copy(dst, t.task.fromBaseClassifier(d.Name))
+		methods.UnfoldScale(d.Name, dst, t.task.scale)
+	case isNew && methods.IsOutputBias(d.Name):
+		copy(dst, t.task.bias)
+	case isNew:
+		d.Init(key, dst)
+	default:
+		if err := r.value(d, pretrainedPart); err != nil {
+			return err
+		}
+
+		// A saved regression head predicts on the targets' original scale, but training uses standardized targets.
+		// Rescale such a head accordingly. Other parameters are left as they are.
+		methods.UnfoldScale(d.Name, dst, t.task.scale)
+	}
+	return nil
 }
 
 // Upload sets the trainable parameters to flat, which must have Size elements. Passing s.Memory() avoids a copy.
@@ -194,12 +203,15 @@ func (t *trainables) renew() error {
 func (t *trainables) replaceBuffers() error {
 	err := backend.Free(t.weights...)
 	clear(t.weights)
-
-	for i := 0; err == nil && i < len(t.packs); i++ {
-		t.weights[i], err = t.packBuffer(t.packs[i])
-	}
 	if err != nil {
 		return fmt.Errorf("upload trainables: %w", oneLine{error: err})
+	}
+
+	for i, p := range t.packs {
+		t.weights[i], err = t.packBuffer(p)
+		if err != nil {
+			return fmt.Errorf("upload trainables: %w", oneLine{error: err})
+		}
 	}
 	return nil
 }
@@ -337,9 +349,9 @@ func (t *trainables) packsOf(u nn.Unit) (all []int) {
 	return all
 }
 
-// fromBase returns the part of dst that is initialized with the base model's values. That is all of dst for a
+// pretrainedPart returns the part of dst that is initialized with the base model's values. That is all of dst for a
 // pretrained parameter, and nil for a new one. If a head grows from one output to two (widenedHead), it is the last row.
-func (t *trainables) fromBase(d nn.Decl, dst []float32) []float32 {
+func (t *trainables) pretrainedPart(d nn.Decl, dst []float32) []float32 {
 	i := slices.IndexFunc(t.model.params, func(own nn.Decl) bool { return own.Name == d.Name })
 	isNewHead := t.task.baseHead == replacedHead && methods.InHead(d.Name)
 	if d.Added || i < 0 || isNewHead {
