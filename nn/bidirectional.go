@@ -10,7 +10,7 @@ import (
 // and q are [B, H, T, hd], and k and v are [B, KV, T, hd].
 func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Node {
 	t := q.Shape().Dim(2)
-	bias := PaddingMask(s, 0)
+	paddingBias := PaddingMask(s, 0)
 	spansManyWindows := sc.Window > 1 && t > 6*sc.Window
 
 	switch {
@@ -19,9 +19,10 @@ func BidirectionalAttention(p Params, s Sequence, q, k, v *Node, sc Scores) *Nod
 	case s.isLong():
 		return newBlockwise(s, k, sc, bidirectionalMasking).apply(q, k, v)
 	case sc.Window > 0 && t > sc.Window:
-		bias = Add(bias, sc.hideFar(Distances(p, t, t)))
+		return sc.attention(q, k, v, Add(paddingBias, sc.hideFar(Distances(p, t, t))))
+	default:
+		return sc.attention(q, k, v, paddingBias)
 	}
-	return sc.attention(q, k, v, bias)
 }
 
 // hideFar returns the bias [1, 1, t, n] that hides the keys outside the sliding window, for distances [1, t, n].
@@ -84,25 +85,27 @@ func (r RelativeBias) Of(table, distances *Node) *Node {
 // Bucket returns the row of the table for a distance (key - query). Each near distance has its own row; farther ones share
 // rows, on a logarithmic scale.
 func (r RelativeBias) Bucket(distance int) int {
-	rows := r.Buckets
-	first := 0
-	if r.Bidirectional {
-		rows /= 2
-		if distance > 0 {
-			first = rows
-		}
-	} else {
-		distance = min(distance, 0)
+	if !r.Bidirectional {
+		return r.bucketAmong(r.Buckets, max(-distance, 0)) // Later keys share the row of the distance 0.
 	}
 
-	far := max(distance, -distance)
-	exact := rows / 2
-	if far < exact {
-		return first + far
+	half := r.Buckets / 2
+	if distance > 0 {
+		return half + r.bucketAmong(half, distance)
+	}
+	return r.bucketAmong(half, -distance)
+}
+
+// bucketAmong returns the bucket of a distance in one direction, which has the given number of buckets. The distance
+// must not be negative.
+func (r RelativeBias) bucketAmong(buckets, distance int) int {
+	exactBuckets := buckets / 2
+	if distance < exactBuckets {
+		return distance
 	}
 
 	// The margin puts a distance at the border of two buckets into the upper one, however the logarithms round.
 	const margin = 1e-9
-	log := strictmath.Log(float64(far)/float64(exact)) / strictmath.Log(float64(r.MaxDistance)/float64(exact))
-	return first + min(exact+int(float64(log*float64(rows-exact))+margin), rows-1)
+	fraction := strictmath.Log(float64(distance)/float64(exactBuckets)) / strictmath.Log(float64(r.MaxDistance)/float64(exactBuckets))
+	return min(exactBuckets+int(float64(fraction*float64(buckets-exactBuckets))+margin), buckets-1)
 }

@@ -26,9 +26,9 @@ func CausalConv(p Params, s Sequence, x *Node, kernelSize int, std float64) *Nod
 		cache.Recurrent = []*Node{Stack(last, 1)}
 	}
 
+	// Start with the current token's term, and add that of each earlier token. A term is dropped if that token's number
+	// in the mask differs from the current token's, because it is then padding or part of another example.
 	y := MulVector(x, weights[kernelSize-1])
-	// Add the term of each earlier token. A term is dropped if that token's number in the mask differs from the
-	// current token's, because it is then padding or part of another example.
 	for i := range kernelSize - 1 {
 		earlier := SliceAxis(padded, 1, AxisRange(i, i+t))
 		if s.Mask != nil {

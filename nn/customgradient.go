@@ -17,11 +17,11 @@ func customGradient(x *Node, forward func(x *Node) []*Node, back func(y, dy []*N
 // dy is complete before the first input needs it.
 func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y, dy []*Node) *Node) []*Node {
 	var y, dy []*Node
-	used := false // whether a gradient for x has read dy
+	dyWasRead := false // whether a gradient for x has read dy
 	inputs := make([]*Node, len(x))
 	for i := range x {
 		inputs[i] = IdentityWithCustomGradient(x[i], func(_, _ *Node) *Node {
-			used = true
+			dyWasRead = true
 			for k := range dy {
 				if dy[k] == nil {
 					dy[k] = ZerosLike(y[k])
@@ -37,11 +37,11 @@ func customGradients(x []*Node, forward func(x []*Node) []*Node, back ...func(y,
 	outputs := make([]*Node, len(y))
 	for i := range y {
 		outputs[i] = IdentityWithCustomGradient(y[i], func(_, v *Node) *Node {
-			if used {
+			if dyWasRead {
 				// An input has already consumed dy, so this gradient belongs to a new backward pass over the same
 				// graph. Forget the gradients of the previous pass.
 				dy = make([]*Node, len(y))
-				used = false
+				dyWasRead = false
 			}
 			dy[i] = v
 			return v

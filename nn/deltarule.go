@@ -43,14 +43,14 @@ func (r DeltaRule) Apply(p Params, s Sequence) (y *Node) {
 		segments = OnesLike(segments)
 	}
 
-	r = DeltaRule{
+	inChunks := DeltaRule{
 		Q:     chunks(r.Q),
 		K:     chunks(r.K),
 		V:     chunks(r.V),
 		Decay: masked(isToken, chunks(r.Decay)),
 		Beta:  masked(isToken, chunks(r.Beta)),
 	}
-	y, state := r.chunked(segments)
+	y, state := inChunks.chunked(segments)
 
 	if cache != nil {
 		cache.Recurrent = append(cache.Recurrent, Reshape(state, b, h, state.Shape().Dim(1), -1))
@@ -71,16 +71,16 @@ func (r DeltaRule) step(state *Node) (y, next *Node) {
 // time.
 func chunkSize(t int) int {
 	const (
-		usual     = 64
-		largest   = 512
-		maxChunks = 32
+		preferredSize = 64
+		maxSize       = 512
+		maxChunks     = 32
 	)
 
 	size := 2
-	for size < min(t, usual) {
+	for size < min(t, preferredSize) {
 		size *= 2
 	}
-	for size*maxChunks < t && size < largest {
+	for size*maxChunks < t && size < maxSize {
 		size *= 2
 	}
 	return size

@@ -69,14 +69,15 @@ func RandomBits(key, high, low *Node) *Node {
 // scramble computes the integer hash of package rng in the graph.
 func scramble(x *Node) *Node {
 	g := x.Graph()
-	mix := func(shift uint32) { x = BitwiseXor(x, BitwiseShiftRightLogical(x, constUint32(g, shift))) }
+	xorShift := func(y *Node, bits uint32) *Node {
+		return BitwiseXor(y, BitwiseShiftRightLogical(y, constUint32(g, bits)))
+	}
 
-	mix(16)
+	x = xorShift(x, 16)
 	x = Mul(x, constUint32(g, 0x7feb352d))
-	mix(15)
+	x = xorShift(x, 15)
 	x = Mul(x, constUint32(g, 0x846ca68b))
-	mix(16)
-	return x
+	return xorShift(x, 16)
 }
 
 func constUint32(g *Graph, w uint32) *Node { return Const(g, w) }

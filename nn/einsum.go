@@ -41,15 +41,16 @@ func einsum32(a, b *Node, left, right, out string) *Node {
 	return einsumOf(func(x *Node) *Node { return x }, a, b, left, right, out)
 }
 
-func einsumOf(factor func(*Node) *Node, a, b *Node, left, right, out string) *Node {
+// einsumOf computes an einsum. It applies convert to each operand of a matmul, also in the gradients.
+func einsumOf(convert func(*Node) *Node, a, b *Node, left, right, out string) *Node {
 	forward := func(x []*Node) []*Node {
-		return []*Node{dotGeneral(factor(x[0]), factor(x[1]), left, right, out)}
+		return []*Node{dotGeneral(convert(x[0]), convert(x[1]), left, right, out)}
 	}
 	backwardA := func(_, dy []*Node) *Node {
-		return dotGeneral(factor(dy[0]), factor(b), out, right, left)
+		return dotGeneral(convert(dy[0]), convert(b), out, right, left)
 	}
 	backwardB := func(_, dy []*Node) *Node {
-		return dotGeneral(factor(dy[0]), factor(a), out, left, right)
+		return dotGeneral(convert(dy[0]), convert(a), out, left, right)
 	}
 
 	return customGradients([]*Node{a, b}, forward, backwardA, backwardB)[0]

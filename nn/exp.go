@@ -19,10 +19,10 @@ func softmaxExp(x *Node) *Node {
 
 	// eˣ is 2ⁿ·2ᶠ, for an integer n and an f in [0, 1).
 	lowest := Scalar(x.Graph(), dtypes.Float32, -exponentBias-1)
-	x = MulScalar(x, math.Log2E)
-	x = Where(LessThan(x, lowest), lowest, x)
-	n := Floor(x)
-	f := Sub(x, n)
+	exponent := MulScalar(x, math.Log2E)
+	exponent = Where(LessThan(exponent, lowest), lowest, exponent)
+	n := Floor(exponent)
+	f := Sub(exponent, n)
 
 	// Build the float32 2⁻ⁿ by writing its exponent bits. The lowest n gives infinity, so that the result is 0.
 	bits := ConvertDType(MulScalar(AddScalar(n, -exponentBias), -(1<<mantissaBits)), dtypes.Int32)

@@ -44,11 +44,17 @@ func Normal(std float64) Init {
 // TruncatedNormal draws from an approximate normal distribution, and redraws values beyond two standard deviations.
 func TruncatedNormal(std float64) Init {
 	return func(key rng.Key, dst []float32) {
-		next := uint64(0)
+		draws := uint64(0)
+		draw := func() float64 {
+			x := approxNormal(key, draws)
+			draws++
+			return x
+		}
+
 		for i := range dst {
-			x := math.Inf(1)
-			for ; math.Abs(x) > 2; next++ {
-				x = approxNormal(key, next)
+			x := draw()
+			for math.Abs(x) > 2 {
+				x = draw()
 			}
 			dst[i] = float32(std * x)
 		}

@@ -30,20 +30,21 @@ func (r Rotary) Angles(positions *Node) (cos, sin *Node) {
 		base++
 	}
 
+	digits := positions // the digits that are still to be looked up
 	for step := 1; step <= base*base; step *= base {
-		rest := Div(positions, Scalar(g, positions.DType(), base))
-		digit := ExpandDims(Sub(positions, MulScalar(rest, base)), -1)
+		higherDigits := Div(digits, Scalar(g, positions.DType(), base))
+		digit := ExpandDims(Sub(digits, MulScalar(higherDigits, base)), -1)
 		tableCos, tableSin := r.table(float64(step), base)
 		c := Gather(Const(g, tableCos), digit) // [B, T, r/2]
 		s := Gather(Const(g, tableSin), digit)
 
-		if cos == nil {
+		if step == 1 {
 			cos = c
 			sin = s
 		} else {
 			cos, sin = Sub(Mul(cos, c), Mul(sin, s)), Add(Mul(sin, c), Mul(cos, s))
 		}
-		positions = rest
+		digits = higherDigits
 	}
 
 	cos = Scale(cos, r.Factor)
@@ -57,9 +58,9 @@ func (r Rotary) table(step float64, rows int) (cos, sin [][]float32) {
 		c := make([]float32, len(r.Frequencies))
 		s := make([]float32, len(r.Frequencies))
 		for i, f := range r.Frequencies {
-			sin, cos := strictmath.Sincos(step * float64(row) * f)
-			c[i] = float32(cos)
-			s[i] = float32(sin)
+			sine, cosine := strictmath.Sincos(step * float64(row) * f)
+			c[i] = float32(cosine)
+			s[i] = float32(sine)
 		}
 		cos = append(cos, c)
 		sin = append(sin, s)

@@ -50,20 +50,8 @@ func (r RopeConfig) name() string { return cmp.Or(r.RopeType, r.Type, "default")
 
 // Rotary returns the rotary embedding for the given head dimension and context length, in tokens.
 func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
-	scale := ropeTypes[r.name()]
 	width := int(float64(headDim) * r.PartialRotaryFactor)
-
-	var check ConfigCheck
-	check.Refuse(scale == nil, "rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
-	check.Refuse(!(r.RopeTheta > 1 && r.RopeTheta < 1e12), "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
-	check.Refuse(width < 2 || width > headDim || width%2 != 0,
-		"partial_rotary_factor is %v; it must select an even number of a head's %d dimensions", r.PartialRotaryFactor, headDim)
-	needsFactor := r.Factor != 0 || slices.Contains([]string{"linear", "llama3", "yarn"}, r.name())
-	check.Refuse(needsFactor && !(r.Factor >= 1 && r.Factor < 1e6),
-		"the factor of rope_type %s is %v; it must lie between 1 and 1e6", r.name(), r.Factor)
-	check.Refuse(r.OriginalMaxPositionEmbeddings < 1, "original_max_position_embeddings is %v; expected at least 1",
-		r.OriginalMaxPositionEmbeddings)
-	if err := check.Err(); err != nil {
+	if err := r.validate(headDim, width); err != nil {
 		return Rotary{}, err
 	}
 
@@ -75,8 +63,32 @@ func (r RopeConfig) Rotary(headDim, context int) (Rotary, error) {
 		rotary.Frequencies[i] = strictmath.Pow(r.RopeTheta, -2*float64(i)/float64(width))
 	}
 
-	err := scale(r, &rotary)
+	applyScaling := ropeTypes[r.name()]
+	err := applyScaling(r, &rotary)
 	return rotary, err
+}
+
+// validate checks the keys that all kinds of scaling share. width is the number of a head's dimensions that
+// partial_rotary_factor selects.
+func (r RopeConfig) validate(headDim, width int) error {
+	var check ConfigCheck
+	check.Refuse(ropeTypes[r.name()] == nil,
+		"rope_type %q is not supported; expected one of %q", r.name(), slices.Sorted(maps.Keys(ropeTypes)))
+
+	isValidTheta := r.RopeTheta > 1 && r.RopeTheta < 1e12
+	check.Refuse(!isValidTheta, "rope_theta is %v; it must lie between 1 and 1e12", r.RopeTheta)
+
+	isValidWidth := width >= 2 && width <= headDim && width%2 == 0
+	check.Refuse(!isValidWidth,
+		"partial_rotary_factor is %v; it must select an even number of a head's %d dimensions", r.PartialRotaryFactor, headDim)
+
+	needsFactor := r.Factor != 0 || slices.Contains([]string{"linear", "llama3", "yarn"}, r.name())
+	isValidFactor := r.Factor >= 1 && r.Factor < 1e6
+	check.Refuse(needsFactor && !isValidFactor, "the factor of rope_type %s is %v; it must lie between 1 and 1e6", r.name(), r.Factor)
+
+	check.Refuse(r.OriginalMaxPositionEmbeddings < 1,
+		"original_max_position_embeddings is %v; expected at least 1", r.OriginalMaxPositionEmbeddings)
+	return check.Err()
 }
 
 // linear is position interpolation (Chen et al., 2023, https://arxiv.org/abs/2306.15595).
@@ -197,23 +209,23 @@ func (k RopeKeys) Rope(layerType string, defaults RopeConfig) (RopeConfig, error
 		return defaults, err
 	}
 
-	newer, err := defaults.overriddenBy(parameters)
+	fromParameters, err := defaults.overriddenBy(parameters)
 	if err != nil {
-		return newer, err
+		return fromParameters, err
 	}
 	if len(k.RopeScaling) == 0 {
-		return newer, nil
+		return fromParameters, nil
 	}
 
-	older, err := defaults.overriddenBy(k.RopeScaling)
+	fromScaling, err := defaults.overriddenBy(k.RopeScaling)
 	if err != nil {
-		return older, err
+		return fromScaling, err
 	}
-	if parameters != nil && !reflect.DeepEqual(older, newer) {
-		return older, errors.New(
+	if parameters != nil && !reflect.DeepEqual(fromScaling, fromParameters) {
+		return fromScaling, errors.New(
 			"both rope_scaling and rope_parameters are set, and they differ; expected one, or the same values and rope_theta")
 	}
-	return older, nil
+	return fromScaling, nil
 }
 
 // WithoutScaling returns a copy of k without rope_scaling, for layers to which the scaling does not apply. It returns
@@ -260,7 +272,7 @@ func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	// Errors are ignored here, because Rope reports them.
 	full, _ := k.parametersOf(FullAttention)
 	sliding, _ := k.parametersOf(SlidingAttention)
-	older := Fields{
+	version4 := Fields{
 		fullTheta:               full["rope_theta"],
 		slidingTheta:            sliding["rope_theta"],
 		"partial_rotary_factor": full["partial_rotary_factor"],
@@ -274,15 +286,15 @@ func (k RopeKeys) ForVersion4(fullTheta, slidingTheta string) Fields {
 	if r.ShortFactor != nil {
 		// Phi-3 accepts only the type and the factors in rope_scaling.
 		const original = "original_max_position_embeddings"
-		older[original] = full[original]
+		version4[original] = full[original]
 		scaling["type"] = json.RawMessage(`"` + r.name() + `"`)
 		delete(scaling, original)
 		delete(scaling, "rope_type")
 	}
 
 	if r.name() != "default" {
-		older["rope_scaling"] = scaling.JSON()
+		version4["rope_scaling"] = scaling.JSON()
 	}
-	maps.DeleteFunc(older, func(_ string, value json.RawMessage) bool { return value == nil })
-	return older
+	maps.DeleteFunc(version4, func(_ string, value json.RawMessage) bool { return value == nil })
+	return version4
 }

@@ -50,9 +50,10 @@ func (t Traits) TiedTo(tensor string) string {
 
 // UnusedReason explains why a stored tensor can be ignored. It returns "" if the tensor is not known to be unused.
 func (t Traits) UnusedReason(tensor string) string {
-	top := func(name string) string { return strings.Split(name, ".")[0] }
-	known := []string{top(t.Table), top(t.LMHead), top(t.Pooler), "encoder", "decoder"}
-	if t.OtherHead != "" && !slices.Contains(known, top(t.ParamName(tensor))) {
+	topModule := func(name string) string { return strings.Split(name, ".")[0] }
+	usedModules := []string{topModule(t.Table), topModule(t.LMHead), topModule(t.Pooler), "encoder", "decoder"}
+	isInOtherHead := t.OtherHead != "" && !slices.Contains(usedModules, topModule(t.ParamName(tensor)))
+	if isInOtherHead {
 		return "the head of " + t.OtherHead + ", which no task computes"
 	}
 	return t.UnusedAs(tensor).Reason
