@@ -90,12 +90,16 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 
 	stack := nn.Layers{Count: m.NumHiddenLayers, KVHeads: m.NumAttentionHeads, HeadDim: m.HiddenSize / m.NumAttentionHeads}
 	return nn.Blocks(p, stack, func(i int, in []*Node) *Node {
-		x := in[0]
+		allTokens := in[0]
+
 		// A classifier reads only the first token, so the last layer skips the others.
+		neededTokens := allTokens
 		if s.Classify && i == m.NumHiddenLayers-1 {
-			x = Slice(x, AxisRange(), AxisRange(0, 1))
+			neededTokens = Slice(allTokens, AxisRange(), AxisRange(0, 1))
 		}
-		return m.layer(p.In(m.family.layers, i), x, in[0], m.positionBias(p, x, in[0]), s)
+
+		positionBias := m.positionBias(p, neededTokens, allTokens)
+		return m.layer(p.In(m.family.layers, i), neededTokens, allTokens, positionBias, s)
 	}, x)
 }
 
@@ -129,14 +133,15 @@ func (m Model) normalize(p nn.Params, x *Node) *Node { return nn.LayerNorm(p, x,
 // allTokens itself, or only the first token [B, 1, d].
 func (m Model) layer(p nn.Params, x, allTokens, positionBias *Node, s nn.Sequence) *Node {
 	f := m.family
-	norm := func(x *Node) *Node { return m.normalize(p.In(f.attentionNorm), x) }
-	a := m.attention(p, x, allTokens, positionBias, s)
-	x = norm(nn.AddResidual(p.In(f.attentionBottleneck), nn.Residual{X: x, A: a, Norm: norm}))
+	attentionNorm := func(x *Node) *Node { return m.normalize(p.In(f.attentionNorm), x) }
+	outputNorm := func(x *Node) *Node { return m.normalize(p.In(f.outputNorm), x) }
 
-	norm = func(x *Node) *Node { return m.normalize(p.In(f.outputNorm), x) }
+	a := m.attention(p, x, allTokens, positionBias, s)
+	x = attentionNorm(nn.AddResidual(p.In(f.attentionBottleneck), nn.Residual{X: x, A: a, Norm: attentionNorm}))
+
 	h := nn.Activate(m.HiddenAct, m.linear(p.In(f.up).As(nn.Up), x, m.IntermediateSize)) // [..., intermediate_size]
-	a = m.linear(p.In(f.down).As(nn.Down), h, m.HiddenSize)
-	return norm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: a, FeedForward: true, Norm: norm}))
+	y := m.linear(p.In(f.down).As(nn.Down), h, m.HiddenSize)
+	return outputNorm(nn.AddResidual(p.In(f.outputBottleneck), nn.Residual{X: x, A: y, FeedForward: true, Norm: outputNorm}))
 }
 
 // attention computes multi-head attention, with queries from x [B, T or 1, d], and keys and values from allTokens [B, T, d].

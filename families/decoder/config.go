@@ -92,7 +92,8 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 	m.variant = v
 
 	var check nn.ConfigCheck
-	if err := m.variant.read(fields, &check).Decode(&m.Config); err != nil {
+	values := m.variant.read(fields, &check)
+	if err := values.Decode(&m.Config); err != nil {
 		return m, err
 	}
 	if m.normalize != nil {
@@ -101,9 +102,10 @@ func parseFields(fields nn.Fields, root string) (m Model, err error) {
 
 	m.Config.validate(&check)
 	m.checkHybrid(&check)
-	isOther := func(layerType string) bool { return layerType != slidingIf(m.window() > 0) }
-	check.Refuse(m.uniform && slices.ContainsFunc(m.LayerTypes, isOther),
-		"layer_types differs from sliding_window, which is for all layers")
+
+	impliedType := slidingIf(m.window() > 0)
+	hasOtherType := slices.ContainsFunc(m.LayerTypes, func(layerType string) bool { return layerType != impliedType })
+	check.Refuse(m.uniform && hasOtherType, "layer_types differs from sliding_window, which is for all layers")
 	if err := check.Err(); err != nil {
 		return m, err
 	}

@@ -129,17 +129,18 @@ func (b *block) projections(x *Node) (q, k, v, gate *Node) {
 	qWidth := m.NumAttentionHeads * b.HeadDim
 	kvWidth := b.NumKeyValueHeads * b.HeadDim
 
-	switch {
-	case m.fusedQKV:
+	if m.fusedQKV {
 		qkv := nn.SplitLast(b.project(nn.Query|nn.Key|nn.Value, x, qWidth+2*kvWidth), qWidth, kvWidth, kvWidth)
 		return qkv[0], qkv[1], qkv[2], nil
-	case m.gatedAttention:
+	}
+
+	if m.gatedAttention {
 		// The projection has each head's query, followed by its gate.
 		heads := nn.SplitHeads(b.project(nn.Query, x, 2*qWidth), m.NumAttentionHeads)
 		both := nn.SplitLast(heads, b.HeadDim, b.HeadDim)
 		q = nn.MergeHeads(both[0])
 		gate = nn.MergeHeads(both[1])
-	default:
+	} else {
 		q = b.project(nn.Query, x, qWidth)
 	}
 

@@ -69,28 +69,29 @@ type sharing struct {
 
 // shareKeysValues decides which layers store and which reuse keys and values, and sets their sharing fields.
 func (m Model) shareKeysValues(layers []layer) error {
-	first := len(layers) - m.NumKVSharedLayers
-	stored := map[string]layer{}
+	firstReusing := len(layers) - m.NumKVSharedLayers
+	storingLayer := map[string]layer{} // by attention type
 	var carried []int
 
 	for i := range layers {
 		l := &layers[i]
-		sameType := func(other layer) bool { return other.kind == l.kind }
 		l.carried = carried
-		l.reuses = i >= first
-		isLastOfType := i < first && !slices.ContainsFunc(layers[i+1:first], sameType)
-		l.stores = isLastOfType && slices.ContainsFunc(layers[first:], sameType)
+		l.reuses = i >= firstReusing
+
+		sameType := func(other layer) bool { return other.kind == l.kind }
+		isLastToCompute := !l.reuses && !slices.ContainsFunc(layers[i+1:firstReusing], sameType)
+		l.stores = isLastToCompute && slices.ContainsFunc(layers[firstReusing:], sameType)
 
 		switch {
 		case l.stores:
 			l.slot = len(carried)
-			stored[l.kind] = *l
+			storingLayer[l.kind] = *l
 			carried = append(carried, l.NumKeyValueHeads*l.HeadDim, l.NumKeyValueHeads*l.HeadDim)
-		case l.reuses && stored[l.kind].headShape != l.headShape:
+		case l.reuses && storingLayer[l.kind].headShape != l.headShape:
 			return fmt.Errorf("num_kv_shared_layers is %d, but no earlier layer has the type and the heads of layer %d",
 				m.NumKVSharedLayers, i)
 		case l.reuses:
-			l.slot = stored[l.kind].slot
+			l.slot = storingLayer[l.kind].slot
 			if m.UseDoubleWideMLP {
 				l.mlpWidth *= 2
 			}

@@ -66,9 +66,9 @@ func (b *block) gatedConv(x *Node) *Node {
 	parts := nn.SplitLast(m.linear(p.In("in_proj"), x, 3*d, false), d, d, d)
 	inGate := parts[0]
 	outGate := parts[1]
-	x = parts[2]
+	values := parts[2]
 
-	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, x), m.LinearConvKernelDim, m.InitializerRange)
+	y := nn.CausalConv(p.In("conv"), b.s, Mul(inGate, values), m.LinearConvKernelDim, m.InitializerRange)
 	return m.linear(p.In("out_proj"), Mul(outGate, y), d, false)
 }
 

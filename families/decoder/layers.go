@@ -72,9 +72,10 @@ func (m Model) layerKind(i int) string {
 func (m Model) newLayer(i int) (l layer, err error) {
 	l = layer{number: i, kind: m.layerKind(i), mlpWidth: m.adjustedWidth(m.IntermediateSize)}
 
-	other := cmp.Or(m.recurrent, nn.SlidingAttention)
-	if l.kind != nn.FullAttention && l.kind != other {
-		return l, fmt.Errorf("layer_types has %q; expected %s or %s", l.kind, nn.FullAttention, other)
+	// Besides full attention, a variant has either recurrent layers or sliding attention.
+	secondType := cmp.Or(m.recurrent, nn.SlidingAttention)
+	if l.kind != nn.FullAttention && l.kind != secondType {
+		return l, fmt.Errorf("layer_types has %q; expected %s or %s", l.kind, nn.FullAttention, secondType)
 	}
 	if l.kind == m.recurrent {
 		return l, nil
@@ -163,9 +164,13 @@ func (m Model) traits(root string) nn.Traits {
 	}
 
 	for _, l := range m.layers {
-		t.Context = min(t.Context, cmp.Or(l.rotary.Context, t.Context))
-		t.Recurrent = append(t.Recurrent, l.kind == m.recurrent)
-		if l.kind == m.recurrent || l.headShape != m.layers[0].headShape || l.reuses {
+		if l.rotary.Context != 0 {
+			t.Context = min(t.Context, l.rotary.Context)
+		}
+
+		isRecurrent := l.kind == m.recurrent
+		t.Recurrent = append(t.Recurrent, isRecurrent)
+		if isRecurrent || l.reuses || l.headShape != m.layers[0].headShape {
 			t.NoPrefix = "its layers do not all have keys and values of their own, of one shape"
 		}
 	}

@@ -124,7 +124,7 @@ func (c Config) newLayer(i int) (l layer, err error) {
 		return l, fmt.Errorf("layer_types has %q; expected %s or %s", kind, nn.FullAttention, nn.SlidingAttention)
 	}
 
-	rope := nn.RopeConfig{
+	defaults := nn.RopeConfig{
 		RopeTheta:                     c.GlobalRopeTheta,
 		PartialRotaryFactor:           1,
 		OriginalMaxPositionEmbeddings: float64(c.MaxPositionEmbeddings),
@@ -132,11 +132,12 @@ func (c Config) newLayer(i int) (l layer, err error) {
 	if kind == nn.SlidingAttention {
 		l.window = c.LocalAttention/2 + 1
 		if c.LocalRopeTheta != nil {
-			rope.RopeTheta = *c.LocalRopeTheta
+			defaults.RopeTheta = *c.LocalRopeTheta
 		}
 	}
 
-	if rope, err = c.Rope(kind, rope); err != nil {
+	rope, err := c.Rope(kind, defaults)
+	if err != nil {
 		return l, err
 	}
 	l.rotary, err = rope.Rotary(c.HiddenSize/c.NumAttentionHeads, c.MaxPositionEmbeddings)

@@ -28,11 +28,11 @@ func (m Model) Hidden(p nn.Params, s nn.Sequence) *Node {
 // block applies layer i to x [B, T, d]. The first layer has no norm before attention, because the embeddings are
 // already normalized.
 func (m Model) block(p nn.Params, i int, x *Node, s nn.Sequence) *Node {
-	a := x
+	normalized := x
 	if i > 0 {
-		a = m.norm(p.In("attn_norm"), x)
+		normalized = m.norm(p.In("attn_norm"), x)
 	}
-	a = m.attention(p.In("attn"), m.layers[i], a, s)
+	a := m.attention(p.In("attn"), m.layers[i], normalized, s)
 	x = nn.AddResidual(p.In("attention_adapters"), nn.Residual{X: x, A: a})
 
 	f := m.feedForward(p.In("mlp"), m.norm(p.In("mlp_norm"), x))

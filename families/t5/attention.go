@@ -19,16 +19,16 @@ type stack struct {
 // selfAttention applies the self-attention sublayer at p to x [B, T, d].
 func (a stack) selfAttention(p nn.Params, x *Node) *Node {
 	y := a.m.norm(p.In("layer_norm"), x)
-	at := p.In("SelfAttention")
-	q := a.m.heads(at, "q", y)
-	k := a.m.heads(at, "k", y)
-	v := a.m.heads(at, "v", y)
+	module := p.In("SelfAttention")
+	q := a.m.heads(module, "q", y)
+	k := a.m.heads(module, "k", y)
+	v := a.m.heads(module, "v", y)
 
 	if a.causal {
-		k, v = nn.SelfCache(at, k, v)
+		k, v = nn.SelfCache(module, k, v)
 	}
 	bias := a.bias(x.Shape().Dim(1), k.Shape().Dim(2))
-	return nn.AddResidual(p, nn.Residual{X: x, A: a.m.attend(at, q, k, v, bias)})
+	return nn.AddResidual(p, nn.Residual{X: x, A: a.m.attend(module, q, k, v, bias)})
 }
 
 // bias returns the attention bias for t queries and n keys. It is the sum of the mask and the relative position
@@ -56,10 +56,10 @@ func (m Model) positionBias(p nn.Params, distances *Node, bidirectional bool) *N
 // encoder's output memory [B, T, d].
 func (m Model) crossAttention(p nn.Params, x, memory, padding *Node) *Node {
 	y := m.norm(p.In("layer_norm"), x)
-	at := p.In("EncDecAttention")
-	q := m.heads(at, "q", y)
-	k, v := nn.CrossCache(at, func() (k, v *Node) { return m.heads(at, "k", memory), m.heads(at, "v", memory) })
-	return nn.AddResidual(p, nn.Residual{X: x, A: m.attend(at, q, k, v, padding), Cross: true})
+	module := p.In("EncDecAttention")
+	q := m.heads(module, "q", y)
+	k, v := nn.CrossCache(module, func() (k, v *Node) { return m.heads(module, "k", memory), m.heads(module, "v", memory) })
+	return nn.AddResidual(p, nn.Residual{X: x, A: m.attend(module, q, k, v, padding), Cross: true})
 }
 
 var roles = map[string]nn.Role{"q": nn.Query, "k": nn.Key, "v": nn.Value}

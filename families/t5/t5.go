@@ -90,6 +90,8 @@ func (m Model) Decode(p nn.Params, ids, memory *Node, s nn.Sequence) *Node {
 	x = nn.Blocks(p, blocks, func(i int, in []*Node) *Node {
 		block := p.In("block", i)
 		y := d.selfAttention(block.In("layer", 0), in[0])
+
+		// The last input is the block's own node for memory. A generation step has none, and ignores this argument.
 		y = m.crossAttention(block.In("layer", 1), y, in[len(in)-1], padding)
 		return m.feedForward(block.In("layer", 2), y)
 	}, x, shared...)
