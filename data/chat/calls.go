@@ -87,30 +87,30 @@ func (c *Template) CallFormat(x Conversation) (CallFormat, error) {
 // Parse splits a generated answer into plain text and tool calls. Malformed calls and calls of unknown tools remain
 // in the text.
 func (f CallFormat) Parse(answer string) (text string, calls []ToolCall) {
-	var rest []string
-	for {
-		before, call, after, found := f.cut(answer)
-		if found {
-			calls = append(calls, call)
-		}
-		if calls == nil {
-			return before, nil
-		}
-
-		// Keep the text between the calls, without their tags and list punctuation.
-		before = strings.TrimPrefix(strings.TrimSpace(before), f.close)
-		if found {
-			before = strings.TrimSuffix(strings.TrimRight(before, "[ \n"), f.open)
-		}
-		if strings.Trim(before, "[],; \n") != "" {
-			rest = append(rest, strings.TrimSpace(before))
-		}
-
-		if !found {
-			return strings.Join(rest, "\n"), calls
-		}
-		answer = after
+	before, call, after, found := f.cut(answer)
+	if !found {
+		return answer, nil
 	}
+
+	// Collect the calls, and the gaps before, between and after them, without the calls' tags.
+	withoutClosingTag := func(gap string) string { return strings.TrimPrefix(strings.TrimSpace(gap), f.close) }
+	withoutOpeningTag := func(gap string) string { return strings.TrimSuffix(strings.TrimRight(gap, "[ \n"), f.open) }
+	var gaps []string
+	for found {
+		calls = append(calls, call)
+		gaps = append(gaps, withoutOpeningTag(withoutClosingTag(before)))
+		before, call, after, found = f.cut(after)
+	}
+	gaps = append(gaps, withoutClosingTag(before)) // Without a further call, cut has returned all remaining text.
+
+	var lines []string
+	for _, gap := range gaps {
+		isListPunctuation := strings.Trim(gap, "[],; \n") == ""
+		if !isListPunctuation {
+			lines = append(lines, strings.TrimSpace(gap))
+		}
+	}
+	return strings.Join(lines, "\n"), calls
 }
 
 // cut is like strings.Cut, with the first tool call in text as the separator.

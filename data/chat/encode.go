@@ -44,24 +44,25 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		x = c.complete(x)
 	}
 
+	if !slices.ContainsFunc(x.Messages, Message.HasLoss) {
+		return nil, nil
+	}
+
+	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted}
+	whole, err := e.text(len(e.Messages))
+	if err != nil {
+		return nil, err
+	}
+	if err := c.checkTools(x); err != nil {
+		return nil, err
+	}
+
 	// Go through the messages from last to first. The first row holds the whole conversation, and each new row is
 	// shorter than the previous one.
-	e := &chatEncoder{Template: c, Conversation: x, formatted: formatted}
-	var rows []*chatText
+	rows := []*chatText{whole}
 	for i, m := range slices.Backward(e.Messages) {
 		if !m.HasLoss() {
 			continue
-		}
-
-		if len(rows) == 0 {
-			whole, err := e.text(len(e.Messages))
-			if err != nil {
-				return nil, err
-			}
-			if err := c.checkTools(x); err != nil {
-				return nil, err
-			}
-			rows = append(rows, whole)
 		}
 
 		shortest := rows[len(rows)-1]
@@ -78,7 +79,7 @@ func (c *Template) Encode(x Conversation, maskHistory bool) ([]Row, error) {
 		}
 	}
 
-	err := e.exclude(rows)
+	err = e.exclude(rows)
 	return rowsWithLoss(rows), err
 }
 
@@ -282,19 +283,19 @@ func (t *chatText) leaveOut(i int, rendered string) error {
 		return nil
 	}
 
-	at := strings.LastIndex(rendered, m.Content)
-	if at < 0 {
+	contentAt := strings.LastIndex(rendered, m.Content)
+	if contentAt < 0 {
 		return fmt.Errorf("chat template %s: it changes the text of message %d, so that the parts without a loss cannot be found",
 			t.name, i+1)
 	}
 
 	for _, part := range m.NoLoss {
-		first, _ := t.tokensBefore(rendered[:at+part.From])
-		last, exact := t.tokensBefore(rendered[:at+part.To])
+		from, _ := t.tokensBefore(rendered[:contentAt+part.From])
+		to, exact := t.tokensBefore(rendered[:contentAt+part.To])
 		if !exact {
-			last++ // A token that is partly in the range has no loss either.
+			to++ // A token that is partly in the range has no loss either.
 		}
-		for j := first; j < min(last, len(t.Tokens)); j++ {
+		for j := from; j < min(to, len(t.Tokens)); j++ {
 			t.Trained[j] = false
 			t.Excluded[j] = true
 		}
@@ -389,11 +390,16 @@ func (t *chatText) firstPrompt(firstTurn string) (string, error) {
 		return "", err
 	}
 
-	opening, ok := strings.CutPrefix(withPrompt, firstTurn)
-	if at := strings.Index(firstTurn, opening); ok && at >= 0 {
-		return firstTurn[:at+len(opening)], nil
+	generationPrompt, ok := strings.CutPrefix(withPrompt, firstTurn)
+	if !ok {
+		return "", nil
 	}
-	return "", nil
+
+	at := strings.Index(firstTurn, generationPrompt)
+	if at < 0 {
+		return "", nil
+	}
+	return firstTurn[:at+len(generationPrompt)], nil
 }
 
 // commonTokens returns how many tokens text and the row have in common at their start.

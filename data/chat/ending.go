@@ -37,9 +37,10 @@ func (c *Template) WithEnd() (text, warning string) {
 	eos := c.tok.SpecialText("eos_token")
 	_, hasEndToken := c.EndOfTurn()
 	isUnknownTag := endTag != "" && !c.isSpecial(endTag)
+	endsProperly := hasEndToken && !isUnknownTag
 
 	switch {
-	case !rendersAnswer, hasEndToken && !isUnknownTag:
+	case !rendersAnswer || endsProperly:
 		return "", ""
 	case eos == "":
 		return "", fmt.Sprintf(

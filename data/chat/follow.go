@@ -20,34 +20,37 @@ func (t *chatText) followPrompt(answer string) {
 		return
 	}
 
-	if !strings.HasPrefix(t.text, prompt) {
-		if turnPrompt, turn, ok := t.splitContinuedTurn(history, prompt); ok {
-			t.text = turnPrompt + turn
-			t.prompt = turnPrompt
-			return
-		}
+	if strings.HasPrefix(t.text, prompt) {
+		t.prompt = prompt
+		return
 	}
 
-	// Find the offset at which the answer starts. Zero means that it was not found.
-	from := 0
-	switch tag := t.openTag(prompt); {
-	case strings.HasPrefix(t.text, prompt):
-		from = len(prompt)
-	case !strings.HasPrefix(t.text, history):
-		// The template renders the earlier messages differently once the answer follows, so the texts cannot be aligned
-		// from their start. Look for the end of the prompt just before the answer instead.
-		answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
-		from = endOfCommon(t.text[:max(0, answerAt)], prompt)
-	case tag != "":
-		from = t.insideBlock(prompt, tag)
-	default:
-		from = t.afterHeader(prompt)
+	if turnPrompt, turn, ok := t.splitContinuedTurn(history, prompt); ok {
+		t.text = turnPrompt + turn
+		t.prompt = turnPrompt
+		return
 	}
 
-	if from > 0 {
+	if from := t.answerStart(history, prompt, answer); from > 0 {
 		t.text = prompt + t.text[from:]
 		t.prompt = prompt
 	}
+}
+
+// answerStart returns the offset at which the last answer starts in a row whose text does not begin with prompt, or 0 if
+// it cannot be found. history is the rendered text of the earlier messages, and prompt is the same with the generation prompt.
+func (t *chatText) answerStart(history, prompt, answer string) int {
+	if !strings.HasPrefix(t.text, history) {
+		// The template renders the earlier messages differently once the answer follows, so the texts cannot be aligned
+		// from their start. Look for the end of the prompt just before the answer instead.
+		answerAt := strings.LastIndex(t.text, strings.TrimSpace(answer))
+		return endOfCommon(t.text[:max(0, answerAt)], prompt)
+	}
+
+	if tag := t.openTag(prompt); tag != "" {
+		return t.insideBlock(prompt, tag)
+	}
+	return t.afterHeader(prompt)
 }
 
 // splitContinuedTurn handles templates that merge the last answer into the assistant's previous turn, by omitting the text
@@ -57,19 +60,19 @@ func (t *chatText) followPrompt(answer string) {
 // history is the rendered text of the earlier messages, and prompt is the same with the generation prompt. The row's text
 // should become turnPrompt + answer. ok is false if the template has not merged the turns.
 func (t *chatText) splitContinuedTurn(history, prompt string) (turnPrompt, answer string, ok bool) {
-	opening, extends := strings.CutPrefix(prompt, history)
-	if !extends || strings.HasPrefix(t.text, history) {
+	generationPrompt, promptExtendsHistory := strings.CutPrefix(prompt, history)
+	if !promptExtendsHistory || strings.HasPrefix(t.text, history) {
 		return "", "", false
 	}
 
-	ending, _ := t.afterAnswer()
-	answer, continues := strings.CutPrefix(t.text, strings.TrimSuffix(history, ending))
-	if !continues {
+	endOfTurn, _ := t.afterAnswer()
+	rest, isMerged := strings.CutPrefix(t.text, strings.TrimSuffix(history, endOfTurn))
+	if !isMerged {
 		return "", "", false
 	}
 
-	answer, hasOpening := strings.CutPrefix(answer, opening)
-	if !hasOpening && opensReasoning(t.ReasoningTags(), opening) {
+	answer, hasGenerationPrompt := strings.CutPrefix(rest, generationPrompt)
+	if !hasGenerationPrompt && opensReasoning(t.ReasoningTags(), generationPrompt) {
 		// The generation prompt opens a reasoning block that the answer would never close. So let the answer follow the
 		// earlier messages directly. The row then differs from the prompt at inference, which Row.Mismatch will report.
 		return history, answer, true
@@ -116,10 +119,9 @@ func (t *chatText) insideBlock(prompt, tag string) int {
 	return len(t.text) - len(rest)
 }
 
-// afterHeader handles a generation prompt that adds something to the role header of a finished answer: either white space,
-// or a closed block such as <think></think>. It returns the offset in the row's text at which the last answer's header
-// ends, which is where the addition belongs. It returns 0 for any other prompt, and if the answer already contains one of
-// the block's tags.
+// afterHeader handles a generation prompt that is the usual assistant header plus white space or a closed block, as in
+// "<|assistant|><think></think>". It returns the offset at which the last answer's header ends in the row's text. It
+// returns 0 for any other prompt, and if the answer already contains one of the block's tags.
 func (t *chatText) afterHeader(prompt string) int {
 	header, err := t.headerOf(t.n-1, Message{Role: "assistant"}, "", t.text)
 	if err != nil {

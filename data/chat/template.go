@@ -46,12 +46,12 @@ type Template struct {
 // Open returns the template for a recipe's chat_template. That is "" for the base model's own template, the text of a
 // template, a file name that ends in .jinja, or the name of an embedded template.
 func Open(template string, tok *tokenizer.Tokenizer) (*Template, error) {
-	c := &Template{name: template, tok: tok, values: map[string]any{}}
-
-	var err error
-	if c.text, err = c.loadSource(tok); err != nil {
+	source, err := loadSource(template, tok)
+	if err != nil {
 		return nil, err
 	}
+
+	c := &Template{name: nameForErrors(template), text: source, tok: tok, values: map[string]any{}}
 	if c.template, err = jinja.Parse(c.text); err != nil {
 		return nil, fmt.Errorf("chat template %s: %w", c.name, err)
 	}
@@ -194,25 +194,30 @@ func (c *Template) checkRendersTools(x, stripped Conversation, names []string) e
 	return nil
 }
 
-// loadSource returns the Jinja source that c.name refers to. If c.name is empty or is the source itself, loadSource
-// replaces it with a description for error messages.
-func (c *Template) loadSource(tok *tokenizer.Tokenizer) (string, error) {
-	if c.name == "" {
-		c.name = "of the base model"
-		source := tok.ChatTemplate()
-		if source == "" {
-			return "", fmt.Errorf(
-				"the base model has no chat template: set chat_template to one of %s, or to a file that ends in .jinja",
-				english.ListNames(templateNames(), ""))
-		}
-		return source, nil
+// loadSource is like TemplateText, but returns the base model's own template for "".
+func loadSource(template string, tok *tokenizer.Tokenizer) (string, error) {
+	if template != "" {
+		return TemplateText(template)
 	}
 
-	template := c.name
-	if isTemplateText(template) {
-		c.name = "of the recipe"
+	source := tok.ChatTemplate()
+	if source == "" {
+		return "", fmt.Errorf(
+			"the base model has no chat template: set chat_template to one of %s, or to a file that ends in .jinja",
+			english.ListNames(templateNames(), ""))
 	}
-	return TemplateText(template)
+	return source, nil
+}
+
+// nameForErrors returns the words that follow "chat template" in an error about a recipe's chat_template.
+func nameForErrors(template string) string {
+	switch {
+	case template == "":
+		return "of the base model"
+	case isTemplateText(template):
+		return "of the recipe"
+	}
+	return template
 }
 
 // TemplateText resolves a recipe's chat_template, as described at Open, to Jinja source. It returns "" for "".
