@@ -153,8 +153,7 @@ func dateOf(key string) time.Time {
 	return t
 }
 
-// subtractPeriod returns t minus n days, weeks, months or years. For months and years, the end of a month maps to the
-// end of the earlier month: one month before April 30 is March 31.
+// subtractPeriod returns t minus n days, weeks, months or years.
 func subtractPeriod(t time.Time, n int, unit string) time.Time {
 	switch unit {
 	case "day":
@@ -162,9 +161,14 @@ func subtractPeriod(t time.Time, n int, unit string) time.Time {
 	case "week":
 		return t.AddDate(0, 0, -n*7)
 	case "year":
-		n *= 12
+		return subtractMonths(t, n*12)
 	}
+	return subtractMonths(t, n)
+}
 
+// subtractMonths returns t minus n months. The end of a month maps to the end of the earlier month: one month before
+// April 30 is March 31.
+func subtractMonths(t time.Time, n int) time.Time {
 	// Day 0 of a month is the last day of the month before, so go back n-1 months, and then to day 0.
 	endOfEarlierMonth := t.AddDate(0, 1-n, -t.Day())
 	isEndOfMonth := t.AddDate(0, 0, 1).Day() == 1

@@ -16,7 +16,7 @@ import (
 
 // tokenizeDocuments tokenizes the inputs of example x into one group of rows. Row i holds the tokens of inputs[i], with
 // targets[i] as its target score. If any row is dropped or unusable, the whole group is left out.
-func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (out tokenizedExample, _ error) {
+func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.Input, targets []float64) (tokenizedExample, error) {
 	var g shard.Group
 	if x.Label != "" {
 		// Documents of the same class must not be used as each other's in-batch negatives, so the group carries a class
@@ -24,6 +24,7 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 		g.Class = 1 + int32(rng.HashName(x.Label)%math.MaxInt32)
 	}
 
+	var longest tokenizedExample
 	for i, in := range inputs {
 		one, err := t.tokenizeLabeled(schema.Example{Text: in.Text, Text2: in.Text2, From: x.From}, nil)
 		if err != nil {
@@ -33,9 +34,8 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 			return one, nil
 		}
 
-		// The longest row determines the group's length, and whether it counts as truncated.
-		if one.fullLen > out.fullLen {
-			out = one
+		if one.fullLen > longest.fullLen {
+			longest = one
 		}
 
 		row := shard.Row{Tokens: one.rows[0].Tokens, Target: float32(targets[i])}
@@ -45,8 +45,8 @@ func (t *exampleTokenizer) tokenizeDocuments(x schema.Example, inputs []schema.I
 		g.Rows = append(g.Rows, row)
 	}
 
-	out.rows = []shard.Example{g.Example()}
-	return out, nil
+	// The longest row determines the group's length, and whether it counts as truncated.
+	return tokenizedExample{rows: []shard.Example{g.Example()}, outcome: longest.outcome, fullLen: longest.fullLen}, nil
 }
 
 // CheckTexts returns an error if an example has the wrong number of texts for an embedding model or a reranker.

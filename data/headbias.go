@@ -67,19 +67,21 @@ func relativeFrequencies(counts, weights []float64) []float64 {
 		weighted[i] = float64(counts[i] * w)
 	}
 
-	var n, total float64
+	var total, weightedTotal float64
 	for i := range counts {
-		n += counts[i]
-		total += weighted[i]
+		total += counts[i]
+		weightedTotal += weighted[i]
 	}
+	meanCount := total / float64(len(counts))
 
-	for i, k := range weighted {
-		if total > 0 {
-			k = k * n / total
+	frequencies := make([]float64, len(counts))
+	for i, count := range weighted {
+		if weightedTotal > 0 {
+			count = count * total / weightedTotal
 		}
-		weighted[i] = (k + 1) / (n/float64(len(counts)) + 1)
+		frequencies[i] = (count + 1) / (meanCount + 1)
 	}
-	return weighted
+	return frequencies
 }
 
 // portableLog returns the natural logarithm of x > 0. Unlike math.Log it gives the same bits on every processor.

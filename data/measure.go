@@ -131,8 +131,8 @@ func measureRows(rows []shardRow, task tasks.Task, minLength int, facts *recipe.
 
 	// The default sequence_len is derived from these lengths, but must be at least minLength. If all texts are
 	// shorter than that, pretend that the longest has minLength tokens.
-	longest := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
-	facts.Lengths[longest] = max(facts.Lengths[longest], minLength)
+	longestAt := slices.Index(facts.Lengths, slices.Max(facts.Lengths))
+	facts.Lengths[longestAt] = max(facts.Lengths[longestAt], minLength)
 }
 
 // endTurns repairs a chat template that does not end its answers with a usable special token, without which the model cannot

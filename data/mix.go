@@ -61,18 +61,23 @@ func setSizes(keys job.Data, examples []schema.Example) []int {
 // a dataset that should make up 0.1 of the epoch gets 100 draws. If every dataset has a weight, set 0 is empty. The scale
 // is then chosen so that the datasets without replay: true together get as many draws as they have rows.
 func drawsOfSets(keys job.Data, sizes []int) []float64 {
-	draws := keys.Fractions()
-	rows := sizes[0]
-	fraction := draws[0]
-	for i, d := range keys.Datasets {
-		if draws[0] == 0 && !d.Replay {
-			rows += sizes[i+1]
-			fraction += draws[i+1]
+	fractions := keys.Fractions()
+
+	// These rows set the scale: they get one draw each, and make up baseFraction of the epoch.
+	baseRows := sizes[0]
+	baseFraction := fractions[0]
+	if allAreWeighted := fractions[0] == 0; allAreWeighted {
+		for i, d := range keys.Datasets {
+			if !d.Replay {
+				baseRows += sizes[i+1]
+				baseFraction += fractions[i+1]
+			}
 		}
 	}
 
-	for i := range draws {
-		draws[i] = float64(rows) * (draws[i] / fraction)
+	draws := make([]float64, len(fractions))
+	for set, fraction := range fractions {
+		draws[set] = float64(baseRows) * (fraction / baseFraction)
 	}
 	return draws
 }

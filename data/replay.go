@@ -51,9 +51,13 @@ func (c *Corpus) leaksValidation() func(schema.Example) bool {
 	keys := map[string]bool{}
 	oldest := ""
 	for _, x := range c.examples {
-		if x.Validation && x.SplitKey != "" {
-			keys[x.SplitKey] = true
-			oldest = min(x.SplitKey, cmp.Or(oldest, x.SplitKey))
+		if !x.Validation || x.SplitKey == "" {
+			continue
+		}
+
+		keys[x.SplitKey] = true
+		if oldest == "" || x.SplitKey < oldest {
+			oldest = x.SplitKey
 		}
 	}
 
@@ -67,7 +71,9 @@ func (c *Corpus) leaksValidation() func(schema.Example) bool {
 func (c *Corpus) CountTrained(examples []schema.Example) (n int) {
 	trained := map[contentHash]bool{}
 	for x := range c.withReplayed {
-		trained[inputOf(x)] = trained[inputOf(x)] || !x.Validation
+		if !x.Validation {
+			trained[inputOf(x)] = true
+		}
 	}
 
 	for _, x := range examples {

@@ -18,17 +18,20 @@ import (
 
 // checkBalanceBy returns an error if the named balance_by column is missing from a dataset, or is its output column.
 func checkBalanceBy(s Source, name string) error {
-	present := map[string]bool{}
-	for _, c := range s.Reading.Columns {
-		present[c.Name] = true
+	if name == "" {
+		return nil
 	}
 
-	switch c := s.Reading.Column(name); {
-	case name == "":
-		return nil
-	case c == nil:
+	column := s.Reading.Column(name)
+	if column == nil {
+		present := map[string]bool{}
+		for _, c := range s.Reading.Columns {
+			present[c.Name] = true
+		}
 		return fmt.Errorf("balance_by: no column %q; the columns are %s", name, english.ListNames(present, name))
-	case c.Role == guess.Output:
+	}
+
+	if column.Role == guess.Output {
 		return fmt.Errorf("balance_by: %s; it is the output: expected a column of groups (the key balance evens out the classes)", name)
 	}
 	return nil
@@ -68,9 +71,12 @@ func (t *Tokenized) weigh(members map[cell][]*shardRow) (map[cell]float64, error
 	if t.settings.BalanceBy == "" {
 		return fractions, nil
 	}
-	if n := len(summary.strata); n < 2 || 2*n > summary.withStratum {
+
+	strata := len(summary.strata)
+	strataAreTiny := summary.withStratum < 2*strata
+	if strata < 2 || strataAreTiny {
 		return nil, fmt.Errorf("balance_by: %s; it has %s in %s: expected two groups or more, with several examples each",
-			t.settings.BalanceBy, plural(n, "value"), plural(summary.withStratum, "training example"))
+			t.settings.BalanceBy, plural(strata, "value"), plural(summary.withStratum, "training example"))
 	}
 
 	t.Report.Reweighed = summary.line(t.settings.BalanceBy)
@@ -122,30 +128,33 @@ func newCrossTable(members map[cell][]*shardRow, set int) crossTable {
 // total (Kamiran and Calders 2012, "Data preprocessing techniques for classification without discrimination", algorithm 3).
 // With balance: sampling, the weights are then scaled so that all classes are equally likely.
 func (t crossTable) fractions(settings rowSettings, summary *reweighed) map[cell]float64 {
-	fractions := map[cell]float64{}
-	ofClass := map[int32]float64{}
-	all := 0.0
+	isReplayed := t.set > 0 && settings.Datasets[t.set-1].Replay
 
+	weights := map[cell]float64{}
+	classWeights := map[int32]float64{}
+	totalWeight := 0.0
 	for _, c := range slices.SortedFunc(maps.Keys(t.cells), cell.compare) {
-		n := t.cells[c]
+		rows := t.cells[c]
+		weight := rows
 		if c.stratum != "" {
 			expected := t.strata[c.stratum] * t.classes[c.class] / t.total
-			n = summary.limit(c, settings.Labels[c.class], n, expected)
-		} else if c.set == 0 || !settings.Datasets[c.set-1].Replay {
-			summary.missing += int(n)
+			weight = summary.limit(c, settings.Labels[c.class], rows, expected)
+		} else if !isReplayed {
+			summary.missing += int(rows)
 		}
 
-		fractions[c] = n
-		ofClass[c.class] += n
-		all += n
+		weights[c] = weight
+		classWeights[c.class] += weight
+		totalWeight += weight
 	}
 
-	for c := range fractions {
-		divisor := all
+	fractions := map[cell]float64{}
+	for c, weight := range weights {
+		divisor := totalWeight
 		if settings.Balance == "sampling" {
-			divisor = ofClass[c.class] * float64(len(ofClass))
+			divisor = classWeights[c.class] * float64(len(classWeights))
 		}
-		fractions[c] /= divisor
+		fractions[c] = weight / divisor
 	}
 	return fractions
 }

@@ -38,10 +38,16 @@ func splitAtRandom(examples []schema.Example, size float64, seed uint64) error {
 		for _, key := range keys {
 			members := s.members[key]
 			first := examples[members[0]]
+			isHeldOut := first.Validation
 			fitsQuota := !stratified || quotas[first.Label] > 0
-			wanted := s.held < s.target && !first.Validation && fitsQuota
-			if wanted && !s.takesLastOfClass(members) {
-				s.holdOut(members, quotas)
+			hasRoom := s.held < s.target && fitsQuota
+			if isHeldOut || !hasRoom || s.takesLastOfClass(members) {
+				continue
+			}
+
+			s.holdOut(members)
+			for _, i := range members {
+				quotas[examples[i].Label]--
 			}
 		}
 	}
@@ -67,7 +73,7 @@ func splitByDate(examples []schema.Example, size float64) error {
 	dates := slices.Sorted(maps.Keys(s.members))
 	for _, date := range slices.Backward(dates[1:]) {
 		if s.held < s.target {
-			s.holdOut(s.members[date], map[string]int{})
+			s.holdOut(s.members[date])
 		}
 	}
 	return nil
@@ -168,12 +174,12 @@ func (s *splitter) quotas() map[string]int {
 	return quotas
 }
 
-func (s *splitter) holdOut(members []int, quotas map[string]int) {
+// holdOut marks the examples at these indexes for validation.
+func (s *splitter) holdOut(members []int) {
 	for _, i := range members {
 		x := &s.examples[i]
 		x.Validation = true
 		s.remaining[x.Label]--
-		quotas[x.Label]--
 	}
 	s.held += len(members)
 }

@@ -75,12 +75,14 @@ func (t *exampleTokenizer) tokenizeText(x schema.Example, isContinuation bool) t
 // tokenizePair tokenizes a prompt and its completion separately, so that no token spans their boundary. The loss is on the
 // completion and the EOS token.
 func (t *exampleTokenizer) tokenizePair(x schema.Example, prompt string) (tokenizedExample, error) {
-	tokens := t.encodeStart(prompt)
-	promptLen := len(tokens)
+	promptTokens := t.encodeStart(prompt)
+	promptLen := len(promptTokens)
+
+	var tokens []int32
 	if prompt == "" {
 		tokens = t.encodeStart(x.Completion)
 	} else {
-		tokens = t.tok.EncodeAfter(x.Completion, tokens)
+		tokens = t.tok.EncodeAfter(x.Completion, promptTokens)
 	}
 	tokens = t.appendEOS(tokens, promptLen)
 
@@ -113,40 +115,48 @@ func (t *exampleTokenizer) tokenizeChat(x schema.Example) (tokenizedExample, err
 	if len(rows) == 0 {
 		return t.skipOrFail(x, fmt.Errorf("no token to train on: chat template %s renders no assistant message", t.chat.Name()))
 	}
+	if len(rows) == 1 {
+		return t.truncateChatRow(x, rows[0])
+	}
 
 	all := tokenizedExample{outcome: dropped, splitChat: true}
 	for _, row := range rows {
-		one, err := t.truncate(x, row.Tokens, t.chatLabels(row))
+		one, err := t.truncateChatRow(x, row)
 		if err != nil {
 			return one, err
 		}
 
-		one.mismatch = row.Mismatch
-		one.emptyReasoning = row.EmptyReasoning
-		if len(rows) == 1 {
-			return one, nil
-		}
-
-		if one.outcome == unusable {
-			continue
-		}
-		if one.outcome != kept {
-			all.fullLen = max(all.fullLen, one.fullLen)
-		}
-		if one.outcome == dropped {
+		switch one.outcome {
+		case dropped:
 			all.rowsDropped++
-			continue
-		}
-		if one.outcome == truncated {
+			all.fullLen = max(all.fullLen, one.fullLen)
+		case truncated:
 			all.rowsTruncated++
+			all.fullLen = max(all.fullLen, one.fullLen)
+		case kept, unusable:
+			// The row is not too long.
 		}
 
-		all.rows = append(all.rows, one.rows...)
-		all.outcome = kept
-		all.mismatch = cmp.Or(all.mismatch, one.mismatch)
-		all.emptyReasoning = all.emptyReasoning || one.emptyReasoning
+		if len(one.rows) > 0 {
+			all.rows = append(all.rows, one.rows...)
+			all.outcome = kept
+			all.mismatch = cmp.Or(all.mismatch, one.mismatch)
+			all.emptyReasoning = all.emptyReasoning || one.emptyReasoning
+		}
 	}
 	return all, nil
+}
+
+// truncateChatRow labels one row of the conversation x, and truncates or drops it if it is too long.
+func (t *exampleTokenizer) truncateChatRow(x schema.Example, row chat.Row) (tokenizedExample, error) {
+	out, err := t.truncate(x, row.Tokens, t.chatLabels(row))
+	if err != nil {
+		return out, err
+	}
+
+	out.mismatch = row.Mismatch
+	out.emptyReasoning = row.EmptyReasoning
+	return out, nil
 }
 
 func (t *exampleTokenizer) chatLabels(row chat.Row) []int32 {

@@ -44,23 +44,28 @@ func graderWarnings(t *exampleTokenizer, examples []schema.Example) (all []strin
 	return all
 }
 
-func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (_ tokenizedExample, err error) {
-	prompt, conversation, _, _ := x.Question()
-	tokens := t.encodeStart(prompt)
-
-	if isChat(x) {
-		if err := t.chat.CheckFormattedOnce(conversation); err != nil {
-			return t.skipOrFail(x, err)
-		}
-		if tokens, err = t.chat.Prompt(conversation); err != nil {
-			return t.skipOrFail(x, err)
-		}
+func encodePrompt(t *exampleTokenizer, x schema.Example, _ bool) (tokenizedExample, error) {
+	tokens, err := t.promptTokens(x)
+	if err != nil {
+		return t.skipOrFail(x, err)
 	}
-
 	if len(tokens) == 0 {
 		return t.skipOrFail(x, errors.New("the prompt has no token"))
 	}
 	return t.wholeOrDropped(shard.Group{Rows: []shard.Row{{Tokens: tokens}}, Record: x.GraderColumns}), nil
+}
+
+// promptTokens tokenizes an example's question, which is a text or a conversation, as for generation.
+func (t *exampleTokenizer) promptTokens(x schema.Example) ([]int32, error) {
+	prompt, conversation, _, _ := x.Question()
+	if !isChat(x) {
+		return t.encodeStart(prompt), nil
+	}
+
+	if err := t.chat.CheckFormattedOnce(conversation); err != nil {
+		return nil, err
+	}
+	return t.chat.Prompt(conversation)
 }
 
 // AnswerDelimiters returns the stop tokens for generating answers to the examples, and the reasoning tags, such as <think>.

@@ -93,25 +93,26 @@ func (t *exampleTokenizer) wholeOrDropped(g shard.Group) tokenizedExample {
 }
 
 // answerRow returns the prompt followed by the answer and its end token. Row.Start is the index of the answer's first token.
-func answerRow(t *exampleTokenizer, x schema.Example, row chat.Row) (shard.Row, error) {
+func answerRow(t *exampleTokenizer, x schema.Example, turn chat.Row) (shard.Row, error) {
 	if !isChat(x) {
 		prompt := t.encodeStart(x.Prompt)
 		if len(prompt) == 0 || x.Prompt == "" {
 			return shard.Row{}, errors.New("the answers have no common start; expected a field prompt (input sets another name)")
 		}
 		tokens := t.appendEOS(t.tok.EncodeAfter(x.Completion, prompt), len(prompt))
-		return shard.Row{Tokens: tokens, Start: int32(len(prompt))}, t.checkEOS()
+		if err := t.checkEOS(); err != nil {
+			return shard.Row{}, err
+		}
+		return shard.Row{Tokens: tokens, Start: int32(len(prompt))}, nil
 	}
 
-	start := slices.Index(row.Trained, true)
+	// The answer is the first run of trained tokens.
+	start := slices.Index(turn.Trained, true)
 	end := start
-	for _, trained := range row.Trained[start:] {
-		if !trained {
-			break
-		}
+	for end < len(turn.Trained) && turn.Trained[end] {
 		end++
 	}
-	return shard.Row{Tokens: row.Tokens[:end], Start: int32(start)}, nil
+	return shard.Row{Tokens: turn.Tokens[:end], Start: int32(start)}, nil
 }
 
 // lastTurn tokenizes a conversation with a loss on only its last message. For other examples it returns an empty row.

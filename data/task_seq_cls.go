@@ -33,22 +33,22 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	c.replayed.nameClasses(settings.Labels)
 
 	counts := c.replayedClasses(settings.Data)
-	validation := map[string]string{}
+	firstInValidation := map[string]string{} // file and line, by label
 	for _, x := range c.examples {
 		if !x.Validation {
 			counts[x.Label]++
-		} else if validation[x.Label] == "" {
-			validation[x.Label] = x.From
+		} else if firstInValidation[x.Label] == "" {
+			firstInValidation[x.Label] = x.From
 		}
 	}
 
-	for _, label := range sortedLabels(validation) {
+	for _, label := range sortedLabels(firstInValidation) {
 		if counts[label] != 0 {
 			continue
 		}
 		if settings.NumFolds <= 0 {
 			return fmt.Errorf("%s: label %q is only in the validation data; the training examples have %s",
-				validation[label], label, quoteNames(sortedLabels(counts)))
+				firstInValidation[label], label, quoteNames(sortedLabels(counts)))
 		}
 
 		// In cross-validation, all examples of a rare class may end up in the validation fold, so this is no error. Keep
@@ -72,9 +72,11 @@ func prepareClasses(c *Corpus, settings taskSettings, facts *recipe.Data) error 
 	}
 
 	computesWeights := settings.Balance == "weights" && len(settings.ClassWeights) == 0
-	for _, label := range facts.Labels {
-		if computesWeights && counts[label] == 0 && settings.NumFolds == 0 {
-			return fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
+	if computesWeights && settings.NumFolds == 0 {
+		for _, label := range facts.Labels {
+			if counts[label] == 0 {
+				return fmt.Errorf("balance: weights; no training example has the label %q of labels", label)
+			}
 		}
 	}
 

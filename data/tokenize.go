@@ -203,8 +203,10 @@ func batchSize(examples []schema.Example) (n int) {
 		maxBytes    = 64 << 20
 	)
 
-	for size := 0; n < min(len(examples), maxExamples) && size < maxBytes; n++ {
+	size := 0
+	for n < len(examples) && n < maxExamples && size < maxBytes {
 		size += len(examples[n].Text)
+		n++
 	}
 	return n
 }

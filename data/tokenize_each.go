@@ -95,19 +95,24 @@ func TokenizeEach(ctx context.Context, examples []schema.Example, m Evaluated) (
 	return all, err
 }
 
+// forEvaluation returns the example's rows, or the reason why it has none. It splits a plain text into rows of rowLength
+// tokens. limit is the length to which other examples were truncated.
 func (x tokenizedExample) forEvaluation(rowLength, limit int) Tokens {
-	t := Tokens{Cut: x.outcome == truncated || x.rowsTruncated+x.rowsDropped > 0}
-	switch {
-	case x.outcome == dropped:
+	if x.outcome == dropped {
 		return Tokens{LeftOut: fmt.Sprintf("the answer begins after the first %d tokens", limit)}
-	case x.outcome == unusable:
+	}
+	if x.outcome == unusable {
 		return Tokens{LeftOut: errors.Unwrap(x.err).Error()}
-	case x.plainText:
+	}
+
+	t := Tokens{Cut: x.outcome == truncated || x.rowsTruncated+x.rowsDropped > 0}
+	if x.plainText {
+		// A last row of one token is left out, because it has nothing to predict.
 		text := x.rows[0].Tokens
 		for at := 0; at+1 < len(text); at += rowLength {
 			t.Rows = append(t.Rows, shard.Example{Tokens: text[at:min(at+rowLength, len(text))]})
 		}
-	default:
+	} else {
 		t.Rows = x.rows
 	}
 

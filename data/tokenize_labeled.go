@@ -153,11 +153,10 @@ func (t *exampleTokenizer) classIDs(location string, labels ...string) (ids []in
 // both, like the truncation strategy longest_first of Hugging Face's tokenizers.
 func longestFirst(a, b, sum int) (int, int) {
 	shorter := min(a, b)
-	longer := max(shorter, sum-shorter)
-	if shorter+longer > sum {
+	if 2*shorter > sum {
 		shorter = sum / 2
-		longer = sum - sum/2
 	}
+	longer := sum - shorter
 
 	if a > b {
 		return longer, shorter

@@ -61,13 +61,13 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 		tokens += n
 		inInput += unknown
 
-		// A plain text is its own target.
-		if tokenized.plainText {
-			row.Labels = row.Tokens
-		}
 		if u.task.Generates() {
-			_, unknown = u.count(row.Labels)
-			inTarget += unknown
+			target := row.Labels
+			if tokenized.plainText {
+				target = row.Tokens // A plain text is its own target.
+			}
+			_, unknownInTarget := u.count(target)
+			inTarget += unknownInTarget
 		}
 	}
 
@@ -86,7 +86,9 @@ func (u *unknownTokens) add(x schema.Example, tokenized tokenizedExample) {
 	}
 
 	u.inInputs += inInput
-	u.targets += min(1, inTarget)
+	if inTarget > 0 {
+		u.targets++
+	}
 	if inInput > 0 && 2*inInput >= tokens {
 		u.unreadable++
 	}

@@ -45,9 +45,10 @@ func (r Report) Warnings() []string {
 	warn(20*tooLong > all || 50*r.Dropped > all, "%s of the examples are longer than %s, and are %s: %s%s",
 		percent(tooLong, all), r.limits(), r.droppedOrTruncated(), r.lessTooLong(), r.howToKeepEnds())
 
-	others := r.Removed() - r.Dropped
-	warn(20*others > all+others, "%s of the records are left out for reasons other than their length: see the data report",
-		percent(others, all+others))
+	otherwiseRemoved := r.Removed() - r.Dropped
+	warn(20*otherwiseRemoved > all+otherwiseRemoved,
+		"%s of the records are left out for reasons other than their length: see the data report",
+		percent(otherwiseRemoved, all+otherwiseRemoved))
 
 	fill, known := r.Fill()
 	warn(known && fill < 0.5, "more than half of the computed tokens are padding: %s", r.lessPadding())
