@@ -44,11 +44,11 @@ func namedFields(d job.Dataset) (named []namedField) {
 
 // checkNamedFields returns an error if the recipe names a field that no record contains. It skips settings such as
 // message_field_role, which name a field inside each chat message. datasetType.match checks those.
-func checkNamedFields(named []namedField, first []records.Record) error {
+func checkNamedFields(named []namedField, rows []records.Record) error {
 	for _, n := range named {
-		if !isMessageKey(n.key) && !HasField(first, n.field) {
+		if !isMessageKey(n.key) && !HasField(rows, n.field) {
 			return fmt.Errorf("%s: no field %q; the fields are %s", recipeKey(n.key), n.field,
-				english.ListNames(records.FieldNames(first), n.field))
+				english.ListNames(records.FieldNames(rows), n.field))
 		}
 	}
 	return nil
@@ -74,13 +74,13 @@ func HasField(rows []records.Record, field string) bool {
 
 // fieldNamesFor returns the field names that a recipe key can refer to: the fields of the chat messages for a
 // message_field_* key, and otherwise the fields of the records.
-func fieldNamesFor(key string, s Schema, first []records.Record) map[string]bool {
+func fieldNamesFor(key string, s Schema, rows []records.Record) map[string]bool {
 	if !isMessageKey(key) {
-		return records.FieldNames(first)
+		return records.FieldNames(rows)
 	}
 
 	present := map[string]bool{}
-	for _, r := range first {
+	for _, r := range rows {
 		value, _ := records.LookUp(r.Fields, s.fields[keyMessages])
 		messages, _ := records.ListOf(value)
 		for _, m := range messages {

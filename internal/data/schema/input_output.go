@@ -174,7 +174,8 @@ func templateText(value any) (text string, ok bool) {
 	lines := make([]string, len(items))
 	for i, item := range items {
 		lines[i] = records.Text(item)
-		if lines[i] == "" && item != nil && item != "" {
+		isBlank := item == nil || item == ""
+		if lines[i] == "" && !isBlank {
 			return "", false
 		}
 	}
@@ -200,6 +201,7 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 	}
 
 	other = x
+	fits := true
 	switch x.Type {
 	case TypeClassification:
 		other.Label = p.class()
@@ -209,16 +211,15 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 		cell := p.cell(column)
 		detected := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
 		separator := cmp.Or(detected, x.separator).forKnown(x.Labels, cell)
-		other.Labels, ok = separator.Labels(cell)
-		return other, ok && p.err == nil
+		other.Labels, fits = separator.Labels(cell)
 	case TypeTokenCls:
 		other.Labels = p.tags()
-		return other, p.err == nil && len(other.Labels) == len(x.Labels)
+		fits = len(other.Labels) == len(x.Labels)
 	default:
 		other.Completion = p.text(keyCompletion)
 	}
 
-	return other, p.err == nil
+	return other, fits && p.err == nil
 }
 
 // InUsualOrder returns the names of two texts in the order that published models expect, such as premise and hypothesis.

@@ -48,13 +48,13 @@ type labelFlags struct {
 }
 
 // findFlags detects multi-hot labels: several output columns, or equally long lists that contain only 0 and 1.
-func findFlags(field string, first []records.Record) labelFlags {
-	if columns := OutputColumns(field, first); len(columns) > 1 {
-		return labelFlags{names: columns, ticked: tickedColumns(columns, first)}
+func findFlags(field string, rows []records.Record) labelFlags {
+	if columns := OutputColumns(field, rows); len(columns) > 1 {
+		return labelFlags{names: columns, ticked: tickedColumns(columns, rows)}
 	}
 
 	f := labelFlags{inList: true}
-	for _, r := range first {
+	for _, r := range rows {
 		cell, _ := records.LookUp(r.Fields, field)
 		items, _ := ListIn(cell)
 		lengthDiffers := f.names != nil && len(items) != len(f.names)
@@ -62,8 +62,10 @@ func findFlags(field string, first []records.Record) labelFlags {
 			return labelFlags{}
 		}
 
-		for i := len(f.names); i < len(items); i++ {
-			f.names = append(f.names, strconv.Itoa(i))
+		if f.names == nil {
+			for i := range items {
+				f.names = append(f.names, strconv.Itoa(i))
+			}
 		}
 	}
 	return f
@@ -80,12 +82,14 @@ func tickedColumns(columns []string, all []records.Record) []string {
 			return err == nil && on == flag
 		})
 	}
+	hasZero := func(column string) bool { return has(column, false) }
+	lacksOne := func(column string) bool { return !has(column, true) }
 
-	ticked := slices.DeleteFunc(slices.Clone(columns), func(column string) bool { return has(column, false) })
-	if len(ticked) == len(columns) {
-		return ticked
+	withoutZeros := slices.DeleteFunc(slices.Clone(columns), hasZero)
+	if len(withoutZeros) == len(columns) {
+		return withoutZeros
 	}
-	return slices.DeleteFunc(ticked, func(column string) bool { return !has(column, true) })
+	return slices.DeleteFunc(withoutZeros, lacksOne)
 }
 
 // areUnlabeled reports whether a record has -1 for every label, as in the test data of Kaggle's toxic comments.
@@ -105,8 +109,8 @@ func isNotFlag(value any) bool {
 
 // OutputColumns splits the recipe's output setting, such as "toxic,insult", into column names. It does not split a
 // setting that is itself the name of a column.
-func OutputColumns(field string, first []records.Record) (columns []string) {
-	if HasField(first, field) {
+func OutputColumns(field string, rows []records.Record) (columns []string) {
+	if HasField(rows, field) {
 		return []string{field}
 	}
 
@@ -121,14 +125,14 @@ func OutputColumns(field string, first []records.Record) (columns []string) {
 
 // withLabelColumns expands a multi_label output such as "toxic,insult" into one namedField per column. It keeps all
 // other entries unchanged.
-func withLabelColumns(named []namedField, typ string, first []records.Record) (all []namedField) {
+func withLabelColumns(named []namedField, typ string, rows []records.Record) (all []namedField) {
 	for _, n := range named {
 		if n.key != keyLabel || typ != TypeMultiLabel || !strings.Contains(n.field, ",") {
 			all = append(all, n)
 			continue
 		}
 
-		for _, column := range OutputColumns(n.field, first) {
+		for _, column := range OutputColumns(n.field, rows) {
 			all = append(all, namedField{key: keyLabel, field: column})
 		}
 	}

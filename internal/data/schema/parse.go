@@ -93,16 +93,19 @@ func (p *rowParser) text(key string) string {
 // textOrEmpty returns the text of a part that may be empty.
 func (p *rowParser) textOrEmpty(key string) string {
 	value := p.value(key)
-	text, ok := value.(string)
-
-	// An output may also be a number, a boolean, or a list with at most one item.
-	if !ok && slices.Contains(outputKeys, key) {
-		items, isList := value.([]any)
-		text, ok = templateText(value)
-		ok = ok && (!isList || len(items) <= 1)
+	if text, isString := value.(string); isString {
+		return text
 	}
 
-	if !ok {
+	// An output may also be a number, a boolean, or a list with at most one item.
+	text := ""
+	isValid := false
+	if slices.Contains(outputKeys, key) {
+		text, isValid = templateText(value)
+	}
+
+	items, _ := value.([]any)
+	if !isValid || len(items) > 1 {
 		p.fail("field %q is %s, expected a string", p.fields[key], records.Describe(value))
 	}
 	return text

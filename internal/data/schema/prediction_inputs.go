@@ -188,22 +188,26 @@ func (in Input) Prompt(f job.InputFormat) (text string, conversation []chat.Mess
 		return "", chat.WithSystem(system, in.Conversation.Messages)
 	}
 
-	input := cmp.Or(in.field(cmp.Or(f.InputField, "input")), in.field("context"))
+	// An instruction may come with an input, as in Alpaca's format.
+	input := ""
 	trainedWithoutInput := f.Dataset != nil && f.InputField == "" && isInstructionType(f.Dataset.Type)
-	if trainedWithoutInput {
-		input = ""
+	if !trainedWithoutInput {
+		inputField := cmp.Or(f.InputField, "input")
+		input = cmp.Or(in.field(inputField), in.field("context"))
 	}
 
-	text = in.Text
+	asChat := func(question string) []chat.Message {
+		return chat.WithSystem(system, []chat.Message{{Role: "user", Content: question}})
+	}
 	switch f.Template {
 	case "":
-		return text, nil
+		return in.Text, nil
 	case job.AlpacaPrompt:
-		return alpacaPrompt(text, input, system), nil
+		return alpacaPrompt(in.Text, input, system), nil
 	case job.InstructionPrompt:
-		text = instructionMessage(text, input)
+		return "", asChat(instructionMessage(in.Text, input))
 	}
-	return "", chat.WithSystem(system, []chat.Message{{Role: "user", Content: text}})
+	return "", asChat(in.Text)
 }
 
 // field returns the text in a field of the record, or "".

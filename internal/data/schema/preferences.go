@@ -22,7 +22,12 @@ var preferenceFields = append(promptFields(promptOptional),
 func arePreferences(d job.Dataset, all []records.Record) bool {
 	d.Type = TypePreference
 	s, err := New(d, all)
-	return err == nil && (s.Rejected() != "rejected" || HasField(all, "chosen") || d.FieldChosen != "")
+	if err != nil {
+		return false
+	}
+
+	mayBeLabel := s.Rejected() == "rejected" && !HasField(all, "chosen") && d.FieldChosen == ""
+	return !mayBeLabel
 }
 
 // Rejected returns the field with the worse answer of a preference, or "".

@@ -101,32 +101,44 @@ func (p *rowParser) prompt(x *Example, asChat bool) {
 // names. It returns nil for any other value.
 func (p *rowParser) turns(key string) []chat.Message {
 	value := p.value(key)
-	list, _ := records.ListOf(value)
-	if object, ok := value.(ordered.Object); ok {
-		if list, ok = records.ListOf(object.Map()["messages"]); !ok {
-			list = []any{object}
-		}
-	}
+	list := messageList(value)
 	if len(list) == 0 {
 		return nil
 	}
 
 	first, _ := list[0].(ordered.Object)
 	fields := first.Map()
+	isShareGPT := fields["from"] != nil && fields["value"] != nil
+	hasRoleAndContent := fields["role"] != nil && fields["content"] != nil
+	if isText(value) && !isShareGPT && !hasRoleAndContent {
+		return nil // The value is a plain text that happens to be JSON.
+	}
+
+	// Parse with a copy of p, so that ShareGPT's field names apply only to these messages.
 	parser := *p
-	switch {
-	case fields["from"] != nil && fields["value"] != nil:
+	if isShareGPT {
 		parser.fields = maps.Clone(p.fields)
 		parser.fields[keyRole] = "from"
 		parser.fields[keyContent] = "value"
-	case isText(value) && (fields["role"] == nil || fields["content"] == nil):
-		// The value is a plain text that happens to be JSON.
-		return nil
 	}
 
 	messages := parser.messages(key, list)
 	p.err = parser.err
 	return messages
+}
+
+// messageList returns the unparsed messages in a list, in an object's field "messages", or in an object that is one message.
+func messageList(value any) []any {
+	object, isObject := value.(ordered.Object)
+	if !isObject {
+		list, _ := records.ListOf(value)
+		return list
+	}
+
+	if list, ok := records.ListOf(object.Map()["messages"]); ok {
+		return list
+	}
+	return []any{object}
 }
 
 // WithAnswer returns a copy of x, which must consist of only a prompt, with the answer added.

@@ -64,13 +64,14 @@ func numberedFields(first string, all []records.Record) []string {
 	}
 
 	names := []string{first}
-	if stem, ok := strings.CutSuffix(first, "_0"); ok && HasField(all, stem+"_1") {
-		return append(names, numberedFields(stem+"_1", all)...)
+	if !strings.HasSuffix(first, "_0") && !strings.HasSuffix(first, "_1") {
+		return names
 	}
 
-	stem, isNumbered := strings.CutSuffix(first, "_1")
-	for n := 2; isNumbered && HasField(all, fmt.Sprint(stem, "_", n)); n++ {
-		names = append(names, fmt.Sprint(stem, "_", n))
+	stem := first[:len(first)-1] // such as "negative_"
+	firstNumber := int(first[len(first)-1] - '0')
+	for n := firstNumber + 1; HasField(all, fmt.Sprint(stem, n)); n++ {
+		names = append(names, fmt.Sprint(stem, n))
 	}
 	return names
 }

@@ -97,17 +97,20 @@ func findSeparator(field string, all []records.Record) Separator {
 		}
 	}
 
+	if s := SeparatorOf(cells); s != "" {
+		return s
+	}
+
 	words := map[string]bool{}
 	for cell := range cells {
 		for word := range strings.FieldsSeq(cell) {
 			words[word] = true
 		}
 	}
-
-	if s := SeparatorOf(cells); s != "" || len(words) >= len(cells) {
-		return s
+	if len(cells) > len(words) {
+		return " "
 	}
-	return " "
+	return ""
 }
 
 // forKnown corrects the separator for one cell with the help of known labels, because detection is unreliable with
@@ -118,7 +121,7 @@ func (s Separator) forKnown(labels []string, cell any) Separator {
 	isUnknown := func(label string) bool { return !slices.Contains(labels, label) }
 
 	switch {
-	case !isUnknown(text):
+	case slices.Contains(labels, text):
 		return ""
 	case s == "" && !slices.ContainsFunc(strings.Fields(text), isUnknown):
 		return " "
@@ -132,7 +135,7 @@ func (s Separator) split(text string) []string {
 	case s == " ":
 		return strings.Fields(text)
 	case s == angles && inAngles.MatchString(text):
-		text = text[1 : len(text)-1]
+		return strings.Split(text[1:len(text)-1], string(angles))
 	case s == "":
 		return []string{text}
 	}

@@ -35,19 +35,20 @@ func (x Example) WithTexts(change func(string) string) Example {
 // change may alter the text's length. So the pieces inside and between these ranges are changed separately, and the
 // ranges are recomputed.
 func withContent(m chat.Message, change func(string) string) chat.Message {
-	old := m
-	at := 0
-	m.Content = ""
-	m.NoLoss = nil
+	content := ""
+	var noLoss []chat.TextRange
 
-	for _, r := range old.NoLoss {
-		m.Content += change(old.Content[at:r.From])
-		from := len(m.Content)
-		m.Content += change(old.Content[r.From:r.To])
-		m.NoLoss = append(m.NoLoss, chat.TextRange{From: from, To: len(m.Content)})
-		at = r.To
+	done := 0 // bytes of m.Content that have been changed
+	for _, r := range m.NoLoss {
+		content += change(m.Content[done:r.From])
+		from := len(content)
+		content += change(m.Content[r.From:r.To])
+		noLoss = append(noLoss, chat.TextRange{From: from, To: len(content)})
+		done = r.To
 	}
+	content += change(m.Content[done:])
 
-	m.Content += change(old.Content[at:])
+	m.Content = content
+	m.NoLoss = noLoss
 	return m
 }

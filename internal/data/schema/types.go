@@ -209,7 +209,7 @@ func (t datasetType) uses(key string) bool {
 }
 
 // match builds the schema. It uses the fields that the recipe names, and finds the others by their default names.
-func (t datasetType) match(named []namedField, first []records.Record) (Schema, error) {
+func (t datasetType) match(named []namedField, rows []records.Record) (Schema, error) {
 	s := Schema{typ: t.name, fields: map[string]string{}}
 	for _, n := range named {
 		if !t.uses(n.key) {
@@ -217,24 +217,24 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 		}
 		s.fields[n.key] = n.field
 	}
-	t.matchTextPair(s, first)
+	t.matchTextPair(s, rows)
 
-	for _, p := range t.fields {
-		present := fieldNamesFor(p.key, s, first)
-		if name := s.fields[p.key]; name != "" {
-			if isMessageKey(p.key) && !present[name] {
-				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", p.key, name, english.ListNames(present, name))
+	for _, part := range t.fields {
+		present := fieldNamesFor(part.key, s, rows)
+		if name := s.fields[part.key]; name != "" {
+			if isMessageKey(part.key) && !present[name] {
+				return s, fmt.Errorf("%s: no message has a field %q; the fields are %s", part.key, name, english.ListNames(present, name))
 			}
 			continue
 		}
 
-		i := slices.IndexFunc(p.names, func(name string) bool { return present[name] })
+		i := slices.IndexFunc(part.names, func(name string) bool { return present[name] })
 		switch {
 		case i >= 0:
-			s.fields[p.key] = p.names[i]
-		case !p.optional:
+			s.fields[part.key] = part.names[i]
+		case !part.optional:
 			return s, fmt.Errorf("no field %q, which type %s needs; the fields are %s (%s sets another name)",
-				p.names[0], t.name, english.ListNames(present, p.names[0]), recipeKey(p.key))
+				part.names[0], t.name, english.ListNames(present, part.names[0]), recipeKey(part.key))
 		}
 	}
 
@@ -243,12 +243,12 @@ func (t datasetType) match(named []namedField, first []records.Record) (Schema, 
 
 // matchTextPair looks for a pair of fields such as premise and hypothesis, and stores it in s.fields. It does nothing
 // if the recipe names either text.
-func (t datasetType) matchTextPair(s Schema, first []records.Record) {
+func (t datasetType) matchTextPair(s Schema, rows []records.Record) {
 	if !t.uses(keyText2) || s.fields[keyText] != "" || s.fields[keyText2] != "" {
 		return
 	}
 
-	present := records.FieldNames(first)
+	present := records.FieldNames(rows)
 	for _, p := range textPairs {
 		if present[p[0]] && present[p[1]] {
 			s.fields[keyText] = p[0]

@@ -96,10 +96,10 @@ func indexOfType(fits []Schema, typ string) int {
 
 // severalTypes looks for evidence that a dataset mixes record types. For each schema, it names the type and the location
 // of the first record that fits only that schema. It returns "" if some schema has no such record.
-func severalTypes(fits []Schema, first []records.Record) string {
+func severalTypes(fits []Schema, rows []records.Record) string {
 	var at []string
 	for _, s := range fits {
-		i := slices.IndexFunc(first, func(r records.Record) bool {
+		i := slices.IndexFunc(rows, func(r records.Record) bool {
 			fitsOther := func(other Schema) bool { return other.typ != s.typ && other.hasFields(r) }
 			return s.hasFields(r) && !slices.ContainsFunc(fits, fitsOther)
 		})
@@ -107,7 +107,7 @@ func severalTypes(fits []Schema, first []records.Record) string {
 			return ""
 		}
 
-		at = append(at, fmt.Sprintf("%s at %s", s.typ, first[i].From))
+		at = append(at, fmt.Sprintf("%s at %s", s.typ, rows[i].From))
 	}
 
 	return strings.Join(at, ", ")

@@ -25,8 +25,11 @@ func (p *rowParser) taggedWords(x *Example) {
 // needed]", so for words, such a string counts only if its items are quoted or it is valid JSON.
 func (p *rowParser) list(key string) ([]any, bool) {
 	value := p.cell(p.fields[key])
-	if text, _ := value.(string); key == keyText && strings.HasPrefix(text, "[") && !beginsList(text) {
-		return records.ListOf(value)
+	text, _ := value.(string)
+
+	mayBeProse := key == keyText && strings.HasPrefix(text, "[") && !beginsList(text)
+	if mayBeProse {
+		return records.ListOf(value) // Unlike ListIn, this accepts only valid JSON.
 	}
 	return ListIn(value)
 }
@@ -65,11 +68,11 @@ func (p *rowParser) words() (words []string) {
 
 func (p *rowParser) tags() (tags []string) {
 	for i, item := range p.items(keyLabel) {
-		label, ok := labelsIn([]any{item})
-		if !ok || label[0] == "" || isNegative(label[0]) {
+		labels, ok := labelsIn([]any{item}) // one label, or none if !ok
+		if !ok || labels[0] == "" || isNegative(labels[0]) {
 			p.fail("field %q: label %d is %s, expected a name or a number from 0", p.fields[keyLabel], i+1, quoteValue(item))
 		}
-		tags = append(tags, label...)
+		tags = append(tags, labels...)
 	}
 	return tags
 }
