@@ -51,12 +51,14 @@ func parseNumber(text string, mark byte) (float64, bool) {
 	commaValue, isComma := withComma(text)
 
 	switch {
-	case isComma && (!isPoint || mark == ','):
+	case !isComma:
+		return pointValue, isPoint
+	case !isPoint || mark == ',':
 		return commaValue, true
-	case isComma && pointValue != commaValue && mark == 0:
-		return plainNumber(text)
+	case mark == 0 && pointValue != commaValue:
+		return plainNumber(text) // The text is ambiguous, so allow no thousands separators.
 	}
-	return pointValue, isPoint
+	return pointValue, true
 }
 
 // thousandsMarks are the thousands separators besides comma and point: spaces, non-breaking spaces and Swiss

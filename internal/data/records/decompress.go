@@ -53,8 +53,8 @@ var compressions = []compression{
 // decompress returns a reader of the decompressed file. The compression follows from the
 // name's extension, and the first bytes must agree with it.
 func decompress(name string, in io.Reader) (io.ReadCloser, error) {
-	size := &countingReader{Reader: in}
-	r := bufio.NewReaderSize(size, 1<<16)
+	counter := &countingReader{Reader: in}
+	r := bufio.NewReaderSize(counter, 1<<16)
 	start, err := r.Peek(4)
 	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -79,19 +79,19 @@ func decompress(name string, in io.Reader) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("%s: not compressed with %s, as its extension says: it starts with % x", name, expected, start)
 	}
 
-	return newDecompressor(name, expected, r, size)
+	return newDecompressor(name, expected, r, counter)
 }
 
 // decompressor adds the file's name to the errors of the compression libraries.
 type decompressor struct {
 	name, compression string
 	r                 io.ReadCloser
-	size              *countingReader // counts the bytes read from the compressed file
+	counter           *countingReader // counts the bytes read from the compressed file
 	content           int64           // decompressed bytes so far
 }
 
-func newDecompressor(name, compression string, in io.Reader, size *countingReader) (io.ReadCloser, error) {
-	d := &decompressor{name: name, compression: compression, size: size}
+func newDecompressor(name, compression string, in io.Reader, counter *countingReader) (io.ReadCloser, error) {
+	d := &decompressor{name: name, compression: compression, counter: counter}
 
 	if compression == "gzip" {
 		r, err := gzip.NewReader(in)
@@ -114,7 +114,7 @@ func (d *decompressor) Read(p []byte) (int, error) {
 	n, err := d.r.Read(p)
 	d.content += int64(n)
 
-	if tooExpanded(d.content, d.size.n) {
+	if tooExpanded(d.content, d.counter.n) {
 		return 0, fmt.Errorf(
 			"%s: the content has more than %d times the size of the file, the limit: if that is right, decompress it first",
 			d.name, maxExpansion)

@@ -42,6 +42,8 @@ func newSample(text, delimiter string) sample {
 	rows := splitRows(text, delimiter)
 	if len(delimiter) == 1 {
 		quoted := quotedRows(text, delimiter, detectQuote(text, delimiter))
+
+		// Between tabs, quotes may be ordinary text, so interpret them only if that fits more rows.
 		if delimiter != "\t" || fitOf(quoted) > fitOf(rows) {
 			rows = quoted
 		}

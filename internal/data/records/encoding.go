@@ -87,15 +87,13 @@ func encodingOfStart(f *File, r *bufio.Reader) (encoding string, err error) {
 	case isZero(0) && isZero(1), isZero(2) && isZero(3):
 		return "", fmt.Errorf("%s:1: zero bytes (UTF-32, or not text): expected UTF-8", f.Name)
 	case startsWith(r, "\xFF\xFE"), isZero(1):
-		encoding = "utf-16le"
+		f.note("read as UTF-16")
+		return "utf-16le", nil
 	case startsWith(r, "\xFE\xFF"), isZero(0):
-		encoding = "utf-16be"
-	default:
-		return "", nil
+		f.note("read as UTF-16")
+		return "utf-16be", nil
 	}
-
-	f.note("read as UTF-16")
-	return encoding, nil
+	return "", nil
 }
 
 // decode converts a file to UTF-8. If encoding is "", it guesses between UTF-8 and Windows-1252. A file that is mostly
@@ -204,25 +202,28 @@ func isMostlyUTF8(data []byte) bool {
 // isWestern reports whether data looks like text in the Latin alphabet: most bytes beyond ASCII stand alone or in
 // short runs. In Cyrillic, Greek or Chinese text they make whole words.
 func isWestern(data []byte) bool {
-	const long = 4
-	run := 0
-	inShort := 0
-	inLong := 0
+	const longRun = 4
 
-	for i := 0; i <= len(data); i++ {
-		switch {
-		case i < len(data) && data[i] >= utf8.RuneSelf:
-			run++
-		case run >= long:
-			inLong += run
-			run = 0
-		default:
-			inShort += run
-			run = 0
+	var run, inShortRuns, inLongRuns int // numbers of bytes beyond ASCII
+	endRun := func() {
+		if run >= longRun {
+			inLongRuns += run
+		} else {
+			inShortRuns += run
 		}
+		run = 0
 	}
 
-	return inShort >= inLong && bytes.IndexByte(data, 0) < 0
+	for _, b := range data {
+		if b >= utf8.RuneSelf {
+			run++
+		} else {
+			endRun()
+		}
+	}
+	endRun()
+
+	return inShortRuns >= inLongRuns && bytes.IndexByte(data, 0) < 0
 }
 
 func lineAt(data []byte, at int) int { return 1 + bytes.Count(data[:at], []byte("\n")) }

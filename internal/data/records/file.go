@@ -31,24 +31,25 @@ func (f *File) note(format string, args ...any) {
 // Notes returns the notes of the files that the rows come from. Each note appears once, prefixed with the name of
 // the first file that has it.
 func Notes(rows []Record) (notes []string) {
-	names := map[string][]string{}
-	seen := map[*File]bool{nil: true}
+	var distinct []string              // the notes, in the order of their first appearance
+	filesWith := map[string][]string{} // the names of the files, by note
+	seen := map[*File]bool{}
 	for _, r := range rows {
-		if seen[r.File] {
+		if r.File == nil || seen[r.File] {
 			continue
 		}
 		seen[r.File] = true
 
 		for _, note := range r.File.Notes {
-			names[note] = append(names[note], r.File.Name)
-			if len(names[note]) == 1 {
-				notes = append(notes, note)
+			if filesWith[note] == nil {
+				distinct = append(distinct, note)
 			}
+			filesWith[note] = append(filesWith[note], r.File.Name)
 		}
 	}
 
-	for i, note := range notes {
-		notes[i] = firstAndCount(names[note]) + ": " + note
+	for _, note := range distinct {
+		notes = append(notes, firstAndCount(filesWith[note])+": "+note)
 	}
 	return notes
 }

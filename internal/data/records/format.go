@@ -100,20 +100,29 @@ func IsFileName(name string) bool { return slices.Contains(extensions(""), Exten
 
 // formatOf returns the format that dsType names. If dsType is "", the file's extension decides.
 func formatOf(name, dsType string) (fileFormat, error) {
+	if dsType != "" {
+		return formatNamed(dsType)
+	}
+
 	ext := Extension(name)
-	if dsType == "" && slices.Contains(unsupportedExtensions, ext) {
+	if slices.Contains(unsupportedExtensions, ext) {
 		return fileFormat{}, fmt.Errorf("%s: %s files are not supported: expected %s, also with .gz or .zst; "+
 			"unpack or convert the file, or set ds_type if only its name is wrong", name, ext, strings.Join(extensions(""), ", "))
 	}
 
 	for _, f := range formats {
-		if f.name == dsType || (dsType == "" && slices.Contains(f.extensions, ext)) {
+		if slices.Contains(f.extensions, ext) {
 			return f, nil
 		}
 	}
+	return formatNamed("text")
+}
 
-	if dsType == "" {
-		return formatOf(name, "text")
+func formatNamed(dsType string) (fileFormat, error) {
+	for _, f := range formats {
+		if f.name == dsType {
+			return f, nil
+		}
 	}
 	return fileFormat{}, fmt.Errorf("ds_type %q: expected %s", dsType, strings.Join(job.FileTypes, ", "))
 }

@@ -164,25 +164,26 @@ const (
 // half of a surrogate pair without the other half, or -1. Go would replace it by U+FFFD,
 // and the model would train on that.
 func indexLoneSurrogate(data []byte) int {
-	for at := 0; at < len(data); at++ {
-		next := bytes.IndexByte(data[at:], '\\')
-		if next < 0 {
+	at := 0
+	for at < len(data) {
+		toBackslash := bytes.IndexByte(data[at:], '\\')
+		if toBackslash < 0 {
 			return -1
 		}
-		at += next
+		at += toBackslash
 
-		high := surrogate(data[at:])
-		low := surrogate(data[min(at+escapeLen, len(data)):])
-		switch {
-		case high == 0:
-			// Skip the escaped character, which may be a backslash.
-			at++
-		case high < firstLowSurrogate && low >= firstLowSurrogate:
-			// Skip both escapes of a valid pair.
-			at += 2*escapeLen - 1
-		default:
+		first := surrogate(data[at:])
+		if first == 0 {
+			at += 2 // Skip the backslash and the escaped character, which may be another backslash.
+			continue
+		}
+
+		second := surrogate(data[at+escapeLen:])
+		isPair := first < firstLowSurrogate && second >= firstLowSurrogate
+		if !isPair {
 			return at
 		}
+		at += 2 * escapeLen
 	}
 	return -1
 }

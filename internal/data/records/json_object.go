@@ -37,17 +37,21 @@ func ParseObject(data []byte) (map[string]any, error) {
 // parseAllowingNaN parses one value, and reads Python's NaN and Infinity as null. plain is the valid JSON that it has
 // parsed. An error refers to the original text.
 func parseAllowingNaN(data []byte) (v any, plain []byte, err error) {
-	v, err = ParseJSON(data)
-	if err == nil {
+	v, originalErr := ParseJSON(data)
+	if originalErr == nil {
 		return v, data, nil
 	}
 
-	if plain, found := withoutNaN(data); found {
-		if v, err := ParseJSON(plain); err == nil {
-			return v, plain, nil
-		}
+	plain, hasNaN := withoutNaN(data)
+	if !hasNaN {
+		return nil, nil, originalErr
 	}
-	return nil, nil, err
+
+	v, err = ParseJSON(plain)
+	if err != nil {
+		return nil, nil, originalErr
+	}
+	return v, plain, nil
 }
 
 func hasNestedObject(fields map[string]any) bool {

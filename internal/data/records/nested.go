@@ -76,18 +76,25 @@ func leaves(object ordered.Object, path []string) (all []ordered.Object, ok bool
 	}
 
 	items, isList := object.Map()[path[0]].([]any)
+	if !isList {
+		return nil, false
+	}
 	around := slices.DeleteFunc(slices.Clone(object), func(p ordered.Field) bool { return p.Key == path[0] })
 
 	for _, item := range items {
 		inner, isObject := item.(ordered.Object)
+		if !isObject {
+			return nil, false
+		}
+
 		below, ok := leaves(slices.Concat(around, inner), path[1:])
-		if !isObject || !ok {
+		if !ok {
 			return nil, false
 		}
 		all = append(all, below...)
 	}
 
-	return all, isList
+	return all, true
 }
 
 const firstAnswerNote = `the column "answer" has the text of the first of the "answers"`
@@ -120,14 +127,16 @@ func withFirstAnswer(f *File, example ordered.Object) ordered.Object {
 			continue
 		}
 
-		f.note(firstAnswerNote)
-		example[i] = ordered.Field{Key: "answer"}
+		var answer any
 		if len(answers) > 0 {
-			example[i].Value = answers[0]
+			answer = answers[0]
 		}
-		if span, isObject := example[i].Value.(ordered.Object); isObject {
-			example[i].Value = span.Map()["text"]
+		if span, isObject := answer.(ordered.Object); isObject {
+			answer = span.Map()["text"]
 		}
+
+		f.note(firstAnswerNote)
+		example[i] = ordered.Field{Key: "answer", Value: answer}
 	}
 	return example
 }

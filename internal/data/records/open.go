@@ -37,8 +37,8 @@ var schemeHints = map[string]string{
 // findFiles returns the files of a dataset. d.Path may be a file, a directory, a glob pattern or a dataset on the
 // Hugging Face Hub. The name of an existing file is never treated as a pattern.
 func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFile, error) {
-	info, err := os.Stat(d.Path)
-	exists := err == nil
+	info, statErr := os.Stat(d.Path)
+	exists := statErr == nil
 
 	if name, ok := client.NameInURL(d.Path); ok && !exists && !IsFileName(d.Path) {
 		return nil, fmt.Errorf("this is a URL; give the dataset's name, %s", name)
@@ -63,15 +63,15 @@ func findFiles(ctx context.Context, client hub.Client, d job.Dataset) ([]dataFil
 	}
 
 	// No local file was found.
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(statErr, fs.ErrNotExist) {
 		if looksLikeHubName(d.Path) {
 			return hubFiles(ctx, client, d)
 		}
 		if !strings.ContainsAny(d.Path, "./") {
-			return nil, fmt.Errorf("%w; a dataset on the Hugging Face Hub needs its owner, as in stanfordnlp/imdb", withoutPath(err))
+			return nil, fmt.Errorf("%w; a dataset on the Hugging Face Hub needs its owner, as in stanfordnlp/imdb", withoutPath(statErr))
 		}
 	}
-	return nil, withoutPath(err)
+	return nil, withoutPath(statErr)
 }
 
 // withoutPath removes the path from an error's text, because the caller prefixes the error with the same path.

@@ -163,10 +163,11 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 		Configs []config `yaml:"configs"`
 	}
 
-	text, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
-
-	// A card without valid YAML is treated like one that lists no files.
-	if yaml.Unmarshal([]byte(text), &facts) != nil || len(facts.Configs) == 0 {
+	frontMatter, _, _ := strings.Cut(strings.TrimPrefix(string(card), "---\n"), "\n---")
+	if err := yaml.Unmarshal([]byte(frontMatter), &facts); err != nil {
+		return nil, false // A card without valid YAML is treated like one that lists no files.
+	}
+	if len(facts.Configs) == 0 {
 		return nil, false
 	}
 
@@ -176,7 +177,7 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 	})
 	if at < 0 {
 		if name != "" {
-			return nil, true
+			return nil, true // The card lists files, but none for this configuration.
 		}
 		at = 0
 	}
@@ -187,7 +188,8 @@ func cardPatterns(card []byte, name, split string) (patterns []string, listed bo
 		Split string    `yaml:"split"`
 		Path  yaml.Node `yaml:"path"`
 	}
-	hasSplits := files.Decode(&splits) == nil && len(splits) > 0 && splits[0].Split != ""
+	err := files.Decode(&splits)
+	hasSplits := err == nil && len(splits) > 0 && splits[0].Split != ""
 	if !hasSplits {
 		patterns = stringsOf(files)
 		return patterns, split == "train" && len(patterns) > 0

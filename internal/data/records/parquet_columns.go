@@ -47,13 +47,21 @@ func (p *parquetReader) describeColumns(f *parquet.File) {
 func classesOf(text json.RawMessage) []string {
 	// Older versions of Hugging Face's datasets describe a list as a JSON array with one feature.
 	var list []feature
-	var f feature
-	if json.Unmarshal(text, &list) == nil && len(list) == 1 {
-		f = list[0]
-	} else if json.Unmarshal(text, &f) == nil && f.Feature != nil {
-		f = *f.Feature
+	err := json.Unmarshal(text, &list)
+	if err == nil && len(list) == 1 {
+		return list[0].classes()
 	}
 
+	var f feature
+	err = json.Unmarshal(text, &f)
+	if err == nil && f.Feature != nil {
+		return f.Feature.classes()
+	}
+	return f.classes()
+}
+
+// classes returns the class names of a ClassLabel, and nil for any other feature.
+func (f feature) classes() []string {
 	if f.Type != "ClassLabel" {
 		return nil
 	}

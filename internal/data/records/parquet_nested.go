@@ -78,10 +78,16 @@ func (a *rowAssembler) collect(c *parquet.Column, read func(*parquet.Column) any
 	}
 
 	list := []any{read(c)}
-	for rest := a.rest(c); len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel(); rest = a.rest(c) {
+	for a.continuesList(c) {
 		list = append(list, read(c))
 	}
 	return list
+}
+
+// continuesList reports whether the next value of a repeated column is a further element of the current list.
+func (a *rowAssembler) continuesList(c *parquet.Column) bool {
+	rest := a.rest(c)
+	return len(rest) > 0 && rest[0].RepetitionLevel() == c.MaxRepetitionLevel()
 }
 
 // unwrap consumes a Parquet group that only wraps the element of a list, and returns that element.

@@ -78,17 +78,20 @@ func (t *table) withoutTitle(top []row) []row {
 // findHeader takes the column names from the recipe, or from the first row if that is a header.
 func (t *table) findHeader(top []row, d job.Dataset) error {
 	first := top[0]
-	named := d.Header != nil && *d.Header
-	if d.Header == nil && len(d.Columns) == 0 {
-		named = hasHeader(top)
-		if !named {
+	firstIsHeader := false
+	switch {
+	case d.Header != nil:
+		firstIsHeader = *d.Header
+	case len(d.Columns) == 0:
+		firstIsHeader = hasHeader(top)
+		if !firstIsHeader {
 			t.file.note("no header: the first line is a record, and the columns are called column1, column2, ... " +
 				"(header: true or columns say otherwise)")
 		}
 	}
 
 	t.bodyLine = first.line
-	if named {
+	if firstIsHeader {
 		t.header = first.cells
 		t.bodyLine++
 	}
@@ -148,26 +151,28 @@ func (t *table) nameColumns(tallies []columnTally, headerLine int) error {
 
 // nameOf returns the name of the i-th column, or "" if it is left out.
 func (t *table) nameOf(i int, cells columnTally) string {
-	name := ""
-	if t.header != nil {
-		name = strings.TrimSpace(t.header[i])
+	numbered := fmt.Sprint("column", i+1)
+	if t.header == nil {
+		if !cells.hasValue {
+			return ""
+		}
+		return numbered
 	}
 
-	// pandas turns an empty name into "Unnamed: i".
-	unnamed := name == "" || name == "Unnamed: "+strconv.Itoa(i)
+	name := strings.TrimSpace(t.header[i])
+	isUnnamed := name == "" || name == "Unnamed: "+strconv.Itoa(i) // pandas turns an empty name into "Unnamed: i".
+	hasRowNumbers := i == 0 && !cells.hasNonWhole
+
 	switch {
-	case !unnamed:
-		return name
-	case !cells.hasValue:
+	case isUnnamed && !cells.hasValue:
 		return ""
-	case i == 0 && t.header != nil && !cells.hasNonWhole:
+	case isUnnamed && hasRowNumbers:
 		return t.file.nameIndex(t.header)
-	case name == "" && t.header != nil:
+	case name == "":
 		t.file.note("column %d has no name, and is called column%[1]d", i+1)
-	case name != "":
-		return name
+		return numbered
 	}
-	return fmt.Sprint("column", i+1)
+	return name
 }
 
 // nameIndex chooses an unused name for the column of row numbers that pandas and R write, and adds a note about it.

@@ -117,7 +117,8 @@ func (b workbook) cells(sheet string, o excelize.Options) (map[int][]string, err
 	for line := 1; it.Next(); line++ {
 		cells, err := it.Columns(o)
 		width = max(width, len(cells))
-		if line > excelize.TotalRows || tooExpanded(cellBytes*int64(width)*int64(len(rows)), b.size) {
+		paddedBytes := cellBytes * int64(width) * int64(len(rows))
+		if line > excelize.TotalRows || tooExpanded(paddedBytes, b.size) {
 			err = fmt.Errorf("the cells have more than %d times the size of the file, the limit: if that is right, save it as CSV",
 				maxExpansion)
 		}
@@ -150,15 +151,15 @@ func rectangle(byLine map[int][]string) (rows []row) {
 }
 
 // value returns the text to use for a cell that Excel displays differently from how it stores it. A number is written
-// unrounded and without a currency symbol, and a date in ISO 8601. line counts rows from 1, and i columns from 0.
-func (b workbook) value(sheet string, line, i int, stored, shown string) string {
+// unrounded and without a currency symbol, and a date in ISO 8601. line counts from 1, and column from 0.
+func (b workbook) value(sheet string, line, column int, stored, shown string) string {
 	x, isNumber := plainNumber(stored)
 	switch {
 	case !isNumber:
 		return stored
 	case shown == "TRUE" || shown == "FALSE":
 		return shown
-	case !b.isDate(sheet, line, i):
+	case !b.isDate(sheet, line, column):
 		return strconv.FormatFloat(x, 'f', -1, 64)
 	}
 
@@ -177,8 +178,8 @@ func (b workbook) value(sheet string, line, i int, stored, shown string) string 
 }
 
 // isDate reports whether a cell has the format of a date or a time. It caches the result by style.
-func (b workbook) isDate(sheet string, line, i int) bool {
-	cell, _ := excelize.CoordinatesToCellName(i+1, line)
+func (b workbook) isDate(sheet string, line, column int) bool {
+	cell, _ := excelize.CoordinatesToCellName(column+1, line)
 	id, _ := b.GetCellStyle(sheet, cell) // An error gives 0, the general format.
 	if _, seen := b.dateStyles[id]; !seen {
 		b.dateStyles[id] = b.isDateStyle(id)
