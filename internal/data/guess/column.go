@@ -50,32 +50,17 @@ type Column struct {
 // profile collects statistics on each column of the records, and infers its Kind. The columns are in file order.
 func profile(all []records.Record) (list columns) {
 	byName := map[string]*Column{}
-	var add func(name string, value any, row int)
-	add = func(name string, value any, row int) {
-		if object, ok := value.(ordered.Object); ok && len(object) > 0 {
-			for _, pair := range object {
-				add(name+"."+pair.Key, pair.Value, row)
-			}
-			return
-		}
-
-		if byName[name] == nil {
-			byName[name] = &Column{
-				Name:   name,
-				hints:  hintsOf(name),
-				counts: map[string]int{},
-				values: map[float64]int{},
-				items:  map[string]int{},
-				whole:  map[string]int{},
-			}
-			list = append(list, byName[name])
-		}
-		byName[name].add(value, all[row], row)
-	}
-
 	for row, r := range all {
+		add := func(name string, value any) {
+			if byName[name] == nil {
+				byName[name] = newColumn(name)
+				list = append(list, byName[name])
+			}
+			byName[name].add(value, r, row)
+		}
+
 		for _, name := range r.Names() {
-			add(name, r.Fields[name], row)
+			eachLeaf(name, r.Fields[name], add)
 		}
 	}
 
@@ -96,6 +81,31 @@ func profile(all []records.Record) (list columns) {
 		}
 	}
 	return list
+}
+
+// eachLeaf calls visit with a field's name and value. If the value is an object with fields, it visits those instead, under
+// names such as translation.en.
+func eachLeaf(name string, value any, visit func(name string, value any)) {
+	object, _ := value.(ordered.Object)
+	if len(object) == 0 {
+		visit(name, value)
+		return
+	}
+
+	for _, pair := range object {
+		eachLeaf(name+"."+pair.Key, pair.Value, visit)
+	}
+}
+
+func newColumn(name string) *Column {
+	return &Column{
+		Name:   name,
+		hints:  hintsOf(name),
+		counts: map[string]int{},
+		values: map[float64]int{},
+		items:  map[string]int{},
+		whole:  map[string]int{},
+	}
 }
 
 // add updates the column's statistics with the value that it has in record r.
@@ -178,11 +188,11 @@ const firstUnspaced = 0x0E00
 // countWords counts the words of a text. In scripts without spaces, two characters count as one word.
 func countWords(text string) int {
 	words := 0
-	dense := 0
+	unspacedCharacters := 0
 	inWord := false
 	for _, r := range text {
 		if r >= firstUnspaced && unicode.In(r, unspaced...) {
-			dense++
+			unspacedCharacters++
 		}
 
 		isSpace := unicode.IsSpace(r)
@@ -191,7 +201,7 @@ func countWords(text string) int {
 		}
 		inWord = !isSpace
 	}
-	return max(words, dense/2)
+	return max(words, unspacedCharacters/2)
 }
 
 // repeats reports whether the distinct values of the column occur, on average, at least the given number of times.

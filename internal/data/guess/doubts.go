@@ -22,41 +22,41 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}
-	c := outputs[0]
+	output := outputs[0]
 
 	// A few distinct integers are guessed to be classes, but may be quantities. Warn if the column has a name such as
 	// "rating", or if it could be the similarity of two input texts, on a scale such as 0 to 5. The scale must reach
 	// at least 3, because entailment datasets also have two texts, and their labels 0, 1 and 2 really are classes.
-	lowest, highest, _ := c.span()
+	lowest, highest, _ := output.span()
 	isScoreRange := lowest >= 0 && highest >= 3 && highest <= 10
 	mayScorePairs := len(inputs) == 2 && !slices.ContainsFunc(inputs, withHint(heading)) && isScoreRange
-	mayBeAmounts := (c.hinted(amount) || mayScorePairs) && c.numbers > 0 && len(c.values) > 2
+	mayBeAmounts := (output.hinted(amount) || mayScorePairs) && output.numbers > 0 && len(output.values) > 2
 	typeIsGuessed := given.Type == "" && t.Task == ""
 	if typeIsGuessed && resolved.Type == schema.TypeClassification && mayBeAmounts {
 		warnings = append(warnings,
 			fmt.Sprintf("the numbers in %q are treated as classes, which have no order; to predict them as numbers, set type: %s",
-				c.Name, schema.TypeRegression))
+				output.Name, schema.TypeRegression))
 	}
 
-	if given.Output == "" && !c.hinted(label|target|answer) {
+	if given.Output == "" && !output.hinted(label|target|answer) {
 		for _, sparse := range t.free().where((*Column).isSparseLabel) {
 			warnings = append(warnings, fmt.Sprintf("the output is %q, because %q has a value in only %d of %d records; "+
-				"to train on these, set output: %[2]s", c.Name, sparse.Name, sparse.filled, len(t.records)))
+				"to train on these, set output: %[2]s", output.Name, sparse.Name, sparse.filled, len(t.records)))
 		}
 	}
 
 	// If the user has forgotten the labels, a column of senders or authors may be the only one that looks like classes.
-	if given.Output == "" && c.looksLikeMetadata() {
+	if given.Output == "" && output.looksLikeMetadata() {
 		warnings = append(warnings, fmt.Sprintf("the model will learn to predict %q, which does not look like a label; "+
-			"add a column of labels, or confirm it with output: %[1]s", c.Name))
+			"add a column of labels, or confirm it with output: %[1]s", output.Name))
 	}
 
 	// "-" and "?" often stand for a missing label, but are read as classes. Warn, unless "+" occurs too, which shows
 	// that the symbols are real labels.
 	for _, mark := range []string{"-", "?"} {
-		if resolved.Type == schema.TypeClassification && c.counts[mark] > 0 && c.counts["+"] == 0 {
+		if resolved.Type == schema.TypeClassification && output.counts[mark] > 0 && output.counts["+"] == 0 {
 			warnings = append(warnings,
-				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, c.Name))
+				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, output.Name))
 		}
 	}
 
@@ -65,7 +65,8 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
 	}
 
-	if i := slices.Index(resolved.Input, "system_prompt"); i >= 0 && len(resolved.Input) > 1 && resolved.Type == schema.TypeInstruction {
+	combinesInputs := resolved.Type == schema.TypeInstruction && len(resolved.Input) > 1
+	if i := slices.Index(resolved.Input, "system_prompt"); i >= 0 && combinesInputs {
 		others := slices.Delete(slices.Clone(resolved.Input), i, i+1)
 		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
 			"set input: %s and field_system: %[1]s", resolved.Input[i], strings.Join(others, ",")))
@@ -77,27 +78,29 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 			fmt.Sprintf("the nested lists in %q are not used; if they hold the examples, write a record for each item", lists.names()))
 	}
 
-	if given.InputColumns() == nil && (resolved.Input != nil || schema.ComparesAnswers(resolved.Type)) {
-		if texts := t.unusedTexts(inputs); len(texts) > 0 {
+	if texts := t.unusedTexts(inputs); len(texts) > 0 {
+		inputIsGuessed := given.InputColumns() == nil && (resolved.Input != nil || schema.ComparesAnswers(resolved.Type))
+		if inputIsGuessed {
 			warnings = append(warnings,
 				fmt.Sprintf("the texts in %q are not used; if new records have them too, and the model should read them, "+
 					"add them to input", texts.names()))
 		}
-	}
-	if texts := t.unusedTexts(inputs); len(texts) > 0 && resolved.Type == schema.TypeRetrieval && resolved.Input == nil {
-		warnings = append(warnings, fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
+		if resolved.Type == schema.TypeRetrieval && resolved.Input == nil {
+			warnings = append(warnings,
+				fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
+		}
 	}
 
 	// Records with the same input but different outputs suggest that an input column is missing. In a task with one
 	// correct output, such as classification, warn if over a fifth of the records conflict. A prompt can have many
 	// valid answers, so for other tasks warn only if over half of the records conflict and some column is unused.
-	n := t.countConflicts(inputs, outputs)
+	conflicts := t.countConflicts(inputs, outputs)
 	hasOneAnswer := !generates(resolved.Type) && !schema.ComparesAnswers(resolved.Type)
 	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0
-	if (hasOneAnswer && 5*n > len(t.records)) || (hasUnused && 2*n > len(t.records)) {
+	if (hasOneAnswer && 5*conflicts > len(t.records)) || (hasUnused && 2*conflicts > len(t.records)) {
 		warnings = append(warnings,
 			fmt.Sprintf("%d of %d records have the same input as another, but a different output; the input %q may lack a column",
-				n, len(t.records), inputs.names()))
+				conflicts, len(t.records), inputs.names()))
 	}
 	return warnings
 }
@@ -136,8 +139,9 @@ func (t *table) unusedTexts(inputs columns) columns {
 
 // countConflicts counts the records whose output differs from the most common output for the same input. It returns 0
 // if there are too few records to judge, or if an input column holds lists.
-func (t *table) countConflicts(inputs, outputs columns) (n int) {
-	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, func(c *Column) bool { return len(c.counts) == 0 }) {
+func (t *table) countConflicts(inputs, outputs columns) int {
+	holdsLists := func(c *Column) bool { return len(c.counts) == 0 }
+	if len(t.records) < 5*minEvidence || slices.ContainsFunc(inputs, holdsLists) {
 		return 0
 	}
 
@@ -150,11 +154,11 @@ func (t *table) countConflicts(inputs, outputs columns) (n int) {
 		majority[input] = max(majority[input], counts[pair])
 	}
 
-	n = len(t.records)
+	agreeing := 0
 	for _, count := range majority {
-		n -= count
+		agreeing += count
 	}
-	return n
+	return len(t.records) - agreeing
 }
 
 // hash returns the hash of a record's values in the columns.

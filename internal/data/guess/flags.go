@@ -17,9 +17,11 @@ func (all columns) findFlags(rows int) {
 	// -1 can also be a real class, such as a negative sentiment. It is taken for "unlabeled" only if all columns with
 	// the values -1, 0 and 1 have it in exactly the same records.
 	signed := all.where(func(c *Column) bool { return c.hasOnly(-1, 0, 1) && c.values[0] > 0 && c.minusOnes != nil })
-	for _, c := range signed {
-		disagrees := func(other *Column) bool { return !slices.Equal(c.minusOnes, other.minusOnes) }
-		c.unlabeled = len(signed) > 1 && !slices.ContainsFunc(signed, disagrees)
+	disagrees := func(c *Column) bool { return !slices.Equal(c.minusOnes, signed[0].minusOnes) }
+	if len(signed) > 1 && !slices.ContainsFunc(signed, disagrees) {
+		for _, c := range signed {
+			c.unlabeled = true
+		}
 	}
 }
 

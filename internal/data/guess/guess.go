@@ -251,7 +251,9 @@ func (t *table) completionsForBase(d job.Dataset) job.Dataset {
 
 	s, _ := schema.New(d, t.records) // usualType has checked that the type fits.
 	named := s.Dataset(d)
-	if prompts := t.column(named.Input[0]); prompts == nil || prompts.strings == 0 || prompts.strings < prompts.filled {
+	prompts := t.column(named.Input[0])
+	arePlainTexts := prompts != nil && prompts.strings > 0 && prompts.strings >= prompts.filled
+	if !arePlainTexts {
 		return d
 	}
 
@@ -282,34 +284,28 @@ func (t *table) checkNoLabel(d job.Dataset, s schema.Schema) error {
 }
 
 // byContents fills in a dataset's missing output, type, input and template, judging by the values in its columns.
-func (t *table) byContents(d job.Dataset) (job.Dataset, error) {
-	inputs := d.InputColumns()
-	output := d.Output
-	if output == "" {
-		var err error
-		if output, err = t.findOutput(d, inputs); err != nil {
+func (t *table) byContents(d job.Dataset) (_ job.Dataset, err error) {
+	givenInputs := d.InputColumns()
+	if d.Output == "" {
+		if d.Output, err = t.findOutput(d, givenInputs); err != nil {
 			return d, err
 		}
-		d.Output = output
 	}
-
-	typ, err := t.typeFor(d, output)
-	d.Type = typ
-	if err != nil {
+	if d.Type, err = t.typeFor(d, d.Output); err != nil {
 		return d, err
 	}
-
-	if inputs == nil {
-		if d.Input, err = t.findInputs(typ, output); err != nil {
+	if givenInputs == nil {
+		if d.Input, err = t.findInputs(d.Type, d.Output); err != nil {
 			return d, err
 		}
 	}
+
 	if !t.needsTemplate(d) {
 		return d, nil
 	}
 
-	d.Template = t.template(d, output)
-	names := append([]string{cmp.Or(output, "text")}, d.Input...)
+	d.Template = t.template(d, d.Output)
+	names := append([]string{cmp.Or(d.Output, "text")}, d.Input...)
 	return d, checkPlaceable(names)
 }
 
@@ -421,14 +417,13 @@ func (t *table) needsTemplate(d job.Dataset) bool {
 // template returns the template for a dataset's input. A prompt ends with the name of the output, so that a decoder can
 // see where to start its answer.
 func (t *table) template(d job.Dataset, output string) job.Template {
-	template := job.TemplateFor(d.Input)
-	switch isPrompt := d.Type == schema.TypePromptCompletion; {
-	case len(d.Input) == 1 && !isPrompt:
+	switch {
+	case d.Type == schema.TypePromptCompletion:
+		return job.TemplateFor(d.Input) + job.Template("\n"+output+":")
+	case len(d.Input) == 1:
 		return job.Template("{" + d.Input[0] + "}")
-	case isPrompt:
-		return template + job.Template("\n"+output+":")
 	}
-	return template
+	return job.TemplateFor(d.Input)
 }
 
 // checkPlaceable returns an error if a column name cannot be used as a {placeholder} in a template.

@@ -82,13 +82,14 @@ func (c *Column) hasPlaceholders() bool {
 func (c *Column) kindOfLists() Kind {
 	items := 0
 	words := 0
-	letters := false
+	hasLetters := false
 	for item, n := range c.items {
 		items += n
 		words += n * countWords(item)
-		letters = letters || strings.ContainsFunc(item, unicode.IsLetter)
+		hasLetters = hasLetters || strings.ContainsFunc(item, unicode.IsLetter)
 	}
 
+	areSingleWords := words <= items
 	hasFewDistinct := len(c.items) <= min(manyClasses, max(items/3, fewClasses))
 	looksLikeLabels := hasFewDistinct && words <= classWords*items && !c.hinted(choices|answer)
 
@@ -97,17 +98,17 @@ func (c *Column) kindOfLists() Kind {
 		return Other
 	case items == 0:
 		return Empty
-	case c.hinted(text) && words <= items:
+	case c.hinted(text) && areSingleWords:
 		return Words
 	case len(c.whole) == 1 && c.filled > 1 && !c.hinted(choices|answer):
 		return Constant
-	case letters && c.hasUsualList() && !c.hasPlainName():
+	case hasLetters && c.hasUsualList() && !c.hasPlainName():
 		return List
 	case looksLikeLabels || c.hinted(label|target):
 		return Labels
-	case !letters:
+	case !hasLetters:
 		return Other
-	case words <= items && !c.hinted(choices|answer):
+	case areSingleWords && !c.hinted(choices|answer):
 		return Words
 	}
 	return List
@@ -191,18 +192,22 @@ func (c *Column) kindOfNumbers() Kind {
 // as "category" rules out the second case.
 func (c *Column) areFarApart() bool {
 	low, high, _ := c.span()
-	if n := float64(len(c.values)); n < 3 || high-low < 10*(n-1) {
+	distinct := float64(len(c.values))
+	if distinct < 3 || high-low < 10*(distinct-1) {
 		return false
+	}
+	if c.hinted(amount) {
+		return true
 	}
 
 	for x := range c.values {
 		if math.Mod(x, 100) != 0 {
-			return c.hinted(amount)
+			return false
 		}
 	}
 
 	isNamedCategory := c.hinted(target) && !c.hinted(label)
-	return c.hinted(amount) || (high >= 1000 && !isNamedCategory)
+	return high >= 1000 && !isNamedCategory
 }
 
 // hasSections reports whether the values are section numbers that serve as classes. The evidence is a pair such as
@@ -270,31 +275,31 @@ func (c *Column) hasSeveralLabels() bool {
 		return false
 	}
 
-	cells := map[string]int{} // number of distinct cells that contain each label
-	several := 0
-	words := 0
+	cellsByLabel := map[string]int{} // number of distinct cells that contain each label
+	withSeveral := 0                 // number of records with several labels
+	words := 0                       // total number of words in the distinct labels
 	separator := schema.SeparatorOf(c.counts)
 	for cell, n := range c.counts {
 		labels, _ := separator.Labels(cell)
 		for _, name := range labels {
-			cells[name]++
-			if cells[name] == 1 {
+			cellsByLabel[name]++
+			if cellsByLabel[name] == 1 {
 				words += countWords(name)
 			}
 		}
 		if len(labels) > 1 {
-			several += n
+			withSeveral += n
 		}
 	}
 
-	shared := 0
-	for _, n := range cells {
+	sharedLabels := 0
+	for _, n := range cellsByLabel {
 		if n > 1 {
-			shared++
+			sharedLabels++
 		}
 	}
 
 	// At least 2% of the cells must hold several labels, and half of the labels must occur in different cells.
-	areCombined := 50*several >= c.filled && 2*shared >= len(cells)
-	return areCombined && len(cells) <= manyClasses && words <= classWords*len(cells)
+	areCombined := 50*withSeveral >= c.filled && 2*sharedLabels >= len(cellsByLabel)
+	return areCombined && len(cellsByLabel) <= manyClasses && words <= classWords*len(cellsByLabel)
 }

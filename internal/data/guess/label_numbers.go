@@ -75,14 +75,22 @@ func (c *Column) hasLabelNumbers() bool {
 // column name such as "labels" suggests lists, so such a column must also have only the endings of halves and quarters: 25,
 // 5, 50 or 75.
 func (c *Column) areDecimals(endings map[int]bool) bool {
+	if len(endings) > 3 {
+		return false
+	}
+
+	hasPluralName := c.hinted(label|target) && strings.HasSuffix(strings.ToLower(c.Name), "s")
+	if !hasPluralName {
+		return true
+	}
+
 	quarters := []int{25, 5, 50, 75}
-	isPlural := c.hinted(label|target) && strings.HasSuffix(strings.ToLower(c.Name), "s")
-	for n := range endings {
-		if isPlural && !slices.Contains(quarters, n) {
+	for ending := range endings {
+		if !slices.Contains(quarters, ending) {
 			return false
 		}
 	}
-	return len(endings) <= 3
+	return true
 }
 
 // numbersIn returns the numbers in a cell, which must match numberList.

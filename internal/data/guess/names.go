@@ -1,7 +1,6 @@
 package guess
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -62,18 +61,22 @@ func wordsOf(name string) []string {
 
 // hintsOf returns the hints of a column name. The last known word decides, as in English: a review_score is a score, and
 // a sentiment_confidence is not a sentiment. As exceptions, label_text is a label, and is_duplicate is a target.
-func hintsOf(name string) (last hint) {
+func hintsOf(name string) hint {
 	words := wordsOf(name)
 	if len(words) == 0 {
 		return 0
 	}
 
+	first := hintsOfWord(words[0])
+	var last hint // the hints of the last known word
 	for _, word := range words {
-		last = cmp.Or(hintsOfWord(word), last)
+		if h := hintsOfWord(word); h != 0 {
+			last = h
+		}
 	}
 
-	first := hintsOfWord(words[0])
-	end := words[len(words)-1]
+	finalWord := words[len(words)-1]
+	endsInUnknownWord := hintsOfWord(finalWord) == 0 && len(finalWord) > 1
 	isTextOfOutput := first&(label|entities|answer) != 0 && last&(text|target|label) != 0
 	isIDOfLabel := first&(label|target) != 0 && (last&key != 0 || slices.Contains(words, "name"))
 
@@ -86,7 +89,7 @@ func hintsOf(name string) (last hint) {
 		return target
 	case isTextOfOutput, isIDOfLabel:
 		return first | (last & (label | target) &^ vague)
-	case last&label != 0 && hintsOfWord(end) == 0 && len(end) > 1:
+	case last&label != 0 && endsInUnknownWord:
 		// A name such as target_audience contains a word for a label, but ends in an unknown word. It may mean
 		// something else, so it gets the weaker of the hints label and target.
 		return target
@@ -135,13 +138,26 @@ func (c *Column) isNamedAfter(other *Column) bool {
 // isNumbered reports whether the column is one of a series whose names differ only in a final digit or letter, such
 // as s1 and s2, or A and B.
 func (c *Column) isNumbered(all columns) bool {
-	stem := func(c *Column) string {
-		if words := wordsOf(c.Name); len(words) > 0 && len(words[len(words)-1]) == 1 && words[0] != "column" {
-			return strings.Join(words[:len(words)-1], " ") + "_"
-		}
-		return ""
+	stem, ok := seriesStem(c.Name)
+	if !ok {
+		return false
 	}
-	return stem(c) != "" && slices.ContainsFunc(all, func(other *Column) bool { return other != c && stem(other) == stem(c) })
+
+	return slices.ContainsFunc(all, func(other *Column) bool {
+		otherStem, ok := seriesStem(other.Name)
+		return ok && other != c && otherStem == stem
+	})
+}
+
+// seriesStem returns the words of a name without its final digit or letter. ok is false if the name does not end in one,
+// or is a default name such as column1.
+func seriesStem(name string) (stem string, ok bool) {
+	words := wordsOf(name)
+	last := len(words) - 1
+	if last < 0 || len(words[last]) != 1 || words[0] == "column" {
+		return "", false
+	}
+	return strings.Join(words[:last], " "), true
 }
 
 // refinedHints returns the column's hints, corrected for a column named "user" that holds sentences. Such a column has the

@@ -184,8 +184,8 @@ func (t *table) targets(free columns, typ string) columns {
 		return fits && (c.hinted(label|target) || isMostlyFilled)
 	})
 
-	if words := all.where(func(c *Column) bool { return c.Kind == Tags }); len(words) > 0 {
-		return words.prefer(withHint(entities)).prefer(withHint(label))
+	if tags := all.where(func(c *Column) bool { return c.Kind == Tags }); len(tags) > 0 {
+		return tags.prefer(withHint(entities)).prefer(withHint(label))
 	}
 
 	if flags := all.where((*Column).isFlag); len(flags) >= minFlags && !slices.ContainsFunc(all, withHint(label)) {
@@ -211,14 +211,14 @@ const minFlags = 3
 // columns. It returns an *Undecided if the choice is ambiguous.
 func (t *table) chooseTarget(targets columns) (string, error) {
 	flags := targets.where((*Column).isFlag)
-	all := strings.Join(flags.names(), ",")
+	allFlags := strings.Join(flags.names(), ",")
 	switch {
 	case len(flags) < 2 || t.Base == tasks.EncoderDecoder:
 		return t.only(targets)
 	case len(flags) == len(targets) && len(flags) >= minFlags:
-		return all, nil
+		return allFlags, nil
 	default:
-		return "", t.undecided("several columns could be the output", append(outputs(targets), job.Dataset{Output: all})...)
+		return "", t.undecided("several columns could be the output", append(outputs(targets), job.Dataset{Output: allFlags})...)
 	}
 }
 
@@ -238,7 +238,7 @@ func (t *table) answers(free columns, typ string, inputs []string) columns {
 	case t.Base != tasks.EncoderDecoder && typ == "" && isTitledDocument:
 		return nil
 	case t.Base == tasks.EncoderDecoder && len(texts) == 2:
-		texts = texts.prefer(withHint(heading))
+		return texts.prefer(withHint(heading))
 	}
 	return texts
 }

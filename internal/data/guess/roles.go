@@ -91,16 +91,16 @@ func (t *table) determines(c, output *Column) bool {
 		return false
 	}
 
-	first := map[string]string{}
-	seen := map[string]bool{}
+	firstAnswerOf := map[string]string{}
+	answers := map[string]bool{}
 	isConsistent := t.allPairs(c, output, func(cell, answer string) bool {
-		if _, ok := first[cell]; !ok {
-			first[cell] = answer
-			seen[answer] = true
+		if _, ok := firstAnswerOf[cell]; !ok {
+			firstAnswerOf[cell] = answer
+			answers[answer] = true
 		}
-		return first[cell] == answer
+		return firstAnswerOf[cell] == answer
 	})
-	return isConsistent && len(seen) > 1
+	return isConsistent && len(answers) > 1
 }
 
 // spellsOut reports whether the text column c contains the output. For classes, each text must mention its record's
@@ -110,11 +110,12 @@ func (t *table) spellsOut(c, output *Column) bool {
 		return false
 	}
 
-	return t.allPairs(c, output, func(cell, answer string) bool {
-		if output.Kind != Class || len(output.counts) > fewClasses {
-			return cell == answer
-		}
+	hasFewClasses := output.Kind == Class && len(output.counts) <= fewClasses
+	if !hasFewClasses {
+		return t.allPairs(c, output, func(cell, answer string) bool { return cell == answer })
+	}
 
+	mentionsOnlyAnswer := func(cell, answer string) bool {
 		for class := range output.counts {
 			isMentioned := hasWords(cell, class)
 			isAnswer := strings.EqualFold(class, answer)
@@ -124,7 +125,8 @@ func (t *table) spellsOut(c, output *Column) bool {
 			}
 		}
 		return true
-	})
+	}
+	return t.allPairs(c, output, mentionsOnlyAnswer)
 }
 
 // hasWords reports whether text contains phrase as whole words, ignoring case.

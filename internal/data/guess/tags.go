@@ -21,14 +21,21 @@ const (
 // words and labels that are written as strings instead of lists.
 func (all columns) findTagsOfTexts(rows []records.Record) {
 	for _, c := range all {
-		tags := c.vocabulary(schema.SplitTags, manyTags)
-		if c.Kind == Tags || c.Kind == Words || c.nested || c.numbers == c.filled || tags > manyTags {
+		if c.Kind == Tags || c.Kind == Words || c.nested || c.numbers == c.filled {
+			continue
+		}
+		distinctTags := c.vocabulary(schema.SplitTags, manyTags)
+		if distinctTags > manyTags {
 			continue
 		}
 
 		for _, words := range all {
-			holdsWords := words.isText() || words.Kind == Words
-			if holdsWords && words.vocabulary(strings.Fields, 2*tags) > 2*tags && c.hasTagsFor(words, rows) {
+			if !words.isText() && words.Kind != Words {
+				continue
+			}
+
+			hasLargerVocabulary := words.vocabulary(strings.Fields, 2*distinctTags) > 2*distinctTags
+			if hasLargerVocabulary && c.hasTagsFor(words, rows) {
 				c.Kind = Tags
 				words.tagged = true
 			}

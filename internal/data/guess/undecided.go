@@ -48,7 +48,7 @@ func (t *table) withWorkingReadings(d job.Dataset, err error) error {
 // then be parsed, and nil otherwise. If the alternative leaves the input column ambiguous, try extends it with each
 // possible input, and returns the extended alternatives that work.
 func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
-	complete, _, err := t.completeLike(withKeys(d, reading))
+	completed, _, err := t.completeLike(withKeys(d, reading))
 	if u, ok := errors.AsType[*Undecided](err); ok && reading.Input == nil {
 		for _, next := range u.Readings {
 			if next.Input != nil {
@@ -61,7 +61,7 @@ func (t *table) try(d, reading job.Dataset) (working []job.Dataset) {
 		return nil
 	}
 
-	s, err := schema.New(complete, t.records)
+	s, err := schema.New(completed, t.records)
 	if err != nil {
 		return nil
 	}

@@ -28,8 +28,9 @@ func Check(x schema.Example) error {
 // are n-1 copies. Prompts and answers are swapped alike; labels and numbers are unchanged.
 func (l *Lists) Copies(x schema.Example) (all []Copy) {
 	for shift := 1; ; shift++ {
+		// Swapping also finds s.longest, so the last round only shows that no further copy is needed.
 		s := swapper{Lists: l, shift: shift}
-		s.Example = x.WithTexts(s.text)
+		s.Example = x.WithTexts(s.swapWords)
 		if shift >= s.longest {
 			return all
 		}
@@ -49,8 +50,8 @@ type swapper struct {
 	longest int // length of the longest list that has matched
 }
 
-// text returns the text with all listed words replaced.
-func (s *swapper) text(text string) string {
+// swapWords returns the text with all listed words replaced.
+func (s *swapper) swapWords(text string) string {
 	var b strings.Builder
 	for at := 0; at < len(text); {
 		n, end := s.match(text, at)
@@ -91,16 +92,19 @@ func (l *Lists) match(text string, start int) (found *node, end int) {
 	}
 
 	n := &l.root
-	for at := start; n != nil && at < len(text); {
+	for at := start; at < len(text); {
 		r, size := utf8.DecodeRuneInString(text[at:])
 		n = n.next[fold(r)]
+		if n == nil {
+			break
+		}
 		at += size
 
 		// One space in a listed phrase matches any run of white space in the text.
-		if n != nil && unicode.IsSpace(r) {
+		if unicode.IsSpace(r) {
 			at = len(text) - len(strings.TrimLeftFunc(text[at:], unicode.IsSpace))
 		}
-		if n != nil && n.list != nil && isBoundary(text, at) {
+		if n.list != nil && isBoundary(text, at) {
 			found = n
 			end = at
 		}
