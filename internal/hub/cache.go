@@ -202,8 +202,10 @@ func (s *Snapshot) link(f file, mayMove bool) error {
 		if err != nil {
 			return err
 		}
-		if err := os.Symlink(target, name); !filesystem.LacksLinks(err) {
-			return err
+
+		err = os.Symlink(target, name)
+		if !filesystem.LacksLinks(err) {
+			return err // The link was created, or has failed for another reason.
 		}
 	}
 

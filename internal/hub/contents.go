@@ -55,7 +55,10 @@ func filesToPush(dir string) (files []*upload, leftOut []string, err error) {
 		files = append(files, f)
 	}
 
-	return files, leftOut, checkEssentials(dir, files)
+	if err := checkEssentials(dir, files); err != nil {
+		return nil, nil, err
+	}
+	return files, leftOut, nil
 }
 
 // isInSubdirectory reports whether a file belongs to one of a model's known subdirectories.
@@ -65,6 +68,10 @@ func isInSubdirectory(file string) bool { return IsModuleFile(file) || isNamedTe
 // Any other subdirectory is listed by its name, with a trailing slash.
 func entriesOf(dir string) (names []string, err error) {
 	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, e := range entries {
 		if !e.IsDir() {
 			names = append(names, e.Name())
@@ -79,7 +86,7 @@ func entriesOf(dir string) (names []string, err error) {
 			names = append(names, e.Name()+"/")
 		}
 	}
-	return names, err
+	return names, nil
 }
 
 // uploadOf returns the upload for a local file. It follows symbolic links, because all files of a cached model are links.

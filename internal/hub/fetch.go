@@ -112,30 +112,28 @@ func (s *Snapshot) fetch(ctx context.Context, files []file, progress io.Writer) 
 		return nil
 	}
 
-	lack := "the cache lacks " + missing[0].Path
+	problem := "the cache lacks " + missing[0].Path
 	if len(missing) > 1 {
-		lack += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
+		problem += fmt.Sprintf(" and %d more of %d files", len(missing)-1, len(files))
 	}
 
-	reason := s.listingErr
-	if reason == nil {
-		reason = s.client.checkOnline(s.repo)
+	whyUnavailable := s.listingErr
+	if whyUnavailable == nil {
+		whyUnavailable = s.client.checkOnline(s.repo)
 	}
-	if reason != nil {
-		return fmt.Errorf("%s, and %w; use it once with network access", lack, reason)
+	if whyUnavailable != nil {
+		return fmt.Errorf("%s, and %w; use it once with network access", problem, whyUnavailable)
 	}
 
 	err := s.add(ctx, missing, progress)
-	if err == nil {
-		return nil
-	}
-
 	switch {
+	case err == nil:
+		return nil
 	case isRequestError(err):
-		return fmt.Errorf("%s, and %w", lack, s.repo.explain(s.client.Endpoint, err))
+		return fmt.Errorf("%s, and %w", problem, s.repo.explain(s.client.Endpoint, err))
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%s, and is not writable (%w); set HF_HUB_CACHE to a writable folder, "+
-			"or HF_HUB_OFFLINE=1 if the cache has an older version", lack, err)
+			"or HF_HUB_OFFLINE=1 if the cache has an older version", problem, err)
 	default:
 		return err
 	}

@@ -106,7 +106,7 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 	}
 	defer in.Close()
 
-	size, err := strconv.ParseInt(to.Header["chunk_size"], 10, 64)
+	chunkSize, err := strconv.ParseInt(to.Header["chunk_size"], 10, 64)
 	if err != nil {
 		// Without a chunk size, the file is sent in one request.
 		_, err := put(ctx, to.Href, in, f.size)
@@ -127,8 +127,9 @@ func (c Client) send(ctx context.Context, f *upload, to *action) error {
 	}
 
 	var parts []part
-	for number := 1; int64(number-1)*size < f.size; number++ {
-		n := min(size, f.size-int64(number-1)*size)
+	for offset := int64(0); offset < f.size; offset += chunkSize {
+		number := len(parts) + 1
+		n := min(chunkSize, f.size-offset)
 		etag, err := put(ctx, addresses[number], io.LimitReader(in, n), n)
 		if err != nil {
 			return fmt.Errorf("part %d: %w", number, err)

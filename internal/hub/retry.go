@@ -43,8 +43,8 @@ func (c Client) retry(ctx context.Context, request func() error) error {
 // server asks, or else 1, 2 or 4 seconds, depending on the number of retries so far. ok is false if the request should
 // not be repeated.
 func retryDelay(err error, retries int) (delay time.Duration, ok bool) {
-	refused, ok := errors.AsType[*download.StatusError](err)
-	if !ok || retries == maxRetries {
+	refused, isRefusal := errors.AsType[*download.StatusError](err)
+	if !isRefusal || retries == maxRetries {
 		return 0, false
 	}
 
@@ -53,13 +53,13 @@ func retryDelay(err error, retries int) (delay time.Duration, ok bool) {
 		return 0, false
 	}
 
-	asked := refused.Header.Get("Retry-After")
+	askedSeconds := refused.Header.Get("Retry-After")
 	if reset := rateLimitReset.FindStringSubmatch(refused.Header.Get("RateLimit")); isLimited && reset != nil {
-		asked = reset[1]
+		askedSeconds = reset[1]
 	}
 
 	delay = time.Second << retries
-	if seconds, err := strconv.ParseUint(asked, 10, 32); err == nil {
+	if seconds, err := strconv.ParseUint(askedSeconds, 10, 32); err == nil {
 		delay = time.Duration(seconds) * time.Second
 	}
 	return delay, delay <= maxDelay

@@ -207,7 +207,7 @@ func similarPath(path string, isWanted func(string) bool) (similar string, ok bo
 
 		if edits <= maxEdits && isWanted(candidate) {
 			similar = candidate
-			maxEdits = edits - 1
+			maxEdits = edits - 1 // Only a closer name may replace this one.
 		}
 	}
 	return similar, similar != ""
