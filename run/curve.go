@@ -12,11 +12,12 @@ type Curve []train.Metrics
 
 // meanLoss returns the mean loss over a range of steps, whose ends are given as fractions of the curve's length.
 // The range includes at least one step.
-func (c Curve) meanLoss(from, to float64) (sum float64) {
+func (c Curve) meanLoss(from, to float64) float64 {
 	first := min(int(from*float64(len(c))), len(c)-1)
 	end := max(first+1, int(to*float64(len(c))))
 	part := c[first:end]
 
+	sum := 0.0
 	for _, m := range part {
 		sum += m.Loss
 	}
@@ -52,9 +53,9 @@ type Collapse struct {
 // also rises when a classifier grows confident.
 func (c Curve) Collapse() (Collapse, bool) {
 	const (
-		startSteps = 5    // the number of steps over which the first loss is averaged
-		clearRise  = 0.25 // the smallest significant rise, as a fraction of the first loss
-		learned    = 0.8  // the fraction of the first loss below which a model has learned something
+		startSteps   = 5    // the number of steps over which the first loss is averaged
+		clearRise    = 0.25 // the smallest significant rise, as a fraction of the first loss
+		learnedBelow = 0.8  // the fraction of the first loss below which a model has learned something
 	)
 
 	if len(c) == 0 {
@@ -69,32 +70,38 @@ func (c Curve) Collapse() (Collapse, bool) {
 	for tenth := range 9 {
 		lowest = min(lowest, c.meanLoss(float64(tenth)/10, float64(tenth+1)/10))
 	}
-	if lowest > learned*first || last-lowest < clearRise*first {
+	if lowest > learnedBelow*first || last-lowest < clearRise*first {
 		return Collapse{}, false
 	}
 
 	// The collapse is confirmed if the validation loss has the same dip.
-	var evaluated Collapse
+	validation := c.validationDip()
+	if validation.Best < learnedBelow*first && validation.Last-validation.Best > clearRise*first {
+		return validation, true
+	}
+
+	// Otherwise, trust the training loss only if the run is long and has lost nearly all of its progress, and no good
+	// final validation loss contradicts that.
+	isBeyondNoise := len(c) >= 10*startSteps && last > learnedBelow*first
+	endsWell := validation.Step > 0 && validation.Last < learnedBelow*first
+	return Collapse{Best: lowest, Last: last}, isBeyondNoise && !endsWell
+}
+
+// validationDip returns the lowest validation loss with its step, and the last one. It is zero if c has no evaluation.
+func (c Curve) validationDip() (dip Collapse) {
 	for _, m := range c {
 		if m.EvalLoss == nil {
 			continue
 		}
 
-		evaluated.Last = *m.EvalLoss
-		if evaluated.Step == 0 || evaluated.Last < evaluated.Best {
-			evaluated.Step = m.Step
-			evaluated.Best = evaluated.Last
+		loss := *m.EvalLoss
+		dip.Last = loss
+		if dip.Step == 0 || loss < dip.Best {
+			dip.Step = m.Step
+			dip.Best = loss
 		}
 	}
-	if evaluated.Best < learned*first && evaluated.Last-evaluated.Best > clearRise*first {
-		return evaluated, true
-	}
-
-	// Otherwise, trust the training loss only if the run is long and has lost nearly all of its progress, and no good
-	// final validation loss contradicts that.
-	isBeyondNoise := len(c) >= 10*startSteps && last > learned*first
-	endsWell := evaluated.Step > 0 && evaluated.Last < learned*first
-	return Collapse{Best: lowest, Last: last}, isBeyondNoise && !endsWell
+	return dip
 }
 
 // IsStillFalling reports whether the run has ended too early: its loss fell by a tenth in the last fifth of the

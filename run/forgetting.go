@@ -9,8 +9,8 @@ import (
 
 // Forgetting measures how much worse a model has become on a watched file, which is one that the recipe key "watch"
 // names. It compares the run's result with the starting model: the adapter of init_from, or else the base model.
-type Forgetting struct { // a path, or "general" for the built-in sample of English text
-	File     string         `json:"file,omitempty"` // a path, or job.WatchGeneral
+type Forgetting struct {
+	File     string         `json:"file,omitempty"` // a path, or job.WatchGeneral for the built-in sample of English text
 	Records  int            `json:"records"`
 	Examples int            `json:"examples"`           // the records that were measured
 	Tokens   int            `json:"tokens,omitempty"`   // the number of tokens that count in a language model's loss

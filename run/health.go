@@ -1,7 +1,6 @@
 package run
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -81,9 +80,18 @@ func (h *Health) SeeStep(m train.Metrics, steps uint64) string {
 
 	mean := stat.Mean(h.recent, nil)
 	h.recent = h.recent[1:]
-	h.first = cmp.Or(h.first, mean)
-	h.firstUntil = cmp.Or(h.firstUntil, m.Step)
-	h.lowest = min(cmp.Or(h.lowest, mean), mean)
+
+	// These fields are 0 until the first window is full.
+	if h.first == 0 {
+		h.first = mean
+	}
+	if h.firstUntil == 0 {
+		h.firstUntil = m.Step
+	}
+	if h.lowest == 0 {
+		h.lowest = mean
+	}
+	h.lowest = min(h.lowest, mean)
 
 	if m.LossName() == tasks.AsReward {
 		return h.judgeReward(-mean)

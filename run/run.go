@@ -230,8 +230,8 @@ func (r *Run) movedPaths(saved job.Spec) (changes []string) {
 	}
 	_ = json.Unmarshal(r.Recipe, &written) // An unreadable recipe gives no changes.
 
-	add := func(key, value string, saved ...job.Dataset) {
-		if value != "" && slices.ContainsFunc(saved, isGone) {
+	add := func(key, value string, savedPaths ...job.Dataset) {
+		if value != "" && slices.ContainsFunc(savedPaths, isGone) {
 			changes = append(changes, key+"="+value)
 		}
 	}

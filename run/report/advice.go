@@ -33,21 +33,22 @@ func (t Training) Advise() *run.Advice {
 		return advice
 	}
 
-	text := t.doubt()
-	if text != "" {
-		text += ". "
+	doubt := t.doubt()
+	preface := ""
+	if doubt != "" {
+		preface = doubt + ". "
 		if field := t.Spec.Datasets[0].Output; field != "" {
-			text += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
+			preface += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}
 
-	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: text + what, Set: set} }
+	try := func(what string, set ...string) *run.Advice { return &run.Advice{Text: preface + what, Set: set} }
 	class, missed := t.missedClass()
 
 	switch {
 	case missed:
 		return try(fmt.Sprintf("The model misses most examples of the rare class %q. Give it more weight", class), "balance=weights")
-	case text == "":
+	case doubt == "":
 		return nil
 	case t.Spec.IsFitted():
 		rate := recipe.LearningRate(job.Tuning{Method: "lora"}, t.Spec.TaskType, t.Width)

@@ -38,15 +38,16 @@ func comparisonLines(s metrics.Scores) []string {
 // fittedLines describes the scores of the linear baselines, which are fitted to TF-IDF features or frozen embeddings.
 func fittedLines(s metrics.Scores) []string {
 	var scores []string
-	examples := 0
+	lastFittedTo := 0
 
 	for _, c := range s.Fitted() {
 		metric := metrics.Named(c.Metric)
 		score := fmt.Sprintf("%s gives %s %s", c.Name, metric.Name, metric.Format(c.Baseline))
 
-		if c.FittedTo != examples {
-			examples = c.FittedTo
-			score = fmt.Sprintf("fitted to %d training examples, %s", examples, score)
+		// Mention the number of examples only when it changes.
+		if c.FittedTo != lastFittedTo {
+			lastFittedTo = c.FittedTo
+			score = fmt.Sprintf("fitted to %d training examples, %s", lastFittedTo, score)
 		}
 		scores = append(scores, score)
 	}

@@ -23,16 +23,16 @@ import (
 // of the repository, and dir holds an adapter or a model. If dir is part of a run, the card includes the run's
 // settings and scores, but not the paths of its data.
 func Card(ctx context.Context, name, dir string) (string, error) {
-	r, err := inspect.Open(ctx, dir)
+	model, err := inspect.Open(ctx, dir)
 	if err != nil {
 		return "", err
 	}
 
 	saved, scores := recipeAndScores(filepath.Dir(filepath.Clean(dir)))
 	spec := saved.Spec()
-	task := cmp.Or(r.Task, spec.TaskType)
+	task := cmp.Or(model.Task, spec.TaskType)
 
-	base, revision := hub.SplitRevision(r.Base)
+	base, revision := hub.SplitRevision(model.Base)
 	if base == "" {
 		base, revision = hub.SplitRevision(hub.Portable(spec.BaseModel))
 	}
@@ -41,32 +41,32 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	}
 
 	input, _ := export.ReadInputFormat(dir) // This cannot fail, because inspect.Open has already read the file.
-	library := libraryFor(r, task, input)
+	library := libraryFor(model, task, input)
 
-	what := "A model"
-	switch r.Kind {
+	description := "A model"
+	switch model.Kind {
 	case inspect.Adapter:
-		what = "An adapter of method " + r.Method
+		description = "An adapter of method " + model.Method
 	case inspect.Classifier:
-		what = "A classifier"
+		description = "A classifier"
 	}
 
 	facts := map[string]any{"library_name": library, "tags": []string{"carillon", "fine-tuned"}}
 	if base != "" {
 		facts["base_model"] = base
-		what += fmt.Sprintf(" for [%s](https://huggingface.co/%[1]s)", base)
+		description += fmt.Sprintf(" for [%s](https://huggingface.co/%[1]s)", base)
 	}
 	if task.HF().Pipeline != "" {
 		facts["pipeline_tag"] = task.HF().Pipeline
 	}
-	head, err := yaml.Marshal(facts)
+	frontMatter, err := yaml.Marshal(facts)
 	if err != nil {
 		return "", err
 	}
 
 	var b strings.Builder
 	shortName := name[strings.Index(name, "/")+1:]
-	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", head, shortName, what)
+	fmt.Fprintf(&b, "---\n%s---\n\n# %s\n\n%s, trained with Carillon.\n\n", frontMatter, shortName, description)
 
 	row := func(name, value string) {
 		if value != "" {
@@ -75,23 +75,23 @@ func Card(ctx context.Context, name, dir string) (string, error) {
 	}
 	b.WriteString("| | |\n|---|---|\n")
 	row("task", string(task))
-	row("classes", strings.Join(r.Labels, ", "))
-	if r.Threshold > 0 {
-		row("threshold", fmt.Sprint(r.Threshold))
+	row("classes", strings.Join(model.Labels, ", "))
+	if model.Threshold > 0 {
+		row("threshold", fmt.Sprint(model.Threshold))
 	}
 	row("revision of the base model", revision)
 	row("scores", scores)
-	row("parameters", fmt.Sprint(r.Parameters))
-	row("SHA-256 of the weights", "`"+r.SHA256+"`")
+	row("parameters", fmt.Sprint(model.Parameters))
+	row("SHA-256 of the weights", "`"+model.SHA256+"`")
 
 	switch {
-	case r.Kind == inspect.Classifier:
+	case model.Kind == inspect.Classifier:
 		fmt.Fprintf(&b, "\n## Use it\n\n    carillon predict %s 'Some text'\n", name)
 	case input.Embeddings > 0:
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, r, input))
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", pooledUsage(name, model, input))
 	case task.HF().Class != "":
-		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", loadingCode(library, task, name, base, r))
-		b.WriteString(thresholdUsage(r, name, base))
+		fmt.Fprintf(&b, "\n## Use it\n\n```python\n%s```\n", loadingCode(library, task, name, base, model))
+		b.WriteString(thresholdUsage(model, name, base))
 	}
 
 	if input.ChatTemplateKwargs != "" {

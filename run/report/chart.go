@@ -109,8 +109,10 @@ func (c Chart) layOut(p *plot.Plot) {
 	}
 	for i, name := range c.Names {
 		ticks = append(ticks, plot.Tick{Value: float64(i), Label: name})
+	}
+	if n := len(c.Names); n > 0 {
 		p.X.Min = -0.5
-		p.X.Max = float64(i) + 0.5
+		p.X.Max = float64(n) - 0.5
 	}
 	if ticks != nil {
 		p.X.Tick.Marker = ticks

@@ -218,6 +218,7 @@ func (p palette) text(segment data.Segment, showLoss bool) string {
 	for i := 0; i < len(segment); {
 		trained := segment[i].Trained
 
+		// Join the following spans that agree in Trained, so that one pair of marks encloses them all.
 		var span strings.Builder
 		for ; i < len(segment) && segment[i].Trained == trained; i++ {
 			text := visible(segment[i].Text)

@@ -90,26 +90,17 @@ func loadingCode(library string, task tasks.Task, name, base string, r inspect.R
 			name)
 	}
 
-	classes := len(r.Labels)
-	loader := task.HF().Class
-	headArgs := ""
-	switch task.Output() {
-	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens:
-		// A language model's head needs no arguments.
-	case tasks.Vector:
+	if task.Output() == tasks.Vector {
 		return fmt.Sprintf("from sentence_transformers import SentenceTransformer\n\nmodel = SentenceTransformer(%q)\n", name)
-	case tasks.ClassSet:
-		headArgs = fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
-	case tasks.OneClass, tasks.TokenClasses:
-		headArgs = fmt.Sprintf(", num_labels=%d", classes)
-	case tasks.Number:
-		headArgs = ", num_labels=1"
-		canMerge := r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges
-		if task == tasks.Reranker && canMerge {
-			return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, headArgs)
-		}
 	}
 
+	headArgs := headArguments(task, len(r.Labels))
+	canMerge := r.Kind != inspect.Adapter || job.MethodNamed(r.Method).Merges
+	if task == tasks.Reranker && canMerge {
+		return fmt.Sprintf("from sentence_transformers import CrossEncoder\n\nmodel = CrossEncoder(%q%s)\n", name, headArgs)
+	}
+
+	loader := task.HF().Class
 	switch library {
 	case "peft":
 		return fmt.Sprintf("from peft import AutoPeftModel%s\n\nmodel = AutoPeftModel%[1]s.from_pretrained(%q%s)\n", loader, name, headArgs)
@@ -119,6 +110,21 @@ func loadingCode(library string, task tasks.Task, name, base string, r inspect.R
 			loader, cmp.Or(base, "BASE MODEL"), headArgs, name)
 	}
 	return fmt.Sprintf("from transformers import AutoModel%s\n\nmodel = AutoModel%[1]s.from_pretrained(%q)\n", loader, name)
+}
+
+// headArguments returns the Python arguments that describe a task's head, such as ", num_labels=3".
+func headArguments(task tasks.Task, classes int) string {
+	switch task.Output() {
+	case tasks.ClassSet:
+		return fmt.Sprintf(`, num_labels=%d, problem_type=%q`, classes, task.HF().ProblemType)
+	case tasks.OneClass, tasks.TokenClasses:
+		return fmt.Sprintf(", num_labels=%d", classes)
+	case tasks.Number:
+		return ", num_labels=1"
+	case tasks.NextTokens, tasks.MaskedTokens, tasks.TargetTokens, tasks.Vector:
+		// Language models and embedding models need no arguments.
+	}
+	return ""
 }
 
 // thresholdUsage returns the part of a model card that shows how to apply the stored threshold in Python. It returns

@@ -39,19 +39,19 @@ func Write(r *run.Run, steps run.Curve) error {
 	}
 
 	files := map[string][]byte{}
-	var curve, forgetting []byte
+	var curveHTML, forgettingHTML []byte
 	if len(steps) > 0 {
 		chart := Curve(steps).WithMachines(steps, timeline)
-		if files[curveFile], curve, err = drawTwice(chart); err != nil {
+		if files[curveFile], curveHTML, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
 	if chart := forgettingChart(r.Forgetting); len(chart.Series) > 0 {
-		if files[forgettingFile], forgetting, err = drawTwice(chart); err != nil {
+		if files[forgettingFile], forgettingHTML, err = drawTwice(chart); err != nil {
 			return err
 		}
 	}
-	if files[PageFile], err = page(r, steps, timeline, curve, forgetting); err != nil {
+	if files[PageFile], err = page(r, steps, timeline, curveHTML, forgettingHTML); err != nil {
 		return err
 	}
 
@@ -100,7 +100,7 @@ func Templates() *template.Template {
 // maxPageColumns is the largest number of classes for which the page shows a confusion matrix.
 const maxPageColumns = 30
 
-func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []byte) ([]byte, error) {
+func page(r *run.Run, steps run.Curve, timeline run.Timeline, curveHTML, forgettingHTML []byte) ([]byte, error) {
 	facts := map[string]any{
 		"Run":             r,
 		"Title":           title(r),
@@ -108,10 +108,10 @@ func page(r *run.Run, steps run.Curve, timeline run.Timeline, svg, forgetting []
 		"Settings":        settings(r.Record),
 		"Loss":            r.Task.LossName(),
 		"Objective":       objectiveLines(steps),
-		"Curve":           svg,
+		"Curve":           curveHTML,
 		"Machines":        MachineChanges(steps, timeline),
 		"NotReproducible": NotReproducible,
-		"Forgetting":      forgetting,
+		"Forgetting":      forgettingHTML,
 		"Forgotten":       forgettingLines(r.Record),
 		"Took":            time.Duration(r.Seconds * float64(time.Second)).Round(time.Second),
 		"Ended":           r.Ended.Format("2006-01-02 15:04"),

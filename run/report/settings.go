@@ -20,11 +20,11 @@ func title(r *run.Run) string {
 		return name
 	}
 
-	recipe, err := r.Settings()
+	saved, err := r.Settings()
 	if err != nil {
 		return name
 	}
-	datasets := recipe.Spec().Datasets
+	datasets := saved.Spec().Datasets
 	if len(datasets) == 0 {
 		return name
 	}
@@ -41,8 +41,9 @@ func settings(r run.Record) *Table {
 	var set map[string]json.RawMessage
 	_ = json.Unmarshal(r.Recipe, &set) // If this fails, the page still links to the recipe.
 	for _, key := range slices.Sorted(maps.Keys(set)) {
+		// Show a string without its quotes, and any other value as JSON.
 		var value string
-		if json.Unmarshal(set[key], &value) != nil {
+		if err := json.Unmarshal(set[key], &value); err != nil {
 			value = OneLine(string(set[key]))
 		}
 		t.Rows = append(t.Rows, []string{key, value, "set by you"})
