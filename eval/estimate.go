@@ -1,7 +1,6 @@
 package eval
 
 import (
-	"cmp"
 	"slices"
 
 	"carillon/metrics"
@@ -11,14 +10,15 @@ import (
 func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	s := r.Scores()
 	value, ok := s.Values[m.Key]
-	if interval, known := s.Intervals[m.Key]; known || !ok {
+	interval, hasInterval := s.Intervals[m.Key]
+	if !ok || hasInterval {
 		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, ok
 	}
 
 	// With independent examples, the number of correct predictions is binomial, so Wilson's interval applies directly.
-	n, clusters := sampleSize(r, m)
-	if m.Key == metrics.Accuracy && r.Task.PerText() && clusters == n {
-		return m.Around(value, 0, n), true
+	examples, clusters := sampleSize(r, m)
+	if m.Key == metrics.Accuracy && r.Task.PerText() && clusters == examples {
+		return m.Around(value, 0, examples), true
 	}
 
 	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(r)))
@@ -26,10 +26,9 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 		// The jackknife has found no variance, for example because every prediction is right. For a proportion,
 		// Around then falls back on Wilson's interval. Records in one cluster are correlated, so the sample size
 		// for that interval is the number of clusters.
-		margin = 0
-		n = clusters
+		return m.Around(value, 0, clusters), true
 	}
-	return m.Around(value, margin, n), true
+	return m.Around(value, margin, examples), true
 }
 
 // noMargin is the size below which a margin is a rounding error.
@@ -87,13 +86,17 @@ func blocksOf(results ...*Result) blocks {
 // cluster returns the ID of the outcome's cluster. Records in one cluster are correlated, so confidence intervals
 // treat them as one sample. They have the same split_by value, the same prompt, or the same first text of a pair.
 func (o *Outcome) cluster() string {
-	if _, _, _, asks := o.Example.Question(); asks && o.Example.SplitKey == "" {
+	_, _, _, hasPrompt := o.Example.Question()
+
+	switch {
+	case o.Example.SplitKey != "":
+		return o.Example.SplitKey
+	case hasPrompt:
 		return o.question()
+	case o.sharesText:
+		return o.Example.Text
 	}
-	if o.sharesText {
-		return cmp.Or(o.Example.SplitKey, o.Example.Text)
-	}
-	return cmp.Or(o.Example.SplitKey, o.Example.From)
+	return o.Example.From
 }
 
 // withoutEachBlock returns the jackknife's replicates: the score with each block left out in turn. An undefined
@@ -107,8 +110,8 @@ func withoutEachBlock(r *Result, m metrics.Metric, b blocks) []float64 {
 		blockOf[i] = b[o.cluster()]
 	}
 
-	all := slices.Repeat([]float64{overall}, min(len(b), maxBlocks))
-	for block := range all {
+	replicates := slices.Repeat([]float64{overall}, min(len(b), maxBlocks))
+	for block := range replicates {
 		rest := Result{Task: r.Task, Labels: r.Labels, predictionsOnly: r.predictionsOnly}
 		for i, o := range measured {
 			if blockOf[i] == block {
@@ -123,8 +126,8 @@ func withoutEachBlock(r *Result, m metrics.Metric, b blocks) []float64 {
 		}
 
 		if x, ok := rest.Scores().Values[m.Key]; ok {
-			all[block] = x
+			replicates[block] = x
 		}
 	}
-	return all
+	return replicates
 }

@@ -47,8 +47,13 @@ type Options struct {
 // For returns a copy of o with which the metric m can be computed. If m scores generated text, as ROUGE does, the
 // copy generates answers to the given number of prompts, or to all prompts if that number is not positive.
 func (o Options) For(m metrics.Metric, answers int) Options {
-	if m.OfAnswers {
-		o.Answers = cmp.Or(max(0, answers), AllAnswers)
+	if !m.OfAnswers {
+		return o
+	}
+
+	o.Answers = answers
+	if answers <= 0 {
+		o.Answers = AllAnswers
 	}
 	return o
 }
@@ -164,32 +169,9 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		return nil, err
 	}
 
-	adapted := *m
-	task, err := readerOf(m).taskOf(d)
-	supportsTask := err == nil
-	isBaseOfRecipe := task != m.Task && m.IsFull && d.hasRecipe()
-
-	switch {
-	case supportsTask:
-		adapted.Task = task
-	case isBaseOfRecipe:
-		// A base model has not been trained for the recipe's task yet, so it is given the task's head.
-		untrained, err := predict.ForTask(m, task, d.settings.Labels)
-		if err != nil {
-			return nil, err
-		}
-		if !task.HasGroups() || !predict.StartsTrained(task, m.Dir) {
-			m.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
-		}
-		adapted = *untrained
-	default:
+	adapted, err := forTaskOf(m, d)
+	if err != nil {
 		return nil, err
-	}
-
-	// A model that was trained on text pairs needs pairs. ReadFile checks this for a file, but not for a recipe's data.
-	needsPairs := supportsTask && m.Task.LabelsTexts() && m.Input.ReadsPairs()
-	if needsPairs && !d.settings.Input.ReadsPairs() && !slices.ContainsFunc(d.Examples, isPair) {
-		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
 	}
 
 	// The data's input format overrides the model's. A few fields describe how the model was built or trained, such
@@ -205,7 +187,7 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 
 	// Tasks without a head, and reward models, tokenize with the format in Network.Input instead of Model.Input, so
 	// set that too. Change a copy of the network, because the caller's model shares it.
-	if !task.HasHead() || task == tasks.Reward {
+	if !adapted.Task.HasHead() || adapted.Task == tasks.Reward {
 		network := *adapted.Network
 		network.Input = adapted.Input
 		adapted.Network = &network
@@ -214,5 +196,36 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 	if d.settings.Threshold > 0 && m.CustomThreshold == 0 {
 		return adapted.WithThreshold(d.settings.Threshold)
 	}
+	return adapted, nil
+}
+
+// forTaskOf returns a copy of the model that is set up for the data's task. It fails if the model cannot do that task.
+func forTaskOf(m *predict.Model, d *Data) (*predict.Model, error) {
+	task, err := readerOf(m).taskOf(d)
+	if err != nil {
+		isBaseOfRecipe := task != m.Task && m.IsFull && d.hasRecipe()
+		if !isBaseOfRecipe {
+			return nil, err
+		}
+
+		// A base model has not been trained for the recipe's task yet, so it is given the task's head.
+		untrained, err := predict.ForTask(m, task, d.settings.Labels)
+		if err != nil {
+			return nil, err
+		}
+		if !task.HasGroups() || !predict.StartsTrained(task, m.Dir) {
+			m.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
+		}
+		return untrained, nil
+	}
+
+	// A model that was trained on text pairs needs pairs. ReadFile checks this for a file, but not for a recipe's data.
+	needsPairs := m.Task.LabelsTexts() && m.Input.ReadsPairs()
+	if needsPairs && !d.settings.Input.ReadsPairs() && !slices.ContainsFunc(d.Examples, isPair) {
+		return nil, fmt.Errorf("%s was trained on pairs of texts, but each record has one text; expected two columns as input", m.Name)
+	}
+
+	adapted := *m
+	adapted.Task = task
 	return &adapted, nil
 }

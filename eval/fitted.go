@@ -62,11 +62,15 @@ func TrainingSample(c *data.Corpus, spec job.Spec) []schema.Example {
 	}
 
 	var chosen []int
-	words := 0
-	for k := 0; k < min(limit, len(training)) && words < baselineWords; k++ {
+	wordCount := 0
+	for k := range min(limit, len(training)) {
 		i := training[shard.EvalOrder(k, len(training))]
 		chosen = append(chosen, i)
-		words += len(examples[i].Words)
+
+		wordCount += len(examples[i].Words)
+		if wordCount >= baselineWords {
+			break
+		}
 	}
 
 	// The sample was drawn in shuffled order. Fitting a linear model involves a cross-validation whose folds depend on
@@ -97,7 +101,7 @@ func (b Baselines) AddTFIDF(ctx context.Context) error {
 	}
 
 	features := words.NewFeatures(inputsOf(b.Training))
-	return b.addLinear(ctx, metrics.TFIDF, func(inputs []schema.Input) (linear.Rows, error) {
+	return b.addLinear(ctx, metrics.TFIDF, b.Training, func(inputs []schema.Input) (linear.Rows, error) {
 		return features.Rows(inputs), nil
 	})
 }
@@ -115,7 +119,7 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	modules, _ := sentence.Read(settings.BaseModel)
 	settings.Pooling = cmp.Or(modules.Pooling, "mean")
 	format := b.frozenFormat(modules)
-	b.Training = spread(b.Training, frozenTexts(b.Parameters))
+	training := spread(b.Training, frozenTexts(b.Parameters))
 
 	features, encoder, err := predict.OpenFrozen(ctx, m, settings, format)
 	if err != nil {
@@ -123,7 +127,7 @@ func (b Baselines) AddFrozen(ctx context.Context) error {
 	}
 	defer encoder.Close()
 
-	return b.addLinear(ctx, metrics.Frozen, features)
+	return b.addLinear(ctx, metrics.Frozen, training, features)
 }
 
 // frozenFormat returns the input format for a frozen base model, given its sentence-transformers modules. The
@@ -177,13 +181,15 @@ func (b Baselines) AddUntuned(ctx context.Context) error {
 	return b.add(ctx, metrics.Untuned, untuned)
 }
 
-// addLinear fits a linear model to the features of the training sample, and adds its predictions.
-func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, features predict.FeatureFunc) error {
-	if len(b.Training) < linear.Folds {
+// addLinear fits a linear model to the features of the training examples, and adds its predictions.
+func (b Baselines) addLinear(
+	ctx context.Context, kind metrics.BaselineKind, training []schema.Example, features predict.FeatureFunc,
+) error {
+	if len(training) < linear.Folds {
 		return nil
 	}
 
-	rows, err := features(inputsOf(b.Training))
+	rows, err := features(inputsOf(training))
 	if err != nil {
 		return fmt.Errorf("%s: %w", kind.Name(), err)
 	}
@@ -191,8 +197,7 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, fea
 		return nil
 	}
 
-	m := b.Model
-	classifier, err := feature.Fit(rows, b.trainingLabels(), b.Validation.settings)
+	classifier, err := feature.Fit(rows, b.labelsOf(training), b.Validation.settings)
 	if err != nil {
 		return fmt.Errorf("%s: %w", kind.Name(), err)
 	}
@@ -200,14 +205,14 @@ func (b Baselines) addLinear(ctx context.Context, kind metrics.BaselineKind, fea
 	if b.Result.fittedTo == nil {
 		b.Result.fittedTo = map[metrics.BaselineKind]int{}
 	}
-	b.Result.fittedTo[kind] = len(b.Training)
+	b.Result.fittedTo[kind] = len(training)
 
-	return b.add(ctx, kind, predict.NewLinear(m, kind.Name(), features, classifier))
+	return b.add(ctx, kind, predict.NewLinear(b.Model, kind.Name(), features, classifier))
 }
 
-// trainingLabels returns the labels of each text of the training sample, or of each word for token classification.
+// labelsOf returns the labels of each example, or of each word for token classification.
 // As in a shard, a class is encoded as its index, and a regression target as the bits of a float32.
-func (b Baselines) trainingLabels() (rows [][]int32) {
+func (b Baselines) labelsOf(examples []schema.Example) (rows [][]int32) {
 	classes := func(names ...string) (ids []int32) {
 		for _, name := range names {
 			ids = append(ids, int32(predict.ClassOf(name, b.Model.Labels)))
@@ -215,7 +220,7 @@ func (b Baselines) trainingLabels() (rows [][]int32) {
 		return ids
 	}
 
-	for _, x := range b.Training {
+	for _, x := range examples {
 		switch b.Model.Task.Output() {
 		case tasks.OneClass:
 			rows = append(rows, classes(x.Label))

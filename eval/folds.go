@@ -29,9 +29,13 @@ func Pool(folds []*Result) *Result {
 // each fold. If there is only one fold, or a fold lacks the metric, the estimate is unchanged and there are no
 // scores.
 func OverFolds(m metrics.Metric, pooled metrics.Estimate, folds []*Result) (_ metrics.Estimate, scores []float64) {
+	if len(folds) == 1 {
+		return pooled, nil
+	}
+
 	for _, r := range folds {
 		x, ok := r.Scores().Values[m.Key]
-		if !ok || len(folds) == 1 {
+		if !ok {
 			return pooled, nil
 		}
 		scores = append(scores, x)

@@ -99,7 +99,7 @@ func (w *Watch) takeRows(ctx context.Context, m *predict.Model, maxTokens int) e
 
 // chooseRows fills w.rows until they contain maxTokens tokens, and sets LeftOut for the remaining records.
 func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
-	target := l.targetLength(tokens)
+	targetLen := l.targetLength(tokens)
 	budget := maxTokens
 
 	for k := range tokens {
@@ -110,22 +110,26 @@ func (w *Watch) chooseRows(l lossMeter, tokens []data.Tokens, maxTokens int) {
 			o.LeftOut = fmt.Sprint("beyond watch_tokens ", maxTokens)
 		}
 
-		rows := tokens[i].Rows
-		for o.LeftOut == "" && len(rows) > 0 && budget > 0 {
-			row := newWatchedRow(l, i, rows[0], target)
+		taken := 0
+		for _, x := range tokens[i].Rows {
+			if o.LeftOut != "" || budget <= 0 {
+				break
+			}
+
+			row := newWatchedRow(l, i, x, targetLen)
 			w.rows = append(w.rows, row)
 			o.Tokens += len(row.labels)
 			o.Bytes += len(l.model.Network.Tokenizer().DecodeText(row.labels))
 
-			budget -= len(rows[0].Tokens)
-			rows = rows[1:]
+			budget -= len(x.Tokens)
+			taken++
 		}
-		o.Prediction.TextTruncated = tokens[i].Cut || len(rows) > 0
+		o.Prediction.TextTruncated = tokens[i].Cut || taken < len(tokens[i].Rows)
 	}
 }
 
-func newWatchedRow(l lossMeter, outcome int, x shard.Example, target int) watchedRow {
-	in, predicted := l.batchOf(x, target)
+func newWatchedRow(l lossMeter, outcome int, x shard.Example, targetLen int) watchedRow {
+	in, predicted := l.batchOf(x, targetLen)
 	if l.model.Task.Output() == tasks.NextTokens {
 		// Each position predicts the next token, so the last one has no label. Add a placeholder for it, so that
 		// predicted ends where the row ends.
@@ -184,10 +188,14 @@ func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f 
 	f.KL = c.kl
 
 	if o.Answers > 0 && m.Task.Generates() && w.data.hasPrompts() {
-		if err := w.answer(ctx, m, m, after, o); err != nil {
+		// Both models must get the same length limit. It comes from the checkpoint and the reference answers.
+		longestReference := len(slices.MaxFunc(w.rows, byLabels).labels)
+		o.MaxNewTokens = max(m.Input.AnswerLength, longestReference)
+
+		if err := w.answer(ctx, m, after, o); err != nil {
 			return f, err
 		}
-		if err := w.answer(ctx, w.start, m, before, o); err != nil {
+		if err := w.answer(ctx, w.start, before, o); err != nil {
 			return f, err
 		}
 	}
@@ -209,16 +217,13 @@ func (w *Watch) Forgetting(ctx context.Context, m *predict.Model, o Options) (f 
 	return f, nil
 }
 
-// answer generates answers with m, which is the initial model or a checkpoint, and stores them in r. Both models
-// must get the same length limit, so it always comes from the checkpoint (trained) and the reference answers.
-func (w *Watch) answer(ctx context.Context, m, trained *predict.Model, r *Result, o Options) error {
-	m, err := forData(m, w.data)
+// answer generates answers with m, which is the initial model or a checkpoint, and stores them in r.
+func (w *Watch) answer(ctx context.Context, m *predict.Model, r *Result, o Options) error {
+	adapted, err := forData(m, w.data)
 	if err != nil {
 		return err
 	}
-
-	o.MaxNewTokens = max(trained.Input.AnswerLength, len(slices.MaxFunc(w.rows, byLabels).labels))
-	return evaluateAnswers(ctx, m, r, o)
+	return evaluateAnswers(ctx, adapted, r, o)
 }
 
 func byLabels(a, b watchedRow) int { return len(a.labels) - len(b.labels) }

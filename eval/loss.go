@@ -44,35 +44,35 @@ func (l lossMeter) evaluate(ctx context.Context, r *Result, shots []schema.Examp
 	return l.measureAll(ctx, session, r.measured(), tokens)
 }
 
-// addShots puts as many few-shot examples before each row as the model's context has room for, and returns their
-// number. Their tokens have no loss.
-func (l lossMeter) addShots(ctx context.Context, all []data.Tokens, shots []schema.Example) (n int, err error) {
-	tokens, err := predict.Tokenize(ctx, l.model, shots)
+// addShots inserts as many few-shot examples before each row of records as the model's context has room for, and
+// returns their number. It changes the rows in place. The tokens of the shots have no loss.
+func (l lossMeter) addShots(ctx context.Context, records []data.Tokens, shots []schema.Example) (n int, err error) {
+	shotTokens, err := predict.Tokenize(ctx, l.model, shots)
 	if err != nil {
 		return 0, err
 	}
 
-	room := l.model.Network.Context() - longest(all, func(x shard.Example) []int32 { return x.Tokens })
-	front := []int32{}
-	for _, shot := range tokens {
-		fits := len(shot.Rows) == 1 && len(front)+len(shot.Rows[0].Tokens) <= room
+	room := l.model.Network.Context() - longest(records, func(x shard.Example) []int32 { return x.Tokens })
+	prefix := []int32{}
+	for _, shot := range shotTokens {
+		fits := len(shot.Rows) == 1 && len(prefix)+len(shot.Rows[0].Tokens) <= room
 		if !fits {
 			break
 		}
 
-		front = append(front, shot.Rows[0].Tokens...)
+		prefix = append(prefix, shot.Rows[0].Tokens...)
 		n++
 	}
 
 	// Mask the shots, and also the row's first token, which would have no loss without the shots either.
-	ignored := slices.Repeat([]int32{shard.Ignore}, len(front)+1)
-	for _, t := range all {
-		for i, row := range t.Rows {
+	ignored := slices.Repeat([]int32{shard.Ignore}, len(prefix)+1)
+	for _, record := range records {
+		for i, row := range record.Rows {
 			if row.Labels == nil {
 				return 0, nil // Plain texts have no prompts, so they get no shots.
 			}
-			t.Rows[i].Tokens = slices.Concat(front, row.Tokens)
-			t.Rows[i].Labels = slices.Concat(ignored, row.Labels[1:])
+			record.Rows[i].Tokens = slices.Concat(prefix, row.Tokens)
+			record.Rows[i].Labels = slices.Concat(ignored, row.Labels[1:])
 		}
 	}
 	return n, nil
@@ -96,7 +96,7 @@ func (l lossMeter) targetLength(tokens []data.Tokens) int {
 
 // measureAll computes the loss of each outcome from its tokens, several outcomes at a time.
 func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outcomes []*Outcome, tokens []data.Tokens) error {
-	target := l.targetLength(tokens)
+	targetLen := l.targetLength(tokens)
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(min(runtime.GOMAXPROCS(0), maxRowsAtOnce))
@@ -105,7 +105,7 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 		l.model.Env().Progress("evaluating", i, len(outcomes))
 		o.LeftOut = tokens[i].LeftOut
 		o.Prediction.TextTruncated = tokens[i].Cut
-		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, target) })
+		g.Go(func() error { return l.measure(ctx, session, o, tokens[i].Rows, targetLen) })
 	}
 	return g.Wait()
 }
@@ -113,14 +113,14 @@ func (l lossMeter) measureAll(ctx context.Context, session *model.Session, outco
 // maxRowsAtOnce is the number of rows that are evaluated concurrently. It bounds the memory for activations.
 const maxRowsAtOnce = 4
 
-// measure adds the losses of an example's rows to its outcome. target is the padded length from targetLength.
-func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, target int) error {
+// measure adds the losses of an example's rows to its outcome. targetLen is the padded length from targetLength.
+func (l lossMeter) measure(ctx context.Context, session *model.Session, o *Outcome, rows []shard.Example, targetLen int) error {
 	for _, row := range rows {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 
-		in, predicted := l.batchOf(row, target)
+		in, predicted := l.batchOf(row, targetLen)
 		loss, _, err := session.Evaluate(in)
 		if err != nil {
 			return fmt.Errorf("%s: %w", o.Example.From, err)
@@ -141,11 +141,11 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
 // batchOf returns the batch of one row, and a copy of the labels that the model predicts. The row is padded to a
 // power of two, because each length needs its own compiled program.
-func (l lossMeter) batchOf(row shard.Example, target int) (in shard.Batch, predicted []int32) {
+func (l lossMeter) batchOf(row shard.Example, targetLen int) (in shard.Batch, predicted []int32) {
 	const minLength = 16
 	powerOfTwo := 1 << bits.Len(uint(max(minLength, len(row.Tokens))-1))
 	length := min(powerOfTwo, l.model.Network.Context())
-	in = predict.Pad(l.model, row, length, target)
+	in = predict.Pad(l.model, row, length, targetLen)
 
 	if l.model.Task.Output() == tasks.NextTokens {
 		// No position predicts the first token.

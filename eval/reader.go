@@ -53,10 +53,10 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	}
 
 	spec := file.Spec()
-	s := inherit(file, r.settings)
-	s.Input = r.inputFor(file)
+	settings := inherit(file, r.settings)
+	settings.Input = r.inputFor(file)
 
-	c, err := r.readAsTrained(ctx, data.ReadSettingsOf(spec), s.Graders)
+	c, err := r.readAsTrained(ctx, data.ReadSettingsOf(spec), settings.Graders)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
@@ -70,7 +70,7 @@ func (r reader) readFile(ctx context.Context, d job.Dataset, changes ...string) 
 	}
 
 	read := newData(spec, c.Examples())
-	read.settings = s
+	read.settings = settings
 	read.sharedTexts = c.SharedFirstTexts()
 	read.Skipped = c.Sources()[0].Skipped
 	read.Incomplete = c.Sources()[0].Incomplete

@@ -46,32 +46,37 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 	}
 
 	s := &Source{env: env, path: path, changes: changes}
-	var written recipe.Recipe
-	var err error
-
-	switch {
-	case run.Is(path):
+	if run.Is(path) {
+		var err error
 		if s.run, err = run.Open(path); err != nil {
 			return nil, err
 		}
-		if written, err = s.run.Settings(); err != nil {
+
+		written, err := s.run.Settings()
+		if err != nil {
 			return nil, err
 		}
-
-	case inspect.KindOf(path) != "":
-		return nil, job.BadInput(fmt.Errorf("%s is a model, and %w", path, ErrNoData))
-
-	default:
-		if written, err = recipe.Load(path); err != nil {
-			if extension := filepath.Ext(path); extension == ".yaml" || extension == ".yml" {
-				return nil, err
-			}
-			// The path is not a recipe, so it is taken for a data file.
-			return s, nil
-		}
+		return s.withRecipe(written)
 	}
 
-	changed, err := written.With(changes...)
+	if inspect.KindOf(path) != "" {
+		return nil, job.BadInput(fmt.Errorf("%s is a model, and %w", path, ErrNoData))
+	}
+
+	written, err := recipe.Load(path)
+	if err != nil {
+		if extension := filepath.Ext(path); extension == ".yaml" || extension == ".yml" {
+			return nil, err
+		}
+		// The path is not a recipe, so it is taken for a data file.
+		return s, nil
+	}
+	return s.withRecipe(written)
+}
+
+// withRecipe applies the source's changes to a recipe, sets the result as the source's recipe, and returns s.
+func (s *Source) withRecipe(written recipe.Recipe) (*Source, error) {
+	changed, err := written.With(s.changes...)
 	if err != nil {
 		return nil, err
 	}
@@ -83,6 +88,9 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 // source is a recipe, the default is the model that the recipe starts from.
 func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models []predict.NamedModel) ([]*predict.Model, error) {
 	s.warnOfLeaks(models)
+	if s.recipe == nil && len(models) == 0 {
+		return nil, job.BadInput(s.noModelError())
+	}
 
 	switch {
 	case s.run != nil:
@@ -90,24 +98,28 @@ func (s *Source) openModels(ctx context.Context, o predict.OpenOptions, models [
 
 	case s.recipe != nil:
 		spec := s.recipe.Spec()
-		if len(models) == 0 && spec.InitFrom != "" {
-			models = []predict.NamedModel{{Path: spec.InitFrom}}
-		}
-		if len(models) == 0 {
-			o.BaseBits = spec.BaseBits()
-		}
 		o.Base = cmp.Or(o.Base, spec.BaseModel)
 
-	case len(models) == 0:
-		if err := hub.CheckTypo(s.path); err != nil {
-			return nil, job.BadInput(err)
+		if len(models) == 0 {
+			if spec.InitFrom != "" {
+				models = []predict.NamedModel{{Path: spec.InitFrom}}
+			} else {
+				o.BaseBits = spec.BaseBits() // Without models, OpenAll opens o.Base.
+			}
 		}
-		if _, err := os.Stat(s.path); err != nil {
-			return nil, job.BadInput(fmt.Errorf("there is no run %s, and %w", s.path, ErrNoData))
-		}
-		return nil, job.BadInput(fmt.Errorf("%s is not a run or a recipe, and %w", s.path, ErrNoModel))
 	}
 	return predict.OpenAll(ctx, s.env, o, models)
+}
+
+// noModelError returns the error for an evaluation that names no model, and whose source is neither a run nor a recipe.
+func (s *Source) noModelError() error {
+	if err := hub.CheckTypo(s.path); err != nil {
+		return err
+	}
+	if _, err := os.Stat(s.path); err != nil {
+		return fmt.Errorf("there is no run %s, and %w", s.path, ErrNoData)
+	}
+	return fmt.Errorf("%s is not a run or a recipe, and %w", s.path, ErrNoModel)
 }
 
 // warnOfLeaks warns about each model that may have been trained on the source's records.

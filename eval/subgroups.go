@@ -128,7 +128,7 @@ type level struct {
 func levelsOf(text string, all []records.Record) ([]level, error) {
 	parts := splitUnlessField(text, ":", all)
 	field := parts[0]
-	starts := parts[1:]
+	edges := parts[1:]
 
 	byValue := map[string][]int{}
 	for i, r := range all {
@@ -144,36 +144,33 @@ func levelsOf(text string, all []records.Record) ([]level, error) {
 		values = append(values, level{name: spellings(all, byValue[value], field), members: byValue[value]})
 	}
 
-	if slices.Equal(starts, []string{"each"}) {
+	if slices.Equal(edges, []string{"each"}) {
 		return values, nil
 	}
 
-	c, err := numbersOf(values, all, field)
+	numbers, err := numbersOf(values, all, field)
+	if len(edges) == 0 {
+		// The user has not asked for ranges, so bin only a numeric field with many distinct numbers.
+		isNumeric := err == nil
+		if isNumeric && len(values)-len(numbers.missing) > maxNumbers {
+			return numbers.ranges(numbers.quartiles()), nil
+		}
+		return values, nil
+	}
 	if err != nil {
-		// The field is not numeric. That is an error only if the user has asked for ranges.
-		if len(starts) > 0 {
-			return nil, err
-		}
-		return values, nil
+		return nil, err
 	}
 
-	if len(starts) == 0 {
-		if len(values)-len(c.missing) <= maxNumbers {
-			return values, nil
-		}
-		return c.ranges(c.quartiles()), nil
-	}
-
-	var numbers []float64
-	for _, start := range starts {
-		x, err := strconv.ParseFloat(start, 64)
+	var starts []float64
+	for _, edge := range edges {
+		x, err := strconv.ParseFloat(edge, 64)
 		isNumber := err == nil && isFinite(x)
 		if !isNumber {
 			return nil, fmt.Errorf("%q: expected the numbers at which ranges begin, as in %s:30:50, or %[2]s:each", text, field)
 		}
-		numbers = append(numbers, x)
+		starts = append(starts, x)
 	}
-	return c.ranges(numbers), nil
+	return numbers.ranges(starts), nil
 }
 
 // spellings returns the distinct spellings of a field's value in the member records, joined by slashes.
@@ -224,10 +221,11 @@ func numbersOf(values []level, all []records.Record, field string) (c numberColu
 // so that a column of mostly zeros is still divided.
 func (c numberColumn) quartiles() (starts []float64) {
 	aboveLowest := func(x numberCell) bool { return x.number > c.cells[0].number }
-	second := max(0, slices.IndexFunc(c.cells, aboveLowest))
+	firstAboveLowest := slices.IndexFunc(c.cells, aboveLowest) // -1 if all numbers are equal
 
 	for quarter := 1; quarter < 4; quarter++ {
-		starts = append(starts, c.cells[max(second, quarter*len(c.cells)/4)].number)
+		i := max(firstAboveLowest, quarter*len(c.cells)/4)
+		starts = append(starts, c.cells[i].number)
 	}
 	return starts
 }
@@ -235,7 +233,7 @@ func (c numberColumn) quartiles() (starts []float64) {
 // ranges bins the numbers at the edges in starts. It returns the bins that are not empty, with names such as
 // "18 to 29", followed by the levels for missing values.
 func (c numberColumn) ranges(starts []float64) (all []level) {
-	var low float64
+	var low float64 // the smallest number in the current bin
 	for i, x := range c.cells {
 		crossesStart := slices.ContainsFunc(starts, func(start float64) bool { return low < start && start <= x.number })
 		if i == 0 || crossesStart {

@@ -34,16 +34,20 @@ type collection struct {
 func (c *collection) addRecord(x schema.Example, prompts job.Prompts) (relevant []int) {
 	_, prompt := x.Prompts(prompts)
 	if x.Type == schema.TypeClassification {
-		if n := c.Add(prompt, x.Text); !slices.Contains(c.byClass[x.Label], n) {
+		n := c.Add(prompt, x.Text)
+		if !slices.Contains(c.byClass[x.Label], n) {
 			c.byClass[x.Label] = append(c.byClass[x.Label], n)
 		}
 		return c.byClass[x.Label]
 	}
 
-	for _, text := range slices.Concat(x.Positives, x.Negatives) {
+	for _, text := range x.Positives {
 		relevant = append(relevant, c.Add(prompt, text))
 	}
-	return relevant[:len(x.Positives)]
+	for _, text := range x.Negatives {
+		c.Add(prompt, text)
+	}
+	return relevant
 }
 
 func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Options) error {
@@ -79,7 +83,8 @@ func (retrievalScorer) measure(ctx context.Context, m subject, r *Result, _ Opti
 
 		gainOf := make([]float64, len(documents))
 		for _, o := range query {
-			for _, n := range c.addRecord(o.Example, prompts) {
+			relevant := c.addRecord(o.Example, prompts) // The record is already in c, so this only looks it up.
+			for _, n := range relevant {
 				gainOf[n] = 1
 			}
 			o.Prediction.TextTruncated = cut[anchors[i]] || c.hasCut(o.Example, prompts, cut)

@@ -103,7 +103,7 @@ const (
 // sample generates and grades answers for the outcomes of r whose LeftOut is empty. If a prompt is too long for an answer to
 // fit into the model's context, sample sets LeftOut instead.
 func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode decoding) (all []objectives.Group, err error) {
-	o, err := m.newSampler(s)
+	sampler, err := m.newSampler(s)
 	if err != nil {
 		return nil, job.BadInput(err)
 	}
@@ -128,9 +128,10 @@ func (m subject) sample(ctx context.Context, r *Result, s model.Settings, mode d
 	}
 
 	greedy := mode == greedyDecoding
-	for batch := range slices.Chunk(prompts, o.Settings.Sampling(length, greedy).Prompts) {
+	promptsPerBatch := sampler.Settings.Sampling(length, greedy).Prompts
+	for batch := range slices.Chunk(prompts, promptsPerBatch) {
 		m.Env().Progress("answering", len(all), len(prompts))
-		graded, err := o.Sample(session, &shard.Batch{Groups: batch, Len: length}, greedy, ctx.Err)
+		graded, err := sampler.Sample(session, &shard.Batch{Groups: batch, Len: length}, greedy, ctx.Err)
 		if err != nil {
 			return nil, err
 		}

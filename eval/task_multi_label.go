@@ -23,8 +23,10 @@ type labelSetScorer struct{ withLabelLists }
 // setTarget sorts the true labels into the model's order, like the predicted labels. Unknown labels come last.
 func (t labelSetScorer) setTarget(o *Outcome, labels []string) {
 	t.withLabelLists.setTarget(o, labels)
-	o.labels = slices.DeleteFunc(slices.Clone(labels), func(label string) bool { return !slices.Contains(o.labels, label) })
-	o.labels = append(o.labels, o.unknown...)
+
+	isAbsent := func(label string) bool { return !slices.Contains(o.labels, label) }
+	inModelOrder := slices.DeleteFunc(slices.Clone(labels), isAbsent)
+	o.labels = append(inModelOrder, o.unknown...)
 }
 
 func (labelSetScorer) decisions(labels []string) int { return len(labels) }

@@ -143,10 +143,10 @@ func (o *Outcome) setAnswers(objective job.Objective, policy, reference []*Outco
 // answerLosses returns two outcomes for each record in r.measured(), with the summed losses of its chosen and its rejected
 // answer. The losses of the model at step 0 are cached in m.data.
 func (m subject) answerLosses(ctx context.Context, r *Result, groups []shard.Example) (all []*Outcome, _ error) {
-	known := m.data.atStart
-	isCached := m.AtStepZero && known.base == m.Network.Base && reflect.DeepEqual(known.groups, groups)
+	cache := m.data.atStart
+	isCached := m.AtStepZero && cache.base == m.Network.Base && reflect.DeepEqual(cache.groups, groups)
 	if isCached {
-		return known.losses, nil
+		return cache.losses, nil
 	}
 
 	var tokens []data.Tokens

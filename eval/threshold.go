@@ -50,7 +50,9 @@ func fitThreshold(r *Result) {
 	var thresholds [thresholdFolds]float64
 	for fold := range thresholds {
 		thresholds[fold] = bestWithout(fold)
-		r.CrossFitted = r.CrossFitted || thresholds[fold] != r.Threshold
+		if thresholds[fold] != r.Threshold {
+			r.CrossFitted = true
+		}
 	}
 
 	for _, o := range measured {
@@ -61,9 +63,10 @@ func fitThreshold(r *Result) {
 // withFittedThreshold applies Options.FitThreshold and Options.CrossFit. It returns a copy of r with a tuned threshold
 // and cross-fitted predictions, or r itself if neither option applies.
 func withFittedThreshold(m *predict.Model, r *Result, d *Data, o Options) *Result {
-	isSet := m.CustomThreshold > 0 || !m.Task.HasThreshold(m.Labels)
+	isTunable := d.choosesThreshold && m.Task.HasThreshold(m.Labels)
+	isSetByUser := m.CustomThreshold > 0
 	isWanted := o.FitThreshold || o.CrossFit
-	if !d.choosesThreshold || isSet || !isWanted {
+	if !isTunable || isSetByUser || !isWanted {
 		return r
 	}
 

@@ -63,22 +63,25 @@ func evaluateAnswers(ctx context.Context, m *predict.Model, r *Result, o Options
 	var requests []infer.Request
 	var askers [][]*Outcome // the outcomes that share each request
 	config := infer.GenerationConfig{KeepUnparsedCalls: true}
-	numbers := map[string]int{}
+	requestOf := map[string]int{} // the index in requests, by Outcome.question
 
 	// Set the maximum length of an answer. An answer may be cut off earlier if it fills the model's context.
 	m.Network.Input.AnswerLength = cmp.Or(o.MaxNewTokens, m.Input.AnswerLength)
 
 	for _, out := range r.measured() {
-		prompt, conversation, reference, ok := out.Example.Question()
-		i, known := numbers[out.question()]
-		isBeyondLimit := !known && len(requests) == o.Answers
-		if !ok || isBeyondLimit {
+		prompt, conversation, reference, hasPrompt := out.Example.Question()
+		if !hasPrompt {
 			continue
 		}
 
+		i, known := requestOf[out.question()]
 		if !known {
+			if len(requests) == o.Answers {
+				continue
+			}
+
 			i = len(requests)
-			numbers[out.question()] = i
+			requestOf[out.question()] = i
 			askers = append(askers, nil)
 			requests = append(requests, infer.Request{Model: m.Network, Prompt: prompt, Conversation: conversation})
 		}

@@ -27,7 +27,9 @@ func (o *Outcome) spell(label string, labels []string) string {
 func countUnknown(r *Result) (u metrics.Unknown) {
 	labels := map[string]bool{}
 	for _, o := range r.measured() {
-		u.Records += min(1, len(o.unknown))
+		if len(o.unknown) > 0 {
+			u.Records++
+		}
 		for _, label := range o.unknown {
 			labels[label] = true
 		}
@@ -44,7 +46,8 @@ func (r *Result) allLabels() []string { return slices.Concat(r.Labels, countUnkn
 // a different model.
 func checkAnyKnown(r *Result) error {
 	measured := r.measured()
-	if slices.ContainsFunc(measured, func(o *Outcome) bool { return o.Tokens > 0 || o.unknown == nil }) {
+	isScorable := func(o *Outcome) bool { return o.Tokens > 0 || o.unknown == nil } // Unknown labels add no Tokens.
+	if slices.ContainsFunc(measured, isScorable) {
 		return nil
 	}
 

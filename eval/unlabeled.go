@@ -37,10 +37,11 @@ func ReadLabeledOrNot(ctx context.Context, m *predict.Model, d job.Dataset, chan
 	}
 
 	// No column has the name of a label column, so look for one that contains the model's class names.
-	switch columns := columnsWithClasses(m, rows); len(columns) {
-	case 0:
+	columns := columnsWithClasses(m, rows)
+	if len(columns) == 0 {
 		return readUnlabeled(ctx, m, file, readerOf(m).inputFor(r))
-	case 1:
+	}
+	if len(columns) == 1 {
 		d.Output = columns[0]
 	}
 	return ReadFile(ctx, m, d, changes...)
@@ -59,13 +60,14 @@ func readUnlabeled(ctx context.Context, m *predict.Model, d job.Dataset, format 
 	data.settings.Input = format
 
 	for _, in := range inputs {
-		usable := predict.CanTake(m, in, predict.Options{})
-		in = in.As(m.Input)
-		if !usable {
-			data.Incomplete = append(data.Incomplete, in.Record)
+		formatted := in.As(m.Input)
+		if !predict.CanTake(m, in, predict.Options{}) {
+			data.Incomplete = append(data.Incomplete, formatted.Record)
 			continue
 		}
-		data.Examples = append(data.Examples, schema.Example{Text: in.Text, Text2: in.Text2, From: in.From, Record: in.Record})
+
+		x := schema.Example{Text: formatted.Text, Text2: formatted.Text2, From: formatted.From, Record: formatted.Record}
+		data.Examples = append(data.Examples, x)
 	}
 	return data, nil
 }

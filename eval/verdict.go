@@ -111,9 +111,6 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 // split_by value, form a cluster and count once. As in McNemar's test, a record does not count if both classifiers
 // predict the same for it.
 func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
-	a := ours.measured()
-	b := theirs.measured()
-
 	isOfDecisions := metric.Key == metrics.EntityF1 || slices.Contains(thresholdMetrics, metric.Key)
 	if !ours.Task.HasClasses() || !isOfDecisions {
 		_, clusters := sampleSize(ours, metric)
@@ -121,8 +118,10 @@ func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
 	}
 
 	clusters := map[string]bool{}
-	for i, o := range a {
-		if o.Prediction.Class != b[i].Prediction.Class || !slices.Equal(o.Prediction.Labels, b[i].Prediction.Labels) {
+	theirOutcomes := theirs.measured()
+	for i, o := range ours.measured() {
+		their := theirOutcomes[i].Prediction
+		if o.Prediction.Class != their.Class || !slices.Equal(o.Prediction.Labels, their.Labels) {
 			clusters[o.cluster()] = true
 		}
 	}
