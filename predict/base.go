@@ -80,7 +80,9 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	if name == "" {
 		return nil, fmt.Errorf("%s does not say which model it was trained from", m.Name)
 	}
-	if m.InitFrom == "" && !m.Task.HasHead() {
+
+	startsFromBase := m.InitFrom == ""
+	if startsFromBase && !m.Task.HasHead() {
 		return m.Base(ctx)
 	}
 
@@ -88,11 +90,11 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.InitFrom == "" && !hasTrainedHead(dir) {
+	if startsFromBase && !hasTrainedHead(dir) {
 		return nil, OtherTaskError{error: fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
 
-	start, err := m.loader.open(ctx, NamedModel{Path: name})
+	start, err := m.loader.openBeside(ctx, name)
 	if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,8 @@ func normalized(x []float32) []float64 {
 // Shorten truncates an embedding to n dimensions, and normalizes it again. The model must have been trained with
 // matryoshka_dims.
 func (e Embedder) Shorten(vector []float64, n int) ([]float64, error) {
-	switch minDimensions := e.model.Input.MinDimensions; {
+	minDimensions := e.model.Input.MinDimensions
+	switch {
 	case n == len(vector):
 		return vector, nil
 	case minDimensions == 0:

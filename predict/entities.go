@@ -38,8 +38,10 @@ func (wordPredictor) decode(in schema.Input, outputs []float64, labels []string)
 
 	starts := startsOf(p.Words, in.Text)
 	for _, s := range metrics.Spans(p.Labels, labels) {
-		text := in.Text[starts[s.From] : starts[s.To-1]+len(p.Words[s.To-1])]
-		start := utf8.RuneCountInString(in.Text[:starts[s.From]])
+		startByte := starts[s.From]
+		endByte := starts[s.To-1] + len(p.Words[s.To-1])
+		text := in.Text[startByte:endByte]
+		start := utf8.RuneCountInString(in.Text[:startByte])
 		mean := floats.Sum(p.Probabilities[s.From:s.To]) / float64(s.To-s.From)
 
 		p.Entities = append(p.Entities, Entity{

@@ -120,8 +120,9 @@ func (g Generator) Reply(ctx context.Context, c chat.Conversation, config infer.
 	}
 
 	system, text, isSingle := singleMessage(c.Messages)
-	dropsSystem := system != "" && m.Input.Template == ""
-	if !chats && (!isSingle || dropsSystem) {
+	wouldDropSystem := system != "" && m.Input.Template == ""
+	needsChatTemplate := !isSingle || wouldDropSystem
+	if needsChatTemplate && !chats {
 		return r, job.BadInput(fmt.Errorf("%s %w: expected a single user message", m.Name, ErrNoChat))
 	}
 
@@ -255,9 +256,16 @@ func matchesPattern(pattern, text string) bool {
 		return false
 	}
 
-	text, ok := strings.CutPrefix(text, parts[0])
-	for i := 1; ok && i < len(parts)-1; i++ {
-		_, text, ok = strings.Cut(text, parts[i])
+	rest, ok := strings.CutPrefix(text, parts[0])
+	if !ok {
+		return false
 	}
-	return ok && strings.HasSuffix(text, parts[len(parts)-1])
+
+	last := len(parts) - 1
+	for i := 1; i < last; i++ {
+		if _, rest, ok = strings.Cut(rest, parts[i]); !ok {
+			return false
+		}
+	}
+	return strings.HasSuffix(rest, parts[last])
 }

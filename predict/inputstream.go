@@ -49,8 +49,11 @@ func StreamLines(name string, r io.Reader) InputStream {
 				yield(schema.Input{}, fmt.Errorf("%s: %w", name, err))
 				return
 			}
-			if line != "" && !yield(schema.Texts(strings.TrimSpace(line))[0], nil) {
-				return
+			if line != "" {
+				in := schema.Texts(strings.TrimSpace(line))[0]
+				if !yield(in, nil) {
+					return
+				}
 			}
 			if err == io.EOF {
 				return

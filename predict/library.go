@@ -23,8 +23,7 @@ func NewLibrary(env run.Env, maxPromptTokens int) *Library {
 // Open opens a model. An adapter is loaded onto the base model that its own files name. A model without a head, such
 // as a sentence-transformers model, is accepted too, but can only embed.
 func (l *Library) Open(ctx context.Context, a NamedModel) (*Model, error) {
-	l.loader.base = ""
-	return l.loader.open(ctx, a)
+	return l.loader.open(ctx, a, "")
 }
 
 // Bases returns how many full models are in memory.

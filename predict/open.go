@@ -80,8 +80,7 @@ func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedMode
 	l.several = len(models) > 1
 
 	for _, named := range models {
-		l.base = o.Base
-		m, err := l.open(ctx, named)
+		m, err := l.open(ctx, named, o.Base)
 		if err != nil {
 			return nil, errors.Join(err, l.close())
 		}
@@ -100,13 +99,16 @@ func OpenAll(ctx context.Context, env run.Env, o OpenOptions, models []NamedMode
 type loader struct {
 	env     run.Env
 	options OpenOptions
-	base    string // the base of the model being opened; starts as options.Base, and attachBase fills it in if empty
 	backend *backend.Backend
 	bases   map[baseKey]*infer.Base
 	noted   map[string]bool // the notes that were already emitted
 	several bool            // whether there are several models, so that a note must say which one it is about
 	closers []func() error
 	closed  bool
+
+	// lastBase names the base model that was given to the latest call of open, or else the one that this call has put
+	// an adapter or a classifier on. Only openBeside reads it.
+	lastBase string
 
 	takesHeadless   bool // whether to accept a model whose head cannot be loaded; it can then only embed
 	maxPromptTokens int  // the token count above which a text is refused; 0 means no limit
@@ -122,8 +124,16 @@ type baseKey struct {
 	bits int // bits per quantized weight; 0 without quantization
 }
 
-// open finds out what kind of model a path names, and opens the model.
-func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
+// openBeside opens a further model. An adapter or a classifier gets the same base model as the model opened last.
+func (l *loader) openBeside(ctx context.Context, path string) (*Model, error) {
+	return l.open(ctx, NamedModel{Path: path}, l.lastBase)
+}
+
+// open finds out what kind of model a path names, and opens the model. baseOverride, unless it is "", replaces the
+// base model that an adapter or a classifier names.
+func (l *loader) open(ctx context.Context, a NamedModel, baseOverride string) (m *Model, err error) {
+	l.lastBase = baseOverride
+
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
 		return nil, err
@@ -131,12 +141,9 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 
 	// Prefer the base model path in the run's recipe to the path in the adapter's files. The recipe's path stays
 	// valid if the run and the base model are moved together.
-	if r, err := run.Open(a.Path); err == nil {
-		if recipe, err := r.Settings(); err == nil {
-			spec := recipe.Spec()
-			m.BaseName = spec.BaseModel
-			m.InitFrom = spec.InitFrom
-		}
+	if spec, ok := specOfRun(a.Path); ok {
+		m.BaseName = spec.BaseModel
+		m.InitFrom = spec.InitFrom
 	}
 	if r := run.Around(m.Dir); r != nil {
 		attachRun(m, r)
@@ -146,14 +153,27 @@ func (l *loader) open(ctx context.Context, a NamedModel) (m *Model, err error) {
 	case inspect.Words:
 		return m, openWords(m)
 	case inspect.Classifier:
-		return m, l.openClassifier(ctx, m)
+		return m, l.openClassifier(ctx, m, baseOverride)
 	case inspect.Adapter:
-		return m, l.openAdapter(ctx, m)
+		return m, l.openAdapter(ctx, m, baseOverride)
 	case inspect.Model:
 		return m, l.openFull(ctx, m)
 	}
 	return nil, job.BadInput(fmt.Errorf("%s is not a run (%s), adapter (adapter_config.json), model (config.json) or classifier; %s",
 		a.Path, run.RecordFile, hub.AdviceForPath(m.Dir)))
+}
+
+// specOfRun returns the settings in the recipe of the run at path. ok is false if there is no such run or recipe.
+func specOfRun(path string) (_ job.Spec, ok bool) {
+	r, err := run.Open(path)
+	if err != nil {
+		return job.Spec{}, false
+	}
+	recipe, err := r.Settings()
+	if err != nil {
+		return job.Spec{}, false
+	}
+	return recipe.Spec(), true
 }
 
 // attachRun copies into m the settings of the run that trained it, so that new data is read like the training data.
@@ -239,8 +259,10 @@ func (l *loader) close() (err error) {
 	return err
 }
 
+// openFull loads the full model in m.Dir into m.
 func (l *loader) openFull(ctx context.Context, m *Model) error {
-	b, err := l.openBase(ctx, m.Dir, l.chooseBits(m, l.options.BaseBits))
+	bits := l.chooseBits(m, l.options.BaseBits)
+	b, err := l.openBase(ctx, m.Dir, bits)
 	if err != nil {
 		return err
 	}
@@ -267,16 +289,16 @@ func (l *loader) openFull(ctx context.Context, m *Model) error {
 		return job.BadInput(err)
 	}
 
-	name, bits, err := export.ReadBase(m.Dir)
+	baseName, baseBits, err := export.ReadBase(m.Dir)
 	if err != nil {
 		return job.BadInput(err)
 	}
 
 	m.IsFull = true
-	m.BaseName = cmp.Or(l.options.Base, m.BaseName, name)
-	m.BaseBits = bits
-	if bits > 0 {
-		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", bits))
+	m.BaseName = cmp.Or(l.options.Base, m.BaseName, baseName)
+	m.BaseBits = baseBits
+	if baseBits > 0 {
+		l.note(m, fmt.Sprintf("this model was trained on a %d-bit base, and is compared with that", baseBits))
 	}
 	return nil
 }
@@ -316,13 +338,14 @@ func (l *loader) note(m *Model, text string) {
 	}
 }
 
-func (l *loader) openAdapter(ctx context.Context, m *Model) error {
+// openAdapter loads the adapter in m.Dir into m, with its base model.
+func (l *loader) openAdapter(ctx context.Context, m *Model, baseOverride string) error {
 	info, _, err := export.Open(m.Dir)
 	if err != nil {
 		return job.BadInput(fmt.Errorf("adapter %s: %w", m.Name, err))
 	}
 
-	b, err := l.attachBase(ctx, m, info.Base, info.BaseBits)
+	b, err := l.attachBase(ctx, m, baseOverride, info.Base, info.BaseBits)
 	if err != nil {
 		return err
 	}
@@ -340,24 +363,26 @@ func (l *loader) openAdapter(ctx context.Context, m *Model) error {
 var ErrNoBase = errors.New("its base model cannot be opened")
 
 // attachBase opens the base model of an adapter or a classifier, and records it in m. storedName and storedBits come
-// from m's files. A base model that the user or the run's recipe names takes precedence over storedName.
-func (l *loader) attachBase(ctx context.Context, m *Model, storedName string, storedBits int) (*infer.Base, error) {
+// from m's files. override takes precedence, then the name from the run's recipe in m.BaseName, and then storedName.
+func (l *loader) attachBase(ctx context.Context, m *Model, override, storedName string, storedBits int) (*infer.Base, error) {
 	m.BaseBits = l.chooseBits(m, storedBits)
-	isOverridden := l.base != ""
-	l.base = cmp.Or(l.base, m.BaseName, storedName)
-	m.BaseName = l.base
+	m.BaseName = cmp.Or(override, m.BaseName, storedName)
+	l.lastBase = m.BaseName
 
-	b, err := l.openBase(ctx, l.base, m.BaseBits)
-	if _, isInput := errors.AsType[*job.InputError](err); isInput && !isOverridden {
+	b, err := l.openBase(ctx, m.BaseName, m.BaseBits)
+	if _, isInput := errors.AsType[*job.InputError](err); isInput && override == "" {
 		return nil, fmt.Errorf("%s: %w: %w", m.Name, ErrNoBase, err)
+	}
+	if err != nil {
+		return nil, err
 	}
 
 	m.base = b
-	return b, err
+	return b, nil
 }
 
-// openClassifier opens a linear classifier of the method "feature", with its base model as the encoder.
-func (l *loader) openClassifier(ctx context.Context, m *Model) error {
+// openClassifier loads the linear classifier in m.Dir (method "feature") into m, with its base model as the encoder.
+func (l *loader) openClassifier(ctx context.Context, m *Model, baseOverride string) error {
 	c, err := feature.Load(m.Dir)
 	if err != nil {
 		return job.BadInput(fmt.Errorf("classifier %s: %w", m.Name, err))
@@ -366,7 +391,7 @@ func (l *loader) openClassifier(ctx context.Context, m *Model) error {
 		return job.BadInput(fmt.Errorf("classifier %s: task_type is %q; expected a classification or regression task", m.Name, c.Task))
 	}
 
-	b, err := l.attachBase(ctx, m, c.Base, c.BaseBits)
+	b, err := l.attachBase(ctx, m, baseOverride, c.Base, c.BaseBits)
 	if err != nil {
 		return err
 	}
@@ -429,6 +454,7 @@ func openEncoder(b *infer.Base, c *feature.Classifier) (*model.Encoder, error) {
 	return encoder, nil
 }
 
+// openWords loads the bag-of-words classifier in m.Dir into m.
 func openWords(m *Model) error {
 	c, err := words.Open(m.Dir)
 	if err != nil {

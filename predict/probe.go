@@ -168,7 +168,7 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 
 	m := p.Model
 	rows := make([]shard.Example, len(p.Probes))
-	length := minLength
+	longest := minLength
 	for i, r := range p.requests() {
 		tokens, err := r.Tokens()
 		if err != nil {
@@ -177,9 +177,10 @@ func (p Prober) losses(ctx context.Context) (losses [][]float64, err error) {
 
 		tokens = tokens[max(0, len(tokens)-m.Network.Context()):]
 		rows[i] = shard.Example{Tokens: tokens, Labels: tokens}
-		length = max(length, len(tokens))
+		longest = max(longest, len(tokens))
 	}
-	length = min(1<<bits.Len(uint(length-1)), m.Network.Context())
+	powerOfTwo := 1 << bits.Len(uint(longest-1))
+	length := min(powerOfTwo, m.Network.Context())
 
 	session, err := m.Network.Session()
 	if err != nil {

@@ -59,11 +59,11 @@ func (r Reader) fileParser(rows []records.Record, count int, d job.Dataset) (*sc
 	// If the model was trained on a single column, and the file lacks it, look for a common name such as "text".
 	mayGuess := d.InputColumns() == nil && len(r.Input.Columns()) == 1
 	if errors.Is(err, schema.ErrNoText) && mayGuess {
-		d, _ = r.inputsOf(d) // This cannot fail, because r.parser has just made the same call.
-		d.Input = nil
-		d.Template = ""
-		if usual, errUsual := schema.NewInputParser(rows, d); errUsual == nil {
-			return usual, nil
+		withoutColumns, _ := r.inputsOf(d) // This cannot fail, because r.parser has just made the same call.
+		withoutColumns.Input = nil
+		withoutColumns.Template = ""
+		if guessing, guessErr := schema.NewInputParser(rows, withoutColumns); guessErr == nil {
+			return guessing, nil
 		}
 	}
 	return parser, err

@@ -72,12 +72,12 @@ func (m *Model) PredictStream(ctx context.Context, stream InputStream, o Options
 func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input, error] {
 	return func(yield func([]schema.Input, error) bool) {
 		var chunk []schema.Input
-		var failure error
+		var readErr error
 		anyUsable := false
 
 		for in, err := range stream.inputs {
 			if err != nil {
-				failure = err
+				readErr = err
 				break
 			}
 
@@ -92,17 +92,18 @@ func chunksOf(m *Model, stream InputStream, o Options) iter.Seq2[[]schema.Input,
 			}
 		}
 
-		if len(chunk) > 0 && anyUsable {
+		// The inputs before an unreadable one are still predicted, so the last chunk precedes any error.
+		if anyUsable && len(chunk) > 0 {
 			if !yield(chunk, nil) {
 				return
 			}
 		}
 
-		if len(chunk) > 0 && !anyUsable && failure == nil {
-			failure = noUsableInput(m, chunk[0], o)
-		}
-		if failure != nil {
-			yield(nil, failure)
+		switch {
+		case readErr != nil:
+			yield(nil, readErr)
+		case !anyUsable && len(chunk) > 0:
+			yield(nil, noUsableInput(m, chunk[0], o))
 		}
 	}
 }

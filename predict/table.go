@@ -130,11 +130,11 @@ func (t Table) WriteCSV(w io.Writer) error {
 // cells returns the table as a CSV header and lines of equal length. previousHeader is the header of the chunks that
 // were already written. Its columns keep their positions, and new columns follow them.
 func (t Table) cells(previousHeader []string) (header []string, lines [][]string) {
-	t = t.flat()
-	rows := t.rows()
+	flat := t.flat()
+	rows := flat.rows()
 
 	places := map[string]int{}
-	for _, name := range slices.Concat(previousHeader, t.columns, t.header(rows)) {
+	for _, name := range slices.Concat(previousHeader, flat.columns, flat.header(rows)) {
 		if _, known := places[name]; !known {
 			places[name] = len(header)
 			header = append(header, name)

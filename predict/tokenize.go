@@ -34,12 +34,13 @@ func TokenizeGroups(
 
 	leftOut = make([]string, len(examples))
 	for i, t := range tokens {
-		leftOut[i] = t.LeftOut
 		if t.LeftOut == "" && len(t.Rows[0].Tokens) > limit {
 			leftOut[i] = fmt.Sprintf("longer than %d tokens", limit)
-		} else {
-			groups = append(groups, t.Rows...)
+			continue
 		}
+
+		leftOut[i] = t.LeftOut
+		groups = append(groups, t.Rows...) // An example that was left out has no rows.
 	}
 	return groups, leftOut, nil
 }
