@@ -61,7 +61,8 @@ func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job
 	}
 
 	head, _, err := checkpoint.ReadHead(ctx, store, id)
-	if errors.Is(err, objstore.ErrNotExist) || (err == nil && head.Manifest == "") {
+	isEmptyHead := err == nil && head.Manifest == ""
+	if isEmptyHead || errors.Is(err, objstore.ErrNotExist) {
 		return nil, "", fmt.Errorf("%s: job %s has no checkpoint yet", j.Store, id)
 	}
 	return store, id, err
@@ -69,8 +70,9 @@ func (j StoredJob) Open(ctx context.Context, runDir string) (objstore.Store, job
 
 // completedBy fills in the empty fields from the run in runDir.
 func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
-	hasOnlyStore := inspect.KindOf(runDir) == inspect.Run && !run.Is(runDir)
-	if runDir != "" && !hasOnlyStore {
+	// A run's directory that has lost its run.json still has its store, but names neither a job nor another store.
+	lacksRecord := inspect.KindOf(runDir) == inspect.Run && !run.Is(runDir)
+	if runDir != "" && !lacksRecord {
 		r, err := run.Open(runDir)
 		if err != nil {
 			return j, err

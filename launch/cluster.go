@@ -118,20 +118,19 @@ func (c Cluster) submit(ctx context.Context, t *training) error {
 	}
 
 	s, err := c.Client.Status(ctx, t.run.Job)
-	exists := !errors.Is(err, api.ErrNoJob)
-	if exists && err != nil {
+	if err != nil && !errors.Is(err, api.ErrNoJob) {
 		return err
 	}
 
-	if exists {
-		isActive := !s.State.HasEnded()
-		resumesAndWaits := t.plan.Resume && !c.NoWait
-		if c.Attach || (isActive && resumesAndWaits) {
-			return t.attach(ctx, s)
-		}
-		if isActive {
-			return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
-		}
+	exists := err == nil
+	isActive := exists && !s.State.HasEnded()
+	resumesAndWaits := t.plan.Resume && !c.NoWait
+
+	switch {
+	case exists && c.Attach, isActive && resumesAndWaits:
+		return t.attach(ctx, s)
+	case isActive:
+		return job.BadInput(fmt.Errorf("job %s %w (%s): choose another name, or cancel that job", s.Job, ErrJobExists, s.State))
 	}
 
 	t.env.Note(describeLanes(t.spec.Batching, t.spec.Placement))

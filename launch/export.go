@@ -255,9 +255,10 @@ func (x exporter) merge(ctx context.Context, result string, probes Probes) (Expo
 	}
 
 	exported := ExportResult{Dir: x.Out, SHA256: merged.SHA256}
+	var ggufErr error
 	if x.Format == GGUF {
 		var notes []string
-		exported.GGUF, notes, err = export.GGUF(x.Out, cmp.Or(x.Dtype, "q8_0"))
+		exported.GGUF, notes, ggufErr = export.GGUF(x.Out, cmp.Or(x.Dtype, "q8_0"))
 		for _, note := range notes {
 			x.warn("%s", note)
 		}
@@ -265,7 +266,7 @@ func (x exporter) merge(ctx context.Context, result string, probes Probes) (Expo
 
 	// Write verify.json last, because it includes the hash of the GGUF file.
 	referenceErr := x.writeReference(ctx, "", probes)
-	return exported, errors.Join(err, referenceErr)
+	return exported, errors.Join(ggufErr, referenceErr)
 }
 
 func (x exporter) mergeAdapter(ctx context.Context, adapter string) (export.Scaled, error) {
@@ -323,14 +324,15 @@ func (x exporter) scaleModel(ctx context.Context, model string) (export.Scaled, 
 // locateBase returns the directory of the base model. x.Base takes precedence, then the run's recipe, and then
 // recordedBase, the name that is stored with the trained model.
 func (x exporter) locateBase(ctx context.Context, recordedBase string) (string, error) {
+	name := recordedBase
 	if x.run != nil {
 		// Prefer the path in the run's recipe, which is still valid after the run and the base model have been moved together.
 		if recipe, err := x.run.Settings(); err == nil {
-			recordedBase = recipe.Spec().BaseModel
+			name = recipe.Spec().BaseModel
 		}
 	}
 
-	base, err := run.ResultIn(cmp.Or(x.Base, recordedBase))
+	base, err := run.ResultIn(cmp.Or(x.Base, name))
 	if err != nil {
 		return "", err
 	}

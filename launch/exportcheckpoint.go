@@ -21,7 +21,7 @@ import (
 func (x exporter) fromCheckpoint(ctx context.Context) (ExportResult, error) {
 	isResult := x.Out == ""
 
-	exported, spec, err := x.writeCheckpoint(ctx)
+	exported, spec, err := x.writeCheckpoint(ctx) // This also fills in x.Out and x.Base, which are used below.
 	if err != nil {
 		return ExportResult{}, err
 	}

@@ -88,10 +88,11 @@ func (t *training) putInputs(ctx context.Context) (info wire.JobInfo, err error)
 		return info, err
 	}
 
-	info.Params, err = json.Marshal(t.plan.Trainables())
+	var paramsErr error
+	info.Params, paramsErr = json.Marshal(t.plan.Trainables())
 	shardErr := t.putShard(ctx)
 	adapterErr := t.putInitAdapter(ctx)
-	return info, errors.Join(err, shardErr, adapterErr)
+	return info, errors.Join(paramsErr, shardErr, adapterErr)
 }
 
 func (t *training) putShard(ctx context.Context) error {

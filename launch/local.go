@@ -121,13 +121,13 @@ func (l Local) check(ctx context.Context, t *training) (flags []string, err erro
 			"to train on all, %s", t.spec.Nodes, t.spec.Lanes, spare, t.spec.LanesAdvice(t.spec.Nodes)))
 	}
 
-	p, flags, err := l.predict(ctx, t.env, t.plan)
-	t.run.Origin.Backend = p.platform
+	memory, flags, err := l.predict(ctx, t.env, t.plan)
+	t.run.Origin.Backend = memory.platform
 	if _, tooLarge := errors.AsType[*TooLargeError](err); !tooLarge {
 		return flags, err
 	}
 
-	t.env.Note(p.Table())
+	t.env.Note(memory.Table())
 	if l.Force {
 		t.env.Note("started anyway: " + err.Error())
 		return flags, nil

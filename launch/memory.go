@@ -137,27 +137,35 @@ func (j MemoryPlan) frozenHint() string {
 // precision, and the host needs at most one bucket per device.
 func (j MemoryPlan) gradientBytes(lanes int64) (host, device int64) {
 	m := j.Base.Memory
+	devices := int64(max(1, j.Devices))
+
 	if m.Buckets.Count() > 1 {
 		// Tied weights, such as shared input and output embeddings, get gradients at several points of the backward
 		// pass, so each lane keeps their partial gradient on the device between buckets. One lane is subtracted, because
 		// the running lane's copy is already counted among its activations.
 		device = (lanes - 1) * m.Tied
 	}
-	if m.Buckets.Count() > 1 && m.Quantizes {
+
+	if !m.Quantizes {
+		host = lanes * m.Bucket
+		if backend.IsDevice(j.Kind) {
+			host += devices * m.Bucket // Each device adds a download buffer.
+		}
+		return host, device
+	}
+
+	laneBuckets := lanes * m.Bucket
+	if j.BF16 {
+		laneBuckets /= 2
+	}
+	device += laneBuckets
+
+	if m.Buckets.Count() > 1 {
 		// The previous bucket's quantized sum also stays on the device while it is being copied to the host.
 		q, _ := allreduce.NewQuantizer(allreduce.Codec(j.Compression), j.Lanes) // Package recipe has validated the codec.
 		device += m.Bucket / 4 * int64(devicequant.SumBytes(q, int(lanes)))
 	}
-
-	switch {
-	case !m.Quantizes && backend.IsDevice(j.Kind):
-		return (lanes + int64(max(1, j.Devices))) * m.Bucket, device // Each device adds a download buffer.
-	case !m.Quantizes:
-		return lanes * m.Bucket, device
-	case j.BF16:
-		return int64(max(1, j.Devices)) * m.Bucket, device + lanes*m.Bucket/2
-	}
-	return int64(max(1, j.Devices)) * m.Bucket, device + lanes*m.Bucket
+	return devices * m.Bucket, device
 }
 
 // offloaded returns how many of the needed bytes do not fit on a device of the given capacity, and move to the host.
@@ -223,19 +231,19 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 	// With in-batch negatives, each lane keeps its activations until all lanes have finished their forward pass.
 	// This is not counted on a CPU, which frees them if memory is short.
 	keepsForNegatives := j.TaskType.Groups().InBatch && backend.IsDevice(j.Kind)
-	others := int64(0)
+	keptByOthers := int64(0)
 	if m.Buckets.Count() > 1 || keepsForNegatives {
-		others = (int64(lanes) - running) * m.Kept
+		keptByOthers = (int64(lanes) - running) * m.Kept
 	}
 
 	switch {
 	case j.Kind == backend.Go:
-		return m.Unfused + others
+		return m.Unfused + keptByOthers
 	case backend.IsDevice(j.Kind):
 		// Fragmentation is not counted, because on a device it only causes more offloading.
-		return m.Activations + others + j.workspace()
+		return m.Activations + keptByOthers + j.workspace()
 	}
-	return int64(fragmentation * float64(running*m.Activations+others))
+	return int64(fragmentation * float64(running*m.Activations+keptByOthers))
 }
 
 // sumBytes returns the memory of the all-reduce:
@@ -243,15 +251,15 @@ func (j MemoryPlan) activationBytes(lanes int) int64 {
 //   - the compressed gradient sums of the last few steps, which are kept for nodes that missed them
 //   - the messages in flight
 func (j MemoryPlan) sumBytes(paramBytes, bucket int64, nodes int) int64 {
-	partial, finished := j.sumBits()
-	joining := j.processes() > max(1, j.Nodes)
+	partialBits, finishedBits := j.sumBits()
+	hasJoiners := j.processes() > max(1, j.Nodes)
 	buffers := train.BufferSizes(j.Base.Memory.Buckets)
 	secondBuffer := 4 * int64(min(buffers[0], buffers[1]))
 
-	packed := int64(train.SumsInMemory(j.Base.TrainableSize, nodes, joining)) * paramBytes * finished / 32
-	sum := bucket + secondBuffer + packed
-	if nodes > 1 || joining {
-		sum += 2 * bucket * partial / 32 // one message sent, one received
+	keptSums := int64(train.SumsInMemory(j.Base.TrainableSize, nodes, hasJoiners)) * paramBytes * finishedBits / 32
+	sum := bucket + secondBuffer + keptSums
+	if nodes > 1 || hasJoiners {
+		sum += 2 * bucket * partialBits / 32 // one message sent, one received
 	}
 	return sum
 }
@@ -340,7 +348,8 @@ func (j MemoryPlan) processes() int {
 // Predict predicts the job's memory from the plan alone.
 func (j MemoryPlan) Predict() Prediction {
 	nodes := max(1, j.Nodes)
-	remaining := max(1, nodes-2, min(j.MinNodes, nodes))
+	fewestThatTrain := max(1, min(j.MinNodes, nodes))
+	remaining := max(nodes-2, fewestThatTrain)
 
 	return Prediction{
 		Nodes:          j.processes(),

@@ -48,32 +48,34 @@ func (j MemoryPlan) Check(hostBytes int64) error {
 		}
 	}
 
-	e := j.Predict().exceeds(hostBytes)
-	if e == nil {
+	tooLarge := j.Predict().exceeds(hostBytes)
+	if tooLarge == nil {
 		return nil
 	}
 
-	for fewer := j.Nodes - 1; fewer > 0; fewer-- {
-		j.Nodes = fewer
-		if j.Predict().exceeds(hostBytes) == nil {
-			e.Hint = fmt.Sprintf("use fewer nodes (nodes: %d)", fewer)
+	for nodes := j.Nodes - 1; nodes > 0; nodes-- {
+		smaller := j
+		smaller.Nodes = nodes
+		if smaller.Predict().exceeds(hostBytes) == nil {
+			tooLarge.Hint = fmt.Sprintf("use fewer nodes (nodes: %d)", nodes)
 			break
 		}
 	}
-	return e
+	return tooLarge
 }
 
 // CheckMachine returns a *TooLargeError if one node of the job needs more than hostBytes. It includes the lanes
 // that the node takes over when two other nodes are lost.
 func (j MemoryPlan) CheckMachine(hostBytes int64) error {
+	// Without a size for the host, Check checks only the device.
 	if err := j.Check(0); err != nil {
 		return err
 	}
 
-	p := j.Predict()
-	p.Nodes = 1
-	p.Node = p.Lost
-	if e := p.exceeds(hostBytes); e != nil {
+	oneSurvivor := j.Predict()
+	oneSurvivor.Nodes = 1
+	oneSurvivor.Node = oneSurvivor.Lost
+	if e := oneSurvivor.exceeds(hostBytes); e != nil {
 		return e
 	}
 	return nil
@@ -133,15 +135,21 @@ func (p Prediction) exceeds(hostBytes int64) *TooLargeError {
 // nodes, each computing one lane at a time. Predictions have been up to 22 % too high, so it asks for only two
 // thirds of the prediction, to avoid ruling out a machine that would fit.
 func (j MemoryPlan) lowerBound() (m job.NodeMemory) {
-	j.Kind = backend.CPU
-	n := j.nodeMemory(max(1, j.MinNodes))
-	m.CPU = (n.Host() + n.Device()) * 2 / 3
+	nodes := max(1, j.MinNodes)
 
-	// If a GPU cannot train the job, its bounds stay 0, and the nodes report the reason.
-	j.Kind = backend.CUDA
-	if j, err := j.OnBackend(); err == nil {
-		m.Host = j.nodeMemory(max(1, j.MinNodes)).Host() * 2 / 3
-		m.Device = j.minDeviceBytes() * 2 / 3
+	onCPU := j
+	onCPU.Kind = backend.CPU
+	items := onCPU.nodeMemory(nodes)
+	m.CPU = (items.Host() + items.Device()) * 2 / 3
+
+	onGPU := j
+	onGPU.Kind = backend.CUDA
+	onGPU, err := onGPU.OnBackend()
+	if err != nil {
+		return m // A GPU cannot train the job. Its bounds stay 0, and the nodes report the reason.
 	}
+
+	m.Host = onGPU.nodeMemory(nodes).Host() * 2 / 3
+	m.Device = onGPU.minDeviceBytes() * 2 / 3
 	return m
 }

@@ -119,10 +119,11 @@ func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 // the total. A request that took over twice its timeout means that this process was suspended, as on a sleeping laptop.
 // The excess is not added, because the coordinators are not to blame for it.
 func (mon *monitor) noteAnswer(answered bool, took time.Duration) {
-	mon.unanswered += min(took, 2*statusTimeout)
 	if answered {
 		mon.unanswered = 0
+		return
 	}
+	mon.unanswered += min(took, 2*statusTimeout)
 }
 
 // stopWithContext asks the leader to stop the job once ctx ends. Calling cleanup cancels this. The request runs in
@@ -152,13 +153,15 @@ func (mon *monitor) stopWithContext(ctx context.Context) (cleanup func()) {
 
 // requestStop asks the leader to stop the job, and retries until ctx ends. It reports whether the leader accepted.
 func (mon *monitor) requestStop(ctx context.Context, reason string) bool {
-	for tick := time.Tick(localInterval); ctx.Err() == nil; <-tick {
+	tick := time.Tick(localInterval)
+	for ctx.Err() == nil {
 		limited, cancel := context.WithTimeout(ctx, statusTimeout)
 		err := mon.client.Stop(limited, api.StopRequest{Job: mon.run.Job, Reason: reason})
 		cancel()
 		if err == nil {
 			return true
 		}
+		<-tick
 	}
 	return false
 }
@@ -265,15 +268,16 @@ func (mon *monitor) noteLostSteps(s api.Status) {
 	case s.Generation != mon.status.Generation:
 		mon.resumedStep = min(mon.resumedStep, s.SavedStep)
 		mon.health = mon.newHealth()
+		mon.highestStep = s.Step
 	case hasMember && newRoster && s.Step+1 < mon.highestStep:
 		mon.env.Note(fmt.Sprintf(
 			"no node has the newest state any more: steps %d to %d are lost and will be repeated; a lower save_steps loses fewer",
 			s.Step+1, mon.highestStep))
 		mon.lostUntil = max(mon.lostUntil, mon.highestStep)
-	case s.Step < mon.highestStep:
-		return
+		mon.highestStep = s.Step
+	default:
+		mon.highestStep = max(mon.highestStep, s.Step)
 	}
-	mon.highestStep = s.Step
 }
 
 // statusEvent converts the leader's status to a progress event. It also passes the newest losses to mon.health, and

@@ -27,8 +27,8 @@ func (j MemoryPlan) AdviseLength(err error, p *plan.Plan, check func(MemoryPlan)
 
 	fitting := 0
 	for length := shortestAdvised; length < p.Spec.LongestBucket(); length *= 2 {
-		shorter, err := j.withLength(p, length)
-		if err != nil {
+		shorter, lengthErr := j.withLength(p, length)
+		if lengthErr != nil {
 			break // The recipe allows no other length, for example because it sets length_buckets.
 		}
 

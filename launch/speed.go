@@ -34,8 +34,9 @@ func (j MemoryPlan) StepTime(p *plan.Plan, lane []cost.Bucket, m steptime.Machin
 // it is 0.25 if rows are padded to 128 tokens on average, and to 512 at most. The plan must have read its dataset.
 func Fill(p *plan.Plan) float64 {
 	r := p.Report()
-	length := float64(r.Tokens) / float64(r.Train) * float64(r.Padding.Computed) / float64(r.Padding.Text)
-	return min(1, length/float64(p.Spec.LongestBucket()))
+	meanLength := float64(r.Tokens) / float64(r.Train)
+	meanPaddedLength := meanLength * float64(r.Padding.Computed) / float64(r.Padding.Text)
+	return min(1, meanPaddedLength/float64(p.Spec.LongestBucket()))
 }
 
 // thisMachine describes this machine for StepTime. The Device field is zero for an unknown GPU or TPU model.

@@ -26,19 +26,19 @@ var ErrNoRun = errors.New("there is no run to resume here")
 // means Local.
 func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
 	saved, err := savedSpec(ctx, r, Options{Runner: runner}.runner())
-	if err == nil {
-		return plan.Continue(ctx, env, r, saved)
+	if errors.Is(err, objstore.ErrNotExist) {
+		p, err := plan.Make(ctx, env, r)
+		if err != nil {
+			return nil, err
+		}
+		p.Resume = true
+		return p, nil
 	}
-	if !errors.Is(err, objstore.ErrNotExist) {
-		return nil, err
-	}
-
-	p, err := plan.Make(ctx, env, r)
 	if err != nil {
 		return nil, err
 	}
-	p.Resume = true
-	return p, nil
+
+	return plan.Continue(ctx, env, r, saved)
 }
 
 // savedSpec returns the spec of a job's newest checkpoint.
@@ -82,14 +82,16 @@ func storedJobID(r recipe.Recipe, runner Runner) job.ID {
 // will do to identify the job, because all of them hold the same spec and the same hashes of the inputs.
 func newestManifest(ctx context.Context, store objstore.Store, id job.ID) (checkpoint.Manifest, error) {
 	m, err := checkpoint.Latest(ctx, store, id)
-	if errors.Is(err, checkpoint.ErrDamaged) {
-		if all, _ := checkpoint.List(ctx, store, id); len(all) > 0 {
-			return all[len(all)-1], nil
-		}
+	if !errors.Is(err, checkpoint.ErrDamaged) {
+		return m, err
+	}
+
+	readable, _ := checkpoint.List(ctx, store, id)
+	if len(readable) == 0 {
 		return m, fmt.Errorf(
 			"no checkpoint of job %s can be read, so it cannot be resumed; start it under another name or in another store: %w", id, err)
 	}
-	return m, err
+	return readable[len(readable)-1], nil
 }
 
 // beginWithStore prepares a job that saves checkpoints. It locks the output directory, opens the store, finds the
@@ -222,16 +224,16 @@ func (t *training) leavesCheckToNodes(ctx context.Context) bool {
 // recoverCheckpoint verifies the newest checkpoint m, and returns the checkpoint to resume from. If m is damaged,
 // it rolls the job back to the newest intact checkpoint. If there is none, the returned manifest has step 0.
 func (t *training) recoverCheckpoint(ctx context.Context, m checkpoint.Manifest) (checkpoint.Manifest, error) {
-	back, err := checkpoint.Recover(ctx, t.store, t.run.Job)
+	rollback, err := checkpoint.Recover(ctx, t.store, t.run.Job)
 	if err != nil {
 		return m, fmt.Errorf("the newest checkpoint: %w", err)
 	}
-	if back == nil {
+	if rollback == nil {
 		return m, nil
 	}
 
-	t.env.Note(back.String())
-	if back.To == "" {
+	t.env.Note(rollback.String())
+	if rollback.To == "" {
 		m.Step = 0
 		return m, nil // The job starts again, with the same data.
 	}

@@ -92,33 +92,32 @@ func rosterEvents(known run.Timeline, s api.Status) (events []run.TimelineEvent)
 		}
 	}
 
-	change := run.TimelineEvent{Step: s.Roster.Step, Roster: s.Roster.Number}
-	switch {
-	case len(s.Roster.Members) == 0:
-		// The job is waiting for machines. s.Roster still carries the last roster's number, so do not use it.
-		change = run.TimelineEvent{Step: s.Step}
-	case len(events) == 0:
+	// Members change only with a new roster, or when the job has lost all of them and is waiting for machines.
+	isWaiting := len(s.Roster.Members) == 0
+	if len(events) == 0 && !isWaiting {
 		return nil
+	}
+
+	add := func(kind run.TimelineEventKind, node job.NodeID, name string) {
+		event := run.TimelineEvent{Kind: kind, Step: s.Step, Node: node, Name: name}
+		if !isWaiting { // While the job waits, s.Roster still carries the last roster's number.
+			event.Step = s.Roster.Step
+			event.Roster = s.Roster.Number
+		}
+		events = append(events, event)
 	}
 
 	wasMember := map[job.NodeID]bool{}
 	for _, member := range known.Members() {
 		wasMember[member.Node] = true
-
 		if !s.Roster.Has(member.Node) {
-			change.Kind = departureOf(member.Node, s.Nodes, abrupt)
-			change.Node = member.Node
-			change.Name = member.Name
-			events = append(events, change)
+			add(departureOf(member.Node, s.Nodes, abrupt), member.Node, member.Name)
 		}
 	}
 
 	for _, member := range s.Roster.Members {
 		if !wasMember[member.ID] {
-			change.Kind = run.NodeJoined
-			change.Node = member.ID
-			change.Name = member.Name
-			events = append(events, change)
+			add(run.NodeJoined, member.ID, member.Name)
 		}
 	}
 	return events

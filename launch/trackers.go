@@ -57,7 +57,11 @@ func (t *training) finishReporting() {
 // fetchAndReport fetches the metrics of new steps, and passes them on to the experiment trackers. The argument after is
 // the last step fetched so far. That step is fetched again, because the leader may since have added a validation loss.
 func (mon *monitor) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
-	lines, err := mon.fetchMetrics(ctx, max(after, 1)-1)
+	if after > 0 {
+		after--
+	}
+
+	lines, err := mon.fetchMetrics(ctx, after)
 	mon.reporter.Add(lines)
 	return lines, err
 }

@@ -59,7 +59,7 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	spec := p.Spec
 	e = Estimate{
 		Machines: j.Machines,
-		Memory:   j.plan.Predict(),
+		Memory:   j.memoryPlan.Predict(),
 		Step:     j.step(),
 		Steps:    p.Steps(),
 		Tokens:   int(launch.Fill(p)*float64(spec.LongestBucket())) * spec.MicroBatchSize * spec.Lanes,
@@ -69,7 +69,7 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	e.Saves = saves(spec.Saving, e.Steps, e.Step.Seconds())
 	e.BusyLanes, e.BusyMemory = j.busyLanes()
 
-	if advice := j.plan.SpeedAdvice(p, j.Machines); advice != "" {
+	if advice := j.memoryPlan.SpeedAdvice(p, j.Machines); advice != "" {
 		e.Warnings = append(e.Warnings, advice)
 	}
 	if e.Step.Busy < 0.5 {
@@ -81,7 +81,8 @@ func Of(p *plan.Plan, m steptime.Machines) (e Estimate, err error) {
 	}
 
 	check := func(memory launch.MemoryPlan) error { return memory.CheckMachine(m.Memory) }
-	return e, j.plan.AdviseLength(check(j.plan), p, check)
+	fitErr := check(j.memoryPlan)
+	return e, j.memoryPlan.AdviseLength(fitErr, p, check)
 }
 
 // saves returns the number of checkpoints that a job saves, including the final one.
@@ -90,7 +91,7 @@ func saves(saving job.Saving, steps uint64, stepSeconds float64) int {
 	// Each checkpoint restarts the save_minutes timer, so each interval of save_steps can be counted separately.
 	savesIn := func(n uint64) int {
 		if saving.SaveMinutes == 0 {
-			return int(min(n, 1))
+			return int(min(n, 1)) // one checkpoint, unless there are no steps
 		}
 		stepsPerSave := math.Ceil(60 * saving.SaveMinutes / stepSeconds)
 		return int(math.Ceil(float64(n) / stepsPerSave))
@@ -116,12 +117,12 @@ func (e Estimate) Cost() float64 { return e.Hours() * float64(e.Machines.Count) 
 // setup combines a job with the machines that it would run on.
 type setup struct {
 	steptime.Machines
-	job  *plan.Plan
-	plan launch.MemoryPlan
-	lane []cost.Bucket // the work of one lane, by gradient bucket
+	plan       *plan.Plan
+	memoryPlan launch.MemoryPlan
+	laneCost   []cost.Bucket // the work of one lane, by gradient bucket
 }
 
-func (j setup) step() steptime.Step { return j.plan.StepTime(j.job, j.lane, j.Machines) }
+func (j setup) step() steptime.Step { return j.memoryPlan.StepTime(j.plan, j.laneCost, j.Machines) }
 
 func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 	switch {
@@ -139,28 +140,29 @@ func newSetup(p *plan.Plan, m steptime.Machines) (j setup, err error) {
 	const defaultCoresPerDevice = 12
 	m.Cores = cmp.Or(m.Cores, defaultCoresPerDevice*m.Devices)
 
-	j = setup{Machines: m, job: p, plan: launch.NewMemoryPlan(p.Spec, p.Base)}
-	j.plan.Nodes = m.Count
-	j.plan.ReinitWeights = true // Take the tensor shapes from config.json, because the weights may not be downloaded.
-	j.plan.Kind = m.Device.Kind
-	j.plan.Devices = m.Devices
-	j.plan.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
+	j = setup{Machines: m, plan: p, memoryPlan: launch.NewMemoryPlan(p.Spec, p.Base)}
+	j.memoryPlan.Nodes = m.Count
+	j.memoryPlan.ReinitWeights = true // Take the tensor shapes from config.json, because the weights may not be downloaded.
+	j.memoryPlan.Kind = m.Device.Kind
+	j.memoryPlan.Devices = m.Devices
+	j.memoryPlan.DeviceMemory = int64(backend.UsableMemory(m.Device.Memory))
 
-	if j.plan, err = j.plan.OnBackend(); err != nil {
+	if j.memoryPlan, err = j.memoryPlan.OnBackend(); err != nil {
 		return j, err
 	}
-	j.lane, err = model.LaneCost(m.Device.Kind, j.plan.Settings)
+	j.laneCost, err = model.LaneCost(m.Device.Kind, j.memoryPlan.Settings)
 	return j, err
 }
 
 // busyLanes returns the smallest number of lanes that keeps the devices busy enough and fits into memory, and the host
 // memory that a machine then needs. It tries multiples of the number of devices, and returns zeros if none will do.
 func (j setup) busyLanes() (lanes int, memory int64) {
-	all := j.Count * j.Devices
-	for lanes := all; lanes <= job.MaxLanes; lanes += all {
-		j.plan.Lanes = lanes
-		if j.step().Busy >= busyEnough && j.plan.CheckMachine(j.Memory) == nil {
-			return lanes, j.plan.Predict().Lost.Host()
+	devices := j.Count * j.Devices
+	for lanes = devices; lanes <= job.MaxLanes; lanes += devices {
+		tried := j
+		tried.memoryPlan.Lanes = lanes
+		if tried.step().Busy >= busyEnough && tried.memoryPlan.CheckMachine(j.Memory) == nil {
+			return lanes, tried.memoryPlan.Predict().Lost.Host()
 		}
 	}
 	return 0, 0
@@ -177,13 +179,14 @@ var whatToRent = map[string]string{
 // there is none.
 func (j setup) remedy(busyLanes int) string {
 	rent := cmp.Or(whatToRent[j.step().Limit()], "rent fewer devices")
-	lanes := j.plan.Lanes
-	all := j.Count * j.Devices
+	lanes := j.memoryPlan.Lanes
+	devices := j.Count * j.Devices
 
 	switch {
-	case busyLanes == 0 && lanes < all:
-		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices", all-lanes, all)
-	case j.plan.Predict().Offloaded() > 0 && !j.plan.GradientCheckpointing:
+	case busyLanes == 0 && lanes < devices:
+		return fmt.Sprintf("%d of the %d devices have no lane: set lanes: %[2]d or a multiple, or rent fewer devices",
+			devices-lanes, devices)
+	case j.memoryPlan.Predict().Offloaded() > 0 && !j.memoryPlan.GradientCheckpointing:
 		return "set gradient_checkpointing: true, so that less is offloaded to the host"
 	case busyLanes > 0:
 		return fmt.Sprintf("set lanes: %d with the same micro_batch_size, if the job can learn from so large a batch, or %s",

@@ -65,7 +65,8 @@ func (w Worker) awaitLimit() error {
 	}
 
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	for tick := time.Tick(10 * time.Millisecond); ; <-tick {
+	tick := time.Tick(10 * time.Millisecond)
+	for {
 		metrics.Read(heap)
 		if w.MaxMemory > 0 && heap[0].Value.Uint64() > uint64(w.MaxMemory) {
 			return memoryError(w.MaxMemory)
@@ -74,5 +75,6 @@ func (w Worker) awaitLimit() error {
 			return job.BadInput(fmt.Errorf("the data expands to more than %s, which is the limit for files of this size",
 				humanize.Bytes(uint64(w.MaxSpill))))
 		}
+		<-tick
 	}
 }

@@ -137,13 +137,23 @@ func (r *receiver) Write(p []byte) (int, error) {
 			break
 		}
 
-		var m message
-		if text, ok := bytes.CutPrefix(r.partial, []byte(messageMark)); ok && json.Unmarshal(text, &m) == nil {
+		if m, ok := parseMessage(r.partial); ok {
 			r.handle(m)
 		}
 		r.partial = nil
 	}
 	return len(p), nil
+}
+
+// parseMessage parses a line of the child's output. ok is false if the line is not a message.
+func parseMessage(line []byte) (m message, ok bool) {
+	text, isMarked := bytes.CutPrefix(line, []byte(messageMark))
+	if !isMarked {
+		return m, false
+	}
+
+	err := json.Unmarshal(text, &m)
+	return m, err == nil
 }
 
 // Close implements io.Closer.

@@ -93,10 +93,13 @@ func (j Job) train(ctx context.Context, w Worker, s *sender) error {
 func (j Job) plan(ctx context.Context, env run.Env, runner launch.Runner) (*plan.Plan, error) {
 	j.Recipe.Name = j.Name
 	if j.Resume {
-		if p, err := launch.Resume(ctx, env, j.Recipe, runner); !errors.Is(err, launch.ErrNoRun) {
+		p, err := launch.Resume(ctx, env, j.Recipe, runner)
+		if !errors.Is(err, launch.ErrNoRun) {
 			return p, err
 		}
+		// There is nothing to resume, so plan a new job.
 	}
+
 	if j.Multiplier == 0 || j.Multiplier == 1 {
 		return plan.Make(ctx, env, j.Recipe)
 	}

@@ -101,7 +101,8 @@ func (p *Plan) inspectBase(ctx context.Context) (err error) {
 		return err
 	}
 
-	if !p.Base.NewPooler || p.facts.Base.NewPooler != "" {
+	isPoolerRecorded := p.facts.Base.NewPooler != ""
+	if !p.Base.NewPooler || isPoolerRecorded {
 		return nil
 	}
 

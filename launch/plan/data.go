@@ -24,13 +24,13 @@ import (
 
 // readData reads the data, and finds the task and the classes.
 func (p *Plan) readData(ctx context.Context, env run.Env) error {
-	base, err := model.KindOf(p.Spec.BaseModel) // A missing model is reported before the data is read.
+	baseKind, err := model.KindOf(p.Spec.BaseModel) // A missing model is reported before the data is read.
 	if err != nil {
 		return err
 	}
 
-	base = data.KindAtStart(base, p.Recipe, p.facts.Learned)
-	if p.corpus, err = data.Open(ctx, p.Recipe, &p.facts, base, env); err != nil {
+	kind := data.KindAtStart(baseKind, p.Recipe, p.facts.Learned)
+	if p.corpus, err = data.Open(ctx, p.Recipe, &p.facts, kind, env); err != nil {
 		return err
 	}
 
@@ -39,7 +39,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 	switch first := p.corpus.Sources()[0]; {
 	case first.Type == schema.TypeRetrieval && model.IsRegression(p.Spec.BaseModel):
 		p.facts.Data.Task = tasks.Reranker
-	case first.FieldRejected != "" && base == tasks.Encoder:
+	case first.FieldRejected != "" && kind == tasks.Encoder:
 		// The data has chosen and rejected answers. An encoder cannot generate answers, but it can learn to score them.
 		p.facts.Data.Task = tasks.Reward
 	case !p.Recipe.Has("task_type") && p.corpus.HasScoredPairs() && p.comparesEmbeddings():
@@ -47,7 +47,7 @@ func (p *Plan) readData(ctx context.Context, env run.Env) error {
 		p.notes = append(p.notes, "the numbers are taken for the similarity of the two texts; if they are not, set task_type: regression")
 	}
 
-	if p.Spec, err = p.corpus.Resolve(p.Recipe, &p.facts, base == tasks.EncoderDecoder); err != nil {
+	if p.Spec, err = p.corpus.Resolve(p.Recipe, &p.facts, kind == tasks.EncoderDecoder); err != nil {
 		return err
 	}
 
@@ -260,7 +260,8 @@ func (p *Plan) tokenize(ctx context.Context, env run.Env) error {
 
 // checkDropped returns an error if the default length limits would drop many examples as too long.
 func (p *Plan) checkDropped(context.Context, run.Env) error {
-	return p.Report().CheckDropped(p.Recipe, p.Base.Context-p.Base.VirtualTokens-p.Spec.MaxCompletionLength)
+	maxLength := p.Base.Context - p.Base.VirtualTokens - p.Spec.MaxCompletionLength
+	return p.Report().CheckDropped(p.Recipe, maxLength)
 }
 
 // HasData reports whether the plan holds the tokenized data. That is true after Make. After Continue or FreeData, it

@@ -148,10 +148,10 @@ func (r rates) stages(j Job, b cost.Bucket) stages {
 //   - A sum of n lanes can be n times as large as one lane, which takes log2(n) more bits. But a sum of independent
 //     values typically grows by √n, which takes half as many.
 func usualShare(q allreduce.Quantizer, lanesOfMachine float64) float64 {
-	partial, finished := q.SumBits()
-	doublings := bits.Len(uint(lanesOfMachine) - 1)
-	usual := float64(q.Bits()) + float64(doublings)/2 + float64(finished-1)
-	return usual / float64(partial+finished)
+	partialBits, finishedBits := q.SumBits()
+	log2Lanes := bits.Len(uint(lanesOfMachine) - 1)
+	usualBits := float64(q.Bits()) + float64(log2Lanes)/2 + float64(finishedBits-1)
+	return usualBits / float64(partialBits+finishedBits)
 }
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
