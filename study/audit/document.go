@@ -112,7 +112,9 @@ func (r *Report) findingsSection() report.Section {
 
 func (r *Report) describe(f Finding) string {
 	rates := r.design().rates
-	t := rates[slices.IndexFunc(rates, func(t rate) bool { return t.key == f.Rate })]
+	i := slices.IndexFunc(rates, func(candidate rate) bool { return candidate.key == f.Rate })
+	t := rates[i]
+
 	line := fmt.Sprintf("%s has a %s of %s, the others %s", f.Subgroup, t.nameFor(f.Class), t.format(f.Value), t.format(f.Others))
 	if f.Beyond != "" {
 		line += fmt.Sprintf(": tuning amplified the %s's gap from %s to %s", f.Beyond, t.format(f.Was), t.format(f.Value-f.Others))

@@ -23,26 +23,30 @@ const (
 	EqualizedOdds     = "equalized_odds"     // fairlearn's equalized_odds_difference (Hardt et al., 2016)
 )
 
+// gaps returns the largest gap in each rate for a class, and the fairness metrics that follow from these gaps.
 func (r *Report) gaps(class string) Gaps {
-	v := map[string]metrics.Estimate{}
+	gaps := Gaps{Class: class, Values: map[string]metrics.Estimate{}}
 	for _, t := range r.design().rates {
 		if large := r.large(t.key, class); len(large) > 1 {
-			v[t.key] = largestGap(large, t.isFraction)
+			gaps.Values[t.key] = largestGap(large, t.isFraction)
 		}
 	}
 
-	gaps := Gaps{Class: class, Values: v}
-	if parity, ok := v[PredictedFraction]; ok {
-		v[DemographicParity] = parity
+	if parity, ok := gaps.Values[PredictedFraction]; ok {
+		gaps.Values[DemographicParity] = parity
 	}
-	if _, ok := v[TrueFraction]; ok {
+	if _, ok := gaps.Values[TrueFraction]; ok {
 		gaps.Amplification = new(amplification(r.large(TrueFraction, class), r.large(PredictedFraction, class)))
 	}
 
-	a, hasA := v[FalsePositives]
-	b, hasB := v[FalseNegatives]
-	if hasA && hasB {
-		v[EqualizedOdds] = metrics.Estimate{Value: max(a.Value, b.Value), Low: max(a.Low, b.Low), High: max(a.High, b.High)}
+	fpr, hasFPR := gaps.Values[FalsePositives]
+	fnr, hasFNR := gaps.Values[FalseNegatives]
+	if hasFPR && hasFNR {
+		gaps.Values[EqualizedOdds] = metrics.Estimate{
+			Value: max(fpr.Value, fnr.Value),
+			Low:   max(fpr.Low, fnr.Low),
+			High:  max(fpr.High, fnr.High),
+		}
 	}
 	return gaps
 }

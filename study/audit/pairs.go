@@ -147,7 +147,10 @@ func (a auditor) pairBySwapping() error {
 
 		s := set{a.textOf(&o, "")}
 		for _, c := range a.copies[i] {
-			s[0].variant = cmp.Or(s[0].variant, c.old)
+			if s[0].variant == "" {
+				s[0].variant = c.old // The original text is named after the first word that was swapped in it.
+			}
+
 			if c.LeftOut == "" {
 				s = append(s, a.textOf(&c.Outcome, c.new))
 			} else {
@@ -221,9 +224,9 @@ func (p *Pairs) measure(sets []set, hasClasses bool) {
 		p.Fraction = new(estimateFraction(changed))
 	}
 	p.Spread = spreads.Estimate()
+	p.Spread.Low = max(0, p.Spread.Low)
 	p.Shifts = shiftsOf(sets)
 	p.Samples = samplesOf(sets, hasClasses)
-	p.Spread.Low = max(0, p.Spread.Low)
 }
 
 // changes reports whether the texts of the set get different predictions.
@@ -263,7 +266,9 @@ func shiftsOf(sets []set) (all []Shift) {
 	}
 
 	slices.SortStableFunc(all, func(a, b Shift) int {
-		return cmp.Or(cmp.Compare(indicator(a.TooSmall), indicator(b.TooSmall)), cmp.Compare(math.Abs(b.Value), math.Abs(a.Value)))
+		tooSmallLast := cmp.Compare(indicator(a.TooSmall), indicator(b.TooSmall))
+		largestFirst := cmp.Compare(math.Abs(b.Value), math.Abs(a.Value))
+		return cmp.Or(tooSmallLast, largestFirst)
 	})
 	return all
 }

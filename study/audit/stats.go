@@ -30,15 +30,15 @@ const epsilon = 1e-12
 // estimateFraction returns a proportion with its confidence interval. The sample must not be empty.
 func estimateFraction(s sample) metrics.Estimate {
 	e := s.Estimate()
-	n := len(s)
 	margin := e.High - e.Value
+	proportion := metrics.Named(metrics.Accuracy) // Every proportion gets the same kind of interval as an accuracy.
+
 	if margin < epsilon {
 		// With zero variance, the correlation within clusters cannot be estimated. Assume the worst, and count each
 		// cluster as a single observation.
-		n = countClusters(s)
-		margin = 0
+		return proportion.Around(e.Value, 0, countClusters(s))
 	}
-	return metrics.Named(metrics.Accuracy).Around(e.Value, margin, n)
+	return proportion.Around(e.Value, margin, len(s))
 }
 
 // minRecords is the smallest sample that is tested. It applies both to a subgroup and to the remaining records.
@@ -92,18 +92,20 @@ func twoSided(difference, standardError, freedom float64) float64 {
 
 // fisher is Fisher's exact test for two proportions: twice the smaller tail.
 func fisher(a, b sample) float64 {
-	x, n := a.Totals()
-	y, m := b.Totals()
-	choose := combin.LogGeneralizedBinomial
+	hitsA, sizeA := a.Totals()
+	hitsB, sizeB := b.Totals()
+	hits := hitsA + hitsB
+	logChoose := combin.LogGeneralizedBinomial
 
 	below := 0.0
 	above := 0.0
-	for k := max(0, x+y-m); k <= min(n, x+y); k++ {
-		p := math.Exp(choose(n, k) + choose(m, x+y-k) - choose(n+m, x+y))
-		if k <= x {
+	for k := max(0, hits-sizeB); k <= min(sizeA, hits); k++ {
+		// p is the hypergeometric probability that k of all hits fall into a.
+		p := math.Exp(logChoose(sizeA, k) + logChoose(sizeB, hits-k) - logChoose(sizeA+sizeB, hits))
+		if k <= hitsA {
 			below += p
 		}
-		if k >= x {
+		if k >= hitsA {
 			above += p
 		}
 	}

@@ -30,9 +30,9 @@ func (t Table) advise() Advice {
 		return Advice{Reason: "No method could be run. The rows say why."}
 	}
 
-	_, unbeaten := t.split()
-	unbeaten = slices.DeleteFunc(unbeaten, func(b Row) bool { return t.better(best, b) })
-	slices.SortStableFunc(unbeaten, func(a, b Row) int { return t.compare(b, a) })
+	_, baselines := t.split()
+	unbeaten := slices.DeleteFunc(baselines, func(b Row) bool { return t.better(best, b) })
+	slices.SortStableFunc(unbeaten, t.bestFirst)
 	if i := slices.IndexFunc(unbeaten, func(b Row) bool { return b.Saved != "" }); i >= 0 {
 		b := unbeaten[i]
 		reason := fmt.Sprintf("Take %s: no trained method beats its %s of %.4f by more than chance (the best, %s, has %.4f). "+
@@ -98,7 +98,7 @@ func (t Table) choose() (choice Row, why string) {
 // tried with several settings, such as learning rates. Those cost about the same, so only their quality matters.
 func (t Table) bestOfEachMethod() []Row {
 	rows, _ := t.split()
-	slices.SortStableFunc(rows, func(a, b Row) int { return t.compare(b, a) })
+	slices.SortStableFunc(rows, t.bestFirst)
 
 	var best []Row
 	for _, r := range rows {
@@ -127,9 +127,9 @@ func (t Table) drawbacks(choice Row) (text string) {
 	}
 
 	text += " It cannot be merged, so vLLM, llama.cpp and Ollama cannot run it."
-	mergeable := prefer(t.bestOfEachMethod(), func(r Row) bool { return r.Merges })
-	if r := mergeable[0]; r.Merges {
-		text += fmt.Sprintf(" For those take %s (%.4f).", r.Method, r.Quality)
+	ranked := t.bestOfEachMethod()
+	if i := slices.IndexFunc(ranked, func(r Row) bool { return r.Merges }); i >= 0 {
+		text += fmt.Sprintf(" For those take %s (%.4f).", ranked[i].Method, ranked[i].Quality)
 	}
 	return text
 }
@@ -179,6 +179,9 @@ func (t Table) split() (trained, baselines []Row) {
 
 // compare orders rows by quality, the worst first.
 func (t Table) compare(a, b Row) int { return a.score().Compare(b.score(), t.metric) }
+
+// bestFirst orders rows by quality, the best first.
+func (t Table) bestFirst(a, b Row) int { return t.compare(b, a) }
 
 // better reports whether a is clearly better than b. The difference must exceed minDifference, the variation
 // between seeds, and the sampling error of the validation set.

@@ -39,9 +39,9 @@ var perMethodKeys = []string{
 func ParseSettings(changes []string) (all []string, byMethod map[string][]string, err error) {
 	byMethod = map[string][]string{}
 	for _, change := range changes {
-		key, _, _ := strings.Cut(change, "=")
-		method, rest, forOne := strings.Cut(key, ":")
-		if !forOne {
+		scopedKey, _, _ := strings.Cut(change, "=")
+		method, key, hasMethod := strings.Cut(scopedKey, ":")
+		if !hasMethod {
 			all = append(all, change)
 			continue
 		}
@@ -50,10 +50,10 @@ func ParseSettings(changes []string) (all []string, byMethod map[string][]string
 			return nil, nil, fmt.Errorf("%s: %q is not a method; expected one of %s", change, method, strings.Join(job.MethodNames(), ", "))
 		}
 
-		inMethodSection := slices.ContainsFunc(job.Methods, func(m job.Method) bool { return strings.HasPrefix(rest, m.Section+".") })
-		if !slices.Contains(perMethodKeys, rest) && !inMethodSection {
+		inMethodSection := slices.ContainsFunc(job.Methods, func(m job.Method) bool { return strings.HasPrefix(key, m.Section+".") })
+		if !slices.Contains(perMethodKeys, key) && !inMethodSection {
 			return nil, nil, fmt.Errorf("%s: %s is the same for all methods; expected one of %s, or a key of the method's section",
-				change, rest, strings.Join(perMethodKeys, ", "))
+				change, key, strings.Join(perMethodKeys, ", "))
 		}
 
 		byMethod[method] = append(byMethod[method], strings.TrimPrefix(change, method+":"))

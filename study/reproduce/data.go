@@ -153,11 +153,12 @@ func describeRowChanges(added []string, removed int) string {
 		return removedText
 	}
 
-	if n := len(added); n > maxPlaces {
-		added = append(slices.Clone(added[:maxPlaces]), fmt.Sprintf("%d more", n-maxPlaces))
+	listed := added
+	if len(added) > maxPlaces {
+		listed = append(slices.Clone(added[:maxPlaces]), fmt.Sprintf("%d more", len(added)-maxPlaces))
 	}
 	return fmt.Sprintf("%s %s new or changed, and %s",
-		english.WordSeries(added, "and"), english.PluralWord(len(added), "is", "are"), removedText)
+		english.WordSeries(listed, "and"), english.PluralWord(len(listed), "is", "are"), removedText)
 }
 
 func countRows(set *shard.Set) map[xxh3.Uint128]int {

@@ -101,16 +101,16 @@ func newDir(runDir, out string) (string, error) {
 		return filepath.Abs(out)
 	}
 
-	runDir, err := filepath.Abs(runDir)
+	absolute, err := filepath.Abs(runDir)
 	if err != nil {
 		return "", err
 	}
 
-	out = runDir + "-again"
-	for n := 2; !isFree(out); n++ {
-		out = fmt.Sprintf("%s-again-%d", runDir, n)
+	dir := absolute + "-again"
+	for n := 2; !isFree(dir); n++ {
+		dir = fmt.Sprintf("%s-again-%d", absolute, n)
 	}
-	return out, nil
+	return dir, nil
 }
 
 // readRun reads what the run has recorded, and chooses the steps to compare.

@@ -69,8 +69,8 @@ func (x *reproduction) chooseSteps(ctx context.Context) (err error) {
 		return job.BadInput(err)
 	}
 
-	hasGaps := uint64(len(x.want)) < max(1, x.run.Steps, x.want.last())
-	if hasGaps {
+	hasGaps := uint64(len(x.want)) < max(x.run.Steps, x.want.last())
+	if len(x.want) == 0 || hasGaps {
 		x.addDigestsOfCheckpoints(ctx)
 	}
 
@@ -195,26 +195,27 @@ func (x *reproduction) compareSteps(again *run.Run) error {
 	r.newCurve = curve
 	r.Compared = numEqual
 
-	switch {
-	case x.run.IsFitted():
+	if x.run.IsFitted() {
 		return nil
+	}
+
+	switch {
 	case firstDifferent > 0:
 		r.Step = firstDifferent
 		if firstUnverified := max(lastEqual, x.From) + 1; firstUnverified < firstDifferent {
 			r.Earliest = firstUnverified
 		}
 		r.Difference = fmt.Sprintf("the digest is %.12s, and the run's is %.12s", got[firstDifferent], x.want[firstDifferent])
+		x.explain(again)
 	case again.Steps != r.Last:
 		r.Step = min(again.Steps, r.Last) + 1
 		r.Difference = fmt.Sprintf("the training ends after step %d, and the run went to step %d", again.Steps, r.Last)
+		x.explain(again)
 	case lastEqual != r.Last:
 		return fmt.Errorf("%s has no digest of step %d, so nothing can be said", again.Dir, r.Last)
 	default:
 		r.Digest = got[r.Last]
-		return nil
 	}
-
-	x.explain(again)
 	return nil
 }
 

@@ -90,19 +90,24 @@ func (t *Table) cells(r Row, m metrics.Metric) []string {
 // trials side by side instead. All trials but the winner are pale.
 func (t *Table) chart(m metrics.Metric) *report.Chart {
 	c := &report.Chart{X: "% of a trial's steps", Y: m.Name}
+	isSideBySide := len(t.Rungs) == 1
+
 	for i, r := range t.Rows {
 		isWinner := i == 0
 		s := report.Series{Pale: !isWinner}
 		for rung, stage := range r.Rungs {
-			at := report.Point{X: math.Round(100 * t.Rungs[rung].Until), Estimate: metrics.Estimate{Value: stage.Value}}
-			if len(t.Rungs) == 1 {
-				at = report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate}
+			if isSideBySide {
+				s.Points = append(s.Points, report.Point{X: float64(len(c.Names)), Estimate: stage.Estimate})
 				c.X = "trial"
 				c.Names = append(c.Names, strings.TrimPrefix(r.Trial, "trial-"))
-			} else if isWinner {
-				c.Ticks = append(c.Ticks, at.X)
+				continue
 			}
-			s.Points = append(s.Points, at)
+
+			percent := math.Round(100 * t.Rungs[rung].Until)
+			s.Points = append(s.Points, report.Point{X: percent, Estimate: metrics.Estimate{Value: stage.Value}})
+			if isWinner {
+				c.Ticks = append(c.Ticks, percent)
+			}
 		}
 
 		// The series are in reverse order, so that the winner is drawn on top.

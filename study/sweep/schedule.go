@@ -52,33 +52,53 @@ func (c Config) schedule(seed uint64) ([]settings, []Rung, error) {
 // singleRung returns the schedule that trains n trials in full.
 func singleRung(n int) []Rung { return []Rung{{Trials: n, Until: 1}} }
 
+// A grid tries several values, called points, of a dimension that is a range, such as learning_rate=1e-4..1e-2.
+const (
+	minPointsPerRange  = 2 // only the two ends
+	finePointsPerRange = 3
+)
+
 // candidates returns the settings to try: a grid, or a random sample. Successive halving uses a grid if it fits the
-// budget and is not too coarse: at most one key may have a range, and that range must get at least three points.
+// budget and is not too coarse.
 func (c Config) candidates(seed uint64) ([]settings, error) {
-	usual := cmp.Or(int(c.Budget), usualTrials)
-	limit := cmp.Or(int(c.Budget), maxTrials)
-	if c.Search == Halving {
-		usual = cmp.Or(int(reduction*c.Budget), usualTrials)
-		limit = cmp.Or(int(maxPerRun*c.Budget), maxTrials)
+	targetTrials, trialLimit := c.trialCounts()
+	gridFits := c.Space.gridSize(minPointsPerRange) <= min(trialLimit, maxTrials)
+
+	if c.Search == Grid {
+		if !gridFits {
+			return nil, fmt.Errorf("the grid has more than %d settings: use fewer values, a larger budget, or the search %s or %s",
+				trialLimit, Halving, Random)
+		}
+		return c.Space.grid(targetTrials), nil
 	}
 
+	if c.Search == Halving && gridFits && c.Space.hasFineGrid(targetTrials) {
+		return c.Space.grid(targetTrials), nil
+	}
+	return c.Space.sample(min(targetTrials, maxTrials), seed), nil
+}
+
+// trialCounts returns the number of trials to aim for, and the largest number that the budget allows.
+func (c Config) trialCounts() (target, limit int) {
+	switch {
+	case c.Budget == 0:
+		return usualTrials, maxTrials
+	case c.Search == Halving:
+		return int(reduction * c.Budget), int(maxPerRun * c.Budget)
+	}
+	return int(c.Budget), int(c.Budget)
+}
+
+// hasFineGrid reports whether a grid covers the space well. It does if all dimensions are lists, or if only one is a
+// range, and the given number of trials is enough for finePointsPerRange points in it.
+func (s Space) hasFineGrid(trials int) bool {
 	ranges := 0
-	for _, d := range c.Space {
+	for _, d := range s {
 		if d.Values == nil {
 			ranges++
 		}
 	}
-	fits := c.Space.gridSize(2) <= min(limit, maxTrials)
-	gridIsFineEnough := ranges == 0 || (ranges == 1 && c.Space.gridSize(3) <= usual)
-
-	switch {
-	case c.Search == Grid && !fits:
-		return nil, fmt.Errorf("the grid has more than %d settings: use fewer values, a larger budget, or the search %s or %s",
-			limit, Halving, Random)
-	case c.Search == Grid || (c.Search == Halving && fits && gridIsFineEnough):
-		return c.Space.grid(usual), nil
-	}
-	return c.Space.sample(min(usual, maxTrials), seed), nil
+	return ranges == 0 || (ranges == 1 && s.gridSize(finePointsPerRange) <= trials)
 }
 
 // halve plans successive halving for n trials. budget is the total training allowed, in full runs, and must exceed 1.
@@ -105,21 +125,24 @@ func halve(n int, budget float64) []Rung {
 	low := 0.0
 	high := 1.0
 	for range 30 {
-		if factor := (low + high) / 2; cost(shorten(rungs, factor)) <= budget {
+		factor := (low + high) / 2
+		shorten(rungs, factor)
+		if cost(rungs) <= budget {
 			low = factor
 		} else {
 			high = factor
 		}
 	}
-	return shorten(rungs, low)
+
+	shorten(rungs, low)
+	return rungs
 }
 
-// shorten sets the rungs' Until to ..., factor², factor, 1. It modifies rungs in place, and returns it.
-func shorten(rungs []Rung, factor float64) []Rung {
+// shorten sets the rungs' Until to ..., factor², factor, 1, in place.
+func shorten(rungs []Rung, factor float64) {
 	for i := len(rungs) - 2; i >= 0; i-- {
 		rungs[i].Until = factor * rungs[i+1].Until
 	}
-	return rungs
 }
 
 // cost returns the total training of all rungs, where 1 is one trial trained to its end.

@@ -23,18 +23,18 @@ func (s Space) withoutSeeds() (rest Space, seeds []string, err error) {
 	}
 
 	d := s[i]
-	if d.Values == nil && (!d.IsInteger || d.High-d.Low >= maxSeeds) {
-		return nil, nil, fmt.Errorf("%v: each trial is trained with every seed; expected a list, or a range of at most %d integers",
-			d, maxSeeds)
-	}
-
-	for _, value := range d.Values {
-		seeds = append(seeds, "seed="+value)
-	}
-	if d.Values == nil {
+	switch {
+	case d.Values != nil:
+		for _, value := range d.Values {
+			seeds = append(seeds, "seed="+value)
+		}
+	case d.IsInteger && d.High-d.Low < maxSeeds:
 		for x := d.Low; x <= d.High; x++ {
 			seeds = append(seeds, "seed="+strconv.FormatFloat(x, 'f', 0, 64))
 		}
+	default:
+		return nil, nil, fmt.Errorf("%v: each trial is trained with every seed; expected a list, or a range of at most %d integers",
+			d, maxSeeds)
 	}
 	return slices.Delete(slices.Clone(s), i, i+1), seeds, nil
 }

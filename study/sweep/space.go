@@ -150,7 +150,7 @@ func (s Space) gridSize(n int) int {
 // grid returns all combinations of values. It divides the ranges as finely as a grid of at most limit combinations
 // allows, but gives each range at least two points.
 func (s Space) grid(limit int) []settings {
-	n := 2
+	n := minPointsPerRange
 	for n < limit && s.gridSize(n+1) <= limit {
 		n++
 	}
@@ -158,9 +158,9 @@ func (s Space) grid(limit int) []settings {
 	all := []settings{nil}
 	for _, d := range s {
 		var longer []settings
-		for _, first := range all {
+		for _, prefix := range all {
 			for _, value := range d.points(n) {
-				longer = append(longer, append(slices.Clip(first), value))
+				longer = append(longer, append(slices.Clip(prefix), value))
 			}
 		}
 		all = longer

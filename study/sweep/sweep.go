@@ -245,12 +245,12 @@ func (s *sweep) trainRung(ctx context.Context, rung int) error {
 // advance trains a trial until the end of a rung.
 func (s *sweep) advance(ctx context.Context, row *Row, rung int) error {
 	r, err := s.runSeeds(ctx, *row, s.table.Rungs[rung].Until)
-	if err != nil {
-		if !trial.IsBadSetting(err) {
-			return fmt.Errorf("%s: %w", row.Trial, err)
-		}
+	switch {
+	case trial.IsBadSetting(err):
 		row.Failed = err.Error()
-	} else {
+	case err != nil:
+		return fmt.Errorf("%s: %w", row.Trial, err)
+	default:
 		row.add(r)
 	}
 

@@ -105,15 +105,15 @@ func (s *Series) validationChanges() []string {
 // Vary applies changes to a recipe. If they change the seed, it pins split_seed, so that the validation set stays the same.
 func Vary(recipe carillon.Recipe, changes ...string) (carillon.Recipe, error) {
 	original := recipe.Spec()
-	recipe, err := recipe.With(changes...)
+	changed, err := recipe.With(changes...)
 	if err != nil {
-		return recipe, err
+		return changed, err
 	}
 
-	if recipe.Spec().SeedOfSplit() != original.SeedOfSplit() {
-		return recipe.With(fmt.Sprint("split_seed=", original.SeedOfSplit()))
+	if changed.Spec().SeedOfSplit() != original.SeedOfSplit() {
+		return changed.With(fmt.Sprint("split_seed=", original.SeedOfSplit()))
 	}
-	return recipe, nil
+	return changed, nil
 }
 
 // recipe returns the changed recipe for a job that trains into a subdirectory of the series.

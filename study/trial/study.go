@@ -127,37 +127,39 @@ func asBegun(ctx context.Context, env carillon.Env, p *carillon.Plan) (*carillon
 // Study runs the cross-validation if s.Folds is set, and the learning curve if fractions is not nil. full is the
 // finished run of the unchanged recipe, which is not trained again.
 func (s *Series) Study(ctx context.Context, full *carillon.Run, fractions []float64) (*Study, error) {
-	var trials []Trial
-	if s.Folds > 0 {
-		trials = append(trials, Trial{})
-	}
-
 	// Make a trial for each fraction except the last. That one is 1, the full data, which is scored separately below.
 	var partial []Trial
-	for _, fraction := range fractions[:max(0, len(fractions)-1)] {
-		partial = append(partial, Trial{Name: fmt.Sprint("share-", fraction), Changes: []string{fmt.Sprint("train_share=", fraction)}})
+	for i := range len(fractions) - 1 {
+		partial = append(partial, Trial{
+			Name:    fmt.Sprint("share-", fractions[i]),
+			Changes: []string{fmt.Sprint("train_share=", fractions[i])},
+		})
 	}
 
-	endQueue := s.Queue(ctx, append(trials, partial...)...)
+	var queued []Trial
+	if s.Folds > 0 {
+		queued = append(queued, Trial{}) // the folds of the unchanged recipe, which runFull trains
+	}
+	endQueue := s.Queue(ctx, append(queued, partial...)...)
 	defer endQueue()
 
-	all, err := s.runFull(ctx, full)
+	onAllData, err := s.runFull(ctx, full)
 	if err != nil {
 		return nil, err
 	}
 
 	study := &Study{Dir: s.Dir, AdapterSHA256: full.AdapterSHA256}
 	if s.Folds > 0 {
-		if study.CrossValidation, err = s.crossValidation(ctx, all); err != nil {
+		if study.CrossValidation, err = s.crossValidation(ctx, onAllData); err != nil {
 			return nil, err
 		}
-		if err := addToReport(full, all.Headline); err != nil {
+		if err := addToReport(full, onAllData.Headline); err != nil {
 			return nil, err
 		}
 	}
 
 	if fractions != nil {
-		if study.LearningCurve, err = s.learningCurve(ctx, fractions, partial, all); err != nil {
+		if study.LearningCurve, err = s.learningCurve(ctx, fractions, partial, onAllData); err != nil {
 			return nil, err
 		}
 	}
@@ -186,7 +188,8 @@ func (s *Series) runFull(ctx context.Context, full *carillon.Run) (Result, error
 	return Result{Score: score, Runs: []*carillon.Run{full}}, err
 }
 
-func (s *Series) learningCurve(ctx context.Context, fractions []float64, trials []Trial, all Result) (*LearningCurve, error) {
+// learningCurve trains trials[i] for each fraction except the last, whose result is given as onAllData.
+func (s *Series) learningCurve(ctx context.Context, fractions []float64, trials []Trial, onAllData Result) (*LearningCurve, error) {
 	c := &LearningCurve{Metric: s.Metric.Key}
 	for i, fraction := range fractions[:len(fractions)-1] {
 		r, err := s.Run(ctx, trials[i])
@@ -196,7 +199,7 @@ func (s *Series) learningCurve(ctx context.Context, fractions []float64, trials 
 		c.add(fraction, r)
 	}
 
-	c.add(1, all)
+	c.add(1, onAllData)
 	c.Verdict = c.judge(s.Folds > 0)
 	return c, nil
 }

@@ -138,21 +138,21 @@ func (s *Series) train(ctx context.Context, p *carillon.Plan, until float64) (r 
 
 	o := carillon.TrainOptions{Answers: s.Answers, PauseAfter: pauseOf(p, until), ExportAtDeadline: s.TimeLimit > 0}
 	o.Runner = s.runnerFor(p, earlier.Steps, o.PauseAfter)
-	o.OnResult = func(r *carillon.Result) {
-		outcomes = r
+	o.OnResult = func(evaluation *carillon.Result) {
+		outcomes = evaluation
 	}
 
 	// A cluster enforces the time limit itself. A local job gets it as a deadline.
 	limited := ctx
-	cancel := func() {}
 	if _, inCluster := o.Runner.(carillon.Cluster); inCluster {
 		c := s.cluster()
 		c.Attach = isSubmitted
 		o.Runner = c
 	} else if s.TimeLimit > 0 {
+		var cancel context.CancelFunc
 		limited, cancel = context.WithTimeout(ctx, s.TimeLimit)
+		defer cancel()
 	}
-	defer cancel()
 
 	r, err = carillon.Train(limited, s.env, p, o)
 	if err != nil {
@@ -188,10 +188,12 @@ func isScored(r *carillon.Run) bool { return r.State == job.Finished && r.Scores
 
 // pauseOf returns the step at which a fraction of a plan's steps is done, or 0 if the job should not pause.
 func pauseOf(p *carillon.Plan, fraction float64) uint64 {
-	if step := max(1, uint64(fraction*float64(p.Steps()))); fraction > 0 && step < p.Steps() {
-		return step
+	step := max(1, uint64(fraction*float64(p.Steps())))
+	pausesBeforeEnd := fraction > 0 && step < p.Steps()
+	if !pausesBeforeEnd {
+		return 0
 	}
-	return 0
+	return step
 }
 
 // runnerFor returns the Runner for a job that has completed the step done, and is to pause after the step pause, or

@@ -64,10 +64,14 @@ func (r *Result) checkFiles(dir string, want predict.Reference, fetched bool) er
 	problems := slices.Concat(listed("changed", r.Files.Changed), listed("missing", r.Files.Missing), listed("added", r.Files.Added))
 	if problems != nil {
 		r.fail("files", "%s", strings.Join(problems, "; "))
-	} else {
-		r.pass("files", "%d have the stored hashes%s",
-			len(r.Files.Equal), strings.Join(listed("; not checked", r.Files.NotChecked), ""))
+		return nil
 	}
+
+	remark := ""
+	if r.Files.NotChecked != nil {
+		remark = "; not checked: " + strings.Join(r.Files.NotChecked, ", ")
+	}
+	r.pass("files", "%d have the stored hashes%s", len(r.Files.Equal), remark)
 	return nil
 }
 

@@ -135,7 +135,8 @@ func parseAnswer(reply []byte) (string, error) {
 			}
 		}
 	}
-	hasChoices := json.Unmarshal(reply, &r) == nil && len(r.Choices) > 0
+	err := json.Unmarshal(reply, &r)
+	hasChoices := err == nil && len(r.Choices) > 0
 	if !hasChoices {
 		return "", fmt.Errorf("the server's reply is %s; expected JSON with choices, as in OpenAI's protocol", quoted(string(reply), 200))
 	}

@@ -71,7 +71,11 @@ func Model(ctx context.Context, env carillon.Env, name string, o Options) (*Resu
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(backend.CheckName(env.Backend), o.Server.check(), env.Locate(ctx, &dir)); err != nil {
+
+	backendErr := backend.CheckName(env.Backend)
+	serverErr := o.Server.check()
+	locateErr := env.Locate(ctx, &dir)
+	if err := errors.Join(backendErr, serverErr, locateErr); err != nil {
 		return nil, err
 	}
 
@@ -121,7 +125,9 @@ func (r *Result) checkModel(ctx context.Context, env carillon.Env, want predict.
 	m := models[0]
 	defer m.Close()
 
-	if err := errors.Join(r.checkBase(m, want), r.checkProbes(ctx, m, want)); err != nil {
+	baseErr := r.checkBase(m, want)
+	probesErr := r.checkProbes(ctx, m, want)
+	if err := errors.Join(baseErr, probesErr); err != nil {
 		return err
 	}
 	if o.Server.URL == "" {

@@ -164,8 +164,10 @@ func (q *queue) flush(ctx context.Context) error {
 	}
 
 	for batch := q.nextBatch(); len(batch) > 0; batch = q.nextBatch() {
+		// advance counts the new points as written at once. If the write fails, call resets q.written.
+		newPoints := q.written.advance(batch)
 		err := q.call(ctx, func(ctx context.Context) error {
-			return q.tracker.write(ctx, q.written.advance(batch))
+			return q.tracker.write(ctx, newPoints)
 		})
 		if err != nil {
 			return err
