@@ -19,10 +19,12 @@ const maxBuckets = 4
 // them. Each pass is padded separately, so it counts as a micro-batch here.
 func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 	// An example is represented by the lengths of its rows.
-	shuffled := slices.Clone(tokens.Groups)
-	if shuffled == nil {
-		shuffled = slices.Collect(slices.Chunk(tokens.Lengths, 1))
+	var examples [][]int
+	if tokens.Groups == nil {
+		examples = slices.Collect(slices.Chunk(tokens.Lengths, 1))
 	} else {
+		examples = slices.Clone(tokens.Groups)
+
 		// sequence_len has a minimum, so with very short texts it can exceed every row. tokens.Lengths has been
 		// adjusted for that, but tokens.Groups has not. Add a micro-batch of that length, so that it gets a bucket.
 		longest = []int{s.SequenceLen}
@@ -30,16 +32,16 @@ func batchLengths(s job.Spec, tokens Tokens) (longest []int) {
 
 	// Sort before the Fisher-Yates shuffle, so that the shuffle starts from a canonical order.
 	byLongest := func(a, b []int) int { return slices.Max(a) - slices.Max(b) }
-	slices.SortStableFunc(shuffled, byLongest)
+	slices.SortStableFunc(examples, byLongest)
 
 	key := rng.NewKey(0, rng.ForBuckets)
-	for i := range shuffled {
+	for i := range examples {
 		j := key.Uint32(uint64(i)) % uint32(i+1)
-		shuffled[i], shuffled[j] = shuffled[j], shuffled[i]
+		examples[i], examples[j] = examples[j], examples[i]
 	}
 
 	passRows, _ := s.PassShapes()
-	for step := range slices.Chunk(shuffled, s.Lanes*s.MicroBatchSize) {
+	for step := range slices.Chunk(examples, s.Lanes*s.MicroBatchSize) {
 		slices.SortStableFunc(step, byLongest)
 		for lane := range slices.Chunk(step, s.MicroBatchSize) {
 			rows := slices.Concat(lane...)
@@ -61,29 +63,29 @@ func chooseLengths(lengths []int, maxLen int) []int {
 	for _, n := range lengths {
 		count[min(job.PaddedLength(n), maxLen)]++
 	}
-	sorted := slices.Sorted(maps.Keys(count))
-	chosen := sorted[len(sorted)-1:]
+	candidates := slices.Sorted(maps.Keys(count))
+	chosen := []int{slices.Max(candidates)}
 
 	for len(chosen) < maxBuckets {
-		better := chosen
-		limit := paddedTokens(count, chosen) * 9 / 10
-		for _, n := range sorted {
+		var best []int // chosen plus one more length; nil if no length saves enough
+		bestTokens := paddedTokens(count, chosen) * 9 / 10
+		for _, n := range candidates {
 			if slices.Contains(chosen, n) {
 				continue
 			}
 
-			candidate := append([]int{n}, chosen...)
-			if tokens := paddedTokens(count, candidate); tokens <= limit {
-				better = candidate
-				limit = tokens
+			extended := append([]int{n}, chosen...)
+			if tokens := paddedTokens(count, extended); tokens <= bestTokens {
+				best = extended
+				bestTokens = tokens
 			}
 		}
 
-		if len(better) == len(chosen) {
+		if best == nil {
 			break
 		}
-		slices.Sort(better)
-		chosen = better
+		slices.Sort(best)
+		chosen = best
 	}
 	return chosen
 }
@@ -92,13 +94,13 @@ func chooseLengths(lengths []int, maxLen int) []int {
 // count maps a length to its number of micro-batches.
 func paddedTokens(count map[int]int, lengths []int) (tokens int) {
 	for n, batches := range count {
-		fits := math.MaxInt
+		padded := math.MaxInt
 		for _, length := range lengths {
 			if length >= n {
-				fits = min(fits, length)
+				padded = min(padded, length)
 			}
 		}
-		tokens += batches * fits
+		tokens += batches * padded
 	}
 	return tokens
 }

@@ -30,8 +30,12 @@ func CheckMethod(t job.Tuning) error {
 	r := &resolver{spec: job.Spec{Tuning: t}}
 
 	section := job.MethodNamed(t.Method).Section
+	if section == "" {
+		return nil
+	}
+
 	for _, k := range keys {
-		if section == "" || k.section != section {
+		if k.section != section {
 			continue
 		}
 		if err := r.problemOf(k); err != nil {
@@ -169,9 +173,12 @@ func (r *resolver) problemWithOthers(k *key, v reflect.Value) string {
 	}
 
 	// Report a pair of mutually exclusive keys only once, at the key that comes later in the table.
-	if other := keysByName[k.excludes]; other != nil && slices.Index(keys, other) < slices.Index(keys, k) {
-		if theirs := other.in(&r.spec); !isZero(v) && !isZero(theirs) {
-			return fmt.Sprintf("%v together with %s %v; expected one of the two", v, other.name, theirs)
+	other := keysByName[k.excludes]
+	excludesEarlierKey := other != nil && slices.Index(keys, other) < slices.Index(keys, k)
+	if excludesEarlierKey {
+		otherValue := other.in(&r.spec)
+		if !isZero(v) && !isZero(otherValue) {
+			return fmt.Sprintf("%v together with %s %v; expected one of the two", v, other.name, otherValue)
 		}
 	}
 

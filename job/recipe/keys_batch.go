@@ -123,11 +123,11 @@ func (r *resolver) targetBatchSize() int {
 // lanesFor returns the number of lanes for a batch size. It must divide the batch size, and give micro-batches that
 // fit a lane's memory. Of those numbers, it picks the one nearest to usualLanes (or to half that, for a small job).
 func (r *resolver) lanesFor(batch int) int {
-	fit := max(1, r.examplesThatFit())
+	maxPerLane := max(1, r.examplesThatFit())
 
 	preferred := usualLanes
 	hasLittleWork := batch*r.meanTokens() < usualLanes*minLaneTokens && r.facts.Base.Width <= smallWidth
-	fitsHalfTheLanes := 2*batch <= usualLanes*fit
+	fitsHalfTheLanes := 2*batch <= usualLanes*maxPerLane
 	if hasLittleWork && fitsHalfTheLanes {
 		preferred = usualLanes / 2
 	}
@@ -140,7 +140,7 @@ func (r *resolver) lanesFor(batch int) int {
 			continue
 		}
 
-		needsMoreLanes := batch/best > fit
+		needsMoreLanes := batch/best > maxPerLane
 		if needsMoreLanes || distance(lanes) < distance(best) {
 			best = lanes
 		}
@@ -295,13 +295,13 @@ func (r *resolver) epochsForData() float64 {
 func chooseBuckets(r *resolver) (any, string) {
 	const reason = "the lengths of the data, in tokens"
 
-	s := r.spec
-	if len(r.facts.Tokens.Lengths) == 0 || s.Lanes < 1 || s.MicroBatchSize < 1 {
-		return []int{s.SequenceLen}, reason
+	if len(r.facts.Tokens.Lengths) == 0 || r.spec.Lanes < 1 || r.spec.MicroBatchSize < 1 {
+		return []int{r.spec.SequenceLen}, reason
 	}
 
-	s.SequenceLen = r.exampleLength()
-	buckets := chooseLengths(batchLengths(s, r.facts.Tokens), s.SequenceLen)
+	withoutReplay := r.spec
+	withoutReplay.SequenceLen = r.exampleLength()
+	buckets := chooseLengths(batchLengths(withoutReplay, r.facts.Tokens), withoutReplay.SequenceLen)
 
 	// Long examples from replayed datasets get an extra bucket, so that the other batches are not padded to their
 	// length. If that makes too many buckets, the shortest is dropped.
@@ -328,18 +328,24 @@ func checkBuckets(r *resolver) string {
 		return ""
 	}
 
-	isValid := len(buckets) >= 1 && len(buckets) <= maxBuckets && buckets[0] >= 2
+	limit := r.spec.SequenceLen
+	problem := fmt.Sprintf("%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, limit)
+
+	if len(buckets) < 1 || len(buckets) > maxBuckets || buckets[0] < 2 {
+		return problem
+	}
 	for i := 1; i < len(buckets); i++ {
-		isValid = isValid && buckets[i-1] < buckets[i]
+		if buckets[i] <= buckets[i-1] {
+			return problem
+		}
 	}
 
 	// Buckets that the user has set must end at sequence_len. Default buckets end at the longest example, which may
 	// be much shorter.
-	limit := r.spec.SequenceLen
-	if isValid {
-		longest := slices.Max(buckets)
-		isValid = longest == limit || (longest < limit && !r.wrote("length_buckets"))
+	longest := slices.Max(buckets)
+	endsTooEarly := longest < limit && r.wrote("length_buckets")
+	if longest > limit || endsTooEarly {
+		return problem
 	}
-
-	return when(!isValid, "%v; expected one to %d lengths from 2, ascending, the last one sequence_len (%d)", buckets, maxBuckets, limit)
+	return ""
 }

@@ -120,9 +120,9 @@ func chooseEvalSteps(r *resolver) (any, string) {
 		return nil, ""
 	}
 
-	trained := max(int(s.NumEpochs*float64(tokens.Examples)), s.MaxSteps*r.batchSize())
-	examplesBetween := max(tokens.Examples, 3*tokens.Validation, trained/maxEvaluations)
-	steps := (examplesBetween + r.batchSize() - 1) / r.batchSize()
+	examplesInJob := max(int(s.NumEpochs*float64(tokens.Examples)), s.MaxSteps*r.batchSize())
+	examplesPerInterval := max(tokens.Examples, 3*tokens.Validation, examplesInJob/maxEvaluations)
+	steps := (examplesPerInterval + r.batchSize() - 1) / r.batchSize()
 
 	// Replayed examples make an epoch longer.
 	steps = int(math.Ceil(float64(steps) / (1 - s.ReplayFraction())))

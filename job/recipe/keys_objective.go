@@ -112,15 +112,15 @@ func classKeys() []key {
 // chooseLabels reuses the labels of the starting model's head if they include all classes of the data. The
 // trained head can then be kept even if the new data lacks a class. Otherwise it returns the data's classes.
 func chooseLabels(r *resolver) (any, string) {
-	found := r.facts.Data.Labels
-	known := r.facts.Base.Labels
+	dataLabels := r.facts.Data.Labels
+	headLabels := r.facts.Base.Labels
 
 	needsEveryClass := len(r.spec.ClassWeights) > 0 || r.spec.Balance == "weights" || r.spec.Balance == "sampling"
-	isNew := func(label string) bool { return !slices.Contains(known, label) }
-	if len(found) == 0 || needsEveryClass || slices.ContainsFunc(found, isNew) {
-		return found, ""
+	hasNewClass := slices.ContainsFunc(dataLabels, func(label string) bool { return !slices.Contains(headLabels, label) })
+	if len(dataLabels) == 0 || needsEveryClass || hasNewClass {
+		return dataLabels, ""
 	}
-	return known, ""
+	return headLabels, ""
 }
 
 // chooseBalance weights the classes if one of them is rare, unless the recipe weights its datasets.

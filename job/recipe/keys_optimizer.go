@@ -1,7 +1,6 @@
 package recipe
 
 import (
-	"cmp"
 	"strconv"
 
 	"carillon/job"
@@ -113,7 +112,10 @@ func LearningRate(t job.Tuning, task tasks.Task, width int) float64 {
 	if m.RateWithHead > 0 && !task.PredictsTokens() {
 		rate = m.RateWithHead
 	}
-	rate = cmp.Or(m.RateByOutput[task.Output()], rate) * task.Defaults().RateFactor
+	if rateForOutput := m.RateByOutput[task.Output()]; rateForOutput != 0 {
+		rate = rateForOutput
+	}
+	rate *= task.Defaults().RateFactor
 
 	if m.MaxRate > 0 && width > 0 {
 		return twoDigits(min(m.MaxRate, rate*usualWidth/float64(width)))

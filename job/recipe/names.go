@@ -129,10 +129,11 @@ func lookUp(section, name, value string) (string, error) {
 	}
 
 	full := joinName(section, name)
-	isOwn := keysByName[full] != nil && keysByName[full].section == section
+	isKey := keysByName[full] != nil && keysByName[full].section == section
+	isMethodSection := methodOf(full) != ""
 
 	switch {
-	case isOwn, methodOf(full) != "":
+	case isKey, isMethodSection:
 		return full, nil
 	case aliases[full] != "":
 		return aliases[full], nil
@@ -199,9 +200,12 @@ func unknownKeyError(section, name string) error {
 func nearestKey(section, name string) (nearest string, distance int) {
 	var known []string
 	for _, other := range Keys() {
-		if otherSection, otherName := splitName(other); otherSection == section {
+		otherSection, otherName := splitName(other)
+		switch {
+		case otherSection == section:
 			known = append(known, otherName)
-		} else if section == "" {
+		case section == "":
+			// At the top level, the name of a section such as lora is a candidate too.
 			known = append(known, otherSection)
 		}
 	}

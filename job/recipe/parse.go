@@ -151,7 +151,8 @@ func (p *parser) readKeys(section string, n *yaml.Node) { p.eachKey(section, sec
 // readKey reads the value of a key, or the keys of a section.
 func (p *parser) readKey(name string, n *yaml.Node) {
 	k := keysByName[name]
-	if k == nil {
+	isSection := k == nil
+	if isSection {
 		if !isNull(n) {
 			p.readKeys(name, n)
 		}

@@ -30,7 +30,7 @@ type Recipe struct {
 	notes  []string
 }
 
-// written is a value that a recipe sets. It has the type of the key's field, and must not be modified.
+// written is a value that a recipe sets. It has the type of the key's field in job.Spec, and must not be modified.
 type written struct {
 	value  any
 	source Source
@@ -143,7 +143,7 @@ type lineError struct {
 	isFromFlag bool // the wrong value was given on the command line, or to Recipe.With
 }
 
-// errorOf returns a *job.InputError with a line for each problem, or nil.
+// errorOf returns a *job.InputError that lists all problems, or nil if there are none.
 func (r Recipe) errorOf(problems []*keyError) error {
 	var all []lineError
 	for _, problem := range problems {

@@ -169,31 +169,35 @@ func (r *resolver) saved(k *key) reflect.Value {
 
 // inherited returns the value that the key inherits from the init_from adapter, or the zero Value if there is none.
 func (r *resolver) inherited(k *key) (reflect.Value, Source) {
-	adapter := r.facts.Adapter
 	if r.spec.InitFrom == "" || r.isDecided(k) {
 		return reflect.Value{}, ""
 	}
 
-	if k.name == "pooling" && adapter.Pooling != "" {
-		return reflect.ValueOf(adapter.Pooling), FromAdapter
-	}
-
-	switch {
-	case k.learned != nil && r.facts.Saved != nil:
-		return r.saved(k), FromCheckpoint
-	case k.learned != nil:
-		if value := reflect.ValueOf(k.learned(r)); value.IsValid() && !value.IsZero() {
-			return value, FromAdapter
-		}
-		return reflect.Value{}, ""
-	case k.section == "":
-		return reflect.Value{}, ""
-	case adapter.Tuning != nil:
-		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
-	}
-
 	// A resumed job does not read the adapter again. Its checkpoint holds the inherited values.
-	return r.saved(k), FromCheckpoint
+	adapter := r.facts.Adapter
+	switch {
+	case k.name == "pooling" && adapter.Pooling != "":
+		return reflect.ValueOf(adapter.Pooling), FromAdapter
+
+	case k.learned != nil: // a key of the input format, such as chat_template
+		if r.facts.Saved != nil {
+			return r.saved(k), FromCheckpoint
+		}
+		value := reflect.ValueOf(k.learned(r))
+		if !value.IsValid() || value.IsZero() {
+			return reflect.Value{}, ""
+		}
+		return value, FromAdapter
+
+	case k.section != "": // a key of the method, such as lora.r
+		if adapter.Tuning == nil {
+			return r.saved(k), FromCheckpoint
+		}
+		return k.in(&job.Spec{Tuning: *adapter.Tuning}), FromAdapter
+
+	default:
+		return reflect.Value{}, ""
+	}
 }
 
 // turnOffInheritedDropout resets a lora_dropout that was inherited from init_from, if the task (such as DPO) does
@@ -253,9 +257,10 @@ func (r *resolver) setDerivedFields() {
 // from the records with the settings that inference must repeat, such as prompts and length limits.
 func (r *resolver) inputFormat() job.InputFormat {
 	s := r.spec
-	s.Input = r.facts.Data.Format
+	tokenization := s.Tokenization
+	tokenization.Input = r.facts.Data.Format
 
-	f := s.Format()
+	f := tokenization.Format()
 	f.MLMProbability = s.MLMProbability
 	f.LossType = s.LossType
 	f.Prompts = r.prompts()

@@ -106,7 +106,7 @@ func (r Recipe) clone() Recipe {
 
 // store sets a key. A nil value removes the key, and for most keys so does an empty value. An empty list in a
 // method's section is kept, because it may override the list of the init_from adapter.
-func (r Recipe) store(k *key, value any, source Source) {
+func (r *Recipe) store(k *key, value any, source Source) {
 	hasDefault := k.value != nil || k.derive != nil
 	isSectionList := k.section != "" && k.typ().Kind() != reflect.String
 	emptyMeansUnset := k.optional || k.choose != nil || (!hasDefault && !isSectionList)
@@ -118,16 +118,17 @@ func (r Recipe) store(k *key, value any, source Source) {
 	r.values[k] = written{value: value, source: source}
 }
 
-func (r Recipe) remove(k *key) {
+func (r *Recipe) remove(k *key) {
 	delete(r.values, k)
 	r.forgetLines(k)
 }
 
 // forgetLines drops a key's line numbers, so that errors do not point to a value that was overridden.
-func (r Recipe) forgetLines(k *key) {
-	maps.DeleteFunc(r.lines, func(name string, _ int) bool {
-		return k != nil && (name == k.name || strings.HasPrefix(name, k.name+"["))
-	})
+func (r *Recipe) forgetLines(k *key) {
+	if k == nil {
+		return
+	}
+	maps.DeleteFunc(r.lines, func(name string, _ int) bool { return name == k.name || strings.HasPrefix(name, k.name+"[") })
 }
 
 // removeExcluded removes the keys that conflict with the changed key k, and adds a note about them. Keys that
@@ -273,11 +274,11 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 		return datasets, nil
 	}
 
-	first, _ := strconv.Atoi(index) // an empty index gives 0
+	position, _ := strconv.Atoi(index) // an empty index gives 0
 	if len(datasets) == 0 {
 		return nil, fmt.Errorf("%s has 0 datasets; add one with %[1]s={path: FILE}", list.name)
 	}
-	if first >= len(datasets) {
+	if position >= len(datasets) {
 		return nil, fmt.Errorf("%s has %d datasets, which count from 0", list.name, len(datasets))
 	}
 
@@ -297,7 +298,7 @@ func (r Recipe) changeDatasets(list *key, index, name, text string) ([]job.Datas
 	}
 
 	for i := range datasets {
-		isSelected := i == first
+		isSelected := i == position
 		if index == "" {
 			isSelected = !datasets[i].Replay
 		}
@@ -320,23 +321,23 @@ func valueNode(typ reflect.Type, text string) (*yaml.Node, error) {
 		return &yaml.Node{Kind: yaml.SequenceNode}, nil
 	case isText, isEmpty:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}, nil
-	case !isCommaList:
+	case isCommaList:
+		list := &yaml.Node{Kind: yaml.SequenceNode}
+		for item := range strings.SplitSeq(text, ",") {
+			n, err := valueNode(typ.Elem(), strings.TrimSpace(item))
+			if err != nil {
+				return nil, err
+			}
+			list.Content = append(list.Content, n)
+		}
+		return list, nil
+	default:
 		n, err := parseYAML([]byte(text))
 		if errors.Is(err, errEmpty) {
 			return nil, fmt.Errorf("found %q; expected a value", text)
 		}
 		return n, err
 	}
-
-	list := &yaml.Node{Kind: yaml.SequenceNode}
-	for item := range strings.SplitSeq(text, ",") {
-		n, err := valueNode(typ.Elem(), strings.TrimSpace(item))
-		if err != nil {
-			return nil, err
-		}
-		list.Content = append(list.Content, n)
-	}
-	return list, nil
 }
 
 // ChangesForMethod returns the changes that switch a job's recipe to another method. They also reset the keys

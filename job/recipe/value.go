@@ -26,34 +26,34 @@ func setScalar(v reflect.Value, n *yaml.Node) error {
 		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
 
-	const quoted = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
+	const quotedStyles = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.LiteralStyle | yaml.FoldedStyle
 	isText := n.ShortTag() == "!!str"
-	plain := !isText || n.Style&quoted == 0
+	isQuotedText := isText && n.Style&quotedStyles != 0
 
-	ok := false
+	isValid := false
 	switch v.Kind() {
 	case reflect.String:
 		v.SetString(n.Value)
-		ok = isText
+		isValid = isText
 	case reflect.Bool:
-		low := strings.ToLower(n.Value)
-		v.SetBool(low == "true")
-		ok = plain && (low == "true" || low == "false")
+		word := strings.ToLower(n.Value)
+		v.SetBool(word == "true")
+		isValid = !isQuotedText && (word == "true" || word == "false")
 	case reflect.Int:
 		x, err := strconv.ParseInt(n.Value, 10, 32)
 		v.SetInt(x)
-		ok = plain && err == nil
+		isValid = !isQuotedText && err == nil
 	case reflect.Uint64:
 		x, err := strconv.ParseUint(n.Value, 10, 64)
 		v.SetUint(x)
-		ok = plain && err == nil
+		isValid = !isQuotedText && err == nil
 	case reflect.Float64:
 		x, err := strconv.ParseFloat(n.Value, 64)
 		v.SetFloat(x)
-		ok = plain && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
+		isValid = !isQuotedText && err == nil && !math.IsNaN(x) && !math.IsInf(x, 0)
 	}
 
-	if !ok {
+	if !isValid {
 		return fmt.Errorf("%s; expected %s", describeNode(n), describeKind(v.Kind()))
 	}
 	return nil

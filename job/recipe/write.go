@@ -62,12 +62,14 @@ func (r Recipe) Complete(s job.Spec) (all Recipe, leftOut []Setting) {
 			continue
 		}
 
-		switch {
-		case !k.unsaved || isWritten:
-			all.store(k, v.Interface(), FromFile)
-		case !isZero(v):
-			leftOut = append(leftOut, Setting{Key: k.name, Value: job.Canonical(v.Interface()), Source: FromDefault, Chosen: true})
+		isUnsavedDefault := k.unsaved && !isWritten
+		if isUnsavedDefault {
+			if !isZero(v) {
+				leftOut = append(leftOut, Setting{Key: k.name, Value: job.Canonical(v.Interface()), Source: FromDefault, Chosen: true})
+			}
+			continue
 		}
+		all.store(k, v.Interface(), FromFile)
 	}
 	return all, leftOut
 }
