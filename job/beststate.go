@@ -1,8 +1,6 @@
 package job
 
 import (
-	"cmp"
-
 	"carillon/job/tasks"
 )
 
@@ -51,7 +49,12 @@ func (s Spec) KeepsState(step, steps uint64) bool {
 }
 
 // LastStep returns the step after which the job pauses or finishes, given its total number of steps.
-func (s Saving) LastStep(steps uint64) uint64 { return min(steps, cmp.Or(s.PauseAfter, steps)) }
+func (s Saving) LastStep(steps uint64) uint64 {
+	if s.PauseAfter == 0 {
+		return steps
+	}
+	return min(steps, s.PauseAfter)
+}
 
 // CanContinue reports whether a finished run can continue with a larger max_steps. This requires that the
 // learning rate schedule does not depend on max_steps, and that no best checkpoint is chosen at the end.

@@ -124,9 +124,10 @@ func (d Dataset) SplitName() string {
 // order. The limit draws a random sample, because files are often sorted. The sample does not depend on the
 // job's seed, so all jobs and evaluations get the same records, and a larger limit only adds to them.
 func (d Dataset) Select(n int) (indices []int) {
-	_, first, last := d.splitParts()
-	to := sliceIndex(last, n, n)
-	for i := sliceIndex(first, 0, n); i < to; i++ {
+	_, fromText, toText := d.splitParts()
+	from := sliceIndex(fromText, 0, n)
+	to := sliceIndex(toText, n, n)
+	for i := from; i < to; i++ {
 		indices = append(indices, i)
 	}
 	if d.Limit == 0 || d.Limit >= len(indices) {

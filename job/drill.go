@@ -56,12 +56,12 @@ func ParseDrills(s string) ([]Drill, error) {
 
 func parseDrill(s string) (Drill, error) {
 	kind, rest, _ := strings.Cut(s, "=")
-	target, step, ok := strings.Cut(rest, "@")
+	target, when, ok := strings.Cut(rest, "@")
 	if !ok || (kind != DrillKill && kind != DrillJoin) {
 		return Drill{}, fmt.Errorf("expected kill=NODE@STEP, kill=coordinator@STEP or join=NODE@STEP, for instance kill=n2@7")
 	}
 
-	step, during, hasPhase := strings.Cut(step, ":")
+	step, during, hasPhase := strings.Cut(when, ":")
 	phases := []string{DuringForward, DuringGather, DuringBackward}
 	killsNode := kind == DrillKill && target != DrillCoordinator
 	if hasPhase && (!killsNode || !slices.Contains(phases, during)) {

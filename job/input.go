@@ -107,7 +107,12 @@ func (p Prompts) Apply(prompt, text string) string {
 }
 
 // Limit returns the length at which texts are truncated, given the model's context length in tokens.
-func (f InputFormat) Limit(context int) int { return min(context, cmp.Or(f.MaxLength, context)) }
+func (f InputFormat) Limit(context int) int {
+	if f.MaxLength == 0 {
+		return context
+	}
+	return min(context, f.MaxLength)
+}
 
 // ReadsPairs reports whether the model was trained on pairs of texts.
 func (f InputFormat) ReadsPairs() bool { return f.Text2 != "" || f.Embeddings == 2 }

@@ -49,13 +49,16 @@ func (s Data) SumWeights() (replayed, others float64, hasUnweighted bool) {
 func (s Data) Fractions() []float64 {
 	replayed, others, hasUnweighted := s.SumWeights()
 
-	fractions := []float64{1 - replayed - others}
+	// The unweighted datasets get the remainder. If there are none, the weights of the datasets that are not replayed
+	// are scaled to fill it.
+	remainder := 1 - replayed - others
 	scale := 1.0
 	if !hasUnweighted {
-		fractions[0] = 0
+		remainder = 0
 		scale = (1 - replayed) / others
 	}
 
+	fractions := []float64{remainder}
 	for _, d := range s.Datasets {
 		if d.Replay {
 			fractions = append(fractions, d.Fraction())

@@ -44,7 +44,7 @@ func (s Spec) ChoosesThreshold() bool {
 	case !s.TaskType.HasThreshold(s.Labels) || s.Threshold != 0:
 		return false
 	case len(s.ClassWeights) > 0:
-		return s.Balance == "weights"
+		return s.Balance == "weights" // The weights are then computed, not set by the user.
 	case s.TaskType.HasLabelLists() || s.Balance == "weights" || s.Balance == "sampling":
 		return true
 	}

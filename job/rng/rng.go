@@ -28,7 +28,7 @@ const (
 	ForSampling          Purpose = 10 // the next token in text generation (index of the prompt)
 	ForMasking           Purpose = 11 // the masked tokens and their replacements (position)
 	ForValidationMasking Purpose = 12 // the masked tokens of a validation example, with seed 0 (hash of its tokens)
-	ForPools             Purpose = 13 // the order of a subset of the examples that is drawn by weight (subset, pass over it)
+	ForPools             Purpose = 13 // the shuffle of a shard.Pool in weighted sampling (pool index, number of the pass through it)
 
 	// ForGeneralTexts is for the texts on which the KL penalty (kl_weight) is computed, and has two uses. One is
 	// sampling those texts (number of texts). The other is picking the text that a lane uses in a step, for which
