@@ -70,7 +70,13 @@ func (q *Queue) hasRoom(s stage) bool {
 
 	for _, j := range q.jobs {
 		hasProcess := j.attempt != nil && j.attempt.stage != following
-		if hasProcess && j.attempt.stage.hasResult() == s.hasResult() {
+		if !hasProcess {
+			continue
+		}
+
+		// A stage with a result loads a model. The only other stage with a process is submitting.
+		isSameKind := j.attempt.stage.hasResult() == s.hasResult()
+		if isSameKind {
 			return false
 		}
 	}
@@ -156,13 +162,15 @@ func (q *Queue) tryEndAttempt(serverCtx, jobCtx context.Context, taken Job, o ou
 	}
 	next.Error = q.redactor.WithoutPaths(next.Error)
 
-	if err := q.save(j, next, message); err != nil {
-		if !j.deleting && serverCtx.Err() == nil {
-			q.waitForDisk(j, err)
-			return false
-		}
-	} else if !j.deleting {
+	err := q.save(j, next, message)
+	switch {
+	case j.deleting:
+		// The job needs neither its record nor its model.
+	case err == nil:
 		q.offer(*j)
+	case serverCtx.Err() == nil:
+		q.waitForDisk(j, err)
+		return false
 	}
 
 	close(taken.attempt.done)

@@ -51,6 +51,7 @@ func (q *Queue) Change(ctx context.Context, id, verb string) (Job, error) {
 		return Job{}, err
 	}
 
+	// A job that is still held after the transition is being resumed, which only the cluster can do.
 	if j.State == job.Held && q.config.Cluster != nil {
 		j.State = job.Queued
 		return j, q.config.Cluster.For(keys.In(ctx).Name).Update(ctx, job.ID(id), ledger.Update{Held: new(false)})
@@ -80,6 +81,7 @@ func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttemp
 	}
 
 	if verb == "resume" {
+		// Changes of state are logged even if the job's log is full, so they need a limit of their own.
 		if info, err := os.Stat(q.config.eventsFile(id)); err == nil && info.Size() > 2*maxEvents {
 			return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
 		}

@@ -91,8 +91,8 @@ func (rs *Results) openRun(ctx context.Context, id string) (*carillon.Run, objst
 // checkpointModel lets clients query a checkpoint like a model. The model catalog calls it for an id that it does not
 // know. It exports the checkpoint if necessary, and returns the directory, or "" if the id names no checkpoint.
 func (rs *Results) checkpointModel(ctx context.Context, model string) (path string, err error) {
-	final, _, _ := strings.Cut(model, checkpointMark)
-	j, ok := rs.queue.jobOfModel(final)
+	finalModel, _, _ := strings.Cut(model, checkpointMark)
+	j, ok := rs.queue.jobOfModel(finalModel)
 	if !ok {
 		return "", nil
 	}
@@ -108,7 +108,9 @@ func (rs *Results) checkpointModel(ctx context.Context, model string) (path stri
 	}
 
 	path = filepath.Join(rs.config.scratchDir(), fmt.Sprint(j.ID, "-step-", all[i].Metrics.Step))
-	if _, err = os.Stat(path); err != nil {
+	_, statErr := os.Stat(path)
+	isExported := statErr == nil
+	if !isExported {
 		if err := diskspace.Check(rs.config.Dir, diskReserve); err != nil {
 			return "", err
 		}

@@ -125,12 +125,15 @@ func (q *Queue) removeRun(ctx context.Context, id string) error {
 	q.scratch.exporting.Lock()
 	defer q.scratch.exporting.Unlock()
 
-	tempDirs, err := fs.Glob(os.DirFS(q.config.scratchDir()), id+"-*")
-	for i, name := range tempDirs {
-		tempDirs[i] = filepath.Join(q.config.scratchDir(), name)
+	var dirs []string
+	tempNames, err := fs.Glob(os.DirFS(q.config.scratchDir()), id+"-*")
+	for _, name := range tempNames {
+		dirs = append(dirs, filepath.Join(q.config.scratchDir(), name))
 	}
+	dirs = append(dirs, q.config.RunDir(id))
 
-	for _, dir := range append(tempDirs, q.config.RunDir(id)) {
+	// Remove as much as possible, even after an error.
+	for _, dir := range dirs {
 		err = errors.Join(err, os.RemoveAll(dir))
 		q.config.Models.Forget(dir)
 	}

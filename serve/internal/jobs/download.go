@@ -74,16 +74,17 @@ const maxDownloads = 6
 // runOf opens the run with an id, and also returns its display name. The id names a job, or one of the runs that the
 // server was started with.
 func (rs *Results) runOf(id string) (r *carillon.Run, name string, err error) {
-	if j, err := rs.queue.Get(id); err == nil {
-		if j.AdapterSHA256 == "" && j.State == job.Finished {
-			return nil, "", httperr.Conflict("job %s has no result: its model was deleted", id)
-		}
-		if j.AdapterSHA256 == "" {
-			return nil, "", httperr.Conflict("job %s has no result: it is %s", id, j.State)
-		}
+	j, err := rs.queue.Get(id)
+	isJob := err == nil
 
+	switch {
+	case isJob && j.AdapterSHA256 != "":
 		r, err = carillon.OpenRun(rs.config.RunDir(id))
 		return r, cmp.Or(j.Suffix, id), err
+	case isJob && j.State == job.Finished:
+		return nil, "", httperr.Conflict("job %s has no result: its model was deleted", id)
+	case isJob:
+		return nil, "", httperr.Conflict("job %s has no result: it is %s", id, j.State)
 	}
 
 	for _, e := range rs.config.Models.Runs() {
@@ -99,7 +100,7 @@ func (rs *Results) runOf(id string) (r *carillon.Run, name string, err error) {
 // Download writes the download of the given kind for a run. It gets the destination by calling create with a file name.
 // That call comes after all checks and after merging the model, so that their errors can still be sent to the client.
 func (rs *Results) Download(ctx context.Context, id, kind string, create func(name string) io.Writer) error {
-	r, name, err := rs.runOf(id)
+	r, runName, err := rs.runOf(id)
 	if err != nil {
 		return err
 	}
@@ -108,7 +109,7 @@ func (rs *Results) Download(ctx context.Context, id, kind string, create func(na
 		return httperr.Invalid("download", "%.40q; this job has %q", kind, kinds)
 	}
 	i := slices.IndexFunc(Downloads, func(d Download) bool { return d.Kind == kind })
-	name += Downloads[i].suffix
+	name := runName + Downloads[i].suffix
 
 	free, err := rs.downloads.Take(ctx)
 	if err != nil {

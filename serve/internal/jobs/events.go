@@ -190,6 +190,7 @@ func (l *listener) onStatus(s run.Status) {
 	if m := s.Step; m != nil {
 		live.Left = l.pace.Left(time.Now(), m.Step, s.Steps)
 
+		// The interval starts small, and grows with the steps until the job would log about stepEvents of them.
 		interval := min(s.Steps/stepEvents, l.loggedStep/4)
 		isDue := m.Step >= l.loggedStep+interval || m.Step == s.Steps
 		if m.Step > l.loggedStep && isDue {

@@ -56,8 +56,15 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 
 	sections := map[string]Section{supervised: m.Supervised, preferences: m.Preferences, reinforcement: m.Reinforcement}
 	section, known := sections[m.Type]
-	delete(sections, m.Type)
-	hasOtherSection := cmp.Or(sections[supervised], sections[preferences], sections[reinforcement]) != Section{}
+	hasGrader := section.Grader != nil
+	needsGrader := m.Type == reinforcement
+
+	hasOtherSection := false
+	for name, s := range sections {
+		if name != m.Type && s != (Section{}) {
+			hasOtherSection = true
+		}
+	}
 
 	switch {
 	case !known:
@@ -66,7 +73,7 @@ func (r Request) setMethod(keys map[string]any) (err error) {
 		return httperr.Invalid("method", "it has the settings of another type; expected only those of %s", m.Type)
 	case beta > 0 && m.Type != preferences:
 		return httperr.Invalid("hyperparameters", `"beta" is only for method %s`, preferences)
-	case (section.Grader != nil) != (m.Type == reinforcement):
+	case hasGrader != needsGrader:
 		return httperr.Invalid("method", "expected a grader with type %s, and only with that", reinforcement)
 	}
 
@@ -161,14 +168,23 @@ func gradersOf(text json.RawMessage, position graderPosition) ([]job.Grader, err
 
 // terms returns the graders of a weighted sum.
 func (g openAIGrader) terms() (all []job.Grader, _ error) {
+	notASum := httperr.Invalid("grader", "calculate_output %.80q; expected a sum of all graders, such as 0.8 * a + b", g.Formula)
+
 	terms := strings.Split(g.Formula, "+")
+	if len(terms) != len(g.Graders) {
+		return nil, notASum
+	}
+
 	for _, term := range terms {
 		m := formulaTerm.FindStringSubmatch(term)
-		if m == nil || g.Graders[m[2]] == nil || len(terms) != len(g.Graders) {
-			return nil, httperr.Invalid("grader", "calculate_output %.80q; expected a sum of all graders, such as 0.8 * a + b", g.Formula)
+		if m == nil {
+			return nil, notASum
 		}
 		factor := m[1]
 		name := m[2]
+		if g.Graders[name] == nil {
+			return nil, notASum
+		}
 
 		graders, err := gradersOf(g.Graders[name], insideSum)
 		if err != nil {

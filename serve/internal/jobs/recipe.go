@@ -51,7 +51,8 @@ func (a *Auto) UnmarshalJSON(text []byte) error {
 		return nil
 	}
 
-	isPositive := json.Unmarshal(text, (*float64)(a)) == nil && *a > 0
+	err := json.Unmarshal(text, (*float64)(a))
+	isPositive := err == nil && *a > 0
 	if !isPositive {
 		return httperr.Invalid("hyperparameters", `%.40s; expected "auto", or a number above 0`, text)
 	}
@@ -215,7 +216,8 @@ func (r Request) datasetOf(files *FileStore, param, id string) (map[string]any, 
 
 	var asked map[string]any
 	if text := r.Carillon["dataset"]; text != nil {
-		isValid := json.Unmarshal(text, &asked) == nil && asked["path"] == nil
+		err := json.Unmarshal(text, &asked)
+		isValid := err == nil && asked["path"] == nil
 		if !isValid {
 			return nil, httperr.Invalid("carillon.dataset", "expected an object with the keys of a dataset, without path")
 		}

@@ -189,7 +189,8 @@ func (w *Worker) recordOutcome(ctx, jobCtx context.Context, taken Job, failure e
 	}
 
 	for {
-		if ended := w.queue.tryEndAttempt(ctx, jobCtx, taken, o); ended {
+		ended := w.queue.tryEndAttempt(ctx, jobCtx, taken, o)
+		if ended {
 			return
 		}
 		sleep(ctx, attempt.deleted)
