@@ -70,15 +70,17 @@ func verdictOf(a, b shownRun) string {
 	if gain == 0 {
 		return fmt.Sprintf("Both runs have the same score: %s.", a.Score())
 	}
+
+	better, worse := a, b
 	if gain < 0 {
-		a, b = b, a
+		better, worse = b, a
 	}
 
-	scores := a.Score() + " against " + metrics.Named(x.Metric).Format(b.Result.Headline.Value)
+	scores := better.Score() + " against " + metrics.Named(x.Metric).Format(worse.Result.Headline.Value)
 	if significant {
-		return fmt.Sprintf("%s is better: %s. That is unlikely to be chance.", a.Name(), scores)
+		return fmt.Sprintf("%s is better: %s. That is unlikely to be chance.", better.Name(), scores)
 	}
-	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", a.Name(), scores, x.Examples)
+	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", better.Name(), scores, x.Examples)
 }
 
 // lossChart plots the training and validation losses of the runs. It smooths the training loss by averaging
@@ -192,6 +194,8 @@ func (p *Pages) flatten(rows map[string]string, name string, value any) {
 			p.flatten(rows, name, item)
 		}
 	default:
-		rows[name] = strings.TrimPrefix(rows[name]+", "+p.jobs.Redactor.WithoutPaths(fmt.Sprint(v)), ", ")
+		// The items of a list share a name, so append to the row. The first item needs no separator.
+		text := p.jobs.Redactor.WithoutPaths(fmt.Sprint(v))
+		rows[name] = strings.TrimPrefix(rows[name]+", "+text, ", ")
 	}
 }

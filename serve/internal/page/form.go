@@ -46,14 +46,14 @@ func requestOf(form url.Values) (jobs.Request, error) {
 		keys["method"] = method
 	}
 
-	dataset, _ := keys["dataset"].(map[string]any)
-	if dataset["type"] == nil {
+	typedDataset, _ := keys["dataset"].(map[string]any) // the dataset's keys in the field "more settings"
+	if typedDataset["type"] == nil {
 		if err := checkRoles(form); err != nil {
 			return r, err
 		}
 	}
-	dataset = withRoles(dataset, form)
 
+	dataset := withRoles(typedDataset, form)
 	applyFixes(form["fix"], keys, dataset)
 	if len(dataset) > 0 {
 		keys["dataset"] = dataset
@@ -81,8 +81,8 @@ func applyFixes(fixes []string, keys, dataset map[string]any) {
 			value = text
 		}
 
-		if key, ok := strings.CutPrefix(key, "datasets.0."); ok {
-			dataset[key] = value
+		if datasetKey, ok := strings.CutPrefix(key, "datasets.0."); ok {
+			dataset[datasetKey] = value
 		} else {
 			keys[key] = value
 		}
@@ -193,14 +193,17 @@ type column struct {
 // returns the roles that the preview has guessed. It then also stores them in the form's hidden field "guessed", so
 // that choseRoles can detect a change when the form is submitted.
 func columnsOf(form url.Values, p carillon.Preview) (all []column) {
-	chosen := choseRoles(form) && slices.Equal(form["column"], p.Columns)
+	if choseRoles(form) && slices.Equal(form["column"], p.Columns) {
+		for i, name := range p.Columns {
+			all = append(all, column{Name: name, Role: guess.Role(form["role"][i])})
+		}
+		return all
+	}
 
 	var guessed []string
-	for i, name := range p.Columns {
+	for _, name := range p.Columns {
 		role := p.Roles[name]
-		if chosen {
-			role = guess.Role(form["role"][i])
-		} else if role != guess.Input && role != guess.Output {
+		if role != guess.Input && role != guess.Output {
 			role = guess.NotUsed
 		}
 
@@ -208,9 +211,7 @@ func columnsOf(form url.Values, p carillon.Preview) (all []column) {
 		guessed = append(guessed, string(role))
 	}
 
-	if !chosen {
-		form.Set("guessed", strings.Join(guessed, ","))
-	}
+	form.Set("guessed", strings.Join(guessed, ","))
 	return all
 }
 

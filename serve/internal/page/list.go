@@ -45,13 +45,28 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 
 	var queue, ended []shownRun
 	for _, s := range p.all() {
+		if s.isJob() && !s.Job.IsFinal() {
+			queue = append(queue, s)
+			continue
+		}
+
 		if !s.isJob() {
 			s = p.opened(s)
 		}
-		if s.isJob() && !s.Job.IsFinal() {
-			queue = slices.Insert(queue, 0, s)
-		} else if s.matches(query.Get("q")) {
+		if s.matches(query.Get("q")) {
 			ended = append(ended, s)
+		}
+	}
+	slices.Reverse(queue) // The oldest job comes first.
+
+	sortColumn := cmp.Or(query.Get("sort"), "Date")
+	isReversed := query.Has("reverse")
+	for _, c := range listColumns {
+		if c.name == sortColumn {
+			slices.SortStableFunc(ended, c.compare)
+			if isReversed {
+				slices.Reverse(ended)
+			}
 		}
 	}
 
@@ -59,15 +74,12 @@ func (p *Pages) Runs(w http.ResponseWriter, r *http.Request) error {
 	for _, c := range listColumns {
 		h := heading{Name: c.name}
 		link := url.Values{"q": {query.Get("q")}, "sort": {c.name}}
-		if c.name == cmp.Or(query.Get("sort"), "Date") {
-			slices.SortStableFunc(ended, c.compare)
+		switch {
+		case c.name == sortColumn && isReversed:
+			h.Order = "▴"
+		case c.name == sortColumn:
 			h.Order = "▾"
-			if query.Has("reverse") {
-				slices.Reverse(ended)
-				h.Order = "▴"
-			} else {
-				link.Set("reverse", "")
-			}
+			link.Set("reverse", "") // A second click reverses the order.
 		}
 
 		h.Link = "?" + link.Encode()

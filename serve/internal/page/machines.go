@@ -112,9 +112,10 @@ func timeline(now time.Time, machines []api.Machine, label func(job.ID) span) (m
 	length := time.Second
 	for _, m := range machines {
 		if len(m.History) > 0 {
-			length = min(max(length, now.Sub(m.History[0].Since)), 24*time.Hour)
+			length = max(length, now.Sub(m.History[0].Since))
 		}
 	}
+	length = min(length, 24*time.Hour)
 
 	spans := map[string][]span{}
 	for _, m := range machines {

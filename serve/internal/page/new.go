@@ -72,7 +72,7 @@ func (p *Pages) Start(w http.ResponseWriter, r *http.Request) error {
 }
 
 // showForm shows the form with the user's values. refused is the reason why the job was not started, or nil.
-func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values, refused error) (err error) {
+func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values, refused error) error {
 	f := facts{
 		"Title":   "New job",
 		"Files":   p.jobs.Files.List(),
@@ -80,36 +80,38 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 		"Methods": job.Methods,
 		"Form":    form,
 	}
-	status := http.StatusOK
-	if refused != nil {
-		status = httperr.Of(refused).Status
-	}
-
 	if !form.Has("file") {
 		if refused != nil {
 			return refused
 		}
-		return show(w, r, status, "new.html", f)
-	}
-	if f["File"], err = p.jobs.Files.Get(form.Get("file")); err != nil {
-		return err
+		return show(w, r, http.StatusOK, "new.html", f)
 	}
 
-	preview, err := p.preview(r, form)
+	file, err := p.jobs.Files.Get(form.Get("file"))
+	if err != nil {
+		return err
+	}
+	f["File"] = file
+
+	preview, problem := p.preview(r, form)
 	if r.Context().Err() != nil {
 		return r.Context().Err()
 	}
 
+	// A refusal takes precedence over the preview's own error.
+	status := http.StatusOK
 	if refused != nil {
-		err = refused
+		problem = refused
+		status = httperr.Of(refused).Status
 	}
-	if err != nil {
-		f["Error"] = p.plain(err.Error())
+
+	if problem != nil {
+		f["Error"] = p.plain(problem.Error())
 	}
 	if preview.OverLimit && refused == nil {
 		f["Error"] = fmt.Sprint("There is no preview, but the job can be started. ", f["Error"])
 	}
-	if fixable, ok := errors.AsType[*job.Fixable](err); ok {
+	if fixable, ok := errors.AsType[*job.Fixable](problem); ok {
 		f["Fixes"] = fixesOf(form, fixable.Changes)
 	}
 
@@ -129,7 +131,8 @@ func (p *Pages) showForm(w http.ResponseWriter, r *http.Request, form url.Values
 	return show(w, r, status, "new.html", f)
 }
 
-// preview plans the job of a form. If the form names no model, it chooses the first base model that suits the file.
+// preview plans the job of a form. If the form names no model, it stores the first base model that suits the file in the
+// form. If no model suits the file, the form and the results are those of the last one.
 func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Preview, err error) {
 	candidates := []string{form.Get("model")}
 	if !form.Has("model") {
@@ -138,24 +141,29 @@ func (p *Pages) preview(r *http.Request, form url.Values) (preview carillon.Prev
 
 	for _, model := range candidates {
 		form.Set("model", model)
-		request, formErr := requestOf(form)
+		preview, err = p.previewModel(r, form)
 
-		preview, err = p.jobs.Worker.Preview(r.Context(), request)
-		if err != nil && httperr.Of(err).Param != "" {
-			// A setting is wrong. Plan without the settings, so that the page can still show the file's records.
-			preview, _ = p.jobs.Worker.Preview(r.Context(), jobs.Request{Model: model, TrainingFile: request.TrainingFile})
+		// A model does not suit the file if it could only learn to fill in masked words from it.
+		suitsFile := err == nil && preview.Task != tasks.MaskedLM
+		if suitsFile {
+			return preview, nil
 		}
-		if formErr != nil {
-			err = formErr
-		}
-		if err != nil {
-			continue
-		}
+	}
+	return preview, err
+}
 
-		// If the model could only learn to fill in masked words from this file, try the next candidate.
-		if preview.Task != tasks.MaskedLM {
-			break
-		}
+// previewModel plans the job of a form that names a model. Even after an error, the preview may have the file's records.
+func (p *Pages) previewModel(r *http.Request, form url.Values) (carillon.Preview, error) {
+	request, formErr := requestOf(form)
+
+	preview, err := p.jobs.Worker.Preview(r.Context(), request)
+	if err != nil && httperr.Of(err).Param != "" {
+		// A setting is wrong. Plan without the settings, so that the page can still show the file's records.
+		preview, _ = p.jobs.Worker.Preview(r.Context(), jobs.Request{Model: request.Model, TrainingFile: request.TrainingFile})
+	}
+
+	if formErr != nil {
+		return preview, formErr
 	}
 	return preview, err
 }

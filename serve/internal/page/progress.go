@@ -10,6 +10,7 @@ import (
 
 	"carillon/run"
 	"carillon/serve/internal/jobs"
+	"carillon/train"
 )
 
 // curve returns the metrics of the run's steps. It starts with those in the run's directory. A job on a cluster
@@ -19,11 +20,19 @@ func (s shownRun) curve() (c run.Curve) {
 		c, _ = s.Run.Curve() // If the file cannot be read, all steps come from the events.
 	}
 
-	for _, e := range append(slices.Clip(s.events), jobs.Event{Step: s.Job.Live.Step}) {
-		if e.Step != nil && (len(c) == 0 || e.Step.Step > c[len(c)-1].Step) {
-			c = append(c, *e.Step)
+	addIfNewer := func(m *train.Metrics) {
+		if m == nil {
+			return
+		}
+		if len(c) == 0 || m.Step > c[len(c)-1].Step {
+			c = append(c, *m)
 		}
 	}
+
+	for _, e := range s.events {
+		addIfNewer(e.Step)
+	}
+	addIfNewer(s.Job.Live.Step)
 	return c
 }
 
@@ -101,23 +110,31 @@ func (s shownRun) stepTimeFraction(c run.Curve) float64 {
 		stepSeconds += m.Seconds * lastStep / float64(len(c))
 	}
 
-	// The wall-clock time counts from the first roster, which is when training started.
-	var wallSeconds float64
-	first := slices.IndexFunc(s.events, func(e jobs.Event) bool { return e.Roster != nil })
-	if first >= 0 {
-		for _, e := range s.events[first:] {
-			if e.Step != nil {
-				wallSeconds = e.Time.Sub(s.events[first].Time).Seconds() * lastStep / float64(e.Step.Step)
-			}
-		}
-	} else if s.Run != nil {
-		wallSeconds = s.Run.Seconds
-	}
-
+	wallSeconds := s.wallSeconds(lastStep)
 	if wallSeconds == 0 {
 		return 0
 	}
 	return min(1, stepSeconds/wallSeconds)
+}
+
+// wallSeconds estimates the wall-clock time up to lastStep, or returns 0 if it is unknown. The time counts from the
+// first roster, which is when training started, and is extrapolated from the newest step among the events.
+func (s shownRun) wallSeconds(lastStep float64) float64 {
+	firstRoster := slices.IndexFunc(s.events, func(e jobs.Event) bool { return e.Roster != nil })
+	if firstRoster < 0 {
+		if s.Run == nil {
+			return 0
+		}
+		return s.Run.Seconds
+	}
+
+	began := s.events[firstRoster].Time
+	for _, e := range slices.Backward(s.events[firstRoster:]) {
+		if e.Step != nil {
+			return e.Time.Sub(began).Seconds() * lastStep / float64(e.Step.Step)
+		}
+	}
+	return 0
 }
 
 // logLine is a line in the technical log on a run's page.
