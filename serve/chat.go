@@ -83,19 +83,29 @@ func (c *content) UnmarshalJSON(text []byte) error {
 
 	lines := make([]string, len(parts))
 	for i, part := range parts {
-		var typed struct{ Type, Text string }
-		if json.Unmarshal(part, &typed) == nil && slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type) {
-			lines[i] = typed.Text
-			continue
-		}
-
-		if json.Unmarshal(part, &lines[i]) != nil {
+		line, ok := textOfPart(part)
+		if !ok {
 			return httperr.Unsupported("messages", "a content is %.60s; expected a string, or parts of type text", part)
 		}
+		lines[i] = line
 	}
 
 	*c = content(strings.Join(lines, "\n"))
 	return nil
+}
+
+// textOfPart returns the text of a part of a message's content, which is either "hi" or {"type": "text", "text": "hi"}.
+// ok is false for any other part, such as an image.
+func textOfPart(part json.RawMessage) (text string, ok bool) {
+	if err := json.Unmarshal(part, &text); err == nil {
+		return text, true
+	}
+
+	var typed struct{ Type, Text string }
+	if err := json.Unmarshal(part, &typed); err != nil {
+		return "", false
+	}
+	return typed.Text, slices.Contains([]string{"text", "input_text", "output_text"}, typed.Type)
 }
 
 // conversationOf converts a request's messages and tools, with the same parser that reads training examples.
@@ -197,22 +207,24 @@ type chatFormatter struct {
 // choice returns the fields of one choice of a chat completion. In a stream, it is called with each chunk of text, and
 // r is nil until the choice's last chunk.
 func (f *chatFormatter) choice(text string, r *predict.Reply) object {
-	m := object{"content": text}
-	choice := object{"delta": m}
-	if !f.stream {
-		choice = object{"message": m}
-		m["refusal"] = nil
+	message := object{"content": text}
+	choice := object{}
+	if f.stream {
+		choice["delta"] = message
+	} else {
+		choice["message"] = message
+		message["refusal"] = nil
 	}
 
 	if !f.begun {
-		m["role"] = "assistant"
+		message["role"] = "assistant"
 	}
 	if r == nil {
 		// More chunks of this choice will follow.
 		f.begun = true
 		return choice
 	}
-	f.begun = false
+	f.begun = false // The next call belongs to the next choice.
 
 	var calls []object
 	for i, c := range r.Calls {
@@ -223,8 +235,8 @@ func (f *chatFormatter) choice(text string, r *predict.Reply) object {
 		}
 	}
 	if calls != nil {
-		m["tool_calls"] = calls
-		m["content"] = orNull(text)
+		message["tool_calls"] = calls
+		message["content"] = orNull(text)
 	}
 
 	if r.Logprobs != nil {

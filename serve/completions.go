@@ -96,26 +96,27 @@ func (s *Server) complete(out *stream, r *http.Request) error {
 // Token ids and echoed prompts are used as they are. If echo is set, the result begins with the prompt. If onlyEcho is
 // set too, nothing is generated.
 func completeOne(ctx context.Context, m *predict.Model, p predict.Prompt, c carillon.GenerationConfig, echo, onlyEcho bool) (
-	a carillon.Answer, err error,
+	carillon.Answer, error,
 ) {
-	if !echo && p.IDs == nil {
-		return m.Generator().Complete(ctx, p.Text, c)
+	if !echo {
+		if p.IDs == nil {
+			return m.Generator().Complete(ctx, p.Text, c)
+		}
+		return m.Generator().Continue(ctx, p, c)
 	}
 
-	var prompt carillon.Answer
-	if echo {
-		if prompt, err = m.Generator().Echo(ctx, p, c); err != nil {
-			return a, err
-		}
-		if c.OnText != nil {
-			c.OnText(0, prompt.Text)
-		}
+	prompt, err := m.Generator().Echo(ctx, p, c)
+	if err != nil {
+		return carillon.Answer{}, err
+	}
+	if c.OnText != nil {
+		c.OnText(0, prompt.Text)
 	}
 	if onlyEcho {
 		return prompt, nil
 	}
 
-	a, err = m.Generator().Continue(ctx, p, c)
+	a, err := m.Generator().Continue(ctx, p, c)
 	a.Text = prompt.Text + a.Text
 	a.Logprobs = slices.Concat(prompt.Logprobs, a.Logprobs)
 	return a, err
@@ -163,6 +164,8 @@ type completionFormat struct {
 
 // writeCompletion generates the choices, and sends them as one JSON object or as a stream of server-sent events.
 func (s *Server) writeCompletion(out *stream, r *http.Request, c completionFormat, g generation) error {
+	// head holds the fields that accompany the choices, in the response or in each chunk. withHead copies it, so a field
+	// that is added later, such as "usage", appears only in what is sent after that.
 	head := object{"id": c.idPrefix + rand.Text(), "object": c.kind, "created": time.Now().Unix(), "model": c.Model}
 	withHead := func(choices ...object) object {
 		o := maps.Clone(head)

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"mime"
@@ -99,7 +98,11 @@ var openAIStatus = map[job.State]string{
 }
 
 func jobObject(j jobs.Job) object {
-	h := cmp.Or(j.Chosen, new(j.Asked()))
+	hyperparameters := j.Asked()
+	if j.Chosen != nil {
+		hyperparameters = *j.Chosen
+	}
+
 	seed := carillon.Recipe{}.Spec().Seed
 	if j.Seed != nil {
 		seed = *j.Seed
@@ -120,8 +123,8 @@ func jobObject(j jobs.Job) object {
 		"validation_file":      orNull(j.ValidationFile),
 		"result_files":         []string{},
 		"integrations":         []string{},
-		"hyperparameters":      h,
-		"method":               j.MethodWith(*h),
+		"hyperparameters":      &hyperparameters,
+		"method":               j.MethodWith(hyperparameters),
 		"seed":                 seed,
 		"user_provided_suffix": orNull(j.Suffix),
 		"metadata":             j.Metadata,

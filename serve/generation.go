@@ -50,23 +50,28 @@ const (
 // tokenLimit returns the value of max_completion_tokens, max_output_tokens or max_tokens. It returns -1 for no limit:
 // if none is set, or if the client has sent -1, as llama.cpp's clients do.
 func (p sampling) tokenLimit() (int, error) {
-	n := cmp.Or(p.MaxCompletion, p.MaxOutput, p.MaxTokens, new(-1.0))
-	if p.MaxTokens != nil && *p.MaxTokens != *n {
+	firstSet := cmp.Or(p.MaxCompletion, p.MaxOutput, p.MaxTokens)
+	if firstSet == nil {
+		return -1, nil
+	}
+
+	n := *firstSet
+	if p.MaxTokens != nil && *p.MaxTokens != n {
 		return 0, httperr.Invalid("max_tokens", "it differs from another limit of the request; expected only one")
 	}
-	if *n < -1 || *n != math.Trunc(*n) {
-		return 0, httperr.Invalid("max_tokens", "%v; expected 1 or more", *n)
+	if n < -1 || n != math.Trunc(n) {
+		return 0, httperr.Invalid("max_tokens", "%v; expected 1 or more", n)
 	}
-	return int(min(*n, math.MaxInt32)), nil
+	return int(min(n, math.MaxInt32)), nil
 }
 
-// config returns the request's generation settings. limit is the operator's maximum number of new tokens.
-func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
-	n, err := p.tokenLimit()
+// config returns the request's generation settings. serverLimit is the operator's maximum number of new tokens.
+func (p sampling) config(serverLimit int) (c carillon.GenerationConfig, err error) {
+	clientLimit, err := p.tokenLimit()
 	if err != nil {
 		return c, err
 	}
-	if n == 0 {
+	if clientLimit == 0 {
 		return c, httperr.Invalid("max_tokens", "0; expected 1 or more")
 	}
 
@@ -75,10 +80,11 @@ func (p sampling) config(limit int) (c carillon.GenerationConfig, err error) {
 		return c, httperr.Invalid("stop", "expected at most %d texts of 1 to %d bytes", maxStops, maxStopLength)
 	}
 
-	if n > 0 {
-		limit = min(n, limit)
+	c.UpTo = serverLimit
+	if clientLimit > 0 {
+		c.UpTo = min(clientLimit, serverLimit)
 	}
-	c.UpTo = limit
+
 	c.StopStrings = p.Stop
 	c.Temperature = p.Temperature
 	c.RepetitionPenalty = p.RepetitionPenalty

@@ -18,9 +18,10 @@ const maxPage = 10_000
 // error, unless it is in otherParams.
 func pageOf(r *http.Request, items []object, defaultLimit int, otherParams ...string) (any, error) {
 	query := r.URL.Query()
+	knownParams := append([]string{"after", "limit", "order"}, otherParams...)
 	for name := range query {
-		family, _, _ := strings.Cut(name, "[")
-		if !slices.Contains(append(otherParams, "after", "limit", "order"), family) {
+		withoutKey, _, _ := strings.Cut(name, "[") // "metadata[team]" counts as "metadata".
+		if !slices.Contains(knownParams, withoutKey) {
 			return nil, httperr.Invalid(name, "this server does not support it")
 		}
 	}

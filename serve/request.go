@@ -113,13 +113,18 @@ func decodeField(name string, value, into any) error {
 
 // checkUnknown checks a parameter that the route does not read. It fails if ignoring the value could change the output.
 func checkUnknown(name string, text json.RawMessage) error {
-	switch values, hasNoOp := noOpValues[name]; {
-	case slices.Contains(ignoredParams, name), slices.Contains(values, canonical(text)):
+	if slices.Contains(ignoredParams, name) {
 		return nil
-	case hasNoOp:
-		return httperr.Unsupported(name, "not supported by this server: set it to %s, or omit it", strings.Join(values, " or "))
 	}
-	return httperr.Unsupported(fmt.Sprintf("%.100s", name), "this server does not support %.100q", name)
+
+	harmlessValues, ok := noOpValues[name]
+	if !ok {
+		return httperr.Unsupported(fmt.Sprintf("%.100s", name), "this server does not support %.100q", name)
+	}
+	if !slices.Contains(harmlessValues, canonical(text)) {
+		return httperr.Unsupported(name, "not supported by this server: set it to %s, or omit it", strings.Join(harmlessValues, " or "))
+	}
+	return nil
 }
 
 // parse decodes JSON that is known to be valid. It keeps numbers as json.Number, so that they are not rounded.

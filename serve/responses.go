@@ -163,9 +163,11 @@ func (f *responseFormatter) response(r *predict.Reply) object {
 	return o
 }
 
+// event returns the next event of the stream, and advances the sequence number.
 func (f *responseFormatter) event(name string, fields object) object {
 	e := object{"type": "response." + name, "sequence_number": f.events}
-	if fields["response"] == nil {
+	isAboutMessage := fields["response"] == nil
+	if isAboutMessage {
 		maps.Copy(e, object{"item_id": "msg_" + f.id, "output_index": 0, "content_index": 0})
 	}
 	maps.Copy(e, fields)

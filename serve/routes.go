@@ -105,7 +105,8 @@ func (s *Server) handler() http.Handler {
 
 		limitBody(w, r)
 		setSafeHeaders(w.Header())
-		if isPreflight := s.access.allowOrigin(w.Header(), r); isPreflight {
+		isPreflight := s.access.allowOrigin(w.Header(), r)
+		if isPreflight {
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}

@@ -3,7 +3,9 @@ package models
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon"
 	"carillon/predict"
@@ -59,6 +61,22 @@ func (l *library) model(ctx context.Context, e Entry) (*predict.Model, error) {
 		l.keepRecent(e.Path)
 	}
 	return m, nil
+}
+
+// dropModelsIn drops the models in a directory that was deleted. An adapter can be dropped on its own, but a full model
+// is freed only when its library is closed, so it makes the library stale.
+func (l *library) dropModelsIn(dir string) {
+	for path, m := range l.open {
+		isInDir := path == dir || strings.HasPrefix(path, dir+string(filepath.Separator))
+		if !isInDir {
+			continue
+		}
+
+		if m != nil && !m.IsAdapter() {
+			l.stale = true
+		}
+		l.open[path] = nil
+	}
 }
 
 // keepRecent marks an adapter as the most recently used. Beyond maxAdapters, it evicts the least recently used one.

@@ -12,9 +12,7 @@ package models
 import (
 	"context"
 	"net/http"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -114,6 +112,7 @@ func (c *Catalog) Use(ctx context.Context, id string, fn func(context.Context, *
 	}
 
 	return c.scheduler.run(ctx, quota.Client(ctx), func(t *turn) error {
+		// If the library is full, let tidy replace it. That is impossible while the previous one is still in use.
 		if !c.current.canOpen(e.Path) {
 			c.current.stale = true
 		}
@@ -174,15 +173,7 @@ func (c *Catalog) resolve(ctx context.Context, id string) (Entry, error) {
 func (c *Catalog) tidy() {
 	c.mu.Lock()
 	for _, dir := range c.deleted {
-		for path, m := range c.current.open {
-			if path == dir || strings.HasPrefix(path, dir+string(filepath.Separator)) {
-				// An adapter can be dropped on its own, but a full model is freed only when its library is closed.
-				if m != nil && !m.IsAdapter() {
-					c.current.stale = true
-				}
-				c.current.open[path] = nil
-			}
-		}
+		c.current.dropModelsIn(dir)
 	}
 	c.deleted = nil
 	c.mu.Unlock()
