@@ -26,20 +26,20 @@ const maxFloat16 = 65504
 
 // encode converts x to the bytes of a tensor of the given type.
 func encode(to kind, x []float32) (data []byte, err error) {
-	if to == q8_0 {
-		return appendQ8(nil, x), nil
-	}
-
-	for _, v := range x {
-		if to == f32 {
+	switch to {
+	case f32:
+		for _, v := range x {
 			data = binary.LittleEndian.AppendUint32(data, math.Float32bits(v))
-			continue
 		}
-
-		if v > maxFloat16 || v < -maxFloat16 {
-			return nil, fmt.Errorf("the value %v is too large for f16; use q8_0", v)
+	case f16:
+		for _, v := range x {
+			if v > maxFloat16 || v < -maxFloat16 {
+				return nil, fmt.Errorf("the value %v is too large for f16; use q8_0", v)
+			}
+			data = binary.LittleEndian.AppendUint16(data, safetensors.ToFloat16(v))
 		}
-		data = binary.LittleEndian.AppendUint16(data, safetensors.ToFloat16(v))
+	case q8_0:
+		data = appendQ8(nil, x)
 	}
 	return data, nil
 }

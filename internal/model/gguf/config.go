@@ -67,8 +67,10 @@ func readConfig(dir string) (c config, err error) {
 	// Only Gemma 3 alternates between kinds of layers. Its period ends at the first layer without a sliding window.
 	layers := c.Attention()
 	c.period = 1
-	for c.arch == gemma3 && c.period < len(layers) && layers[c.period-1].Window > 0 {
-		c.period++
+	if c.arch == gemma3 {
+		for c.period < len(layers) && layers[c.period-1].Window > 0 {
+			c.period++
+		}
 	}
 	c.first = layers[0]
 	c.full = layers[c.period-1]
@@ -94,10 +96,12 @@ func (c config) check() error {
 		"rope_parameters scales sliding_attention; expected rope_type default")
 
 	for i, l := range c.Attention() {
-		switch full := (i+1)%c.period == 0; {
-		case c.arch == gemma3 && full != (l.Window == 0):
+		endsPeriod := (i+1)%c.period == 0
+		hasFullAttention := l.Window == 0
+		switch {
+		case c.arch == gemma3 && endsPeriod != hasFullAttention:
 			return fmt.Errorf("layer_types has the wrong type for layer %d; expected full_attention at regular intervals", i)
-		case full && !reflect.DeepEqual(l.Rope, c.full.Rope):
+		case endsPeriod && !reflect.DeepEqual(l.Rope, c.full.Rope):
 			return fmt.Errorf("rope_parameters differs between layers 0 and %d; expected the same for all", i)
 		}
 	}

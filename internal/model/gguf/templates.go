@@ -40,8 +40,14 @@ func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, err
 	}
 
 	// The value is either the text of the default template or a list.
+	var text string
+	if err := json.Unmarshal(inConfig, &text); err == nil {
+		return map[string]string{defaultTemplate: text}, nil
+	}
+
+	// Unmarshal reuses the first item, so that item is the default template if it has no name.
 	list := []namedTemplate{{Name: defaultTemplate}}
-	if json.Unmarshal(inConfig, &list[0].Template) != nil && json.Unmarshal(inConfig, &list) != nil {
+	if err := json.Unmarshal(inConfig, &list); err != nil {
 		return nil, errors.New("tokenizer_config.json: chat_template: expected a string, or a list of names and templates")
 	}
 
@@ -88,15 +94,17 @@ func describeTemplates(m *metadata, all map[string]string) error {
 			continue
 		}
 
-		switch inKey := notInKey.ReplaceAllString(name, "_"); {
-		case name == defaultTemplate:
+		if name == defaultTemplate {
 			m.add(templateKey, all[name])
-		case inKey == "" || slices.Contains(others, inKey):
-			return fmt.Errorf("a chat template is named %q; expected names that differ in their letters or digits", name)
-		default:
-			m.add(templateKey+"."+inKey, all[name])
-			others = append(others, inKey)
+			continue
 		}
+
+		suffix := notInKey.ReplaceAllString(name, "_")
+		if suffix == "" || slices.Contains(others, suffix) {
+			return fmt.Errorf("a chat template is named %q; expected names that differ in their letters or digits", name)
+		}
+		m.add(templateKey+"."+suffix, all[name])
+		others = append(others, suffix)
 	}
 
 	if len(others) > 0 {

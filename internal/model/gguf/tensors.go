@@ -47,33 +47,36 @@ func (c config) tensors(dir string, files *safetensors.Dir, matrices kind) (all 
 		return nil, err
 	}
 
-	inFiles := map[string]string{}
+	nameInFiles := map[string]string{}
 	for _, t := range files.Tensors() {
-		inFiles[c.ParamName(t.Name)] = t.Name
+		nameInFiles[c.ParamName(t.Name)] = t.Name
 	}
 
-	for _, d := range params {
-		if moduleNames[d.Role] == "" {
-			return nil, fmt.Errorf("GGUF has no name for the tensor %s; expected a language model", d.Name)
+	for _, param := range params {
+		if moduleNames[param.Role] == "" {
+			return nil, fmt.Errorf("GGUF has no name for the tensor %s; expected a language model", param.Name)
 		}
 
-		o := tensor{name: moduleNames[d.Role] + path.Ext(d.Name), shape: d.Shape, kind: f32}
-		if d.Unit.Layer != nn.Between {
-			o.name = fmt.Sprintf("blk.%d.%s", d.Unit.Layer, o.name)
-		}
-		if len(d.Shape) == 2 {
-			o.kind = matrices
-			if d.Shape[1]%blocks[matrices].numbers != 0 {
-				o.kind = f16
-			}
+		t := tensor{name: moduleNames[param.Role] + path.Ext(param.Name), shape: param.Shape}
+		if param.Unit.Layer != nn.Between {
+			t.name = fmt.Sprintf("blk.%d.%s", param.Unit.Layer, t.name)
 		}
 
-		o.values = func() ([]float32, error) {
-			x := make([]float32, d.Size())
-			err := files.Float32(inFiles[d.Name], x)
-			return c.convert(d, x), err
+		switch {
+		case len(param.Shape) != 2:
+			t.kind = f32
+		case param.Shape[1]%blocks[matrices].numbers != 0:
+			t.kind = f16
+		default:
+			t.kind = matrices
 		}
-		all = append(all, o)
+
+		t.values = func() ([]float32, error) {
+			x := make([]float32, param.Size())
+			err := files.Float32(nameInFiles[param.Name], x)
+			return c.convert(param, x), err
+		}
+		all = append(all, t)
 	}
 	return all, nil
 }

@@ -91,8 +91,33 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		return fmt.Errorf("tokenizer.json has a model of type %s; GGUF export supports only BPE", f.Model.Type)
 	}
 
-	tokens := make([]string, size)
-	types := slices.Repeat([]int32{unusedToken}, size)
+	tokens, types, errs := f.listTokens(m, size)
+	f.describeName(m, filepath.Base(filepath.Clean(dir)), tokens)
+
+	merges := f.merges()
+	if f.Model.ByteFallback {
+		m.add("tokenizer.ggml.model", "llama")
+		m.add("tokenizer.ggml.scores", scoresOf(tokens, merges))
+		f.describeSpace(m, chat)
+	} else {
+		pre, err := preTokenizerName(f.PreTokenizer)
+		errs = append(errs, err)
+		m.add("tokenizer.ggml.model", "gpt2")
+		m.add("tokenizer.ggml.pre", pre)
+		m.add("tokenizer.ggml.merges", merges)
+	}
+
+	m.add("tokenizer.ggml.tokens", tokens)
+	m.add("tokenizer.ggml.token_type", types)
+	errs = append(errs, f.describeRoles(m, dir, tokens))
+	return errors.Join(errs...)
+}
+
+// listTokens returns the text and the type of each of the model's size token IDs, and an error for each token whose ID
+// is out of range. An unused ID gets a placeholder. An added token without an embedding is left out, with a note in m.
+func (f tokenizerFile) listTokens(m *metadata, size int) (tokens []string, types []int32, errs []error) {
+	tokens = make([]string, size)
+	types = slices.Repeat([]int32{unusedToken}, size)
 	set := func(id int, text string, kind int32) error {
 		if id < 0 || id >= size {
 			return fmt.Errorf("token %q has id %d, but the model has only %d tokens", text, id, size)
@@ -102,7 +127,6 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 		return nil
 	}
 
-	var errs []error
 	isUnknown := func(text string) bool { return f.Model.Unknown != nil && *f.Model.Unknown == text }
 	for text, id := range f.Model.Vocab {
 		kind := int32(normalToken)
@@ -116,12 +140,14 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 	}
 
 	for _, a := range f.Added {
-		kind := int32(userToken)
-		switch {
-		case a.ID >= size:
+		if a.ID >= size {
 			// The text-only Gemma 3 has no embedding for its image token.
 			m.note("the token %q is left out, because the model has no embedding for it", a.Content)
 			continue
+		}
+
+		kind := int32(userToken)
+		switch {
 		case isUnknown(a.Content):
 			kind = unknownToken
 		case a.Special:
@@ -139,24 +165,7 @@ func describeTokenizer(m *metadata, dir string, size int, chat bool) error {
 			tokens[id] = fmt.Sprintf("[PAD%d]", id)
 		}
 	}
-
-	f.describeName(m, filepath.Base(filepath.Clean(dir)), tokens)
-	merges := f.merges()
-	if f.Model.ByteFallback {
-		m.add("tokenizer.ggml.model", "llama")
-		m.add("tokenizer.ggml.scores", scoresOf(tokens, merges))
-		f.describeSpace(m, chat)
-	} else {
-		pre, err := preTokenizerName(f.PreTokenizer)
-		errs = append(errs, err)
-		m.add("tokenizer.ggml.model", "gpt2")
-		m.add("tokenizer.ggml.pre", pre)
-		m.add("tokenizer.ggml.merges", merges)
-	}
-
-	m.add("tokenizer.ggml.tokens", tokens)
-	m.add("tokenizer.ggml.token_type", types)
-	return errors.Join(append(errs, f.describeRoles(m, dir, tokens))...)
+	return tokens, types, errs
 }
 
 // phi3Name matches the model names that llama.cpp treats as Phi-3.
