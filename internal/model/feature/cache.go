@@ -150,8 +150,8 @@ func (c Cache) compute(ctx context.Context, examples []shard.Example, add addTex
 			}
 
 			flat, err := c.Encoder.Features(shard.PadInputs(batch, rows, length))
-			if err := ctx.Err(); err != nil {
-				return err
+			if ctx.Err() != nil {
+				return ctx.Err()
 			}
 			if err != nil {
 				return err

@@ -82,7 +82,9 @@ func (e *Encoded) read(path string) error {
 	}
 
 	end := max(0, len(file)-sha256.Size)
-	texts, ok := parseTexts(file[:end])
+	records, hash := file[:end], file[end:]
+	texts, wellFormed := parseTexts(records)
+
 	var found []int
 	for i, id := range e.ids {
 		if e.Texts[i] == nil && texts[id] != nil {
@@ -90,8 +92,8 @@ func (e *Encoded) read(path string) error {
 		}
 	}
 
-	damaged := !ok || (found != nil && sha256.Sum256(file[:end]) != [sha256.Size]byte(file[end:]))
-	if damaged {
+	hasWrongHash := found != nil && sha256.Sum256(records) != [sha256.Size]byte(hash)
+	if !wellFormed || hasWrongHash {
 		return errors.Join(fmt.Errorf("%s is damaged", path), file.Unmap(), os.Remove(path))
 	}
 	if found == nil {

@@ -158,12 +158,12 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 	}
 
 	if c.Task.LinearModel() == tasks.Ridge {
-		w, strength, squared, err := chooseRidge(vectors, targets, settings.TargetScale, search)
+		w, strength, mse, err := chooseRidge(vectors, targets, settings.TargetScale, search)
 		if err != nil {
 			return "", err
 		}
 		c.set(strength, [][]float64{w})
-		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, squared), nil
+		return fmt.Sprintf("ridge regression with C %g, mean squared error %.6g in cross-validation", strength, mse), nil
 	}
 
 	classes := make([]int, len(targets))
@@ -188,13 +188,13 @@ func (c *Classifier) fit(vectors linear.Rows, labels [][]int32, settings model.S
 // targets. The targets are therefore standardized, and the results are converted back to the original scale.
 func chooseRidge(
 	vectors linear.Rows, targets []float64, scale job.Scale, search linear.Search,
-) (w []float64, strength, squared float64, err error) {
+) (w []float64, strength, mse float64, err error) {
 	standardized := make([]float64, len(targets))
 	for i, y := range targets {
 		standardized[i] = scale.Standardize(y)
 	}
 
-	w, strength, squared, err = linear.ChooseRidge(vectors, standardized, search)
+	w, strength, mse, err = linear.ChooseRidge(vectors, standardized, search)
 	if err != nil {
 		return nil, 0, 0, err
 	}
@@ -202,7 +202,7 @@ func chooseRidge(
 	intercept := len(w) - 1
 	floats.Scale(scale.Factor(), w[:intercept])
 	w[intercept] = scale.InUnit(w[intercept])
-	return w, strength, squared * scale.Factor() * scale.Factor(), nil
+	return w, strength, mse * scale.Factor() * scale.Factor(), nil
 }
 
 // set stores the result of a fit. Each row holds the weights of one output, followed by its bias.
@@ -306,12 +306,13 @@ func Load(dir string) (*Classifier, error) {
 		return nil, fmt.Errorf("%s: %w", infoFile, err)
 	}
 
+	isPooled := c.Pooling != nn.NoPooling
 	switch {
 	case c.Format != format:
 		return nil, fmt.Errorf("%s: unknown format %d; expected %d", infoFile, c.Format, format)
 	case c.Kind == "" || c.Kind != c.Task.LinearModel():
 		return nil, fmt.Errorf("%s: classifier %q does not fit task_type %q", infoFile, c.Kind, c.Task)
-	case c.Task.PerText() == (c.Pooling == nn.NoPooling):
+	case isPooled != c.Task.PerText():
 		return nil, fmt.Errorf("%s: pooling %q with task_type %s; expected %s if words have classes, and only then",
 			infoFile, c.Pooling, c.Task, nn.NoPooling)
 	}
@@ -320,7 +321,8 @@ func Load(dir string) (*Classifier, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, errors.Join(c.read(files), files.Close())
+	err = c.read(files)
+	return c, errors.Join(err, files.Close())
 }
 
 // read reads the weights, after checking their shapes against the task and the labels.

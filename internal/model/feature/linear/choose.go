@@ -95,23 +95,23 @@ func choose(rows Rows, y targets, search Search) (choice, error) {
 
 	v := newValidation(rows, y, search.Seed)
 	var best choice
-	worse := 0
+	worseInARow := 0
 	for k, strength := range strengths {
-		sum, err := v.totalLoss(strength)
+		loss, err := v.totalLoss(strength)
 		if err != nil {
 			return choice{}, err
 		}
 
 		switch {
-		case k == 0 || sum < best.loss:
-			best = choice{c: strength, loss: sum}
-			worse = 0
-		case sum == best.loss:
-			worse = 0
+		case k == 0 || loss < best.loss:
+			best = choice{c: strength, loss: loss}
+			worseInARow = 0
+		case loss == best.loss:
+			worseInARow = 0
 		default:
-			worse++
+			worseInARow++
 		}
-		if worse == patience {
+		if worseInARow == patience {
 			break
 		}
 	}

@@ -90,10 +90,12 @@ func Outputs(classes int) int {
 // Scores returns the logit of each class for row i.
 func (m *Model) Scores(rows Rows, i int) []float64 {
 	// With two classes, the first one has no weights and keeps the score 0.
-	p := make([]float64, m.Classes)
-	for k, v := range m.W {
-		n := len(v) - 1
-		p[len(p)-len(m.W)+k] = rows.Dot(i, v[:n]) + v[n]
+	logits := make([]float64, m.Classes)
+	firstWithWeights := m.Classes - len(m.W)
+
+	for k, w := range m.W {
+		width := len(w) - 1
+		logits[firstWithWeights+k] = rows.Dot(i, w[:width]) + w[width]
 	}
-	return p
+	return logits
 }

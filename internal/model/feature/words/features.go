@@ -51,6 +51,7 @@ func (f Features) Rows(inputs []schema.Input) linear.Rows {
 	return all
 }
 
+// compare returns the row of a pair of texts: the elementwise |a - b|, followed by cos(a, b).
 func (f Features) compare(a, b []entry) []entry {
 	difference := map[int]float64{}
 	for _, e := range a {
@@ -59,8 +60,9 @@ func (f Features) compare(a, b []entry) []entry {
 
 	cosine := 0.0
 	for _, e := range b {
-		cosine += float64(difference[e.column] * e.value)
-		difference[e.column] -= e.value
+		inA := difference[e.column] // Each column occurs once in b, so the map still holds a's value.
+		cosine += float64(inA * e.value)
+		difference[e.column] = inA - e.value
 	}
 
 	var row []entry

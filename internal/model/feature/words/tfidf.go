@@ -127,22 +127,29 @@ func (s sparse) Add(i int, x float64, w []float64) {
 type Index struct {
 	vocabulary *vocabulary
 	documents  sparse
-	query      []float64 // buffer for the query's vector; all zeros between calls
+	dense      []float64 // buffer for the query as a dense vector; all zeros between calls
 }
 
 // NewIndex indexes the documents, and builds the TF-IDF vocabulary from them.
 func NewIndex(documents []string) Index {
 	v := fitVocabulary(documents)
-	return Index{vocabulary: v, documents: v.rows(documents), query: make([]float64, len(v.IDF))}
+	return Index{vocabulary: v, documents: v.rows(documents), dense: make([]float64, len(v.IDF))}
 }
 
 // Cosines returns the cosine similarity of a text to the documents with the given indexes.
 func (x Index) Cosines(text string, documents []int) (cosines []float64) {
-	query := x.vocabulary.rows([]string{text})
-	query.Add(0, 1, x.query)
-	for _, i := range documents {
-		cosines = append(cosines, x.documents.Dot(i, x.query))
+	query := x.vocabulary.rows([]string{text}).rows[0]
+	for _, e := range query {
+		x.dense[e.column] = e.value
 	}
-	query.Add(0, -1, x.query)
+
+	for _, i := range documents {
+		cosines = append(cosines, x.documents.Dot(i, x.dense))
+	}
+
+	// Restore the buffer to zeros.
+	for _, e := range query {
+		x.dense[e.column] = 0
+	}
 	return cosines
 }
