@@ -111,10 +111,12 @@ func (l *kernelList) addInput(kernel, in *Node) (bytes int64) {
 // its graph contains Where(true, saved, recomputed). The condition is constant, so XLA drops the recomputation, which
 // must not be counted.
 func usedInputs(n *Node) []*Node {
-	if in := n.Inputs(); n.Type() == NodeTypeWhere && in[0].Type() == NodeTypeConstant {
-		return in[1:2]
+	inputs := n.Inputs()
+	reusesSaved := n.Type() == NodeTypeWhere && inputs[0].Type() == NodeTypeConstant
+	if reusesSaved {
+		return inputs[1:2]
 	}
-	return n.Inputs()
+	return inputs
 }
 
 // contractingAxes matches the contracting axes of a matmul's left operand. GoMLX exposes them only in a node's description.

@@ -175,13 +175,14 @@ func (l *Liveness) Peak() (maxBytes int64) {
 func (l *Liveness) Widened() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, operand := range l.bfloat16Operands() {
-		x := operand
+		// An operand that is computed, such as a conversion or a transpose, is identified by its input.
+		origin := operand
 		if kindOf(operand) != given {
-			x = source(operand.Inputs()[0])
+			origin = source(operand.Inputs()[0])
 		}
 
-		if !seen[x] {
-			seen[x] = true
+		if !seen[origin] {
+			seen[origin] = true
 			bytes += 2 * resultBytes(operand)
 		}
 	}
@@ -194,8 +195,13 @@ func (l *Liveness) Padded() (bytes int64) {
 	seen := map[*Node]bool{}
 	for _, operand := range l.bfloat16Operands() {
 		needsPadding := slices.ContainsFunc(operand.Shape().Dimensions, func(n int) bool { return n%8 != 0 })
-		if x := unconverted(operand); needsPadding && ofParameter(operand) && !seen[x] {
-			seen[x] = true
+		if !needsPadding || !ofParameter(operand) {
+			continue
+		}
+
+		parameter := unconverted(operand)
+		if !seen[parameter] {
+			seen[parameter] = true
 			bytes += resultBytes(operand)
 		}
 	}

@@ -3,6 +3,7 @@ package decoding
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"carillon/internal/strictmath"
 )
@@ -99,23 +100,21 @@ func (s *beamSearch) topBeams(logits []float32, k int) []beam {
 				continue
 			}
 
-			at, _ := slices.BinarySearchFunc(best, next, func(a, b beam) int {
-				// Insert after the beams with an equal score.
-				return cmp.Or(cmp.Compare(b.score, a.score), -1)
-			})
+			// Insert after the beams with an equal score.
+			at := sort.Search(len(best), func(i int) bool { return cmp.Less(best[i].score, next.score) })
 			best = slices.Insert(best, at, next)
 			best = best[:min(k, len(best))]
 		}
 	}
 
 	for i := range best {
-		best[i].appendToken(s)
+		s.appendToken(&best[i])
 	}
 	return best
 }
 
-// appendToken appends the newest token, unless it is StopToken.
-func (b *beam) appendToken(s *beamSearch) {
+// appendToken appends b.token to b.added, unless it is StopToken, and sets b.ended.
+func (s *beamSearch) appendToken(b *beam) {
 	if b.token == s.config.StopToken {
 		b.ended = true
 		return

@@ -1,7 +1,6 @@
 package devicequant
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -45,12 +44,25 @@ func sumType(q allreduce.Quantizer, lanes int) dtypes.DType {
 func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key, onHost func(allreduce.Lane)) (_ *Sum, err error) {
 	s := &Sum{quantizer: q, dtype: sumType(q, len(lanes))}
 
-	add := func(lane *Lane, noise rng.Key) (err error) {
-		if lane.owner.Device.Holds(lane.values) {
-			thrown := exceptions.TryCatch[error](func() { err = s.add(lane, exps, noise) })
-			return cmp.Or(thrown, err)
+	// Start with the newest lanes, which are the least likely to have been offloaded. Closing them frees device memory
+	// for the sum. After an error, the remaining lanes are only closed.
+	for i, lane := range slices.Backward(lanes) {
+		if err == nil {
+			err = s.addOrPassOn(lane, exps, noise[i], onHost)
 		}
+		err = errors.Join(err, lane.Close())
+	}
 
+	err = errors.Join(err, backend.Free(s.exps))
+	if err != nil {
+		return nil, errors.Join(err, backend.Free(s.values))
+	}
+	return s, nil
+}
+
+// addOrPassOn adds a lane that is on the device to the sum, and passes a lane that was offloaded to onHost.
+func (s *Sum) addOrPassOn(lane *Lane, exps []byte, noise rng.Key, onHost func(allreduce.Lane)) error {
+	if !lane.owner.Device.Holds(lane.values) {
 		values, err := lane.download()
 		if err != nil {
 			return err
@@ -59,21 +71,14 @@ func Quantize(q allreduce.Quantizer, exps []byte, lanes []*Lane, noise []rng.Key
 		return nil
 	}
 
-	// Start with the newest lanes, which are the least likely to have been offloaded. Closing them frees device memory
-	// for the sum. After an error, the remaining lanes are only closed.
-	for i, lane := range slices.Backward(lanes) {
-		if err == nil {
-			err = add(lane, noise[i])
-		}
-		err = errors.Join(err, lane.Close())
+	var err error
+	if thrown := exceptions.TryCatch[error](func() { err = s.add(lane, exps, noise) }); thrown != nil {
+		return thrown
 	}
-
-	if err = errors.Join(err, backend.Free(s.exps)); err != nil {
-		return nil, errors.Join(err, backend.Free(s.values))
-	}
-	return s, nil
+	return err
 }
 
+// add quantizes a lane on its device, and adds it to the sum. It may panic while it builds the graph.
 func (s *Sum) add(lane *Lane, exps []byte, noise rng.Key) (err error) {
 	device := lane.owner.Device
 	if s.exps == nil {

@@ -122,7 +122,8 @@ func (d *device) Evaluate(b *shard.Batch, yield func() error) (engine.Result, er
 	if err != nil {
 		return engine.Result{}, err
 	}
-	return p.Result(), p.Close()
+	result := p.Result()
+	return result, p.Close()
 }
 
 // evaluateClassifier counts the correct predictions besides the loss. The loss alone misleads, because it rises as a

@@ -148,20 +148,21 @@ func (p *program) Execute(inputs []compute.Buffer, donate []bool, number compute
 	outputs, err := d.fault.run(d.runs.Add(1), d.Backend, execute)
 
 	// The reservation above covered scratch memory and outputs. Release it, except for the outputs, which live on.
+	released := need
 	for i, b := range outputs {
 		size := int64(p.Outputs()[i].ByteSize())
 		outputs[i] = &buffer{Buffer: b, device: d, size: size}
-		need -= size
+		released -= size
 	}
 	if err == nil {
 		// The program has consumed the donated inputs. Release their bytes here, and set their sizes to 0, so that
 		// Finalize does not release them a second time.
 		for _, b := range donated {
-			need += b.size
+			released += b.size
 			b.size = 0
 		}
 	}
-	d.used.Add(-need)
+	d.used.Add(-released)
 
 	return outputs, err
 }

@@ -12,7 +12,6 @@
 package groups
 
 import (
-	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -115,12 +114,10 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 	var prompts [][]int32
 	for _, g := range b.Groups {
 		prompts = append(prompts, g.Rows[0].Tokens)
-		if evaluation {
-			continue
-		}
-
-		for i := range c.Answers {
-			c.Keys = append(c.Keys, rng.NewKey(o.Settings.Seed, rng.ForCompletions, g.Position, uint64(i)))
+		if !evaluation {
+			for i := range c.Answers {
+				c.Keys = append(c.Keys, rng.NewKey(o.Settings.Seed, rng.ForCompletions, g.Position, uint64(i)))
+			}
 		}
 	}
 
@@ -131,12 +128,14 @@ func (o Objective) Sample(s *model.Session, b *shard.Batch, evaluation bool, yie
 
 	answers := make([]grader.Answer, len(completions))
 	for i, a := range completions {
+		// The graders do not see the stop token, but the answer's row below keeps it.
+		textTokens := a.Tokens
 		if a.Ended {
-			a.Tokens = a.Tokens[:len(a.Tokens)-1]
+			textTokens = a.Tokens[:len(a.Tokens)-1]
 		}
 
-		decoder := chat.NewReasoningParser(o.Tokenizer, o.Settings.ReasoningTags, prompts[i/c.Answers])
-		reasoning, text := decoder.Decode(a.Tokens)
+		parser := chat.NewReasoningParser(o.Tokenizer, o.Settings.ReasoningTags, prompts[i/c.Answers])
+		reasoning, text := parser.Decode(textTokens)
 
 		answers[i] = grader.Answer{
 			Completion: text,
@@ -282,7 +281,11 @@ func (l *Lane) Backward() (_ *model.Backward, err error) {
 
 	var weights [][]float32
 	for _, b := range l.batches {
-		weights = append(weights, make([]float32, b.Rows*cmp.Or(l.session.Outputs(), b.Len)))
+		width := l.session.Outputs()
+		if width == 0 {
+			width = b.Len // The outputs are the log-probabilities of the tokens.
+		}
+		weights = append(weights, make([]float32, b.Rows*width))
 	}
 	l.eachRow(weights, func(r *objectives.Row, w []float32) { copy(w, convert[float32](r.Gradient)) })
 

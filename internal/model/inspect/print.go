@@ -118,20 +118,18 @@ var layerPattern = regexp.MustCompile(`^(.*?\.)\d+\.`)
 // number of their layer share a line.
 func groupTensors(tensors []Tensor) (lines []string) {
 	count := map[string]int{}
-	first := []string{}
 	for _, t := range tensors {
 		line := fmt.Sprintf("%s %v %s", layerPattern.ReplaceAllString(t.Name, "${1}*."), t.Shape, t.Type)
-		count[line]++
-		if count[line] == 1 {
-			first = append(first, line)
+		if count[line] == 0 {
+			lines = append(lines, line)
 		}
+		count[line]++
 	}
 
-	for _, line := range first {
-		if n := count[line]; n > 1 {
-			line = fmt.Sprintf("%s, %d times", line, n)
+	for i, line := range lines {
+		if count[line] > 1 {
+			lines[i] = fmt.Sprintf("%s, %d times", line, count[line])
 		}
-		lines = append(lines, line)
 	}
 	return lines
 }

@@ -66,7 +66,7 @@ func WithFix(err error) error {
 			continue
 		}
 		if strings.Contains(err.Error(), f.fix) {
-			break
+			return err
 		}
 		return fmt.Errorf("%w; %s", err, f.fix)
 	}

@@ -177,9 +177,12 @@ func (d driver) errorName(result C.int) string {
 		return "CUDA_ERROR_STUB_LIBRARY"
 	}
 
-	var name *C.char
-	if f := d.symbol("cuGetErrorName"); f == nil || C.call_ip(f, result, unsafe.Pointer(&name)) != 0 {
-		return fmt.Sprint("error ", result)
+	if cuGetErrorName := d.symbol("cuGetErrorName"); cuGetErrorName != nil {
+		var name *C.char
+		status := C.call_ip(cuGetErrorName, result, unsafe.Pointer(&name))
+		if status == 0 {
+			return C.GoString(name)
+		}
 	}
-	return C.GoString(name)
+	return fmt.Sprint("error ", result)
 }

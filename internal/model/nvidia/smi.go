@@ -42,12 +42,14 @@ func List(ctx context.Context) ([]SMIDevice, error) {
 		cmd.WaitDelay = time.Second
 
 		text, err := cmd.Output()
-		if err == nil {
-			return parseList(string(text)), nil
-		}
 		if failure, ok := errors.AsType[*exec.ExitError](err); ok {
-			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(strings.Fields(string(text)+string(failure.Stderr)), " "))
+			words := strings.Fields(string(text) + string(failure.Stderr))
+			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(words, " "))
 		}
+		if err != nil {
+			continue // The program could not be run from this path.
+		}
+		return parseList(string(text)), nil
 	}
 	return nil, nil
 }

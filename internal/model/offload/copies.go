@@ -34,7 +34,8 @@ func Borrow[T any](b compute.Buffer) (values []T, release func(), err error) {
 	ours := b.(*buffer)
 
 	memory := ours.device.staging.Swap(nil)
-	if words := int(ours.size())/8 + 1; memory == nil || len(*memory) < words {
+	words := int(ours.size())/8 + 1
+	if memory == nil || len(*memory) < words {
 		memory = new(make([]uint64, words))
 	}
 
@@ -107,8 +108,8 @@ func missing(all []*buffer) []*buffer {
 // copies, because eviction must not run concurrently with them.
 func (d *Device) awaitRoom(inputs []*buffer, allocations []int64) {
 	for d.isCopying() {
-		arrived := !slices.ContainsFunc(inputs, func(b *buffer) bool { return b.uploading })
-		if arrived && d.fitsBesideCopies(append(sizesOf(missing(inputs)), allocations...)) {
+		inputIsUploading := slices.ContainsFunc(inputs, func(b *buffer) bool { return b.uploading })
+		if !inputIsUploading && d.fitsBesideCopies(append(sizesOf(missing(inputs)), allocations...)) {
 			return
 		}
 		d.copied.Wait()

@@ -187,7 +187,8 @@ func (d *Device) upload(b *buffer, done func()) error {
 		}
 	}
 
-	return d.explain(d.retry(b.size(), func() error { return d.load(b, working) }))
+	err := d.retry(b.size(), func() error { return d.load(b, working) })
+	return d.explain(err)
 }
 
 // Weights returns a buffer for weights that stay available on the host. They are uploaded whenever a program needs

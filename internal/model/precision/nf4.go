@@ -40,11 +40,15 @@ func (nf4Format) Encode(x []float32) []any {
 // nf4Code returns the index of the nearest level, by binary search. A tie goes to the lower level.
 func nf4Code(normalized float32) (code uint8) {
 	for step := uint8(8); step > 0; step /= 2 {
-		var above uint8
-		if 2*normalized > nf4Levels[(code+step-1)%16]+nf4Levels[(code+step)%16] {
-			above = step
+		// The modulo never wraps. It only lets the compiler drop the bounds checks.
+		lower := nf4Levels[(code+step-1)%16]
+		upper := nf4Levels[(code+step)%16]
+
+		var advance uint8
+		if 2*normalized > lower+upper {
+			advance = step
 		}
-		code += above
+		code += advance
 	}
 	return code
 }

@@ -60,6 +60,8 @@ func Read(dir string) (m Modules, err error) {
 // own mode is kept, and defaults to "mean".
 func ReadWith(dir, pooling string) (Modules, error) {
 	m, err := Read(dir)
+
+	// The pooling mode is set even if Read has failed.
 	ownPooling := m.Pooling
 	m.Pooling = cmp.Or(pooling, ownPooling, "mean")
 	if err != nil {
@@ -93,10 +95,11 @@ func (m *Modules) read(dir string) error {
 
 	// Without modules.json, the model may still have a pooling configuration.
 	if list == nil {
-		if err := m.readPooling(dir, hub.PoolingFile); !errors.Is(err, fs.ErrNotExist) {
-			return err
+		err := m.readPooling(dir, hub.PoolingFile)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
 		}
-		return nil
+		return err
 	}
 
 	var classes []string

@@ -51,19 +51,25 @@ func (m Modules) Write(dir, sourceDir string, width, maxLength int, classifier *
 	add := func(class, subdir string) { list = append(list, entry(len(list), class, subdir)) }
 	add("Transformer", "")
 	add("Pooling", path.Dir(hub.PoolingFile))
+
+	embeddingWidth := width // the output size of the last module so far
 	for _, d := range m.Dense {
 		add("Dense", d.subdir)
 		for _, file := range d.files() {
-			content, errRead := bounded.ReadFile(filepath.Join(sourceDir, file), bounded.Config+4*int64(width*d.Out))
-			err = errors.Join(err, errRead, writeFile(dir, file, content))
+			maxBytes := bounded.Config + 4*int64(embeddingWidth*d.Out)
+			content, readErr := bounded.ReadFile(filepath.Join(sourceDir, file), maxBytes)
+			writeErr := writeFile(dir, file, content)
+			err = errors.Join(err, readErr, writeErr)
 		}
-		width = d.Out
+		embeddingWidth = d.Out
 	}
 
 	if classifier != nil {
 		err = errors.Join(err, classifier.write(dir))
 	}
-	if classifier != nil && classifier.Inputs() == width {
+
+	classifiesSingleTexts := classifier != nil && classifier.Inputs() == embeddingWidth
+	if classifiesSingleTexts {
 		add("Dense", hub.ClassifierDir)
 	} else {
 		add("Normalize", fmt.Sprint(len(list), "_Normalize"))
