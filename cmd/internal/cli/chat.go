@@ -127,7 +127,8 @@ func (c *conversation) run(ctx context.Context, in io.Reader) error {
 			return err
 		}
 
-		switch line = strings.TrimSpace(line); {
+		line = strings.TrimSpace(line)
+		switch {
 		case line == "/bye":
 			return nil
 		case line == "/new":

@@ -87,6 +87,7 @@ func (f compareFlags) run(cmd *cobra.Command, file string) error {
 
 // parse validates the flags, and fills in the fields that are derived from them.
 func (f *compareFlags) parse(cmd *cobra.Command) (err error) {
+	// The values of --set for a single method move to f.Settings, and those for all methods stay in f.set.
 	if f.set, f.Settings, err = compare.ParseSettings(f.set); err != nil {
 		return usage(cmd, "--set %v", err)
 	}

@@ -196,6 +196,6 @@ func (f coordinatorFlags) config(cmd *cobra.Command) (cfg coordinator.Config, er
 		}
 	}
 
-	err = cluster.FindAdvertise()
+	err = cfg.Cluster.FindAdvertise()
 	return cfg, err
 }

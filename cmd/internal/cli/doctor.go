@@ -14,10 +14,15 @@ import (
 	"carillon/cmd/internal/doctor"
 )
 
+// doctorFlags are the flags of `carillon doctor`.
+type doctorFlags struct {
+	envFlags
+	full bool
+	out  string
+}
+
 func doctorCommand() *cobra.Command {
-	var f envFlags
-	var full bool
-	var out string
+	var f doctorFlags
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Checks that this machine's GPU, TPU or CPU can train",
@@ -34,39 +39,45 @@ It writes the timeline of the steps beside the report, as a trace that Perfetto 
 
 The exit status is 1 if a check fails. Paste the output into a bug report.`,
 		Args: arguments(0, 0, ""),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !full && cmd.Flags().Changed("out") {
-				return usage(cmd, "--out needs --full")
-			}
-
-			if full {
-				// Write each line to the file as it is printed, so that the report survives if a device crashes this process.
-				file, err := os.Create(out)
-				if err != nil {
-					return err
-				}
-				defer file.Close()
-				defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", out)
-				cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
-			}
-
-			printErr := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
-			env, v := f.env(cmd)
-			defer v.end()
-
-			options := doctor.Options{Full: full, Trace: strings.TrimSuffix(out, filepath.Ext(out)) + ".trace.json"}
-			err := doctor.Run(cmd.Context(), env, options, func(l doctor.Line) {
-				v.end()
-				err := printResult(cmd, l, l.String()+"\n")
-				printErr = cmp.Or(printErr, err)
-			})
-			return errors.Join(err, printErr)
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 
-	cmd.Flags().BoolVar(&full, "full", false, "run all checks and measurements, and write the report to a file")
-	cmd.Flags().StringVarP(&out, "out", "o", "carillon-doctor.txt", "the `file` of --full")
+	cmd.Flags().BoolVar(&f.full, "full", false, "run all checks and measurements, and write the report to a file")
+	cmd.Flags().StringVarP(&f.out, "out", "o", "carillon-doctor.txt", "the `file` of --full")
 	f.add(cmd)
 	jsonFlag(cmd)
 	return cmd
+}
+
+func (f doctorFlags) run(cmd *cobra.Command) error {
+	if !f.full && cmd.Flags().Changed("out") {
+		return usage(cmd, "--out needs --full")
+	}
+
+	if f.full {
+		// Write each line to the file as it is printed, so that the report survives if a device crashes this process.
+		file, err := os.Create(f.out)
+		if err != nil {
+			return err
+		}
+		defer file.Close()
+		defer fmt.Fprintln(cmd.ErrOrStderr(), "the report is in", f.out)
+		cmd.SetOut(io.MultiWriter(cmd.OutOrStdout(), file))
+	}
+
+	// A write error does not stop the checks. The first one is returned at the end.
+	printErr := printResult(cmd, doctor.Line{Name: "version", Text: versionText()}, versionText())
+
+	env, v := f.env(cmd)
+	defer v.end()
+
+	printLine := func(l doctor.Line) {
+		v.end()
+		err := printResult(cmd, l, l.String()+"\n")
+		printErr = cmp.Or(printErr, err)
+	}
+
+	options := doctor.Options{Full: f.full, Trace: strings.TrimSuffix(f.out, filepath.Ext(f.out)) + ".trace.json"}
+	err := doctor.Run(cmd.Context(), env, options, printLine)
+	return errors.Join(err, printErr)
 }

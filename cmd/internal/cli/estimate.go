@@ -82,7 +82,7 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 	p.Announce(env)
 
 	// A job that does not fit still has an estimate, which is printed before the error is returned.
-	e, err := carillon.EstimateOn(p, f.Machines)
+	e, estimateErr := carillon.EstimateOn(p, f.Machines)
 	for _, text := range e.Warnings {
 		env.Emit(run.Warning{Text: text})
 	}
@@ -94,9 +94,9 @@ func (f estimateFlags) run(cmd *cobra.Command, arg string) error {
 		}
 	}
 
-	if _, tooLarge := errors.AsType[*carillon.TooLargeError](err); tooLarge {
+	if _, tooLarge := errors.AsType[*carillon.TooLargeError](estimateErr); tooLarge {
 		// A TooLargeError is printed with a hint to use --force. This command has no such flag, so return only the text.
-		return errors.New(err.Error())
+		return errors.New(estimateErr.Error())
 	}
-	return err
+	return estimateErr
 }

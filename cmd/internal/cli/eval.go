@@ -110,14 +110,15 @@ func (f evalFlags) parse(cmd *cobra.Command, args []string) (e carillon.Evaluati
 		return e, err
 	}
 
-	hasSeveral := len(e.Models) > 1 || (len(e.Models) == 1 && run.Is(e.Data))
+	// If the data is a run, its own result is one of the evaluated models.
+	hasSeveralModels := len(e.Models) > 1 || (len(e.Models) == 1 && run.Is(e.Data))
 	wantsScores := e.WithBase || e.By != "" || f.out != "" || e.Answers > 0
 	switch {
 	case e.Answers < 0 || e.MaxNewTokens < 0:
 		return e, usage(cmd, "--answers %d --max-new-tokens %d: neither may be negative", e.Answers, e.MaxNewTokens)
 	case f.kl && wantsScores:
 		return e, usage(cmd, "--kl prints no scores: omit --with-base, --by, --out and --answers")
-	case f.out != "" && hasSeveral:
+	case f.out != "" && hasSeveralModels:
 		return e, usage(cmd, "--out takes the predictions of one model: evaluate each on its own")
 	}
 
@@ -136,7 +137,7 @@ func describeReport(r carillon.Report, allReports []carillon.Report, by string) 
 		name := r.Model
 		for i, line := range lines {
 			lines[i] = fmt.Sprintf("%-*s  %s", len(longest.Model), name, line)
-			name = ""
+			name = "" // Only the first line shows the name.
 		}
 	}
 

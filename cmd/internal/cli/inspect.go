@@ -67,14 +67,19 @@ func printInspection(cmd *cobra.Command, name string) (err error) {
 
 // inspectDir describes a directory or a model on the Hugging Face Hub. If the directory is a run whose checkpoints are
 // stored elsewhere, it describes the adapter or model that the run has exported.
-func inspectDir(cmd *cobra.Command, dir string) (inspect.Report, error) {
-	if _, err := os.Stat(filepath.Join(dir, run.StoreDir)); err != nil {
-		if dir, err = run.ResultIn(dir); err != nil {
-			return inspect.Report{}, err
-		}
-		if dir, err = pull(cmd, dir); err != nil {
-			return inspect.Report{}, err
-		}
+func inspectDir(cmd *cobra.Command, name string) (inspect.Report, error) {
+	_, err := os.Stat(filepath.Join(name, run.StoreDir))
+	if hasCheckpoints := err == nil; hasCheckpoints {
+		return inspect.Open(cmd.Context(), name)
+	}
+
+	model, err := run.ResultIn(name)
+	if err != nil {
+		return inspect.Report{}, err
+	}
+	dir, err := pull(cmd, model)
+	if err != nil {
+		return inspect.Report{}, err
 	}
 	return inspect.Open(cmd.Context(), dir)
 }

@@ -41,7 +41,8 @@ const thresholdUsage = "`probability` above which a label is given"
 
 func (f *modelFlags) thresholdFlag(cmd *cobra.Command) {
 	cmd.Flags().Func("threshold", thresholdUsage+" (default: the model's, or 0.5)", func(text string) (err error) {
-		if f.Threshold, err = strconv.ParseFloat(text, 64); err != nil || f.Threshold == 0 {
+		f.Threshold, err = strconv.ParseFloat(text, 64)
+		if err != nil || f.Threshold == 0 {
 			return errors.New("expected a probability above 0 and below 1")
 		}
 		return nil

@@ -106,22 +106,9 @@ func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		return cfg, err
 	}
 
-	cfg.Name = f.name
-	if cfg.Name == "" {
-		if cfg.Name, err = hostName(); err != nil {
-			return cfg, err
-		}
-		if id != nil {
-			cfg.Name = id.Name().Name
-		}
+	if cfg.Name, err = f.machineName(cmd, id); err != nil {
+		return cfg, err
 	}
-	if id != nil && id.Name().Name != cfg.Name {
-		return cfg, usage(cmd, "--name is %s, and the certificate is for %s: expected the same name", cfg.Name, id.Name())
-	}
-	if err := pki.CheckName(cfg.Name); err != nil {
-		return cfg, usage(cmd, "--name: %v", err)
-	}
-
 	if cfg.Token, err = f.token(); err != nil {
 		return cfg, err
 	}
@@ -145,19 +132,20 @@ func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 		return cfg, usage(cmd, "--cache-size: %v", err)
 	}
 
+	for i := range cfg.Devices {
+		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
+	}
+
 	exe, err := os.Executable()
 	if err != nil {
 		return cfg, err
 	}
-	for i := range cfg.Devices {
-		cfg.Devices[i].Backend = cmp.Or(f.backend, cfg.Devices[i].Backend)
-	}
+	cfg.Command = []string{exe}
 
 	cfg.Dir = f.dir
 	cfg.Listen = f.listen
 	cfg.Advertise = f.advertise
 	cfg.AllowPrograms = f.allowPrograms
-	cfg.Command = []string{exe}
 	cfg.Backend = run.Env{Offline: f.offline, OnEvent: newView(cmd.ErrOrStderr()).show}.BackendOptions(0)
 	cfg.MaxFailing = f.maxFailing
 
@@ -172,6 +160,27 @@ func (f nodeFlags) config(cmd *cobra.Command) (cfg agent.Config, err error) {
 	cfg.Output = cmd.ErrOrStderr()
 	cfg.Log = slog.New(slog.NewTextHandler(cfg.Output, nil))
 	return cfg, nil
+}
+
+// machineName returns the value of --name. Its default is the name in the certificate or, if id is nil, the host's name.
+func (f nodeFlags) machineName(cmd *cobra.Command, id *pki.Identity) (name string, err error) {
+	name = f.name
+	if name == "" {
+		if name, err = hostName(); err != nil {
+			return "", err
+		}
+		if id != nil {
+			name = id.Name().Name
+		}
+	}
+
+	if id != nil && id.Name().Name != name {
+		return "", usage(cmd, "--name is %s, and the certificate is for %s: expected the same name", name, id.Name())
+	}
+	if err := pki.CheckName(name); err != nil {
+		return "", usage(cmd, "--name: %v", err)
+	}
+	return name, nil
 }
 
 // token reads the join token from a file or the environment. There is no flag for it,

@@ -17,7 +17,6 @@ import (
 type predictFlags struct {
 	modelFlags
 	generation generationFlags
-	data       carillon.Dataset
 	set        []string
 	out        string
 }
@@ -63,10 +62,11 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	if err := f.generation.parse(cmd); err != nil {
 		return err
 	}
-	if err := f.findFile(cmd, args); err != nil {
+	data, err := f.dataset(cmd, args)
+	if err != nil {
 		return err
 	}
-	if err := checkOutFile(cmd, f.out, f.data.Path); err != nil {
+	if err := checkOutFile(cmd, f.out, data.Path); err != nil {
 		return err
 	}
 
@@ -81,7 +81,7 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	defer m.Close()
 
 	warnOfGenerationFlags(cmd, env, m.Task)
-	inputs, err := f.inputs(cmd, m, args)
+	inputs, err := streamInputs(cmd, m, data, args)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	p := &predictor{cmd: cmd, view: v, model: m, inputs: inputs, options: f.generation.PredictOptions}
 	defer p.reportCuts(cmd)
 
-	name := filepath.Base(f.data.Path)
+	name := filepath.Base(data.Path)
 	readsJSON := strings.Contains(name, ".json") || strings.Contains(name, ".ndjson")
 	answersOnePrompt := m.Task.Generates() && len(args) == 1 && args[0] != "-"
 
@@ -98,7 +98,7 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 		return p.saveTo(f.out)
 	case wantsJSON(cmd) || readsJSON:
 		return p.printJSON()
-	case f.data.Path != "":
+	case data.Path != "":
 		return p.printCSV()
 	case answersOnePrompt && isTerminal(cmd.OutOrStdout()):
 		return p.printWhileGenerating()
@@ -106,33 +106,36 @@ func (f predictFlags) run(cmd *cobra.Command, model string, args []string) error
 	return p.printLines()
 }
 
-// findFile sets f.data if the arguments name a file, and applies the flags that say how the file is read.
-func (f *predictFlags) findFile(cmd *cobra.Command, args []string) error {
-	path, err := fileOf(args)
-	if err != nil {
-		return err
+// dataset returns the file that the arguments name, with the flags applied that say how it is read. Its Path is empty
+// if the arguments are themselves the input texts.
+func (f predictFlags) dataset(cmd *cobra.Command, args []string) (data carillon.Dataset, err error) {
+	if data.Path, err = fileOf(args); err != nil {
+		return data, err
 	}
+
 	changes, err := allChanges(cmd, f.set)
 	if err != nil {
-		return err
+		return data, err
+	}
+	if changes == nil {
+		return data, nil
 	}
 
-	f.data.Path = path
-	switch {
-	case changes == nil:
-		return nil
-	case path == "":
-		return usage(cmd, "--input, --template, --limit and --set are for a file")
-	case slices.ContainsFunc(f.set, func(change string) bool { return !strings.HasPrefix(change, "datasets.") }):
-		return usage(cmd, "--set: expected keys of the dataset, as in datasets.encoding=latin-1; --generation takes those of decoding")
+	if data.Path == "" {
+		return data, usage(cmd, "--input, --template, --limit and --set are for a file")
+	}
+	for _, change := range f.set {
+		if !strings.HasPrefix(change, "datasets.") {
+			return data, usage(cmd,
+				"--set: expected keys of the dataset, as in datasets.encoding=latin-1; --generation takes those of decoding")
+		}
 	}
 
-	recipe, err := carillon.NewRecipe("", f.data).With(changes...)
+	recipe, err := carillon.NewRecipe("", data).With(changes...)
 	if err != nil {
-		return fmt.Errorf("--set %w", err)
+		return data, fmt.Errorf("--set %w", err)
 	}
-	f.data = recipe.Spec().Datasets[0]
-	return nil
+	return recipe.Spec().Datasets[0], nil
 }
 
 // fileOf returns the data file that the arguments name, or "" if the arguments are themselves the input texts.
@@ -160,11 +163,11 @@ func fileOf(args []string) (string, error) {
 	return "", fmt.Errorf("%s: no such file", arg)
 }
 
-// inputs returns the texts of the file, of the command line, or of standard input.
-func (f predictFlags) inputs(cmd *cobra.Command, m *carillon.Model, args []string) (carillon.InputStream, error) {
+// streamInputs returns the texts of the data file, of standard input, or of the command line.
+func streamInputs(cmd *cobra.Command, m *carillon.Model, data carillon.Dataset, args []string) (carillon.InputStream, error) {
 	switch {
-	case f.data.Path != "":
-		return m.StreamFile(cmd.Context(), f.data)
+	case data.Path != "":
+		return m.StreamFile(cmd.Context(), data)
 	case len(args) == 1 && args[0] == "-":
 		return carillon.StreamLines("standard input", cmd.InOrStdin()), nil
 	}

@@ -32,7 +32,9 @@ where the data is. Set HF_TOKEN to a token with write access, or run hf auth log
 }
 
 func push(cmd *cobra.Command, dir, name string, public bool) error {
-	if _, err := os.Stat(dir); err != nil && inspect.KindOf(name) != "" {
+	_, statErr := os.Stat(dir)
+	argumentsAreSwapped := statErr != nil && inspect.KindOf(name) != ""
+	if argumentsAreSwapped {
 		return usage(cmd, "the model comes first: carillon push %s %s", name, dir)
 	}
 

@@ -64,12 +64,15 @@ func (f recipeFlags) recipe(cmd *cobra.Command, arg string) (carillon.Recipe, er
 
 // load reads the recipe of a run or a recipe file, or creates a recipe for a data file.
 func (f recipeFlags) load(arg string) (recipe carillon.Recipe, err error) {
-	switch {
-	case run.Is(arg):
-		recipe, err = recipeOfRun(arg)
-	case f.base != "" && !isYAML(arg):
+	isRun := run.Is(arg)
+	isData := !isRun && !isYAML(arg) && f.base != ""
+	if isData {
 		return carillon.NewRecipe(f.base, carillon.Dataset{Path: arg}), nil
-	default:
+	}
+
+	if isRun {
+		recipe, err = recipeOfRun(arg)
+	} else {
 		recipe, err = loadRecipe(arg)
 	}
 	if err != nil {

@@ -75,12 +75,12 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) (err error) {
 		return err
 	}
 
-	err = printResult(cmd, r, r.Document().String())
+	printErr := printResult(cmd, r, r.Document().String())
 	if !wantsJSON(cmd) {
 		cmd.PrintErrln("as a page:", r.Page)
 	}
-	if err != nil {
-		return err
+	if printErr != nil {
+		return printErr
 	}
 
 	if !r.Equal {
@@ -93,18 +93,18 @@ func (f reproduceFlags) run(cmd *cobra.Command, dir string) (err error) {
 func (f *reproduceFlags) parseSteps(text string) error {
 	invalid := errors.New("expected the first and the last step, such as 1..20")
 
-	from, to, isRange := strings.Cut(text, "..")
-	first, err := strconv.ParseUint(cmp.Or(from, "1"), 10, 64)
+	firstText, lastText, isRange := strings.Cut(text, "..")
+	first, err := strconv.ParseUint(cmp.Or(firstText, "1"), 10, 64)
 	if err != nil || first == 0 || !isRange {
 		return invalid
 	}
 
-	f.From = first - 1
-	if to == "" {
+	f.From = first - 1 // the step of the checkpoint that training starts from
+	if lastText == "" {
 		return nil
 	}
 
-	last, err := strconv.ParseUint(to, 10, 64)
+	last, err := strconv.ParseUint(lastText, 10, 64)
 	if err != nil || last < first {
 		return invalid
 	}

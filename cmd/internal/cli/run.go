@@ -92,21 +92,15 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	}
 
 	recipe.Name = cmp.Or(job.ID(f.name), recipe.Name)
-	plan := func(recipe carillon.Recipe) (*carillon.Plan, error) {
-		if f.resume {
-			return carillon.Resume(cmd.Context(), env, recipe, runner)
-		}
-		return f.planOf(cmd, env, recipe)
-	}
 	if !changed("metric") || f.keepsLast {
-		return plan(recipe)
+		return f.planOrResume(cmd, env, recipe, runner)
 	}
 
 	// --metric chooses among checkpoints, so it implies load_best_model_at_end. But some methods may instead fit a
 	// linear model in one go, without steps or checkpoints. That depends on the task, which is known only after
 	// planning. For such a method, first plan without the setting, and keep that plan if it is such a fit.
 	if job.MethodNamed(recipe.Spec().Method).Fitted {
-		p, err := plan(recipe)
+		p, err := f.planOrResume(cmd, env, recipe, runner)
 		if err != nil {
 			return nil, err
 		}
@@ -119,7 +113,17 @@ func (f runFlags) plan(cmd *cobra.Command, env carillon.Env, arg string, runner 
 	if recipe, err = recipe.With("load_best_model_at_end=true"); err != nil {
 		return nil, err
 	}
-	return plan(recipe)
+	return f.planOrResume(cmd, env, recipe, runner)
+}
+
+// planOrResume plans the recipe as a new job, or with --resume as the continuation of its run.
+func (f runFlags) planOrResume(
+	cmd *cobra.Command, env carillon.Env, recipe carillon.Recipe, runner carillon.Runner,
+) (*carillon.Plan, error) {
+	if f.resume {
+		return carillon.Resume(cmd.Context(), env, recipe, runner)
+	}
+	return f.planOf(cmd, env, recipe)
 }
 
 // progressOnly returns a copy of env that drops all events except run.Progress.
@@ -180,14 +184,9 @@ func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, er
 
 func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err error) {
 	w := cmd.OutOrStdout()
-	if r.NotEvaluated != "" {
-		defer cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n",
-			r.NotEvaluated, shellescape.Quote(r.Dir))
-	}
-
 	switch {
 	case wantsJSON(cmd):
-		return json.NewEncoder(w).Encode(r)
+		err = json.NewEncoder(w).Encode(r)
 	case r.State == job.Running:
 		_, err = fmt.Fprintf(w, "job %s is submitted; see its progress with carillon jobs status %[1]s and carillon jobs logs %[1]s\n",
 			r.Job)
@@ -201,6 +200,10 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 			cmd.PrintErrf("use it: %s\n", useCommand(r))
 		}
 		cmd.PrintErrf("more about the run: %s\n", relative(r.Path(cmp.Or(r.Files.Report, run.RecordFile))))
+	}
+
+	if r.NotEvaluated != "" {
+		cmd.PrintErrf("the result is not evaluated: %s\nevaluate it with: carillon eval %s\n", r.NotEvaluated, shellescape.Quote(r.Dir))
 	}
 	return err
 }
@@ -307,12 +310,13 @@ func flagArguments(f *pflag.Flag) []string {
 		return args
 	}
 
-	switch value := f.Value.String(); f.NoOptDefVal {
-	case "":
+	value := f.Value.String()
+	impliedValue := f.NoOptDefVal // the value of the bare flag, as in --json, or "" if the flag requires a value
+	if impliedValue == "" {
 		return []string{name, value}
-	case value:
-		return []string{name}
-	default:
-		return []string{name + "=" + value} // An optional value must be attached, as in --json=false.
 	}
+	if value == impliedValue {
+		return []string{name}
+	}
+	return []string{name + "=" + value} // An optional value must be attached, as in --json=false.
 }

@@ -130,11 +130,11 @@ func (f serveFlags) run(cmd *cobra.Command, args []string) (err error) {
 	}
 
 	s, err := serve.Listen(cmd.Context(), env, f.config)
+	listening.Store(true)
+	v.end()
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("--listen %s: %w", f.config.Listen, syscall.EADDRINUSE)
 	}
-	listening.Store(true)
-	v.end()
 	if err != nil {
 		return err
 	}

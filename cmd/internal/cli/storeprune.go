@@ -47,8 +47,10 @@ Such jobs are listed; name them with --release.`,
 
 func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) error {
 	// Opening a local store would create its directory, so check first that it exists.
-	if _, err := os.Stat(address); open.IsLocal(address) && err != nil {
-		return fmt.Errorf("there is no store %s; expected a folder, or s3://BUCKET/PREFIX: %w", address, err)
+	if open.IsLocal(address) {
+		if _, err := os.Stat(address); err != nil {
+			return fmt.Errorf("there is no store %s; expected a folder, or s3://BUCKET/PREFIX: %w", address, err)
+		}
 	}
 
 	store, err := open.Interactive(cmd.Context(), address)
@@ -57,18 +59,19 @@ func pruneStore(cmd *cobra.Command, address string, opts inputs.PruneOptions) er
 	}
 
 	// If pruning fails midway, the objects that it has already removed are still listed.
-	p, err := inputs.Prune(cmd.Context(), store, opts)
-	if err != nil && len(p.Removed) == 0 {
-		return err
+	pruned, pruneErr := inputs.Prune(cmd.Context(), store, opts)
+	if pruneErr != nil && len(pruned.Removed) == 0 {
+		return pruneErr
 	}
 
 	sizes := map[string]int64{}
-	for _, o := range p.Removed {
+	for _, o := range pruned.Removed {
 		sizes[o.Key] = o.Size
 	}
 
-	text := aligned(func(w io.Writer, p inputs.Pruned) { printPruned(w, p, opts.DryRun) }, p)
-	return errors.Join(err, printResult(cmd, map[string]any{"removed_bytes": sizes, "open_jobs": p.Holding}, text))
+	text := aligned(func(w io.Writer, p inputs.Pruned) { printPruned(w, p, opts.DryRun) }, pruned)
+	printErr := printResult(cmd, map[string]any{"removed_bytes": sizes, "open_jobs": pruned.Holding}, text)
+	return errors.Join(pruneErr, printErr)
 }
 
 func printPruned(w io.Writer, p inputs.Pruned, dryRun bool) {

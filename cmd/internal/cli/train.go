@@ -150,14 +150,16 @@ func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p
 	}
 
 	// A job that does not fit still has a prediction, which is printed before the error is returned.
-	memory, err := carillon.PredictMemory(cmd.Context(), env, p, f.local)
+	memory, predictErr := carillon.PredictMemory(cmd.Context(), env, p, f.local)
 	v.end()
-	if memory.Nodes == 0 && err != nil {
-		return err
+
+	hasPrediction := memory.Nodes > 0
+	if predictErr != nil && !hasPrediction {
+		return predictErr
 	}
 
 	var text string
-	if memory.Nodes > 0 {
+	if hasPrediction {
 		text = memory.Table() + "\n"
 	}
 	if traffic.Bytes > 0 {
@@ -165,5 +167,6 @@ func (f trainFlags) printMemory(cmd *cobra.Command, env carillon.Env, v *view, p
 	}
 
 	result := map[string]any{"settings": p.Settings, "memory": memory, "bytes_sent_per_step": traffic.Bytes}
-	return errors.Join(err, printResult(cmd, result, text))
+	printErr := printResult(cmd, result, text)
+	return errors.Join(predictErr, printErr)
 }

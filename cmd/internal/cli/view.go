@@ -146,9 +146,9 @@ func (v *view) showStatus(s run.Status) {
 		return
 	}
 
-	validation := s.ValidationLoss
-	s.ValidationLoss = nil
-	v.line = v.statusLine(s, now)
+	shortened := s
+	shortened.ValidationLoss = nil
+	v.line = v.statusLine(shortened, now)
 
 	every := cmp.Or(v.every, max(1, s.Steps/20))
 	step := s.Step.Step
@@ -156,15 +156,15 @@ func (v *view) showStatus(s run.Status) {
 	if isDue && step != v.shown {
 		v.shown = step
 		if len(s.Nodes) == 1 {
-			s.Activities = nil
+			shortened.Activities = nil
 		}
-		fmt.Fprintln(v.w, v.statusLine(s, now))
+		fmt.Fprintln(v.w, v.statusLine(shortened, now))
 		v.stopQuiet()
 	}
 
-	if validation != nil && s.ValidationStep != v.validated {
+	if s.ValidationLoss != nil && s.ValidationStep != v.validated {
 		v.validated = s.ValidationStep
-		scores := s.Step.LossName().Format(*validation)
+		scores := s.Step.LossName().Format(*s.ValidationLoss)
 		if s.Accuracy != nil {
 			scores += fmt.Sprintf(", accuracy %.4f", *s.Accuracy)
 		}
@@ -206,11 +206,11 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 		line += "  " + run.FormatLeft(left) + " left"
 	}
 
-	speed := "  %.0f %s/s"
 	if m.TokensPerSecond < 1 {
-		speed = "  %.2g %s/s"
+		line += fmt.Sprintf("  %.2g %s/s", m.TokensPerSecond, s.Unit)
+	} else {
+		line += fmt.Sprintf("  %.0f %s/s", m.TokensPerSecond, s.Unit)
 	}
-	line += fmt.Sprintf(speed, m.TokensPerSecond, s.Unit)
 	if len(s.Members) > 1 {
 		line += fmt.Sprintf("  %s, %s sent per step and node", strings.Join(s.Members, " "), humanize.Bytes(m.BytesSent))
 	}
