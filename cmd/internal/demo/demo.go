@@ -97,13 +97,14 @@ func Run(ctx context.Context, env carillon.Env, o Options) error {
 	// Only the adapter's hash is needed from the second run. Train treats a run with an OnResult callback as a trial,
 	// and saves the time for sample answers and for evaluating the base model. Hence the empty callback.
 	d.note("the same job on 1 node, without failures")
-	one, err := d.train(ctx, p, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
+	one, err := d.train(ctx, p.Recipe, "one", 1, carillon.TrainOptions{OnResult: func(*carillon.Result) {}})
 	if err != nil {
 		return err
 	}
 
-	defer func() { d.note("%.0f s in total", time.Since(began).Seconds()) }()
-	return d.check(three, one)
+	err = d.check(three, one)
+	d.note("%.0f s in total", time.Since(began).Seconds())
+	return err
 }
 
 func (d *demo) note(format string, args ...any) { d.env.Note(fmt.Sprintf(format, args...)) }
@@ -160,6 +161,7 @@ func (d *demo) checkAssistant(kind string) error {
 	return nil
 }
 
+// plan makes s the demo's script, and plans its job.
 func (d *demo) plan(ctx context.Context, s script) (*carillon.Plan, error) {
 	d.script = s
 	if d.Quick {
@@ -187,17 +189,17 @@ func (d *demo) trainWithFailures(ctx context.Context, p *carillon.Plan) (*carill
 	}
 
 	d.note("%s\ntraining on 3 nodes with 3 coordinators; meanwhile: %s", p.Report(), list)
-	r, err := d.train(ctx, p, "three", 3, carillon.TrainOptions{Runner: carillon.Local{Drills: drills}, Answers: -1})
+	r, err := d.train(ctx, p.Recipe, "three", 3, carillon.TrainOptions{Runner: carillon.Local{Drills: drills}, Answers: -1})
 	if err != nil {
 		return nil, err
 	}
 	return r, d.show(ctx, r)
 }
 
-// train trains the plan on the given number of nodes, into the named subdirectory of d.Out.
-func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
+// train trains a recipe on the given number of nodes, into the named subdirectory of d.Out.
+func (d *demo) train(ctx context.Context, base carillon.Recipe, name string, nodes int, o carillon.TrainOptions) (*carillon.Run, error) {
 	dir := filepath.Join(d.Out, name)
-	recipe, err := p.Recipe.With(fmt.Sprint("nodes=", nodes), "output_dir="+dir)
+	recipe, err := base.With(fmt.Sprint("nodes=", nodes), "output_dir="+dir)
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +209,8 @@ func (d *demo) train(ctx context.Context, p *carillon.Plan, name string, nodes i
 	}
 
 	quiet := carillon.Env{Backend: d.env.Backend, Offline: d.env.Offline} // The plan's notes were already shown.
-	if p, err = carillon.NewPlan(ctx, quiet, recipe); err != nil {
+	p, err := carillon.NewPlan(ctx, quiet, recipe)
+	if err != nil {
 		return nil, err
 	}
 

@@ -141,8 +141,8 @@ func (d *doctor) testBackend(ctx context.Context) (backend.Choice, bool) {
 		d.fail("device test", why)
 	}
 
-	o.FlashAttention = true
 	if hasFlashAttention(c) {
+		o.FlashAttention = true
 		_, err = o.Test(ctx, c.Name)
 		d.check("flash attention", "the same bits in each run, and close to standard attention", err)
 	}

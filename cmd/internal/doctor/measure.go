@@ -52,7 +52,7 @@ func (d *doctor) measure(ctx context.Context, j *testJob) {
 	}
 }
 
-// These constants name the values of the parameter flash.
+// Values for the flash argument of meter.lane and meter.measureLane.
 const (
 	standardAttention = false
 	flashAttention    = true
@@ -96,7 +96,10 @@ func (m *meter) measureLane(ctx context.Context, flash bool) (estimate.Lane, err
 func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 	l, err := m.measureLane(ctx, flash)
 	if !flash {
-		m.gradient = l.Gradient
+		m.gradient = l.Gradient // cachedPrograms compares its gradient with this one.
+	}
+	if err != nil {
+		return "", err
 	}
 
 	blocks := time.Duration(m.job.layers)
@@ -105,7 +108,7 @@ func (m *meter) lane(ctx context.Context, flash bool) (string, error) {
 		bound = humanize.SIWithDigits(l.FLOPs/float64(blocks), 1, "FLOP")
 	}
 	return fmt.Sprintf("%v for each block (%s); waits: %d programs, %d downloads; activations %s, predicted %s",
-		l.Time/blocks, bound, l.Programs, l.Downloads, humanize.Bytes(uint64(l.Activations)), humanize.Bytes(uint64(l.Predicted))), err
+		l.Time/blocks, bound, l.Programs, l.Downloads, humanize.Bytes(uint64(l.Activations)), humanize.Bytes(uint64(l.Predicted))), nil
 }
 
 // cachedPrograms runs the lane again, and checks that its compiled programs come from the cache and give the same gradient.

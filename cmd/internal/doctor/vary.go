@@ -61,22 +61,23 @@ func (d *doctor) trace(ctx context.Context, j *testJob, file string) {
 	restore := setEnv(map[string]string{node.TraceEnv: j.dir})
 	defer restore()
 
-	record := func() error {
-		if _, err := d.train(ctx, j, "timeline", nil); err != nil {
-			return err
-		}
-
-		trace, err := os.ReadFile(node.TraceFile(j.dir, "n1"))
-		if err != nil {
-			return err
-		}
-		return durable.WriteFile(file, trace, 0o644)
-	}
-
-	err := record()
+	err := d.recordTrace(ctx, j, file)
 	if !d.check("timeline", "open "+file+" at https://ui.perfetto.dev", err) {
 		j.keep = true
 	}
+}
+
+// recordTrace trains the test job, and copies its node's trace to a file. The caller must have set node.TraceEnv to j.dir.
+func (d *doctor) recordTrace(ctx context.Context, j *testJob, file string) error {
+	if _, err := d.train(ctx, j, "timeline", nil); err != nil {
+		return err
+	}
+
+	trace, err := os.ReadFile(node.TraceFile(j.dir, "n1"))
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(file, trace, 0o644)
 }
 
 // offloadingLimit returns a device memory limit, in bytes, that forces the test job to offload tensors to the host.
