@@ -134,6 +134,7 @@ func (s *state) filter(name string, v any, a args) any {
 	f := filters[name]
 	if f == nil {
 		s.fail("filter %q is not supported", name)
+		return nil
 	}
 	if !s.countRead(name, v) || !s.countRead(a.plain...) {
 		return nil

@@ -22,44 +22,44 @@ func unescape(text string) (string, error) {
 	}
 
 	var b strings.Builder
-	for i := 0; i < len(text); i++ {
-		if text[i] != '\\' {
-			b.WriteByte(text[i])
-			continue
+	rest := text
+	for {
+		plain, escape, hasEscape := strings.Cut(rest, `\`)
+		b.WriteString(plain)
+		if !hasEscape {
+			return b.String(), nil
 		}
 
-		// text[i+1] exists, because the lexer accepts no string that ends in a single backslash.
-		i++
-		c := text[i]
-		simple, isSimple := simpleEscapes[c]
-		hexLen := hexDigits[c]
-		octalLen := octalDigits(text[i:])
-
-		switch {
-		case isSimple:
-			b.WriteString(simple)
-		case hexLen > 0:
-			r, err := codePoint(text[i+1:], hexLen, 16)
-			if err != nil {
-				return "", err
-			}
-			b.WriteRune(r)
-			i += hexLen
-		case octalLen > 0:
-			r, err := codePoint(text[i:], octalLen, 8)
-			if err != nil {
-				return "", err
-			}
-			b.WriteRune(r)
-			i += octalLen - 1
-		case c == 'N':
-			return "", fmt.Errorf(`escape \N in a string: characters by name are not supported`)
-		default:
-			b.WriteString(text[i-1 : i+1])
+		// escape is not empty, because the lexer accepts no string that ends in a single backslash.
+		decoded, size, err := decodeEscape(escape)
+		if err != nil {
+			return "", err
 		}
+		b.WriteString(decoded)
+		rest = escape[size:]
+	}
+}
+
+// decodeEscape takes the text after a backslash. It returns what the escape stands for, and how many bytes of text it has.
+func decodeEscape(text string) (decoded string, size int, err error) {
+	c := text[0]
+	if simple, ok := simpleEscapes[c]; ok {
+		return simple, 1, nil
 	}
 
-	return b.String(), nil
+	if digits := hexDigits[c]; digits > 0 {
+		r, err := codePoint(text[1:], digits, 16)
+		return string(r), 1 + digits, err
+	}
+	if digits := octalDigits(text); digits > 0 {
+		r, err := codePoint(text, digits, 8)
+		return string(r), digits, err
+	}
+
+	if c == 'N' {
+		return "", 0, fmt.Errorf(`escape \N in a string: characters by name are not supported`)
+	}
+	return `\` + text[:1], 1, nil
 }
 
 func codePoint(text string, digits, base int) (rune, error) {

@@ -71,7 +71,9 @@ type logic struct {
 }
 
 func (x *logic) eval(s *state, c *scope) any {
-	if a := s.eval(x.a, c); truth(a) == x.or {
+	// A true first operand decides an "or", and a false one decides an "and".
+	a := s.eval(x.a, c)
+	if truth(a) == x.or {
 		return a
 	}
 	return s.eval(x.b, c)
@@ -141,7 +143,9 @@ func (x *item) eval(s *state, c *scope) any {
 	key := s.eval(x.key, c)
 
 	found := s.at(v, key)
-	if name, ok := key.(string); ok && found == any(undefined{what: name}) {
+	name, isName := key.(string)
+	lacksItem := found == any(undefined{what: name})
+	if isName && lacksItem {
 		if f := s.method(v, name); f != nil {
 			return f
 		}
@@ -231,14 +235,14 @@ func (x *slice) eval(s *state, c *scope) any {
 	}
 
 	n := int64(len(items))
-	from := int64(0)
-	to := n
+	defaultFrom := int64(0)
+	defaultTo := n
 	if step < 0 {
-		from = n - 1
-		to = -1
+		defaultFrom = n - 1
+		defaultTo = -1
 	}
-	from = x.clamped(s, c, sliceStart, from, n, step)
-	to = x.clamped(s, c, sliceEnd, to, n, step)
+	from := x.clamped(s, c, sliceStart, defaultFrom, n, step)
+	to := x.clamped(s, c, sliceEnd, defaultTo, n, step)
 
 	var kept []any
 	for i := from; isBefore(i, to, step); i += step {

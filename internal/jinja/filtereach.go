@@ -67,7 +67,8 @@ func mapped(s *state, v any, a args) any {
 	return l
 }
 
-// These are the values of the parameter keep: select keeps the items that pass a test, and reject those that fail it.
+// Values for the keep argument of state.choose. Jinja's filter "select" keeps the items that pass a test, and its filter
+// "reject" keeps those that fail it.
 const (
 	keepPassing = true
 	keepFailing = false

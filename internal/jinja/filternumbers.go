@@ -63,19 +63,19 @@ func round(s *state, v any, a args) any {
 	}
 
 	f := s.requiredNumber("round", v)
-	by := strictmath.Pow(10, float64(digits))
+	scale := strictmath.Pow(10, float64(digits))
 	switch method := s.text("round", given[1], "common"); method {
 	case "common":
-		text := strconv.FormatFloat(f, 'f', int(min(max(digits, 0), 100)), 64)
-		rounded, _ := strconv.ParseFloat(text, 64)
 		if digits < 0 {
-			rounded = math.RoundToEven(f*by) / by
+			return math.RoundToEven(f*scale) / scale
 		}
+		text := strconv.FormatFloat(f, 'f', int(min(digits, 100)), 64)
+		rounded, _ := strconv.ParseFloat(text, 64)
 		return rounded
 	case "ceil":
-		return math.Ceil(f*by) / by
+		return math.Ceil(f*scale) / scale
 	case "floor":
-		return math.Floor(f*by) / by
+		return math.Floor(f*scale) / scale
 	default:
 		s.fail("round: method %q, expected common, ceil or floor", method)
 	}

@@ -170,7 +170,7 @@ func (s *state) sortItems(items []any, reverse bool, key func(any) any) []any {
 }
 
 // keyOf returns a function from an item to the key by which it is sorted and compared.
-func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
+func (s *state) keyOf(caseSensitive, attribute any) func(any) any {
 	return func(v any) any {
 		if !isUnset(attribute) {
 			v = s.attribute(v, attribute)
@@ -185,7 +185,7 @@ func (s *state) keyOf(attribute, caseSensitive any) func(any) any {
 func sorted(s *state, v any, a args) any {
 	given := a.bind(s, "sort", "reverse", "case_sensitive", "attribute")
 	reverse := truth(given[0])
-	key := s.keyOf(given[2], given[1])
+	key := s.keyOf(given[1], given[2])
 	return &list{items: s.sortItems(s.items(v), reverse, key)}
 }
 
@@ -198,19 +198,19 @@ func dictSorted(s *state, v any, a args) any {
 		return nil
 	}
 
-	which := 0
+	indexInPair := 0
 	if by == "value" {
-		which = 1
+		indexInPair = 1
 	}
-	key := s.keyOf(missing{}, given[0])
-	pairKey := func(v any) any { return key(v.(*list).items[which]) }
+	key := s.keyOf(given[0], missing{})
+	pairKey := func(pair any) any { return key(pair.(*list).items[indexInPair]) }
 	reverse := truth(given[2])
 	return &list{items: s.sortItems(s.pairs(d).items, reverse, pairKey)}
 }
 
 func unique(s *state, v any, a args) any {
 	given := a.bind(s, "unique", "case_sensitive", "attribute")
-	key := s.keyOf(given[1], given[0])
+	key := s.keyOf(given[0], given[1])
 
 	var kept, seen []any
 	for _, item := range s.items(v) {
@@ -227,7 +227,7 @@ func unique(s *state, v any, a args) any {
 // extreme returns the smallest item (sign -1) or the largest (sign 1).
 func (s *state) extreme(filter string, v any, a args, sign int) any {
 	given := a.bind(s, filter, "case_sensitive", "attribute")
-	key := s.keyOf(given[1], given[0])
+	key := s.keyOf(given[0], given[1])
 
 	items := s.items(v)
 	if len(items) == 0 {

@@ -85,15 +85,17 @@ func (s *state) formatFields(text string, a args) string {
 		values[strconv.Itoa(i)] = v
 	}
 
-	next := 0
+	nextIndex := 0 // the positional argument that the next {} stands for
 	formatted := replacementField.ReplaceAllStringFunc(text, func(part string) string {
-		name := strings.Trim(part, "{}")
-		switch {
-		case part == "{{" || part == "}}" || s.err != nil:
+		isEscapedBrace := part == "{{" || part == "}}"
+		if isEscapedBrace || s.err != nil {
 			return part[:1]
-		case part == "{}":
-			name = strconv.Itoa(next)
-			next++
+		}
+
+		name := strings.Trim(part, "{}")
+		if part == "{}" {
+			name = strconv.Itoa(nextIndex)
+			nextIndex++
 		}
 
 		v, ok := values[name]

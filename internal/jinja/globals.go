@@ -23,8 +23,8 @@ func newNamespace(s *state, a args) any { return &namespace{dict: makeDict(s, a)
 // makeDict implements dict(mapping, name=value).
 func makeDict(s *state, a args) any {
 	d := newDict()
-	for _, v := range a.plain {
-		from, ok := v.(*dict)
+	if len(a.plain) > 0 {
+		from, ok := a.plain[0].(*dict)
 		if !ok || len(a.plain) > 1 {
 			s.fail("dict() and namespace() take one mapping and named arguments")
 			return d
@@ -46,11 +46,14 @@ func makeDict(s *state, a args) any {
 
 func makeRange(s *state, a args) any {
 	given := a.bind(s, "range", "start", "stop", "step")
-	from := int64(0)
-	to := s.number("range", given[0], 0)
+	first := s.number("range", given[0], 0)
 	step := s.number("range", given[2], 1)
+
+	// The first argument is the end in range(stop), but the start in range(start, stop).
+	from := int64(0)
+	to := first
 	if !isMissing(given[1]) {
-		from = to
+		from = first
 		to = s.number("range", given[1], 0)
 	}
 	if step == 0 {

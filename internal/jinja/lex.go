@@ -99,14 +99,9 @@ const (
 // next reads the text before the next tag, and the tag.
 func (l *lexer) next() error {
 	rest := l.src[l.pos:]
-	at := 0
-	for ; at < len(rest); at++ {
-		if rest[at] == '{' && at+1 < len(rest) && strings.IndexByte("{%#", rest[at+1]) >= 0 {
-			break
-		}
-	}
-	if at == len(rest) {
-		l.text(l.take(at))
+	at := indexTag(rest)
+	if at < 0 {
+		l.text(l.take(len(rest)))
 		return nil
 	}
 
@@ -134,6 +129,22 @@ func (l *lexer) next() error {
 		l.add(tokenBlock, "{%")
 		return l.tag(blockTag, tokenBlockEnd, "%}")
 	}
+}
+
+// indexTag returns the index of the first "{{", "{%" or "{#" in text, or -1 if there is none.
+func indexTag(text string) int {
+	for i := range len(text) - 1 {
+		if text[i] == '{' && strings.IndexByte("{%#", text[i+1]) >= 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// skipSpace moves past white space.
+func (l *lexer) skipSpace() {
+	rest := l.src[l.pos:]
+	l.take(len(rest) - len(strings.TrimLeftFunc(rest, isSpace)))
 }
 
 func (l *lexer) text(text string) {
@@ -165,11 +176,10 @@ func (l *lexer) trimBefore(text string, kind tagKind, sign string) string {
 // trimAfter skips white space after a tag. The sign "-" skips all of it, and "+" none. Without a sign, it skips one
 // newline after a block or a comment (Jinja's trim_blocks).
 func (l *lexer) trimAfter(kind tagKind, sign string) {
-	rest := l.src[l.pos:]
 	switch {
 	case sign == "-":
-		l.take(len(rest) - len(strings.TrimLeftFunc(rest, isSpace)))
-	case sign == "" && kind != outputTag && strings.HasPrefix(rest, "\n"):
+		l.skipSpace()
+	case sign == "" && kind != outputTag && strings.HasPrefix(l.src[l.pos:], "\n"):
 		l.take(1)
 	}
 
@@ -216,16 +226,15 @@ func (l *lexer) raw(trim bool) error {
 // tag reads the tokens of a tag up to its closing delimiter. Inside brackets the delimiter does not count, so the
 // first "}}" in {{ {"a": {}} }} does not end the tag.
 func (l *lexer) tag(kind tagKind, end tokenKind, closer string) error {
-	open := 0
+	openBrackets := 0
 	for {
+		l.skipSpace()
 		rest := l.src[l.pos:]
-		l.take(len(rest) - len(strings.TrimLeftFunc(rest, isSpace)))
-		rest = l.src[l.pos:]
 		if rest == "" {
 			return fmt.Errorf("a tag without %s", closer)
 		}
 
-		if sign, ok := endsTag(rest, closer); ok && open == 0 {
+		if sign, ok := endsTag(rest, closer); ok && openBrackets == 0 {
 			l.add(end, closer)
 			l.take(len(sign) + len(closer))
 			l.trimAfter(kind, sign)
@@ -237,9 +246,9 @@ func (l *lexer) tag(kind tagKind, end tokenKind, closer string) error {
 		}
 		switch last := l.tokens[len(l.tokens)-1]; {
 		case last.kind == tokenOp && strings.Contains("([{", last.text):
-			open++
+			openBrackets++
 		case last.kind == tokenOp && strings.Contains(")]}", last.text):
-			open--
+			openBrackets--
 		}
 	}
 }
@@ -256,7 +265,7 @@ func endsTag(rest, closer string) (sign string, ok bool) {
 	return "", false
 }
 
-// inside reads one token of a tag.
+// inside reads one token of a tag, and appends it to l.tokens. rest is the source from the lexer's position on.
 func (l *lexer) inside(rest string) error {
 	if m := word.FindString(rest); m != "" {
 		l.add(tokenName, l.take(len(m)))

@@ -86,31 +86,29 @@ func (s *state) method(v any, name string) *function {
 	var call func(s *state, a args) any
 	switch v := v.(type) {
 	case string:
-		return textMethod(v, name)
+		call = textMethod(v, name)
 	case *dict:
 		call = dictMethod(v, name)
 	case *list:
 		call = listMethod(v, name)
-	default:
-		return nil
+	}
+	if call != nil {
+		return &function{name: name, fn: call}
 	}
 
-	if call == nil && slices.Contains(mutatingMethods, name) {
-		call = func(s *state, _ args) any {
+	isContainer := hasType[*dict](v) || hasType[*list](v)
+	if isContainer && slices.Contains(mutatingMethods, name) {
+		return &function{name: name, fn: func(s *state, _ args) any {
 			s.fail("%s() would change a value; templates can only set their own variables", name)
 			return nil
-		}
+		}}
 	}
-
-	if call == nil {
-		return nil
-	}
-	return &function{name: name, fn: call}
+	return nil
 }
 
-func textMethod(text, name string) *function {
+func textMethod(text, name string) func(*state, args) any {
 	if name == "format" {
-		return &function{name: name, fn: func(s *state, a args) any { return s.formatFields(text, a) }}
+		return func(s *state, a args) any { return s.formatFields(text, a) }
 	}
 
 	m, ok := stringMethods[name]
@@ -118,7 +116,7 @@ func textMethod(text, name string) *function {
 		return nil
 	}
 
-	return &function{name: name, fn: func(s *state, a args) any {
+	return func(s *state, a args) any {
 		given := a.bind(s, name, m.params...)
 		if !s.countRead(text) || !s.countRead(given...) {
 			return ""
@@ -129,7 +127,7 @@ func textMethod(text, name string) *function {
 			return s.limitText(changed)
 		}
 		return v
-	}}
+	}
 }
 
 func dictMethod(d *dict, name string) func(*state, args) any {
@@ -267,15 +265,15 @@ func (s *state) replace(text string, a []any) any {
 func (s *state) split(text string, a []any, atSep func(text, sep string, n int) []string, atSpace func(text string, n int) []string) any {
 	// Limit the number of splits to what the rendering's work budget can pay for, so that a long text cannot allocate
 	// a huge list.
-	n := s.number("split", a[1], -1)
+	maxSplits := s.number("split", a[1], -1)
 	budget := s.remainingSteps()
-	if n < 0 || n > budget {
-		n = budget
+	if maxSplits < 0 || maxSplits > budget {
+		maxSplits = budget
 	}
 
 	var parts []string
 	if isUnset(a[0]) {
-		parts = atSpace(text, int(n)+1)
+		parts = atSpace(text, int(maxSplits)+1)
 	} else {
 		sep := s.requiredText("split", a[0])
 		if sep == "" {
@@ -283,8 +281,8 @@ func (s *state) split(text string, a []any, atSep func(text, sep string, n int) 
 			return nil
 		}
 
-		n = min(n, int64(strings.Count(text, sep)))
-		parts = atSep(text, sep, int(n)+1)
+		splits := min(maxSplits, int64(strings.Count(text, sep)))
+		parts = atSep(text, sep, int(splits)+1)
 	}
 
 	// If the budget has cut the splitting short, the result is wrong. But there are then budget+1 parts, so charging

@@ -60,10 +60,13 @@ func (s *state) equal(a, b any) bool {
 		if !ok || len(a.keys) != len(b.keys) {
 			return false
 		}
-		return !slices.ContainsFunc(a.keys, func(key any) bool {
+		for _, key := range a.keys {
 			other, ok := b.values[key]
-			return !ok || !s.equal(a.values[key], other)
-		})
+			if !ok || !s.equal(a.values[key], other) {
+				return false
+			}
+		}
+		return true
 	}
 
 	return a == b
@@ -249,13 +252,14 @@ func (s *state) intArithmetic(op string, a, b int64) any {
 		s.fail("%d %s 0: division by zero", a, op)
 		return nil
 	case op == "//":
+		// Python rounds the quotient down, whereas Go rounds it towards zero.
 		q := a / b
 		if a%b != 0 && (a < 0) != (b < 0) {
 			q--
 		}
 		return q
 	case op == "%":
-		return ((a % b) + b) % b
+		return ((a % b) + b) % b // In Python, the remainder has the sign of the divisor.
 	}
 
 	// The remaining operators are +, -, * and **, for which floatArithmetic cannot fail.

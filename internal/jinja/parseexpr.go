@@ -68,26 +68,32 @@ func (p *parser) notTest() expr {
 // comparison parses a chain of comparisons, such as a < b < c, including the operators "in" and "not in".
 func (p *parser) comparison() expr {
 	first := p.sum()
-	c := &compare{first: first}
-	for {
-		t := p.peek()
-		op := t.text
-		switch {
-		case t.kind == tokenOp && slices.Contains([]string{"==", "!=", "<", "<=", ">", ">="}, op), p.is("in"):
-			p.next()
-		case p.is("not") && p.tokens[p.pos+1].text == "in":
-			p.next()
-			p.next()
-			op = "not in"
-		default:
-			if len(c.rest) == 0 {
-				return first
-			}
-			return c
-		}
 
-		c.rest = append(c.rest, operand{op: op, x: p.sum()})
+	var rest []operand
+	for op := p.acceptComparison(); op != ""; op = p.acceptComparison() {
+		rest = append(rest, operand{op: op, x: p.sum()})
 	}
+
+	if len(rest) == 0 {
+		return first
+	}
+	return &compare{first: first, rest: rest}
+}
+
+// acceptComparison skips a comparison operator, and returns it. It returns "" if the next token does not start one.
+func (p *parser) acceptComparison() string {
+	for _, op := range []string{"==", "!=", "<", "<=", ">", ">=", "in"} {
+		if p.accept(op) {
+			return op
+		}
+	}
+
+	if p.is("not") && p.tokens[p.pos+1].text == "in" {
+		p.next()
+		p.next()
+		return "not in"
+	}
+	return ""
 }
 
 // binary parses left-associative operators of the same precedence.
@@ -201,7 +207,7 @@ func (p *parser) separated(end string, item func()) {
 	for first := true; p.err == nil && !p.accept(end); first = false {
 		if !first {
 			p.want(",")
-			if p.accept(end) {
+			if p.accept(end) { // The list has a trailing comma.
 				return
 			}
 		}
