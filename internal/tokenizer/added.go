@@ -52,7 +52,11 @@ type found struct {
 // find returns the first added token in text[at:]. A token with lstrip also consumes the white space before it, but
 // never any of text[:done], which the caller has already encoded.
 func (m *matcher) find(text string, done, at int) (found, bool) {
-	for len(m.tokens) > 0 && at < len(text) {
+	if len(m.tokens) == 0 {
+		return found{}, false
+	}
+
+	for at < len(text) {
 		n := m.skip(text[at:])
 		if n < 0 {
 			break

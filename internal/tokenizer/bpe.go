@@ -217,9 +217,13 @@ type candidates []candidate
 func (h *candidates) push(c candidate) {
 	list := append(*h, c)
 	i := len(list) - 1
-	for i > 0 && c.priority < list[(i-1)/2].priority {
-		list[i] = list[(i-1)/2]
-		i = (i - 1) / 2
+	for i > 0 {
+		parent := (i - 1) / 2
+		if c.priority >= list[parent].priority {
+			break
+		}
+		list[i] = list[parent]
+		i = parent
 	}
 
 	list[i] = c
@@ -231,22 +235,26 @@ func (h *candidates) pop() candidate {
 	first := list[0]
 	last := list[len(list)-1]
 	list = list[:len(list)-1]
+	*h = list
+	if len(list) == 0 {
+		return first
+	}
 
 	// Sift down: starting at the vacant root, move the smaller child up until the last element fits into the gap.
-	for i := 0; len(list) > 0; {
-		child := 2*i + 1
+	gap := 0
+	for {
+		child := 2*gap + 1
 		if child+1 < len(list) && list[child+1].priority < list[child].priority {
 			child++
 		}
 		if child >= len(list) || last.priority <= list[child].priority {
-			list[i] = last
 			break
 		}
 
-		list[i] = list[child]
-		i = child
+		list[gap] = list[child]
+		gap = child
 	}
 
-	*h = list
+	list[gap] = last
 	return first
 }

@@ -127,25 +127,25 @@ func (t *Tokenizer) setVocab(vocab map[string]int, isByteBPE, hasByteDecoder boo
 	for _, name := range slices.Sorted(maps.Keys(vocab)) {
 		id := vocab[name]
 		tok := &t.tokens[id]
-		text, err := fromAlphabet(name)
-		inAlphabet := err == nil
-
-		switch {
-		case tok.name != "" && tok.name != name:
+		if tok.name != "" && tok.name != name {
 			return fmt.Errorf("model.vocab: %q and %q share id %d", tok.name, name, id)
-		case tok.added:
-			// Added tokens are not written in GPT-2's alphabet.
-			continue
-		case !inAlphabet && isByteBPE:
+		}
+		if tok.added {
+			continue // Added tokens are not written in GPT-2's alphabet.
+		}
+
+		decoded, err := fromAlphabet(name)
+		inAlphabet := err == nil
+		if isByteBPE && !inAlphabet {
 			return fmt.Errorf("model.vocab: token %w", err)
-		case !inAlphabet || !hasByteDecoder:
-			text = name
-		default:
-			t.ids[text] = int32(id)
 		}
 
 		tok.name = name
-		tok.text = text
+		tok.text = name
+		if hasByteDecoder && inAlphabet {
+			tok.text = decoded
+			t.ids[decoded] = int32(id)
+		}
 	}
 
 	return nil
@@ -165,20 +165,17 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 		}
 	}
 
-	var found [2][]addedToken
+	var byPass [2][]addedToken
 	for _, a := range append(special, others...) {
 		pass := raw
 		text := a.Content
 		if a.Normalized {
 			pass = normalized
-			for _, n := range t.normalizers {
-				text = n(text, front)
-				checkGrowth(len(a.Content), len(text))
-			}
+			text = t.normalize(a.Content, front)
 		}
 
 		if text != "" {
-			found[pass] = append(found[pass], addedToken{
+			byPass[pass] = append(byPass[pass], addedToken{
 				id:         int32(a.ID),
 				text:       text,
 				lstrip:     a.LStrip,
@@ -188,6 +185,6 @@ func (t *Tokenizer) setAdded(list []fileAdded) error {
 		}
 	}
 
-	t.added = [2]matcher{newMatcher(found[raw]), newMatcher(found[normalized])}
+	t.added = [2]matcher{newMatcher(byPass[raw]), newMatcher(byPass[normalized])}
 	return nil
 }

@@ -118,38 +118,33 @@ func (m *charBPE) encode(word string, dst []int32) []int32 {
 // split appends the initial, unmerged tokens of a word to w. An unknown token is not added at once but kept pending,
 // so that with fuse_unk a run of unknown characters yields only one.
 func (m *charBPE) split(word string, w *chain) {
-	unknown := false // whether an unknown token is pending
+	unknownIsPending := false
 	for at := 0; at < len(word); {
 		_, size := utf8.DecodeRuneInString(word[at:])
 		name := m.name(word, at, at+size)
 		at += size
 
-		if id, ok := m.ids[name]; ok {
-			if unknown {
+		id, inVocab := m.ids[name]
+		switch {
+		case inVocab:
+			if unknownIsPending {
 				w.add(m.unknown)
 			}
-			unknown = false
+			unknownIsPending = false
 			w.add(int32(id))
-			continue
-		}
-
-		if m.hasByteTokens(name) {
+		case m.hasByteTokens(name):
 			for i := range len(name) {
 				w.add(m.bytes[name[i]])
 			}
-			continue
+		case m.unknown != none:
+			if unknownIsPending && !m.fuse {
+				w.add(m.unknown)
+			}
+			unknownIsPending = true
 		}
-		if m.unknown < 0 {
-			continue
-		}
-
-		if unknown && !m.fuse {
-			w.add(m.unknown)
-		}
-		unknown = true
 	}
 
-	if unknown {
+	if unknownIsPending {
 		w.add(m.unknown)
 	}
 }

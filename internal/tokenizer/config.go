@@ -170,11 +170,20 @@ func (c *config) applyTo(f *file) error {
 // addsPrefixSpace reports whether the tokenizer puts SentencePiece's space mark before a text. It ignores
 // invalid components, which build reports.
 func (f *file) addsPrefixSpace() bool {
+	if f.Normalizer.mentions("Prepend") {
+		return true
+	}
+
 	steps, _ := f.PreTokenizer.flatten("pretokenizers")
-	return f.Normalizer.mentions("Prepend") || slices.ContainsFunc(steps, func(p *component) bool {
-		o, err := p.metaspace()
-		return p.Type == "Metaspace" && err == nil && o.PrependScheme != "never"
-	})
+	for _, p := range steps {
+		if p.Type != "Metaspace" {
+			continue
+		}
+		if o, err := p.metaspace(); err == nil && o.PrependScheme != "never" {
+			return true
+		}
+	}
+	return false
 }
 
 // addTokens adds to f the tokens that tokenizer_config.json lists in added_tokens_decoder or, without that key, those
@@ -205,9 +214,7 @@ func (c *config) addTokens(f *file) error {
 			continue
 		}
 
-		special := slices.ContainsFunc(c.named, func(n specialTokensFile) bool {
-			return slices.ContainsFunc(n.tokens(), func(a fileAdded) bool { return a.Content == text })
-		})
+		special := c.isSpecial(text)
 		if err := f.add(fileAdded{ID: id, Content: text, Special: special, Normalized: !special}, nil); err != nil {
 			return fmt.Errorf("added_tokens.json: %w", err)
 		}
@@ -217,21 +224,33 @@ func (c *config) addTokens(f *file) error {
 	return nil
 }
 
+// isSpecial reports whether one of the files names a special token with this text.
+func (c *config) isSpecial(text string) bool {
+	for _, n := range c.named {
+		if slices.ContainsFunc(n.tokens(), func(a fileAdded) bool { return a.Content == text }) {
+			return true
+		}
+	}
+	return false
+}
+
 // add appends tok to the added tokens. sameText lists the indexes of the added tokens that already have tok's text.
 // If there are any, tok replaces them instead.
 func (f *file) add(tok fileAdded, sameText []int) error {
-	id, ok := f.Model.Vocab.ids[tok.Content]
-	for _, i := range sameText {
-		id = f.AddedTokens[i].ID
-		ok = true
-		f.AddedTokens[i] = tok
+	knownID, isKnown := f.Model.Vocab.ids[tok.Content]
+	if n := len(sameText); n > 0 {
+		knownID = f.AddedTokens[sameText[n-1]].ID
+		isKnown = true
 	}
-	if ok && id != tok.ID {
-		return fmt.Errorf("%q has id %d here, but in %s id %d", tok.Content, tok.ID, FileName, id)
+	if isKnown && knownID != tok.ID {
+		return fmt.Errorf("%q has id %d here, but in %s id %d", tok.Content, tok.ID, FileName, knownID)
 	}
 
 	if len(sameText) == 0 {
 		f.AddedTokens = append(f.AddedTokens, tok)
+	}
+	for _, i := range sameText {
+		f.AddedTokens[i] = tok
 	}
 	return nil
 }

@@ -81,18 +81,25 @@ func newIdentityStep(emit func(string)) decodeStep {
 func newDecodeSequence(starts []startDecoder) startDecoder {
 	return func(emit func(string)) decodeStep {
 		steps := make(decodeSequence, len(starts))
+
+		// Start the last step first, because each step needs the input of its successor.
+		output := emit
 		for i := len(starts) - 1; i >= 0; i-- {
-			step := starts[i](emit)
-			steps[i] = step
-			emit = func(piece string) {
-				if len(piece) > maxPiece {
-					err := fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)
-					panic(limitError{error: err})
-				}
-				step.push(piece)
-			}
+			steps[i] = starts[i](output)
+			output = limitedInput(steps[i])
 		}
 		return steps
+	}
+}
+
+// limitedInput returns a function that pushes a piece to step, and panics with a limitError if the piece is too long.
+func limitedInput(step decodeStep) func(piece string) {
+	return func(piece string) {
+		if len(piece) > maxPiece {
+			err := fmt.Errorf("the tokenizer's decoder produces a piece of more than %d MiB, the limit", maxPiece>>20)
+			panic(limitError{error: err})
+		}
+		step.push(piece)
 	}
 }
 

@@ -161,18 +161,20 @@ func newStrip(p *component, fused bool) (startDecoder, error) {
 }
 
 func (s *stripStep) push(piece string) {
-	for ; s.front > 0 && piece != ""; s.front-- {
-		rest, ok := strings.CutPrefix(piece, s.content)
-		if !ok {
-			s.front = 0
-			break
-		}
-		piece = rest
+	for s.front > 0 && strings.HasPrefix(piece, s.content) {
+		piece = piece[len(s.content):]
+		s.front--
+	}
+	if piece != "" {
+		s.front = 0 // The text has begun, so later parts keep their leading characters.
 	}
 
+	// Put back the characters that were held, and hold those that now end the text.
 	piece = strings.Repeat(s.content, s.held) + piece
-	for s.held = 0; s.held < s.stop && strings.HasSuffix(piece, s.content); s.held++ {
+	s.held = 0
+	for s.held < s.stop && strings.HasSuffix(piece, s.content) {
 		piece = piece[:len(piece)-len(s.content)]
+		s.held++
 	}
 	s.emit(piece)
 

@@ -53,15 +53,11 @@ const (
 
 // encodePass runs the given pass and all later ones on a section of text, and appends the resulting ids to dst.
 func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []int32 {
-	switch pass {
-	case normalized:
-		originalLen := len(text)
-		for _, n := range t.normalizers {
-			text = n(text, at)
-			checkGrowth(originalLen, len(text))
-		}
-	case plain:
+	if pass == plain {
 		return t.preTokenize(t.preTokenizers, text, at, dst)
+	}
+	if pass == normalized {
+		text = t.normalize(text, at)
 	}
 
 	m := &t.added[pass]
@@ -78,6 +74,16 @@ func (t *Tokenizer) encodePass(pass int, text string, at edge, dst []int32) []in
 		dst = t.encodePass(pass+1, text[done:], at.from(done), dst)
 	}
 	return dst
+}
+
+// normalize applies all normalizers to a section of text. It panics with a limitError if the text grows too much.
+func (t *Tokenizer) normalize(text string, at edge) string {
+	originalLen := len(text)
+	for _, n := range t.normalizers {
+		text = n(text, at)
+		checkGrowth(originalLen, len(text))
+	}
+	return text
 }
 
 // preTokenize splits a section of text with each of the steps, and appends the ids of the
@@ -101,15 +107,16 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 
 	for from := 0; from < len(text); {
 		n := s.nextWord(text[from:])
-		switch {
-		case n < 0:
-			// The next -n bytes belong to no word.
-			from -= n
+		if n < 0 {
+			from += -n // The next -n bytes belong to no word.
 			continue
-		case len(steps) == 1:
-			dst = t.encodeWord(text[from:from+n], dst)
-		default:
-			dst = t.preTokenize(steps[1:], text[from:from+n], at.from(from), dst)
+		}
+
+		word := text[from : from+n]
+		if len(steps) == 1 {
+			dst = t.encodeWord(word, dst)
+		} else {
+			dst = t.preTokenize(steps[1:], word, at.from(from), dst)
 		}
 		from += n
 	}

@@ -114,6 +114,12 @@ func (t *translation) take(n int) {
 	t.at += n
 }
 
+// replace writes text in place of the next n bytes.
+func (t *translation) replace(n int, text string) {
+	t.out.WriteString(text)
+	t.at += n
+}
+
 // wordClass lists the characters of Oniguruma's \w, for use between brackets: Alphabetic, Mark, Decimal_Number and
 // Connector_Punctuation (https://www.unicode.org/reports/tr18/, annex C), and Latin-1's superscripts and fractions.
 const wordClass = `\p{L}\p{M}\p{Nd}\p{Nl}\p{Pc}Ⓐ-ⓩ🄰-🅉🅐-🅩🅰-🆉²³¹¼-¾`
@@ -131,19 +137,16 @@ func (t *translation) escape(rest string) error {
 
 	switch {
 	case c == 'w' && t.depth > 0:
-		t.out.WriteString(wordClass)
+		t.replace(2, wordClass)
 	case c == 'w':
-		t.out.WriteString("[" + wordClass + "]")
+		t.replace(2, "["+wordClass+"]")
 	case c == 'W' && t.depth == 0:
-		t.out.WriteString("[^" + wordClass + "]")
+		t.replace(2, "[^"+wordClass+"]")
 	case isLiteral, isSameInBoth, isAnchor:
 		t.take(2)
-		return nil
 	default:
 		return fmt.Errorf("\\%c is not supported", c)
 	}
-
-	t.at += 2
 	return nil
 }
 
@@ -155,19 +158,22 @@ func (t *translation) inClass(rest string) error {
 		return fmt.Errorf("&& is not supported")
 	case strings.HasPrefix(rest, "[:"), strings.HasPrefix(rest, "[^"), strings.HasPrefix(rest, "[]"):
 		return fmt.Errorf("%s is not supported in a class", rest[:2])
-	case rest[0] == '[':
-		t.depth++
-		t.at++
-		return nil
-	case rest[0] == ']':
-		t.depth--
-		if t.depth > 0 {
-			t.at++
-			return nil
-		}
 	}
 
-	t.take(1)
+	// The brackets of a nested class are dropped.
+	switch {
+	case rest[0] == '[':
+		t.depth++
+		t.replace(1, "")
+	case rest[0] == ']' && t.depth > 1:
+		t.depth--
+		t.replace(1, "")
+	case rest[0] == ']':
+		t.depth--
+		t.take(1)
+	default:
+		t.take(1)
+	}
 	return nil
 }
 

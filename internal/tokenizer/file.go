@@ -52,7 +52,8 @@ func Open(dir, class string) (*Tokenizer, error) {
 
 	t.source = src.data
 	t.chatTemplate = c.chat
-	return t, c.setSpecialTokens(t)
+	err = c.setSpecialTokens(t)
+	return t, err
 }
 
 // VocabularyFiles returns the names of the files that can hold a vocabulary. A tokenizer needs one of them.
@@ -75,34 +76,37 @@ func findSource(dir, class string) (sourceFile, error) {
 	if err == nil {
 		return sourceFile{path: path, data: data}, nil
 	}
-
-	if errors.Is(err, fs.ErrNotExist) {
-		for _, name := range sentencePieceNames {
-			modelPath := filepath.Join(dir, name)
-			if _, err := os.Stat(modelPath); err == nil {
-				data, specialTokens, err := sentencePieceFile(modelPath, class)
-				return sourceFile{path: modelPath, data: data, specialTokens: specialTokens}, err
-			}
-		}
-
-		if hasSlowFiles(dir) {
-			var c tokenizerConfig
-			if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
-				return sourceFile{}, err
-			}
-			data, err := slowFile(dir, cmp.Or(c.Class, class))
-			return sourceFile{path: path, data: data}, err
-		}
-
-		err = fmt.Errorf("%s has no %s, %s; copy the tokenizer's files from the original model, "+
-			"or write them with tokenizer.save_pretrained", dir, FileName, strings.Join(sentencePieceNames, " or "))
+	if !errors.Is(err, fs.ErrNotExist) {
+		return sourceFile{}, openError(dir, err)
 	}
 
-	// If the directory itself is the problem, report that instead.
-	if _, statErr := os.Stat(dir); statErr != nil {
-		err = statErr
+	for _, name := range sentencePieceNames {
+		modelPath := filepath.Join(dir, name)
+		if _, err := os.Stat(modelPath); err == nil {
+			data, specialTokens, err := sentencePieceFile(modelPath, class)
+			return sourceFile{path: modelPath, data: data, specialTokens: specialTokens}, err
+		}
 	}
-	return sourceFile{}, fmt.Errorf("open tokenizer: %w", err)
+
+	if hasSlowFiles(dir) {
+		var c tokenizerConfig
+		if err := readJSON(filepath.Join(dir, "tokenizer_config.json"), &c); err != nil {
+			return sourceFile{}, err
+		}
+		data, err := slowFile(dir, cmp.Or(c.Class, class))
+		return sourceFile{path: path, data: data}, err
+	}
+
+	return sourceFile{}, openError(dir, fmt.Errorf("%s has no %s, %s; copy the tokenizer's files from the original model, "+
+		"or write them with tokenizer.save_pretrained", dir, FileName, strings.Join(sentencePieceNames, " or ")))
+}
+
+// openError wraps the reason why dir has no readable tokenizer. If dir itself is the problem, it reports that instead.
+func openError(dir string, reason error) error {
+	if _, err := os.Stat(dir); err != nil {
+		return fmt.Errorf("open tokenizer: %w", err)
+	}
+	return fmt.Errorf("open tokenizer: %w", reason)
 }
 
 func parseFile(data []byte) (*file, error) {

@@ -97,8 +97,9 @@ func (p *filePiece) UnmarshalJSON(data []byte) error {
 		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
 
-	score, ok := parseScore(list[1])
-	if !ok || json.Unmarshal(list[0], &p.name) != nil {
+	nameErr := json.Unmarshal(list[0], &p.name)
+	score, isNumber := parseScore(list[1])
+	if nameErr != nil || !isNumber {
 		return fmt.Errorf("model.vocab: piece %.80s: expected [\"piece\", score]", data)
 	}
 

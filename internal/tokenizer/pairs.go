@@ -27,15 +27,14 @@ func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
 		return nil, errors.New("the tokenizer has no eos_token to put between two texts")
 	}
 
-	second := slices.IndexFunc(t.template.pair, func(s slot) bool { return s.text == 1 })
-	pair := slices.Insert(slices.Clone(t.template.pair), second, specialSlot(eos))
+	secondText := slices.IndexFunc(t.template.pair, func(s slot) bool { return s.text == 1 })
+	separated := slices.Insert(slices.Clone(t.template.pair), secondText, specialSlot(eos))
 
-	tokens := object{}
 	processor, err := json.Marshal(object{
 		"type":           "TemplateProcessing",
-		"single":         t.templateItems(t.template.single, tokens),
-		"pair":           t.templateItems(pair, tokens),
-		"special_tokens": tokens,
+		"single":         t.templateItems(t.template.single),
+		"pair":           t.templateItems(separated),
+		"special_tokens": t.templateSpecialTokens(slices.Concat(t.template.single, separated)),
 	})
 	if err != nil {
 		return nil, err
@@ -50,18 +49,28 @@ func (t *Tokenizer) FileWithSeparatedPairs() ([]byte, error) {
 }
 
 // templateItems converts a template such as "[CLS] A [SEP]" to the list of items that TemplateProcessing has in a
-// tokenizer.json. It also records each special token of the template in the tokens map, keyed by name.
-func (t *Tokenizer) templateItems(slots []slot, tokens object) (items []object) {
+// tokenizer.json.
+func (t *Tokenizer) templateItems(slots []slot) (items []object) {
 	for _, s := range slots {
 		if s.text != specialIDs {
 			items = append(items, object{"Sequence": templatePlace{ID: string('A' + s.text)}})
 		}
 
 		for _, id := range s.ids {
-			name := t.tokens[id].name
-			items = append(items, object{"SpecialToken": templatePlace{ID: name}})
-			tokens[name] = object{"id": name, "ids": []int32{id}, "tokens": []string{name}}
+			items = append(items, object{"SpecialToken": templatePlace{ID: t.tokens[id].name}})
 		}
 	}
 	return items
+}
+
+// templateSpecialTokens returns the option "special_tokens" of TemplateProcessing: the slots' special tokens, by name.
+func (t *Tokenizer) templateSpecialTokens(slots []slot) object {
+	tokens := object{}
+	for _, s := range slots {
+		for _, id := range s.ids {
+			name := t.tokens[id].name
+			tokens[name] = object{"id": name, "ids": []int32{id}, "tokens": []string{name}}
+		}
+	}
+	return tokens
 }

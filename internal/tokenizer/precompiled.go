@@ -96,22 +96,22 @@ func newCharsmap(data []byte) (*charsmap, error) {
 
 // find returns the replacement of the shortest prefix of text that has one.
 func (m *charsmap) find(text string) (string, bool) {
-	at := m.children(0, m.units[0])
+	base := m.children(0, m.units[0])
 	for i := range len(text) {
-		at ^= uint32(text[i])
-		if int(at) >= len(m.units) {
+		child := base ^ uint32(text[i])
+		if int(child) >= len(m.units) {
 			return "", false
 		}
 
-		u := m.units[at]
+		u := m.units[child]
 		if u&(unitIsLeaf|unitLabel) != uint32(text[i]) {
 			// The node has no child for this byte: the unit at the child's index is a leaf, or has a different label.
 			return "", false
 		}
 
-		at = m.children(at, u)
+		base = m.children(child, u)
 		if u&unitHasLeaf != 0 {
-			return m.text(at)
+			return m.text(base)
 		}
 	}
 
@@ -148,17 +148,20 @@ func (m *charsmap) normalize(text string) string {
 
 	out := make([]byte, n, len(text)+len(text)/8)
 	copy(out, text)
-	for state := -1; n < len(text); {
-		if m.alone(text, n) {
-			out = append(out, m.ascii[text[n]]...)
-			n++
-			state = -1
+
+	const noState = -1
+	state := noState // what uniseg remembers from one cluster to the next
+	for at := n; at < len(text); {
+		if m.alone(text, at) {
+			out = append(out, m.ascii[text[at]]...)
+			at++
+			state = noState
 			continue
 		}
 
 		var cluster string
-		cluster, _, _, state = uniseg.FirstGraphemeClusterInString(text[n:], state)
-		n += len(cluster)
+		cluster, _, _, state = uniseg.FirstGraphemeClusterInString(text[at:], state)
+		at += len(cluster)
 		out = m.appendCluster(out, cluster)
 		checkGrowth(len(text), len(out))
 	}

@@ -103,7 +103,7 @@ func readJSON(path string, dst any) error {
 	return nil
 }
 
-// file converts the model to a tokenizer.json, as transformers does for the tokenizer's class.
+// file converts the SentencePiece model to a tokenizer.json, as transformers does for the tokenizer's class.
 func (m *spModel) file(c spConfig) (*spFile, error) {
 	class, err := m.class(c)
 	if err != nil {

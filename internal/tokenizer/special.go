@@ -70,8 +70,13 @@ func (c *config) setSpecialTokens(t *Tokenizer) error {
 
 	// transformers 5 omits add_bos_token and add_eos_token, and saves their effect in the post-processor of
 	// tokenizer.json. The defaults of the class must not replace such a post-processor.
-	inFile := c.tokens.Backend == "tokenizers" && c.model == nil && c.tokens.AddBOS == nil && c.tokens.AddEOS == nil
-	if family := families[c.class]; family.template && !inFile {
+	savedByVersion5 := c.tokens.Backend == "tokenizers" && c.model == nil
+	omitsFlags := c.tokens.AddBOS == nil && c.tokens.AddEOS == nil
+	if savedByVersion5 && omitsFlags {
+		return nil
+	}
+
+	if family := families[c.class]; family.template {
 		return c.setTemplate(t, family)
 	}
 	return nil
@@ -113,7 +118,10 @@ func (c *config) setStopTokens(t *Tokenizer) error {
 
 // parseIDs parses an id or a list of ids. It returns an empty list for a missing value and for null.
 func parseIDs(raw json.RawMessage) (ids []int, ok bool) {
-	if len(raw) == 0 || json.Unmarshal(raw, &ids) == nil {
+	if len(raw) == 0 {
+		return nil, true
+	}
+	if err := json.Unmarshal(raw, &ids); err == nil {
 		return ids, true
 	}
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// llama converts the model like transformers does for LlamaTokenizer: BPE with byte fallback.
+// llama converts a SentencePiece model to a tokenizer.json, as transformers does for LlamaTokenizer: BPE with byte fallback.
 // If the setting "legacy" is true, which is the default, a space mark ("▁") is added before each section of text
 // between special tokens. Otherwise only the first section gets one.
 func (m *spModel) llama(c spConfig) (*spFile, error) {
@@ -22,17 +22,21 @@ func (m *spModel) llama(c spConfig) (*spFile, error) {
 	}
 
 	f := &spFile{Model: bpe, Decoder: llamaDecoder(prefix)}
-	if legacy := valueOr(c.Legacy, true); legacy {
+	legacy := valueOr(c.Legacy, true)
+	if legacy {
 		f.Normalizer = llamaNormalizer(prefix)
 	} else {
 		f.PreTokenizer = spMetaspace(prefix, legacy)
 		f.PreTokenizer["split"] = false
 	}
 
-	if err := f.add(m, c, nil); err != nil {
+	if f.Added, err = m.addedTokens(c, nil); err != nil {
 		return nil, err
 	}
-	return f, f.llamaTemplate(c)
+	if f.PostProcessor, err = llamaTemplate(c, f.Added); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 func llamaNormalizer(prefix bool) object {
@@ -56,9 +60,9 @@ func llamaDecoder(prefix bool) object {
 	return object{"type": "Sequence", "decoders": steps}
 }
 
-// llamaTemplate adds <s> before each text and </s> after it, as add_bos_token and add_eos_token
-// say.
-func (f *spFile) llamaTemplate(c spConfig) error {
+// llamaTemplate returns a post-processor that adds <s> before each text and </s> after it, as add_bos_token and
+// add_eos_token say.
+func llamaTemplate(c spConfig, added []fileAdded) (object, error) {
 	var bos, eos []string
 	if valueOr(c.AddBOS, true) {
 		bos = []string{tokenTextOr(c.BOS, "<s>")}
@@ -66,11 +70,11 @@ func (f *spFile) llamaTemplate(c spConfig) error {
 	if valueOr(c.AddEOS, false) {
 		eos = []string{tokenTextOr(c.EOS, "</s>")}
 	}
-	return f.template(slices.Concat(bos, []string{"$A"}, eos), slices.Concat(bos, []string{"$B"}, eos), 1)
+	return spTemplate(slices.Concat(bos, []string{"$A"}, eos), slices.Concat(bos, []string{"$B"}, eos), 1, added)
 }
 
-// t5 converts the model like transformers does for T5Tokenizer: unigram, 100 extra tokens from
-// <extra_id_99> down to <extra_id_0>, and </s> after each text.
+// t5 converts a SentencePiece model to a tokenizer.json, as transformers does for T5Tokenizer: unigram, 100 extra
+// tokens from <extra_id_99> down to <extra_id_0>, and </s> after each text.
 func (m *spModel) t5(c spConfig) (*spFile, error) {
 	prefix := valueOr(c.PrefixSpace, true)
 	want := spNormalizer{charsmap: m.normalizer.charsmap, prefix: prefix, extra: true, escape: true}
@@ -85,20 +89,31 @@ func (m *spModel) t5(c spConfig) (*spFile, error) {
 	if extra < 0 || extra > maxExtra {
 		return nil, fmt.Errorf("tokenizer_config.json: extra_ids %d: expected 0 to %d", extra, maxExtra)
 	}
-	var names []string
+	var extraTokens []string
 	for i := extra - 1; i >= 0; i-- {
-		names = append(names, fmt.Sprintf("<extra_id_%d>", i))
+		extraTokens = append(extraTokens, fmt.Sprintf("<extra_id_%d>", i))
 	}
 
-	f := &spFile{Model: m.unigram(names), Normalizer: m.t5Normalizer()}
-	f.PreTokenizer = spMetaspace(prefix, valueOr(c.Legacy, true))
-	f.Decoder = f.PreTokenizer
-	if err := f.add(m, c, names); err != nil {
+	added, err := m.addedTokens(c, extraTokens)
+	if err != nil {
 		return nil, err
 	}
 
 	eos := tokenTextOr(c.EOS, "</s>")
-	return f, f.template([]string{"$A", eos}, []string{"$B", eos}, 0)
+	postProcessor, err := spTemplate([]string{"$A", eos}, []string{"$B", eos}, 0, added)
+	if err != nil {
+		return nil, err
+	}
+
+	metaspace := spMetaspace(prefix, valueOr(c.Legacy, true))
+	return &spFile{
+		Added:         added,
+		Normalizer:    m.t5Normalizer(),
+		PreTokenizer:  metaspace,
+		PostProcessor: postProcessor,
+		Decoder:       metaspace,
+		Model:         m.unigram(extraTokens),
+	}, nil
 }
 
 func (m *spModel) t5Normalizer() object {
@@ -148,9 +163,9 @@ func (m *spModel) checkSettings(class string, model uint64, want spNormalizer) e
 	return nil
 }
 
-// add fills in f.Added from three sources: the model's control, unknown and user-defined pieces, extraTokens (such
-// as T5's <extra_id_0>), and added_tokens_decoder in tokenizer_config.json.
-func (f *spFile) add(m *spModel, c spConfig, extraTokens []string) error {
+// addedTokens returns the added tokens, sorted by id. They come from three sources: the model's control, unknown and
+// user-defined pieces, extraTokens (such as T5's <extra_id_0>), and added_tokens_decoder in tokenizer_config.json.
+func (m *spModel) addedTokens(c spConfig, extraTokens []string) ([]fileAdded, error) {
 	added := map[int]fileAdded{}
 	for id, p := range m.pieces {
 		if p.kind == spControl || p.kind == spUnknown || p.kind == spUser {
@@ -163,13 +178,14 @@ func (f *spFile) add(m *spModel, c spConfig, extraTokens []string) error {
 	}
 
 	if err := c.addTo(added, m, len(m.pieces)+len(extraTokens)); err != nil {
-		return fmt.Errorf("tokenizer_config.json: added_tokens_decoder: %w", err)
+		return nil, fmt.Errorf("tokenizer_config.json: added_tokens_decoder: %w", err)
 	}
 
+	var sorted []fileAdded
 	for _, id := range slices.Sorted(maps.Keys(added)) {
-		f.Added = append(f.Added, added[id])
+		sorted = append(sorted, added[id])
 	}
-	return nil
+	return sorted, nil
 }
 
 // addTo copies the tokens of added_tokens_decoder into the map added. They replace the entries with the same id,
@@ -205,40 +221,43 @@ func (c spConfig) addTo(added map[int]fileAdded, m *spModel, size int) error {
 	return nil
 }
 
-// template sets the post-processor. first is the template for a single text, such as ["<s>", "$A"], where $A stands
-// for the text. For a pair, second follows it, with $B for the second text and secondType as the token type id.
-func (f *spFile) template(first, second []string, secondType int) error {
-	tokens := object{}
-	single, err := f.items(first, 0, tokens)
-	if err != nil {
-		return err
-	}
-
-	more, err := f.items(second, secondType, tokens)
-	f.PostProcessor = object{
-		"type":           "TemplateProcessing",
-		"single":         single,
-		"pair":           slices.Concat(single, more),
-		"special_tokens": tokens,
-	}
-	return err
-}
-
-func (f *spFile) items(names []string, kind int, tokens object) ([]object, error) {
-	var items []object
-	for _, name := range names {
-		if name == "$A" || name == "$B" {
-			items = append(items, object{"Sequence": object{"id": name[1:], "type_id": kind}})
+// spTemplate returns a post-processor. first is the template for a single text, such as ["<s>", "$A"], where $A stands
+// for the text. For a pair, second follows it, with $B for the second text and secondType as the token type id. All
+// other names must be among the added tokens.
+func spTemplate(first, second []string, secondType int, added []fileAdded) (object, error) {
+	specialTokens := object{}
+	for _, name := range slices.Concat(first, second) {
+		if standsForText(name) {
 			continue
 		}
 
-		i := slices.IndexFunc(f.Added, func(a fileAdded) bool { return a.Content == name })
+		i := slices.IndexFunc(added, func(a fileAdded) bool { return a.Content == name })
 		if i < 0 {
 			return nil, fmt.Errorf("%q is not a special token of the model", name)
 		}
-
-		items = append(items, object{"SpecialToken": object{"id": name, "type_id": kind}})
-		tokens[name] = object{"id": name, "ids": []int{f.Added[i].ID}, "tokens": []string{name}}
+		specialTokens[name] = object{"id": name, "ids": []int{added[i].ID}, "tokens": []string{name}}
 	}
-	return items, nil
+
+	single := spTemplateItems(first, 0)
+	return object{
+		"type":           "TemplateProcessing",
+		"single":         single,
+		"pair":           slices.Concat(single, spTemplateItems(second, secondType)),
+		"special_tokens": specialTokens,
+	}, nil
+}
+
+func standsForText(name string) bool { return name == "$A" || name == "$B" }
+
+// spTemplateItems converts a template such as ["<s>", "$A"] to the items of TemplateProcessing, with the given token type id.
+func spTemplateItems(names []string, typeID int) []object {
+	var items []object
+	for _, name := range names {
+		if standsForText(name) {
+			items = append(items, object{"Sequence": object{"id": name[1:], "type_id": typeID}})
+		} else {
+			items = append(items, object{"SpecialToken": object{"id": name, "type_id": typeID}})
+		}
+	}
+	return items
 }

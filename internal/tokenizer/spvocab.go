@@ -88,8 +88,8 @@ func (m *spModel) merges() ([][2]string, error) {
 	})
 
 	names := make([][2]string, len(all))
-	for i, m := range all {
-		names[i] = [2]string{m.left, m.right}
+	for i, merge := range all {
+		names[i] = [2]string{merge.left, merge.right}
 	}
 	return names, nil
 }

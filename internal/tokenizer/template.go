@@ -167,7 +167,7 @@ type tokenID struct {
 }
 
 func (t *tokenID) UnmarshalJSON(data []byte) error {
-	list := []any{&t.name, &t.id}
+	list := []any{&t.name, &t.id} // Unmarshal decodes the two elements through these pointers.
 	if err := json.Unmarshal(data, &list); err != nil || len(list) != 2 {
 		return fmt.Errorf("%.80s: expected [\"token\", id]", data)
 	}

@@ -3,6 +3,7 @@ package tokenizer
 import (
 	"maps"
 	"slices"
+	"sort"
 )
 
 // trie finds the tokens at the start of a text, byte by byte and without allocations. Its nodes
@@ -56,12 +57,9 @@ type span struct{ from, to, depth int }
 // child returns the span of the first child of s: the leading names that also agree in the byte after the shared
 // prefix. All names of s must be longer than s.depth.
 func (s span) child(names []string) span {
-	n, _ := slices.BinarySearchFunc(names[s.from:s.to], names[s.from][s.depth], func(name string, c byte) int {
-		if name[s.depth] <= c {
-			return -1
-		}
-		return 1
-	})
+	own := names[s.from:s.to]
+	label := own[0][s.depth]
+	n := sort.Search(len(own), func(i int) bool { return own[i][s.depth] > label })
 	return span{from: s.from, to: s.from + n, depth: s.depth + 1}
 }
 

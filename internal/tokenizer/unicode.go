@@ -3,6 +3,7 @@ package tokenizer
 import (
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
 	"golang.org/x/text/unicode/rangetable"
@@ -61,23 +62,20 @@ func form(f norm.Form) func(string) string {
 			return text
 		}
 
-		n := strings.IndexFunc(text, isNewer9)
-		if n < 0 {
+		if !strings.ContainsFunc(text, isNewer9) {
 			return f.String(text)
 		}
 
 		// Runs of old characters, which are normalized, alternate with runs of newer ones, which are copied.
 		var b strings.Builder
-		for len(text) > 0 {
-			if n > 0 {
-				b.WriteString(f.String(text[:n]))
+		for rest := text; rest != ""; {
+			n := splitContiguous(rest, isNewer9)
+			if first, _ := utf8.DecodeRuneInString(rest); isNewer9(first) {
+				b.WriteString(rest[:n])
+			} else {
+				b.WriteString(f.String(rest[:n]))
 			}
-			text = text[n:]
-
-			n = splitContiguous(text, isNewer9)
-			b.WriteString(text[:n])
-			text = text[n:]
-			n = splitIsolated(text, isNewer9)
+			rest = rest[n:]
 		}
 		return b.String()
 	}

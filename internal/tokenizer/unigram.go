@@ -100,21 +100,22 @@ func (m *unigram) search(word string, path []latticeNode) {
 
 	for at := 0; at < len(word); {
 		_, size := utf8.DecodeRuneInString(word[at:])
-		known := false // whether the next character alone is a piece
+
+		// Offer each piece that starts here, as word[at:end].
+		charIsPiece := false
 		node := int32(0)
-		for end := at; end < len(word); {
-			node = m.pieces.step(node, word[end])
+		for end := at + 1; end <= len(word); end++ {
+			node = m.pieces.step(node, word[end-1])
 			if node < 0 {
 				break
 			}
-			end++
 			if id := m.pieces.id[node]; id >= 0 {
-				known = known || end-at == size
+				charIsPiece = charIsPiece || end == at+size
 				path[end].offer(path[at].score+m.scores[id], at, id)
 			}
 		}
 
-		if !known {
+		if !charIsPiece {
 			path[at+size].offer(path[at].score+m.unknownScore, at, m.unknown)
 		}
 		at += size
@@ -145,6 +146,7 @@ func (m *unigram) backtrack(word string, path []latticeNode, dst []int32) []int3
 			continue
 		}
 
+		// Extend the run over all unknown characters that follow.
 		for int(end) < len(word) && path[path[end].to].id == m.unknown {
 			end = path[end].to
 		}
