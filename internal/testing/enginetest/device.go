@@ -172,8 +172,8 @@ func (p *pass) Forward(bucket int) error {
 	d := p.device
 	for ; p.buckets <= bucket; p.buckets++ {
 		// Read the weights of this bucket, and prefetch those of the next.
-		prefetched := d.Buckets[min(p.buckets+2, d.Buckets.Count())]
-		p.weights = append(p.weights, d.Weights[len(p.weights):prefetched]...)
+		endOfNextBucket := d.Buckets[min(p.buckets+2, d.Buckets.Count())]
+		p.weights = append(p.weights, d.Weights[len(p.weights):endOfNextBucket]...)
 
 		if err := d.before(Forward); err != nil {
 			return err
@@ -207,6 +207,7 @@ func (p *pass) BackwardOnDevice(noise rng.Key) ([]byte, error) {
 	return exps, p.device.before(Backward)
 }
 
+// nextGradient moves the backward pass on by one bucket, and returns that bucket's gradient.
 func (p *pass) nextGradient() []float32 {
 	p.buckets--
 	from := p.device.Buckets[p.buckets]

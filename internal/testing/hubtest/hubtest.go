@@ -221,17 +221,17 @@ func (s *Server) find(w http.ResponseWriter, r *http.Request, repo string) map[s
 // api handles a path of the form REPO or REPO/VERB/REVISION.
 func (s *Server) api(w http.ResponseWriter, r *http.Request, path string) {
 	parts := strings.Split(path, "/")
-	n := 2
+	repoParts := 2 // USER/NAME
 	if parts[0] == "datasets" {
-		n = 3
+		repoParts = 3
 	}
-	repo := strings.Join(parts[:min(n, len(parts))], "/")
+	repo := strings.Join(parts[:min(repoParts, len(parts))], "/")
 
 	verb := "revision"
 	revision := "main"
-	if len(parts) > n {
-		verb = parts[n]
-		revision = strings.Join(parts[n+1:], "/")
+	if len(parts) > repoParts {
+		verb = parts[repoParts]
+		revision = strings.Join(parts[repoParts+1:], "/")
 	}
 
 	files := s.find(w, r, repo)
@@ -345,7 +345,8 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) {
 		Name, Organization, Type string
 		Private                  bool
 	}
-	if json.NewDecoder(r.Body).Decode(&want) != nil || r.Header.Get("Authorization") != "Bearer "+Token {
+	err := json.NewDecoder(r.Body).Decode(&want)
+	if err != nil || r.Header.Get("Authorization") != "Bearer "+Token {
 		refuse(w, http.StatusUnauthorized, "", "Invalid credentials")
 		return
 	}
@@ -397,7 +398,7 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 
 	var objects []map[string]any
 	for _, o := range want.Objects {
-		answer := map[string]any{"oid": o.OID, "size": o.Size}
+		object := map[string]any{"oid": o.OID, "size": o.Size}
 		if s.objects[o.OID] == nil {
 			header := map[string]string{}
 			if o.Size > partSize {
@@ -406,12 +407,12 @@ func (s *Server) batch(w http.ResponseWriter, r *http.Request) {
 					header[fmt.Sprintf("%05d", i+1)] = fmt.Sprintf("%s/lfs/%s/%d", s.URL, o.OID, i)
 				}
 			}
-			answer["actions"] = map[string]any{
+			object["actions"] = map[string]any{
 				"upload": map[string]any{"href": s.URL + "/lfs/" + o.OID, "header": header},
 				"verify": map[string]any{"href": s.URL + "/lfs/" + o.OID + "/verify"},
 			}
 		}
-		objects = append(objects, answer)
+		objects = append(objects, object)
 	}
 
 	w.Header().Set("Content-Type", "application/vnd.git-lfs+json")
@@ -431,11 +432,14 @@ func (s *Server) receive(w http.ResponseWriter, r *http.Request, path []string) 
 	defer s.mu.Unlock()
 
 	id := path[1]
-	switch {
-	case r.Method == http.MethodPut && len(path) == 3:
+	isPart := r.Method == http.MethodPut && len(path) == 3
+	if isPart {
 		s.parts[id] = append(s.parts[id], body)
 		w.Header().Set("ETag", `"`+sum(body)+`"`)
 		return
+	}
+
+	switch {
 	case r.Method == http.MethodPut:
 		s.objects[id] = body
 	case len(path) == 2:

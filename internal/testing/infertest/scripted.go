@@ -58,8 +58,8 @@ func Scripted(be *backend.Backend, dir, script string, special ...string) error 
 		switch {
 		case strings.HasSuffix(t.Name, "embed_tokens.weight"):
 			for id := range vocab {
-				next := 1 + slices.Index(tokens[:len(tokens)-1], int32(id))
-				t.Data[id*width+next] = 1
+				position := slices.Index(tokens[:len(tokens)-1], int32(id)) // -1 for all other tokens
+				t.Data[id*width+position+1] = 1
 			}
 		case strings.HasSuffix(t.Name, "lm_head.weight"):
 			t.Data[eos*width] = 5

@@ -130,16 +130,19 @@ const retransmission = 600 * time.Millisecond
 // respond. The caller must hold n.mu.
 func (n *Network) arrival(from, to *Process, size int, sent time.Time) time.Time {
 	f := n.fault(from, to)
-	switch {
-	case f.Cut || to.isSilent():
+	if f.Cut || to.isSilent() {
 		return time.Time{}
-	case from.Machine == to.Machine:
-		return sent
-	case f.Lossy && sent.UnixMilli()%10 == 0:
-		// About one message in ten is lost. The time of sending decides which, so that tests are deterministic.
-		f.Delay += retransmission
 	}
-	return sent.Add(n.latency + f.Delay + f.PerKB*time.Duration(size)/1000)
+	if from.Machine == to.Machine {
+		return sent
+	}
+
+	delay := n.latency + f.Delay + f.PerKB*time.Duration(size)/1000
+	if f.Lossy && sent.UnixMilli()%10 == 0 {
+		// About one message in ten is lost. The time of sending decides which, so that tests are deterministic.
+		delay += retransmission
+	}
+	return sent.Add(delay)
 }
 
 // whyUnreachable returns the error that one process would get from contacting another now, or nil. If connected is

@@ -108,11 +108,12 @@ func (p *Process) IsRunning() bool {
 func (p *Process) Run(ctx context.Context) error {
 	var endedErr error
 	waitErr := p.net.await(ctx, func() time.Time {
-		switch {
-		case p.ended:
-			endedErr = errEnded
-		case p.paused > 0:
+		if p.paused > 0 && !p.ended {
 			return time.Time{}
+		}
+
+		if p.ended {
+			endedErr = errEnded
 		}
 		return time.Now()
 	})
@@ -193,10 +194,10 @@ func (p *Process) Requests(verb string) int {
 // Request sends a request to a member, and returns the reply of the member's handler for that verb.
 func (p *Process) Request(ctx context.Context, to roster.Member, verb string, payload []byte) ([]byte, error) {
 	p.net.mu.Lock()
-	o := p.net.processes[to.ID]
-	handler := o.handlers[verb]
+	peer := p.net.processes[to.ID]
+	handler := peer.handlers[verb]
 	connected := p.asks[to.ID]
-	o.requests[verb]++
+	peer.requests[verb]++
 	p.net.mu.Unlock()
 
 	if handler == nil {
@@ -204,7 +205,7 @@ func (p *Process) Request(ctx context.Context, to roster.Member, verb string, pa
 	}
 
 	if !connected {
-		if err := p.connect(ctx, []*Process{o}, nil)[0]; err != nil {
+		if err := p.connect(ctx, []*Process{peer}, nil)[0]; err != nil {
 			return nil, err
 		}
 		p.net.change(func() { p.asks[to.ID] = true })
@@ -212,7 +213,7 @@ func (p *Process) Request(ctx context.Context, to roster.Member, verb string, pa
 
 	var reply []byte
 	var handlerErr error
-	err := p.Call(ctx, o, len(payload), func() int {
+	err := p.Call(ctx, peer, len(payload), func() int {
 		reply, handlerErr = handler(p.ID, slices.Clone(payload))
 		return len(reply)
 	})

@@ -53,8 +53,9 @@ func messages(t *testing.T, meshes []allreduce.Mesh) {
 				return err
 			}
 
+			want := text(previous, size)
 			for r := range n {
-				if want := text(r, size); r == previous && !bytes.Equal(in[r], want) {
+				if r == previous && !bytes.Equal(in[r], want) {
 					return fmt.Errorf("rank %d got %d bytes from the previous rank, want %d times %q", me, len(in[r]), size, want[0])
 				}
 				if r != previous && in[r] != nil {
@@ -203,13 +204,13 @@ func Gradients(lanes, n int) [][]float32 {
 func Step(
 	ctx context.Context, m allreduce.Mesh, alg allreduce.Algorithm, q allreduce.Quantizer, lanes [][]float32, step uint64,
 ) (canonical, directive []byte, err error) {
-	first := m.Rank() * len(lanes) / m.Size()
-	next := (m.Rank() + 1) * len(lanes) / m.Size()
+	firstLane := m.Rank() * len(lanes) / m.Size()
+	endLane := (m.Rank() + 1) * len(lanes) / m.Size()
 	sum := make([]int32, len(lanes[0]))
 	exps := make([]byte, allreduce.Blocks(len(sum)))
 
 	var counters allreduce.Counters
-	for _, g := range lanes[first:next] {
+	for _, g := range lanes[firstLane:endLane] {
 		allreduce.MaxExponents(exps, g)
 		counters[allreduce.Tokens] += 10
 		counters.AddLoss(g[0])
@@ -222,7 +223,7 @@ func Step(
 
 	const seed = 42
 	var mine []allreduce.Lane
-	for l := first; l < next; l++ {
+	for l := firstLane; l < endLane; l++ {
 		mine = append(mine, allreduce.Lane{Gradient: lanes[l], Noise: rng.NewKey(seed, rng.ForRounding, step, uint64(l))})
 	}
 	q.SumLanes(sum, exps, mine...)

@@ -210,23 +210,23 @@ func (r *rank) send(ctx context.Context, hop allreduce.Hop, out [][]byte, corrup
 
 func (r *rank) receive(ctx context.Context, hop allreduce.Hop, from []int) ([][]byte, error) {
 	in := make([][]byte, r.Size())
-	for _, f := range from {
-		b := r.group.mailbox(mailbox{hop: hop, from: f, to: r.number})
+	for _, sender := range from {
+		inbox := r.group.mailbox(mailbox{hop: hop, from: sender, to: r.number})
 
 		// A message that arrived before the connection broke must still be delivered. Look for one first, because
 		// the next select would choose at random between the message and the broken connection.
 		select {
-		case in[f] = <-b:
+		case in[sender] = <-inbox:
 			continue
 		default:
 		}
 
 		select {
-		case in[f] = <-b:
-		case <-r.group.ranks[f].broken:
-			return nil, fmt.Errorf("rank %d: %w", f, ErrBroken)
+		case in[sender] = <-inbox:
+		case <-r.group.ranks[sender].broken:
+			return nil, fmt.Errorf("rank %d: %w", sender, ErrBroken)
 		case <-ctx.Done():
-			return nil, fmt.Errorf("rank %d: %w", f, ctx.Err())
+			return nil, fmt.Errorf("rank %d: %w", sender, ctx.Err())
 		}
 	}
 	return in, nil

@@ -98,8 +98,9 @@ func ranges(t *testing.T, s objstore.Store) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b, err := io.ReadAll(r)
-			if err = errors.Join(err, r.Close()); err != nil || string(b) != value[tt.from:tt.to] || info.Size != size {
+			b, readErr := io.ReadAll(r)
+			err = errors.Join(readErr, r.Close())
+			if err != nil || string(b) != value[tt.from:tt.to] || info.Size != size {
 				t.Errorf("get(%d, %d) of %d bytes: %d bytes of %d, %v", tt.off, tt.n, size, len(b), info.Size, err)
 			}
 		}

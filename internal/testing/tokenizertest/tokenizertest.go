@@ -68,11 +68,12 @@ func alphabet(text string) (names []string, words [][]int) {
 		}
 	}
 
-	for i, w := range wordPattern.FindAllString(text, -1) {
-		words = append(words, nil)
-		for _, b := range []byte(w) {
-			words[i] = append(words[i], ids[b])
+	for _, match := range wordPattern.FindAllString(text, -1) {
+		var word []int
+		for _, b := range []byte(match) {
+			word = append(word, ids[b])
 		}
+		words = append(words, word)
 	}
 	return names, words
 }
