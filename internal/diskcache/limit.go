@@ -53,17 +53,20 @@ func (l Limit) excess(all []entry, keep []string, now time.Time) (remove []entry
 // ParseSize converts a size to bytes. The size is either absolute, such as 50GB, or a percentage of the disk that
 // holds dir, such as 20%.
 func ParseSize(text, dir string) (int64, error) {
+	invalid := fmt.Errorf("%q is not a size; expected a size such as 50GB, a percentage of the disk such as 20%%, or 0", text)
+
 	if number, isPercent := strings.CutSuffix(text, "%"); isPercent {
 		percent, err := strconv.ParseFloat(number, 64)
-		if err == nil && percent >= 0 && percent <= 100 {
-			return int64(percent / 100 * float64(diskspace.Total(dir))), nil
+		isInRange := percent >= 0 && percent <= 100
+		if err != nil || !isInRange {
+			return 0, invalid
 		}
-	} else {
-		n, err := humanize.ParseBytes(text)
-		if err == nil && n <= math.MaxInt64 {
-			return int64(n), nil
-		}
+		return int64(percent / 100 * float64(diskspace.Total(dir))), nil
 	}
 
-	return 0, fmt.Errorf("%q is not a size; expected a size such as 50GB, a percentage of the disk such as 20%%, or 0", text)
+	n, err := humanize.ParseBytes(text)
+	if err != nil || n > math.MaxInt64 {
+		return 0, invalid
+	}
+	return int64(n), nil
 }

@@ -8,7 +8,7 @@ import (
 // Bar returns a progress function for Files, for a total of size bytes. If w has a method Progress, the function
 // calls it whenever another megabyte has arrived. Otherwise the function reports nothing.
 func Bar(w io.Writer, size int64) func(n int64) {
-	listener, ok := w.(interface{ Progress(string, int, int) })
+	listener, hasListener := w.(interface{ Progress(string, int, int) })
 	var mu sync.Mutex // guards done
 	var done int64
 
@@ -18,7 +18,7 @@ func Bar(w io.Writer, size int64) func(n int64) {
 
 		before := done
 		done += n
-		if ok && done/1e6 > before/1e6 {
+		if hasListener && done/1e6 > before/1e6 {
 			listener.Progress("downloading, MB", int(done/1e6), int(size/1e6))
 		}
 	}

@@ -101,6 +101,7 @@ func checkSpace(files []File) (err error) {
 
 // fetch fetches one file. After an interruption it tries again, as long as each attempt makes progress.
 func (f File) fetch(ctx context.Context, silence time.Duration, progress func(int64)) error {
+	// show passes only new bytes to progress, so that an attempt that starts over does not count them twice.
 	shown := int64(0)
 	show := func(have int64) {
 		if progress != nil && have > shown {
@@ -161,11 +162,12 @@ func (f File) transfer(ctx context.Context, silence time.Duration, show func(hav
 	}
 	defer body.Close()
 
-	in := &reportingReader{Reader: io.LimitReader(body, f.Size-have), onRead: func(n int) {
+	onRead := func(n int) {
 		stall.Reset(silence)
 		have += int64(n)
 		show(have)
-	}}
+	}
+	in := &reportingReader{Reader: io.LimitReader(body, f.Size-have), onRead: onRead}
 	if _, err := io.Copy(io.MultiWriter(out, f.Hash), in); err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ func Chunks(n, size int, do func(from, to int)) {
 
 	onWorkers(workers, func() {
 		for {
-			to := int(next.Add(int64(size)))
-			if to >= n+size {
+			from := int(next.Add(int64(size))) - size
+			if from >= n {
 				return
 			}
-			do(to-size, min(to, n))
+			do(from, min(from+size, n))
 		}
 	})
 }

@@ -85,21 +85,22 @@ func parse(b []byte) ([]Info, error) {
 		return nil, errors.New("the file is a Git LFS pointer, not a safetensors file: run git lfs pull in its directory")
 	}
 
-	n := binary.LittleEndian.Uint64(b)
-	if n > uint64(len(b)-8) {
+	headerSize := binary.LittleEndian.Uint64(b)
+	rest := b[8:]
+	if headerSize > uint64(len(rest)) {
 		return nil, fmt.Errorf("the header should have %d bytes, but the file has only %d more: it is truncated or not a safetensors file",
-			n, len(b)-8)
+			headerSize, len(rest))
 	}
-	if n > maxHeader {
-		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", n, maxHeader)
+	if headerSize > maxHeader {
+		return nil, fmt.Errorf("the header has %d bytes; the limit is %d", headerSize, maxHeader)
 	}
 
-	entries, err := parseHeader(b[8 : 8+n])
+	entries, err := parseHeader(rest[:headerSize])
 	if err != nil {
 		return nil, fmt.Errorf("header: %w", err)
 	}
 
-	data := b[8+n:]
+	data := rest[headerSize:]
 	tensors := make([]Info, 0, len(entries))
 	for name, e := range entries {
 		t, err := e.locate(name, data)
@@ -153,6 +154,7 @@ func parseHeader(b []byte) (map[string]entry, error) {
 		entries[name] = e
 	}
 
+	// Read the closing brace, and check that nothing follows it.
 	if _, err := d.Token(); err != nil {
 		return nil, err
 	}
@@ -167,12 +169,13 @@ func (e entry) locate(name string, data []byte) (Info, error) {
 	if len(e.Shape) > maxDimensions {
 		return Info{}, fmt.Errorf("%d dimensions; the limit is %d", len(e.Shape), maxDimensions)
 	}
-	size, ok := sizes[e.DType]
+	elementSize, ok := sizes[e.DType]
 	if !ok {
 		return Info{}, fmt.Errorf("dtype %q is not known", e.DType)
 	}
 
 	t := Info{Name: name, DType: e.DType, Shape: make([]int, len(e.Shape))}
+	size := elementSize // the tensor's bytes, once multiplied by all dimensions
 	for i, d := range e.Shape {
 		implausible := d < 0 || d > int64(len(data))+1<<20
 		overflows := d > 0 && size > math.MaxInt64/d/2

@@ -72,7 +72,9 @@ func toBFloat16(f float32) uint16 {
 	if b&0x7fffffff > 0xff<<23 {
 		return uint16(b>>16) | 0x40 // Set a mantissa bit, so that truncation cannot turn a NaN into infinity.
 	}
-	return uint16((b + 0x7fff + b>>16&1) >> 16)
+
+	lowestKeptBit := (b >> 16) & 1
+	return uint16((b + 0x7fff + lowestKeptBit) >> 16)
 }
 
 // checkFloats returns an error for the first value that type t cannot hold.

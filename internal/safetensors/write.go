@@ -122,7 +122,7 @@ func headerOf(infos []Info) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		shape, err := json.Marshal(append([]int{}, t.Shape...))
+		shape, err := json.Marshal(append([]int{}, t.Shape...)) // A scalar's nil shape must become [], not null.
 		if err != nil {
 			return nil, err
 		}

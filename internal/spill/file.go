@@ -60,13 +60,14 @@ func (f *file) put(b []byte) ([]byte, error) {
 		return old, nil
 	}
 
-	room := (len(b) + 3) &^ 3
+	room := (len(b) + 3) &^ 3 // len(b), rounded up to a multiple of 4
 	if err := f.reserve(room); err != nil {
 		return nil, err
 	}
 
 	// WriteAt returns an error if the disk is full, whereas a write through the mapping would crash the process.
-	if _, err := f.f.WriteAt(b, f.size-int64(len(f.free))); err != nil {
+	offset := f.size - int64(len(f.free))
+	if _, err := f.f.WriteAt(b, offset); err != nil {
 		return nil, err
 	}
 
@@ -79,7 +80,10 @@ func (f *file) put(b []byte) ([]byte, error) {
 // contains reports whether b already points into one of the mapped regions.
 func (f *file) contains(b []byte) bool {
 	address := func(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
-	return slices.ContainsFunc(f.regions, func(r []byte) bool { return address(b)-address(r) < uintptr(len(r)) })
+	return slices.ContainsFunc(f.regions, func(region []byte) bool {
+		start := address(region)
+		return address(b) >= start && address(b) < start+uintptr(len(region))
+	})
 }
 
 // reserve maps another region unless the last one has room for n bytes.
@@ -95,18 +99,18 @@ func (f *file) reserve(n int) (err error) {
 		limitHeap()
 	}
 
-	n = (n + regionSize - 1) / regionSize * regionSize
-	if err := f.f.Truncate(f.size + int64(n)); err != nil {
+	length := (n + regionSize - 1) / regionSize * regionSize
+	if err := f.f.Truncate(f.size + int64(length)); err != nil {
 		return err
 	}
-	region, err := mmap.MapRegion(f.f, n, mmap.RDONLY, 0, f.size)
+	region, err := mmap.MapRegion(f.f, length, mmap.RDONLY, 0, f.size)
 	if err != nil {
 		return err
 	}
 
 	f.regions = append(f.regions, region)
 	f.free = region
-	f.size += int64(n)
+	f.size += int64(length)
 	return nil
 }
 
@@ -115,7 +119,8 @@ func (f *file) reserve(n int) (err error) {
 // lets the heap grow to twice its live size, which for a large dataset could exhaust the memory.
 func limitHeap() {
 	if total := hostmemory.Total(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(min(total/3*2, debug.SetMemoryLimit(-1)))
+		currentLimit := debug.SetMemoryLimit(-1) // A negative argument only reads the limit.
+		debug.SetMemoryLimit(min(total/3*2, currentLimit))
 	}
 }
 
@@ -165,8 +170,10 @@ func ReadAll(r io.Reader) (data []byte, free func() error, err error) {
 
 	whole := io.MultiReader(bytes.NewReader(data), r)
 	if _, err = io.Copy(io.MultiWriter(f, counter{}), whole); err != nil {
-		if failed, ok := errors.AsType[*os.PathError](err); ok && failed.Path == f.Name() {
-			err = explain(err)
+		pathErr, isPathErr := errors.AsType[*os.PathError](err)
+		writeFailed := isPathErr && pathErr.Path == f.Name()
+		if writeFailed {
+			return nil, nil, explain(err)
 		}
 		return nil, nil, err
 	}

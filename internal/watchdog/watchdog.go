@@ -145,7 +145,9 @@ func (w *Watchdog) check(l *load, lastProgress, waited time.Duration) error {
 
 	l.running = max(l.running, w.running)
 	limit := w.limit(*l)
-	if l.took-lastProgress < limit && waited < max(firstLimit, limit) {
+	computesTooLong := l.took-lastProgress >= limit
+	compilesTooLong := waited >= max(firstLimit, limit)
+	if !computesTooLong && !compilesTooLong {
 		return nil
 	}
 
@@ -164,11 +166,11 @@ func (w *Watchdog) limit(l load) time.Duration {
 
 	// Allow more time if the rows are longer, or more calls run at once, than ever before. The ratio of the lengths
 	// is squared, because the cost of attention is quadratic in the length.
-	usual := slack * (w.peak.took + tick)
+	baseLimit := slack * (w.peak.took + tick)
 	lengthRatio := max(1, float64(l.length)/float64(max(1, w.knownLength)))
 	concurrencyRatio := max(1, float64(l.running)/float64(max(1, w.peak.running)))
-	scaled := float64(usual) * lengthRatio * lengthRatio * concurrencyRatio
+	scaledLimit := float64(baseLimit) * lengthRatio * lengthRatio * concurrencyRatio
 
-	ceiling := float64(max(firstLimit, usual))
-	return max(minLimit, time.Duration(min(scaled, ceiling)))
+	ceiling := float64(max(firstLimit, baseLimit))
+	return max(minLimit, time.Duration(min(scaledLimit, ceiling)))
 }

@@ -116,7 +116,8 @@ func (in Installer) Run(ctx context.Context) (string, error) {
 		fmt.Fprintf(in.progress, "%v; installing it again\n", err)
 	}
 
-	return in.libraryPath(), in.install(ctx)
+	err = in.install(ctx)
+	return in.libraryPath(), err
 }
 
 // checkInstallable returns an error if the bundle cannot be installed here. It is called
@@ -220,7 +221,8 @@ func (in Installer) install(ctx context.Context) error {
 
 func (in Installer) moveIntoPlace(partial string) error {
 	if in.libraryOnly {
-		return errors.Join(durable.Rename(filepath.Join(partial, in.plugin), in.libraryPath()), os.RemoveAll(partial))
+		err := durable.Rename(filepath.Join(partial, in.plugin), in.libraryPath())
+		return errors.Join(err, os.RemoveAll(partial))
 	}
 	if err := os.RemoveAll(in.site()); err != nil {
 		return err
@@ -235,14 +237,19 @@ func (in Installer) add(ctx context.Context, w wheel, dir string) error {
 	}
 
 	file := in.wheelPath(w)
-	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+	_, err := os.Stat(file)
+	hasLocalCopy := !errors.Is(err, fs.ErrNotExist)
+	if hasLocalCopy {
+		if err := w.checkWheel(file); err != nil {
+			return fmt.Errorf("%w; remove it", err)
+		}
+	} else {
+		// A downloaded wheel is kept only until it is unpacked.
 		file += ".part"
 		defer func() { _ = download.Remove(file) }()
 		if err := in.fetch(ctx, w, file); err != nil {
 			return fmt.Errorf("%w; try again, or %s", err, in.hint())
 		}
-	} else if err := w.checkWheel(file); err != nil {
-		return fmt.Errorf("%w; remove it", err)
 	}
 
 	files, err := in.unpack(file, dir)

@@ -44,9 +44,14 @@ func sizesOf(files []*zip.File) (sizes []int64) {
 	return sizes
 }
 
+// keeps reports whether to unpack a wheel's file. A name that leads out of the directory is never kept.
 func (b Bundle) keeps(name string) bool {
+	if !filepath.IsLocal(name) {
+		return false
+	}
+
 	for _, pattern := range b.keep {
-		if ok, err := path.Match(pattern, name); ok && err == nil && filepath.IsLocal(name) {
+		if matches, err := path.Match(pattern, name); err == nil && matches {
 			return true
 		}
 	}
@@ -67,7 +72,9 @@ func unpackFile(f *zip.File, to string) error {
 	if err := writeFile(to, in); err != nil {
 		return err
 	}
-	return os.Chmod(to, 0o644|f.Mode().Perm()&0o111)
+
+	executeBits := f.Mode().Perm() & 0o111
+	return os.Chmod(to, 0o644|executeBits)
 }
 
 // stampOf returns the path of a wheel's stamp: a JSON file with the sizes of the wheel's
