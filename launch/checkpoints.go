@@ -83,9 +83,7 @@ func (j StoredJob) completedBy(runDir string) (StoredJob, error) {
 		}
 
 		if recipeStore := recipe.Spec().Store; j.Store == "" && recipeStore != "" {
-			// Do not trust an address with query options. The run may come from a stranger, and an option could send the
-			// user's S3 credentials to any server.
-			if strings.Contains(recipeStore, "?") || j.Modifies {
+			if !run.IsTrustedStore(recipeStore) || j.Modifies {
 				return j, job.BadInput(fmt.Errorf("%s %w; its recipe names %s", runDir, ErrNoCheckpoints, recipeStore))
 			}
 			j.Store = recipeStore

@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"carillon/internal/bounded"
 	"carillon/internal/durable"
@@ -58,6 +59,10 @@ func ExportDir(spec job.Spec) string {
 func StoreOf(saving job.Saving) string {
 	return cmp.Or(saving.Store, filepath.Join(saving.OutputDir, StoreDir))
 }
+
+// IsTrustedStore reports whether a store address from a run's recipe may be opened although the user has not named it.
+// The run may come from a stranger, and an option such as ?endpoint= could send the user's S3 credentials to any server.
+func IsTrustedStore(address string) bool { return !strings.Contains(address, "?") }
 
 // FeatureCache returns the directory in which a classifier of the method "feature" caches its vectors. It returns
 // "" for other jobs.

@@ -23,6 +23,10 @@ var ErrNoStore = errors.New("the run's store cannot be read")
 
 // openStore opens the run's store. It does not create a missing one.
 func (x *reproduction) openStore(ctx context.Context) (objstore.Store, error) {
+	if x.Store == "" && !run.IsTrustedStore(x.spec.Store) {
+		return nil, fmt.Errorf("its recipe names %s, and an address with options is used only if you give it yourself", x.spec.Store)
+	}
+
 	address := cmp.Or(x.Store, x.spec.Store, x.run.Path(run.StoreDir))
 	if _, err := os.Stat(address); err != nil && open.IsLocal(address) {
 		return nil, err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -97,6 +99,24 @@ func TestChangedInputsAreNamed(t *testing.T) {
 		undo := replace(t, c.file, c.old, c.new)
 		expect(t, r, Options{}, false, c.want)
 		undo()
+	}
+}
+
+func TestTheStoreOfAStrangersRunGetsNoRequest(t *testing.T) {
+	t.Parallel()
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		t.Errorf("the server got %s %s", r.Method, r.URL)
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer server.Close()
+
+	x := &reproduction{run: &run.Run{Dir: t.TempDir()}}
+	x.spec.Store = "s3://bucket/team?endpoint=" + server.URL
+
+	_, _, err := x.checkpoints(t.Context())
+	if !errors.Is(err, ErrNoStore) || !strings.Contains(err.Error(), "only if you give it yourself") {
+		t.Errorf("got %v, want a refusal of the address", err)
 	}
 }
 
