@@ -94,7 +94,7 @@ func Untuned(ctx context.Context, m *Model) (*Model, error) {
 		return nil, OtherTaskError{error: fmt.Errorf("the base model has no head for task_type %s", m.Task)}
 	}
 
-	start, err := m.loader.openBeside(ctx, name)
+	start, err := m.loader.openBeside(ctx, m, name)
 	if err != nil {
 		return nil, err
 	}

@@ -145,5 +145,5 @@ func (m *Model) OpenBeside(ctx context.Context, dir string) (*Model, error) {
 	if err := m.CheckOpen(); err != nil {
 		return nil, err
 	}
-	return m.loader.openBeside(ctx, dir)
+	return m.loader.openBeside(ctx, m, dir)
 }

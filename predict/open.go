@@ -106,10 +106,6 @@ type loader struct {
 	closers []func() error
 	closed  bool
 
-	// lastBase names the base model that was given to the latest call of open, or else the one that this call has put
-	// an adapter or a classifier on. Only openBeside reads it.
-	lastBase string
-
 	takesHeadless   bool // whether to accept a model whose head cannot be loaded; it can then only embed
 	maxPromptTokens int  // the token count above which a text is refused; 0 means no limit
 }
@@ -124,16 +120,18 @@ type baseKey struct {
 	bits int // bits per quantized weight; 0 without quantization
 }
 
-// openBeside opens a further model. An adapter or a classifier gets the same base model as the model opened last.
-func (l *loader) openBeside(ctx context.Context, path string) (*Model, error) {
-	return l.open(ctx, NamedModel{Path: path}, l.lastBase)
+// openBeside opens a further model. If it and m are adapters or classifiers, it gets m's base model.
+func (l *loader) openBeside(ctx context.Context, m *Model, path string) (*Model, error) {
+	base := l.options.Base
+	if m.base != nil && !m.IsFull {
+		base = m.BaseName
+	}
+	return l.open(ctx, NamedModel{Path: path}, base)
 }
 
 // open finds out what kind of model a path names, and opens the model. baseOverride, unless it is "", replaces the
 // base model that an adapter or a classifier names.
 func (l *loader) open(ctx context.Context, a NamedModel, baseOverride string) (m *Model, err error) {
-	l.lastBase = baseOverride
-
 	m = &Model{Name: cmp.Or(a.Name, a.Path), loader: l}
 	if m.Dir, err = l.locate(ctx, a.Path); err != nil {
 		return nil, err
@@ -367,7 +365,6 @@ var ErrNoBase = errors.New("its base model cannot be opened")
 func (l *loader) attachBase(ctx context.Context, m *Model, override, storedName string, storedBits int) (*infer.Base, error) {
 	m.BaseBits = l.chooseBits(m, storedBits)
 	m.BaseName = cmp.Or(override, m.BaseName, storedName)
-	l.lastBase = m.BaseName
 
 	b, err := l.openBase(ctx, m.BaseName, m.BaseBits)
 	if _, isInput := errors.AsType[*job.InputError](err); isInput && override == "" {
