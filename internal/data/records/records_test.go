@@ -230,6 +230,16 @@ func TestValuesOfRecords(t *testing.T) {
 }
 
 // The reader's buffer must not influence where a text is cut.
+func TestTextWithWindowsLineEndingsHasChunks(t *testing.T) {
+	const paragraph = "The bell rang twice.\r\n\r\n"
+	text := strings.Repeat(paragraph, 5*minTextChunk/2/len(paragraph))
+
+	got, errs := readRecords(t, job.Dataset{Path: file(t, "x.txt", text), DsType: "text"})
+	if errs != nil || len(got) != 3 {
+		t.Errorf("%d chunks, errors %v; want 3", len(got), errs)
+	}
+}
+
 func TestTextChunks(t *testing.T) {
 	var b strings.Builder
 	for i := range 20000 {

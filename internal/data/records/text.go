@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -170,17 +171,20 @@ func (t *textReader) fill() (int, error) {
 // findChunk returns the length of the first chunk in t.text, which ends with the first empty line after minTextChunk
 // bytes. It returns 0 if no such line has been read yet.
 func (t *textReader) findChunk() int {
-	from := max(minTextChunk, t.seen-1)
+	// An empty line may have begun in the last two bytes that were already searched.
+	from := max(minTextChunk, t.seen-2)
 	if from >= len(t.text) {
 		return 0
 	}
 
 	t.seen = len(t.text)
-	if at := bytes.Index(t.text[from:], []byte("\n\n")); at >= 0 {
-		return from + at + 2
+	if match := emptyLine.FindIndex(t.text[from:]); match != nil {
+		return from + match[1]
 	}
 	return 0
 }
+
+var emptyLine = regexp.MustCompile(`\n\r?\n`)
 
 // cutAtLine returns the length of the buffered text up to its last line break. It is the fallback for a very long
 // text without empty lines.
