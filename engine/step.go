@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"carillon/allreduce"
@@ -304,10 +305,16 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		}
 	}
 
-	downloads := make([]Download, len(devices))
-	quantizeErr := e.onEachDevice(devices, func(i int, d *device) (err error) {
-		downloads[i], err = d.Quantize(q, exps, onHost)
-		return err
+	// The pointers are atomic, because a device that hangs may still store its result while finish runs.
+	downloads := make([]atomic.Pointer[Download], len(devices))
+	quantizeErr := e.onEachDevice(devices, func(i int, d *device) error {
+		download, err := d.Quantize(q, exps, onHost)
+		if err != nil {
+			return err
+		}
+
+		downloads[i].Store(&download)
+		return nil
 	})
 
 	finish = func() error {
@@ -315,8 +322,8 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		releases := make([]func(), len(devices))
 		err := e.onEachDevice(devices, func(i int, _ *device) (err error) {
 			releases[i] = func() {}
-			if downloads[i] != nil {
-				sums[i], releases[i], err = downloads[i]()
+			if download := downloads[i].Load(); download != nil {
+				sums[i], releases[i], err = (*download)()
 			}
 			return err
 		})
