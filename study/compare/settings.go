@@ -13,7 +13,7 @@ import (
 func ParseMethods(list string) (methods []string, err error) {
 	want := strings.Split(list, ",")
 	for _, m := range job.MethodNames() {
-		if list == "all" || slices.Contains(want, m) {
+		if slices.Contains(want, "all") || slices.Contains(want, m) {
 			methods = append(methods, m)
 		}
 	}
