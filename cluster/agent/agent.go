@@ -161,8 +161,12 @@ func (a *agent) lock() (unlock func(), err error) {
 		os.Remove(pid)
 		l.Unlock()
 	}
-	err = durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600)
-	return unlock, err
+
+	if err := durable.WriteFile(pid, []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
+		unlock()
+		return nil, err
+	}
+	return unlock, nil
 }
 
 // forwardNotices passes the cloud's preemption notices, and the caller's request to leave, to the supervisor.

@@ -233,8 +233,11 @@ func (f File) request(ctx context.Context, offset int64, keepAlive func(int)) (i
 	}
 
 	if resp.StatusCode == http.StatusOK && offset > 0 {
-		_, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: keepAlive}, offset)
-		return resp.Body, err
+		if _, err := io.CopyN(io.Discard, &reportingReader{Reader: resp.Body, onRead: keepAlive}, offset); err != nil {
+			resp.Body.Close()
+			return nil, err
+		}
+		return resp.Body, nil
 	}
 	if resp.StatusCode != want {
 		return nil, Refusal(resp)

@@ -160,24 +160,27 @@ type captureSet struct {
 }
 
 func (n *captureSet) exec(s *state, c *scope) {
-	n.set.assign(s, c, s.filterBody(n.set.value, n.body, c))
+	n.set.assign(s, c, s.filterBody(n.set.line, n.set.value, n.body, c))
 }
 
-// filterBody renders the body of a block, and applies the block's filters to the text.
-func (s *state) filterBody(filters expr, nodes []node, c *scope) any {
+// filterBody renders the body of a block, and applies the block's filters to the text. line is where the block begins.
+func (s *state) filterBody(line int, filters expr, nodes []node, c *scope) any {
 	inner := c.newInner()
 	text := s.capture(func() { s.run(nodes, inner) })
+
+	s.line = line
 	return s.eval(filters, &scope{names: map[string]any{body: text}, outer: c})
 }
 
 // filterTag is the block {% filter name %}text{% endfilter %}.
 type filterTag struct {
+	line  int
 	value expr
 	body  []node
 }
 
 func (n *filterTag) exec(s *state, c *scope) {
-	value := s.filterBody(n.value, n.body, c)
+	value := s.filterBody(n.line, n.value, n.body, c)
 	s.write(s.str(value))
 }
 

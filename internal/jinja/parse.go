@@ -135,7 +135,7 @@ func (p *parser) statement(line int) node {
 	case "call":
 		return p.callTag(line)
 	case "filter":
-		return p.filterTag()
+		return p.filterTag(line)
 	case "with":
 		return p.withTag(line)
 	case "generation":
@@ -292,9 +292,9 @@ func (p *parser) macroBody(end string) []node {
 	return p.inner(end)
 }
 
-func (p *parser) filterTag() node {
+func (p *parser) filterTag(line int) node {
 	value := p.filters(p.filter(&variable{name: body}))
-	return &filterTag{value: value, body: p.inner("endfilter")}
+	return &filterTag{line: line, value: value, body: p.inner("endfilter")}
 }
 
 func (p *parser) withTag(line int) node {

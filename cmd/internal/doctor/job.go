@@ -85,8 +85,12 @@ func (j *testJob) prepare() error {
 		return err
 	}
 
+	if err := j.writeInputs(dir); err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
+	}
+
 	j.dir = dir
-	return j.writeInputs(dir)
+	return nil
 }
 
 // trainTwice trains the job twice, and reports whether both runs give the same digest. It stores the first in j.digest.

@@ -67,7 +67,9 @@ func parseHostList(list string) ([]Host, error) {
 func parseHosts(r io.Reader) (hosts []Host, err error) {
 	seen := map[string]int{}
 	lines := bufio.NewScanner(r)
-	for n := 1; lines.Scan(); n++ {
+
+	n := 1
+	for ; lines.Scan(); n++ {
 		line, _, _ := strings.Cut(lines.Text(), "#")
 		if line = strings.TrimSpace(line); line == "" {
 			continue
@@ -85,7 +87,7 @@ func parseHosts(r io.Reader) (hosts []Host, err error) {
 	}
 
 	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("%d: %w", len(hosts)+1, err)
+		return nil, fmt.Errorf("%d: %w", n, err)
 	}
 	if len(hosts) == 0 {
 		return nil, fmt.Errorf("1: no hosts; expected one host per line, such as: gpu1 slots=2")

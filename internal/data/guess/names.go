@@ -88,7 +88,7 @@ func hintsOf(name string) hint {
 	case len(words) > 1 && (words[0] == "is" || words[0] == "has"):
 		return target
 	case isTextOfOutput, isIDOfLabel:
-		return first | (last & (label | target) &^ vague)
+		return first | (last & (label | target))
 	case last&label != 0 && endsInUnknownWord:
 		// A name such as target_audience contains a word for a label, but ends in an unknown word. It may mean
 		// something else, so it gets the weaker of the hints label and target.
