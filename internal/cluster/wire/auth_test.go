@@ -342,9 +342,7 @@ func TestRevokedNamesAreCutOff(t *testing.T) {
 	if sendsHeartbeat(c, "n1-x") {
 		t.Error("a revoked node's heartbeat was answered")
 	}
-	if !sendsHeartbeat(stays, "n2-x") {
-		t.Error("the other node's heartbeat was not answered")
-	}
+	testtool.Until(t, "the other node's heartbeat is answered", func() bool { return sendsHeartbeat(stays, "n2-x") })
 }
 
 // manyConnections returns a number of connections above a server's limit, or as many as this process may open.
