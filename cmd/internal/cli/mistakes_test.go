@@ -88,8 +88,6 @@ func TestWrongPathsGetTheirFix(t *testing.T) {
 	for typed, fix := range map[string]string{
 		"train ~/r.yaml":                                         "write the full path",
 		"train nowhere.yaml":                                     "relative to the working directory",
-		"train data/classes.csv --base ./testdata":               "write testdata/data/classes.csv",
-		"train testdata/data/classes.xlsx --base ./testdata":     "did you mean testdata/data/classes.csv?",
 		"launch r.yaml --hosts testdata/surface":                 "did you mean testdata/surface.txt?",
 		"train testdata/data/classes.csv --base ./testdata/data": "has no config.json; give",
 	} {
@@ -99,8 +97,15 @@ func TestWrongPathsGetTheirFix(t *testing.T) {
 		}
 	}
 
-	_, err := os.Stat("testdata/dta/clases.csv")
-	if got := withHint(err); !strings.Contains(got, "did you mean testdata/data/classes.csv?") {
-		t.Errorf("a mistyped file: got %q", got)
+	for path, fix := range map[string]string{
+		"testdata/dta/clases.csv":    "did you mean testdata/data/classes.csv?",
+		"testdata/data/classes.xlsx": "did you mean testdata/data/classes.csv?",
+		"data/classes.csv":           "write testdata/data/classes.csv",
+		"cli/testdata/surface.txt":   "write ../cli/testdata/surface.txt",
+	} {
+		_, err := os.Stat(path)
+		if got := withHint(err); !strings.Contains(got, fix) {
+			t.Errorf("%s: got %q, want %q", path, got, fix)
+		}
 	}
 }
