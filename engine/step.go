@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"carillon/allreduce"
@@ -305,16 +304,10 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		}
 	}
 
-	// The pointers are atomic, because a device that hangs may still store its result while finish runs.
-	downloads := make([]atomic.Pointer[Download], len(devices))
-	quantizeErr := e.onEachDevice(devices, func(i int, d *device) error {
-		download, err := d.Quantize(q, exps, onHost)
-		if err != nil {
-			return err
-		}
-
-		downloads[i].Store(&download)
-		return nil
+	downloads := make([]Download, len(devices))
+	quantizeErr := e.onEachDevice(devices, func(i int, d *device) (err error) {
+		downloads[i], err = d.Quantize(q, exps, onHost)
+		return err
 	})
 
 	finish = func() error {
@@ -322,8 +315,8 @@ func (s *Step) quantizeOnDevices(sum []int32, exps []byte) (finish func() error,
 		releases := make([]func(), len(devices))
 		err := e.onEachDevice(devices, func(i int, _ *device) (err error) {
 			releases[i] = func() {}
-			if download := downloads[i].Load(); download != nil {
-				sums[i], releases[i], err = (*download)()
+			if downloads[i] != nil {
+				sums[i], releases[i], err = downloads[i]()
 			}
 			return err
 		})
