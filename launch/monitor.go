@@ -312,7 +312,7 @@ func (mon *monitor) statusEvent(s api.Status) run.Status {
 	if s.Evaluated != nil {
 		m := train.NewMetrics(*s.Evaluated)
 		e.ValidationLoss = m.EvalLoss
-		e.Accuracy = m.EvalAccuracy
+		e.ValidationAccuracy = m.EvalAccuracy
 		e.ValidationStep = m.Step
 		mon.warn(mon.health.SeeValidation(m))
 	}

@@ -46,23 +46,60 @@ func (s *Session) Loss(in shard.Batch) (loss float32, err error) {
 // LossYielding works like Loss, but calls yield before each transformer block, so that other work can use the session
 // meanwhile. That work must restore the session's parameters before yield returns. An error from yield ends the pass.
 func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32, err error) {
-	b, err := s.openTask(in, rng.Key{}, wholeModel)
+	b, err := s.forwardWithoutDropout(in, yield)
 	if err != nil {
 		return 0, err
 	}
 
+	loss, err = b.onlyLoss()
+	return loss, errors.Join(err, b.Close())
+}
+
+// LossAndLogits works like LossYielding, and also returns a classifier's logits, [Rows, classes]. Besides the programs
+// of Gradient, it needs only a small one for the head.
+func (s *Session) LossAndLogits(in shard.Batch, yield func() error) (loss float32, logits []float32, err error) {
+	b, err := s.forwardWithoutDropout(in, yield)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer func() { err = errors.Join(err, b.Close()) }()
+
+	outputs, err := b.last(b.dy)
+	if err != nil {
+		return 0, nil, err
+	}
+	if logits, err = backend.Download[float32](outputs[1]); err != nil {
+		return 0, nil, err
+	}
+
+	loss, err = b.onlyLoss()
+	return loss, logits, err
+}
+
+// forwardWithoutDropout opens a pass without auxiliary losses, and runs all units but the last. The caller must close it.
+func (s *Session) forwardWithoutDropout(in shard.Batch, yield func() error) (*Backward, error) {
+	b, err := s.openTask(in, rng.Key{}, wholeModel)
+	if err != nil {
+		return nil, err
+	}
+
 	b.yield = yield
 	if err := b.runForward(); err != nil {
-		return 0, errors.Join(err, b.Close())
+		return nil, errors.Join(err, b.Close())
 	}
+	return b, nil
+}
 
+// onlyLoss runs the gradient program of the last unit, and keeps only the loss.
+func (b *Backward) onlyLoss() (float32, error) {
 	defer backend.Computing()()
+
 	if err := b.backwardLast(b.dy, discard); err != nil {
-		return b.loss, errors.Join(err, b.downloads.cancel(), b.Close())
+		return 0, errors.Join(err, b.downloads.cancel())
 	}
 
-	err = b.downloads.flush() // This completes the download of b.loss.
-	return b.loss, errors.Join(err, b.Close())
+	err := b.downloads.flush() // This completes the download of b.loss.
+	return b.loss, err
 }
 
 // Evaluate returns the same loss as Loss, up to rounding, but uses programs that save no activations.

@@ -1,6 +1,8 @@
 package model
 
 import (
+	"fmt"
+
 	"github.com/gomlx/compute/dtypes"
 	"github.com/gomlx/compute/shapes"
 	. "github.com/gomlx/gomlx/core/graph"
@@ -151,12 +153,13 @@ func (b *unitGraph) outputs(p nn.Params, in runNodes) []*Node {
 	case allLogits:
 		x, _ := t.hidden(arch, p, in.inputs)
 		return []*Node{arch.Logits(p, x)}
-	default: // firstLogits
+	case firstLogits:
 		return b.prefillOutputs(p, in)
 	}
+	panic(fmt.Sprintf("unknown kind of program %d", b.key.kind))
 }
 
-// lossOutputs returns the loss. When a classifier or a regression is evaluated, the outputs of its head follow.
+// lossOutputs returns the loss. In the forward program of a classifier or a regression, the outputs of its head follow.
 func (b *unitGraph) lossOutputs(p nn.Params, in runNodes) []*Node {
 	if b.key.term > 0 {
 		return []*Node{b.termLoss(p, in)}
@@ -167,7 +170,7 @@ func (b *unitGraph) lossOutputs(p nn.Params, in runNodes) []*Node {
 
 	t := b.session.task
 	loss, outputs := t.loss(b.session.model.arch, p, in.inputs)
-	if t.outputs == 0 || b.key.kind == gradients {
+	if t.outputs == 0 || b.key.gradient {
 		return []*Node{loss}
 	}
 	return []*Node{loss, outputs}

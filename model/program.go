@@ -149,10 +149,10 @@ func (s *Session) build(g *Graph, key unitKey, inputShapes values[shapes.Shape],
 	firstStack, _ := s.units.stacksOf(key.kind)
 	u := &nn.UnitBuilder{Unit: key.Unit, First: firstStack, In: v.in, Number: number, Kept: v.kept}
 
-	// In training, the last unit normally has only a gradient program. If the host computes the loss, as for DPO, the
-	// unit also has a forward program, which gives the host the outputs. The gradient program recomputes those
-	// outputs, so that forward program need not save activations.
-	onlyReadsOutputs := s.task.name.HasGroups() && key.Unit == s.units.last(key.kind)
+	// In training, the last unit normally has only a gradient program. If the host needs the outputs, as for DPO's loss
+	// or a classifier's accuracy, the unit also has a forward program. The gradient program recomputes those outputs,
+	// so that forward program need not save activations.
+	onlyReadsOutputs := key.Unit == s.units.last(key.kind)
 	u.Keep = key.kind == gradients && !key.gradient && s.keeps() && !onlyReadsOutputs
 
 	in.chunk = b.newLossChunk(number, v.in)

@@ -33,17 +33,17 @@ type Started struct {
 
 // Status is the state of a run that trains on nodes. It is emitted several times a second, even without a change.
 type Status struct {
-	State          job.State
-	Waiting        string         // what the job is waiting for
-	Steps          uint64         // total number of steps of the job
-	Step           *train.Metrics // the newest step; nil before the first
-	ValidationLoss *float64       // loss of the newest evaluation
-	Accuracy       *float64       // a single-label classifier's accuracy in the newest evaluation
-	ValidationStep uint64         // step of the newest evaluation
-	Unit           string         // the unit of Step.Tokens: "tokens", or "examples" if each example has one label
-	Members        []string       // the nodes that train
-	Nodes          []string       // name and state of each node, or only the state if there is one node
-	Activities     []string       // a progress text for each node that is evaluating, saving, or fetching the training state
+	State              job.State
+	Waiting            string         // what the job is waiting for
+	Steps              uint64         // total number of steps of the job
+	Step               *train.Metrics // the newest step; nil before the first
+	ValidationLoss     *float64       // loss of the newest evaluation
+	ValidationAccuracy *float64       // a single-label classifier's accuracy in the newest evaluation
+	ValidationStep     uint64         // step of the newest evaluation
+	Unit               string         // the unit of Step.Tokens: "tokens", or "examples" if each example has one label
+	Members            []string       // the nodes that train
+	Nodes              []string       // name and state of each node, or only the state if there is one node
+	Activities         []string       // a progress text for each node that is evaluating, saving, or fetching the training state
 }
 
 // Saved says that a checkpoint is complete.

@@ -165,8 +165,8 @@ func (v *view) showStatus(s run.Status) {
 	if s.ValidationLoss != nil && s.ValidationStep != v.validated {
 		v.validated = s.ValidationStep
 		scores := s.Step.LossName().Format(*s.ValidationLoss)
-		if s.Accuracy != nil {
-			scores += fmt.Sprintf(", accuracy %.4f", *s.Accuracy)
+		if s.ValidationAccuracy != nil {
+			scores += fmt.Sprintf(", accuracy %.4f", *s.ValidationAccuracy)
 		}
 		fmt.Fprintf(v.w, "validation %s after step %d\n", scores, s.ValidationStep)
 	}
@@ -189,8 +189,8 @@ func (v *view) statusLine(s run.Status, now time.Time) string {
 	}
 	if s.ValidationLoss != nil {
 		line += fmt.Sprintf("  validation %.4f", m.LossName().Of(*s.ValidationLoss))
-		if s.Accuracy != nil {
-			line += fmt.Sprintf(", accuracy %.4f", *s.Accuracy)
+		if s.ValidationAccuracy != nil {
+			line += fmt.Sprintf(", accuracy %.4f", *s.ValidationAccuracy)
 		}
 	}
 	for _, name := range []string{"accuracy", "rewards/accuracies", "frac_reward_zero_std"} {

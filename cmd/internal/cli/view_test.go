@@ -55,13 +55,13 @@ func TestAPipeGetsEachEvaluationOnce(t *testing.T) {
 
 	for step := uint64(1); step <= 3; step++ {
 		v.show(run.Status{
-			Steps:          3,
-			Step:           &train.Metrics{StepInfo: train.StepInfo{Step: step}},
-			ValidationLoss: new(0.25),
-			Accuracy:       new(0.75),
-			ValidationStep: 1,
-			Nodes:          []string{"compiling"},
-			Activities:     []string{"compiling"},
+			Steps:              3,
+			Step:               &train.Metrics{StepInfo: train.StepInfo{Step: step}},
+			ValidationLoss:     new(0.25),
+			ValidationAccuracy: new(0.75),
+			ValidationStep:     1,
+			Nodes:              []string{"compiling"},
+			Activities:         []string{"compiling"},
 		})
 	}
 

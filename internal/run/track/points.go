@@ -10,6 +10,7 @@ import (
 	"carillon/internal/hub"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
@@ -94,7 +95,13 @@ func scorePoints(r run.Record, now time.Time) (points []point) {
 	if r.Choice != nil {
 		for _, state := range r.Choice.States {
 			values := maps.Clone(state.Values)
-			delete(values, metrics.Loss) // The validation loss was already reported during training.
+
+			// These metrics were already reported during training.
+			delete(values, metrics.Loss)
+			if r.Task == tasks.SeqCls {
+				delete(values, metrics.Accuracy)
+			}
+
 			add("eval/", state.Step, values)
 		}
 	}
