@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"carillon/internal/typo"
+
 	"carillon/internal/safetensors"
 )
 
@@ -40,7 +42,7 @@ func (c Client) Locate(ctx context.Context, name string) (dir string, err error)
 	}
 
 	isAmbiguous := strings.Contains(name, "/") && !strings.Contains(name, "@")
-	if similar, ok := similarDir(name); ok && isAmbiguous {
+	if similar, ok := typo.Dir(name); ok && isAmbiguous {
 		return "", fmt.Errorf("there is no directory %s; did you mean the directory %s? For the Hub's repository, write %[1]s@main",
 			name, similar)
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/agnivade/levenshtein"
+	"carillon/internal/typo"
 )
 
 // IsPath reports whether a name such as runs/chat is a path rather than a repository, so that a typo in a path does
@@ -64,7 +64,7 @@ func CheckTypo(path string) error {
 	if exists(filepath.Clean(path)) {
 		return nil
 	}
-	if similar, ok := similarDir(path); ok {
+	if similar, ok := typo.Dir(path); ok {
 		return fmt.Errorf("there is no directory %s; did you mean %s?", path, similar)
 	}
 	return nil
@@ -167,50 +167,3 @@ func holdsModel(dir string) bool {
 		return exists(filepath.Join(dir, name))
 	})
 }
-
-// SimilarFile returns an existing file whose path equals the given one apart from typos.
-func SimilarFile(path string) (similar string, ok bool) {
-	return similarPath(path, func(candidate string) bool { return exists(candidate) && !isDir(candidate) })
-}
-
-// similarDir returns an existing directory whose path equals the given one apart from typos.
-func similarDir(path string) (similar string, ok bool) { return similarPath(path, isDir) }
-
-// similarPath corrects the typos in a path, one component at a time. It first corrects the parent directory, and then
-// picks the entry there that satisfies isWanted and has the most similar name, at most two edits away. Another
-// file extension counts as two edits.
-func similarPath(path string, isWanted func(string) bool) (similar string, ok bool) {
-	path = filepath.Clean(path)
-	if isWanted(path) {
-		return path, true
-	}
-	if filepath.Dir(path) == path {
-		return "", false
-	}
-
-	parent, ok := similarDir(filepath.Dir(path))
-	if !ok {
-		return "", false
-	}
-
-	name := strings.ToLower(filepath.Base(path))
-	maxEdits := min(2, len(name)/2)
-	entries, _ := os.ReadDir(parent) // An unreadable directory gives no suggestions.
-
-	for _, entry := range entries {
-		candidate := filepath.Join(parent, entry.Name())
-		edits := levenshtein.ComputeDistance(name, strings.ToLower(entry.Name()))
-		hasSameStem := withoutExtension(name) == withoutExtension(strings.ToLower(entry.Name()))
-		if hasSameStem && !entry.IsDir() {
-			edits = min(edits, 2)
-		}
-
-		if edits <= maxEdits && isWanted(candidate) {
-			similar = candidate
-			maxEdits = edits - 1 // Only a closer name may replace this one.
-		}
-	}
-	return similar, similar != ""
-}
-
-func withoutExtension(name string) string { return strings.TrimSuffix(name, filepath.Ext(name)) }

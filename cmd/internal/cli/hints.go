@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 
+	"carillon/internal/typo"
+
 	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
@@ -41,7 +43,7 @@ var hints = []struct {
 	matches func(error) bool
 	text    string
 }{
-	{wraps(carillon.ErrHasCheckpoint), "--resume continues it"},
+	{wraps(carillon.ErrHasCheckpoint), "--resume continues it, if the settings are the same"},
 	{wraps(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
 	{wraps(carillon.ErrDirInUse), "--out names another"},
 	{wraps(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},
@@ -131,41 +133,45 @@ func hintForMissingFile(err error) string {
 		return "~ and variables are not expanded: write the full path"
 	}
 
+	const rule = "paths are relative to the working directory"
+	if nearby, ok := findNearby(path); ok {
+		return rule + ": write " + nearby
+	}
+
 	// Suggest a similar name only for data files and recipes, where the user may have made a typo. For other files it
 	// would mislead: if one of a model's numbered weight files is missing, the next one is no substitute.
-	isNamedByUser := records.IsFileName(path) || isYAML(path)
-	if similar, ok := hub.SimilarFile(path); ok && isNamedByUser {
-		return "did you mean " + similar + "?"
-	}
-
-	if filepath.IsAbs(path) {
-		return ""
-	}
-	return hintForRelativePath(path)
-}
-
-// hintForRelativePath looks for a missing relative path in the directories around the working directory. A user may have
-// entered the directory of a recipe, or may expect a recipe's paths to be relative to it.
-func hintForRelativePath(path string) string {
-	const rule = "paths are relative to the working directory"
-
-	dir, err := os.Getwd()
-	if err != nil {
-		return ""
-	}
-
-	nearby := []string{filepath.Join("..", path), filepath.Join("..", "..", path)}
-	entries, _ := os.ReadDir(dir) // An unreadable directory gives no suggestions.
-	for _, entry := range entries {
-		nearby = append(nearby, filepath.Join(entry.Name(), path))
-	}
-
-	for _, candidate := range nearby {
-		if _, err := os.Stat(candidate); err == nil {
-			return rule + ": write " + candidate
+	for _, isOfKind := range []func(string) bool{records.IsFileName, isYAML} {
+		if similar, ok := typo.File(path, isOfKind); ok && isOfKind(path) {
+			return "did you mean " + similar + "?"
 		}
 	}
-	return rule + ", " + dir
+
+	if dir, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
+		return rule + ", " + dir
+	}
+	return ""
+}
+
+// findNearby looks for a relative path in the parents and the subdirectories of the working directory. A user may have
+// entered the directory of a recipe, or may expect a recipe's paths to be relative to it.
+func findNearby(path string) (nearby string, ok bool) {
+	if filepath.IsAbs(path) {
+		return "", false
+	}
+
+	dirs := []string{"..", "../.."}
+	entries, _ := os.ReadDir(".") // An unreadable directory gives no suggestions.
+	for _, entry := range entries {
+		dirs = append(dirs, entry.Name())
+	}
+
+	for _, dir := range dirs {
+		candidate := filepath.Join(dir, path)
+		if _, err := os.Stat(candidate); err == nil {
+			return candidate, true
+		}
+	}
+	return "", false
 }
 
 // withCommands returns the text of an error, followed by command lines that would avoid the error. args are the

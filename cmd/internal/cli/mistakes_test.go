@@ -100,6 +100,7 @@ func TestWrongPathsGetTheirFix(t *testing.T) {
 	for path, fix := range map[string]string{
 		"testdata/dta/clases.csv":    "did you mean testdata/data/classes.csv?",
 		"testdata/data/classes.xlsx": "did you mean testdata/data/classes.csv?",
+		"testdata/data/classes.yaml": "relative to the working directory,",
 		"data/classes.csv":           "write testdata/data/classes.csv",
 		"cli/testdata/surface.txt":   "write ../cli/testdata/surface.txt",
 	} {

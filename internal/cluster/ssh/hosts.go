@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"carillon/internal/hub"
+	"carillon/internal/typo"
 )
 
 // maxSlots is the highest value of Host.Slots.
@@ -40,7 +40,9 @@ func ReadHosts(path string) ([]Host, error) {
 		if strings.Contains(path, ",") {
 			return parseHostList(path)
 		}
-		if similar, ok := hub.SimilarFile(path); ok && errors.Is(err, fs.ErrNotExist) {
+
+		isAnyFile := func(string) bool { return true }
+		if similar, ok := typo.File(path, isAnyFile); ok && errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("%w; did you mean %s?", err, similar)
 		}
 		return nil, fmt.Errorf("%w; expected a host file, or hosts with commas, as in \"gpu1,gpu2\" or \"gpu1,\"", err)
