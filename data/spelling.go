@@ -79,20 +79,26 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 // misspellingWarnings returns a warning for each rare class whose name is probably a typo of a common class. Such classes
 // are not merged, because similar names can have different meanings.
 func (r Report) misspellingWarnings() (warnings []string) {
-	const minRatio = 5 // how many times more examples the common class must have
-
-	size := func(l LabelCount) int { return l.Train + l.Validation }
-	for _, rare := range r.Labels {
-		for _, common := range r.Labels {
-			isRare := size(rare) > 0 && minRatio*size(rare) <= size(common)
-			if isRare && isTypo(spellingKey(rare.Name), spellingKey(common.Name)) {
-				warnings = append(warnings, fmt.Sprintf("the label %q (%s) looks like a misspelling of %q: if so, correct it in the data",
-					rare.Name, plural(size(rare), "example"), common.Name))
-				break
-			}
+	for _, label := range r.Labels {
+		if meant, ok := r.meantLabel(label); ok {
+			warnings = append(warnings, fmt.Sprintf("the label %q (%s) looks like a misspelling of %q: if so, correct it in the data",
+				label.Name, plural(label.total(), "example"), meant))
 		}
 	}
 	return warnings
+}
+
+// meantLabel returns the name of a much more common class of which label is probably a misspelling.
+func (r Report) meantLabel(label LabelCount) (meant string, ok bool) {
+	const minRatio = 5 // how many times more examples the common class must have
+
+	for _, common := range r.Labels {
+		isRare := label.total() > 0 && minRatio*label.total() <= common.total()
+		if isRare && isTypo(spellingKey(label.Name), spellingKey(common.Name)) {
+			return common.Name, true
+		}
+	}
+	return "", false
 }
 
 // isTypo reports whether two labels differ in one word, by one letter or by two swapped letters. Short words, numbers and

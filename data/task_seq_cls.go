@@ -107,13 +107,12 @@ func describeClasses(r Report) description {
 			n, plural(r.Examples, "example"))
 	}
 
-	misspellings := r.misspellingWarnings()
-	d.warnings = append(d.warnings, misspellings...)
+	d.warnings = append(d.warnings, r.misspellingWarnings()...)
 
 	// Balancing would give a misspelled class a large weight, so the data must be corrected first.
 	few, many := r.extremes()
 	isUnbalanced := many.Train > 10*few.Train && r.Balance == "none"
-	if isUnbalanced && misspellings == nil {
+	if _, isMisspelled := r.meantLabel(few); isUnbalanced && !isMisspelled {
 		d.warn("class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	}
 
