@@ -30,7 +30,7 @@ type Step struct {
 // started early, or finished in an interrupted attempt at the same step, Begin reuses them. It frees all other lanes.
 func (e *Engine) Begin(number uint64, lanes []int) *Step {
 	old := e.step
-	hadAsManyLanes := len(old.lanes) == len(lanes)
+	lanesBefore := len(old.lanes)
 
 	// Only the lanes that can be reused stay in old.
 	working := e.model.Pool.working()
@@ -39,7 +39,7 @@ func (e *Engine) Begin(number uint64, lanes []int) *Step {
 		return lost || l.step != number || !slices.Contains(lanes, l.number)
 	})
 
-	isSameStep := hadAsManyLanes && len(old.lanes) == len(lanes)
+	isSameStep := lanesBefore == len(lanes) && len(old.lanes) == len(lanes)
 	if isSameStep && len(lanes) > 0 {
 		return old
 	}

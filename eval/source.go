@@ -56,7 +56,7 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 		if err != nil {
 			return nil, err
 		}
-		return s.withRecipe(written)
+		return s, s.setRecipe(written)
 	}
 
 	if inspect.KindOf(path) != "" {
@@ -71,17 +71,18 @@ func openSource(env run.Env, path string, changes []string) (*Source, error) {
 		// The path is not a recipe, so it is taken for a data file.
 		return s, nil
 	}
-	return s.withRecipe(written)
+	return s, s.setRecipe(written)
 }
 
-// withRecipe applies the source's changes to a recipe, sets the result as the source's recipe, and returns s.
-func (s *Source) withRecipe(written recipe.Recipe) (*Source, error) {
+// setRecipe applies the source's changes to a recipe, and sets the result as the source's recipe.
+func (s *Source) setRecipe(written recipe.Recipe) error {
 	changed, err := written.With(s.changes...)
 	if err != nil {
-		return nil, err
+		return err
 	}
+
 	s.recipe = &changed
-	return s, nil
+	return nil
 }
 
 // openModels opens the models to evaluate. If the source is a run, the model that it has trained is appended. If the

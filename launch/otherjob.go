@@ -19,6 +19,9 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 
 	key := t.locationKey()
 	differences := recipe.Differences(t.spec, saved)
+	if m.BaseHash != t.run.BaseSHA256 {
+		differences = append(differences, "the files of the base model have changed")
+	}
 
 	switch {
 	case len(differences) == 0:
@@ -26,7 +29,7 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 	case key == "output_dir":
 		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, differences[0])
 	}
-	return fmt.Errorf("%s holds another job: %s; choose another %s", t.location(), differences[0], key)
+	return fmt.Errorf("%s %w of another job: %s; choose another %s", t.location(), ErrHasCheckpoint, differences[0], key)
 }
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.

@@ -57,11 +57,8 @@ func (t *training) finishReporting() {
 // fetchAndReport fetches the metrics of new steps, and passes them on to the experiment trackers. The argument after is
 // the last step fetched so far. That step is fetched again, because the leader may since have added a validation loss.
 func (mon *monitor) fetchAndReport(ctx context.Context, after uint64) ([]train.Metrics, error) {
-	if after > 0 {
-		after--
-	}
-
-	lines, err := mon.fetchMetrics(ctx, after)
+	stepBefore := max(after, 1) - 1
+	lines, err := mon.fetchMetrics(ctx, stepBefore)
 	mon.reporter.Add(lines)
 	return lines, err
 }

@@ -108,7 +108,7 @@ func (t *Tokenizer) preTokenize(steps []preTokenizer, text string, at edge, dst 
 	for from := 0; from < len(text); {
 		n := s.nextWord(text[from:])
 		if n < 0 {
-			from += -n // The next -n bytes belong to no word.
+			from -= n // The next -n bytes belong to no word.
 			continue
 		}
 

@@ -146,8 +146,8 @@ func (w *Watchdog) check(l *load, lastProgress, waited time.Duration) error {
 	l.running = max(l.running, w.running)
 	limit := w.limit(*l)
 	computesTooLong := l.took-lastProgress >= limit
-	compilesTooLong := waited >= max(firstLimit, limit)
-	if !computesTooLong && !compilesTooLong {
+	waitsTooLong := waited >= max(firstLimit, limit)
+	if !computesTooLong && !waitsTooLong {
 		return nil
 	}
 

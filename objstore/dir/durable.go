@@ -53,9 +53,12 @@ func publish(root *os.Root, tmp, key string, link func(from, to string) error) e
 		return link(tmp, key)
 	}
 
-	err := attempt()
-	for attempts := 1; errors.Is(err, fs.ErrNotExist) && attempts < maxPublishAttempts; attempts++ {
+	var err error
+	for range maxPublishAttempts {
 		err = attempt()
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
 	}
 	if err != nil {
 		return err

@@ -50,11 +50,11 @@ func (v *view) evidenceAgainstJob(machines machineTable) machineTable {
 		return causeOf(errcode.Of(err))
 	}
 
-	witnesses := machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
-	if len(witnesses) >= machinesToBlameJob {
-		return witnesses
+	notInfrastructure := machines.where(func(m *machineState) bool { return causeOn(m) != causeInfrastructure })
+	if len(notInfrastructure) >= machinesToBlameJob {
+		return notInfrastructure
 	}
-	return witnesses.where(func(m *machineState) bool { return causeOn(m) == causeJob })
+	return notInfrastructure.where(func(m *machineState) bool { return causeOn(m) == causeJob })
 }
 
 // failOnRepeatedFault ends a job if the devices of machinesToBlameJob machines have failed in the same way, and

@@ -143,8 +143,8 @@ func (v *view) leftOut(name string) (devices []int, why string) {
 			if isHang {
 				hangs[d]++
 			}
-			isBanned := s.Quarantines() || hangs[d] >= maxFailures
-			if isBanned && !slices.Contains(devices, d) {
+			isLeftOut := s.Quarantines() || hangs[d] >= maxFailures
+			if isLeftOut && !slices.Contains(devices, d) {
 				devices = append(devices, d)
 				why = s.Error
 			}

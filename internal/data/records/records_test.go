@@ -229,7 +229,6 @@ func TestValuesOfRecords(t *testing.T) {
 	}
 }
 
-// The reader's buffer must not influence where a text is cut.
 func TestTextWithWindowsLineEndingsHasChunks(t *testing.T) {
 	const paragraph = "The bell rang twice.\r\n\r\n"
 	text := strings.Repeat(paragraph, 5*minTextChunk/2/len(paragraph))
@@ -240,6 +239,7 @@ func TestTextWithWindowsLineEndingsHasChunks(t *testing.T) {
 	}
 }
 
+// The reader's buffer must not influence where a text is cut.
 func TestTextChunks(t *testing.T) {
 	var b strings.Builder
 	for i := range 20000 {

@@ -1,6 +1,7 @@
 package gguf
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,14 +46,13 @@ func readTemplates(dir string, inConfig json.RawMessage) (map[string]string, err
 		return map[string]string{defaultTemplate: text}, nil
 	}
 
-	// Unmarshal reuses the first item, so that item is the default template if it has no name.
-	list := []namedTemplate{{Name: defaultTemplate}}
+	var list []namedTemplate
 	if err := json.Unmarshal(inConfig, &list); err != nil {
 		return nil, errors.New("tokenizer_config.json: chat_template: expected a string, or a list of names and templates")
 	}
 
 	for _, t := range list {
-		all[t.Name] = t.Template
+		all[cmp.Or(t.Name, defaultTemplate)] = t.Template
 	}
 	return all, nil
 }
