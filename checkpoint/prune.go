@@ -99,15 +99,16 @@ func (k KeepPolicy) removable(stored []*storedCheckpoint, head Head) []*storedCh
 	var remove []*storedCheckpoint
 	newer := 0 // complete checkpoints that are newer than c
 	for _, c := range slices.Backward(stored) {
-		isBelow := c.generation < head.Generation || (c.generation == head.Generation && c.step < head.Step)
-		keep := !isBelow || slices.Contains(c.manifests, head.Manifest)
-		if len(c.manifests) > 0 {
-			keep = keep || k.protects(c, newer)
-			newer++
-		}
+		isOlder := c.generation < head.Generation || (c.generation == head.Generation && c.step < head.Step)
+		isHead := slices.Contains(c.manifests, head.Manifest)
+		isComplete := len(c.manifests) > 0
+		isProtected := isComplete && k.protects(c, newer)
 
-		if !keep {
+		if isOlder && !isHead && !isProtected {
 			remove = append(remove, c)
+		}
+		if isComplete {
+			newer++
 		}
 	}
 

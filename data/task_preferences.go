@@ -31,18 +31,24 @@ func pairEncoder(rowOf rowEncoder, prepare func(*Corpus, taskSettings, *recipe.D
 		types:   []string{schema.TypePreference},
 		prepare: prepare,
 		encode:  rowOf.encodePair,
-		count: func(r *Report, x schema.Example, tokenized tokenizedExample) {
-			if r.Task != tasks.Reward {
-				// Only the chosen answer is counted.
-				tokenized.rows = tokenized.rows[0].Rows(r.Task)[:1]
-				countCausal(r, x, tokenized)
-			}
-		},
+		count:   countChosen,
 		preview: func(_ *Tokenized, _ int, p *PreviewRow) { p.Headings = []string{"chosen", "rejected"} },
 		describe: func(r Report) description {
 			return description{trained: "with both answers", warnings: emptyAnswerWarnings(r)}
 		},
 	}
+}
+
+// countChosen adds the trained tokens of a pair's chosen answer to the report. A reward model trains on no tokens.
+func countChosen(r *Report, x schema.Example, tokenized tokenizedExample) {
+	if r.Task == tasks.Reward {
+		return
+	}
+
+	pair := tokenized.rows[0]
+	chosen := tokenized
+	chosen.rows = pair.Rows(r.Task)[:1]
+	countCausal(r, x, chosen)
 }
 
 var errEqualAnswers = errors.New("the chosen and the rejected answer are equal")

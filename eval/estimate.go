@@ -10,9 +10,11 @@ import (
 func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	s := r.Scores()
 	value, ok := s.Values[m.Key]
-	interval, hasInterval := s.Intervals[m.Key]
-	if !ok || hasInterval {
-		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, ok
+	if !ok {
+		return metrics.Estimate{}, false
+	}
+	if interval, ok := s.Intervals[m.Key]; ok {
+		return metrics.Estimate{Value: value, Low: interval[0], High: interval[1]}, true
 	}
 
 	// With independent examples, the number of correct predictions is binomial, so Wilson's interval applies directly.

@@ -52,6 +52,8 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 		byPlace[o.Example.From] = append(byPlace[o.Example.From], o)
 	}
 
+	hasTestDatasets := len(c.Sources()) > datasets
+
 	ordered := *r
 	ordered.Outcomes = nil
 	for _, x := range c.Examples() {
@@ -61,12 +63,13 @@ func (r *Result) InOrderOf(c *data.Corpus, datasets int) *Result {
 			continue
 		}
 
-		isTest := x.Validation && datasets < len(c.Sources())
+		isTest := x.Validation && hasTestDatasets
 		if !isTest && !x.Copied {
 			ordered.Outcomes = append(ordered.Outcomes, Outcome{Example: x, LeftOut: "only trained on"})
 		}
 	}
 
+	// Append the records that were skipped while reading.
 	for _, s := range c.Sources()[:datasets] {
 		if s.Replay {
 			continue

@@ -164,8 +164,8 @@ func AddResidual(p Params, r Residual) *Node {
 // and would take a quarter of a step for BERT base.
 //
 // XLA does store the results of expensive operations, such as divisions. So x is divided by 1, which changes no bit.
-// The 1 is computed from the program's dropout input, so that XLA cannot optimize the division away. A graph without
-// that input is not used for training, and is left alone: the division only pays off with a backward pass.
+// The 1 is computed from the run-time flag that enables dropout, so that XLA cannot optimize the division away. A graph
+// without that flag is not used for training, and is left alone: the division only pays off with a backward pass.
 func materialize(p Params, x *Node) *Node {
 	if p.b.dropout == nil {
 		return x

@@ -100,7 +100,7 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 	return false, nil
 }
 
-// whileFollowing returns a context that ends when this node has nothing more to do, or when a forced roster
+// whileFollowing returns a context that ends when this node's part in the job is over, or when a forced roster
 // replaces r. A forced roster may mean that a member from which this node is fetching has died.
 func (j *joiner) whileFollowing(ctx context.Context, r roster.Roster) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -207,8 +207,7 @@ func newestMembers(r roster.Roster, others []handshake) (newest handshake, at []
 	return newest, at
 }
 
-// superseded reports whether another roster has replaced r, or this node must not follow it
-// any more.
+// superseded reports whether another roster has replaced r, or this node's part in the job is over.
 func (j *joiner) superseded(r roster.Roster) bool {
 	next, over := j.nextRoster()
 	return over || next.Number != r.Number

@@ -34,14 +34,14 @@ const (
 type sliceRequest struct {
 	From int  `json:"from"`
 	To   int  `json:"to"`
-	Wait bool `json:"wait"` // wait if the server is paused, instead of getting an empty answer
+	Wait bool `json:"wait"` // if the member is in an all-reduce or an update, wait instead of getting an empty answer
 }
 
 // encodedSliceSize returns the size in bytes of an encoded slice of n parameters: a uint64, and three float32 for
 // each parameter.
 func encodedSliceSize(n int) int { return 8 + 12*n }
 
-// encodeSlice encodes the number of updates, and the elements [from, to) of the parameters
+// encodeSlice encodes the number of optimizer steps so far, and the elements [from, to) of the parameters
 // and both moments.
 func (s *State) encodeSlice(from, to int) []byte {
 	n := to - from
@@ -276,17 +276,23 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 	var anyAnswered, timeForSum atomic.Bool
 	errs := make([]error, minRequests)
-	f.window.run(func(worker int, isFirst bool) bool {
+	f.window.run(func(worker int, isFirstRequest bool) (continues bool) {
 		i, ok := <-wanted
-		if !ok || (timeForSum.Load() && !isFirst) {
+		if !ok {
 			return false
 		}
 
-		// Members serve no slices during an all-reduce. A worker's first request waits for them to resume. Later
-		// requests do not wait, so that the caller can use that time to fetch a gradient sum.
-		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, isFirst)
+		// Every worker makes at least one request.
+		if timeForSum.Load() && !isFirstRequest {
+			return false
+		}
+
+		// Members serve no slices during an all-reduce. A worker's first request waits for its end. Later requests do
+		// not wait, so that the caller can use that time to fetch a gradient sum.
+		wait := isFirstRequest
+		more, err := f.fetchSlice(ctx, from[worker%len(from)], p, i, wait)
 		if err != nil {
-			if isFirst {
+			if isFirstRequest {
 				errs[worker] = err
 			}
 			return false
@@ -294,8 +300,8 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 
 		anyAnswered.Store(true)
 		if !more {
-			// This member has paused, or is too far ahead. Stop the workers that ask the other members as well.
-			// Otherwise those few members would have to serve all the remaining slices.
+			// This member is in an all-reduce, or two steps ahead. Stop all workers, or the members that still answer
+			// would have to serve all remaining slices.
 			timeForSum.Store(true)
 		}
 		return more
@@ -309,7 +315,7 @@ func (f *fetcher) fetchSlices(ctx context.Context, from []roster.Member, p *part
 }
 
 // fetchSlice fetches slice i from a member, and reports whether the caller should go on to the next slice. The
-// result is false if the member's server is paused and has sent nothing, or if the member is two steps ahead of p.
+// result is false if the member is in an all-reduce or an update and has sent nothing, or if it is two steps ahead of p.
 func (f *fetcher) fetchSlice(ctx context.Context, peer roster.Member, p *partialState, i int, wait bool) (more bool, err error) {
 	from, to := p.bounds(i)
 	answer, err := f.request(ctx, peer, verbState, sliceRequest{From: from, To: to, Wait: wait})

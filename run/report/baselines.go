@@ -18,7 +18,10 @@ import (
 func comparisonLines(s metrics.Scores) []string {
 	hasColumn := s.Baseline != nil && s.Baseline.Examples > 0
 	isColumn := func(c metrics.Comparison) bool { return c.Kind == metrics.Column }
-	if hasColumn && !s.Task.HasHead() && !slices.ContainsFunc(s.Comparisons, isColumn) {
+	lacksColumn := hasColumn && !slices.ContainsFunc(s.Comparisons, isColumn)
+
+	// A model with a head predicts for every record. Any other model answers only those that it is asked to.
+	if lacksColumn && !s.Task.HasHead() {
 		return []string{fmt.Sprintf("the model is not compared with the column %q: it was not asked to answer these records",
 			s.Baseline.Column)}
 	}
@@ -71,8 +74,8 @@ func verdictLines(s metrics.Scores) []string {
 	return []string{s.Verdict()}
 }
 
-// AdviseBaseline says how to get the strongest baseline if that scores better than the model, and otherwise
-// returns nil.
+// AdviseBaseline tells the user how to train or serve the strongest baseline. It returns nil unless that baseline
+// scores better than the model.
 func (t Training) AdviseBaseline() *run.Advice {
 	if t.Scores == nil || t.Scores.Strongest().Gain() >= 0 {
 		return nil

@@ -147,26 +147,23 @@ func (c *Catalog) isTaken(id string) bool {
 // locate returns the entry for a model, and downloads the model if necessary. The entry's Path is an absolute
 // path, or a Hugging Face repository that is pinned to a commit.
 func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, error) {
-	e := Entry{Path: a.Path, Created: time.Now()}
-	dir := a.Path
-	if err := c.env.Locate(ctx, &dir); err != nil {
-		return e, err
+	localDir := a.Path
+	if err := c.env.Locate(ctx, &localDir); err != nil {
+		return Entry{}, err
 	}
 
-	kind, err := model.KindOf(dir)
-	e.Encoder = err == nil && kind == tasks.Encoder
+	kind, kindErr := model.KindOf(localDir)
+	isEncoder := kindErr == nil && kind == tasks.Encoder
 
-	info, err := os.Stat(a.Path)
-	if err != nil {
-		// The path does not exist, so it names a Hugging Face repository.
+	info, statErr := os.Stat(a.Path)
+	if isRepository := statErr != nil; isRepository {
 		name, _, _ := strings.Cut(a.Path, "@")
-		e.ID = cmp.Or(a.Name, name)
-		e.Path = hub.Portable(dir)
-		return e, nil //nolint:nilerr // A repository needs no local path.
+		return Entry{ID: cmp.Or(a.Name, name), Path: hub.Portable(localDir), Created: time.Now(), Encoder: isEncoder}, nil
 	}
 
-	e.Path, err = filepath.Abs(a.Path)
-	e.ID = cmp.Or(a.Name, filepath.Base(e.Path))
-	e.Created = info.ModTime()
-	return e, err
+	path, err := filepath.Abs(a.Path)
+	if err != nil {
+		return Entry{}, err
+	}
+	return Entry{ID: cmp.Or(a.Name, filepath.Base(path)), Path: path, Created: info.ModTime(), Encoder: isEncoder}, nil
 }

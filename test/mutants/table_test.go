@@ -94,7 +94,7 @@ var mutants = []mutant{
 		"return head.Incarnation > uint64(j.Incarnation) || ", "return ",
 		[]string{lives}},
 	{"prune-below-head-only", "unfinished checkpoints above HEAD are pruned", "checkpoint/prune.go",
-		"keep := !isBelow || ", "keep := !isBelow && len(c.manifests) > 0 || ",
+		"if isOlder && !isHead", "if (isOlder || !isComplete) && !isHead",
 		[]string{"checkpoint TestWhatPruneKeeps"}},
 	{"inputs-stay-while-a-job-needs-them", "a prune reads the holds only once", "checkpoint/inputs/prune.go",
 		"func(o Object) bool { return n.inputs[o.Key] }", "func(Object) bool { return false }",

@@ -160,19 +160,35 @@ func (in Input) As(f job.InputFormat) Input {
 		return in
 	}
 
-	columns := f.Columns()
-	switch {
-	case len(columns) > 1 && (in.Text2 == "" || f.ColumnTemplate() != ""):
-		in.Problem = fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
-	case len(columns) == 0 && f.ReadsPairs() && in.Text2 == "":
-		in.Problem = "the model reads pairs, not a single text: expected records with two texts, as in a file"
-	case len(columns) == 1 && in.Text2 != "":
-		in.Problem = fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
-	case f.ColumnTemplate() != "":
+	in.Problem = in.mismatch(f)
+	if in.Problem == "" && f.ColumnTemplate() != "" {
 		text := in.Text
 		in.Text = f.ColumnTemplate().Fill(func(string) string { return text })
 	}
 	return in
+}
+
+// mismatch says why the input does not have as many texts as the model reads, or returns "".
+func (in Input) mismatch(f job.InputFormat) string {
+	columns := f.Columns()
+	isPair := in.Text2 != ""
+
+	switch len(columns) {
+	case 0:
+		if f.ReadsPairs() && !isPair {
+			return "the model reads pairs, not a single text: expected records with two texts, as in a file"
+		}
+	case 1:
+		if isPair {
+			return fmt.Sprintf("the model reads one text, as in the column %q, not two", columns[0])
+		}
+	default:
+		// A template takes its columns by name, which the texts of a pair do not have.
+		if !isPair || f.ColumnTemplate() != "" {
+			return fmt.Sprintf("the model reads the columns %q, not a single text: expected records with these, as in a file", columns)
+		}
+	}
+	return ""
 }
 
 // Prompt formats the input as the model saw its prompts in training. It returns either a text to continue, or a

@@ -51,16 +51,17 @@ func (q *Queue) Change(ctx context.Context, id, verb string) (Job, error) {
 		return Job{}, err
 	}
 
-	// A job that is still held after the transition is being resumed, which only the cluster can do.
-	if j.State == job.Held && q.config.Cluster != nil {
+	// A held job waits in the cluster's queue without machines, so only the cluster can resume it.
+	resumesHeldJob := verb == "resume" && j.State == job.Held
+	if resumesHeldJob && q.config.Cluster != nil {
 		j.State = job.Queued
 		return j, q.config.Cluster.For(keys.In(ctx).Name).Update(ctx, job.ID(id), ledger.Update{Held: new(false)})
 	}
 
 	// If the worker is handling the job, it also stops the job in the cluster. Otherwise, a job that was submitted
 	// before the server restarted may still be running there, so stop it here.
-	mayRunUnattended := !hasAttempt && j.Chosen != nil
-	if mayRunUnattended && j.State != job.Queued {
+	wasSubmitted := j.Chosen != nil
+	if verb != "resume" && wasSubmitted && !hasAttempt {
 		q.stopOrWarn(ctx, id)
 	}
 	return j, nil
@@ -86,10 +87,9 @@ func (q *Queue) applyTransition(id, verb string, key keys.Key) (_ Job, hasAttemp
 			return Job{}, false, httperr.Conflict("job %s has been paused and resumed too often: create a new one", id)
 		}
 
-		// A held job is still in the cluster's queue, but gets no machines. The caller resumes it by asking the cluster
-		// to release it, so the server's record needs no change.
+		// The caller asks the cluster to release a held job, so the server's record needs no change.
 		if j.State == job.Held {
-			return *j, true, nil
+			return *j, j.attempt != nil, nil
 		}
 	}
 
