@@ -173,6 +173,8 @@ var (
 	ErrNeedsFormat = launch.ErrNeedsFormat
 	// ErrNeedsOut means that an export needs an output directory.
 	ErrNeedsOut = launch.ErrNeedsOut
+	// ErrOutIsFile means that an export was given the name of a GGUF file instead of a directory.
+	ErrOutIsFile = launch.ErrOutIsFile
 
 	// ErrNoModel means that an [Evaluation] names a data file, but no model.
 	ErrNoModel = eval.ErrNoModel

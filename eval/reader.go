@@ -121,7 +121,7 @@ func (r reader) nameLabels(c *data.Corpus, given []string) {
 	// which are just numbers themselves.
 	if assumedOrder && r.Labels[0] != "LABEL_0" {
 		r.Env.Emit(run.Warning{Text: "the file has numeric labels, which are read in the model's order: " + numberedLabels(r.Labels) +
-			"; if the file has another order, set labels to the names in that order"})
+			"; if the file has another order, set labels to the names in that order, as in labels: [first, second]"})
 	}
 }
 

@@ -67,12 +67,17 @@ type ExportResult struct {
 var (
 	ErrNeedsFormat = errors.New("needs the format merged or gguf")
 	ErrNeedsOut    = errors.New("the export needs a directory")
+	ErrOutIsFile   = errors.New("expected a directory")
 )
 
 // Check returns an error if the options contradict each other.
 func (o ExportOptions) Check() error {
 	if o.Scale != nil && !(*o.Scale >= 0 && *o.Scale <= 1) {
 		return fmt.Errorf("scale %v: expected a number from 0 (the base model) to 1 (the result)", *o.Scale)
+	}
+
+	if directory, isFileName := strings.CutSuffix(o.Out, ".gguf"); isFileName {
+		return fmt.Errorf("out %s: %w such as %s", o.Out, ErrOutIsFile, directory)
 	}
 
 	switch o.Format {
@@ -83,10 +88,6 @@ func (o ExportOptions) Check() error {
 	case Merged:
 		return nil
 	case GGUF:
-		if directory, isFileName := strings.CutSuffix(o.Out, ".gguf"); isFileName {
-			return fmt.Errorf("out %s: expected a directory such as %s, which receives the GGUF file, a Modelfile and the merged model",
-				o.Out, directory)
-		}
 		if o.Dtype != "" && !slices.Contains(gguf.Types, o.Dtype) {
 			return fmt.Errorf("dtype %s: expected %s for gguf; llama-quantize makes other types from f16",
 				o.Dtype, strings.Join(gguf.Types, " or "))

@@ -3,6 +3,7 @@ package launch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -48,7 +49,11 @@ func (e *evaluator) measuresForgetting() bool {
 }
 
 func (e *evaluator) warnUnwatched(err error) {
-	e.keepWarning("forgetting is not measured: " + err.Error())
+	reason := err.Error()
+	if errors.Is(err, context.Canceled) {
+		reason = "the evaluation was interrupted"
+	}
+	e.keepWarning("forgetting is not measured: " + reason)
 }
 
 // watchForgetting compares the trained model m with the model before training, on each watched file. It records

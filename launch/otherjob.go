@@ -27,9 +27,9 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 	case len(differences) == 0:
 		return fmt.Errorf("%s %w of step %d: resume the job, or choose another %s", t.location(), ErrHasCheckpoint, m.Step, key)
 	case key == "output_dir":
-		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, differences[0])
+		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, summarize(differences))
 	}
-	return fmt.Errorf("%s %w of another job: %s; choose another %s", t.location(), ErrHasCheckpoint, differences[0], key)
+	return fmt.Errorf("%s %w of another job: %s; choose another %s", t.location(), ErrHasCheckpoint, summarize(differences), key)
 }
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
@@ -41,7 +41,8 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 
 	if diff := recipe.Differences(t.spec, saved); len(diff) > 0 {
 		return t.withLongerAdvice(diff,
-			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s", t.location(), diff[0], t.locationKey()))
+			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s",
+				t.location(), summarize(diff), t.locationKey()))
 	}
 
 	if want := t.run.BaseSHA256; m.BaseHash != want {
@@ -53,6 +54,18 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return fmt.Errorf("%s: %w; or choose another %s and train from scratch", t.location(), err, t.locationKey())
 	}
 	return nil
+}
+
+// summarize joins the first few differences between two jobs. One is not enough, because it may be a default that only
+// follows from the setting that the user has changed.
+func summarize(differences []string) string {
+	const maxShown = 3
+
+	text := strings.Join(differences[:min(maxShown, len(differences))], ", ")
+	if more := len(differences) - maxShown; more > 0 {
+		text += fmt.Sprintf(", and %d more", more)
+	}
+	return text
 }
 
 // LongerError is returned for an attempt to resume a job with a different number of steps. The learning rate

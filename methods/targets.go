@@ -212,7 +212,8 @@ func (t targets) checkNames(modules []string) error {
 			continue
 		}
 		if !slices.ContainsFunc(modules, func(path string) bool { return endsIn(path, name) }) {
-			return fmt.Errorf("%s.target_modules: the model has no module %q; it has %q", t.key, name, byDistance(name, lastParts(modules)))
+			return fmt.Errorf("%s.target_modules: the model has no module %q; it has %q: choose among them, or write %s",
+				t.key, name, byDistance(name, lastParts(modules)), AllLinear)
 		}
 	}
 

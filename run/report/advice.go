@@ -37,7 +37,7 @@ func (t Training) Advise() *run.Advice {
 	preface := ""
 	if doubt != "" {
 		preface = doubt + ". "
-		if field := t.Spec.Datasets[0].Output; field != "" {
+		if field := t.Spec.Datasets[0].Output; field != "" && !t.hasDiverged() {
 			preface += fmt.Sprintf("Make sure that %q is the field to predict. ", field)
 		}
 	}

@@ -55,6 +55,7 @@ var hints = []struct {
 	{wraps(carillon.ErrNoCheckpoints), "if the store is elsewhere, name it with --store"},
 	{wraps(carillon.ErrWhichJob), "choose one with --job"},
 	{wraps(carillon.ErrNeedsFormat), "add --format merged or --format gguf"},
+	{wraps(carillon.ErrOutIsFile), "--format gguf writes the GGUF file into that directory, beside a Modelfile"},
 	{wraps(carillon.ErrNeedsOut), "name one with --out"},
 	{wraps(carillon.ErrNoModel), "use carillon eval MODEL DATA"},
 	{wraps(carillon.ErrNoData), "use carillon eval MODEL DATA"},

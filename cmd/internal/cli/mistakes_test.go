@@ -19,7 +19,8 @@ func TestMistakesGetTheirFix(t *testing.T) {
 		"version":                    "carillon --version",
 
 		"train d.csv --base m --method qlora":          "--method lora --set load_in_4bit=true",
-		"export runs/a --format gguf --out model.gguf": "expected a directory such as model,",
+		"export runs/a --format gguf --out model.gguf": "expected a directory such as model ",
+		"export runs/a --out model.gguf":               "--format gguf",
 		"train d.csv --model m":                        "use --base MODEL",
 		"train d.csv --model_name_or_path m":           "use --base MODEL",
 		"train --data d.csv":                           "as in: carillon train mails.csv",
