@@ -15,6 +15,11 @@ import (
 type textPredictor struct{}
 
 func (textPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error) {
+	// A published chat model does not store its input format. Without its template, it often answers with nothing.
+	if m.Generator().Chats() {
+		o.Chat = true
+	}
+
 	requests := make([]infer.Request, len(inputs))
 	for i, in := range inputs {
 		requests[i] = m.Generator().request(in, o)

@@ -52,7 +52,7 @@ that reaches the length limit is marked: with [cut], or in the field answer_cut.
 	flags.StringArrayVar(&f.set, "set", nil, "say how the file is read: `key=value`, as in datasets.encoding=latin-1; may be repeated")
 	f.thresholdFlag(cmd)
 	flags.BoolVar(&f.generation.Chat, "chat", false,
-		"treat each text as a user's message, or with --chat=false continue it (default: as in training)")
+		"treat each text as a user's message, or with --chat=false continue it (default: true for a chat model)")
 	f.generation.add(cmd)
 	f.add(cmd)
 	return cmd

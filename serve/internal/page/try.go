@@ -53,7 +53,7 @@ func answersOf(ctx context.Context, m *predict.Model, in []schema.Input) ([]figu
 }
 
 func answerOf(ctx context.Context, m *predict.Model, in []schema.Input) (string, error) {
-	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{Chat: m.Generator().Chats()})
+	all, err := m.PredictInputs(ctx, in, carillon.PredictOptions{})
 	if err != nil {
 		return "", err
 	}
