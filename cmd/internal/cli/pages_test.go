@@ -97,7 +97,7 @@ func user(ts *testscript.TestScript, fails bool, args []string) {
 func typeLine(ts *testscript.TestScript, fails bool, line string) {
 	verb := strings.Fields(line)[1]
 	if !*realModels {
-		line = strings.TrimSuffix(line, " --epochs 5") // It would override the short flags.
+		line = strings.Replace(line, " --epochs 3", "", 1) // It would conflict with the short flags.
 		flags := shortFlags[verb]
 		if strings.Contains(line, "max_steps=") { // max_steps and num_epochs exclude each other.
 			flags = strings.Replace(flags, " --set num_epochs=0.02", "", 1)
