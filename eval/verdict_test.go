@@ -2,7 +2,6 @@ package eval
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -51,6 +50,8 @@ func TestVerdictOnAColumn(t *testing.T) {
 		{"ahead by chance", n("uud ", 10) + n("udu ", 7) + n("ddd ", 23), "", 1, "accuracy 0.82 0.75 unclear"},
 		{"equal", n("uuu ddd ", 20), "", 1, "accuracy 1.00 1.00 unclear"},
 		{"four of four differences (sign test: p = 0.125)", n("uud ", 4) + n("ddd ", 6), "", 1, "accuracy 1.00 0.60 unclear"},
+		{"seven of eight differences (p = 0.07)", n("uud ", 7) + "udu " + n("ddd ", 52), "", 1, "accuracy 0.98 0.88 unclear"},
+		{"eight of nine differences (p = 0.04)", n("uud ", 8) + "udu " + n("ddd ", 51), "", 1, "accuracy 0.98 0.87 better"},
 		{"too few", n("uud ", 5), "", 1, "accuracy 1.00 0.00 unclear"},
 		{"ahead in two groups of eight", n("uud ", 10) + n("ddd ", 30), "", 5, "accuracy 1.00 0.75 unclear"},
 		{"only where both predict", n("uud ", 10) + n("ud- ", 30), "", 1, "accuracy 1.00 0.00 better"},
@@ -67,12 +68,33 @@ func TestVerdictOnAColumn(t *testing.T) {
 	}
 }
 
-// For independent records the margin is that of the paired t-test: scipy.stats.ttest_1samp([1]*10 + [-1]*7 +
-// [0]*23, 0).
+// The accuracy on independent records gets McNemar's exact test. Of 17 differences, scipy.stats.binomtest needs 13 wins,
+// which is a lead of 9 examples.
 func TestMarginOfAMatchIsPaired(t *testing.T) {
 	n := strings.Repeat
-	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); math.Abs(m.Margin-0.209749) > 1e-5 {
+	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); m.Margin != 8.0/40 {
 		t.Errorf("%+v", m)
+	}
+}
+
+func TestAnExampleThatBothGetWrongIsNoEvidence(t *testing.T) {
+	r := forecasts(strings.Repeat("uuu ", 4)+strings.Repeat("udd ", 2)+strings.Repeat("ddd ", 54), 1)
+	r.Labels = append(r.Labels, "other")
+
+	// The baseline is wrong on the first six examples, and the model on two of them.
+	for i, o := range r.measured() {
+		class := o.Example.Label
+		if i < 6 {
+			class = "other"
+		}
+		o.Prediction.Outputs = append(o.Prediction.Outputs, 0)
+		o.setBaseline(metrics.Frozen, baselineOutput{prediction: predict.Prediction{Class: class}})
+	}
+
+	all := r.Judged().Comparisons
+	c := all[slices.IndexFunc(all, func(c metrics.Comparison) bool { return c.Kind == metrics.Frozen })]
+	if c.Groups != 4 || c.Standing != metrics.Unclear {
+		t.Errorf("%+v; want 4 differences, and an unclear standing", c)
 	}
 }
 
@@ -115,7 +137,7 @@ func TestTheVerdictIsAgainstTheStrongestAlternative(t *testing.T) {
 	}
 
 	const want = "the model is worse than a linear model on the frozen embeddings " +
-		"(accuracy 0.7500 against 1.0000; chance explains up to 0.1402)"
+		"(accuracy 0.7500 against 1.0000; chance explains up to 0.1750)"
 	if got := r.Judged().Verdict(); got != want {
 		t.Errorf("%s\nwant %s", got, want)
 	}

@@ -88,6 +88,25 @@ func Margin(x []float64) float64 {
 	return distuv.StudentsT{Sigma: 1, Nu: n - 1}.Quantile(0.975) * stat.StdErr(stat.StdDev(x, nil), n)
 }
 
+// SignTestMargin returns the margin of a two-sided sign test on n pairs that have a winner: the wins of one side minus those
+// of the other are significant at p = 0.05 if they exceed it. For the examples that only one of two classifiers gets right,
+// this is the exact form of McNemar's test (Dietterich, 1998, https://doi.org/10.1162/089976698300017197, section 3.1).
+func SignTestMargin(n int) int {
+	if n < MinGroups {
+		return n
+	}
+
+	// Find the most losses that the better side can have.
+	coin := distuv.Binomial{N: float64(n), P: 0.5}
+	losses := 0
+	for 2*coin.CDF(float64(losses+1)) <= 0.05 {
+		losses++
+	}
+
+	wins := n - losses
+	return wins - losses - 1
+}
+
 // z95 is the number of standard deviations around the mean that hold 95 % of a normal distribution.
 const z95 = 1.959964
 
