@@ -61,6 +61,9 @@ type ExportResult struct {
 	SHA256 string `json:"sha256"`         // the hash of the weights
 	Step   uint64 `json:"step,omitempty"` // the checkpoint's step, if one was read
 	GGUF   string `json:"gguf,omitempty"` // the file for llama.cpp
+
+	// System is the system message of the training data. A GGUF file does not store it, so llama.cpp must be given it.
+	System string `json:"system,omitempty"`
 }
 
 // Export wraps these errors.
@@ -263,6 +266,10 @@ func (x exporter) merge(ctx context.Context, result string, probes Probes) (Expo
 		for _, note := range notes {
 			x.warn("%s", note)
 		}
+
+		format, err := export.ReadInputFormat(x.Out)
+		exported.System = format.System
+		ggufErr = errors.Join(ggufErr, err)
 	}
 
 	// Write verify.json last, because it includes the hash of the GGUF file.

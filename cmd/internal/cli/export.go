@@ -83,8 +83,13 @@ func (f exportFlags) run(cmd *cobra.Command, name string) error {
 		text = fmt.Sprintf("%s: step %d, sha256 %s\n", x.Dir, x.Step, x.SHA256)
 	}
 	if x.GGUF != "" {
-		text += fmt.Sprintf("%s\nuse it: llama-cli -m %s, or ollama create NAME -f %s\n",
-			x.GGUF, shellescape.Quote(x.GGUF), shellescape.Quote(filepath.Join(x.Dir, export.Modelfile)))
+		llama := []string{"llama-cli", "-m", x.GGUF, "--temp", "0"}
+		if x.System != "" {
+			llama = append(llama, "-sys", x.System)
+		}
+		ollama := []string{"ollama", "create", "NAME", "-f", filepath.Join(x.Dir, export.Modelfile)}
+
+		text += fmt.Sprintf("%s\nuse it: %s\nor: %s\n", x.GGUF, shellescape.QuoteCommand(llama), shellescape.QuoteCommand(ollama))
 	}
 	return printResult(cmd, x, text)
 }
