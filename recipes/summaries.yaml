@@ -16,4 +16,5 @@ lanes: 4 # at most this many machines or devices can share the work
 micro_batch_size: 2 # the batch size is lanes times this
 eval_steps: 13 # steps between evaluations
 max_loss_increase: 0.1 # the best checkpoint is exported if the last is clearly worse
+watch: none # a summarizer need not keep the base model's other skills
 output_dir: "runs/summaries"
