@@ -65,7 +65,7 @@ func (m *Model) Base(ctx context.Context) (*Model, error) {
 }
 
 // Predict returns a prediction for each text: a class, labels, a number, an embedding or an answer. It formats
-// the texts as the training did.
+// the texts as the training did. A published chat model gets each text as a user's message.
 //
 // If a text is unusable, for example because it is empty, its prediction's LeftOut field says why. If all texts are
 // unusable, the error is a [*NoUsableInputError].

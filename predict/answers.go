@@ -15,14 +15,9 @@ import (
 type textPredictor struct{}
 
 func (textPredictor) predict(ctx context.Context, m *Model, inputs []schema.Input, o Options) ([]Prediction, error) {
-	// A published chat model does not store its input format. Without its template, it often answers with nothing.
-	if m.Generator().Chats() {
-		o.Chat = true
-	}
-
 	requests := make([]infer.Request, len(inputs))
 	for i, in := range inputs {
-		requests[i] = m.Generator().request(in, o)
+		requests[i] = m.Generator().predictionRequest(in, o)
 	}
 	return m.Generator().Answer(ctx, requests, o.GenerationConfig)
 }
@@ -35,6 +30,15 @@ func (textPredictor) fields(p Prediction, _ []string) []Field {
 		fields = append(fields, Field{Name: "reasoning", Value: p.Reasoning})
 	}
 	return fields
+}
+
+// predictionRequest is like request, but also uses the template of a published chat model. Such a model does not store
+// its input format, and without its template it often answers with nothing.
+func (g Generator) predictionRequest(in schema.Input, o Options) infer.Request {
+	if g.Chats() {
+		o.Chat = true
+	}
+	return g.request(in, o)
 }
 
 // request builds the generation request for an input. It uses the prompt format that the model was trained with,

@@ -52,7 +52,7 @@ func (m *Model) Describe(p Prediction) string {
 
 // Options say how a language model answers.
 type Options struct {
-	// Chat treats each text as a user's message, whatever the model was trained on.
+	// Chat treats each text as a user's message, whatever the model was trained on. Predictions of a chat model do so by default.
 	Chat bool
 	// NoChat treats each text as a raw prompt, even if the model was trained on conversations or instructions.
 	NoChat bool
@@ -150,7 +150,7 @@ func problemWith(m *Model, in schema.Input, o Options) string {
 		return ""
 	}
 
-	err := m.Generator().request(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)
+	err := m.Generator().predictionRequest(in, o).Check(o.GenerationConfig, m.loader.maxPromptTokens)
 	if bad, ok := errors.AsType[*infer.PromptError](err); ok {
 		return "the text " + bad.Reason
 	}

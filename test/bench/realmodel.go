@@ -129,7 +129,7 @@ const (
 )
 
 func (c commands) answer(ctx context.Context, cache string) (float64, error) {
-	cmd := exec.CommandContext(ctx, c.exe, "predict", c.base, "--max-new-tokens", tokens, prompt)
+	cmd := exec.CommandContext(ctx, c.exe, "predict", c.base, "--chat=false", "--max-new-tokens", tokens, prompt)
 	cmd.Env = append(cmd.Environ(), cache)
 	return timeOf(cmd)
 }
