@@ -3,6 +3,7 @@ package eval
 import (
 	"slices"
 
+	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -55,15 +56,53 @@ func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
 	return len(sample), len(clusters)
 }
 
-// Margin returns the smallest difference between two results' scores that is significant at p = 0.05. The test is
-// paired on the records that both results have measured.
+// Margin returns the difference between two results' scores that chance explains: a larger one is significant at
+// p = 0.05. The test is paired on the records that both results have measured.
 func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
+	// Two good classifiers differ on only a few examples, where the jackknife's normal approximation is too optimistic.
+	if hasExactTest(r, other, m) {
+		lead := metrics.SignTestMargin(discordantPairs(r, other))
+		return float64(lead) / float64(len(r.measured()))
+	}
+
 	b := blocksOf(r, other)
 	differences := withoutEachBlock(r, m, b)
 	for i, x := range withoutEachBlock(other, m, b) {
 		differences[i] -= x
 	}
 	return metrics.JackknifeMargin(differences)
+}
+
+// hasExactTest reports whether McNemar's exact test applies: it compares the accuracy of two classifiers on the same
+// independent examples.
+func hasExactTest(a, b *Result, m metrics.Metric) bool {
+	if a.Task != tasks.SeqCls || m.Key != metrics.Accuracy {
+		return false
+	}
+
+	examples, independent := sampleSize(a, m)
+	if examples == 0 || independent < examples {
+		return false
+	}
+
+	isSameExample := func(x, y *Outcome) bool { return x.cluster() == y.cluster() }
+	return slices.EqualFunc(a.measured(), b.measured(), isSameExample)
+}
+
+// discordantPairs counts the examples that only one of two classifiers gets right.
+func discordantPairs(a, b *Result) int {
+	outcomesOfB := b.measured()
+
+	count := 0
+	for i, o := range a.measured() {
+		truth := o.class(a.Labels)
+		aIsRight := o.Prediction.Class == truth
+		bIsRight := outcomesOfB[i].Prediction.Class == truth
+		if aIsRight != bIsRight {
+			count++
+		}
+	}
+	return count
 }
 
 // The jackknife estimates the variance of a score by dividing the records into blocks, and computing the score

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"carillon/job/tasks"
 	"carillon/metrics"
 )
 
@@ -96,39 +95,20 @@ func compare(ours, theirs *Result, wanted string) (c metrics.Comparison, ok bool
 		}
 
 		c = metrics.Comparison{Metric: key, Model: ourScores[key], Baseline: theirScores[key]}
-		c.Groups, c.Margin = pairedTest(ours, theirs, metrics.Named(key))
+		c.Groups = differingClusters(ours, theirs, metrics.Named(key))
+		c.Margin = ours.Margin(theirs, metrics.Named(key))
 		return c.Decided(), true
 	}
 	return c, false
 }
 
-// pairedTest returns the number of independent clusters on which two results differ, and the difference between their
-// scores that chance explains.
-func pairedTest(ours, theirs *Result, metric metrics.Metric) (clusters int, margin float64) {
-	examples, independent := sampleSize(ours, metric)
-	hasExactTest := ours.Task == tasks.SeqCls && metric.Key == metrics.Accuracy && independent == examples
-	if !hasExactTest {
-		return differingClusters(ours, theirs, metric), ours.Margin(theirs, metric)
-	}
-
-	// Two good classifiers differ on only a few examples, where the jackknife's normal approximation is too optimistic.
-	discordant := 0
-	theirOutcomes := theirs.measured()
-	for i, o := range ours.measured() {
-		truth := o.class(ours.Labels)
-		weAreRight := o.Prediction.Class == truth
-		theyAreRight := theirOutcomes[i].Prediction.Class == truth
-		if weAreRight != theyAreRight {
-			discordant++
-		}
-	}
-	return discordant, float64(metrics.SignTestMargin(discordant)) / float64(examples)
-}
-
 // differingClusters returns the sample size of a paired test. Correlated records, such as those with the same
-// split_by value, form a cluster and count once. As in McNemar's test, a record does not count if both classifiers
-// predict the same for it.
+// split_by value, form a cluster and count once. A record does not count if both classifiers predict the same for it.
 func differingClusters(ours, theirs *Result, metric metrics.Metric) int {
+	if hasExactTest(ours, theirs, metric) {
+		return discordantPairs(ours, theirs)
+	}
+
 	isOfDecisions := metric.Key == metrics.EntityF1 || slices.Contains(thresholdMetrics, metric.Key)
 	if !ours.Task.HasClasses() || !isOfDecisions {
 		_, clusters := sampleSize(ours, metric)

@@ -77,6 +77,17 @@ func TestMarginOfAMatchIsPaired(t *testing.T) {
 	}
 }
 
+// Studies compare two runs by Margin, and must agree with the verdict.
+func TestMarginBetweenTwoClassifiersIsExact(t *testing.T) {
+	both := strings.Repeat("dd- ", 52)
+	a := forecasts(strings.Repeat("uu- ", 7)+"ud- "+both, 1)
+	b := forecasts(strings.Repeat("ud- ", 7)+"uu- "+both, 1)
+
+	if got := a.Margin(b, metrics.Named(metrics.Accuracy)); got != 7.0/60 {
+		t.Errorf("margin %v; want 7 of 60, because 7 wins and a loss have p = 0.07", got)
+	}
+}
+
 func TestAnExampleThatBothGetWrongIsNoEvidence(t *testing.T) {
 	r := forecasts(strings.Repeat("uuu ", 4)+strings.Repeat("udd ", 2)+strings.Repeat("ddd ", 54), 1)
 	r.Labels = append(r.Labels, "other")

@@ -60,7 +60,7 @@ type Comparison struct {
 	Model    float64      `json:"model"`    // the model's score
 	Baseline float64      `json:"baseline"` // the baseline's score
 	Groups   int          `json:"groups"`   // the number of independent clusters on which model and baseline differ
-	Margin   float64      `json:"margin"`   // the smallest difference that is significant at p = 0.05
+	Margin   float64      `json:"margin"`   // a larger difference is significant at p = 0.05
 	Standing Standing     `json:"standing"`
 	FittedTo int          `json:"fitted_to,omitempty"` // the number of training examples, for a linear baseline
 }
