@@ -144,6 +144,30 @@ func TestColumnThatGivesTheAnswerAway(t *testing.T) {
 	}
 }
 
+func TestLeaksInUntidyData(t *testing.T) {
+	all := recordsOf(t, "t.csv", csvOf("text,code,remark,label", 230, func(i int) string {
+		switch {
+		case i == 0:
+			return "a mislabeled mail,0,,returns"
+		case i >= 200:
+			return fmt.Sprintf("mail number %d,,skipped for reason %[1]d,", i)
+		}
+		return fmt.Sprintf("mail number %d,%d,,%s", i, i%6, []string{"billing", "delivery", "returns"}[i%3])
+	}))
+
+	r, err := Read(job.Dataset{Input: []string{"text"}, Output: "label"}, all, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, c := range r.Columns {
+		want := c.Name == "code"
+		if got := c.Note == "gives the answer away"; got != want {
+			t.Errorf("column %s leaks: %v, want %v", c.Name, got, want)
+		}
+	}
+}
+
 func TestDayAndMonthHaveOneOrderInAColumn(t *testing.T) {
 	for cells, want := range map[string]string{"01/02/2024\n03/04/2024": "January", "01/02/2024\n13/04/2024": "February"} {
 		c := profile(recordsOf(t, "t.csv", "day\n"+cells))[0]

@@ -2,6 +2,7 @@ package guess
 
 import (
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,18 +31,22 @@ const (
 // assignRoles derives the role of each column from the schema, so that the roles match how the records are really read.
 func (t *table) assignRoles(s schema.Schema) {
 	outputs := schema.OutputColumns(s.Output(), t.records)
+	if rejected := s.Rejected(); rejected != "" {
+		outputs = append(outputs, rejected)
+	}
 	inputs := s.Inputs()
 
 	for _, c := range t.columns {
-		isIn := func(field string) bool {
+		// The field "a" covers the column "a.b", unless "a" is a column itself.
+		coversColumn := func(field string) bool {
 			return c.Name == field || (strings.HasPrefix(c.Name, field+".") && t.column(field) == nil)
 		}
-		readsColumn := func(g job.Grader) bool { return g.Type == job.ProgramGrader || isIn(grader.Field(g)) }
+		readsColumn := func(g job.Grader) bool { return g.Type == job.ProgramGrader || coversColumn(grader.Field(g)) }
 
 		switch {
-		case slices.ContainsFunc(outputs, isIn), s.Rejected() != "" && isIn(s.Rejected()):
+		case slices.ContainsFunc(outputs, coversColumn):
 			c.Role = Output
-		case slices.ContainsFunc(inputs, isIn):
+		case slices.ContainsFunc(inputs, coversColumn):
 			c.Role = Input
 		case slices.ContainsFunc(t.Graders, readsColumn):
 			c.Role = Graded
@@ -91,16 +96,37 @@ func (t *table) determines(c, output *Column) bool {
 		return false
 	}
 
-	firstAnswerOf := map[string]string{}
-	answers := map[string]bool{}
-	isConsistent := t.allPairs(c, output, func(cell, answer string) bool {
-		if _, ok := firstAnswerOf[cell]; !ok {
-			firstAnswerOf[cell] = answer
-			answers[answer] = true
-		}
-		return firstAnswerOf[cell] == answer
-	})
-	return isConsistent && len(answers) > 1
+	var answers []string
+	answersByCell := map[string][]string{}
+	for cell, answer := range t.pairs(c, output) {
+		answers = append(answers, answer)
+		answersByCell[cell] = append(answersByCell[cell], answer)
+	}
+
+	mistakes := 0
+	for _, ofCell := range answersByCell {
+		mistakes += outsideMajority(ofCell)
+	}
+
+	// If nearly all records have one class, then any column predicts it.
+	beatsConstant := 2*mistakes < outsideMajority(answers)
+	return isRule(len(answers), mistakes) && beatsConstant
+}
+
+// outsideMajority counts the values that differ from the most frequent one.
+func outsideMajority(values []string) int {
+	counts := map[string]int{}
+	most := 0
+	for _, v := range values {
+		counts[v]++
+		most = max(most, counts[v])
+	}
+	return len(values) - most
+}
+
+// isRule reports whether a pattern was tested on enough records, and fails in at most 2% of them.
+func isRule(tested, exceptions int) bool {
+	return tested >= minEvidence && exceptions <= tested/50
 }
 
 // spellsOut reports whether the text column c contains the output. For classes, each text must mention its record's
@@ -112,21 +138,19 @@ func (t *table) spellsOut(c, output *Column) bool {
 
 	hasFewClasses := output.Kind == Class && len(output.counts) <= fewClasses
 	if !hasFewClasses {
-		return t.allPairs(c, output, func(cell, answer string) bool { return cell == answer })
+		return t.nearlyAllAgree(c, output, func(cell, answer string) bool { return cell == answer })
 	}
 
 	mentionsOnlyAnswer := func(cell, answer string) bool {
 		for class := range output.counts {
-			isMentioned := hasWords(cell, class)
-			isAnswer := strings.EqualFold(class, answer)
-			isPartOfAnswer := isMentioned && hasWords(answer, class)
-			if isMentioned != isAnswer && !isPartOfAnswer {
+			// The answer "not spam" also mentions the class "spam", which does not count.
+			if hasWords(cell, class) && !hasWords(answer, class) {
 				return false
 			}
 		}
-		return true
+		return hasWords(cell, answer)
 	}
-	return t.allPairs(c, output, mentionsOnlyAnswer)
+	return t.nearlyAllAgree(c, output, mentionsOnlyAnswer)
 }
 
 // hasWords reports whether text contains phrase as whole words, ignoring case.
@@ -135,21 +159,37 @@ func hasWords(text, phrase string) bool {
 	return strings.Contains(spaced(text), spaced(phrase))
 }
 
-// allPairs calls agree with the values of a and b in each record that has both. It reports whether nearly all calls
-// return true: 2% may fail.
-func (t *table) allPairs(a, b *Column, agree func(x, y string) bool) bool {
-	allowed := min(a.filled, b.filled) / 50
-	for _, r := range t.records {
-		x := a.cell(r)
-		y := b.cell(r)
-		if x != "" && y != "" && !agree(x, y) {
-			allowed--
-			if allowed < 0 {
-				return false
+// nearlyAllAgree reports whether the values of a and b agree in nearly all records that have both.
+func (t *table) nearlyAllAgree(a, b *Column, agree func(x, y string) bool) bool {
+	var tested, exceptions int
+	for x, y := range t.pairs(a, b) {
+		tested++
+		if !agree(x, y) {
+			exceptions++
+		}
+
+		// Stop early if there would be too many exceptions even if all other records agreed.
+		if !isRule(len(t.records), exceptions) {
+			return false
+		}
+	}
+	return isRule(tested, exceptions)
+}
+
+// pairs yields the values of a and b in each record that has both.
+func (t *table) pairs(a, b *Column) iter.Seq2[string, string] {
+	return func(yield func(x, y string) bool) {
+		for _, r := range t.records {
+			x := a.cell(r)
+			y := b.cell(r)
+			if x == "" || y == "" {
+				continue
+			}
+			if !yield(x, y) {
+				return
 			}
 		}
 	}
-	return true
 }
 
 // cell returns a record's value as a text, or "" if it has none.
