@@ -68,7 +68,7 @@ func (t Table) choose() (choice Row, why string) {
 	aboveBaseline := prefer(nearBest, func(r Row) bool { return r.Headline.Mark() == "" })
 	lowForgetting := withoutForgetful(aboveBaseline)
 	mergeable := prefer(lowForgetting, func(r Row) bool { return r.Merges || !t.Generates })
-	choice = slices.MinFunc(mergeable, cheaper)
+	choice = cheapest(mergeable)
 
 	isBest := func(r Row) bool { return r.Method == best.Method }
 	isRival := func(r Row) bool { return !isBest(r) && !t.better(best, r) }
@@ -200,13 +200,14 @@ func (t Table) better(a, b Row) bool {
 	return math.Abs(a.Quality-b.Quality) > max(threshold, seedNoise, samplingError)
 }
 
-// cheaper orders rows by time, or by file size if the times differ by less than a tenth.
-func cheaper(a, b Row) int {
-	if math.Abs(a.Seconds-b.Seconds) > 0.1*max(a.Seconds, b.Seconds) {
-		return cmp.Compare(a.Seconds, b.Seconds)
-	}
-	return cmp.Compare(a.FileBytes, b.FileBytes)
+// cheapest returns the row with the smallest file among those that are about as fast as the fastest.
+func cheapest(rows []Row) Row {
+	fastest := slices.MinFunc(rows, byTime)
+	fast := prefer(rows, func(r Row) bool { return 0.9*r.Seconds <= fastest.Seconds })
+	return slices.MinFunc(fast, func(a, b Row) int { return cmp.Compare(a.FileBytes, b.FileBytes) })
 }
+
+func byTime(a, b Row) int { return cmp.Compare(a.Seconds, b.Seconds) }
 
 // cost returns a sentence on the choice's time and file size. It adds the slowest row's time if that is much longer.
 func (t Table) cost(choice Row) string {
@@ -214,7 +215,7 @@ func (t Table) cost(choice Row) string {
 	if choice.FileBytes > 0 {
 		text += fmt.Sprintf(" and saves %s", humanize.Bytes(uint64(choice.FileBytes)))
 	}
-	if slowest := slices.MaxFunc(t.Rows, cheaper); slowest.Seconds > 2*choice.Seconds {
+	if slowest := slices.MaxFunc(t.Rows, byTime); slowest.Seconds > 2*choice.Seconds {
 		text += fmt.Sprintf("; %s took %.0f s", slowest.Method, slowest.Seconds)
 	}
 	return text + "."

@@ -210,3 +210,15 @@ func TestARowThatHasLearnedNothingIsNotTheCheapChoice(t *testing.T) {
 		}
 	}
 }
+
+func TestCheapestDoesNotDependOnTheOrder(t *testing.T) {
+	fast := Row{Method: "fast", Seconds: 100, FileBytes: 3}
+	middle := Row{Method: "middle", Seconds: 108, FileBytes: 2}
+	slow := Row{Method: "slow", Seconds: 116, FileBytes: 1}
+
+	for _, rows := range [][]Row{{fast, middle, slow}, {slow, middle, fast}, {slow, fast, middle}} {
+		if got := cheapest(rows).Method; got != "middle" {
+			t.Errorf("the cheapest of %v is %s, want middle", rows, got)
+		}
+	}
+}
