@@ -121,7 +121,7 @@ func joinItems(s *state, v any, a args) any {
 	attribute := given[1]
 
 	items := s.items(v)
-	if !isMissing(attribute) {
+	if !isUnset(attribute) {
 		items = s.attributes(items, attribute, missing{})
 	}
 	return s.join(items, s.text("join", separator, ""))
