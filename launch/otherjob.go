@@ -29,7 +29,7 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 	case key == "output_dir":
 		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, summarize(differences))
 	}
-	return fmt.Errorf("%s %w of another job: %s; choose another %s", t.location(), ErrHasCheckpoint, summarize(differences), key)
+	return fmt.Errorf("%s already holds a checkpoint of another job: %s; choose another %s", t.location(), summarize(differences), key)
 }
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.

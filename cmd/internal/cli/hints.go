@@ -10,8 +10,6 @@ import (
 	"strings"
 	"syscall"
 
-	"carillon/internal/typo"
-
 	"al.essio.dev/pkg/shellescape"
 	"github.com/spf13/cobra"
 
@@ -25,6 +23,7 @@ import (
 	"carillon/internal/data/records"
 	"carillon/internal/data/schema"
 	"carillon/internal/hub"
+	"carillon/internal/typo"
 	"carillon/internal/xlaplugin"
 	"carillon/job"
 	"carillon/model/backend"
@@ -43,7 +42,7 @@ var hints = []struct {
 	matches func(error) bool
 	text    string
 }{
-	{wraps(carillon.ErrHasCheckpoint), "--resume continues it, if the settings are the same"},
+	{wraps(carillon.ErrHasCheckpoint), "--resume continues it"},
 	{wraps(trial.ErrDirNotEmpty), "--out names another, and a sweep continues with --resume"},
 	{wraps(carillon.ErrDirInUse), "--out names another"},
 	{wraps(carillon.ErrNoRun), "start one without --resume, or name its output directory with --out"},

@@ -195,8 +195,8 @@ func (f runFlags) print(cmd *cobra.Command, r *carillon.Run, store string) (err 
 			r.Steps, sameCommand(cmd), shellescape.Quote(r.Dir))
 	default:
 		_, err = io.WriteString(w, describeResult(cmd, r, store))
-		hasDiverged := r.Scores != nil && r.Scores.Main().Standing == metrics.FarWorse
-		if !hasDiverged {
+		isFarWorse := r.Scores != nil && r.Scores.Main().Standing == metrics.FarWorse
+		if !isFarWorse {
 			cmd.PrintErrf("use it: %s\n", useCommand(r))
 		}
 		cmd.PrintErrf("more about the run: %s\n", relative(r.Path(cmp.Or(r.Files.Report, run.RecordFile))))

@@ -135,10 +135,14 @@ func describePace(s api.Status) string {
 }
 
 func formatLosses(m train.Metrics) string {
+	text := fmt.Sprintf("%.4f", m.LossName().Of(m.Loss))
 	if m.EvalLoss != nil {
-		return fmt.Sprintf("%.4f, validation %.4f", m.LossName().Of(m.Loss), m.LossName().Of(*m.EvalLoss))
+		text += fmt.Sprintf(", validation %.4f", m.LossName().Of(*m.EvalLoss))
 	}
-	return fmt.Sprintf("%.4f", m.LossName().Of(m.Loss))
+	if m.EvalAccuracy != nil {
+		text += fmt.Sprintf(", accuracy %.4f", *m.EvalAccuracy)
+	}
+	return text
 }
 
 func printErrors(w io.Writer, s jobStatus) {
