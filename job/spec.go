@@ -167,7 +167,7 @@ type Objective struct {
 	// NeftuneNoiseAlpha is the scale of NEFTune's noise on the embeddings while training; 5 is common.
 	NeftuneNoiseAlpha float64 `json:"neftune_noise_alpha"`
 	// KLWeight is the weight of a KL penalty against [forgetting](../guides/challenges/forgetting.md): the divergence from
-	// the base model, on general texts that the base model generates. Try 1. Reported losses exclude this term. With method
+	// the base model, on general texts that the base model generates. Try 1 to 4. Reported losses exclude this term. With method
 	// full it needs memory for a frozen copy.
 	KLWeight float64 `json:"kl_weight,omitempty"`
 	// KLTexts is the number of general texts for KLWeight, each of 32 tokens. Every node generates them at startup, and
