@@ -174,16 +174,16 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 		return nil, err
 	}
 
-	// The data's input format overrides the model's. A few fields describe how the model was built or trained, such
-	// as an embedding classifier's prompts, so they are restored afterwards.
-	embeddings := adapted.Input.Embeddings
-	adapted.Input = d.settings.Input.Or(m.Input)
-	adapted.Input.AnswerLength = m.Input.AnswerLength
-	adapted.Input.EOSBetweenTexts = m.Input.EOSBetweenTexts
-	adapted.Input.Embeddings = embeddings
-	if embeddings > 0 {
-		adapted.Input.Prompts = m.Input.Prompts
+	// The data's input format overrides the model's, except for the fields that describe how the model was built or
+	// trained, such as an embedding classifier's prompts.
+	input := d.settings.Input.Or(m.Input)
+	input.AnswerLength = m.Input.AnswerLength
+	input.EOSBetweenTexts = m.Input.EOSBetweenTexts
+	input.Embeddings = adapted.Input.Embeddings
+	if input.Embeddings > 0 {
+		input.Prompts = m.Input.Prompts
 	}
+	adapted.Input = input
 
 	// Tasks without a head, and reward models, tokenize with the format in Network.Input instead of Model.Input, so
 	// set that too. Change a copy of the network, because the caller's model shares it.
@@ -201,22 +201,14 @@ func forData(m *predict.Model, d *Data) (*predict.Model, error) {
 
 // forTaskOf returns a copy of the model that is set up for the data's task. It fails if the model cannot do that task.
 func forTaskOf(m *predict.Model, d *Data) (*predict.Model, error) {
-	task, err := readerOf(m).taskOf(d)
-	if err != nil {
-		isBaseOfRecipe := task != m.Task && m.IsFull && d.hasRecipe()
-		if !isBaseOfRecipe {
-			return nil, err
-		}
+	task, mismatch := readerOf(m).taskOf(d)
 
-		// A base model has not been trained for the recipe's task yet, so it is given the task's head.
-		untrained, err := predict.ForTask(m, task, d.settings.Labels)
-		if err != nil {
-			return nil, err
-		}
-		if !task.HasGroups() || !predict.StartsTrained(task, m.Dir) {
-			m.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", m.Name, task)})
-		}
-		return untrained, nil
+	isBaseOfRecipe := task != m.Task && m.IsFull && d.hasRecipe()
+	if mismatch != nil && isBaseOfRecipe {
+		return withNewHead(m, task, d.settings.Labels)
+	}
+	if mismatch != nil {
+		return nil, mismatch
 	}
 
 	// A model that was trained on text pairs needs pairs. ReadFile checks this for a file, but not for a recipe's data.
@@ -228,4 +220,17 @@ func forTaskOf(m *predict.Model, d *Data) (*predict.Model, error) {
 	adapted := *m
 	adapted.Task = task
 	return &adapted, nil
+}
+
+// withNewHead gives a base model the head of a task that it has not been trained for yet.
+func withNewHead(base *predict.Model, task tasks.Task, labels []string) (*predict.Model, error) {
+	untrained, err := predict.ForTask(base, task, labels)
+	if err != nil {
+		return nil, err
+	}
+
+	if !task.HasGroups() || !predict.StartsTrained(task, base.Dir) {
+		base.Env().Emit(run.Warning{Text: fmt.Sprintf("%s is not trained for task_type %s: its head is random", base.Name, task)})
+	}
+	return untrained, nil
 }

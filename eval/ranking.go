@@ -94,6 +94,9 @@ func (withRankings) trivial(r *Result) (trivial, bool) {
 		return trivial{name: untunedName, result: r.Untuned, evidence: []string{metrics.NDCG10}}, true
 	}
 
-	_, random := pairWith(r, func(o *Outcome) (baselineOutput, bool) { return baselineOutput{ranking: o.atRandom}, true })
-	return trivial{name: "a random order", result: random, evidence: []string{metrics.NDCG10}}, r.Metric != metrics.Loss
+	atRandom := func(o *Outcome) (baselineOutput, bool) { return baselineOutput{ranking: o.atRandom}, true }
+	_, random := pairWith(r, atRandom)
+
+	isComparable := r.Metric != metrics.Loss // A random order has no loss.
+	return trivial{name: "a random order", result: random, evidence: []string{metrics.NDCG10}}, isComparable
 }

@@ -15,12 +15,14 @@ type Drill struct {
 	During string `json:"during,omitempty"` // the phase in which a node is killed; "" means before the all-reduce
 }
 
-// The kinds of drills, and the one target that is not a node.
+// The values of Drill.Kind.
 const (
-	DrillKill        = "kill"
-	DrillJoin        = "join"
-	DrillCoordinator = "coordinator"
+	DrillKill = "kill"
+	DrillJoin = "join"
 )
+
+// DrillCoordinator is the Drill.Target that names a coordinator instead of a node.
+const DrillCoordinator = "coordinator"
 
 // The phases of a step in which a drill can kill a node. DuringForward includes the sampling of answers, and exists
 // only for tasks with groups, such as DPO and GRPO. DuringGather is the all-gather in which the nodes exchange their

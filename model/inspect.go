@@ -25,7 +25,7 @@ type Facts struct {
 	Trainables    []Param           // the tensors that the method trains, in their order in the flat parameter vector
 	TrainableSize int               // the number of trainable parameters
 	Total         int               // the number of all parameters, including those that the method and the head add
-	TotalBytes    int64             // the bytes of all parameters when the setting bf16 is off, as it is in an evaluation
+	TotalBytes    int64             // the parameters' device memory in an evaluation, which ignores the setting bf16
 	VirtualTokens int               // the number of positions that prompt tuning or prefix tuning occupies
 	Memory        Memory            // the memory that a gradient needs
 	CouldFlash    bool              // whether the model and the recipe allow flash attention

@@ -24,7 +24,7 @@ type textBatch struct {
 	slots     int                // capacity of each row's KV cache, in tokens
 	positions []int32            // the position of each row's newest token
 	cache     [][]compute.Buffer // the KV cache of each block
-	mask      []compute.Buffer   // the encoder's padding mask, for a model with a decoder
+	mask      []compute.Buffer   // the encoder's padding mask; nil unless the model is an encoder-decoder
 }
 
 // newTextBatch lays out the prompts in a batch of g.rows rows. The remaining rows are padding.

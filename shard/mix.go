@@ -164,7 +164,7 @@ func appendPools(b []byte, pools []Pool) []byte {
 	return b
 }
 
-// readPools reads the table of a shard with pools, which lies between the words and the hash.
+// readPools reads the table of pools, which lies between the examples and the file's final hash (see FORMAT.md).
 func (h *header) readPools(data []byte) error {
 	from := h.poolsAt()
 	to := uint64(len(data) - hashSize)

@@ -12,9 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"carillon/internal/typo"
-
 	"carillon/internal/safetensors"
+	"carillon/internal/typo"
 )
 
 // Locate returns the local directory of a model or an adapter. If name is an existing path, it is returned as it

@@ -191,9 +191,9 @@ func readConfig(dir string) (map[string]json.RawMessage, error) {
 	return config, nil
 }
 
-// fullConfig returns the base model's config.json, updated for the type of the weights and for the task's head. untied
-// says that the language model's head no longer shares its weight with the token embeddings.
-func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) {
+// fullConfig returns the base model's config.json, updated for the type of the weights and for the task's head.
+// untiedByExport says that the language model's head no longer shares its weight with the token embeddings.
+func fullConfig(baseDir string, settings Settings, untiedByExport bool) ([]byte, error) {
 	config, err := readConfig(baseDir)
 	if err != nil {
 		return nil, fmt.Errorf("base model: %w", err)
@@ -214,12 +214,13 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 		setPadToken(config, baseDir)
 	}
 
-	baseIsUntied := traits.MayUntie && !traits.Tied && traits.HeadScale == 0
-	setWeightKeys(config, settings, untied || baseIsUntied)
+	scalesHeadInput := traits.HeadScale != 0 // Marking such a head as untied would turn off T5's scaling.
+	baseIsUntied := traits.MayUntie && !traits.Tied && !scalesHeadInput
+	setWeightKeys(config, settings, untiedByExport || baseIsUntied)
 
 	// A multimodal model keeps the settings of its text model in text_config.
 	if text := nn.FieldsOf(config["text_config"]); text != nil {
-		setWeightKeys(text, settings, untied || !traits.Tied)
+		setWeightKeys(text, settings, untiedByExport || !traits.Tied)
 		maps.Copy(text, traits.Version4)
 		if readsLastToken {
 			setPadToken(text, baseDir)
@@ -236,7 +237,8 @@ func fullConfig(baseDir string, settings Settings, untied bool) ([]byte, error) 
 
 // setWeightKeys records in config the weights' dtype and, if untied is set, that the head has its own weight.
 func setWeightKeys(config nn.Fields, settings Settings, untied bool) {
-	// Newer versions of transformers prefer newerKey to key, so update both if config contains newerKey.
+	// transformers has renamed some keys, such as torch_dtype to dtype. Always write the old name, and also the new
+	// one if config has it.
 	set := func(key, newerKey, value string) {
 		config[key] = json.RawMessage(value)
 		if config[newerKey] != nil {

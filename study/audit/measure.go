@@ -79,24 +79,24 @@ func (all *measurement) addCopies(ctx context.Context, m *predict.Model, d *eval
 			examples = append(examples, c.Example)
 		}
 	}
-	all.copies = append(all.copies, copies...)
-	if examples == nil {
-		return nil
+
+	var outcomes []eval.Outcome
+	if len(examples) > 0 {
+		result, err := eval.EvaluateData(ctx, m, d.Like(examples), eval.Options{})
+		if err != nil {
+			return err
+		}
+		outcomes = result.Outcomes
 	}
 
-	result, err := eval.EvaluateData(ctx, m, d.Like(examples), eval.Options{})
-	if err != nil {
-		return err
-	}
-
-	// The copies were evaluated as one flat list, in the order in which they were made. Hand each outcome back to
-	// its copy. This also updates all.copies, which holds the same inner slices.
-	outcomes := result.Outcomes
+	// The copies were evaluated as one flat list, in the order in which they were made.
 	for _, ofRecord := range copies {
 		for k := range ofRecord {
 			ofRecord[k].Outcome = outcomes[k]
 		}
 		outcomes = outcomes[len(ofRecord):]
 	}
+
+	all.copies = append(all.copies, copies...)
 	return nil
 }

@@ -64,8 +64,7 @@ func (x *reproduction) compareBaseAlone(ctx context.Context, spec job.Spec) {
 	}
 }
 
-// firstStep returns the step at which training first differs if the initial weights have changed. That is step 1,
-// or 0 for a method that fits a linear model without training steps.
+// firstStep returns the number of the run's first step: 1, or 0 if it has no steps because it only fits a linear model.
 func (x *reproduction) firstStep() uint64 { return min(1, x.result.Last) }
 
 // derivedKeys are the settings that planning computes from the data and the base model. If either of those has

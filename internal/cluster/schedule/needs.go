@@ -161,8 +161,8 @@ const anyPool = "any"
 // Wanted returns how many machines the jobs could use, by pool. known lists the hardware that the cluster has,
 // or has had.
 //
-// If a job asks for a kind of device that the cluster has never had, the size of such machines is unknown, and the job
-// counts as wanting MinNodes of them. They are listed under the job's Pool, or else its DeviceKind, or else "any".
+// If no known hardware has the kind of device that a job needs, Wanted assumes one node per machine, so the job wants
+// MinNodes machines. The map's key is then the pool or the kind of device that the job asks for.
 func Wanted(jobs []Job, known []Hardware) map[string]int {
 	wanted := map[string]int{anyPool: 0}
 	for _, h := range known {
@@ -171,7 +171,7 @@ func Wanted(jobs []Job, known []Hardware) map[string]int {
 
 	for _, j := range jobs {
 		if i := slices.IndexFunc(known, j.Fits); i >= 0 {
-			wanted[Pool(known[i].Kind)] += j.fastest(known[i])
+			wanted[Pool(known[i].Kind)] += j.usefulMachines(known[i])
 		} else if !slices.ContainsFunc(known, j.fitsKind) {
 			wanted[cmp.Or(j.Pool, j.DeviceKind, anyPool)] += j.MinNodes
 		}
@@ -179,10 +179,12 @@ func Wanted(jobs []Job, known []Hardware) map[string]int {
 	return wanted
 }
 
-// fastest returns the smallest number of machines like h that gives the shortest step.
-func (n *Needs) fastest(h Hardware) (machines int) {
-	shortest := n.rounds(capacity{}.add(n.MaxNodes, h))
-	for n.rounds(capacity{}.add(machines, h)) > shortest {
+// usefulMachines returns the smallest number of machines like h that gives the shortest step.
+func (n *Needs) usefulMachines(h Hardware) int {
+	roundsWith := func(machines int) int { return n.rounds(capacity{}.add(machines, h)) }
+
+	machines := 0
+	for roundsWith(machines) > roundsWith(n.MaxNodes) {
 		machines++
 	}
 	return machines

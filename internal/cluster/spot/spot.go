@@ -29,8 +29,7 @@ const (
 	Azure  Cloud = "azure"
 )
 
-// clouds are the supported clouds. To add one, write a file with its two functions, and a
-// row here.
+// clouds are the supported clouds. To add one, write a file like aws.go, and add a row here.
 var clouds = []struct {
 	cloud Cloud
 	// runs reports whether a machine runs in the cloud, judging by its firmware's DMI strings.

@@ -33,7 +33,7 @@ type sample struct {
 	fit             float64 // the fraction of the rows that have as many cells as the first
 }
 
-// newSample splits the whole lines among the first bufferSize bytes of a text.
+// newSample parses the first bufferSize bytes of a text into rows of cells. It drops a line that this limit cuts off.
 func newSample(text, delimiter string) sample {
 	if len(text) >= bufferSize {
 		text = text[:strings.LastIndexByte(text[:bufferSize], '\n')+1]
@@ -135,10 +135,8 @@ const (
 	singleQuote = "'"
 )
 
-// detectQuote returns the quote character of a table, by default the double quote. Apostrophes in ordinary text
-// must not be mistaken for quotes, so the single quote is considered only if it parses as valid CSV with equally
-// wide rows. If the double quote does so too, the single quote must also be frequent: there must be at least half
-// as many cells that start with it as there are rows.
+// detectQuote returns the quote character of a table. It prefers the double quote, because a single quote may be an
+// apostrophe. The single quote wins if the table is valid only with it, or is valid with both and many cells begin with it.
 func detectQuote(text, delimiter string) string {
 	opened := strings.Count(text, "\n"+singleQuote) + strings.Count(text, delimiter+singleQuote)
 	if strings.HasPrefix(text, singleQuote) {

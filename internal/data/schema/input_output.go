@@ -28,9 +28,9 @@ func (t datasetType) keyAmong(keys []string) string {
 	return ""
 }
 
-// allNamedFields returns all fields that the recipe names. It maps the generic settings d.Input and d.Output to the
-// type's own parts, such as keyPrompt and keyCompletion.
-func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
+// inputAndOutputFields maps the generic settings d.Input and d.Output to the type's own parts, such as keyPrompt and
+// keyCompletion.
+func (t datasetType) inputAndOutputFields(d job.Dataset) ([]namedField, error) {
 	inputs := d.Input
 	if d.Template != "" {
 		// A template combines its columns into a single input. Use the first column to stand for that input.
@@ -59,21 +59,31 @@ func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
 		}
 		named = append(named, namedField{key: key, field: d.Output})
 	}
+	return named, nil
+}
+
+// allNamedFields returns all fields that the recipe names: by input and output, or by a setting such as field_prompt.
+func (t datasetType) allNamedFields(d job.Dataset) ([]namedField, error) {
+	all, err := t.inputAndOutputFields(d)
+	if err != nil {
+		return nil, err
+	}
 
 	for _, setting := range namedFields(d) {
-		i := slices.IndexFunc(named, func(n namedField) bool { return n.key == setting.key })
+		i := slices.IndexFunc(all, func(n namedField) bool { return n.key == setting.key })
 		if i < 0 {
-			named = append(named, setting)
+			all = append(all, setting)
 			continue
 		}
 
-		isTemplated := i == 0 && d.Template != ""
-		if named[i].field != setting.field && !isTemplated {
+		isFirstInput := i == 0
+		isTemplated := isFirstInput && d.Template != ""
+		if all[i].field != setting.field && !isTemplated {
 			return nil, fmt.Errorf("%s is %q, but input or output say %q; expected only one of these keys",
-				setting.key, setting.field, named[i].field)
+				setting.key, setting.field, all[i].field)
 		}
 	}
-	return named, nil
+	return all, nil
 }
 
 // WithUsualInput adds Alpaca's optional column "input" (or "context") to a dataset that names only its instruction
@@ -209,8 +219,11 @@ func (x Example) AnsweredBy(column string) (other Example, ok bool) {
 		other.Value = p.number()
 	case TypeMultiLabel:
 		cell := p.cell(column)
-		detected := SeparatorOf(map[string]int{strings.TrimSpace(records.Text(cell)): 1})
-		separator := cmp.Or(detected, x.separator).forKnown(x.Labels, cell)
+		text := strings.TrimSpace(records.Text(cell))
+		cellCounts := map[string]int{text: 1}
+
+		separator := cmp.Or(SeparatorOf(cellCounts), x.separator)
+		separator = separator.forKnown(x.Labels, cell)
 		other.Labels, fits = separator.Labels(cell)
 	case TypeTokenCls:
 		other.Labels = p.tags()

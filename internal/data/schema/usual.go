@@ -19,10 +19,14 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 		return TypePreference, nil
 	}
 
+	if err := checkSupported(d, all); err != nil {
+		return "", err
+	}
+
 	var fits []Schema
 	for _, t := range datasetTypes {
-		isFormat := t.name != TypeText && t.name != TypeRetrieval && !t.uses(keyLabel) && !ComparesAnswers(t.name)
-		if !isFormat {
+		isForOtherTask := t.name == TypeRetrieval || t.uses(keyLabel) || ComparesAnswers(t.name)
+		if t.name == TypeText || isForOtherTask {
 			continue
 		}
 		if s, err := t.schema(d, all); err == nil {
@@ -37,10 +41,6 @@ func Usual(d job.Dataset, all []records.Record) (string, error) {
 	// equivalent, so keep only "messages".
 	if indexOfType(fits, TypeMessages) >= 0 {
 		fits = withoutType(fits, TypeShareGPT)
-	}
-
-	if err := checkSupported(d, all); err != nil {
-		return "", err
 	}
 
 	switch len(fits) {

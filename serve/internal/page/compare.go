@@ -11,6 +11,7 @@ import (
 	"carillon/metrics"
 	"carillon/run/report"
 	"carillon/serve/internal/httperr"
+	"carillon/train"
 )
 
 // Compare shows two runs side by side: their losses, their scores, and the settings in which they differ.
@@ -83,25 +84,19 @@ func verdictOf(a, b shownRun) string {
 	return fmt.Sprintf("%s scores better (%s), but with %d validation examples that could be chance.", better.Name(), scores, x.Examples)
 }
 
-// lossChart plots the training and validation losses of the runs. It smooths the training loss by averaging
-// consecutive steps, down to at most 20 points.
+// lossChart plots the training and validation losses of the runs.
 func lossChart(runs ...shownRun) report.Chart {
 	chart := report.Chart{X: "step", Y: "loss"}
 	for _, s := range runs {
 		curve := s.curve()
-		trained := report.Series{Name: s.Name() + ", training"}
+		trained := report.Series{Name: s.Name() + ", training", Points: smoothedLoss(curve)}
 		validation := report.Series{Name: s.Name() + ", validation"}
 
-		for part := range slices.Chunk(curve, 1+len(curve)/20) {
-			mean := 0.0
-			for _, m := range part {
-				chart.Y = string(m.LossName())
-				mean += m.LossName().Of(m.Loss) / float64(len(part))
-				if m.EvalLoss != nil {
-					validation.Points = append(validation.Points, pointAt(m.Step, m.LossName().Of(*m.EvalLoss)))
-				}
+		for _, m := range curve {
+			chart.Y = string(m.LossName())
+			if m.EvalLoss != nil {
+				validation.Points = append(validation.Points, pointAt(m.Step, m.LossName().Of(*m.EvalLoss)))
 			}
-			trained.Points = append(trained.Points, pointAt(part[len(part)/2].Step, mean))
 		}
 
 		chart.Series = append(chart.Series, trained, validation)
@@ -109,6 +104,21 @@ func lossChart(runs ...shownRun) report.Chart {
 
 	chart.Series = slices.DeleteFunc(chart.Series, func(s report.Series) bool { return s.Points == nil })
 	return chart
+}
+
+// smoothedLoss averages the training loss of consecutive steps, down to at most 20 points.
+func smoothedLoss(curve []train.Metrics) []report.Point {
+	var points []report.Point
+	for part := range slices.Chunk(curve, 1+len(curve)/20) {
+		mean := 0.0
+		for _, m := range part {
+			mean += m.LossName().Of(m.Loss) / float64(len(part))
+		}
+
+		middle := part[len(part)/2]
+		points = append(points, pointAt(middle.Step, mean))
+	}
+	return points
 }
 
 func pointAt(step uint64, loss float64) report.Point {
