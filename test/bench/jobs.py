@@ -52,7 +52,7 @@ def train(job, out, whole, dropout):
     for layer in model.modules():
         if isinstance(layer, torch.nn.Dropout) and not dropout:
             layer.p = 0
-    if spec.get("input", {}).get("embeddings"):  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
+    if spec.get("pooling", "none") != "none":  # Carillon's head does not read BERT's pooler, which is a tiny part of the work
         for name, parameter in model.named_parameters():
             parameter.requires_grad &= ".pooler." not in name
     trainable = model.num_parameters(only_trainable=True)

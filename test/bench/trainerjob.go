@@ -62,7 +62,7 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 	if err != nil {
 		return nil, err
 	}
-	recipe, err := r.Settings()
+	spec, err := specOf(r)
 	if err != nil {
 		return nil, err
 	}
@@ -73,9 +73,30 @@ func trainerJobOf(dir string) (*trainerJob, error) {
 	}
 	defer set.Close()
 
-	t := &trainerJob{Spec: recipe.Spec(), Trainable: r.Trainable}
+	t := &trainerJob{Spec: spec, Trainable: r.Trainable}
 	t.addExamples(set)
 	return t, nil
+}
+
+// specOf returns a run's settings, including those that its recipe leaves to be derived from the data and the model.
+func specOf(r *runs.Run) (job.Spec, error) {
+	recipe, err := r.Settings()
+	if err != nil {
+		return job.Spec{}, err
+	}
+
+	var derived []string
+	for _, setting := range r.Sources {
+		if setting.Chosen || setting.Key == "sequence_len" {
+			derived = append(derived, setting.Key+"="+setting.Text())
+		}
+	}
+
+	recipe, err = recipe.With(derived...)
+	if err != nil {
+		return job.Spec{}, err
+	}
+	return recipe.Spec(), nil
 }
 
 func (t *trainerJob) addExamples(set *shard.Set) {
