@@ -9,6 +9,7 @@ import (
 
 	"carillon/data/chat"
 	"carillon/internal/data/schema"
+	"carillon/internal/english"
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/job/tasks"
@@ -112,10 +113,21 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 		return "", fmt.Errorf("the base model is an encoder-decoder: expected records with source and target, or prompt and completion; "+
 			"%s is of type %s", x.From, x.Type)
 	case ofRecipe != "":
-		return "", fmt.Errorf("task_type: %s; the data is for %s: %s is of type %s; change task_type, or the type of the dataset",
-			task, suggested, x.From, x.Type)
+		return "", fmt.Errorf("task_type: %s; the data is for %s: %s is of type %s; change task_type, or use %s",
+			task, suggested, x.From, x.Type, describeNeededData(task))
 	}
 	return "", fmt.Errorf("the data is for two tasks: %s at %s, %s at %s; a job has one", task, first.From, suggested, x.From)
+}
+
+// describeNeededData says which records a task trains on.
+func describeNeededData(task tasks.Task) string {
+	types := encoders[task].types
+
+	text := "a dataset of type " + english.Or(types)
+	if slices.Contains(types, schema.TypePreference) {
+		text += `, with the fields "chosen" and "rejected"`
+	}
+	return text
 }
 
 // checkUnusedKeys returns an error if a recipe key has no effect on this data, such as chat_template without conversations.

@@ -142,6 +142,9 @@ func TestResolveRefuses(t *testing.T) {
 		{[]schema.Example{completion("a", "b")}, job.Spec{
 			Objective: job.Objective{TaskType: tasks.SeqCls},
 		}, false, "task_type: seq_cls; the data is for causal_lm"},
+		{[]schema.Example{completion("a", "b")}, job.Spec{
+			Objective: job.Objective{TaskType: tasks.DPO},
+		}, false, `use a dataset of type preference, with the fields "chosen" and "rejected"`},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Data: job.Data{Balance: "weights"}}, false,
 			"balance: weights is not supported with task_type causal_lm",
