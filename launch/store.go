@@ -25,7 +25,7 @@ var ErrNoRun = errors.New("there is no run to resume here")
 // Resume plans a job that continues from its newest checkpoint, or from step 0 if it has none. A nil runner
 // means Local.
 func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*plan.Plan, error) {
-	saved, err := savedSpec(ctx, r, Options{Runner: runner}.runner())
+	m, err := savedManifest(ctx, r, Options{Runner: runner}.runner())
 	if errors.Is(err, objstore.ErrNotExist) {
 		p, err := plan.Make(ctx, env, r)
 		if err != nil {
@@ -38,35 +38,59 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 		return nil, err
 	}
 
+	saved, err := recipe.DecodeSpec(m.Spec)
+	if err != nil {
+		return nil, err
+	}
 	return plan.Continue(ctx, env, r, saved)
 }
 
-// savedSpec returns the spec of a job's newest checkpoint.
-func savedSpec(ctx context.Context, r recipe.Recipe, runner Runner) (job.Spec, error) {
+// CheckResume returns the error that Train would return on this machine if the plan resumes the checkpoint of a
+// different job. It changes nothing.
+func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
+	if !p.Resume {
+		return nil
+	}
+
+	m, err := savedManifest(ctx, p.Recipe, Local{})
+	if errors.Is(err, objstore.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	t, err := newTraining(env, p, Options{})
+	if err != nil {
+		return err
+	}
+	if err := t.checkSameJob(m); err != nil {
+		return job.BadInput(err)
+	}
+	return nil
+}
+
+// savedManifest returns the manifest of a job's newest checkpoint.
+func savedManifest(ctx context.Context, r recipe.Recipe, runner Runner) (checkpoint.Manifest, error) {
 	spec := r.Spec()
 	address, err := runner.store(ctx, spec)
 	if err != nil {
-		return spec, err
+		return checkpoint.Manifest{}, err
 	}
 
 	_, isLocal := runner.(Local)
 	usesDefaultLocalStore := isLocal && spec.Store == ""
 	if usesDefaultLocalStore {
 		if _, err := os.Stat(address); err != nil {
-			return spec, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
+			return checkpoint.Manifest{}, job.BadInput(fmt.Errorf("%s: %w", filepath.Dir(address), ErrNoRun))
 		}
 	}
 
 	store, err := open.Interactive(ctx, address)
 	if err != nil {
-		return spec, err
+		return checkpoint.Manifest{}, err
 	}
-
-	m, err := newestManifest(ctx, store, storedJobID(r, runner))
-	if err != nil {
-		return spec, err
-	}
-	return recipe.DecodeSpec(m.Spec)
+	return newestManifest(ctx, store, storedJobID(r, runner))
 }
 
 // storedJobID returns the ID under which the runner stores the recipe's job.

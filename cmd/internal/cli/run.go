@@ -160,14 +160,19 @@ func (f runFlags) trainOnly(
 	return carillon.Train(cmd.Context(), env, p, o)
 }
 
-// printRun handles the run and the error that carillon.Train has returned. After an error, it prints the run only if
-// training has finished or stopped cleanly. The error is returned in any case.
-func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
+// withLongerCommand adds to a *carillon.LongerError the command that trains longer. It returns other errors unchanged.
+func withLongerCommand(cmd *cobra.Command, store string, err error) error {
 	if longer, ok := errors.AsType[*carillon.LongerError](err); ok {
 		return fmt.Errorf("%w: %s", err, againCommand(cmd, longer.Run, store, "-longer", longer.Set))
 	}
+	return err
+}
+
+// printRun handles the run and the error that carillon.Train has returned. After an error, it prints the run only if
+// training has finished or stopped cleanly. The error is returned in any case.
+func (f runFlags) printRun(cmd *cobra.Command, r *carillon.Run, store string, err error) error {
 	if r == nil {
-		return err
+		return withLongerCommand(cmd, store, err)
 	}
 
 	stoppedCleanly := r.State == job.Stopped && !errors.Is(err, context.Canceled)

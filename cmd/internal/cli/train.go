@@ -11,6 +11,7 @@ import (
 	"carillon/internal/cluster/spot"
 	"carillon/internal/subprocess"
 	"carillon/job"
+	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/run"
 	"carillon/study/sweep"
@@ -84,6 +85,9 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	}
 
 	if f.dryRun {
+		if err := launch.CheckResume(cmd.Context(), env, p); err != nil {
+			return withLongerCommand(cmd, p.Spec.Store, err)
+		}
 		return f.printMemory(cmd, env, v, p)
 	}
 	if f.study.wanted() {
