@@ -1,7 +1,7 @@
 package track
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/json"
 	"io"
 	"os"
@@ -37,30 +37,43 @@ func (t *tail) read() []train.Metrics {
 // readLines parses the lines from offset up to the first unreadable one, and also returns the offset of the last parsed
 // line. It ignores errors, because the file may be half written. A lasting problem is reported when the run ends.
 func readLines(path string, offset int64) (lines []train.Metrics, last int64) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, 0
-	}
-	defer file.Close()
+	data, _ := readOnce(path, offset)
 
-	if _, err := file.Seek(offset, io.SeekStart); err != nil {
-		return nil, 0
-	}
-
-	reader := bufio.NewReader(file)
-	for {
-		text, err := reader.ReadBytes('\n')
-		if err != nil {
-			return lines, last
+	for text := range bytes.Lines(data) {
+		if !bytes.HasSuffix(text, []byte("\n")) {
+			break
 		}
 
 		var line train.Metrics
 		if err := json.Unmarshal(text, &line); err != nil {
-			return lines, last
+			break
 		}
 
 		lines = append(lines, line)
 		last = offset
 		offset += int64(len(text))
 	}
+	return lines, last
+}
+
+// readOnce reads a file from offset to its end with one system call. Between two calls the leader could rewrite the
+// file, and the start of an old line could form valid JSON with the end of a new one.
+func readOnce(path string, offset int64) ([]byte, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return nil, err
+	}
+
+	data := make([]byte, max(0, info.Size()-offset))
+	n, err := file.Read(data)
+	return data[:n], err
 }
