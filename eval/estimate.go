@@ -56,13 +56,15 @@ func sampleSize(r *Result, m metrics.Metric) (examples, independent int) {
 	return len(sample), len(clusters)
 }
 
-// Margin returns the difference between two results' scores that chance explains: a larger one is significant at
+// Margin returns the critical difference between two results' scores: a larger one is significant at
 // p = 0.05. The test is paired on the records that both results have measured.
 func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 	// Two good classifiers differ on only a few examples, where the jackknife's normal approximation is too optimistic.
 	if hasExactTest(r, other, m) {
 		lead := metrics.SignTestMargin(discordantPairs(r, other))
-		return float64(lead) / float64(len(r.measured()))
+
+		// A lead of exactly this size must not exceed the margin through rounding.
+		return float64(lead)/float64(len(r.measured())) + noMargin
 	}
 
 	b := blocksOf(r, other)

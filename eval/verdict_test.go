@@ -2,6 +2,7 @@ package eval
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -72,7 +73,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 // which is a lead of 9 examples.
 func TestMarginOfAMatchIsPaired(t *testing.T) {
 	n := strings.Repeat
-	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); m.Margin != 8.0/40 {
+	if m := withColumn(forecasts(n("uud ", 10)+n("udu ", 7)+n("ddd ", 23), 1)); math.Abs(m.Margin-8.0/40) > 1e-9 {
 		t.Errorf("%+v", m)
 	}
 }
@@ -83,8 +84,25 @@ func TestMarginBetweenTwoClassifiersIsExact(t *testing.T) {
 	a := forecasts(strings.Repeat("uu- ", 7)+"ud- "+both, 1)
 	b := forecasts(strings.Repeat("ud- ", 7)+"uu- "+both, 1)
 
-	if got := a.Margin(b, metrics.Named(metrics.Accuracy)); got != 7.0/60 {
+	if got := a.Margin(b, metrics.Named(metrics.Accuracy)); math.Abs(got-7.0/60) > 1e-9 {
 		t.Errorf("margin %v; want 7 of 60, because 7 wins and a loss have p = 0.07", got)
+	}
+}
+
+func TestALeadNeedsSixWinsWhateverTheRounding(t *testing.T) {
+	withRight := func(n int) *Result { return forecasts(strings.Repeat("uu- ", n)+strings.Repeat("ud- ", 60-n), 1) }
+
+	for right := 30; right < 54; right++ {
+		for wins := 1; wins <= 6; wins++ {
+			a := withRight(right + wins)
+			b := withRight(right)
+
+			gain := a.Scores().Values[metrics.Accuracy] - b.Scores().Values[metrics.Accuracy]
+			isSignificant := gain > a.Margin(b, metrics.Named(metrics.Accuracy))
+			if isSignificant != (wins == 6) {
+				t.Errorf("%d against %d of 60 is significant: %v", right+wins, right, isSignificant)
+			}
+		}
 	}
 }
 

@@ -69,7 +69,7 @@ func (s Score) diverged() int {
 	return 0
 }
 
-// Margin returns the difference between two scores that chance explains, at p = 0.05.
+// Margin returns the critical difference between two scores: a larger one is significant at p = 0.05.
 func (s Score) Margin(other Score, m metrics.Metric) float64 {
 	if s.Outcomes != nil && other.Outcomes != nil {
 		return s.Outcomes.Margin(other.Outcomes, m)
