@@ -145,6 +145,9 @@ func TestResolveRefuses(t *testing.T) {
 		{[]schema.Example{completion("a", "b")}, job.Spec{
 			Objective: job.Objective{TaskType: tasks.DPO},
 		}, false, `use a dataset of type preference, with the fields "chosen" and "rejected"`},
+		{[]schema.Example{completion("a", "b")}, job.Spec{
+			Objective: job.Objective{TaskType: tasks.CausalLM},
+		}, true, "causal_lm does not fit the base model's architecture"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Data: job.Data{Balance: "weights"}}, false,
 			"balance: weights is not supported with task_type causal_lm",

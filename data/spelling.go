@@ -80,16 +80,16 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 // are not merged, because similar names can have different meanings.
 func (r Report) misspellingWarnings() (warnings []string) {
 	for _, label := range r.Labels {
-		if meant, ok := r.intendedLabel(label); ok {
+		if intended, ok := r.intendedLabel(label); ok {
 			warnings = append(warnings, fmt.Sprintf("the label %q (%s) looks like a misspelling of %q: if so, correct it in the data",
-				label.Name, plural(label.total(), "example"), meant))
+				label.Name, plural(label.total(), "example"), intended))
 		}
 	}
 	return warnings
 }
 
 // intendedLabel returns the name of a much more common class of which label is probably a misspelling.
-func (r Report) intendedLabel(label LabelCount) (meant string, ok bool) {
+func (r Report) intendedLabel(label LabelCount) (intended string, ok bool) {
 	const minRatio = 5 // how many times more examples the common class must have
 
 	for _, common := range r.Labels {
