@@ -155,15 +155,15 @@ func (c *Catalog) locate(ctx context.Context, a carillon.NamedModel) (Entry, err
 	kind, kindErr := model.KindOf(localDir)
 	isEncoder := kindErr == nil && kind == tasks.Encoder
 
-	info, statErr := os.Stat(a.Path)
-	if isRepository := statErr != nil; isRepository {
-		name, _, _ := strings.Cut(a.Path, "@")
-		return Entry{ID: cmp.Or(a.Name, name), Path: hub.Portable(localDir), Created: time.Now(), Encoder: isEncoder}, nil
+	if info, err := os.Stat(a.Path); err == nil {
+		path, err := filepath.Abs(a.Path)
+		if err != nil {
+			return Entry{}, err
+		}
+		return Entry{ID: cmp.Or(a.Name, filepath.Base(path)), Path: path, Created: info.ModTime(), Encoder: isEncoder}, nil
 	}
 
-	path, err := filepath.Abs(a.Path)
-	if err != nil {
-		return Entry{}, err
-	}
-	return Entry{ID: cmp.Or(a.Name, filepath.Base(path)), Path: path, Created: info.ModTime(), Encoder: isEncoder}, nil
+	// The model is not a local path, so it comes from the Hub.
+	name, _, _ := strings.Cut(a.Path, "@")
+	return Entry{ID: cmp.Or(a.Name, name), Path: hub.Portable(localDir), Created: time.Now(), Encoder: isEncoder}, nil
 }
