@@ -84,6 +84,12 @@ func Resume(ctx context.Context, env Env, recipe Recipe, runner Runner) (*Plan, 
 	return launch.Resume(ctx, env, recipe, runner)
 }
 
+// CheckResume returns an error if a plan from [Resume] with the runner [Local] has other settings, or another base model,
+// than its checkpoint. [Train] checks this too, so only a dry run needs it.
+func CheckResume(ctx context.Context, env Env, p *Plan) error {
+	return launch.CheckResume(ctx, env, p)
+}
+
 // Train trains a plan, evaluates the result on the validation set, and writes the model and its scores to the
 // recipe's output_dir.
 //

@@ -150,7 +150,7 @@ var (
 	ErrStopped = launch.ErrStopped
 	// ErrStillRunning means that the caller has stopped waiting, but the job continues in the cluster.
 	ErrStillRunning = launch.ErrStillRunning
-	// ErrHasCheckpoint means that the job already has a checkpoint, but the plan does not resume it.
+	// ErrHasCheckpoint means that the job already has a checkpoint with the same settings, but the plan does not resume it.
 	ErrHasCheckpoint = launch.ErrHasCheckpoint
 	// ErrDirInUse means that the output directory contains another run.
 	ErrDirInUse = launch.ErrDirInUse

@@ -172,7 +172,7 @@ func (t *training) openStore(ctx context.Context) (err error) {
 	return nil
 }
 
-// ErrHasCheckpoint is in the chain of the error if a new job's name already has a checkpoint in the store.
+// ErrHasCheckpoint is in the chain of the error if the store already has a checkpoint with a new job's name and settings.
 var ErrHasCheckpoint = errors.New("already holds a checkpoint")
 
 // findStartingPoint decides whether the job starts from step 0 or from a checkpoint in the store. An existing

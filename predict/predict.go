@@ -52,7 +52,7 @@ func (m *Model) Describe(p Prediction) string {
 
 // Options say how a language model answers.
 type Options struct {
-	// Chat treats each text as a user's message, whatever the model was trained on. Predictions of a chat model do so by default.
+	// Chat treats each text as a user's message, whatever the model was trained on. It is the default for a chat model.
 	Chat bool
 	// NoChat treats each text as a raw prompt, even if the model was trained on conversations or instructions.
 	NoChat bool

@@ -11,7 +11,6 @@ import (
 	"carillon/internal/cluster/spot"
 	"carillon/internal/subprocess"
 	"carillon/job"
-	"carillon/launch"
 	"carillon/launch/estimate"
 	"carillon/run"
 	"carillon/study/sweep"
@@ -85,7 +84,7 @@ func (f trainFlags) run(cmd *cobra.Command, arg string) error {
 	}
 
 	if f.dryRun {
-		if err := launch.CheckResume(cmd.Context(), env, p); err != nil {
+		if err := carillon.CheckResume(cmd.Context(), env, p); err != nil {
 			return withLongerCommand(cmd, p.Spec.Store, err)
 		}
 		return f.printMemory(cmd, env, v, p)

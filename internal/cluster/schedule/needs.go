@@ -162,7 +162,7 @@ const anyPool = "any"
 // or has had.
 //
 // If no known hardware has the kind of device that a job needs, Wanted assumes one node per machine, so the job wants
-// MinNodes machines. The map's key is then the pool or the kind of device that the job asks for.
+// MinNodes machines. The map's key is then the pool or the kind of device that the job asks for, or else "any".
 func Wanted(jobs []Job, known []Hardware) map[string]int {
 	wanted := map[string]int{anyPool: 0}
 	for _, h := range known {

@@ -110,7 +110,7 @@ func (t *table) determines(c, output *Column) bool {
 
 	// If nearly all records have one class, then any column predicts it.
 	beatsConstant := 2*mistakes < outsideMajority(answers)
-	return isRule(len(answers), mistakes) && beatsConstant
+	return nearlyAlwaysHolds(len(answers), mistakes) && beatsConstant
 }
 
 // outsideMajority counts the values that differ from the most frequent one.
@@ -124,8 +124,8 @@ func outsideMajority(values []string) int {
 	return len(values) - most
 }
 
-// isRule reports whether a pattern was tested on enough records, and fails in at most 2% of them.
-func isRule(tested, exceptions int) bool {
+// nearlyAlwaysHolds reports whether a pattern was tested on enough records, and fails in at most 2% of them.
+func nearlyAlwaysHolds(tested, exceptions int) bool {
 	return tested >= minEvidence && exceptions <= tested/50
 }
 
@@ -169,11 +169,11 @@ func (t *table) nearlyAllAgree(a, b *Column, agree func(x, y string) bool) bool 
 		}
 
 		// Stop early if there would be too many exceptions even if all other records agreed.
-		if !isRule(len(t.records), exceptions) {
+		if !nearlyAlwaysHolds(len(t.records), exceptions) {
 			return false
 		}
 	}
-	return isRule(tested, exceptions)
+	return nearlyAlwaysHolds(tested, exceptions)
 }
 
 // pairs yields the values of a and b in each record that has both.
