@@ -16,7 +16,8 @@
 // read once, where they lie, and the next block is prefetched while this one is multiplied.
 
 enum { ROWS = 6, COLUMNS = VECTORS * WIDTH, LINE = 16 /* floats in a cache line */ };
-enum { FEW_ROWS = 96, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
+enum { FEW_ROWS = 192, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
+enum { MIN_INTERVAL = 8 }; // see prefetcher_of
 
 #ifdef __clang__
 #define UNROLL _Pragma("clang loop unroll(full)")
@@ -30,8 +31,9 @@ INLINE long divide_up(long a, long b) { return (a + b - 1) / b; }
 // block is depth rows and width columns of b, from row k and column n on.
 typedef struct { long k, n, depth, width; } block;
 
-// prefetcher walks over runs of floats that are a stride apart, pace cache lines at a time.
-typedef struct { const float *run; long runs, length, stride, pace, at; } prefetcher;
+// prefetcher walks over runs of floats that are a stride apart, pace cache lines at a time. A tile calls it
+// once for every interval terms of its sums.
+typedef struct { const float *run; long runs, length, stride, pace, interval, at; } prefetcher;
 
 INLINE void prefetch(prefetcher *f) {
 	for (long i = 0; i < f->pace && f->runs > 0; i++) {
@@ -40,10 +42,20 @@ INLINE void prefetch(prefetcher *f) {
 	}
 }
 
-// prefetcher_of returns a prefetcher that covers a block within the given number of calls.
-INLINE prefetcher prefetcher_of(const product *p, block b, long calls) {
-	prefetcher f = {p->b + b.k * p->bk + b.n * p->bn, b.depth, b.width, p->bk};
-	if (p->bn != 1) f.runs = b.width, f.length = b.depth, f.stride = p->bn;
+// prefetcher_of returns a prefetcher that covers the next block while the current one is multiplied.
+INLINE prefetcher prefetcher_of(const product *p, block current, block next) {
+	prefetcher f = {.run = p->b + next.k * p->bk + next.n * p->bn, .runs = next.depth, .length = next.width, .stride = p->bk};
+	if (p->bn != 1) {
+		f.runs = next.width;
+		f.length = next.depth;
+		f.stride = p->bn;
+	}
+
+	// Each call interrupts the multiplication. The more tiles share a block, the less often each of them has to call.
+	const long tiles = divide_up(p->m, ROWS);
+	f.interval = 2 * tiles > MIN_INTERVAL ? 2 * tiles : MIN_INTERVAL;
+
+	const long calls = tiles * divide_up(current.width, COLUMNS) * divide_up(current.depth, f.interval);
 	f.pace = divide_up(f.runs * divide_up(f.length, LINE), calls);
 	return f;
 }
@@ -94,7 +106,7 @@ INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefe
 	EACH s[r][v] = t.first ? broadcast(0) : load(t.c + r * t.cm + v * WIDTH, FLOATS);
 	for (long k = 0; k < t.depth;) {
 		prefetch(&f);
-		for (long end = least(k + 8, t.depth); k < end; k++, a += t.ak, b += t.bk)
+		for (long end = least(k + f.interval, t.depth); k < end; k++, a += t.ak, b += t.bk)
 			EACH s[r][v] = fused(broadcast(a[r * t.am]), load(b + v * WIDTH, WIDTH), s[r][v]);
 	}
 	EACH store(t.c + r * t.cm + v * WIDTH, s[r][v], FLOATS);
@@ -117,7 +129,7 @@ INLINE void pack_rows(tile *t, long rows, float *to) {
 // multiply_block adds a block's terms to c. The rows are spread evenly over the tiles.
 TARGET static void multiply_block(const product *p, block b, block next, float *scratch) {
 	long tiles = divide_up(p->m, ROWS);
-	prefetcher f = prefetcher_of(p, next, tiles * divide_up(b.width, COLUMNS) * divide_up(b.depth, 8));
+	prefetcher f = prefetcher_of(p, b, next);
 	const int in_place = tiles == 1 && p->bn == 1 && b.width % WIDTH == 0; // a copy would be read only once
 	if (!in_place) pack(scratch, p, b);
 	for (long m = 0, rows; m < p->m; m += rows, tiles--) {
