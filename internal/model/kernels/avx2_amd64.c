@@ -16,11 +16,18 @@ enum { WIDTH = 8, VECTORS = 2 };
 #define zip_low _mm256_unpacklo_ps
 #define zip_high _mm256_unpackhi_ps
 
-INLINE __m256i first(long n) { return _mm256_cmpgt_epi32(_mm256_set1_epi32(n), _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7)); }
+// first returns the mask of the first n floats.
+INLINE __m256i first(long n) {
+	return _mm256_cmpgt_epi32(_mm256_set1_epi32(n), _mm256_setr_epi32(0, 1, 2, 3, 4, 5, 6, 7));
+}
 
-INLINE vec load(const float *p, long n) { return n >= WIDTH ? _mm256_loadu_ps(p) : _mm256_maskload_ps(p, first(n)); }
+INLINE vec load(const float *p, long n) {
+	return n >= WIDTH ? _mm256_loadu_ps(p) : _mm256_maskload_ps(p, first(n));
+}
 
-INLINE void store(float *p, vec x, long n) { n >= WIDTH ? _mm256_storeu_ps(p, x) : _mm256_maskstore_ps(p, first(n), x); }
+INLINE void store(float *p, vec x, long n) {
+	n >= WIDTH ? _mm256_storeu_ps(p, x) : _mm256_maskstore_ps(p, first(n), x);
+}
 
 INLINE vec load_quads(const float *p, long stride) {
 	return _mm256_insertf128_ps(_mm256_castps128_ps256(_mm_loadu_ps(p)), _mm_loadu_ps(p + stride), 1);
@@ -31,12 +38,16 @@ INLINE vec load_quads(const float *p, long stride) {
 
 // level returns the one of 16 levels that the low four bits of each code name.
 INLINE vec level(vec low, vec high, __m256i code) {
-	return _mm256_blendv_ps(_mm256_permutevar8x32_ps(low, code), _mm256_permutevar8x32_ps(high, code), _mm256_castsi256_ps(_mm256_slli_epi32(code, 28)));
+	vec is_high = _mm256_castsi256_ps(_mm256_slli_epi32(code, 28)); // The fourth bit becomes the sign.
+	return _mm256_blendv_ps(_mm256_permutevar8x32_ps(low, code), _mm256_permutevar8x32_ps(high, code), is_high);
 }
 
 TARGET void carillon_expand_avx2(const expansion *e) {
 	for (long b = 0; b < e->blocks; b++) {
-		vec scale = broadcast(e->scales[b]), low = load(e->levels, WIDTH) * scale, high = load(e->levels + WIDTH, WIDTH) * scale;
+		vec scale = broadcast(e->scales[b]);
+		vec low = load(e->levels, WIDTH) * scale;
+		vec high = load(e->levels + WIDTH, WIDTH) * scale;
+
 		for (long i = 0; i < 32; i += WIDTH) {
 			__m256i bytes = _mm256_cvtepu8_epi32(_mm_loadl_epi64((const __m128i *)(e->codes + 32 * b + i)));
 			store(e->y + 64 * b + i, level(low, high, bytes), WIDTH);

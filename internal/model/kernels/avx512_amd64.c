@@ -20,9 +20,13 @@ enum { WIDTH = 16, VECTORS = 4 };
 #define zip_low _mm512_unpacklo_ps
 #define zip_high _mm512_unpackhi_ps
 
-INLINE vec load(const float *p, long n) { return n >= WIDTH ? _mm512_loadu_ps(p) : _mm512_maskz_loadu_ps((1 << n) - 1, p); }
+INLINE vec load(const float *p, long n) {
+	return n >= WIDTH ? _mm512_loadu_ps(p) : _mm512_maskz_loadu_ps((1 << n) - 1, p);
+}
 
-INLINE void store(float *p, vec x, long n) { n >= WIDTH ? _mm512_storeu_ps(p, x) : _mm512_mask_storeu_ps(p, (1 << n) - 1, x); }
+INLINE void store(float *p, vec x, long n) {
+	n >= WIDTH ? _mm512_storeu_ps(p, x) : _mm512_mask_storeu_ps(p, (1 << n) - 1, x);
+}
 
 INLINE vec load_quads(const float *p, long stride) {
 	vec x = _mm512_broadcast_f32x4(_mm_loadu_ps(p));

@@ -1,14 +1,27 @@
 // These declarations are shared by kernels.go, ffi.c and the file of each instruction set. doc.go defines the results.
 
 // product is c [m, n] = a [m, k] · b [k, n]. am, ak, bk and bn are strides, and one of each pair is 1.
-typedef struct { const float *a, *b; float *c; long m, n, k, am, ak, bk, bn; } product;
+typedef struct {
+	const float *a, *b;
+	float *c;
+	long m, n, k, am, ak, bk, bn;
+} product;
 
 // sum is y [outer, inner] = the sum of x [outer, k, inner] over k.
-typedef struct { const float *x; float *y; long outer, k, inner; } sum;
+typedef struct {
+	const float *x;
+	float *y;
+	long outer, k, inner;
+} sum;
 
 // expansion is y [blocks, 64] = levels[code] * scales [blocks]. Byte i of a block's 32 codes has the code of number i
 // in its low half, and that of number i+32 in its high half.
-typedef struct { const unsigned char *codes; const float *scales, *levels; float *y; long blocks; } expansion;
+typedef struct {
+	const unsigned char *codes;
+	const float *scales, *levels;
+	float *y;
+	long blocks;
+} expansion;
 
 // kernels are the functions for one instruction set. multiply computes columns [from, to) of c, and
 // uses SCRATCH floats of scratch, aligned to 64 bytes.

@@ -17,7 +17,7 @@
 
 enum { ROWS = 6, COLUMNS = VECTORS * WIDTH, LINE = 16 /* floats in a cache line */ };
 enum { FEW_ROWS = 192, SHALLOW = 64, SMALL_BLOCK = 24 * 1024 }; // see block_size
-enum { MIN_INTERVAL = 8 }; // see prefetcher_of
+enum { MIN_INTERVAL = 8 };                                      // see prefetcher_of
 
 #ifdef __clang__
 #define UNROLL _Pragma("clang loop unroll(full)")
@@ -25,20 +25,36 @@ enum { MIN_INTERVAL = 8 }; // see prefetcher_of
 #define UNROLL _Pragma("GCC unroll 8")
 #endif
 
-INLINE long least(long a, long b) { return a < b ? a : b; }
-INLINE long divide_up(long a, long b) { return (a + b - 1) / b; }
+INLINE long least(long a, long b) {
+	return a < b ? a : b;
+}
+
+INLINE long divide_up(long a, long b) {
+	return (a + b - 1) / b;
+}
 
 // block is depth rows and width columns of b, from row k and column n on.
-typedef struct { long k, n, depth, width; } block;
+typedef struct {
+	long k, n, depth, width;
+} block;
 
 // prefetcher walks over runs of floats that are a stride apart, pace cache lines at a time. A tile calls it
 // once for every interval terms of its sums.
-typedef struct { const float *run; long runs, length, stride, pace, interval, at; } prefetcher;
+typedef struct {
+	const float *run;
+	long runs, length, stride, pace, interval, at;
+} prefetcher;
 
 INLINE void prefetch(prefetcher *f) {
 	for (long i = 0; i < f->pace && f->runs > 0; i++) {
 		__builtin_prefetch(f->run + f->at, 0, 2);
-		if ((f->at += LINE) >= f->length) f->at = 0, f->run += f->stride, f->runs--;
+
+		f->at += LINE;
+		if (f->at >= f->length) {
+			f->at = 0;
+			f->run += f->stride;
+			f->runs--;
+		}
 	}
 }
 
@@ -63,9 +79,20 @@ INLINE prefetcher prefetcher_of(const product *p, block current, block next) {
 // transpose reads four floats from each of WIDTH rows, and returns them as four vectors.
 INLINE void transpose(vec out[4], const float *rows, long stride) {
 	vec x[4];
-	UNROLL for (int i = 0; i < 4; i++) x[i] = load_quads(rows + i * stride, 4 * stride);
-	vec a = zip_low(x[0], x[2]), b = zip_high(x[0], x[2]), c = zip_low(x[1], x[3]), d = zip_high(x[1], x[3]);
-	out[0] = zip_low(a, c), out[1] = zip_high(a, c), out[2] = zip_low(b, d), out[3] = zip_high(b, d);
+	UNROLL
+	for (int i = 0; i < 4; i++) {
+		x[i] = load_quads(rows + i * stride, 4 * stride);
+	}
+
+	vec a = zip_low(x[0], x[2]);
+	vec b = zip_high(x[0], x[2]);
+	vec c = zip_low(x[1], x[3]);
+	vec d = zip_high(x[1], x[3]);
+
+	out[0] = zip_low(a, c);
+	out[1] = zip_high(a, c);
+	out[2] = zip_low(b, d);
+	out[3] = zip_high(b, d);
 }
 
 // pack_transposed copies up to WIDTH columns into a panel, if each lies in memory as a row.
@@ -73,72 +100,153 @@ INLINE void pack_transposed(float *to, const float *from, long stride, long dept
 	long k = 0;
 	for (vec x[4]; columns >= WIDTH && k + 4 <= depth; k += 4) {
 		transpose(x, from + k, stride);
-		UNROLL for (int i = 0; i < 4; i++) store(to + (k + i) * COLUMNS, x[i], WIDTH);
+		UNROLL
+		for (int i = 0; i < 4; i++) {
+			store(to + (k + i) * COLUMNS, x[i], WIDTH);
+		}
 	}
+
+	// Copy the rest one float at a time, and pad missing columns with zeros.
 	for (; k < depth; k++) {
 		store(to + k * COLUMNS, broadcast(0), WIDTH);
-		for (long j = 0; j < least(columns, WIDTH); j++) to[k * COLUMNS + j] = from[j * stride + k];
+		for (long j = 0; j < least(columns, WIDTH); j++) {
+			to[k * COLUMNS + j] = from[j * stride + k];
+		}
 	}
+}
+
+// panel_column returns the address of column j's first float in the panels.
+INLINE float *panel_column(float *panels, long depth, unsigned long j) {
+	return panels + j / COLUMNS * COLUMNS * depth + j % COLUMNS;
 }
 
 // pack copies a block into panels [width / COLUMNS, depth, COLUMNS].
 TARGET static void pack(float *panels, const product *p, block b) {
 	const float *from = p->b + b.k * p->bk + b.n * p->bn;
 	const long bk = p->bk, bn = p->bn;
-#define COLUMN(j) (panels + (unsigned long)(j) / COLUMNS * COLUMNS * b.depth + (unsigned long)(j) % COLUMNS)
-	if (bn != 1)
-		for (long j = 0; j < b.width; j += WIDTH) pack_transposed(COLUMN(j), from + j * bn, bn, b.depth, b.width - j);
-	else
-		for (long k = 0; k < b.depth; k++)
-			for (long j = 0; j < b.width; j += WIDTH) store(COLUMN(j) + k * COLUMNS, load(from + k * bk + j, b.width - j), WIDTH);
+
+	if (bn != 1) {
+		for (long j = 0; j < b.width; j += WIDTH) {
+			pack_transposed(panel_column(panels, b.depth, j), from + j * bn, bn, b.depth, b.width - j);
+		}
+	} else {
+		for (long k = 0; k < b.depth; k++) {
+			for (long j = 0; j < b.width; j += WIDTH) {
+				store(panel_column(panels, b.depth, j) + k * COLUMNS, load(from + k * bk + j, b.width - j), WIDTH);
+			}
+		}
+	}
 }
 
 // tile is some rows of a, a panel, and the part of c that their product is added to.
-typedef struct { const float *a, *panel; float *c; long am, ak, bk, cm, depth, columns; int first; } tile;
+typedef struct {
+	const float *a, *panel;
+	float *c;
+	long am, ak, bk, cm; // strides
+	long depth, columns;
+	int first; // whether the sums start at zero, instead of at the values in c
+} tile;
 
-// multiply_tile is compiled for each number of rows and vectors, so that s stays in registers.
+// floats_in returns how many of a tile's columns are in vector v of a row. Only the last vector may be partly filled.
+INLINE long floats_in(int v, int vectors, long columns) {
+	return v < vectors - 1 ? WIDTH : columns - v * WIDTH;
+}
+
+// FOR_EACH_SUM loops over the rows r and the vectors v of a tile.
+#define FOR_EACH_SUM(r, v)         \
+	UNROLL                         \
+	for (int r = 0; r < rows; r++) \
+		UNROLL                     \
+	for (int v = 0; v < vectors; v++)
+
+// multiply_tile adds a tile's terms to c. It is compiled for each number of rows and vectors, so that s stays in registers.
 INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefetcher *next) {
-#define EACH UNROLL for (int r = 0; r < rows; r++) UNROLL for (int v = 0; v < vectors; v++)
-#define FLOATS (v < vectors - 1 ? WIDTH : t.columns - v * WIDTH)
 	vec s[ROWS][VECTORS];
 	prefetcher f = *next;
-	const float *a = t.a, *b = t.panel;
-	EACH s[r][v] = t.first ? broadcast(0) : load(t.c + r * t.cm + v * WIDTH, FLOATS);
+	const float *a = t.a;
+	const float *b = t.panel;
+
+	FOR_EACH_SUM (r, v) {
+		s[r][v] = t.first ? broadcast(0) : load(t.c + r * t.cm + v * WIDTH, floats_in(v, vectors, t.columns));
+	}
+
 	for (long k = 0; k < t.depth;) {
 		prefetch(&f);
-		for (long end = least(k + f.interval, t.depth); k < end; k++, a += t.ak, b += t.bk)
-			EACH s[r][v] = fused(broadcast(a[r * t.am]), load(b + v * WIDTH, WIDTH), s[r][v]);
+
+		for (long end = least(k + f.interval, t.depth); k < end; k++) {
+			FOR_EACH_SUM (r, v) {
+				s[r][v] = fused(broadcast(a[r * t.am]), load(b + v * WIDTH, WIDTH), s[r][v]);
+			}
+			a += t.ak;
+			b += t.bk;
+		}
 	}
-	EACH store(t.c + r * t.cm + v * WIDTH, s[r][v], FLOATS);
+
+	FOR_EACH_SUM (r, v) {
+		store(t.c + r * t.cm + v * WIDTH, s[r][v], floats_in(v, vectors, t.columns));
+	}
 	*next = f;
 }
 
+// multiply_any_tile calls the version of multiply_tile that was compiled for the size of the tile.
 TARGET static __attribute__((noinline)) void multiply_any_tile(long rows, const tile *t, prefetcher *next) {
-#define CASE(R, V) case R * 4 + V: if (V <= VECTORS) multiply_tile(R, V, *t, next); break;
+#define CASE(R, V)                         \
+	case R * 4 + V:                        \
+		if (V <= VECTORS)                  \
+			multiply_tile(R, V, *t, next); \
+		break;
 #define CASES(R) CASE(R, 1) CASE(R, 2) CASE(R, 3) CASE(R, 4)
-	switch (rows * 4 + divide_up(t->columns, WIDTH)) { CASES(1) CASES(2) CASES(3) CASES(4) CASES(5) CASES(6) }
+	switch (rows * 4 + divide_up(t->columns, WIDTH)) {
+		CASES(1)
+		CASES(2)
+		CASES(3)
+		CASES(4)
+		CASES(5)
+		CASES(6)
+	}
 }
 
 // pack_rows copies the rows of a tile if they lie in memory as columns. Otherwise each term would be in another page.
 INLINE void pack_rows(tile *t, long rows, float *to) {
-	for (long k = 0; k < t->depth; k++)
-		for (long r = 0; r < rows; r += WIDTH) store(to + k * 8 + r, load(t->a + k * t->ak + r, rows - r), least(WIDTH, 8));
-	t->a = to, t->ak = 8;
+	for (long k = 0; k < t->depth; k++) {
+		for (long r = 0; r < rows; r += WIDTH) {
+			store(to + k * 8 + r, load(t->a + k * t->ak + r, rows - r), least(WIDTH, 8));
+		}
+	}
+
+	t->a = to;
+	t->ak = 8;
 }
 
 // multiply_block adds a block's terms to c. The rows are spread evenly over the tiles.
 TARGET static void multiply_block(const product *p, block b, block next, float *scratch) {
 	long tiles = divide_up(p->m, ROWS);
 	prefetcher f = prefetcher_of(p, b, next);
+
 	const int in_place = tiles == 1 && p->bn == 1 && b.width % WIDTH == 0; // a copy would be read only once
-	if (!in_place) pack(scratch, p, b);
+	if (!in_place) {
+		pack(scratch, p, b);
+	}
+
 	for (long m = 0, rows; m < p->m; m += rows, tiles--) {
 		rows = p->m - m > (ROWS - 1) * tiles ? ROWS : divide_up(p->m - m, tiles);
-		tile t = {p->a + m * p->am + b.k * p->ak, .am = p->am, .ak = p->ak, .bk = in_place ? p->bk : COLUMNS, .cm = p->n, .depth = b.depth, .first = b.k == 0};
-		if (p->ak != 1 && b.width > COLUMNS) pack_rows(&t, rows, scratch + MAX_BLOCK);
+		tile t = {
+			.a = p->a + m * p->am + b.k * p->ak,
+			.am = p->am,
+			.ak = p->ak,
+			.bk = in_place ? p->bk : COLUMNS,
+			.cm = p->n,
+			.depth = b.depth,
+			.first = b.k == 0,
+		};
+		if (p->ak != 1 && b.width > COLUMNS) {
+			pack_rows(&t, rows, scratch + MAX_BLOCK);
+		}
+
 		for (long j = 0; j < b.width; j += COLUMNS) {
 			t.panel = in_place ? p->b + b.k * p->bk + b.n + j : scratch + j * b.depth;
-			t.c = p->c + m * p->n + b.n + j, t.columns = least(COLUMNS, b.width - j);
+			t.c = p->c + m * p->n + b.n + j;
+			t.columns = least(COLUMNS, b.width - j);
 			multiply_any_tile(rows, &t, &f);
 		}
 	}
@@ -148,7 +256,10 @@ TARGET static void multiply_block(const product *p, block b, block next, float *
 // few times. With few rows it is smaller, and long in the direction in which b lies in memory.
 INLINE block block_size(const product *p) {
 	const int many = p->m > FEW_ROWS;
-	long depth = many || p->bn != 1 ? MAX_DEPTH : SHALLOW, floats = many ? MAX_BLOCK : SMALL_BLOCK;
+	long depth = many || p->bn != 1 ? MAX_DEPTH : SHALLOW;
+	const long floats = many ? MAX_BLOCK : SMALL_BLOCK;
+
+	// Divide the terms evenly among the blocks, in whole cache lines.
 	depth = divide_up(divide_up(p->k, divide_up(p->k, depth)), LINE) * LINE;
 	return (block){.depth = depth, .width = divide_up(floats / depth - COLUMNS + 1, COLUMNS) * COLUMNS};
 }
@@ -156,32 +267,60 @@ INLINE block block_size(const product *p) {
 // next_block returns the block that follows b in memory, within columns [from, to). After the last, it is empty.
 INLINE block next_block(const product *p, block b, block size, long from, long to) {
 	if (p->bn == 1 && p->m <= FEW_ROWS) {
-		if ((b.n += b.width) == to) b.n = from, b.k += b.depth;
-	} else if ((b.k += b.depth) == p->k) {
-		b.k = 0, b.n += b.width;
+		b.n += b.width;
+		if (b.n == to) {
+			b.n = from;
+			b.k += b.depth;
+		}
+	} else {
+		b.k += b.depth;
+		if (b.k == p->k) {
+			b.k = 0;
+			b.n += b.width;
+		}
 	}
-	return (block){b.k, b.n, least(size.depth, p->k - b.k), least(size.width, to - b.n)};
+
+	b.depth = least(size.depth, p->k - b.k);
+	b.width = least(size.width, to - b.n);
+	return b;
 }
 
 // multiply_row computes WIDTH columns for one row of a, if they lie in memory as rows. This is a step of
 // generation, which is as fast as b can be read, so nothing is copied.
 INLINE void multiply_row(const product *p, long n) {
 	const float *b = p->b + n * p->bn;
-	vec s = broadcast(0), x[4];
+	vec s = broadcast(0);
+
 	for (long k = 0; k < p->k; k += 4) {
-		UNROLL for (int i = 0; i < 4 * WIDTH; i += LINE) __builtin_prefetch(b + WIDTH * p->bn + k * WIDTH + i, 0, 2);
+		UNROLL
+		for (int i = 0; i < 4 * WIDTH; i += LINE) {
+			__builtin_prefetch(b + WIDTH * p->bn + k * WIDTH + i, 0, 2);
+		}
+
+		vec x[4];
 		transpose(x, b + k, p->bn);
-		UNROLL for (int i = 0; i < 4; i++) s = fused(broadcast(p->a[k + i]), x[i], s);
+		UNROLL
+		for (int i = 0; i < 4; i++) {
+			s = fused(broadcast(p->a[k + i]), x[i], s);
+		}
 	}
+
 	store(p->c + n, s, WIDTH);
 }
 
+// multiply computes columns [from, to) of c.
 TARGET static void multiply(const product *p, long from, long to, float *scratch) {
-	if (p->m == 1 && p->bn != 1 && p->k % 4 == 0)
-		for (; from + WIDTH <= to; from += WIDTH) multiply_row(p, from);
+	if (p->m == 1 && p->bn != 1 && p->k % 4 == 0) {
+		for (; from + WIDTH <= to; from += WIDTH) {
+			multiply_row(p, from);
+		}
+	}
+
 	const block size = block_size(p);
-	for (block b = {0, from, least(size.depth, p->k), least(size.width, to - from)}, next; b.depth > 0 && b.width > 0; b = next) {
-		next = next_block(p, b, size, from, to);
+	block b = {.n = from, .depth = least(size.depth, p->k), .width = least(size.width, to - from)};
+	while (b.depth > 0 && b.width > 0) {
+		const block next = next_block(p, b, size, from, to);
 		multiply_block(p, b, next, scratch);
+		b = next;
 	}
 }
