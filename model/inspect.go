@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"sync"
 
 	"carillon/families"
 	"carillon/internal/bounded"
@@ -168,12 +169,16 @@ func HeadHasBias(dir string, task tasks.Task) bool {
 // Inspect returns the facts of a job's base model and method, and checks that the tensors fit the configuration.
 // The method may be empty. Inspect hashes the weights, but only a session checks them for NaN.
 func Inspect(settings Settings) (Facts, error) {
+	// Hashing takes seconds for a large model, so start it now.
+	hash := sync.OnceValues(func() ([sha256.Size]byte, error) { return HashDir(settings.BaseModel, settings.Options()) })
+	go func() { _, _ = hash() }()
+
 	f, err := inspect(settings, "")
 	if err != nil {
 		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}
 
-	f.Hash, err = HashDir(settings.BaseModel, settings.Options())
+	f.Hash, err = hash()
 	if err != nil {
 		return f, fmt.Errorf("base model %s: %w", hub.Portable(settings.BaseModel), err)
 	}

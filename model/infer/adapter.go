@@ -22,12 +22,14 @@ func (b *Base) WithAdapter(name, dir string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := b.checkBase(info); err != nil {
-		return nil, err
-	}
 
-	slot, err := b.slotFor(info.ForSession())
-	if err != nil {
+	// Hashing the base model takes about as long as loading it, so do both at once. A wrong base model is reported
+	// first, because it explains why the session cannot be opened.
+	checked := make(chan error, 1)
+	go func() { checked <- b.checkBase(info) }()
+
+	slot, slotErr := b.slotFor(info.ForSession())
+	if err := cmp.Or(<-checked, slotErr); err != nil {
 		return nil, err
 	}
 
