@@ -113,7 +113,8 @@ func (c *Corpus) chooseTask(ofRecipe tasks.Task, encoderDecoder bool) (tasks.Tas
 		return "", fmt.Errorf("the base model is an encoder-decoder: expected records with source and target, or prompt and completion; "+
 			"%s is of type %s", x.From, x.Type)
 	case ofRecipe != "" && Accepts(task, x.Type, !encoderDecoder):
-		return "", fmt.Errorf("task_type: %s does not fit the base model's architecture; change task_type, or the base model", task)
+		return "", fmt.Errorf("task_type: %s does not fit the base model's architecture; use %s, or another base model",
+			task, suggested)
 	case ofRecipe != "":
 		return "", fmt.Errorf("task_type: %s; the data is for %s: %s is of type %s; change task_type, or use %s",
 			task, suggested, x.From, x.Type, describeNeededData(task))

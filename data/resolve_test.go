@@ -147,7 +147,7 @@ func TestResolveRefuses(t *testing.T) {
 		}, false, `use a dataset of type preference, with the fields "chosen" and "rejected"`},
 		{[]schema.Example{completion("a", "b")}, job.Spec{
 			Objective: job.Objective{TaskType: tasks.CausalLM},
-		}, true, "causal_lm does not fit the base model's architecture"},
+		}, true, "causal_lm does not fit the base model's architecture; use seq2seq_lm"},
 		{
 			[]schema.Example{completion("a", "b")}, job.Spec{Data: job.Data{Balance: "weights"}}, false,
 			"balance: weights is not supported with task_type causal_lm",
