@@ -296,7 +296,7 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 	return nil
 }
 
-// resumeFrom records the checkpoint's step, checks that it is not beyond the job's last step, and tells the user.
+// resumeFrom records the checkpoint's step, checks that it is not beyond the job's pause, and tells the user.
 // The check is skipped if the store has lost the tokenized data, because the last step depends on the data's size.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	t.run.Steps = m.Step
@@ -307,9 +307,6 @@ func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	}
 
 	switch steps := t.spec.TotalSteps(t.data.train); {
-	case m.Step > steps:
-		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it",
-			t.location(), m.Step, steps))
 	case m.Step > t.spec.LastStep(steps):
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d",
 			t.location(), m.Step, t.PauseAfter))
