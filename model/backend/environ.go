@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -113,24 +114,25 @@ func cudaToolkitDir(plugin string) string {
 	return filepath.Join(dir, "cu13")
 }
 
-// applied holds what setEnvironment has set, so that opening a second backend does not
-// report the first one's settings as overridden. Guarded by openMu.
-var applied = map[string]string{}
+// appliedSuffix ends the names of environment variables that hold a copy of what setEnvironment has set. They keep a
+// second backend, in this process or in a child, from mistaking the first one's settings for the user's.
+const appliedSuffix = "_SET_BY_CARILLON"
 
 // setEnvironment applies the settings to this process, whose children inherit them. It logs a warning whenever it
 // overrides a value that the user has set.
 func setEnvironment(all []setting, log *slog.Logger) error {
 	for _, s := range all {
+		applied := setting{name: s.name + appliedSuffix, value: s.value}
+
 		old := os.Getenv(s.name)
-		isFromUser := old != "" && old != applied[s.name]
+		isFromUser := old != "" && old != os.Getenv(applied.name)
 		if isFromUser && old != s.value {
 			log.Warn("environment variable overridden: it can change the results", "name", s.name, "was", old, "now", s.value)
 		}
 
-		if err := s.apply(); err != nil {
+		if err := errors.Join(s.apply(), applied.apply()); err != nil {
 			return fmt.Errorf("set environment variable %s: %w", s.name, err)
 		}
-		applied[s.name] = s.value
 	}
 	return nil
 }
