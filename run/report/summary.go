@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"carillon/job"
 	"carillon/job/recipe"
 	"carillon/metrics"
@@ -48,7 +50,7 @@ func State(r *run.Run) string {
 
 // trainingLine describes a run's duration and its final losses.
 func trainingLine(r run.Record) string {
-	line := fmt.Sprintf("%d steps in %.1f s", r.Steps, r.Seconds)
+	line := fmt.Sprintf("%s in %.1f s", english.Plural(int(r.Steps), "step", ""), r.Seconds)
 	if r.IsFitted() {
 		line = fmt.Sprintf("fitted in %.1f s", r.Seconds)
 	}
