@@ -32,8 +32,7 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 	return fmt.Errorf("%s already holds a checkpoint of another job: %s; choose another %s", t.location(), summarize(differences), key)
 }
 
-// checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed, or lies
-// beyond its end.
+// checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.
 func (t *training) checkSameJob(m checkpoint.Manifest) error {
 	saved, err := recipe.DecodeSpec(m.Spec)
 	if err != nil {
@@ -44,11 +43,6 @@ func (t *training) checkSameJob(m checkpoint.Manifest) error {
 		return t.withLongerAdvice(diff,
 			fmt.Errorf("%s holds another job: %s; change the recipe back, or choose another %s",
 				t.location(), summarize(diff), t.locationKey()))
-	}
-
-	// With a constant learning rate, max_steps may change, but not to a step that has already passed.
-	if limit := uint64(t.spec.MaxSteps); limit > 0 && m.Step > limit {
-		return fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it", t.location(), m.Step, limit)
 	}
 
 	if want := t.run.BaseSHA256; m.BaseHash != want {

@@ -46,7 +46,7 @@ func Resume(ctx context.Context, env run.Env, r recipe.Recipe, runner Runner) (*
 }
 
 // CheckResume returns the error that Train would return on this machine if the plan resumes the checkpoint of a
-// different job. It changes nothing.
+// different job, or one beyond max_steps. It changes nothing.
 func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 	if !p.Resume {
 		return nil
@@ -66,6 +66,15 @@ func CheckResume(ctx context.Context, env run.Env, p *plan.Plan) error {
 	}
 	if err := t.checkSameJob(m); err != nil {
 		return job.BadInput(err)
+	}
+	return t.checkMaxSteps(m)
+}
+
+// checkMaxSteps returns an error if the checkpoint is beyond max_steps, which a job with a constant learning rate may change.
+func (t *training) checkMaxSteps(m checkpoint.Manifest) error {
+	if limit := uint64(t.spec.MaxSteps); limit > 0 && m.Step > limit {
+		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, which is more than max_steps %d; increase it",
+			t.location(), m.Step, limit))
 	}
 	return nil
 }
@@ -296,7 +305,7 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 	return nil
 }
 
-// resumeFrom records the checkpoint's step, checks that it is not beyond the job's pause, and tells the user.
+// resumeFrom records the checkpoint's step, checks that it is not beyond the job's last step, and tells the user.
 // The check is skipped if the store has lost the tokenized data, because the last step depends on the data's size.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	t.run.Steps = m.Step
@@ -306,12 +315,16 @@ func (t *training) resumeFrom(m checkpoint.Manifest) error {
 		return nil
 	}
 
+	if err := t.checkMaxSteps(m); err != nil {
+		return err
+	}
+
 	switch steps := t.spec.TotalSteps(t.data.train); {
 	case m.Step > t.spec.LastStep(steps):
 		return job.BadInput(fmt.Errorf("%s holds a checkpoint of step %d, so the job cannot pause after step %d",
 			t.location(), m.Step, t.PauseAfter))
 	case m.Step == steps && !m.EvalDue:
-		t.env.Note(fmt.Sprintf("all %d steps are done already", m.Step))
+		t.env.Note(fmt.Sprintf("the job has already finished, at step %d", m.Step))
 	default:
 		t.env.Note(fmt.Sprintf("resuming from step %d", m.Step))
 	}
