@@ -25,7 +25,7 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	}
 
 	margin := metrics.JackknifeMargin(withoutEachBlock(r, m, blocksOf(r)))
-	if margin < noMargin {
+	if margin < roundingTolerance {
 		// The jackknife has found no variance, for example because every prediction is right. For a proportion,
 		// Around then falls back on Wilson's interval. Records in one cluster are correlated, so the sample size
 		// for that interval is the number of clusters.
@@ -34,8 +34,8 @@ func (r *Result) Estimate(m metrics.Metric) (e metrics.Estimate, ok bool) {
 	return m.Around(value, margin, examples), true
 }
 
-// noMargin is the size below which a margin is a rounding error.
-const noMargin = 1e-12
+// roundingTolerance is the size below which a margin is a rounding error.
+const roundingTolerance = 1e-12
 
 // sampleSize returns the number of examples that a metric is measured on, and the number of independent clusters
 // among them. A cluster is a set of correlated records, such as those with the same split_by value. For a metric
@@ -64,7 +64,7 @@ func (r *Result) Margin(other *Result, m metrics.Metric) float64 {
 		lead := metrics.SignTestMargin(discordantPairs(r, other))
 
 		// A lead of exactly this size must not exceed the margin through rounding.
-		return float64(lead)/float64(len(r.measured())) + noMargin
+		return float64(lead)/float64(len(r.measured())) + roundingTolerance
 	}
 
 	b := blocksOf(r, other)

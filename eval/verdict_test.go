@@ -90,12 +90,12 @@ func TestMarginBetweenTwoClassifiersIsExact(t *testing.T) {
 }
 
 func TestALeadNeedsSixWinsWhateverTheRounding(t *testing.T) {
-	withRight := func(n int) *Result { return forecasts(strings.Repeat("uu- ", n)+strings.Repeat("ud- ", 60-n), 1) }
+	withCorrect := func(n int) *Result { return forecasts(strings.Repeat("uu- ", n)+strings.Repeat("ud- ", 60-n), 1) }
 
 	for right := 30; right < 54; right++ {
 		for wins := 1; wins <= 6; wins++ {
-			a := withRight(right + wins)
-			b := withRight(right)
+			a := withCorrect(right + wins)
+			b := withCorrect(right)
 
 			gain := a.Scores().Values[metrics.Accuracy] - b.Scores().Values[metrics.Accuracy]
 			isSignificant := gain > a.Margin(b, metrics.Named(metrics.Accuracy))
