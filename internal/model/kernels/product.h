@@ -153,11 +153,11 @@ INLINE long floats_in(int v, int vectors, long columns) {
 }
 
 // FOR_EACH_SUM loops over the rows r and the vectors v of a tile.
-#define FOR_EACH_SUM(r, v)         \
-	UNROLL                         \
-	for (int r = 0; r < rows; r++) \
-		UNROLL                     \
-	for (int v = 0; v < vectors; v++)
+// clang-format off
+#define FOR_EACH_SUM(r, rows, v, vectors) \
+	UNROLL for (int r = 0; r < rows; r++) \
+		UNROLL for (int v = 0; v < vectors; v++)
+// clang-format on
 
 // multiply_tile adds a tile's terms to c. It is compiled for each number of rows and vectors, so that s stays in registers.
 INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefetcher *next) {
@@ -166,7 +166,7 @@ INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefe
 	const float *a = t.a;
 	const float *b = t.panel;
 
-	FOR_EACH_SUM (r, v) {
+	FOR_EACH_SUM (r, rows, v, vectors) {
 		s[r][v] = t.first ? broadcast(0) : load(t.c + r * t.cm + v * WIDTH, floats_in(v, vectors, t.columns));
 	}
 
@@ -174,7 +174,7 @@ INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefe
 		prefetch(&f);
 
 		for (long end = least(k + f.interval, t.depth); k < end; k++) {
-			FOR_EACH_SUM (r, v) {
+			FOR_EACH_SUM (r, rows, v, vectors) {
 				s[r][v] = fused(broadcast(a[r * t.am]), load(b + v * WIDTH, WIDTH), s[r][v]);
 			}
 			a += t.ak;
@@ -182,7 +182,7 @@ INLINE void multiply_tile(const int rows, const int vectors, const tile t, prefe
 		}
 	}
 
-	FOR_EACH_SUM (r, v) {
+	FOR_EACH_SUM (r, rows, v, vectors) {
 		store(t.c + r * t.cm + v * WIDTH, s[r][v], floats_in(v, vectors, t.columns));
 	}
 	*next = f;
