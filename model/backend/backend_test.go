@@ -24,6 +24,9 @@ import (
 // standard error.
 const childEnv = "CARILLON_TEST_BACKEND"
 
+// childLogEnv makes that child write its warnings to standard output.
+const childLogEnv = "CARILLON_TEST_LOG"
+
 func TestMain(m *testing.M) {
 	if fault, ok := faults[os.Getenv(faultEnv)]; ok && len(os.Args) > 1 && os.Args[1] == "--backend" {
 		if err := fault(); err != nil {
@@ -45,7 +48,12 @@ func TestMain(m *testing.M) {
 }
 
 func printGradientHash(name string) error {
-	be, err := backend.Open(context.Background(), backend.Options{Name: name})
+	options := backend.Options{Name: name}
+	if os.Getenv(childLogEnv) != "" {
+		options.Log = slog.New(slog.NewTextHandler(os.Stdout, nil))
+	}
+
+	be, err := backend.Open(context.Background(), options)
 	if err != nil {
 		return err
 	}
@@ -294,5 +302,16 @@ func TestACacheFolderMayBeRelative(t *testing.T) {
 
 	if dir, _ := filepath.Abs("here"); be.Kind() == backend.Go && strings.Contains(be.Why(), "into ") && !strings.Contains(be.Why(), dir) {
 		t.Errorf("Why() = %q, want %s in it", be.Why(), dir)
+	}
+}
+
+func TestAChildDoesNotWarnAboutItsParentsSettings(t *testing.T) {
+	if _, err := backend.Open(t.Context(), backend.Options{Name: backend.Go, Threads: 37}); err != nil {
+		t.Fatal(err)
+	}
+
+	log, _, err := child(t, backend.Go, childLogEnv+"=1", "PJRT_NPROC=38")
+	if err != nil || strings.Count(log, "\n") != 1 || !strings.Contains(log, "name=PJRT_NPROC was=38") {
+		t.Errorf("log %q, error %v; want a warning only about the user's PJRT_NPROC", log, err)
 	}
 }
