@@ -1,6 +1,7 @@
 package model
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -50,7 +51,12 @@ func Files(dir string, opts Options) ([]string, error) {
 // HashDir returns the hash that identifies a base model: SHA-256 over lines "name sha256\n"
 // of its configuration, tokenizer files and weights, sorted by name. Missing files are
 // left out. With ReinitWeights the last line names the seed instead of the weights.
-func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
+func HashDir(dir string, opts Options) ([sha256.Size]byte, error) {
+	return hashDir(context.Background(), dir, opts)
+}
+
+// hashDir is HashDir, but opens no further file after ctx has ended.
+func hashDir(ctx context.Context, dir string, opts Options) (sum [sha256.Size]byte, err error) {
 	names, err := Files(dir, opts)
 	if err != nil {
 		return sum, err
@@ -58,6 +64,10 @@ func HashDir(dir string, opts Options) (sum [sha256.Size]byte, err error) {
 
 	var lines strings.Builder
 	for _, name := range names {
+		if err := ctx.Err(); err != nil {
+			return sum, err
+		}
+
 		h, err := HashFile(filepath.Join(dir, name))
 		if err != nil {
 			return sum, err
