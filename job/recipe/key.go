@@ -120,19 +120,22 @@ func forTraining(rows []key) []key {
 	return rows
 }
 
+// topLevelFields are the fields of job.Spec. Listing them again for each key would slow down the start of every command.
+var topLevelFields = reflect.VisibleFields(reflect.TypeFor[job.Spec]())
+
 // findField sets the key's section, method and struct fields from its name.
 func (k *key) findField() {
-	parent := reflect.TypeFor[job.Spec]()
+	fields := topLevelFields
 
 	section, name := splitName(k.name)
 	if section != "" {
 		k.section = section
 		k.method = methodOf(section)
-		k.sectionField = fieldByName(parent, section)
-		parent = k.sectionField.Type.Elem()
+		k.sectionField = fieldByName(fields, section)
+		fields = reflect.VisibleFields(k.sectionField.Type.Elem())
 	}
 
-	k.field = fieldByName(parent, name)
+	k.field = fieldByName(fields, name)
 }
 
 // Keys returns the sorted names of all keys. Nested keys have dotted names, such as lora.r and datasets.path.
@@ -198,13 +201,13 @@ func methodOf(section string) string {
 }
 
 // fieldByName returns the struct field with the given JSON name. It panics if there is none.
-func fieldByName(t reflect.Type, name string) reflect.StructField {
-	for _, f := range reflect.VisibleFields(t) {
+func fieldByName(fields []reflect.StructField, name string) reflect.StructField {
+	for _, f := range fields {
 		if tag, _, _ := strings.Cut(f.Tag.Get("json"), ","); tag == name {
 			return f
 		}
 	}
-	panic("recipe: " + t.String() + " has no field for the key " + name)
+	panic("recipe: job.Spec has no field for the key " + name)
 }
 
 // typ returns the type of the key's values.
