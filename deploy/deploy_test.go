@@ -26,6 +26,11 @@ func TestKubernetesManifests(t *testing.T) {
 		return string(out), err
 	}
 
+	// Without files, the program fails only if it cannot be built.
+	if out, err := run(); err != nil {
+		testtool.SkipWithout(t, "Kubernetes' types", out)
+	}
+
 	var files []string
 	for _, name := range []string{"coordinators.yaml", "nodes.yaml"} {
 		path, err := filepath.Abs(filepath.Join("kubernetes", name))
@@ -37,7 +42,7 @@ func TestKubernetesManifests(t *testing.T) {
 
 	out, err := run(files...)
 	if err != nil {
-		testtool.SkipWithout(t, "Kubernetes' types", out)
+		t.Fatalf("the manifests are invalid: %v\n%s", err, out)
 	}
 
 	for _, want := range []string{
