@@ -3,7 +3,6 @@
 package backend_test
 
 import (
-	"fmt"
 	"math"
 	"runtime"
 	"slices"
@@ -29,36 +28,50 @@ var matmulSizes = [][4]int{
 
 // Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
 func TestProductsAreAsDefined(t *testing.T) {
+	wants := map[[4]int][]float32{}
 	for _, size := range matmulSizes {
-		batch := size[0]
-		m := size[1]
-		n := size[2]
-		k := size[3]
-		a := randomTensor(1, batch, m, k)
-		b := randomTensor(2, batch, k, n)
+		wants[size] = definedMatmul(size)
+	}
 
-		want := make([]float32, batch*m*n)
-		for i := range want {
-			row := i / n
-			column := i % n
-			matrix := i / (m * n)
-
-			// An FMA in float64 rounds twice here, which changes only one result in 2^29.
-			for j := range k {
-				left := float64(a.values[row*k+j])
-				right := float64(b.values[(matrix*k+j)*n+column])
-				want[i] = float32(math.FMA(left, right, float64(want[i])))
-			}
-		}
-
-		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
+	backendtest.EachCPU(t, "", func(t *testing.T, be *backend.Backend) {
+		for _, size := range matmulSizes {
+			a, b := matmulFactors(size)
 			for layout, got := range compile(t, be, matmulsInAllLayouts, a, b)() {
-				if !slices.Equal(got, want) {
-					t.Errorf("layout %d differs from the definition", layout)
+				if !slices.Equal(got, wants[size]) {
+					t.Errorf("size %v, layout %d differs from the definition", size, layout)
 				}
 			}
-		})
+		}
+	})
+}
+
+// matmulFactors returns the factors for one of matmulSizes, with the shapes [batch, m, k] and [batch, k, n].
+func matmulFactors(size [4]int) (a, b tensor) {
+	return randomTensor(1, size[0], size[1], size[3]), randomTensor(2, size[0], size[3], size[2])
+}
+
+// definedMatmul multiplies the matmulFactors of a size with one chain of FMAs for each element.
+func definedMatmul(size [4]int) []float32 {
+	batch := size[0]
+	m := size[1]
+	n := size[2]
+	k := size[3]
+	a, b := matmulFactors(size)
+
+	product := make([]float32, batch*m*n)
+	for i := range product {
+		row := i / n
+		column := i % n
+		matrix := i / (m * n)
+
+		// An FMA in float64 rounds twice here, which changes only one result in 2^29.
+		for j := range k {
+			left := float64(a.values[row*k+j])
+			right := float64(b.values[(matrix*k+j)*n+column])
+			product[i] = float32(math.FMA(left, right, float64(product[i])))
+		}
 	}
+	return product
 }
 
 func matmulsInAllLayouts(x []*Node) (all []*Node) {
@@ -97,6 +110,10 @@ func TestAllThreadsFlushDenormals(t *testing.T) {
 }
 
 func TestSumsAreAsDefined(t *testing.T) {
+	backendtest.EachCPU(t, "", checkSums)
+}
+
+func checkSums(t *testing.T, be *backend.Backend) {
 	for _, size := range [][3]int{{1, 1, 1}, {3, 15, 1}, {2, 1000, 1}, {2, 33, 5}, {1, 7, 300}} {
 		outer := size[0]
 		k := size[1]
@@ -113,12 +130,10 @@ func TestSumsAreAsDefined(t *testing.T) {
 			want[i] = definedSum(x.values[i/inner*k*inner+i%inner:], k, inner)
 		}
 
-		backendtest.EachCPU(t, fmt.Sprint(size), func(t *testing.T, be *backend.Backend) {
-			run := compile(t, be, func(x []*Node) []*Node { return []*Node{ReduceSum(x[0], 1)} }, x)
-			if got := run()[0]; !slices.Equal(got, want) {
-				t.Errorf("%v, want %v", got, want)
-			}
-		})
+		run := compile(t, be, func(x []*Node) []*Node { return []*Node{ReduceSum(x[0], 1)} }, x)
+		if got := run()[0]; !slices.Equal(got, want) {
+			t.Errorf("size %v: %v, want %v", size, got, want)
+		}
 	}
 }
 

@@ -1,12 +1,12 @@
 package rules
 
 import (
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
-
-	"carillon/internal/testing/testtool"
 )
 
 // matches reports whether a package is in a list of patterns, such as "model families/...".
@@ -108,12 +108,17 @@ func TestLibrariesKnowNoTerminalAndNoFlags(t *testing.T) {
 	}
 }
 
+// listImports runs go list once for all tests.
+var listImports = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
+})
+
 // importsOf lists each package of this module, relative to its root, with what
 // it imports itself.
 func importsOf(t *testing.T) map[string][]string {
 	t.Helper()
 	goFiles() // go test does not know what go list reads
-	out, err := testtool.Command(t, "go", "list", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./...").CombinedOutput()
+	out, err := listImports()
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, out)
 	}
