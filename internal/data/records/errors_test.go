@@ -119,6 +119,7 @@ func TestFileErrors(t *testing.T) {
 			`x.csv:4: an unclosed or misplaced quote in the record that starts on line 2, at column 5`,
 		},
 		{"x.csv", "a,b\n1\n3,4\n", true, `x.csv:2: 1 cell, expected 2 (a, b)`},
+		{"x.csv", "a,b,\n1\n3,4,\n", true, `x.csv:2: 1 cell, expected 3 (a, b, and 1 without a name)`},
 		{"x.csv", "a,b\n1,2,3\n3,4\n", true, `x.csv:2: 3 cells, expected 2 (a, b)`},
 		{
 			"x.csv", "a,b\n1,2\na,b\n3,4\n", true,

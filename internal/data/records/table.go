@@ -227,6 +227,15 @@ func (t *table) record(r row) (Record, error) {
 	return Record{Fields: fields, Columns: t.columns, From: from}, nil
 }
 
+// listColumns returns the names of the columns for a message, and counts those that have no name.
+func (t *table) listColumns() string {
+	list := strings.Join(t.columns, ", ")
+	if unnamed := t.width - len(t.columns); unnamed > 0 {
+		list += fmt.Sprintf(", and %d without a name", unnamed)
+	}
+	return list
+}
+
 // check returns an error for a row that has the wrong number of cells, repeats the header, or is not UTF-8. A short
 // row is accepted if its missing cells all belong to unnamed, empty columns, which do not become fields.
 func (t *table) check(cells []string) error {
@@ -236,9 +245,9 @@ func (t *table) check(cells []string) error {
 	switch {
 	case n > t.width:
 		return fmt.Errorf("%s, expected %d (%s): if a text contains the delimiter, put it in double quotes, as pandas' to_csv does",
-			plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
+			plural(n, "cell"), t.width, t.listColumns())
 	case isShort:
-		return fmt.Errorf("%s, expected %d (%s)", plural(n, "cell"), t.width, strings.Join(t.columns, ", "))
+		return fmt.Errorf("%s, expected %d (%s)", plural(n, "cell"), t.width, t.listColumns())
 	case n > 1 && slices.Equal(cells, t.header):
 		return fmt.Errorf("the column names again; expected a record (set columns only for files without a header line)")
 	case slices.ContainsFunc(cells, notUTF8):
