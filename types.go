@@ -154,6 +154,8 @@ var (
 	ErrHasCheckpoint = launch.ErrHasCheckpoint
 	// ErrDirInUse means that the output directory contains another run.
 	ErrDirInUse = launch.ErrDirInUse
+	// ErrNameInUse means that the store has a checkpoint of another job with this name.
+	ErrNameInUse = launch.ErrNameInUse
 	// ErrNoRun means that there is no run to resume.
 	ErrNoRun = launch.ErrNoRun
 	// ErrJobExists means that the cluster already has a job with this name.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -99,7 +98,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 
 	go func() {
 		if err := cluster.Monitor(clusterCtx); err != nil {
-			markLost(fmt.Errorf("no majority of the coordinators is left: %w", err))
+			markLost(err)
 			cancel(context.Cause(clusterCtx))
 		}
 	}()

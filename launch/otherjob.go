@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -8,6 +9,9 @@ import (
 	"carillon/job/recipe"
 	"carillon/run"
 )
+
+// ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings.
+var ErrNameInUse = errors.New("already holds a checkpoint of another job with this name")
 
 // hasCheckpointError explains why a new job cannot start where the checkpoint m is. It advises resuming only if the
 // checkpoint has the job's settings, because resuming would fail otherwise.
@@ -29,7 +33,7 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 	case key == "output_dir":
 		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, summarize(differences))
 	}
-	return fmt.Errorf("%s already holds a checkpoint of another job: %s; choose another %s", t.location(), summarize(differences), key)
+	return fmt.Errorf("%s %w: %s; choose another name", t.location(), ErrNameInUse, summarize(differences))
 }
 
 // checkSameJob returns an error if a checkpoint belongs to a different job than the one being resumed.

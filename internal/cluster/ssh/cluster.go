@@ -259,8 +259,11 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// Monitor tells Config.Note about each process that exits, until ctx ends. It returns an error as soon as the
-// coordinators lose their quorum.
+// ErrNoQuorum means that so many coordinators have ended that the others cannot elect a leader.
+var ErrNoQuorum = errors.New("no majority of the coordinators is left")
+
+// Monitor tells Config.Note about each process that exits, until ctx ends. As soon as the coordinators lose their
+// quorum, it returns an error that wraps ErrNoQuorum.
 func (c *Cluster) Monitor(ctx context.Context) error {
 	ended := make(chan *subprocess.Process)
 	for _, p := range c.processes {
@@ -289,7 +292,7 @@ func (c *Cluster) Monitor(ctx context.Context) error {
 			}
 			hasMajority := 2*(len(c.coordinators)-lostCoordinators) > len(c.coordinators)
 			if !hasMajority {
-				return err
+				return fmt.Errorf("%w: %w", ErrNoQuorum, err)
 			}
 		case <-ctx.Done():
 			return nil

@@ -93,8 +93,11 @@ func (c *Cluster) scriptInput(secrets []string) (string, error) {
 	return input.String() + "\n", nil
 }
 
+// cleanupScript removes $host, and then $top if that is empty. It fails only if it cannot remove $host.
+const cleanupScript = `if [ ! -h "$top" ] && [ -O "$top" ]; then rm -rf "$host" || exit; rmdir "$top" || true; fi`
+
 // removeLeftovers tries to remove the cluster's files from each host on which a process has failed. processScript
-// may have been killed with that process, before it could clean up.
+// may have been killed with that process, before it could clean up. The user is told where files may remain.
 func (c *Cluster) removeLeftovers() {
 	failed := map[int]bool{}
 	for p, i := range c.hostOf {
@@ -106,13 +109,17 @@ func (c *Cluster) removeLeftovers() {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 
+	errs := make([]error, len(c.cfg.Hosts))
 	var all sync.WaitGroup
 	for i := range failed {
-		script := c.directories(i) + `; [ -h "$top" ] || { [ -O "$top" ] && rm -rf "$host" && rmdir "$top"; }`
-		all.Go(func() {
-			// An error is ignored, because the host may be gone.
-			_, _ = runScript(ctx, c.cfg.Runner, c.cfg.Hosts[i], script, nil)
-		})
+		script := c.directories(i) + "; " + cleanupScript
+		all.Go(func() { _, errs[i] = runScript(ctx, c.cfg.Runner, c.cfg.Hosts[i], script, nil) })
 	}
 	all.Wait()
+
+	for _, err := range errs {
+		if err != nil {
+			c.cfg.Note(fmt.Sprintf("keys and training data may remain in ${TMPDIR:-/tmp}/%s on %v", c.remoteDir, err))
+		}
+	}
 }

@@ -1,8 +1,10 @@
 package ssh
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -37,8 +39,9 @@ func TestAProcessLeavesNoFiles(t *testing.T) {
 				}
 			}
 
+			note := func(text string) { t.Errorf("unexpected message: %s", text) }
 			c := &Cluster{
-				cfg:       Config{Hosts: []Host{{Name: "a"}}, Runner: thisMachine{}, LogDir: dir},
+				cfg:       Config{Hosts: []Host{{Name: "a"}}, Runner: thisMachine{}, LogDir: dir, Note: note},
 				remoteDir: "carillon-job",
 				programs:  []string{"sh"},
 				hostOf:    map[*subprocess.Process]int{},
@@ -62,5 +65,34 @@ func TestAProcessLeavesNoFiles(t *testing.T) {
 				t.Errorf("left behind: %v", left)
 			}
 		})
+	}
+}
+
+// lostHost fails each script after it has read its input.
+type lostHost struct{}
+
+func (lostHost) Command(Host, string) []string { return []string{"sh", "-c", "read line; exit 255"} }
+
+func TestALostHostIsReported(t *testing.T) {
+	var lastNote string
+	hosts := []Host{{Name: "gpu1"}}
+	c := &Cluster{
+		cfg:          Config{Hosts: hosts, Runner: lostHost{}, LogDir: t.TempDir(), Note: func(text string) { lastNote = text }},
+		remoteDir:    "carillon-job",
+		programs:     []string{"carillon"},
+		coordinators: hosts,
+		hostOf:       map[*subprocess.Process]int{},
+	}
+	if err := c.start(0, "c1", []string{"coordinator"}); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := c.Monitor(t.Context()); !errors.Is(err, ErrNoQuorum) {
+		t.Errorf("Monitor returned %v, want %v", err, ErrNoQuorum)
+	}
+
+	c.Stop()
+	if want := "/carillon-job on host gpu1"; !strings.Contains(lastNote, want) {
+		t.Errorf("the last message is %q, want one with %q", lastNote, want)
 	}
 }
