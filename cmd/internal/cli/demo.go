@@ -14,10 +14,10 @@ func demoCommand() *cobra.Command {
 	var o demo.Options
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Runs a demonstration on this machine, in two minutes",
+		Short: "Runs a demonstration on this machine, in a few minutes",
 		Example: `  carillon demo
   carillon demo --quick`,
-		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in about two minutes on two
+		Long: `Teaches SmolLM2, a small chat model, who it is and how to answer, in a few minutes on two
 cores. The first run uses three nodes and three coordinators. Meanwhile a node and the
 leading coordinator are killed, and a new node joins. Then the model answers questions that
 are not in the data. The second run uses one node, without failures. Both adapters must have

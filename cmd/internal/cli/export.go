@@ -78,9 +78,14 @@ func (f exportFlags) run(cmd *cobra.Command, name string) error {
 		return err
 	}
 
-	text := fmt.Sprintf("%s: sha256 %s\n", x.Dir, x.SHA256)
+	hash := x.SHA256
+	if x.GGUF != "" {
+		hash += " (of the safetensors weights, not of the GGUF file)"
+	}
+
+	text := fmt.Sprintf("%s: sha256 %s\n", x.Dir, hash)
 	if x.Step > 0 {
-		text = fmt.Sprintf("%s: step %d, sha256 %s\n", x.Dir, x.Step, x.SHA256)
+		text = fmt.Sprintf("%s: step %d, sha256 %s\n", x.Dir, x.Step, hash)
 	}
 	if x.GGUF != "" {
 		llama := []string{"llama-cli", "-m", x.GGUF, "--temp", "0"}
