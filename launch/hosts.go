@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -109,7 +110,12 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 	c.AwaitMachines(joining, hosts)
 
 	runner := Cluster{Client: c, UniqueName: true, checkAlive: func() error { return context.Cause(clusterCtx) }}
-	if err := runner.train(ctx, t); err != nil {
+	err := runner.train(ctx, t)
+	if errors.Is(err, errNoLeader) {
+		// Monitor does not notice a host that loses power, because its SSH connection stays open.
+		return fmt.Errorf("%w: no leader has answered for %v", ssh.ErrNoQuorum, leaderTimeout)
+	}
+	if err != nil {
 		return cmp.Or(context.Cause(clusterCtx), err)
 	}
 	return nil

@@ -88,6 +88,9 @@ func (mon *monitor) follow(ctx context.Context) error {
 	}
 }
 
+// errNoLeader is wrapped in the error of poll after leaderTimeout.
+var errNoLeader = errors.New("no coordinator has answered")
+
 // poll asks for the job's status once.
 func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 	if err := mon.supervise(mon.status); err != nil {
@@ -103,7 +106,7 @@ func (mon *monitor) poll(ctx context.Context) (ended bool, err error) {
 		return false, err
 	}
 	if mon.unanswered > leaderTimeout && !mon.waitsForLeader {
-		return false, fmt.Errorf("no coordinator has answered for %v: %w", leaderTimeout, err)
+		return false, fmt.Errorf("%w for %v: %w", errNoLeader, leaderTimeout, err)
 	}
 
 	if err == nil {

@@ -259,7 +259,7 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 	return net.JoinHostPort(host, strconv.Itoa(c.cfg.Port+portOffset))
 }
 
-// ErrNoQuorum means that so many coordinators have ended that the others cannot elect a leader.
+// ErrNoQuorum means that so many coordinators are lost that the others cannot elect a leader.
 var ErrNoQuorum = errors.New("no majority of the coordinators is left")
 
 // Monitor tells Config.Note about each process that exits, until ctx ends. As soon as the coordinators lose their

@@ -117,9 +117,10 @@ func (c *Cluster) removeLeftovers() {
 	}
 	all.Wait()
 
-	for _, err := range errs {
+	for i, err := range errs {
 		if err != nil {
-			c.cfg.Note(fmt.Sprintf("keys and training data may remain in ${TMPDIR:-/tmp}/%s on %v", c.remoteDir, err))
+			host := c.cfg.Hosts[i].Name
+			c.cfg.Note(fmt.Sprintf("keys and training data may remain in ${TMPDIR:-/tmp}/%s on %s (%v)", c.remoteDir, host, err))
 		}
 	}
 }
