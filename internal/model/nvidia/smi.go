@@ -3,10 +3,8 @@ package nvidia
 import (
 	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -14,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"carillon/internal/subprocess"
 	"carillon/internal/xlaplugin"
 )
 
@@ -31,25 +30,33 @@ const smiTimeout = 20 * time.Second
 // List returns all GPUs of this machine, also those that CUDA_VISIBLE_DEVICES hides. It returns none if nvidia-smi is
 // missing, and an error with its message if it fails.
 func List(ctx context.Context) ([]SMIDevice, error) {
-	ctx, cancel := context.WithTimeout(ctx, smiTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, smiTimeout, fmt.Errorf("no answer within %v", smiTimeout))
 	defer cancel()
 
 	const query = "--query-gpu=name,compute_cap,memory.total,driver_version"
 
 	// GKE and WSL 2 install nvidia-smi in directories that may not be in PATH, so try those too.
 	for _, program := range []string{"nvidia-smi", "/usr/local/nvidia/bin/nvidia-smi", "/usr/lib/wsl/lib/nvidia-smi"} {
-		cmd := exec.CommandContext(ctx, program, query, "--format=csv,noheader,nounits")
-		cmd.WaitDelay = time.Second
-
-		text, err := cmd.Output()
-		if failure, ok := errors.AsType[*exec.ExitError](err); ok {
-			words := strings.Fields(string(text) + string(failure.Stderr))
-			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(words, " "))
+		var stdout, stderr strings.Builder
+		command := subprocess.Command{
+			Args:         []string{program, query, "--format=csv,noheader,nounits"},
+			Stdout:       &stdout,
+			Stderr:       &stderr,
+			AbandonAfter: time.Second, // A process that hangs in the driver cannot be killed.
 		}
+		child, err := command.Start()
 		if err != nil {
 			continue // The program could not be run from this path.
 		}
-		return parseList(string(text)), nil
+
+		if err := child.Wait(ctx, nil); err != nil {
+			return nil, fmt.Errorf("nvidia-smi: %w", err)
+		}
+		if err := child.Err(); err != nil {
+			words := strings.Fields(stdout.String() + stderr.String())
+			return nil, fmt.Errorf("nvidia-smi: %w: %s", err, strings.Join(words, " "))
+		}
+		return parseList(stdout.String()), nil
 	}
 	return nil, nil
 }
