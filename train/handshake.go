@@ -108,7 +108,7 @@ func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Du
 
 	mine, err := json.Marshal(g.handshake(r.Number))
 	if err != nil {
-		panic(fmt.Sprintf("train: encode a hello as JSON: %v", err))
+		panic(fmt.Sprintf("train: encode a handshake as JSON: %v", err))
 	}
 
 	answers = make([]handshake, len(r.Members))
@@ -152,10 +152,10 @@ func (g *greeter) requestRoster(n job.RosterNumber) {
 func (g *greeter) answer(from job.NodeID, payload []byte) ([]byte, error) {
 	var h handshake
 	if err := json.Unmarshal(payload, &h); err != nil {
-		return nil, fmt.Errorf("hello from %v: %w", from, err)
+		return nil, fmt.Errorf("handshake from %v: %w", from, err)
 	}
 	if h.Node != from {
-		return nil, fmt.Errorf("hello from %v: it names %v", from, h.Node)
+		return nil, fmt.Errorf("handshake from %v: it names %v", from, h.Node)
 	}
 
 	if known := g.membership.hear(h); known {

@@ -111,7 +111,7 @@ func (t *Trainer) prepare(ctx context.Context, r roster.Roster) (more bool, err 
 
 // blameStall returns the error for a stalled synchronization. It names the missing or lagging members as suspects.
 func blameStall(mine handshake, r roster.Roster, others []handshake) error {
-	errs := []error{fmt.Errorf("hello on roster %v: %w for %v", r.Number, allreduce.ErrStalled, stallTimeout)}
+	errs := []error{fmt.Errorf("handshake on roster %v: %w for %v", r.Number, allreduce.ErrStalled, stallTimeout)}
 	newest, _ := newestMembers(r, handshakesOn(r.Number, others))
 
 	for rank, h := range others {

@@ -126,14 +126,14 @@ func TestADeviceIsTriedAndOpened(t *testing.T) {
 }
 
 // A failed device test is an error if the user named the device. For Auto it is a reason in Why.
-func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
+func TestADeviceThatFailsItsTestIsNotOpened(t *testing.T) {
 	plugin := fakePlugin(t)
 	for fault, want := range map[string]string{
 		"wrong":   "its results are wrong: the gradient of the layer is off by",
-		"crash":   "its trial ended with signal: killed",
-		"panic":   "its trial ended with exit status 2: panic: out of luck",
-		"exit":    "its trial ended with exit status 1: no driver",
-		"silence": "its trial printed no result",
+		"crash":   "its test ended with signal: killed",
+		"panic":   "its test ended with exit status 2: panic: out of luck",
+		"exit":    "its test ended with exit status 1: no driver",
+		"silence": "its test printed no result",
 		"flag":    "Unknown flag in XLA_FLAGS: --xla_no_such_flag",
 	} {
 		t.Run(fault, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestADeviceThatFailsItsTrialIsNotOpened(t *testing.T) {
 	}
 }
 
-func TestAutoTakesADeviceThatPassesItsTrial(t *testing.T) {
+func TestAutoTakesADeviceThatPassesItsTest(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "none")
 	c, err := backend.Choose(t.Context(), o)
@@ -186,7 +186,7 @@ func TestAutoTakesADeviceThatPassesItsTrial(t *testing.T) {
 	}
 }
 
-func TestATrialEndsWithItsContext(t *testing.T) {
+func TestAProbeEndsWithItsContext(t *testing.T) {
 	o := withGPU(t, fakePlugin(t))
 	t.Setenv(faultEnv, "hang")
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -206,7 +206,7 @@ func TestADeviceThatCannotBeTriedIsNotOpened(t *testing.T) {
 	}
 
 	o.Prober = []string{filepath.Join(t.TempDir(), "gone")}
-	if c, err = backend.Choose(t.Context(), o); err != nil || !strings.Contains(c.Why, "start its trial: ") {
+	if c, err = backend.Choose(t.Context(), o); err != nil || !strings.Contains(c.Why, "start its test: ") {
 		t.Errorf("auto chooses %+v, %v", c, err)
 	}
 }

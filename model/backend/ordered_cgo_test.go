@@ -27,7 +27,7 @@ var matmulSizes = [][4]int{
 }
 
 // Each kernel gives the bits of the definition in package kernels, for each layout of the factors.
-func TestProductsAreAsDefined(t *testing.T) {
+func TestMatmulsAreAsDefined(t *testing.T) {
 	wants := map[[4]int][]float32{}
 	for _, size := range matmulSizes {
 		wants[size] = definedMatmul(size)

@@ -119,10 +119,10 @@ func (p probeProcess) run(ctx context.Context) (TestResult, error) {
 	}
 	child, err := command.Start()
 	if err != nil {
-		return TestResult{}, fmt.Errorf("start its trial: %w", err)
+		return TestResult{}, fmt.Errorf("start its test: %w", err)
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, fmt.Errorf("its trial took longer than %s", p.timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, p.timeout, fmt.Errorf("its test took longer than %s", p.timeout))
 	defer cancel()
 	if err := child.Wait(ctx, nil); err != nil {
 		return TestResult{}, err
@@ -134,13 +134,13 @@ func (p probeProcess) run(ctx context.Context) (TestResult, error) {
 // error quotes the most informative line of stderr.
 func parseProbeResult(stdout, stderr []byte, exitErr error) (TestResult, error) {
 	if exitErr != nil {
-		return TestResult{}, fmt.Errorf("its trial ended with %w%s", exitErr, crashLine(stderr))
+		return TestResult{}, fmt.Errorf("its test ended with %w%s", exitErr, crashLine(stderr))
 	}
 
 	var result TestResult
 	lines := bytes.Split(bytes.TrimSpace(stdout), []byte("\n"))
 	if err := json.Unmarshal(lines[len(lines)-1], &result); err != nil {
-		return TestResult{}, fmt.Errorf("its trial printed no result%s", crashLine(stderr))
+		return TestResult{}, fmt.Errorf("its test printed no result%s", crashLine(stderr))
 	}
 	return result, nil
 }

@@ -14,14 +14,14 @@ import (
 )
 
 // TestMain makes this program hang if the variable is set.
-func TestATrialThatHangsIsEnded(t *testing.T) {
+func TestAProbeThatHangsIsEnded(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
 	process := probeProcess{command: []string{os.Args[0], "--backend", "cuda:none"}, timeout: 200 * time.Millisecond}
 	_, err := process.run(t.Context())
-	wantError(t, err, "its trial took longer than 200ms")
+	wantError(t, err, "its test took longer than 200ms")
 }
 
-func TestATrialIsGivenUpWithItsContext(t *testing.T) {
+func TestAProbeIsGivenUpWithItsContext(t *testing.T) {
 	t.Setenv("CARILLON_TEST_FAULT", "hang")
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
@@ -46,7 +46,7 @@ func TestTheLineThatTellsMostIsFound(t *testing.T) {
 	}
 }
 
-func TestTrialOutputsAreCompared(t *testing.T) {
+func TestProbeOutputsAreCompared(t *testing.T) {
 	outputs := func(change func([]probeOutput)) []probeOutput {
 		p := []probeOutput{{"loss", 1e-5, []float32{2}}, {"rows", 1e-5, []float32{-4, 1, 0}}, {"halves", 1e-2, []float32{1, 2}}}
 		change(p)

@@ -109,7 +109,7 @@ func runGraph[Func ExecGraphFn](
 ) ([][]probeOutput, error) {
 	e, err := NewExec(b, graph)
 	if err != nil {
-		return nil, fmt.Errorf("compile the trial's graph: %w", err)
+		return nil, fmt.Errorf("compile the test's graph: %w", err)
 	}
 	defer e.Finalize()
 
@@ -117,7 +117,7 @@ func runGraph[Func ExecGraphFn](
 	for range n {
 		out, err := e.Call(inputs()...)
 		if err != nil {
-			return nil, fmt.Errorf("run the trial's graph: %w", err)
+			return nil, fmt.Errorf("run the test's graph: %w", err)
 		}
 
 		outputs := named()

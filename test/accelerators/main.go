@@ -1,7 +1,7 @@
 //go:build cgo && linux && amd64
 
 // Command accelerators compiles Carillon's programs for GPUs and a TPU v5e with XLA's pinned plugins, without needing
-// the hardware. It runs the real code of a training step on a stand-in device, whose buffers have shapes but no data.
+// the hardware. It runs the real code of a training step on a fake device, whose buffers have shapes but no data.
 // It fails if the compiler rejects a program, or if a program has a loop, or a float32 matmul in a bf16 job. It
 // prints the memory use, the bytes moved, and the time according to the roofline model.
 //

@@ -36,7 +36,7 @@ type result struct {
 	copiedPerParam float64 // bytes uploaded and downloaded per trainable parameter
 }
 
-// run holds the state of one case while it runs on the stand-in device.
+// run holds the state of one case while it runs on the fake device.
 type run struct {
 	spec    job.Spec
 	device  *absent
