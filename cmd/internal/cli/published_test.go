@@ -103,7 +103,8 @@ func publishedFiles() []publishedFile {
 					"{Ann|Bob|Cy|Di|Ed},{male|female},{a|b|},{anger|joy|fear|sadness},{glad|sad|mad}"),
 		},
 		{
-			name: "Alpaca", path: "alpaca_data.json", base: "chat", reads: "120 instruction  -> ", // all columns are used, so there is no table
+			name: "Alpaca", path: "alpaca_data.json", base: "chat",
+			reads: "120 instruction  -> ", // all columns are used, so there is no table
 			text: "[" + each(",\n", func(i int) string {
 				return filled(`{"instruction": "{S}", "input": "{|a bell}", "output": "{S}"}`, i)
 			}) + "]",
@@ -163,7 +164,8 @@ func publishedFiles() []publishedFile {
 			}),
 		},
 		{
-			name: "PubMedQA", path: "ori_pqal.json", reads: "120 classification QUESTION -> final_decision", shows: `["CONTEXTS"] are not used`,
+			name: "PubMedQA", path: "ori_pqal.json", reads: "120 classification QUESTION -> final_decision",
+			shows: `["CONTEXTS"] are not used`,
 			text: "{" + each(",", func(i int) string {
 				return filled(`"2164{N}": {"QUESTION": "{S}?", "CONTEXTS": ["{S}", "{S}"], "final_decision": "{yes|no|maybe}"}`, i)
 			}) + "}",
@@ -221,9 +223,11 @@ func publishedFiles() []publishedFile {
 func filesWithAdvice() []publishedFile {
 	return []publishedFile{
 		{
-			name: "splits under keys", path: "all.json", asks: []string{"120 classification text -> label", "4 classification text -> label"},
+			name: "splits under keys", path: "all.json",
+			asks: []string{"120 classification text -> label", "4 classification text -> label"},
 			text: `{"train": [` + each(",", func(i int) string { return filled(`{"text": "{S}", "label": "{a|b}"}`, i) }) + `], "test": [` +
-				`{"text": "up", "label": "a"}, {"text": "down", "label": "b"}, {"text": "high", "label": "a"}, {"text": "low", "label": "b"}]}`,
+				`{"text": "up", "label": "a"}, {"text": "down", "label": "b"}, ` +
+				`{"text": "high", "label": "a"}, {"text": "low", "label": "b"}]}`,
 		},
 		{
 			name: "CLINC150", path: "data_full.json", asks: []string{"120 classification column1 -> column2"},
