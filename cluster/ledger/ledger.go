@@ -97,6 +97,7 @@ type Ledger struct {
 	log       *wal.WAL
 	disk      *disk         // wraps log
 	notify    chan bool     // receives true from raft when this voter becomes the leader, and false when it steps down
+	stopped   chan struct{} // closed when raft has shut down
 	done      chan struct{} // closed when followLeadership has returned
 	closing   sync.Once
 	term      atomic.Uint64 // the raft term in which this voter leads and has caught up with the log, or 0
@@ -114,7 +115,12 @@ func Open(cfg Config) (*Ledger, error) {
 		return nil, err
 	}
 
-	l := &Ledger{notify: make(chan bool, 16), done: make(chan struct{}), changed: make(chan struct{}, 1)}
+	l := &Ledger{
+		notify:  make(chan bool, 16),
+		stopped: make(chan struct{}),
+		done:    make(chan struct{}),
+		changed: make(chan struct{}, 1),
+	}
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	l.fsm = newFSM(l.signal)
 
@@ -288,7 +294,7 @@ func (l *Ledger) followLeadership() {
 		if leads {
 			// A new leader must not decide on a stale state, so its term is published only after the barrier, which
 			// waits until all entries of earlier leaders are applied.
-			hasCaughtUp := l.raft.Barrier(0).Error() == nil
+			hasCaughtUp := l.await(context.Background(), "barrier", l.raft.Barrier(0)) == nil
 			if hasCaughtUp && l.raft.CurrentTerm() == term {
 				l.term.Store(term)
 			}
@@ -337,7 +343,7 @@ func (l *Ledger) Term() uint64 {
 
 // VerifyLeader reports whether a majority confirms that this voter still leads in a term.
 func (l *Ledger) VerifyLeader(ctx context.Context, term uint64) bool {
-	if err := awaitUntil(ctx, "verify the leadership", l.raft.VerifyLeader()); err != nil {
+	if err := l.await(ctx, "verify the leadership", l.raft.VerifyLeader()); err != nil {
 		return false
 	}
 	return l.Term() == term
@@ -364,31 +370,30 @@ func (l *Ledger) Propose(ctx context.Context, e Entry) error {
 	}
 
 	f := l.raft.Apply(data, proposeTimeout)
-	if err := awaitUntil(ctx, "propose", f); err != nil {
+	if err := l.await(ctx, "propose", f); err != nil {
 		return err
 	}
 	err, _ = f.Response().(error)
 	return err
 }
 
-// awaitUntil waits for the result of a raft operation, but gives up when ctx ends. A raft.Future cannot be cancelled,
-// and blocks for as long as the disk hangs. The argument doing names the operation in errors.
-func awaitUntil(ctx context.Context, doing string, f raft.Future) error {
-	done := make(chan error, 1)
-	// The goroutine ends when the disk answers, or raft is shut down.
-	go func() { done <- await(doing, f) }()
+// await waits for the result of a raft operation, until ctx ends or the ledger is closed. All errors that mean a lost
+// leadership become ErrNotLeader. The argument doing names the operation in other errors.
+//
+// A raft.Future cannot be cancelled, and blocks for as long as the disk hangs. If its request is still in one of raft's
+// queues at the shutdown, it blocks forever, and so does the goroutine that waits for it here.
+func (l *Ledger) await(ctx context.Context, doing string, f raft.Future) error {
+	result := make(chan error, 1)
+	go func() { result <- f.Error() }()
 
+	var err error
 	select {
-	case err := <-done:
-		return err
+	case err = <-result:
+	case <-l.stopped:
+		err = raft.ErrRaftShutdown
 	case <-ctx.Done():
 		return fmt.Errorf("%s: raft has not answered in time; is the disk full or too slow? %w", doing, context.Cause(ctx))
 	}
-}
-
-// await waits for the result of a raft operation. It turns all errors that mean a lost leadership into ErrNotLeader.
-func await(doing string, f raft.Future) error {
-	err := f.Error()
 	if err == nil {
 		return nil
 	}
@@ -410,6 +415,7 @@ func (l *Ledger) Close() error {
 	l.closing.Do(func() {
 		l.Resign("")
 		err = l.raft.Shutdown().Error()
+		close(l.stopped)
 		close(l.notify)
 		<-l.done
 		err = errors.Join(err, l.release())

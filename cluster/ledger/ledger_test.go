@@ -15,7 +15,10 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// Raft abandons the futures that are queued at its shutdown, and nothing can end a wait for one.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("carillon/cluster/ledger.(*Ledger).await.func1"))
+}
 
 // peers returns n voters on free ports.
 func peers(t *testing.T, n int) (out []Peer) {
@@ -210,5 +213,27 @@ func TestOpenRefuses(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: err = %v, want %q", tt.name, err, tt.want)
 		}
+	}
+}
+
+// Raft never answers the requests that are still in its queues when it shuts down.
+func TestCloseEndsTheWaitForRaft(t *testing.T) {
+	t.Parallel()
+	ls := voters(t, peers(t, 1), t.TempDir())
+	l := ls[leader(t, ls)]
+	term := l.Term()
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	// After its shutdown, raft chooses at random whether to reject a request or to queue it.
+	ctx := testtool.Context(t)
+	for range 32 {
+		if l.VerifyLeader(ctx, term) {
+			t.Fatal("a closed voter says that it leads")
+		}
+	}
+	if ctx.Err() != nil {
+		t.Error("VerifyLeader has waited until its context ended")
 	}
 }

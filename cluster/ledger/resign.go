@@ -43,7 +43,7 @@ func (l *Ledger) transfer(successor string) error {
 	defer cancel()
 
 	// First test the disk with a barrier, because raft may never complete a transfer while the disk hangs.
-	if err := awaitUntil(ctx, "barrier", l.raft.Barrier(transferTimeout)); err != nil {
+	if err := l.await(ctx, "barrier", l.raft.Barrier(transferTimeout)); err != nil {
 		return err
 	}
 
@@ -56,5 +56,5 @@ func (l *Ledger) transfer(successor string) error {
 	if f == nil {
 		f = l.raft.LeadershipTransfer()
 	}
-	return awaitUntil(ctx, "transfer of the leadership", f)
+	return l.await(ctx, "transfer of the leadership", f)
 }

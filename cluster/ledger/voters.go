@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -49,19 +50,22 @@ func (l *Ledger) servers(include func(raft.Server) bool) (peers []Peer) {
 	return peers
 }
 
-const changeVoters = "change of voters"
-
 // AddNonvoter starts to replicate the ledger to a new coordinator. Call AddVoter later to promote it.
 func (l *Ledger) AddNonvoter(p Peer) error {
-	return await(changeVoters, l.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
+	return l.awaitConfiguration(l.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
 }
 
 // AddVoter promotes a nonvoter to a voter, or updates the address of an existing voter.
 func (l *Ledger) AddVoter(p Peer) error {
-	return await(changeVoters, l.raft.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
+	return l.awaitConfiguration(l.raft.AddVoter(raft.ServerID(p.ID), raft.ServerAddress(p.Addr), 0, proposeTimeout))
 }
 
 // RemoveServer removes a coordinator permanently.
 func (l *Ledger) RemoveServer(id string) error {
-	return await(changeVoters, l.raft.RemoveServer(raft.ServerID(id), 0, proposeTimeout))
+	return l.awaitConfiguration(l.raft.RemoveServer(raft.ServerID(id), 0, proposeTimeout))
+}
+
+// awaitConfiguration waits until a change of raft's configuration is committed.
+func (l *Ledger) awaitConfiguration(f raft.Future) error {
+	return l.await(context.Background(), "change of voters", f)
 }
