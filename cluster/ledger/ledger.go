@@ -327,6 +327,12 @@ func (l *Ledger) Err() error { return l.fsm.err() }
 
 // Leader returns the leader's ID, or "" if it is not known.
 func (l *Ledger) Leader() string {
+	// If a heartbeat arrives just after a leadership transfer has begun, raft 1.8.0 keeps naming the old leader for as
+	// long as the election lasts. Without a majority, that is forever.
+	if l.raft.State() == raft.Candidate {
+		return ""
+	}
+
 	_, id := l.raft.LeaderWithID()
 	return string(id)
 }

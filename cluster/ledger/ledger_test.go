@@ -9,10 +9,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"go.uber.org/goleak"
 
 	"carillon/internal/testing/testtool"
-
-	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
@@ -235,5 +237,38 @@ func TestCloseEndsTheWaitForRaft(t *testing.T) {
 	}
 	if ctx.Err() != nil {
 		t.Error("VerifyLeader has waited until its context ended")
+	}
+}
+
+// A leader hands over, sends one more heartbeat, and stops. Its successor has no majority, and remains a candidate.
+func TestACandidateKnowsNoLeader(t *testing.T) {
+	t.Parallel()
+	ps := peers(t, 3)
+	l, err := Open(Config{ID: ps[0].ID, Peers: ps, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler), ElectionTimeout: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	// The voter's own transport sends the old leader's messages.
+	id := raft.ServerID(ps[0].ID)
+	addr := raft.ServerAddress(ps[0].Addr)
+	oldLeader := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(ps[1].ID), Addr: []byte(ps[1].Addr)}
+
+	handover := &raft.TimeoutNowRequest{RPCHeader: oldLeader}
+	if err := l.transport.TimeoutNow(id, addr, handover, &raft.TimeoutNowResponse{}); err != nil {
+		t.Fatal(err)
+	}
+
+	// A real heartbeat arrives just before the candidate starts its term. One of the new term has the same effect.
+	const newTerm = 2
+	testtool.Until(t, "an election", func() bool { return l.raft.CurrentTerm() == newTerm })
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: oldLeader, Term: newTerm}
+	if err := l.transport.AppendEntries(id, addr, heartbeat, &raft.AppendEntriesResponse{}); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := l.Leader(); got != "" {
+		t.Errorf("a voter in state %v says that %s leads", l.raft.State(), got)
 	}
 }
