@@ -113,7 +113,7 @@ func trainWhileAlive(ctx context.Context, t *training, cluster *ssh.Cluster, c *
 	err := runner.train(ctx, t)
 	if errors.Is(err, errNoLeader) {
 		// Monitor does not notice a host that loses power, because its SSH connection stays open.
-		return fmt.Errorf("%w: no leader has answered for %v", ssh.ErrNoQuorum, leaderTimeout)
+		return fmt.Errorf("%w: %w", ssh.ErrNoQuorum, err)
 	}
 	if err != nil {
 		return cmp.Or(context.Cause(clusterCtx), err)

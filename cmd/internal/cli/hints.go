@@ -37,7 +37,7 @@ import (
 )
 
 // hints maps errors to the flag or command that fixes them. The errors' own messages cannot mention flags or commands,
-// because users of the Go API see them too.
+// because users of the Go API see them too. The first match wins.
 var hints = []struct {
 	matches func(error) bool
 	text    string
@@ -84,11 +84,11 @@ var hints = []struct {
 	{wraps(wire.ErrOwnAddress), "set it with --advertise"},
 	{wraps(agent.ErrDirInUse), "start each with its own --dir"},
 	{wraps(agent.ErrNameTaken), "--name sets it"},
+	{wraps(ssh.ErrNoQuorum), "--resume continues from the last checkpoint, also with other --hosts"},
 	{wraps(client.ErrNoAnswer), "check --coordinators; if a majority has lost its disks, see carillon cluster coordinators recover"},
 	{wraps(agent.ErrNoCoordinators), "set --coordinators or --token-file"},
 	{wraps(ssh.ErrNoProgram), "pass the program for that platform with --program"},
 	{wraps(ssh.ErrConnection), "ssh HOST must work without a prompt, as after ssh-copy-id HOST; remove a host that is down from --hosts"},
-	{wraps(ssh.ErrNoQuorum), "--resume continues from the last checkpoint, also with other --hosts"},
 	{wraps(syscall.EADDRINUSE), "stop the program that uses this port, or choose another port"},
 	{wraps(ssh.ErrNoSlurm), "name the hosts with --hosts"},
 	{wraps(carillon.ErrOtherBackend), "--set mixed=true does that"},

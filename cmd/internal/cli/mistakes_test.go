@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"strings"
 	"testing"
+
+	"carillon/cluster/client"
+	"carillon/internal/cluster/ssh"
 )
 
 // The words of other programs are refused, with what to type instead.
@@ -82,6 +86,14 @@ func TestABusyPortGetsItsFix(t *testing.T) {
 	status, message := output(t, Carillon(), "serve", "model", "--dir", t.TempDir(), "--backend", "go", "--listen", taken.Addr().String())
 	if status != 1 || !strings.Contains(message, "--listen") || !strings.Contains(message, "choose another port") {
 		t.Errorf("status %d, %q; want 1 and the flag to change", status, message)
+	}
+}
+
+// When the hosts of launch freeze, its error has two causes. The hint for the second names a flag that launch lacks.
+func TestALostQuorumGetsItsFix(t *testing.T) {
+	message := withHint(fmt.Errorf("%w: %w", ssh.ErrNoQuorum, client.ErrNoAnswer))
+	if !strings.Contains(message, "--resume") {
+		t.Errorf("the message is %q, want one with --resume", message)
 	}
 }
 
