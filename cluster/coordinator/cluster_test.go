@@ -124,7 +124,16 @@ func TestALostDiskIsReplaced(t *testing.T) {
 	}
 }
 
-func TestARemovedCoordinatorEnds(t *testing.T) {
+func TestARemovedLeaderEnds(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, nil, "c1", "c2", "c3")
+	for _, m := range c.members {
+		testtool.Until(t, "that "+m.cfg.ID+" votes", m.coordinator().votes)
+	}
+	checkRemoval(t, c, c.cluster().Leader)
+}
+
+func TestARemovedFollowerEnds(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, nil, "c1", "c2", "c3")
 	victim := "c1"
@@ -137,7 +146,12 @@ func TestARemovedCoordinatorEnds(t *testing.T) {
 	if _, err := c.cluster().CoordinatorID("c9"); err == nil || !strings.Contains(err.Error(), "c9") {
 		t.Errorf("a coordinator that does not exist: %v", err)
 	}
+	checkRemoval(t, c, victim)
+}
 
+// checkRemoval removes one of three coordinators. It must end, and the other two must go on.
+func checkRemoval(t *testing.T, c *testCluster, victim string) {
+	t.Helper()
 	id, err := c.cluster().CoordinatorID(victim)
 	if err != nil {
 		t.Fatal(err)

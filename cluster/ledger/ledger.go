@@ -271,6 +271,7 @@ func (c Config) raft(out io.Writer, notify chan<- bool) *raft.Config {
 	rc.CommitTimeout = commitTimeout
 	rc.SnapshotThreshold = snapshotThreshold
 	rc.TrailingLogs = snapshotThreshold
+	rc.ShutdownOnRemove = false // Only the first call of Shutdown waits for raft's goroutines, so it must be that of Close.
 	rc.NotifyCh = notify
 	rc.LogOutput = out
 	rc.LogLevel = "INFO"
@@ -415,7 +416,7 @@ func (l *Ledger) await(ctx context.Context, doing string, f raft.Future) error {
 }
 
 // Close stops this voter. A leader first transfers its leadership, so that the other voters need not wait for the
-// election timeout.
+// election timeout. If a write to the disk hangs, Close waits for it.
 func (l *Ledger) Close() error {
 	var err error
 	l.closing.Do(func() {
