@@ -42,7 +42,7 @@ type Following struct {
 // uses it.
 type joiner struct {
 	self       job.NodeID
-	greeter    *greeter
+	handshaker *handshaker
 	catchUp    *catchUp
 	replica    *replica
 	saving     *saving
@@ -69,9 +69,9 @@ func (j *joiner) follow(ctx context.Context, r roster.Roster) (started bool, _ e
 		}
 
 		changed := j.changes.next()
-		mine := j.greeter.handshake(r.Number)
+		mine := j.handshaker.handshake(r.Number)
 		asked := time.Now()
-		others, errs := j.greeter.exchange(ctx, r, followTimeout)
+		others, errs := j.handshaker.exchange(ctx, r, followTimeout)
 
 		started, err := j.hasStarted(r, mine, others)
 		if err != nil {
@@ -164,7 +164,7 @@ func (j *joiner) followStep(ctx context.Context, r roster.Roster, mine handshake
 
 	willRetry := err != nil && !isFatal(err) && ctx.Err() == nil && !errors.Is(err, errStopped)
 	if willRetry {
-		j.log.Warn("following the job to join it", job.LogAt, j.greeter.at(r), "error", err)
+		j.log.Warn("following the job to join it", job.LogAt, j.handshaker.at(r), "error", err)
 	}
 
 	if report.TooSlow {

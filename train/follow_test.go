@@ -275,7 +275,7 @@ func TestStrangersAreNotHeard(t *testing.T) {
 				s.offer(s.roster(roster.Forced, m...))
 
 				s.until("the end, without a failed sum", func() bool {
-					if _, err := m[0].trainer.greeter.answer("stranger", mustJSON(t, tt.say(s))); (err != nil) != tt.err {
+					if _, err := m[0].trainer.handshaker.answer("stranger", mustJSON(t, tt.say(s))); (err != nil) != tt.err {
 						t.Errorf("answer with error %v", err)
 					}
 					return m[0].ended()

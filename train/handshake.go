@@ -63,8 +63,8 @@ func (e *divergenceError) Error() string {
 		e.Step, e.DigestA, e.A, e.DigestB, e.B)
 }
 
-// greeter exchanges handshakes with other nodes. It has no state of its own, and is safe for concurrent use.
-type greeter struct {
+// handshaker exchanges handshakes with other nodes. It has no state of its own, and is safe for concurrent use.
+type handshaker struct {
 	job        job.ID
 	self       job.NodeID
 	identity   string
@@ -77,36 +77,36 @@ type greeter struct {
 }
 
 // handshake returns this node's handshake on a roster.
-func (g *greeter) handshake(n job.RosterNumber) handshake {
-	marks := g.saving.current()
-	now := g.replica.current()
+func (hs *handshaker) handshake(n job.RosterNumber) handshake {
+	marks := hs.saving.current()
+	now := hs.replica.current()
 
 	return handshake{
 		Protocol:  Protocol,
-		Node:      g.self,
+		Node:      hs.self,
 		Roster:    n,
-		Identity:  g.identity,
+		Identity:  hs.identity,
 		Step:      now.state.Step,
 		Digest:    now.state.hexDigest(),
 		Evaluated: now.evaluated,
 		Final:     marks.final,
 		Saved:     marks.saved,
-		Work:      g.liveness.work.Load(),
+		Work:      hs.liveness.work.Load(),
 	}
 }
 
 // at returns the job, roster, step and node ID with which logs and errors are labeled.
-func (g *greeter) at(r roster.Roster) job.Location {
-	return job.Location{Job: g.job, Roster: r.Number, Step: g.replica.step(), Node: g.self}
+func (hs *handshaker) at(r roster.Roster) job.Location {
+	return job.Location{Job: hs.job, Roster: r.Number, Step: hs.replica.step(), Node: hs.self}
 }
 
 // exchange sends this node's handshake to all other members at once, and returns theirs
 // by rank. A member that does not answer has the zero handshake and an error.
-func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Duration) (answers []handshake, errs []error) {
+func (hs *handshaker) exchange(ctx context.Context, r roster.Roster, timeout time.Duration) (answers []handshake, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	mine, err := json.Marshal(g.handshake(r.Number))
+	mine, err := json.Marshal(hs.handshake(r.Number))
 	if err != nil {
 		panic(fmt.Sprintf("train: encode a handshake as JSON: %v", err))
 	}
@@ -115,12 +115,12 @@ func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Du
 	errs = make([]error, len(r.Members))
 	var wg sync.WaitGroup
 	for i, m := range r.Members {
-		if m.ID == g.self {
+		if m.ID == hs.self {
 			continue
 		}
 
 		wg.Go(func() {
-			b, err := g.links.Request(ctx, m, verbHandshake, mine)
+			b, err := hs.links.Request(ctx, m, verbHandshake, mine)
 			if err != nil {
 				errs[i] = err
 				return
@@ -135,21 +135,21 @@ func (g *greeter) exchange(ctx context.Context, r roster.Roster, timeout time.Du
 	wg.Wait()
 
 	for _, h := range answers {
-		g.requestRoster(h.Roster)
+		hs.requestRoster(h.Roster)
 	}
 	return answers, errs
 }
 
 // requestRoster triggers an immediate heartbeat if this node has not yet received roster n. The leader's reply to
 // the heartbeat contains the roster.
-func (g *greeter) requestRoster(n job.RosterNumber) {
-	if isNew := g.membership.noteRosterNumber(n); isNew {
-		g.reporter.Changed()
+func (hs *handshaker) requestRoster(n job.RosterNumber) {
+	if isNew := hs.membership.noteRosterNumber(n); isNew {
+		hs.reporter.Changed()
 	}
 }
 
 // answer handles another node's handshake and answers with this node's.
-func (g *greeter) answer(from job.NodeID, payload []byte) ([]byte, error) {
+func (hs *handshaker) answer(from job.NodeID, payload []byte) ([]byte, error) {
 	var h handshake
 	if err := json.Unmarshal(payload, &h); err != nil {
 		return nil, fmt.Errorf("handshake from %v: %w", from, err)
@@ -158,19 +158,19 @@ func (g *greeter) answer(from job.NodeID, payload []byte) ([]byte, error) {
 		return nil, fmt.Errorf("handshake from %v: it names %v", from, h.Node)
 	}
 
-	if known := g.membership.hear(h); known {
-		g.requestRoster(h.Roster)
+	if known := hs.membership.hear(h); known {
+		hs.requestRoster(h.Roster)
 	}
-	return json.Marshal(g.handshake(g.membership.roster().Number))
+	return json.Marshal(hs.handshake(hs.membership.roster().Number))
 }
 
 // adopt learns from the members' handshakes what this node may have missed while it was behind: the job's last
 // step, the newest checkpoint, and whether an evaluation must be repeated.
-func (g *greeter) adopt(others []handshake) {
+func (hs *handshaker) adopt(others []handshake) {
 	for _, h := range others {
 		if h.Node != "" {
-			g.saving.learn(h.Final, h.Saved)
-			g.replica.repeatEvaluationAfter(h.Evaluated)
+			hs.saving.learn(h.Final, h.Saved)
+			hs.replica.repeatEvaluationAfter(h.Evaluated)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (t *Trainer) stopOnOrder(ctx context.Context, cancelWork context.CancelCaus
 	cancelWork(errStopped)
 
 	r := t.membership.roster()
-	defer func() { t.cfg.Log.Info("stopped", job.LogAt, t.greeter.at(r)) }()
+	defer func() { t.cfg.Log.Info("stopped", job.LogAt, t.handshaker.at(r)) }()
 
 	return t.saving.saveLast(r.Rank(t.cfg.Self), len(r.Members))
 }
@@ -111,7 +111,7 @@ func (t *Trainer) runRosters(ctx context.Context) error {
 		}
 
 		if err := t.runRoster(ctx, r); err != nil {
-			return t.greeter.at(r).Wrap("train", err)
+			return t.handshaker.at(r).Wrap("train", err)
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (t *Trainer) runRoster(ctx context.Context, r roster.Roster) error {
 	ctx, leave := t.membership.enter(ctx, r)
 	defer leave()
 	t.cfg.Reporter.Changed()
-	t.cfg.Log.Info("roster", job.LogAt, t.greeter.at(r), "kind", r.Kind, "reason", r.Reason)
+	t.cfg.Log.Info("roster", job.LogAt, t.handshaker.at(r), "kind", r.Kind, "reason", r.Reason)
 
 	mesh, err := t.cfg.Links.Form(ctx, r, t.membership.lose)
 	if err != nil {

@@ -40,8 +40,8 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 	var previous []handshake
 	for {
 		changed := t.changes.next()
-		mine := t.greeter.handshake(r.Number)
-		others, _ := t.greeter.exchange(ctx, r, requestTimeout)
+		mine := t.handshaker.handshake(r.Number)
+		others, _ := t.handshaker.exchange(ctx, r, requestTimeout)
 
 		cause := context.Cause(ctx)
 		if errors.Is(cause, allreduce.ErrStalled) {
@@ -67,7 +67,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		switch action {
 		case syncProceed:
 			if t.membership.beginTraining() {
-				t.greeter.adopt(others)
+				t.handshaker.adopt(others)
 				return nil
 			}
 		case syncPrepare:
@@ -77,7 +77,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 		case syncCatchUp:
 			actionErr = t.catchUp.withWaitingMembers(ctx, r, handshakesOn(r.Number, others))
 		case syncRestore:
-			actionErr = t.catchUp.restore(ctx, newestSaved(t.greeter.handshake(r.Number), others))
+			actionErr = t.catchUp.restore(ctx, newestSaved(t.handshaker.handshake(r.Number), others))
 		case syncWait:
 			isIdle = true
 		}
@@ -85,7 +85,7 @@ func (t *Trainer) synchronize(ctx context.Context, r roster.Roster) error {
 			return actionErr
 		}
 		if actionErr != nil && ctx.Err() == nil {
-			t.cfg.Log.Warn("catching up", job.LogAt, t.greeter.at(r), "error", actionErr)
+			t.cfg.Log.Warn("catching up", job.LogAt, t.handshaker.at(r), "error", actionErr)
 		}
 
 		if isIdle || actionErr != nil {

@@ -12,7 +12,7 @@
 // The Trainer itself is only this loop. Each of its components guards its own state, and none knows the Trainer:
 //
 //   - The replica holds the trainable parameters, AdamW's moments, the step and the digest. An updater applies sums to them.
-//   - The membership knows the rosters, and decides which one is next. A greeter exchanges the handshakes.
+//   - The membership knows the rosters, and decides which one is next. A handshaker exchanges the handshakes.
 //   - The saving component decides which states become checkpoints, and when the state may change.
 //   - The catchUp component gets missed sums or the whole state from the stateServers of other nodes. A joiner repeats
 //     that until it is a member.
@@ -162,7 +162,7 @@ type Trainer struct {
 	membership *membership
 	saving     *saving
 	catchUp    *catchUp
-	greeter    *greeter
+	handshaker *handshaker
 	joiner     *joiner
 	health     *health
 	liveness   *liveness
@@ -216,7 +216,7 @@ func New(cfg Config) (*Trainer, error) {
 		changes:  t.changes,
 	}
 
-	t.greeter = &greeter{
+	t.handshaker = &handshaker{
 		job:        cfg.Job,
 		self:       cfg.Self,
 		identity:   cfg.Identity,
@@ -230,7 +230,7 @@ func New(cfg Config) (*Trainer, error) {
 
 	t.joiner = &joiner{
 		self:       cfg.Self,
-		greeter:    t.greeter,
+		handshaker: t.handshaker,
 		catchUp:    t.catchUp,
 		replica:    t.replica,
 		saving:     t.saving,
@@ -240,7 +240,7 @@ func New(cfg Config) (*Trainer, error) {
 		log:        cfg.Log,
 	}
 
-	cfg.Links.Handle(verbHandshake, t.greeter.answer)
+	cfg.Links.Handle(verbHandshake, t.handshaker.answer)
 	cfg.Links.Handle(verbSum, t.server.answerSum)
 	cfg.Links.Handle(verbState, t.server.answerState)
 	cfg.Links.Handle(verbPing, t.liveness.answerPing)
