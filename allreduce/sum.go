@@ -70,7 +70,7 @@ var algorithms = [...]struct {
 // maxFanOutValues is the number of values that a rank may send in total before TwoShot is preferred to FanOut.
 const maxFanOutValues = 1 << 15
 
-// choose returns the fastest algorithm for a vector. values is its length without the all-zero blocks, which are not
+// choose returns the default algorithm for a vector. values is its length without the all-zero blocks, which are not
 // sent. FanOut saves a hop, but sends more data. Ring is never chosen: it has more hops than TwoShot, and was never
 // clearly faster (BenchmarkSum of package wire).
 func choose(ranks, values int) Algorithm {

@@ -88,7 +88,7 @@ func (mon *monitor) follow(ctx context.Context) error {
 	}
 }
 
-// errNoLeader is wrapped in the error of poll after leaderTimeout.
+// errNoLeader means that the coordinators have not reported the job's status for leaderTimeout.
 var errNoLeader = errors.New("no coordinator has answered")
 
 // poll asks for the job's status once.

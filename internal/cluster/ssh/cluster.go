@@ -260,7 +260,7 @@ func (c *Cluster) listen(h Host, portOffset int) string {
 }
 
 // ErrNoQuorum means that so many coordinators are lost that the others cannot elect a leader.
-var ErrNoQuorum = errors.New("no majority of the coordinators is left")
+var ErrNoQuorum = errors.New("no majority of the coordinators can be reached")
 
 // Monitor tells Config.Note about each process that exits, until ctx ends. As soon as the coordinators lose their
 // quorum, it returns an error that wraps ErrNoQuorum.

@@ -117,10 +117,9 @@ func (c *Cluster) removeLeftovers() {
 	}
 	all.Wait()
 
-	for i, err := range errs {
+	for _, err := range errs {
 		if err != nil {
-			host := c.cfg.Hosts[i].Name
-			c.cfg.Note(fmt.Sprintf("keys and training data may remain in ${TMPDIR:-/tmp}/%s on %s (%v)", c.remoteDir, host, err))
+			c.cfg.Note(fmt.Sprintf("keys and training data may remain in ${TMPDIR:-/tmp}/%s (%v)", c.remoteDir, err))
 		}
 	}
 }

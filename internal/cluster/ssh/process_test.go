@@ -92,7 +92,7 @@ func TestALostHostIsReported(t *testing.T) {
 	}
 
 	c.Stop()
-	if want := "/carillon-job on gpu1"; !strings.Contains(lastNote, want) {
+	if want := "/carillon-job (host gpu1"; !strings.Contains(lastNote, want) {
 		t.Errorf("the last message is %q, want one with %q", lastNote, want)
 	}
 }
