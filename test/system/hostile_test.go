@@ -251,6 +251,10 @@ func TestHostileClients(t *testing.T) {
 	a := attacker{t: t, ctx: ctx, url: url, outcomes: &outcomes{counts: map[string]int{}}}.from(2)
 	fuzzer := a.from(3) // With its own address, the fuzzer does not wait behind the long requests.
 
+	// These two need their responses, and the server evicts connections from the address that has the most.
+	bomber := a.from(4)
+	sender := a.from(5)
+
 	file := a.upload("good.jsonl", must(os.ReadFile(spec(t).Datasets[0].Path)))
 	long := `{"model": "tiny", "prompt": "a", "n": 256, "temperature": 2, "logprobs": 20, "stream": true}`
 	round := uint64(0)
@@ -261,14 +265,14 @@ func TestHostileClients(t *testing.T) {
 		func() { a.hold(6, rawPost("/v1/completions", len(long), long), false) },
 		func() { a.hold(5, "\x16\x03\x01\xff\r\n\r\n", true) },
 		func() { a.send("long", "POST /v1/completions", "", strings.NewReader(long)) },
-		func() { a.send("huge", "POST /v1/predict", "", bytes.NewReader(files["columns.csv"])) },
+		func() { sender.send("huge", "POST /v1/predict", "", bytes.NewReader(files["columns.csv"])) },
 		func() {
 			round++
 			fuzzer.fuzz(round, file)
 		},
 		func() {
 			for name, content := range files {
-				a.trainOnBomb(name, content)
+				bomber.trainOnBomb(name, content)
 			}
 		},
 	}
