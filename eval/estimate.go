@@ -93,13 +93,14 @@ func hasExactTest(a, b *Result, m metrics.Metric) bool {
 
 // discordantPairs counts the examples that only one of two classifiers gets right.
 func discordantPairs(a, b *Result) int {
+	classes := a.allLabels()
 	outcomesOfB := b.measured()
 
 	count := 0
 	for i, o := range a.measured() {
-		truth := o.class(a.Labels)
-		aIsRight := o.Prediction.Class == truth
-		bIsRight := outcomesOfB[i].Prediction.Class == truth
+		truth := slices.Index(classes, o.class(a.Labels))
+		aIsRight := o.predictedClass(classes) == truth
+		bIsRight := outcomesOfB[i].predictedClass(classes) == truth
 		if aIsRight != bIsRight {
 			count++
 		}

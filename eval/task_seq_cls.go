@@ -34,6 +34,14 @@ func (o *Outcome) class(labels []string) string {
 	return labels[int(o.target)]
 }
 
+// predictedClass returns the index of the predicted class in classes, or -1. A baseline column may spell it differently.
+func (o *Outcome) predictedClass(classes []string) int {
+	if i := predict.ClassOf(o.Prediction.Class, classes); i >= 0 {
+		return i
+	}
+	return predict.ClassOf(strings.TrimSpace(o.Prediction.Class), classes)
+}
+
 func (classScorer) decisions([]string) int { return 1 }
 
 func (classScorer) loss(o *Outcome, _ []string) (float64, int) {
@@ -83,10 +91,7 @@ func (classScorer) scorePredictions(r *Result, s *metrics.Scores) {
 func confusionOf(r *Result, classes []string) metrics.Confusion {
 	var truth, predicted []int
 	for _, o := range r.measured() {
-		answer := predict.ClassOf(o.Prediction.Class, classes)
-		if answer < 0 {
-			answer = predict.ClassOf(strings.TrimSpace(o.Prediction.Class), classes)
-		}
+		answer := o.predictedClass(classes)
 		if answer < 0 {
 			answer = len(classes) - 1
 		}

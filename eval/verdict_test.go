@@ -53,6 +53,7 @@ func TestVerdictOnAColumn(t *testing.T) {
 		{"four of four differences (sign test: p = 0.125)", n("uud ", 4) + n("ddd ", 6), "", 1, "accuracy 1.00 0.60 unclear"},
 		{"seven of eight differences (p = 0.07)", n("uud ", 7) + "udu " + n("ddd ", 52), "", 1, "accuracy 0.98 0.88 unclear"},
 		{"eight of nine differences (p = 0.04)", n("uud ", 8) + "udu " + n("ddd ", 51), "", 1, "accuracy 0.98 0.87 better"},
+		{"a column in upper case", n("uuD ", 8) + "udU " + n("ddD ", 51), "", 1, "accuracy 0.98 0.87 better"},
 		{"too few", n("uud ", 5), "", 1, "accuracy 1.00 0.00 unclear"},
 		{"ahead in two groups of eight", n("uud ", 10) + n("ddd ", 30), "", 5, "accuracy 1.00 0.75 unclear"},
 		{"only where both predict", n("uud ", 10) + n("ud- ", 30), "", 1, "accuracy 1.00 0.00 better"},
