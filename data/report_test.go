@@ -66,6 +66,8 @@ func TestARareLabelThatLooksLikeATypoGetsAWarning(t *testing.T) {
 		{"irrelevant", "relevant", false},
 		{"hypotension", "hypertension", false},
 		{"grade b", "grade a", false},
+		{"stage iv", "stage ii", false},
+		{"billing x", "billing", false},
 		{"2021", "2012", false},
 		{"level 10", "level 1", false},
 	} {
@@ -78,6 +80,18 @@ func TestARareLabelThatLooksLikeATypoGetsAWarning(t *testing.T) {
 		if warnsOfTypo != tt.isTypo || advisesBalance == tt.isTypo {
 			t.Errorf("%q beside %q: the warnings are\n%s", tt.rare, tt.common, got)
 		}
+	}
+}
+
+func BenchmarkWarningsWithManyLabels(b *testing.B) {
+	r := Report{Task: tasks.SeqCls, Balance: "none"}
+	for i := range 10_000 {
+		name := fmt.Sprintf("%c%c%cology", 'a'+i%26, 'a'+i/26%26, 'a'+i/26/26)
+		r.Labels = append(r.Labels, LabelCount{Name: name + name, Train: 10_000 / (i + 1)})
+	}
+
+	for b.Loop() {
+		r.misspellingWarnings()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/agnivade/levenshtein"
 
@@ -79,8 +80,9 @@ func chooseSpellings(counts map[string]int, labels []string) map[string]string {
 // misspellingWarnings returns a warning for each rare class whose name is probably a typo of a common class. Such classes
 // are not merged, because similar names can have different meanings.
 func (r Report) misspellingWarnings() (warnings []string) {
+	index := newLabelIndex(r.Labels)
 	for _, label := range r.Labels {
-		if intended, ok := r.intendedLabel(label); ok {
+		if intended, ok := index.intendedLabel(label); ok {
 			warnings = append(warnings, fmt.Sprintf("the label %q (%s) looks like a misspelling of %q: if so, correct it in the data",
 				label.Name, plural(label.total(), "example"), intended))
 		}
@@ -88,11 +90,35 @@ func (r Report) misspellingWarnings() (warnings []string) {
 	return warnings
 }
 
+// labelIndex holds labels by their initials. A dataset can have thousands of labels, which is too many to compare all pairs.
+type labelIndex map[string][]LabelCount
+
+func newLabelIndex(labels []LabelCount) labelIndex {
+	index := labelIndex{}
+	for _, label := range labels {
+		key := initials(label.Name)
+		index[key] = append(index[key], label)
+	}
+	return index
+}
+
+// initials returns the numbers in a label, and the first letters of its words. Labels that differ in them are distinct
+// classes, such as "level 1" and "level 10", or "typical" and "atypical".
+func initials(label string) string {
+	words := labelWords.FindAllString(spellingKey(label), -1)
+	for i, word := range words {
+		if first, _ := utf8.DecodeRuneInString(word); unicode.IsLetter(first) {
+			words[i] = string(first)
+		}
+	}
+	return strings.Join(words, " ")
+}
+
 // intendedLabel returns the name of a much more common class of which label is probably a misspelling.
-func (r Report) intendedLabel(label LabelCount) (intended string, ok bool) {
+func (index labelIndex) intendedLabel(label LabelCount) (intended string, ok bool) {
 	const minRatio = 5 // how many times more examples the common class must have
 
-	for _, common := range r.Labels {
+	for _, common := range index[initials(label.Name)] {
 		isRare := label.total() > 0 && minRatio*label.total() <= common.total()
 		if isRare && isTypo(spellingKey(label.Name), spellingKey(common.Name)) {
 			return common.Name, true
@@ -101,9 +127,8 @@ func (r Report) intendedLabel(label LabelCount) (intended string, ok bool) {
 	return "", false
 }
 
-// isTypo reports whether two labels differ in one word, by one letter or by two swapped letters. Short words, numbers and
-// first letters must be equal, because they distinguish real classes such as "grade a" and "grade b", or "typical" and
-// "atypical".
+// isTypo reports whether two labels with the same initials differ in one word, by one letter or by two swapped letters.
+// Short words must be equal, because they distinguish real classes such as "stage ii" and "stage iv".
 func isTypo(a, b string) bool {
 	const minLetters = 4
 
@@ -114,9 +139,6 @@ func isTypo(a, b string) bool {
 
 	wordsOfA := labelWords.FindAllString(a, -1)
 	wordsOfB := labelWords.FindAllString(b, -1)
-	if len(wordsOfA) != len(wordsOfB) {
-		return false
-	}
 
 	for i := range wordsOfA {
 		x := []rune(wordsOfA[i])
@@ -125,8 +147,7 @@ func isTypo(a, b string) bool {
 			continue
 		}
 
-		areLongWords := min(len(x), len(y)) >= minLetters && unicode.IsLetter(x[0])
-		if !areLongWords || x[0] != y[0] {
+		if min(len(x), len(y)) < minLetters {
 			return false
 		}
 

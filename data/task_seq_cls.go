@@ -112,7 +112,7 @@ func describeClasses(r Report) description {
 	// Balancing would give a misspelled class a large weight, so the data must be corrected first.
 	few, many := r.extremes()
 	isUnbalanced := many.Train > 10*few.Train && r.Balance == "none"
-	if _, isMisspelled := r.intendedLabel(few); isUnbalanced && !isMisspelled {
+	if _, isMisspelled := newLabelIndex(r.Labels).intendedLabel(few); isUnbalanced && !isMisspelled {
 		d.warn("class %q has more than ten times the examples of %q: consider balance: weights or sampling", many.Name, few.Name)
 	}
 
