@@ -18,7 +18,7 @@ func TestCopiesBesideProgramsChangeNoBit(t *testing.T) {
 	needBF16(t)
 
 	smallBuckets := filepath.Join(t.TempDir(), "carillon")
-	check(t, runAloud("go", "build", "-o", smallBuckets, "./testdata/smallbuckets"))
+	check(t, runAloud("go", "build", "-o", smallBuckets, "../../cmd/internal/cli/testdata/smallbuckets"))
 
 	j := newJob(t, tiny("llama", oneKeyHead, wide, `"num_hidden_layers": 4`), tasks.CausalLM, "method=full", "bf16=true", "max_steps=4")
 	train := func(m machine, flags ...string) outcome {
