@@ -148,15 +148,16 @@ func AdviceForPath(path string) string {
 	if name, ok := cachedModel(filepath.Base(path)); ok {
 		return "for a model in the Hub's cache, give its name, " + name
 	}
-	if parent := filepath.Dir(filepath.Clean(path)); holdsModel(parent) {
-		return "give the directory that contains it, " + parent
-	}
 
-	entries, _ := os.ReadDir(path) // If path is a file, this fails, and there is nothing to suggest.
+	entries, _ := os.ReadDir(path) // If path is a file, this fails, and there are no entries.
 	for _, entry := range entries {
 		if inner := filepath.Join(path, entry.Name()); holdsModel(inner) {
 			return "give a directory in it, such as " + inner
 		}
+	}
+
+	if parent := filepath.Join(path, ".."); holdsModel(parent) {
+		return "give the directory that contains it, " + parent
 	}
 	return "give the directory that training or save_pretrained has written, or a name on the Hugging Face Hub"
 }

@@ -2,6 +2,7 @@ package hub_test
 
 import (
 	"io"
+	"os"
 	"strings"
 	"testing"
 
@@ -59,6 +60,11 @@ func TestAWrongNameGetsItsFix(t *testing.T) {
 	wantError(t, "llama3.2:1b", "Ollama's models cannot be loaded")
 	wantError(t, "bell.gguf", "GGUF cannot be loaded")
 	wantError(t, "~/bell", "write the full path")
+
+	// A model in the working directory must not hide those in runs.
+	if err := os.WriteFile("config.json", nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
 
 	for path, fix := range map[string]string{
 		"hub/models--me--bell/":  "its name, me/bell",
