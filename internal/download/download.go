@@ -202,12 +202,15 @@ func (f File) openPartial() (out *os.File, have int64, err error) {
 
 	// If the partial file already has the full size or more, there are no remaining bytes to request. It may be left
 	// from an earlier version of the file, so start over.
-	if info, err := out.Stat(); err == nil && info.Size() >= f.Size {
-		return out, 0, out.Truncate(0)
+	if info, statErr := out.Stat(); statErr == nil && info.Size() >= f.Size {
+		err = out.Truncate(0)
+	} else {
+		have, err = io.Copy(f.Hash, out)
 	}
-
-	have, err = io.Copy(f.Hash, out)
-	return out, have, err
+	if err != nil {
+		return nil, 0, errors.Join(err, out.Close())
+	}
+	return out, have, nil
 }
 
 // request returns the file's content from a byte offset on. If the server ignores the Range header, request
