@@ -306,17 +306,17 @@ func (t *training) loadStoredData(ctx context.Context, hash string) (err error) 
 }
 
 // resumeFrom records the checkpoint's step, checks that it is not beyond the job's last step, and tells the user.
-// The check is skipped if the store has lost the tokenized data, because the last step depends on the data's size.
+// If the store has lost the tokenized data, only max_steps is checked, because an epoch's length depends on the data.
 func (t *training) resumeFrom(m checkpoint.Manifest) error {
 	t.run.Steps = m.Step
 	t.resumedStep = m.Step
+	if err := t.checkMaxSteps(m); err != nil {
+		return err
+	}
+
 	if t.data == nil {
 		t.env.Note(fmt.Sprintf("resuming from step %d", m.Step))
 		return nil
-	}
-
-	if err := t.checkMaxSteps(m); err != nil {
-		return err
 	}
 
 	switch steps := t.spec.TotalSteps(t.data.train); {
