@@ -10,7 +10,8 @@ import (
 	"carillon/run"
 )
 
-// ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings.
+// ErrNameInUse is in the chain of the error if the store has a checkpoint with a new job's name, but other settings
+// or another base model. If the store is in the output directory, the error is ErrDirInUse instead.
 var ErrNameInUse = errors.New("already holds a checkpoint of another job with this name")
 
 // hasCheckpointError explains why a new job cannot start where the checkpoint m is. It advises resuming only if the
@@ -29,7 +30,8 @@ func (t *training) hasCheckpointError(m checkpoint.Manifest) error {
 
 	switch {
 	case len(differences) == 0:
-		return fmt.Errorf("%s %w of step %d: resume the job, or choose another %s", t.location(), ErrHasCheckpoint, m.Step, key)
+		return fmt.Errorf("%s %w of step %d: resume the job with the data that it began with, or choose another %s",
+			t.location(), ErrHasCheckpoint, m.Step, key)
 	case key == "output_dir":
 		return fmt.Errorf("%s %w: %s; choose another output_dir, or remove it", t.location(), ErrDirInUse, summarize(differences))
 	}
