@@ -148,7 +148,7 @@ func (r Recipe) errorOf(problems []*keyError) error {
 	var all []lineError
 	for _, problem := range problems {
 		// A flag such as --limit changes only one field of a file's datasets, so the file may still be at fault.
-		isFromFlag := r.values[keysByName[problem.key]].source == FromFlag && !isList(problem.key)
+		isFromFlag := r.values[keysByName[problem.key]].source == FromFlag && !isList(entrySection(problem.key))
 		all = append(all, lineError{line: r.lineOf(problem.key), isFromFlag: isFromFlag, err: problem})
 	}
 	return r.join(all)
