@@ -58,6 +58,10 @@ func (s *Session) LossYielding(in shard.Batch, yield func() error) (loss float32
 // LossAndLogits works like LossYielding, and also returns a classifier's logits, [Rows, classes]. Besides the programs
 // of Gradient, it needs only a small one for the head.
 func (s *Session) LossAndLogits(in shard.Batch, yield func() error) (loss float32, logits []float32, err error) {
+	if s.task.outputs == 0 || s.task.name.HasGroups() {
+		return 0, nil, fmt.Errorf("the model's task is %v; expected a classifier", s.task)
+	}
+
 	b, err := s.forwardWithoutDropout(in, yield)
 	if err != nil {
 		return 0, nil, err
