@@ -16,14 +16,23 @@ import (
 
 // doubts returns warnings about guesses that may not be what the user meant. It takes the dataset's settings twice:
 // as given in the recipe, and as resolved by guessing.
-func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
+func (t *table) doubts(given, resolved job.Dataset) []string {
 	inputs := t.columns.where(hasRole(Input))
 	outputs := t.columns.where(hasRole(Output))
 	if len(outputs) == 0 || t.Like != nil {
 		return nil
 	}
-	output := outputs[0]
 
+	return slices.Concat(
+		t.outputDoubts(given, resolved, inputs, outputs[0]),
+		t.promptDoubts(resolved),
+		t.unusedColumnDoubts(given, resolved, inputs),
+		t.conflictDoubts(resolved, inputs, outputs),
+	)
+}
+
+// outputDoubts warns if the output may be the wrong column, or if its values may be misread.
+func (t *table) outputDoubts(given, resolved job.Dataset, inputs columns, output *Column) (warnings []string) {
 	// A few distinct integers are guessed to be classes, but may be quantities. Warn if the column has a name such as
 	// "rating", or if it could be the similarity of two input texts, on a scale such as 0 to 5. The scale must reach
 	// at least 3, because entailment datasets also have two texts, and their labels 0, 1 and 2 really are classes.
@@ -59,7 +68,11 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 				fmt.Sprintf("%q in %q is treated as a class; if it means that a record has no label, make it empty", mark, output.Name))
 		}
 	}
+	return warnings
+}
 
+// promptDoubts warns if the prompts in training would differ from those in a chat.
+func (t *table) promptDoubts(resolved job.Dataset) (warnings []string) {
 	if resolved.Type == schema.TypeAlpaca && t.Base == tasks.ChatModel {
 		warnings = append(warnings, fmt.Sprintf("type %s trains in Alpaca's prompt, but a chat with this model uses its chat template; "+
 			"to train in that, set type: %s", schema.TypeAlpaca, schema.TypeInstruction))
@@ -71,7 +84,11 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("%q is a part of the user's message; to make it the system message, "+
 			"set input: %s and field_system: %[1]s", resolved.Input[i], strings.Join(others, ",")))
 	}
+	return warnings
+}
 
+// unusedColumnDoubts warns of unused columns that the model should perhaps read.
+func (t *table) unusedColumnDoubts(given, resolved job.Dataset, inputs columns) (warnings []string) {
 	isUnusedList := func(c *Column) bool { return c.Role == NotUsed && c.nested && 2*c.lists > len(t.records) }
 	if lists := t.columns.where(isUnusedList); len(lists) > 0 && given.Output != resolved.Output {
 		warnings = append(warnings,
@@ -90,10 +107,13 @@ func (t *table) doubts(given, resolved job.Dataset) (warnings []string) {
 				fmt.Sprintf("the texts in %q are not used; if they are negatives, set field_negative", texts.names()))
 		}
 	}
+	return warnings
+}
 
-	// Records with the same input but different outputs suggest that an input column is missing. In a task with one
-	// correct output, such as classification, warn if over a fifth of the records conflict. A prompt can have many
-	// valid answers, so for other tasks warn only if over half of the records conflict and some column is unused.
+// conflictDoubts warns of records with the same input but different outputs, which suggest that an input column is missing.
+func (t *table) conflictDoubts(resolved job.Dataset, inputs, outputs columns) (warnings []string) {
+	// In a task with one correct output, such as classification, warn if over a fifth of the records conflict. A prompt can
+	// have many valid answers, so for other tasks warn only if over half of the records conflict and some column is unused.
 	conflicts := t.countConflicts(inputs, outputs)
 	hasOneAnswer := !generates(resolved.Type) && !schema.ComparesAnswers(resolved.Type)
 	hasUnused := len(t.columns.where(hasRole(NotUsed))) > 0

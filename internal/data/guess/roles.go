@@ -129,8 +129,8 @@ func nearlyAlwaysHolds(tested, exceptions int) bool {
 	return tested >= minEvidence && exceptions <= tested/50
 }
 
-// spellsOut reports whether the text column c contains the output. For classes, each text must mention its record's
-// class and no other. For any other output, the text must equal it.
+// spellsOut reports whether the text column c contains the output. For a few classes, nearly every text must mention its
+// record's class and no other. For any other output, the text must equal it.
 func (t *table) spellsOut(c, output *Column) bool {
 	if !c.isText() || output.numbers > 0 || c.filled < minEvidence {
 		return false
