@@ -54,7 +54,7 @@ const (
 // Comparison is a paired test of a model and a baseline by one metric, on the records for which both have a prediction.
 // Correlated records, such as those with the same split_by value, form a cluster, and count as one observation.
 type Comparison struct {
-	Kind     BaselineKind `json:"alternative"`
+	Kind     BaselineKind `json:"kind"`
 	Name     string       `json:"name"` // the description of the baseline
 	Metric   string       `json:"metric"`
 	Model    float64      `json:"model"`    // the model's score

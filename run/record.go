@@ -49,14 +49,14 @@ type Record struct {
 	// no Scores, and also for embedding models and rerankers.
 	ValidationLoss *float64 `json:"validation_loss,omitempty"`
 
-	Scores         *metrics.Scores `json:"scores,omitempty"`        // the trained model's scores on the validation set
-	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`   // the base model's scores, if it can do the task
-	NotEvaluated   string          `json:"not_evaluated,omitempty"` // why Scores is nil although there is a validation set
-	Forgetting     []Forgetting    `json:"forgetting,omitempty"`    // one for each watched file
-	Samples        []Sample        `json:"samples,omitempty"`       // a language model's answers
-	Mistakes       []Sample        `json:"mistakes,omitempty"`      // the worst predictions of a classifier or a regression
-	Advice         *Advice         `json:"advice,omitempty"`        // what to try if the model has not learned
-	BaselineAdvice *Advice         `json:"alternative,omitempty"`   // how to get a baseline that scores better
+	Scores         *metrics.Scores `json:"scores,omitempty"`          // the trained model's scores on the validation set
+	BaseScores     *metrics.Scores `json:"base_scores,omitempty"`     // the base model's scores, if it can do the task
+	NotEvaluated   string          `json:"not_evaluated,omitempty"`   // why Scores is nil although there is a validation set
+	Forgetting     []Forgetting    `json:"forgetting,omitempty"`      // one for each watched file
+	Samples        []Sample        `json:"samples,omitempty"`         // a language model's answers
+	Mistakes       []Sample        `json:"mistakes,omitempty"`        // the worst predictions of a classifier or a regression
+	Advice         *Advice         `json:"advice,omitempty"`          // what to try if the model has not learned
+	BaselineAdvice *Advice         `json:"baseline_advice,omitempty"` // how to get a baseline that scores better
 	Warnings       []string        `json:"warnings,omitempty"`
 
 	// CrossValidation is the recipe's cross-validated score. It is nil unless the run was part of a cross-validation.

@@ -8,11 +8,11 @@ import (
 	"carillon/metrics"
 )
 
-func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
+func TestAdviceLeadsToAnBaselineThatIsAhead(t *testing.T) {
 	for _, tt := range []struct {
-		alternative metrics.BaselineKind
-		score       float64
-		want        string
+		kind  metrics.BaselineKind
+		score float64
+		want  string
 	}{
 		{metrics.Frozen, 0.9, "method=feature"},
 		{metrics.Frozen, 0.7, ""},
@@ -24,7 +24,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 		training.Task = tasks.SeqCls
 		training.Spec.BaseModel = "some/model"
 		training.Scores = &metrics.Scores{Comparisons: []metrics.Comparison{
-			{Kind: tt.alternative, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
+			{Kind: tt.kind, Metric: metrics.Accuracy, Model: 0.8, Baseline: tt.score},
 		}}
 
 		got := ""
@@ -32,7 +32,7 @@ func TestAdviceLeadsToAnAlternativeThatIsAhead(t *testing.T) {
 			got = strings.Join(append(advice.Set, advice.Command...), " ")
 		}
 		if got != tt.want {
-			t.Errorf("%s with %v: %q, want %q", tt.alternative, tt.score, got, tt.want)
+			t.Errorf("%s with %v: %q, want %q", tt.kind, tt.score, got, tt.want)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestOnlyALanguageModelCanLackAnswers(t *testing.T) {
 	}
 }
 
-func TestRemarksSayWhatTheAlternativesLack(t *testing.T) {
+func TestRemarksSayWhatTheBaselinesLack(t *testing.T) {
 	constant := metrics.Comparison{Kind: metrics.Trivial, Metric: metrics.MicroF1, Standing: metrics.Better}
 	words := metrics.Comparison{Kind: metrics.TFIDF, Metric: metrics.MicroF1, Baseline: 0.9, FittedTo: 2000}
 	frozen := metrics.Comparison{Kind: metrics.Frozen, Metric: metrics.MicroF1, FittedTo: 200}

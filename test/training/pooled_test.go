@@ -155,11 +155,11 @@ func checkIsNoSequenceClassifier(t *testing.T, dir string) {
 	}
 }
 
-func comparisonWith(t *testing.T, r *carillon.Run, alternative metrics.BaselineKind) metrics.Comparison {
+func comparisonWith(t *testing.T, r *carillon.Run, kind metrics.BaselineKind) metrics.Comparison {
 	t.Helper()
-	i := slices.IndexFunc(r.Scores.Comparisons, func(c metrics.Comparison) bool { return c.Kind == alternative })
+	i := slices.IndexFunc(r.Scores.Comparisons, func(c metrics.Comparison) bool { return c.Kind == kind })
 	if i < 0 {
-		t.Fatalf("the run is not compared with %s: %v; its warnings are %q", alternative, r.Scores.Comparisons, r.Warnings)
+		t.Fatalf("the run is not compared with %s: %v; its warnings are %q", kind, r.Scores.Comparisons, r.Warnings)
 	}
 	return r.Scores.Comparisons[i]
 }
