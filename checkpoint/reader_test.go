@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,12 +14,11 @@ import (
 	"carillon/objstore/dir"
 )
 
-// checkpoint/FORMAT.md has all that another program needs: docs/reference/read_checkpoint.py reads a
-// checkpoint.
+// checkpoint/FORMAT.md has all that another program needs: read_checkpoint.py reads a checkpoint.
 func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
-		t.Skip("no python3 here to run docs/reference/read_checkpoint.py")
+		t.Skip("no python3 here to run read_checkpoint.py")
 	}
 
 	folder := t.TempDir()
@@ -53,8 +51,7 @@ func TestAnotherLanguageReadsACheckpoint(t *testing.T) {
 	mustSave(t, store, term(1), p)
 
 	read := func() (string, error) {
-		script := filepath.Join("..", "docs", "reference", "read_checkpoint.py")
-		out, err := testtool.Command(t, python, script, folder, string(id)).CombinedOutput()
+		out, err := testtool.Command(t, python, "read_checkpoint.py", folder, string(id)).CombinedOutput()
 		return string(out), err
 	}
 	got, err := read()

@@ -164,7 +164,7 @@ func TestRecoverBesideAJobThatSaves(t *testing.T) {
 }
 
 // A byte that is corrupted once in transit does not count as damage.
-func TestRecoverReadsTwice(t *testing.T) {
+func TestRecoverReadsAgain(t *testing.T) {
 	store := &objstore.Mem{}
 	p := newCheckpoint(0, 20)
 	mustSave(t, store, term(1), newCheckpoint(0, 10))
