@@ -28,14 +28,16 @@ func TestTheEndOfAJobWaitsForMetrics(t *testing.T) {
 		"nobody knows the job":           {[]int{0}, []error{errors.ErrUnsupported}, 1, errors.ErrUnsupported},
 	} {
 		t.Run(name, func(t *testing.T) {
-			calls := 0
-			lines, err := awaitMetrics(func() ([]train.Metrics, error) {
-				calls++
-				return make([]train.Metrics, tt.lines[calls-1]), tt.errs[calls-1]
-			}, 10, 100*time.Millisecond)
-			if calls != tt.calls || !errors.Is(err, tt.err) || len(lines) != tt.lines[calls-1] {
-				t.Errorf("%d calls, %d lines, %v", calls, len(lines), err)
-			}
+			testtool.Bubble(t, func(t *testing.T) {
+				calls := 0
+				lines, err := awaitMetrics(func() ([]train.Metrics, error) {
+					calls++
+					return make([]train.Metrics, tt.lines[calls-1]), tt.errs[calls-1]
+				}, 10, metricsTimeout)
+				if calls != tt.calls || !errors.Is(err, tt.err) || len(lines) != tt.lines[calls-1] {
+					t.Errorf("%d calls, %d lines, %v", calls, len(lines), err)
+				}
+			})
 		})
 	}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"carillon/internal/testing/storetest"
+	"carillon/internal/testing/testtool"
 	"carillon/objstore"
 )
 
@@ -28,7 +29,9 @@ func TestRateLimitAndInstrumentMakeStores(t *testing.T) {
 	}
 }
 
-func TestRateLimitWaits(t *testing.T) {
+func TestRateLimitWaits(t *testing.T) { testtool.Bubble(t, testRateLimitWaits) }
+
+func testRateLimitWaits(t *testing.T) {
 	s := objstore.RateLimit(1, &objstore.Mem{})
 	put := func(ctx context.Context, key string) error {
 		return s.PutIfAbsent(ctx, key, strings.NewReader("x"), 1)

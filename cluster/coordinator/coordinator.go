@@ -48,8 +48,9 @@ type Config struct {
 	Linger           time.Duration // the longest that a shutdown waits for connected machines to save and leave
 	Log              *slog.Logger
 
-	beforeLedgerWrite func() error // for tests: called before each write to raft's log, to simulate a bad disk
-	protocol          string       // for tests: overrides the protocol version
+	beforeLedgerWrite func() error  // for tests: called before each write to raft's log, to simulate a bad disk
+	protocol          string        // for tests: overrides the protocol version
+	electionTimeout   time.Duration // for tests: overrides ledger.LocalElectionTimeout
 }
 
 // DefaultPatience is the default of Config.Patience. It is long enough that the usual pauses of a healthy disk or a
@@ -116,7 +117,7 @@ func (c *Coordinator) openLedger(ctx context.Context) error {
 	cfg.Protocol = c.cfg.protocol
 	cfg.BeforeWrite = c.cfg.beforeLedgerWrite
 	if c.cfg.Cluster == nil || len(c.cfg.Cluster.Join) == 1 {
-		cfg.ElectionTimeout = ledger.LocalElectionTimeout
+		cfg.ElectionTimeout = cmp.Or(c.cfg.electionTimeout, ledger.LocalElectionTimeout)
 	}
 
 	c.ledger, err = ledger.Open(cfg)

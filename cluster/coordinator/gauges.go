@@ -45,7 +45,7 @@ func NewGauges() *Gauges {
 	return g
 }
 
-// Count records a call of the object store. It is an objstore.Counter.
+// Count records a call of the object store. It is an objstore.Observer.
 func (g *Gauges) Count(call, outcome string, took time.Duration, bytes int64) {
 	g.calls.WithLabelValues(call, outcome).Observe(took.Seconds())
 	if outcome == objstore.OK {

@@ -81,6 +81,8 @@ func gradientHash(be *backend.Backend) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	defer e.Finalize()
+
 	out, err := e.Call(numbers(rows, cols, 1), numbers(cols, cols, 1.0/16))
 	if err != nil {
 		return "", err

@@ -20,6 +20,7 @@ func TestAProductUsesNewNumbersAtAnOldAddress(t *testing.T) {
 		x := shapes.Make(dtypes.Float32, rows, cols)
 		w := shapes.Make(dtypes.Float32, cols, cols)
 		g := NewGraph(be.Compute(), t.Name())
+		defer g.Finalize()
 		if err := g.Compile(MatMul(Parameter(g, "x", x), Parameter(g, "w", w))); err != nil {
 			t.Fatal(err)
 		}

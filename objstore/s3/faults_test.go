@@ -84,9 +84,7 @@ func faulty(t *testing.T, server *s3test.Server) (*Store, *faultyProxy) {
 
 	proxied := *server
 	proxied.Endpoint = front.URL
-	s := open(t, &proxied)
-	s.stallTimeout = 300 * time.Millisecond
-	return s, n
+	return open(t, &proxied), n
 }
 
 // answers responds with an error.
@@ -192,7 +190,8 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 	value := bytes.Repeat([]byte("carillon"), 1<<14) // 128 KiB
 
 	put := func(s objstore.Store, key string) error {
-		return s.PutIfAbsent(ctx, key, bytes.NewReader(value), int64(len(value)))
+		// A slow attempt may time out after it has stored the object, so the retry may find that the object exists.
+		return objstore.PutOnce(ctx, s, key, value)
 	}
 	same := func(s objstore.Store, key string) error {
 		b, _, err := objstore.ReadAll(ctx, s, key)
@@ -205,6 +204,7 @@ func TestEveryCallSurvivesFaults(t *testing.T) {
 	run := func(t *testing.T, method string, faults []fault, call func(s objstore.Store) error) {
 		t.Helper()
 		raw, n := faulty(t, server)
+		raw.stallTimeout = 300 * time.Millisecond
 		s := objstore.Retry(raw, 20*time.Second)
 
 		n.expect("none")
@@ -335,7 +335,6 @@ func TestALargeObjectIsNotOverwritten(t *testing.T) {
 
 func TestAnEndedContextEndsAStalledCall(t *testing.T) {
 	s, n := faulty(t, s3test.Start(t, false))
-	s.stallTimeout = time.Hour
 	n.expect(http.MethodGet, stalls)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

@@ -115,11 +115,11 @@ func TestABudgetIsTheTimeLimitInACluster(t *testing.T) {
 	cfg := compare.Config{Methods: []string{"lora", "full"}}
 	cfg.Dir = t.TempDir()
 	cfg.Runner = carillon.Cluster{Client: c.user}
-	cfg.TimeLimit = 4 * time.Second
+	cfg.TimeLimit = 10 * time.Second // A busy machine must finish a step in this time.
 
 	p := must(newRun(t, spec(t, "max_steps=100000"), 1, "").plan(t.Context(), env))
 	for _, r := range must(compare.Run(testtool.Context(t), env, p, cfg)).Rows {
-		if slices.Contains(cfg.Methods, r.Method) && (r.Steps == 0 || r.Seconds < 4) {
+		if slices.Contains(cfg.Methods, r.Method) && (r.Steps == 0 || r.Seconds < cfg.TimeLimit.Seconds()) {
 			t.Errorf("%s has %d steps in %.1f s: %s", r.Method, r.Steps, r.Seconds, r.Failed)
 		}
 	}

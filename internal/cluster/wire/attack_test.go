@@ -226,9 +226,11 @@ func TestARevokedCoordinatorIsNotObeyed(t *testing.T) {
 	t.Cleanup(c.Close)
 	testtool.Until(t, "both are connected", func() bool { return c.hubs[0].nc.IsConnected() && c.hubs[1].nc.IsConnected() })
 
-	if answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n1-x"}); !id.AddRevoked(answer.Revoked) {
-		t.Fatal(answer)
-	}
+	testtool.Until(t, "c1's reply revokes c2", func() bool {
+		c.setLeader(0) // If c1 is late on a busy machine, c2 replies, and would be asked first from then on.
+		answer := sendUntilAnswered(t, c, NodeHeartbeat{ID: "n1-x"})
+		return id.AddRevoked(answer.Revoked)
+	})
 
 	c.CloseRevoked(id.Revoked)
 	refused := id.Refused()

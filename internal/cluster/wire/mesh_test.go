@@ -229,9 +229,12 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 			m := form(t, links, peers, 1, nil)[1]
 			m.Begin(5, 0)
 
+			ctx, cancel := context.WithCancelCause(testtool.Context(t))
+			defer cancel(nil)
+
 			result := make(chan error, 1)
 			go func() {
-				_, err := m.Exchange(within(t, 200*time.Millisecond), hop0, make([][]byte, 2), []int{0}, anySize)
+				_, err := m.Exchange(ctx, hop0, make([][]byte, 2), []int{0}, anySize)
 				result <- err
 			}()
 			testtool.Until(t, "the exchange waits", func() bool {
@@ -241,6 +244,10 @@ func TestWrongFramesEndTheMeshAndNameTheirRank(t *testing.T) {
 			})
 
 			links[1].receive("n0", tt.frame)
+			if tt.want == "" { // A frame that cannot be parsed is dropped, so the exchange is still waiting.
+				cancel(allreduce.ErrStalled)
+			}
+
 			err := testtool.Receive(t, result)
 			if !slices.Equal(allreduce.Suspects(err), []job.NodeID{"n0"}) || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("err = %v; want one that names n0 and %q", err, tt.want)

@@ -62,7 +62,6 @@ func exchangeAll(t *testing.T, links []*Links, peers []Peer) {
 			}
 		}
 		return nil
-
 	}))
 }
 
