@@ -52,7 +52,8 @@ func TestBlocksComputedAgainHaveTheSameGradient(t *testing.T) {
 
 // A recomputed block draws the same dropout mask.
 func TestBlocksComputedAgainHaveTheSameDropout(t *testing.T) {
-	m := openModel(t, backendtest.Go(t), "gpt2")
+	// The plain Go backend never saves activations, so it would run the same programs twice.
+	m := openModel(t, backendtest.FakeGPUOnGo(t, 0), "gpt2")
 	in := openFixture(t, "gpt2/base").batch()
 	key := rng.Key{3, 4}
 	lora := loraOf(job.LoRA{R: 4, LoraAlpha: 8, LoraDropout: 0.3, TargetModules: []string{methods.AllLinear}})

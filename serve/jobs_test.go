@@ -179,17 +179,23 @@ func TestOnlyTheLastQueriedCheckpointsStayOnTheDisk(t *testing.T) {
 	testtool.Long(t)
 	t.Parallel()
 	s := start(t, newBase(t))
-	path := s.create("tiny", answers, `"carillon": {"max_steps": 6, "save_steps": 1, "save_total_limit": 6, "watch": "none"}`)
+
+	// A checkpoint that may turn out to be the best one is never skipped.
+	path := s.create("tiny", answers, `"carillon": {"max_steps": 6, "save_steps": 1, "save_total_limit": 6, "watch": "none", `+
+		`"val_set_size": 0.2, "eval_steps": 1, "load_best_model_at_end": true}`)
 	s.until(path, "succeeded")
 
 	saved := s.ok("GET "+path+"/checkpoints", "")
-	for i := range saved.at("data").([]any) {
+	if n := len(saved.at("data").([]any)); n != 6 {
+		t.Fatalf("the job has %d checkpoints, want 6", n)
+	}
+	for i := range 6 {
 		s.answer(saved.string(fmt.Sprintf("data.%d.fine_tuned_model_checkpoint", i)))
 	}
 
 	scratch := filepath.Join(s.config.Dir, "tmp")
-	if left := testtool.NamesIn(t, scratch); len(left) > 4 || len(left) == 0 {
-		t.Errorf("the exports are %q, want at most four", left)
+	if left := testtool.NamesIn(t, scratch); len(left) != 4 {
+		t.Errorf("the exports are %q, want four", left)
 	}
 
 	s.ok("DELETE "+path, "")

@@ -178,7 +178,7 @@ func names(n int, end string) string {
 // take hours within the limits.
 func TestEachOperationCostsWhatItReads(t *testing.T) {
 	operations := []string{
-		"x == y", "x != y", "x < y", "x in y", "x ~ ''", "x + y", "x * 1", "x % 1", "x[1:]", "{x: 1}", "d[x]", "d.get(x)",
+		"x == y", "x != y", "x < y", "x in y", "x ~ ''", "x + y", "x * 1", "'%s' % x", "x[1:]", "{x: 1}", "d[x]", "d.get(x)",
 	}
 	for name, m := range stringMethods {
 		texts := slices.Repeat([]string{"y"}, (len(m.params)+1)/2) // The remaining parameters are optional numbers.
@@ -202,15 +202,25 @@ func TestEachOperationCostsWhatItReads(t *testing.T) {
 
 	text := strings.Repeat("a", 1<<18)
 	values := map[string]any{"x": text, "y": strings.Clone(text), "d": Dict{{text, 1}}, "l": slices.Repeat([]any{"a"}, 1<<14)}
+	exhausted := 0
+
 	for _, operation := range operations {
 		template, err := Parse("{% for i in range(100) %}{% if [" + operation + "] %}{% endif %}{% endfor %}")
 		if err != nil {
 			t.Fatalf("%s: %v", operation, err)
 		}
 
-		if _, err := template.render(values, maxWork/256); err == nil {
+		// An operation that rejects its arguments ends the loop too, but says nothing about the cost.
+		switch _, err := template.render(values, maxWork/256); {
+		case err == nil:
 			t.Errorf("%s costs too little", operation)
+		case strings.Contains(err.Error(), errTooMuchWork.Error()):
+			exhausted++
 		}
+	}
+
+	if 2*exhausted < len(operations) {
+		t.Errorf("only %d of %d operations have reached the limit; expected at least half", exhausted, len(operations))
 	}
 }
 

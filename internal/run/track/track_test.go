@@ -17,6 +17,7 @@ import (
 	"carillon/internal/testing/testtool"
 	"carillon/job"
 	"carillon/job/recipe"
+	"carillon/job/tasks"
 	"carillon/metrics"
 	"carillon/run"
 	"carillon/train"
@@ -144,6 +145,18 @@ func TestEventFileIsRepairedWhereverItEnds(t *testing.T) {
 		must(0, os.WriteFile(r.Path(run.EventsFile), whole[:size], 0o644))
 		report(t, r, curve(3), nil)
 		checkSteps(t, "train/loss", eventSteps(r, "train/loss"), 1, 2, 3)
+	}
+}
+
+func TestAccuracyFromTrainingIsNotReportedAgain(t *testing.T) {
+	for task, want := range map[tasks.Task]int{tasks.SeqCls: 0, tasks.TokenCls: 1} {
+		var r run.Record
+		r.Task = task
+		r.Choice = &run.Choice{States: []run.ScoredState{{Step: 3, Values: metrics.Values{"loss": 1, "accuracy": 1}}}}
+
+		if points := scorePoints(r, time.Time{}); len(points) != want {
+			t.Errorf("%s has the points %v, want %d", task, points, want)
+		}
 	}
 }
 
